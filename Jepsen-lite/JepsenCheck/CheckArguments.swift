@@ -1,5 +1,6 @@
 internal import JepsenHistory
 internal import JepsenSupport
+internal import JepsenTransactions
 internal import KVCommandLine
 
 /// The parsed command line of `jepsen-lite check`.
@@ -7,6 +8,7 @@ struct CheckArguments: Sendable {
   let file: String
   /// If `nil`, the model is inferred from the operations.
   let model: CheckModel?
+  let isolation: Isolation
   let initial: String?
   private(set) var readingOptions = ReadingOptions()
   let seconds: Double
@@ -42,6 +44,7 @@ struct CheckArguments: Sendable {
     } else {
       model = try settings.choice("model")
     }
+    isolation = try settings.choice("isolation") ?? .strictSerializable
     hasRepeatedFlag = (try? CheckCommand.spec.parse(arguments)) == nil
     htmlFile = settings.text("html")
     ignoresNilReads = try settings.word("nil-read", among: ["observed", "ignored"]) == "ignored"

@@ -14,6 +14,7 @@ package enum CheckCommand: HarnessCommand {
     examples: [
       ("jepsen-lite check history.jsonl", "infer the model and check the history"),
       ("jepsen-lite check history.edn --html history.html", "also draw its timeline"),
+      ("jepsen-lite check txn.edn --isolation read-committed", "check a weaker isolation level"),
     ],
     positionals: [Positional("FILE", "a recorded history; - reads standard input")],
     flags: [
@@ -21,8 +22,11 @@ package enum CheckCommand: HarnessCommand {
         "model", value: "MODEL",
         "register, string, list, set, counter, bank, scan, ids, locks, list-append or rw-register, "
           + "or another tool's name: \(CheckModel.aliases.map(\.key).joined(separator: ", ")) "
-          + "(default: inferred from the operations)"
+          + "(default: every model that fits the operations; their verdicts must agree)"
       ),
+      Flag(
+        "isolation", value: "LEVEL", default: Isolation.strictSerializable.rawValue,
+        "transactions only: \(Isolation.allCases.map(\.rawValue).joined(separator: ", "))"),
       Flag(
         "initial", value: "VALUE",
         "initial value of every register, string or counter, or a JSON map of a bank's initial "
@@ -60,7 +64,7 @@ package enum CheckCommand: HarnessCommand {
     ],
     notes: [
       "exit codes: 0 passed, 1 violated, 2 usage error or unreadable file, 3 unknown, 4 invalid "
-        + "(the history proves nothing)"
+        + "(the history proves nothing, or its model is unclear)"
     ])
 
   package static func execute(_ words: [String]) throws -> HarnessExit {
@@ -72,7 +76,7 @@ package enum CheckCommand: HarnessCommand {
     if let file = arguments.htmlFile {
       let page = HistoryPage(
         title: CheckInput.name(report.file), report.recorded, report.verdict,
-        notes: ["\(report.size); model: \(report.model.rawValue)"]
+        notes: ["\(report.size); model: \(report.model?.rawValue ?? "undetermined")"]
           + report.warnings.map { "Warning: \($0)" })
       let kept = [arguments.file] + (arguments.witnessFile.map { [$0] } ?? [])
       if write(page.html, to: file, flag: "html", keeping: kept) {
@@ -85,18 +89,18 @@ package enum CheckCommand: HarnessCommand {
   private static func writeWitness(
     of report: CheckReport, to file: String, _ arguments: CheckArguments
   ) {
-    guard let witness = report.verdict.witness else {
+    guard let witness = report.verdict.witness, let model = report.model else {
       return Terminal.printError("did not write \(file), because there is no witness".escaped)
     }
     let operations =
-      switch report.model {
+      switch model {
       case .listAppend: ListAppendChecker.standalone(witness, in: report.recorded.operations)
       case .rwRegister: RWRegisterChecker.standalone(witness, in: report.recorded.operations)
       default: witness.operations
       }
-    let text = operations.map { $0.jsonLine + "\n" }.joined()
+    let text = operations.map { $0.jsonLine(hasTimes: report.recorded.hasTimes) + "\n" }.joined()
     guard write(text, to: file, flag: "witness", keeping: [arguments.file]) else { return }
-    let command = arguments.command(checking: file, as: report.model)
+    let command = arguments.command(checking: file, as: model)
     Terminal.printError("wrote the witness to \(file); to check it again, run: \(command)".escaped)
   }
 
@@ -131,55 +135,31 @@ package enum CheckCommand: HarnessCommand {
     _ arguments: CheckArguments, usedBytes: () -> Int = { 0 }
   ) throws(UsageError) -> CheckReport {
     let clock = RunClock()
-    let recorded = try CheckInput.read(arguments.file, arguments.readingOptions)
+    var recorded = try CheckInput.read(arguments.file, arguments.readingOptions)
     let read = clock.now
-    let model = arguments.model ?? CheckModel.inferred(in: recorded.operations)
-    let initial = try initial(arguments, recorded.operations, model)
-    let started = clock.now
+    recorded.citeLinesIfUntimed()
+    if arguments.model?.isTransactional ?? true,
+      let transactions = RecordedSteps.transactions(in: recorded.operations)
+    {
+      recorded.operations = transactions
+    }
     // A search's tables briefly need twice their size when they grow. Half of the remaining memory
     // lets a search give up on its key before the whole check exceeds the limit.
-    let searchBytes = arguments.memoryBytes.map { max(0, $0 - usedBytes()) / 2 }
-    var checked = recorded.operations
-    if model == .register, arguments.ignoresNilReads { checked.removeAll(where: \.isNilRead) }
-    let decided = CheckDecision.decide(
-      checked, model, initial: initial, searchBytes: searchBytes, arguments)
-    let decision = clock.now - started
-    let verdict = CheckDecision.invalidatingIfVacuous(
-      decided, recorded.operations, checked: checked, model)
+    let decision = CheckDecision(
+      arguments: arguments, hasTimes: recorded.hasTimes,
+      searchBytes: arguments.memoryBytes.map { max(0, $0 - usedBytes()) / 2 })
+    let result: (model: CheckModel?, verdict: Verdict)
+    if let model = arguments.model {
+      result = (model, try decision.verdict(recorded.operations, model))
+    } else {
+      result = try ModelSelection(recorded: recorded, decision: decision).decide()
+    }
+    let decided = clock.now
     return CheckReport(
-      file: arguments.file, recorded: recorded, readNanoseconds: read, model: model,
-      isModelGiven: arguments.model != nil,
-      verdict: verdict,
-      warnings: CheckWarnings.all(recorded, model, verdict, arguments),
-      decisionNanoseconds: decision)
-  }
-
-  private static func initial(
-    _ arguments: CheckArguments, _ history: [HistoryOperation],
-    _ model: CheckModel
-  ) throws(UsageError) -> HistoryValue? {
-    guard let text = arguments.initial else { return nil }
-    let value: HistoryValue?
-    do throws(HistoryProblem) {
-      value = try HistoryValue.typed(text, like: model == .string ? [] : history)
-    } catch {
-      throw UsageError("invalid --initial value: \(error.text); pass text, a number or JSON")
-    }
-    guard let value else { return nil }
-    switch (model, value) {
-    case (.register, _), (.rwRegister, _), (.bank, .map), (.string, .text): return value
-    case (.counter, _) where value.integer != nil: return value
-    case (.counter, _):
-      throw UsageError("--initial must be an integer for a counter, not \(text)")
-    case (.string, _): throw UsageError("--initial must be text for a string, not \(text)")
-    case (.bank, _):
-      throw UsageError(
-        "--initial must be a map of balances for a bank, such as {\"a\":10,\"b\":10},"
-          + " not \(text)")
-    case (.list, _), (.set, _), (.scan, _), (.ids, _), (.locks, _), (.listAppend, _):
-      throw UsageError(
-        "--initial applies only to registers, strings, counters and banks; the"
-          + " \(model.rawValue) model starts empty, so record any initial contents as operations")
-    }
+      file: arguments.file, recorded: recorded, readNanoseconds: read, model: result.model,
+      isModelGiven: arguments.model != nil, isolation: arguments.isolation, verdict: result.verdict,
+      warnings: result.model.map { CheckWarnings.all(recorded, $0, result.verdict, arguments) }
+        ?? recorded.warnings,
+      decisionNanoseconds: decided - read)
   }
 }

@@ -1,4 +1,5 @@
 internal import JepsenHistory
+internal import JepsenTransactions
 internal import KVBase
 internal import KVCommandLine
 internal import KVText
@@ -8,14 +9,17 @@ struct CheckReport {
   var file: String
   var recorded: RecordedHistory
   var readNanoseconds: UInt64
-  var model: CheckModel
+  /// `nil` if the history was refused, because no model fits it or several disagree.
+  var model: CheckModel?
   var isModelGiven: Bool
+  var isolation: Isolation
   var verdict: Verdict
   var warnings: [String]
   var decisionNanoseconds: UInt64
 
   private static let columns = 80
 
+  private var isTransactional: Bool { model?.isTransactional ?? false }
   private var counts: OutcomeCounts { OutcomeCounts(recorded.operations) }
   private var keys: Int {
     var keys: Set<String> = []
@@ -49,7 +53,8 @@ struct CheckReport {
       outcomes += "; \(Measure.grouped(recorded.skippedEvents)) nemesis events skipped"
     }
     lines += WitnessPicture.wrapped(outcomes, columns: Self.columns, indent: "  ")
-    lines.append("  model: \(model.rawValue)" + (isModelGiven ? "" : " (inferred)"))
+    let name = model.map { $0.rawValue + (isModelGiven ? "" : " (inferred)") }
+    lines.append("  model: \(name ?? "undetermined")")
     lines.append("")
     let decided =
       switch verdict.status {
@@ -79,7 +84,7 @@ struct CheckReport {
     let key = witness.key.isEmpty ? "\"\"" : witness.key.displayed
     let count = witness.operations.count
     let subject =
-      model.isTransactional
+      isTransactional
       ? (count == 1 ? "transaction, T1" : "transactions, T1 to T\(count)")
       : "\(count == 1 ? "operation" : "operations") on key \(key)"
     // Continuation lines are indented, so that a key cannot imitate the line of a verdict.
@@ -95,7 +100,7 @@ struct CheckReport {
     for (row, position) in positions(of: witness).enumerated().prefix(WitnessPicture.maximumRows) {
       guard let position else { continue }
       title += WitnessPicture.wrapped(
-        "\(model.isTransactional ? "T" : "Operation ")\(row + 1) is on \(position.text).",
+        "\(isTransactional ? "T" : "Operation ")\(row + 1) is on \(position.text).",
         columns: Self.columns, indent: "  ")
     }
     return [""] + title + ["", WitnessPicture.text(witness, columns: Self.columns)]
@@ -118,7 +123,7 @@ struct CheckReport {
     let unknownFields = [
       "format", "bytes", "operations", "keys", "processes", "ok", "mismatched", "refused",
       "unknown", "skipped_events", "read_seconds", "model", "check", "method", "decision_seconds",
-      "witness",
+      "witness", "isolation",
     ]
     return object(
       [
@@ -143,7 +148,8 @@ struct CheckReport {
       ("unknown", "\(counts.unknown)"),
       ("skipped_events", "\(recorded.skippedEvents)"),
       ("read_seconds", Self.seconds(readNanoseconds)),
-      ("model", JSON.quoted(model.rawValue)),
+      ("model", model.map { JSON.quoted($0.rawValue) } ?? "null"),
+      ("isolation", isTransactional ? JSON.quoted(isolation.rawValue) : "null"),
       ("check", JSON.quoted(verdict.name)),
       ("verdict", JSON.quoted(verdict.status.rawValue)),
       ("method", JSON.quoted(verdict.method)),

@@ -1,4 +1,5 @@
 internal import JepsenHistory
+internal import JepsenTransactions
 internal import KVText
 
 /// Finds signs that a verdict covers less than the user expects, or rests on a wrong convention.
@@ -24,6 +25,13 @@ enum CheckWarnings {
         "the witness has a read of nil, which Knossos accepts in every state; for its verdict, pass"
           + " --nil-read ignored")
     }
+    if model == .set || model == .counter, arguments.model == nil, recorded.hasEvents,
+      verdict.status == .violated
+    {
+      warnings.append(
+        "the \(model.rawValue) was checked for linearizability, so a stale read is a violation;"
+          + " Maelstrom's g-set, g-counter and pn-counter workloads allow stale reads")
+    }
     if model == .bank, let warning = unreadTransfers(history) { warnings.append(warning) }
     if model == .register, verdict.status == .violated, arguments.initial == nil,
       let warning = likelyInitialValue(history)
@@ -41,14 +49,16 @@ enum CheckWarnings {
   private static func unusedFlags(
     _ recorded: RecordedHistory, _ model: CheckModel, _ arguments: CheckArguments
   ) -> [String] {
+    let searches =
+      model == .listAppend
+      ? arguments.isolation == .snapshotIsolation : ![.scan, .ids, .locks].contains(model)
     let scopes: [(flag: String, applies: Bool, scope: String)] = [
       ("no-overdraft", model == .bank, "--model bank"), ("lease", model == .locks, "--model locks"),
       ("nil-read", model == .register, "--model register"),
       ("independent", recorded.hasEvents, "Jepsen's events"),
       ("failed-cas", recorded.operations.contains { $0.kind == .cas }, "a history with a cas"),
-      (
-        "seconds", ![.scan, .ids, .locks, .listAppend].contains(model), "models that need a search"
-      ),
+      ("seconds", searches, "models that need a search"),
+      ("isolation", model.isTransactional, "--model list-append and --model rw-register"),
     ]
     let unused = scopes.filter { !$0.applies && arguments.isGiven($0.flag) }
     return unused.map { "ignored --\($0.flag), which applies only to \($0.scope)" }

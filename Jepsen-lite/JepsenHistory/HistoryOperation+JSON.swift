@@ -2,14 +2,20 @@ internal import KVBase
 
 extension HistoryOperation {
   /// The operation as one line of JSON, without a trailing newline.
-  package var jsonLine: String {
+  package var jsonLine: String { jsonLine(hasTimes: lines == nil) }
+
+  /// Without times, the field `sequence` has the places of the start and the end among all events.
+  package func jsonLine(hasTimes: Bool) -> String {
     var line = "{\"process\":\(process),\"op\":\"\(kind.rawValue)\",\"key\":"
     line += JSON.quoted(key)
     line += ",\"value\":\(Self.json(value))"
     if kind == .cas { line += ",\"expected\":\(Self.json(expected))" }
     if let result { line += ",\"result\":\(Self.json(result))" }
-    line += ",\"start_ns\":\(startNanoseconds)"
-    line += ",\"end_ns\":\(endNanoseconds.map { String($0) } ?? "null")"
+    let end = endNanoseconds.map { String($0) } ?? "null"
+    line +=
+      hasTimes
+      ? ",\"start_ns\":\(startNanoseconds),\"end_ns\":\(end)"
+      : ",\"start_ns\":null,\"end_ns\":null,\"sequence\":[\(startNanoseconds),\(end)]"
     switch outcome {
     case .ok: line += ",\"ok\":true"
     case .mismatch: line += ",\"ok\":false"

@@ -50,6 +50,12 @@ package struct HistoryOperation: Hashable, Sendable {
     case unknown
   }
 
+  /// The lines of an operation's first and last event.
+  package struct Lines: Hashable, Sendable {
+    var first: UInt32
+    var last: UInt32
+  }
+
   package var process: Int
   package var kind: Kind
   package var key: String
@@ -67,6 +73,9 @@ package struct HistoryOperation: Hashable, Sendable {
   package var index: UInt64?
   /// How the request was served, in the system's own terms, such as `commit` or `lease`.
   package var served: String?
+  /// Set if the history's file has no times. The start and the end then only order the events, and
+  /// reports cite these lines instead.
+  package var lines: Lines?
 
   package init(
     process: Int, kind: Kind, key: String, value: HistoryValue? = nil,

@@ -52,8 +52,10 @@ extension HistoryOperation {
     guard kind != .txn else { return self }
     let steps =
       registerSteps.map(RegisterStep.transaction) ?? .list((microOperations ?? []).map(\.value))
-    return HistoryOperation(
+    var transaction = HistoryOperation(
       process: process, kind: .txn, key: "", value: steps, startNanoseconds: startNanoseconds,
       endNanoseconds: endNanoseconds, outcome: outcome)
+    transaction.lines = lines
+    return transaction
   }
 }

@@ -52,8 +52,9 @@ package struct HistoryPage {
       witnessIndexes.enumerated().compactMap { row, index in index.map { ($0, name(row)) } }
     ) { first, _ in first }
     let rows = shown.map { json($0, mark: marks[$0] ?? "") }.joined(separator: ",\n")
+    let order = recorded.hasTimes ? "" : " data-untimed"
     return text + TimelineScript.controls
-      + "\n<script type=\"application/json\" id=\"operations\">[\(rows)]</script>\n"
+      + "\n<script type=\"application/json\" id=\"operations\"\(order)>[\(rows)]</script>\n"
       + "<script>\n\(TimelineScript.script)\n</script>\n"
   }
 

@@ -1,5 +1,6 @@
 /// The markup, style and script of the timeline in `HistoryPage`. The script reads the operations
-/// from the JSON element `operations`, and draws those in view on a canvas.
+/// from the JSON element `operations`, and draws those in view on a canvas. If the element is
+/// marked `data-untimed`, starts and ends only order the events, and the axis shows lines.
 enum TimelineScript {
   static let css = """
     h1, p, li { overflow-wrap: anywhere; }
@@ -35,6 +36,12 @@ enum TimelineScript {
         process, start: BigInt(start), end: end ? BigInt(end) : null, kind, text, place, mark,
         keys }));
     const hasKeys = new Set(all.map(o => o.keys[0])).size > 1;
+    const hasTimes = !('untimed' in $('operations').dataset);
+    const lines = new Map(hasTimes ? [] : all.flatMap(o => {
+      const [, first, last = first] = o.place.match(/([0-9]+)(?: and ([0-9]+))?/);
+      return o.end === null ? [[o.start, first]] : [[o.start, first], [o.end, last]];
+    }));
+    $('scaled').parentElement.hidden = !hasTimes;
     let shown, times, places, rows, from, to, drag;
 
     // Gives each operation a row, and a span that is either in nanoseconds or in events.
@@ -114,12 +121,13 @@ enum TimelineScript {
       plotWidth = $('bars').clientWidth - LEFT;
       const right = LEFT + width(), ink = color('--ink');
       axis.fillStyle = color('--soft');
-      axis.fillText('time', 0, 14);
+      axis.fillText(hasTimes ? 'time' : 'line', 0, 14);
       pen.fillStyle = color('--rule');
       let free = LEFT;
       places.forEach((place, rank) => {
         if (place < from || place > to || x(place) < free) return;
-        const label = times[rank].toLocaleString('en-US'), size = axis.measureText(label).width;
+        const label = lines.get(times[rank]) ?? times[rank].toLocaleString('en-US');
+        const size = axis.measureText(label).width;
         if (x(place) + size < right) axis.fillText(label, x(place), 14);
         pen.fillRect(x(place), 0, 1, rows.length * ROW + 4);
         free = x(place) + size + 60;
@@ -166,8 +174,8 @@ enum TimelineScript {
       const o = hits.find(hit => hit.mark) ?? hits.at(-1);
       if (!o) return;
       $('details').textContent = `${o.mark} process ${o.process}`
-        + `${o.keys[0] ? ', key ' + o.keys[0] : ''}: ${o.text}; time ${o.start} to `
-        + `${o.end ?? 'unknown'}; ${o.place}`;
+        + `${o.keys[0] ? ', key ' + o.keys[0] : ''}: ${o.text}; `
+        + (hasTimes ? `time ${o.start} to ${o.end ?? 'unknown'}; ` : '') + o.place;
     }
 
     const bars = $('bars');

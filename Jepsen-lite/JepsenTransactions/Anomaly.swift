@@ -1,8 +1,9 @@
-/// A violation of strict serializability, with the transactions that demonstrate it.
+/// A violation of an isolation level, with the transactions that demonstrate it.
 struct Anomaly {
   /// The names follow Adya's thesis and Elle. Reports list the kinds in this order.
   enum Kind: String, CaseIterable {
     case inconsistent = "internal"
+    case futureRead = "future-read"
     case garbage = "garbage-element"
     case garbageValue = "garbage-value"
     case duplicate = "duplicate-element"
@@ -14,12 +15,15 @@ struct Anomaly {
     case writeCycle = "G0"
     case informationCycle = "G1c"
     case singleAntiDependency = "G-single"
+    case nonadjacent = "G-nonadjacent"
     case antiDependencies = "G2"
     case noSerialOrder = "no-serial-order"
+    case noSnapshotOrder = "no-snapshot-order"
 
     var meaning: String {
       switch self {
       case .inconsistent: "a read contradicts its own transaction"
+      case .futureRead: "a read of a later write of its own transaction"
       case .garbage: "a read of an element that was never appended"
       case .garbageValue: "a read of a value that was never written"
       case .duplicate: "a read that contains an element twice"
@@ -31,8 +35,9 @@ struct Anomaly {
       case .writeCycle: "write cycle"
       case .informationCycle: "circular information flow"
       case .singleAntiDependency: "a cycle with one anti-dependency"
+      case .nonadjacent: "a cycle with several anti-dependencies, none of them consecutive"
       case .antiDependencies: "a cycle with several anti-dependencies"
-      case .noSerialOrder: "every order of the writes contradicts a read"
+      case .noSerialOrder, .noSnapshotOrder: "every order of the writes contradicts a read"
       }
     }
   }

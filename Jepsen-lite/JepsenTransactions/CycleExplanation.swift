@@ -11,8 +11,9 @@ protocol DependencyReasons {
 
 /// Classifies a dependency cycle and explains each of its edges.
 enum CycleExplanation {
-  static func anomaly(_ cycle: [DependencyGraph.Edge], _ reasons: some DependencyReasons) -> Anomaly
-  {
+  static func anomaly(
+    _ cycle: [DependencyGraph.Edge], _ reasons: some DependencyReasons, _ level: Isolation
+  ) -> Anomaly {
     // The transactions of the cycle, followed by those that reveal the order of its writes.
     var transactions: [Int] = []
     var names: [Int: String] = [:]
@@ -39,7 +40,7 @@ enum CycleExplanation {
       switch cycle.count(where: { $0.kind == .readWrite }) {
       case 0: cycle.contains { $0.kind == .writeRead } ? .informationCycle : .writeCycle
       case 1: .singleAntiDependency
-      default: .antiDependencies
+      default: level == .snapshotIsolation ? .nonadjacent : .antiDependencies
       }
     return Anomaly(
       kind: kind, key: reasons.key(of: cycle[0]), transactions: transactions,

@@ -21,21 +21,37 @@ struct CycleSearch {
   private var arrivals: [(start: Int, edge: Int)]
   private var steps = 0
 
-  /// Returns the shortest cycle that each search finds. The result is empty if and only if the
-  /// graph is acyclic. `isExhaustive` is false if a search stopped at its limit.
-  static func cycles(in graph: DependencyGraph) -> (cycles: [[Edge]], isExhaustive: Bool) {
+  /// Returns the shortest cycle that each search finds. The result is empty if and only if `level`
+  /// permits every cycle of the graph. Each search follows only the edges of its own class, so a
+  /// permitted cycle cannot hide a forbidden one. `isExhaustive` is false if a search stopped at
+  /// its limit.
+  static func cycles(
+    in graph: DependencyGraph, forbiddenBy level: Isolation
+  ) -> (cycles: [[Edge]], isExhaustive: Bool) {
     guard graph.hasCycle else { return ([], true) }
     let flow: Kinds = [.writeWrite, .writeRead]
-    let shapes: [(first: Kinds, rest: Kinds)] = [
-      (.writeWrite, .writeWrite), (.writeRead, flow), (.readWrite, flow),
-      (.readWrite, flow.union(.readWrite)),
+    let shapes: [(kind: Anomaly.Kind, first: Kinds, rest: Kinds)] = [
+      (.writeCycle, .writeWrite, .writeWrite), (.informationCycle, .writeRead, flow),
+      (.singleAntiDependency, .readWrite, flow),
+      (.antiDependencies, .readWrite, flow.union(.readWrite)),
     ]
     var cycles: [[Edge]] = []
     var isExhaustive = true
-    for extra: Kinds in [[], .realTime] {
-      for shape in shapes {
+    for extra: Kinds in level.usesRealTime ? [[], .realTime] : [[]] {
+      for shape in shapes where level.forbids(shape.kind) {
         var search = CycleSearch(graph, first: shape.first, rest: shape.rest.union(extra))
         if let cycle = search.shortest(&isExhaustive) { cycles.append(cycle) }
+      }
+    }
+    if level == .snapshotIsolation {
+      let (doubled, count) = (DependencyGraph(separating: graph), graph.transactionCount)
+      var search = CycleSearch(doubled, first: .readWrite, rest: flow.union(.readWrite))
+      if var cycle = search.shortest(&isExhaustive) {
+        for index in cycle.indices {
+          cycle[index].source %= count
+          cycle[index].target %= count
+        }
+        cycles.append(cycle)
       }
     }
     return (cycles, isExhaustive)

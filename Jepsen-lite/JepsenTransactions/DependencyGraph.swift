@@ -40,25 +40,52 @@ struct DependencyGraph {
   /// is left out, which only removes constraints.
   private(set) var isCommitted: [Bool]
 
-  init(_ history: [HistoryOperation], _ orders: [VersionOrder], _ anomalies: inout Anomalies) {
+  init(
+    _ history: [HistoryOperation], _ orders: [VersionOrder], _ anomalies: inout Anomalies,
+    _ level: Isolation = .strictSerializable
+  ) {
     transactionCount = history.count
     nodeCount = history.count
     isCommitted = history.map { $0.outcome == .ok }
     for order in orders {
       for position in order.observed.indices { isCommitted[order[position].transaction] = true }
     }
-    for (number, order) in orders.enumerated() { addDependencies(order, number, &anomalies) }
-    addRealTime(history)
+    for (number, order) in orders.enumerated() { addDependencies(order, number, level, &anomalies) }
+    if level.usesRealTime { addRealTime(history) }
     sortEdges()
   }
 
-  /// Adds real time to dependencies that were inferred elsewhere.
-  init(_ history: [HistoryOperation], isCommitted: [Bool], junctions: Int, edges: [Edge]) {
+  /// Takes dependencies that were inferred elsewhere, and adds real time if `level` requires it.
+  init(
+    _ history: [HistoryOperation], isCommitted: [Bool], junctions: Int, edges: [Edge],
+    _ level: Isolation
+  ) {
     transactionCount = history.count
     nodeCount = history.count + junctions
     self.isCommitted = isCommitted
     self.edges = edges
-    addRealTime(history)
+    if level.usesRealTime { addRealTime(history) }
+    sortEdges()
+  }
+
+  /// Keeps the cycles of `graph` that have no two consecutive anti-dependencies. Snapshot isolation
+  /// forbids exactly these (Cerone and Gotsman, 2016).
+  ///
+  /// Each transaction gets a second node, which anti-dependencies enter and cannot leave. `graph`
+  /// has no real time, so all of its junctions belong to anti-dependencies.
+  init(separating graph: DependencyGraph) {
+    let count = graph.transactionCount
+    transactionCount = 2 * count
+    nodeCount = graph.nodeCount + count
+    isCommitted = graph.isCommitted + graph.isCommitted
+    for edge in graph.edges {
+      let isAnti = edge.kind == .readWrite || edge.kind == .continuation
+      let target = edge.target + (isAnti ? count : 0)
+      if edge.kind != .continuation { add(edge.source, target, edge.kind, edge.order, edge.length) }
+      if edge.kind != .readWrite {
+        add(edge.source + count, target, edge.kind, edge.order, edge.length)
+      }
+    }
     sortEdges()
   }
 
@@ -77,7 +104,7 @@ struct DependencyGraph {
   }
 
   private mutating func addDependencies(
-    _ order: VersionOrder, _ number: Int, _ anomalies: inout Anomalies
+    _ order: VersionOrder, _ number: Int, _ level: Isolation, _ anomalies: inout Anomalies
   ) {
     let count = order.observed.count
     guard !order.list.reads.isEmpty else { return }
@@ -91,7 +118,7 @@ struct DependencyGraph {
     var finalReaders: [Int] = []
     for read in order.list.reads {
       let (reader, length, key) = (read.transaction, read.externalCount, order.list.key)
-      if let own = firstPositions[reader], own < length {
+      if level.hasStableReads, let own = firstPositions[reader], own < length {
         anomalies.add(
           .inconsistent, key: key, [reader],
           "T1 read element \(order[own].element.summary) from key \(key.displayed) before it"
@@ -101,7 +128,7 @@ struct DependencyGraph {
       if length > 0 {
         let last = order[length - 1]
         add(last.transaction, reader, .writeRead, number, length)
-        if !last.isFinal {
+        if !last.isFinal, last.transaction != reader {
           anomalies.add(
             .intermediateRead, key: key, [reader, last.transaction],
             "T1 read key \(key.displayed) up to element \(last.element.summary). T2 appended that"

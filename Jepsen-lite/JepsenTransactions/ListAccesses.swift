@@ -43,9 +43,10 @@ struct AccessCollector {
   /// The keys are `HistoryValue`s, because those compare by bytes.
   private var numbers: [HistoryValue: Int] = [:]
   private let history: [HistoryOperation]
+  private let level: Isolation
 
-  init(_ history: [HistoryOperation]) throws(Problem) {
-    self.history = history
+  init(_ history: [HistoryOperation], _ level: Isolation = .strictSerializable) throws(Problem) {
+    (self.history, self.level) = (history, level)
     for (transaction, operation) in history.enumerated() {
       guard let steps = operation.microOperations else {
         throw Problem(
@@ -63,6 +64,27 @@ struct AccessCollector {
           if operation.outcome == .ok { read(elements ?? [], from: list, transaction) }
         }
       }
+    }
+    if level == .readUncommitted { for list in lists.indices { removeDirtyElements(list) } }
+  }
+
+  /// Leaves only the elements of acknowledged transactions in the reads. At `read-uncommitted`, the
+  /// others may vanish again, and reading one does not prove that it committed.
+  private mutating func removeDirtyElements(_ number: Int) {
+    let list = lists[number]
+    for (index, read) in list.reads.enumerated() {
+      var dirty: Set<HistoryValue> = []
+      for element in read.elements {
+        guard let append = list.appendIndexes[element],
+          history[list.appends[append].transaction].outcome != .ok, !dirty.insert(element).inserted
+        else { continue }
+        anomalies.add(
+          .duplicate, key: list.key, [read.transaction],
+          "T1 read element \(element.summary) from key \(list.key.displayed) twice in one list.")
+      }
+      lists[number].reads[index].elements.removeAll(where: dirty.contains)
+      lists[number].reads[index].externalCount -= read.elements.prefix(read.externalCount)
+        .count(where: dirty.contains)
     }
   }
 
@@ -83,11 +105,13 @@ struct AccessCollector {
     lists[list].appends.append(
       .init(transaction: transaction, element: element, previous: previous))
     locals[list].appended.append(element)
-    // A client may retry the elements of an aborted transaction.
+    if !level.hasStableReads { findFutureRead(of: element, in: list, transaction) }
+    // A client may retry the elements of an aborted transaction, unless reads may see them.
+    let isDirty = level == .readUncommitted
     if let other = lists[list].appendIndexes[element],
-      history[lists[list].appends[other].transaction].mayHaveHappened
+      isDirty || history[lists[list].appends[other].transaction].mayHaveHappened
     {
-      guard history[transaction].mayHaveHappened else { return }
+      guard isDirty || history[transaction].mayHaveHappened else { return }
       throw Problem(
         text: "Element \(element.summary) was appended to key \(lists[list].key.displayed) twice."
           + " The list-append model requires the elements of each key to be unique.")
@@ -95,8 +119,23 @@ struct AccessCollector {
     lists[list].appendIndexes[element] = index
   }
 
+  /// With stable reads, `DependencyGraph` reports such a read as `internal`.
+  private mutating func findFutureRead(of element: HistoryValue, in list: Int, _ transaction: Int) {
+    let earlier = lists[list].reads.reversed().prefix { $0.transaction == transaction }
+    guard earlier.contains(where: { $0.elements.contains(element) }) else { return }
+    let key = lists[list].key
+    anomalies.add(
+      .futureRead, key: key, [transaction],
+      "T1 read element \(element.summary) from key \(key.displayed) before it appended it.")
+  }
+
   private mutating func read(_ elements: [HistoryValue], from list: Int, _ transaction: Int) {
     let (key, own) = (lists[list].key, locals[list].appended)
+    guard level.hasStableReads else {
+      let count = elements.count - elements.reversed().prefix(while: own.contains).count
+      return lists[list].reads.append(
+        .init(transaction: transaction, elements: elements, externalCount: count))
+    }
     let external = elements.dropLast(own.count)
     var found: String { "T1 read \(elements.summary) from key \(key.displayed)" }
     if !elements.suffix(own.count).elementsEqual(own) {

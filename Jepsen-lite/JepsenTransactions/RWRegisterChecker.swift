@@ -1,47 +1,35 @@
 package import JepsenHistory
 
-/// Checks that transactions on registers are strictly serializable. It looks for a dependency cycle
-/// first, and then searches for a serial order. docs/testing/checkers.md has the rules.
+/// Checks the isolation of transactions on registers. It looks for a forbidden dependency cycle
+/// first, and then searches for a valid order. docs/testing/checkers.md has the rules.
 package enum RWRegisterChecker {
-  private static let searchMethod = "search for a serial order"
-  /// Limits on the reduction of a witness that has no cycle.
-  private static let reductionSeconds = 10.0
-  private static let reductionTransactions = 2_000_000
-
   /// - Parameters:
   ///   - history: Transactions, and plain reads and writes, in any order. No value is written to
   ///     the same key twice, and `initial` is never written.
   ///   - seconds: The time limit of the search.
   package static func check(
-    _ history: [HistoryOperation], initial: HistoryValue? = nil, seconds: Double? = nil
+    _ history: [HistoryOperation], initial: HistoryValue? = nil,
+    level: Isolation = .strictSerializable, seconds: Double? = nil
   ) -> Verdict {
     let deadline = Deadline(seconds)
     let table: RegisterVersions
     do {
-      table = try RegisterVersions(history, initial: initial)
+      table = try RegisterVersions(history, initial: initial, level)
     } catch {
-      return TransactionVerdict.invalid(error)
+      return TransactionVerdict.invalid(error, level)
     }
     let size = TransactionVerdict.size(table.isCommitted, keys: table.registers.count)
-    switch search(history, table, deadline) {
-    case nil: return explain(history, table)
-    case .found?:
-      return Verdict(
-        TransactionVerdict.name, .passed, method: searchMethod,
-        text: "\(size): a serial order exists.")
-    case .undecided(let reason)?:
-      return Verdict(
-        TransactionVerdict.name, .unknown, method: searchMethod,
-        text: "\(size): no dependency cycle was found, but the search for a serial order was"
-          + " inconclusive (\(reason)).")
-    case .refuted(let deadlock)?:
-      let limit = Deadline(seconds.map { min($0, reductionSeconds) })
-      let kind = Anomaly.Kind.noSerialOrder
-      return Verdict(
-        TransactionVerdict.name, .violated, method: searchMethod,
-        text: "\(kind.rawValue): \(kind.meaning).",
-        witness: witness(history, near: deadlock, initial: initial, limit))
+    guard level.hasStableReads else {
+      // Any topological order of the dependencies can serve as the order of the versions.
+      return violation(history, table) ?? TransactionVerdict.passed(size: size, level)
     }
+    let result = search(history, table, deadline)
+    if result == nil, let verdict = violation(history, table) { return verdict }
+    return SearchVerdict(history: history, level: level, seconds: seconds)
+      .verdict(result ?? .refuted([]), size: size) { kept, limit in
+        let part = addingWrites(to: kept) { $0.value != initial }
+        return search(part, initial: initial, level, limit)
+      }
   }
 
   /// Returns the operations of a witness as a history that can be checked by itself. Each value
@@ -53,11 +41,30 @@ package enum RWRegisterChecker {
     return addingWrites(to: witness.operations) { written.contains($0) }
   }
 
-  /// Returns `nil` if the history has an anomaly that needs no search.
+  /// Searches for an order that `level` permits. The level must have stable reads. Returns `nil` if
+  /// the history has an anomaly that needs no search.
+  static func search(
+    _ history: [HistoryOperation], initial: HistoryValue?, _ level: Isolation, _ deadline: Deadline
+  ) -> CommitOrderSearch.Result? {
+    do {
+      return search(history, try RegisterVersions(history, initial: initial, level), deadline)
+    } catch {
+      return .undecided(error.text)
+    }
+  }
+
   private static func search(
     _ history: [HistoryOperation], _ table: RegisterVersions, _ deadline: Deadline
   ) -> CommitOrderSearch.Result? {
-    let dependencies = RegisterDependencies(history, table, .readers)
+    guard table.anomalies.all.isEmpty else { return nil }
+    if table.level == .snapshotIsolation {
+      let halves = SnapshotReduction.split(history, table)
+      let result = search(halves, initial: nil, .serializable, deadline)
+      guard case .refuted(let deadlock)? = result else { return result }
+      return .refuted(deadlock.map { $0 / 2 })
+    }
+    let inference: RegisterDependencies.Inference = table.level.usesRealTime ? .readers : .none
+    let dependencies = RegisterDependencies(history, table, inference)
     let graph = dependencies.graph
     guard dependencies.anomalies.all.isEmpty, !graph.hasCycle else { return nil }
     var search = CommitOrderSearch(history, table, graph)
@@ -65,50 +72,19 @@ package enum RWRegisterChecker {
   }
 
   /// Reports the anomalies that need the least inference, because they are the easiest to follow.
-  private static func explain(_ history: [HistoryOperation], _ table: RegisterVersions) -> Verdict {
-    for inference in RegisterDependencies.Inference.allCases {
+  private static func violation(
+    _ history: [HistoryOperation], _ table: RegisterVersions
+  ) -> Verdict? {
+    for inference in RegisterDependencies.Inference.allCases
+    where inference == .none || table.level.usesRealTime {
       let dependencies = RegisterDependencies(history, table, inference)
       if let verdict = TransactionVerdict.violation(
-        history, dependencies.anomalies, dependencies.graph, dependencies)
+        history, dependencies.anomalies, dependencies.graph, dependencies, table.level)
       {
         return verdict
       }
     }
-    preconditionFailure("the cycle among \(history.count) transactions was not found again")
-  }
-
-  /// Shrinks a history that has no serial order. Returns `nil` at the limits of the reduction.
-  private static func witness(
-    _ history: [HistoryOperation], near deadlock: [Int], initial: HistoryValue?, _ limit: Deadline
-  ) -> Witness? {
-    let center = history[deadlock.first ?? 0].startNanoseconds
-    let distances = history.map {
-      max($0.startNanoseconds, center) - min($0.startNanoseconds, center)
-    }
-    let origin = deadlock.first ?? 0
-    let candidates = history.indices.sorted {
-      (distances[$0], abs($0 - origin)) < (distances[$1], abs($1 - origin))
-    }
-    var reducer = WitnessReducer(maximumWork: reductionTransactions)
-    let found = reducer.reduce(candidates) { kept in
-      guard !limit.hasExpired else { return nil }
-      let part = addingWrites(to: kept.map { history[$0] }) { $0.value != initial }
-      guard let table = try? RegisterVersions(part, initial: initial) else { return nil }
-      return switch search(part, table, limit) {
-      case nil, .refuted?: true
-      case .found?: false
-      case .undecided?: nil
-      }
-    }
-    guard let found else { return nil }
-    let operations = found.positions.map { history[$0].asTransaction }
-    return Witness(
-      key: operations.first?.keys.first ?? "", operations: operations,
-      explanation: [
-        "No serial order of these transactions respects real time and returns the values that they"
-          + " read. This holds whenever the writers of any other values committed.",
-        SearchExplanation.necessity(operations.count, found.isIrreducible),
-      ])
+    return nil
   }
 
   private static func writes(_ history: [HistoryOperation]) -> Set<RegisterStep> {

@@ -44,7 +44,8 @@ struct RegisterDependencies: DependencyReasons {
   }
 
   var graph: DependencyGraph {
-    DependencyGraph(history, isCommitted: table.isCommitted, junctions: junctions, edges: edges)
+    DependencyGraph(
+      history, isCommitted: table.isCommitted, junctions: junctions, edges: edges, table.level)
   }
 
   private mutating func add(
@@ -98,8 +99,16 @@ struct RegisterDependencies: DependencyReasons {
 
   private mutating func addReads(of version: Int) {
     guard let writer = table.versions[version].writer else { return }
-    for reader in table.versions[version].readers { add(writer, reader, .writeRead, version) }
-    if let updater = updater(of: version) { addOverwrite(by: updater, version) }
+    let read = table.versions[version]
+    for reader in read.readers + read.lateReaders { add(writer, reader, .writeRead, version) }
+    if !table.level.hasStableReads {
+      // Lost updates are permitted, so a version may have several updaters.
+      for reader in read.readers where table.version(of: read.key, by: reader) != nil {
+        add(writer, reader, .writeWrite, version)
+      }
+    } else if let updater = updater(of: version) {
+      addOverwrite(by: updater, version)
+    }
   }
 
   /// Orders each version before one of those that real time places after it. Choosing the one whose

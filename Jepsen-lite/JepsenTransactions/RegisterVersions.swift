@@ -12,6 +12,8 @@ struct RegisterVersions {
     var writer: Int?
     /// The transactions that read this version before they wrote to the key.
     var readers: [Int] = []
+    /// The transactions that read it after they wrote to the key. Stable reads rule these out.
+    var lateReaders: [Int] = []
   }
 
   struct Register {
@@ -22,6 +24,7 @@ struct RegisterVersions {
     fileprivate var versions: [HistoryValue?: Int]
   }
 
+  let level: Isolation
   private(set) var registers: [Register] = []
   private(set) var versions: [Version] = []
   /// For each transaction, its last version of each key. Empty unless it committed.
@@ -35,8 +38,8 @@ struct RegisterVersions {
   private let history: [HistoryOperation]
   private let initial: HistoryValue?
 
-  init(_ history: [HistoryOperation], initial: HistoryValue?) throws(Problem) {
-    (self.history, self.initial) = (history, initial)
+  init(_ history: [HistoryOperation], initial: HistoryValue?, _ level: Isolation) throws(Problem) {
+    (self.history, self.initial, self.level) = (history, initial, level)
     writes = Array(repeating: [], count: history.count)
     isCommitted = history.map { $0.outcome == .ok }
     var steps: [[RegisterStep]] = []
@@ -50,7 +53,11 @@ struct RegisterVersions {
       for step in parsed where step.isWrite { try write(step, transaction) }
     }
     for transaction in history.indices where history[transaction].outcome == .ok {
-      read(steps[transaction], transaction)
+      if level.hasStableReads {
+        read(steps[transaction], transaction)
+      } else {
+        readUnstable(steps[transaction], transaction)
+      }
     }
     for transaction in history.indices {
       if !isCommitted[transaction] { writes[transaction] = [] }
@@ -76,11 +83,12 @@ struct RegisterVersions {
 
   private mutating func write(_ step: RegisterStep, _ transaction: Int) throws(Problem) {
     let key = number(of: step.key)
-    // A client may retry the values of an aborted transaction.
+    // A client may retry the values of an aborted transaction, unless reads may see them.
+    let isDirty = level == .readUncommitted
     if let other = registers[key].versions[step.value],
-      versions[other].writer.map({ history[$0].mayHaveHappened }) ?? true
+      isDirty || versions[other].writer.map({ history[$0].mayHaveHappened }) ?? true
     {
-      guard history[transaction].mayHaveHappened else { return }
+      guard isDirty || history[transaction].mayHaveHappened else { return }
       let problem = versions[other].writer == nil ? ", which starts with that value" : " twice"
       throw Problem(
         text: "Value \(step.value?.summary ?? "nil") was written to key \(step.key.displayed)"
@@ -113,7 +121,22 @@ struct RegisterVersions {
     }
   }
 
-  private mutating func readExternal(_ step: RegisterStep, _ key: Int, _ reader: Int) {
+  /// Records every read that does not return an earlier write of the same transaction.
+  private mutating func readUnstable(_ steps: [RegisterStep], _ transaction: Int) {
+    var written: [Int: Set<HistoryValue?>] = [:]
+    for step in steps {
+      let key = number(of: step.key)
+      if step.isWrite {
+        written[key, default: []].insert(step.value)
+      } else if written[key]?.contains(step.value) != true {
+        readExternal(step, key, transaction, isLate: written[key] != nil)
+      }
+    }
+  }
+
+  private mutating func readExternal(
+    _ step: RegisterStep, _ key: Int, _ reader: Int, isLate: Bool = false
+  ) {
     var fact: String { Self.fact(step) }
     guard let version = registers[key].versions[step.value] else {
       return anomalies.add(
@@ -123,7 +146,9 @@ struct RegisterVersions {
       return versions[version].readers.append(reader)
     }
     if writer == reader {
-      anomalies.add(.inconsistent, key: step.key, [reader], "\(fact) before it wrote that value.")
+      anomalies.add(
+        level.hasStableReads ? .inconsistent : .futureRead, key: step.key, [reader],
+        "\(fact) before it wrote that value.")
     } else if !history[writer].mayHaveHappened {
       anomalies.add(
         .abortedRead, key: step.key, [reader, writer],
@@ -133,8 +158,13 @@ struct RegisterVersions {
         .intermediateRead, key: step.key, [reader, writer],
         "\(fact). T2 wrote that value and then another, so T1 saw only part of T2.")
     } else {
-      isCommitted[writer] = true
-      versions[version].readers.append(reader)
+      // A dirty read does not prove that its writer committed.
+      if level != .readUncommitted { isCommitted[writer] = true }
+      if isLate {
+        versions[version].lateReaders.append(reader)
+      } else {
+        versions[version].readers.append(reader)
+      }
     }
   }
 

@@ -2,11 +2,15 @@ internal import JepsenHistory
 
 /// The parts of a verdict that the checkers of transactions share.
 enum TransactionVerdict {
-  static let name = "strict serializability of transactions"
-  static let method = "dependency cycles"
+  private static let method = "dependency cycles"
 
-  static func invalid(_ problem: AccessCollector.Problem) -> Verdict {
-    Verdict(name, .invalid, method: "reading the history", text: problem.text)
+  static func invalid(_ problem: AccessCollector.Problem, _ level: Isolation) -> Verdict {
+    Verdict(level.checkName, .invalid, method: "reading the history", text: problem.text)
+  }
+
+  static func passed(size: String, _ level: Isolation) -> Verdict {
+    let anomaly = level.forbids(.antiDependencies) ? "anomaly" : "forbidden anomaly"
+    return Verdict(level.checkName, .passed, method: method, text: "\(size): no \(anomaly) found.")
   }
 
   static func size(_ isCommitted: [Bool], keys: Int) -> String {
@@ -14,19 +18,19 @@ enum TransactionVerdict {
       + " \(isCommitted.count { $0 }) committed"
   }
 
-  /// Searches `graph` for cycles. Returns `nil` if it has none and `anomalies` is empty.
+  /// Searches `graph` for cycles. Returns `nil` if `level` permits them and `anomalies`.
   ///
   /// - Parameter isComplete: Whether the graph has every constraint on a serial order.
   static func violation(
     _ history: [HistoryOperation], _ anomalies: Anomalies, _ graph: DependencyGraph,
-    _ reasons: some DependencyReasons, isComplete: Bool = false
+    _ reasons: some DependencyReasons, _ level: Isolation, isComplete: Bool = false
   ) -> Verdict? {
-    let search = CycleSearch.cycles(in: graph)
+    let search = CycleSearch.cycles(in: graph, forbiddenBy: level)
     // A cycle without real time comes first, because it also refutes plain serializability.
-    let cycles = search.cycles.map { CycleExplanation.anomaly($0, reasons) }.sorted {
+    let cycles = search.cycles.map { CycleExplanation.anomaly($0, reasons, level) }.sorted {
       ($0.needsRealTime ? 1 : 0, $0.cycle.count) < ($1.needsRealTime ? 1 : 0, $1.cycle.count)
     }
-    let found = anomalies.all + cycles
+    let found = anomalies.all.filter { level.forbids($0.kind) } + cycles
     guard let shown = found.first else { return nil }
     var text = "\(shown.name): \(shown.kind.meaning)."
     var others: [String] = []
@@ -44,6 +48,6 @@ enum TransactionVerdict {
       key: shown.key, operations: shown.transactions.map { history[$0].asTransaction },
       explanation: shown.explanation)
     witness.cycle = shown.cycle
-    return Verdict(name, .violated, method: method, text: text, witness: witness)
+    return Verdict(level.checkName, .violated, method: method, text: text, witness: witness)
   }
 }

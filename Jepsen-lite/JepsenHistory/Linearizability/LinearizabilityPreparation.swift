@@ -72,7 +72,7 @@ struct PreparedKey {
       guard let integer = value.integer else {
         if value.text == nil { throw unsupportedProblem(history, source) }
         throw Problem(
-          text: "a counter value is not an integer: \(history[source].jsonLine)", operation: source)
+          text: "a counter value is not an integer: \(history[source].citation)", operation: source)
       }
       return integer
     }
@@ -88,7 +88,7 @@ struct PreparedKey {
 
   private static func unsupportedProblem(_ history: [HistoryOperation], _ source: Int) -> Problem {
     Problem(
-      text: "operation not supported by this model: \(history[source].jsonLine)", operation: source,
+      text: "operation not supported by this model: \(history[source].citation)", operation: source,
       isUnsupported: true)
   }
 

@@ -127,7 +127,7 @@ final class BankModel: SearchModel {
       for field in fields where field.name == "from" || field.name == "to" {
         name(field.value.text ?? field.value.json)
       }
-    default: throw Problem(text: "operation not supported by this model: \(operation.jsonLine)")
+    default: throw Problem(text: "operation not supported by this model: \(operation.citation)")
     }
   }
 
@@ -174,7 +174,7 @@ final class BankModel: SearchModel {
       else {
         throw Problem(
           text: "a transfer needs the fields from, to and amount (an integer): "
-            + operation.jsonLine)
+            + operation.citation)
       }
       action = .transfer(from: source, to: target, amount: amount)
     }

@@ -49,7 +49,7 @@ enum ListModel {
       switch history[position].kind {
       case .append:
         guard let element = history[position].value else {
-          return .invalid("an append has no value: \(history[position].jsonLine)")
+          return .invalid("an append has no value: \(history[position].citation)")
         }
         if !history[position].mayHaveHappened {
           refused[element] = position
@@ -59,11 +59,11 @@ enum ListModel {
       case .read:
         guard history[position].outcome == .ok else { continue }
         guard let elements = history[position].elements else {
-          return .invalid("a read did not return a list: \(history[position].jsonLine)")
+          return .invalid("a read did not return a list: \(history[position].citation)")
         }
         reads.append((position, elements))
       default:
-        return .invalid("operation not supported by this model: \(history[position].jsonLine)")
+        return .invalid("operation not supported by this model: \(history[position].citation)")
       }
     }
     reads.sort { ($0.elements.count, $0.source) < ($1.elements.count, $1.source) }

@@ -78,7 +78,7 @@ enum LockModel {
         if token == nil {
           if operation.kind == .write { continue }
           if operation.result != nil {
-            return .invalid("an acquire returned a non-numeric token: \(operation.jsonLine)")
+            return .invalid("an acquire returned a non-numeric token: \(operation.citation)")
           }
         }
         let use = Use(
@@ -86,7 +86,7 @@ enum LockModel {
           end: operation.endNanoseconds ?? UInt64.max, token: token)
         if operation.kind == .acquire { acquires.append(use) } else { writes.append(use) }
       case .read: continue
-      default: return .invalid("operation not supported by this model: \(operation.jsonLine)")
+      default: return .invalid("operation not supported by this model: \(operation.citation)")
       }
     }
     for process in Array(releases.keys) { releases[process]?.starts.sort() }

@@ -56,7 +56,7 @@ enum SetModel {
       switch history[position].kind {
       case .add:
         guard let value = history[position].value else {
-          return .invalid("an add has no value: \(history[position].jsonLine)")
+          return .invalid("an add has no value: \(history[position].citation)")
         }
         if history[position].mayHaveHappened {
           adds.append((position, number(value)))
@@ -66,7 +66,7 @@ enum SetModel {
       case .read:
         guard history[position].outcome == .ok else { continue }
         guard let found = history[position].elements else {
-          return .invalid("a read did not return a list: \(history[position].jsonLine)")
+          return .invalid("a read did not return a list: \(history[position].citation)")
         }
         let elements = found.map { number($0) }.sorted()
         for (one, other) in zip(elements, elements.dropFirst()) where one == other {
@@ -75,7 +75,7 @@ enum SetModel {
         }
         reads.append(Read(source: position, elements: elements))
       default:
-        return .invalid("operation not supported by this model: \(history[position].jsonLine)")
+        return .invalid("operation not supported by this model: \(history[position].citation)")
       }
     }
     return order(history, values, adds, refused, reads)

@@ -12,7 +12,7 @@ package enum StringModel {
       if let other = used.first(where: { !isSupported(history[$0]) }) {
         return .invalid(
           "the string model supports only reads, writes, appends and deletes of strings: "
-            + history[other].jsonLine)
+            + history[other].citation)
       }
       return StringSearch.decide(history, used, initial: initial, bounds, deadline)
     }

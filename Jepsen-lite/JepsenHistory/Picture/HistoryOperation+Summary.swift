@@ -33,8 +33,12 @@ extension HistoryOperation {
   /// Identifies the operation in a sentence, as in `process 1's read -> 3.45 (started at 12.074
   /// s)`.
   var mention: String {
-    "process \(process)'s \(summary) (started at \(TimeText.text(startNanoseconds)))"
+    let start = lines.map { "on line \($0.first)" } ?? "at \(TimeText.text(startNanoseconds))"
+    return "process \(process)'s \(summary) (started \(start))"
   }
+
+  /// Identifies an operation that a model cannot interpret.
+  var citation: String { lines == nil ? jsonLine : mention }
 
   private var transaction: String {
     let steps = microOperations?.map(summary(of:)) ?? registerSteps?.map(summary(of:)) ?? []

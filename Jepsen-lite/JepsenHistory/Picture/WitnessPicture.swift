@@ -20,7 +20,8 @@ package enum WitnessPicture {
   package static func text(_ witness: Witness, columns: Int = 80) -> String {
     var lines = picture(witness, columns: columns)
     guard !lines.isEmpty else { return "" }
-    lines.append(" (in time order, not to scale; > marks an operation with no known end)")
+    let order = witness.operations[0].lines == nil ? "time order, not to scale" : "event order"
+    lines.append(" (in \(order); > marks an operation with no known end)")
     lines.append("")
     lines += table(witness, columns: columns)
     let cycle = CyclePicture.lines(witness, columns: max(columns, minimumColumns))
@@ -59,16 +60,19 @@ package enum WitnessPicture {
   }
 
   /// Returns a table with the process, start, end and result of each operation, up to
-  /// `maximumRows`.
+  /// `maximumRows`. If the history has no times, the table has lines instead.
   package static func table(_ witness: Witness, columns: Int = 80) -> [String] {
     let shown = witness.operations.prefix(maximumRows)
     let first = shown.map(\.startNanoseconds).min() ?? 0
     let last = shown.map { $0.endNanoseconds ?? $0.startNanoseconds }.max() ?? 0
-    func time(_ nanoseconds: UInt64?) -> String {
-      nanoseconds.map { TimeText.text($0 - first, scale: last - first) } ?? "no response"
+    func time(_ nanoseconds: UInt64?, line: UInt32?) -> String {
+      guard let nanoseconds else { return "no response" }
+      return line.map { "line \($0)" } ?? TimeText.text(nanoseconds - first, scale: last - first)
     }
-    let starts = shown.map { time($0.startNanoseconds) }
-    let ends = shown.map { $0.outcome == .unknown ? "no response" : time($0.endNanoseconds) }
+    let starts = shown.map { time($0.startNanoseconds, line: $0.lines?.first) }
+    let ends = shown.map {
+      time($0.outcome == .unknown ? nil : $0.endNanoseconds, line: $0.lines?.last)
+    }
     let widths = (
       max(5, starts.map(\.count).max() ?? 0), max(3, ends.map(\.count).max() ?? 0),
       max(7, shown.map { String($0.process).count }.max() ?? 0)

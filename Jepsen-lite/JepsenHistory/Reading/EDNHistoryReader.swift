@@ -3,7 +3,7 @@
 /// incomplete map or comment.
 struct EDNHistoryReader: FormatReader {
   private let options: ReadingOptions
-  private var pairing: EDNPairing
+  private var pairing: EventReader
   private var remaining: [UInt8] = []
   /// Line and column in the input at which `remaining` starts.
   private var line = 1
@@ -13,7 +13,7 @@ struct EDNHistoryReader: FormatReader {
 
   init(_ options: ReadingOptions) {
     self.options = options
-    pairing = EDNPairing(options)
+    pairing = EventReader(options)
   }
 
   mutating func feed(_ chunk: [UInt8]) throws(HistoryProblem) {

@@ -24,6 +24,7 @@ struct EDNPairing {
   private var firstLineWithoutKey: Int?
   private var firstLineReadingSet: Int?
   private var hasInvocations = false
+  private var hasReadArguments = false
   /// `nil` if the events have a `:process` field.
   private var inferred: InferredProcesses?
   private var eventsInFile: Int64 = 0
@@ -33,8 +34,7 @@ struct EDNPairing {
 
   init(_ options: ReadingOptions) { self.options = options }
 
-  mutating func add(_ pairs: [EDNPair], line: Int) throws(Problem) {
-    let event = try EDNEvent(pairs)
+  mutating func add(_ event: EDNEvent, line: Int) throws(Problem) {
     let place = FilePosition.Event(line: line, index: event.index ?? eventsInFile)
     eventsInFile += 1
     guard try isFromClient(event, line) else { return }
@@ -48,6 +48,7 @@ struct EDNPairing {
       if !hasInvocations, event.isTransaction {
         // The earliest possible start imposes no real-time order.
         history.warn("a transaction has no invocation, so its start time is unknown", line: line)
+        history.hasTimes = false
         try begin(event, 0, place)
       }
       try complete(event, time, completion, place)
@@ -68,6 +69,7 @@ struct EDNPairing {
     nameAccounts()
     var recorded = history.finish(format, layout: layout)
     recorded.hasEvents = true
+    recorded.hasReadArguments = hasReadArguments
     return recorded
   }
 
@@ -246,8 +248,11 @@ struct EDNPairing {
         throw Problem(
           text: "expected a tagged [k v] pair as on line \(begun.line), found \(event.value.text)")
       }
-      if operation.value != nil, operation.value != meaning.value {
-        history.warn("ignored the :value of an invoked :\(begun.function)", line: begun.line)
+      if let argument = operation.value, argument != meaning.value {
+        if argument.isFilledCollection { hasReadArguments = true }
+        if argument.requestedSteps != meaning.value?.requestedSteps {
+          history.warn("ignored the :value of an invoked :\(begun.function)", line: begun.line)
+        }
       }
       operation.value = meaning.value
       if meaning.isSet, firstLineReadingSet == nil { firstLineReadingSet = line }
@@ -286,6 +291,16 @@ struct EDNPairing {
   }
 }
 
+extension HistoryValue {
+  fileprivate var isFilledCollection: Bool {
+    switch self {
+    case .text, .integer: false
+    case .list(let elements): !elements.isEmpty
+    case .map(let fields): !fields.isEmpty
+    }
+  }
+}
+
 /// Assigns times to client events. Without `:time`, an event's sequence number serves as its time.
 private struct EventClock {
   private(set) var events = 0
@@ -305,6 +320,7 @@ private struct EventClock {
         text: event.time.map { "field :time must be a non-negative integer, not \($0.text)" }
           ?? "field :time is missing, though earlier operations have it")
     }
+    history.hasTimes = false
     if event.time != nil {
       history.warn(
         "ignored :time and used the order of the file, because the first event has no :time that"

@@ -27,6 +27,15 @@ package struct FilePosition: Hashable, Sendable {
 }
 
 extension RecordedHistory {
+  /// Makes reports cite the lines of the operations if the file has no times.
+  package mutating func citeLinesIfUntimed() {
+    guard !hasTimes else { return }
+    for (index, position) in positions.enumerated() {
+      operations[index].lines = .init(
+        first: UInt32(clamping: position.first.line), last: UInt32(clamping: position.last.line))
+    }
+  }
+
   /// Returns the index in `operations` of each operation of `witness`. Identical operations are
   /// interchangeable, so they are matched in the order of the file.
   package func indexes(of witness: Witness) -> [Int?] {

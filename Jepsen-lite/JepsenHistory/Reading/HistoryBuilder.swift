@@ -5,6 +5,7 @@ struct HistoryBuilder {
   var operations: [HistoryOperation] = []
   var positions: [FilePosition] = []
   var skippedEvents = 0
+  var hasTimes = true
   private var names: [ExactText: Int] = [:]
   /// The index in `warnings` of each text.
   private var warningIndexes: [String: Int] = [:]
@@ -60,6 +61,7 @@ struct HistoryBuilder {
     var history = RecordedHistory(format: format, layout: layout, operations: operations)
     history.positions = positions
     history.skippedEvents = skippedEvents
+    history.hasTimes = hasTimes
     history.processNames = processNames
     history.warnings = warnings.map { text, line, count in
       let place = count == 1 ? "line \(line)" : "\(count) times, first on line \(line)"

@@ -58,7 +58,9 @@ extension HistoryValue {
     guard case .list(let steps) = self else { return self }
     return .list(
       steps.map { step in
-        guard case .list(let words) = step, words.first == "r" else { return step }
+        guard case .list(let words) = step, words.first == "r" || words.first == "read" else {
+          return step
+        }
         return .list(Array(words.prefix(2)))
       })
   }

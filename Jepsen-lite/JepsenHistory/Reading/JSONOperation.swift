@@ -34,6 +34,8 @@ struct JSONOperation {
     ("error", .error),
   ].map { (packed($0.0.utf8), $0.1) }
 
+  private static let sequenceName = packed("sequence".utf8)
+
   private static let kinds: [(name: UInt64, kind: HistoryOperation.Kind)] =
     HistoryOperation.Kind.allCases.map { (packed($0.rawValue.utf8), $0) }
 
@@ -45,12 +47,16 @@ struct JSONOperation {
     _ cursor: inout JSONCursor, failedCas: FailedCas, line: Int, _ history: inout HistoryBuilder
   ) throws(JSONError) -> HistoryOperation {
     var object = JSONOperation()
+    var sequenceAt: Int?
     try cursor.object { (cursor) throws(JSONError) in
       let nameAt = cursor.at
       let name = try cursor.packedName()
       try cursor.colon()
       if let field = fields.first(where: { $0.name == name })?.field {
         try object.readField(field, at: nameAt, &cursor, &history)
+      } else if name == sequenceName {
+        sequenceAt = cursor.at
+        try cursor.skipValue()
       } else {
         cursor.at = nameAt
         history.ignore(field: try cursor.name(), line: line)
@@ -58,6 +64,18 @@ struct JSONOperation {
       }
     }
     try cursor.finish("the end of the line")
+    let hasTimes = object.start != nil
+    if let sequenceAt, !hasTimes {
+      var field = cursor
+      field.at = sequenceAt
+      try object.readSequence(&field)
+    } else if sequenceAt != nil {
+      history.ignore(field: "sequence", line: line)
+    }
+    if history.operations.isEmpty { history.hasTimes = hasTimes }
+    guard hasTimes == history.hasTimes || object.start == nil else {
+      throw JSONError(at: nil, text: "only some operations have a time in field \"start_ns\"")
+    }
     if let field = object.unusedField, let kind = object.kind {
       history.warn("ignored the field \"\(field)\", which op \(kind) does not have", line: line)
     }
@@ -66,6 +84,20 @@ struct JSONOperation {
     } catch {
       throw JSONError(at: nil, text: error.text)
     }
+  }
+
+  /// Reads the order of the start and the end, which an operation without times has instead.
+  private mutating func readSequence(_ cursor: inout JSONCursor) throws(JSONError) {
+    let at = cursor.at
+    var places: [UInt64?] = []
+    try cursor.array { (cursor) throws(JSONError) in
+      places.append(try Self.natural(&cursor, "sequence"))
+    }
+    guard places.count == 2, let first = places[0], first <= places[1] ?? .max, end == nil else {
+      throw JSONError(
+        at: at, text: "sequence must be [START, END] in ascending order, and end_ns must be null")
+    }
+    (start, end) = (first, places[1])
   }
 
   /// A field that has a value although it has no meaning for this kind of operation.

@@ -6,14 +6,14 @@ struct JSONRecords {
   private let options: ReadingOptions
   private var history = HistoryBuilder()
   /// `nil` unless the objects are Jepsen's events.
-  private var pairing: EDNPairing?
+  private var pairing: EventReader?
   private var isFirst = true
 
   init(_ options: ReadingOptions) { self.options = options }
 
   /// Reads one object, which must be all that remains in `cursor`.
   mutating func read(_ cursor: inout JSONCursor, line: Int) throws(JSONError) {
-    if isFirst, Self.isEvent(cursor) { pairing = EDNPairing(options) }
+    if isFirst, Self.isEvent(cursor) { pairing = EventReader(options) }
     isFirst = false
     if pairing != nil {
       let pairs = try cursor.pairs()

@@ -73,6 +73,13 @@ package struct RecordedHistory: Sendable {
   package var bytes = 0
   /// Whether the file consists of Jepsen's events.
   package var hasEvents = false
+  /// If false, the starts and ends of the operations only give the order of the events.
+  package var hasTimes = true
+  /// Whether a read was invoked with a collection, and returned something else.
+  package var hasReadArguments = false
+  /// The operations that `ReadingOptions.isIndependent` would yield. Empty if that option is set,
+  /// or if the values are not all `[key value]` pairs.
+  package var independentOperations: [HistoryOperation] = []
   /// Number of skipped nemesis events.
   package var skippedEvents = 0
   /// The names of the processes that have a name in the file, by their assigned numbers.

@@ -133,9 +133,10 @@ struct RegisterExplanation {
   }
 
   private func before(_ one: Int, _ other: Int) -> String {
-    let end = operations[one].endNanoseconds ?? 0
-    return "P\(name(one).dropFirst()) ended (at \(time(end))) before \(name(other)) started "
-      + "(at \(time(operations[other].startNanoseconds)))"
+    let (first, second) = (operations[one], operations[other])
+    let end = first.lines.map { "on line \($0.last)" } ?? "at \(time(first.endNanoseconds ?? 0))"
+    let start = second.lines.map { "on line \($0.first)" } ?? "at \(time(second.startNanoseconds))"
+    return "P\(name(one).dropFirst()) ended (\(end)) before \(name(other)) started (\(start))"
   }
 
   private func name(_ source: Int) -> String {
@@ -187,6 +188,10 @@ struct RegisterExplanation {
   }
 
   private func span(_ operation: HistoryOperation) -> String {
+    if let lines = operation.lines {
+      return lines.first == lines.last
+        ? "on line \(lines.first)" : "on lines \(lines.first) and \(lines.last)"
+    }
     let start = time(operation.startNanoseconds)
     guard let end = operation.endNanoseconds else { return "starting at \(start)" }
     return "between \(start) and \(time(end))"

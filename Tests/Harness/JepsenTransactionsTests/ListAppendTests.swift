@@ -88,7 +88,10 @@ private func graph(_ history: [HistoryOperation]) throws -> DependencyGraph {
   @Test func agreesWithBruteForce() {
     let result = TransactionBench.agreement(.listAppend, histories: 4000)
     #expect(result.passed, "\(result.lines)")
-    let kinds = Anomaly.Kind.allCases.filter { $0 != .garbageValue && $0 != .noSerialOrder }
+    let ofOtherLevels: [Anomaly.Kind] = [.futureRead, .nonadjacent, .noSnapshotOrder]
+    let kinds = Anomaly.Kind.allCases.filter {
+      $0 != .garbageValue && $0 != .noSerialOrder && !ofOtherLevels.contains($0)
+    }
     let names = kinds.map(\.rawValue) + ["passed", "G-single-realtime"]
     for name in names {
       #expect(result.lines.contains { $0.hasPrefix("  \(name):") }, "no history has \(name)")

@@ -134,7 +134,7 @@ import Testing
   }
 
   @Test func modelsAreSeenFromTheOperations() throws {
-    func model(_ history: String) throws -> CheckModel {
+    func model(_ history: String) throws -> CheckModel? {
       try judge(history).model
     }
     #expect(try model(line(0, "append", "1", 0, 1)) == .list)

@@ -97,7 +97,7 @@ import Testing
   @Test(arguments: conventions)
   func followsOtherTools(_ row: (String, String, String, String?)) throws {
     let report = try check(events(row.0), row.1.split(separator: " ").map(String.init))
-    #expect("\(report.model.rawValue) \(report.verdict.status.rawValue)" == row.2)
+    #expect("\(report.model?.rawValue ?? "") \(report.verdict.status.rawValue)" == row.2)
     #expect(row.3.map { report.warnings.first?.contains($0) == true } ?? report.warnings.isEmpty)
   }
 
