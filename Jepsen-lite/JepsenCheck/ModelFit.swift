@@ -113,7 +113,7 @@ extension CheckModel {
         || [.read, .write, .append].contains(kind) && value?.text != nil
     case .bank: [.read, .write, .transfer].contains(kind)
     case .scan: kind == .scan || Self.register.supports(operation)
-    case .ids: kind == .generate
+    case .ids: kind == .generate || kind == .read
     case .locks: [.acquire, .release, .read, .write].contains(kind)
     case .listAppend: operation.microOperations != nil
     case .rwRegister: operation.registerSteps != nil

@@ -51,6 +51,7 @@ import Testing
     ("write 1; read 1; read [1]", "", "register violated"),
     ("read [1]", "--initial=[1]", "register passed"),
     ("read []", "", "list passed"),
+    ("generate 1; read 1", "", "ids passed"),
     ("read nil; add 1", "", "counter passed"),
     ("add 1; read nil", "", "counter violated"),
     ("read nil; add :a", "", "set passed"),
@@ -116,7 +117,7 @@ import Testing
     ("write 1; write 2; read 1", "register"), ("write 1; write 1; read 2; read 1", "register"),
     ("add 2; read 1", "counter"), ("add 2; read :a", "counter"), ("add 2; read []", "set"),
     ("append 1; append 1; read [1]", "list"), (#"put "a"; append "b"; read "a""#, "string"),
-    ("read {0 5 1 5}; transfer {:from 0 :to 1 :amount 2}; read {0 5 1 5}", "bank"),
+    ("read {0 5 1 5}; read {0 5 1 6}", "bank"),
     ("acquire nil; acquire nil", "locks"), ("generate 1; generate 1", "ids"),
     ("append 1; read [1]; append 2; read [1]", "list-append"), ("write 1; read nil", "rw-register"),
   ])
