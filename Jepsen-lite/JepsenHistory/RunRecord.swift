@@ -30,6 +30,10 @@ package struct RunRecord: Sendable {
   /// Verdicts that required the live cluster, and so cannot be recomputed from the history. They
   /// are also in `verdicts`.
   package var liveVerdicts: [Verdict] = []
+  /// The hint totals over time. Empty unless the run tested an ap keyspace.
+  package var hints: [HintTotals] = []
+  /// The set additions of a last-write-wins keyspace, which may lose some and still pass.
+  package var lastWriteWinsAdditions = Guarantees.AdditionCounts()
 
   package init(
     system: String, workload: String, nemeses: [String], seed: UInt64, seconds: Double, rate: Int,
@@ -105,6 +109,19 @@ package struct FaultRecord: Hashable, Sendable {
     self.endNanoseconds = endNanoseconds
     self.proof = proof
     self.tookEffect = tookEffect
+  }
+}
+
+/// The numbers of hints that all nodes had stored and delivered by some time.
+package struct HintTotals: Hashable, Sendable {
+  package var nanoseconds: UInt64
+  package var stored: Int
+  package var delivered: Int
+
+  package init(nanoseconds: UInt64, stored: Int, delivered: Int) {
+    self.nanoseconds = nanoseconds
+    self.stored = stored
+    self.delivered = delivered
   }
 }
 

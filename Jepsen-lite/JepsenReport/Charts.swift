@@ -4,7 +4,7 @@ internal import JepsenHistory
 struct Charts {
   let run: RunRecord
   let analysis: RunAnalysis
-  let axis: TimeAxis
+  var axis: TimeAxis
 
   init(_ run: RunRecord, _ analysis: RunAnalysis) {
     self.run = run
@@ -14,7 +14,7 @@ struct Charts {
       endNanoseconds: UInt64(analysis.slots.count) * analysis.slotNanoseconds)
   }
 
-  private func shade(_ drawing: inout Drawing, top: Double, bottom: Double, isNamed: Bool) {
+  func shade(_ drawing: inout Drawing, top: Double, bottom: Double, isNamed: Bool) {
     var ends: [Double] = []
     for fault in run.faults {
       let (from, to) = (axis.x(fault.startNanoseconds), axis.x(fault.endNanoseconds))

@@ -34,6 +34,16 @@ struct ComparisonCharts {
     }
   }
 
+  /// The set additions that were acknowledged in one time interval.
+  private struct Additions {
+    var acknowledged = 0
+    var lost: [Guarantees.LossCause] = []
+
+    func percent(_ count: Int) -> Double {
+      Double(max(0, count)) * 100 / Double(max(1, acknowledged, lost.count))
+    }
+  }
+
   private let faults: [FaultRecord]
   private let cuts: [NodeCut]
   private let time: TimeAxis
@@ -41,7 +51,7 @@ struct ComparisonCharts {
   /// Indexed by keyspace, then by entry of `ComparisonAnalysis.sides`, then by time interval.
   private var calls: [[[Slot]]] = []
   /// The set additions, indexed by keyspace and then by time interval.
-  private var additions: [[(acknowledged: Int, lost: Int)]] = []
+  private var additions: [[Additions]] = []
 
   init(_ record: ComparisonRecord, _ analysis: ComparisonAnalysis) {
     let run = record.run
@@ -57,7 +67,7 @@ struct ComparisonCharts {
     let periods = FaultPeriods(faults)
     for keyspace in record.keyspaces {
       var sides = analysis.sides.map { _ in [Slot](repeating: Slot(), count: count) }
-      var added = [(acknowledged: Int, lost: Int)](repeating: (0, 0), count: count)
+      var added = [Additions](repeating: Additions(), count: count)
       for operation in run.withEnds(keyspace.history) {
         let node = record.localNode(of: operation)
         let side = analysis.sides.firstIndex { $0.nodes.contains(node) } ?? 0
@@ -74,7 +84,8 @@ struct ComparisonCharts {
         }
       }
       for lost in keyspace.additions.lost {
-        added[slot(lost.write.endNanoseconds ?? lost.write.startNanoseconds)].lost += 1
+        added[slot(lost.write.endNanoseconds ?? lost.write.startNanoseconds)].lost
+          .append(lost.cause(among: faults))
       }
       calls.append(sides)
       additions.append(added)
@@ -93,14 +104,14 @@ struct ComparisonCharts {
 
   /// Draws kept and lost updates as shares, because keyspaces differ in their number of updates.
   func updates(_ keyspace: Int) -> String {
-    let bars = additions[keyspace].map { acknowledged, lost in
-      let all = Double(max(1, acknowledged, lost))
-      return (good: Double(max(0, acknowledged - lost)) / all * 100, bad: Double(lost) / all * 100)
+    let slots = additions[keyspace]
+    var layers = Guarantees.LossCause.allCases.map { cause in
+      Layer(
+        kind: cause.style, name: "lost \(cause.label)",
+        values: slots.map { slot in slot.percent(slot.lost.count { $0 == cause }) })
     }
-    let layers = [
-      Layer(kind: "lost", name: "lost", values: bars.map(\.bad)),
-      Layer(kind: "good", name: "kept", values: bars.map(\.good)),
-    ]
+    let kept = slots.map { $0.percent($0.acknowledged - $0.lost.count) }
+    layers.append(Layer(kind: "good", name: "kept", values: kept))
     return chart(layers, upTo: 100, label: "Kept and lost updates over time", unit: "% of updates")
   }
 

@@ -2,8 +2,12 @@ internal import JepsenHistory
 
 /// Summarizes each keyspace's availability, lost writes, staleness and convergence in sentences.
 struct ComparisonNarrative {
+  static let lastWriteWins = "A keyspace in which the last write wins allows such losses."
+
   let record: ComparisonRecord
   let analysis: ComparisonAnalysis
+  /// False if the clients were not placed at the nodes.
+  var namesSides = true
 
   /// Describes the failure, as in `n3 cut off from n1, n2, for 60 s`.
   var failure: String {
@@ -27,7 +31,7 @@ struct ComparisonNarrative {
       let opening =
         number > 0 || analysis.phases.count == 1
         ? "Clients" : "During the fault\(record.run.faults.count == 1 ? "" : "s"), clients"
-      return "\(opening) at \(side.0.name) \(Self.served(side.1.calls))."
+      return "\(opening) \(namesSides ? "at \(side.0.name) " : "")\(Self.served(side.1.calls))."
     }
   }
 
@@ -43,23 +47,24 @@ struct ComparisonNarrative {
       + (calls.slow > 0 ? ", \(Numbers.grouped(calls.slow)) of them in over \(Numbers.slow)" : "")
   }
 
-  private func loss(_ at: Int) -> String? {
+  func loss(_ at: Int) -> String? {
     let keyspace = record.keyspaces[at]
     let additions = keyspace.additions
     guard additions.acknowledged > 0 else { return nil }
     let all = Numbers.grouped(additions.acknowledged)
     guard !additions.lost.isEmpty else {
-      return "None of \(all) acknowledged set additions was lost."
+      return "None of \(all) acknowledged updates was lost."
     }
-    let lost =
-      "\(Numbers.grouped(additions.lost.count)) of \(all) acknowledged set additions "
-      + (additions.lost.count == 1 ? "was lost" : "were lost")
-    guard keyspace.lastWriteWins else {
-      return lost + ", which violates this keyspace's guarantee."
+    let losses = LossCounts(additions, record.run.faults)
+    let parts = Guarantees.LossCause.allCases.compactMap { cause -> String? in
+      let count = losses[cause]
+      guard count > 0 else {
+        return cause == .fault && !record.run.faults.isEmpty ? "None was lost to the fault." : nil
+      }
+      return "\(Numbers.grouped(count)) \(count == 1 ? "was" : "were") lost \(cause.reason)."
     }
-    let races = additions.lost.count - keyspace.lostWithoutRace
-    return lost + ", because the last write wins. Of these, \(Numbers.grouped(races)) overlapped "
-      + "another addition to the same set."
+    return "The store acknowledged \(all) updates. \(parts.joined(separator: " ")) "
+      + (keyspace.lastWriteWins ? Self.lastWriteWins : "This keyspace must not lose any.")
   }
 
   private func age(_ at: Int) -> String? {

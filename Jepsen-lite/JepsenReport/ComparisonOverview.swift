@@ -26,7 +26,10 @@ struct ComparisonOverview {
 
   /// The availability, indexed by entry of `ComparisonAnalysis.sides`.
   let availability: [Row]
+  /// The updates that were lost to the fault.
   let lost: Row
+  /// The causes of lost updates that have a row. Replica lag has one only if it lost an update.
+  let causes: [Guarantees.LossCause]
   let rows: [Row]
   /// Explains the period and the data of each row.
   let note: String
@@ -37,14 +40,18 @@ struct ComparisonOverview {
         name: "availability at \(side.name)",
         cells: analysis.cells.map { Self.availability($0[analysis.during][at].calls) })
     }
-    lost = Row(
-      name: "acknowledged updates lost",
-      cells: record.keyspaces.map { keyspace in
-        let count = keyspace.additions.lost.count
-        var cell = Self.cell(count, of: keyspace.additions.acknowledged)
-        cell.isMarked = (keyspace.lastWriteWins ? keyspace.lostWithoutRace : count) > 0
-        return cell
-      })
+    let losses = record.keyspaces.map { LossCounts($0.additions, record.run.faults) }
+    func row(of cause: Guarantees.LossCause) -> Row {
+      Row(
+        name: "updates lost \(cause.label)",
+        cells: zip(record.keyspaces, losses).map { keyspace, counts in
+          var cell = Self.cell(counts[cause], of: keyspace.additions.acknowledged)
+          cell.isMarked = counts[cause] > 0 && (cause != .race || !keyspace.lastWriteWins)
+          return cell
+        })
+    }
+    lost = row(of: .fault)
+    causes = losses.contains { $0[.lag] > 0 } ? [.fault, .lag, .race] : [.fault, .race]
     let stale = record.keyspaces.map(\.staleness.versions).map { missed in
       let count = missed.count { $0 > 0 }
       var cell = Self.cell(count, of: missed.count)
@@ -61,8 +68,8 @@ struct ComparisonOverview {
     }
     let latencies = analysis.duringP99.map { Cell(text: $0.map(Numbers.duration) ?? "–") }
     rows =
-      availability + [
-        lost, Row(name: "stale reads", cells: stale),
+      availability + causes.map(row) + [
+        Row(name: "stale reads", cells: stale),
         Row(name: "failed calls", cells: counts(\.failed)),
         Row(name: "slow calls (> \(Numbers.slow))", cells: counts(\.slow)),
         Row(name: "p99 latency", cells: latencies),
@@ -70,13 +77,15 @@ struct ComparisonOverview {
       ]
     let period = analysis.phases.count == 1 ? "the whole run" : "the time under faults"
     note =
-      "A ✗ marks availability below 50 %, updates lost without a race between two calls, and 2 % "
-      + "or more stale reads. Availability is the share of calls that completed, however slowly, "
+      "A ✗ marks availability below 50 %, updates lost other than in a race, and 2 % or more stale "
+      + "reads. An update reads a set and writes it back with one more element. In a race, two "
+      + "updates overlap and the last write erases the other, with or without a fault. "
+      + "A stale read misses an earlier update that was not lost. "
+      + "Availability is the share of calls that completed, however slowly, "
       + "with equal weight for each second of each client. It leaves out completed calls that "
       + "cross the start or the end of a fault, and shows \"blocked\" if the clients mostly waited "
       + "in those. The figures on calls cover \(period). "
-      + "Lost updates and stale reads cover the shared sets in the whole run. A read that misses "
-      + "only lost updates does not count as stale."
+      + "Lost updates and stale reads cover the whole run."
   }
 
   private static func availability(_ calls: ComparisonAnalysis.Availability) -> Cell {

@@ -17,14 +17,8 @@ struct ComparisonPage {
   var html: String {
     let run = record.run
     let title = "CP and AP: \(words.failure)"
-    var page =
-      Page.head(title: title)
-      + "<h1>\(Markup.escaped(title))</h1>\n"
-      + "<p class=\"soft\">"
-      + Markup.escaped(
-        "\(run.system), \(run.nodes) nodes, \(run.clients) clients per keyspace, "
-          + "started \(run.startedAt)")
-      + ". Guarantees of each mode: \(Page.badge(run.status))</p>\n"
+    var page = Page.head(title: title) + "<h1>\(Markup.escaped(title))</h1>\n"
+    page += Opening(record, analysis).html
     let charts = ComparisonCharts(record, analysis)
     page += overviewTable + outcomes(charts) + "<h2>Results by keyspace</h2>\n"
     for (at, keyspace) in record.keyspaces.enumerated() {
@@ -48,14 +42,19 @@ struct ComparisonPage {
         + "\(Numbers.seconds(fault.endNanoseconds)): "
         + "\(Markup.escaped(fault.summary)); \(Markup.escaped(fault.proof))</li>\n"
     }
+    let setup =
+      "\(run.system), \(run.nodes) nodes, \(run.clients) clients per keyspace, "
+      + "started \(run.startedAt)"
     return page + "</ul>\n<h2>To reproduce</h2>\n<pre>\(Markup.escaped(run.command))</pre>\n"
-      + "</body></html>\n"
+      + "<p class=\"soft\">\(Markup.escaped(setup))</p>\n</body></html>\n"
   }
 
   private var overviewTable: String {
     var table = "<div class=\"scroll\"><table class=\"overview\"><tr><td></td>"
     for keyspace in record.keyspaces {
-      table += "<th class=\"n\" scope=\"col\">\(Markup.escaped(keyspace.name))</th>"
+      table +=
+        "<th class=\"n\" scope=\"col\">\(Markup.escaped(keyspace.name))"
+        + "<small>\(Markup.escaped(keyspace.about))</small></th>"
     }
     table += "</tr>\n"
     for row in overview.rows {
@@ -77,8 +76,8 @@ struct ComparisonPage {
       "<span class=\"harm\">\(Markup.escaped(row.name)): \(Self.value(row.cells[at]))</span>"
     }
     var html = "<h2>Failed calls and lost updates over time</h2>\n"
-    html += Page.legend(
-      ComparisonCharts.callLegend + [(kind: "bar lost", name: "update acknowledged, then lost")])
+    let losses = overview.causes.map { (kind: "bar \($0.style)", name: "update lost \($0.label)") }
+    html += Page.legend(ComparisonCharts.callLegend + losses)
     for (at, keyspace) in record.keyspaces.enumerated() {
       let sides = overview.availability.enumerated().map { side, row in
         (caption(row, at), charts.availability(at, side: side))

@@ -37,22 +37,6 @@ package struct ComparedKeyspace: Sendable {
     self.probeRecords = probeRecords
     self.convergenceNanoseconds = convergenceNanoseconds
   }
-
-  /// The number of lost additions that overlapped no other addition to their set. Overlapping
-  /// read-modify-writes can lose an addition without any fault, more often on a slow machine. The
-  /// other losses show that a client did not see an acknowledged write.
-  var lostWithoutRace: Int {
-    let candidates = history.filter {
-      $0.kind == .add && ($0.isCompleted || $0.outcome == .unknown)
-    }
-    let byKey = Dictionary(grouping: candidates, by: \.key)
-    return additions.lost.map(\.write).count { lost in
-      !byKey[lost.key, default: []].contains { other in
-        other.value != lost.value && other.startNanoseconds <= lost.endNanoseconds ?? .max
-          && lost.startNanoseconds <= other.endNanoseconds ?? .max
-      }
-    }
-  }
 }
 
 /// The results of running the same load and the same faults against several keyspaces of one

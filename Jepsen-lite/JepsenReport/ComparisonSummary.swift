@@ -28,6 +28,21 @@ struct ComparisonSummary {
       """
   }
 
+  /// Counts the lost additions that overlapped no other addition to their set, whether or not that
+  /// one survived.
+  private static func lostWithoutOverlap(_ keyspace: ComparedKeyspace) -> Int {
+    let candidates = keyspace.history.filter {
+      $0.kind == .add && ($0.isCompleted || $0.outcome == .unknown)
+    }
+    let byKey = Dictionary(grouping: candidates, by: \.key)
+    return keyspace.additions.lost.map(\.write).count { lost in
+      !byKey[lost.key, default: []].contains { other in
+        other.value != lost.value && other.startNanoseconds <= lost.endNanoseconds ?? .max
+          && lost.startNanoseconds <= other.endNanoseconds ?? .max
+      }
+    }
+  }
+
   private func keyspaceJSON(
     _ at: Int, _ keyspace: ComparedKeyspace, _ analysis: ComparisonAnalysis
   ) -> String {
@@ -51,13 +66,16 @@ struct ComparisonSummary {
         + "\"text\":\(quoted(verdict.text))}"
     }
     let staleness = keyspace.staleness
+    let losses = LossCounts(keyspace.additions, record.run.faults)
     let lost = keyspace.additions.lost.map(\.jsonLine)
     return "{\"name\":\(quoted(keyspace.name)),\"service\":[\(service.joined(separator: ",\n"))],\n"
       + "\"recovery_ns\":[\(analysis.recoveries[at].map(optional).joined(separator: ","))],"
       + "\"during_p99_ns\":\(optional(analysis.duringP99[at])),"
       + "\"convergence_ns\":\(optional(keyspace.convergenceNanoseconds)),"
       + "\"additions\":\(keyspace.additions.acknowledged),"
-      + "\"lost_without_race\":\(keyspace.lostWithoutRace),"
+      + "\"lost_without_race\":\(Self.lostWithoutOverlap(keyspace)),"
+      + "\"lost_to_fault\":\(losses[.fault]),\"lost_to_lag\":\(losses[.lag]),"
+      + "\"lost_in_races\":\(losses[.race]),"
       + "\"set_reads\":\(staleness.versions.count),"
       + "\"stale_set_reads\":\(staleness.versions.count { $0 > 0 }),"
       + "\"oldest_ns\":\(staleness.times.last ?? 0),\n"

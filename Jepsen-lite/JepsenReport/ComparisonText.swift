@@ -11,7 +11,7 @@ struct ComparisonText {
   var text: String {
     let analysis = ComparisonAnalysis(record)
     let words = ComparisonNarrative(record: record, analysis: analysis)
-    var out = TextReport.wrapped("\(words.failure): results by keyspace", by: 0) + "\n"
+    var out = Opening(record, analysis).text + "\n"
     out += overview(analysis) + "\n"
     for (at, keyspace) in record.keyspaces.enumerated() {
       out += TextReport.wrapped("\(keyspace.name) – \(keyspace.about)", by: 0)

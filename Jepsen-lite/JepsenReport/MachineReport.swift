@@ -37,6 +37,8 @@ enum MachineReport {
       "ok":\(total.ok),"unknown":\(total.unknown),"refused":\(total.refused),
       "ops_per_s":\(rate),"p50_ns":\(total.median),"p99_ns":\(total.p99),
       "max_ns":\(total.longest),
+      "hints_stored":\(optional(run.hints.last.map { UInt64($0.stored) })),
+      "hints_delivered":\(optional(run.hints.last.map { UInt64($0.delivered) })),
       "verdicts":[\(verdicts.joined(separator: ",\n"))],
       "faults":[\(faults.joined(separator: ",\n"))],
       "command":\(quoted(run.command))}

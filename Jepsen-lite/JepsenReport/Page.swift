@@ -19,13 +19,12 @@ struct Page {
       ? "\(run.workload): \(run.faults[0].summary)"
       : "\(run.workload) under \(run.nemeses.joined(separator: ", "))"
     var page = Self.head(title: "\(run.status.rawValue): \(title) – \(run.system)")
-    page +=
-      "<h1>\(Markup.escaped(title)) \(Self.badge(run.status))</h1>\n"
-      + "<p class=\"soft\">\(Markup.escaped(subtitle))</p>\n"
-    page += cards
+    let service = SideService(run, network)
+    page += "<h1>\(Markup.escaped(title))</h1>\n" + Opening(run, service).html + service.html
+    page += HintReport(run)?.html(charts) ?? ""
+    page += "<h2>The run</h2>\n<p class=\"soft\">\(Markup.escaped(subtitle))</p>\n" + cards
     page += "<h2>Verdicts</h2>\n" + verdicts
     for verdict in run.verdicts { page += Self.witness(of: verdict, in: run.history) }
-    page += SideService(run, network)?.html ?? ""
     page += "<h2>Operations per second</h2>\n"
     page += Self.legend([
       ("bar ok", "completed"), ("bar unknown", "unknown"), ("bar refused", "refused"),

@@ -12,6 +12,11 @@ package enum Report {
     TextReport(run, network).text
   }
 
+  /// Returns the start of `text`: the verdict, the service on each side, and the hint totals.
+  package static func opening(_ run: RunRecord, network: NetworkView) -> String {
+    TextReport(run, network).opening
+  }
+
   /// Returns one JSON object.
   package static func summaryJSON(_ run: RunRecord) -> String { MachineReport.summaryJSON(run) }
 

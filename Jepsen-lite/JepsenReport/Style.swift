@@ -39,6 +39,9 @@ enum Style {
     .badge.allowed { background: #6b7280; }
     h3 { font-size: 16px; margin: 14px 0 2px; } h3 .soft { font-size: 14px; font-weight: 400; }
     .badge.unknown, .badge.invalid { background: #a86f00; }
+    .opening { background: var(--box); border-radius: 8px; padding: 8px 14px; margin: 10px 0;
+      overflow-wrap: anywhere; }
+    .opening p { margin: 3px 0; } .opening b { font-size: 17px; }
     .cards { display: flex; flex-wrap: wrap; gap: 10px; margin: 16px 0; }
     .card { background: var(--box); border-radius: 8px; padding: 8px 14px; min-width: 120px; }
     .card b { display: block; font-size: 19px; font-weight: 600; }
@@ -57,6 +60,7 @@ enum Style {
     .overview th { color: var(--ink); font-size: 16px; }
     .overview th[scope=row] { font-weight: 400; padding-left: 0; }
     .overview small { display: block; color: var(--soft); font-size: 12px; font-weight: 400; }
+    .overview th[scope=col] { white-space: normal; vertical-align: top; }
     .overview .harm { background: var(--harm); } .harm b { color: var(--harm-ink); }
     .footnote { color: var(--soft); font-size: 13px; }
     .panels { display: grid; grid-template-columns: repeat(3, 1fr); gap: 4px 12px; }
@@ -80,11 +84,14 @@ enum Style {
     .bar { shape-rendering: crispEdges; } .bar.ok { fill: var(--ok); }
     .bar.unknown { fill: url(#unknown); } .bar.refused { fill: url(#refused); }
     .bar.good { fill: var(--calm); } .bar.lost { fill: url(#lost); }
-    .bar.slow { fill: var(--slow); }
+    .bar.slow { fill: var(--slow); } .bar.race { fill: var(--soft); }
+    .bar.lag { fill: url(#unknown); }
     .cut.isolated { fill: url(#refused); } .cut.partial { fill: url(#unknown); }
     .line { fill: none; stroke-width: 1.4; } .line.median { stroke: var(--ok); }
     .line.high { stroke: var(--unknown); stroke-dasharray: 5 2; }
     .line.longest { stroke: var(--refused); stroke-dasharray: 1.5 2; }
+    .line.stored { stroke: var(--unknown); stroke-width: 4; }
+    .line.delivered { stroke: var(--leader); stroke-width: 2; stroke-dasharray: 5 2; }
     .state { rx: 3; } .state.leader { fill: var(--leader); }
     .state.follower, .state.running { fill: var(--follower); }
     .state.paused { fill: var(--paused); } .state.down { fill: var(--down); opacity: 0.55; }

@@ -12,10 +12,16 @@ struct TextReport {
     self.network = network
   }
 
+  var opening: String {
+    Opening(run, SideService(run, network)).text
+      + (HintReport(run).map { Self.wrapped($0.text, by: 2) } ?? "")
+  }
+
   var text: String {
     let analysis = RunAnalysis(run)
     let total = analysis.total
-    var out = "\(run.workload) under \(run.nemeses.joined(separator: ", ")): ".escaped
+    var out = opening + "\n"
+    out += "\(run.workload) under \(run.nemeses.joined(separator: ", ")): ".escaped
     out += run.status.rawValue.uppercased() + "\n"
     out += Self.wrapped(
       "\(run.system), \(run.nodes) nodes, \(run.clients) clients, seed \(run.seed)", by: 2)
@@ -26,7 +32,6 @@ struct TextReport {
         + "\(Numbers.grouped(total.refused)) refused; "
         + "median latency \(Numbers.duration(total.median)), p99 \(Numbers.duration(total.p99))",
       by: 2)
-    if let sides = SideService(run, network) { out += "\n" + Self.wrapped(sides.text, by: 0) }
     for verdict in run.verdicts {
       let heading = "\(verdict.statusLabel.uppercased()): \(verdict.name) (\(verdict.method))"
       out += "\n\(heading.escaped)\n"

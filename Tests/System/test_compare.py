@@ -1,4 +1,4 @@
-"""The figures of `jepsen-lite compare` equal those that are computed here from its histories."""
+"""The figures in the reports of `jepsen-lite` agree with those computed here from its histories."""
 
 import json
 import math
@@ -37,11 +37,12 @@ class Column:
         self.figures = summary["keyspaces"][position]
         self.fault = range(summary["faults"][0]["start_ns"], summary["faults"][0]["end_ns"])
         self.load_end = summary["load_ns"]
-        table = (folder / "report.txt").read_text().split("\n\n")[1].splitlines()[1:]
-        rows = [re.split(r"  +", line) for line in table]
+        opening, table = (folder / "report.txt").read_text().split("\n\n")[:2]
+        self.opening = " ".join(opening.split())
+        rows = [re.split(r"  +", line) for line in table.splitlines()[1:]]
         self.cells = {row[0]: row[1 + position] for row in rows}
         lines = (folder / self.figures["name"] / "history.jsonl").read_text().splitlines()
-        self.calls, self.final, following = [], {}, {}
+        self.calls, self.reads, self.final, following = [], [], {}, {}
         for call in sorted(map(json.loads, lines), key=lambda call: -call["start_ns"]):
             client = call["client"] = call["process"] % (summary["clients"] + 1)
             call["node"] = client % summary["nodes"] + 1
@@ -49,6 +50,8 @@ class Column:
             call["end"] = call.get("end_ns") or following.get(client, self.load_end)
             call["latency"] = call["end"] - call["start_ns"]
             following[client] = call["start_ns"]
+            if call["op"] == "read" and call["done"]:
+                self.reads.append(call)
             if client < summary["clients"]:
                 self.calls.append(call)
             elif call["done"]:
@@ -74,6 +77,33 @@ class Column:
                 seconds[call["client"], second].append(call["done"])
         return statistics.fmean(map(statistics.fmean, seconds.values()))
 
+    def end_of(self, addition):
+        """An addition with an unknown outcome ends with the first read that returns it."""
+        if addition["done"]:
+            return addition["end"]
+        reads = [read for read in self.reads if read["key"] == addition["key"]]
+        return min(read["end"] for read in reads if addition["value"] in (read.get("value") or []))
+
+    def cause(self, lost):
+        survivors = [
+            (call["start_ns"], self.end_of(call))
+            for call in self.calls
+            if call["op"] == "add" and call["key"] == lost["key"]
+            if call["value"] in self.final[call["key"]]
+        ]
+        if any(start <= lost["end"] and lost["start_ns"] <= end for start, end in survivors):
+            return "in_races"
+        erased = min((end for start, end in survivors if start > lost["end"]), default=math.inf)
+        is_exposed = lost["start_ns"] < self.fault.stop and self.fault.start <= erased
+        return "to_fault" if is_exposed else "to_lag"
+
+    def is_named(self, pattern):
+        """Whether the opening has this pattern, with this keyspace among those in its group."""
+        found = re.search(pattern, self.opening)
+        return bool(found) and any(
+            name in found[1] for name in ("every keyspace", f'"{self.figures["name"]}"')
+        )
+
     def shows(self, row, share, is_marked):
         cell = self.cells[row]
         number = 0 if cell == "none" else float(re.sub(r"[^0-9.]", "", cell))
@@ -89,6 +119,7 @@ def latencies(calls):
 
 
 def test_service(column):
+    assert column.opening.startswith("PASSED: ")
     for cell in column.figures["service"]:
         calls = column.during(cell["phase"], cell["nodes"])
         reads = [call["done"] for call in calls if call["op"] == "read"]
@@ -109,11 +140,40 @@ def test_service(column):
         if cell["phase"] == "during":
             side = ", ".join(f"n{node}" for node in cell["nodes"])
             assert column.shows(f"availability at {side}", share, share < 0.5)
+            if not column.is_named(rf"at {side} were [^.]*kept waiting in ([^.]*)"):
+                served = rf"at {side} were served in (.*?)(, and |\.)"
+                assert column.is_named(served) == (share >= 0.95)
+            unserved = rf"at {side} were [^.]*not served in (.*?)(, and |\.)"
+            assert column.is_named(unserved) == (share < 0.05)
     calls = column.during("during")
     assert column.figures["during_p99_ns"] == quantile(latencies(calls), 0.99)
     assert column.cells["failed calls"] == f"{len(calls) - len(latencies(calls)):,}"
     slow = sum(latency > TENTH for latency in latencies(calls))
     assert column.cells["slow calls (> 100 ms)"] == f"{slow:,}"
+
+
+def test_hints(programs):
+    with tempfile.TemporaryDirectory(None, "hints-", CACHE) as folder:
+        flags = ("hinted-handoff", "--rate", 60, "--out", folder)
+        run(programs / "jepsen-lite", "run", *flags, seconds=BUILD_SECONDS)
+        summary, history, text, page = (
+            (Path(folder) / name).read_text()
+            for name in ("summary.json", "history.jsonl", "report.txt", "report.html")
+        )
+    summary = json.loads(summary)
+    stored, fault = summary["hints_stored"], summary["faults"][0]
+    writes = [call for call in map(json.loads, history.splitlines()) if call["op"] != "read"]
+    missed = {
+        call["key"]
+        for call in writes
+        if call["ok"] is True and fault["start_ns"] + SECOND < call["start_ns"]
+        if call["end_ns"] < fault["end_ns"] - 3 * SECOND
+    }
+    # Each key that n3 missed needs a hint, and a write leaves at most one on each other node.
+    assert 0 < len(missed) <= stored <= 2 * len(writes)
+    assert summary["hints_delivered"] == stored
+    assert f"stored {stored:,} hints and delivered {stored:,}," in " ".join(text.split())
+    assert "Hints stored and delivered over time" in page
 
 
 def test_recovery(column):
@@ -170,5 +230,19 @@ def test_sets(column):
     }
     assert {name: column.figures[name] for name in expected} == expected
     assert len(column.figures["lost_additions"]) == len(lost)
-    assert column.shows("acknowledged updates lost", len(lost) / len(acknowledged), unraced > 0)
+    causes = [column.cause(call) for call in lost]
+    for cause, label, reason in (
+        ("to_fault", "to the fault", "to the fault"),
+        ("to_lag", "to replica lag", "because a client read"),
+        ("in_races", "in client races", "because two clients"),
+    ):
+        count, row = causes.count(cause), f"updates lost {label}"
+        assert column.figures[f"lost_{cause}"] == count
+        assert column.is_named(rf"In ([^.]*), updates were lost {reason}") == (count > 0)
+        if count or cause != "to_lag":
+            assert column.shows(row, count / len(acknowledged), count > 0 and cause != "in_races")
+    # Only level one can acknowledge an update that the other side overwrites.
+    assert ("to_fault" in causes) == (column.figures["name"] == "one")
+    if column.figures["name"] == "quorum":
+        assert set(causes) <= {"in_races"}
     assert column.shows("stale reads", stale / len(ages), stale >= 0.02 * len(ages))

@@ -1,15 +1,42 @@
 /// Finds acknowledged writes that were lost, and pairs each with the write it raced with.
 extension Guarantees {
+  /// The reason why an acknowledged addition to a set was lost.
+  ///
+  /// An addition reads the set and writes it back. If these reads and writes are linearizable, only
+  /// a surviving addition that read before a write and wrote after it can erase that write. Every
+  /// loss is then a race, and any other loss shows that a node lacked an acknowledged write.
+  package enum LossCause: Sendable, CaseIterable {
+    /// There was no race, and a fault was active before the next surviving addition ended.
+    case fault
+    /// There was neither a race nor a fault.
+    case lag
+    /// The addition overlapped a surviving addition to its set.
+    case race
+  }
+
   package struct LostWrite: Hashable, Sendable {
     package var write: HistoryOperation
     /// Another write to the same key that was not lost, if one is known. For a set, this is the
     /// acknowledged, surviving add closest in time. Its client presumably had not seen the lost
     /// element and overwrote it.
     package var survivor: HistoryOperation?
+    /// Whether a set addition overlapped a surviving addition to its set.
+    package var isRace = false
+    /// The earliest end of a surviving addition that started later, if there is one.
+    package var overwrittenNanoseconds: UInt64?
 
     package init(write: HistoryOperation, survivor: HistoryOperation?) {
       self.write = write
       self.survivor = survivor
+    }
+
+    package func cause(among faults: [FaultRecord]) -> LossCause {
+      guard !isRace else { return .race }
+      let hasFault = faults.contains {
+        $0.tookEffect && write.startNanoseconds < $0.endNanoseconds
+          && $0.startNanoseconds <= overwrittenNanoseconds ?? .max
+      }
+      return hasFault ? .fault : .lag
     }
 
     /// The lost write and the surviving write as one line of JSON.
@@ -46,12 +73,35 @@ extension Guarantees {
       counts.acknowledged += done.count
       if elements.isEmpty, !done.isEmpty { counts.emptied += 1 }
       let kept = done.filter { $0.value.map(elements.contains) ?? true }
+      guard kept.count < done.count else { continue }
+      let survivors = survivingAdditions(of: key, in: elements)
       for lost in done where !(lost.value.map(elements.contains) ?? true) {
-        counts.lost.append(
-          LostWrite(write: lost, survivor: kept.min { gap($0, lost) < gap($1, lost) }))
+        var found = LostWrite(write: lost, survivor: kept.min { gap($0, lost) < gap($1, lost) })
+        found.isRace = survivors.contains { gap($0, lost) == 0 }
+        found.overwrittenNanoseconds =
+          survivors.filter { $0.startNanoseconds > lost.startNanoseconds }
+          .compactMap(\.endNanoseconds).min()
+        counts.lost.append(found)
       }
     }
     return counts
+  }
+
+  /// Returns the additions of `elements`. One with an unknown outcome ends with the first read that
+  /// returned its element, because it would otherwise overlap all later additions.
+  private func survivingAdditions(
+    of key: KeyHistory, in elements: Set<HistoryValue>
+  ) -> [HistoryOperation] {
+    key.additions.compactMap { source in
+      var addition = history[source]
+      guard let element = addition.value, elements.contains(element) else { return nil }
+      if addition.outcome == .unknown {
+        addition.endNanoseconds =
+          key.reads.filter { history[$0].value?.elements?.contains(element) ?? false }
+          .compactMap { history[$0].endNanoseconds }.min()
+      }
+      return addition
+    }
   }
 
   /// Finds the registers whose final read returned the value of a write that a later acknowledged

@@ -7,14 +7,14 @@ internal import KVCommandLine
 struct ComparisonArguments {
   /// The keyspaces that can be compared, with their column names in the report.
   static let known: [(name: String, keyspace: KVKeyspace, text: String)] = [
-    ("cp", .defaultKeyspace, "a cp keyspace: linearizable"),
-    ("quorum", KVKeyspace("quorum", level: .quorum), "an ap keyspace at level quorum"),
-    ("one", KVKeyspace("one", level: .one), "an ap keyspace at level one; last write wins"),
+    ("cp", .defaultKeyspace, "a leader orders all calls"),
+    ("quorum", KVKeyspace("quorum", level: .quorum), "ap; a majority answers; last write wins"),
+    ("one", KVKeyspace("one", level: .one), "ap; one node answers; last write wins"),
     (
       "siblings", KVKeyspace("siblings", level: .one, keepsSiblings: true),
-      "an ap keyspace at level one; concurrent writes are kept as siblings"
+      "ap; one node answers; conflicting writes are kept"
     ),
-    ("all", KVKeyspace("all", level: .all), "an ap keyspace at level all"),
+    ("all", KVKeyspace("all", level: .all), "ap; all nodes answer; last write wins"),
   ]
 
   /// The load that is applied to each keyspace, in the form of `jepsen-lite run` arguments.

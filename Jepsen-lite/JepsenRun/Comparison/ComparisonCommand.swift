@@ -94,6 +94,7 @@ package enum ComparisonCommand: HarnessCommand {
     ] where !folder.write(name, content) {
       isComplete = false
     }
+    Terminal.printError("")
     Terminal.show(text)
     Terminal.printError(
       isComplete ? "report: \(folder.file("report.html"))" : "the report could not be written")

@@ -1,5 +1,6 @@
 internal import JepsenCluster
 internal import JepsenHistory
+internal import JepsenReport
 package import JepsenSupport
 package import KVCommandLine
 
@@ -174,6 +175,8 @@ package enum RunCommand: HarnessCommand {
     _ record: RunRecord, _ arguments: RunArguments, _ folder: RunFolder
   ) -> HarnessExit {
     let written = RunReports.write(record, arguments, folder)
+    Terminal.printError("")
+    Terminal.show(Report.opening(record, network: RunReports.network(record, arguments)))
     for verdict in record.verdicts {
       Terminal.show(line(verdict, isTerminal: Console.isOutputTerminal))
     }

@@ -94,6 +94,10 @@ struct RunPlan {
     let caller = load.caller(own, arguments.clients, recorder)
     await workload.prepare(caller)
     let stop = StopFlag()
+    let hints = Task { () -> [HintTotals] in
+      guard arguments.mode == .ap, let system = system as? KVSystem else { return [] }
+      return await HintCounter.measure(system, clock)
+    }
     record.faults = await runLoadAndFaults(cluster, connections, recorder, stop)
     record.loadEndNanoseconds = clock.now
     let loadCounts = recorder.counts
@@ -113,8 +117,13 @@ struct RunPlan {
     recorder.flush()
     record.nodeStates = cluster.nodeStates
     let inspections = healed.status == .passed ? await system.inspect(cluster.layout) : []
+    hints.cancel()
+    record.hints = await hints.value
     for client in connections + [own] { await client.close() }
     record.history = recorder.history()
+    if arguments.mode == .ap, !arguments.keepsSiblings {
+      record.lastWriteWinsAdditions = Guarantees(record.history).additions(finalFrom: finalFrom)
+    }
     log("checking \(record.history.count) operations")
     record.verdicts = RunChecker(record.history, finalFrom: finalFrom).verdicts(of: workload.checks)
     record.liveVerdicts = [healed] + copies + inspections.map { Verdict($0) }

@@ -5,8 +5,7 @@ internal import JepsenReport
 enum RunReports {
   /// Returns whether all files were written.
   static func write(_ record: RunRecord, _ arguments: RunArguments, _ folder: RunFolder) -> Bool {
-    let network = NetworkView(
-      cuts: NodeCuts.all(in: record), hasLocalClients: arguments.hasLocalClients)
+    let network = network(record, arguments)
     var stored = record
     stored.command = arguments.command
     var wroteAll = true
@@ -23,6 +22,10 @@ enum RunReports {
     let lost = lostWrites(record)
     if !lost.isEmpty, !folder.write(lostFile, lost) { wroteAll = false }
     return wroteAll
+  }
+
+  static func network(_ record: RunRecord, _ arguments: RunArguments) -> NetworkView {
+    NetworkView(cuts: NodeCuts.all(in: record), hasLocalClients: arguments.hasLocalClients)
   }
 
   static let lostFile = "lost.jsonl"

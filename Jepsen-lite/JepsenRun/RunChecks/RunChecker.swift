@@ -104,7 +104,9 @@ struct RunChecker {
     var explanation = [
       "\(first.write.summary) was acknowledged but is missing from the final read."
     ]
-    if let survivor = first.survivor {
+    if !first.isRace {
+      explanation.append("No surviving addition overlapped it, so it was not lost in a race.")
+    } else if let survivor = first.survivor {
       explanation.append("That addition probably raced with \(survivor.summary), which survived.")
     }
     verdict.witness = Witness(

@@ -7,21 +7,28 @@ import Testing
 @Suite struct ComparisonOverviewTests {
   private var record = SampleComparison.make()
 
-  @Test func theTextOpensWithTheTable() {
+  @Test func theTextOpensWithTheVerdictTheSidesAndTheTable() {
     #expect(
       Report.text(record).hasPrefix(
         """
-        n3 cut off, for 10 s: results by keyspace
+        PASSED: Each keyspace kept its own guarantees.
+          Fault: n3 cut off, for 10 s.
+          Clients at n1, n2 were served in every keyspace.
+          Clients at n3 were served in the keyspaces "one" and "siblings", and not
+          served in the keyspace "cp".
+          In the keyspace "one", updates were lost to the fault. A keyspace in which the
+          last write wins allows such losses.
 
-                                           cp         one    siblings
-        availability at n1, n2        100.0 %     100.0 %     100.0 %
-        availability at n3            ✗ 0.0 %     100.0 %     100.0 %
-        acknowledged updates lost        none    ✗ 11.1 %        none
-        stale reads                      none    ✗ 25.0 %        none
-        failed calls                      100           0           0
-        slow calls (> 100 ms)               0           0           0
-        p99 latency                    2.0 ms      2.0 ms      2.0 ms
-        time to converge               400 ms      400 ms      400 ms
+                                              cp         one    siblings
+        availability at n1, n2           100.0 %     100.0 %     100.0 %
+        availability at n3               ✗ 0.0 %     100.0 %     100.0 %
+        updates lost to the fault           none    ✗ 11.1 %        none
+        updates lost in client races        none        none        none
+        stale reads                         none    ✗ 25.0 %        none
+        failed calls                         100           0           0
+        slow calls (> 100 ms)                  0           0           0
+        p99 latency                       2.0 ms      2.0 ms      2.0 ms
+        time to converge                  400 ms      400 ms      400 ms
 
         """))
   }
@@ -30,6 +37,7 @@ import Testing
     let page = Report.html(record)
     let opening = page[..<(try #require(page.range(of: "<h2>"))).lowerBound]
     #expect(opening.contains("<b>✗ 11.1 %</b><small>50 of 450</small>"))
+    #expect(opening.contains("</h1>\n<div class=\"opening\"><p><span class=\"badge passed\">"))
     #expect(opening.ranges(of: "<b>✗").count == 3)
     let body = page[(try #require(page.range(of: "<body>"))).upperBound...]
     #expect(XMLText(String(body).replacing("</body></html>", with: "")).problem == nil)
@@ -42,7 +50,7 @@ import Testing
     record.keyspaces[0].convergenceNanoseconds = nil
     record.keyspaces[1].additions.acknowledged = 1_000_000
     let overview = ComparisonOverview(record, ComparisonAnalysis(record))
-    #expect(overview.rows.map(\.cells[0].text) == Array(repeating: "–", count: 7) + ["timed out"])
+    #expect(overview.rows.map(\.cells[0].text) == Array(repeating: "–", count: 8) + ["timed out"])
     #expect(overview.lost.cells[1].text == "< 0.1 %")
     record.run.faults = []
     record.run.loadEndNanoseconds = 0
@@ -55,11 +63,37 @@ import Testing
       record.keyspaces[1].history[at].endNanoseconds! += 500_000_000
       if at % 7 == 0 { record.keyspaces[1].history[at].outcome = .refused("overloaded") }
     }
+    for at in 0..<50 { record.keyspaces[1].additions.lost[at].isRace = true }
     record.keyspaces[1].staleness.versions = Array(repeating: 0, count: 99) + [1]
     let rows = ComparisonOverview(record, ComparisonAnalysis(record)).rows
-    #expect(rows.allSatisfy { !$0.cells[1].isMarked && $0.cells[1].text != "none" })
+    #expect(rows.allSatisfy { !$0.cells[1].isMarked })
+    #expect(rows.filter { $0.cells[1].text == "none" }.map(\.name) == ["updates lost to the fault"])
+    #expect(Report.text(record).contains("  No update was lost to the fault. In the keyspace"))
     record.keyspaces[1].lastWriteWins = false
-    #expect(ComparisonOverview(record, ComparisonAnalysis(record)).lost.cells[1].isMarked)
+    #expect(ComparisonOverview(record, ComparisonAnalysis(record)).rows[3].cells[1].isMarked)
+  }
+
+  @Test mutating func eachCauseOfLostUpdatesHasItsRowItsBarsAndItsField() {
+    for at in 0..<9 { record.keyspaces[1].additions.lost[at].isRace = true }
+    // The last second of losses now follows the fault.
+    record.run.faults = [SampleComparison.fault(10, 19)]
+    let rows = ComparisonOverview(record, ComparisonAnalysis(record)).rows[2...4]
+    #expect(
+      rows.map { "\($0.name): \($0.cells[1].markedText)" } == [
+        "updates lost to the fault: ✗ 8.0 %", "updates lost to replica lag: ✗ 1.1 %",
+        "updates lost in client races: 2.0 %",
+      ])
+    let chart = ComparisonCharts(record, ComparisonAnalysis(record)).updates(1)
+    #expect(["lost", "lag", "race"].map { chart.ranges(of: "bar \($0)").count } == [8, 1, 2])
+    let fields = #""lost_without_race":50,"lost_to_fault":36,"lost_to_lag":5,"lost_in_races":9"#
+    #expect(Report.summaryJSON(record).contains(fields))
+  }
+
+  @Test mutating func aSideWithSomeFailedCallsIsNotCalledServed() {
+    for at in record.keyspaces[2].history.indices where at % 5 == 0 {
+      record.keyspaces[2].history[at].outcome = .refused("overloaded")
+    }
+    #expect(Report.html(record).contains("served only in part in the keyspace &quot;siblings"))
   }
 
   @Test mutating func chartsMarkIsolatedNodesAndShowNoLeaderThatIsAbsent() {

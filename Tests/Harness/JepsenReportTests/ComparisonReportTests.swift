@@ -120,9 +120,9 @@ import Testing
       words.sentences(0).joined(separator: " "), words.sentences(1).joined(separator: " ")
     )
     #expect(cp.contains("Clients at n3 were not served: 333 of 333 calls failed."))
-    #expect(cp.contains("None of 1,400 acknowledged set additions was lost"))
+    #expect(cp.contains("None of 1,400 acknowledged updates was lost"))
     #expect(one.contains("Clients at n3 completed 333 of 333 calls."))
-    #expect(one.contains("7 of 1,400 acknowledged set additions were lost"))
+    #expect(one.contains("acknowledged 1,400 updates. 7 were lost to the fault."))
     #expect(one.contains("400 ms after the last fault"))
   }
 

@@ -26,6 +26,40 @@ import Testing
     #expect(lost.write.value == "b" && lost.survivor?.value == "c")
   }
 
+  /// Returns the causes of the losses, with a fault from 100 to 200.
+  private func causes(_ history: [HistoryOperation], kept: [String]) -> [Guarantees.LossCause] {
+    let fault = FaultRecord(
+      nemesis: "cut", summary: "", nodes: [], startNanoseconds: 100, endNanoseconds: 200, proof: "",
+      tookEffect: true)
+    return Guarantees(history + [read(kept, 1000)]).additions(finalFrom: 1000).lost
+      .map { $0.cause(among: [fault]) }
+  }
+
+  @Test(arguments: [0, 120, 300] as [UInt64])
+  func anOverlapWithASurvivorIsARaceWithOrWithoutAFault(start: UInt64) {
+    let history = [add("a", start, start + 10), add("b", start + 10, start + 20)]
+    #expect(causes(history, kept: ["a"]) == [.race] && causes(history, kept: ["b"]) == [.race])
+  }
+
+  @Test func anOverlapOfTwoLostAdditionsExplainsNeitherLoss() {
+    let history = [add("a", 110, 120), add("b", 115, 125), add("c", 150, 160)]
+    #expect(causes(history, kept: ["c"]) == [.fault, .fault])
+  }
+
+  @Test(arguments: [(10, 30, false), (80, 110, true), (190, 250, true), (210, 250, false)])
+  func aFaultCountsFromTheAdditionUntilItIsOverwritten(lost: Int, next: Int, isFault: Bool) {
+    let (lost, next) = (UInt64(lost), UInt64(next))
+    let history = [add("a", lost, lost + 5), add("b", next, next + 5), add("c", 500, 505)]
+    #expect(causes(history, kept: ["b", "c"]) == [isFault ? .fault : .lag])
+  }
+
+  @Test func aSurvivorWithAnUnknownOutcomeRacesUntilItIsRead() {
+    var open = add("a", 0, 0)
+    (open.outcome, open.endNanoseconds) = (.unknown, nil)
+    let history = [open, add("b", 10, 20), read(["a"], 50), add("c", 110, 120)]
+    #expect(causes(history, kept: ["a"]) == [.race, .fault])
+  }
+
   @Test func whatIsNotAcknowledgedOrNotReadIsNotLost() {
     var open = add("a", 0, 10)
     open.outcome = .unknown

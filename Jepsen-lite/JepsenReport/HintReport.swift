@@ -1,0 +1,67 @@
+internal import JepsenHistory
+
+/// Describes and plots the hints of a run.
+struct HintReport {
+  private let run: RunRecord
+  private let last: HintTotals
+
+  /// Returns `nil` if no hint was seen.
+  init?(_ run: RunRecord) {
+    guard let last = run.hints.last, last.stored > 0 else { return nil }
+    self.run = run
+    self.last = last
+  }
+
+  /// The nodes discard the hints for a replica that is removed, which looks like a delivery.
+  private var delivered: String {
+    run.faults.contains(where: \.changesMembers) ? "delivered or discarded" : "delivered"
+  }
+
+  var text: String {
+    let left = last.stored - last.delivered
+    return "A hint marks an update that another node missed and will get later. The nodes stored "
+      + "\(Numbers.grouped(last.stored)) hint\(last.stored == 1 ? "" : "s") and \(delivered) "
+      + Numbers.grouped(last.delivered)
+      + (left > 0
+        ? ", which left \(Numbers.grouped(left)) pending."
+        : ", the last at \(Numbers.seconds(last.nanoseconds)).")
+  }
+
+  func html(_ charts: Charts) -> String {
+    "<h2>Hints stored and delivered</h2>\n<p>\(text)</p>\n"
+      + Page.legend([("line stored", "stored so far"), ("line delivered", "\(delivered) so far")])
+      + chart(charts)
+  }
+
+  private func chart(_ charts: Charts) -> String {
+    let (top, bottom) = (20.0, 158.0)
+    var charts = charts
+    // Delivery may continue after the load has ended.
+    let end = max(charts.axis.endNanoseconds, last.nanoseconds + last.nanoseconds / 50)
+    let time = TimeAxis(startNanoseconds: 0, endNanoseconds: end)
+    charts.axis = time
+    var drawing = Drawing(height: 180, label: "Hints stored and delivered over time")
+    let values = ValueAxis(
+      upTo: Double(max(4, last.stored)), steps: 4, top: top, bottom: bottom)
+    charts.shade(&drawing, top: top, bottom: bottom, isNamed: true)
+    time.draw(in: &drawing, top: top, bottom: bottom)
+    values.draw(in: &drawing, along: time, title: "hints")
+    for (kind, count) in [("stored", \HintTotals.stored), ("delivered", \HintTotals.delivered)] {
+      var points = [(x: time.left, y: bottom)]
+      for totals in run.hints {
+        let (x, y) = (
+          time.x(totals.nanoseconds).rounded(), values.y(Double(totals[keyPath: count]))
+        )
+        let previous = points[points.count - 1]
+        // A long run gets at most one step per unit of width.
+        if x == previous.x {
+          points[points.count - 1].y = y
+        } else if y != previous.y {
+          points += [(x, previous.y), (x, y)]
+        }
+      }
+      drawing.path(points + [(time.right, points[points.count - 1].y)], kind: "line \(kind)")
+    }
+    return drawing.svg
+  }
+}
