@@ -65,7 +65,10 @@ extension ClientCore {
   ) -> Bool {
     let group: Int
     switch calls[slot].work {
-    case .mutate(let key, _), .get(let key): group = routes.group(of: key, in: keyspace)
+    case .mutate(let key, _): group = routes.group(of: key, in: keyspace)
+    case .get(let key):
+      if let node = calls[slot].options.onlyNode { return resolve(slot, to: node, now, &outputs) }
+      group = routes.group(of: key, in: keyspace)
     case .gets(let keys, _): group = routes.group(of: keys[0], in: keyspace)
     case .page(_, let partition): group = partition + 1
     case .redis where calls[slot].options.plannedKeyspace ?? keyspace.id != keyspace.id:

@@ -108,6 +108,8 @@ package struct CallOptions: Sendable {
   package var afterGroup: GroupID?
   /// For stale reads, the maximum time by which the replica may lag.
   package var maximumAge: TimeAmount?
+  /// Sends a get only to this node. At level `stale` or `one`, it returns that replica's record.
+  package var onlyNode: NodeID?
   /// Whether reads in cp keyspaces also return uncommitted values, which unfinished sagas have
   /// written to the records that they have locked.
   package var includesPending = false

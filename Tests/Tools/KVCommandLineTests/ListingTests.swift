@@ -248,6 +248,9 @@ import Testing
   @Test func theRingAndItsLeaders() {
     let ring = RingListing(status(joining), listsPartitions: false).text(width: 80)
     #expect(ring.contains("    0\nn1  LLLL\nn2  oooo\nn3  o-oo\nn4  .+..\n"))
+    let outage = RingListing(status(map(), down: 3), listsPartitions: false)
+    #expect(outage.text(width: 80).contains("n2  oooo\nn3  oooo down\n"))
+    #expect(outage.json().line.contains(#""down":[3]"#))
     #expect(
       LeaderListing(status(map())).text(width: 80).contains("n1      5          5  meta 0 1 2 3"))
     #expect(

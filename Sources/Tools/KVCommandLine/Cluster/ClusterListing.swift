@@ -22,6 +22,11 @@ extension [NodeID] {
   /// The nodes as a list such as `n1, n2`, or `-` if the array is empty.
   package var listed: String { isEmpty ? "-" : map { "\($0)" }.joined(separator: ", ") }
   package var json: JSON { .array(map(\.json)) }
+
+  /// The nodes as a list such as `n1, n2 (down)`.
+  package func listed(marking down: [NodeID]) -> String {
+    map { down.contains($0) ? "\($0) (down)" : "\($0)" }.joined(separator: ", ")
+  }
 }
 
 extension NodeID {

@@ -56,6 +56,9 @@ package struct ClusterStatus: Sendable {
   /// The members that did not respond.
   package var unresponsive: [NodeID] { rows.filter { $0.report == nil }.map(\.node.node) }
 
+  /// The members that did not respond at all, not even with a denial.
+  package var down: [NodeID] { rows.filter { $0.report == nil && !$0.isDenied }.map(\.node.node) }
+
   /// The actual voters of the moving groups, as reported by their leaders. The map cannot tell
   /// whether a move has changed the voters yet.
   ///

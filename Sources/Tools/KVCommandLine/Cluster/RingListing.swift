@@ -12,11 +12,13 @@ package struct RingListing: ClusterListing {
 
   private let status: ClusterStatus
   private let leaders: [NodeID?]
+  private let down: [NodeID]
   private let listsPartitions: Bool
 
   package init(_ status: ClusterStatus, listsPartitions: Bool) {
     self.status = status
     leaders = status.leaders
+    down = status.down
     self.listsPartitions = listsPartitions
   }
 
@@ -34,6 +36,7 @@ package struct RingListing: ClusterListing {
   private var nodeTable: String {
     var table = Table([
       .left("ID"), .elastic("ZONE"), .right("HOLDS"), .right("LEADS"), .right("BYTES"),
+      .left("STATE"),
     ])
     for member in map.members {
       let held = groups.filter {
@@ -43,6 +46,7 @@ package struct RingListing: ClusterListing {
         "\(member.node)", member.zone.isEmpty ? "-" : member.zone, "\(held.count)",
         "\(groups.count { leader($0) == member.node })",
         Measure.short(bytes: held.reduce(0) { $0 + status.bytes(of: $1) }),
+        down.contains(member.node) ? "down" : "up",
       ])
     }
     return table.text()
@@ -64,7 +68,8 @@ package struct RingListing: ClusterListing {
         let cells = marks.map {
           String(groups[$0...].prefix(Self.labelInterval).map { symbol(member, $0) })
         }
-        text += padded("\(member.node)", margin) + cells.joined(separator: " ") + "\n"
+        let note = down.contains(member.node) ? " down" : ""
+        text += padded("\(member.node)", margin) + cells.joined(separator: " ") + note + "\n"
       }
       text += "\n"
     }
@@ -87,8 +92,8 @@ package struct RingListing: ClusterListing {
     ])
     for group in groups {
       table.add([
-        group.label, set(group).nodes.listed, leader(group).map { "\($0)" } ?? "-",
-        Measure.short(bytes: status.bytes(of: group)),
+        group.label, set(group).nodes.listed(marking: down),
+        leader(group).map { "\($0)" } ?? "-", Measure.short(bytes: status.bytes(of: group)),
         (set(group).move?.voters ?? []).map(\.node).listed,
       ])
     }
@@ -102,6 +107,7 @@ package struct RingListing: ClusterListing {
           "partition": group.partitionJSON, "replicas": set(group).nodes.json,
           "leader": leader(group)?.json ?? .null, "bytes": .unsigned(status.bytes(of: group)),
           "moving_to": set(group).move?.voters.map(\.node).json ?? .null,
+          "down": set(group).nodes.filter(down.contains).json,
         ])
       })
   }

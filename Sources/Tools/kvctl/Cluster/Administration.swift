@@ -50,11 +50,16 @@ struct Administration {
   ///
   /// The node that returns the map may not have applied a recent change yet. If a member reports a
   /// later epoch, the map is fetched again until it has reached that epoch. Throws if that takes
-  /// longer than `--timeout`.
-  func status() async throws -> ClusterStatus {
+  /// longer than `--timeout`. With `allowsDenial`, a user who may not read the reports gets rows
+  /// without them instead of an error.
+  func status(allowsDenial: Bool = false) async throws -> ClusterStatus {
     var view = try await context.client.map(try context.options())
     let options = try ClusterCommands.statusOptions(context)
-    let rows = try await ClusterStatus.permittedRows(view, context.client, options)
+    func fetchRows(_ view: ClusterView) async throws -> [ClusterStatus.Row] {
+      if allowsDenial { return await ClusterStatus.rows(view, context.client, options) }
+      return try await ClusterStatus.permittedRows(view, context.client, options)
+    }
+    let rows = try await fetchRows(view)
     let newest = rows.compactMap { $0.report?.epoch }.max() ?? view.map.epoch
     guard view.map.epoch < newest else { return ClusterStatus(view: view, rows: rows) }
     let end = ContinuousClock.now + context.timeout
@@ -68,8 +73,7 @@ struct Administration {
       try await Task.sleep(for: .milliseconds(20))
       view = try await context.client.map(try context.options())
     }
-    return ClusterStatus(
-      view: view, rows: try await ClusterStatus.permittedRows(view, context.client, options))
+    return ClusterStatus(view: view, rows: try await fetchRows(view))
   }
 
   /// Returns the status for a decision that depends on which nodes are up. If a node seems to be

@@ -124,7 +124,9 @@ enum MoveCommands {
     ],
     notes: [
       "Partitions are equal ranges of the hash ring, numbered in order. Use 'kvctl where' to find"
-        + " the partition of a key."
+        + " the partition of a key.",
+      "A node is marked as down if it does not respond within 1.5 s. It keeps its replicas. In JSON"
+        + " output, \"down\" lists a partition's replicas that are down.",
     ]
   ) { context in
     let cluster = Administration(context)

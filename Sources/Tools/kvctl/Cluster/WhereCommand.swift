@@ -15,13 +15,16 @@ enum WhereCommand {
     positionals: [Positional("KEY", "key to locate")], flags: [Kvctl.keyspaceFlag, Kvctl.hexFlag],
     notes: [
       "A key maps to the same nodes in every keyspace that is not pinned. The 'cp' and 'ap' lines"
-        + " show which nodes serve it in each mode. They differ only while its partition is moving."
+        + " show which nodes serve it in each mode. They differ only while its partition is moving.",
+      "A replica is marked as down if its node does not respond within 1.5 s. To see what each"
+        + " replica stores, run 'kvctl get KEY --replicas'.",
     ]
   ) { context in
     let key = try context.bytes(context.positional(0) ?? "", "the key")
     if key.isEmpty { throw UsageError("the key is empty; a key must have 1 to 4,096 bytes") }
     let name = try context.options().keyspace
-    let (map, leaders) = try await placement(context)
+    let status = try await Administration(context).status(allowsDenial: true)
+    let map = status.view.map
     // The placement of a key does not depend on the default keyspace, which may have been dropped.
     let mode = map.keyspace(named: name)?.mode
     if mode == nil, context.settings.isExplicit("keyspace") {
@@ -31,7 +34,7 @@ enum WhereCommand {
     let partition = pinned ?? Ring.partition(of: key, partitions: map.partitions)
     let group = Int(GroupID(partition: partition).rawValue)
     let set = map.replicaSets[group]
-    let leader = mode != .ap ? leaders[group] : nil
+    let leader = mode != .ap ? leader(of: group, status) : nil
     let digits = String(Ring.token(of: key).rawValue, radix: 16)
     let token = String(repeating: "0", count: 16 - digits.count) + digits
     if context.form == .json {
@@ -41,12 +44,13 @@ enum WhereCommand {
         "replicas": set.nodes.json, "leader": leader?.json ?? .null,
         "moving_to": set.move?.voters.map(\.node).json ?? .null,
         "stage": MovesListing.stage(of: set).map { .text($0) } ?? .null,
-        "pinned": .bool(pinned != nil),
+        "pinned": .bool(pinned != nil), "down": set.nodes.filter(status.down.contains).json,
       ])
       Console.out(json.line + "\n")
       return .ok
     }
-    var lines = ["partition \(partition.rawValue)", "replicas  \(set.nodes.listed)"]
+    var lines = ["partition \(partition.rawValue)"]
+    lines.append("replicas  \(set.nodes.listed(marking: status.down))")
     if mode != .ap { lines.append("leader    \(leader.map { "\($0)" } ?? "unknown")") }
     lines.append("cp        \(cp(set))")
     lines +=
@@ -57,16 +61,12 @@ enum WhereCommand {
     return .ok
   }
 
-  /// Queries all nodes, because each node knows only the leaders of its own groups. A user who may
-  /// not do that gets the leaders that one node knows.
-  private static func placement(_ context: Context) async throws -> (ClusterMap, [NodeID?]) {
-    let view = try await context.client.map(try context.options())
-    do {
-      let status = try await Administration(context).status()
-      return (status.view.map, status.leaders)
-    } catch let error as KVError where error.kind == .permissionDenied {
-      return (view.map, view.leaders.map { $0.rawValue == 0 ? nil : $0 })
-    }
+  /// Each node knows only the leaders of its own groups. A user who may not ask all nodes for their
+  /// status gets the leader that came with the cluster map, unless that node is down.
+  private static func leader(of group: Int, _ status: ClusterStatus) -> NodeID? {
+    if status.rows.contains(where: { $0.report != nil }) { return status.leaders[group] }
+    let known = status.view.leaders[group]
+    return known.rawValue == 0 || status.down.contains(known) ? nil : known
   }
 
   private static func cp(_ set: ReplicaSet) -> String {

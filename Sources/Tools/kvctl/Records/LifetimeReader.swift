@@ -26,10 +26,7 @@ struct LifetimeReader: Sendable {
     guard !options.includesPending, options.keyspace != KeyspaceDescriptor.sagas.name else {
       return nil
     }
-    var map = try await client.map(options).map
-    for _ in 0..<ClientSettings.mapRefetches where map.keyspace(named: options.keyspace) == nil {
-      map = try await client.map(options).map
-    }
+    let map = try await client.mapWithKeyspace(options)
     guard let found = map.keyspace(named: options.keyspace), found.mode == .cp,
       map.version >= .second
     else { return nil }
@@ -84,5 +81,17 @@ struct LifetimeReader: Sendable {
       return Found(records: shown, receipts: receipts)
     case let outcome: throw KVError(outcome)
     }
+  }
+}
+
+extension Client {
+  /// Fetches the cluster map. Repeats that a few times if the map lacks the keyspace of `options`,
+  /// because a node's map may lag.
+  func mapWithKeyspace(_ options: CallOptions) async throws(KVError) -> ClusterMap {
+    var found = try await map(options).map
+    for _ in 0..<ClientSettings.mapRefetches where found.keyspace(named: options.keyspace) == nil {
+      found = try await map(options).map
+    }
+    return found
   }
 }

@@ -18,6 +18,7 @@ enum ReadCommands {
       ("kvctl get greeting --consistency stale", "read from any replica; the value may be old"),
       ("kvctl get greeting --meta -o json", "include the version, node and term"),
       ("kvctl get cart -k carts --context", "also print the token for 'put --context'"),
+      ("kvctl get greeting --replicas", "show the version and value on each replica"),
     ],
     positionals: [Positional("KEY", repeats: true, "keys to read")],
     flags: [
@@ -30,6 +31,7 @@ enum ReadCommands {
         "context", isSetting: false,
         "also print a context token. Pass the token to 'put --context' to replace the values that"
           + " were read. Needs a single key in an ap keyspace that keeps siblings"),
+      ReplicaRecords.flag,
     ] + Kvctl.readFlags + [Kvctl.pendingFlag, Kvctl.sessionFlag, Kvctl.hexFlag, Kvctl.metaFlag],
     notes: [
       "Exits with 3 if a key does not exist.",
@@ -39,10 +41,11 @@ enum ReadCommands {
       "If a value has a time to live, --meta prints its expiry time.",
       "For a Redis collection, the text formats print its type, such as (Redis hash). Read its"
         + " elements through the Redis port.",
-    ]
+    ] + ReplicaRecords.notes
   ) { context in
     var keys: [Bytes] = []
     for typed in context.settings.positionals { keys.append(try context.bytes(typed, "the key")) }
+    if context.settings.isOn("replicas") { return try await ReplicaRecords.show(keys, context) }
     if context.isRaw, keys.count > 1 { throw UsageError("--raw requires a single key") }
     if let revision = try context.revision(excluding: ["context", "pending"]) {
       return try await getAtRevision(keys, revision, context)

@@ -79,7 +79,7 @@ struct ShownRecord: Sendable {
     collection == nil ? value : context.described(value)
   }
 
-  private var versionText: String {
+  var versionText: String {
     if case .text(let text) = version { text } else { version.line }
   }
 
