@@ -160,16 +160,9 @@ extension ClientCore {
     switch call.route {
     case .group(let group) where answered > 0:
       let others = list.isEmpty ? "" : "; \(list)"
-      let isRead =
-        switch call.work {
-        case .verify, .backup: false
-        default: !call.work.isMutation
-        }
-      let advice =
-        isRead
-        ? "; retry, or read with --consistency stale"
-        // If the outcome is unknown, `fail` appends the advice instead.
-        : call.attempts.uncertain == 0 ? "; retry when more nodes are up" : ""
+      // If the outcome of a write is unknown, `fail` appends the advice instead.
+      let isUnknown = call.work.isMutation && call.attempts.uncertain > 0
+      let advice = isUnknown ? "" : "; \(call.staleReadAdvice ?? "retry when more nodes are up")"
       message =
         "no quorum for \(name(ofGroup: group)) (\(answered) of \(candidates.count) replicas"
         + " responded\(others))\(advice)"
@@ -226,6 +219,7 @@ extension ClientCore {
 
   /// Returns the remedy for a failed call, based on the state of its candidate nodes.
   private func advice(for call: Call) -> String {
+    if call.lastFailure?.reason == .noQuorum, let advice = call.staleReadAdvice { return advice }
     // A node responded, and its error message already explains the problem.
     if call.lastFailure != nil { return "retry" }
     switch call.state {

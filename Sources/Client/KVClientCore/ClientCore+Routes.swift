@@ -160,7 +160,7 @@ extension ClientCore {
     }
     calls[slot].keyspace = keyspace.id
     calls[slot].mode = keyspace.mode
-    guard var problem = calls[slot].problemWithMode() else { return keyspace }
+    guard var problem = calls[slot].problem(in: keyspace) else { return keyspace }
     // The caller may have forgotten to name a keyspace, so explain how to select one.
     if keyspace.name == "default" {
       problem +=

@@ -5,15 +5,14 @@ internal import KVWire
 enum APRefusals {
   /// Too few replicas are reachable for the consistency level, or too few responded to a read in
   /// time. `state` describes which replicas are reachable.
-  static func tooFewReplicas(_ partition: PartitionID, _ state: String, _ level: Consistency)
-    -> Failure
-  {
-    // If level `all` cannot be met, `quorum` may still be available.
-    let weaker = level == .all ? "quorum or one" : "one"
+  static func tooFewReplicas(
+    _ partition: PartitionID, _ state: String, _ level: Consistency, hasQuorum: Bool
+  ) -> Failure {
+    let weaker = level == .all && hasQuorum ? "quorum" : "one"
     return Failure(
       .unavailable, .noQuorum, notStarted: true,
       "not enough replicas of partition \(partition.rawValue) for level \(level.name) (\(state)): "
-        + "nothing was changed; retry, or use level \(weaker) (kvctl: --consistency)",
+        + "nothing was changed; retry, or use level \(weaker) (kvctl: --consistency \(weaker))",
       retryAfter: .milliseconds(200))
   }
 

@@ -118,7 +118,8 @@ struct APReplica: Sendable {
     guard isRead && set.needed(request.level) == 1 || set.isReachable(request.level, status.peers)
     else {
       let state = status.peers.describe(set.replicas, own: status.node, now: shared.now.instant)
-      return APRefusals.tooFewReplicas(partition, state, request.level)
+      return APRefusals.tooFewReplicas(
+        partition, state, request.level, hasQuorum: set.isReachable(.quorum, status.peers))
     }
     return WriteReadiness.observeClientClock(of: request, in: set, using: &shared, given: status)
   }

@@ -136,7 +136,8 @@ enum Kvctl {
       let hasAfter = command?.spec.flags.contains { $0.name == "after" } ?? false
       let isRead = hasAfter && command?.name != TransactionCommand.command.name
       let prefix = error.outcome == .unknown && !isRead ? "outcome unknown: " : ""
-      Console.reportError("kvctl", "\(prefix)\(error.message.escaped)")
+      let message = command.map { Levels.fitting(error.message, to: $0.spec) } ?? error.message
+      Console.reportError("kvctl", "\(prefix)\(message.escaped)")
       return ExitCode(error)
     } catch {
       Console.reportError("kvctl", "\(error)".escaped)

@@ -27,10 +27,10 @@ import Testing
     Case(
       keyspace: "carts",
       operation: .mutate(key: "k", .put(value: "v", condition: .ifAbsent)),
-      advice: "do not support conditional put: read the key and put with the context"),
+      advice: "do not support conditional put: put without a condition, or use a cp keyspace"),
     Case(
       keyspace: "carts", operation: .mutate(key: "k", .delete(condition: .ifVersion(LogIndex(3)))),
-      advice: "do not support conditional delete: read the key and delete with the context"),
+      advice: "do not support conditional delete: delete without a condition"),
     Case(
       keyspace: "carts", operation: .mutate(key: "k", .add(delta: 1)),
       advice:

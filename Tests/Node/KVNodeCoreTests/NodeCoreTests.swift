@@ -70,7 +70,7 @@ import Testing
     #expect(failure.reason == .noQuorum)
     #expect(failure.notStarted)
     #expect(failure.message.contains("1 of 3 replicas reachable"))
-    #expect(failure.message.contains("--consistency stale"))
+    #expect(failure.message.hasSuffix("retry when more nodes are up"))
     guard
       case .read(.record(let record), let receipt)? = try cluster.ask(
         survivor, cluster.get("a", .stale))
@@ -116,7 +116,7 @@ import Testing
     #expect(unknown.message.contains("has an unknown age"))
     // No limit would do.
     #expect(unknown.message.contains("omit --max-age"))
-    #expect(!unknown.message.contains("raise or omit --max-age"))
+    #expect(!unknown.message.contains("raise --max-age"))
   }
 
   @Test func aWipedDiskUnderAnOldIdIsRefusedWithAdvice() throws {

@@ -29,7 +29,7 @@ extension KeyMutation.Delete {
   var needsConsensus: Bool { !condition.isAlways }
 
   var adviceWithoutConsensus: String {
-    "read the key and delete with the context that the read returns"
+    "delete without a condition"
   }
 
   func effect(on current: Record?, at index: LogIndex) -> MutationEffect {

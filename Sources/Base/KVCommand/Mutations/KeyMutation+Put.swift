@@ -35,7 +35,7 @@ extension KeyMutation.Put {
   var needsConsensus: Bool { !condition.isAlways }
 
   var adviceWithoutConsensus: String {
-    "read the key and put with the context that the read returns"
+    "put without a condition"
   }
 
   func effect(on current: Record?, at index: LogIndex) -> MutationEffect {

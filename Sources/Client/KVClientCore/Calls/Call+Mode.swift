@@ -5,11 +5,14 @@ internal import KVWire
 extension Call {
   /// An error message if the call or its options are invalid in the keyspace's mode, or `nil`
   /// otherwise. Most of the messages suggest an alternative.
-  mutating func problemWithMode() -> String? {
+  mutating func problem(in keyspace: KeyspaceDescriptor) -> String? {
     if mode == .ap, case .mutate(_, let mutation) = work,
       let problem = mutation.problemWithoutConsensus
     {
-      return problem
+      guard keyspace.apSettings.conflict == .siblings, [.put, .delete].contains(mutation.kind)
+      else { return problem }
+      return problem + "; to supersede only the values that you have read, pass the context of that"
+        + " read (in kvctl, the token from 'kvctl get --context')"
     }
     if let problem = problemWithTransaction { return problem }
     if let problem = options.consistency?.problem(in: mode, isWrite: work.isMutation) {
@@ -17,6 +20,17 @@ extension Call {
     }
     if mode == .cp, case .repair = work { return RepairCommand.cpKeyspaceMessage }
     return mode == .ap ? problemWithAPOptions : problemWithCPOptions
+  }
+
+  /// The advice for a read that failed without a quorum, or `nil` if a stale read is no option.
+  var staleReadAdvice: String? {
+    guard mode == .cp, keyspace != .sagas, options.consistency != .stale, options.after == nil
+    else { return nil }
+    switch work {
+    case .get, .gets, .page, .readTransaction, .history(_, writes: false):
+      return "retry, or read with --consistency stale"
+    default: return nil
+    }
   }
 
   private var problemWithTransaction: String? {
@@ -48,13 +62,13 @@ extension Call {
       if options.timeToLive == .zero { return "the time to live must be greater than 0" }
     }
     guard options.consistency == .session else { return nil }
-    if options.session == nil {
-      return "a read at level session needs a session token; pass one (in kvctl, --session"
-        + " FILE) or use another level"
-    }
     if case .scan = work {
       return "an ap keyspace does not support scans at level session, because a session token"
         + " tracks individual keys; use quorum, one or all"
+    }
+    if options.session == nil {
+      return "a read at level session needs a session token; pass one (in kvctl, --session"
+        + " FILE) or use another level"
     }
     return nil
   }

@@ -267,7 +267,13 @@ struct APReads: Sendable {
     of partition: PartitionID, in set: QuorumSet, peers: PeerTable, now: Instant,
     counting usage: inout ResourceUsage
   ) -> (actions: [ReplicaAction], failures: [(Requester, Failure)]) {
-    var state: String { peers.describe(set.replicas, own: set.own.node, now: now) }
+    let currentEpoch = quorumEpoch
+    func failure(of quorum: ReadQuorum, _ level: Consistency) -> Failure {
+      guard quorum.epoch == currentEpoch else { return APRefusals.notStarted(partition) }
+      let state = peers.describe(set.replicas, own: set.own.node, now: now)
+      return APRefusals.tooFewReplicas(
+        partition, state, level, hasQuorum: set.isReachable(.quorum, peers))
+    }
     var questions: [(APMessage.Body, ReplicaID)] = []
     var actions: [ReplicaAction] = []
     var failures: [(Requester, Failure)] = []
@@ -280,12 +286,12 @@ struct APReads: Sendable {
       if now >= read.request.deadline || read.quorum.epoch != quorumEpoch {
         keys.remove(number)
         usage.heldReadBytes.release(read.heldBytes)
-        let failure = self.failure(read.quorum.epoch, partition, state, read.request.level)
+        let error = failure(of: read.quorum, read.request.level)
         switch read.caller {
-        case .client(let caller): failures.append((caller, failure))
+        case .client(let caller): failures.append((caller, error))
         case .part(let group, _):
           if let caller = remove(group: group, counting: &usage) {
-            failures.append((caller, failure))
+            failures.append((caller, error))
           }
         }
       } else if read.waitsForOthers, now - read.quorum.startedAt > ReadOperation.hedgeDelay {
@@ -305,8 +311,7 @@ struct APReads: Sendable {
       if now >= scan.request.deadline || scan.quorum.epoch != quorumEpoch {
         scans.remove(number)
         usage.heldReadBytes.release(scan.heldBytes)
-        failures.append(
-          (scan.caller, failure(scan.quorum.epoch, partition, state, scan.request.level)))
+        failures.append((scan.caller, failure(of: scan.quorum, scan.request.level)))
       } else if scan.responders.contains(set.own),
         now - scan.quorum.startedAt > ReadOperation.hedgeDelay
       {
@@ -317,12 +322,5 @@ struct APReads: Sendable {
       }
     }
     return (actions + questions.map { .send($0, to: $1) }, failures)
-  }
-
-  private func failure(
-    _ quorumEpoch: Epoch, _ partition: PartitionID, _ state: String, _ level: Consistency
-  ) -> Failure {
-    quorumEpoch == self.quorumEpoch
-      ? APRefusals.tooFewReplicas(partition, state, level) : APRefusals.notStarted(partition)
   }
 }

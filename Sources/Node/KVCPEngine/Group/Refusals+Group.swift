@@ -44,7 +44,7 @@ extension Refusals {
     }
     return Failure(
       .unavailable, .noQuorum, notStarted: true,
-      "no quorum for \(name) (\(reachable)): retry, or read with --consistency stale",
+      "no quorum for \(name) (\(reachable)): retry when more nodes are up",
       retryAfter: .milliseconds(200))
   }
 
@@ -97,9 +97,10 @@ extension Refusals {
     let reason =
       age.map {
         "the data on node \(node.rawValue) may be \($0) old, but the maximum age is \(limit); "
-          + "raise or omit --max-age"
+          + "raise --max-age, or omit it and use --consistency stale"
       } ?? "the data on node \(node.rawValue) has an unknown age, because the node has not heard "
-      + "from a leader since it started; omit --max-age, or retry once there is a leader"
+      + "from a leader since it started; omit --max-age and use --consistency stale, or retry once "
+      + "there is a leader"
     return Failure(.unavailable, .tooOld, notStarted: true, "replica is too stale: \(reason)")
   }
 

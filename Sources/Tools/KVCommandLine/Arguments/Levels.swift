@@ -14,6 +14,17 @@ package enum Levels {
     levels.map { (name: $0.name, value: $0) }
   }
 
+  /// Removes from an error message the advice to use a level that `command` does not accept. The
+  /// client and the nodes give that advice without knowing which command has made the request.
+  package static func fitting(_ message: String, to command: CommandSpec) -> String {
+    let accepted = command.flags.first { $0.name == "consistency" }?.choices ?? []
+    return reads.map(\.name).filter { !accepted.contains($0) }.reduce(message) { text, level in
+      let flag = "--consistency \(level)"
+      return text.replacing(", or read with \(flag)", with: "")
+        .replacing(", or use level \(level) (kvctl: \(flag))", with: "")
+    }
+  }
+
   /// Describes the guarantees and costs of `level` in a keyspace of `mode`, as a heading and five
   /// lines. Returns a single line if the mode does not support the level.
   package static func explanation(_ level: Consistency, _ mode: KeyspaceMode) -> [String] {

@@ -70,8 +70,9 @@ enum MemberChanges {
     let cluster = Administration(context)
     let (node, status) = (try cluster.node(), try await changeableStatus(cluster))
     let commands = cluster.removing(node, status)
-    if context.settings.isOn("lost") { try refuse(objectionIfRunning(node, status), context) }
+    // The plan comes first, because `--force` does not override its errors.
     let plan = try Administration.plan(commands, status)
+    if context.settings.isOn("lost") { try refuse(objectionIfRunning(node, status), context) }
     try refuse(plan.objection, context)
     for command in commands { try await cluster.change(command) }
     let next =
@@ -102,8 +103,9 @@ enum MemberChanges {
     let cluster = Administration(context)
     let (node, status) = (try cluster.node(), try await changeableStatus(cluster))
     let command = Administration.declaringDiskLost(of: node, status)
+    let plan = try Administration.plan([command], status)
     try refuse(objectionIfRunning(node, status), context)
-    try refuse(try Administration.plan([command], status).objection, context)
+    try refuse(plan.objection, context)
     try await cluster.change(command)
     return cluster.done(
       "The disk of node \(node.rawValue) is declared lost. Start the node with --id"
