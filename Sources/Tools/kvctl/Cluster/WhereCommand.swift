@@ -15,7 +15,8 @@ enum WhereCommand {
     positionals: [Positional("KEY", "key to locate")], flags: [Kvctl.keyspaceFlag, Kvctl.hexFlag],
     notes: [
       "A key maps to the same nodes in every keyspace that is not pinned. The 'cp' and 'ap' lines"
-        + " show which nodes serve it in each mode. They differ only while its partition is moving.",
+        + " show which nodes serve it in each mode. They differ only while its partition is"
+        + " moving.",
       "A replica is marked as down if its node does not respond within 1.5 s. To see what each"
         + " replica stores, run 'kvctl get KEY --replicas'.",
     ]
