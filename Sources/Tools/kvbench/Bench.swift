@@ -108,7 +108,8 @@ enum Bench {
         Console.out("kvbench \(ToolVersion.current)\n")
         return .ok
       }
-      let parsed = try spec.parse(arguments.first == "help" ? ["--help"] : arguments)
+      let joined = CommandSpec.joiningLists(in: arguments, flags: spec.flags)
+      let parsed = try spec.parse(arguments.first == "help" ? ["--help"] : joined)
       if parsed.helpRequested {
         if arguments.first == "help" {
           IgnoredInput.report(extra: arguments.dropFirst(), after: "kvbench help")

@@ -11,7 +11,13 @@ struct Invocation {
   private var alternative: String?
 
   var warning: String? {
-    alternative.map {
+    if arguments.contains(where: { $0.hasSuffix(",") }),
+      CommandSpec.joiningLists(in: arguments, flags: Kvctl.commonFlags) != arguments
+    {
+      return "warning: the word after the last comma of --endpoints is read as an argument of"
+        + " 'kvctl \(command.name)'; if it is an address, write the list without spaces"
+    }
+    return alternative.map {
       "warning: the command line is ambiguous and runs 'kvctl \(command.name)'; to run"
         + " 'kvctl \($0)', put the command before its flags"
     }
@@ -58,6 +64,15 @@ struct Invocation {
     Kvctl.commands.filter { command in arguments.contains { $0 == command.words[0] } }
       .compactMap { Invocation($0, in: arguments, flags: flags($0)) }
       .sorted { $0.command.words.count > $1.command.words.count }
+  }
+
+  /// Joins the address lists that the shell has split. A line that is valid as it stands keeps its
+  /// meaning, because a key such as `user:42` looks like an address.
+  static func joiningLists(in arguments: [String]) -> [String] {
+    guard arguments.contains(where: { $0.hasSuffix(",") || $0.hasPrefix(",") }),
+      Invocation(arguments)?.isValid != true
+    else { return arguments }
+    return CommandSpec.joiningLists(in: arguments, flags: valueFlags)
   }
 
   /// Returns the words of a command line whose command is not known.

@@ -124,6 +124,7 @@ enum Kvctl {
     + " so. Read the key before you run the command again, or the write may be applied twice."
 
   static func run(_ arguments: [String]) async -> ExitCode {
+    let arguments = Invocation.joiningLists(in: arguments)
     do {
       return try await dispatch(arguments)
     } catch let error as UsageError {

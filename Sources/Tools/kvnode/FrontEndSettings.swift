@@ -51,7 +51,7 @@ struct FrontEndSettings {
       throw settings.invalidValue(
         "redis-keyspace", "1 to 61 ASCII letters, digits, '-', '_' or '.'")
     }
-    etcd = try settings.texts("etcd").filter { !$0.isEmpty }.map(Self.etcdPort)
+    etcd = try settings.texts("etcd").map(Self.etcdPort)
     guard etcd.count <= EtcdURL.limits.count else {
       throw UsageError("--etcd has \(etcd.count) addresses; the limit is \(EtcdURL.limits.count)")
     }

@@ -16,14 +16,17 @@ struct JoinCluster: Sendable {
   /// How long to wait for the cluster to assign the node a replica of the meta group.
   private static let joinTimeout = Duration.seconds(30)
 
-  /// The `HOST:PORT` of any node of the cluster.
-  let contact: String
+  /// The `HOST:PORT` of one or more nodes of the cluster.
+  let contacts: [String]
   let member: MemberRecord
   /// The `ID=HOST:PORT` entries of `--peer-address`, which override the addresses in the cluster
   /// map.
   let overrides: [String]
   /// The token from `--token-file`, which takes precedence over the node's certificate.
   let token: AccessToken?
+
+  /// The contacts as they appear in messages.
+  var contact: String { contacts.joined(separator: ", ") }
 
   /// Joins the cluster and fills in the node's initial configuration. Blocks until the join has
   /// succeeded, failed or timed out.
@@ -65,7 +68,7 @@ struct JoinCluster: Sendable {
   /// group replica.
   private func map(as security: Client.Security) async -> Result<ClusterMap, Problem> {
     let client: Client
-    do { client = try Client(endpoints: overrides + [contact], security: security) } catch {
+    do { client = try Client(endpoints: overrides + contacts, security: security) } catch {
       return .failure(Problem(description: error.message))
     }
     let found = await map(client)

@@ -10,13 +10,14 @@ enum NodeFlags {
     Flag("id", value: "N", "this node's id, 1 to 65535"),
     Flag(
       "peers", value: "ID=HOST:PORT,…",
-      "all nodes of the new cluster, including this one; must be the same on every node. If"
-        + " neither --peers nor --join is given, the node creates a single-node cluster. Once the"
-        + " cluster exists, the node reads only its own address from this list"),
+      "all nodes of the new cluster, including this one; must be the same on every node. In a"
+        + " list without IDs, they count by position from 1. If neither --peers nor --join is"
+        + " given, the node creates a single-node cluster. Once the cluster exists, the node reads"
+        + " only its own address from this list"),
     Flag(
-      "join", value: "HOST:PORT",
-      "join an existing cluster through any of its nodes; --peers is not needed. Ignored once this"
-        + " node has joined"),
+      "join", value: "HOST:PORT,…",
+      "join an existing cluster through one or more of its nodes; --peers is not needed. Ignored"
+        + " once this node has joined"),
     Flag(
       "peer-address", value: "ID=HOST:PORT,…",
       "addresses at which this node reaches other nodes, such as through a proxy; overrides --peers"
@@ -106,7 +107,7 @@ enum NodeFlags {
       ("kvnode --id 1", "a single-node cluster on 127.0.0.1:7401"),
       (
         "kvnode --id 1 --peers 1=127.0.0.1:7401,2=127.0.0.1:7402,3=127.0.0.1:7403",
-        "the first of three nodes; start the others with --id 2 and --id 3"
+        "the first of three nodes; it waits until --id 2 and --id 3 have started too"
       ),
       (
         "kvnode --id 4 --join 127.0.0.1:7401",

@@ -12,6 +12,7 @@ enum NodeMain {
   private static let allFlags = commands.flatMap(\.flags)
 
   static func run(_ arguments: [String]) -> Never {
+    let arguments = CommandSpec.joiningLists(in: arguments, flags: allFlags)
     do throws(UsageError) {
       // Flags may precede the command.
       var rest = arguments

@@ -46,7 +46,7 @@ enum NodeSettings {
     node.holdsUpgrade = settings.isOn("upgrade-hold")
     let workers = checked { try settings.integer("workers", in: 1...WorkerLayout.limit) }
     node.workers = WorkerLayout(count: workers ?? 1)
-    node.peerAddresses = checked { try peerAddresses(settings, id: id) } ?? []
+    node.peerAddresses = checked { try peerAddresses(settings, peers ?? [], id: id) } ?? []
     // Without `--peers`, advertise no address, because other nodes may not be able to reach the
     // listen address. They can never reach a wildcard address.
     if settings.texts("peers").isEmpty || MemberRecord.isWildcard(node.address) {
@@ -88,7 +88,7 @@ enum NodeSettings {
     if settings.isExplicit("partitions") { configuration.givenPartitions = node.partitions }
     if settings.isExplicit("replication") { configuration.givenReplication = node.replication }
     if settings.isExplicit("mode") { configuration.givenMode = node.defaultMode }
-    configuration.isJoinGiven = checked { try contact(settings) } != nil
+    configuration.isJoinGiven = checked { try contacts(settings) } != nil
     guard problems.isEmpty else {
       let heading = problems.count > 1 ? ["\(problems.count) settings are invalid:"] : []
       throw UsageError((heading + problems.map(\.escaped)).joined(separator: "\n  "))
@@ -96,20 +96,27 @@ enum NodeSettings {
     return configuration
   }
 
-  /// Returns the address of `--join`. An empty variable or config line counts as absent, so that
+  /// Returns the addresses of `--join`. An empty variable or config line counts as absent, so that
   /// one template can serve both the first nodes and later ones.
-  private static func contact(_ settings: Settings) throws(UsageError) -> String? {
+  private static func contacts(_ settings: Settings) throws(UsageError) -> [String]? {
     guard let text = settings.text("join"),
       !text.isEmpty || settings.setting("join").origin == .flag
     else { return nil }
-    return try address(text, "--join: '\(text)'")
+    let items = settings.texts("join")
+    guard items.count <= ClientLimits.endpoints else {
+      throw UsageError("--join lists \(items.count) nodes; the limit is \(ClientLimits.endpoints)")
+    }
+    // IDs are accepted so that the value of `--peers` works, but any node can serve the request.
+    return try (items.isEmpty ? [""] : items).map { item throws(UsageError) in
+      try address(Endpoint.nodeEntry(item)?.value ?? item, "--join: '\(item)'")
+    }
   }
 
   /// Returns the cluster to join, or `nil` if `--join` is absent or the node has already joined.
   static func join(
     _ settings: Settings, _ configuration: ServerConfiguration
   ) throws(UsageError) -> JoinCluster? {
-    guard let contact = try contact(settings) else { return nil }
+    guard let contacts = try contacts(settings) else { return nil }
     guard !DataDirectory.hasJoined(configuration.dataDirectory) else { return nil }
     let id = configuration.node.node
     let own = configuration.node.members.first { $0.node == id }
@@ -128,7 +135,7 @@ enum NodeSettings {
           + " specify this node's address with --peers \(id.rawValue)=HOST:PORT")
     }
     return JoinCluster(
-      contact: contact,
+      contacts: contacts,
       member: member,
       overrides: configuration.node.peerAddresses.map { "\($0.node.rawValue)=\($0.address)" },
       token: try SecurityFlags.token(settings, [:]))
@@ -227,6 +234,9 @@ enum NodeSettings {
       members = [.init(node: NodeID(id), address: listen)]
     }
     if members.count == 1, members[0].zone.isEmpty { members[0].zone = settings.text("zone") ?? "" }
+    if !peers.isEmpty, NodeList.isPositional(settings, "peers") {
+      try checkPosition(of: id, listen, in: peers)
+    }
     guard let own = members.firstIndex(where: { $0.node.rawValue == id }) else {
       throw UsageError("--peers does not list this node (\(id)): add \(id)=HOST:PORT")
     }
@@ -238,6 +248,18 @@ enum NodeSettings {
           + "same --zones")
     }
     return members
+  }
+
+  /// Checks that a `--peers` without IDs has this node at the position of its ID.
+  private static func checkPosition(
+    of id: UInt32, _ listen: String, in peers: [(id: UInt32, text: String)]
+  ) throws(UsageError) {
+    let rule = "IDs count by position from 1, unless every entry is written as ID=HOST:PORT"
+    guard id <= peers.count else {
+      throw UsageError("--peers ends at node \(peers.count), but this is node \(id): \(rule)")
+    }
+    guard let other = peers.first(where: { $0.text == listen && $0.id != id }) else { return }
+    throw UsageError("--peers gives \(listen) to node \(other.id), but this is node \(id): \(rule)")
   }
 
   private static func checkZones(_ zones: [UInt32], _ peers: [UInt32]) throws(UsageError) {
@@ -266,10 +288,20 @@ enum NodeSettings {
   }
 
   private static func peerAddresses(
-    _ settings: Settings, id: UInt32?
+    _ settings: Settings, _ peers: [(id: UInt32, text: String)], id: UInt32?
   ) throws(UsageError) -> [(node: NodeID, address: String)] {
+    var given = try addresses(settings, "peer-address", example: "2=127.0.0.1:9402")
+    if NodeList.isPositional(settings, "peer-address") {
+      // A shorter list probably omits this node, which would shift the IDs of the later ones.
+      guard given.count >= max(2, peers.map(\.id).max() ?? 0, id ?? 0) else {
+        throw UsageError(
+          "--peer-address has no IDs and too few entries: list every node in the order of their "
+            + "IDs, including this one, or write ID=HOST:PORT")
+      }
+      given.removeAll { $0.id == id }
+    }
     var overrides: [(node: NodeID, address: String)] = []
-    for (node, address) in try addresses(settings, "peer-address", example: "2=127.0.0.1:9402") {
+    for (node, address) in given {
       guard node != id else {
         throw UsageError(
           "--peer-address lists this node (\(node)), but it applies only to other nodes: use "
@@ -292,7 +324,10 @@ enum NodeSettings {
   }
 
   static func address(_ text: String, _ subject: String) throws(UsageError) -> String {
-    do { return try Endpoint.address(text) } catch { throw UsageError("\(subject) \(error)") }
+    do { return try Endpoint.address(text) } catch {
+      let problem = text.contains(",") ? "is a list: write one HOST:PORT" : "\(error)"
+      throw UsageError("\(subject) \(problem)")
+    }
   }
 
   private static func check(zone: String, _ what: String) throws(UsageError) {
@@ -301,15 +336,12 @@ enum NodeSettings {
       "\(what) is \(zone.utf8.count) bytes long; the limit is \(Limits.addressBytes)")
   }
 
-  /// Parses a list such as `1=a,2=b`. Each ID may appear only once.
+  /// Parses a `NodeList` in which each ID may appear only once.
   private static func pairs(
     _ settings: Settings, _ name: String, form: String
   ) throws(UsageError) -> [(id: UInt32, text: String)] {
     var found: [(id: UInt32, text: String)] = []
-    for item in settings.texts(name) {
-      guard let (node, text) = Endpoint.nodeEntry(item) else {
-        throw UsageError("--\(name): '\(item)' is not \(form), with an ID from 1 to 65535")
-      }
+    for (node, text) in try NodeList.entries(settings, name, form: form) {
       let id = node.rawValue
       guard !found.contains(where: { $0.id == id }) else {
         throw UsageError("--\(name) lists node \(id) twice")

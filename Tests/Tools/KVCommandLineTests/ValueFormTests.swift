@@ -48,6 +48,7 @@ import Testing
     #expect(try Endpoint(validating: " db:7401\r") == Endpoint(address: "db:7401"))
     #expect(
       try Endpoint(validating: "2 = [::1]:9") == Endpoint(node: NodeID(2), address: "[::1]:9"))
+    #expect(try Endpoint(validating: "n2=n2:9") == Endpoint(node: NodeID(2), address: "n2:9"))
     let reasons = [
       "http://db:7401": "URL", "db:0": "port 0", "db:70000": "1 to 65535", "[::1]": "no port",
       "::1:7401": "brackets", "[db:7401": "bracket", "a:1 b:2": "space", "0=db:1": "ID from 1",

@@ -169,6 +169,38 @@ import Testing
     #expect(try node(three + ["--zones", "1=a,2=b,3=b"]).members.map(\.zone) == ["a", "b", "b"])
   }
 
+  @Test(arguments: [
+    "a:1,[::1]:2,c:3", "a:1, [::1]:2, c:3, ", "n1=a:1, n2=[::1]:2, n3=c:3",
+    "3=c:3,n2=[::1]:2,1=a:1",
+  ])
+  func addressListsMayOmitOrPrefixTheirIDs(_ list: String) throws {
+    let found = try server(["--id", "2", "--peers", list, "--zones", "x, y, z", "--join", list])
+    #expect(found.listen == "[::1]:2" && found.isJoinGiven)
+    let members = found.node.members.map { "\($0.node) \($0.address) \($0.zone)" }
+    #expect(members == ["n1 a:1 x", "n2 [::1]:2 y", "n3 c:3 z"])
+  }
+
+  @Test func aPeerAddressListWithoutIDsSkipsThisNode() throws {
+    let overrides = try node(["--id", "2", "--peer-address", "p:1,p:2,p:3"]).peerAddresses
+    #expect(overrides.map { "\($0.node) \($0.address)" } == ["n1 p:1", "n3 p:3"])
+  }
+
+  @Test(arguments: [
+    ("--id 1 --peers 1=a:1,b:2", "Give an ID to every entry or to none"),
+    ("--id 4 --peers a:1,b:2", "--peers ends at node 2, but this is node 4"),
+    ("--id 2 --peers a:1,b:2 --listen a:1", "--peers gives a:1 to node 1, but this is node 2"),
+    ("--id 1 --peers a:1,b:2,c:3 --peer-address p:2,p:3", "too few entries"),
+    ("--id 1 --peers n0=a:1", "an ID from 1 to 65535"),
+    ("--id 1 --peers a:1,b", "the address 'b' of node 2 has no port"),
+    ("--id 1 --join a:1,b", "--join: 'b' has no port"), ("--id 1 --join ,", "has no port"),
+    ("--id 1 --listen a:1,b:2", "is a list"),
+    ("--id 1 --zones east, west", "write the list of --zones without spaces, or quote it"),
+  ])
+  func anAmbiguousListIsRefused(_ line: String, _ expected: String) throws {
+    let text = try refusal(line.split(separator: " ").map(String.init))
+    #expect(text.contains(expected), "\(text)")
+  }
+
   /// timeout(1) signals its child, and then the group that the child is in.
   @Test func aSignalThatIsRepeatedAtOnceIsOne() {
     var requests = StopRequests()

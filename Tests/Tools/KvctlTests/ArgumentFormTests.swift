@@ -35,6 +35,22 @@ import Testing
     #expect(output.hasPrefix("{") && output.contains("tea"), "\(output)")
   }
 
+  @Test func aListThatTheShellHasSplitIsJoined() async throws {
+    let output = try await run(
+      """
+      e=$KVCTL_ENDPOINTS; unset KVCTL_ENDPOINTS KVBENCH_ENDPOINTS
+      kvctl --endpoints $e, $e put user:42 tea
+      kvctl get --endpoints=$e , $e, $e user:42
+      kvbench --endpoints $e, db:0 2>&1 | grep -o "endpoint 'db:0'"
+      """)
+    #expect(output == "OK\ntea\nendpoint 'db:0'\n")
+  }
+
+  @Test func aKeyAfterATrailingCommaStaysAKey() async throws {
+    let output = try await run("kvctl put --endpoints $KVCTL_ENDPOINTS, a:1 tea; kvctl get a:1")
+    #expect(output.contains("last comma of --endpoints") && output.hasSuffix("OK\ntea\n"))
+  }
+
   @Test func oneConfigFileServesAllCommands() async throws {
     func explain(_ line: String) async throws -> String {
       try await run("kvctl explain consistency ONE --config <(echo '\(line)') >/dev/null; echo $?")

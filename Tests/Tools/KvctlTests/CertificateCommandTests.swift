@@ -30,9 +30,16 @@ import Testing
     #expect(try run("kvctl certs drop-old-ca d").contains("Dropped the CA"))
   }
 
+  @Test func onlyANewDirectoryTakesNodesWithoutIDs() throws {
+    let created = try run("kvctl certs init d --nodes a:7401, b:7401")
+    #expect(created.contains("node-2.key to node 2"))
+    #expect(try run("kvctl certs add-node d --nodes c --replace", exits: 2).contains("has no IDs"))
+  }
+
   @Test func invalidArgumentsCreateNothing() throws {
-    for flags in ["", "--nodes a", "--nodes 0=a", "--nodes 1=0.0.0.0", "--nodes 1=a --valid-for 0"]
-    {
+    for flags in [
+      "", "--nodes 1=a,b", "--nodes 0=a", "--nodes 1=0.0.0.0", "--nodes 1=a --valid-for 0",
+    ] {
       try run("kvctl certs init d \(flags)", exits: 2)
     }
     try run("kvctl certs add-user d alice", exits: 3)

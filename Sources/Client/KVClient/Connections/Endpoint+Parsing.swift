@@ -17,10 +17,13 @@ extension Endpoint {
     self.init(node: entry?.node, address: try Self.address(entry?.value ?? text))
   }
 
-  /// Splits `id=value`. Returns `nil` if the ID is not in 1…65535 or the value is empty.
+  /// Splits `1=value` or `n1=value`. Returns `nil` if the ID is not in 1…65535 or the value is
+  /// empty.
   package static func nodeEntry(_ text: String) -> (node: NodeID, value: String)? {
     let parts = text.unicodeScalars.split(separator: "=", maxSplits: 1).map { String($0) }
-    guard parts.count == 2, let id = UInt16(trimmed(parts[0])), id > 0 else { return nil }
+    guard parts.count == 2 else { return nil }
+    let name = trimmed(parts[0])
+    guard let id = UInt16(name.dropFirst(name.hasPrefix("n") ? 1 : 0)), id > 0 else { return nil }
     return (NodeID(UInt32(id)), parts[1])
   }
 

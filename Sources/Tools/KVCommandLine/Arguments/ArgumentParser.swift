@@ -37,7 +37,7 @@ extension CommandSpec {
       }
       try apply(argument, &remaining, lastValueWins, into: &parsed)
     }
-    try check(parsed.positionals)
+    try check(parsed)
     return parsed
   }
 
@@ -145,7 +145,8 @@ extension CommandSpec {
         + "'\(self.name) --help' to list the flags\(dashes)")
   }
 
-  private func check(_ given: [String]) throws(UsageError) {
+  private func check(_ parsed: ParsedArguments) throws(UsageError) {
+    let given = parsed.positionals
     let required = positionals.filter { !$0.isOptional }
     if given.count < required.count {
       throw UsageError("missing argument \(required[given.count].name); \(usageLine)")
@@ -153,7 +154,9 @@ extension CommandSpec {
     let takesAll = positionals.last?.repeats ?? false
     if given.count > positionals.count, !takesAll {
       let extra = RawText.escaped(given[positionals.count])
-      throw UsageError("unexpected argument '\(extra)'; \(usageLine)")
+      let split = flags.first { parsed.flags[$0.name]?.last?.hasSuffix(",") == true }
+      let hint = split.map { ": write the list of --\($0.name) without spaces, or quote it" }
+      throw UsageError("unexpected argument '\(extra)'\(hint ?? ""); \(usageLine)")
     }
     for (index, text) in given.enumerated() {
       let positional = positionals[min(index, positionals.count - 1)]

@@ -128,7 +128,7 @@ package struct Settings: Sendable {
   package static func trim(_ text: Substring) -> Substring { text.trimmed }
 
   static func list(_ text: String) -> [String] {
-    text.split(separator: ",").map { String(trim($0)) }
+    text.split(separator: ",").map { String(trim($0)) }.filter { !$0.isEmpty }
   }
 
   package static func boolean(_ text: String) -> Bool? {

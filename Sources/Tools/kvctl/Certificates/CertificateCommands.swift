@@ -12,7 +12,8 @@ enum CertificateCommands {
   private static let nodesFlag = Flag(
     "nodes", value: "ID=HOST,…", repeats: true, isSetting: false,
     "the names or IP addresses at which nodes and clients reach each node. Repeat an ID to give it"
-      + " several. Ports are ignored, so the value of 'kvnode --peers' works")
+      + " several. Ports are ignored, so the value of 'kvnode --peers' works. 'certs init' also"
+      + " takes a list without IDs, which then count from 1")
   private static let lifetimeFlag = Flag(
     "valid-for", value: "TIME", default: days(CertificateDirectory.lifetime), isSetting: false,
     "lifetime of the certificates; they expire with the CA at the latest")
@@ -46,7 +47,8 @@ enum CertificateCommands {
     try PathSetting.requireDirectory(report.path, for: "DIR")
     report.created(
       try CertificateDirectory.create(
-        report.path, nodes: nodes(context), validFor: lifetime(context, lifetimeFlag),
+        report.path, nodes: nodes(context, needsIDs: false),
+        validFor: lifetime(context, lifetimeFlag),
         authorityValidFor: lifetime(context, authorityLifetimeFlag)))
   }
 
@@ -59,7 +61,7 @@ enum CertificateCommands {
     flags: [nodesFlag, lifetimeFlag, replaceFlag],
     notes: ["Exits with 4 if a node already has a certificate, unless --replace is given."]
   ) { context, report in
-    let (nodes, lifetime) = try (nodes(context), lifetime(context, lifetimeFlag))
+    let (nodes, lifetime) = try (nodes(context, needsIDs: true), lifetime(context, lifetimeFlag))
     let replaces = context.settings.isOn("replace")
     report.addedNodes(
       try CertificateDirectory(report.path).add(
@@ -172,12 +174,14 @@ enum CertificateCommands {
     try context.settings.duration(flag.name, atLeast: .seconds(1)) ?? .zero
   }
 
-  private static func nodes(_ context: Context) throws -> CertificateDirectory.Nodes {
+  private static func nodes(
+    _ context: Context, needsIDs: Bool
+  ) throws -> CertificateDirectory.Nodes {
+    if needsIDs, NodeList.isPositional(context.settings, "nodes") {
+      throw UsageError("--nodes has no IDs: write each node as ID=HOST, such as 4=kv4")
+    }
     var nodes: CertificateDirectory.Nodes = []
-    for entry in context.settings.texts("nodes") {
-      guard let (id, text) = Endpoint.nodeEntry(entry) else {
-        throw UsageError("--nodes: '\(entry)' is not ID=HOST, with an ID from 1 to 65535")
-      }
+    for (id, text) in try NodeList.entries(context.settings, "nodes", form: "ID=HOST") {
       let host = try CertificateHost(parsing: String(Settings.trim(text[...])))
       if let index = nodes.firstIndex(where: { $0.id == id }) {
         nodes[index].hosts.append(host)
