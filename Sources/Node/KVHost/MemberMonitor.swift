@@ -15,6 +15,7 @@ struct MemberMonitor: Sendable {
 
   private var core: GossipCore
   private var gossipOutputs = GossipOutputs()
+  private var livenessLog = LivenessLog()
   /// Nodes for which the warning about lost datagrams has already been logged.
   private var warnedNodes: [NodeID] = []
   private let hasDatagrams: Bool
@@ -92,6 +93,8 @@ struct MemberMonitor: Sendable {
     cancelLostProbes(now: now.instant, peers)
     core.tick(now: now, load: load, into: &gossipOutputs)
     gossipOutputs.moved += seeds.tick(core, now: now.instant)
+    livenessLog.tick(now: now.instant, &outputs.events)
+    logChanges(now: now.instant, &outputs)
     return drainOutputs(peers, &outputs)
   }
 
@@ -100,7 +103,14 @@ struct MemberMonitor: Sendable {
     _ peers: borrowing PeerDirectory, _ outputs: inout NodeOutputs
   ) throws(WireError) -> GossipChanges {
     try core.receive(payload, by: transport, now: now, into: &gossipOutputs)
+    logChanges(now: now.instant, &outputs)
     return drainOutputs(peers, &outputs)
+  }
+
+  private mutating func logChanges(now: Instant, _ outputs: inout NodeOutputs) {
+    for change in gossipOutputs.changes {
+      livenessLog.changed(change.node, to: change.liveness, now: now, &outputs.events)
+    }
   }
 
   mutating func stop(_ peers: borrowing PeerDirectory, _ outputs: inout NodeOutputs) {

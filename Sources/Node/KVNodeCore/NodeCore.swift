@@ -389,7 +389,7 @@ package struct NodeCore: Sendable {
 
   /// Clients derive readiness from `groupsWithLeader` and ignore `waitsFor`, so a node that cannot
   /// serve data reports no leaders.
-  var health: HealthReport {
+  package var health: HealthReport {
     let (isRestoring, counts) = (host.map.restore != nil, replicas.counts)
     return HealthReport(
       node: node,

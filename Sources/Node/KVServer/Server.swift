@@ -187,8 +187,11 @@ struct OpenedStores: Sendable {
     var random = SystemRandomNumberGenerator()
     let directory = try DataDirectory.open(
       path, node: node, creationDigest: configuration.node.creationDigest,
-      directoryID: max(1, random.next()),
-      difference: CreationDifference(configuration.node).sentence)
+      directoryID: max(1, random.next())
+    ) { [flags = configuration.node] digest in
+      let difference = CreationDifference(flags, from: digest)
+      return "\(difference.other), but this node now has \(difference.own)"
+    }
     VolumeMeter.makeRoomToStart(in: path)
     let digest = directory.identity.creationDigest
     var options = LogOptions.randomlySalted

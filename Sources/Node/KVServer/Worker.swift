@@ -48,6 +48,8 @@ actor Worker {
   private var load: UInt16 = 0
   private var pauses = PauseMonitor()
   private var warnings: SecurityWarnings
+  private var unknownPeers: UnknownPeers
+  private var hasBeenReady = false
   private var certificateExpiry: UInt64 = 0
   private var nextHealthSample = Instant.zero
   private var nextGauges = SystemClock.instant() + .seconds(1)
@@ -81,6 +83,7 @@ actor Worker {
     auditLog = io.logger.audits
     certificates = CertificateMonitor(configuration)
     warnings = SecurityWarnings(mode: configuration.node.security.mode)
+    unknownPeers = UnknownPeers(configuration.node)
     metricsThread = io.threads.metrics
     let reporter = RequestReporter(configuration, io: io)
     spans = reporter.exporter
@@ -214,7 +217,7 @@ actor Worker {
       disk: space.usage, volumes: volumeMeter.volumes,
       isUnderPressure: sampler.isUnderPressure,
       load: load, compactions: compactions.status)
-    gauges.alarms = warnings.alarms
+    gauges.alarms = warnings.alarms + unknownPeers.alarms
     gauges.certificateExpiry = certificateExpiry
     driver.tick(gauges)
     let ballast = driver.withCore { core, _ in core.ballastBytes }
@@ -235,6 +238,11 @@ actor Worker {
     healthMonitor.record(sample, now: now)
     let urls = driver.withCore { core, _ in core.peerEtcdURLs }
     peerEtcdURLs.withLock { $0 = urls }
+    unknownPeers.update(map)
+    guard !hasBeenReady, driver.withCore({ core, _ in core.health.isReady }) else { return }
+    hasBeenReady = true
+    let members = map.members.map { "\($0.node)" }.joined(separator: ", ")
+    report("the cluster is ready: every group on this node has a leader; members: \(members)")
   }
 
   /// The policy changes only with the cluster map. The event loop flushes replies after `endTurn`,
@@ -256,6 +264,8 @@ actor Worker {
     certificateExpiry = certificates.expiry
     let alarms = certificates.alarms(wallMilliseconds: SystemClock.wallMilliseconds())
     for warning in warnings.update(alarms: alarms + auditLog.alarms) { report(warning) }
+    // A node that has just started may have an outdated cluster map.
+    if hasBeenReady, let warning = unknownPeers.takeWarning() { report(warning) }
   }
 
   /// Called after the event loop has read all available input.

@@ -112,7 +112,7 @@ extension TemporaryDirectory {
       (copies, "--replication 3, but this node now has --replication 2,"),
       (zoned, "no --zones, but this node now has --zones,"),
       (quorums, "--mode cp, but this node now has --mode ap,"),
-      (Self.configuration(path, nodes: 3, partitions: 8), "different --peers IDs, --partitions,"),
+      (Self.configuration(path, nodes: 3, partitions: 8), "--zones or other ids, but this node"),
     ] {
       var other = other
       let error = #expect(throws: StorageError.self) { try OpenedStores(&other, log: { _ in }) }

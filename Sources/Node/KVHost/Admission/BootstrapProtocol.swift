@@ -113,6 +113,21 @@ struct BootstrapProtocol: Sendable {
     if case .admitted = state { true } else { false }
   }
 
+  /// Describes which nodes must run before this node can be admitted.
+  var admissionRule: String {
+    guard configuration.joining == nil else {
+      return "this node is new and must contact enough peers before it can participate"
+    }
+    let (needed, founders) = (vouchersNeeded + 1, others.count + 1)
+    let among = voters.count == founders ? "the \(founders)" : "the first \(voters.count)"
+    return "a new cluster starts only when "
+      + (needed == founders ? "all \(founders)" : "\(needed) of \(among)")
+      + " founders in --peers are running"
+  }
+
+  /// The number `m − q + 1` of the type comment.
+  private var vouchersNeeded: Int { voters.count - voters.count / 2 }
+
   /// Records that `peer` accepted this node's HELLO, and admits this node if that is sufficient.
   mutating func peerAccepted(
     _ peer: NodeID, _ bootstrapState: Hello.BootstrapState, now: Instant,
@@ -126,8 +141,7 @@ struct BootstrapProtocol: Sendable {
       inquiry.unaware.append((peer, now))
     }
     let vouchers = inquiry.unaware.count { voters.contains($0.node) }
-    let majority = voters.count / 2 + 1
-    guard isJudge || configuration.joining == nil && vouchers > voters.count - majority else {
+    guard isJudge || configuration.joining == nil && vouchers >= vouchersNeeded else {
       state = .asking(inquiry)
       return
     }

@@ -285,13 +285,23 @@ struct Membership: Sendable {
     let difference = hello.creationDigest ^ creationDigest
     guard difference != 0, hello.clusterID == 0 || clusterID == 0 else { return nil }
     // The lowest bit stands for the TLS mode, which may change once the cluster exists.
-    guard difference != 1 || hello.clusterID == 0 && clusterID == 0 else { return nil }
-    let flags =
-      difference == 1 ? "--tls-mode" : "--peers ids, --zones, --partitions, --replication or --mode"
+    let isNew = hello.clusterID == 0 && clusterID == 0
+    let digest = isNew ? hello.creationDigest : hello.creationDigest ^ (difference & 1)
+    guard digest != creationDigest else { return nil }
+    let (own, other) = (configuration.node.rawValue, hello.node.rawValue)
+    let start = "nodes \(other) and \(own) were started with different"
+    let remedy = "Use the same values on all nodes" + (isNew ? ". \(DirectoryAdvice.formed)" : "")
+    // Once the cluster exists, this node's flags may differ from those that created it.
+    guard let flags = clusterID == 0 ? configuration : configuration.founding(map) else {
+      return Goaway(
+        .creationDiffers,
+        "\(start) --peers ids, --zones, --partitions, --replication or --mode. \(remedy)")
+    }
+    let found = CreationDifference(flags, from: digest)
     return Goaway(
       .creationDiffers,
-      "nodes \(hello.node.rawValue) and \(configuration.node.rawValue) were started with "
-        + "different \(flags): use the same values on all nodes")
+      "\(start) \(found.flags): node \(other) has \(found.other), but node \(own) has "
+        + "\(found.own). \(remedy)")
   }
 
   static func replaced(_ node: NodeID) -> Goaway {

@@ -44,8 +44,8 @@ struct Readiness: Sendable {
     if bootstrap.admitIfReady(&workerInputs) { startup.mayHaveChanged() }
     if startup.isStale {
       let hasChanged = startup.update(
-        isAdmitted: bootstrap.isAdmitted, isBootstrapped: isBootstrapped,
-        unreachable: peers.unreachable, others: peers.nodes.count, now: now)
+        bootstrap, isBootstrapped: isBootstrapped, unreachable: peers.unreachable,
+        others: peers.nodes.count, now: now)
       if hasChanged { workerInputs.append(.waiting(for: startup.text)) }
     }
     startup.tick(now: now, &outputs)

@@ -27,12 +27,12 @@ struct StartupMonitor: Sendable {
   /// Recomputes `text` and returns true if it changed. `others` is the number of peers, and
   /// `unreachable` lists those without a link.
   mutating func update(
-    isAdmitted: Bool, isBootstrapped: Bool, unreachable: [NodeID], others: Int, now: Instant
+    _ bootstrap: BootstrapProtocol, isBootstrapped: Bool, unreachable: [NodeID], others: Int,
+    now: Instant
   ) -> Bool {
     isStale = false
     let new = waitReason(
-      isAdmitted: isAdmitted, isBootstrapped: isBootstrapped, unreachable: unreachable,
-      others: others)
+      bootstrap, isBootstrapped: isBootstrapped, unreachable: unreachable, others: others)
     guard new != text else { return false }
     if !new.hasPrefix(Self.noMajority) {
       adviseAt = nil
@@ -45,11 +45,11 @@ struct StartupMonitor: Sendable {
   }
 
   private func waitReason(
-    isAdmitted: Bool, isBootstrapped: Bool, unreachable: [NodeID], others: Int
+    _ bootstrap: BootstrapProtocol, isBootstrapped: Bool, unreachable: [NodeID], others: Int
   ) -> String {
     let reason: String
-    if !isAdmitted {
-      reason = "this node is new and must contact enough peers before it can participate"
+    if !bootstrap.isAdmitted {
+      reason = bootstrap.admissionRule
     } else if !isBootstrapped, unreachable.isEmpty {
       reason = "the cluster is bootstrapping"
     } else if !isBootstrapped {

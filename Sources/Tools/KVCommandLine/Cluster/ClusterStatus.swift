@@ -13,8 +13,8 @@ package struct ClusterStatus: Sendable {
     package var problem: String
     /// Whether the node denied the request or the client's credentials.
     package var isDenied = false
-    /// The node's alarms about its wall clock.
-    package var clockAlarms: [Alarm] = []
+    /// The node's alarms about its wall clock and its `--peers`.
+    package var alarms: [Alarm] = []
 
     package init(node: MemberRecord, report: NodeReport?, problem: String = "") {
       self.node = node
@@ -225,10 +225,10 @@ package struct ClusterStatus: Sendable {
       if let report = row.report {
         let apSummary = hasAPKeyspaces && !report.apReport.isQuiet ? report.apReport.summary : ""
         // The ap summary already names skew that stops writes.
-        let clock = row.clockAlarms.filter {
+        let alarms = row.alarms.filter {
           $0.kind != .clockSkew || apSummary.isEmpty || report.apReport.quarantine.isEmpty
         }
-        for text in [report.waitsFor, apSummary] + clock.map(\.message) where !text.isEmpty {
+        for text in [report.waitsFor, apSummary] + alarms.map(\.message) where !text.isEmpty {
           lines += TextLayout.wrapped("\(row.node.node): \(text)", width: width)
         }
       } else {
@@ -290,7 +290,7 @@ package struct ClusterStatus: Sendable {
         .init("version", .text(report.version)),
       ]
       if hasAPKeyspaces { members.append(.init("ap", report.apReport.json())) }
-      for alarm in row.clockAlarms { members.append(.init(alarm.kind.name, .text(alarm.message))) }
+      for alarm in row.alarms { members.append(.init(alarm.kind.name, .text(alarm.message))) }
       if !report.waitsFor.isEmpty { members.append(.init("waits_for", .text(report.waitsFor))) }
       return .object(members)
     }

@@ -10,6 +10,8 @@ enum ClusterCommands {
   /// The maximum timeout of a status request to one node, so that a hung node does not delay the
   /// output for the full `--timeout`.
   private static let statusTimeout = TimeAmount.milliseconds(1500)
+  /// The alarms that `status` shows. `health` shows all of them.
+  private static let statusAlarms = [.clockSkew, .clockStep, Alarm.Kind("unknown_peers")]
 
   static func statusOptions(_ context: Context) throws(UsageError) -> CallOptions {
     var options = try context.options()
@@ -49,7 +51,7 @@ enum ClusterCommands {
     let health = try await Administration(context).health(of: rows)
     for at in rows.indices {
       let alarms = health[rows[at].node.node]?.alarms ?? []
-      rows[at].clockAlarms = alarms.filter { [.clockSkew, .clockStep].contains($0.kind) }
+      rows[at].alarms = alarms.filter { statusAlarms.contains($0.kind) }
     }
     return Administration(context).show(ClusterStatus(view: view, rows: rows))
   }

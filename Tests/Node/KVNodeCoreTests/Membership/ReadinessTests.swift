@@ -135,11 +135,12 @@ import Testing
     try cluster.restart(0)
     try cluster.run(milliseconds: 2_000)
     #expect(try waiting(cluster, 0) == text)
-    #expect(cluster.nodes[0].notes == [text])
+    func waits() -> [String] { cluster.nodes[0].notes.filter { !$0.hasPrefix("node ") } }
+    #expect(waits() == [text])
     try cluster.restart(1)
     try cluster.run(milliseconds: 2_000)
     #expect(try waiting(cluster, 0).isEmpty)
-    #expect(cluster.nodes[0].notes == [text, "no longer waiting for other nodes"])
+    #expect(waits() == [text, "no longer waiting for other nodes"])
   }
 
   @Test func aLastingLossOfTheMajorityLogsTheRemedyOnce() throws {
