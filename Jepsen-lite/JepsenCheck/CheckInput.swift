@@ -31,8 +31,9 @@ package enum CheckInput {
       let advice =
         options.format == nil && error.line == 1 && error.column == 1
         ? ", or specify the format with --format" : ""
+      let remedy = error.text.contains("pass --") ? "otherwise fix that line" : "fix that line"
       throw UsageError(
-        "invalid history in \(name(file)): \(error.description.escaped); fix that line\(advice)")
+        "invalid history in \(name(file)): \(error.description.escaped); \(remedy)\(advice)")
     }
   }
 

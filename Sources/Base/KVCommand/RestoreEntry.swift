@@ -226,7 +226,7 @@ package enum RestoreRefusal: UInt8, Sendable {
         + "otherwise, restore into a new cluster, or restore one keyspace with --keyspace"
     case .hasKeyspaces:
       "the cluster has or had a keyspace other than a cp keyspace 'default', so a restore needs "
-        + "cluster version 3; see 'kvctl upgrade'"
+        + "cluster version 3; see 'kvctl upgrade status'"
     case .changingMembers:
       "cannot restore while replicas are moving: retry when 'kvctl moves' shows no moves"
     case .outdated: "the request does not match the current stage of the restore; retry"

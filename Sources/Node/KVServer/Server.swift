@@ -248,7 +248,7 @@ struct OpenedStores: Sendable {
         map?.version ?? .first >= .third
           ? "the data directory is a copy: new versions will exceed \(origin.versionFloor)"
           : "warning: the data directory is a copy, so versions and fencing tokens can repeat "
-            + "until the cluster version is 3; see 'kvctl upgrade'")
+            + "until the cluster version is 3; see 'kvctl upgrade status'")
     }
     try origin.save()
     configuration.node.versionFloor = origin.versionFloor

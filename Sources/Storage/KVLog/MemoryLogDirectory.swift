@@ -103,7 +103,8 @@ package final class MemoryFile: SegmentFile {
         throw .io("read out of bounds: \(count) bytes at offset \(offset), file size \(state.size)")
       }
       var bytes = Array(state.bytes[min(offset, state.bytes.count)...].prefix(count))
-      bytes.append(contentsOf: repeatElement(0, count: count - bytes.count))
+      // Unoptimized code appends an array at once, but a `repeatElement` byte by byte.
+      bytes += [UInt8](repeating: 0, count: count - bytes.count)
       return Bytes(bytes)
     }
   }
@@ -128,7 +129,7 @@ package final class MemoryFile: SegmentFile {
 
   private static func put(_ bytes: ArraySlice<UInt8>, at offset: Int, _ target: inout [UInt8]) {
     if offset > target.count {
-      target.append(contentsOf: repeatElement(0, count: offset - target.count))
+      target += [UInt8](repeating: 0, count: offset - target.count)
     }
     let end = min(offset + bytes.count, target.count)
     target.replaceSubrange(offset..<end, with: bytes)

@@ -258,8 +258,16 @@ enum NodeSettings {
     guard id <= peers.count else {
       throw UsageError("--peers ends at node \(peers.count), but this is node \(id): \(rule)")
     }
-    guard let other = peers.first(where: { $0.text == listen && $0.id != id }) else { return }
-    throw UsageError("--peers gives \(listen) to node \(other.id), but this is node \(id): \(rule)")
+    if let other = peers.first(where: { $0.text == listen && $0.id != id })?.id {
+      throw UsageError("--peers gives \(listen) to node \(other), but this is node \(id): \(rule)")
+    }
+    // A list of only the other nodes would give this node the address of one of them.
+    let own = peers[Int(id) - 1].text
+    guard own.split(separator: ":").last == listen.split(separator: ":").last else {
+      throw UsageError(
+        "--peers gives node \(id) the address \(own), but it listens on \(listen): list this node "
+          + "too; \(rule)")
+    }
   }
 
   private static func checkZones(_ zones: [UInt32], _ peers: [UInt32]) throws(UsageError) {

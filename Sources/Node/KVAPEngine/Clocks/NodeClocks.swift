@@ -60,7 +60,8 @@ struct NodeClocks: Sendable {
     let wall = now.wallMilliseconds
     guard !hybrid.mayRunAhead, hybrid.time.isFarAhead(of: wall) else { return nil }
     return "this node's clock is \(hybrid.time.milliseconds - wall) ms behind timestamps "
-      + "that it has already used; correct the clock, or finish the upgrade (kvctl upgrade)"
+      + "that it has already used; correct the clock, or finish the upgrade "
+      + "(see 'kvctl upgrade status')"
   }
 
   // MARK: Version time

@@ -18,11 +18,13 @@ package struct CreationDifference {
   package var other: String { settings.map(\.other).joined(separator: " and ") }
 
   /// - Parameter digest: A creation digest that differs from that of `configuration`'s flags.
-  package init(_ configuration: NodeConfiguration, from digest: UInt64) {
+  /// - Parameter ignoresTLS: Leaves out the TLS mode, which may differ once the cluster exists.
+  package init(_ configuration: NodeConfiguration, from digest: UInt64, ignoresTLS: Bool = false) {
     var own = configuration
     own.recordedDigest = nil
     let counts = (0...Limits.partitions.trailingZeroBitCount).map { 1 << $0 }
-    if let other = own.variant(matching: digest, partitions: counts) {
+    if var other = own.variant(matching: digest, partitions: counts) {
+      if ignoresTLS { other.security.mode = own.security.mode }
       settings = zip(Self.values(of: own), Self.values(of: other)).filter { $0 != $1 }
         .map { ($0.flag, $0.text, $1.text) }
     } else {

@@ -286,8 +286,7 @@ struct Membership: Sendable {
     guard difference != 0, hello.clusterID == 0 || clusterID == 0 else { return nil }
     // The lowest bit stands for the TLS mode, which may change once the cluster exists.
     let isNew = hello.clusterID == 0 && clusterID == 0
-    let digest = isNew ? hello.creationDigest : hello.creationDigest ^ (difference & 1)
-    guard digest != creationDigest else { return nil }
+    guard difference != 1 || isNew else { return nil }
     let (own, other) = (configuration.node.rawValue, hello.node.rawValue)
     let start = "nodes \(other) and \(own) were started with different"
     let remedy = "Use the same values on all nodes" + (isNew ? ". \(DirectoryAdvice.formed)" : "")
@@ -297,7 +296,7 @@ struct Membership: Sendable {
         .creationDiffers,
         "\(start) --peers ids, --zones, --partitions, --replication or --mode. \(remedy)")
     }
-    let found = CreationDifference(flags, from: digest)
+    let found = CreationDifference(flags, from: hello.creationDigest, ignoresTLS: !isNew)
     return Goaway(
       .creationDiffers,
       "\(start) \(found.flags): node \(other) has \(found.other), but node \(own) has "

@@ -199,7 +199,7 @@ enum RoutedRestore: Sendable {
       guard !cp.leads(group) || cp.version(of: group) >= version else {
         let message =
           "a restore needs cluster version \(version), which \(Refusals.name(of: group)) has not "
-          + "reached; see 'kvctl upgrade'"
+          + "reached; see 'kvctl upgrade status'"
         outputs.fail(caller, Failure(.unavailable, .starting, notStarted: true, message))
         return true
       }

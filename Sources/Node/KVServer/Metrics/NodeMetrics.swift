@@ -16,7 +16,7 @@ struct NodeMetrics: Sendable {
   /// These alarms are exported even while they are not raised.
   private static let alarmKinds: [Alarm.Kind] = [
     .diskLow, .diskFull, .clockSkew, .clockStep, .divergence, .compactionFailed, .certificateExpiry,
-    .certificateUnusable, .auditDropping, .diskStalled, .unknownPeers,
+    .certificateUnusable, .auditDropping, .diskStalled,
   ]
 
   private let core: NodeMeasurements

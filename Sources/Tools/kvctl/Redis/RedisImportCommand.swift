@@ -109,7 +109,7 @@ enum RedisImportCommand {
     guard map.version >= .third else {
       throw KVError(
         .rejected, .conditionFailed,
-        "a Redis import needs cluster version 3; upgrade all nodes, and see 'kvctl upgrade'")
+        "a Redis import needs cluster version 3; upgrade all nodes, and see 'kvctl upgrade status'")
     }
     if map.keyspace(named: options.keyspace) == nil {
       switch await client.perform(.createPinnedKeyspace(name: options.keyspace), options) {
