@@ -59,14 +59,15 @@ func tool(_ name: String, _ dependencies: [Target.Dependency], path: String? = n
     swiftSettings: settings)
 }
 
-/// Tests are never optimized, because optimizing them takes longer than it saves.
+/// Tests are never optimized, because optimizing them takes longer than it saves. Every test target
+/// can import `TestSupport`.
 func tests(
   _ name: String, in group: Group, _ dependencies: [Target.Dependency], exclude: [String] = []
 ) -> Target {
   .testTarget(
-    name: name, dependencies: dependencies, path: "Tests/\(group.rawValue)/\(name)",
-    exclude: exclude,
-    swiftSettings: settings + unoptimized)
+    name: name, dependencies: dependencies + ["TestSupport"],
+    path: "Tests/\(group.rawValue)/\(name)", exclude: exclude, swiftSettings: settings + unoptimized
+  )
 }
 
 /// The targets form layers. A target may import only its direct and indirect dependencies.
@@ -232,7 +233,7 @@ let package = Package(
     tests(
       "ManualTests", in: .repository,
       [
-        "kvnode", "kvctl", "kvbench", "JepsenRun", "JepsenCrash", "JepsenSimulation", "TestSupport",
+        "kvnode", "kvctl", "kvbench", "JepsenRun", "JepsenCrash", "JepsenSimulation",
       ]),
     tests("KVBaseTests", in: .base, ["KVBase"]),
     tests("KVTextTests", in: .base, ["KVText"]),
@@ -246,48 +247,51 @@ let package = Package(
     tests("KVLeaderlessTests", in: .algorithms, ["KVLeaderless", "GoldenBytes"]),
     tests("KVWireTests", in: .network, ["KVWire", "GoldenBytes"]),
     tests("KVLinkTests", in: .network, ["KVLink"]),
-    tests("KVLogTests", in: .storage, ["KVFiles", "TestSupport"]),
-    tests("KVStateTests", in: .storage, ["KVRocks", "TestSupport"]),
+    tests("KVLogTests", in: .storage, ["KVFiles"]),
+    tests("KVStateTests", in: .storage, ["KVRocks"]),
     tests("KVBackupTests", in: .storage, ["KVBackup", "GoldenBytes"]),
-    tests("KVMigrationTests", in: .storage, ["KVMigration", "TestSupport"]),
+    tests("KVMigrationTests", in: .storage, ["KVMigration"]),
     tests("KVClientCoreTests", in: .client, ["KVClientCore"]),
     tests("KVCoordinationTests", in: .client, ["KVCoordination"]),
     tests("KVClientTests", in: .client, ["KVClient", "KVClientFoundation", "Loopback"]),
-    tests("KVCommandLineTests", in: .tools, ["KVCommandLine", "TestSupport"]),
-    tests("KVCertificatesTests", in: .tools, ["KVCertificates", "TestSupport"]),
+    tests("KVCommandLineTests", in: .tools, ["KVCommandLine"]),
+    tests("KVCertificatesTests", in: .tools, ["KVCertificates"]),
     tests("KVArchiveTests", in: .tools, ["KVArchive", "GoldenBytes"]),
     tests("KVDashboardTests", in: .tools, ["KVDashboard", "Loopback"]),
-    tests("KVNodeCoreTests", in: .node, ["KVDriver", "GoldenBytes"], exclude: ["Transcripts"]),
+    tests(
+      "KVQuorumAndSagaTests", in: .node, ["KVDriver", "GoldenBytes"], exclude: ["Transcripts"]),
+    // These tests use the in-memory cluster of the target above.
+    tests("KVNodeCoreTests", in: .node, ["KVQuorumAndSagaTests"]),
     tests("KVWatchTests", in: .node, ["KVWatch"]),
-    tests("KVLoopTests", in: .network, ["KVLoop", "KVWire", "TestSupport"]),
-    tests("KVTracingTests", in: .node, ["KVTracing", "TestSupport"]),
+    tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),
+    tests("KVTracingTests", in: .node, ["KVTracing"]),
     tests("KVLuaTests", in: .node, ["KVLua"]),
-    tests("KVHTTPTests", in: .network, ["KVHTTP", "TestSupport"]),
-    tests("KVServerTests", in: .node, ["KVServer", "KVCertificates", "KVClient", "TestSupport"]),
+    tests("KVHTTPTests", in: .network, ["KVHTTP"]),
+    tests("KVServerTests", in: .node, ["KVServer", "KVCertificates", "KVClient"]),
     tests("KVRESPTests", in: .network, ["KVRESP"]),
     tests("KVRedisCommandsTests", in: .frontEnds, ["KVRedisCommands"]),
     tests("KVFrontEndTests", in: .frontEnds, ["KVFrontEnd"]),
     tests("KVRedisStoreTests", in: .frontEnds, ["KVRedisStore"]),
     tests("KVEtcdTests", in: .frontEnds, ["KVEtcd"]),
-    tests("KVRedisTests", in: .frontEnds, ["KVRedis", "TestSupport"]),
+    tests("KVRedisTests", in: .frontEnds, ["KVRedis"]),
     tests("KVHTTPAPITests", in: .frontEnds, ["KVHTTPAPI"]),
     tests("KVRecoveryTests", in: .node, ["KVRecovery"]),
-    tests("KVNodeTests", in: .tools, ["kvnode", "TestSupport"]),
+    tests("KVNodeTests", in: .tools, ["kvnode"]),
     tests(
-      "AdviceTests", in: .node, ["KVServer", "JepsenFaults", "kvnode", "kvctl", "TestSupport"]),
-    tests("KvctlTests", in: .tools, ["kvctl", "kvnode", "kvbench", "Loopback", "TestSupport"]),
+      "AdviceTests", in: .node, ["KVServer", "JepsenFaults", "kvnode", "kvctl"]),
+    tests("KvctlTests", in: .tools, ["kvctl", "kvnode", "kvbench", "Loopback"]),
     tests("KvbenchTests", in: .tools, ["kvbench"]),
-    tests("KVSimulatorTests", in: .simulation, ["KVSimulator", "TestSupport"]),
+    tests("KVSimulatorTests", in: .simulation, ["KVSimulator"]),
     tests("JepsenHistoryTests", in: .harness, ["JepsenHistory"]),
     tests("JepsenTransactionsTests", in: .harness, ["JepsenTransactions", "JepsenReport"]),
-    tests("JepsenNetworkTests", in: .harness, ["JepsenNetwork", "TestSupport"]),
+    tests("JepsenNetworkTests", in: .harness, ["JepsenNetwork"]),
     tests(
       "JepsenFaultsTests", in: .harness,
-      ["JepsenFaults", "fault-probe", "kvnode", "kvctl", "TestSupport"]),
+      ["JepsenFaults", "fault-probe", "kvnode", "kvctl"]),
     tests("JepsenReportTests", in: .harness, ["JepsenReport"]),
     tests(
       "JepsenLiteTests", in: .harness,
-      ["JepsenRun", "JepsenCrash", "JepsenSimulation", "TestSupport"]),
+      ["JepsenRun", "JepsenCrash", "JepsenSimulation"]),
   ]
 )
 
@@ -333,5 +337,8 @@ if let list = ProcessInfo.processInfo.environment["KV_OPTIMIZE"] {
 if let list = ProcessInfo.processInfo.environment["KV_TARGETS"] {
   let kept = targets(in: list)
   package.targets.removeAll { !kept.contains($0.name) }
-  package.products = []
+  package.products.removeAll {
+    let targets = ($0 as? Product.Library)?.targets ?? [$0.name]
+    return !targets.allSatisfy(kept.contains)
+  }
 }

@@ -1,5 +1,6 @@
 import KVBase
 import KVLeaderless
+import TestSupport
 import Testing
 
 @Suite struct RecordMergeTests {
@@ -19,7 +20,7 @@ import Testing
 
   @Test(arguments: ConflictPolicy.allCases)
   func mergingIsCommutativeAssociativeAndIdempotent(_ policy: ConflictPolicy) {
-    for seed in UInt64(1)...200 {
+    for seed in Effort.sample(40, of: UInt64(1)...200) {
       var history = RecordHistory(policy, seed: seed)
       history.run(steps: 100)
       var random = SeededRandom(seed: seed)

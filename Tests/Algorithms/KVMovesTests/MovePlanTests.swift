@@ -2,6 +2,7 @@ import KVBase
 import KVCommand
 import KVMoves
 import KVPlacement
+import TestSupport
 import Testing
 
 /// What the leader of the meta group has moved, carried out at once.
@@ -87,7 +88,7 @@ import Testing
     #expect(map.replicaSets[0].voters.count == min(5, nodes.count))
   }
 
-  @Test(arguments: [5, 6, 9] as [UInt32], [1, 3] as [UInt32])
+  @Test(arguments: Effort.sample(1, of: [5, 6, 9] as [UInt32]), [1, 3] as [UInt32])
   func aNewFactorOnlyAddsOrOnlyRemovesReplicas(nodes: UInt32, zones: UInt32) {
     var map = Self.formed(nodes, zones: zones, .ap, replication: 1)
     _ = settle(&map)

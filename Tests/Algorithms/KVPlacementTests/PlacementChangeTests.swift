@@ -1,5 +1,6 @@
 import KVBase
 import KVPlacement
+import TestSupport
 import Testing
 
 @Suite struct PlacementChangeTests {
@@ -43,7 +44,7 @@ import Testing
     #expect(arrived <= old.load(of: leaver), comment)
   }
 
-  @Test(arguments: [8, 32, 64, 256], 1...5)
+  @Test(arguments: Effort.sample(2, of: [8, 32, 64, 256]), 1...5)
   func nodesJoinAndLeaveOneByOne(_ partitions: Int, _ replication: Int) {
     var random = SeededRandom(seed: UInt64(partitions * 10 + replication))
     var present = members(1)
@@ -87,7 +88,7 @@ import Testing
   }
 
   /// Random churn far from an even start: every change alone keeps the goals.
-  @Test func churnDoesNotDrift() {
+  @Test(.fullOnly) func churnDoesNotDrift() {
     var random = SeededRandom(seed: 99)
     let all = members(16)
     var present = Array(all[0..<6])
@@ -162,7 +163,7 @@ import Testing
     #expect(back.replicas.allSatisfy { $0.count == 2 && !$0.contains(members(3)[0].node) })
   }
 
-  @Test func theLargestClusterChangesQuickly() {
+  @Test(.fullOnly) func theLargestClusterChangesQuickly() {
     let present = members(63)
     let joiner = members(64)[63]
     let placement = Placement.initial(

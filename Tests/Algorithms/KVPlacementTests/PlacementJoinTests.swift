@@ -1,5 +1,6 @@
 import KVBase
 import KVPlacement
+import TestSupport
 import Testing
 
 /// One join, judged by a slow model that shares no code with the placement.
@@ -100,7 +101,7 @@ private struct Join {
 
 @Suite struct PlacementJoinTests {
   /// To a cluster that has grown node by node, and to one that was formed at that size.
-  @Test(arguments: [32, 128, 512], [1, 2, 3, 5])
+  @Test(arguments: Effort.sample(1, of: [32, 128, 512]), [1, 2, 3, 5])
   func oneNodeJoinsThreeToFifty(_ partitions: Int, _ zones: Int) {
     func formed(_ count: Int) -> Placement {
       .initial(members: members(count, zones: zones), partitions: partitions, replication: 3)
@@ -115,7 +116,7 @@ private struct Join {
     }
   }
 
-  @Test(arguments: [1, 5]) func theThousandthNodeJoinsAndLeaves(_ zones: Int) {
+  @Test(.fullOnly, arguments: [1, 5]) func theThousandthNodeJoinsAndLeaves(_ zones: Int) {
     let all = members(1000, zones: zones)
     let join = Join(
       .initial(members: all.dropLast(), partitions: Limits.partitions, replication: 3), all)

@@ -1,5 +1,6 @@
 import KVBase
 import KVPlacement
+import TestSupport
 import Testing
 
 /// Members 1…`count` (ids not in a row), in zones by turns where `zones` > 0.
@@ -50,7 +51,7 @@ func lowestPossibleMaximum(_ placement: Placement, _ members: [PlacementMember])
 }
 
 @Suite struct PlacementTests {
-  @Test(arguments: [8, 32, 128, 256], 1...5)
+  @Test(arguments: Effort.sample(2, of: [8, 32, 128, 256]), 1...5)
   func withoutZonesTheLoadIsAsEvenAsCanBe(_ partitions: Int, _ replication: Int) {
     for count in 1...20 {
       let members = members(count)
@@ -64,7 +65,7 @@ func lowestPossibleMaximum(_ placement: Placement, _ members: [PlacementMember])
     }
   }
 
-  @Test(arguments: [8, 16, 64], 1...5)
+  @Test(arguments: Effort.sample(1, of: [8, 16, 64]), 1...5)
   func withZonesEachPartitionIsInAsManyAsCanBe(_ partitions: Int, _ replication: Int) {
     for count in 1...20 {
       for zones in 1...5 {

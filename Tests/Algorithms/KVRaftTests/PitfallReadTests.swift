@@ -1,4 +1,5 @@
 import KVBase
+import TestSupport
 import Testing
 
 @testable import KVRaft
@@ -203,7 +204,7 @@ import Testing
 
   /// hashicorp/raft#166, raft-rs#140: with clocks as far apart as the bound allows, and links cut
   /// at random, no read under a lease misses what another leader committed.
-  @Test(arguments: 1...UInt64(5))
+  @Test(arguments: Effort.sample(1, of: 1...UInt64(5)))
   func leasesEndBeforeAnotherCanBeElected(seed: UInt64) {
     var random = SeededRandom(seed: seed)
     let cluster = Cluster(GroupConfiguration(1...3), seed: seed)

@@ -1,5 +1,6 @@
 import Foundation
 import KVBase
+import TestSupport
 import Testing
 
 @testable import KVRaft
@@ -36,7 +37,8 @@ import Testing
   static var seeds: ClosedRange<UInt64> {
     let environment = ProcessInfo.processInfo.environment
     let first = environment["RAFT_FIRST_SEED"].flatMap(UInt64.init) ?? 1
-    return first...(first + (environment["RAFT_SEEDS"].flatMap(UInt64.init) ?? 8) - 1)
+    let count: UInt64 = Effort.isFull ? 8 : 2
+    return first...(first + (environment["RAFT_SEEDS"].flatMap(UInt64.init) ?? count) - 1)
   }
 
   @Test(arguments: Self.seeds)

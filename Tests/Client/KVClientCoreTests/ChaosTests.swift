@@ -2,6 +2,7 @@ import KVBase
 import KVClientCore
 import KVCommand
 import KVWire
+import TestSupport
 import Testing
 
 /// Everything that can go wrong at once, from a seed: what the client says of each call must be
@@ -68,7 +69,7 @@ import Testing
     }
   }
 
-  @Test(arguments: 0..<60) func outcomesAreTrue(seed: Int) {
+  @Test(arguments: Effort.sample(8, of: 0..<60)) func outcomesAreTrue(seed: Int) {
     var trial = Trial(seed: UInt64(seed))
     trial.meddle(UInt64(seed) &* 77 &+ 1)
     for _ in 0..<400 { trial.step() }

@@ -2,6 +2,7 @@ import KVBase
 import KVClientCore
 import KVCommand
 import KVWire
+import TestSupport
 import Testing
 
 /// When the client gives up, and what bounds it.
@@ -86,7 +87,7 @@ import Testing
     #expect(failure.message.contains("no node is reachable"))
   }
 
-  @Test func aFullWindowWaitsAndAFullQueueRefuses() {
+  @Test(.fullOnly) func aFullWindowWaitsAndAFullQueueRefuses() {
     let cluster = FakeCluster(partitions: 1)
     _ = cluster.run(put("a"))
     var hold = true
@@ -112,7 +113,7 @@ import Testing
     #expect(spread.allSatisfy { $0 < 1024 })
   }
 
-  @Test func oneGroupWithoutALeaderDoesNotHoldUpTheOthers() {
+  @Test(.fullOnly) func oneGroupWithoutALeaderDoesNotHoldUpTheOthers() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
     let stuck = cluster.group(of: "a")

@@ -2,6 +2,7 @@ import KVBase
 import KVClientCore
 import KVCommand
 import KVWire
+import TestSupport
 import Testing
 
 @Suite struct OverloadTests {
@@ -57,7 +58,7 @@ import Testing
   }
 
   /// The backlog is so long that no call succeeds, so there is no delay to measure.
-  @Test func goodputRecoversFromABacklogOfExpiredCalls() {
+  @Test(.fullOnly) func goodputRecoversFromABacklogOfExpiredCalls() {
     for _ in 0..<1500 { cluster.call(.get(key: "a"), CallOptions(timeout: .milliseconds(5))) }
     _ = offer(30, steps: 800, timeout: .milliseconds(600))
     let ids = offer(30, steps: 100, timeout: .milliseconds(600))

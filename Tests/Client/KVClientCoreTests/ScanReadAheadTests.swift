@@ -3,6 +3,7 @@ import KVClientCore
 import KVCommand
 import KVLeaderless
 import KVWire
+import TestSupport
 import Testing
 
 /// A scan that advances from page to page fetches each record once.
@@ -73,7 +74,7 @@ import Testing
     #expect(requests.count <= 8 * 7)
   }
 
-  @Test func requestsStopGrowingAtThePartitionsShare() throws {
+  @Test(.fullOnly) func requestsStopGrowingAtThePartitionsShare() throws {
     let cluster = cluster(records: 3200, valueBytes: 40_000, partitions: 64)
     cluster.pageLimit = 26
     _ = try scan(cluster, ScanQuery(limit: 16))

@@ -1,10 +1,11 @@
 import KVBase
 import KVClient
+import TestSupport
 import Testing
 
 @testable import Loopback
 
-@Suite(.timeLimit(.minutes(1))) struct CancelledTaskTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct CancelledTaskTests {
   private static var saga: SagaBuilder {
     var saga = SagaBuilder("s")
     saga.put("a", "1")

@@ -1,11 +1,12 @@
 import KVBase
 import KVClient
+import TestSupport
 import Testing
 
 @testable import Loopback
 
 /// The client over real sockets.
-@Suite(.timeLimit(.minutes(1))) struct ClientTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct ClientTests {
   func with(
     _ body: (LoopbackServer, Client) async throws -> Void
   ) async throws {

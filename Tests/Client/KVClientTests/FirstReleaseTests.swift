@@ -1,4 +1,5 @@
 import KVClient
+import TestSupport
 import Testing
 
 @testable import Loopback
@@ -24,7 +25,7 @@ extension Client: Store {}
 
 /// Uses the public API as a program for release e36daf3 does. A missing or ambiguous declaration is
 /// a compile error.
-@Suite(.timeLimit(.minutes(1))) struct FirstReleaseTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct FirstReleaseTests {
   @Test func addReturnsTheValueAndDeleteReturnsWhetherTheKeyExisted() async throws {
     let server = try await LoopbackServer.start()
     defer { server.stop() }

@@ -1,11 +1,12 @@
 import Foundation
 import KVClient
 import KVClientFoundation
+import TestSupport
 import Testing
 
 @testable import Loopback
 
-@Suite(.timeLimit(.minutes(1))) struct FoundationValueTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct FoundationValueTests {
   private struct User: Codable, Equatable {
     var name: String
     var scores: [Double]

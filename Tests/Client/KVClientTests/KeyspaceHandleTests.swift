@@ -1,9 +1,10 @@
 import KVClient
+import TestSupport
 import Testing
 
 @testable import Loopback
 
-@Suite(.timeLimit(.minutes(1))) struct KeyspaceHandleTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct KeyspaceHandleTests {
   @Test func aHandlePassesOnItsArguments() async throws {
     let server = try await LoopbackServer.start()
     defer { server.stop() }

@@ -1,11 +1,12 @@
 import Foundation
 import KVClient
+import TestSupport
 import Testing
 
 @testable import Loopback
 
 /// Ap keyspaces through the public methods, over real sockets.
-@Suite(.timeLimit(.minutes(1))) struct QuorumClientTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct QuorumClientTests {
   private let carts = Options(keyspace: "carts")
 
   private func with(_ body: (Client) async throws -> Void) async throws {

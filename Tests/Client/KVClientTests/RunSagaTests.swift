@@ -3,11 +3,12 @@ import KVClient
 import KVCommand
 import KVSaga
 import KVWire
+import TestSupport
 import Testing
 
 @testable import Loopback
 
-@Suite(.timeLimit(.minutes(1))) struct RunSagaTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct RunSagaTests {
   private static var saga: SagaBuilder {
     var saga = SagaBuilder("count")
     saga.add("counter", 1)

@@ -1,11 +1,12 @@
 import KVClient
+import TestSupport
 import Testing
 
 @testable import Loopback
 
 /// Uses the public API as a program for release 1ddabd9 does. The declarations that remain from
 /// e36daf3 must not make such a program ambiguous or change its meaning.
-@Suite(.timeLimit(.minutes(1))) struct SecondReleaseTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct SecondReleaseTests {
   @Test func resultsWithoutATypeContextIncludeTheReceipt() async throws {
     let server = try await LoopbackServer.start()
     defer { server.stop() }

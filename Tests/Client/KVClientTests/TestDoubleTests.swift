@@ -1,8 +1,9 @@
 import KVClient
+import TestSupport
 import Testing
 
 /// Creates each result type as a program's test double does.
-@Suite struct TestDoubleTests {
+@Suite(.ownProcess) struct TestDoubleTests {
   @Test func recordResultsNeedOnlyTheirMainFields() {
     let value = Value(bytes: "tea", version: 3)
     #expect(value.text == "tea" && value == Value(bytes: Array("tea".utf8), version: 3))

@@ -1,11 +1,12 @@
 import KVBase
 import KVClient
 import KVCommand
+import TestSupport
 import Testing
 
 @testable import Loopback
 
-@Suite(.timeLimit(.minutes(1))) struct TransactionClientTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct TransactionClientTests {
   private func withHandle(
     returning result: CommandResult, _ body: (KeyspaceHandle) async throws -> Void
   ) async throws {

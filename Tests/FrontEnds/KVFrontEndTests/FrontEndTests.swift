@@ -6,13 +6,14 @@ import KVLoop
 import KVNodeContract
 import KVTLS
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVFrontEnd
 
 private func token(_ name: String) -> AccessToken? { AccessToken(Bytes("kvt_" + name)) }
 
-@Suite struct FrontEndTests {
+@Suite(.ownProcess) struct FrontEndTests {
   private let policy = Locked(AccessPolicy(AccessTable(), .off))
   private let records = Locked<[AuditRecord]>([])
   private let frontEnd: FrontEnd

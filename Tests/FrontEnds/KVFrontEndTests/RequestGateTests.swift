@@ -1,8 +1,9 @@
 import KVClient
 import KVFrontEnd
+import TestSupport
 import Testing
 
-@Suite struct RequestGateTests {
+@Suite(.ownProcess) struct RequestGateTests {
   private let gate = RequestGate("scans", limit: 2)
 
   private func expectFull() async {

@@ -1,11 +1,12 @@
 import KVBase
 import KVCommand
 import KVRESP
+import TestSupport
 import Testing
 
 @testable import KVRedisStore
 
-struct DatabaseTests {
+@Suite(.ownProcess) struct DatabaseTests {
   private func fixture(keys: Int) throws -> Fixture {
     let fixture = try Fixture()
     fixture.change {

@@ -4,11 +4,12 @@ import KVCommand
 import KVRESP
 import KVRedisCommands
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVRedisStore
 
-struct PipelineTests {
+@Suite(.ownProcess) struct PipelineTests {
   private static let templates = [
     "SET K 1", "SET K x", "SET K 2 NX", "SET K 3 XX EX 50", "SET K 4 KEEPTTL", "SET K 5 IFEQ 1",
     "SET K 9223372036854775807", "SETNX K 6", "INCR K", "APPEND K 0", "DEL K K", "DELIFEQ K 1",

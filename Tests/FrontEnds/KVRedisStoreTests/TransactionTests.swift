@@ -1,8 +1,9 @@
 import KVBase
 import KVCommand
+import TestSupport
 import Testing
 
-struct TransactionTests {
+@Suite(.ownProcess) struct TransactionTests {
   private func setBeforeNextWrite(_ key: Bytes, in fixture: Fixture) {
     fixture.change {
       $0.beforeWrite = { state in

@@ -1,8 +1,9 @@
 import Foundation
 import KVAccess
+import TestSupport
 import Testing
 
-struct RedisConnectionTests {
+@Suite(.ownProcess) struct RedisConnectionTests {
   @Test func repliesKeepTheOrderOfRequestsAcrossCallsToTheStore() async throws {
     let client = try RedisFixture().connect()
     let replies = try await client.call("GET a", "SET a b", "PING", "GET", "DBSIZE", "SELECT 1")
@@ -61,7 +62,7 @@ struct RedisConnectionTests {
   }
 }
 
-struct RedisAuthenticationTests {
+@Suite(.ownProcess) struct RedisAuthenticationTests {
   private let required = "-NOAUTH Authentication required."
 
   @Test func commandsNeedATokenOfTheNamedUser() async throws {

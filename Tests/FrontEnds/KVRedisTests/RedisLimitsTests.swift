@@ -2,9 +2,10 @@ import Foundation
 import KVBase
 import KVLoop
 import KVRedis
+import TestSupport
 import Testing
 
-struct RedisLimitsTests {
+@Suite(.ownProcess) struct RedisLimitsTests {
   private func echo(_ bytes: Int) -> String {
     "*2\r\n$4\r\nECHO\r\n$\(bytes)\r\n\(String(repeating: "x", count: bytes))\r\n"
   }

@@ -1,11 +1,12 @@
 import Foundation
+import TestSupport
 import Testing
 
 @testable import JepsenFaults
 
 /// Clocks that are off, jump, and run at another rate: what the process reads, beside the clocks of
 /// the test.
-@Suite struct ClockFaultTests {
+@Suite(.ownProcess) struct ClockFaultTests {
   private static let second: Int64 = 1_000_000_000
 
   /// How far the probe's clocks are from those of this process: wall, monotonic.

@@ -1,10 +1,11 @@
 import Foundation
+import TestSupport
 import Testing
 
 @testable import JepsenFaults
 
 /// Disks that fail, lie, are full, or slow.
-@Suite struct DiskFaultTests {
+@Suite(.ownProcess) struct DiskFaultTests {
   private func rigWithFile() throws -> (Rig, Probe) {
     let rig = try Rig()
     let probe = try rig.start()

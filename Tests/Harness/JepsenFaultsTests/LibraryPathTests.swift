@@ -1,9 +1,10 @@
 import Foundation
+import TestSupport
 import Testing
 
 @testable import JepsenFaults
 
-@Suite struct LibraryPathTests {
+@Suite(.ownProcess) struct LibraryPathTests {
   @Test func theLibraryLoadsFromAPathThatTheLoaderWouldSplit() throws {
     let rig = try Rig()
     let library = rig.folder + "/my faults:1.so"

@@ -79,8 +79,8 @@ private final class Node {
 }
 
 /// The faults reach the real node, and it does as it says.
-@Suite(.serialized) struct NodeFaultTests {
-  @Test(arguments: PowerLoss.Mode.allCases)
+@Suite(.ownProcess) struct NodeFaultTests {
+  @Test(.fullOnly, arguments: PowerLoss.Mode.allCases)
   func whatWasAcknowledgedOutlivesAPowerLoss(_ mode: PowerLoss.Mode) throws {
     let node = try Node()
     var keys: [String] = []

@@ -1,10 +1,11 @@
 import Foundation
+import TestSupport
 import Testing
 
 @testable import JepsenFaults
 
 /// What a power loss leaves of the files of a killed process.
-@Suite struct PowerLossTests {
+@Suite(.ownProcess) struct PowerLossTests {
   @Test func whatWasSyncedStays() throws {
     let rig = try Rig()
     let probe = try rig.start()

@@ -1,11 +1,12 @@
 import Foundation
 import KVBase
+import TestSupport
 import Testing
 
 @testable import JepsenFaults
 
 /// Power losses that leave a part of what was not synced.
-@Suite struct TornWriteTests {
+@Suite(.ownProcess) struct TornWriteTests {
   /// Ten blocks durable, ten more not.
   private func leftover(_ mode: PowerLoss.Mode, seed: UInt64) throws -> (String, PowerLossReport) {
     let rig = try Rig()

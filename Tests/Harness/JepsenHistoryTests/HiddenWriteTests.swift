@@ -1,4 +1,5 @@
 import KVBase
+import TestSupport
 import Testing
 
 @testable import JepsenHistory
@@ -133,7 +134,7 @@ import Testing
   @Test(arguments: [2, 3])
   func agreesWithAllOrders(seed: UInt64) {
     var histories = DeletingHistories(random: SeededRandom(seed: seed))
-    let runs = 20_000
+    let runs = Effort.runs(20_000)
     var good = 0
     for _ in 0..<runs {
       let steps = histories.next()

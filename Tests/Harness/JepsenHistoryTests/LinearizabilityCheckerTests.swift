@@ -1,4 +1,5 @@
 import KVBase
+import TestSupport
 import Testing
 
 @testable import JepsenHistory
@@ -112,7 +113,7 @@ private func randomHistory(
     var random = SeededRandom(seed: model == .register ? 17 : 18)
     let checker = LinearizabilityChecker()
     var good = 0
-    let runs = 15_000
+    let runs = Effort.runs(15_000)
     for _ in 0..<runs {
       let operations = randomHistory(&random, model: model)
       let expected = bruteForce(operations, model: model)

@@ -1,4 +1,5 @@
 import KVBase
+import TestSupport
 import Testing
 
 @testable import JepsenHistory
@@ -48,7 +49,7 @@ private func compare(
 
   @Test(arguments: [true, false])
   func agreesWithAllOrders(isUnique: Bool) {
-    compare(.list, checker, runs: 8_000, Self.orders) { maker in
+    compare(.list, checker, runs: Effort.runs(8_000), Self.orders) { maker in
       maker.make(
         7, values: 3, update: .append,
         value: { isUnique ? .integer(Int64($1)) : .integer(Int64($0.below(2))) },
@@ -106,7 +107,7 @@ private func compare(
 
   @Test(arguments: [true, false])
   func agreesWithAllOrders(isUnique: Bool) {
-    compare(.set, checker, runs: 8_000, Self.orders) { maker in
+    compare(.set, checker, runs: Effort.runs(8_000), Self.orders) { maker in
       maker.make(
         7, values: 3, update: .add,
         value: { isUnique ? .integer(Int64($1)) : .integer(Int64($0.below(3))) },
@@ -194,7 +195,9 @@ private func compare(
       }
       return
     }
-    compare(.bank, checker, runs: 5_000, from: start, orders) { Self.history(&$0, orders) }
+    compare(.bank, checker, runs: Effort.runs(5_000), from: start, orders) {
+      Self.history(&$0, orders)
+    }
   }
 
   private static func history(

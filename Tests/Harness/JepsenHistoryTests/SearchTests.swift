@@ -1,4 +1,5 @@
 import KVBase
+import TestSupport
 import Testing
 
 @testable import JepsenHistory
@@ -42,10 +43,10 @@ struct RepeatedHistories {
 
 @Suite struct SearchTests {
   /// Each search for itself, in small slices.
-  @Test(arguments: [false, true])
+  @Test(arguments: Effort.sample(1, of: [true, false]))
   func searchesAgreeWithAllOrders(isCounter: Bool) {
     var histories = RepeatedHistories(random: SeededRandom(seed: isCounter ? 31 : 37))
-    let runs = 10_000
+    let runs = Effort.runs(10_000)
     var good = 0
     for _ in 0..<runs {
       let steps = histories.next(isCounter: isCounter)

@@ -1,5 +1,6 @@
 import Foundation
 import KVBase
+import TestSupport
 import Testing
 
 @testable import JepsenHistory
@@ -19,7 +20,7 @@ import Testing
     var histories = RepeatedHistories(random: SeededRandom(seed: isCounter ? 41 : 43))
     var random = SeededRandom(seed: 47)
     var violated = [0, 0]
-    let runs = 2_500
+    let runs = Effort.runs(2_500)
     for _ in 0..<runs {
       let steps = histories.next(isCounter: isCounter)
       let witness = try parts(steps, isCounter: isCounter).witness
@@ -44,7 +45,7 @@ import Testing
 
   /// Every violated hard history has a witness that is violated, and irreducible, for another
   /// search too.
-  @Test func hardHistoriesHaveIrreducibleWitnesses() throws {
+  @Test(.fullOnly) func hardHistoriesHaveIrreducibleWitnesses() throws {
     var (violated, flagged, undecided, most) = (0, 0, 0, 0)
     for seed in 0..<(Self.isTimed ? 2_000 : 200) {
       let history = HistoryBench.hard(seed: UInt64(seed))
@@ -146,7 +147,7 @@ import Testing
 
   private var size: Int { Self.isTimed ? 100_000 : 5_000 }
 
-  @Test(arguments: [1, -1, 40, -40], [false, true])
+  @Test(arguments: Effort.sample(1, of: [1, -1, 40, -40]), [false, true])
   func counters(change: Int64, isAnswered: Bool) {
     var sum: Int64 = 0
     var history = history(size, seed: 3, read: 3) { random, _ in

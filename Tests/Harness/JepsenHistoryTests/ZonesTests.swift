@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 @testable import JepsenHistory
@@ -54,7 +55,7 @@ import Testing
   /// KV_ZONES_HISTORIES=1000000 for the whole million.
   @Test func agreesWithBruteForceOnSmallHistories() async {
     let wanted = ProcessInfo.processInfo.environment["KV_ZONES_HISTORIES"].flatMap { Int($0) }
-    let perTask = (wanted ?? 32_000) / 8
+    let perTask = (wanted ?? Effort.runs(32_000)) / 8
     let tally = await withTaskGroup(of: Tally.self) { group in
       for task in 0..<8 {
         group.addTask {

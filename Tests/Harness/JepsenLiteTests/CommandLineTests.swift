@@ -1,4 +1,5 @@
 import KVCommandLine
+import TestSupport
 import Testing
 
 @testable import JepsenCheck
@@ -8,7 +9,7 @@ import Testing
 @testable import JepsenSupport
 
 /// Tests the rules that all commands of `jepsen-lite` share.
-@Suite struct CommandLineTests {
+@Suite(.ownProcess) struct CommandLineTests {
   @Test func everyCommandHasHelpThatFitsTheScreenAndRejectsAnUnknownFlag() async {
     let commands: [any HarnessCommand.Type] = [
       RunCommand.self, ComparisonCommand.self, StageCommand.self, ReplayCommand.self,

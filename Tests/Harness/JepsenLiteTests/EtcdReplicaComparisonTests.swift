@@ -1,10 +1,11 @@
 import KVBase
 import KVCommandLine
+import TestSupport
 import Testing
 
 @testable import JepsenCluster
 
-@Suite struct EtcdReplicaComparisonTests {
+@Suite(.ownProcess) struct EtcdReplicaComparisonTests {
   /// A fake of one member's range API.
   private struct Member {
     var values = Dictionary(uniqueKeysWithValues: (100..<350).map { ("k\($0)", "v") })

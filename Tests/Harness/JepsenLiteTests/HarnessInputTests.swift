@@ -2,6 +2,7 @@ import Foundation
 import JepsenHistory
 import KVBase
 import KVCommandLine
+import TestSupport
 import Testing
 
 @testable import JepsenCluster
@@ -11,7 +12,7 @@ import Testing
 @testable import JepsenSupport
 
 /// Tests the files and flags that users give to `jepsen-lite`.
-@Suite final class HarnessInputTests {
+@Suite(.ownProcess) final class HarnessInputTests {
   private let folder: String
 
   init() throws { folder = try #require(Scratch.make()) }

@@ -1,12 +1,13 @@
 import JepsenSupport
 import KVBase
 import KVSimulator
+import TestSupport
 import Testing
 
 @testable import JepsenSimulation
 
 /// `jepsen-lite sim` with a planted fault.
-@Suite(.enabled(if: FaultPlanting.isAvailable)) struct PlantedFaultTests {
+@Suite(.ownProcess, .enabled(if: FaultPlanting.isAvailable)) struct PlantedFaultTests {
   /// A failing schedule shrinks, and the printed command reproduces the same failure.
   @Test(arguments: [("deleteLostOnRestart", "disk"), ("voteWithoutComparingLogs", "network")])
   func plantedFaultsShrink(plant: String, profile: String) async throws {

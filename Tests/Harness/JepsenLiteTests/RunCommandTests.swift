@@ -10,7 +10,7 @@ import Testing
 @testable import JepsenRun
 @testable import JepsenSupport
 
-@Suite struct RunCommandTests {
+@Suite(.ownProcess) struct RunCommandTests {
   private func parse(
     _ arguments: String, file: String? = nil
   ) -> Result<RunArguments, UsageError> {
@@ -154,7 +154,7 @@ import Testing
   }
 }
 
-@Suite struct RunValidityTests {
+@Suite(.ownProcess) struct RunValidityTests {
   private let bitten = FaultRecord(
     nemesis: "kill-one", summary: "n1 killed", nodes: [1], startNanoseconds: 0, endNanoseconds: 1,
     proof: "it is gone", tookEffect: true)

@@ -7,7 +7,7 @@ import Testing
 
 @testable import JepsenSimulation
 
-@Suite struct SimulationCommandTests {
+@Suite(.ownProcess) struct SimulationCommandTests {
   private func problem(_ arguments: String) -> String? {
     do throws(UsageError) {
       _ = try SimulationArguments(arguments.split(separator: " ").map(String.init))
@@ -70,7 +70,7 @@ import Testing
     return report
   }
 
-  @Test func runsThatProveNothingAreInvalid() throws {
+  @Test(.fullOnly) func runsThatProveNothingAreInvalid() throws {
     var good = SimulationSummary()
     good.add(try report(definite: 500, unknown: 20, injected: 9, bit: 1))
     #expect(good.problems == [])
@@ -110,7 +110,7 @@ import Testing
   }
 
   /// Hashes have another seed in every process: a run that depended on their order would differ.
-  @Test func twoProcessesRunASeedAlike() throws {
+  @Test(.fullOnly) func twoProcessesRunASeedAlike() throws {
     let program = try TestProgram(
       TestProgram.path(of: "jepsen-lite"), ["sim", "--replay", "21", "--seconds", "5", "--trace"])
     var outputs: [String] = []

@@ -1,11 +1,12 @@
 import JepsenSupport
 import KVCommandLine
+import TestSupport
 import Testing
 
 @testable import JepsenCluster
 @testable import JepsenRun
 
-@Suite struct TLSRunTests {
+@Suite(.ownProcess) struct TLSRunTests {
   private func arguments(_ flags: [String], schedule: String = "") throws -> RunArguments {
     try RunArguments(["--tls", "--out", "out"] + flags) { _ in schedule }
   }

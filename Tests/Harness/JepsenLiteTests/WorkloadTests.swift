@@ -1,5 +1,6 @@
 import JepsenHistory
 import KVBase
+import TestSupport
 import Testing
 
 @testable import JepsenCluster
@@ -7,7 +8,7 @@ import Testing
 @testable import JepsenSupport
 
 /// On a store in memory. One after the other: the clients of each keep the machine busy.
-@Suite(.serialized) struct WorkloadTests {
+@Suite(.ownProcess) struct WorkloadTests {
   private struct Result {
     var verdicts: [Verdict]
     var history: [HistoryOperation]

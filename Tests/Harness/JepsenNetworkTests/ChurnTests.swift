@@ -1,10 +1,11 @@
 internal import Glibc
 internal import KVBase
+import TestSupport
 import Testing
 
 @testable import JepsenNetwork
 
-@Suite("Proxies: connections that come and go", .serialized) struct ChurnTests {
+@Suite("Proxies: connections that come and go", .ownProcess) struct ChurnTests {
   @Test func `connections in all states leave nothing open`() async throws {
     let link = try TestLink(isFramed: true)
     defer { link.network.close() }

@@ -1,9 +1,10 @@
 internal import Glibc
+import TestSupport
 import Testing
 
 @testable import JepsenNetwork
 
-@Suite("Proxies: cuts") struct CutTests {
+@Suite("Proxies: cuts", .ownProcess) struct CutTests {
   @Test func `held bytes arrive in order after healing`() throws {
     let link = try TestLink()
     defer { link.network.close() }

@@ -1,8 +1,9 @@
+import TestSupport
 import Testing
 
 @testable import JepsenNetwork
 
-@Suite struct DatagramTests {
+@Suite(.ownProcess) struct DatagramTests {
   private let network: Network
   /// Sends to the proxy, and is its target.
   private let socket: TestSocket

@@ -1,11 +1,12 @@
 internal import Glibc
 internal import KVBase
+import TestSupport
 import Testing
 
 @testable import JepsenNetwork
 
 /// Bytes pass unchanged where no rule says otherwise.
-@Suite("Proxies: forwarding") struct ForwardTests {
+@Suite("Proxies: forwarding", .ownProcess) struct ForwardTests {
   @Test(arguments: [false, true], [UInt64(1), 2, 3])
   func `random writes arrive the same both ways`(isFramed: Bool, seed: UInt64) async throws {
     let link = try TestLink(isFramed: isFramed)

@@ -1,10 +1,11 @@
 internal import Glibc
 internal import KVBase
+import TestSupport
 import Testing
 
 @testable import JepsenNetwork
 
-@Suite("Proxies: frames and bits") struct FrameFaultTests {
+@Suite("Proxies: frames and bits", .ownProcess) struct FrameFaultTests {
   /// A frame of some length that says its number.
   private func frame(_ number: Int, padding: Int = 0) -> [UInt8] {
     var bytes = [UInt8](repeating: 0, count: 8 + padding)

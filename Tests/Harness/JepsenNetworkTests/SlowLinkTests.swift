@@ -1,10 +1,11 @@
 internal import Glibc
+import TestSupport
 import Testing
 
 @testable import JepsenNetwork
 
 /// Bounds of time are wide: only what a rule promises is asked for.
-@Suite("Proxies: delay and throttle", .serialized) struct SlowLinkTests {
+@Suite("Proxies: delay and throttle", .ownProcess) struct SlowLinkTests {
   @Test func `a delay is at least what was asked for, one way`() throws {
     let link = try TestLink()
     defer { link.network.close() }

@@ -1,9 +1,10 @@
 internal import Glibc
+import TestSupport
 import Testing
 
 @testable import JepsenNetwork
 
-@Suite("Proxies: who opened a connection") struct SourceTests {
+@Suite("Proxies: who opened a connection", .ownProcess) struct SourceTests {
   @Test func `a connection of this process is known by it`() throws {
     let network = try Network(isFramed: false)
     defer { network.close() }

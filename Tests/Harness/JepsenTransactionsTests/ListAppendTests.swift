@@ -1,5 +1,6 @@
 import JepsenHistory
 import JepsenReport
+import TestSupport
 import Testing
 
 @testable import JepsenTransactions
@@ -85,7 +86,7 @@ private func graph(_ history: [HistoryOperation]) throws -> DependencyGraph {
     #expect(name([timed(append, 60, 70, .unknown), full]) == "G1c-realtime")
   }
 
-  @Test func agreesWithBruteForce() {
+  @Test(.fullOnly) func agreesWithBruteForce() {
     let result = TransactionBench.agreement(.listAppend, histories: 4000)
     #expect(result.passed, "\(result.lines)")
     let ofOtherLevels: [Anomaly.Kind] = [.futureRead, .nonadjacent, .noSnapshotOrder]

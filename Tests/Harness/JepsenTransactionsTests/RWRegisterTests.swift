@@ -1,4 +1,5 @@
 import JepsenHistory
+import TestSupport
 import Testing
 
 @testable import JepsenTransactions
@@ -61,7 +62,7 @@ private func name(_ history: [HistoryOperation], initial: HistoryValue? = nil) -
   }
 
   /// `jepsen-lite bench agreement` runs the long form.
-  @Test func agreesWithBruteForce() {
+  @Test(.fullOnly) func agreesWithBruteForce() {
     let result = TransactionBench.agreement(.rwRegister, histories: 2000)
     #expect(result.passed, "\(result.lines)")
     for name in ["passed", "G-single", "G-single-realtime", "no-serial-order"] {
@@ -70,7 +71,7 @@ private func name(_ history: [HistoryOperation], initial: HistoryValue? = nil) -
   }
 
   @Test func aWitnessIsAViolationByItself() throws {
-    for seed: UInt64 in 0..<600 {
+    for seed in Effort.sample(60, of: 0..<600 as Range<UInt64>) {
       var generator = TransactionGenerator(seed: seed)
       let history = generator.smallRegisterHistory()
       let verdict = RWRegisterChecker.check(history)

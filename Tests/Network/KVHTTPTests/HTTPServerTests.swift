@@ -1,6 +1,7 @@
 import Foundation
 import KVBase
 import KVLoop
+import TestSupport
 import Testing
 
 @testable import KVHTTP
@@ -68,7 +69,7 @@ private final class Fixture {
   }
 }
 
-@Suite struct HTTPServerTests {
+@Suite(.ownProcess) struct HTTPServerTests {
   @Test(arguments: [
     (get("/a?x=1", closing), 200), (get("/a", "Content-Length: 0\r\n" + closing), 200),
     ("GET /a HTTP/1.0\r\n\r\n", 200), (get("/c", closing), 404), (get("/a%00", closing), 404),

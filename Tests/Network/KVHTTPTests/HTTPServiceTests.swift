@@ -1,6 +1,7 @@
 import Foundation
 import KVBase
 import KVLoop
+import TestSupport
 import Testing
 
 @testable import KVHTTP
@@ -61,7 +62,7 @@ private func put(_ path: String, _ body: String, _ headers: String = "") -> Stri
 
 private let chunked = "PUT /s/echo HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"
 
-@Suite final class HTTPServiceTests {
+@Suite(.ownProcess) final class HTTPServiceTests {
   private let service = Service()
   private var server: HTTPServer?
 

@@ -1,9 +1,10 @@
 import KVLoop
+import TestSupport
 import Testing
 
 @testable import KVHTTP
 
-@Suite struct ParserExecutorTests {
+@Suite(.ownProcess) struct ParserExecutorTests {
   @Test(arguments: [(HTTPLimits.inlineParseBytes, true), (HTTPLimits.inlineParseBytes + 1, false)])
   func onlyLargeBodiesLeaveThePort(bytes: Int, staysOnPort: Bool) async throws {
     let port = try EventLoop()

@@ -5,7 +5,7 @@ import KVWire
 import TestSupport
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct ConnectTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct ConnectTests {
   private func failureKind(_ loop: EventLoop, _ target: HostPort, _ timeout: TimeAmount) async
     -> LoopError.Kind?
   {

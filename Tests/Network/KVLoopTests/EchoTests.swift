@@ -1,9 +1,10 @@
 import KVBase
 import KVLoop
 import KVWire
+import TestSupport
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct EchoTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct EchoTests {
   @Test func aThousandFramesComeBackInOrder() async throws {
     try await withLoop { loop in
       let worker = EchoWorker(loop)

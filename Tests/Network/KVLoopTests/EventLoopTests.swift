@@ -2,6 +2,7 @@ import Glibc
 import KVBase
 import KVLoop
 import KVWire
+import TestSupport
 import Testing
 
 /// Counts what it is told, on its loop.
@@ -41,7 +42,7 @@ private actor Counter {
   }
 }
 
-@Suite(.timeLimit(.minutes(1))) struct EventLoopTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct EventLoopTests {
   @Test func anActorOnTheLoopRunsOnItsThread() async throws {
     try await withLoop { loop in
       let counter = Counter(loop)

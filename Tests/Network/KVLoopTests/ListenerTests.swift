@@ -2,9 +2,10 @@ import Glibc
 import KVBase
 import KVLoop
 import KVWire
+import TestSupport
 import Testing
 
-@Suite(.timeLimit(.minutes(1))) struct ListenerTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct ListenerTests {
   @Test func connectionsBeyondTheLimitAreTurnedAwayAndOthersServed() async throws {
     try await withLoop { loop in
       let worker = EchoWorker(loop)

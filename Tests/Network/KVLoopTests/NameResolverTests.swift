@@ -4,7 +4,7 @@ import Testing
 
 @testable import KVLoop
 
-@Suite struct NameResolverTests {
+@Suite(.ownProcess) struct NameResolverTests {
   private func address(_ host: String, _ port: UInt16) throws -> SocketAddress {
     try #require(SocketAddress(numeric: host, port: port))
   }

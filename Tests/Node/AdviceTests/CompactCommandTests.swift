@@ -1,7 +1,8 @@
 import Foundation
+import TestSupport
 import Testing
 
-@Suite struct CompactCommandTests {
+@Suite(.ownProcess) struct CompactCommandTests {
   @Test func compactKeepsTheRecordsAndRejectsAnUnknownNode() throws {
     let nodes = try RealNodes(1...1)
     try nodes.startAll()

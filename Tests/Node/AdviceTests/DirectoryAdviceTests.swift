@@ -1,11 +1,12 @@
 import Foundation
 import KVBase
+import TestSupport
 import Testing
 
 /// Whatever a message about a data directory says that can be done is done here, and works. A piece
 /// of advice without a test does not compile, and TidyTests finds advice that stands elsewhere.
-@Suite(.serialized) struct DirectoryAdviceTests {
-  @Test(arguments: DirectoryAdvice.allCases)
+@Suite(.ownProcess) struct DirectoryAdviceTests {
+  @Test(arguments: Effort.sample(2, of: DirectoryAdvice.allCases))
   func whatIsAdvisedWorks(_ advice: DirectoryAdvice) throws {
     switch advice {
     case .inUse: try inUse()
@@ -44,9 +45,13 @@ import Testing
     }
   }
 
-  @Test func aKilledClusterOfTheFirstReleaseIsMigrated() throws { try MigratedCluster().killed() }
+  @Test(.fullOnly) func aKilledClusterOfTheFirstReleaseIsMigrated() throws {
+    try MigratedCluster().killed()
+  }
 
-  @Test func aWholeClusterIsRestoredFromCopies() throws { try DirectoryCopies().wholeCluster() }
+  @Test(.fullOnly) func aWholeClusterIsRestoredFromCopies() throws {
+    try DirectoryCopies().wholeCluster()
+  }
 
   private let files = FileManager.default
 

@@ -2,8 +2,8 @@ import TestSupport
 import Testing
 
 /// Follows the commands and flags that messages recommend, in the situations that produce them.
-@Suite(.serialized) struct FollowedAdviceTests {
-  @Test(arguments: try AdviceScript.names())
+@Suite(.ownProcess) struct FollowedAdviceTests {
+  @Test(arguments: Effort.sample(2, of: try AdviceScript.names()))
   func theAdviceWorks(_ script: String) throws {
     try AdviceScript(script).run()
   }

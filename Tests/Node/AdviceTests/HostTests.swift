@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 /// Real nodes on a host that is badly prepared, or that changes while they run.
-@Suite(.serialized) struct HostTests {
+@Suite(.ownProcess) struct HostTests {
   private let files = FileManager.default
 
   @Test func messagesOfANodeWithClosedStreamsReachNoFile() throws {

@@ -7,7 +7,7 @@ import Testing
 @testable import KVClientCore
 
 /// `kvctl` in shell scripts, against a real node.
-@Suite(.serialized) struct KvctlScriptTests {
+@Suite(.ownProcess) struct KvctlScriptTests {
   private let nodes: RealNodes
 
   init() throws {
@@ -59,7 +59,7 @@ import Testing
     #expect(report.hasPrefix(#"saga \x1b\nx"#) && report.hasSuffix(#"\x1b\nx completed\#n"#))
   }
 
-  @Test(arguments: ["default", "lww", "sib"])
+  @Test(.fullOnly, arguments: ["default", "lww", "sib"])
   func keysAreCountedAndDeletedByPrefix(_ keyspace: String) throws {
     let output = try run(
       """

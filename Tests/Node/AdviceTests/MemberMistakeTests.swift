@@ -1,9 +1,10 @@
 import Foundation
 import KVBase
+import TestSupport
 import Testing
 
 /// An operator's mistakes with real nodes leave the members as they were.
-@Suite(.serialized) struct MemberMistakeTests {
+@Suite(.ownProcess) struct MemberMistakeTests {
   @Test func aJoinThatCannotListenAddsNoMember() throws {
     let nodes = try RealNodes(1...1)
     try nodes.startAll()

@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// The probes and the service notifications of real nodes.
-@Suite(.serialized) struct ProbeTests {
+@Suite(.ownProcess) struct ProbeTests {
   private let nodes: RealNodes
   /// Never started. It supplies a free HTTP address for each node.
   private let http: RealNodes
@@ -34,7 +34,7 @@ import Testing
   @Test func readinessFollowsTheNodeAndNotTheMajority() throws {
     try start(1)
     try expect("/livez", of: 1, 200, "live\n")
-    try expect("/readyz", of: 1, 503, "not ready\nnot_admitted: this node is new")
+    try expect("/readyz", of: 1, 503, "not ready\nnot_admitted: a new cluster starts")
     for id in 2...3 { try start(id) }
     try nodes.awaitReady()
     for id in 1...3 { try expect("/readyz", of: id, 200, "ready\n") }
@@ -54,7 +54,7 @@ import Testing
     try expect("/livez", of: 1, 200, "live\n")
   }
 
-  @Test func aRefillingDiskHoldsBackTheStopOfAnotherNode() throws {
+  @Test(.fullOnly) func aRefillingDiskHoldsBackTheStopOfAnotherNode() throws {
     for id in 1...3 { try start(id) }
     try nodes.awaitReady()
     #expect(try nodes.ask("keyspace", "create", "carts", "--mode", "ap").code == 0)

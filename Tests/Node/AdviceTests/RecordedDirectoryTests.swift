@@ -1,14 +1,17 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// This build opens the data directories that earlier releases wrote.
-@Suite(.serialized) struct RecordedDirectoryTests {
+@Suite(.ownProcess) struct RecordedDirectoryTests {
   /// The recording has values that live for 10 minutes and for a day. Hints are kept for 3 hours.
   private static let downtimeMilliseconds = 20 * 60_000
   private static let cpKeyspaces = ["default", "accounts"]
   private static let apKeyspaces = ["lww", "carts", "periodic"]
 
-  @Test(arguments: RecordedRelease.names, ["stopped", "killed"])
+  @Test(
+    arguments: Effort.sample(1, of: RecordedRelease.names.reversed()),
+    Effort.sample(1, of: ["killed", "stopped"]))
   func aClusterResumesWithAllItsData(name: String, ending: String) throws {
     let release = try RecordedRelease(name, nodes: 1...3)
     try release.unpack("\(ending).tar.gz")

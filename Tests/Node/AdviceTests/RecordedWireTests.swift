@@ -6,7 +6,7 @@ import Testing
 ///
 /// The test uses none of this build's codecs. A response contains IDs, log indexes and times, so it
 /// is compared with the recorded one by its length and by the bytes that select its layout.
-@Suite struct RecordedWireTests {
+@Suite(.ownProcess) struct RecordedWireTests {
   private static let headerBytes = 12
 
   @Test(arguments: RecordedRelease.names)

@@ -1,9 +1,10 @@
 import Foundation
 import KVBase
+import TestSupport
 import Testing
 
 /// `kvnode recover` builds a working cluster from the survivors of a lost majority.
-@Suite(.serialized) struct RecoverCommandTests {
+@Suite(.ownProcess) struct RecoverCommandTests {
   private let files = FileManager.default
 
   /// The new node is node 1, in the directory `new`.
@@ -41,7 +42,7 @@ import Testing
       uniqueKeysWithValues: names.map { ($0, files.contents(atPath: "\(directory)/\($0)")) })
   }
 
-  @Test func anAcknowledgedWriteThatWasNotAppliedIsRecovered() throws {
+  @Test(.fullOnly) func anAcknowledgedWriteThatWasNotAppliedIsRecovered() throws {
     let nodes = try RealNodes()
     try nodes.startAll()
     try succeed(nodes, "keyspace create carts --mode ap")
@@ -130,7 +131,7 @@ import Testing
   }
 
   /// With one replica of each partition, half of the partitions have no survivor.
-  @Test func noKeyStaysLockedByATornSaga() throws {
+  @Test(.fullOnly) func noKeyStaysLockedByATornSaga() throws {
     let nodes = try RealNodes(1...2)
     nodes.extraFlags = ["--replication", "1"]
     try nodes.startAll()
@@ -165,7 +166,7 @@ import Testing
     for n in numbers { try succeed(nodes, "put a\(n) free") }
   }
 
-  @Test(arguments: RecordedRelease.names)
+  @Test(.fullOnly, arguments: RecordedRelease.names)
   func theDirectoriesOfAnEarlierReleaseAreRecovered(name: String) throws {
     let release = try RecordedRelease(name, nodes: 1...3)
     let nodes = release.nodes
@@ -178,7 +179,8 @@ import Testing
         .filter { $0.hasPrefix("{") }
     }
     #expect(
-      try lines("keyspace ls").map(RecordedRelease.withoutSizes) == release.expected("keyspaces"))
+      try lines("keyspace ls").map(RecordedRelease.withoutSizes)
+        == release.expected("keyspaces").map(RecordedRelease.withoutSizes))
     let expiring = "/expiring".utf8.map { String($0, radix: 16) }.joined()
     for keyspace in ["default", "accounts", "carts"] {
       let expected = try release.expected("\(keyspace).scan").filter { !$0.contains(expiring) }

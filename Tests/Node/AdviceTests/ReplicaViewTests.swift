@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// `kvctl where`, `ring` and `get --replicas` on real nodes that fail.
-@Suite(.serialized) struct ReplicaViewTests {
+@Suite(.ownProcess) struct ReplicaViewTests {
   private let nodes: RealNodes
 
   init() throws { nodes = try RealNodes() }

@@ -1,9 +1,10 @@
 import Foundation
 import KVBase
+import TestSupport
 import Testing
 
 /// A node that first ran alone is restarted with the `--peers` of a larger cluster.
-@Suite struct UnknownPeersAdviceTests {
+@Suite(.ownProcess) struct UnknownPeersAdviceTests {
   /// Returns the outputs of `kvctl health` and `kvctl status` without their line breaks.
   private func reports(_ nodes: RealNodes) throws -> [String] {
     try nodes.awaitReady()

@@ -1,7 +1,8 @@
 import Foundation
+import TestSupport
 import Testing
 
-@Suite struct UpgradeCommandTests {
+@Suite(.ownProcess) struct UpgradeCommandTests {
   @Test func aHoldLastsUntilTheUpgradeIsFinalized() throws {
     let nodes = try RealNodes()
     nodes.extraFlags = ["--upgrade-hold"]

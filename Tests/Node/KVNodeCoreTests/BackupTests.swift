@@ -6,6 +6,8 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVQuorumAndSagaTests
+
 /// The holds and views of backups, on whole nodes with one partition.
 @Suite struct BackupTests {
   private let group = GroupID(1)

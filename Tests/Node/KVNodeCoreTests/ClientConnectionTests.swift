@@ -6,6 +6,7 @@ import Testing
 
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// Connections that clients open to a node: which of them it serves.
 @Suite struct ClientConnectionTests {

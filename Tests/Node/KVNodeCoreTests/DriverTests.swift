@@ -5,7 +5,10 @@ import KVNodeContract
 import KVNodeCore
 import KVState
 import KVWire
+import TestSupport
 import Testing
+
+@testable import KVQuorumAndSagaTests
 
 @Suite struct DriverTests {
   private let client = ConnectionID(1)
@@ -57,7 +60,7 @@ import Testing
     #expect(!node.driver.hasReads)
   }
 
-  @Test func aPeerThatNeverReadsIsDisconnected() throws {
+  @Test(.fullOnly) func aPeerThatNeverReadsIsDisconnected() throws {
     let cluster = try TestCluster(nodes: 2, partitions: 1)
     try cluster.run(milliseconds: 3_000)
     let ends = cluster.transports.ends(of: 0)

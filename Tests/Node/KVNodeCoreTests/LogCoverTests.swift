@@ -4,6 +4,7 @@ import Testing
 @testable import KVHost
 @testable import KVLog
 @testable import KVNodeContract
+@testable import KVQuorumAndSagaTests
 
 /// A node that writes nothing for a while closes its log, once.
 @Suite struct LogCoverTests {

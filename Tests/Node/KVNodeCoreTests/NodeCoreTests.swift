@@ -8,6 +8,7 @@ import Testing
 
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 @Suite struct NodeCoreTests {
   @Test func aNewClusterSpreadsItsLeadersAndServes() throws {

@@ -5,6 +5,7 @@ import Testing
 @testable import KVCPEngine
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 @Suite struct PeerMessageTests {
   static func entry(_ index: UInt64) -> LogEntry {

@@ -6,6 +6,7 @@ import Testing
 
 @testable import KVCPEngine
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 @Suite(.enabled(if: FaultPlanting.isAvailable)) struct PlantedFaultTests {
   @Test(arguments: [nil, UsageFault.grantPrefixIgnored])

@@ -5,10 +5,12 @@ import KVDriver
 import KVNodeContract
 import KVRaft
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVCPEngine
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 @Suite struct QuiescenceTests {
   private let key: Bytes = "k"
@@ -30,7 +32,7 @@ import Testing
       maximumAge: .milliseconds(120))
   }
 
-  @Test(arguments: [1, 3, 6])
+  @Test(.fullOnly, arguments: [1, 3, 6])
   func anIdleClusterSendsNoHeartbeatOfAGroup(nodes: Int) throws {
     let cluster = try idleCluster(nodes: nodes)
     let before = terms(cluster)
@@ -50,7 +52,7 @@ import Testing
   }
 
   /// Each read ends the quiescence of its node, at another point of the heartbeat interval.
-  @Test(arguments: [0, 10, 20] as [UInt64], [0, 1, 2])
+  @Test(.fullOnly, arguments: [0, 10, 20] as [UInt64], [0, 1, 2])
   func theAgeKeepsItsBoundWhenANodeWakes(offset: UInt64, node: Int) throws {
     let cluster = try idleCluster()
     try cluster.run(milliseconds: offset)
@@ -64,7 +66,7 @@ import Testing
     }
   }
 
-  @Test func theAgeKeepsItsBoundWhileTheNodesBecomeQuiescent() throws {
+  @Test(.fullOnly) func theAgeKeepsItsBoundWhileTheNodesBecomeQuiescent() throws {
     for wait in stride(from: UInt64(480), through: 680, by: 20) {
       let cluster = try idleCluster()
       let leader = try #require(cluster.leader(of: key))
@@ -86,7 +88,7 @@ import Testing
     #expect(new != old && cluster.leader(of: key, seenBy: old) != old)
   }
 
-  @Test func aWriteAfterALongRestCausesNoElection() throws {
+  @Test(.fullOnly) func aWriteAfterALongRestCausesNoElection() throws {
     let cluster = try idleCluster()
     try cluster.run(milliseconds: 12_000)
     let (before, leader) = (terms(cluster), try #require(cluster.leader(of: key)))
@@ -99,7 +101,7 @@ import Testing
     #expect(cluster.nodes.allSatisfy { $0.driver.sleepsUntil != nil })
   }
 
-  @Test func aServedReadKeepsNoNodeAwakeUntilItsDeadline() throws {
+  @Test(.fullOnly) func aServedReadKeepsNoNodeAwakeUntilItsDeadline() throws {
     let cluster = try idleCluster()
     var get = cluster.get(key)
     get.deadline = .seconds(60)

@@ -2,10 +2,12 @@ import KVBase
 import KVCommand
 import KVLeaderless
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// Typed requests, cancellation and unknown methods.
 @Suite struct RequestBoundaryTests {
@@ -94,7 +96,7 @@ import Testing
     #expect(cluster.nodes[follower].replies.isEmpty)
   }
 
-  @Test(arguments: 0..<3) func cancellingAnAPReadFreesItsValues(kind: Int) throws {
+  @Test(.fullOnly, arguments: 0..<3) func cancellingAnAPReadFreesItsValues(kind: Int) throws {
     let (cluster, carts) = try QuorumTests.cluster(partitions: 1)
     let keys = QuorumTests.keys(cluster, of: 0, 40)
     _ = try QuorumTests.receipt(

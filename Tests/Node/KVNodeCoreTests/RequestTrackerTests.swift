@@ -7,6 +7,7 @@ import Testing
 
 @testable import KVDriver
 @testable import KVNodeContract
+@testable import KVQuorumAndSagaTests
 
 /// Request metrics, and the stages of slow requests.
 @Suite struct RequestTrackerTests {

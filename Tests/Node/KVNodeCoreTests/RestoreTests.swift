@@ -5,9 +5,11 @@ import KVNodeContract
 import KVSaga
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// A restore into three nodes with one partition. The test sends the steps as `Restorer` does.
 @Suite struct RestoreTests {
@@ -130,7 +132,7 @@ import Testing
     }
   }
 
-  @Test func aRepeatedRestoreSurvivesRestartsAndResumesItsSagas() throws {
+  @Test(.fullOnly) func aRepeatedRestoreSurvivesRestartsAndResumesItsSagas() throws {
     let clock = HybridTime(milliseconds: cluster.now.wallMilliseconds + 3_600_000)
     try startLoading()
     try load(clock: clock)
@@ -256,7 +258,7 @@ import Testing
     }
   }
 
-  @Test func aStagedAPKeyspaceTakesOnlyVersionsAboveTheFence() throws {
+  @Test(.fullOnly) func aStagedAPKeyspaceTakesOnlyVersionsAboveTheFence() throws {
     let staged = KeyspaceDescriptor(id: KeyspaceID(2), name: "carts", mode: .ap)
     try send(.stage(staged))
     func write(at time: HybridTime) throws -> [StatusCode] {

@@ -6,6 +6,7 @@ import KVWire
 import Testing
 
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// One request scans all eight partitions on one node.
 @Suite struct SharedScanTests {

@@ -4,10 +4,12 @@ import KVLog
 import KVNodeContract
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVDriver
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// How a node behaves while its state store ingests a snapshot or compacts.
 @Suite struct StorageUpkeepTests {
@@ -103,7 +105,7 @@ import Testing
     #expect(health.isReady && health.alarms == [Alarm(.compactionFailed, "no space")])
   }
 
-  @Test func anIdleClusterPurgesExpiredValues() throws {
+  @Test(.fullOnly) func anIdleClusterPurgesExpiredValues() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     let key = QuorumTests.key
     var put = cluster.mutation(.mutate(keyspace: carts, key: key, .put(value: "v")))

@@ -5,6 +5,7 @@ import KVWire
 import Testing
 
 @testable import KVNodeContract
+@testable import KVQuorumAndSagaTests
 
 /// A cluster with one partition, in which the partition's leader outlives the other nodes.
 struct Survivor {

@@ -5,6 +5,8 @@ import KVNodeContract
 import KVWire
 import Testing
 
+@testable import KVQuorumAndSagaTests
+
 @Suite struct LoadSamplerTests {
   private static let everything = UsageRights(mayMonitor: true, grants: [Grant(.read, nil)])
 

@@ -7,6 +7,7 @@ import Testing
 
 @testable import KVDriver
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// Watch polls on three nodes with one partition.
 @Suite struct WatchTests {

@@ -7,12 +7,14 @@ import KVPlacement
 import KVState
 import KVWatch
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVDriver
 @testable import KVHost
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// Whole nodes with several workers. `PlantedFaultTests` has further rules.
 @Suite struct WorkerTests {
@@ -104,7 +106,7 @@ import Testing
 
   // MARK: Stalls
 
-  @Test func aStalledWorkerLosesItsLeadershipsAndTheOthersKeepTheirs() throws {
+  @Test(.fullOnly) func aStalledWorkerLosesItsLeadershipsAndTheOthersKeepTheirs() throws {
     let cluster = try TestCluster.withWorkers(3)
     let key = try cluster.key(ofWorker: 1)
     let old = try #require(cluster.leader(of: key))
@@ -374,7 +376,7 @@ import Testing
     #expect(cluster.nodes[0].core.measurements(now: cluster.now).cp.completedSagas == 1)
   }
 
-  @Test func aStatusHasTheReplicasOfAllWorkers() throws {
+  @Test(.fullOnly) func aStatusHasTheReplicasOfAllWorkers() throws {
     let cluster = try TestCluster.withWorkers(4)
     let core = cluster.nodes[0].core
     #expect(core.report(now: cluster.now).groups.map(\.group) == [.meta] + groups)

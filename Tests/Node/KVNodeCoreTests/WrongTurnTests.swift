@@ -5,6 +5,7 @@ import Testing
 
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// What a node answers a client that was routed by another map.
 @Suite struct WrongTurnTests {

@@ -7,7 +7,7 @@ import Testing
 
 @testable import KVServer
 
-@Suite struct AuditLogTests {
+@Suite(.ownProcess) struct AuditLogTests {
   private let temporary: TemporaryDirectory
   private let reports = Locked<[String]>([])
   private var path: String { temporary.path + "/audit" }

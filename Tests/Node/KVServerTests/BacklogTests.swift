@@ -1,12 +1,13 @@
 import KVBase
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVServer
 
-@Suite struct BacklogTests {
+@Suite(.ownProcess) struct BacklogTests {
   /// The node pauses the connection after each portion, so this fails if it does not resume.
-  @Test func everyRequestOfABacklogIsAnsweredOnce() throws {
+  @Test(.fullOnly) func everyRequestOfABacklogIsAnsweredOnce() throws {
     try NodeSocket.withNode { port in
       let socket = try NodeSocket(port: port)
       #expect(try socket.exchange(.hello, LiveNode.hello).type == .hello)

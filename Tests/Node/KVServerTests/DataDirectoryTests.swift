@@ -24,7 +24,7 @@ extension TemporaryDirectory {
   }
 }
 
-@Suite struct DataDirectoryTests {
+@Suite(.ownProcess) struct DataDirectoryTests {
   static func configuration(
     _ path: String, node: UInt32 = 1, nodes: UInt32 = 1, partitions: Int = 4
   ) -> ServerConfiguration {

@@ -1,9 +1,10 @@
 import KVNodeContract
+import TestSupport
 import Testing
 
 @testable import KVServer
 
-@Suite struct DescriptorBudgetTests {
+@Suite(.ownProcess) struct DescriptorBudgetTests {
   @Test(arguments: [(370, 64, 16), (512, 111, 111), (1024, 256, 478)])
   func clientsGetOnlyWhatStorageAndPeersLeave(limit: Int, tables: Int, clients: Int) throws {
     let configuration = DataDirectoryTests.configuration("unused").node

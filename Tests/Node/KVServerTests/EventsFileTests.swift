@@ -4,7 +4,7 @@ import KVFiles
 import TestSupport
 import Testing
 
-@Suite struct EventsFileTests {
+@Suite(.ownProcess) struct EventsFileTests {
   /// Each line is JSON, whatever a note says.
   @Test func aNoteIsReadBackAsItWas() throws {
     let temporary = try TemporaryDirectory()

@@ -11,7 +11,7 @@ import Testing
 @testable import KVServer
 
 /// What a data directory holds at the moment at which it first says that the cluster is formed.
-@Suite struct FormedDirectoryTests {
+@Suite(.ownProcess) struct FormedDirectoryTests {
   /// From then on the map counts and the flags do not, so the map must be durable: a process that
   /// is killed loses what the state store had not flushed.
   @Test func aDirectoryThatKnowsItsClusterHasTheMap() throws {

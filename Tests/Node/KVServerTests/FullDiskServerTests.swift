@@ -9,7 +9,7 @@ import Testing
 
 @testable import KVServer
 
-@Suite struct FullDiskServerTests {
+@Suite(.ownProcess) struct FullDiskServerTests {
   @Test func theBallastFollowsTheCoreAndAFullNodeStarts() throws {
     let temporary = try TemporaryDirectory()
     let path = temporary.path + "/n1"

@@ -10,7 +10,7 @@ import Testing
 @testable import KVServer
 
 /// The log of a node that goes on writing: flushes of the state let it forget.
-@Suite struct LogRetentionTests {
+@Suite(.ownProcess) struct LogRetentionTests {
   private static let valueBytes = 16 << 10
   private static let rounds = 4
   private static let perRound = 32

@@ -11,7 +11,7 @@ import Testing
 
 @testable import KVServer
 
-@Suite struct LogThreadTests {
+@Suite(.ownProcess) struct LogThreadTests {
   private func persist(_ number: UInt64, kibibytes: Int) -> LogWriter.Work {
     let entry = LogEntry(
       index: LogIndex(number), term: Term(1), kind: .command, logTimeMilliseconds: 0,

@@ -15,7 +15,7 @@ import Testing
 
 @testable import KVServer
 
-@Suite struct NodeCertificateTests {
+@Suite(.ownProcess) struct NodeCertificateTests {
   private static let day: UInt64 = 86_400_000
   private let temporary: TemporaryDirectory
   private var certs: String { temporary.path + "/certs" }

@@ -9,7 +9,7 @@ import Testing
 @testable import KVServer
 
 /// Entries whose records are in files only, on a node with its threads.
-@Suite struct ParkedApplyTests {
+@Suite(.ownProcess) struct ParkedApplyTests {
   /// So long that no two share a block of a file: reading one brings no other into memory.
   private static let old = Bytes([UInt8](repeating: 1, count: 16 << 10))
 

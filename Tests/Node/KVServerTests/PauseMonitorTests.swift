@@ -1,11 +1,12 @@
 import Glibc
 import KVBase
 import KVLoop
+import TestSupport
 import Testing
 
 @testable import KVServer
 
-@Suite struct PauseMonitorTests {
+@Suite(.ownProcess) struct PauseMonitorTests {
   private func tick(
     _ monitor: inout PauseMonitor, at milliseconds: UInt64, running: UInt64 = 0,
     runnable: UInt64 = 0

@@ -2,12 +2,13 @@ import Foundation
 import KVBase
 import KVCommand
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVServer
 
 /// Sends the recorded frames of release e36daf3 to a running node.
-@Suite struct Protocol1ReplayTests {
+@Suite(.ownProcess) struct Protocol1ReplayTests {
   private func withNode(
     log: @escaping @Sendable (String) -> Void = { _ in },
     _ body: (UInt16, Protocol1Recording) throws -> Void

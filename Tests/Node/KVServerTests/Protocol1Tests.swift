@@ -2,10 +2,11 @@ import KVBase
 import KVCommand
 import KVProtocol1
 import KVWire
+import TestSupport
 import Testing
 
 /// The translation between protocol 1 and the current protocol.
-@Suite struct Protocol1Tests {
+@Suite(.ownProcess) struct Protocol1Tests {
   private let recording: Protocol1Recording
   private let receipt = Receipt(
     served: .commit, node: NodeID(1), group: GroupID(1), term: Term(1), index: LogIndex(2),

@@ -8,7 +8,7 @@ import Testing
 
 @testable import KVServer
 
-@Suite struct ServerMetricsTests {
+@Suite(.ownProcess) struct ServerMetricsTests {
   /// Returns the page of a single node once it leads all its groups and `isDone` holds.
   private func page(
     partitions: Int = 4, reserve: Int = 1 << 20, until isDone: (String) -> Bool = { _ in true }

@@ -10,7 +10,7 @@ import Testing
 @testable import KVServer
 
 /// What a person is told where a node can't start, or starts otherwise than was meant.
-@Suite struct StartTests {
+@Suite(.ownProcess) struct StartTests {
   private func refusal(listen: String) throws -> String {
     let temporary = try TemporaryDirectory()
     let path = temporary.path + "/n1"

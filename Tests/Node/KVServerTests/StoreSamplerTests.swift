@@ -6,7 +6,7 @@ import Testing
 
 @testable import KVServer
 
-@Suite struct StoreSamplerTests {
+@Suite(.ownProcess) struct StoreSamplerTests {
   private func samples(_ sampler: inout StoreSampler, ticks: Int) -> Int {
     (0..<ticks).filter { _ in sampler.tick() }.count
   }

@@ -1,11 +1,12 @@
 import KVBase
 import KVCommand
 import KVNodeContract
+import TestSupport
 import Testing
 
 @testable import KVServer
 
-@Suite struct UnknownPeersTests {
+@Suite(.ownProcess) struct UnknownPeersTests {
   /// Returns the nodes that the alarm of node 1 names. If `founders` is `nil`, node 1 joined later.
   /// `removed` is the number of data directories of removed members.
   private func named(

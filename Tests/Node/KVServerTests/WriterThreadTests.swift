@@ -1,10 +1,11 @@
 import Dispatch
 import KVBase
+import TestSupport
 import Testing
 
 @testable import KVServer
 
-@Suite struct WriterThreadTests {
+@Suite(.ownProcess) struct WriterThreadTests {
   /// As with a terminal that was stopped, or a full pipe. The loop goes on, and so does the end of
   /// the node.
   @Test func aReaderThatStandsStillHoldsUpNobody() {

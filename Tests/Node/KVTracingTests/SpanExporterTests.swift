@@ -49,7 +49,7 @@ private final class Collector: Sendable {
 }
 
 /// `Tests/System/test_traces.py` checks the encoding with the protocol's own schema.
-@Suite struct SpanExporterTests {
+@Suite(.ownProcess) struct SpanExporterTests {
   private let lines = Locked<[String]>([])
 
   private func exporter(

@@ -1,10 +1,11 @@
+import TestSupport
 import Testing
 
 @testable import KVSimulator
 
 @Suite struct BackupOperatorTests {
   /// The backup check proves nothing unless cuts are accepted.
-  @Test(arguments: ["backup", "ap-backup"])
+  @Test(.fullOnly, arguments: ["backup", "ap-backup"])
   func aCalmClusterAcceptsCuts(name: String) throws {
     let profile = try #require(SimulationProfile.named(name))
     var options = SimulationOptions(seed: 1, profile: profile, seconds: 4)

@@ -2,6 +2,7 @@ import KVBase
 import KVCommand
 import KVNodeContract
 import KVNodeCore
+import TestSupport
 import Testing
 
 @testable import KVSimulator
@@ -30,20 +31,20 @@ import Testing
     #expect((1...30_000_000_000).contains(report.recoveryNanoseconds))
   }
 
-  @Test(arguments: [3, 7], [false, true])
+  @Test(.fullOnly, arguments: [3, 7], [false, true])
   func allNodesRestartAtOnce(nodes: Int, losesPower: Bool) throws {
     let crash = fault(.crashAll(losesPower: losesPower), milliseconds: 2_000..<4_000)
     try expectRecovery(from: [crash], nodes: nodes, seconds: 4)
   }
 
-  @Test func aNodeIsCutOffForTenMinutes() throws {
+  @Test(.fullOnly) func aNodeIsCutOffForTenMinutes() throws {
     let cut = fault(.isolate(node: 0, resets: false), milliseconds: 2_000..<602_000)
     try expectRecovery(from: [cut], nodes: 3, seconds: 602)
   }
 
   /// No flush is due by the size of the log, as on a real node with few writes. A node that started
   /// with the map of its last such flush would know only addresses that the others have left.
-  @Test(arguments: 1...2 as ClosedRange<UInt64>)
+  @Test(.fullOnly, arguments: 1...2 as ClosedRange<UInt64>)
   func allAddressesChangeAndAnotherClusterTakesTheOldOnes(seed: UInt64) throws {
     var options = SimulationOptions(seed: seed, profile: .addresses, seconds: 12)
     options.profile.flushBytes = 1 << 30
@@ -56,7 +57,7 @@ import Testing
 
   /// After their restart the others have never heard from the dead node, and plan with it all the
   /// same.
-  @Test func aJoinAfterARestartCountsTheMemberThatIsDown() throws {
+  @Test(.fullOnly) func aJoinAfterARestartCountsTheMemberThatIsDown() throws {
     func placement(_ faults: [PlannedFault]) throws -> [Set<NodeID>]? {
       var options = MoveCrashSweep.options(.join, isAp: false, seed: 1)
       options.profile.partitions = 8

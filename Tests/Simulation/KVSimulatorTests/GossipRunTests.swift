@@ -1,4 +1,5 @@
 import KVBase
+import TestSupport
 import Testing
 
 @testable import KVSimulator
@@ -6,7 +7,8 @@ import Testing
 /// The failure detector on a network that loses a tenth of all datagrams. `jepsen-lite gossip`
 /// prints the same for more nodes.
 @Suite struct GossipRunTests {
-  @Test(arguments: 1...6) func aHundredNodesKnowOfEachOther(seed: Int) throws {
+  @Test(arguments: Effort.sample(1, of: 1...6)) func aHundredNodesKnowOfEachOther(seed: Int) throws
+  {
     var options = GossipRun.Options()
     options.seed = UInt64(seed)
     let found = GossipMeasurement(options)
@@ -19,7 +21,7 @@ import Testing
   }
 
   /// Lifeguard's point: nodes that are short of processor time take no others for down.
-  @Test func slowNodesDoNoHarm() {
+  @Test(.fullOnly) func slowNodesDoNoHarm() {
     var options = GossipRun.Options()
     options.slowNodes = 5
     #expect(GossipMeasurement(options).falsePositives == 0)
@@ -37,7 +39,7 @@ import Testing
   }
 
   /// All of them take each other for down, and nobody is forgotten.
-  @Test(arguments: [1, 5]) func whoeverWasCutOffIsFoundAgain(cut: Int) throws {
+  @Test(.fullOnly, arguments: [1, 5]) func whoeverWasCutOffIsFoundAgain(cut: Int) throws {
     var options = GossipRun.Options()
     options.nodes = 10
     var run = GossipRun(options)

@@ -1,3 +1,4 @@
+import TestSupport
 import Testing
 
 @testable import KVSimulator
@@ -6,7 +7,7 @@ import Testing
 @Suite struct MoveCrashTests {
   /// The meta leader loses power when the new disk has applied only the first version of the map,
   /// and starts again with an old version itself.
-  @Test func aNewDiskDoesNotRunTheLostApReplicas() throws {
+  @Test(.fullOnly) func aNewDiskDoesNotRunTheLostApReplicas() throws {
     let sweep = try MoveCrashSweep(.joinAndReplace, isAp: true, seed: 1)
     #expect(try sweep.run(crash: 275, keepsTrace: false).violations == [])
   }

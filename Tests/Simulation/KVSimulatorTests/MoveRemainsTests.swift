@@ -1,13 +1,14 @@
 import KVBase
 import KVCommand
 import KVState
+import TestSupport
 import Testing
 
 @testable import KVSimulator
 
 @Suite struct MoveRemainsTests {
   /// Each kind of thing that a move could leave is put on a node after a join, and must be found.
-  @Test func whatAMoveLeavesBehindIsFound() throws {
+  @Test(.fullOnly) func whatAMoveLeavesBehindIsFound() throws {
     let simulation = try Simulation(MoveCrashSweep.options(.join, isAp: true, seed: 1))
     try #require(simulation.run().violations == [])
     let node = simulation.nodes[4]

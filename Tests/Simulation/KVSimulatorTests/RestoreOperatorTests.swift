@@ -1,13 +1,16 @@
+import TestSupport
 import Testing
 
 @testable import KVSimulator
 
 @Suite struct RestoreOperatorTests {
   /// The checks prove nothing unless a restore interrupts watches and a lock holder.
-  @Test(arguments: [
-    "cluster-restored", "cluster-snapshot", "cluster-backup", "cluster-recovered",
-    "keyspace-restored",
-  ])
+  @Test(
+    .fullOnly,
+    arguments: [
+      "cluster-restored", "cluster-snapshot", "cluster-backup", "cluster-recovered",
+      "keyspace-restored",
+    ])
   func aClusterIsRestoredUnderItsClients(name: String) throws {
     let profile = try #require(SimulationProfile.named(name))
     var options = SimulationOptions(seed: 1, profile: profile, seconds: 8)

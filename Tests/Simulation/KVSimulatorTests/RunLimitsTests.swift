@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVSaga
+import TestSupport
 import Testing
 
 @testable import KVSimulator
@@ -22,7 +23,7 @@ import Testing
     #expect(siblings == [2, 3, 4, 5, 6, defaults.siblings])
   }
 
-  @Test func theChecksReadAReplicaInSeveralPages() throws {
+  @Test(.fullOnly) func theChecksReadAReplicaInSeveralPages() throws {
     let candidates = (1...200 as ClosedRange<UInt64>).map {
       SimulationOptions(seed: $0, profile: .ap, seconds: 3)
     }

@@ -39,25 +39,27 @@ import Testing
     return try Simulation(options).run()
   }
 
-  @Test(arguments: [
-    (
-      "transfer", ["from": "al", "to": "bo", "amount": "30"],
-      ["account/al": "70", "account/bo": "30", "stock/tea": "2"]
-    ),
-    ("transfer", ["from": "al", "to": "bo", "amount": "300"], [:]),
-    (
-      "order", ["id": "7", "customer": "al", "item": "tea", "price": "30"],
-      ["account/al": "70", "order/7": "al buys tea; left: 1; paid", "stock/tea": "1"]
-    ),
-    ("order", ["id": "7", "customer": "al", "item": "tea", "price": "300"], [:]),
-    (
-      "signup", ["user": "al", "email": "a@b"],
-      [
-        "account/al": "100", "count/users": "1", "email/a@b": "al", "stock/tea": "2",
-        "user/al": "a@b",
-      ]
-    ),
-  ])
+  @Test(
+    .fullOnly,
+    arguments: [
+      (
+        "transfer", ["from": "al", "to": "bo", "amount": "30"],
+        ["account/al": "70", "account/bo": "30", "stock/tea": "2"]
+      ),
+      ("transfer", ["from": "al", "to": "bo", "amount": "300"], [:]),
+      (
+        "order", ["id": "7", "customer": "al", "item": "tea", "price": "30"],
+        ["account/al": "70", "order/7": "al buys tea; left: 1; paid", "stock/tea": "1"]
+      ),
+      ("order", ["id": "7", "customer": "al", "item": "tea", "price": "300"], [:]),
+      (
+        "signup", ["user": "al", "email": "a@b"],
+        [
+          "account/al": "100", "count/users": "1", "email/a@b": "al", "stock/tea": "2",
+          "user/al": "a@b",
+        ]
+      ),
+    ])
   func examplesEndWholeOrUndoneWhicheverNodeEndsAtWhicheverEntry(
     _ file: String, _ inputs: [String: String], _ whole: [String: String]
   ) throws {

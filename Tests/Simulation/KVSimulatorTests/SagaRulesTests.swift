@@ -1,10 +1,11 @@
 import KVSimulator
+import TestSupport
 import Testing
 
 /// The rules of sagas by themselves.
 @Suite struct SagaRulesTests {
   /// Whole or undone, each effect once, and nothing left: whatever is lost, late or doubled.
-  @Test(arguments: 0..<8) func sagasEndWholeOrUndone(part: Int) throws {
+  @Test(arguments: Effort.sample(1, of: 0..<8)) func sagasEndWholeOrUndone(part: Int) throws {
     var total: [String: Int] = [:]
     for seed in UInt64(part * 250)..<UInt64(part * 250 + 250) {
       var run = SagaRulesRun(seed: seed)

@@ -1,4 +1,5 @@
 import KVBase
+import TestSupport
 import Testing
 
 @testable import KVSimulator
@@ -26,7 +27,7 @@ import Testing
   }
 
   /// A check of a bound proves nothing unless the workload reaches that bound.
-  @Test func everyMemoryBoundIsReached() throws {
+  @Test(.fullOnly) func everyMemoryBoundIsReached() throws {
     var reached: Set<MemoryBound> = []
     for profile in [SimulationProfile.pressure, .apPeriodic] {
       let report = try run(1, profile, seconds: 5)
@@ -43,7 +44,7 @@ import Testing
   }
 
   /// Nobody refuses anything, and nobody is left with anything to do.
-  @Test(arguments: ConflictPolicy.allCases)
+  @Test(arguments: Effort.sample(1, of: ConflictPolicy.allCases))
   func aCalmClusterAnswersEverythingOfAnApKeyspace(conflict: ConflictPolicy) throws {
     let report = try run(1, calm(APSettings(conflict: conflict)), seconds: 5)
     #expect(report.violations == [])
@@ -52,7 +53,7 @@ import Testing
   }
 
   /// A message that comes twice is answered twice, and its write has no more copies for that.
-  @Test func aDoubledAnswerIsNoSecondCopy() throws {
+  @Test(.fullOnly) func aDoubledAnswerIsNoSecondCopy() throws {
     let plan = FaultPlan(faults: [
       PlannedFault(
         startNanoseconds: 500_000_000, lengthNanoseconds: 5_000_000_000,
@@ -64,11 +65,11 @@ import Testing
   }
 
   /// A node whose sync had failed found a write in its log that it had never heard the end of.
-  @Test func aWriteThatOnlyALogKnowsIsOneThatWasMade() throws {
+  @Test(.fullOnly) func aWriteThatOnlyALogKnowsIsOneThatWasMade() throws {
     #expect(try run(4, .apSiblings, seconds: 20).violations == [])
   }
 
-  @Test func fiveNodesPass() throws {
+  @Test(.fullOnly) func fiveNodesPass() throws {
     var profile = SimulationProfile.cp
     profile.nodes = 5
     let report = try run(3, profile, seconds: 8)
@@ -76,7 +77,7 @@ import Testing
   }
 
   /// Four of five form the cluster, and the fifth joins it as a member that has yet to be formed.
-  @Test func aNodeThatIsFormedLatePasses() throws {
+  @Test(.fullOnly) func aNodeThatIsFormedLatePasses() throws {
     var profile = SimulationProfile(name: "calm")
     profile.nodes = 5
     var lateStarts = 0
@@ -91,7 +92,7 @@ import Testing
   }
 
   /// The map decides, not what a node is started with: not one event differs.
-  @Test func otherPeersAtARestartChangeNothing() throws {
+  @Test(.fullOnly) func otherPeersAtARestartChangeNothing() throws {
     for seed: UInt64 in 1...2 {
       var options = SimulationOptions(seed: seed, profile: .crashVotes, seconds: 8)
       let changed = try Simulation(options).run()
@@ -103,7 +104,7 @@ import Testing
   }
 
   /// Determinism leaks (hash order, addresses, time) show as different logs of one seed.
-  @Test(arguments: ["cp", "ap-aborts"])
+  @Test(.fullOnly, arguments: ["cp", "ap-aborts"])
   func theSameSeedGivesTheSameRun(name: String) throws {
     let profile = try #require(SimulationProfile.named(name))
     let first = try run(11, profile, seconds: 6, trace: true)
@@ -119,7 +120,7 @@ import Testing
     #expect(first.plan == silent.plan)
   }
 
-  @Test func aPlanCanBeCarriedOutAgain() throws {
+  @Test(.fullOnly) func aPlanCanBeCarriedOutAgain() throws {
     let first = try run(13, .cp, seconds: 6)
     let again = try run(13, .cp, seconds: 6, plan: first.plan)
     #expect(first.traceHash == again.traceHash)
@@ -146,7 +147,7 @@ import Testing
   }
 
   /// A majority that stays down is no healthy cluster: the end of a run must say so.
-  @Test func aClusterThatDoesNotHealIsReported() throws {
+  @Test(.fullOnly) func aClusterThatDoesNotHealIsReported() throws {
     let plan = FaultPlan(faults: [
       PlannedFault(
         startNanoseconds: 1_000_000_000, lengthNanoseconds: 100_000_000_000,
@@ -168,7 +169,7 @@ import Testing
   }
 
   /// Only silence tells of them: nodes have connections again once its limit has passed.
-  @Test func connectionsThatEndWithoutAWordAreMadeAnew() throws {
+  @Test(.fullOnly) func connectionsThatEndWithoutAWordAreMadeAnew() throws {
     let plan = FaultPlan(faults: [
       PlannedFault(
         startNanoseconds: 3_900_000_000, lengthNanoseconds: 100_000_000,
@@ -187,7 +188,7 @@ import Testing
   /// A crash of all nodes, or of one, in a cluster that is being formed: where one had voted and
   /// the others only made their replicas, or not yet, they asked it for ever, and it could not
   /// judge.
-  @Test(arguments: [(61, 3), (67, 3), (101, 3), (112, 5)] as [(UInt64, Int)])
+  @Test(arguments: Effort.sample(1, of: [(61, 3), (67, 3), (101, 3), (112, 5)] as [(UInt64, Int)]))
   func aClusterIsFormedWhateverCrashesMeanwhile(seed: UInt64, nodes: Int) throws {
     var profile = SimulationProfile.forming
     profile.nodes = nodes
@@ -197,7 +198,7 @@ import Testing
   }
 
   /// It is refused, the others go on, and a person gives it its own disk again.
-  @Test func aNodeThatHasLostItsDiskStaysOut() throws {
+  @Test(.fullOnly) func aNodeThatHasLostItsDiskStaysOut() throws {
     let plan = FaultPlan(faults: [
       PlannedFault(
         startNanoseconds: 2_000_000_000, lengthNanoseconds: 3_000_000_000, fault: .wipe(node: 1))

@@ -1,4 +1,5 @@
 import KVBase
+import TestSupport
 import Testing
 
 @testable import KVSimulator
@@ -34,7 +35,7 @@ import Testing
     #expect(found(servedAt: 5, start: 4_100_000_000, partsPerMillion: 500_000) == [.staleness])
   }
 
-  @Test func readsOfSleepingReplicasKeepTheirMaximumAge() throws {
+  @Test(.fullOnly) func readsOfSleepingReplicasKeepTheirMaximumAge() throws {
     let simulation = try Simulation(SimulationOptions(seed: 1, profile: .stale, seconds: 20))
     let report = simulation.run()
     #expect(report.violations == [])

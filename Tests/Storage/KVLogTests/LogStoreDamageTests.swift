@@ -30,7 +30,7 @@ import Testing
   }
 
   /// Every place where the last write may have been cut, with nothing, zeros or noise behind it.
-  @Test(arguments: LogKind.allCases, ["zeros", "noise", "nothing"])
+  @Test(arguments: Effort.sample(1, of: [LogKind.memory, .real]), ["zeros", "noise", "nothing"])
   func aTornTailEndsTheLogAtEveryByte(kind: LogKind, rest: String) throws {
     let log = try makeLog(kind, batches: 3)
     let durable = log.extent.end
@@ -105,7 +105,7 @@ import Testing
     #expect(after == image, "\(text): something was changed")
   }
 
-  @Test(arguments: LogKind.allCases)
+  @Test(arguments: Effort.sample(1, of: [LogKind.memory, .real]))
   func damageInTheMiddleStopsTheNodeAndTouchesNothing(kind: LogKind) throws {
     let log = try makeLog(kind, batches: 60, segmentBytes: 1024)
     // Damage to the last batch of all can't be told from a torn tail.

@@ -1,10 +1,11 @@
 import KVLog
+import TestSupport
 import Testing
 
 @Suite struct LogStoreProperty {
   /// Whatever is done, and whatever part of the unsynced a loss of power leaves: the log is in the
   /// state that was durable, or in that after one of the batches written since, whole.
-  @Test(arguments: LogKind.allCases, [1024, 4096, 32768])
+  @Test(arguments: LogKind.allCases, Effort.sample(1, of: [1024, 4096, 32768]))
   func aLogAgreesWithItsModelOverLossesOfPower(kind: LogKind, segmentBytes: Int) throws {
     var crashes = 0
     var powerCuts = 0

@@ -5,6 +5,7 @@ import KVFiles
 import KVLog
 import KVRocks
 import KVState
+import TestSupport
 import Testing
 
 @Suite struct MigrationTests {
@@ -65,7 +66,7 @@ import Testing
 
   /// An interruption in the state store closes it, which flushes. A kill would instead lose the
   /// unflushed batches, and that equals an interruption at an earlier step.
-  @Test func anInterruptionAtAnyStepLosesNothing() throws {
+  @Test(.fullOnly) func anInterruptionAtAnyStepLosesNothing() throws {
     let whole = try OldCluster("killed")
     try whole.shortenFirstSegment(1)
     var steps = 0

@@ -3,6 +3,7 @@ import KVBase
 import KVCommand
 import KVSaga
 import KVState
+import TestSupport
 import Testing
 
 /// Sagas in the state of a group that is their home and has all of their keys.
@@ -180,7 +181,7 @@ import Testing
   }
 
   /// More than a partition keeps of images at a time, one after the other.
-  @Test func imagesAreGivenBack() throws {
+  @Test(.fullOnly) func imagesAreGivenBack() throws {
     let edit = try SagaDefinition(
       parsing: Array(
         """
@@ -202,7 +203,7 @@ import Testing
 
   /// However many sagas have ended: a home keeps the last 10,000, and nothing is left at the keys.
   /// `SAGAS=1000000 swift test --filter endedSagas` tries more.
-  @Test func endedSagasTakeBoundedRoom() throws {
+  @Test(.fullOnly) func endedSagasTakeBoundedRoom() throws {
     let count = ProcessInfo.processInfo.environment["SAGAS"].flatMap { Int($0) } ?? 24_000
     let transfer = try SagaExample.definition("transfer.json")
     var stage = try SagaStage(MemoryFixture())

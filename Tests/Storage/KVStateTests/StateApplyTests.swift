@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVState
+import TestSupport
 import Testing
 
 @Suite struct StateApplyTests {
@@ -315,7 +316,7 @@ import Testing
   }
 
   /// Random commands of random clients, in random batches over two groups, against dictionaries.
-  @Test(arguments: StoreKind.allCases, 0..<10 as Range<UInt64>)
+  @Test(arguments: StoreKind.allCases, Effort.sample(2, of: 0..<10 as Range<UInt64>))
   func itBehavesLikeTheDumbModel(_ kind: StoreKind, _ seed: UInt64) throws {
     try over(kind) { machines in
       var random = SeededRandom(seed: seed)

@@ -1,13 +1,14 @@
 import KVBase
 import KVCommand
 import KVState
+import TestSupport
 import Testing
 
 @Suite struct StateCrashTests {
   /// etcd 3.5: the applied index and the data that it describes must not come apart. Whatever a
   /// crash keeps is the state exactly as of its applied index, and replaying the log from there
   /// leads to where a node is that never crashed.
-  @Test(arguments: StoreKind.allCases, 0..<8 as Range<UInt64>)
+  @Test(arguments: StoreKind.allCases, Effort.sample(2, of: 0..<8 as Range<UInt64>))
   func whatIsFoundIsTheStateAtItsAppliedIndex(_ kind: StoreKind, _ seed: UInt64) throws {
     func body<F: StoreFixture>(_ start: F) throws {
       var random = SeededRandom(seed: seed)
@@ -149,7 +150,7 @@ import Testing
   }
 
   /// Damage in a row is found when it is opened or read, and is never an answer.
-  @Test func damageIsFound() throws {
+  @Test(.fullOnly) func damageIsFound() throws {
     let group = GroupID(1)
     let key = StateKey(group, firstGeneration)
     let client = ClientID(createdMilliseconds: 5, random: 6)

@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVState
+import TestSupport
 import Testing
 
 /// Which sessions a partition gives up, and whom it then admits
@@ -29,7 +30,7 @@ import Testing
 
   /// Clients come, leave, retry, and use numbers twice, and their clocks are off, in a table that
   /// has room for four; the node restarts, and gets its state by snapshot. Against dictionaries.
-  @Test(arguments: StoreKind.allCases, 0..<12 as Range<UInt64>)
+  @Test(arguments: StoreKind.allCases, Effort.sample(2, of: 0..<12 as Range<UInt64>))
   func aSmallTableBehavesLikeTheDumbModel(_ kind: StoreKind, _ seed: UInt64) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
       var random = SeededRandom(seed: seed)
@@ -82,7 +83,7 @@ import Testing
 
   /// The floor stays at or below log time, and whoever takes the time that a refusal names is
   /// admitted, however many sessions of the future there are.
-  @Test func whoTakesTheTimeOfARefusalIsAdmitted() throws {
+  @Test(.fullOnly) func whoTakesTheTimeOfARefusalIsAdmitted() throws {
     var (machines, log) = try fresh(limit: 8)
     log.time = 5_000
     for round in 0..<500 as Range<UInt64> {

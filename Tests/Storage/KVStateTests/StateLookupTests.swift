@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVState
+import TestSupport
 import Testing
 
 /// Applying without waiting for files: what has to wait, what goes on, and that it comes to the
@@ -49,7 +50,7 @@ import Testing
 
   /// Whatever is in memory or not, and however much is looked up at one time, results, digest and
   /// state are those of applying everything at once.
-  @Test(arguments: 1...20 as ClosedRange<UInt64>)
+  @Test(arguments: Effort.sample(2, of: 1...20 as ClosedRange<UInt64>))
   func itComesToTheSame(_ seed: UInt64) throws {
     var random = SeededRandom(seed: seed)
     let store = MemoryState()

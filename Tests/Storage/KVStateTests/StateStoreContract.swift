@@ -163,7 +163,7 @@ import Testing
   }
 
   /// Puts, deletes, range deletes, flushes, crashes, views and scans against an array.
-  @Test(arguments: StoreKind.allCases, 0..<8 as Range<UInt64>)
+  @Test(arguments: StoreKind.allCases, Effort.sample(2, of: 0..<8 as Range<UInt64>))
   func itBehavesLikeADictionary(_ kind: StoreKind, _ seed: UInt64) throws {
     func body<F: StoreFixture>(_ start: F) throws {
       var random = SeededRandom(seed: seed)

@@ -3,10 +3,11 @@ import KVBackup
 import KVBase
 import KVCommand
 import KVFiles
+import TestSupport
 import Testing
 
 /// Runs the commands for users and roles against a real node, as a script would.
-@Suite(.serialized) final class AccessCommandTests {
+@Suite(.ownProcess) final class AccessCommandTests {
   private let shell: NodeShell
   private var folder: URL { shell.folder }
 

@@ -2,13 +2,14 @@ import KVBase
 import KVClientCore
 import KVCommand
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVRestore
 @testable import kvctl
 
 /// The wait for a change of users to reach nodes 1 to 3. Node 1 is the leader.
-@Suite struct AccessConfirmationTests {
+@Suite(.ownProcess) struct AccessConfirmationTests {
   private let nodes = [NodeID(1), NodeID(2), NodeID(3)]
   private let denied = Self.failure(.unauthenticated)
   private let down = Self.failure(.unavailable)
@@ -58,7 +59,7 @@ import Testing
   }
 }
 
-@Suite struct RestoredUsersTests {
+@Suite(.ownProcess) struct RestoredUsersTests {
   @Test func aRestoredUserDoesNotGetAWiderRoleOfTheSameName() throws {
     var (source, target) = (AccessTable(), AccessTable.secure)
     source.users = [User(name: "shop", roles: ["staff", Role.monitor])]

@@ -5,7 +5,7 @@ import Testing
 @testable import Loopback
 
 /// Runs the programs through a shell, because only a shell can pass arguments that are not UTF-8.
-@Suite(.timeLimit(.minutes(1))) struct ArgumentFormTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct ArgumentFormTests {
   /// Returns the standard output and standard error of `script`.
   private func run(_ script: String) async throws -> String {
     let server = try await LoopbackServer.start()
@@ -40,7 +40,7 @@ import Testing
       """
       e=$KVCTL_ENDPOINTS; unset KVCTL_ENDPOINTS KVBENCH_ENDPOINTS
       kvctl --endpoints $e, $e put user:42 tea
-      kvctl get --endpoints=$e , $e, $e user:42
+      kvctl --endpoints=$e , $e, $e get user:42
       kvbench --endpoints $e, db:0 2>&1 | grep -o "endpoint 'db:0'"
       """)
     #expect(output == "OK\ntea\nendpoint 'db:0'\n")

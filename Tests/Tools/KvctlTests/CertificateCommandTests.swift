@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// Runs `kvctl certs` with settings that name a certificate directory before it exists.
-@Suite final class CertificateCommandTests {
+@Suite(.ownProcess) final class CertificateCommandTests {
   private let temporary: TemporaryDirectory
 
   init() throws { temporary = try TemporaryDirectory() }

@@ -12,7 +12,7 @@ import Testing
 @testable import kvctl
 
 /// The client's certificates and tokens, with real TLS connections.
-@Suite(.timeLimit(.minutes(1))) final class ClientSecurityTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) final class ClientSecurityTests {
   private static let token = "kvt_" + String(repeating: "0123456789abcdef", count: 4)
   private let temporary: TemporaryDirectory
   private var folder: URL { temporary.url }

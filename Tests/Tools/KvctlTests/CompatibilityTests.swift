@@ -8,7 +8,7 @@ import Testing
 @testable import kvctl
 
 /// Command lines that scripts for release e36daf3 contain.
-@Suite(.timeLimit(.minutes(1))) struct CompatibilityTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct CompatibilityTests {
   /// Runs the program itself, because the standard input of the tests may be a terminal.
   private func runWithoutTerminal(_ words: [String]) async throws -> Int32 {
     try await TestProgram(TestProgram.path(of: "kvctl"), words).runOnOwnThread().code

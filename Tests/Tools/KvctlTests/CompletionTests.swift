@@ -6,7 +6,7 @@ import Testing
 @testable import kvctl
 
 /// The bash completion script and the layout of the help.
-@Suite struct CompletionTests {
+@Suite(.ownProcess) struct CompletionTests {
   /// Completes the last word as bash would, which splits words at `=` and `:`.
   private func candidates(_ line: String) throws -> String {
     let words = line.replacing(/[=:]/) { " \($0.output) " }
@@ -30,13 +30,13 @@ import Testing
     ("kvctl sa", "saga"), ("kvctl keyspace ", "create ls set drop"),
     ("kvctl help saga h", "history"),
     ("kvctl --endpoints a:1,b:2 -k get saga r", "run retry resolve"),
-    ("kvctl get a --r", "--revision --raw"), ("kvctl get -o ", "simple json table"),
+    ("kvctl get a --r", "--revision --raw --replicas"), ("kvctl get -o ", "simple json table"),
     ("kvctl get --output=j", "json"), ("kvctl cas --consistency ", "linearizable quorum"),
     ("kvctl keyspace create x --conflict ", "lww siblings"), ("kvctl completion z", "zsh"),
     ("kvctl saga run ", "FILES"), ("kvctl saga run --id x ", "FILES"), ("kvctl saga run f ", ""),
     ("kvctl get --session ", "FILES"), ("kvctl put a < ", "FILES"), ("kvctl get -- --r", ""),
     ("kvctl grant shop r", "read readwrite"), ("kvctl user add a --role ", "admin monitor"),
-    ("kvctl get --context --r", "--revision --raw"), ("kvctl put --context --t", ""),
+    ("kvctl get --context --r", "--revision --raw --replicas"), ("kvctl put --context --t", ""),
   ])
   func bashCompletes(_ line: String, _ expected: String) throws {
     #expect(try candidates(line) == expected)

@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 /// Watches, leases, locks and elections against a real node.
-@Suite(.serialized, .timeLimit(.minutes(1))) struct CoordinationTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct CoordinationTests {
   /// `soon COMMAND...` retries a command for 20 s. `ends CODE PID` checks an exit code.
   private func run(_ script: String) throws {
     let prelude = #"""

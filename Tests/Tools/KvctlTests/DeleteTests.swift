@@ -1,11 +1,12 @@
 import KVCommandLine
+import TestSupport
 import Testing
 
 @testable import Loopback
 @testable import kvctl
 
 /// `del` where siblings are kept.
-@Suite(.timeLimit(.minutes(1))) struct DeleteTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct DeleteTests {
   /// A delete removes what its context has seen: without one, nothing.
   @Test func allSiblingsThatAreThereAreDeleted() async throws {
     let server = try await LoopbackServer.start()

@@ -11,7 +11,7 @@ import Testing
 @testable import kvctl
 
 /// The exit codes of the tools for a user who lacks a permission.
-@Suite(.timeLimit(.minutes(1))) struct DeniedCommandTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct DeniedCommandTests {
   /// Starts a server that answers map requests and those that `permits` selects.
   private func start(permits: @escaping @Sendable (Request.Body) -> Bool = { _ in false })
     async throws -> LoopbackServer

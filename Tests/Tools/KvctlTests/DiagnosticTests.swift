@@ -2,13 +2,14 @@ import Foundation
 import KVBase
 import KVClient
 import KVCommandLine
+import TestSupport
 import Testing
 
 @testable import Loopback
 @testable import kvctl
 
 /// The messages for signals, full disks and invalid sizes, and the escapes on a terminal.
-@Suite struct DiagnosticTests {
+@Suite(.ownProcess) struct DiagnosticTests {
   private func text(_ result: ExitTest.Result?) -> String {
     String(decoding: result?.standardErrorContent ?? [], as: UTF8.self)
   }

@@ -10,7 +10,7 @@ import Testing
 @testable import kvctl
 
 /// The order of an import's writes, and the records that it saves for a retry.
-@Suite(.timeLimit(.minutes(1))) final class ImporterTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) final class ImporterTests {
   private let temporary: TemporaryDirectory
   private var folder: String { temporary.path }
 

@@ -5,7 +5,7 @@ import Testing
 
 @testable import Loopback
 
-@Suite(.timeLimit(.minutes(1))) struct MixedEndpointsTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct MixedEndpointsTests {
   private func run(_ words: [String]) async throws -> (status: Int32, output: String) {
     let (status, output) = try await TestProgram(TestProgram.path(of: "kvctl"), words)
       .runOnOwnThread()

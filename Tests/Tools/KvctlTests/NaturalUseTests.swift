@@ -1,12 +1,13 @@
 import KVCommandLine
+import TestSupport
 import Testing
 
 @testable import kvbench
 @testable import kvctl
 
 /// Command lines that a new user tries, and the notes that keep their results from misleading.
-@Suite struct NaturalUseTests {
-  @Test func everyFlagMayPrecedeItsCommand() {
+@Suite(.ownProcess) struct NaturalUseTests {
+  @Test(.fullOnly) func everyFlagMayPrecedeItsCommand() {
     for command in Kvctl.commands {
       for flag in command.spec.flags {
         let given = ["--\(flag.name)"] + (flag.value == nil ? [] : ["status"])

@@ -8,7 +8,7 @@ import Testing
 @testable import kvnode
 
 /// Runs the commands and flags that the programs' messages and help texts recommend.
-@Suite struct RecommendationTests {
+@Suite(.ownProcess) struct RecommendationTests {
   private let specs =
     Kvctl.commands.map(\.spec) + [Bench.spec, NodeFlags.run, ExportCommand.spec]
     + [RecoverCommand.spec]
@@ -30,15 +30,18 @@ import Testing
 
   /// `commands` has the first words of the commands whose flags the messages in `folder` may name.
   /// Any other command must be named in the message.
-  @Test(arguments: [
-    ("", "kvctl|kvnode|kvbench"), ("Tools/kvnode", "kvnode"), ("Tools/kvbench", "kvbench|keyspace"),
-    ("Tools/kvctl/Import", "import"), ("Tools/kvctl/Sagas", "saga"),
-    ("Tools/kvctl/Backup", "backup"), ("Tools/kvctl/Certificates", "certs|kvnode"),
-    ("Tools/kvctl/Access", "user|role|auth|grant|kvnode"),
-    ("Tools/kvctl/Coordination", "lease|lock|elect|watch|put"),
-    ("Tools/kvctl/Records", "get|put|del|incr|scan|resolve|import|export"),
-    ("Tools/kvctl/Cluster", "members|moves|plan|repair|keyspace|health|kvnode"),
-  ])
+  @Test(
+    .fullOnly,
+    arguments: [
+      ("", "kvctl|kvnode|kvbench"), ("Tools/kvnode", "kvnode"),
+      ("Tools/kvbench", "kvbench|keyspace"),
+      ("Tools/kvctl/Import", "import"), ("Tools/kvctl/Sagas", "saga"),
+      ("Tools/kvctl/Backup", "backup"), ("Tools/kvctl/Certificates", "certs|kvnode"),
+      ("Tools/kvctl/Access", "user|role|auth|grant|kvnode"),
+      ("Tools/kvctl/Coordination", "lease|lock|elect|watch|put"),
+      ("Tools/kvctl/Records", "get|put|del|incr|scan|resolve|import|export"),
+      ("Tools/kvctl/Cluster", "members|moves|plan|repair|keyspace|health|kvnode"),
+    ])
   func aFlagAndItsValueFitTheCommandsOfTheFolder(_ folder: String, _ commands: String) throws {
     let words = commands.split(separator: "|")
     let own = specs.filter {
@@ -64,7 +67,7 @@ import Testing
     }
   }
 
-  @Test func everyRecommendedCommandRuns() throws {
+  @Test(.fullOnly) func everyRecommendedCommandRuns() throws {
     let quoted = /(?:'|: |"  )(kv(?:ctl|node|bench)(?: [a-z][a-z-]*){0,2})( [^'",;]*)?['",;]/
     let flag = /[ '"(]--([a-z][a-z-]*)/
     var lines: Set<String> = []

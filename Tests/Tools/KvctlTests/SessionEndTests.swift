@@ -1,12 +1,13 @@
 import KVBase
 import KVCommandLine
+import TestSupport
 import Testing
 
 @testable import Loopback
 @testable import kvctl
 
 /// What a run of the tool leaves in the partitions.
-@Suite(.timeLimit(.minutes(1))) struct SessionEndTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct SessionEndTests {
   /// Else thousands of runs would push out sessions that are in use. So also where it fails.
   @Test(arguments: [["put", "a", "1"], ["put", "a", "1", "--if-version", "7"]])
   func aRunEndsItsSession(_ words: [String]) async throws {

@@ -10,7 +10,7 @@ import Testing
 @testable import Loopback
 @testable import kvctl
 
-@Suite struct TransactionFileTests {
+@Suite(.ownProcess) struct TransactionFileTests {
   @Test func everyFormIsParsed() throws {
     let text = """
       {"compare": [{"key": "a", "exists": true}, {"key": "a", "op": ">=", "number": -3},
@@ -62,7 +62,7 @@ import Testing
   }
 }
 
-@Suite(.timeLimit(.minutes(1))) struct TransactionCommandTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct TransactionCommandTests {
   private let temporary: TemporaryDirectory
   private var file: URL { temporary.url.appending(path: "file") }
 

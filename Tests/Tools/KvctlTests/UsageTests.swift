@@ -10,7 +10,7 @@ import Testing
 @testable import kvctl
 
 /// What is found wrong before any node is asked, and what the help says.
-@Suite struct UsageTests {
+@Suite(.ownProcess) struct UsageTests {
   private func context(_ name: String, _ arguments: [String], _ environment: [String: String] = [:])
     throws -> Context
   {

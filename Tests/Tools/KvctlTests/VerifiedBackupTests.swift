@@ -13,7 +13,7 @@ import Testing
 @testable import KVRestore
 
 /// The pass over a backup that precedes a restore.
-@Suite struct VerifiedBackupTests {
+@Suite(.ownProcess) struct VerifiedBackupTests {
   private let partition = PartitionID(0)
 
   /// Writes a backup of one partition with these cp rows, in which keyspace 2 was dropped.

@@ -1,4 +1,5 @@
 import KVBase
+import TestSupport
 import Testing
 
 @testable import JepsenHistory
@@ -348,7 +349,7 @@ private struct DumbPromises {
   @Test func countingAgreesWithLookingAtAllPairs() {
     var source = SeededRandom(seed: 11)
     var violated = [0, 0, 0]
-    for round in 0..<5000 {
+    for round in 0..<Effort.runs(5000) {
       let history = random(&source)
       let dumb = DumbPromises(history: history)
       let promises = Guarantees(history)
@@ -393,6 +394,6 @@ private struct DumbPromises {
       if back { #expect(isBack, "round \(round)") }
       violated[2] += isBack ? 1 : 0
     }
-    #expect(violated.allSatisfy { $0 > 200 }, "\(violated)")
+    #expect(violated.allSatisfy { $0 > Effort.runs(200) }, "\(violated)")
   }
 }

@@ -1,4 +1,5 @@
 import KVBase
+import TestSupport
 import Testing
 
 @testable import JepsenHistory
@@ -46,7 +47,7 @@ import Testing
 
   @Test func nothingIsWiderThanAskedFor() {
     var random = SeededRandom(seed: 5)
-    for _ in 0..<300 {
+    for _ in 0..<Effort.runs(300) {
       let operations = (0..<random.below(80)).map { _ in RandomHistory.operation(&random) }
       let witness = Witness(
         key: "x", operations: operations,

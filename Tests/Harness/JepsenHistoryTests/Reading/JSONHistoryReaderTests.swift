@@ -1,4 +1,5 @@
 import KVBase
+import TestSupport
 import Testing
 
 @testable import JepsenHistory
@@ -213,7 +214,7 @@ enum RandomHistory {
   /// Bytes at random, and good histories with some bytes changed: an answer, never a trap.
   @Test func noBytesTrapTheReader() {
     var random = SeededRandom(seed: 2)
-    for _ in 0..<3000 {
+    for _ in 0..<Effort.runs(3000) {
       var bytes = Array(
         (0..<3).map { _ in RandomHistory.operation(&random).jsonLine + "\n" }
           .joined().utf8)

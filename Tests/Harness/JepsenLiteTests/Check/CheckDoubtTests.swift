@@ -8,7 +8,7 @@ import Testing
 @testable import JepsenCheck
 
 /// What `check` may not say of histories that show nothing, or that are odd.
-@Suite struct CheckDoubtTests {
+@Suite(.ownProcess) struct CheckDoubtTests {
   private func judge(_ lines: [String], _ flags: [String]) throws -> CheckReport {
     let temporary = try TemporaryDirectory()
     let file = temporary.url.appending(path: "file.jsonl")
@@ -92,7 +92,7 @@ import Testing
     #expect(text.split(separator: "\n").allSatisfy { $0.count <= 80 })
   }
 
-  @Test func aLongValueIsShownByItsBeginning() throws {
+  @Test(.fullOnly) func aLongValueIsShownByItsBeginning() throws {
     let value = String(repeating: "v", count: 3_000_000)
     let text = try judge([line(#""key":"a","op":"read","value":"\#(value)""#, 0)], []).text
     #expect(text.contains("VIOLATED") && text.utf8.count < 20_000)

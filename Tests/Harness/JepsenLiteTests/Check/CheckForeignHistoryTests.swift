@@ -8,7 +8,7 @@ import Testing
 @testable import JepsenCheck
 
 /// `jepsen-lite check` on the histories of other tools.
-@Suite struct CheckForeignHistoryTests {
+@Suite(.ownProcess) struct CheckForeignHistoryTests {
   private let temporary: TemporaryDirectory
 
   init() throws { temporary = try TemporaryDirectory() }

@@ -1,10 +1,11 @@
 import KVSimulator
+import TestSupport
 import Testing
 
 @testable import JepsenRun
 @testable import JepsenSimulation
 
-@Suite struct FaultShrinkerTests {
+@Suite(.ownProcess) struct FaultShrinkerTests {
   private func selection(_ numbers: some Sequence<Int>) -> FaultSelection {
     FaultSelection(kept: numbers.map { FaultSelection.Kept(number: $0) })
   }
@@ -79,7 +80,7 @@ import Testing
 
   /// The whole plan, kept by number, is the seed's own run; a variant is another one of the same
   /// plan.
-  @Test func selectionsAndVariantsRepeat() async throws {
+  @Test(.fullOnly) func selectionsAndVariantsRepeat() async throws {
     var arguments = SimulationArguments()
     arguments.seconds = 4
     arguments.profile = "network"

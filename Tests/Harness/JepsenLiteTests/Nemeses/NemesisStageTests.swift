@@ -53,7 +53,7 @@ private struct IdleControl: MemberControl {
   var exitsAfterFailedJoin: [ExpectedExit] { [] }
 }
 
-@Suite(.serialized) struct NemesisStageTests {
+@Suite(.ownProcess) struct NemesisStageTests {
   private func withStage(
     _ system: Sleepers, _ body: (LocalCluster) async throws -> Void
   ) async throws {
@@ -260,7 +260,7 @@ private struct IdleControl: MemberControl {
   }
 }
 
-@Suite struct NemesisBoardTests {
+@Suite(.ownProcess) struct NemesisBoardTests {
   @Test func layersAddUpAndComeOffByThemselves() {
     let rules = Locked<[Link: LinkRule]>([:])
     let board = LinkRuleStack(

@@ -1,10 +1,11 @@
 import KVBase
 import KVLoop
 import KVTLS
+import TestSupport
 import Testing
 
 /// Tests against the `openssl` program, which also presents certificates that kvstore won't load.
-@Suite(.timeLimit(.minutes(1)), .serialized) struct OpenSSLInteropTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct OpenSSLInteropTests {
   let pki: TestPKI
   init() throws { pki = try TestPKI() }
 

@@ -6,7 +6,7 @@ import Testing
 
 @testable import KVLoop
 
-@Suite(.timeLimit(.minutes(1))) struct TLSConnectionTests {
+@Suite(.ownProcess, .timeLimit(.minutes(1))) struct TLSConnectionTests {
   let pki: TestPKI
   init() throws { pki = try TestPKI() }
 

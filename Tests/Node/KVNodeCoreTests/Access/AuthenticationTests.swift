@@ -3,12 +3,14 @@ import KVCommand
 import KVDriver
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVAccess
 @testable import KVHost
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// Channels, the certificates of peers, and changes of the access table.
 @Suite struct AuthenticationTests {
@@ -101,7 +103,7 @@ import Testing
     #expect(cluster.nodes[0].warnings.contains { $0.contains("different --tls-mode") })
   }
 
-  @Test func aClusterMovesToTLSAndStaysOpen() throws {
+  @Test(.fullOnly) func aClusterMovesToTLSAndStaysOpen() throws {
     let cluster = try TestCluster.secured(nodes: 5, .accept, down: 4..<5)
     for mode in [TLSMode.prefer, .require] {
       for at in 0..<4 { try cluster.restart(at) { $0.security.mode = mode } }

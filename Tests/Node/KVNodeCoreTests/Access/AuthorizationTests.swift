@@ -7,6 +7,7 @@ import KVWire
 import Testing
 
 @testable import KVAccess
+@testable import KVQuorumAndSagaTests
 
 /// Every method and every kind of command, sent by every kind of caller.
 @Suite struct AuthorizationTests {

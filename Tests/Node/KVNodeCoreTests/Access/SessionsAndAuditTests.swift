@@ -5,6 +5,7 @@ import KVWire
 import Testing
 
 @testable import KVAccess
+@testable import KVQuorumAndSagaTests
 
 /// Client sessions of authenticated users, rate limits and audit records.
 @Suite struct SessionsAndAuditTests {

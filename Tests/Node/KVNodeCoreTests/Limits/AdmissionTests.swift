@@ -4,10 +4,12 @@ import KVDriver
 import KVLog
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// Who may let a blank node in, where a member has lost its disk meanwhile: none of the writes that
 /// were acknowledged with it may be lost.
@@ -56,7 +58,7 @@ struct AdmissionTests {
   }
 
   /// A follower whose disk is stalled keeps the leader that it had for as long as the stall lasts.
-  @Test func aStalledFollowerLetsNoLostDiskIn() throws {
+  @Test(.fullOnly) func aStalledFollowerLetsNoLostDiskIn() throws {
     let cluster = try TestCluster(down: 0..<3)
     let (leader, follower) = try formWithoutThird(cluster)
     cluster.nodes[follower].isDiskStuck = true
@@ -91,7 +93,7 @@ struct AdmissionTests {
 
   /// A follower that hears heartbeats, and whose answers are lost, follows a leader and lacks what
   /// that has committed.
-  @Test func aFollowerThatLagsLetsNoLostDiskIn() throws {
+  @Test(.fullOnly) func aFollowerThatLagsLetsNoLostDiskIn() throws {
     let cluster = try TestCluster(down: 0..<3)
     let (leader, follower) = try formWithoutThird(cluster)
     try cluster.setUp(2)
@@ -169,7 +171,7 @@ struct AdmissionTests {
   }
 
   /// A blank node met a peer before that had begun, and can't reach the other one.
-  @Test func aPeerThatHasBegunMeanwhileIsAskedAgain() throws {
+  @Test(.fullOnly) func aPeerThatHasBegunMeanwhileIsAskedAgain() throws {
     let cluster = try TestCluster(down: 0..<3)
     cluster.cut = [[1, 2], [2, 1]]
     try cluster.start(0, with: cluster.madeLog(0))
@@ -198,7 +200,7 @@ struct AdmissionTests {
     for node in cluster.nodes[0..<3] { #expect(node.fatal == nil) }
   }
 
-  @Test func aNodeThatWasRemovedEndsToo() throws {
+  @Test(.fullOnly) func aNodeThatWasRemovedEndsToo() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 1_000)
     let leader = try #require(cluster.leader(of: .meta))

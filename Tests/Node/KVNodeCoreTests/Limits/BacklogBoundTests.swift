@@ -6,6 +6,7 @@ import Testing
 @testable import KVCPEngine
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// What the followers of a node have to apply is bounded for each group, and for all together.
 @Suite struct BacklogBoundTests {

@@ -4,11 +4,13 @@ import KVRaft
 import KVSaga
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVCPEngine
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// Raft groups on full disks. A test with the argument `isHeld` also runs at the first cluster
 /// version, in which nodes send no disk notices.
@@ -67,7 +69,7 @@ import Testing
     #expect(health.isReady && health.alarms.map(\.kind) == [.diskLow])
   }
 
-  @Test(arguments: [DiskLevel.full, .critical], [false, true])
+  @Test(.fullOnly, arguments: [DiskLevel.full, .critical], [false, true])
   func aFullClusterRefusesOnlyWritesThatAddData(_ level: DiskLevel, isHeld: Bool) throws {
     let (cluster, leader, _) = try cluster(isHeld: isHeld)
     try cluster.fill([0, 1, 2], to: level)
@@ -93,7 +95,7 @@ import Testing
     #expect(cluster.nodes[leader].core.health.alarms.isEmpty)
   }
 
-  @Test(arguments: [false, true])
+  @Test(.fullOnly, arguments: [false, true])
   func aFullFollowerFollowsDeletesDeclinesPutsAndCatchesUpLater(isHeld: Bool) throws {
     let (cluster, leader, followers) = try cluster(isHeld: isHeld)
     try cluster.fill([followers[0]], to: .full)
@@ -109,7 +111,7 @@ import Testing
     #expect(try lag(followers[0], cluster) == 0)
   }
 
-  @Test(arguments: [DiskLevel.full, .critical], [false, true])
+  @Test(.fullOnly, arguments: [DiskLevel.full, .critical], [false, true])
   func onlyADropMakesAFullFollowerCatchUpFromItsReserve(_ level: DiskLevel, keepsLog: Bool) throws {
     let (cluster, leader, followers) = try cluster(keepsLog: keepsLog)
     try cluster.fill([followers[0]], to: level)
@@ -127,7 +129,7 @@ import Testing
     #expect((snapshots > 0) == (level == .full && !keepsLog))
   }
 
-  @Test(arguments: [false, true])
+  @Test(.fullOnly, arguments: [false, true])
   func aFullLeaderTransfersItsLeaderships(isHeld: Bool) throws {
     let (cluster, leader, _) = try cluster(isHeld: isHeld)
     try cluster.fill([leader], to: .full)
@@ -207,7 +209,7 @@ import Testing
     #expect(try lag(followers[0], cluster) == 0)
   }
 
-  @Test func aCriticalFollowerWithRoomInstallsTheSnapshotAfterADrop() throws {
+  @Test(.fullOnly) func aCriticalFollowerWithRoomInstallsTheSnapshotAfterADrop() throws {
     let (cluster, leader, followers) = try cluster(keepsLog: false)
     try cluster.fill([followers[0]], freeMiB: 40)
     #expect(try isApplied(cluster.put("new", "1"), cluster))
@@ -230,7 +232,7 @@ import Testing
     }
   }
 
-  @Test(arguments: [false, true])
+  @Test(.fullOnly, arguments: [false, true])
   func aRunningSagaCompletesOnFullDisks(isHeld: Bool) throws {
     let (cluster, leader, _) = try cluster(isHeld: isHeld)
     let steps = ["a", "b"].map { SagaOperation(.default, $0, .add(delta: 1), role: .compensatable) }

@@ -5,10 +5,12 @@ import KVHost
 import KVLog
 import KVRaft
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// What a node holds for its log is bounded for the node, however many groups it has.
 @Suite struct LogBoundsTests {
@@ -54,7 +56,7 @@ import Testing
     #expect(node.replies.allSatisfy { if case .applied = $0.reply { true } else { false } })
   }
 
-  @Test func whatIsProposedAndNotAppliedIsBoundedForTheNode() throws {
+  @Test(.fullOnly) func whatIsProposedAndNotAppliedIsBoundedForTheNode() throws {
     let cluster = try TestCluster(nodes: 1, partitions: 16)
     try cluster.run(milliseconds: 500)
     let node = cluster.nodes[0]
@@ -118,7 +120,7 @@ import Testing
     #expect(node.replies.allSatisfy { if case .applied = $0.reply { true } else { false } })
   }
 
-  @Test func aFollowerTakesNoMoreThanItMayHoldForItsLog() throws {
+  @Test(.fullOnly) func aFollowerTakesNoMoreThanItMayHoldForItsLog() throws {
     let cluster = try TestCluster(partitions: 32)
     try cluster.run(milliseconds: 500)
     let keys = keys(cluster)

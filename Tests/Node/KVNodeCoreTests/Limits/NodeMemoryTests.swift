@@ -3,11 +3,13 @@ import KVCommand
 import KVRaft
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVDriver
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// A node whose disk and state can't keep up holds no more than its bound, whatever clients send:
 /// what its core holds, and what that has given to its interpreter.
@@ -15,7 +17,7 @@ import Testing
   private static let partitions = 32
   /// Of clients, to each node.
   private static let connections: UInt64 = 16
-  /// docs/reference/limits.md, without RocksDB's part.
+  /// docs/reference/limits/load.md, without RocksDB's part.
   private static let bound =
     RaftLimits.nodeUncommittedBytes + MemoryLimits().undurableBytes + RaftLimits.nodeTailBytes
     + MemoryLimits().heldReadBytes + StateLimits.nodeLookupBytes
@@ -93,7 +95,7 @@ import Testing
   }
 
   /// Of a hundred requests five are writes.
-  @Test func aNodeHoldsNoMoreThanItsBound() throws {
+  @Test(.fullOnly) func aNodeHoldsNoMoreThanItsBound() throws {
     let cluster = try TestCluster(partitions: Self.partitions)
     try cluster.run(milliseconds: 500)
     // Half of the load is for what this node leads.

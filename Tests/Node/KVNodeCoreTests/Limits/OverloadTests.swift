@@ -1,12 +1,14 @@
 import KVBase
 import KVCommand
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVAPEngine
 @testable import KVHost
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// A majority that is slow is not reported as one that is missing: callers keep their deadlines.
 @Suite struct OverloadTests {
@@ -42,7 +44,9 @@ import Testing
   }
 
   /// Its connections stay open for seconds.
-  @Test(arguments: [3, 5]) func aSilentMajorityIsMissedAfterTwoElectionTimeouts(nodes: Int) throws {
+  @Test(.fullOnly, arguments: [3, 5]) func aSilentMajorityIsMissedAfterTwoElectionTimeouts(
+    nodes: Int
+  ) throws {
     let cluster = try TestCluster(nodes: nodes, partitions: 1) { $0.replication = nodes }
     try cluster.run(milliseconds: 3_000)
     let leader = try #require(cluster.leader(of: "a"))
@@ -82,7 +86,7 @@ import Testing
     #expect(updates[2] == 1 && (4...8).contains(updates[1]), "\(updates)")
   }
 
-  @Test(arguments: [Consistency.quorum, .all])
+  @Test(.fullOnly, arguments: [Consistency.quorum, .all])
   func anApWriteWaitsForReplicasThatAreOverloaded(level: Consistency) throws {
     let (cluster, carts) = try QuorumTests.cluster()
     for at in [1, 2] { cluster.nodes[at].isUnderPressure = true }
@@ -100,7 +104,7 @@ import Testing
     try QuorumBoundsTests.expectNothingLeftOver(cluster)
   }
 
-  @Test(arguments: [Consistency.quorum, .all])
+  @Test(.fullOnly, arguments: [Consistency.quorum, .all])
   func aReplicaThatStaysOverloadedGetsTheWriteLater(level: Consistency) throws {
     let (cluster, carts) = try QuorumTests.cluster()
     cluster.nodes[2].isUnderPressure = true

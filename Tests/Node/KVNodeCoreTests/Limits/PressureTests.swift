@@ -4,6 +4,7 @@ import Testing
 
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// The state store is about to slow its writers down: nothing is given to it until it has caught
 /// up.

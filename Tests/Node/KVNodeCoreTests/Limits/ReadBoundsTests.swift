@@ -7,6 +7,7 @@ import Testing
 @testable import KVCPEngine
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// Reads that wait are bounded in what they hold, and go with whoever asked.
 @Suite struct ReadBoundsTests {

@@ -2,9 +2,11 @@ import KVBase
 import KVCommand
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// Clients that would lock others out (docs/internals/client-sessions.md).
 @Suite struct SessionAttackTests {
@@ -77,7 +79,7 @@ import Testing
 
   /// 4,100 sessions whose creation time lies in the future, then a correct client: it works, also
   /// after all nodes have been restarted.
-  @Test(arguments: [100, 9_000, 86_400_000, UInt64.max / 2] as [UInt64])
+  @Test(.fullOnly, arguments: [100, 9_000, 86_400_000, UInt64.max / 2] as [UInt64])
   func sessionsOfTheFutureLockNobodyOut(ahead: UInt64) throws {
     let cluster = try TestCluster(nodes: 1, partitions: 1)
     try cluster.run(milliseconds: 300)

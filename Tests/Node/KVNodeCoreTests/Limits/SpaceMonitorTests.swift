@@ -3,6 +3,7 @@ import Testing
 
 @testable import KVHost
 @testable import KVNodeContract
+@testable import KVQuorumAndSagaTests
 
 @Suite struct SpaceMonitorTests {
   private static func monitor(reserve: Int? = nil) -> SpaceMonitor {

@@ -3,7 +3,10 @@ import KVCommand
 import KVNodeContract
 import KVNodeCore
 import KVWire
+import TestSupport
 import Testing
+
+@testable import KVQuorumAndSagaTests
 
 /// A node that ends in order tells its clients first. An ap write that meets a closing connection
 /// can't be sent again, and its outcome is unknown.
@@ -35,7 +38,7 @@ import Testing
     #expect(node.sentAway.contains(late))
   }
 
-  @Test func aNodeThatCannotFinishSendsClientsAwayAllTheSame() throws {
+  @Test(.fullOnly) func aNodeThatCannotFinishSendsClientsAwayAllTheSame() throws {
     let cluster = try TestCluster { $0.defaultMode = .ap }
     try cluster.run(milliseconds: 3000)
     let node = cluster.nodes[0]
@@ -48,7 +51,7 @@ import Testing
     #expect(node.sentAway.contains(client))
   }
 
-  @Test(arguments: [true, false])
+  @Test(.fullOnly, arguments: [true, false])
   func aShutdownWaitsUpToASecondForClientsToHangUp(hangsUp: Bool) throws {
     let (cluster, node) = try cluster()
     try node.give(.shutdown, cluster.now)

@@ -4,11 +4,13 @@ import KVLog
 import KVRaft
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVHost
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// A cluster that is cut off while it is being formed, and disks that are lost meanwhile.
 @Suite struct FormationTests {
@@ -41,7 +43,7 @@ import Testing
 
   /// With three of five that hold replicas, the other two are judged by the cluster that those
   /// form.
-  @Test func ofFiveTheThreeThatHoldReplicasGoOn() throws {
+  @Test(.fullOnly) func ofFiveTheThreeThatHoldReplicasGoOn() throws {
     let cluster = try TestCluster(nodes: 5, down: 0..<5)
     try cluster.start(0, with: cluster.madeLog(0, vote: ReplicaID(node: NodeID(1))))
     for at in 1...2 { try cluster.start(at, with: cluster.madeLog(at)) }
@@ -118,7 +120,7 @@ import Testing
 
   /// The map was applied, and a loss of power came before the record of the replicas was durable.
   /// `keepsState`: what was applied is durable, so that the map is not applied again.
-  @Test(arguments: [true, false])
+  @Test(.fullOnly, arguments: [true, false])
   func replicasThatALossOfPowerTookAreMadeAgain(_ keepsState: Bool) throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 1_000)
@@ -143,7 +145,7 @@ import Testing
 
   /// Node 1 has voted, perhaps with node 2, of which it is not known that it is new: both are kept
   /// out, and told what a person must do.
-  @Test func whereAMajorityOfTheFirstDisksIsGoneAPersonIsAsked() throws {
+  @Test(.fullOnly) func whereAMajorityOfTheFirstDisksIsGoneAPersonIsAsked() throws {
     let cluster = try TestCluster(down: 0..<3)
     try cluster.start(0, with: cluster.madeLog(0, vote: ReplicaID(node: NodeID(2))))
     for at in 1...2 { try cluster.setUp(at) }
@@ -162,7 +164,7 @@ import Testing
   }
 
   /// Four of five formed a cluster without the fifth and were stopped; the fifth was started first.
-  @Test func noAdviceWhileTheClusterIsOnlyStarting() throws {
+  @Test(.fullOnly) func noAdviceWhileTheClusterIsOnlyStarting() throws {
     let cluster = try TestCluster(nodes: 5, down: 4..<5)
     try cluster.run(milliseconds: 3_000)
     #expect(cluster.nodes[0].map.isBootstrapped)

@@ -5,6 +5,7 @@ import KVWire
 import Testing
 
 @testable import KVHost
+@testable import KVQuorumAndSagaTests
 
 @Suite struct HostInvariantsTests {
   /// The parts of the host of node 1 that the invariants relate to each other.

@@ -7,6 +7,7 @@ import Testing
 @testable import KVCPEngine
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// What is asked of a replica that its group has removed, and what a message may not do to one.
 @Suite struct LeftGroupTests {

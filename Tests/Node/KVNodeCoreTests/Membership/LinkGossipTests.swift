@@ -3,10 +3,12 @@ import KVCommand
 import KVLog
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// Failure detection between nodes with certificates, which have no UDP port. `TestCluster` drops
 /// all datagrams.
@@ -20,7 +22,7 @@ import Testing
     return cluster
   }
 
-  @Test(arguments: [UInt32(0), 1])
+  @Test(.fullOnly, arguments: [UInt32(0), 1])
   func aHealthyClusterHasNoSuspicionAndNoWarning(plaintext: UInt32) throws {
     let cluster = try cluster(plaintext: plaintext)
     #expect(try cluster.staysUp(milliseconds: 5000))
@@ -32,7 +34,7 @@ import Testing
 
   enum Failure: CaseIterable { case killed, paused, partitioned }
 
-  @Test(arguments: Failure.allCases, [(nodes: 3, plaintext: UInt32(0)), (3, 1), (5, 0)])
+  @Test(.fullOnly, arguments: Failure.allCases, [(nodes: 3, plaintext: UInt32(0)), (3, 1), (5, 0)])
   func aFailureIsDetectedWithinTwoSeconds(
     _ failure: Failure, _ size: (nodes: Int, plaintext: UInt32)
   ) throws {

@@ -4,10 +4,12 @@ import KVLog
 import KVRaft
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// The map is an input: how a cluster is formed, who gets the map, and what a later start reads of
 /// its flags.
@@ -216,7 +218,7 @@ import Testing
 
   // MARK: Addresses
 
-  @Test func aMemberUnderAnotherAddressIsRegisteredAndFound() throws {
+  @Test(.fullOnly) func aMemberUnderAnotherAddressIsRegisteredAndFound() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 1_000)
     for at in 0..<3 {

@@ -6,6 +6,7 @@ import Testing
 @testable import KVHost
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// Whom a node talks with.
 @Suite struct MembershipTests {

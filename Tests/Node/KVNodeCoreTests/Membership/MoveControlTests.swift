@@ -2,11 +2,13 @@ import KVBase
 import KVCommand
 import KVMoves
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVAPEngine
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// What an operator says about moves and leaders, carried out by whole nodes.
 @Suite struct MoveControlTests {
@@ -34,7 +36,7 @@ import Testing
     return (cluster, Int(nodes[0].rawValue) - 1, nodes[2], spare)
   }
 
-  @Test(arguments: [KeyspaceMode.cp, .ap])
+  @Test(.fullOnly, arguments: [KeyspaceMode.cp, .ap])
   func aReplicaIsCopiedAtTheRateThatWasSet(_ mode: KeyspaceMode) throws {
     let (cluster, leader, leaver, spare) = try cluster(mode)
     let value = Bytes([UInt8](repeating: 1, count: 128 << 10))
@@ -56,7 +58,7 @@ import Testing
 
   /// One that does not know would pass that stable time on to the replica that has left, which may
   /// lack records below it (`sim --profile ap-members --seconds 30`, seed 145).
-  @Test func theNewReplicasHoldNoRoundUntilAllKnowThatTheMoveHasEnded() throws {
+  @Test(.fullOnly) func theNewReplicasHoldNoRoundUntilAllKnowThatTheMoveHasEnded() throws {
     let (cluster, leader, leaver, spare) = try cluster(.ap)
     var set: ReplicaSet { cluster.nodes[leader].core.map.replicaSets[1] }
     var rounds: Int { cluster.nodes.map(\.rounds.count).reduce(0, +) }
@@ -83,7 +85,7 @@ import Testing
   }
 
   /// `sim --profile ap-members --seconds 30`, seed 404.
-  @Test func noGroupShrinksWhileANodeIsExpectedThatCanTakeTheReplica() throws {
+  @Test(.fullOnly) func noGroupShrinksWhileANodeIsExpectedThatCanTakeTheReplica() throws {
     let cluster = try TestCluster(partitions: 2)
     try cluster.run(milliseconds: 3000)
     var voters: [Int] { cluster.nodes[0].core.map.replicaSets.map(\.voters.count) }
@@ -97,7 +99,7 @@ import Testing
   }
 
   /// Its log says that it has joined a later version of the replicas than an older map has.
-  @Test(arguments: [false, true])
+  @Test(.fullOnly, arguments: [false, true])
   func afterAMoveAnApReplicaServesThoughItRestartsCutOff(isRemovalPending: Bool) throws {
     let (cluster, leader, leaver, _) = try cluster(.ap, flushBytes: 1 << 30)
     try change(cluster, .removeMember(leaver))
@@ -113,7 +115,7 @@ import Testing
   }
 
   /// The restart finds neither a flushed cluster map nor commit marks that cover the move.
-  @Test(arguments: [MoveStage.copying, .ready, nil])
+  @Test(.fullOnly, arguments: [MoveStage.copying, .ready, nil])
   func anApReplicaThatCrashesInAMoveServesLevelOneAlone(stage: MoveStage?) throws {
     let (cluster, leader, leaver, _) = try cluster(.ap, flushBytes: 1 << 30)
     var move: ReplicaMove? { cluster.nodes[leader].core.map.replicaSets[1].move }
@@ -131,7 +133,7 @@ import Testing
   }
 
   /// Raft dissertation §4.2.1, and then the deadline of a move.
-  @Test func aLearnerThatDoesNotCatchUpGetsNoVoteAndItsMoveIsAborted() throws {
+  @Test(.fullOnly) func aLearnerThatDoesNotCatchUpGetsNoVoteAndItsMoveIsAborted() throws {
     let (cluster, leader, leaver, spare) = try cluster(.cp)
     var set: ReplicaSet { cluster.nodes[leader].core.map.replicaSets[1] }
     let before = set.voters
@@ -147,7 +149,7 @@ import Testing
     #expect(!set.nodes.contains(leaver))
   }
 
-  @Test func leadersFollowDrainsAndChoices() throws {
+  @Test(.fullOnly) func leadersFollowDrainsAndChoices() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 3000)
     func leaders() -> [Int?] { (0...4).map { cluster.leader(of: GroupID($0)) } }

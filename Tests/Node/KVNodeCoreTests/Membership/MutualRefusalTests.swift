@@ -2,12 +2,14 @@ import KVBase
 import KVCommand
 import KVLog
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVHost
 @testable import KVLink
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// The whole cluster was restored from copies, and node 3 then starts on the directory that it had
 /// before the restore. Node 3 and the other nodes consider each other rolled back.
@@ -44,7 +46,7 @@ import Testing
   private var fenced: [Bool] { cluster.nodes.map { $0.core.history.fencedBecause != nil } }
 
   /// Node 3 hears no refusal at first, so it lives long enough to refuse both other nodes.
-  @Test(arguments: [FrameType.goaway, .hello])
+  @Test(.fullOnly, arguments: [FrameType.goaway, .hello])
   func theMajorityKeepsRunningAndTheOtherNodeIsFenced(lost: FrameType) throws {
     var refusals = 0
     cluster.loses = { from, to, frame in
@@ -64,7 +66,7 @@ import Testing
     if case .failed = reply { Issue.record("\(reply)") }
   }
 
-  @Test func withoutAMajorityBothWaitForTheNodeThatDecides() throws {
+  @Test(.fullOnly) func withoutAMajorityBothWaitForTheNodeThatDecides() throws {
     let second = cluster.nodes[1].core.history
     try cluster.setDown(1)
     try Self.start(cluster, 2, abandoned, nonce: 4)
@@ -103,7 +105,7 @@ import Testing
         RollbackDetector(DirectoryHistory()))
   }
 
-  @Test(arguments: [Goaway.Reason.rolledBack, .notAMember, .wipedDisk])
+  @Test(.fullOnly, arguments: [Goaway.Reason.rolledBack, .notAMember, .wipedDisk])
   func aDirectoryThatWasDeclaredLostStopsNoMember(_ reason: Goaway.Reason) {
     var map = cluster.nodes[0].core.map
     map.members[2].directoryID = 77
@@ -126,7 +128,7 @@ import Testing
   }
 
   /// Earlier releases ignore the bytes after the message.
-  @Test func theSenderFollowsAnUnchangedRefusal() throws {
+  @Test(.fullOnly) func theSenderFollowsAnUnchangedRefusal() throws {
     var refusal = Goaway(.rolledBack, "x")
     refusal.unconfirmedSender = hello(of: 3, directoryID: 3000)
     var (whole, sender) = (ByteWriter(), ByteWriter())

@@ -4,11 +4,13 @@ import KVLog
 import KVRaft
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVHost
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// Nodes on their way into a cluster, and those that come back into one.
 @Suite struct ReadinessTests {
@@ -143,7 +145,7 @@ import Testing
     #expect(waits() == [text, "no longer waiting for other nodes"])
   }
 
-  @Test func aLastingLossOfTheMajorityLogsTheRemedyOnce() throws {
+  @Test(.fullOnly) func aLastingLossOfTheMajorityLogsTheRemedyOnce() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 1_000)
     for at in 1...2 { try cluster.setDown(at) }
@@ -276,7 +278,7 @@ import Testing
   // MARK: Addresses
 
   /// A node started without peers has no address that others could reach it by.
-  @Test func aNodeWithoutAnAddressKeepsTheOneInTheMap() throws {
+  @Test(.fullOnly) func aNodeWithoutAnAddressKeepsTheOneInTheMap() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 1_000)
     let map = cluster.nodes[0].map

@@ -2,12 +2,14 @@ import KVAccess
 import KVBase
 import KVCommand
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVAPEngine
 @testable import KVHost
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// Data directories that return after their node IDs have been given to other directories.
 @Suite struct RemovedDirectoryTests {
@@ -113,7 +115,7 @@ import Testing
   }
 
   /// The founder can be declared lost only at the second version, so it must not block that.
-  @Test func aLeavingAbsentFounderDoesNotHoldBackTheVersion() throws {
+  @Test(.fullOnly) func aLeavingAbsentFounderDoesNotHoldBackTheVersion() throws {
     let cluster = try TestCluster(nodes: 5, down: 4..<5) {
       $0.holdsUpgrade = true
       $0.defaultMode = .ap

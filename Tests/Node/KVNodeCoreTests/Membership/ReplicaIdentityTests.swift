@@ -6,6 +6,7 @@ import Testing
 @testable import KVCPEngine
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// A new replica catches up through configurations that name an earlier replica of its node. A
 /// restart meanwhile must not make it that one, whose votes and entries it does not have.

@@ -10,6 +10,7 @@ import Testing
 @testable import KVCPEngine
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// A worker's slots have generations, so that a late input for a removed replica does not affect
 /// the next replica in its slot.

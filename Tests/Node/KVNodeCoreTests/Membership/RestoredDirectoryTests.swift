@@ -8,6 +8,7 @@ import Testing
 @testable import KVHost
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// Data directories that are older copies, run twice, or were given up while they run.
 @Suite struct RestoredDirectoryTests {

@@ -6,6 +6,7 @@ import Testing
 @testable import KVHost
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// The messages about missing founders, differing flags and the liveness of members.
 @Suite struct StartupLogTests {
@@ -62,17 +63,18 @@ import Testing
     #expect(renamed.contains("--zones: node 2 has other --zones, but node 1 has --zones 1=z0,"))
   }
 
-  @Test func aLateFounderIsComparedWithTheFlagsThatCreatedTheCluster() throws {
+  @Test(arguments: [1, 2, 8, 16, 64], [TLSMode.off, .require])
+  func aLateFounderIsComparedWithTheFlagsThatCreatedTheCluster(count: Int, mode: TLSMode) throws {
     var restarted = TestCluster.configuration(1, of: 1, partitions: 32)
     restarted.recordedDigest = Self.founder.creationDigest
     let map = Bootstrap.map(Self.founder, clusterID: 7) { _ in 0 }
     let message = try refusal(by: Membership(restarted, isBlank: false, map: map)) {
-      ($0.partitions, $0.security.mode) = (8, .require)
+      ($0.partitions, $0.security.mode) = (count, mode)
     }
     #expect(
       message.hasSuffix(
-        "different --partitions: node 2 has --partitions 8, but node 1 has --partitions 4. Use the "
-          + "same values on all nodes"), "\(message)")
+        "different --partitions: node 2 has --partitions \(count), but node 1 has --partitions 4. "
+          + "Use the same values on all nodes"), "\(message)")
   }
 
   @Test func aMemberThatFailsAndReturnsIsLogged() throws {

@@ -8,6 +8,7 @@ import Testing
 @testable import KVHost
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// How much of snapshots a node reads and sends in a tick.
 @Suite struct TransferRateTests {

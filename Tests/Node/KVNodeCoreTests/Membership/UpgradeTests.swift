@@ -3,10 +3,12 @@ import KVCommand
 import KVLeaderless
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 @Suite struct UpgradeTests {
   private func report(_ cluster: TestCluster, _ at: Int, _ action: UpgradeAction = .report) throws
@@ -61,7 +63,7 @@ import Testing
     #expect(cluster.nodes.allSatisfy { $0.directoryVersion == .newest })
   }
 
-  @Test func oneHoldKeepsTheFirstVersionAcrossARestart() throws {
+  @Test(.fullOnly) func oneHoldKeepsTheFirstVersionAcrossARestart() throws {
     let cluster = try held()
     try cluster.restart(2, losingPower: true)
     try cluster.run(milliseconds: 5000)
@@ -73,7 +75,7 @@ import Testing
     #expect(try versions(cluster) == [3, 3, 3])
   }
 
-  @Test func aHoldThatIsSetLaterReachesConnectedNodes() throws {
+  @Test(.fullOnly) func aHoldThatIsSetLaterReachesConnectedNodes() throws {
     let cluster = try held()
     _ = try report(cluster, 1, .hold)
     try cluster.run(milliseconds: 100)
@@ -82,7 +84,7 @@ import Testing
     #expect(try versions(cluster) == [1, 1, 1])
   }
 
-  @Test(arguments: [(7, 1), (8, 2), (9, 3)] as [(UInt16, UInt16)])
+  @Test(.fullOnly, arguments: [(7, 1), (8, 2), (9, 3)] as [(UInt16, UInt16)])
   func theVersionWaitsForAMemberThatIsDownOrOlder(highest: UInt16, expected: UInt16) throws {
     let cluster = try held()
     try cluster.setDown(2)

@@ -5,6 +5,7 @@ import Testing
 
 @testable import KVHost
 @testable import KVNodeContract
+@testable import KVQuorumAndSagaTests
 
 @Suite struct WildcardAddressTests {
   @Test(arguments: [

@@ -2,10 +2,12 @@ import KVBase
 import KVCommand
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// A node that restarts without a majority recovers its state from its log and its commit marks.
 @Suite struct CommitMarkTests {
@@ -22,7 +24,7 @@ import Testing
     }
   }
 
-  @Test func marksAreSavedTwicePerSecondUnderLoadAndNeverWhenIdle() throws {
+  @Test(.fullOnly) func marksAreSavedTwicePerSecondUnderLoadAndNeverWhenIdle() throws {
     let survivor = try Survivor()
     let (cluster, idle) = (survivor.cluster, survivor.node.commitMarks.count)
     try cluster.run(milliseconds: 1000)
@@ -51,7 +53,7 @@ import Testing
 
   enum Defect: CaseIterable { case missing, otherDirectory, laterStart, otherTerm, beyondLog }
 
-  @Test(arguments: Defect.allCases)
+  @Test(.fullOnly, arguments: Defect.allCases)
   func withoutAUsableMarkReadsFailUntilThereIsALeader(_ defect: Defect) throws {
     let survivor = try Survivor()
     try survivor.loseMajority()
@@ -94,7 +96,7 @@ import Testing
     #expect(try survivor.read("a") == .found)
   }
 
-  @Test func aDiscardedTailEndsTheWait() throws {
+  @Test(.fullOnly) func aDiscardedTailEndsTheWait() throws {
     let survivor = try Survivor()
     try survivor.loseMajority()
     for _ in 1...5 { _ = try survivor.cluster.ask(survivor.at, survivor.cluster.put("b", "1")) }

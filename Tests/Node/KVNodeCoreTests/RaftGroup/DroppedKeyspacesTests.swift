@@ -2,16 +2,18 @@ import KVBase
 import KVCommand
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVCPEngine
 @testable import KVHost
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// Keyspaces that come and go leave nothing behind.
 @Suite struct DroppedKeyspacesTests {
-  @Test func whatIsStoredOfDroppedKeyspacesDoesNotGrow() throws {
+  @Test(.fullOnly) func whatIsStoredOfDroppedKeyspacesDoesNotGrow() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 500)
     let at = try #require(cluster.leader(of: .meta))

@@ -4,9 +4,11 @@ import KVNodeContract
 import KVSaga
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// Elapsed time and log time after a leader's wall clock was a year ahead.
 @Suite struct ElapsedTimeTests {
@@ -100,7 +102,7 @@ import Testing
     #expect(try start("first", created: now) == first)
   }
 
-  @Test func retentionSurvivesRestartsAndThenEnds() throws {
+  @Test(.fullOnly) func retentionSurvivesRestartsAndThenEnds() throws {
     let days = { (count: UInt64) in
       // A write in the same instant, before any node can notice the silence.
       cluster.milliseconds += count * 86_400_000

@@ -2,11 +2,13 @@ import KVBase
 import KVCommand
 import KVRaft
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVCPEngine
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// How leadership goes from one node to another, and to whom it does not go.
 @Suite struct LeadershipTests {
@@ -33,7 +35,7 @@ import Testing
   }
 
   /// The preferred node's store can't keep up whenever it leads.
-  @Test func leadershipComesBackLessAndLessOftenWhereItDoesNotLast() throws {
+  @Test(.fullOnly) func leadershipComesBackLessAndLessOftenWhereItDoesNotLast() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 5_000)
     let preferred = try #require(cluster.leader(of: group))
@@ -54,7 +56,7 @@ import Testing
   }
 
   /// No store bears the work of a leader, and each recovers without it.
-  @Test func leadershipGoesRoundLessAndLessOften() throws {
+  @Test(.fullOnly) func leadershipGoesRoundLessAndLessOften() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3_000)
     var leader = cluster.nodes.indices.first { leads($0, cluster) }

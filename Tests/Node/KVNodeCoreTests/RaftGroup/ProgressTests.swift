@@ -2,10 +2,12 @@ import KVBase
 import KVCommand
 import KVLog
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// A node that makes no progress hands over, and a follower that can't apply says so.
 @Suite struct ProgressTests {
@@ -50,7 +52,7 @@ import Testing
   }
 
   /// `pause`: of good writes between two stalls, in milliseconds.
-  @Test(arguments: [4_000, 8_000]) func theSixthStallIsNoticedAsSoonAsTheFirst(
+  @Test(.fullOnly, arguments: [4_000, 8_000]) func theSixthStallIsNoticedAsSoonAsTheFirst(
     pause: UInt64
   ) throws {
     let cluster = try TestCluster(partitions: 1)
@@ -72,7 +74,7 @@ import Testing
   }
 
   /// The patience with the disk has grown, and the followers commit what the leader can't apply.
-  @Test func aLeaderThatCannotStoreWhatIsCommittedStepsDown() throws {
+  @Test(.fullOnly) func aLeaderThatCannotStoreWhatIsCommittedStepsDown() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3_000)
     var outages: [UInt64] = []
@@ -91,7 +93,7 @@ import Testing
       "milliseconds without service: \(outages)")
   }
 
-  @Test func aLeaderUnderPressureOfItsStoreHandsOver() throws {
+  @Test(.fullOnly) func aLeaderUnderPressureOfItsStoreHandsOver() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3_000)
     let leader = try #require(cluster.leader(of: group))
@@ -109,7 +111,7 @@ import Testing
   }
 
   /// With all stores under pressure nobody would do better: reads go on, writes are refused.
-  @Test func whereAllAreUnderPressureLeadershipStays() throws {
+  @Test(.fullOnly) func whereAllAreUnderPressureLeadershipStays() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3_000)
     let leader = try #require(cluster.leader(of: group))
@@ -127,7 +129,7 @@ import Testing
 
   /// With one of three gone, the majority waits for a follower that a snapshot is on its way to:
   /// each new term would begin the snapshot again.
-  @Test func aLeaderWaitsForTheSnapshotThatItsMajorityNeeds() throws {
+  @Test(.fullOnly) func aLeaderWaitsForTheSnapshotThatItsMajorityNeeds() throws {
     let cluster = try TestCluster(partitions: 1) {
       $0.flushBytes = 1
       $0.logKeepBytes = 1
@@ -173,7 +175,7 @@ import Testing
     return done
   }
 
-  @Test func aFollowerThatCannotApplyTakesNoMoreThanItsBound() throws {
+  @Test(.fullOnly) func aFollowerThatCannotApplyTakesNoMoreThanItsBound() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3_000)
     let leader = try #require(cluster.leader(of: group))
@@ -194,7 +196,7 @@ import Testing
   }
 
   /// A majority takes no more: the leader refuses before it appends, and goes on leading.
-  @Test func whereNoMajorityTakesMoreTheLeaderRefuses() throws {
+  @Test(.fullOnly) func whereNoMajorityTakesMoreTheLeaderRefuses() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3_000)
     let leader = try #require(cluster.leader(of: group))

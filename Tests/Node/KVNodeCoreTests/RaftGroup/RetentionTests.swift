@@ -3,12 +3,14 @@ import KVCommand
 import KVLog
 import KVRaft
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVCPEngine
 @testable import KVHost
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// What of a group's log is kept for others when its state is durable.
 struct RetentionTests {
@@ -187,7 +189,7 @@ struct RetentionTests {
   }
 
   /// An entry that can't be committed must be kept, while ap keyspaces go on writing.
-  @Test func aGroupWithoutQuorumDoesNotHoldBackTheLog() throws {
+  @Test(.fullOnly) func aGroupWithoutQuorumDoesNotHoldBackTheLog() throws {
     let (cluster, carts) = try QuorumTests.cluster {
       ($0.flushBytes, $0.logKeepBytes) = (1 << 20, 1 << 20)
     }

@@ -8,6 +8,7 @@ import Testing
 @testable import KVHost
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// What a replica knows after a snapshot has taken the place of its log and state.
 @Suite struct SnapshotInstallTests {

@@ -9,6 +9,7 @@ import Testing
 @testable import KVCPEngine
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// A snapshot on its way to a follower when another term begins.
 @Suite struct SnapshotResumeTests {

@@ -1,8 +1,10 @@
 import KVBase
 import KVNodeContract
+import TestSupport
 import Testing
 
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 @Suite struct StepDownLogTests {
   private let cluster: TestCluster
@@ -54,7 +56,7 @@ import Testing
       notes.contains("stepped down in partition 0, term 1: this replica is no longer a voter"))
   }
 
-  @Test func theNextLeaderNamesTheReturnToThePreferredOne() throws {
+  @Test(.fullOnly) func theNextLeaderNamesTheReturnToThePreferredOne() throws {
     try cluster.setDown(leader)
     try cluster.run(milliseconds: 1_000)
     try cluster.restart(leader)

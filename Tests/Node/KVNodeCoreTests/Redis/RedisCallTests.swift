@@ -3,7 +3,10 @@ import KVCommand
 import KVNodeContract
 import KVState
 import KVWire
+import TestSupport
 import Testing
+
+@testable import KVQuorumAndSagaTests
 
 /// Redis calls on three replicas. The simulator covers their races with other writers.
 @Suite struct RedisCallTests {
@@ -106,7 +109,7 @@ import Testing
     #expect(lastLines(result) == [":1"])
   }
 
-  @Test func aRetryWhoseLargeReplyHasExpiredDoesNotRunAgain() throws {
+  @Test(.fullOnly) func aRetryWhoseLargeReplyHasExpiredDoesNotRunAgain() throws {
     try run("rpush q \(large) second")
     let pop = call(["lpop q"])
     _ = try send(pop)
@@ -126,7 +129,9 @@ import Testing
     #expect(try lastLines(send(first)) == ["$-1"])
   }
 
-  @Test(arguments: ["del k", "set k 1", "pexpire k 5", "rename other k", "native", "flushdb"])
+  @Test(
+    .fullOnly,
+    arguments: ["del k", "set k 1", "pexpire k 5", "rename other k", "native", "flushdb"])
   func thePagesOfALostCollectionAreReclaimed(command: String) throws {
     try run("rpush k \(large) \(large) \(large)", "set other 1")
     #expect(try rows(.page).allSatisfy { $0 > 0 })
@@ -211,7 +216,7 @@ import Testing
     #expect(try run("exists a b") == [":1"])
   }
 
-  @Test(arguments: [false, true])
+  @Test(.fullOnly, arguments: [false, true])
   func aLargeFlushIsARangeDeletionUnlessSomebodyWatches(isWatched: Bool) throws {
     try fill(keys: 8200)
     try run("rpush list \(large) \(large)", "expire k1 100")
@@ -227,7 +232,7 @@ import Testing
   }
 
   /// Reading the old records of so many keys would keep a replica from answering heartbeats.
-  @Test func aLargeEntryReadsItsRecordsInTheBackground() throws {
+  @Test(.fullOnly) func aLargeEntryReadsItsRecordsInTheBackground() throws {
     try run("set k 1")
     try cluster.run(milliseconds: 300)
     for keys in [2000, 4000] {
@@ -253,7 +258,7 @@ import Testing
     #expect(try run("lpop q", "del k", "llen q", "set k 2") == ["a", ":1", ":1"])
   }
 
-  @Test(arguments: [false, true])
+  @Test(.fullOnly, arguments: [false, true])
   func aHeldElementReturnsUnlessItIsConfirmed(isConfirmed: Bool) throws {
     try run("rpush q a b c")
     var number = ByteWriter()

@@ -3,10 +3,12 @@ import KVCommand
 import KVSaga
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// The entries that a leader proposes for deadlines, and the reads that wait for them.
 @Suite struct GroupExpiryTests {
@@ -180,7 +182,7 @@ import Testing
     return try cluster.ask(node, get)?.recordCount
   }
 
-  @Test func fullDisksDelayExpiryOnlyInHistoryKeyspaces() throws {
+  @Test(.fullOnly) func fullDisksDelayExpiryOnlyInHistoryKeyspaces() throws {
     let history = try createHistory()
     try put("k", for: 3000)
     try cluster.fill([0, 1, 2], to: .full)
@@ -194,7 +196,8 @@ import Testing
     #expect(try count(in: history, on: leader) == 0)
   }
 
-  @Test(arguments: [true, false]) func aFullFollowerCopiesNoValue(isExpiry: Bool) throws {
+  @Test(.fullOnly, arguments: [true, false]) func aFullFollowerCopiesNoValue(isExpiry: Bool) throws
+  {
     let (history, follower) = (try createHistory(), (leader + 1) % 3)
     try cluster.fill([follower], to: .full)
     try cluster.run(milliseconds: 1500)

@@ -9,6 +9,7 @@ import Testing
 @testable import KVDriver
 @testable import KVNodeContract
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// The routing of transactions and pinned keyspaces, also for clients of earlier releases.
 @Suite struct PinnedKeyspaceTests {

@@ -6,6 +6,7 @@ import KVWire
 import Testing
 
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// A backup or a copy may have a history keyspace in its cluster map, but not yet in its partition.
 /// The discarded history has then used the revisions that follow the keyspace's first one.

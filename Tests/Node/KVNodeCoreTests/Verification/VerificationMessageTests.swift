@@ -5,6 +5,7 @@ import KVWire
 import Testing
 
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 @Suite struct VerificationGoldenBytesTests {
   @Test func everyMessageHasItsGoldenBytesAndIsReadBack() throws {

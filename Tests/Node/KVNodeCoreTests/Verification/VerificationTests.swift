@@ -3,9 +3,11 @@ import KVCommand
 import KVNodeContract
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
 
 /// Comparisons of replicas, run by whole nodes with one partition.
 @Suite struct VerificationTests {
@@ -123,14 +125,14 @@ import Testing
     #expect(alarms(cluster).first?.contains("do not replace a node") == true)
   }
 
-  @Test func aStalledReplicaIsReportedAsMissing() throws {
+  @Test(.fullOnly) func aStalledReplicaIsReportedAsMissing() throws {
     let cluster = try cluster()
     let stalled = try followers(cluster)[0]
     cluster.nodes[stalled].holdsApplies = true
     #expect(try verify(cluster).missing == ids(stalled))
   }
 
-  @Test func theBackgroundCheckWritesOneEntryPerIntervalAndRaisesTheAlarm() throws {
+  @Test(.fullOnly) func theBackgroundCheckWritesOneEntryPerIntervalAndRaisesTheAlarm() throws {
     let cluster = try cluster(interval: .seconds(2))
     func entries() throws -> Int {
       try cluster.nodes[0].commands(of: group).count { $0.body == .digestState }
@@ -143,7 +145,7 @@ import Testing
     #expect(alarms(cluster).count == 3)
   }
 
-  @Test func theNextLeaderRepeatsAnInterruptedBackgroundCheck() throws {
+  @Test(.fullOnly) func theNextLeaderRepeatsAnInterruptedBackgroundCheck() throws {
     let cluster = try cluster(interval: .seconds(20))
     let (first, damaged) = (try leader(cluster), try followers(cluster)[0])
     func entries() throws -> Int {
@@ -160,7 +162,7 @@ import Testing
     #expect(alarms(cluster).count == 2)
   }
 
-  @Test func aReplicaLearnsAMissedResultAndTheAlarmClearsWithoutARequest() throws {
+  @Test(.fullOnly) func aReplicaLearnsAMissedResultAndTheAlarmClearsWithoutARequest() throws {
     let cluster = try cluster()
     let followers = try followers(cluster)
     try removeRecord("a", from: cluster.nodes[followers[0]])
@@ -206,7 +208,7 @@ import Testing
     cluster.nodes[at].report(group, cluster.now)?.role
   }
 
-  @Test func aLearnerThatDiffersIsReportedAndNotPromoted() throws {
+  @Test(.fullOnly) func aLearnerThatDiffersIsReportedAndNotPromoted() throws {
     let cluster = try cluster(nodes: 4)
     let (learner, _) = try beginMove(cluster)
     try removeRecord("a", from: cluster.nodes[learner])
@@ -221,7 +223,7 @@ import Testing
     #expect(role(cluster, learner) != .learner && alarms(cluster).isEmpty)
   }
 
-  @Test(arguments: [false, true])
+  @Test(.fullOnly, arguments: [false, true])
   func aMoveFinishesIfAnotherReplicaGoesDown(isLeader: Bool) throws {
     let cluster = try cluster(nodes: 4)
     let (learner, leaver) = try beginMove(cluster)

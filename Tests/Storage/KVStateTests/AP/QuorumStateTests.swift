@@ -1,6 +1,7 @@
 import KVBase
 import KVLeaderless
 import KVState
+import TestSupport
 import Testing
 
 /// The state of an ap replica against the plain rules, over both stores.
@@ -9,7 +10,7 @@ import Testing
 
   /// Entries in their order lead to what the rules say, however they are handed over, whatever is
   /// in memory, and however many recent keys are remembered.
-  @Test(arguments: StoreKind.allCases, 0..<24 as Range<UInt64>)
+  @Test(arguments: StoreKind.allCases, Effort.sample(4, of: 0..<24 as Range<UInt64>))
   func entriesDoWhatTheRulesSay(_ kind: StoreKind, _ seed: UInt64) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
       var random = SeededRandom(seed: seed)
@@ -47,7 +48,7 @@ import Testing
 
   /// A crash leaves each replica as of one entry; what the log has beyond that leads to the same
   /// rows, byte for byte.
-  @Test(arguments: StoreKind.allCases, 0..<12 as Range<UInt64>)
+  @Test(arguments: StoreKind.allCases, Effort.sample(3, of: 0..<12 as Range<UInt64>))
   func aReplayLeadsToTheSameRows(_ kind: StoreKind, _ seed: UInt64) throws {
     func body<F: StoreFixture>(_ start: F) throws {
       var random = SeededRandom(seed: seed)

@@ -1,5 +1,6 @@
 import KVBase
 import KVState
+import TestSupport
 import Testing
 
 @testable import KVRocks
@@ -8,7 +9,7 @@ import Testing
 @Suite struct RecentRowsTests {
   private func filled(_ count: Int) -> Bytes { Bytes([UInt8](repeating: 7, count: count)) }
 
-  @Test(arguments: 0..<6 as Range<UInt64>)
+  @Test(arguments: Effort.sample(1, of: 0..<6 as Range<UInt64>))
   func theStoreAgreesWithTheInMemoryOne(seed: UInt64) throws {
     var comparison = try StoreComparison(seed: seed)
     #expect(try comparison.firstDifference(steps: 5_000) == nil)

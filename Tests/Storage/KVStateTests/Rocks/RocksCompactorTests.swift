@@ -255,7 +255,9 @@ import Testing
 
   /// Each run has its own files, and more than two samples of live rows separate it from the next.
   /// RocksDB would otherwise remove one run together with another.
-  @Test(arguments: [[0, 1], [1, 0], [2, 0, 3, 1], (0..<24).map { $0 * 7 % 24 }])
+  @Test(
+    arguments: Effort.sample(
+      3, of: [[0, 1], [1, 0], [2, 0, 3, 1], (0..<24).map { $0 * 7 % 24 }]))
   func everyRunOfDeletionsInAnAreaIsRemoved(runs: [Int]) throws {
     var options = RocksOptions()
     (options.levelZeroCompactionTrigger, options.levelZeroSlowdown) = (30, 30)

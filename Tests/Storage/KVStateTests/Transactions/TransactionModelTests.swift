@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVState
+import TestSupport
 import Testing
 
 /// Compares three replicas with `TransactionModel`. One applies each entry from memory, one is
@@ -123,7 +124,8 @@ import Testing
     return isClean && hot.nextDeadline == nil ? nil : "rows remain after the last deadline"
   }
 
-  @Test(arguments: 1...12 as ClosedRange<UInt64>) func replicasAgreeWithTheModel(seed: UInt64)
+  @Test(arguments: Effort.sample(3, of: 1...12 as ClosedRange<UInt64>))
+  func replicasAgreeWithTheModel(seed: UInt64)
     throws
   {
     #expect(try disagreement(seed: seed) == nil)

@@ -3,6 +3,7 @@ import KVLeaderless
 import KVLog
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVAPEngine
@@ -12,7 +13,7 @@ import Testing
 @Suite struct QuorumClockTests {
   /// A clock that never falls would keep an hour that was shown for a moment, hand it to clients,
   /// and give no versions until that hour has come.
-  @Test func aClockSetAheadForAMomentLeavesNothingBehind() throws {
+  @Test(.fullOnly) func aClockSetAheadForAMomentLeavesNothingBehind() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .all))
     try cluster.run(milliseconds: 2000)
@@ -115,7 +116,7 @@ import Testing
   }
 
   /// Where the others' clocks agree, a node that was down for long serves once it has met one.
-  @Test func aNodeThatWasDownForLongServesOnceItHasMetAnother() throws {
+  @Test(.fullOnly) func aNodeThatWasDownForLongServesOnceItHasMetAnother() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     try cluster.setDown(2)
     try Self.start(cluster, 0, downFor: 60_000)

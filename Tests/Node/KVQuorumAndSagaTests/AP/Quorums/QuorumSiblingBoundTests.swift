@@ -3,6 +3,7 @@ import KVCommand
 import KVLeaderless
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVAPEngine
@@ -29,7 +30,7 @@ import Testing
 
   /// None of them finds another one in the state.
   @Test(
-    arguments: [Consistency.one, .quorum],
+    .fullOnly, arguments: [Consistency.one, .quorum],
     [(Limits.valueBytes, 10, 1), (100_000, 20, 10), (1, 120, 100)])
   func aBurstOfWritesKeepsToTheLimits(
     _ level: Consistency, _ burst: (bytes: Int, puts: Int, stored: Int)
@@ -72,7 +73,7 @@ import Testing
   }
 
   /// They have no version, so that no answer of the state will ever have them.
-  @Test func writesThatWereGivenUpAreNoSiblings() throws {
+  @Test(.fullOnly) func writesThatWereGivenUpAreNoSiblings() throws {
     let (cluster, carts) = try QuorumTests.cluster(Self.settings)
     cluster.loses = { _, _, _ in true }
     let puts = [(key: QuorumTests.key, value: Self.value(1))]
@@ -105,7 +106,7 @@ import Testing
 
   /// Each replica takes all that it may while it hears of no other: all of that is one record then,
   /// which is sent, logged, replayed, read and resolved as any other.
-  @Test(arguments: [3, 5])
+  @Test(.fullOnly, arguments: [3, 5])
   func whatIsolatedReplicasTakeFitsIntoOneRecord(_ count: Int) throws {
     let cluster = try TestCluster(nodes: count, partitions: 1) { $0.replication = count }
     try cluster.run(milliseconds: 1500)
@@ -136,7 +137,7 @@ import Testing
 
   /// The first cluster version cannot replicate such a record. The node raises an alarm, and
   /// clients resolve the record in steps.
-  @Test func aRecordThatIsLongerThanAMessageStopsNobody() throws {
+  @Test(.fullOnly) func aRecordThatIsLongerThanAMessageStopsNobody() throws {
     let (cluster, carts) = try QuorumTests.cluster(Self.settings) { $0.holdsUpgrade = true }
     let partition = try #require(cluster.group(of: QuorumTests.key).partition)
     let live = (1...6).map { number in

@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeContract
@@ -10,7 +11,7 @@ import Testing
 @Suite struct QuorumFullDiskTests {
   private typealias Quorum = QuorumTests
 
-  @Test func aFullReplicaGetsItsHintsOnceItHasSpace() throws {
+  @Test(.fullOnly) func aFullReplicaGetsItsHintsOnceItHasSpace() throws {
     let (cluster, carts) = try Quorum.cluster()
     try cluster.fill([2], to: .full)
     #expect(try Quorum.put(cluster, carts, "x", at: 0, .all)?.diskFullReason == .malformed)
@@ -54,7 +55,7 @@ import Testing
     #expect(try Quorum.put(cluster, carts, "x", at: 0, .quorum)?.diskFullReason == .overloaded)
   }
 
-  @Test func putsAtLevelOneDoNotUseTheReserveOfAFullMajority() throws {
+  @Test(.fullOnly) func putsAtLevelOneDoNotUseTheReserveOfAFullMajority() throws {
     let (cluster, carts) = try Quorum.cluster()
     _ = try Quorum.receipt(try Quorum.put(cluster, carts, "old", at: 0, .all, key: "other"))
     try cluster.fill([1, 2], to: .full)
@@ -78,7 +79,7 @@ import Testing
     _ = try Quorum.receipt(try Quorum.put(cluster, carts, nil, at: 0, .all))
   }
 
-  @Test(arguments: [KeyspaceMode.cp, .ap])
+  @Test(.fullOnly, arguments: [KeyspaceMode.cp, .ap])
   func aMoveIntoAFullNodeWaitsForSpace(_ mode: KeyspaceMode) throws {
     let cluster = try TestCluster(nodes: 4, partitions: 1) { $0.defaultMode = mode }
     try cluster.run(milliseconds: 3_000)

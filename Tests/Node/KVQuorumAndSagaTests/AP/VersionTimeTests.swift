@@ -4,6 +4,7 @@ import KVLeaderless
 import KVLog
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVAPEngine
@@ -34,7 +35,7 @@ import Testing
     return receipt
   }
 
-  @Test(arguments: [false, true])
+  @Test(.fullOnly, arguments: [false, true])
   func writesAndAntiEntropyResumeAfterAllClocksWereAhead(restarts: Bool) throws {
     let (cluster, carts) = try QuorumTests.cluster()
     let ahead = try Self.jump(cluster, carts)
@@ -51,7 +52,7 @@ import Testing
     #expect((4900...5200).contains(passed))
   }
 
-  @Test func theLagIsMeasuredInVersionTime() throws {
+  @Test(.fullOnly) func theLagIsMeasuredInVersionTime() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     _ = try Self.jump(cluster, carts)
     try cluster.run(milliseconds: 3000)
@@ -113,7 +114,7 @@ import Testing
     #expect((10_500...12_000).contains(clock.time.milliseconds - Self.year))
   }
 
-  @Test func alarmsNameTheOffsetAndTheStep() throws {
+  @Test(.fullOnly) func alarmsNameTheOffsetAndTheStep() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     try QuorumClockTests.start(cluster, 0, downFor: 100, wallAhead: 60_000)
     try cluster.run(milliseconds: 2000)
@@ -138,7 +139,7 @@ import Testing
   }
 
   /// At the first cluster version, the timestamps get ahead as they did in release 1ddabd9.
-  @Test func raisingTheClusterVersionEndsTheRefusals() throws {
+  @Test(.fullOnly) func raisingTheClusterVersionEndsTheRefusals() throws {
     let (cluster, carts) = try QuorumTests.cluster { $0.holdsUpgrade = true }
     let ahead = try Self.jump(cluster, carts)
     let refused = try QuorumTests.failure(try QuorumTests.put(cluster, carts, "x", at: 0, .one))

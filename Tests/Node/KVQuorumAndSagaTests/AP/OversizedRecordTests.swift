@@ -5,6 +5,7 @@ import KVLog
 import KVMoves
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVAPEngine
@@ -23,7 +24,7 @@ import Testing
     return record.live.map(\.version)
   }
 
-  @Test func itBlocksNeitherRoundsNorMovesAndSurvivesACrash() throws {
+  @Test(.fullOnly) func itBlocksNeitherRoundsNorMovesAndSurvivesACrash() throws {
     let (cluster, carts) = try QuorumTests.cluster(
       APSettings(conflict: .siblings), nodes: 4, partitions: 1
     ) { $0.flushBytes = 1 << 30 }

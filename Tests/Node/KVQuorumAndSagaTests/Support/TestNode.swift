@@ -4,6 +4,7 @@ import KVLeaderless
 import KVLog
 import KVState
 import KVWire
+import TestSupport
 
 @testable import KVDriver
 @testable import KVNodeContract
@@ -39,6 +40,7 @@ final class TestNode {
   private var logWork: [LogWriter.Work] = []
   private var jobs: [BackgroundJob] = []
   private var failure: (any Error)?
+  private var turns = 0
   /// Log writes are not done while this is set.
   var isDiskStuck = false
   /// How far its wall clock is ahead of the cluster's.
@@ -161,8 +163,11 @@ final class TestNode {
     }
   }
 
-  /// A planted fault may violate an invariant, and is left for the test to find.
+  /// A planted fault may violate an invariant, and is left for the test to find. The check takes a
+  /// third of an unoptimized turn, so only a full run checks every turn.
   private func checkInvariants() {
+    turns += 1
+    guard Effort.isFull || turns.isMultiple(of: 11) else { return }
     if !FaultPlanting.isAnyPlanted { driver.runner.core.checkInvariants() }
   }
 

@@ -3,6 +3,7 @@ import KVCommand
 import KVLeaderless
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVAPEngine
@@ -23,7 +24,7 @@ import Testing
   }
 
   /// Writes that wait for the same clocks are given their versions together.
-  @Test func writesOfOneTurnMayBeMoreThanOneRecordOfTheLog() throws {
+  @Test(.fullOnly) func writesOfOneTurnMayBeMoreThanOneRecordOfTheLog() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     let keys = QuorumTests.keys(cluster, of: 1, 5)
     let puts = keys.map { (key: $0, value: Self.mebibyte) }
@@ -43,7 +44,7 @@ import Testing
   }
 
   /// A replica whose state can't keep up holds so much and no more, and has all of it in the end.
-  @Test func whatIsDurableAndNotAppliedIsBounded() throws {
+  @Test(.fullOnly) func whatIsDurableAndNotAppliedIsBounded() throws {
     let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
     let slow = cluster.nodes[2]
     slow.quorumHolds.lookups = true
@@ -76,7 +77,7 @@ import Testing
   }
 
   /// Each key of a multi-get is a question to the state.
-  @Test func moreReadsThanANodeHasRoomForAreRefused() throws {
+  @Test(.fullOnly) func moreReadsThanANodeHasRoomForAreRefused() throws {
     let (cluster, carts) = try QuorumTests.cluster(partitions: 4)
     let keys = (0..<4).map { QuorumTests.keys(cluster, of: $0, Limits.multiGetKeys) }
     // They are answered in the turn after the one in which they come.
@@ -98,7 +99,7 @@ import Testing
     try Self.expectNothingLeftOver(cluster)
   }
 
-  @Test func aMultiGetThatFailsGivesItsRoomBack() throws {
+  @Test(.fullOnly) func aMultiGetThatFailsGivesItsRoomBack() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     let keys = QuorumTests.keys(cluster, of: 1, Limits.multiGetKeys)
     cluster.loses = { _, _, frame in
@@ -147,7 +148,7 @@ import Testing
   }
 
   /// Those that are on their way are as many as there may be, and all of them are lost.
-  @Test func updatesThatAreLostAreSentAgainHoweverManyThereAre() throws {
+  @Test(.fullOnly) func updatesThatAreLostAreSentAgainHoweverManyThereAre() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     let puts = QuorumTests.keys(cluster, of: 1, 12).map { (key: $0, value: Self.mebibyte) }
     cluster.loses = { _, _, frame in
@@ -183,7 +184,7 @@ import Testing
   }
 
   /// The clock's ceiling is in the log of one partition, for all of them.
-  @Test func aPartitionThatWaitsForFilesHoldsUpNoOther() throws {
+  @Test(.fullOnly) func aPartitionThatWaitsForFilesHoldsUpNoOther() throws {
     let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
     let node = cluster.nodes[0]
     node.quorumHolds.lookups = true
@@ -228,7 +229,7 @@ import Testing
 
   /// Bytes that may be on their way to another node are bounded: what is more is neither refused
   /// nor left half done.
-  @Test func writesWaitUntilTheirReplicasHaveRoom() throws {
+  @Test(.fullOnly) func writesWaitUntilTheirReplicasHaveRoom() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     let puts = QuorumTests.keys(cluster, of: 1, 20).map { (key: $0, value: Self.mebibyte) }
     let sent = try QuorumTests.sendPuts(cluster, carts, puts, at: 0, .quorum)
@@ -239,7 +240,7 @@ import Testing
   }
 
   /// They wait for as long as their client does, and not only as others are waited for.
-  @Test func writesWaitForReplicasThatHaveNoRoomForLong() throws {
+  @Test(.fullOnly) func writesWaitForReplicasThatHaveNoRoomForLong() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     for node in 1...2 { cluster.nodes[node].isDiskStuck = true }
     let requests = QuorumTests.keys(cluster, of: 1, 20).map { key in
@@ -261,7 +262,7 @@ import Testing
     for reply in replies { _ = try QuorumTests.receipt(reply) }
   }
 
-  @Test func writesThatWaitForOtherNodesAreBoundedInBytes() throws {
+  @Test(.fullOnly) func writesThatWaitForOtherNodesAreBoundedInBytes() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     cluster.loses = { _, _, _ in true }
     let keys = QuorumTests.keys(

@@ -4,6 +4,7 @@ import KVCommand
 import KVLeaderless
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeCore
@@ -197,7 +198,7 @@ import Testing
   // MARK: Time to live
 
   /// Nobody writes to the partition any more when the value ends.
-  @Test func aValueThatEndsLongAfterTheLastWriteIsForgotten() throws {
+  @Test(.fullOnly) func aValueThatEndsLongAfterTheLastWriteIsForgotten() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     let terms = APRequestOptions(timeToLive: .seconds(60))
     _ = try QuorumTests.receipt(
@@ -217,7 +218,7 @@ import Testing
     for node in cluster.nodes { #expect(try node.machines.store.makeView().get(row) == nil) }
   }
 
-  @Test func aValueEndsForAllReadersAndIsForgottenEverywhere() throws {
+  @Test(.fullOnly) func aValueEndsForAllReadersAndIsForgottenEverywhere() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     let terms = APRequestOptions(timeToLive: .milliseconds(500))
     _ = try QuorumTests.receipt(

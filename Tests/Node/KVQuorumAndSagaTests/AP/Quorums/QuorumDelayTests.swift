@@ -3,6 +3,7 @@ import KVCommand
 import KVLeaderless
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeCore
@@ -44,7 +45,7 @@ import Testing
 
   /// A replica answers a read with what it held when that began. What the read merges is sent back
   /// as of then, however far the stable time has come: else it would delete what came in between.
-  @Test func aWriteBackSaysTheStableTimeOfWhatWasMerged() throws {
+  @Test(.fullOnly) func aWriteBackSaysTheStableTimeOfWhatWasMerged() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "first", at: 0, .all))
     let slow = cluster.nodes[1]

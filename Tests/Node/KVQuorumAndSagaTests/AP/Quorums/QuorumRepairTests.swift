@@ -3,6 +3,7 @@ import KVCommand
 import KVLeaderless
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVAPEngine
@@ -44,7 +45,7 @@ import Testing
     try cluster.nodes[at].machines.store.write(&batch)
   }
 
-  @Test func recordsThatWereRemovedByHandAreFoundAndAnAlarmNamesTheNode() throws {
+  @Test(.fullOnly) func recordsThatWereRemovedByHandAreFoundAndAnAlarmNamesTheNode() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     for number in 0..<100 {
       _ = try QuorumTests.receipt(
@@ -138,7 +139,7 @@ import Testing
 
   /// Replicas that have forgotten which keys were changed compare all of them, and the stable time
   /// rises.
-  @Test func aRoundComparesEverythingWhereMoreHasChangedThanIsRemembered() throws {
+  @Test(.fullOnly) func aRoundComparesEverythingWhereMoreHasChangedThanIsRemembered() throws {
     let (cluster, carts) = try QuorumTests.cluster(recentKeys: 16)
     try cluster.setDown(2)
     for number in 0..<100 {
@@ -160,7 +161,7 @@ import Testing
   }
 
   /// The names of the keys that differ are too long for one message.
-  @Test func aRoundComparesMoreKeysThanAMessageMayName() throws {
+  @Test(.fullOnly) func aRoundComparesMoreKeysThanAMessageMayName() throws {
     let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
     let keys = (0..<700).map { number in
       Bytes([UInt8](repeating: 1, count: Limits.keyBytes - 4) + Array("\(1000 + number)".utf8))
@@ -235,7 +236,9 @@ import Testing
   }
 
   /// One of the three nodes drives the rounds, and it has no later write and no new connection.
-  @Test(arguments: 0..<3) func aRoundBringsWhatAnOverloadedReplicaDeclined(_ at: Int) throws {
+  @Test(.fullOnly, arguments: 0..<3) func aRoundBringsWhatAnOverloadedReplicaDeclined(_ at: Int)
+    throws
+  {
     let (cluster, carts) = try QuorumTests.cluster { $0.hintKeepBytes = 0 }
     try cluster.run(milliseconds: 5000)
     cluster.nodes[at].isUnderPressure = true
@@ -317,7 +320,7 @@ import Testing
     #expect(notes().count == 1)
   }
 
-  @Test func aWrongClockIsLoggedOnceWhenItBeginsAndOnceWhenItEnds() throws {
+  @Test(.fullOnly) func aWrongClockIsLoggedOnceWhenItBeginsAndOnceWhenItEnds() throws {
     let (cluster, _) = try QuorumTests.cluster()
     let node = cluster.nodes[0]
     func logged() -> [String] {

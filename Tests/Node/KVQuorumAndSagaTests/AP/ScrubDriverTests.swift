@@ -2,6 +2,7 @@ import KVBase
 import KVCommand
 import KVLeaderless
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVAPEngine
@@ -184,7 +185,7 @@ import Testing
     #expect(replicas.records[0].count == 60 && replicas.records[0] == replicas.records[2])
   }
 
-  @Test func anEmptyReplicaIsFilledWithWhatCameAfterTheStableTime() throws {
+  @Test(.fullOnly) func anEmptyReplicaIsFilledWithWhatCameAfterTheStableTime() throws {
     let records = Dictionary(
       uniqueKeysWithValues: (0..<3000).map { (Self.key($0), Self.record(2000)) })
     let replicas = Replicas(records)
@@ -267,7 +268,7 @@ import Testing
   }
 
   /// 200,000 records a second.
-  @Test func aScrubKeepsToItsRate() throws {
+  @Test(.fullOnly) func aScrubKeepsToItsRate() throws {
     let replicas = Replicas(Self.records(20_000))
     let began = replicas.now
     _ = try replicas.scrub()

@@ -4,6 +4,7 @@ import KVLeaderless
 import KVLog
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVAPEngine
@@ -83,7 +84,7 @@ import Testing
     }
   }
 
-  @Test(arguments: [false, true])
+  @Test(.fullOnly, arguments: [false, true])
   func clocksThatAreBrieflyAheadHideValuesButDestroyNone(restarting: Bool) throws {
     let bench = try Bench()
     try bench.write("live", seconds: 3600)
@@ -102,7 +103,7 @@ import Testing
   }
 
   /// Covers a cluster that was off for a month, and clocks that were a month behind.
-  @Test(arguments: [false, true])
+  @Test(.fullOnly, arguments: [false, true])
   func purgingResumesAfterTheHold(restarting: Bool) throws {
     let bench = try Bench()
     try bench.write("old", seconds: 3600)
@@ -113,7 +114,7 @@ import Testing
     #expect(try bench.holders("old") == 0)
   }
 
-  @Test func oneClockThatStaysAheadPurgesNothing() throws {
+  @Test(.fullOnly) func oneClockThatStaysAheadPurgesNothing() throws {
     let bench = try Bench()
     try bench.write("live", seconds: 3600)
     bench.cluster.nodes[0].wallAhead = Self.year
@@ -124,7 +125,7 @@ import Testing
   }
 
   /// The third node misses every commit. Nothing is written or read afterwards.
-  @Test func aLostCommitIsRepeated() throws {
+  @Test(.fullOnly) func aLostCommitIsRepeated() throws {
     let bench = try Bench()
     var lost = 0
     bench.cluster.loses = { _, to, frame in
@@ -188,7 +189,7 @@ import Testing
     #expect(try bench.holders("live") == 2)
   }
 
-  @Test func valuesOfTheFirstClusterVersionExpireOnTime() throws {
+  @Test(.fullOnly) func valuesOfTheFirstClusterVersionExpireOnTime() throws {
     let bench = try Bench(holdsUpgrade: true)
     try bench.write("purged", seconds: 1)
     try bench.write("live", seconds: 40)

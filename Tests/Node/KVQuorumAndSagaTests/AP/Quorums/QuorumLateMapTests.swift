@@ -3,6 +3,7 @@ import KVCommand
 import KVLeaderless
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeCore
@@ -44,7 +45,7 @@ import Testing
     return (cluster, carts, late, driver)
   }
 
-  @Test func aRoundComparesKeyspacesThatItsDriverHasNotHeardOf() throws {
+  @Test(.fullOnly) func aRoundComparesKeyspacesThatItsDriverHasNotHeardOf() throws {
     let (cluster, _, late, driver) = try Self.lateDriver()
     try cluster.run(milliseconds: 20_000)
     #expect(!cluster.nodes[driver].map.keyspaces.contains { $0.id == late })
@@ -57,7 +58,7 @@ import Testing
 
   /// One replica has its records from the others before its node hears that there ever was such a
   /// keyspace, and by then the others have dropped it.
-  @Test func aKeyspaceThatSomeHaveDroppedHoldsUpNoRound() throws {
+  @Test(.fullOnly) func aKeyspaceThatSomeHaveDroppedHoldsUpNoRound() throws {
     let (cluster, carts, late, driver) = try Self.lateDriver()
     try cluster.run(milliseconds: 20_000)
     let meta = try #require(cluster.leader(of: .meta, seenBy: (driver + 1) % 3))
