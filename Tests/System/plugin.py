@@ -12,7 +12,8 @@ from System import tools
 from System.builds import PROGRAMS, build_commit, executable
 from System.processes import CACHE, ENVIRONMENT, Failure, Nodes
 
-# The commits of the releases, newest first. The short form upgrades only from the first.
+# The commits of the releases, newest first. The short form upgrades only from the first two,
+# because the first has the cluster version of this build.
 RELEASES = ("898219cf", "b4924f01", "1ddabd9", "e36daf3")
 PORTS_PER_MODULE = 100
 INTERRUPTS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -64,7 +65,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     option = metafunc.config.option
     if "old_programs" in metafunc.fixturenames:
         mark = metafunc.definition.get_closest_marker("release")
-        known = mark.args if mark else RELEASES[: 1 if option.short else None]
+        known = mark.args if mark else RELEASES[: 2 if option.short else None]
         releases = [option.old] if option.old else known
         metafunc.parametrize("old_programs", releases, indirect=True)
 
