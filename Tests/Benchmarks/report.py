@@ -17,7 +17,6 @@ from System.processes import ROOT, Failure, note, require, run
 
 PAGE = ROOT / "docs/benchmarks.md"
 README = ROOT / "README.md"
-README_REGION = "floors"
 
 
 def around_region(page: Path, name: str) -> tuple[str, str]:
@@ -91,7 +90,7 @@ def write_report(options: argparse.Namespace) -> int:
         if section.is_published:
             write_region(PAGE, name, f"{output.markdown}\n\n{parameters(measured)}")
         if output.headline:
-            write_region(README, README_REGION, output.headline)
+            write_region(README, name, output.headline)
         failed += measured.failed
         note(f"-- {name}: finished after {time.monotonic() - began:.0f} s")
     require(not unfinished, f"these sections failed and were not saved: {', '.join(unfinished)}")

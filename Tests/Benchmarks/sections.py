@@ -191,7 +191,13 @@ def ycsb(run: Run) -> Output:
         paired = run.ratios((store, title), (etcd, title[0]))
         rows.append([title, f"{median(run.values(store, title)):,.0f}", *median_and_range(paired)])
     heading = ["Load", "ops/s", f"Throughput relative to {etcd.name}", "Range"]
-    return Output(table(heading, rows), all_figures(run))
+    spread, single = (median(run.ratios((store, t), (etcd, "E"))) for t in ("E", *pinned))
+    headline = (
+        f"Short scans (YCSB E) query every partition, and reached {spread:.2f} times the throughput"
+        f" of\n{etcd.name}. In a keyspace that is pinned to one partition, they reached"
+        f" {single:.1f} times."
+    )
+    return Output(table(heading, rows), all_figures(run), headline=headline)
 
 
 def latency(run: Run) -> Output:

@@ -62,6 +62,7 @@ def test_valkey(run_section, valkey):
 def test_tables(run_section, name):
     assert len(run_section(name)) == 2
     assert_rewritten(name)
+    assert form(report.README) == form(README)
 
 
 def test_latency(run_section, tmp_path):
