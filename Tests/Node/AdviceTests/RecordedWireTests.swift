@@ -8,6 +8,8 @@ import Testing
 /// is compared with the recorded one by its length and by the bytes that select its layout.
 @Suite(.ownProcess) struct RecordedWireTests {
   private static let headerBytes = 12
+  /// A node report has the sizes of the four partitions only after the node has measured them.
+  private static let partitionSizesBytes = 4 * 8
 
   @Test(arguments: RecordedRelease.names)
   func aNodeRespondsInTheProtocolOfTheRelease(name: String) throws {
@@ -34,7 +36,11 @@ import Testing
           // A client repeats a request that is unavailable and was not started.
           return !response.dropFirst(Self.headerBytes).starts(with: [14, 1])
         }
-        #expect(Self.layout(response) == Self.layout(frames[at + 1]), "\(command), frame \(at)")
+        let (recorded, place) = (frames[at + 1], "\(command), frame \(at)")
+        #expect(Self.layout(response) == Self.layout(recorded), "\(place)")
+        let isReport = recorded.dropFirst(Self.headerBytes + 2).first == 6
+        let difference = abs(response.count - recorded.count)
+        #expect(difference == 0 || isReport && difference == Self.partitionSizesBytes, "\(place)")
       }
     }
   }
@@ -44,11 +50,11 @@ import Testing
     number(hello[13..<15])...number(hello[15..<17])
   }
 
-  /// The frame header, which includes the length, and the status and kind of a response. For some
-  /// kinds, this also has the result of a mutation or the format of a map or node report.
+  /// The frame header without the length, and the status and kind of a response. For some kinds,
+  /// this also has the result of a mutation or the format of a map or node report.
   private static func layout(_ response: [UInt8]) -> [UInt8] {
-    let start = Array(response.prefix(headerBytes + 3))
-    let body = response.dropFirst(start.count)
+    let start = Array(response.prefix(headerBytes + 3).dropFirst(4))
+    let body = response.dropFirst(headerBytes + 3)
     switch start.last {
     case 1: return start + body.dropFirst(27).prefix(1)
     case 5: return start + body.prefix(2)
