@@ -118,8 +118,9 @@ package enum SagaRefusal: UInt8, Sendable {
       "saga ID expired: records of sagas this old have been purged, so it is unknown whether "
         + "the saga has already run"
     case .tooMany:
-      "too many unfinished sagas in this saga's coordinator partition (limit \(Limits.liveSagas)): "
-        + "wait for some to finish, and resolve those listed by 'kvctl saga ls --stuck'"
+      "too many unfinished sagas in this saga's coordinator partition (limit \(Limits.liveSagas), "
+        + "or fewer if they are large): wait for some to finish, and resolve those listed by "
+        + "'kvctl saga ls --stuck'"
     case .unknown: "the saga does not exist or has already ended"
     case .notStuck: "the saga is not stuck: it will continue without intervention"
     case .stuck:

@@ -105,7 +105,8 @@ struct JoinCluster: Sendable {
             Problem(
               description:
                 "node \(member.node.rawValue) is still being removed from the cluster: wait until"
-                + " 'kvctl members' no longer lists it, then start it again"))
+                + " 'kvctl members' no longer lists it, then start it again. If it stays listed,"
+                + " see 'kvctl moves'"))
         }
         if replica(in: view.map) != nil { return .success(view.map) }
       }
