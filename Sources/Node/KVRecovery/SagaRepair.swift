@@ -36,9 +36,11 @@ package struct SuspectSaga: Hashable, Sendable {
 /// 1. An unfinished saga continues only if no participant contradicts its record. Otherwise it ends
 ///    as `resolved`, and the effects that survived stay.
 /// 2. The write intents and step rows of all other runs are removed. A value that was pending under
-///    a lock becomes visible, unless the coordinator knows that its run was compensated.
+///    a lock becomes visible, unless the coordinator knows that its steps were compensated.
 /// 3. Watermarks and reservations are removed. No message of the old cluster reaches the new one,
 ///    and reservations only provide fairness.
+/// 4. A saga that was releasing its keys releases all of them again, because a participant may have
+///    lost a release that the coordinator has recorded.
 struct SagaRepair: Sendable {
   /// A record to write, or to delete if `record` is `nil`.
   struct Change: Hashable, Sendable {
@@ -81,21 +83,33 @@ struct SagaRepair: Sendable {
   ) {
     if let outcome = Self.decidedOutcome(of: record) {
       let isTorn = outcome != .compensated && hasLostStep(record)
-      let isUncompensated = outcome == .compensated && hasLostCompensation(record)
+      let isUncompensated = outcome != .completed && hasLostCompensation(record)
       if isTorn || isUncompensated { note(record, .incomplete) }
       // A saga that is releasing its keys can always finish. However, the release would publish a
       // pending value whose compensation was lost, so recovery removes those locks itself.
-      if record.outcome == nil, !isUncompensated { continuing.insert(record.run) }
+      if record.outcome == nil, !isUncompensated { resume(record, version: version, in: partition) }
     } else if claims.allSatisfy({ $0.run == record.run }), participantsAgree(with: record) {
-      continuing.insert(record.run)
+      resume(record, version: version, in: partition)
       note(record, .continues)
     } else {
-      var writer = ByteWriter()
-      Self.resolved(record).encode(into: &writer)
-      let stored = Record(version: version, value: writer.take())
-      changes[partition].append(Change(name: KeyName(.sagas, record.id.name), record: stored))
+      store(Self.resolved(record), version: version, in: partition)
       note(record, .resolved)
     }
+  }
+
+  private mutating func store(_ record: SagaRecord, version: LogIndex, in partition: Int) {
+    var writer = ByteWriter()
+    record.encode(into: &writer)
+    let stored = Record(version: version, value: writer.take())
+    changes[partition].append(Change(name: KeyName(.sagas, record.id.name), record: stored))
+  }
+
+  private mutating func resume(_ record: SagaRecord, version: LogIndex, in partition: Int) {
+    continuing.insert(record.run)
+    if RecoveryFault.lostReleaseNotRepeated.isPlanted { return }
+    var resumed = record
+    resumed.repeatReleases()
+    if resumed != record { store(resumed, version: version, in: partition) }
   }
 
   private static func decidedOutcome(of record: SagaRecord) -> SagaRecord.Outcome? {
@@ -135,8 +149,24 @@ struct SagaRepair: Sendable {
       guard let row = row(record, number), case .applied = row.state, !row.isClosed else {
         return false
       }
-      guard case .compensating(let undoing) = record.state else { return true }
-      return undoing.steps[number] == .done
+      return Self.isCompensated(number, of: record)
+    }
+  }
+
+  /// Whether the coordinator knows that a step of the current run is not in effect.
+  private static func isCompensated(_ number: Int, of record: SagaRecord) -> Bool {
+    switch record.state {
+    case .running, .stuck: false
+    case .compensating(let undoing):
+      undoing.steps[number] == .done
+        && !record.events.contains { $0.kind == .skipped && $0.step == number }
+    case .ending, .ended:
+      switch decidedOutcome(of: record) {
+      case .completed: false
+      // A saga without an outcome is about to restart.
+      case .compensated, nil: true
+      case .resolved: record.events.contains { $0.kind == .undone && $0.step == number }
+      }
     }
   }
 
@@ -180,7 +210,7 @@ struct SagaRepair: Sendable {
       for intent in before.intents where !continuing.contains(intent.run) {
         key.end(intent.run, of: intent.saga, isFinal: false)
         noteLeftover(intent, on: name)
-        if intent.isLock, let pending = before.pending, !wasCompensated(intent) {
+        if intent.isLock, let pending = before.pending, !wasCompensated(intent, on: name) {
           changes[at].append(Change(name: name, record: pending))
         }
       }
@@ -195,10 +225,12 @@ struct SagaRepair: Sendable {
     }
   }
 
-  private func wasCompensated(_ intent: WriteIntent) -> Bool {
+  private func wasCompensated(_ intent: WriteIntent, on key: KeyName) -> Bool {
     guard let record = records[intent.saga] else { return false }
-    return intent.run < record.run
-      || intent.run == record.run && Self.decidedOutcome(of: record) == .compensated
+    guard intent.run == record.run else { return intent.run < record.run }
+    // The first step on a key is the last to be compensated.
+    let first = record.operations.firstIndex { KeyName($0.keyspace, $0.key) == key }
+    return first.map { Self.isCompensated($0, of: record) } ?? false
   }
 
   /// Gives a saga without a record one whose plan matches no request, so that repeating its ID is
@@ -211,11 +243,7 @@ struct SagaRepair: Sendable {
     let lost = SagaRecord(
       intent.saga, title: "", digest: 0, [step], run: intent.run,
       milliseconds: intent.saga.createdMilliseconds)
-    var writer = ByteWriter()
-    Self.resolved(lost).encode(into: &writer)
-    let stored = Record(version: intent.run.index, value: writer.take())
-    changes[Int(partition.rawValue)].append(
-      Change(name: KeyName(.sagas, intent.saga.name), record: stored))
+    store(Self.resolved(lost), version: intent.run.index, in: Int(partition.rawValue))
   }
 
   private mutating func noteLeftover(_ intent: WriteIntent, on key: KeyName) {

@@ -161,8 +161,10 @@ import Testing
       let before = inventories([cut / 16, cut / 4 % 4, cut % 4])
       let repair = SagaRepair(before)
       let replaced = try repair.changes[0].first?.record.map { try SagaRecord(decoding: $0.value) }
-      let finishes = replaced == nil && before[0].sagas.contains { $0.record.outcome == nil }
-      if let replaced {
+      let isResolved = repair.suspects.contains { [.resolved, .unknown].contains($0.finding) }
+      let finishes = !isResolved && before[0].sagas.contains { $0.record.outcome == nil }
+      if isResolved {
+        let replaced = try #require(replaced)
         #expect(replaced.messages.map(\.body) == [.end(isFinal: true)], "\(cut)")
         // A saga whose record was lost gets one that matches no request.
         #expect(replaced.digest == before[0].sagas.first?.record.digest ?? 0)
@@ -180,6 +182,50 @@ import Testing
     }
   }
 
+  /// Returns the keys that neither the recovery nor the messages of the ending saga release.
+  private func keysLeftLocked(_ before: [SagaInventory]) throws -> [Bytes] {
+    let changes = SagaRepair(before).changes
+    let replaced = try changes[0].first?.record.map { try SagaRecord(decoding: $0.value) }
+    let released = (replaced ?? before[0].sagas[0].record).messages
+      .filter { if case .end = $0.body { true } else { false } }.map(\.operation.key)
+    let deleted = changes.joined().filter { $0.record == nil }.map(\.name.key)
+    return before.flatMap(\.keys)
+      .filter { !deleted.contains($0.row) && !released.contains($0.name.key) }.map(\.name.key)
+  }
+
+  @Test(arguments: 3...5) func aCompletedSagaRepeatsALostRelease(coordinatorEntries: Int) throws {
+    for cut in 0..<4 * 4 {
+      #expect(try keysLeftLocked(inventories([coordinatorEntries, cut / 4, cut % 4])) == [])
+    }
+  }
+
+  /// The second step conflicts or is refused. The first key has its compensation, but has lost the
+  /// release that followed.
+  @Test(arguments: [true, false])
+  func aCompensatedSagaRepeatsALostRelease(restarts: Bool) throws {
+    var before = inventories([2, 1, 0])
+    var record = before[0].sagas[0].record
+    record.handleStepResponse(1, attempt: 0, restarts ? .died(isNext: true) : .refused(.done))
+    let participant = try Partition(1)
+    try participant.apply(Command(decoding: partitions[1].entries[0].payload).body)
+    let compensation = try #require(record.messages.first)
+    let entry = SagaEntry.message(compensation, SagaWatermark(live: [], applied: .zero))
+    try participant.apply(.saga(entry.encoded))
+    record.handleUndoResponse(0, .undone)
+    record.handleEndResponse(0, isFinal: !restarts)
+    before[0].sagas[0].record = record
+    before[1] = participant.history[2]
+    #expect(before[1].keys.map(\.name.key) == [keys[0]])
+    #expect(try keysLeftLocked(before) == [])
+  }
+
+  @Test(.enabled(if: FaultPlanting.isAvailable)) func thePlantedFaultLeavesAKeyLocked() throws {
+    let locked = try FaultPlanting.with(fault: RecoveryFault.lostReleaseNotRepeated) {
+      try keysLeftLocked(inventories([4, 1, 1]))
+    }
+    #expect(locked == [keys[0]])
+  }
+
   @Test func aValueWhoseCompensationWasLostIsNotPublished() {
     var before = inventories([1, 1, 0])
     before[0].sagas[0].record.execute(.abort)
@@ -188,6 +234,24 @@ import Testing
     #expect(repair.suspects.map(\.finding) == [.incomplete])
     #expect(repair.changes[1].contains { $0.name.key == before[1].keys[0].row && $0.record == nil })
     #expect(!repair.changes[1].contains { $0.name.key == keys[0] })
+  }
+
+  @Test func aRestartingSagaPublishesNoValueWhoseCompensationWasLost() {
+    var before = inventories([2, 1, 0])
+    before[0].sagas[0].record.handleStepResponse(1, attempt: 0, .died(isNext: true))
+    before[0].sagas[0].record.handleUndoResponse(0, .undone)
+    let repair = SagaRepair(before)
+    #expect(repair.suspects.map(\.finding) == [.resolved])
+    #expect(!repair.changes[1].contains { $0.name.key == keys[0] })
+  }
+
+  /// An operator has skipped the second compensation, and the first is either lost or skipped too.
+  @Test(arguments: [true, false]) func aResolvedSagaIsListedIfItLostACompensation(isLost: Bool) {
+    var before = inventories([2, 1, 1])
+    before[0].sagas[0].record.execute(.abort)
+    before[0].sagas[0].record.handleUndoResponse(1, .closed)
+    before[0].sagas[0].record.handleUndoResponse(0, isLost ? .undone : .closed)
+    #expect(SagaRepair(before).suspects.map(\.finding) == (isLost ? [.incomplete] : []))
   }
 
   @Test func aParticipantMentionsIndexesThatItsCoordinatorHasLost() {

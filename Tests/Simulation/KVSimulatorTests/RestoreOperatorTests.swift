@@ -12,8 +12,7 @@ import Testing
       "keyspace-restored",
     ])
   func aClusterIsRestoredUnderItsClients(name: String) throws {
-    // The next test has the first seed of `cluster-recovered`.
-    var seed: UInt64 = name == "cluster-recovered" ? 2 : 1
+    var seed: UInt64 = 1
     var report = try run(name, seed: seed)
     // Whether the restore meets a lock holder depends on the seed.
     while report.violations.isEmpty, report.counts.restoresUnderLock == 0, seed < 10 {
@@ -25,14 +24,6 @@ import Testing
     #expect(report.counts.transactions[.watchEvent, default: 0] > 0)
     let isFromSnapshots = SimulationProfile.named(name)?.restore == .snapshots
     #expect((report.counts.history[.event] == nil) == isFromSnapshots)
-  }
-
-  @Test(.fullOnly) func aRecoveryLeavesNoWriteIntentBehind() throws {
-    let violations = try run("cluster-recovered", seed: 1).violations
-    #expect(violations.allSatisfy { $0.check == .sagas })
-    withKnownIssue("With this seed, a key keeps the write intent of a saga after the recovery.") {
-      #expect(violations.isEmpty)
-    }
   }
 
   private func run(_ name: String, seed: UInt64) throws -> SimulationReport {

@@ -258,6 +258,12 @@ package struct SagaRecord: Hashable, Sendable {
     state = .ending(Ending(outcome: outcome, keys: keys))
   }
 
+  /// Makes an ending saga release all its keys again. A repeated release has no effect on a
+  /// participant that has applied the first one.
+  package mutating func repeatReleases() {
+    if case .ending(let ending) = state { end(ending.outcome) }
+  }
+
   /// Records that the participant has released the key of step `number`. Once all keys are
   /// released, the saga ends or restarts.
   ///
