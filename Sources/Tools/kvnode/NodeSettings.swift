@@ -4,6 +4,7 @@ import KVClientCore
 import KVCommand
 import KVCommandLine
 import KVFiles
+import KVLoop
 internal import KVNodeContract
 import KVNodeCore
 import KVServer
@@ -263,11 +264,22 @@ enum NodeSettings {
     }
     // A list of only the other nodes would give this node the address of one of them.
     let own = peers[Int(id) - 1].text
-    guard own.split(separator: ":").last == listen.split(separator: ":").last else {
+    guard mayReach(listen, at: own) else {
       throw UsageError(
         "--peers gives node \(id) the address \(own), but it listens on \(listen): list this node "
           + "too; \(rule)")
     }
+  }
+
+  /// Compares the ports, and the hosts if both are IP addresses. A name may resolve to any host.
+  private static func mayReach(_ listen: String, at address: String) -> Bool {
+    guard let bound = HostPort(parsing: listen), let dialed = HostPort(parsing: address),
+      bound.port == dialed.port
+    else { return false }
+    let hasName = [bound.host, dialed.host].contains {
+      !$0.contains(":") && $0.contains(where: \.isLetter)
+    }
+    return hasName || MemberRecord.isWildcard(listen) || bound.host == dialed.host
   }
 
   private static func checkZones(_ zones: [UInt32], _ peers: [UInt32]) throws(UsageError) {

@@ -190,6 +190,7 @@ import Testing
     ("--id 4 --peers a:1,b:2", "--peers ends at node 2, but this is node 4"),
     ("--id 2 --peers a:1,b:2 --listen a:1", "--peers gives a:1 to node 1, but this is node 2"),
     ("--id 1 --peers a:2,a:3 --listen a:1", "the address a:2, but it listens on a:1"),
+    ("--id 1 --peers 127.0.0.2:1,127.0.0.3:1 --listen 127.0.0.1:1", "list this node too"),
     ("--id 1 --peers a:1,b:2,c:3 --peer-address p:2,p:3", "too few entries"),
     ("--id 1 --peers n0=a:1", "an ID from 1 to 65535"),
     ("--id 1 --peers a:1,b", "the address 'b' of node 2 has no port"),
