@@ -152,6 +152,14 @@ groups:
           summary: "Compactions fail on {{ $labels.instance }}."
           runbook: docs/operating/monitoring.md#kvcompactionfailed
 
+      - alert: KVUnknownPeers
+        expr: kv_alarm{kind="unknown_peers"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The --peers of {{ $labels.instance }} names nodes that were never members."
+          runbook: docs/operating/monitoring.md#kvunknownpeers
+
       - alert: KVReplicasDiverged
         expr: kv_alarm{kind="divergence"} == 1
         labels: {severity: critical}
