@@ -19,7 +19,10 @@ finish() {
 prints() {
   local output
   output=$("${@:2}" 2>&1 | tr -s ' \n' ' ') || :
-  [[ $output == *"$1"* ]] && echo "$output"
+  [[ $output == *"$1"* ]] && echo "$output" && return
+  # A wait that is about to time out shows the reason.
+  [ "$SECONDS" -lt 99 ] || echo "$output" >&2
+  return 1
 }
 
 # http ADDRESS METHOD PATH [BODY]: prints the response.

@@ -31,8 +31,8 @@ struct RunValidity {
     if rate < requiredRate {
       problems.append(
         "only \(Tenths.text(rate)) operations completed per second; the minimum is "
-          + "\(Tenths.text(requiredRate)), by default a fifth of --rate, so lower --rate if the "
-          + "machine is slow or busy"
+          + "\(Tenths.text(requiredRate)), by default a fifth of --rate, so lower --rate or "
+          + "--min-rate if the machine is slow or busy"
       )
     }
     if counts.all > 0,

@@ -24,7 +24,10 @@ struct AdviceScript {
     set -eo pipefail
     [ ! -e env ] || . ./env
     again() { KVCTL_TIMEOUT=1m eval "$PROVOKING $*"; }
-    eventually() { until "$@"; do [ $SECONDS -lt 100 ] || return; sleep 0.1; done; }
+    eventually() {
+      local end=$((SECONDS + 100))
+      until "$@"; do [ $SECONDS -lt $end ] || return; sleep 0.1; done
+    }
     serves() {
       # The threads that run tests block signals, and their child processes inherit that.
       rm -f served; env --default-signal timeout 100 "$@" >served 2>&1 &

@@ -28,7 +28,7 @@ extension Call {
     else { return nil }
     switch work {
     case .get, .gets, .page, .readTransaction, .history(_, writes: false):
-      return "retry, or read with --consistency stale"
+      return "retry, or use level stale (kvctl: --consistency stale)"
     default: return nil
     }
   }

@@ -19,9 +19,7 @@ package enum Levels {
   package static func fitting(_ message: String, to command: CommandSpec) -> String {
     let accepted = command.flags.first { $0.name == "consistency" }?.choices ?? []
     return reads.map(\.name).filter { !accepted.contains($0) }.reduce(message) { text, level in
-      let flag = "--consistency \(level)"
-      return text.replacing(", or read with \(flag)", with: "")
-        .replacing(", or use level \(level) (kvctl: \(flag))", with: "")
+      text.replacing(", or use level \(level) (kvctl: --consistency \(level))", with: "")
     }
   }
 
