@@ -280,19 +280,22 @@ package struct NodeOutputs: Sendable {
   }
 
   package var isEmpty: Bool {
-    onlySendsMessages && frames.isEmpty && peerFrames.isEmpty && datagrams.isEmpty
+    guard frames.isEmpty, peerFrames.isEmpty, datagrams.isEmpty else { return false }
+    return onlySendsMessages
   }
 
   /// Whether there is no action other than messages to other nodes, which an idle node sends too.
   package var onlySendsMessages: Bool {
-    persists.isEmpty && replies.isEmpty && connections.isEmpty
-      && creations.isEmpty && removals.isEmpty
-      && applies.isEmpty && reads.isEmpty && apApplies.isEmpty && apReads.isEmpty
-      && logReads.isEmpty && snapshots.isEmpty && compactions.isEmpty && rewrites.isEmpty
-      && digests.isEmpty && backups.isEmpty && !sealsLog && !recyclesLog && !flushState
-      && incarnation == nil && identity == nil && events.isEmpty
-      && upgradeHold == nil && history == nil && fatal == nil && audits.isEmpty
-      && redisJobs.isEmpty && usage.isEmpty && sharedScans.isEmpty
+    // An unoptimized build would copy the whole value for each `&&`.
+    guard persists.isEmpty, replies.isEmpty, connections.isEmpty, creations.isEmpty,
+      removals.isEmpty, applies.isEmpty, reads.isEmpty, apApplies.isEmpty, apReads.isEmpty,
+      logReads.isEmpty, snapshots.isEmpty, compactions.isEmpty, rewrites.isEmpty,
+      digests.isEmpty, backups.isEmpty, !sealsLog, !recyclesLog, !flushState,
+      incarnation == nil, identity == nil, events.isEmpty,
+      upgradeHold == nil, history == nil, fatal == nil, audits.isEmpty,
+      redisJobs.isEmpty, usage.isEmpty, sharedScans.isEmpty
+    else { return false }
+    return true
   }
 
   package mutating func removeAll() {

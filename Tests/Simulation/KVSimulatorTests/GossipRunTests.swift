@@ -7,8 +7,7 @@ import Testing
 /// The failure detector on a network that loses a tenth of all datagrams. `jepsen-lite gossip`
 /// prints the same for more nodes.
 @Suite struct GossipRunTests {
-  @Test(arguments: Effort.sample(1, of: 1...6)) func aHundredNodesKnowOfEachOther(seed: Int) throws
-  {
+  @Test(.fullOnly, arguments: 1...6) func aHundredNodesKnowOfEachOther(seed: Int) throws {
     var options = GossipRun.Options()
     options.seed = UInt64(seed)
     let found = GossipMeasurement(options)

@@ -153,7 +153,7 @@ import Testing
   }
 
   /// What came after the stable time is merged, whoever lacks it, and however much it is.
-  @Test(arguments: [0, 1, 10, 500, 2000])
+  @Test(arguments: Effort.sample(2, of: [1, 500, 0, 10, 2000]))
   func replicasThatDifferAreMadeEqual(_ count: Int) throws {
     let replicas = Replicas(Self.records(2000))
     var random = SeededRandom(seed: UInt64(count))
