@@ -36,7 +36,7 @@ package struct SuspectSaga: Hashable, Sendable {
 /// 1. An unfinished saga continues only if no participant contradicts its record. Otherwise it ends
 ///    as `resolved`, and the effects that survived stay.
 /// 2. The write intents and step rows of all other runs are removed. A value that was pending under
-///    a lock becomes visible, unless the coordinator knows that its steps were compensated.
+///    a lock becomes visible, unless it lacks a compensation that the coordinator has recorded.
 /// 3. Watermarks and reservations are removed. No message of the old cluster reaches the new one,
 ///    and reservations only provide fairness.
 /// 4. A saga that was releasing its keys releases all of them again, because a participant may have
@@ -210,7 +210,7 @@ struct SagaRepair: Sendable {
       for intent in before.intents where !continuing.contains(intent.run) {
         key.end(intent.run, of: intent.saga, isFinal: false)
         noteLeftover(intent, on: name)
-        if intent.isLock, let pending = before.pending, !wasCompensated(intent, on: name) {
+        if intent.isLock, let pending = before.pending, !lacksCompensation(intent, on: name) {
           changes[at].append(Change(name: name, record: pending))
         }
       }
@@ -225,12 +225,16 @@ struct SagaRepair: Sendable {
     }
   }
 
-  private func wasCompensated(_ intent: WriteIntent, on key: KeyName) -> Bool {
-    guard let record = records[intent.saga] else { return false }
-    guard intent.run == record.run else { return intent.run < record.run }
+  /// Whether the value that is pending under a lock lacks a compensation that has been recorded.
+  private func lacksCompensation(_ lock: WriteIntent, on key: KeyName) -> Bool {
+    guard let record = records[lock.saga], lock.run <= record.run else { return false }
+    let isEarlierRun = lock.run < record.run
     // The first step on a key is the last to be compensated.
-    let first = record.operations.firstIndex { KeyName($0.keyspace, $0.key) == key }
-    return first.map { Self.isCompensated($0, of: record) } ?? false
+    guard let first = record.operations.firstIndex(where: { KeyName($0.keyspace, $0.key) == key })
+    else { return isEarlierRun }
+    let row = participant(of: record.operations[first]).steps[.init(run: lock.run, number: first)]
+    if case .undone = row?.state.state { return false }
+    return isEarlierRun || Self.isCompensated(first, of: record)
   }
 
   /// Gives a saga without a record one whose plan matches no request, so that repeating its ID is

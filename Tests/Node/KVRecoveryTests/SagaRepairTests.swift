@@ -77,18 +77,24 @@ import Testing
     let steps = keys.map {
       SagaOperation(.default, $0, .put(value: "new"), role: .compensatable, takesLock: true)
     }
-    let start = SagaRequest.start(SagaPlan(createdMilliseconds: 1, title: "", steps: steps)).encoded
-    var record = try partitions[0].apply(.mutate(keyspace: .sagas, key: "s", .put(value: start)))?
-      .records.last
-    while let message = record?.messages.first {
-      let entry = SagaEntry.message(message, SagaWatermark(live: [], applied: .zero))
-      let updates = try partitions[message.number + 1].apply(.saga(entry.encoded))
-      let response = try #require(updates?.responses.first)
-      record = try partitions[0].apply(.saga(SagaEntry.answer(response).encoded))?.records.last
-    }
+    try Self.run(steps, on: partitions[0]) { [partitions] in partitions[$0 + 1] }
     let watermark = SagaWatermark(live: [], applied: LogIndex(5))
     let ended = SagaEntry.ended(coordinator: partitions[0].group, watermark)
     for partition in partitions[1...2] { try partition.apply(.saga(ended.encoded)) }
+  }
+
+  private static func run(
+    _ steps: [SagaOperation], on coordinator: Partition, participant: (Int) -> Partition
+  ) throws {
+    let start = SagaRequest.start(SagaPlan(createdMilliseconds: 1, title: "", steps: steps)).encoded
+    var record = try coordinator.apply(.mutate(keyspace: .sagas, key: "s", .put(value: start)))?
+      .records.last
+    while let message = record?.messages.first {
+      let entry = SagaEntry.message(message, SagaWatermark(live: [], applied: .zero))
+      let updates = try participant(message.number).apply(.saga(entry.encoded))
+      let response = try #require(updates?.responses.first)
+      record = try coordinator.apply(.saga(SagaEntry.answer(response).encoded))?.records.last
+    }
   }
 
   private func inventories(_ entries: [Int]) -> [SagaInventory] {
@@ -252,6 +258,23 @@ import Testing
     before[0].sagas[0].record.handleUndoResponse(1, .closed)
     before[0].sagas[0].record.handleUndoResponse(0, isLost ? .undone : .closed)
     #expect(SagaRepair(before).suspects.map(\.finding) == (isLost ? [.incomplete] : []))
+  }
+
+  /// The addition is visible, because only the next step locks its key. Its compensation is pending
+  /// under that lock, and the participant has lost only the release.
+  @Test func aCompensationThatSurvivedIsPublished() throws {
+    let (coordinator, participant) = (try Partition(0), try Partition(1))
+    try participant.apply(.mutate(keyspace: .default, key: keys[0], .put(value: "100")))
+    let mutations: [KeyMutation] = [.add(delta: -10), .put(value: "text"), .add(delta: 1)]
+    let steps = mutations.enumerated().map {
+      SagaOperation(.default, keys[0], $1, role: .compensatable, takesLock: $0 > 0)
+    }
+    try Self.run(steps, on: coordinator) { _ in participant }
+    var before = inventories([0, 0, 0])
+    before[0] = try #require(coordinator.history.last)
+    before[1] = try #require(participant.history.dropLast().last)
+    #expect(before[0].sagas.map(\.record.outcome) == [.compensated])
+    #expect(SagaRepair(before).changes[1].first { $0.name.key == keys[0] }?.record?.value == "100")
   }
 
   @Test func aParticipantMentionsIndexesThatItsCoordinatorHasLost() {
