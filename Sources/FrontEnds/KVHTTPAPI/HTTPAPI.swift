@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVClient
+internal import KVCommandLine
 package import KVFrontEnd
 package import KVHTTP
 package import KVLoop
@@ -72,7 +73,9 @@ package struct HTTPAPI: HTTPService {
         defer { gate?.leave() }
         return try await route.handler(call)
       } catch {
-        return Problem(error).response
+        var problem = Problem(error)
+        problem.detail = Levels.fitting(problem.detail, to: route.levels)
+        return problem.response
       }
     }
   }

@@ -73,7 +73,7 @@ struct Problem: Error {
   private static let detailBytes = 1024
 
   private let code: Code
-  private let detail: String
+  var detail: String
   private var status: UInt32
   private var outcome = KVError.Outcome.rejected
   private var isPermanent = false

@@ -65,6 +65,9 @@ struct Route: Sendable {
     }
   }
 
+  /// The names of the consistency levels that the route accepts.
+  var levels: [String] { parameters.first { $0.name == Parameter.readLevel.name }?.choices ?? [] }
+
   /// Returns the route of a request, and the parameters in its path, still percent-encoded.
   static func select(
     _ request: HTTPRequest, from routes: [Route]

@@ -17,8 +17,11 @@ package enum Levels {
   /// Removes from an error message the advice to use a level that `command` does not accept. The
   /// client and the nodes give that advice without knowing which command has made the request.
   package static func fitting(_ message: String, to command: CommandSpec) -> String {
-    let accepted = command.flags.first { $0.name == "consistency" }?.choices ?? []
-    return reads.map(\.name).filter { !accepted.contains($0) }.reduce(message) { text, level in
+    fitting(message, to: command.flags.first { $0.name == "consistency" }?.choices ?? [])
+  }
+
+  package static func fitting(_ message: String, to accepted: [String]) -> String {
+    reads.map(\.name).filter { !accepted.contains($0) }.reduce(message) { text, level in
       text.replacing(", or use level \(level) (kvctl: --consistency \(level))", with: "")
     }
   }
