@@ -31,7 +31,7 @@ struct APReports {
     return Inspection(
       name, isPassed: problems.isEmpty,
       text: problems.isEmpty
-        ? "no hints are pending, no alarms were raised, and all replicas agree on all writes"
+        ? "no hints are pending, no ap alarm is active, and all replicas agree on all writes"
         : problems.joined(separator: "; "))
   }
 

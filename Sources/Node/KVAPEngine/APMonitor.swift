@@ -57,7 +57,7 @@ struct APMonitor: Sendable {
         .note(
           .info,
           "storing hints for node \(hints.node.rawValue); they will be delivered when it is "
-            + "reachable"))
+            + "reachable and accepts writes"))
     }
     for node in nodesWithHints where !report.hints.contains(where: { $0.node == node }) {
       events.append(.note(.info, "no hints are pending for node \(node.rawValue) any more"))
