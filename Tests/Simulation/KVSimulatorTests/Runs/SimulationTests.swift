@@ -4,7 +4,8 @@ import Testing
 
 @testable import KVSimulator
 
-/// What a run is made of. That every profile passes is for `deploy/simulate`, which is optimised.
+/// Tests the mechanics of a simulation run. `deploy/simulate` checks that every profile passes,
+/// because that needs an optimized build.
 @Suite struct SimulationTests {
   private func run(
     _ seed: UInt64, _ profile: SimulationProfile, seconds: UInt64, trace: Bool = false,
@@ -43,17 +44,17 @@ import Testing
     return profile
   }
 
-  /// Nobody refuses anything, and nobody is left with anything to do.
+  /// No request is refused, and no node is left with pending work.
   @Test(arguments: Effort.sample(1, of: ConflictPolicy.allCases))
-  func aCalmClusterAnswersEverythingOfAnApKeyspace(conflict: ConflictPolicy) throws {
+  func aCalmClusterAnswersEveryApRequest(conflict: ConflictPolicy) throws {
     let report = try run(1, calm(APSettings(conflict: conflict)), seconds: 5)
     #expect(report.violations == [])
     #expect(report.counts.operations > 200)
     #expect(report.counts.definite == report.counts.operations)
   }
 
-  /// A message that comes twice is answered twice, and its write has no more copies for that.
-  @Test(.fullOnly) func aDoubledAnswerIsNoSecondCopy() throws {
+  /// A duplicated message gets two responses, which must count as one copy of the write.
+  @Test(.fullOnly) func aDuplicateAcknowledgementCountsOnce() throws {
     let plan = FaultPlan(faults: [
       PlannedFault(
         startNanoseconds: 500_000_000, lengthNanoseconds: 5_000_000_000,
@@ -64,8 +65,9 @@ import Testing
     #expect(report.counts.network.duplicated > 200)
   }
 
-  /// A node whose sync had failed found a write in its log that it had never heard the end of.
-  @Test(.fullOnly) func aWriteThatOnlyALogKnowsIsOneThatWasMade() throws {
+  /// After a failed sync, a node can recover a write whose completion it never saw. The checks must
+  /// accept that write.
+  @Test(.fullOnly) func aWriteRecoveredAfterAFailedSyncIsValid() throws {
     #expect(try run(4, .apSiblings, seconds: 20).violations == [])
   }
 
@@ -76,8 +78,8 @@ import Testing
     #expect(report.violations == [])
   }
 
-  /// Four of five form the cluster, and the fifth joins it as a member that has yet to be formed.
-  @Test(.fullOnly) func aNodeThatIsFormedLatePasses() throws {
+  /// Four of five nodes bootstrap the cluster. The fifth starts later as an uninitialized member.
+  @Test(.fullOnly) func aNodeThatBootstrapsLatePasses() throws {
     var profile = SimulationProfile(name: "calm")
     profile.nodes = 5
     var lateStarts = 0
@@ -91,8 +93,9 @@ import Testing
     #expect(lateStarts > 0)
   }
 
-  /// The map decides, not what a node is started with: not one event differs.
-  @Test(.fullOnly) func otherPeersAtARestartChangeNothing() throws {
+  /// After bootstrap, a node takes its peers from the cluster map, so both traces must be
+  /// identical.
+  @Test(.fullOnly) func differentPeersAtARestartHaveNoEffect() throws {
     for seed: UInt64 in 1...2 {
       var options = SimulationOptions(seed: seed, profile: .crashVotes, seconds: 8)
       let changed = try Simulation(options).run()
@@ -103,7 +106,7 @@ import Testing
     }
   }
 
-  /// Determinism leaks (hash order, addresses, time) show as different logs of one seed.
+  /// Nondeterminism from hash order, addresses or time would give different traces for one seed.
   @Test(.fullOnly, arguments: ["cp", "ap-aborts"])
   func theSameSeedGivesTheSameRun(name: String) throws {
     let profile = try #require(SimulationProfile.named(name))
@@ -120,7 +123,7 @@ import Testing
     #expect(first.plan == silent.plan)
   }
 
-  @Test(.fullOnly) func aPlanCanBeCarriedOutAgain() throws {
+  @Test(.fullOnly) func aFaultPlanCanBeReplayed() throws {
     let first = try run(13, .cp, seconds: 6)
     let again = try run(13, .cp, seconds: 6, plan: first.plan)
     #expect(first.traceHash == again.traceHash)
@@ -129,7 +132,7 @@ import Testing
     #expect(first.traceHash != calm.traceHash)
   }
 
-  /// That each of them bites is judged over many runs: `SimulationSummary.problems`.
+  /// `SimulationSummary.problems` checks over many runs that each kind of fault also takes effect.
   @Test func everyKindOfFaultIsPlanned() {
     var kinds: Set<FaultKind> = []
     for seed: UInt64 in 1...9 {
@@ -146,14 +149,14 @@ import Testing
     #expect(kinds == Set(FaultKind.allCases))
   }
 
-  /// A majority that stays down is no healthy cluster: the end of a run must say so.
+  /// The checks at the end of a run must report a cluster whose network partition never heals.
   @Test(.fullOnly) func aClusterThatDoesNotHealIsReported() throws {
     let plan = FaultPlan(faults: [
       PlannedFault(
         startNanoseconds: 1_000_000_000, lengthNanoseconds: 100_000_000_000,
         fault: .isolate(node: 0, resets: true))
     ])
-    // Ended by the healing at the end, so this one passes.
+    // The simulator heals planned faults at the end of a run, so this run passes.
     #expect(try run(5, .cp, seconds: 3, plan: plan).violations == [])
     var options = SimulationOptions(seed: 5, profile: .cp, seconds: 3)
     options.plan = FaultPlan.none
@@ -168,8 +171,9 @@ import Testing
     #expect(checks.contains(.connection))
   }
 
-  /// Only silence tells of them: nodes have connections again once its limit has passed.
-  @Test(.fullOnly) func connectionsThatEndWithoutAWordAreMadeAnew() throws {
+  /// Only a lack of traffic reveals a half-open connection, so nodes reconnect after the idle
+  /// timeout.
+  @Test(.fullOnly) func halfOpenConnectionsAreReplaced() throws {
     let plan = FaultPlan(faults: [
       PlannedFault(
         startNanoseconds: 3_900_000_000, lengthNanoseconds: 100_000_000,
@@ -185,11 +189,10 @@ import Testing
     }
   }
 
-  /// A crash of all nodes, or of one, in a cluster that is being formed: where one had voted and
-  /// the others only made their replicas, or not yet, they asked it for ever, and it could not
-  /// judge.
+  /// One node or all nodes crash during bootstrap. Bootstrap must complete even if one node has
+  /// voted while the others have at most created their replicas.
   @Test(arguments: Effort.sample(1, of: [(61, 3), (67, 3), (101, 3), (112, 5)] as [(UInt64, Int)]))
-  func aClusterIsFormedWhateverCrashesMeanwhile(seed: UInt64, nodes: Int) throws {
+  func bootstrapCompletesDespiteCrashes(seed: UInt64, nodes: Int) throws {
     var profile = SimulationProfile.forming
     profile.nodes = nodes
     let report = try run(seed, profile, seconds: 8)
@@ -197,8 +200,8 @@ import Testing
     #expect(report.counts.definite > 100)
   }
 
-  /// It is refused, the others go on, and a person gives it its own disk again.
-  @Test(.fullOnly) func aNodeThatHasLostItsDiskStaysOut() throws {
+  /// The cluster refuses the node and keeps serving, until the operator restores the node's disk.
+  @Test(.fullOnly) func aNodeThatHasLostItsDiskIsRefused() throws {
     let plan = FaultPlan(faults: [
       PlannedFault(
         startNanoseconds: 2_000_000_000, lengthNanoseconds: 3_000_000_000, fault: .wipe(node: 1))

@@ -11,7 +11,8 @@ import Testing
     .frame(Frame(type: .peer, stream: 0, payload: Bytes("\(number)")))
   }
 
-  /// The network's decisions in order of time, with what arrives as numbers.
+  /// Removes the scheduled events, and returns the time and payload number of each arrival in
+  /// order.
   private func arrivals(_ network: inout SimulatedNetwork) -> [(time: UInt64, number: Int)] {
     let due = network.scheduled.enumerated().sorted {
       $0.element.time != $1.element.time
@@ -33,7 +34,7 @@ import Testing
     return (network, id)
   }
 
-  @Test func aConnectionKeepsItsOrder() {
+  @Test func aConnectionDeliversInOrder() {
     var (network, id) = connected()
     for number in 0..<2_000 {
       network.send(id, toOpener: false, payload(number), time: UInt64(number) * 1_000)
@@ -43,7 +44,7 @@ import Testing
     #expect(seen.allSatisfy { $0.time > UInt64($0.number) * 1_000 })
   }
 
-  @Test func aBlockHoldsWhatIsSentAndThenLetsItBurst() {
+  @Test func aBlockedLinkHoldsFramesAndThenDeliversThemInABurst() {
     var (network, id) = connected()
     network.block(from: 0, to: 1)
     for number in 0..<10 { network.send(id, toOpener: false, payload(number), time: 5) }
@@ -58,7 +59,7 @@ import Testing
     #expect(burst.allSatisfy { $0.time > 100_000_000 })
   }
 
-  @Test func blocksAddUp() {
+  @Test func aLinkBlockedTwiceMustBeUnblockedTwice() {
     var (network, id) = connected()
     network.block(from: 0, to: 1)
     network.block(from: 0, to: 1)
@@ -71,13 +72,13 @@ import Testing
     #expect(late.map(\.number) == [1])
   }
 
-  @Test func aConnectionThatIsHeldTooLongBreaks() throws {
+  @Test func aConnectionThatIsBlockedTooLongBreaks() throws {
     var (network, id) = connected()
     network.block(from: 0, to: 1)
     network.send(id, toOpener: false, payload(1), time: 5)
     let stall = try #require(network.scheduled.first)
     guard case .stalled(let stalled) = stall.event else {
-      Issue.record("\(stall.event) where the connection should stall")
+      Issue.record("expected a stall, got \(stall.event)")
       return
     }
     network.scheduled = []
@@ -91,7 +92,7 @@ import Testing
     #expect(network.counts.lostWithConnection == 1)
   }
 
-  @Test func anUnrulyLinkLosesDoublesAndReorders() {
+  @Test func anUnreliableLinkLosesDuplicatesAndReordersFrames() {
     var (network, id) = connected()
     network.makeUnreliable(
       from: 0, to: 1, lossPerMille: 100, duplicatePerMille: 100, reorderPerMille: 100)
@@ -107,7 +108,7 @@ import Testing
     #expect(zip(seen, seen.dropFirst()).contains { $0 > $1 })
   }
 
-  @Test func clientsAreSparedByUnrulyLinks() {
+  @Test func unreliableLinksDoNotAffectClientRequests() {
     var (network, id) = connected()
     network.makeUnreliable(
       from: 0, to: 1, lossPerMille: 1000, duplicatePerMille: 0, reorderPerMille: 0)
@@ -116,7 +117,7 @@ import Testing
     #expect(network.scheduled.count == 1)
   }
 
-  @Test func aDeadEndpointTakesItsConnectionsAlong() {
+  @Test func aCrashClosesTheEndpointsConnections() {
     var (network, id) = connected()
     network.send(id, toOpener: false, payload(1), time: 5)
     network.endpointDied(1, losesPower: false, time: 6)
@@ -130,7 +131,8 @@ import Testing
     #expect(notified == [true])
   }
 
-  /// Who is told that a connection has ended.
+  /// Returns one element for each side that is notified of a closed connection: true for the
+  /// opener.
   private func told(_ network: SimulatedNetwork) -> [Bool] {
     network.scheduled.compactMap { due -> Bool? in
       guard case .gone(_, let toOpener, _) = due.event else { return nil }
@@ -155,7 +157,7 @@ import Testing
     #expect(seen == [[], [true], [false]])
   }
 
-  @Test func aMachineThatIsBackAnswersByAReset() {
+  @Test func aRebootedMachineResetsItsOldConnections() {
     for seed: UInt64 in 1...30 {
       var (network, id) = connected(seed: seed)
       network.endpointDied(1, losesPower: true, time: 6)

@@ -46,15 +46,15 @@ import Testing
     #expect(checks.duplicatesSuppressed == 1)
   }
 
-  @Test func aRetryThatTakesEffectAgain() {
+  @Test func aRetryThatTakesEffectTwiceIsReported() {
     var checks = filled()
     checks.applied(put(6, "b", sequence: 2), .written(version: LogIndex(6)), group: group)
     let found = checks.removeFindings().map(\.check)
     #expect(found == [.exactlyOnce])
   }
 
-  /// What the log made of the key decides what an entry may have answered.
-  @Test func anAnswerThatTheLogDoesNotGive() {
+  /// The key's state according to the log determines the valid result of an entry.
+  @Test func aResultThatContradictsTheLogIsReported() {
     var checks = filled()
     checks.applied(
       put(6, "c", sequence: 3, if: .ifValue("b")), .written(version: LogIndex(6)), group: group)
@@ -65,26 +65,26 @@ import Testing
     #expect(found == [.stateMachineSafety])
   }
 
-  @Test func readsAreHeldAgainstTheLog() {
+  @Test func readsAreCheckedAgainstTheLog() {
     var checks = filled()
     let a = Record(version: LogIndex(3), value: "a")
     let b = Record(version: LogIndex(5), value: "b")
     read(&checks, nil, at: 2, [])
     read(&checks, a, at: 4, [])
     read(&checks, b, at: 5, [])
-    // A session that goes on at 4 elsewhere would not find it again.
+    // A session that continued at index 4 on another replica would not see this value.
     read(&checks, b, at: 4, [.readContent])
     read(&checks, a, at: 5, [.readContent])
     read(&checks, nil, at: 5, [.readContent])
     read(&checks, Record(version: LogIndex(5), value: "c"), at: 5, [.readContent])
   }
 
-  @Test func aStaleAnswerToALinearizableQuestion() {
+  @Test func aStaleLinearizableReadIsReported() {
     var checks = filled()
     let before = checks.floors
     checks.acknowledge(LogIndex(5), group: group)
     let after = checks.floors
-    // Asked for before the acknowledgement: either answer will do.
+    // The read started before the acknowledgement, so either result is valid.
     checks.checkRealTime(LogIndex(3), group: group, floors: before, what: "a read")
     #expect(!checks.hasFound)
     checks.checkRealTime(LogIndex(3), group: group, floors: after, what: "a read")
@@ -92,7 +92,7 @@ import Testing
     #expect(found == [.realTime])
   }
 
-  @Test func aSessionThatGoesBack() {
+  @Test func aSessionReadAtAnEarlierIndexIsReported() {
     var checks = filled()
     checks.checkSession(LogIndex(5), group: group, after: LogIndex(5), what: "a read")
     #expect(!checks.hasFound)

@@ -4,7 +4,7 @@ import Testing
 @testable import KVSimulator
 
 @Suite struct EventQueueTests {
-  @Test func comesOutByTimeAndThenInOrder() {
+  @Test func eventsAreOrderedByTimeAndThenByInsertion() {
     var random = SeededRandom(seed: 3)
     var queue = EventQueue<Int>()
     var expected: [(time: UInt64, event: Int)] = []
@@ -22,8 +22,7 @@ import Testing
     }
     while let next = queue.popFirst() { taken.append(next) }
     #expect(queue.isEmpty && queue.count == 0 && queue.nextTime == nil)
-    // What is scheduled later for an earlier time can't come out in the past, so sorting the
-    // whole by (time, order) is what must have happened.
+    // No event was scheduled in the past, so the output must be sorted by time and insertion order.
     expected.sort { $0.time != $1.time ? $0.time < $1.time : $0.event < $1.event }
     #expect(taken.map(\.event) == expected.map(\.event))
   }

@@ -28,7 +28,7 @@ import Testing
     #expect(checks.removeFindings().isEmpty)
   }
 
-  @Test func theAppliedPartOfAWriteIsNoBacklog() {
+  @Test func theAppliedPartOfAWriteDoesNotCountAsBacklog() {
     let entries = (1...3 as ClosedRange<UInt64>).map {
       LogEntry(
         index: LogIndex($0), term: Term(1), kind: .command, logTimeMilliseconds: 1, payload: Bytes()

@@ -5,8 +5,8 @@ import Testing
 
 @testable import KVSimulator
 
-/// Replicas that applied the same entries and do not hold the same state: digests of entries and
-/// applied indexes are equal in every one of these.
+/// Tests replicas that applied the same entries but hold different states. Their entry digests and
+/// applied indexes are equal, so only a comparison of the states finds the difference.
 @Suite struct StateChecksTests {
   private typealias Machines = StateMachines<MemoryState>
 
@@ -42,7 +42,8 @@ import Testing
     try machines.apply([ApplyRequest(group: group, generation: generation, entries: entries)])[0]
   }
 
-  /// Two replicas that applied the same, and what was done to the second one besides.
+  /// Applies `bodies` to two replicas, damages the second with `breaking`, and returns the
+  /// findings.
   private func findings(
     _ bodies: [CommandBody], client: ClientID = .none, breaking: (Machines) throws -> Void
   ) throws -> [String] {
@@ -54,7 +55,7 @@ import Testing
       effects.applied(entry, result, group: group)
     }
     try breaking(second)
-    // What is compared without a look at the state.
+    // The checks that do not read the state see no difference.
     #expect(results[0].digest == results[1].digest && results[0].results == results[1].results)
     #expect(first.status(of: group)?.appliedIndex == second.status(of: group)?.appliedIndex)
     var checks = StateChecks()
@@ -81,7 +82,7 @@ import Testing
     #expect(found == [])
   }
 
-  @Test func aReplicaThatLostTheEffectOfOnePutIsFound() throws {
+  @Test func aReplicaThatLostTheEffectOfOnePutIsReported() throws {
     let key = StateKey(group, generation).record(.default, "b")
     let found = try findings([put("a", "1"), put("b", "2")]) { machines in
       try write(machines) { $0.delete(key: key) }
@@ -91,7 +92,7 @@ import Testing
       "\(found)")
   }
 
-  @Test func anEffectThatAllReplicasLostIsFoundByTheLog() throws {
+  @Test func anEffectThatAllReplicasLostIsDetectedFromTheLog() throws {
     var effects = EffectChecks(groups: 2)
     let machines = try machines()
     let entries = [entry(1, put("a", "1")), entry(2, put("b", "2"))]
@@ -105,7 +106,7 @@ import Testing
     #expect(checks.removeFindings().map(\.check) == [.equalState])
   }
 
-  @Test func whatAnEntryHasMadeOfItsKeyIsComparedAsItIsApplied() throws {
+  @Test func theRecordThatAnEntryWritesIsCheckedOnApply() throws {
     var effects = EffectChecks(groups: 2)
     let entries = [entry(1, put("a", "1")), entry(2, put("a", "2"))]
     for entry in entries {
@@ -121,7 +122,7 @@ import Testing
     #expect(effects.expected(after: LogIndex(3), group, through: LogIndex(3)) == nil)
   }
 
-  @Test func aSessionThatOneReplicaForgotIsFound() throws {
+  @Test func aSessionThatOneReplicaLostIsReported() throws {
     let other = ClientID(createdMilliseconds: 5, random: 8)
     let (first, second) = (try machines(), try machines())
     _ = try apply([entry(1, put("a", "1"), client: client)], to: first)
@@ -140,7 +141,7 @@ import Testing
     return effects
   }
 
-  @Test func aListOfDroppedKeyspacesThatIsNotStoredIsFound() throws {
+  @Test func aMissingListOfDroppedKeyspacesIsReported() throws {
     let row = StateKey(group, generation).meta(.droppedKeyspaces)
     let found = try findings([.dropKeyspaceRecords(KeyspaceID(9))]) { machines in
       try write(machines) { $0.delete(key: row) }

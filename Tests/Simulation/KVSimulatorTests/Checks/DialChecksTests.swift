@@ -14,7 +14,7 @@ import Testing
     }
   }
 
-  @Test func oneMoreInTheWindowIsReported() {
+  @Test func oneDialAboveTheLimitIsReported() {
     var checks = DialChecks(endpoints: 3)
     for number in 0..<DialChecks.limit {
       let found = checks.dialed(from: 0, to: 1, time: UInt64(number))
@@ -27,7 +27,7 @@ import Testing
     #expect(found != nil)
   }
 
-  @Test func aNewProcessBeginsAnew() {
+  @Test func aRestartResetsTheCount() {
     var checks = DialChecks(endpoints: 3)
     for number in 0..<DialChecks.limit {
       _ = checks.dialed(from: 0, to: 1, time: UInt64(number))

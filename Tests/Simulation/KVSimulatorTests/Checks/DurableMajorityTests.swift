@@ -4,14 +4,15 @@ import Testing
 
 @testable import KVSimulator
 
-/// Whose disks count for a commit while node 4 takes the place of node 3.
+/// Tests which disks count towards a commit while node 4 replaces node 3.
 @Suite struct DurableMajorityTests {
   private let group = GroupID(1)
   private let old = [1, 2, 3].map { ReplicaID(node: NodeID($0)) }
   private let new = [1, 2, 4].map { ReplicaID(node: NodeID($0)) }
   private var checks = RaftChecks(nodes: 4, groups: 2)
 
-  /// What is found where node 1 commits a configuration, or a command, that these nodes hold.
+  /// Writes a configuration, or a command if it is nil, on `nodes` and commits it on node 1.
+  /// Returns the checks that fail.
   private mutating func commit(
     _ configuration: GroupConfiguration?, at index: UInt64, on nodes: [UInt32]
   ) -> [Check] {
@@ -38,19 +39,19 @@ import Testing
     #expect(found == (second == 2 ? [] : [.durableMajority]))
   }
 
-  @Test mutating func soDoesWhatFollowsItUntilTheLeaderLeavesIt() {
+  @Test mutating func laterEntriesNeedBothMajoritiesUntilTheJointConfigurationEnds() {
     #expect(commit(.init(voters: new, outgoing: old), at: 1, on: [1, 2, 3, 4]) == [])
     #expect(commit(nil, at: 2, on: [1, 4]) == [.durableMajority])
   }
 
-  @Test mutating func aWorkerLeavesItBeforeTheHostWritesTheEntry() {
+  @Test mutating func aWorkerMayLeaveTheJointConfigurationBeforeTheHostWritesTheEntry() {
     #expect(commit(.init(voters: new, outgoing: old), at: 1, on: [1, 2, 3, 4]) == [])
     checks.groups[1].replicas[0].workerConfigurationIndex = 4
     #expect(commit(nil, at: 2, on: [1, 4]) == [])
     #expect(commit(nil, at: 3, on: [1]) == [.durableMajority])
   }
 
-  /// `sim --profile saga-members --seconds 30`, seed 58.
+  /// Node 3 has an uncommitted configuration at a higher index, which must not define the majority.
   @Test(arguments: [3, 4] as [UInt32])
   mutating func aDeposedLeadersConfigurationDoesNotCount(second: UInt32) {
     checks.turn(

@@ -4,10 +4,10 @@ import Testing
 
 @testable import KVSimulator
 
-/// The failure detector on a network that loses a tenth of all datagrams. `jepsen-lite gossip`
-/// prints the same for more nodes.
+/// Tests the failure detector on a network that loses 10% of datagrams. `jepsen-lite gossip`
+/// reports the same measurements for larger clusters.
 @Suite struct GossipRunTests {
-  @Test(.fullOnly, arguments: 1...6) func aHundredNodesKnowOfEachOther(seed: Int) throws {
+  @Test(.fullOnly, arguments: 1...6) func aHundredNodesConverge(seed: Int) throws {
     var options = GossipRun.Options()
     options.seed = UInt64(seed)
     let found = GossipMeasurement(options)
@@ -16,19 +16,20 @@ import Testing
     #expect(try #require(found.firstDown) <= 2000)
     #expect(try #require(found.allDown) <= 5000)
     #expect(found.falsePositives == 0)
-    #expect(found.messages < 40 && found.bytes < 2500, "what a quiet node sends in a second")
+    #expect(found.messages < 40 && found.bytes < 2500, "traffic of an idle node per second")
   }
 
-  /// Lifeguard's point: nodes that are short of processor time take no others for down.
-  @Test(.fullOnly) func slowNodesDoNoHarm() {
+  /// With Lifeguard, nodes that are short of CPU time do not declare healthy nodes down.
+  @Test(.fullOnly) func slowNodesCauseNoFalsePositives() {
     var options = GossipRun.Options()
     options.slowNodes = 5
     #expect(GossipMeasurement(options).falsePositives == 0)
     options.usesLifeguard = false
-    #expect(GossipMeasurement(options).falsePositives > 0, "else the run shows nothing")
+    #expect(
+      GossipMeasurement(options).falsePositives > 0, "the control run must have false positives")
   }
 
-  @Test func twoRunsOfOneSeedAreTheSame() {
+  @Test func theSameSeedGivesTheSameTraffic() {
     func traffic() -> [Int] {
       var run = GossipRun(GossipRun.Options())
       run.run(seconds: 3)
@@ -37,8 +38,8 @@ import Testing
     #expect(traffic() == traffic())
   }
 
-  /// All of them take each other for down, and nobody is forgotten.
-  @Test(.fullOnly, arguments: [1, 5]) func whoeverWasCutOffIsFoundAgain(cut: Int) throws {
+  /// The two sides declare each other down, but neither removes the other's members.
+  @Test(.fullOnly, arguments: [1, 5]) func partitionedNodesAreRediscovered(cut: Int) throws {
     var options = GossipRun.Options()
     options.nodes = 10
     var run = GossipRun(options)

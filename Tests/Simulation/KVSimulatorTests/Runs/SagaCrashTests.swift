@@ -7,8 +7,9 @@ import Testing
 
 @testable import KVSimulator
 
-/// The examples on a simulated cluster that loses a node at every single entry that any of them
-/// applies: the one that leads the home, those that lead the partitions of the keys, and followers.
+/// Runs the example sagas on a simulated cluster, with one run for each entry that any node
+/// applies. The node loses power at that entry. This covers the leader of the coordinator
+/// partition, the leaders of the participants, and the followers.
 @Suite struct SagaCrashTests {
   private static func plan(_ file: String, _ inputs: [String: String]) throws -> SagaPlan {
     let path = Repository.url(of: "examples/sagas/\(file).json")
@@ -60,7 +61,7 @@ import Testing
         ]
       ),
     ])
-  func examplesEndWholeOrUndoneWhicheverNodeEndsAtWhicheverEntry(
+  func examplesCompleteOrAreCompensatedAfterACrashAtAnyEntry(
     _ file: String, _ inputs: [String: String], _ whole: [String: String]
   ) throws {
     let plan = try Self.plan(file, inputs)
@@ -78,10 +79,10 @@ import Testing
       let isUndone = ended == 1 && report.records == undone
       #expect(isWhole || isUndone, "entry \(entry): \(report.records), \(report.counts.sagas)")
       if isWhole { wholeEnds += 1 }
-      // What was undone in the calm run can't be whole in another.
+      // A saga that is compensated in the fault-free run cannot complete in any other run.
       if whole.isEmpty { #expect(isUndone, "entry \(entry)") }
     }
-    // A new leader goes on where the last one was, and does not give up.
+    // A new leader resumes the saga instead of aborting it.
     #expect(whole.isEmpty || wholeEnds * 10 >= Int(entries) * 9, "\(wholeEnds) of \(entries)")
   }
 }

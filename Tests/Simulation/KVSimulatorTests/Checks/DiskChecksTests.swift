@@ -8,7 +8,7 @@ import Testing
 
 @testable import KVSimulator
 
-/// What a disk had is found again, entry by entry, and nothing is promised before a disk has it.
+/// Every synced entry must survive a crash, and no message may acknowledge unsynced data.
 @Suite struct DiskChecksTests {
   private let group = GroupID(1)
   private let node = NodeID(1)
@@ -59,10 +59,10 @@ import Testing
     checks.removeFindings().map(\.check)
   }
 
-  // MARK: Starts
+  // MARK: Recovery
 
-  /// The last index, and all terms, are right: only a look at each entry shows it.
-  @Test func aDurableEntryThatIsAnotherOneAfterACrashIsFound() {
+  /// The last index and all terms are correct, so only a comparison of each entry finds the damage.
+  @Test func aDurableEntryThatChangesInACrashIsReported() {
     var checks = checks()
     persist(&checks, 2, [.entries(group, [entry(1, "a"), entry(2, "b"), entry(3, "c")])])
     checks.synced(2, by: node)
@@ -72,7 +72,7 @@ import Testing
     #expect(found(&checks) == [.durability])
   }
 
-  @Test func whatWasNotSyncedMayBeFoundOrNot() {
+  @Test func anUnsyncedEntryMaySurviveOrBeLost() {
     for last in [entry(2, "b"), entry(2, "other", term: 2)] {
       var checks = checks()
       persist(&checks, 2, [.entries(group, [entry(1, "a"), entry(2, "b")])])
@@ -83,7 +83,7 @@ import Testing
     }
   }
 
-  @Test func whatIsCompactedIsNotMissed() {
+  @Test func compactedEntriesAreNotReportedAsLost() {
     var checks = checks()
     persist(&checks, 2, [.entries(group, [entry(1, "a"), entry(2, "b"), entry(3, "c")])])
     checks.synced(2, by: node)
@@ -91,8 +91,8 @@ import Testing
     #expect(found(&checks) == [])
   }
 
-  /// The disk had it, and the node was not told yet.
-  @Test func whatTheDiskHadCountsWhateverTheNodeKnew() {
+  /// The sync completed, but the node crashed before it was notified.
+  @Test func aSyncedEntryMustSurviveEvenIfTheNodeWasNotNotified() {
     var checks = checks()
     persist(&checks, 2, [.entries(group, [entry(1, "a")])])
     checks.synced(2, by: node)
@@ -112,13 +112,13 @@ import Testing
     .appendResponse(.init(outcome: .accepted(match: LogIndex(index)), round: 1))
   }
 
-  @Test func anAcknowledgementBeforeTheSyncIsFound() {
+  @Test func anAcknowledgementBeforeTheSyncIsReported() {
     var checks = checks()
     persist(&checks, 2, [.entries(group, [entry(1, "a")])])
     #expect(checks.awaitsDisk(0) && !checks.awaitsDisk(1))
     say(held(1), term: 1, &checks)
     #expect(found(&checks) == [.sentBeforeDurable])
-    // That the node was told so is not enough.
+    // A `persisted` notification without an actual sync is not enough.
     checks.persisted(2, by: node)
     say(held(1), term: 1, &checks)
     #expect(found(&checks) == [.sentBeforeDurable])
@@ -127,7 +127,7 @@ import Testing
     #expect(found(&checks) == [] && !checks.awaitsDisk(0))
   }
 
-  @Test func aVoteBeforeTheSyncIsFound() {
+  @Test func aVoteBeforeTheSyncIsReported() {
     var checks = checks()
     let vote = RaftMessage.Body.voteResponse(.init(isPreVote: false, granted: true))
     persist(&checks, 2, [.hardState(group, HardState(term: Term(2), vote: leader))])

@@ -11,7 +11,7 @@ import Testing
       "cluster-restored", "cluster-snapshot", "cluster-backup", "cluster-recovered",
       "keyspace-restored",
     ])
-  func aClusterIsRestoredUnderItsClients(name: String) throws {
+  func aClusterIsRestoredWhileClientsRun(name: String) throws {
     var seed: UInt64 = 1
     var report = try run(name, seed: seed)
     // Whether the restore meets a lock holder depends on the seed.

@@ -7,13 +7,13 @@ import Testing
 @testable import KVSimulator
 
 @Suite struct WorkloadTests {
-  @Test func keysHaveTheirModels() {
+  @Test func aKeysPrefixSelectsItsModel() {
     #expect(Workload.model(of: "r0-1") == .register)
     #expect(Workload.model(of: "c0-0") == .counter)
     #expect(Workload.model(of: "l3-0") == .list)
   }
 
-  /// What appends leave is read as the list of their elements.
+  /// The value that appends produce is parsed into the list of appended elements.
   @Test func aListIsReadAsItsElements() throws {
     var text = ""
     for element in ["v1", "v2++"] {
@@ -31,8 +31,8 @@ import Testing
     #expect(Workload.historyValue(nil, of: "r0-0") == nil)
   }
 
-  /// Every kind of operation comes, and elements are unique.
-  @Test func everyKindOfOperationComes() {
+  /// The appended elements must also be unique.
+  @Test func everyKindOfOperationIsGenerated() {
     var workload = Workload()
     var random = SeededRandom(seed: 1)
     var elements: [String] = []
@@ -45,7 +45,8 @@ import Testing
       case .delete: counts.deletes += 1
       case .add: counts.adds += 1
       case .append(let element): elements.append(element)
-      case .saga, .abort, .retry, .createKeyspace: Issue.record("no saga was asked for")
+      case .saga, .abort, .retry, .createKeyspace:
+        Issue.record("the default workload must not generate this operation")
       }
     }
     #expect(counts.reads > 100 && counts.writes > 100 && counts.swaps > 100)

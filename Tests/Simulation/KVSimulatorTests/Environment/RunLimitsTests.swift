@@ -31,7 +31,7 @@ import Testing
     #expect(try Simulation(options).run().violations == [])
   }
 
-  @Test func aDrawDependsOnNoOtherDrawAndRaisesNothing() {
+  @Test func drawsAreIndependentAndNeverRaiseALimit() {
     for seed: UInt64 in 1...20 {
       var (alone, after) = (LimitDraws(seed: seed), LimitDraws(seed: seed))
       var (first, second, low) = (1000, 1000, 0)

@@ -8,7 +8,7 @@ import Testing
 
 @testable import KVSimulator
 
-/// What the checks of ap keyspaces say of one thing that is wrong, where all else is right.
+/// Each test gives the checks of ap keyspaces a history with at most one violation.
 @Suite struct QuorumChecksTests {
   private static let partition = PartitionID(0)
   private static let wall: UInt64 = 1_000_000
@@ -31,7 +31,8 @@ import Testing
 
   // MARK: Logs
 
-  /// What the first node writes: it starts with a ceiling of 10 ms, and one of 100 ms is durable.
+  /// Returns the checks that fail if the first node writes `entries`. The node starts with a
+  /// ceiling of 10 ms, and has since made a ceiling of 100 ms durable.
   private func findings(
     _ entries: [APEntry], then: (inout APLogChecks) -> Void = { _ in }
   ) -> [Check] {
@@ -90,12 +91,12 @@ import Testing
       } == [])
   }
 
-  @Test func nothingIsTakenFromTheFuture() {
+  @Test func aVersionTooFarInTheFutureIsReported() {
     let latest = 50 + APLogChecks.leadMilliseconds
     #expect(findings([update(latest, of: 2)]) == [])
     #expect(findings([update(latest + 1, of: 2)]) == [.versions])
     #expect(findings([merge(latest + 1, floor: 0)]) == [.versions])
-    // A clock that was set back still counts.
+    // The highest clock reading counts, even after the clock is set back.
     let found = findings([]) { checks in
       checks.observeClock(wallMilliseconds: 51)
       for number in [2, 3] as [UInt64] {
@@ -105,7 +106,7 @@ import Testing
     #expect(found == [])
   }
 
-  @Test func fencesAndStableTimesAreKept() {
+  @Test func fencesAndStableTimesAreEnforced() {
     #expect(findings([.fence(time(20)), update(21, of: 2), .commit(time(20))]) == [])
     #expect(findings([.fence(time(20)), update(20, of: 2)]) == [.stableTime])
     #expect(findings([.fence(time(20)), .commit(time(21))]) == [.stableTime])
@@ -125,7 +126,7 @@ import Testing
     message(.round(.mark(round: 1, time(milliseconds))), from: 1, to: 2)
   }
 
-  @Test func marksLieBelowWhatIsOnItsWay() {
+  @Test func aLowWaterMarkMustBeBelowAllWritesInFlight() {
     #expect(findings([update(20)]) { $0.sends(self.mark(19), from: 0) } == [])
     #expect(findings([update(20)]) { $0.sends(self.mark(20), from: 0) } == [.stableTime])
     #expect(
@@ -140,8 +141,9 @@ import Testing
       } == [.stableTime])
   }
 
-  /// What the second replica asks, and what the first one answers before its log has it, and after.
-  @Test func whatOthersAreToldToBeDurableIs() {
+  /// The second replica sends a request. The first responds either before or after it syncs its
+  /// log.
+  @Test func aResponseBeforeTheSyncIsReported() {
     guard case .update(let record, _, _) = update(20, of: 2) else { return }
     let cases: [(APMessage.Body, APEntry, APMessage.Body)] = [
       (
@@ -193,7 +195,7 @@ import Testing
       shown: shown, known: known, isPeriodic: isPeriodic)
   }
 
-  @Test func anAcknowledgementTakesAsManyCopiesAsItsLevel() {
+  @Test func anAcknowledgementRequiresAsManyCopiesAsItsLevel() {
     for (level, needed) in [(Consistency.one, 1), (.quorum, 2), (.all, 3)] {
       for count in 1...3 {
         var checks = checks()
@@ -204,8 +206,8 @@ import Testing
     }
   }
 
-  /// A periodic write goes to the log with the next tick.
-  @Test func whatIsAcknowledgedEarlyIsWrittenInTheEnd() {
+  /// A periodic write is appended to the log at the next tick.
+  @Test func aWriteAcknowledgedEarlyMustEventuallyBeLogged() {
     for isWritten in [false, true] {
       var checks = checks()
       acknowledge(version(20), of: "o1", at: .one, isPeriodic: true, &checks)
@@ -218,7 +220,7 @@ import Testing
   }
 
   @Test(arguments: [true, false], [[0], [0, 1]])
-  func aWriteAtOneMayGoOnlyWithTheLossOfItsOnlyDisk(isLost: Bool, holders: [Int]) {
+  func aWriteAtOneMayBeLostOnlyWithItsOnlyDisk(isLost: Bool, holders: [Int]) {
     var checks = checks()
     write(update(20), by: holders, &checks)
     acknowledge(version(20), of: "o1", at: .one, &checks)
@@ -228,7 +230,7 @@ import Testing
   }
 
   @Test(arguments: [19, 20] as [UInt64])
-  func aWriteThatARoundHasSpreadOutlastsItsFirstDisk(stable: UInt64) {
+  func aWriteReplicatedByAntiEntropyMustSurviveTheLossOfItsFirstDisk(stable: UInt64) {
     var checks = APChecks(nodes: 3, partitions: 1, changesMembers: true)
     write(update(20), by: [0], &checks)
     acknowledge(version(20), of: "o1", at: .one, &checks)
@@ -241,7 +243,7 @@ import Testing
   }
 
   @Test(arguments: [false, true])
-  func aSiblingComesBackOnlyIfAllThatSupersededItAreLost(isSupersededTwice: Bool) {
+  func aSiblingMayReappearOnlyIfAllWritesThatSupersededItAreLost(isSupersededTwice: Bool) {
     var checks = checks()
     let writes = [10, 20, 30].map { update($0, policy: .siblings) }
     for (entry, holders) in zip(writes, [[1, 2], [0], [1, 2]]) {
@@ -277,7 +279,7 @@ import Testing
     _ = checks.reported(status, by: node, "n\(node + 1)")
   }
 
-  @Test func theFirstThatIsStableFindsAllEqual() {
+  @Test func allReplicasMustAgreeWhenTheFirstAdvancesItsStableTime() {
     for holders in 2...3 {
       var checks = checks()
       write(update(20), by: Array(0..<holders), &checks)
@@ -288,8 +290,9 @@ import Testing
     }
   }
 
-  /// A sync failed and the node ended; its log had the write all the same when it started again.
-  @Test func aWriteIsOneOnceAnyLogHasIt() {
+  /// A write can reach a log without the node's knowledge, for example if its sync reports a
+  /// failure.
+  @Test func aWriteCountsOnceAnyLogContainsIt() {
     var checks = checks()
     guard case .update(let record, _, _) = update(20) else { return }
     checks.checkEnd([record], holds: { _ in true }, "n1")
@@ -304,7 +307,7 @@ import Testing
 
   // MARK: Siblings
 
-  @Test func onlyWhatAClientSawIsSuperseded() {
+  @Test func onlySiblingsThatAClientReadAreSuperseded() {
     let key = KeyName("o1")
     let (first, second, third) = (version(20), version(30), version(40))
     var checks = SiblingChecks()
@@ -315,7 +318,7 @@ import Testing
     checks.acknowledged(key, second, shown: [])
     #expect(judge([first, second]) == 0)
     #expect(judge([second]) == 1)
-    // A write that has seen the first one is on its way.
+    // A write whose context includes the first version is in flight.
     checks.begins(key, shown: [first])
     #expect(judge([second]) == 0)
     #expect(judge([first, second]) == 0)

@@ -2,10 +2,12 @@ import KVSimulator
 import TestSupport
 import Testing
 
-/// The rules of sagas by themselves.
+/// Tests the saga state machines in isolation, without a cluster.
 @Suite struct SagaRulesTests {
-  /// Whole or undone, each effect once, and nothing left: whatever is lost, late or doubled.
-  @Test(arguments: Effort.sample(1, of: 0..<8)) func sagasEndWholeOrUndone(part: Int) throws {
+  /// Despite lost, delayed and duplicated messages, every saga completes or is compensated, each
+  /// effect happens once, and no state is left over.
+  @Test(arguments: Effort.sample(1, of: 0..<8)) func sagasCompleteOrAreCompensated(part: Int) throws
+  {
     var total: [String: Int] = [:]
     for seed in UInt64(part * 250)..<UInt64(part * 250 + 250) {
       var run = SagaRulesRun(seed: seed)
@@ -17,7 +19,7 @@ import Testing
       }
       total.merge(run.counts) { $0 + $1 }
     }
-    // It has come to all of this.
+    // The runs must have covered all of these situations.
     for what in ["started", "died", "compensation", "fence", "left in place"] {
       #expect(total[what, default: 0] > 20, "\(what): \(total)")
     }

@@ -3,7 +3,7 @@ import Testing
 @testable import KVSimulator
 
 @Suite struct ReplicaViewTests {
-  @Test func aRemovedReplicaMayStillApplyWhatWasDurableInOrder() {
+  @Test func aRemovedReplicaMayStillApplyDurableEntriesInOrder() {
     var view = ReplicaView()
     for hash in 1...4 as ClosedRange<UInt64> {
       view.append(EntryFingerprint(term: 1, hash: hash))

@@ -7,8 +7,8 @@ import Testing
 
 @testable import KVSimulator
 
-/// Whole nodes find each other again without help. A run ends only when every node has a connection
-/// to every other one, knows by gossip that it is up, and has applied the same entries.
+/// Nodes rediscover each other without an operator. A run ends only when every node is connected to
+/// every other node, knows from gossip that it is up, and has applied the same entries.
 @Suite struct DiscoveryTests {
   private func fault(_ fault: Fault, milliseconds span: Range<UInt64>) -> PlannedFault {
     PlannedFault(
@@ -42,8 +42,8 @@ import Testing
     try expectRecovery(from: [cut], nodes: 3, seconds: 602)
   }
 
-  /// No flush is due by the size of the log, as on a real node with few writes. A node that started
-  /// with the map of its last such flush would know only addresses that the others have left.
+  /// The log never grows enough to trigger a flush, as on a real node with few writes. A node must
+  /// still restart with a recent map, because an older map lists only obsolete addresses.
   @Test(.fullOnly, arguments: 1...2 as ClosedRange<UInt64>)
   func allAddressesChangeAndAnotherClusterTakesTheOldOnes(seed: UInt64) throws {
     var options = SimulationOptions(seed: seed, profile: .addresses, seconds: 12)
@@ -55,8 +55,8 @@ import Testing
     }
   }
 
-  /// After their restart the others have never heard from the dead node, and plan with it all the
-  /// same.
+  /// After their restart, the other nodes never hear from the dead node, but the placement must
+  /// still include it.
   @Test(.fullOnly) func aJoinAfterARestartCountsTheMemberThatIsDown() throws {
     func placement(_ faults: [PlannedFault]) throws -> [Set<NodeID>]? {
       var options = MoveCrashSweep.options(.join, isAp: false, seed: 1)

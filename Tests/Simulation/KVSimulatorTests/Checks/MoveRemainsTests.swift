@@ -7,8 +7,8 @@ import Testing
 @testable import KVSimulator
 
 @Suite struct MoveRemainsTests {
-  /// Each kind of thing that a move could leave is put on a node after a join, and must be found.
-  @Test(.fullOnly) func whatAMoveLeavesBehindIsFound() throws {
+  /// After a join, the test puts each kind of leftover on a node, and the check must report it.
+  @Test(.fullOnly) func leftoversOfAMoveAreReported() throws {
     let simulation = try Simulation(MoveCrashSweep.options(.join, isAp: true, seed: 1))
     try #require(simulation.run().violations == [])
     let node = simulation.nodes[4]

@@ -6,7 +6,7 @@ import Testing
 
 @testable import KVSimulator
 
-/// Each check is fed with a sequence that breaks its promise, and with its harmless neighbour.
+/// Each check receives a sequence that violates its invariant and a similar sequence that is valid.
 @Suite struct RaftChecksTests {
   private let group = GroupID(1)
   private let n1 = NodeID(1)
@@ -25,7 +25,7 @@ import Testing
     .role(group: group, role: role, term: Term(term), leader: nil)
   }
 
-  /// One turn that writes entries, durable at once.
+  /// Runs one turn that writes entries. By default they become durable immediately.
   private func write(
     _ checks: inout RaftChecks, _ node: NodeID, _ number: UInt64, _ entries: [LogEntry],
     events: [NodeEvent] = [], isDurable: Bool = true
@@ -63,7 +63,7 @@ import Testing
     _ = checks.applied(request, result, by: node)
   }
 
-  @Test func aQuietHistoryPasses() {
+  @Test func aValidHistoryPasses() {
     var checks = checks()
     write(&checks, n1, 1, [entry(1, 1)], events: [role(.leader, 1)])
     write(&checks, n2, 1, [entry(1, 1)], events: [role(.follower, 1)])
@@ -75,7 +75,7 @@ import Testing
     #expect(checks.elections == 1 && checks.entriesChecked == 2)
   }
 
-  @Test func twoLeadersInOneTerm() {
+  @Test func twoLeadersInOneTermAreReported() {
     var checks = checks()
     checks.turn(of: n1, persists: [], events: [role(.leader, 3)])
     checks.turn(of: n2, persists: [], events: [role(.leader, 4)])
@@ -84,14 +84,14 @@ import Testing
     expect(&checks, [.electionSafety])
   }
 
-  @Test func anEntryThatTheLeaderDidNotMake() {
+  @Test func anEntryThatTheLeaderDidNotCreateIsReported() {
     var checks = checks()
     checks.turn(of: n1, persists: [], events: [role(.leader, 1)])
     write(&checks, n2, 1, [entry(1, 1)])
     expect(&checks, [.electionSafety])
   }
 
-  @Test func twoVotesInOneTerm() {
+  @Test func twoVotesInOneTermAreReported() {
     var checks = checks()
     func vote(_ number: UInt64, _ term: UInt64, _ node: NodeID?) {
       let state = HardState(term: Term(term), vote: node.map { ReplicaID(node: $0) })
@@ -107,21 +107,21 @@ import Testing
     expect(&checks, has: .oneVote)
   }
 
-  @Test func aLeaderThatReplacesItsOwnEntry() {
+  @Test func aLeaderThatReplacesItsOwnEntryIsReported() {
     var checks = checks()
     write(&checks, n1, 1, [entry(1, 1), entry(2, 1)], events: [role(.leader, 1)])
     write(&checks, n1, 2, [entry(2, 1, "other")])
     expect(&checks, has: .leaderAppendOnly)
   }
 
-  @Test func aFollowerMayReplaceWhatIsNotCommitted() {
+  @Test func aFollowerMayReplaceUncommittedEntries() {
     var checks = checks()
     write(&checks, n1, 1, [entry(1, 1), entry(2, 1)], events: [role(.leader, 1)])
     write(&checks, n1, 2, [entry(2, 2)], events: [role(.follower, 2)])
     expect(&checks, [])
   }
 
-  @Test func aFollowerThatTakesMoreThanItCanApply() {
+  @Test func aFollowerThatExceedsItsApplyBacklogIsReported() {
     var checks = checks()
     checks.backlogBytes = 100
     let long = entry(1, 1, String(repeating: "x", count: 300))
@@ -139,14 +139,14 @@ import Testing
     expect(&checks, [])
   }
 
-  @Test func theSameTermAndIndexWithAnotherEntry() {
+  @Test func differentEntriesWithTheSameTermAndIndexAreReported() {
     var checks = checks()
     write(&checks, n1, 1, [entry(1, 1, "a")], events: [role(.leader, 1)])
     write(&checks, n2, 1, [entry(1, 1, "b")])
     expect(&checks, has: .logMatching)
   }
 
-  @Test func theSameEntryBehindAnotherOne() {
+  @Test func equalEntriesWithDifferentPredecessorsAreReported() {
     var checks = checks()
     write(&checks, n1, 1, [entry(1, 1)], events: [role(.leader, 1)])
     write(&checks, n1, 2, [entry(2, 3)], events: [role(.leader, 3)])
@@ -155,14 +155,14 @@ import Testing
     expect(&checks, has: .logMatching)
   }
 
-  @Test func aGapInTheLog() {
+  @Test func aGapInTheLogIsReported() {
     var checks = checks()
     write(&checks, n1, 1, [entry(1, 1)], events: [role(.leader, 1)])
     write(&checks, n1, 2, [entry(3, 1)])
     expect(&checks, [.logMatching])
   }
 
-  @Test func aLeaderWithoutACommittedEntry() {
+  @Test func aLeaderThatLacksACommittedEntryIsReported() {
     var checks = checks()
     write(&checks, n1, 1, [entry(1, 1)], events: [role(.leader, 1)])
     write(&checks, n2, 1, [entry(1, 1)])
@@ -174,7 +174,7 @@ import Testing
     expect(&checks, [.leaderCompleteness])
   }
 
-  @Test func aCommittedEntryThatIsRemoved() {
+  @Test func theRemovalOfACommittedEntryIsReported() {
     var checks = checks()
     write(&checks, n1, 1, [entry(1, 1)], events: [role(.leader, 1)])
     write(&checks, n2, 1, [entry(1, 1)])
@@ -183,7 +183,7 @@ import Testing
     expect(&checks, has: .leaderCompleteness)
   }
 
-  @Test func aCommitThatIsNotDurableOnAMajority() {
+  @Test func aCommitWithoutADurableMajorityIsReported() {
     var checks = checks()
     write(&checks, n1, 1, [entry(1, 1)], events: [role(.leader, 1)])
     write(&checks, n2, 1, [entry(1, 1)], isDurable: false)
@@ -191,7 +191,7 @@ import Testing
     expect(&checks, [.durableMajority])
   }
 
-  @Test func differentEntriesCommittedAtOneIndex() {
+  @Test func differentEntriesCommittedAtOneIndexAreReported() {
     var checks = checks()
     write(&checks, n1, 1, [entry(1, 1)], events: [role(.leader, 1)])
     write(&checks, n2, 1, [entry(1, 1)])
@@ -201,7 +201,7 @@ import Testing
     expect(&checks, has: .stateMachineSafety)
   }
 
-  @Test func differentDigestsAndAnswers() {
+  @Test func differentDigestsAndResultsAreReported() {
     var checks = checks()
     for (number, node) in [n1, n2, n3].enumerated() {
       write(&checks, node, 1, [entry(1, 1)], events: number == 0 ? [role(.leader, 1)] : [])
@@ -213,7 +213,7 @@ import Testing
     expect(&checks, [.stateMachineSafety])
   }
 
-  @Test func appliedOutOfOrderOrTooEarly() {
+  @Test func applyingOutOfOrderOrTooEarlyIsReported() {
     var checks = checks()
     write(&checks, n1, 1, [entry(1, 1), entry(2, 1)], events: [role(.leader, 1)])
     write(&checks, n2, 1, [entry(1, 1), entry(2, 1)])
@@ -225,7 +225,7 @@ import Testing
     expect(&checks, has: .applyOrder)
   }
 
-  @Test func durableEntriesThatAreGoneAfterACrash() {
+  @Test func durableEntriesLostInACrashAreReported() {
     var checks = checks()
     write(&checks, n1, 1, [entry(1, 1), entry(2, 1)], events: [role(.leader, 1)])
     write(&checks, n1, 2, [entry(3, 1)], isDurable: false)
@@ -244,7 +244,7 @@ import Testing
           configuration: configuration, digest: 0, logTimeMilliseconds: 0,
           sessionFloorMilliseconds: 0, sessionCount: 0, droppedKeyspaces: [], meta: nil))
     }
-    // The last one was not durable: it may be gone.
+    // The last entry was not durable, so it may be lost.
     recover([entry(1, 1), entry(2, 1)])
     expect(&checks, [])
     recover([entry(1, 1)])
@@ -304,14 +304,14 @@ import Testing
     return checks
   }
 
-  @Test func aSnapshotThatIsInstalledPasses() {
+  @Test func aValidSnapshotInstallationPasses() {
     var checks = committedOnce()
     reset(&checks, n3, 2, generation: 2, after: 1, term: 1, three)
     recover(&checks, n3, generation: 2, base: 1, [], inLog: three, inState: three, applied: 1)
     expect(&checks, [])
   }
 
-  @Test func aSnapshotOfWhatIsNotCommitted() {
+  @Test func aSnapshotOfUncommittedEntriesIsReported() {
     var checks = committedOnce()
     reset(&checks, n3, 2, generation: 2, after: 2, term: 1, three)
     expect(&checks, [.stateMachineSafety])
@@ -320,13 +320,13 @@ import Testing
     expect(&checks, [.stateMachineSafety])
   }
 
-  @Test func aResetIntoAGenerationThatIsInUse() {
+  @Test func aResetIntoAGenerationInUseIsReported() {
     var checks = committedOnce()
     reset(&checks, n3, 2, generation: 1, after: 1, term: 1, three)
     expect(&checks, [.stateMachineSafety])
   }
 
-  @Test func aResetThatGoesBack() {
+  @Test func aResetBelowTheAppliedIndexIsReported() {
     var checks = committedOnce()
     apply(&checks, n1, [entry(1, 1)])
     expect(&checks, [])
@@ -334,7 +334,7 @@ import Testing
     expect(&checks, [.applyOrder])
   }
 
-  @Test func aResetThatIsGoneAfterACrash() {
+  @Test func aResetLostInACrashIsReported() {
     var checks = committedOnce()
     reset(&checks, n3, 2, generation: 2, after: 1, term: 1, three)
     expect(&checks, [])
@@ -342,7 +342,9 @@ import Testing
     expect(&checks, [.durability])
   }
 
-  @Test(arguments: [true, false]) func aReplicaThatIsGoneAfterACrash(_ isDurable: Bool) {
+  @Test(arguments: [true, false]) func aReplicaLostInACrashIsReportedIfItWasDurable(
+    _ isDurable: Bool
+  ) {
     var checks = checks()
     reset(&checks, n3, 1, generation: 1, three, isDurable: isDurable)
     checks.recovered(n3, only: [group])
@@ -351,7 +353,7 @@ import Testing
     expect(&checks, isDurable ? [.durability] : [])
   }
 
-  @Test func votersThatTheLogDidNotMake() {
+  @Test func votersThatContradictTheLogAreReported() {
     var checks = committedOnce()
     reset(&checks, n3, 2, generation: 2, after: 1, term: 1, two)
     expect(&checks, [.admission, .configuration])
@@ -361,11 +363,11 @@ import Testing
     checks = committedOnce()
     recover(&checks, n1, generation: 1, [entry(1, 1)], inLog: three, inState: two, applied: 1)
     expect(&checks, [.configuration])
-    // Nor do they decide from then on what a majority is.
+    // The incorrect voters must not define the majority for later checks.
     #expect(checks.groups[1].voters == [0, 1, 2])
   }
 
-  @Test func replicasThatAreCreatedWithOtherVoters() {
+  @Test func replicasCreatedWithDifferentVotersAreReported() {
     var checks = checks()
     reset(&checks, n1, 1, generation: 1, three)
     expect(&checks, [])
@@ -373,7 +375,7 @@ import Testing
     expect(&checks, [.configuration])
   }
 
-  @Test func aCommittedChangeOfVotersIsWhatIsStatedAfterIt() {
+  @Test func aSnapshotMustHaveTheVotersCommittedAtItsIndex() {
     var writer = ByteWriter()
     two.encode(into: &writer)
     let change = LogEntry(
