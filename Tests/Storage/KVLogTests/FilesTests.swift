@@ -5,9 +5,9 @@ import Testing
 
 @testable import KVFiles
 
-/// What the operating system may do to a call: do a part of it, interrupt it, refuse it.
+/// The operating system may complete only part of a call, interrupt it, or fail it.
 @Suite struct FilesTests {
-  @Test func aTransferGoesOnAfterShortCallsAndSignals() {
+  @Test func aTransferContinuesAfterShortCallsAndSignals() {
     var answers = [3, -1, 1, -1, 6]
     var asked: [Int] = []
     let transfer = PosixCalls.transfer(10) { done in
@@ -20,7 +20,7 @@ import Testing
     #expect(asked == [0, 3, 3, 4, 4])
   }
 
-  @Test func aTransferEndsWhereNothingMoreCanBeDone() {
+  @Test func aTransferStopsWhenNoProgressIsPossible() {
     #expect(PosixCalls.transfer(10) { $0 < 4 ? 4 : 0 } == PosixCalls.Transfer(done: 4))
     let refused = PosixCalls.transfer(10) { done in
       errno = ENOSPC
@@ -29,9 +29,8 @@ import Testing
     #expect(refused == PosixCalls.Transfer(done: 4, failure: ENOSPC))
   }
 
-  /// A sync that a signal interrupts has decided nothing; one that failed must not be made again
-  /// (fsync-gate, 2018).
-  @Test func onlyAnInterruptedSyncIsMadeAgain() {
+  /// An interrupted sync can be retried. A failed sync must not be retried (fsyncgate, 2018).
+  @Test func onlyAnInterruptedSyncIsRetried() {
     var errors = [EINTR, EINTR, 0]
     let succeeds = PosixCalls.succeeds {
       errno = errors.removeFirst()
@@ -47,7 +46,7 @@ import Testing
     #expect(errors == [0])
   }
 
-  /// Directory entry not fsynced (etcd#6378): a new data directory could be lost as a whole.
+  /// A crash can lose a new data directory unless its directory entry is synced (etcd#6378).
   @Test func theNameOfEachNewDirectoryIsMadeDurable() throws {
     let scratch = try TemporaryDirectory()
     var synced: [String] = []
@@ -58,7 +57,7 @@ import Testing
     }
     try make(scratch.path + "/a/b/c")
     #expect(synced == [scratch.path, scratch.path + "/a", scratch.path + "/a/b"])
-    // Whoever made it may have been interrupted before the sync.
+    // The process that created it may have been interrupted before the sync.
     try make(scratch.path + "/a/b/c")
     #expect(synced == [scratch.path + "/a/b"])
     try make(scratch.path + "/a/d/")
@@ -68,11 +67,11 @@ import Testing
   @Test(arguments: [
     ("/var/lib/kv", "/var/lib"), ("/kv", "/"), ("kv", "."), ("./kv", "."), ("a/b/", "a"),
   ])
-  func theParentOfAPath(path: String, parent: String) {
+  func theParentOfAPathIsComputed(path: String, parent: String) {
     #expect(Files.parent(of: path) == parent)
   }
 
-  @Test func aReplacedFileHasTheNewBytesAndLeavesNothingBeside() throws {
+  @Test func aReplacedFileHasTheNewBytesAndNoTemporaryFileRemains() throws {
     let scratch = try TemporaryDirectory()
     #expect(try Files.read(scratch.path + "/identity", limit: 100) == nil)
     for bytes in [[1, 2, 3], [UInt8](repeating: 7, count: 70_000)] {
@@ -86,8 +85,8 @@ import Testing
     #expect(failure?.description.contains("cannot create") == true)
   }
 
-  /// A disk that is full in the middle of a line: what is written later is on lines of its own.
-  @Test func anEventThatWasCutDoesNotSpoilTheNextOne() throws {
+  /// The disk fills up in the middle of a line. Later events must start on a new line.
+  @Test func aTruncatedEventDoesNotCorruptTheNextOne() throws {
     var ends: [Int32] = [0, 0]
     let made = unsafe pipe(&ends)
     try #require(made == 0)
@@ -101,7 +100,7 @@ import Testing
     }
     let long = String(repeating: "x", count: 200_000)
     events.append(.note(.warning, long), wallMilliseconds: 1)
-    // Nothing of this one fits.
+    // No byte of this event fits.
     events.append(.note(.warning, "lost"), wallMilliseconds: 2)
     let cut = read()
     #expect(cut.hasPrefix("{") && !cut.contains("\n"))
@@ -114,7 +113,7 @@ import Testing
     #expect(lines[2].hasPrefix("{\"time_ms\":4") && lines[2].hasSuffix("}"))
   }
 
-  @Test func anIdentityOfAnotherFormatSaysWhatToDo() throws {
+  @Test func anIdentityInAnotherFormatIsRefusedWithARemedy() throws {
     for (format, mention) in [(0, .olderFormat), (9, .newerFormat)]
       as [(UInt8, DirectoryAdvice)]
     {

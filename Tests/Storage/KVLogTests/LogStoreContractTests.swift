@@ -3,20 +3,20 @@ import KVFiles
 import KVLog
 import Testing
 
-/// What `LogStore` promises, held against the real log and its twin.
+/// Checks the guarantees of `LogStore` on both the real log and the in-memory log.
 @Suite struct LogStoreContract {
   let one = GroupID(1)
   let two = GroupID(2)
 
   @Test(arguments: LogKind.allCases)
-  func aNewLogHoldsNothing(kind: LogKind) throws {
+  func aNewLogIsEmpty(kind: LogKind) throws {
     let log = try TestLog.create(kind)
     #expect(log.log.recovered.isEmpty)
     #expect(try log.reopened().log.recovered.isEmpty)
   }
 
   @Test(arguments: LogKind.allCases)
-  func whatWasSyncedIsRecovered(kind: LogKind) throws {
+  func syncedRecordsAreRecovered(kind: LogKind) throws {
     let log = try TestLog.create(kind)
     let vote = HardState(term: Term(2), vote: ReplicaID(rawValue: 3))
     let joint = GroupConfiguration(
@@ -73,9 +73,9 @@ import Testing
     }
   }
 
-  /// Raft paper §5.3: only what conflicts is replaced.
+  /// Raft paper §5.3: only conflicting entries are replaced.
   @Test(arguments: LogKind.allCases)
-  func laterEntriesReplaceFromTheirFirstIndexOnAndNothingBefore(kind: LogKind) throws {
+  func newEntriesReplaceOnlyTheSuffixFromTheirFirstIndex(kind: LogKind) throws {
     let log = try TestLog.create(kind)
     let four = GroupConfiguration(voters: [1, 2, 3, 4].map { ReplicaID(rawValue: $0) })
     try log.append(.begin(one), .entries(one, (1...6).map { .test($0) }))
@@ -100,7 +100,7 @@ import Testing
   }
 
   @Test(arguments: LogKind.allCases)
-  func aResetForgetsEntriesAndKeepsTermAndVote(kind: LogKind) throws {
+  func aResetDiscardsEntriesAndKeepsTermAndVote(kind: LogKind) throws {
     let log = try TestLog.create(kind)
     let vote = HardState(term: Term(5), vote: ReplicaID(rawValue: 2))
     let other = GroupConfiguration(voters: [ReplicaID(rawValue: 9)])
@@ -125,7 +125,7 @@ import Testing
   }
 
   @Test(arguments: LogKind.allCases)
-  func aRemovedGroupIsGoneAndMayComeBack(kind: LogKind) throws {
+  func aRemovedGroupIsGoneAndCanBeCreatedAgain(kind: LogKind) throws {
     let log = try TestLog.create(kind)
     try log.append(
       .begin(one), .begin(two), .hardState(one, HardState(term: Term(9))),
@@ -153,12 +153,12 @@ import Testing
     }
     let rest = try log.log.read(one, from: LogIndex(7), through: LogIndex(10), maxBytes: .max)
     #expect(rest.map(\.index.rawValue) == [7, 8, 9, 10])
-    // A group that is not here: its removal may have overtaken the call.
+    // An unknown group is accepted, because its removal may have overtaken the call.
     try log.log.compact(two, through: LogIndex(6))
   }
 
   @Test(arguments: LogKind.allCases)
-  func aBatchLargerThanASegmentStaysWhole(kind: LogKind) throws {
+  func aBatchLargerThanASegmentIsNotSplit(kind: LogKind) throws {
     let log = try TestLog.create(kind, segmentBytes: 4096)
     let large = Bytes([UInt8](repeating: 7, count: Limits.commandBytes))
     try log.append(.begin(one), .entries(one, [.test(1), .test(2, large), .test(3)]))
@@ -169,7 +169,7 @@ import Testing
   }
 
   @Test(arguments: LogKind.allCases)
-  func whatBreaksTheRulesIsRefusedAndFinal(kind: LogKind) throws {
+  func misuseIsRefusedAndFailsTheLogPermanently(kind: LogKind) throws {
     let wrong: [LogRecord] = [
       .entries(two, [.test(1)]),
       .hardState(two, HardState()),
@@ -200,7 +200,7 @@ import Testing
   }
 
   @Test(arguments: LogKind.allCases)
-  func readsMayGoOnWhileAnotherThreadWrites(kind: LogKind) async throws {
+  func readsContinueWhileAnotherThreadWrites(kind: LogKind) async throws {
     let log = try TestLog.create(kind)
     let store = log.log
     let group = one

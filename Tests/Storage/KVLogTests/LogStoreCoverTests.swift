@@ -3,13 +3,13 @@ import KVFiles
 import KVLog
 import Testing
 
-/// A log that is left alone says that its last batch was durable: damage of it stops the node, and
-/// is not taken for a write that a crash has cut.
+/// The seal of an idle log records the last batch as durable. Damage to that batch therefore stops
+/// the node, and is not mistaken for a torn write.
 @Suite struct LogStoreCover {
   private let group = GroupID(1)
   private let pageBytes = 4096
 
-  /// A log whose last batch is durable, and where that batch is.
+  /// Returns a log whose last batch is durable, and the byte range of that batch.
   private func makeLog(
     _ kind: LogKind, payload: Int = 5, segmentBytes: Int = 16 << 10
   ) throws -> (log: TestLog, last: Range<Int>) {
@@ -32,11 +32,11 @@ import Testing
       Issue.record("\(what): \(result)")
       return
     }
-    #expect(after == image, "\(what): something was changed")
+    #expect(after == image, "\(what): the files were modified")
   }
 
   @Test(arguments: LogKind.allCases)
-  func damageOfTheLastBatchIsFound(kind: LogKind) throws {
+  func damageToTheLastBatchIsDetected(kind: LogKind) throws {
     let (log, last) = try makeLog(kind)
     try log.log.seal()
     let image = try log.image
@@ -48,16 +48,16 @@ import Testing
     #expect(try log.reopened().log.recovered.first?.log.lastIndex == LogIndex(2))
   }
 
-  /// Wherever in its page the last batch ends: what says that it was there is in another one too.
+  /// The seal always reaches into another page, wherever in its page the last batch ends.
   @Test(arguments: LogKind.allCases, [5, 1_000, 3_700, 3_721, 3_729, 3_737, 3_745, 8_200])
-  func aPageThatIsLostTakesNoBatchWithItUnseen(kind: LogKind, payload: Int) throws {
+  func aLostPageNeverDropsABatchSilently(kind: LogKind, payload: Int) throws {
     let (log, last) = try makeLog(kind, payload: payload)
     try log.log.seal()
     let image = try log.image
     for page in (last.lowerBound / pageBytes)...((last.upperBound - 1) / pageBytes) {
       for filler: UInt8 in [0, 0xA5] {
         var damaged = image
-        // What is before the last batch is guarded in any case.
+        // Earlier batches are protected even without a seal.
         for offset in max(page * pageBytes, last.lowerBound)..<((page + 1) * pageBytes) {
           damaged[log.activeName]?[offset] = filler
         }
@@ -66,9 +66,9 @@ import Testing
     }
   }
 
-  /// What may be torn is the cover itself, and nothing is lost with it.
+  /// Only the seal itself can be torn, and it contains no records.
   @Test(arguments: LogKind.allCases)
-  func aTornCoverEndsTheLog(kind: LogKind) throws {
+  func aTornSealEndsTheLog(kind: LogKind) throws {
     let (log, last) = try makeLog(kind)
     try log.log.seal()
     let image = try log.image
@@ -79,7 +79,7 @@ import Testing
         for offset in cut..<end { torn[log.activeName]?[offset] = filler }
         let opened = try TestLog.open(kind, torn, options: log.options)
         #expect(opened.log.recovered.first?.log.lastIndex == LogIndex(2))
-        // It is written again, as nobody knows whether it was whole.
+        // The seal is written again, because recovery cannot tell whether it was complete.
         try opened.log.seal()
         let again = try opened.image
         for offset in [last.lowerBound, last.upperBound - 9] {
@@ -89,7 +89,7 @@ import Testing
         }
       }
     }
-    // Its second page came, and the first did not.
+    // The seal's second page reached the disk, and its first page did not.
     var reordered = image
     for offset in last.upperBound..<((last.upperBound / pageBytes + 1) * pageBytes) {
       reordered[log.activeName]?[offset] = 0
@@ -100,7 +100,7 @@ import Testing
   }
 
   @Test(arguments: LogKind.allCases)
-  func aCoverIsWrittenOnce(kind: LogKind) throws {
+  func aSealIsWrittenOnce(kind: LogKind) throws {
     let (log, _) = try makeLog(kind)
     try log.log.seal()
     let before = try log.image
@@ -111,16 +111,16 @@ import Testing
     let opened = try log.reopened()
     try opened.log.seal()
     #expect(opened.extent.end == log.extent.end)
-    // The log goes on after it.
+    // The log accepts appends after the seal.
     try opened.append(.entries(group, [.test(3)]))
     try opened.log.sync()
     #expect(try opened.reopened().entries(of: group).map(\.index.rawValue) == [1, 2, 3])
   }
 
-  /// A new log has nothing to cover, and one with no room for a cover goes on in the next segment,
-  /// which says where the one before it ends.
+  /// A new log needs no seal. If the segment has no room for a seal, the log starts the next
+  /// segment, which records where the previous one ends.
   @Test(arguments: LogKind.allCases)
-  func aSegmentWithoutRoomIsEnded(kind: LogKind) throws {
+  func aSegmentWithoutRoomForASealIsEnded(kind: LogKind) throws {
     let new = try TestLog.create(kind)
     let empty = try new.image
     try new.log.seal()

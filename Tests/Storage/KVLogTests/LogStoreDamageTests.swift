@@ -4,8 +4,8 @@ import KVLog
 import TestSupport
 import Testing
 
-/// A torn tail ends the log, and so does what a recycled segment still holds; damage stops the node
-/// and nothing is touched (ALICE; Protocol-Aware Recovery, FAST'18).
+/// A torn tail ends the log, and so do the old contents of a recycled segment. Damage stops the
+/// node and leaves the files unchanged (ALICE; Protocol-Aware Recovery, FAST'18).
 @Suite struct LogStoreDamage {
   let group = GroupID(1)
 
@@ -16,7 +16,7 @@ import Testing
     ]
   }
 
-  /// A log of `batches` batches of a few entries, each synced.
+  /// Returns a log with `batches` synced batches of a few entries each.
   private func makeLog(
     _ kind: LogKind, batches: UInt64, segmentBytes: Int = 4096
   ) throws -> TestLog {
@@ -29,7 +29,7 @@ import Testing
     return log
   }
 
-  /// Every place where the last write may have been cut, with nothing, zeros or noise behind it.
+  /// Cuts the last write at every byte, and follows the cut with nothing, zeros or random bytes.
   @Test(arguments: Effort.sample(1, of: [LogKind.memory, .real]), ["zeros", "noise", "nothing"])
   func aTornTailEndsTheLogAtEveryByte(kind: LogKind, rest: String) throws {
     let log = try makeLog(kind, batches: 3)
@@ -50,13 +50,13 @@ import Testing
           default: nil
           }
         })
-      // Zeros may be what the batch's last bytes are anyway.
+      // The batch is still intact if its last bytes happen to be zeros.
       let isWhole = torn[name]?.prefix(end) == image[name]?.prefix(end)
       let opened = try TestLog.open(kind, torn, options: log.options)
       let last = LogIndex(isWhole ? 7 : 6)
       #expect(opened.log.recovered.first?.log.lastIndex == last, "cut at \(cut)")
       if cut >= durable + 24 && !isWhole { #expect(opened.tornTailBytes > 0, "cut at \(cut)") }
-      // The torn bytes are gone, and can't be met again behind what is written now.
+      // The torn bytes are erased, so they cannot reappear after a later write.
       let after = try #require(try opened.image[name])
       #expect(after.count == image[name]?.count)
       #expect(after.dropFirst(opened.extent.end).allSatisfy { $0 == 0 }, "cut at \(cut)")
@@ -68,8 +68,8 @@ import Testing
     }
   }
 
-  /// Sectors of one unsynced span may reach the disk in any order: a later batch that is there
-  /// while an earlier one is not is no damage, as long as neither was acknowledged.
+  /// Unsynced sectors may reach the disk in any order. A later batch can therefore survive without
+  /// an earlier one. That is not damage if neither batch was acknowledged.
   @Test(arguments: LogKind.allCases)
   func reorderedSectorsOfOneSpanAreATornTail(kind: LogKind) throws {
     let log = try makeLog(kind, batches: 2)
@@ -102,13 +102,13 @@ import Testing
       return
     }
     #expect(text.contains(mention), "\(text)")
-    #expect(after == image, "\(text): something was changed")
+    #expect(after == image, "\(text): the files were modified")
   }
 
   @Test(arguments: Effort.sample(1, of: [LogKind.memory, .real]))
-  func damageInTheMiddleStopsTheNodeAndTouchesNothing(kind: LogKind) throws {
+  func damageInTheMiddleStopsTheNodeAndLeavesTheFilesUnchanged(kind: LogKind) throws {
     let log = try makeLog(kind, batches: 60, segmentBytes: 1024)
-    // Damage to the last batch of all can't be told from a torn tail.
+    // Damage to the very last batch is indistinguishable from a torn tail.
     let lastBatch = LogFormat.aligned(
       LogFormat.batchHeaderSize + batch(59).map(LogRecordCodec.encodedSize).reduce(0, +))
     let image = try log.image
@@ -147,18 +147,19 @@ import Testing
       try expectDamage(kind, damaged, log.options, name)
     }
     try expectDamage(kind, [:], log.options, "contains no log segments")
-    // One that took the place of another.
+    // One segment has taken the place of another.
     var swapped = image
     swapped[segments[1]] = image[segments[2]]
     try expectDamage(kind, swapped, log.options, segments[1])
   }
 
-  /// A client's value that is the very bytes of a log can't pass for a batch behind a torn one.
+  /// A client's value may contain the bytes of a batch. Recovery must not accept them as a batch
+  /// that follows a torn one.
   @Test(arguments: LogKind.allCases)
-  func aValueThatHoldsABatchIsNotTakenForOne(kind: LogKind) throws {
+  func aValueThatContainsABatchIsNotMistakenForOne(kind: LogKind) throws {
     let log = try makeLog(kind, batches: 2)
     let start = log.extent.end
-    // A batch as this segment would hold it, made by someone who does not know the salt.
+    // Forge a batch for this segment without knowing the salt.
     var forged = ByteWriter()
     BatchHeader.begin(into: &forged)
     BatchHeader.finish(
@@ -193,12 +194,12 @@ import Testing
       #expect(opened.log.recovered.first?.log.lastIndex == LogIndex(index))
       #expect(opened.tornTailBytes == 0)
     }
-    // Else nothing was shown.
+    // Without stale batches, the test would prove nothing.
     #expect(stale > 20)
   }
 
   @Test(arguments: LogKind.allCases)
-  func damageFoundByAReadIsFinal(kind: LogKind) throws {
+  func damageFoundByAReadFailsTheLogPermanently(kind: LogKind) throws {
     let log = try makeLog(kind, batches: 8)
     switch log.store {
     case .real(_, let directory):
@@ -219,7 +220,7 @@ import Testing
     #expect(throws: error) { try log.log.sync() }
   }
 
-  /// A log as format 1 wrote it: a header, an empty checkpoint, and a batch with one reset.
+  /// A log in format 1, with a header, an empty checkpoint, and a batch with one reset.
   private static func imageOfFormat1() throws -> LogImage {
     let written = """
       4b564c4f4753454700010000000000030000000000c0ffee000000000000000161ab506892312f40\
@@ -233,7 +234,7 @@ import Testing
   }
 
   @Test(arguments: LogKind.allCases)
-  func aForeignLogIsRefusedUntouched(kind: LogKind) throws {
+  func aForeignLogIsRefusedAndLeftUnchanged(kind: LogKind) throws {
     let log = try makeLog(kind, batches: 3)
     let image = try log.image
     var newer = image

@@ -5,7 +5,7 @@ import Synchronization
 import TestSupport
 import Testing
 
-/// A real directory that tells what was asked of it, in order, and fails where it is told to.
+/// A real directory that records its calls in order, and fails a chosen one.
 final class WatchedDirectory: SegmentDirectory {
   enum Event: Equatable {
     case create(String), write(String), sync(String), rename(String, String), remove(String)
@@ -43,9 +43,9 @@ final class WatchedDirectory: SegmentDirectory {
 
   final class Watch: Sendable {
     let events = Locked<[Event]>([])
-    /// Carried out once, before the next read.
+    /// Runs once, before the next read.
     let beforeRead = Locked<(@Sendable () throws(StorageError) -> Void)?>(nil)
-    /// How many events from now on one fails.
+    /// The number of events until one fails.
     let failsIn = Locked<Int?>(nil)
     /// Whether new files get only a part of their space.
     let isFull = Locked(false)
@@ -159,8 +159,7 @@ final class WatchedDirectory: SegmentDirectory {
     #expect(throws: StorageError.self) { try log.sync() }
   }
 
-  /// Directory entry not fsynced (etcd#6378, etcd#6368): every name is durable before anything
-  /// relies on it.
+  /// Every directory entry is synced before anything depends on it (etcd#6378, etcd#6368).
   @Test func namesAreDurableBeforeTheyAreReliedOn() throws {
     let scratch = try TemporaryDirectory()
     let directory = try WatchedDirectory(scratch.path)
@@ -183,7 +182,7 @@ final class WatchedDirectory: SegmentDirectory {
         isContentDurable[name] = true
       case .rename(let name, let newName):
         renames += 1
-        // A segment gets its name when its begin is durable.
+        // A segment is renamed only after its beginning is durable.
         if LogFormat.sequence(ofSegment: newName) != nil {
           #expect(isContentDurable[name] == true, "\(newName)")
         }
@@ -192,8 +191,8 @@ final class WatchedDirectory: SegmentDirectory {
         isNameDurable[newName] = false
       case .directorySync: for name in isNameDurable.keys { isNameDurable[name] = true }
       case .write(let name):
-        // A new spare may be written before its own name is durable, since nobody knows it; a
-        // recycled one would still be known by its old name.
+        // A new spare may be written before its name is durable, because nothing refers to it. A
+        // recycled segment could reappear under its old name.
         if LogFormat.sequence(ofSegment: name) != nil || wasSegment.contains(name) {
           #expect(isNameDurable[name] == true, "\(name) was written before its name was durable")
         }
@@ -205,8 +204,9 @@ final class WatchedDirectory: SegmentDirectory {
     #expect(renames > 20)
   }
 
-  /// Failed fsync retried as success ("Can Applications Recover from fsync Failures?", ATC'20).
-  @Test func anyFailureOfTheDiskIsFinalAndLosesNothingThatWasSynced() throws {
+  /// A retried fsync can falsely report success ("Can Applications Recover from fsync Failures?",
+  /// ATC'20).
+  @Test func anyDiskFailureIsPermanentAndLosesNoSyncedData() throws {
     for count in 0..<60 {
       let scratch = try TemporaryDirectory()
       let log = try SegmentLog.create(
@@ -242,9 +242,9 @@ final class WatchedDirectory: SegmentDirectory {
     }
   }
 
-  /// After a failed sync the page cache holds what the disk does not, and a sync after a restart
-  /// reports success: recovery must write the end of the log again.
-  @Test func whatAFailedSyncLeftInTheCacheIsWrittenAgainAfterARestart() throws {
+  /// After a failed sync, the page cache has data that the disk lacks, and a sync after a restart
+  /// reports success. Recovery must therefore write the end of the log again.
+  @Test func cachedDataOfAFailedSyncIsRewrittenAfterARestart() throws {
     let log = try MemoryLog.create(node: TestLog.node, options: options)
     try log.append([.begin(group), .entries(group, [.test(1)])])
     try log.sync()
@@ -258,7 +258,7 @@ final class WatchedDirectory: SegmentDirectory {
     #expect(after.recovered.first?.log.lastIndex == LogIndex(2))
   }
 
-  @Test func aFailedWriteIsFinalWhateverPartOfItWasWritten() throws {
+  @Test func aFailedWriteIsPermanentHoweverMuchOfItWasWritten() throws {
     for count in 0..<160 {
       let log = try MemoryLog.create(node: TestLog.node, options: options)
       try log.append([.begin(group), .entries(group, [.test(1)])])
@@ -269,13 +269,13 @@ final class WatchedDirectory: SegmentDirectory {
       #expect(throws: error) { try log.append(records) }
       #expect(throws: error) { try log.sync() }
       let last = try log.restart().recovered.first?.log.lastIndex.rawValue
-      // 87 bytes and one of padding.
+      // The batch has 87 bytes and one byte of padding.
       #expect(last == (count < 87 ? 1 : 2), "\(count)")
     }
   }
 
-  /// Acknowledgement before fsync on a single node (etcd#14370): only `sync` makes durable.
-  @Test func whatWasNotSyncedIsLostWithThePower() throws {
+  /// Only `sync` makes a write durable, so no acknowledgement may precede it (etcd#14370).
+  @Test func unsyncedRecordsAreLostInAPowerFailure() throws {
     let log = try MemoryLog.create(node: TestLog.node, options: options)
     try log.append([.begin(group), .entries(group, [.test(1)])])
     try log.sync()
@@ -285,9 +285,9 @@ final class WatchedDirectory: SegmentDirectory {
     #expect(throws: StorageError.self) { try log.sync() }
   }
 
-  /// Hard state released before the snapshot that needs it (etcd#10219): the two are one batch, and
-  /// a loss of power leaves both or neither.
-  @Test func aSnapshotAndItsHardStateAreThereTogetherOrNotAtAll() throws {
+  /// A snapshot and the hard state that it needs share one batch, so a power failure leaves both or
+  /// neither (etcd#10219).
+  @Test func aSnapshotAndItsHardStateAreWrittenAtomically() throws {
     for seed in 0..<200 as Range<UInt64> {
       var random = SeededRandom(seed: seed)
       let log = try MemoryLog.create(node: TestLog.node, options: options)
@@ -309,8 +309,8 @@ final class WatchedDirectory: SegmentDirectory {
     }
   }
 
-  /// Term and vote not persisted atomically (ClickHouse#111454): they are one record.
-  @Test func aTermIsNeverThereWithAnotherTermsVote() throws {
+  /// The term and the vote share one record, so they are persisted atomically (ClickHouse#111454).
+  @Test func aTermIsNeverRecoveredWithTheVoteOfAnotherTerm() throws {
     for seed in 0..<200 as Range<UInt64> {
       var random = SeededRandom(seed: seed)
       let log = try MemoryLog.create(node: TestLog.node, options: options)

@@ -2,7 +2,7 @@ import KVBase
 import KVLog
 import Testing
 
-/// The bytes on disk: what these tests hold must stay readable for ever.
+/// The bytes on disk. Every later release must be able to read the bytes in these tests.
 @Suite struct LogStoreFormat {
   private func hexadecimal(_ bytes: [UInt8]) -> String { Bytes(bytes).hexadecimal }
 
@@ -116,8 +116,8 @@ import Testing
     #expect(try LogRecordCodec.decode(from: &reader) == .partition(partition))
   }
 
-  /// The very first bytes that a node writes: what a build of another format has to recognise.
-  @Test func aNewLogsFirstBytes() throws {
+  /// A build with another format must recognise the first bytes that a node writes.
+  @Test func firstBytesOfANewLog() throws {
     let log = try TestLog.create(.memory, segmentBytes: 512)
     let span = try log.append(.begin(GroupID(1)), .data(.ap, PartitionID(2), "value"))
     let bytes = try #require(try log.image[LogFormat.segmentName(1)])
@@ -133,10 +133,10 @@ import Testing
         """)
   }
 
-  /// A checksum vouches for the bytes, not for what they say: here a log that ends before its base,
-  /// and one whose second term is lower than that of the base.
+  /// A valid checksum does not imply valid contents. One of these logs ends before its base, and
+  /// the other has a second term that is lower than the term of its base.
   @Test(arguments: [(byte: 57, value: UInt8(2)), (byte: 69, value: 0)])
-  func aCheckpointThatCanBeOfNoLogIsRefused(_ change: (byte: Int, value: UInt8)) throws {
+  func anImpossibleCheckpointIsRefused(_ change: (byte: Int, value: UInt8)) throws {
     let log = RecoveredLog(
       hardState: HardState(term: Term(2)), generation: Generation(1), baseIndex: LogIndex(3),
       baseTerm: Term(1), lastIndex: LogIndex(5),
@@ -150,7 +150,7 @@ import Testing
     #expect(throws: WireError.self) { try LogRecordCodec.decode(from: &reader) }
   }
 
-  @Test func names() {
+  @Test func fileNames() {
     #expect(LogFormat.segmentName(0x1F) == "000000000000001f.log")
     #expect(LogFormat.spareName(2) == "spare-0000000000000002.log")
     #expect(LogFormat.sequence(ofSegment: "000000000000001f.log") == 0x1F)
@@ -159,8 +159,8 @@ import Testing
     }
   }
 
-  /// The two logs write the same bytes: what a simulation does to one it does to the other.
-  @Test func theRealLogAndItsTwinWriteTheSameFiles() throws {
+  /// Both logs write the same bytes, so simulations of the in-memory log apply to the real one.
+  @Test func theRealAndInMemoryLogsWriteTheSameFiles() throws {
     func image(_ kind: LogKind) throws -> LogImage {
       var experiment = try LogExperiment(kind, seed: 11, segmentBytes: 2048)
       for _ in 0..<20 {
@@ -173,8 +173,8 @@ import Testing
     #expect(try image(.memory) == real)
   }
 
-  /// Bytes from a disk are untrusted: no record, however broken, does more than throw.
-  @Test func brokenRecordsAreErrors() throws {
+  /// Bytes from a disk are untrusted. A malformed record must throw and never trap.
+  @Test func malformedRecordsAreErrors() throws {
     var random = SeededRandom(seed: 3)
     for _ in 0..<20_000 {
       var bytes = (0..<random.below(80)).map { _ in UInt8(truncatingIfNeeded: random.next()) }

@@ -5,7 +5,7 @@ import Synchronization
 import TestSupport
 import Testing
 
-/// Positions, data records, and what holds log back.
+/// Log positions, data records, and the retention of segments.
 @Suite struct LogStorePositions {
   let group = GroupID(1)
   let first = PartitionID(1)
@@ -15,7 +15,7 @@ import Testing
     .data(.ap, partition, Bytes(text))
   }
 
-  /// All of a replica's records from a position on, each call with room for one.
+  /// Replays all records of a replica from a position on, one record per call.
   private func replay(
     _ log: TestLog, _ replica: LogReplica, from: LogPosition
   ) throws -> [PositionedRecord] {
@@ -31,7 +31,7 @@ import Testing
   }
 
   @Test(arguments: LogKind.allCases)
-  func aBatchSaysWhereItsRecordsAre(kind: LogKind) throws {
+  func anAppendReturnsThePositionsOfItsRecords(kind: LogKind) throws {
     let log = try TestLog.create(kind)
     let records = [LogRecord.begin(group), data(first, "a"), data(second, "bc"), data(first, "d")]
     let span = try log.log.append(records)
@@ -44,7 +44,7 @@ import Testing
     #expect(position <= span.end)
     #expect(span.end == log.log.end)
     #expect(try log.log.append([]) == LogSpan(start: span.end, end: span.end))
-    // Before and after a sync and a restart.
+    // The result is the same before and after a sync and a restart.
     let expected = [
       PositionedRecord(position: positions[1], record: records[1]),
       PositionedRecord(position: positions[3], record: records[3]),
@@ -66,7 +66,7 @@ import Testing
   }
 
   @Test(arguments: LogKind.allCases)
-  func positionsRiseOverRecyclingAndRestarts(kind: LogKind) throws {
+  func positionsRiseAcrossRecyclingAndRestarts(kind: LogKind) throws {
     var log = try TestLog.create(kind, segmentBytes: 1024)
     var last = LogPosition.zero
     var seen: [LogPosition] = []
@@ -92,7 +92,7 @@ import Testing
   }
 
   @Test(arguments: LogKind.allCases)
-  func aReplayOfAGroupLeavesOutWhatIsCompactedOrReplaced(kind: LogKind) throws {
+  func aReplayOfAGroupOmitsCompactedAndReplacedEntries(kind: LogKind) throws {
     let log = try TestLog.create(kind)
     try log.append(.begin(group), .entries(group, (1...4).map { .test($0) }))
     try log.append(.entries(group, (5...8).map { .test($0) }), data(first, "between"))
@@ -123,7 +123,7 @@ import Testing
   }
 
   @Test(arguments: LogKind.allCases)
-  func whatWasReleasedIsRefused(kind: LogKind) throws {
+  func aReplayOfReleasedRecordsIsRefused(kind: LogKind) throws {
     let log = try TestLog.create(kind)
     let spans = try (0..<4).map { try log.append(data(first, "\($0)")) }
     try log.log.release(.ap, first, before: spans[2].start)
@@ -135,13 +135,13 @@ import Testing
       try log.log.replay(.ap(second), from: spans[2].start, maxBytes: 1)
     }
     #expect(try replay(log, .ap(first), from: spans[2].start).count == 2)
-    // One that is not here: its removal may have overtaken the call.
+    // An unknown partition is accepted, because its removal may have overtaken the call.
     try log.log.release(.ap, second, before: spans[1].start)
   }
 
-  /// The least position that any replica needs, of either plane, holds back all after it.
+  /// The log is retained from the lowest position that any cp or ap replica needs.
   @Test(arguments: LogKind.allCases)
-  func eachReplicaHoldsBackTheLogFromWhatItNeeds(kind: LogKind) throws {
+  func theLogIsRetainedFromThePositionThatEachReplicaNeeds(kind: LogKind) throws {
     let log = try TestLog.create(kind, segmentBytes: 1024)
     let begin = try log.append(
       .begin(group), data(first, "old"), .entries(group, [.test(1)]), data(second, "old"))
@@ -170,7 +170,7 @@ import Testing
     }
     try log.log.sync()
     #expect(try log.image.count <= 6)
-    // A partition that holds nothing is still known, by the checkpoint.
+    // The checkpoint still lists a partition that has no records.
     let reopened = try log.reopened()
     #expect(reopened.log.recoveredPartitions.map(\.partition) == [first, second])
     #expect(reopened.log.recoveredPartitions.first?.neededFrom == nil)
@@ -179,7 +179,7 @@ import Testing
   }
 
   @Test(arguments: LogKind.allCases)
-  func misuseOfDataAndReleaseIsFinal(kind: LogKind) throws {
+  func misuseOfDataAndReleaseFailsTheLogPermanently(kind: LogKind) throws {
     let long = Bytes([UInt8](repeating: 1, count: Limits.logDataBytes + 1))
     let uses: [(TestLog) throws -> Void] = [
       { try $0.append(.data(.cp, PartitionID(1), "value")) },
@@ -200,7 +200,7 @@ import Testing
   }
 
   @Test(arguments: LogKind.allCases)
-  func dataOfTheGreatestLengthIsKept(kind: LogKind) throws {
+  func dataOfTheMaximumLengthIsKept(kind: LogKind) throws {
     let log = try TestLog.create(kind)
     let long = Bytes([UInt8](repeating: 1, count: Limits.logDataBytes))
     let span = try log.append(.data(.ap, first, long))
@@ -210,7 +210,7 @@ import Testing
   }
 
   @Test(arguments: LogKind.allCases)
-  func damageFoundByAReplayIsFinal(kind: LogKind) throws {
+  func damageFoundByAReplayFailsTheLogPermanently(kind: LogKind) throws {
     let log = try TestLog.create(kind)
     let span = try log.append(data(first, "value"))
     try log.log.sync()
@@ -234,8 +234,8 @@ import Testing
     #expect(throws: error) { try log.log.sync() }
   }
 
-  /// A checkpoint says what each replica needs of the segments before it: where the header lets a
-  /// segment go all the same, the log is damaged, and not shorter.
+  /// A checkpoint records the earlier positions that each replica needs. If one of their segments
+  /// is missing, the log is damaged, even if the header marks that segment as unneeded.
   @Test(arguments: LogKind.allCases)
   func aNeededSegmentThatIsMissingIsDamage(kind: LogKind) throws {
     for record in [data(first, "old"), .entries(group, [.test(1)])] {
@@ -266,10 +266,10 @@ import Testing
   }
 }
 
-/// Entries that are replaced, and whose segment is recycled, between a reader's look into the index
-/// and its look into the file.
+/// Entries are replaced and their segment is recycled after a reader has looked them up in the
+/// index, and before it reads the file.
 @Suite struct ReadDuringRecycling {
-  @Test func replacedEntriesAreReadAnewAndAreNoDamage() throws {
+  @Test func replacedEntriesAreReadAgainAndNotReportedAsDamage() throws {
     let group = GroupID(1)
     let scratch = try TemporaryDirectory()
     let directory = try WatchedDirectory(scratch.path)
@@ -280,7 +280,7 @@ import Testing
     try log.sync()
     directory.watch.beforeRead.withLock {
       $0 = { () throws(StorageError) in
-        // All entries are replaced again and again, until the first segment has another's contents.
+        // Replace all entries repeatedly, until the first segment's file has been reused.
         for term in 2...100 as ClosedRange<UInt64> {
           try log.append([.entries(group, [.test(1, term: term)])])
           try log.sync()

@@ -3,10 +3,10 @@ import TestSupport
 import Testing
 
 @Suite struct LogStoreProperty {
-  /// Whatever is done, and whatever part of the unsynced a loss of power leaves: the log is in the
-  /// state that was durable, or in that after one of the batches written since, whole.
+  /// Runs random operations, with power failures that keep any part of the unsynced data. The log
+  /// must recover either its durable state or the state after one of the later batches.
   @Test(arguments: LogKind.allCases, Effort.sample(1, of: [1024, 4096, 32768]))
-  func aLogAgreesWithItsModelOverLossesOfPower(kind: LogKind, segmentBytes: Int) throws {
+  func aLogAgreesWithItsModelAcrossPowerFailures(kind: LogKind, segmentBytes: Int) throws {
     var crashes = 0
     var powerCuts = 0
     var tornTails = 0
@@ -20,16 +20,17 @@ import Testing
       tornTails += experiment.tornTails
       recycled += experiment.recycled
     }
-    // A run that never reached what it is for would prove nothing.
+    // A run that never reached these cases would prove nothing.
     #expect(crashes > 20)
     #expect(kind == .real || powerCuts > 50)
     #expect(tornTails > 2)
     #expect(recycled > 5)
   }
 
-  /// The check can fail: a disk whose syncs do nothing loses what the log called durable.
+  /// Shows that the check can fail. A disk that ignores syncs loses data that the log reported as
+  /// durable.
   @Test(arguments: [MemoryLogFault.syncsDoNothing, .directorySyncsDoNothing])
-  func syncsThatDoNothingAreFound(fault: MemoryLogFault) throws {
+  func ignoredSyncsAreDetected(fault: MemoryLogFault) throws {
     var found = 0
     for seed in 0..<20 as Range<UInt64> {
       var experiment = try LogExperiment(.memory, seed: seed, segmentBytes: 1024)

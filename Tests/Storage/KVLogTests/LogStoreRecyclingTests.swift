@@ -16,7 +16,7 @@ import Testing
   }
 
   @Test(arguments: LogKind.allCases)
-  func spaceIsBoundedWhereGroupsAreCompacted(kind: LogKind) throws {
+  func spaceIsBoundedIfGroupsAreCompacted(kind: LogKind) throws {
     let log = try TestLog.create(kind, segmentBytes: 1024)
     try log.append(.begin(busy), .begin(quiet))
     for round in 0..<40 as Range<UInt64> {
@@ -47,7 +47,7 @@ import Testing
   }
 
   @Test(arguments: LogKind.allCases)
-  func oneGroupHoldsBackAllSegmentsFromItsFirstEntryOn(kind: LogKind) throws {
+  func oneGroupRetainsAllSegmentsFromItsFirstEntryOn(kind: LogKind) throws {
     let log = try TestLog.create(kind, segmentBytes: 1024)
     try log.append(.begin(busy), .begin(quiet), .entries(quiet, [.test(1)]))
     try write(log, busy, 1...200)
@@ -58,7 +58,7 @@ import Testing
       try log.log.read(quiet, from: LogIndex(1), through: LogIndex(1), maxBytes: 1) == [.test(1)])
     try log.log.compact(quiet, through: LogIndex(1))
     #expect(log.log.retainedBytes <= 1024)
-    // The files go when the next segment begins.
+    // The files are recycled when the next segment starts.
     try write(log, busy, 201...220)
     #expect(try log.image.count <= 6)
     let recovered = try log.reopened().log.recovered
@@ -67,9 +67,9 @@ import Testing
     #expect(recovered.last?.log.configurations.map(\.configuration) == [.three])
   }
 
-  /// Neither a hard state nor a configuration goes with the segment in which it was written.
+  /// Hard states and configurations outlive the segment in which they were written.
   @Test(arguments: LogKind.allCases)
-  func checkpointsCarryWhatOldSegmentsSaid(kind: LogKind) throws {
+  func checkpointsPreserveTheStateOfRecycledSegments(kind: LogKind) throws {
     let log = try TestLog.create(kind, segmentBytes: 1024)
     let vote = HardState(term: Term(8), vote: ReplicaID(rawValue: 2))
     let four = GroupConfiguration(voters: [1, 2, 3, 4].map { ReplicaID(rawValue: $0) })
@@ -91,7 +91,7 @@ import Testing
   }
 
   @Test(arguments: LogKind.allCases)
-  func aRemovedOrResetGroupHoldsNothingBack(kind: LogKind) throws {
+  func aRemovedOrResetGroupRetainsNoSegment(kind: LogKind) throws {
     let log = try TestLog.create(kind, segmentBytes: 1024)
     try log.append(.begin(busy), .begin(quiet), .entries(quiet, [.test(1)]))
     try write(log, busy, 1...100)
@@ -106,9 +106,9 @@ import Testing
     #expect(try log.reopened().log.recovered.map(\.group) == [busy])
   }
 
-  /// Files that a crash between recycling and its last step left behind are cleared.
+  /// A crash before the last step of recycling leaves files behind, which the next start removes.
   @Test(arguments: LogKind.allCases)
-  func leftoversAreClearedAtStart(kind: LogKind) throws {
+  func leftoverFilesAreRemovedAtStartup(kind: LogKind) throws {
     let log = try TestLog.create(kind, segmentBytes: 1024)
     try log.append(.begin(busy))
     var old: LogImage = [:]
@@ -132,7 +132,7 @@ import Testing
     #expect(try opened.reopened().log.recovered.first?.log.lastIndex == LogIndex(120))
   }
 
-  @Test func aLogIsMadeOnceAndLockedWhileOpen() throws {
+  @Test func aLogIsCreatedOnceAndLockedWhileOpen() throws {
     let scratch = try TemporaryDirectory()
     let path = scratch.path + "/log"
     #expect(try !FileLog.isPresent(directory: path))

@@ -5,7 +5,7 @@ import Testing
 @Suite struct LogStoreRewrite {
   private let busy = GroupID(1)
   private let quiet = GroupID(2)
-  /// What is left of three records after a compaction and a truncation.
+  /// The entries that remain of three records after a compaction and a truncation.
   private let kept: [LogEntry] = [
     .test(2), .configuration(3, term: 2, .three), .test(4, term: 3),
   ]
@@ -40,7 +40,7 @@ import Testing
     #expect(reopened.recovered.last?.log == before)
   }
 
-  @Test func aGroupThatIsMuchOfTheLogIsLeftAlone() throws {
+  @Test func aGroupThatFillsMuchOfTheLogIsNotRewritten() throws {
     let log = try TestLog.create(.memory, segmentBytes: 1024).log
     try strand(log, behind: 30)
     for index in 5...100 as ClosedRange<UInt64> {
@@ -51,9 +51,10 @@ import Testing
     #expect(log.end == end)
   }
 
-  /// From the rewrite until the old segments are reused, wherever in a segment it begins.
+  /// Covers every step from the rewrite to the reuse of the old segments, for rewrites that start
+  /// at different offsets in a segment.
   @Test(arguments: 40...48 as ClosedRange<UInt64>)
-  func noEntryIsLostWheneverThePowerFails(filled: UInt64) throws {
+  func noPowerFailureLosesAnEntry(filled: UInt64) throws {
     var random = SeededRandom(seed: filled)
     for operations in 0..<40 {
       let log = try MemoryLog.create(

@@ -4,7 +4,7 @@ import KVState
 import Testing
 
 @Suite struct ApplyLookupsTests {
-  /// A request of a group that waits for so many records.
+  /// A parked request of a group that waits for `count` records.
   private func parked(_ group: UInt32, records count: Int) throws -> ParkedApply {
     let store = MemoryState()
     let machines = StateMachines(store: store)
@@ -28,7 +28,7 @@ import Testing
     return try #require(outcome.parked.first)
   }
 
-  @Test func aFewGroupsAreReadForAtOneTime() throws {
+  @Test func onlyAFewGroupsHaveLookupsInFlight() throws {
     var lookups = ApplyLookups()
     let all = UInt32(StateLimits.applyLookupGroups) + 2
     for group in 1...all { lookups.append(try parked(group, records: 1)) }
@@ -43,8 +43,8 @@ import Testing
     #expect(tooMany == nil)
   }
 
-  /// Each of its parts counts for the most that it may bring.
-  @Test func whatIsReadForAllGroupsIsBounded() throws {
+  /// Each part of a request counts with the maximum size that it can return.
+  @Test func theLookupBytesOfAllGroupsAreBounded() throws {
     var lookups = ApplyLookups()
     for group in 1...UInt32(StateLimits.applyLookupGroups) {
       lookups.append(try parked(group, records: StateLimits.readThreads))
@@ -55,12 +55,12 @@ import Testing
     #expect(parts > 0 && bytes <= StateLimits.nodeLookupBytes, "\(parts) parts")
   }
 
-  @Test func aRequestGoesOnWhenAllItsPartsAreThere() throws {
+  @Test func aRequestResumesWhenAllItsPartsHaveArrived() throws {
     var lookups = ApplyLookups()
     let parked = try parked(1, records: 10)
     #expect(parked.lookups.count == 10)
     lookups.append(parked)
-    // Another one of the group, as after a snapshot, waits for its turn.
+    // A second request of the group, as after a snapshot, waits for the first.
     lookups.append(try self.parked(1, records: 1))
     let first = lookups.next()
     let parts = try #require(first).parts

@@ -16,7 +16,7 @@ import Testing
   }
 
   /// A write is lost in a crash until a flush has covered it.
-  @Test func aFlushHoldsWhatWasWrittenBeforeItBegan() throws {
+  @Test func aFlushCoversOnlyEarlierWrites() throws {
     let store = MemoryState()
     try write("a", to: store)
     #expect(store.unflushedBatches == 1)
@@ -33,8 +33,8 @@ import Testing
     #expect(try found("b", in: store.crash(keeping: 0)))
   }
 
-  /// What is applied while the store flushes may not be in it: the log must keep it.
-  @Test func aFlushAnswersWhatWasAppliedBeforeItBegan() throws {
+  /// A flush may miss entries that are applied while it runs, so the log must keep them.
+  @Test func aFlushReportsOnlyEntriesAppliedBeforeItStarted() throws {
     let group = GroupID(1)
     let store = BusyState()
     let machines = StateMachines(store: store)
@@ -58,7 +58,7 @@ import Testing
   }
 }
 
-/// Something is done while it flushes.
+/// A store that runs an action in the middle of a flush.
 private final class BusyState: StateStore {
   private let state = MemoryState()
   var duringFlush: (() throws -> Void)?

@@ -4,7 +4,7 @@ import KVSaga
 import KVState
 import Testing
 
-/// The log entries that a saga does without from `ClusterVersion.second` on.
+/// The log entries that a saga no longer needs from `ClusterVersion.second` on.
 @Suite struct SagaEntryCountTests {
   private typealias Stage = SagaStage<MemoryFixture>
   private static let debit = SagaOperation(.default, "a", .add(delta: -1), role: .compensatable)

@@ -4,10 +4,10 @@ import KVSaga
 import KVState
 import Testing
 
-/// What readers find while sagas hold locks.
+/// The values that readers see while sagas hold locks.
 @Suite struct SagaLockTests {
   @Test(arguments: StoreKind.allCases)
-  func underALockOthersFindWhatWasThere(_ kind: StoreKind) throws {
+  func readersSeeTheOldValueOfALockedKey(_ kind: StoreKind) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
       var stage = try SagaStage(fixture)
       try stage.apply(SagaExample.put("account/al", "100"))
@@ -15,14 +15,14 @@ import Testing
       try stage.apply(try SagaExample.start("order.json", SagaExample.order))
       var refused = 0
       while try stage.step() {
-        // Half of what has come of the order is under its lock.
+        // The lock hides the partly written order.
         guard stage.machines.sagaInProgress(of: sagaGroup) != nil else { continue }
         let seen = try stage.value("order/7")
         #expect(seen == nil || seen?.hasSuffix("; paid") == true)
         if try stage.apply(SagaExample.put("order/7", "mine")) == .locked(saga: "one") {
           refused += 1
         } else {
-          // It was too early, or too late.
+          // The put came before or after the lock.
           try stage.apply(.mutate(keyspace: .default, key: "order/7", .delete()))
         }
       }
@@ -31,8 +31,8 @@ import Testing
     try body(kind.make())
   }
 
-  /// Who asks for it finds what a saga has written under its lock.
-  @Test(arguments: StoreKind.allCases) func whatIsPendingIsFoundByWhoAsksForIt(
+  /// A read can ask for the value that a saga has written under its lock.
+  @Test(arguments: StoreKind.allCases) func aReadCanAskForPendingValues(
     _ kind: StoreKind
   ) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
@@ -67,7 +67,7 @@ import Testing
   }
 
   /// Under its locks a saga has replaced one record and deleted another.
-  @Test func aScanOfWhatIsPendingHasEachKeyOnce() throws {
+  @Test func aScanOfPendingValuesReturnsEachKeyOnce() throws {
     let definition = try SagaDefinition(
       parsing: Array(
         """

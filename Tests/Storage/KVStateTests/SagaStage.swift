@@ -6,21 +6,21 @@ import KVState
 import TestSupport
 import Testing
 
-/// A group that is the home of sagas and has all of their keys.
+/// A group that coordinates the sagas and owns all of their keys.
 let sagaGroup = GroupID(4)
 
-/// A leader's part, played by the test: what it hears becomes the next entries.
+/// Plays the role of a leader, and turns the messages that it receives into log entries.
 struct SagaStage<F: StoreFixture> {
   let fixture: F
   var machines: StateMachines<F.Store>
   var log = StateTestLog(sagaGroup)
   var waiting: [CommandBody] = []
-  /// What the ap keyspaces of the examples hold.
+  /// The contents of the ap keyspaces that the examples use.
   var carts: [Bytes: Bytes] = ["cart/al": "tea"]
   /// The current run of each unfinished saga.
   private var runs: [SagaID: LogIndex] = [:]
   private var lastVersion: UInt64 = 0
-  /// Of the last entry.
+  /// The updates of the last entry.
   var updates: SagaUpdates?
 
   init(_ fixture: F) throws {
@@ -38,7 +38,7 @@ struct SagaStage<F: StoreFixture> {
   private mutating func applyLast() throws -> CommandResult {
     let result = try machines.apply([log.request(after: log.lastIndex.previous)])[0]
     updates = result.sagas
-    // What was applied is never asked for again, and is gone through with each request.
+    // Drop the applied entries, because every request would otherwise iterate over them.
     log.entries.removeFirst(log.entries.count - 1)
     for answer in result.sagas?.responses ?? [] {
       waiting.append(.saga(SagaEntry.answer(answer).encoded))
@@ -54,7 +54,7 @@ struct SagaStage<F: StoreFixture> {
     return result.results[0]
   }
 
-  /// What a replica of an ap keyspace answers; `nil`: the message is for the log.
+  /// Returns the response of an ap replica, or `nil` if the message belongs in the log.
   private mutating func write(_ message: SagaMessage) -> SagaResponse? {
     let body: SagaResponse.Body
     switch message.body {
@@ -75,14 +75,14 @@ struct SagaStage<F: StoreFixture> {
     return SagaResponse(message.run, message.saga, number: message.number, body)
   }
 
-  /// The next entry; false: nothing is left to do.
+  /// Applies the next entry. Returns false if there is none.
   mutating func step() throws -> Bool {
     guard !waiting.isEmpty else { return false }
     try apply(waiting.removeFirst())
     return true
   }
 
-  /// Everything in memory is lost, and another leads.
+  /// Discards all in-memory state, as if another replica had become leader.
   mutating func restart() throws {
     machines = StateMachines(store: fixture.store)
     _ = try #require(
@@ -102,7 +102,7 @@ struct SagaStage<F: StoreFixture> {
   }
 }
 
-/// Definitions as users write them, and what they are turned into.
+/// Saga definitions as users write them, and the commands that they become.
 enum SagaExample {
   static func definition(_ file: String) throws -> SagaDefinition {
     let path = Repository.url(of: "examples/sagas/\(file)")

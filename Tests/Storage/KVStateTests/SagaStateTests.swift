@@ -6,7 +6,7 @@ import KVState
 import TestSupport
 import Testing
 
-/// Sagas in the state of a group that is their home and has all of their keys.
+/// Sagas in the state of a group that coordinates them and owns all of their keys.
 @Suite struct SagaStateTests {
   private static let keys: [Bytes] = ["account/al", "account/bo", "stock/tea", "order/7"]
   private static let signUp = ["user": "al", "email": "al@example.org"]
@@ -60,7 +60,8 @@ import Testing
     #expect(problem?.text.hasSuffix("'-30': must be at least 0") == true)
   }
 
-  /// A crash of home and participants after any entry changes nothing of how a saga ends.
+  /// A crash of the coordinator and the participants after any entry does not change a saga's
+  /// outcome.
   @Test(arguments: [
     ("transfer.json", ["from": "al", "to": "bo", "amount": "30"], "70", ["70", "30", "2", nil]),
     ("transfer.json", ["from": "al", "to": "bo", "amount": "300"], "70", ["100", nil, "2", nil]),
@@ -69,7 +70,7 @@ import Testing
     ("checkout.json", checkout, "100", ["70", nil, "2", "30 paid by al"]),
     ("checkout.json", checkout, "20", ["20", nil, "2", nil]),
   ])
-  func examplesEndWholeOrUndoneWhereverTheyAreInterrupted(
+  func examplesCompleteOrCompensateWhereverTheyAreInterrupted(
     _ file: String, _ inputs: [String: String], _ balance: String, _ expected: [String?]
   ) throws {
     let money = Bytes(file == "transfer.json" ? "100" : balance)
@@ -97,7 +98,7 @@ import Testing
     #expect(count > 3)
   }
 
-  /// The second one with the name finds it taken, and leaves nothing behind.
+  /// The second saga finds the name taken, and leaves nothing behind.
   @Test func aNameIsTakenOnce() throws {
     var stage = try SagaStage(MemoryFixture())
     for user in ["al", "bo"] {
@@ -116,8 +117,8 @@ import Testing
     #expect(try stage.value("count/users") == "1")
   }
 
-  /// What others have added in between stays, and what a saga has added goes.
-  @Test func anUndoLeavesWhatOthersHaveWritten() throws {
+  /// Compensation removes the saga's addition and keeps the additions of other clients.
+  @Test func aCompensationKeepsTheWritesOfOtherClients() throws {
     var stage = try SagaStage(MemoryFixture())
     try stage.apply(SagaExample.put("account/al", "20"))
     try stage.apply(SagaExample.put("stock/tea", "2"))
@@ -137,14 +138,14 @@ import Testing
     .mutate(keyspace: .sagas, key: "one", .put(value: SagaRequest.command(order).encoded))
   }
 
-  @Test func aSagaIsGivenUpByAnOrder() throws {
+  @Test func anOperatorCanAbortASaga() throws {
     var stage = try SagaStage(MemoryFixture())
     try stage.apply(SagaExample.put("account/al", "100"))
     try stage.apply(SagaExample.put("stock/tea", "2"))
     try stage.apply(try SagaExample.start("order.json", SagaExample.order))
     while try stage.value("stock/tea") != "1" { try #require(try stage.step()) }
     guard case .written = try stage.apply(Self.order(.abort)) else {
-      Issue.record("it was refused")
+      Issue.record("the abort was refused")
       return
     }
     #expect(try stage.apply(Self.order(.abort)) == .sagaRefused(.decided))
@@ -153,11 +154,14 @@ import Testing
     #expect(try stage.apply(Self.order(.abort)) == .sagaRefused(.unknown))
   }
 
-  /// After the pivot a counter is no number: a person has it tried again, left out, or ended.
+  /// A step after the pivot finds a counter that is not a number. An operator then retries the
+  /// step, skips it, or ends the saga.
   @Test(arguments: [
     (SagaRecord.OperatorCommand.retry, "1"), (.skip, "text"), (.resolve, "text"),
   ])
-  func whatIsStuckGoesOnByAnOrder(_ order: SagaRecord.OperatorCommand, _ expected: String) throws {
+  func anOperatorCanResolveAStuckSaga(_ order: SagaRecord.OperatorCommand, _ expected: String)
+    throws
+  {
     let definition = try SagaDefinition(
       parsing: Array(
         """
@@ -172,7 +176,7 @@ import Testing
     #expect(stage.machines.sagaInProgress(of: sagaGroup) != nil)
     #expect(try stage.apply(Self.order(.abort)) == .sagaRefused(.stuck))
     if order == .retry { try stage.apply(SagaExample.put("k", "0")) }
-    // What was decided outlives a crash.
+    // The decision survives a crash.
     try stage.apply(Self.order(order))
     try stage.restart()
     while try stage.step() {}
@@ -180,8 +184,8 @@ import Testing
     #expect(try stage.value("k") == expected)
   }
 
-  /// More than a partition keeps of images at a time, one after the other.
-  @Test(.fullOnly) func imagesAreGivenBack() throws {
+  /// Runs sagas in sequence whose saved values together exceed the partition's limit.
+  @Test(.fullOnly) func savedValuesAreReleased() throws {
     let edit = try SagaDefinition(
       parsing: Array(
         """
@@ -201,9 +205,9 @@ import Testing
     }
   }
 
-  /// However many sagas have ended: a home keeps the last 10,000, and nothing is left at the keys.
-  /// `SAGAS=1000000 swift test --filter endedSagas` tries more.
-  @Test(.fullOnly) func endedSagasTakeBoundedRoom() throws {
+  /// The coordinator partition keeps the last 10,000 ended sagas, and nothing remains at their
+  /// keys. `SAGAS=1000000 swift test --filter endedSagas` runs more sagas.
+  @Test(.fullOnly) func endedSagasTakeBoundedSpace() throws {
     let count = ProcessInfo.processInfo.environment["SAGAS"].flatMap { Int($0) } ?? 24_000
     let transfer = try SagaExample.definition("transfer.json")
     var stage = try SagaStage(MemoryFixture())
@@ -230,11 +234,11 @@ import Testing
     let text = "half and all of \(count) sagas: \(sizes)"
     print(text)
     #expect(sizes[1][.sagas, default: 0] < sizes[0][.sagas, default: 0] * 21 / 20, "\(text)")
-    // Watermarks, the floor, and the steps of the last one.
+    // Only the watermarks, the floor and the step rows of the last saga remain.
     #expect(sizes[1][.sagaState, default: 0] < 2000, "\(text)")
     let left = try stage.value("account/a")
     #expect(left == "0")
-    // The first one is forgotten, and does not start again, not after a restart either.
+    // The first saga has been purged, and does not start again even after a restart.
     try stage.restart()
     guard
       case .mutate(let keyspace, _, let mutation) = try SagaExample.start(
@@ -245,8 +249,8 @@ import Testing
         == .sagaRefused(.expired))
   }
 
-  /// A group keeps what it knows of steps until their home says that the saga has ended.
-  @Test func whatIsRememberedOfStepsGoesWhenTheirHomeSaysSo() throws {
+  /// A participant keeps its step rows until the coordinator reports that the saga has ended.
+  @Test func stepRowsAreDeletedWhenTheCoordinatorReportsTheEnd() throws {
     var stage = try SagaStage(MemoryFixture())
     try stage.apply(SagaExample.put("account/al", "100"))
     try stage.apply(
@@ -264,8 +268,8 @@ import Testing
     #expect(try rows() < before - 100)
   }
 
-  /// The group goes on from a snapshot as from its own state.
-  @Test func aSnapshotHasWhatSagasHaveLeft() throws {
+  /// A group continues from a snapshot exactly as it would from its own state.
+  @Test func aSnapshotContainsTheSagaState() throws {
     var stage = try SagaStage(MemoryFixture())
     try stage.apply(SagaExample.put("account/al", "100"))
     try stage.apply(SagaExample.put("stock/tea", "2"))

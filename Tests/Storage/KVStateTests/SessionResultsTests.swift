@@ -4,9 +4,9 @@ import Testing
 
 @testable import KVState
 
-/// What clients that were killed leave behind is bounded for a group, not only for each of them.
+/// The cached results that killed clients leave behind are bounded per group as well as per client.
 @Suite struct SessionResultsTests {
-  @Test func theResultsOfThoseNotUsedForLongestGo() {
+  @Test func theResultsOfTheLeastRecentlyUsedSessionsAreEvicted() {
     var table = SessionTable(limit: 100, resultLimit: 10)
     var index: UInt64 = 0
     for random in 1...5 as ClosedRange<UInt64> {
@@ -46,7 +46,7 @@ import Testing
     table.cache(.done, of: use, admittedAt: position)
   }
 
-  @Test func whoAcknowledgesMakesRoom() {
+  @Test func acknowledgementsFreeSpace() {
     var table = SessionTable(limit: 100, resultLimit: 10)
     carryOut(use(1, 1, at: 1), &table)
     for sequence in 1...100 as ClosedRange<UInt64> {
@@ -55,9 +55,9 @@ import Testing
     #expect(table.clients.map(\.random) == [1, 2])
   }
 
-  /// A replica that has started again must evict whom the others do: else a retry is refused by one
-  /// and carried out by another.
-  @Test func aTableThatWasReadBackEvictsAsTheOthersDo() {
+  /// A restarted replica must evict the same sessions as the others. Otherwise one replica would
+  /// refuse a retry that another executes.
+  @Test func aReloadedTableEvictsTheSameSessions() {
     var table = SessionTable(limit: 100, resultLimit: 10)
     for number in 1...10 as ClosedRange<UInt64> {
       carryOut(use(1 + number / 4, number, at: number), &table)

@@ -2,7 +2,7 @@ import KVBase
 import KVCommand
 
 extension StateApplyTests {
-  /// Each command of one log, and what it must answer.
+  /// The commands of one log, each with its expected result.
   static var stepsWithAnswers: [(CommandBody, CommandResult)] {
     let k = KeyspaceID.default
     let all = (Int64.min, Int64.max)

@@ -17,7 +17,7 @@ import Testing
     try body(kind.make())
   }
 
-  /// What these tests need of the machines, whatever the store.
+  /// The operations that these tests need from the state machines, on either store.
   private protocol Machines {
     func create(_ group: GroupID, _ meta: ClusterMap?) throws
     func apply(_ requests: [ApplyRequest]) throws -> [ApplyResult]
@@ -40,9 +40,9 @@ import Testing
     func status(_ group: GroupID) -> GroupStatus? { machines.status(of: group) }
   }
 
-  /// Each command with what it must answer, once each in a batch of its own and once all in one.
+  /// Checks each command's result, first with one batch per command and then with a single batch.
   @Test(arguments: StoreKind.allCases, [true, false])
-  func everyResult(_ kind: StoreKind, _ oneBatch: Bool) throws {
+  func everyCommandHasItsExpectedResult(_ kind: StoreKind, _ oneBatch: Bool) throws {
     let k = KeyspaceID.default
     let steps = Self.stepsWithAnswers
     func at(_ index: UInt64) -> LogIndex { LogIndex(index) }
@@ -71,7 +71,7 @@ import Testing
   }
 
   @Test(arguments: StoreKind.allCases)
-  func mapCommands(_ kind: StoreKind) throws {
+  func mapCommandsAreApplied(_ kind: StoreKind) throws {
     let first = MemberRecord(node: NodeID(2), directoryID: 7, address: "a:1")
     var moved = first
     moved.address = "b:1"
@@ -119,7 +119,7 @@ import Testing
     }
   }
 
-  @Test func theMapHasItsLimits() {
+  @Test func theMapEnforcesItsLimits() {
     var map = formed(members: Limits.nodes)
     for i in 1..<MapLimits.keyspaces { _ = map.apply(.createKeyspace(name: "k\(i)", mode: .cp)) }
     #expect(map.apply(.createKeyspace(name: "one-more", mode: .cp)) == .tooManyKeyspaces)
@@ -138,7 +138,7 @@ import Testing
   }
 
   @Test(arguments: StoreKind.allCases)
-  func noopsAndConfigurationsMoveTheStatus(_ kind: StoreKind) throws {
+  func noopsAndConfigurationsAdvanceTheStatus(_ kind: StoreKind) throws {
     let joint = GroupConfiguration(
       voters: [1, 2, 4].map { ReplicaID(rawValue: $0) },
       outgoing: [1, 2, 3].map { ReplicaID(rawValue: $0) })
@@ -164,7 +164,7 @@ import Testing
     }
   }
 
-  /// The digest as its description says it, computed here from the bytes.
+  /// Computes the digest independently from the bytes, following its specification.
   @Test func theDigestChainsTheEntries() throws {
     let machines = StateMachines(store: MemoryState())
     try machines.createGroup(Self.group)
@@ -184,7 +184,7 @@ import Testing
     #expect(result.digest == digest && digest != 0)
   }
 
-  @Test func whatDoesNotDecodeIsDamageAndWhatDoesNotFollowIsMisuse() throws {
+  @Test func anUndecodableEntryIsDamageAndAnOutOfOrderEntryIsMisuse() throws {
     func fresh() throws -> StateMachines<MemoryState> {
       let machines = StateMachines(store: MemoryState())
       try machines.createGroup(Self.group)
@@ -219,7 +219,7 @@ import Testing
   }
 
   @Test(arguments: StoreKind.allCases)
-  func pagesAreBoundedAndGoBothWays(_ kind: StoreKind) throws {
+  func pagesAreBoundedInBothDirections(_ kind: StoreKind) throws {
     try over(kind) { machines in
       try machines.create(Self.group, nil)
       var log = StateTestLog(Self.group)
@@ -270,7 +270,7 @@ import Testing
     }
   }
 
-  /// Dropping deletes the rows too, also those that the same batch wrote before.
+  /// Dropping a keyspace deletes its rows, including those written earlier in the same batch.
   @Test(arguments: StoreKind.allCases)
   func aDroppedKeyspaceLeavesNoRecords(_ kind: StoreKind) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
@@ -293,7 +293,7 @@ import Testing
     try body(kind.make())
   }
 
-  @Test func aPageEndsByBytes() throws {
+  @Test func aPageEndsAtItsByteLimit() throws {
     let machines = StateMachines(store: MemoryState())
     try machines.createGroup(Self.group)
     var log = StateTestLog(Self.group)
@@ -315,9 +315,10 @@ import Testing
     #expect(try machines.read(Self.group, get, tier: .memory) == nil)
   }
 
-  /// Random commands of random clients, in random batches over two groups, against dictionaries.
+  /// Applies random commands of random clients to two groups in random batches, and compares the
+  /// results with a model.
   @Test(arguments: StoreKind.allCases, Effort.sample(2, of: 0..<10 as Range<UInt64>))
-  func itBehavesLikeTheDumbModel(_ kind: StoreKind, _ seed: UInt64) throws {
+  func randomCommandsMatchTheModel(_ kind: StoreKind, _ seed: UInt64) throws {
     try over(kind) { machines in
       var random = SeededRandom(seed: seed)
       var clients = RandomClients(5, &random)
@@ -357,7 +358,7 @@ import Testing
           var found: [ScannedRecord] = []
           var more = true
           while more {
-            // Values of half the limit end a page before its count does.
+            // Values of half the byte limit end a page before it reaches its record limit.
             let scan = ScanCommand(
               keyspace: keyspace, from: found.last.map { Bytes($0.key.array + [0]) } ?? Bytes(),
               to: nil, descending: false, keysOnly: false, limit: 1_000)

@@ -5,17 +5,17 @@ import TestSupport
 import Testing
 
 @Suite struct StateCrashTests {
-  /// etcd 3.5: the applied index and the data that it describes must not come apart. Whatever a
-  /// crash keeps is the state exactly as of its applied index, and replaying the log from there
-  /// leads to where a node is that never crashed.
+  /// The applied index and the data must stay consistent, which etcd 3.5 failed to ensure. A crash
+  /// leaves exactly the state at the applied index, and replaying the log from there gives the
+  /// state of a node that never crashed.
   @Test(arguments: StoreKind.allCases, Effort.sample(2, of: 0..<8 as Range<UInt64>))
-  func whatIsFoundIsTheStateAtItsAppliedIndex(_ kind: StoreKind, _ seed: UInt64) throws {
+  func theRecoveredStateMatchesItsAppliedIndex(_ kind: StoreKind, _ seed: UInt64) throws {
     func body<F: StoreFixture>(_ start: F) throws {
       var random = SeededRandom(seed: seed)
       var clients = RandomClients(4, &random)
       let groups = [GroupID(1), GroupID(2), GroupID(3)]
       var logs = groups.map { StateTestLog($0, time: 100_000) }
-      // Each group's image after each entry, from a store that never crashes.
+      // Each group's snapshot after each entry, from a store that never crashes.
       let reference = StateMachines(
         store: MemoryState(), limits: ReplicaLimits { $0.sessionsPerGroup = 4 })
       var images: [[[Bytes]]] = [[], [], []]
@@ -47,7 +47,7 @@ import Testing
           #expect(durable == applied)
         }
         guard random.chance(1, in: 5) else { continue }
-        // The files of the old store go when nothing uses it any more.
+        // The files of the old store are deleted when its last reference is released.
         let crashed = try fixture.crashed(&random)
         machines = StateMachines(
           store: crashed.store, limits: ReplicaLimits { $0.sessionsPerGroup = 4 })
@@ -61,7 +61,7 @@ import Testing
             image == images[at][Int(found.rawValue)],
             "\(kind), seed \(seed), round \(round), \(group) at \(found)")
           applied[at] = found
-          // What survived one crash survives the next: it is in files.
+          // State that survived one crash is in files, so it survives the next.
           durable[at] = found
         }
       }
@@ -74,9 +74,9 @@ import Testing
     try body(kind.make())
   }
 
-  /// The size of the batches, and what lies between them, makes no difference to the state.
+  /// The state does not depend on the size of the batches or on the operations between them.
   @Test(arguments: 0..<6 as Range<UInt64>)
-  func batchesMakeNoDifference(_ seed: UInt64) throws {
+  func batchingDoesNotChangeTheState(_ seed: UInt64) throws {
     var random = SeededRandom(seed: seed)
     var clients = RandomClients(5, &random)
     var log = StateTestLog(GroupID(1), time: 100_000)
@@ -93,7 +93,7 @@ import Testing
     while applied < log.lastIndex {
       let through = min(log.lastIndex, applied + Int(1 + random.below(9)))
       let middle = min(through, applied + Int(random.below(4)))
-      // Two requests for one group in one call follow each other.
+      // Two requests for one group in one call are applied in order.
       let answers = try parts.apply([
         log.request(after: applied, through: middle), log.request(after: middle, through: through),
       ])
@@ -104,8 +104,8 @@ import Testing
     #expect(try parts.snapshot(log.group) == whole.snapshot(log.group))
   }
 
-  /// A failed write or flush is told, and is not retried as if it had worked.
-  @Test func aFailureOfTheStoreIsTold() throws {
+  /// A failed write or flush is reported, and a retry does not hide it.
+  @Test func aStoreFailureIsReported() throws {
     let machines = StateMachines(store: MemoryState())
     try machines.createGroup(GroupID(1))
     machines.store.fail(with: .io("disk gone"))
@@ -117,8 +117,8 @@ import Testing
     #expect(throws: StorageError.io("disk gone")) { try machines.flush() }
   }
 
-  /// A session that is only in the journal is found again, and a journal with a gap is damage.
-  @Test func theJournalIsReadWhole() throws {
+  /// A session that is only in the journal is recovered, and a journal with a gap is damage.
+  @Test func theJournalIsReadCompletely() throws {
     let group = GroupID(1)
     let key = StateKey(group, firstGeneration)
     let machines = StateMachines(store: MemoryState())
@@ -149,8 +149,8 @@ import Testing
     }
   }
 
-  /// Damage in a row is found when it is opened or read, and is never an answer.
-  @Test(.fullOnly) func damageIsFound() throws {
+  /// A damaged row causes an error when it is opened or read, and is never returned as a result.
+  @Test(.fullOnly) func damageIsDetected() throws {
     let group = GroupID(1)
     let key = StateKey(group, firstGeneration)
     let client = ClientID(createdMilliseconds: 5, random: 6)
@@ -164,7 +164,7 @@ import Testing
       var log = StateTestLog(group)
       let stamp = SessionStamp(client: client, sequence: 1, lowestUnacknowledged: 1)
       _ = try machines.apply(.dropKeyspaceRecords(KeyspaceID(3)), stamp, to: &log)
-      // As many batches as it takes until the session has a row of its own.
+      // Apply batches until the session has its own row.
       while try machines.store.get(key.session(client), tier: .all) == .absent {
         try #require(log.lastIndex < LogIndex(3_000))
         _ = try machines.apply(.dropKeyspaceRecords(KeyspaceID(3)), stamp, to: &log)

@@ -4,7 +4,7 @@ import KVState
 import TestSupport
 import Testing
 
-/// Which sessions a partition gives up, and whom it then admits
+/// The sessions that a partition evicts, and the clients that it admits afterwards
 /// (docs/internals/client-sessions.md).
 @Suite struct StateEvictionTests {
   private let group = GroupID(1)
@@ -28,10 +28,10 @@ import Testing
     return (machines, StateTestLog(group))
   }
 
-  /// Clients come, leave, retry, and use numbers twice, and their clocks are off, in a table that
-  /// has room for four; the node restarts, and gets its state by snapshot. Against dictionaries.
+  /// Compares a table of four sessions with a model. Clients with skewed clocks arrive, leave,
+  /// retry and reuse sequence numbers, while the node restarts and installs snapshots.
   @Test(arguments: StoreKind.allCases, Effort.sample(2, of: 0..<12 as Range<UInt64>))
-  func aSmallTableBehavesLikeTheDumbModel(_ kind: StoreKind, _ seed: UInt64) throws {
+  func aSmallTableMatchesTheModel(_ kind: StoreKind, _ seed: UInt64) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
       var random = SeededRandom(seed: seed)
       var clients = RandomClients(5, &random)
@@ -51,7 +51,7 @@ import Testing
         for _ in 0...random.below(6) {
           if random.chance(1, in: 3) { log.time += random.below(40) }
           model.time = log.time
-          // Some are created a little ahead of log time.
+          // Some clients are created slightly ahead of log time.
           clients.time = log.time - 10
           let command = clients.next(&random)
           let floor = model.floor
@@ -81,9 +81,9 @@ import Testing
     try body(kind.make())
   }
 
-  /// The floor stays at or below log time, and whoever takes the time that a refusal names is
-  /// admitted, however many sessions of the future there are.
-  @Test(.fullOnly) func whoTakesTheTimeOfARefusalIsAdmitted() throws {
+  /// The session floor stays at or below log time. A client that adopts the time in a refusal is
+  /// therefore admitted, however many sessions have future creation times.
+  @Test(.fullOnly) func aClientThatAdoptsTheTimeOfARefusalIsAdmitted() throws {
     var (machines, log) = try fresh(limit: 8)
     log.time = 5_000
     for round in 0..<500 as Range<UInt64> {
@@ -93,7 +93,7 @@ import Testing
       }
       let correct = client(log.time, round)
       var result = try machines.apply(put(), stamp(correct), to: &log)
-      // Log time goes on while the client hears of it.
+      // Log time advances while the refusal is in flight.
       log.time += 1
       if case .sessionExpired(let renewAt) = result {
         result = try machines.apply(put(), stamp(client(renewAt, round)), to: &log)
@@ -104,9 +104,9 @@ import Testing
     }
   }
 
-  /// An evicted client is refused with a time, for whatever command, and one that takes that time
-  /// is new.
-  @Test func anEvictedClientIsToldHowToGoOn() throws {
+  /// Every command of an evicted client is refused with a time. A client that adopts that time
+  /// starts a new session.
+  @Test func anEvictedClientReceivesARenewalTime() throws {
     var (machines, log) = try fresh(limit: 2)
     let evicted = client(900)
     for (number, one) in [evicted, client(901), client(902)].enumerated() {
@@ -121,15 +121,16 @@ import Testing
     #expect(again == .written(version: log.lastIndex))
   }
 
-  /// Who has left goes first, however lately it was there; what still arrives of it is refused.
-  @Test func whoHasLeftGoesFirst() throws {
+  /// An ended session is evicted first, however recently it was used. Its late commands are
+  /// refused.
+  @Test func endedSessionsAreEvictedFirst() throws {
     var (machines, log) = try fresh(limit: 3)
     let (idle, left, active) = (client(1), client(2), client(3))
     for one in [idle, left, active] { _ = try machines.apply(put(), stamp(one), to: &log) }
     let end = SessionStamp(client: left, sequence: 0, lowestUnacknowledged: 0)
     #expect(try machines.apply(.endSession, end, to: &log) == .done)
     #expect(try machines.apply(.endSession, end, to: &log) == .done)
-    // A retry that comes late, and a command that was never seen.
+    // Send a late retry, and a command that the partition has never seen.
     for sequence in [1, 2] as [UInt64] {
       #expect(try machines.apply(put(), stamp(left, sequence), to: &log) == .sequenceTooLow)
     }
@@ -144,7 +145,7 @@ import Testing
     #expect(try machines.apply(put(), stamp(left, 3), to: &log) == refused)
   }
 
-  /// The end of a session that the partition does not have leaves nothing, and keeps nobody out.
+  /// Ending an unknown session stores nothing and locks no client out.
   @Test func theEndOfAnUnknownSessionLeavesNothing() throws {
     var (machines, log) = try fresh(limit: 3)
     #expect(try machines.apply(.endSession, stamp(client(7)), to: &log) == .done)
@@ -153,7 +154,7 @@ import Testing
     #expect(result == .written(version: LogIndex(2)))
   }
 
-  /// A time beyond log time is not what the floor becomes.
+  /// The session floor never rises above log time.
   @Test func expiryNeverPassesLogTime() throws {
     var (machines, log) = try fresh(limit: 3)
     _ = try machines.apply(put(), stamp(client(1_500)), to: &log)

@@ -3,13 +3,13 @@ import KVCommand
 import KVState
 import Testing
 
-/// The bytes on disk. Where one of these changes, the data of earlier builds can't be read: that
-/// takes a new version byte and a reader for both.
+/// The bytes on disk. Changing any of them makes the data of earlier builds unreadable, so it
+/// requires a new version byte and a reader for both versions.
 @Suite struct StateFormatTests {
   private let key = StateKey(GroupID(0x0102), Generation(3))
   private let prefix = "63" + "00000102" + "00000003"
 
-  @Test func keys() {
+  @Test func keysHaveTheDocumentedBytes() {
     let client = ClientID(createdMilliseconds: 0x11, random: 0x22)
     #expect(Bytes(key.prefix).hexadecimal == prefix)
     #expect(key.progress(slot: 9).hexadecimal == prefix + "010109")
@@ -48,7 +48,7 @@ import Testing
     #expect(key.record(KeyspaceID(8), Bytes([0])) >= key.records(of: KeyspaceID(7)).to)
   }
 
-  @Test func aRecord() throws {
+  @Test func aRecordHasTheDocumentedBytes() throws {
     var writer = ByteWriter()
     RecordFormat.appendHeader(version: LogIndex(0x0A0B), expiryMilliseconds: 0, to: &writer)
     writer.append(raw: Bytes("val"))
@@ -59,8 +59,8 @@ import Testing
     #expect(throws: WireError.self) { try RecordFormat.decode(stored[0..<16]) }
   }
 
-  /// What apply writes is what the formats say: read from the store itself.
-  @Test func rowsAsApplyWritesThem() throws {
+  /// Reads the applied rows directly from the store.
+  @Test func applyWritesTheDocumentedRows() throws {
     let group = GroupID(0x0102)
     let machines = StateMachines(store: MemoryState())
     _ = try machines.create(
@@ -81,7 +81,7 @@ import Testing
     let digest = Bytes(shifts.map { UInt8(truncatingIfNeeded: result.digest >> $0) })
     #expect(
       rows.map { $0.key.hexadecimal + " " + $0.value.hexadecimal } == [
-        // As it was created, then the batch with its part of the journal.
+        // The row from the group's creation, then the row of the batch with its journal slot.
         prefix + "010100 " + "02" + zero + zero + zero + zero + zero + zero + "00000000",
         prefix + "010101 " + "02" + "0000000000000003" + "0000000000000002"
           + "0000000000000077" + digest.hexadecimal + "0000000000000010" + zero + "00000001"
@@ -97,7 +97,7 @@ import Testing
   }
 
   /// A session's own row is written when the journal is full.
-  @Test func aSessionRow() throws {
+  @Test func aSessionRowHasTheDocumentedBytes() throws {
     let group = GroupID(0x0102)
     let machines = StateMachines(store: MemoryState())
     _ = try machines.create(
@@ -121,8 +121,8 @@ import Testing
         + "f36b4a1a44f78be2" + "0b")
   }
 
-  /// One image, whole: a head, a session, a record.
-  @Test func aSnapshot() throws {
+  /// A complete snapshot with a head, a session and a record.
+  @Test func aSnapshotHasTheDocumentedBytes() throws {
     let group = GroupID(0x0102)
     let machines = StateMachines(store: MemoryState())
     try machines.createGroup(group)
@@ -150,17 +150,18 @@ import Testing
       ])
   }
 
-  /// What the map of `formed(members: 1)` says: node 1, not met, and the sets of two groups.
+  /// The part of `formed(members: 1)` with node 1, which has not been contacted yet, and the
+  /// replica sets of two groups.
   private static let memberAndSets =
     "00000001" + "00000001" + "0000000000000000" + "0000" + "0000"
     + "00000000" + "00" + "00" + "00000002" + setOfNode1 + setOfNode1
-    // Replication, the last move.
+    // The replication factor and the last move.
     + "03" + "00000000"
   private static let setOfNode1 =
     "0000000000000001" + "00000001" + "0000000000000001" + "00000000" + "00"
 
-  /// Rows that only some groups have: a joint configuration and the map.
-  @Test func rowsOfTheMetaGroup() throws {
+  /// Only some groups have rows for a joint configuration and for the map.
+  @Test func metaGroupRowsHaveTheDocumentedBytes() throws {
     let machines = StateMachines(store: MemoryState())
     try machines.createGroup(.meta, meta: .empty)
     var log = StateTestLog(.meta)
@@ -186,11 +187,11 @@ import Testing
     #expect(try view.get(key.meta(.droppedKeyspaces)) == nil)
   }
 
-  /// The end of a map in which neither is set.
+  /// The end of a map that has neither a move policy nor preferred leaders.
   private static let policyAndLeaders = String(repeating: "00", count: 19)
 
-  /// An image of the meta group in two chunks, and the cursor between them.
-  @Test func aSnapshotInChunks() throws {
+  /// A snapshot of the meta group in two chunks, and the cursor between them.
+  @Test func aChunkedSnapshotHasTheDocumentedBytes() throws {
     let machines = StateMachines(store: MemoryState())
     try machines.createGroup(.meta, meta: formed(members: 1))
     var log = StateTestLog(.meta)

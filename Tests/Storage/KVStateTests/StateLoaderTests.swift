@@ -5,7 +5,7 @@ import KVRocks
 import KVState
 import Testing
 
-/// Rows that come into a store as a sorted file, and the space of those that leave it.
+/// Ingesting rows as a sorted file, and reclaiming the space of removed rows.
 @Suite struct StateLoaderTests {
   @Test(arguments: StoreKind.allCases)
   func rowsAppearWhenTheyAreIngestedAndOutliveAnEarlierDelete(_ kind: StoreKind) throws {
@@ -29,11 +29,11 @@ import Testing
     try body(kind.make())
   }
 
-  /// Nodes with 3 GiB of state stopped at a read: the record seemed to be there, with no bytes.
-  @Test func aReadInMemoryOfAFileThatIsNotOpenIsIncomplete() throws {
+  /// RocksDB returns an empty value for such a read, which must not be mistaken for the record.
+  @Test func aMemoryOnlyReadOfAnUnopenedFileIsIncomplete() throws {
     var random = SeededRandom(seed: 1)
     let fixture = try RocksFixture()
-    // More files than RocksDB opens at its start.
+    // More files than RocksDB opens at startup.
     let keys = (0..<24).map { Bytes("k\($0)") }
     for key in keys {
       let loader = fixture.store.makeLoader()
@@ -47,7 +47,7 @@ import Testing
     }
   }
 
-  @Test func aCrashLeavesNoFileOfALoader() throws {
+  @Test func aCrashLeavesNoLoaderFile() throws {
     func files(_ fixture: RocksFixture) throws -> Int {
       try FileManager.default.contentsOfDirectory(atPath: fixture.directory.path).count {
         $0.hasPrefix("loading")
@@ -79,7 +79,7 @@ import Testing
     try machines.install(image, group, Generation(2))
     #expect(try machines.snapshot(group) == image)
     try machines.remove(group)
-    // Its node stopped where a replica was removed while its installation was being flushed.
+    // A replica may be removed while its installation is being flushed. That is not an error.
     #expect(try machines.prepareActivation(group, generation: Generation(2)) == nil)
     #expect(machines.approximateBytes(of: partition) > 0)
     for range in StateKey.ranges(of: partition) {

@@ -4,8 +4,8 @@ import KVState
 import TestSupport
 import Testing
 
-/// Applying without waiting for files: what has to wait, what goes on, and that it comes to the
-/// same.
+/// Applying entries without blocking on files. A group that needs a file is parked, other groups
+/// continue, and the results are unchanged.
 @Suite struct StateLookupTests {
   private let group = GroupID(1)
   private let other = GroupID(2)
@@ -18,7 +18,7 @@ import Testing
     .mutate(keyspace: .default, key: key, .delete())
   }
 
-  @Test func aGroupWaitsForItsRecordsAndOthersGoOn() throws {
+  @Test func aGroupWaitsForItsRecordsWhileOthersContinue() throws {
     let store = MemoryState()
     let machines = StateMachines(store: store)
     try machines.createGroup(group)
@@ -48,10 +48,10 @@ import Testing
     #expect(rest.results.map(\.index) == [LogIndex(4)] && rest.results[0].isComplete)
   }
 
-  /// Whatever is in memory or not, and however much is looked up at one time, results, digest and
-  /// state are those of applying everything at once.
+  /// Results, digest and state equal those of applying everything at once, whichever records are in
+  /// memory and however many are looked up at a time.
   @Test(arguments: Effort.sample(2, of: 1...20 as ClosedRange<UInt64>))
-  func itComesToTheSame(_ seed: UInt64) throws {
+  func parkingDoesNotChangeTheResults(_ seed: UInt64) throws {
     var random = SeededRandom(seed: seed)
     let store = MemoryState()
     let limits = ReplicaLimits { if seed % 4 == 0 { $0.batchBytes = 50 } }
@@ -66,7 +66,7 @@ import Testing
       for number in 0..<1 + random.below(200) {
         let key = Bytes("k\(random.below(100))")
         let client = ClientID(createdMilliseconds: 5, random: random.below(4))
-        // A sequence may come twice: a retry.
+        // A retry repeats a sequence number.
         let stamp = SessionStamp(
           client: client, sequence: round * 1000 + number - min(number, random.below(2)),
           lowestUnacknowledged: round * 1000)
@@ -106,8 +106,8 @@ import Testing
     }
   }
 
-  /// Nothing that is called where no file may be waited for reads one.
-  @Test func whatWaitsForNoFileDecidesWithoutOne() throws {
+  /// Calls that run on the event loop never read a file.
+  @Test func nonBlockingCallsReadNoFile() throws {
     let store = MemoryState()
     let machines = StateMachines(store: store)
     try machines.createGroup(group)

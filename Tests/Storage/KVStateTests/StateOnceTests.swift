@@ -3,7 +3,7 @@ import KVCommand
 import KVState
 import Testing
 
-/// docs/internals/client-sessions.md.
+/// Retry deduplication, as described in docs/internals/client-sessions.md.
 @Suite struct StateOnceTests {
   private struct Sent {
     var stamp: SessionStamp
@@ -32,7 +32,7 @@ import Testing
     .added(value: value, version: LogIndex(version))
   }
 
-  /// scylladb#4265: a counter's retry must not count twice.
+  /// A retried increment must not count twice (scylladb#4265).
   @Test func aRetriedIncrementCountsOnce() throws {
     var (machines, log) = try fresh()
     #expect(try machines.apply(increment, stamp(1), to: &log) == added(1, 1))
@@ -42,7 +42,7 @@ import Testing
     #expect(try machines.get(group, "n")?.value == "2")
   }
 
-  /// The same of an append, in batches of its own and within one.
+  /// A retried append takes effect once, in separate batches and within one batch.
   @Test func aRetriedAppendAppendsOnce() throws {
     var (machines, log) = try fresh()
     func append(_ suffix: Bytes) -> CommandBody {
@@ -60,7 +60,7 @@ import Testing
     #expect(
       results == [second, second, first, .appended(length: 6, version: LogIndex(6))])
     #expect(try machines.get(group, "j")?.value == "a,b,c,")
-    // A refusal stays one, though there would be room by now.
+    // A retry of a refused append is refused too, although the value would now fit.
     let long = Bytes([UInt8](repeating: 1, count: Limits.valueBytes - 5))
     let refused = CommandResult.valueTooLong(current: 6)
     #expect(try machines.apply(append(long), stamp(4), to: &log) == refused)
@@ -70,15 +70,15 @@ import Testing
     #expect(try machines.get(group, "j") == nil)
   }
 
-  @Test func twoTriesInOneBatchCountOnce() throws {
+  @Test func twoAttemptsInOneBatchCountOnce() throws {
     var (machines, log) = try fresh()
     for sequence in [1, 1, 2, 1, 2] as [UInt64] { log.append(increment, stamp(sequence)) }
     let results = try machines.apply([log.request(after: .zero)])[0].results
     #expect(results == [added(1, 1), added(1, 1), added(2, 3), added(1, 1), added(2, 3)])
   }
 
-  /// A refusal is a result too: a retry is answered as the first try was.
-  @Test func aRetryOfWhatDidNotHappenDoesNotHappenEither() throws {
+  /// A refusal is cached like any other result, so a retry gets the result of the first attempt.
+  @Test func aRetryOfARefusedCommandIsRefusedToo() throws {
     var (machines, log) = try fresh()
     let ifPresent = CommandBody.mutate(
       keyspace: .default, key: "k", .put(value: "1", condition: .ifPresent))
@@ -91,8 +91,8 @@ import Testing
     #expect(try machines.get(group, "k")?.value == "2")
   }
 
-  /// Sequences come out of order where one request overtakes another: each is new once.
-  @Test func sequencesMayComeOutOfOrder() throws {
+  /// Sequence numbers arrive out of order if one request overtakes another. Each executes once.
+  @Test func sequenceNumbersMayArriveOutOfOrder() throws {
     var (machines, log) = try fresh()
     #expect(try machines.apply(increment, stamp(5), to: &log) == added(1, 1))
     #expect(try machines.apply(increment, stamp(3), to: &log) == added(2, 2))
@@ -100,19 +100,19 @@ import Testing
     #expect(try machines.apply(increment, stamp(3), to: &log) == added(2, 2))
   }
 
-  @Test func belowTheWatermarkNothingHappens() throws {
+  @Test func commandsBelowTheWatermarkHaveNoEffect() throws {
     var (machines, log) = try fresh()
     #expect(try machines.apply(increment, stamp(1), to: &log) == added(1, 1))
     #expect(try machines.apply(increment, stamp(5, low: 4), to: &log) == added(2, 2))
     for sequence in 1...3 as ClosedRange<UInt64> {
       #expect(try machines.apply(increment, stamp(sequence), to: &log) == .sequenceTooLow)
     }
-    // The watermark never goes back.
+    // The watermark never decreases.
     #expect(try machines.apply(increment, stamp(4, low: 1), to: &log) == added(3, 6))
     #expect(try machines.apply(increment, stamp(7, low: 8), to: &log) == .sequenceTooLow)
     #expect(try machines.apply(increment, stamp(5, low: 1), to: &log) == .sequenceTooLow)
     #expect(try machines.get(group, "n")?.value == "3")
-    // Of an unknown client too, and it leaves no session.
+    // The same holds for an unknown client, and no session is created for it.
     let other = ClientID(createdMilliseconds: 600, random: 2)
     #expect(
       try machines.apply(increment, stamp(1, low: 2, of: other), to: &log) == .sequenceTooLow)
@@ -133,8 +133,8 @@ import Testing
         == added(Int64(limit) + 1, index))
   }
 
-  /// Evicting the oldest raises the floor to it: it is told that its session is gone, and does not
-  /// count a second time.
+  /// Evicting the oldest session raises the floor to its creation time. That client's retry is then
+  /// refused as expired, and does not count a second time.
   @Test func anEvictedClientIsExpiredAndNotNew() throws {
     var (machines, log) = try fresh()
     log.time = 10_000
@@ -145,7 +145,7 @@ import Testing
     #expect(machines.status(of: group)?.sessionCount == Int(count))
     #expect(machines.status(of: group)?.sessionFloorMilliseconds == 0)
 
-    // One more, created between them, is new; the oldest goes.
+    // Another client, created between the others, is admitted and evicts the oldest session.
     let late = ClientID(createdMilliseconds: 1_001, random: 99)
     let index = log.lastIndex.next.rawValue
     #expect(
@@ -159,14 +159,14 @@ import Testing
     #expect(try machines.apply(increment, stamp(1, of: id(1)), to: &log) == added(2, 2))
     #expect(try machines.get(group, "n")?.value == Bytes("\(count + 1)"))
 
-    // The rows say the same after a restart.
+    // The stored rows give the same result after a restart.
     let again = StateMachines(store: machines.store)
     #expect(try again.open(group, generation: firstGeneration) == machines.status(of: group))
     #expect(try again.snapshot(group) == machines.snapshot(group))
   }
 
-  /// As many clients as there is room for come and go: one that is at work is not evicted.
-  @Test func aClientAtWorkIsNotEvictedByThoseThatComeAndGo() throws {
+  /// An active client keeps its session while a full table's worth of other clients come and go.
+  @Test func anActiveClientIsNotEvictedByShortLivedClients() throws {
     var (machines, log) = try fresh()
     var done: Int64 = 0
     for i in 0..<UInt64(ReplicaLimits().sessionsPerGroup + 200) {
@@ -185,8 +185,8 @@ import Testing
         == added(done + 1, index))
   }
 
-  /// The number of one command on another: it is not answered with what the first one did.
-  @Test func aSequenceOfAnotherCommandIsRefused() throws {
+  /// A command that reuses another command's sequence number must not get that command's result.
+  @Test func aReusedSequenceNumberIsRefused() throws {
     var (machines, log) = try fresh()
     func put(_ key: Bytes, _ value: Bytes) -> CommandBody {
       .mutate(keyspace: .default, key: key, .put(value: value))
@@ -195,13 +195,13 @@ import Testing
     #expect(first == .written(version: LogIndex(1)))
     for other in [put("b", "1"), put("a", "2"), increment] {
       let second = try machines.apply(other, stamp(1), to: &log)
-      #expect(second != first, "\(other) was answered with what another command did")
+      #expect(second != first, "\(other) got the result of another command")
       #expect(second == .sequenceReused)
     }
     #expect(try machines.apply(put("a", "1"), stamp(1), to: &log) == first)
   }
 
-  @Test func expiryForgetsThroughATimeAndKeepsTheRest() throws {
+  @Test func expiryRemovesSessionsThroughATimeAndKeepsTheRest() throws {
     var (machines, log) = try fresh()
     let old = ClientID(createdMilliseconds: 10, random: 1)
     let young = ClientID(createdMilliseconds: 11, random: 1)
@@ -210,7 +210,7 @@ import Testing
     log.append(increment, stamp(1, of: old))
     log.append(increment, stamp(1, of: young))
     log.append(increment, stamp(1, of: ClientID(createdMilliseconds: 9, random: 4)))
-    // Going back changes nothing.
+    // An earlier time changes nothing.
     log.append(.expireSessions(createdThroughMilliseconds: 3))
     log.append(increment, stamp(1, of: ClientID(createdMilliseconds: 9, random: 5)))
     let results = try machines.apply([log.request(after: .zero)])[0].results
@@ -224,7 +224,7 @@ import Testing
     #expect(try again.open(group, generation: firstGeneration)?.sessionCount == 1)
   }
 
-  /// A client may expire its own session: nothing of it must come back with the batch's end.
+  /// A client may expire its own session. The end of the batch must not write that session back.
   @Test func aSessionThatExpiresItselfStaysGone() throws {
     var (machines, log) = try fresh()
     log.append(increment, stamp(1))
@@ -236,8 +236,8 @@ import Testing
     #expect(try again.open(group, generation: firstGeneration)?.sessionCount == 0)
   }
 
-  /// Over many clients, retries, duplicates, restarts and installations: the counter is the number
-  /// of increments that were answered as done.
+  /// The counter equals the number of acknowledged increments, despite many clients, retries,
+  /// duplicates, restarts and snapshot installations.
   @Test(arguments: StoreKind.allCases, 0..<6 as Range<UInt64>)
   func theCounterIsTheNumberOfIncrements(_ kind: StoreKind, _ seed: UInt64) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {

@@ -10,7 +10,8 @@ import Testing
   private let increment = CommandBody.mutate(
     keyspace: .default, key: "n", .add(delta: 1, minimum: 0, maximum: .max))
 
-  /// Machines whose group has records, sessions, a dropped keyspace and a configuration.
+  /// Returns state machines whose group has records, sessions, a dropped keyspace and a
+  /// configuration.
   private func filled<S: StateStore>(_ store: S, seed: UInt64 = 1) throws -> (
     StateMachines<S>, StateTestLog
   ) {
@@ -32,10 +33,10 @@ import Testing
     return (machines, log)
   }
 
-  /// The image of one store installed into the other kind: the same status, and the same bytes when
-  /// it is read again.
+  /// Installs a snapshot of one kind of store into the other kind. The status must be equal, and so
+  /// must the bytes of a new snapshot.
   @Test(arguments: StoreKind.allCases, [200, 3_000, 1 << 20])
-  func anInstalledSnapshotIsEqual(_ kind: StoreKind, _ maxBytes: Int) throws {
+  func anInstalledSnapshotEqualsItsSource(_ kind: StoreKind, _ maxBytes: Int) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
       let (source, log) = try filled(MemoryState())
       let image = try source.snapshot(group, maxBytes: maxBytes)
@@ -48,7 +49,7 @@ import Testing
       #expect(target.status(of: group) == expected)
       #expect(try target.snapshot(group, maxBytes: maxBytes) == image)
       #expect(maxBytes == 1 << 20 ? image.count == 1 : image.count > 1)
-      // Both go on alike.
+      // Both replicas apply further entries identically.
       var longer = log
       var random = SeededRandom(seed: 5)
       var clients = RandomClients(3, &random)
@@ -107,9 +108,10 @@ import Testing
     }
   }
 
-  /// The image does not see what is applied while it is read, and any chunk may be read again.
+  /// A snapshot excludes entries that are applied while it is read, and any chunk can be read
+  /// again.
   @Test(arguments: StoreKind.allCases)
-  func anImageStandsStillAndIsResumable(_ kind: StoreKind) throws {
+  func aSnapshotIsImmutableAndResumable(_ kind: StoreKind) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
       var (machines, log) = try filled(fixture.store)
       let expected = try machines.snapshot(group, maxBytes: 700)
@@ -132,8 +134,8 @@ import Testing
     try body(kind.make())
   }
 
-  /// A record larger than a chunk makes a chunk of its own.
-  @Test func aLargeRecordTravelsAlone() throws {
+  /// A record that exceeds the chunk size gets its own chunk.
+  @Test func aLargeRecordGetsItsOwnChunk() throws {
     let machines = StateMachines(store: MemoryState())
     try machines.createGroup(group)
     var log = StateTestLog(group)
@@ -149,13 +151,13 @@ import Testing
     #expect(try target.get(group, "b")?.value == value)
   }
 
-  /// A snapshot that leaves the sessions out makes a retry take effect twice.
+  /// Without the sessions in the snapshot, a retry would take effect twice.
   @Test func aSnapshotCarriesTheSessions() throws {
     #expect(try retryCountsOnceAfterInstall())
   }
 
-  /// etcd#18055: chunks that are stale, mixed, missing, repeated or damaged change nothing.
-  @Test func onlyTheNextChunkOfOneImageIsTaken() throws {
+  /// Stale, mixed, missing, repeated and damaged chunks change nothing (etcd#18055).
+  @Test func onlyTheNextChunkOfTheSameSnapshotIsAccepted() throws {
     let (source, log) = try filled(MemoryState())
     let image = try source.snapshot(group, maxBytes: 900)
     let otherSizes = try source.snapshot(group, maxBytes: 2_500)
@@ -207,7 +209,7 @@ import Testing
   }
 
   @Test(arguments: 0..<4 as Range<UInt64>)
-  func garbageIsNoChunk(_ seed: UInt64) throws {
+  func garbageIsRejectedAsAChunk(_ seed: UInt64) throws {
     var random = SeededRandom(seed: seed)
     let (source, _) = try filled(MemoryState())
     let image = try source.snapshot(group, maxBytes: 900)
@@ -222,7 +224,7 @@ import Testing
           bytes[Int(random.below(UInt64(bytes.count)))] ^= UInt8(1 + random.below(255))
         }
         if random.chance(1, in: 2), bytes.count > 42 {
-          // With a checksum that fits, what is inside is looked at.
+          // With a matching checksum, the contents themselves must be validated.
           let seed = Bytes(bytes).load(UInt64.self, at: 26)
           let sum = unsafe bytes.withUnsafeBytes {
             unsafe XXH3.hash(UnsafeRawBufferPointer(rebasing: $0[..<(bytes.count - 8)]), seed: seed)
@@ -237,9 +239,10 @@ import Testing
     }
   }
 
-  /// An unfinished installation leaves the present generation as it was; another begins anew.
+  /// An unfinished installation leaves the current generation unchanged, and the next installation
+  /// starts from the beginning.
   @Test(arguments: StoreKind.allCases)
-  func anInstallationThatIsCutOffLeavesNothing(_ kind: StoreKind) throws {
+  func anInterruptedInstallationLeavesNothing(_ kind: StoreKind) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
       let (source, _) = try filled(MemoryState())
       let image = try source.snapshot(group, maxBytes: 900)
@@ -268,9 +271,9 @@ import Testing
     try body(kind.make())
   }
 
-  /// Whole or not, and whatever else the group answers from.
+  /// Abandoning a partial or complete installation leaves the active generation unchanged.
   @Test(arguments: StoreKind.allCases, [false, true])
-  func anInstallationThatIsGivenUpLeavesNothing(_ kind: StoreKind, isWhole: Bool) throws {
+  func anAbandonedInstallationLeavesNothing(_ kind: StoreKind, isWhole: Bool) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
       let (source, _) = try filled(MemoryState())
       let image = try source.snapshot(group, maxBytes: 900)
@@ -288,17 +291,17 @@ import Testing
       #expect(try fixture.store.makeView().all() != before)
       try machines.abandonInstall(group, generation: generation)
       #expect(try fixture.store.makeView().all() == before)
-      // What it answers from is no installation any more.
+      // The active generation is not an installation, so it cannot be abandoned.
       try machines.abandonInstall(group, generation: firstGeneration)
       #expect(try machines.get(group, "n")?.value == "1")
     }
     try body(kind.make())
   }
 
-  /// A crash after the end of an installation and before the log's switch: both generations are
-  /// there, and the one that the log names is opened.
+  /// The node crashes after an installation has finished and before the log switches to it. Both
+  /// generations exist, and the node opens the one that the log names.
   @Test(arguments: StoreKind.allCases, [1, 2] as [UInt32])
-  func afterACrashTheLogSaysWhichGeneration(_ kind: StoreKind, _ chosen: UInt32) throws {
+  func afterACrashTheLogSelectsTheGeneration(_ kind: StoreKind, _ chosen: UInt32) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
       var random = SeededRandom(seed: 1)
       let (source, _) = try filled(MemoryState())

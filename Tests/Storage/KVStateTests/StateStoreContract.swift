@@ -5,7 +5,7 @@ import KVState
 import TestSupport
 import Testing
 
-/// What every state store does: the real one and its twin.
+/// The contract that both the real and the in-memory state store must satisfy.
 @Suite struct StateStoreContract {
   @Test(arguments: StoreKind.allCases)
   func aPutIsReadBackAndADeleteRemovesIt(_ kind: StoreKind) throws {
@@ -35,7 +35,7 @@ import Testing
   }
 
   @Test(arguments: StoreKind.allCases)
-  func theOrderOfABatchHolds(_ kind: StoreKind) throws {
+  func aBatchIsAppliedInOrder(_ kind: StoreKind) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
       var batch = F.Store.Batch()
       #expect(batch.isEmpty)
@@ -56,7 +56,7 @@ import Testing
   }
 
   @Test(arguments: StoreKind.allCases)
-  func aRangeIsHalfOpenAndScansGoBothWays(_ kind: StoreKind) throws {
+  func aRangeIsHalfOpenAndCanBeScannedInBothDirections(_ kind: StoreKind) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
       let store = fixture.store
       let keys: [Bytes] = [
@@ -112,7 +112,7 @@ import Testing
   }
 
   @Test(arguments: StoreKind.allCases)
-  func whatWasFlushedIsPersistedAndSurvivesACrash(_ kind: StoreKind) throws {
+  func flushedWritesSurviveACrash(_ kind: StoreKind) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
       var random = SeededRandom(seed: 3)
       let store = fixture.store
@@ -131,8 +131,8 @@ import Testing
     try body(kind.make())
   }
 
-  /// Each batch writes two keys; after a crash there is a number up to which all batches are whole
-  /// and after which none is.
+  /// Each batch writes two keys. After a crash, all batches up to some point are complete, and all
+  /// later ones are absent.
   @Test(arguments: StoreKind.allCases, 0..<6 as Range<UInt64>)
   func aCrashLeavesAPrefixOfTheBatches(_ kind: StoreKind, _ seed: UInt64) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
@@ -162,9 +162,9 @@ import Testing
     try body(kind.make())
   }
 
-  /// Puts, deletes, range deletes, flushes, crashes, views and scans against an array.
+  /// Compares puts, deletes, range deletes, flushes, crashes, views and scans with an array.
   @Test(arguments: StoreKind.allCases, Effort.sample(2, of: 0..<8 as Range<UInt64>))
-  func itBehavesLikeADictionary(_ kind: StoreKind, _ seed: UInt64) throws {
+  func theStoreBehavesLikeADictionary(_ kind: StoreKind, _ seed: UInt64) throws {
     func body<F: StoreFixture>(_ start: F) throws {
       var random = SeededRandom(seed: seed)
       var fixture = start
@@ -223,8 +223,8 @@ import Testing
     try body(kind.make())
   }
 
-  /// After a reopening nothing is in the cache: a read of what is in memory says so and waits for
-  /// no file.
+  /// The cache is empty after reopening. A memory-only read reports that, and does not wait for a
+  /// file.
   @Test func aMemoryReadOfAColdBlockIsIncomplete() throws {
     var random = SeededRandom(seed: 1)
     let fixture = try RocksFixture()
@@ -241,7 +241,7 @@ import Testing
     #expect(try twin.get("cold", tier: .all) == .value("value"))
   }
 
-  @Test func aStoreThatCannotBeOpenedSaysWhy() throws {
+  @Test func aStoreThatCannotBeOpenedReportsTheCause() throws {
     let fixture = try RocksFixture()
     try fixture.store.put("a", "1")
     #expect {
@@ -252,13 +252,13 @@ import Testing
     }
   }
 
-  /// RocksDB delays writes, on the thread that writes, when the last but one memory table is full:
-  /// the node is to refuse proposals well before.
-  @Test func thereIsPressureWhenHalfOfTheMemoryTablesWait() throws {
+  /// RocksDB stalls the writing thread when the second-to-last memtable is full. The node must
+  /// refuse proposals well before that.
+  @Test func pressureIsReportedWhenHalfOfTheMemtablesAwaitAFlush() throws {
     var options = RocksOptions()
     options.memtableBytes = 64 << 10
     options.maximumMemtables = 12
-    // Nothing is written to a file before there are so many.
+    // No flush starts before this many memtables are full.
     options.mergedMemtables = 11
     let temporary = try TemporaryDirectory()
     let store = try RocksStore(path: temporary.path, options: options)
@@ -272,14 +272,14 @@ import Testing
       waiting = store.property("rocksdb.num-immutable-mem-table")
     }
     #expect(waiting == 6)
-    // It looks every few milliseconds.
+    // The store samples its pressure every few milliseconds.
     usleep(50_000)
     #expect(store.property("rocksdb.num-immutable-mem-table") == 6)
     #expect(store.isUnderPressure)
   }
 
   @Test(arguments: StoreKind.allCases)
-  func sizesAreEstimatedAndThereIsNoPressureAtRest(_ kind: StoreKind) throws {
+  func sizesAreEstimatedAndAnIdleStoreHasNoPressure(_ kind: StoreKind) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
       let value = Bytes((0..<1000).map { UInt8(truncatingIfNeeded: $0 &* 7919 >> 3) })
       for i in 0..<200 { try fixture.store.put(Bytes("k\(i)"), value) }

@@ -6,15 +6,15 @@ import KVState
 import Synchronization
 import Testing
 
-/// One thread applies, flushes come from a second, and a third reads.
+/// One thread applies, a second flushes, and a third reads.
 @Suite struct StateThreadTests {
   private static let group = GroupID(1)
 
-  /// A value is written to two keys at a time and only ever grows. While batches are applied and
-  /// generations switch, a reader never sees it absent, smaller than before, or different in the
-  /// two; and what a flush answers is never more than was applied.
+  /// Each batch writes a growing value to two keys, while the generation switches repeatedly. A
+  /// reader must never see the value absent, lower than before, or different in the two keys. A
+  /// flush must never report more than was applied.
   @Test(arguments: StoreKind.allCases)
-  func readersSeeWholeBatchesOverSwitchesOfGeneration(_ kind: StoreKind) throws {
+  func readersSeeCompleteBatchesAcrossGenerationSwitches(_ kind: StoreKind) throws {
     switch kind {
     case .memory: try run(MemoryFixture())
     case .rocks: try run(RocksFixture())
@@ -106,7 +106,7 @@ private final class Flag: Sendable {
   var isRaised: Bool { raised.load(ordering: .acquiring) }
 }
 
-/// Runs each on a thread of its own and waits for all; -1 where one threw.
+/// Runs each body on its own thread and waits for all. The result of a body that throws is -1.
 func onThreads(_ bodies: [@Sendable () throws -> Int]) -> [Int] {
   let counts = Results(bodies.count)
   let group = DispatchGroup()

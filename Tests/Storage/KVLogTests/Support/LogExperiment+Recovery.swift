@@ -1,7 +1,7 @@
 import KVBase
 import KVLog
 
-/// Restarts and losses of power: what is found afterwards must be one of the possible states.
+/// Restarts and power failures. The recovered log must be in one of the possible states.
 extension LogExperiment {
   mutating func restart() throws -> String? {
     recycled += log.statistics.segmentsRecycled
@@ -28,7 +28,7 @@ extension LogExperiment {
     return adoptRecovered()
   }
 
-  /// The power fails in the midst of an append or a sync: before, within or after one of its steps.
+  /// Fails the power before, during or after one of the steps of an append or a sync.
   mutating func losePowerWhileWriting() throws -> String? {
     guard case .memory(let memory) = log.store else { return nil }
     memory.inject(.powerCut(afterOperations: Int(random.below(14))))
@@ -44,12 +44,12 @@ extension LogExperiment {
     }
   }
 
-  /// The log must be in one of the possible states, whole.
+  /// The log must match one of the possible states exactly.
   private mutating func adoptRecovered() -> String? {
     var difference = "nothing was possible"
     for candidate in possible.reversed() {
       guard let found = compare(candidate) else {
-        // Lives go on rising, so that no later one is taken for one that the crash undid.
+        // Life numbers keep rising, so a later life is never mistaken for one that the crash undid.
         let lives = max(model.lives, candidate.lives)
         model = candidate
         model.lives = lives
@@ -112,7 +112,8 @@ extension LogExperiment {
     return nil
   }
 
-  /// Fills in where the records of a failed append are, if they survived, and compares the others.
+  /// Adopts the positions of the surviving records of a failed append, and compares all other
+  /// positions.
   private mutating func adoptPositions() -> String? {
     for (group, state) in model.groups {
       for i in state.entries.indices {

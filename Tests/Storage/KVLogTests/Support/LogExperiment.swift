@@ -1,23 +1,23 @@
 import KVBase
 import KVLog
 
-/// Runs random records, syncs, compactions, reads, restarts and losses of power over a log and its
-/// model, and tells the first difference.
+/// Runs random appends, syncs, compactions, reads, restarts and power failures on a log and its
+/// model, and reports the first difference.
 struct LogExperiment {
   var random: SeededRandom
   var log: TestLog
   var model = LogModel()
-  /// The states that a loss of power may leave: the durable one, then one after each later batch.
+  /// The states that a power failure may leave: the durable one, and one for each later batch.
   var possible: [LogModel] = [LogModel()]
-  /// What was compacted, by the group's life.
+  /// The compacted index of each life of a group.
   var compacted: [Int: UInt64] = [:]
-  /// What `compact` was told since the log was opened: from there on reads must answer.
+  /// The indexes passed to `compact` since the log was opened. Reads after them must succeed.
   var readable: [Int: UInt64] = [:]
-  /// What was released, by partition.
+  /// The released position of each partition.
   var released: [PartitionID: LogPosition] = [:]
-  /// Where a replay may begin: what `release` was told since the log was opened.
+  /// The positions passed to `release` since the log was opened. A replay may start at them.
   var replayable: [PartitionID: LogPosition] = [:]
-  /// A fault that every disk has, after each loss of power too.
+  /// A fault to inject into every disk, including those that result from a power failure.
   var fault: MemoryLogFault?
   var crashes = 0
   var powerCuts = 0
@@ -56,7 +56,7 @@ struct LogExperiment {
     if let fault, case .memory(let memory) = log.store { memory.inject(fault) }
   }
 
-  /// Without anything that goes wrong.
+  /// Writes batches without injecting failures.
   mutating func write(batches: Int) throws -> String? {
     for _ in 0..<batches {
       guard try append() == nil, try sync() == nil, try compact() == nil, try release() == nil
@@ -75,7 +75,7 @@ struct LogExperiment {
     }
     let sequence = log.extent.sequence
     let end = log.log.end
-    // Whether it succeeds or not, it may be there afterwards.
+    // The batch may survive even if the append fails.
     possible.append(model)
     let span = try log.log.append(records)
     guard span.start > end, span.end == log.log.end else { return "\(span) after \(end)" }
@@ -86,7 +86,7 @@ struct LogExperiment {
       position = position + LogRecordCodec.encodedSize(record)
     }
     possible[possible.count - 1] = model
-    // Beginning a segment makes durable what came before.
+    // Starting a new segment makes all earlier batches durable.
     if log.extent.sequence != sequence { possible.removeFirst(possible.count - 2) }
     return nil
   }
@@ -173,7 +173,7 @@ struct LogExperiment {
     return compareRetention(of: group)
   }
 
-  /// Nothing that was written so far is needed, as after a flush of all state.
+  /// Releases everything written so far, as a node does after it has flushed all state.
   private mutating func releaseAll() throws -> String? {
     for group in model.groups.keys.sorted() {
       let last = model.groups[group]?.lastIndex ?? 0
@@ -218,7 +218,7 @@ struct LogExperiment {
       "\(partition) holds back \(String(describing: found)), not from \(String(describing: first))"
   }
 
-  /// All records of a replica from `from` on, by as many calls as it takes.
+  /// Replays all records of a replica from `from` on, in as many calls as necessary.
   mutating func replayAll(
     _ replica: LogReplica, from: LogPosition
   ) throws(StorageError) -> [PositionedRecord] {
@@ -294,7 +294,7 @@ struct LogExperiment {
       if !expected.isEmpty && bytes > maxBytes { break }
       expected.append(entry)
     }
-    // Fewer are allowed, where replaced entries lie between them.
+    // A read may return fewer entries if replaced entries lie between them.
     if !found.isEmpty && found == Array(expected.prefix(found.count)) { return nil }
     return "\(group) from \(from): \(found.map(\.index)) where \(expected.map(\.index))"
   }

@@ -5,7 +5,7 @@ import KVLog
 import TestSupport
 import Testing
 
-/// The two logs that the contract holds for.
+/// The two implementations that must satisfy the contract.
 enum LogKind: String, CaseIterable, Sendable, CustomTestStringConvertible {
   case real, memory
   var testDescription: String { rawValue }
@@ -32,7 +32,7 @@ extension TemporaryDirectory {
 /// The files of a log, as a crash may have left them.
 typealias LogImage = [String: [UInt8]]
 
-/// A log of either kind, its disk, and what a test does to them.
+/// A real or in-memory log with its disk, and the operations that tests perform on them.
 final class TestLog {
   enum Store {
     case real(FileLog, TemporaryDirectory)
@@ -74,7 +74,7 @@ final class TestLog {
     return TestLog(kind, options: options, store: try store.get())
   }
 
-  /// Opens an image, and also answers with the files as they are afterwards.
+  /// Opens an image, and also returns the files as they are after the attempt.
   static func attempt(
     _ kind: LogKind, _ image: LogImage, options: LogOptions, node: NodeID = node,
     digest: UInt64 = digest
@@ -139,13 +139,13 @@ final class TestLog {
 
   var activeName: String { LogFormat.segmentName(extent.sequence) }
 
-  /// Starts again from what is in the files.
+  /// Opens a new log from the current contents of the files.
   func reopened() throws -> TestLog { try Self.open(kind, image, options: options) }
 
   @discardableResult
   func append(_ records: LogRecord...) throws -> LogSpan { try log.append(records) }
 
-  /// All entries of a group, read in one go.
+  /// Reads all entries of a group in one call.
   func entries(of group: GroupID) throws -> [LogEntry] {
     guard let recovered = log.recovered.first(where: { $0.group == group })?.log else { return [] }
     guard recovered.lastIndex > recovered.baseIndex else { return [] }
@@ -153,8 +153,8 @@ final class TestLog {
       group, from: recovered.baseIndex.next, through: recovered.lastIndex, maxBytes: .max)
   }
 
-  /// The files after a loss of power: any part of what was not synced is there; in its stead is
-  /// what was there before (zero here), or noise.
+  /// Returns the files after a power failure. Each unsynced part survives, keeps its previous
+  /// contents (zeros here), or holds random bytes.
   func crashImage(_ random: inout SeededRandom) throws -> LogImage {
     var image = try image
     let (_, end, synced) = extent
@@ -201,7 +201,7 @@ extension LogEntry {
 }
 
 extension LogRecord {
-  /// A replica that begins with nothing.
+  /// The record that creates an empty replica.
   static func begin(_ group: GroupID) -> LogRecord {
     .reset(group, generation: Generation(1), index: .zero, term: .zero, configuration: .three)
   }

@@ -1,19 +1,19 @@
 import KVBase
 import KVLog
 
-/// The dumb version of a log: everything in arrays, nothing clever.
+/// A naive model of a log, which keeps everything in arrays.
 struct LogModel: Equatable {
   struct Group: Equatable {
-    /// Which life of the group this is: new with each reset.
+    /// Identifies the current life of the group. Each reset starts a new life.
     var life: Int
     var hardState = HardState()
     var generation: Generation
     var resetIndex: UInt64
     var resetTerm: Term
     var resetConfiguration: GroupConfiguration
-    /// From `resetIndex` + 1 on.
+    /// The entries from `resetIndex` + 1 on.
     var entries: [LogEntry] = []
-    /// The position of each entry's record, where it is known.
+    /// The position of each entry's record, if it is known.
     var positions: [LogPosition?] = []
 
     var lastIndex: UInt64 { resetIndex + UInt64(entries.count) }
@@ -24,7 +24,7 @@ struct LogModel: Equatable {
       index == resetIndex ? resetTerm : entries[Int(index - resetIndex) - 1].term
     }
 
-    /// What a log that begins after `base` should say.
+    /// The expected result of recovering a log that starts after `base`.
     func expected(base: UInt64) -> RecoveredLog {
       var runs: [TermRun] = []
       for entry in entries(after: base) where runs.last?.term != entry.term {
@@ -48,7 +48,7 @@ struct LogModel: Equatable {
   }
 
   struct Data: Equatable {
-    /// `nil` where the append failed, and the record may be there or not.
+    /// `nil` if the append failed, in which case the record may or may not exist.
     var position: LogPosition?
     var payload: Bytes
   }

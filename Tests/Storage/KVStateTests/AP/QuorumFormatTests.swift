@@ -3,13 +3,13 @@ import KVLeaderless
 import KVState
 import Testing
 
-/// The rows of an ap replica. Where one of these changes, the data of earlier builds can't be read.
+/// The rows of an ap replica. Changing any of them makes the data of earlier builds unreadable.
 @Suite struct QuorumFormatTests {
   private static let partition = PartitionID(0x0101)
   private static let prefix = "61" + "00000102" + "00000001"
 
-  /// What apply writes, read from the store itself.
-  @Test func rowsAsApplyWritesThem() throws {
+  /// Reads the applied rows directly from the store.
+  @Test func applyWritesTheDocumentedRows() throws {
     let states = APStates(store: MemoryState())
     let replica = ReplicaID(rawValue: 0x22)
     func version(_ time: UInt64) -> Version { Version(time: HybridTime(time), replica: replica) }

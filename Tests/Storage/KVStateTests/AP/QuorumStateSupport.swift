@@ -5,14 +5,14 @@ import Testing
 @testable import KVState
 
 extension APStates {
-  /// Applies entries of the test's partition, with all that follows from them: records that are
-  /// read for parked entries, and steps. `defers` says each time whether a step is taken later.
+  /// Applies entries of the test's partition, including the lookups for parked entries and the
+  /// background steps. `defers` decides for each step whether to postpone it.
   func run(
     _ batches: [APEntries], tier: ReadTier = .all, defers: () -> Bool = { false }
   ) throws {
     let partition = QuorumTestCluster.partition
     let machines = StateMachines(store: store)
-    // A step that was left by an earlier call.
+    // Run a step that an earlier call postponed.
     try runBackgroundTask(partition)
     var requests = [APApplyRequest(partition: partition, batches: batches, end: .zero)]
     while true {
@@ -32,7 +32,7 @@ extension APStates {
     }
   }
 
-  /// Whether it holds and says what it should.
+  /// Checks that the replica's records and status match the model.
   func expect(_ dumb: DumbQuorum, sequence: UInt64) throws {
     let partition = QuorumTestCluster.partition
     let nothing = APApplyRequest(partition: partition, batches: [], end: .zero)
@@ -44,7 +44,7 @@ extension APStates {
     #expect(status.ceiling == dumb.ceiling)
     #expect(status.hints.map(\.replica) == dumb.hints.keys.sorted())
     #expect(status.hints.map(\.keys) == dumb.hints.keys.sorted().map { dumb.hints[$0]?.count })
-    // Others may wait to be removed.
+    // Further tombstones may be waiting to be purged.
     let tombstones = dumb.records.values.count { $0.live.last.map { $0.value == nil } ?? false }
     #expect(status.tombstones >= tombstones)
     for (target, names) in dumb.hints {
@@ -70,8 +70,7 @@ extension APStates {
     try expectSums(dumb)
   }
 
-  /// Sums that are kept are those of another state that was given the same records and nothing
-  /// else.
+  /// The maintained sums must equal those of a fresh state that received only the same records.
   private func expectSums(_ dumb: DumbQuorum) throws {
     let partition = QuorumTestCluster.partition
     let all = APQuery.sums(through: HybridTime(.max))

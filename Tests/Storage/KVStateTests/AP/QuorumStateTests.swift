@@ -4,14 +4,14 @@ import KVState
 import TestSupport
 import Testing
 
-/// The state of an ap replica against the plain rules, over both stores.
+/// Compares the state of an ap replica with a naive model, on both stores.
 @Suite struct QuorumStateTests {
   private static let partition = QuorumTestCluster.partition
 
-  /// Entries in their order lead to what the rules say, however they are handed over, whatever is
-  /// in memory, and however many recent keys are remembered.
+  /// The result of applying entries in order matches the model. It does not depend on batching, on
+  /// which records are in memory, or on the limit on recent keys.
   @Test(arguments: StoreKind.allCases, Effort.sample(4, of: 0..<24 as Range<UInt64>))
-  func entriesDoWhatTheRulesSay(_ kind: StoreKind, _ seed: UInt64) throws {
+  func appliedEntriesMatchTheModel(_ kind: StoreKind, _ seed: UInt64) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
       var random = SeededRandom(seed: seed)
       var cluster = QuorumTestCluster(seed: seed)
@@ -30,7 +30,7 @@ import Testing
         let shown = dumb.records.mapValues { $0.visibleValues(at: cluster.clock) }
         for entry in batches.flatMap(\.entries) { dumb.apply(entry) }
         if batches.flatMap(\.entries).allSatisfy(\.isCommit) {
-          // A higher stable time changes nothing that is shown.
+          // A higher stable time changes no visible value.
           let after = dumb.records.mapValues { $0.visibleValues(at: cluster.clock) }
           #expect(after.filter { !$0.value.isEmpty } == shown.filter { !$0.value.isEmpty })
         }
@@ -46,8 +46,8 @@ import Testing
     try body(kind.make())
   }
 
-  /// A crash leaves each replica as of one entry; what the log has beyond that leads to the same
-  /// rows, byte for byte.
+  /// A crash leaves each replica at the state after some entry. Replaying the rest of the log
+  /// produces byte-identical rows.
   @Test(arguments: StoreKind.allCases, Effort.sample(3, of: 0..<12 as Range<UInt64>))
   func aReplayLeadsToTheSameRows(_ kind: StoreKind, _ seed: UInt64) throws {
     func body<F: StoreFixture>(_ start: F) throws {
@@ -75,7 +75,7 @@ import Testing
         states = APStates(store: fixture.store, limits: limits)
         let status = try states.open(Self.partition)
         #expect(status.sequence <= UInt64(applied))
-        // More than is needed: what is applied is passed over.
+        // Replay more than necessary. Entries that are already applied must be skipped.
         next = Int(random.below(status.sequence + 1))
         applied = Int(status.sequence)
       }
@@ -83,7 +83,7 @@ import Testing
       let rows = try fixture.store.makeView().all()
       #expect(rows == (try reference.store.makeView().all()))
       #expect(try states.open(Self.partition).tombstones == 0)
-      // No deletion, nothing expired, no hint and no row of what is due.
+      // No tombstone, expired value, hint or row of the expiry index remains.
       let prefix = StateKey(Self.partition).start(of: .hint)
       #expect(rows.allSatisfy { $0.key < prefix })
       #expect(rows.count == cluster.holds[0].records.count + (cluster.isDropped ? 2 : 1))
@@ -91,10 +91,10 @@ import Testing
     try body(kind.make())
   }
 
-  /// Two replicas that were given the same updates in different orders, and exchanged what they
-  /// held, are equal: their rows, their sums, and the digests of a scrub.
+  /// Two replicas receive the same updates in different orders, and then exchange their records.
+  /// Their rows, sums and scrub digests must be equal.
   @Test(arguments: 0..<20 as Range<UInt64>)
-  func replicasThatExchangedAreEqual(_ seed: UInt64) throws {
+  func replicasConvergeAfterAnExchange(_ seed: UInt64) throws {
     var cluster = QuorumTestCluster(seed: seed)
     cluster.run(300)
     let through = cluster.clock
@@ -128,10 +128,9 @@ import Testing
     #expect(!sums.isEmpty)
   }
 
-  /// Between the sums that a round has compared and the keys that it asks for then, more has
-  /// changed than is remembered. An empty list would say that the replica lacks nothing of the
-  /// others'.
-  @Test func keysThatAreForgottenAreNotTakenForEqualOnes() throws {
+  /// An anti-entropy round compares sums and then asks for the recent keys. In between, more keys
+  /// change than the replica can track. An empty list would falsely imply that the replicas agree.
+  @Test func untrackedKeysAreNotMistakenForEqualOnes() throws {
     let states = APStates(store: MemoryState(), limits: ReplicaLimits { $0.recentKeys = 4 })
     func put(_ numbers: ClosedRange<UInt64>) throws {
       try states.run(
@@ -166,7 +165,7 @@ import Testing
 
   /// The table of recent keys becomes full in the middle of an entry that waits for lookups. No
   /// record of that entry may be counted twice.
-  @Test func aDeletionIsCountedOnceThoughTheRecentKeysBecomeTooMany() throws {
+  @Test func aTombstoneIsCountedOnceWhenTheRecentKeysOverflow() throws {
     let store = MemoryState()
     let states = APStates(store: store, limits: ReplicaLimits { $0.recentKeys = 2 })
     _ = try states.open(Self.partition)
@@ -188,9 +187,9 @@ import Testing
     #expect(status.sequence == 2 && status.tombstones == 7)
   }
 
-  /// Records are looked up so many at a time. What is applied by then is not looked up again, and
-  /// the log is let go once all entries of a request are applied.
-  @Test func entriesOfManyRecordsGoOnWhereTheyWaited() throws {
+  /// Lookups fetch a limited number of records at a time, and applied records are not looked up
+  /// again. The log is released once all entries of the request are applied.
+  @Test func entriesWithManyRecordsResumeWhereTheyWereParked() throws {
     let store = MemoryState()
     store.missesMemory = true
     let states = APStates(store: store)

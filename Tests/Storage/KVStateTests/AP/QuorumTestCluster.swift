@@ -2,8 +2,7 @@ import KVBase
 import KVLeaderless
 import KVState
 
-/// What an ap replica must hold, written as plainly as can be: every entry takes effect at once, on
-/// every record.
+/// A naive model of an ap replica, in which every entry takes effect at once on every record.
 struct DumbQuorum {
   var stable = HybridTime.zero
   var fence = HybridTime.zero
@@ -59,22 +58,22 @@ struct DumbQuorum {
     records[name] = record.isEmpty ? nil : record
   }
 
-  /// By name.
+  /// All records, sorted by name.
   var all: [KeyedRecord] {
     records.sorted { $0.key < $1.key }.map { KeyedRecord($0.key, $0.value) }
   }
 }
 
-/// The logs of two replicas of a partition, as the protocol lets them come to pass: updates arrive
-/// late, in any order, or at one of them only; records come second-hand; rounds raise the stable
-/// time once both hold the same below it.
+/// Generates logs that the protocol permits for two replicas of a partition. Updates arrive late,
+/// in any order, or at only one replica. Replicas forward records to each other. Anti-entropy
+/// rounds raise the stable time once both replicas agree below it.
 struct QuorumTestCluster {
   static let partition = PartitionID(3)
   static let dropped = KeyspaceID(7)
 
-  /// Each element is what one turn appended.
+  /// Each element holds the entries of one event loop iteration.
   private(set) var logs: [[APEntries]] = [[], []]
-  /// What each holds with all that was appended.
+  /// The state of each replica after all of its appended entries.
   private(set) var holds = [DumbQuorum(), DumbQuorum()]
   private(set) var clock = HybridTime(milliseconds: 1_000_000)
   private var late: [(entry: APEntry, version: Version, to: Int)] = []
@@ -123,7 +122,7 @@ struct QuorumTestCluster {
     }
   }
 
-  /// Another replica takes the place of this one, and gets what the other one has, in pieces.
+  /// Replaces a replica with a new one, which copies the other replica's records in pieces.
   private mutating func fill(_ at: Int) {
     let other = holds[1 - at]
     append(.clear, at)
@@ -180,28 +179,28 @@ struct QuorumTestCluster {
     late.append((entry, version, 1 - at))
   }
 
-  /// What is late by more than the fence is refused.
+  /// Delivers a delayed update, unless it is at or below the write fence.
   private mutating func deliver() {
     guard !late.isEmpty else { return }
     let update = late.remove(at: Int(random.below(UInt64(late.count))))
     if update.version.time > holds[update.to].fence { append(update.entry, update.to) }
   }
 
-  /// Some records, or all, as one replica holds them.
+  /// Sends some or all records of one replica to the other.
   private mutating func exchange(from: Int) {
     let some = holds[from].all.filter { _ in random.chance(1, in: 3) }
     give(some, from: from)
   }
 
   private mutating func give(_ records: [KeyedRecord], from: Int) {
-    // Whoever hears of a higher stable time takes that first.
+    // A replica that learns of a higher stable time adopts it first.
     if holds[from].stable > holds[1 - from].stable {
       append(.commit(holds[from].stable), 1 - from)
     }
     append(.merge(records, floor: holds[from].stable), 1 - from)
   }
 
-  /// A whole round. One of them may hear of its end later.
+  /// Runs a complete anti-entropy round. One replica may learn of its end later.
   mutating func raise(to through: HybridTime, wallTime: HybridTime? = nil) {
     let through = through.wholeSecond
     guard through > committed else { return }
@@ -220,7 +219,7 @@ struct QuorumTestCluster {
     for at in 0..<2 where isUpgrade { append(.version(.second), at) }
   }
 
-  /// Both hold the same, and nothing is remembered that need not be.
+  /// Makes the replicas converge and purge everything that they no longer need.
   mutating func settle() {
     clock = clock.adding(milliseconds: 20_000)
     raise(to: clock, wallTime: clock)

@@ -3,9 +3,9 @@ import Testing
 
 @testable import KVState
 
-/// A group that remembers as many ranges of dropped keyspaces as it may.
+/// A group that has reached its limit on ranges of dropped keyspaces.
 @Suite struct DroppedRangesTests {
-  @Test func whatJoinsARangeIsDroppedAtTheLimit() {
+  @Test func aKeyspaceThatExtendsARangeCanBeDroppedAtTheLimit() {
     var state = GroupState(
       group: GroupID(1), generation: Generation(1),
       configuration: GroupConfiguration(voters: [ReplicaID(node: NodeID(1))]), meta: nil,
@@ -18,7 +18,7 @@ import Testing
     let takes = [KeyspaceID(1), KeyspaceID(9), KeyspaceID(11), KeyspaceID(12), KeyspaceID(1)].map {
       state.drop($0)
     }
-    // 12 joins what is on both sides of it, which leaves room for 1.
+    // Keyspace 12 merges the ranges on both sides of it, which leaves room for keyspace 1.
     #expect(takes == [false, true, true, true, true])
     #expect(state.dropped.ranges.count <= Limits.droppedKeyspaceRanges)
   }

@@ -4,7 +4,7 @@ import KVRocks
 import KVState
 import TestSupport
 
-/// The stores that every test of the state runs over.
+/// The stores on which every test of the state runs.
 enum StoreKind: CaseIterable, CustomStringConvertible {
   case memory, rocks
 
@@ -18,14 +18,14 @@ enum StoreKind: CaseIterable, CustomStringConvertible {
   var description: String { self == .memory ? "MemoryState" : "RocksStore" }
 }
 
-/// A store, and a way to see what a crash would leave of it.
+/// A store that can also produce the state that a crash would leave.
 protocol StoreFixture: AnyObject {
   associatedtype Store: StateStore
   var store: Store { get }
-  /// An empty one of the same kind.
+  /// Returns an empty fixture of the same kind.
   func another() throws -> Self
-  /// The store as a crash now would leave it; the twin keeps a number of unflushed batches that
-  /// `random` chooses.
+  /// Returns the store as a crash would leave it. The in-memory store keeps a random number of
+  /// unflushed batches.
   func crashed(_ random: inout SeededRandom) throws -> Self
 }
 
@@ -41,10 +41,10 @@ final class MemoryFixture: StoreFixture {
   }
 }
 
-/// In a directory of its own, with memory tables so small that files are written along the way.
+/// A RocksDB store in its own directory. Its memtables are so small that tests produce files.
 final class RocksFixture: StoreFixture {
   var store: RocksStore {
-    guard let opened else { preconditionFailure("a fixture that was closed") }
+    guard let opened else { preconditionFailure("the fixture is closed") }
     return opened
   }
   private var opened: RocksStore?
@@ -63,14 +63,14 @@ final class RocksFixture: StoreFixture {
   convenience init() throws { try self.init(TemporaryDirectory()) }
 
   deinit {
-    // Closed first: RocksDB waits a second for each file that it can't write.
+    // Close the store first, because RocksDB waits a second for each file that it cannot write.
     opened = nil
   }
 
   func another() throws -> RocksFixture { try RocksFixture() }
 
-  /// A copy of the files, made while nothing is being written to them: memory is lost, as where
-  /// the process is killed.
+  /// Copies the files while nothing is writing to them. The contents of memory are lost, as if the
+  /// process had been killed.
   func crashed(_ random: inout SeededRandom) throws -> RocksFixture {
     let busy = [
       "rocksdb.num-running-flushes", "rocksdb.num-running-compactions",

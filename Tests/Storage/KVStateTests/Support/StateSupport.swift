@@ -17,7 +17,7 @@ struct StateTestLog {
   let group: GroupID
   var entries: [LogEntry] = []
   var term = Term(1)
-  /// The log time of what is appended from now on.
+  /// The log time of the entries that are appended from now on.
   var time: UInt64
 
   init(_ group: GroupID, time: UInt64 = 1_000) {
@@ -51,7 +51,7 @@ struct StateTestLog {
   }
 }
 
-/// The first version of a map: so many members that are not met yet, and one partition.
+/// The first version of a map, with one partition and members that have not been contacted yet.
 func formed(
   _ id: UInt64 = 1, members: Int = 2, mode: KeyspaceMode = .cp
 ) -> ClusterMap {
@@ -68,7 +68,7 @@ extension StateMachines {
       group, generation: firstGeneration, configuration: threeVoters, meta: meta)
   }
 
-  /// Applies one command and answers its result.
+  /// Applies one command and returns its result.
   func apply(
     _ body: CommandBody, _ session: SessionStamp = .none, to log: inout StateTestLog
   ) throws -> CommandResult {
@@ -80,7 +80,7 @@ extension StateMachines {
   func get(_ group: GroupID, _ key: Bytes, _ keyspace: KeyspaceID = .default) throws -> Record? {
     let result = try read(group, .get(keyspace: keyspace, key: key), tier: .all)
     guard case .record(let record)? = result else {
-      Issue.record("\(String(describing: result)) where a record was expected")
+      Issue.record("expected a record, found \(String(describing: result))")
       return nil
     }
     return record
@@ -99,7 +99,7 @@ extension StateMachines {
     return chunks
   }
 
-  /// Installs the chunks and answers from them.
+  /// Installs the chunks and activates the new generation.
   @discardableResult
   func install(
     _ chunks: [Bytes], _ group: GroupID, _ generation: Generation
@@ -112,7 +112,7 @@ extension StateMachines {
   }
 }
 
-/// What a group must do, written as plainly as can be: dictionaries, one command at a time.
+/// A naive model of a group, which applies one command at a time to dictionaries.
 struct DumbGroup {
   struct Known {
     var low: UInt64
@@ -125,7 +125,7 @@ struct DumbGroup {
   var sessions: [ClientID: Known] = [:]
   var floor: UInt64 = 0
   var limit = ReplicaLimits().sessionsPerGroup
-  /// Log time, which the caller moves with the entries.
+  /// The log time, which the caller advances with the entries.
   var time: UInt64
 
   init(time: UInt64) { self.time = time }
@@ -233,7 +233,7 @@ struct DumbGroup {
   }
 }
 
-/// Clients that retry, repeat, forget, and lag behind, at random.
+/// Clients that randomly retry, repeat and abandon commands, and lag behind.
 struct RandomClients {
   struct Client {
     var id: ClientID
@@ -242,9 +242,9 @@ struct RandomClients {
   }
   var clients: [Client]
   var time: UInt64 = 10_000
-  /// Of each client a new one takes its place after about so many commands.
+  /// A new client replaces each client after about this many commands.
   var lifetime: UInt64 = 60
-  /// Whether some appends reach the limit of a value.
+  /// Whether some appends reach the size limit of a value.
   var appendsLong = false
 
   init(_ count: Int, _ random: inout SeededRandom) {
@@ -263,11 +263,11 @@ struct RandomClients {
     if random.chance(1, in: lifetime) { clients[at] = Client(id: newID(&random)) }
     let client = clients[at]
     if !client.sent.isEmpty, random.chance(1, in: 3) {
-      // A retry, mostly of something recent; its body is what it was.
+      // Retry a command, usually a recent one, with its original body.
       let back = min(client.sent.count, 1 + Int(random.below(6)))
       var retry = client.sent[client.sent.count - back]
       if random.chance(1, in: 2) { retry.session.lowestUnacknowledged = client.low }
-      // Now and then the number is used for another command.
+      // Occasionally reuse the sequence number for another command.
       if random.chance(1, in: 12) { retry.body = body(&random) }
       return retry
     }
@@ -275,7 +275,7 @@ struct RandomClients {
       let stamp = SessionStamp(client: client.id, sequence: 0, lowestUnacknowledged: 0)
       return Command(session: stamp, body: .endSession)
     }
-    // Now and then a gap: sequences count over all groups.
+    // Occasionally skip numbers, because a client's sequence is shared by all groups.
     let sequence = (client.sent.last?.session.sequence ?? 0) + 1 + random.below(2)
     if random.chance(1, in: 3) {
       clients[at].low = min(sequence, client.low + random.below(4))

@@ -137,7 +137,7 @@ import Testing
       StateFault.transactionTorn, .comparisonsIgnored, .expiryByLogTime, .oldDeadlineObeyed,
       .endedLeaseRenewed,
     ])
-  func theModelCatches(_ fault: StateFault) throws {
+  func theModelCatchesEachFault(_ fault: StateFault) throws {
     #expect(try FaultPlanting.with(fault: fault) { try disagreement(seed: 1) } != nil)
   }
 }

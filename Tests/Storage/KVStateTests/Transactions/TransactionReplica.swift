@@ -38,7 +38,7 @@ final class TransactionReplica {
       }
       guard let parked = outcome.parked.first else { break }
       timesParked += 1
-      try #require(timesParked <= 3 * entries.count, "an entry is parked again and again")
+      try #require(timesParked <= 3 * entries.count, "an entry is parked repeatedly")
       var lookups = ApplyLookups()
       lookups.append(parked)
       for part in lookups.next()?.parts ?? [] {
