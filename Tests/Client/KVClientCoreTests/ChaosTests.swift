@@ -5,8 +5,8 @@ import KVWire
 import TestSupport
 import Testing
 
-/// Everything that can go wrong at once, from a seed: what the client says of each call must be
-/// true in the end, whatever still arrives late.
+/// Injects all kinds of failure at once, from a seed. The outcome that the client reports for each
+/// call must remain true after every delayed request has arrived.
 @Suite struct ChaosTests {
   struct Trial {
     let cluster: FakeCluster
@@ -18,7 +18,7 @@ import Testing
       cluster = FakeCluster(partitions: 4)
     }
 
-    /// One request in a few meets with trouble.
+    /// Makes a random share of the requests fail.
     func meddle(_ trouble: UInt64) {
       var random = SeededRandom(seed: trouble)
       cluster.script = { _, request in
@@ -69,13 +69,13 @@ import Testing
     }
   }
 
-  @Test(arguments: Effort.sample(8, of: 0..<60)) func outcomesAreTrue(seed: Int) {
+  @Test(arguments: Effort.sample(8, of: 0..<60)) func reportedOutcomesAreTrue(seed: Int) {
     var trial = Trial(seed: UInt64(seed))
     trial.meddle(UInt64(seed) &* 77 &+ 1)
     for _ in 0..<400 { trial.step() }
     let cluster = trial.cluster
     cluster.advance(milliseconds: 10_000)
-    // What was still under way lands now, after everyone has stopped waiting.
+    // The requests that are still in flight take effect now, after all calls have ended.
     while cluster.applyOneHeld(&trial.random) {}
     var counts = (applied: 0, rejected: 0, unknown: 0)
     for (id, key) in trial.calls {
@@ -99,8 +99,8 @@ import Testing
     #expect(counts.applied > 5, "seed \(seed): \(counts)")
   }
 
-  /// The check above can fail: a cluster that forgets sessions applies retries twice.
-  @Test func aClusterWithoutSessionsIsFoundOut() {
+  /// Shows that the check above can fail. A cluster that forgets sessions applies retries twice.
+  @Test func aClusterWithoutSessionsIsDetected() {
     var doubled = 0
     for seed in 0..<10 {
       var trial = Trial(seed: UInt64(seed))

@@ -4,17 +4,17 @@ import KVCommand
 import KVLeaderless
 import KVWire
 
-/// The records of all ap keyspaces of the cluster: one copy, whichever replica answers.
+/// The records of all ap keyspaces. Every replica responds from this single copy.
 struct FakeQuorum {
   var values: [Bytes: [VersionedValue]] = [:]
-  /// Of every answer.
+  /// The clock that every response reports.
   var clock = HybridTime(milliseconds: 1_700_000_000_000)
-  /// What a node says instead of doing anything.
+  /// The failure that a node returns instead of executing a request.
   var refusals: [NodeID: Failure] = [:]
 }
 
 extension FakeCluster {
-  /// Puts an ap keyspace into the map.
+  /// Adds an ap keyspace to the map.
   func addQuorumKeyspace(_ name: String, _ settings: APSettings = APSettings()) {
     let id = view.map.nextKeyspace
     view.map.keyspaces.append(
@@ -22,7 +22,7 @@ extension FakeCluster {
     view.map.nextKeyspace = KeyspaceID(id.rawValue + 1)
   }
 
-  /// `nil`: the request is not about an ap keyspace.
+  /// Returns `nil` if the request is not for an ap keyspace.
   func quorumAnswer(_ node: NodeID, _ request: Request) -> Reply? {
     let id: KeyspaceID?
     switch request.body {

@@ -4,12 +4,13 @@ import KVCommand
 import KVPlacement
 import KVWire
 
-/// A cluster that answers at once from one dictionary, with switches for what can go wrong, and a
-/// clock that the test moves. It decodes what the client sends, as a node would.
+/// A cluster that responds at once from one dictionary. The test injects failures and advances the
+/// clock. The cluster decodes the client's frames as a node would.
 final class FakeCluster {
   enum Health {
     case up, down, silent, blackHole
-    /// What is no node: it takes connections and says nothing, closes them, or says something else.
+    /// Servers that are not nodes. They accept a connection and then stay silent, close it, or
+    /// speak another protocol.
     case mute, hangsUp, babbles
   }
 
@@ -26,26 +27,26 @@ final class FakeCluster {
   var now = Instant(nanoseconds: 1_000_000_000)
   var wall: UInt64 = 1_700_000_000_000
   var view: ClusterView
-  /// By group: who leads.
+  /// The leader of each group.
   var leaders: [NodeID]
   var health: [NodeID: Health] = [:]
   var withoutQuorum = false
   var noLeader = false
   var hintsLeader = true
-  /// A node without a replica of the group says where the group is.
+  /// Whether a node without a replica of the group redirects the client to the group's replicas.
   var turnsAway = false
-  /// A fault: retries take effect again.
+  /// Injects a bug that makes retries take effect again.
   var forgetsSessions = false
   var data: [Bytes: Record] = [:]
   var quorum = FakeQuorum()
   var results: [SessionKey: CommandResult] = [:]
   var received: [Received] = []
-  /// Answers instead of the cluster, where it does not return `nil`.
+  /// Overrides the cluster's response, unless it returns `nil`.
   var script: ((NodeID, Request) -> Scripted?)?
   var completions: [UInt64: Outcome] = [:]
   var completionOrder: [UInt64] = []
   var connectCount = 0
-  /// Addresses that can't be dialed, and why not.
+  /// Addresses that cannot be dialed, each with the reason.
   var unknownAddresses: [String: String] = [:]
   /// Addresses whose connections open only when the test calls `finishConnecting`.
   var slowAddresses: Set<String> = []
@@ -53,9 +54,9 @@ final class FakeCluster {
   /// The node and cluster ID in the HELLO at an address, if they differ from the cluster map's.
   var strangers: [String: (node: NodeID, clusterID: UInt64)] = [:]
   var pings = 0
-  /// What the client said.
+  /// The GOAWAY messages that the client sent.
   var goaways: [Goaway] = []
-  /// Instead of HELLO.
+  /// Sent instead of HELLO.
   var refusal: Goaway?
   /// Like `refusal`, for single nodes.
   var refusals: [NodeID: Goaway] = [:]
@@ -64,21 +65,21 @@ final class FakeCluster {
   var isConfidential = true
   /// The HELLO messages that the client sent.
   var hellos: [Hello] = []
-  /// Of the protocol.
+  /// The supported protocol versions.
   var versions = Hello.protocols
   private(set) var open: [PeerID: NodeID] = [:]
-  /// Which connection to a peer is the present one: what belongs to an earlier one is lost.
+  /// The number of the current connection to each peer. Frames of earlier connections are dropped.
   private var connection: [PeerID: Int] = [:]
   private var nextCall: UInt64 = 1
   var index: UInt64 = 0
-  /// Pages are cut to this many records, whatever was asked.
+  /// The maximum number of records in a page, regardless of the requested limit.
   var pageLimit = 1024
   /// Otherwise the nodes ignore the other partitions of a scan, as release 0.3.0 does.
   var sharesScans = false
 
   enum Scripted {
     case reply(Reply)
-    /// Applied, but the answer is lost with the connection.
+    /// The request is applied, but the connection closes before the response.
     case applyThenDisconnect
     case disconnect
     case silence
@@ -136,7 +137,7 @@ final class FakeCluster {
     return id
   }
 
-  /// Begins a call and lets time pass until it is complete.
+  /// Starts a call and advances time until it completes.
   func run(
     _ operation: ClientOperation, _ options: CallOptions = CallOptions()
   ) -> Outcome? {
@@ -179,7 +180,7 @@ final class FakeCluster {
     disconnect(node)
   }
 
-  /// Carries out outputs until there are none.
+  /// Executes outputs until there are none.
   func drain() {
     while !outputs.isEmpty {
       let batch = outputs
@@ -261,7 +262,7 @@ final class FakeCluster {
     guard let node = open[send.peer] else { return }
     guard send.type == .request else { return control(send, payload, node) }
     guard let request = try? Request(decoding: payload) else {
-      preconditionFailure("the client sent what can't be decoded: \(payload)")
+      preconditionFailure("the client sent an undecodable payload: \(payload)")
     }
     received.append(Received(node: node, request: request))
     switch script?(node, request) {
@@ -282,7 +283,7 @@ final class FakeCluster {
     }
   }
 
-  /// HELLO, PING and GOAWAY.
+  /// Handles HELLO, PING and GOAWAY.
   private func control(_ send: ClientOutputs.Send, _ payload: Bytes, _ node: NodeID) {
     switch send.type {
     case .hello where health[node] == .mute: break
@@ -320,7 +321,7 @@ final class FakeCluster {
     drain()
   }
 
-  /// What was sent and not answered.
+  /// A request that was sent and has no response yet.
   struct Held {
     var send: ClientOutputs.Send
     var request: Request
@@ -335,8 +336,8 @@ final class FakeCluster {
       Held(send: send, request: request, node: node, connection: connection[send.peer]))
   }
 
-  /// Something that was held back takes effect, whatever became of its connection; nobody hears of
-  /// it. False: nothing was held.
+  /// Applies one held request without responding, even if its connection has closed. Returns false
+  /// if no request was held.
   @discardableResult
   func applyOneHeld(_ random: inout SeededRandom) -> Bool {
     guard !held.isEmpty else { return false }
@@ -345,7 +346,7 @@ final class FakeCluster {
     return true
   }
 
-  /// Answers what was held back, late.
+  /// Responds to the held requests.
   func releaseHeld() {
     let late = held
     held = []
@@ -360,7 +361,7 @@ final class FakeCluster {
     give(.response, send.stream, { reply.encode(into: &$0) }, send.peer)
   }
 
-  /// A frame for the client.
+  /// Delivers a frame to the client.
   func give(
     _ type: FrameType, _ stream: UInt32, _ encode: (inout ByteWriter) -> Void, _ peer: PeerID
   ) {

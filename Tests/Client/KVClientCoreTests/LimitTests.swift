@@ -5,7 +5,7 @@ import KVWire
 import TestSupport
 import Testing
 
-/// When the client gives up, and what bounds it.
+/// The client's limits, and the conditions under which it gives up.
 @Suite struct LimitTests {
   func put(_ key: String, _ value: String = "v") -> ClientOperation {
     .mutate(key: Bytes(key), .put(value: Bytes(value)))
@@ -18,7 +18,7 @@ import Testing
     #expect(outputs.sendBytes.bytes.capacity < 1 << 20)
   }
 
-  @Test func withoutAQuorumItFailsEarlyAndSaysWhy() {
+  @Test func withoutAQuorumACallFailsEarlyWithTheCause() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
     for key in ["b", "c", "d", "e"] { _ = cluster.run(put(key)) }
@@ -53,8 +53,8 @@ import Testing
     #expect(cluster.completions[call] != nil)
   }
 
-  /// Other nodes apply its creation later.
-  @Test func aKeyspaceIsNotUnknownBeforeTheLeaderOfTheMetaGroupWasAsked() {
+  /// Other nodes may not have applied the keyspace's creation yet.
+  @Test func aKeyspaceIsReportedUnknownOnlyAfterAskingTheMetaLeader() {
     let cluster = FakeCluster(endpoints: ["h2:1"])
     cluster.view.leaders[0] = NodeID(1)
     var options = CallOptions()
@@ -63,7 +63,7 @@ import Testing
     #expect(cluster.received.last?.node == NodeID(1))
   }
 
-  @Test func aReplicaThatMayYetLeadPreventsGivingUp() {
+  @Test func aReplicaThatMayStillBecomeLeaderPreventsGivingUp() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
     cluster.script = { node, request in
@@ -132,7 +132,7 @@ import Testing
     #expect(others.allSatisfy { cluster.completions[$0] != nil })
   }
 
-  @Test func anOverloadedNodeIsAskedAgainLater() {
+  @Test func anOverloadedNodeIsRetriedLater() {
     let cluster = FakeCluster()
     var refusals = 3
     cluster.script = { _, request in
@@ -167,7 +167,7 @@ import Testing
     cluster.releaseHeld()
   }
 
-  @Test func shuttingDownCompletesEverything() {
+  @Test func shuttingDownCompletesEveryCall() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
     cluster.script = { _, _ in .silence }

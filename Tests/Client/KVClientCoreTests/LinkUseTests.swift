@@ -4,13 +4,13 @@ import KVCommand
 import KVWire
 import Testing
 
-/// What a user sees of the links to nodes.
+/// The behaviour of the links to nodes, as a caller observes it.
 @Suite struct LinkUseTests {
   func put(_ key: String, _ value: String = "v") -> ClientOperation {
     .mutate(key: Bytes(key), .put(value: Bytes(value)))
   }
 
-  /// One node, connected, that leaves the next requests unanswered.
+  /// Returns a cluster of one connected node, which does not respond to further requests.
   func connected(_ health: FakeCluster.Health) -> FakeCluster {
     let cluster = FakeCluster(nodes: 1, partitions: 1)
     _ = cluster.run(put("a"))
@@ -24,7 +24,7 @@ import Testing
     CallOptions(timeout: .milliseconds(milliseconds))
   }
 
-  @Test func aConnectionThatIsSilentWhileSomebodyWaitsIsOpenedAnew() {
+  @Test func aConnectionThatIsSilentDuringACallIsReopened() {
     let cluster = connected(.silent)
     cluster.call(.get(key: "a"), options(milliseconds: 10_000))
     cluster.advance(milliseconds: 1_900)
@@ -35,7 +35,7 @@ import Testing
     #expect(cluster.connectCount == 2)
   }
 
-  @Test func aNodeThatIsSlowAndAnswersPingKeepsItsConnection() {
+  @Test func aSlowNodeThatAnswersPingsKeepsItsConnection() {
     let cluster = connected(.up)
     let id = cluster.call(.get(key: "a"), options(milliseconds: 20_000))
     cluster.advance(milliseconds: 9_000)
@@ -47,13 +47,13 @@ import Testing
     }
   }
 
-  @Test func nobodyIsAskedForASignOfLifeWithoutARequest() {
+  @Test func anIdleConnectionIsNotPinged() {
     let cluster = connected(.up)
     cluster.advance(milliseconds: 60_000)
     #expect(cluster.pings == 0 && cluster.connectCount == 1)
   }
 
-  @Test func whatIsInFlightIsAnsweredAfterGoaway() {
+  @Test func requestsInFlightCompleteAfterGoaway() {
     let cluster = connected(.up)
     let id = cluster.call(put("b"), options(milliseconds: 5_000))
     cluster.say(Goaway(.shuttingDown, "it is shutting down"), NodeID(1))
@@ -74,7 +74,7 @@ import Testing
     #expect(failure.message.contains("n1: it is shutting down"))
   }
 
-  @Test func aNodeThatDrainsForTooLongIsLeft() {
+  @Test func aConnectionThatDrainsForTooLongIsReplaced() {
     let cluster = connected(.up)
     cluster.call(put("b"), options(milliseconds: 60_000))
     cluster.say(Goaway(.shuttingDown, "it is shutting down"), NodeID(1))
@@ -84,7 +84,7 @@ import Testing
     #expect(cluster.connectCount == 2)
   }
 
-  @Test func aRefusalByGoawayIsSaid() {
+  @Test func aRefusalByGoawayIsReported() {
     let cluster = FakeCluster(nodes: 1, partitions: 1)
     cluster.refusal = Goaway(.tooManyClients, "node 1 serves 10 clients")
     guard case .rejected(let failure) = cluster.run(.get(key: "a")) else {
@@ -92,11 +92,11 @@ import Testing
       return
     }
     #expect(failure.message.contains("h1:1: node 1 serves 10 clients"))
-    // With back-off: not a flood of connections.
+    // Back-off prevents a flood of connections.
     #expect(cluster.connectCount < 20)
   }
 
-  @Test func anotherVersionIsSaid() {
+  @Test func aVersionMismatchIsReported() {
     let cluster = FakeCluster(nodes: 1, partitions: 1)
     cluster.versions = 97...98
     guard case .rejected(let failure) = cluster.run(.get(key: "a")) else {
@@ -109,7 +109,7 @@ import Testing
       failure.message.hasSuffix("use a client from the same release as the cluster, then retry"))
   }
 
-  @Test func anUnexpectedFrameEndsTheConnectionAndTheCallGoesOn() {
+  @Test func anUnexpectedFrameEndsTheConnectionAndTheCallContinues() {
     let cluster = connected(.up)
     let id = cluster.call(.get(key: "a"))
     cluster.script = nil
@@ -134,7 +134,7 @@ import Testing
     return failure.message
   }
 
-  /// Each cause has the advice that fits it, and no other's.
+  /// The message for each cause has only the advice for that cause.
   @Test(arguments: [
     (
       FakeCluster.Health.down, "h1:1: connection refused",
@@ -173,7 +173,7 @@ import Testing
     }
   }
 
-  @Test func anAddressThatLeadsNowhereIsToBeChecked() {
+  @Test func anUnresolvableAddressGetsTheAdviceToCheckIt() {
     let cluster = FakeCluster(nodes: 1, partitions: 1, endpoints: ["nowhere:1"])
     cluster.unknownAddresses = ["nowhere:1": "the name has no address"]
     let message = refusal(cluster, .get(key: "a"))
@@ -182,7 +182,7 @@ import Testing
       message.hasSuffix("check that the address belongs to a kvnode, then retry"), "\(message)")
   }
 
-  @Test func severalCausesHaveTheirAdvicesOnce() {
+  @Test func theAdviceForEachOfSeveralCausesAppearsOnce() {
     let cluster = FakeCluster(nodes: 3, partitions: 1)
     cluster.health = [NodeID(1): .down, NodeID(2): .down, NodeID(3): .babbles]
     let message = refusal(cluster, .get(key: "a"))
@@ -192,8 +192,8 @@ import Testing
           + "check that the address belongs to a kvnode, then retry"), "\(message)")
   }
 
-  /// Where a node answers that it can't serve yet, that is what is said.
-  @Test func whyThereIsNoMapIsSaid() {
+  /// If a node responds that it cannot serve yet, the error reports that response.
+  @Test func theReasonForAMissingMapIsReported() {
     let cluster = FakeCluster(nodes: 2, partitions: 1)
     cluster.health[NodeID(2)] = .down
     cluster.script = { _, request in
@@ -204,7 +204,7 @@ import Testing
     #expect(
       message.contains("(said starting)") && message.hasSuffix("nothing was changed; retry"),
       "\(message)")
-    // And what each endpoint says of itself is there all the same.
+    // Each endpoint's own status is still available.
     guard case .status(let report)? = cluster.run(.statusAt(endpoint: "h1:1")) else {
       Issue.record("no status")
       return
@@ -214,7 +214,7 @@ import Testing
       refusal(cluster, .statusAt(endpoint: "h9:1")).contains("not one of the client's endpoints"))
   }
 
-  /// Two endpoints of one node: one of them is an alias of the other.
+  /// One node has several endpoints, which are aliases of each other.
   @Test func theStatusOfAnAliasIsThatOfItsNode() {
     let cluster = FakeCluster(nodes: 1, partitions: 1, endpoints: ["proxy1:1", "h1:1", "proxy1:2"])
     for endpoint in ["h1:1", "proxy1:2", "proxy1:1"] {

@@ -4,13 +4,13 @@ import KVCommand
 import KVWire
 import Testing
 
-/// What keyspaces of each mode do not have is refused before it is sent, with what works.
+/// The client refuses an operation that the keyspace's mode lacks, and suggests an alternative.
 @Suite struct ModeTests {
   struct Case: Sendable, CustomStringConvertible {
     var keyspace: String
     var operation: ClientOperation
     var change: @Sendable (inout CallOptions) -> Void = { _ in }
-    /// In the sentence.
+    /// Text that the error message must contain.
     var advice: String
 
     var description: String { "\(keyspace): \(advice)" }
@@ -80,7 +80,7 @@ import Testing
       change: { $0.timeToLive = .seconds(1) }, advice: "only puts and adds accept a time to live"),
   ]
 
-  @Test(arguments: refused) func whatAModeDoesNotHaveIsNotSent(_ sample: Case) {
+  @Test(arguments: refused) func anOperationThatTheModeLacksIsNotSent(_ sample: Case) {
     let cluster = FakeCluster()
     cluster.addQuorumKeyspace("carts")
     var options = CallOptions(keyspace: sample.keyspace)

@@ -36,7 +36,7 @@ import Testing
     #expect(Set(stamps.map(\.client)).count == 1)
   }
 
-  /// A second copy would go through the log of a leader that is slow already.
+  /// A second copy would only add to the log of a leader that is already slow.
   @Test(arguments: [false, true]) func aSlowLeaderIsSentAMutationOnce(disconnects: Bool) {
     let cluster = FakeCluster(partitions: 1)
     _ = cluster.run(put("warm"))
@@ -48,7 +48,7 @@ import Testing
     let call = cluster.call(put("a"), options(milliseconds: 30_000))
     cluster.advance(milliseconds: 10_000)
     #expect(cluster.received.count { $0.node == leader && $0.command != nil } == 1)
-    // Another one may lead by now.
+    // Another node may be the leader by now.
     #expect(cluster.received.contains { $0.node != leader && $0.command != nil })
 
     cluster.script = nil
@@ -60,7 +60,7 @@ import Testing
     }
   }
 
-  @Test func soIsEachOfSeveralSlowReplicas() {
+  @Test func eachOfSeveralSlowReplicasIsSentAMutationOnce() {
     let cluster = FakeCluster(partitions: 1)
     _ = cluster.run(put("warm"))
     cluster.received = []
@@ -71,7 +71,7 @@ import Testing
     #expect(cluster.received.count { $0.command != nil } == 3)
   }
 
-  @Test func sequencesRiseAndTheWatermarkFollows() {
+  @Test func sequenceNumbersRiseAndTheWatermarkFollows() {
     let cluster = FakeCluster(partitions: 1)
     for i in 0..<10 { _ = cluster.run(put("k\(i)")) }
     let stamps = cluster.received.compactMap { $0.command?.session }
@@ -108,7 +108,7 @@ import Testing
     }
     #expect(failure.code == .deadlineExceeded)
     #expect(!failure.notStarted)
-    // The session ends with the call, so that a repetition would be another request.
+    // The session ends with the call, so a repeated write would not be deduplicated.
     #expect(failure.message.contains("read the key before repeating the write"))
     #expect(!failure.message.contains("repeat it"))
   }
@@ -136,8 +136,8 @@ import Testing
     #expect(failure.notStarted)
   }
 
-  /// A definite answer to a retry does not speak for the try before it.
-  @Test func refusalsAfterALostAnswerStayUnknown() {
+  /// A definite refusal of a retry proves nothing about the earlier attempt.
+  @Test func refusalsAfterALostResponseStayUnknown() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
     var first = true
@@ -158,7 +158,7 @@ import Testing
     #expect(!failure.message.contains("retry when"))
   }
 
-  @Test func aFinalRefusalAfterALostAnswerStaysUnknown() {
+  @Test func aFinalRefusalAfterALostResponseStaysUnknown() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
     var first = true
@@ -188,7 +188,7 @@ import Testing
     #expect(failure.message == "said none")
   }
 
-  @Test func lostLeadershipIsTriedAgainWithTheSameSequence() {
+  @Test func lostLeadershipIsRetriedWithTheSameSequenceNumber() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
     cluster.received = []
@@ -205,7 +205,7 @@ import Testing
     #expect(Set(cluster.received.compactMap { $0.command?.session.sequence }).count == 1)
   }
 
-  @Test func withoutRetriesALostAnswerIsUnknownAtOnce() {
+  @Test func withoutRetriesALostResponseIsUnknownAtOnce() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
     cluster.script = { _, request in
@@ -224,7 +224,7 @@ import Testing
     #expect(cluster.now == before)
   }
 
-  @Test func aLateAnswerOfATryCounts() {
+  @Test func aLateResponseToAnEarlierAttemptCompletesTheCall() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
     cluster.script = { _, request in
@@ -238,13 +238,13 @@ import Testing
       Issue.record("not applied")
       return
     }
-    // What was asked again is answered later and finds nobody.
+    // The response to the retry arrives after the call has completed, and is ignored.
     cluster.advance(milliseconds: 1000)
     cluster.releaseHeld()
     #expect(cluster.core.callsInProgress == 0)
   }
 
-  @Test func answersThatNobodyAskedForChangeNothing() {
+  @Test func unsolicitedResponsesChangeNothing() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
     for peer in cluster.open.keys.sorted() {
@@ -259,7 +259,7 @@ import Testing
     }
   }
 
-  @Test func anAnswerThatCantBeReadClosesTheConnectionAndTheCallGoesOn() {
+  @Test func anUndecodableResponseClosesTheConnectionAndTheCallContinues() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
     var first = true

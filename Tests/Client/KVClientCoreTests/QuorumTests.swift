@@ -27,9 +27,9 @@ import Testing
     cluster.replicas(of: Int(cluster.group(of: key).rawValue))
   }
 
-  // MARK: Whom it is sent to
+  // MARK: Choosing a coordinator
 
-  @Test func theFirstReplicaIsAskedWhoeverLeadsTheGroup() throws {
+  @Test func theFirstReplicaIsAskedRegardlessOfTheGroupsLeader() throws {
     let cluster = Self.cluster()
     let replicas = replicas("a", cluster)
     cluster.leaders[Int(cluster.group(of: "a").rawValue)] = replicas[2]
@@ -41,7 +41,7 @@ import Testing
       #expect(receipt.node == replicas[0])
     }
     #expect(writes(cluster).map(\.node) == Array(repeating: replicas[0], count: 3))
-    // No session recognises a retry there, so none is used up.
+    // Writes to ap keyspaces are not deduplicated, so they use no client session.
     #expect(writes(cluster).allSatisfy { $0.command?.session == SessionStamp.none })
   }
 
@@ -50,7 +50,7 @@ import Testing
     Failure(.unavailable, .clock, notStarted: true, "quarantined"),
     Failure(.unavailable, .starting, notStarted: true, "starting"),
     Failure(.resourceExhausted, .overloaded, notStarted: true, "full", retryAfter: .seconds(1)),
-  ]) func aReplicaThatDidNotBeginIsFollowedByTheNextAtOnce(_ failure: Failure) {
+  ]) func aWriteThatWasNotStartedMovesToTheNextReplicaAtOnce(_ failure: Failure) {
     let cluster = Self.cluster()
     _ = cluster.run(put("warm"), carts)
     cluster.received = []
@@ -65,7 +65,7 @@ import Testing
     #expect(writes(cluster).map(\.node) == [replicas[0], replicas[1]])
   }
 
-  @Test func aReplicaThatIsDownIsPassedOver() {
+  @Test func aReplicaThatIsDownIsSkipped() {
     let cluster = Self.cluster()
     let replicas = replicas("a", cluster)
     cluster.kill(replicas[0])
@@ -80,8 +80,8 @@ import Testing
     #expect(writes(cluster).map(\.node) == [replicas[2]])
   }
 
-  /// A stopped process still accepts connections, and says nothing on them.
-  @Test func oneCallAloneWaitsForAReplicaThatHangs() {
+  /// A stopped process still accepts connections, but never responds on them.
+  @Test func onlyOneCallWaitsForAReplicaThatHangs() {
     let cluster = Self.cluster()
     let replicas = replicas("a", cluster)
     _ = cluster.run(put("a"), carts)
@@ -94,11 +94,11 @@ import Testing
       waits += cluster.now == before ? 0 : 1
       cluster.advance(milliseconds: 50)
     }
-    // The first one finds out.
+    // Only the first call waits for the timeout.
     #expect(waits == 1)
     cluster.health[replicas[0]] = .up
     cluster.advance(milliseconds: 2_000)
-    // Two calls at most: one that has it dialed, one that uses it.
+    // It takes at most two calls: one triggers the dial, and the next uses the connection.
     _ = cluster.run(put("a"), carts)
     guard case .stored(let receipt) = cluster.run(put("a"), carts) else {
       Issue.record("\(cluster.completions)")
@@ -107,7 +107,7 @@ import Testing
     #expect(receipt.node == replicas[0])
   }
 
-  @Test func withoutEnoughReplicasTheSentenceIsThatOfTheReplica() {
+  @Test func withoutEnoughReplicasTheCoordinatorsMessageIsReported() {
     let cluster = Self.cluster()
     let sentence = "n2 and n3 are missing: nothing was done"
     for node in 1...3 {
@@ -123,8 +123,8 @@ import Testing
 
   // MARK: Outcomes
 
-  /// Whatever becomes of it: a second one would be another write.
-  @Test func aWriteWithoutAnAnswerIsNeverSentAgain() {
+  /// A second attempt would be a separate write, whatever happened to the first.
+  @Test func aWriteWithoutAResponseIsNeverResent() {
     let record = Reply.read(
       .record(nil),
       Receipt(
@@ -154,9 +154,8 @@ import Testing
     }
   }
 
-  /// The answer to a write that is slow counts as long as the call lasts, and others avoid the
-  /// node.
-  @Test func aSlowWriteIsWaitedForAndOthersGoElsewhere() {
+  /// A slow write can succeed until its call's deadline. Meanwhile, other calls avoid the node.
+  @Test func aSlowWriteIsAwaitedWhileOtherCallsGoElsewhere() {
     let cluster = Self.cluster()
     _ = cluster.run(put("a"), carts)
     let replicas = replicas("a", cluster)
@@ -177,7 +176,7 @@ import Testing
     }
   }
 
-  @Test func aReadWithoutAnAnswerIsAskedElsewhere() {
+  @Test func aReadWithoutAResponseIsRetriedElsewhere() {
     let cluster = Self.cluster()
     _ = cluster.run(put("a"), carts)
     let replicas = replicas("a", cluster)
@@ -191,7 +190,7 @@ import Testing
 
   // MARK: Clocks and contexts
 
-  @Test func requestsCarryTheLatestClockThatAnswersTold() throws {
+  @Test func requestsCarryTheHighestClockOfAnyResponse() throws {
     let cluster = Self.cluster()
     _ = cluster.run(put("a"), carts)
     #expect(cluster.received.last?.request.apOptions?.clock == nil)
@@ -205,12 +204,12 @@ import Testing
     }
     #expect(cluster.received.last?.request.apOptions?.clock == told)
     #expect(receipt.version.time > told)
-    // Groups of cp keyspaces have no use for it.
+    // Requests to cp keyspaces do not carry the clock.
     _ = cluster.run(put("a"))
     #expect(cluster.received.last?.request.apOptions == nil)
   }
 
-  @Test func aPutWithTheContextOfAReadSupersedesWhatThatSaw() {
+  @Test func aPutWithTheContextOfAReadSupersedesTheValuesOfThatRead() {
     let cluster = Self.cluster()
     _ = cluster.run(put("a", "one"), carts)
     _ = cluster.run(put("a", "two"), carts)
@@ -231,11 +230,11 @@ import Testing
 
   // MARK: Several keys
 
-  @Test func multiGetsAndScansGoOverAllPartitions() {
+  @Test func multiGetsAndScansCoverAllPartitions() {
     let cluster = Self.cluster()
     let keys = (10..<60).map { Bytes("k\($0)") }
     for key in keys { _ = cluster.run(.mutate(key: key, .put(value: key)), carts) }
-    // Deleted: it stands in a page, with nothing to show.
+    // A deleted key appears in a replica's page, but has no value to return.
     cluster.quorum.values["k30"] = []
     cluster.pageLimit = 2
     guard case .valuesOfKeys(let found, _) = cluster.run(.multiGet(keys: keys), carts),

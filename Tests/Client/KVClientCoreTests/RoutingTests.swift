@@ -21,11 +21,11 @@ import Testing
       return
     }
     #expect(record.value == "v")
-    // One map, one put, one get: no detours.
+    // The client sends only one map request, one put and one get.
     #expect(cluster.received.count == 3)
   }
 
-  @Test func everyKeyGoesToItsOwnLeaderOverOneConnectionANode() {
+  @Test func everyKeyGoesToItsLeaderOverOneConnectionPerNode() {
     let cluster = FakeCluster()
     for i in 0..<200 { cluster.call(put("k\(i)")) }
     #expect(cluster.completions.count == 200)
@@ -37,7 +37,7 @@ import Testing
     #expect(wrong.isEmpty)
   }
 
-  @Test func aHintIsFollowedAtOnceAndRemembered() {
+  @Test func aLeaderHintIsFollowedAtOnceAndRemembered() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
     let group = Int(cluster.group(of: "a").rawValue)
@@ -67,7 +67,7 @@ import Testing
     #expect(cluster.now == before)
   }
 
-  @Test func aKilledLeaderIsLeftAtOnce() {
+  @Test func aKilledLeaderIsAbandonedAtOnce() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
     let group = Int(cluster.group(of: "a").rawValue)
@@ -83,7 +83,7 @@ import Testing
     #expect(cluster.now - before == .zero)
   }
 
-  @Test func aSilentLeaderIsLeftAfterTheAttemptTimeout() {
+  @Test func aSilentLeaderIsAbandonedAfterTheAttemptTimeout() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
     let group = Int(cluster.group(of: "a").rawValue)
@@ -100,15 +100,15 @@ import Testing
     }
     #expect(receipt.node != old)
     #expect(cluster.now - before <= .milliseconds(600))
-    // Later calls do not run into it again.
+    // Later calls avoid the silent node.
     let started = cluster.now
     _ = cluster.run(put("a", "2"))
     #expect(cluster.now == started)
   }
 
-  /// A partition of the network: one call finds out that nothing comes from there, and those of
-  /// other groups that were led there need not.
-  @Test func oneCallAloneFindsOutThatANodeIsSilent() {
+  /// During a network partition, one call discovers that the node is silent. Calls to other groups
+  /// that the node led then avoid it.
+  @Test func onlyOneCallWaitsForASilentNode() {
     let cluster = FakeCluster()
     let keys = (0..<40).map { "k\($0)" }
     for key in keys { _ = cluster.run(put(key)) }
@@ -130,7 +130,7 @@ import Testing
     #expect(waits == 1)
   }
 
-  @Test func anElectionIsWaitedFor() {
+  @Test func aCallWaitsForAnElection() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
     cluster.noLeader = true
@@ -143,11 +143,11 @@ import Testing
       Issue.record("not applied")
       return
     }
-    // Backed off: not a flood of requests.
+    // Back-off prevents a flood of requests.
     #expect(cluster.received.count < 60)
   }
 
-  @Test func twoNodesThatPointAtEachOtherAreNotAskedForEver() {
+  @Test func twoNodesThatRedirectToEachOtherAreNotAskedForever() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
     let replicas = cluster.replicas(of: Int(cluster.group(of: "a").rawValue))
@@ -175,7 +175,7 @@ import Testing
     for _ in 0..<30 { _ = cluster.run(.get(key: "a"), options) }
     let nodes = Set(cluster.received.map(\.node))
     #expect(nodes.count >= 1)
-    // All of them once they are connected.
+    // Reads use all replicas once they are connected.
     for i in 0..<30 { _ = cluster.run(put("k\(i)")) }
     cluster.received = []
     for _ in 0..<30 { _ = cluster.run(.get(key: "a"), options) }
@@ -198,7 +198,7 @@ import Testing
     #expect(receipt.node == NodeID(3))
   }
 
-  @Test func theFirstLivingEndpointIsFound() {
+  @Test func theFirstLiveEndpointIsFound() {
     for health in [FakeCluster.Health.down, .blackHole] {
       let cluster = FakeCluster()
       cluster.health[NodeID(1)] = health
@@ -217,7 +217,7 @@ import Testing
     for i in 0..<20 { cluster.call(put("k\(i)")) }
     #expect(cluster.completions.count == 20)
     #expect(cluster.node(at: "proxy1:9") == NodeID(1))
-    // n1 is reached by the proxy alone: were h1:1 used too, that would be a fourth connection.
+    // n1 is reached only through the proxy. Using h1:1 as well would add a fourth connection.
     #expect(cluster.connectCount == 3)
   }
 
@@ -261,7 +261,7 @@ import Testing
     #expect(failure.code == .unavailable)
   }
 
-  @Test func aNewKeyspaceIsFoundAndAMissingOneIsSaid() {
+  @Test func aNewKeyspaceIsFoundAndAMissingOneIsReported() {
     let cluster = FakeCluster()
     var options = CallOptions(keyspace: "accounts")
     guard case .rejected(let failure) = cluster.run(put("a"), options) else {
@@ -275,7 +275,7 @@ import Testing
       Issue.record("not applied")
       return
     }
-    // A node whose map is behind is asked again.
+    // The client retries a node whose map is outdated.
     var refusals = 3
     cluster.script = { _, request in
       guard case .mutate = request.body, refusals > 0 else { return nil }
@@ -290,7 +290,7 @@ import Testing
     #expect(refusals == 0)
   }
 
-  @Test func badArgumentsAreRefusedHere() {
+  @Test func invalidArgumentsAreRefusedLocally() {
     let cluster = FakeCluster()
     let bad: [ClientOperation] = [
       .get(key: ""),
@@ -309,7 +309,7 @@ import Testing
     #expect(cluster.received.isEmpty)
   }
 
-  @Test func statusAsksThatNodeAndNoOther() {
+  @Test func aStatusCallAsksOnlyTheGivenNode() {
     // With a single endpoint, the client has no connection to n3 when that node stops.
     let cluster = FakeCluster(endpoints: ["h1:1"])
     guard case .status(let report) = cluster.run(.status(NodeID(2))) else {

@@ -13,7 +13,7 @@ import Testing
     }
   }
 
-  /// Every page of a scan, joined, is what sorting everything gives.
+  /// The concatenated pages of a scan equal the sorted and filtered records.
   @Test(arguments: 0..<60) func aScanIsASortedFilter(seed: Int) {
     var random = SeededRandom(seed: UInt64(seed))
     let cluster = FakeCluster(partitions: [1, 2, 8, 32][Int(random.below(4))])
@@ -54,7 +54,7 @@ import Testing
     #expect(cluster.core.callsInProgress == 0)
   }
 
-  @Test func aPageEndsAtItsBytes() {
+  @Test func aPageEndsAtItsByteLimit() {
     let cluster = FakeCluster()
     for i in 0..<40 {
       cluster.data[Bytes("key\(100 + i)")] = Record(
@@ -93,7 +93,7 @@ import Testing
     ]
     for (query, options) in refused {
       guard case .rejected(let failure) = cluster.run(.scan(query), options) else {
-        Issue.record("a foreign token was taken: \(query)")
+        Issue.record("a foreign token was accepted: \(query)")
         continue
       }
       #expect(failure.code == .invalidArgument)
@@ -120,7 +120,7 @@ import Testing
     #expect(query.token == nil)
   }
 
-  @Test func aScanFailsAsAWholeWhereAPartitionIsLost() {
+  @Test func aWholeScanFailsIfAPartitionIsUnavailable() {
     let cluster = FakeCluster()
     var random = SeededRandom(seed: 5)
     fill(cluster, 100, &random)
@@ -137,7 +137,7 @@ import Testing
     #expect(cluster.core.callsInProgress == 0)
   }
 
-  @Test func aServerThatRepeatsItselfIsFoundOut() {
+  @Test func aServerThatRepeatsRecordsIsDetected() {
     let cluster = FakeCluster(partitions: 1)
     let record = ScannedRecord(key: "b", record: Record(version: LogIndex(1), value: "x"))
     cluster.script = { [unowned cluster] node, request in

@@ -5,7 +5,7 @@ import KVLeaderless
 import KVWire
 import Testing
 
-/// What a session remembers, and what its reads ask for.
+/// The state that a session token keeps, and the requirements that its reads send.
 @Suite struct SessionMemoryTests {
   private static func session(_ memory: SessionMemory, _ keyspace: String) -> CallOptions {
     var options = CallOptions(keyspace: keyspace, consistency: .session)
@@ -46,8 +46,9 @@ import Testing
     #expect(asked == [a.version, b.version])
   }
 
-  /// Another process, whose replica's clock lags, writes later than what the session saw.
-  @Test func theClockOfASessionGoesWithIt() throws {
+  /// A session moves to another process, whose replica has a slow clock. Its writes must still be
+  /// later than every version that the session has seen.
+  @Test func aSessionCarriesItsClockToAnotherProcess() throws {
     let first = FakeCluster()
     first.addQuorumKeyspace("carts")
     first.quorum.clock = first.quorum.clock.adding(milliseconds: 700)
@@ -65,7 +66,7 @@ import Testing
     #expect(later.version > seen.version)
   }
 
-  @Test func inCpKeyspacesItIsTheIndexOfTheGroup() {
+  @Test func aCPReadNamesTheIndexOfItsGroup() {
     let cluster = FakeCluster()
     var memory = SessionMemory()
     let group = cluster.group(of: "a")
@@ -79,7 +80,7 @@ import Testing
     #expect(cluster.received.last?.request.after == nil)
   }
 
-  @Test func itKeepsTheKeysUsedLastAndIsReadBack() throws {
+  @Test func theMostRecentlyUsedKeysAreKeptAndSurviveEncoding() throws {
     let cluster = FakeCluster()
     cluster.addQuorumKeyspace("carts")
     var memory = SessionMemory()

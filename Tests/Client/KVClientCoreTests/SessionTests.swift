@@ -4,7 +4,7 @@ import KVCommand
 import KVWire
 import Testing
 
-/// What a client does where a partition does not admit its session, and when it leaves
+/// How a client handles a partition that refuses its session, and how it ends its sessions
 /// (docs/internals/client-sessions.md).
 @Suite struct SessionTests {
   private func put(_ key: Bytes) -> ClientOperation { .mutate(key: key, .put(value: "v")) }
@@ -19,7 +19,7 @@ import Testing
     }
   }
 
-  /// Leaders answer mutations as `answer` says, and as ever where it says nothing.
+  /// Leaders respond to mutations with the result of `answer`, or normally if that is `nil`.
   private func script(
     _ cluster: FakeCluster,
     _ answer: @escaping (Command, Receipt) -> FakeCluster.Scripted?
@@ -32,7 +32,7 @@ import Testing
     }
   }
 
-  @Test func anExpiredSessionIsRenewedWhereNothingIsUncertain() {
+  @Test func anExpiredSessionIsRenewedIfNoAttemptIsInDoubt() {
     let cluster = FakeCluster()
     var expired = 1
     script(cluster) { _, receipt in
@@ -45,7 +45,7 @@ import Testing
     #expect(clients(cluster, of: "a").last?.createdMilliseconds == 5)
   }
 
-  @Test func anExpiredSessionAfterALostAnswerIsUnknown() {
+  @Test func anExpiredSessionAfterALostResponseIsUnknown() {
     for refusal in [CommandResult.sessionExpired(renewAt: 5), .createdAhead(renewAt: 5)] {
       let cluster = FakeCluster()
       _ = cluster.run(put("warm"))
@@ -63,8 +63,9 @@ import Testing
     }
   }
 
-  /// The others in flight to the partition: each is renewed or in doubt by itself.
-  @Test func whatIsInDoubtIsUnknownAndTheRestIsRenewed() {
+  /// Each other call in flight to the partition is separately either retried or reported as
+  /// unknown.
+  @Test func callsInDoubtAreUnknownAndTheOthersAreRenewed() {
     let cluster = FakeCluster()
     _ = cluster.run(put("k"))
     cluster.script = { _, request in
@@ -86,7 +87,7 @@ import Testing
     #expect(isWritten(cluster.completions[later]))
   }
 
-  /// A partition whose floor is far beyond this client's clock: it is not locked out.
+  /// The partition's session floor is far ahead of the client's clock.
   @Test func aClientWhoseClockIsSlowIsNotLockedOut() {
     let cluster = FakeCluster()
     let floor = cluster.wall + 3_600_000
@@ -98,7 +99,7 @@ import Testing
     #expect(isWritten(outcome), "\(String(describing: outcome))")
   }
 
-  /// The leader refuses its creation time: it takes the leader's.
+  /// The leader refuses the client's creation time, so the client adopts the leader's time.
   @Test func aClientWhoseClockIsFastIsNotLockedOut() {
     let cluster = FakeCluster()
     let present = cluster.wall - 86_400_000
@@ -114,8 +115,8 @@ import Testing
     #expect(clients(cluster, of: "a").last?.createdMilliseconds == present)
   }
 
-  /// A partition that never admits anybody: the call ends, and says why.
-  @Test func renewalEnds() {
+  /// If a partition never admits a session, the call ends with the cause.
+  @Test func renewalAttemptsAreBounded() {
     let cluster = FakeCluster()
     script(cluster) { _, receipt in .reply(.applied(.sessionExpired(renewAt: 5), receipt)) }
     guard case .rejected(let failure)? = cluster.run(put("a")) else {
@@ -126,8 +127,8 @@ import Testing
     #expect(clients(cluster, of: "a").count == 1 + Int(ClientLimits.sessionRenewals))
   }
 
-  /// One partition has forgotten the client: the sessions of the others go on.
-  @Test func onlyThePartitionThatForgotIsRenewed() {
+  /// One partition has evicted the client's session. The sessions of other partitions continue.
+  @Test func onlyTheEvictedSessionIsRenewed() {
     let cluster = FakeCluster()
     let other = (0..<100).map { Bytes("key \($0)") }.first {
       cluster.group(of: $0) != cluster.group(of: "a")
@@ -143,8 +144,9 @@ import Testing
     #expect(Set(clients(cluster, of: other)).count == 1)
   }
 
-  /// The number was another command's: an error that says so, though an answer was lost before.
-  @Test func aNumberOfAnotherCommandIsRefused() {
+  /// The sequence number belongs to another command. The error reports that, even though an earlier
+  /// response was lost.
+  @Test func aReusedSequenceNumberIsRefused() {
     let cluster = FakeCluster()
     _ = cluster.run(put("warm"))
     var step = 0
@@ -159,7 +161,7 @@ import Testing
     #expect(failure.code == .invalidArgument && failure.message.contains("a different command"))
   }
 
-  // MARK: Leaving
+  // MARK: Ending sessions
 
   private func ends(_ cluster: FakeCluster) -> [(group: GroupID?, client: ClientID)] {
     cluster.received.compactMap {
@@ -168,7 +170,7 @@ import Testing
     }
   }
 
-  @Test func whoLeavesTellsEachPartitionThatItUsed() throws {
+  @Test func endingSessionsNotifiesEachPartitionThatWasUsed() throws {
     let cluster = FakeCluster()
     let keys = (0..<6).map { Bytes("key \($0)") }
     for key in keys { #expect(isWritten(cluster.run(put(key)))) }
@@ -182,7 +184,7 @@ import Testing
     let told = ends(cluster)
     #expect(told.count == used.count && Set(told.compactMap(\.group)) == used)
     #expect(told.allSatisfy { $0.client == client })
-    // Told once; and what it does from now on is another client's.
+    // Each partition is notified once, and later writes use a new client ID.
     guard case .sessionsEnded? = cluster.run(.endSessions) else {
       Issue.record("not ended")
       return
@@ -192,7 +194,7 @@ import Testing
     #expect(clients(cluster, of: keys[0]).last != client)
   }
 
-  @Test func whoHasOnlyReadLeavesWithoutAWord() {
+  @Test func aClientThatOnlyReadHasNoSessionToEnd() {
     let cluster = FakeCluster()
     _ = cluster.run(.get(key: "a"))
     let count = cluster.received.count
@@ -203,8 +205,8 @@ import Testing
     #expect(cluster.received.count == count)
   }
 
-  /// What is in flight keeps its session: a retry of it is still answered.
-  @Test func aPartitionWithSomethingInFlightIsNotTold() {
+  /// A call in flight keeps its session, so that its retry still gets the result.
+  @Test func aPartitionWithACallInFlightIsNotNotified() {
     let cluster = FakeCluster()
     #expect(isWritten(cluster.run(put("a"))))
     cluster.script = { _, request in
@@ -223,8 +225,8 @@ import Testing
     #expect(Set(clients(cluster, of: "a")).count == 1)
   }
 
-  /// Nobody answers: it ends in time all the same, and leaves nothing behind.
-  @Test func leavingIsBounded() {
+  /// Even if no node responds, ending the sessions completes in time and leaves nothing behind.
+  @Test func endingSessionsTakesBoundedTime() {
     let cluster = FakeCluster()
     #expect(isWritten(cluster.run(put("a"))))
     for node in cluster.replicas(of: 0) { cluster.health[node] = .silent }

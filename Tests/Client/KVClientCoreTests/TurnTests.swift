@@ -4,11 +4,12 @@ import KVCommand
 import KVWire
 import Testing
 
-/// A group has moved: a node that holds it no longer says where it is now.
+/// After a group has moved, a node that no longer holds it redirects the client.
 @Suite struct TurnTests {
   private func put(_ key: String) -> ClientOperation { .mutate(key: Bytes(key), .put(value: "v")) }
 
-  /// Four nodes; the client knows the map of today, by which node 4 does not hold the group of "a".
+  /// Returns a cluster of four nodes. In the client's current map, node 4 does not hold the group
+  /// of "a".
   private func connected() -> (FakeCluster, group: Int, spare: NodeID) {
     let cluster = FakeCluster(nodes: 4)
     _ = cluster.run(put("a"))
@@ -18,7 +19,7 @@ import Testing
     return (cluster, group, spare ?? NodeID(4))
   }
 
-  /// The group's only replica is on `node` from now on, under a map of one more epoch.
+  /// Moves the group's only replica to `node`, and advances the map's epoch.
   private func move(_ cluster: FakeCluster, _ group: Int, to node: NodeID) {
     let epoch = Epoch(cluster.view.map.epoch.rawValue + 1)
     cluster.view.map.epoch = epoch
@@ -28,14 +29,14 @@ import Testing
     cluster.turnsAway = true
   }
 
-  /// The fetch of the map is not answered: the refusal alone has to do.
+  /// Leaves map requests unanswered, so that the client has only the redirect.
   private func withholdMap(_ cluster: FakeCluster) {
     cluster.script = { _, request in
       if case .map = request.body { .silence } else { nil }
     }
   }
 
-  @Test func theRefusalSufficesToTurnRight() {
+  @Test func theRedirectSufficesToReroute() {
     let (cluster, group, spare) = connected()
     move(cluster, group, to: spare)
     withholdMap(cluster)
@@ -46,9 +47,9 @@ import Testing
       return
     }
     #expect(receipt.node == spare && cluster.now == before)
-    // One wrong turn, then the right way, with the epoch that goes with it.
+    // One request goes to the old node, and the next to the new node with the new epoch.
     #expect(cluster.received.map(\.request.epoch) == [Epoch(1), Epoch(2)])
-    // The rest of the map is asked for, and nobody waits for it.
+    // The client fetches the rest of the map in the background.
     cluster.advance(milliseconds: 2_000)
     #expect(cluster.received.contains { if case .map = $0.request.body { true } else { false } })
     cluster.received = []
@@ -57,8 +58,8 @@ import Testing
     #expect(cluster.received.map(\.node) == [spare, spare])
   }
 
-  /// A node that the client has not heard of: the address comes with the route.
-  @Test func aNewNodeIsFoundByTheAddressInTheRefusal() {
+  /// The redirect includes the address of a node that the client does not know.
+  @Test func aNewNodeIsFoundByTheAddressInTheRedirect() {
     let (cluster, group, _) = connected()
     let new = NodeID(9)
     cluster.view.map.members.append(
@@ -72,7 +73,7 @@ import Testing
     #expect(receipt.node == new)
   }
 
-  /// A node that lags knows less than the client: its word is not taken.
+  /// The client ignores the route of a node whose map is older than its own.
   @Test func anOlderRouteIsNotFollowed() {
     let (cluster, group, spare) = connected()
     move(cluster, group, to: spare)
@@ -99,8 +100,8 @@ import Testing
     #expect(!cluster.received.contains { $0.command != nil && $0.node != spare })
   }
 
-  /// The map that follows may come from a node that lags: what was learned stays.
-  @Test func aMapThatLagsDoesNotUndoTheTurn() {
+  /// The next map may come from a lagging node, and must not replace the newer route.
+  @Test func anOutdatedMapDoesNotUndoTheRedirect() {
     let (cluster, group, spare) = connected()
     let old = cluster.view
     move(cluster, group, to: spare)
@@ -123,8 +124,8 @@ import Testing
     #expect(mutations.map(\.request.epoch) == [Epoch(2)])
   }
 
-  /// The client's map is newer than a node's: it asks on until the node has caught up.
-  @Test func aNodeWhoseMapLagsIsAskedAgain() {
+  /// If the client's map is newer than a node's, the client retries until the node has caught up.
+  @Test func aNodeWhoseMapLagsIsRetried() {
     let (cluster, _, _) = connected()
     var refusals = 5
     cluster.script = { _, request in

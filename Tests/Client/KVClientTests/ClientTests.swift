@@ -45,8 +45,9 @@ import Testing
     }
   }
 
-  /// What has written tells the partition when it closes; what has only read has nothing to tell.
-  @Test func whoClosesEndsItsSession() async throws {
+  /// A client that has written ends its session when it closes. A client that has only read has no
+  /// session.
+  @Test func closingEndsTheSession() async throws {
     let server = try await LoopbackServer.start()
     defer { server.stop() }
     let reader = try Client(endpoints: [server.endpoint])
@@ -91,7 +92,7 @@ import Testing
     }
   }
 
-  @Test func conditionsAreErrorsWithTheVersionThatWasThere() async throws {
+  @Test func aFailedConditionIsAnErrorWithTheCurrentVersion() async throws {
     try await with { _, client in
       let first = try await client.put("lock", "me", if: .absent)
       let error = await #expect(throws: KVError.self) {
@@ -117,7 +118,7 @@ import Testing
     }
   }
 
-  @Test func aScanGoesOverAllPages() async throws {
+  @Test func aScanCoversAllPages() async throws {
     try await with { _, client in
       for i in 0..<57 { try await client.put("user/\(100 + i)", "v\(i)") }
       try await client.put("zebra", "v")
@@ -142,7 +143,7 @@ import Testing
     }
   }
 
-  @Test func aConnectionThatIsLostIsOpenedAnewAndTheRetryCountsOnce() async throws {
+  @Test func aLostConnectionIsReopenedAndTheRetryCountsOnce() async throws {
     try await with { server, client in
       try await client.put("warm", "up")
       server.set(.hangUpOnce)
@@ -152,7 +153,7 @@ import Testing
     }
   }
 
-  @Test func garbageClosesTheConnectionAndTheCallGoesOn() async throws {
+  @Test func garbageClosesTheConnectionAndTheCallContinues() async throws {
     try await with { server, client in
       try await client.put("a", "b")
       server.set(.garbageOnce)
@@ -161,7 +162,7 @@ import Testing
     }
   }
 
-  @Test func silenceIsUnknownForAWriteAtItsDeadline() async throws {
+  @Test func anUnansweredWriteIsUnknownAtItsDeadline() async throws {
     try await with { server, client in
       try await client.put("a", "b")
       server.set(.silent)
@@ -198,7 +199,7 @@ import Testing
       await client.close()
       do {
         _ = try await pending
-        Issue.record("the call went on")
+        Issue.record("the call did not end")
       } catch {
         #expect((error as? KVError)?.kind == .cancelled)
       }
@@ -207,7 +208,7 @@ import Testing
     }
   }
 
-  @Test func nobodyThereIsUnavailable() async throws {
+  @Test func anEndpointWithoutAServerIsUnavailable() async throws {
     let server = try await LoopbackServer.start()
     let endpoint = server.endpoint
     server.stop()
@@ -217,7 +218,7 @@ import Testing
     #expect(error?.message.contains(endpoint) == true)
   }
 
-  @Test func badEndpointsAreSaid() {
+  @Test func invalidEndpointsAreReported() {
     for text in [
       "", "host", "host:0", "host:99999", "x=host:1", "0=host:1", ":1", "1:2:3", "::1:7401",
     ] {

@@ -5,7 +5,7 @@ import Testing
 
 @testable import Loopback
 
-/// Ap keyspaces through the public methods, over real sockets.
+/// Uses ap keyspaces through the public methods, over real sockets.
 @Suite(.ownProcess, .timeLimit(.minutes(1))) struct QuorumClientTests {
   private let carts = Options(keyspace: "carts")
 
@@ -17,7 +17,7 @@ import Testing
     await client.close()
   }
 
-  @Test func siblingsAreFoundAndMadeOneByAContextThatWasStored() async throws {
+  @Test func siblingsAreReturnedAndResolvedWithAStoredContext() async throws {
     try await with { client in
       try await client.put("7", "tea", consistency: .one, options: carts)
       let second = try await client.put("7", "milk", options: carts)
@@ -45,8 +45,8 @@ import Testing
     }
   }
 
-  /// As in keyspaces where the last write wins.
-  @Test func aReadWithoutAContextSaysSo() async throws {
+  /// The context is `nil`, as it is in last-write-wins keyspaces.
+  @Test func aReadWithoutAContextReturnsNil() async throws {
     try await with { client in
       try await client.put("crowded", "tea", options: carts)
       let found = try await client.find("crowded", options: carts)
@@ -54,7 +54,7 @@ import Testing
     }
   }
 
-  @Test func aSessionTokenServesKeyspacesOfBothModesAndIsStored() async throws {
+  @Test func aSessionTokenServesBothModesAndCanBeStored() async throws {
     try await with { client in
       var session = SessionToken()
       session.add(try await client.put("a", "b").receipt)
@@ -72,7 +72,7 @@ import Testing
     }
   }
 
-  @Test func whatAModeDoesNotHaveIsAnInvalidArgument() async throws {
+  @Test func anOperationThatTheModeLacksIsAnInvalidArgument() async throws {
     try await with { client in
       let add = await #expect(throws: KVError.self) { try await client.add("n", options: carts) }
       #expect(add?.kind == .invalidArgument && add?.outcome == .rejected)

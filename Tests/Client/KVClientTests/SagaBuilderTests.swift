@@ -6,7 +6,7 @@ import Testing
 
 @testable import KVClient
 
-/// Sagas that are put together in code are those that a definition in JSON makes.
+/// Sagas that are built in code equal those that are defined in JSON.
 @Suite struct SagaBuilderTests {
   private func plan(_ definition: SagaDefinition) throws -> SagaPlan {
     try definition.plan(inputs: [:], createdMilliseconds: 1) {
@@ -63,8 +63,8 @@ import Testing
     #expect(SagaStepOptions().keyspace == "default")
   }
 
-  /// The rules of a definition hold in code, too, and a step of another saga is none of this one.
-  @Test func whatIsWrongIsSaidWhenItIsPlanned() {
+  /// The rules for definitions also apply to code. A saga cannot refer to a step of another saga.
+  @Test func errorsAreReportedWhenTheSagaIsPlanned() {
     var saga = SagaBuilder("s")
     saga.delete("a")
     #expect(throws: SagaProblem.self) { try plan(saga.definition(in: "default")) }
@@ -76,8 +76,9 @@ import Testing
     #expect(problem?.text.contains("elsewhere.sum") == true)
   }
 
-  /// An id that was made here says when: a home that has forgotten it does not start it again.
-  @Test func anIDSaysWhenItWasMade() {
+  /// A generated ID contains its creation time, so a coordinator that has purged the saga does not
+  /// start it again.
+  @Test func anIDContainsItsCreationTime() {
     let now: UInt64 = 1_780_000_000_000
     for title in ["a-b", "", String(repeating: "转", count: 60), String(repeating: "👩‍👩‍👧", count: 9)] {
       let id = GeneratedSagaID.make(title, createdMilliseconds: now)
