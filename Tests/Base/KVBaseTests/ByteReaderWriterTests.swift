@@ -2,7 +2,7 @@ import KVBase
 import Testing
 
 @Suite struct ByteReaderWriterTests {
-  @Test func whatWasWrittenIsRead() throws {
+  @Test func writtenValuesAreReadBack() throws {
     var writer = ByteWriter()
     writer.append(UInt8(1))
     writer.append(UInt16(2))
@@ -31,7 +31,7 @@ import Testing
     try reader.finish()
   }
 
-  @Test func theBytesAreBigEndianAndTight() {
+  @Test func theBytesAreBigEndianWithoutPadding() {
     var writer = ByteWriter(capacity: 64)
     writer.append(UInt32(0x0102_0304))
     writer.append(sized: Bytes([0xaa]))
@@ -41,7 +41,7 @@ import Testing
     #expect(writer.count == 0)
   }
 
-  /// Every prefix of a message is refused, and never read past its end.
+  /// Every prefix of a message is refused, and the reader never reads past its end.
   @Test func everyTruncationIsAnError() throws {
     var writer = ByteWriter()
     writer.append(UInt32(7))
@@ -58,7 +58,7 @@ import Testing
       try reader.finish()
     }
     try decode(whole)
-    // The tail of a longer buffer: what follows the slice must not be read.
+    // Use a slice of a longer buffer, so that a read past the slice would succeed by mistake.
     let longer = Bytes(whole.array + [UInt8](repeating: 1, count: 16))
     for count in 0..<whole.count {
       #expect(throws: WireError.self, "\(count) bytes") { try decode(longer[0..<count]) }
@@ -66,7 +66,7 @@ import Testing
     #expect(throws: WireError.trailing(count: 1)) { try decode(longer[0..<whole.count + 1]) }
   }
 
-  @Test func errorsSayWhatIsWrong() {
+  @Test func errorsNameTheProblem() {
     var short = ByteReader(Bytes([1, 2, 3]))
     #expect(throws: WireError.truncated(needed: 4, available: 3)) { try short.read(UInt32.self) }
     #expect(short.remaining == 3)
@@ -82,8 +82,8 @@ import Testing
     #expect(throws: WireError.self) { try negative.read(count: -1) }
   }
 
-  /// A count is not believed before the bytes for so many items are there.
-  @Test func aCountThatCannotBeIsRefused() {
+  /// A count is trusted only if enough bytes remain for that many items.
+  @Test func anImpossibleCountIsRefused() {
     var huge = ByteReader(Bytes([0xff, 0xff, 0xff, 0xff, 0]))
     #expect(throws: WireError.tooLong(what: "items", length: 4_294_967_295, limit: 100)) {
       try huge.readCount(limit: 100, minimumSize: 8, what: "items")
@@ -96,7 +96,7 @@ import Testing
     #expect(throws: Never.self) { try right.readCount(limit: 2, minimumSize: 1, what: "items") }
   }
 
-  @Test func aLengthKnownLaterIsWrittenOver() {
+  @Test func aLengthCanBeFilledInLater() {
     var writer = ByteWriter()
     writer.append(UInt32(0))
     writer.append(raw: Bytes("abc"))
@@ -115,8 +115,8 @@ import Testing
     }
   }
 
-  /// What was taken stays as it was while the writer is used again.
-  @Test func takenBytesAreTheTakersOwn() {
+  /// Bytes that were taken from the writer do not change when the writer is reused.
+  @Test func takenBytesAreIndependentOfTheWriter() {
     var writer = ByteWriter()
     writer.append(raw: [1, 2])
     let taken = writer.take()

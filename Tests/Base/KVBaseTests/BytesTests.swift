@@ -26,7 +26,7 @@ import Testing
     #expect(own != second)
   }
 
-  @Test func equalBytesAreEqualWhereverTheyLie() {
+  @Test func equalityDoesNotDependOnThePositionInTheBuffer() {
     let a = Bytes([1, 2, 3, 4])[1..<3]
     let b = Bytes([2, 3])
     #expect(a == b && a.hashValue == b.hashValue)
@@ -35,15 +35,15 @@ import Testing
     #expect(a != Bytes([2, 3, 0]) && a != Bytes([2, 4]))
   }
 
-  /// As RocksDB orders keys: by unsigned byte, a prefix before what it begins.
-  @Test func theOrderIsThatOfTheDumbComparison() {
+  /// RocksDB orders keys by unsigned bytes, and a prefix sorts before its extensions.
+  @Test func theOrderMatchesANaiveComparison() {
     var random = SeededRandom(seed: 3)
     func some() -> [UInt8] {
       (0..<random.below(4)).map { _ in [0, 1, 127, 128, 255][Int(random.below(5))] }
     }
     for _ in 0..<3_000 {
       let (a, b) = (some(), some())
-      // Slices of a longer buffer, so that what lies around them is there to be read by mistake.
+      // Use slices of a longer buffer, so that a read outside a slice changes the result.
       let left = Bytes([9] + a + [9])[1..<a.count + 1]
       let right = Bytes([8, 8] + b + [0])[2..<b.count + 2]
       #expect((left < right) == a.lexicographicallyPrecedes(b), "\(a) \(b)")
@@ -68,7 +68,7 @@ import Testing
     #expect(!Bytes("use").hasPrefix("user"))
   }
 
-  @Test func whatIsShown() {
+  @Test func descriptionsShowTextOrHexadecimal() {
     #expect(Bytes("a b").description == "\"a b\"")
     #expect(Bytes([0, 0xab]).description == "0x00ab")
     #expect(Bytes("").description == "\"\"")
@@ -77,15 +77,15 @@ import Testing
     #expect(long.hasSuffix("… (100 bytes)") && long.count < 100)
   }
 
-  @Test func theHashIsThatOfTheLibrary() {
-    // XXH3-64 of nothing and of "a", as published with xxHash.
+  @Test func theHashMatchesTheReferenceValues() {
+    // XXH3-64 of the empty input and of "a", as published with xxHash.
     #expect(XXH3.hash(Bytes()) == 0x2d06_8005_38d3_94c2)
     #expect(XXH3.hash(Bytes("a")) == 0xe6c6_32b6_1e96_4e1f)
     #expect(XXH3.hash(Bytes("xay")[1..<2]) == XXH3.hash(Bytes("a")))
   }
 }
 
-/// What a caller does wrong stops the process, in release too.
+/// A caller's mistake stops the process, even in a release build.
 @Suite struct BytesPreconditionTests {
   @Test func aByteBeyondTheSliceIsRefused() async {
     await #expect(processExitsWith: .failure) { _ = Bytes([1, 2, 3])[0..<2][2] }

@@ -4,7 +4,7 @@ import Testing
 private func replicas(_ ids: UInt64...) -> [ReplicaID] { ids.map(ReplicaID.init(rawValue:)) }
 
 @Suite struct GroupConfigurationTests {
-  @Test func listsAreSortedWithoutRepeatsAndVotersDoNotLearn() {
+  @Test func listsAreSortedAndUniqueAndNoVoterIsALearner() {
     let configuration = GroupConfiguration(
       voters: replicas(3, 1, 3), outgoing: replicas(4, 1), learners: replicas(9, 4, 3, 5, 5))
     #expect(configuration.voters == replicas(1, 3))
@@ -15,7 +15,7 @@ private func replicas(_ ids: UInt64...) -> [ReplicaID] { ids.map(ReplicaID.init(
     #expect(!GroupConfiguration(voters: replicas(1)).isJoint)
   }
 
-  @Test func whoVotesAndWhoIsIn() {
+  @Test func votersAndMembersAreIdentified() {
     let configuration = GroupConfiguration(
       voters: replicas(1, 2), outgoing: replicas(3), learners: replicas(4))
     for voter in replicas(1, 2, 3) { #expect(configuration.isVoter(voter)) }
@@ -31,7 +31,7 @@ private func replicas(_ ids: UInt64...) -> [ReplicaID] { ids.map(ReplicaID.init(
       voters: replicas(1, 2, 3), outgoing: replicas(2, 3, 4), learners: replicas(7)),
     GroupConfiguration(voters: [ReplicaID(node: NodeID(5), ordinal: 9)]),
   ])
-  func whatIsWrittenIsRead(_ configuration: GroupConfiguration) throws {
+  func encodingRoundTrips(_ configuration: GroupConfiguration) throws {
     var writer = ByteWriter()
     configuration.encode(into: &writer)
     var reader = ByteReader(writer.take())
@@ -50,7 +50,7 @@ private func replicas(_ ids: UInt64...) -> [ReplicaID] { ids.map(ReplicaID.init(
         + "0000000100000003" + "00000009")
   }
 
-  @Test func badBytesAreRefused() {
+  @Test func invalidBytesAreRefused() {
     var version = ByteReader(Bytes([3, 0, 0, 0, 0]))
     #expect(throws: WireError.unknownValue(what: "configuration version", value: 3)) {
       try GroupConfiguration(from: &version)
@@ -68,7 +68,7 @@ private func replicas(_ ids: UInt64...) -> [ReplicaID] { ids.map(ReplicaID.init(
       "0000000000000007" + "01" + "0000000000000003"
     ),
   ])
-  func hardStateHasItsBytes(_ state: HardState, _ golden: String) throws {
+  func hardStateHasItsGoldenBytes(_ state: HardState, _ golden: String) throws {
     var writer = ByteWriter()
     state.encode(into: &writer)
     let bytes = writer.take()

@@ -2,13 +2,13 @@ import KVBase
 import Testing
 
 @Suite struct IndexedRunsTests {
-  /// Against an array that holds the value of every index.
+  /// Compares the runs with an array that holds the value of every index.
   @Test(arguments: 1...20)
   func behavesAsAnArrayOfValues(_ seed: UInt64) {
     var random = SeededRandom(seed: seed)
     var base = random.below(4)
     var runs = IndexedRuns(UInt64(0), from: LogIndex(base))
-    /// From the first index on.
+    /// The values from the first index on.
     var model: [UInt64] = [0]
     var last: UInt64 { base + UInt64(model.count) - 1 }
     for _ in 0..<2_000 {
@@ -35,15 +35,15 @@ import Testing
       for (offset, value) in model.enumerated() {
         #expect(runs.value(at: LogIndex(base + UInt64(offset))) == value)
       }
-      // No two neighbours share a value: a run for each change, and no more.
+      // Adjacent runs have different values, so there is exactly one run per change.
       var changes = 1
       for position in 1..<model.count where model[position] != model[position - 1] { changes += 1 }
       #expect(runs.runs.count == changes)
     }
   }
 
-  /// What was there before the base is forgotten, but for when the first run began.
-  @Test func compactionKeepsWhereTheFirstRunBegan() {
+  /// Compaction discards the runs before the base, but keeps the start index of the first run.
+  @Test func compactionKeepsTheStartOfTheFirstRun() {
     var runs = IndexedRuns("a", from: LogIndex(1))
     runs.append("b", from: LogIndex(4))
     runs.append("c", from: LogIndex(9))

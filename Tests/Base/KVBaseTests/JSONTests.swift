@@ -12,7 +12,7 @@ import Testing
     #expect(JSON.text("a\u{7f}").line == "\"a\\u007f\"")
   }
 
-  @Test func jsonOfOthersIsRead() throws {
+  @Test func jsonFromOtherWritersIsRead() throws {
     #expect(
       try JSON(parsing: " [1, 2.5e3 ,\t\"\\ud83d\\ude00\\/\" ] ".utf8)
         == .array([.integer(1), .number(2500), .text("😀/")]))
@@ -30,16 +30,16 @@ import Testing
   }
 
   @Test(arguments: ["", "{", "[1,]", "{\"a\":}", "{\"a\" 1}", "nul", "1 2", "\"", "{a:1}"])
-  func whatIsNotJSONIsRefused(text: String) {
+  func invalidJSONIsRefused(text: String) {
     #expect(throws: JSONError.self) { try JSON(parsing: text.utf8) }
   }
 
-  @Test func deepJSONIsRefused() {
+  @Test func deeplyNestedJSONIsRefused() {
     let deep = String(repeating: "[", count: 100_000)
     #expect(throws: JSONError.self) { try JSON(parsing: deep.utf8) }
   }
 
-  @Test func oneEscaperServesAll() {
+  @Test func allWritersEscapeAlike() {
     let text = "a\"b\\c\n\r\t\u{1}\u{7f}é"
     #expect(JSON.quoted(text) == #""a\"b\\c\n\r\t\u0001\u007fé""#)
     #expect(JSON.quoted(text) == JSON.text(text).line)
@@ -59,14 +59,14 @@ import Testing
     }
   }
 
-  @Test func anErrorSaysWhere() {
+  @Test func anErrorNamesItsPosition() {
     #expect(throws: JSONError(at: 5, text: "expected a JSON value, found }")) {
       try JSON(parsing: "{\"a\":}".utf8)
     }
     #expect("\(JSONError(at: 5, text: "x"))" == "x at column 6")
   }
 
-  @Test func aValueIsSteppedOver() throws {
+  @Test func aValueCanBeSkipped() throws {
     let text = #"{"a":[1,{"b":null}],"c":"\u00e9"} ,"#
     var cursor = JSONCursor(Array(text.utf8), from: 0, to: text.utf8.count, maximumDepth: 8)
     try cursor.skipValue()

@@ -2,7 +2,7 @@ import KVBase
 import Testing
 
 @Suite struct KeyspaceIDSetTests {
-  @Test(arguments: 0..<40) func itIsTheSetOfWhatWasInserted(seed: UInt64) throws {
+  @Test(arguments: 0..<40) func theSetContainsExactlyTheInsertedIDs(seed: UInt64) throws {
     var random = SeededRandom(seed: seed)
     var set = KeyspaceIDSet()
     var other = KeyspaceIDSet()
@@ -30,7 +30,7 @@ import Testing
     try reader.finish()
   }
 
-  @Test func whatLiesCloseTogetherIsOneRange() {
+  @Test func consecutiveIDsFormOneRange() {
     var set = KeyspaceIDSet()
     for id in UInt32(2)..<10_002 { set.insert(KeyspaceID(id)) }
     #expect(set.count == 10_000)

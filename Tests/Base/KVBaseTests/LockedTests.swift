@@ -3,7 +3,7 @@ import KVBase
 import Testing
 
 @Suite struct LockedTests {
-  @Test(arguments: [false, true]) func oneThreadAtATimeHasTheValue(isFair: Bool) {
+  @Test(arguments: [false, true]) func onlyOneThreadAccessesTheValueAtATime(isFair: Bool) {
     let counter = Locked(0, isFair: isFair)
     DispatchQueue.concurrentPerform(iterations: 8) { _ in
       for _ in 0..<1000 { counter.withLock { $0 += 1 } }
@@ -11,7 +11,7 @@ import Testing
     #expect(counter.withLock { $0 } == 8000)
   }
 
-  @Test func theLockIsGivenBackAfterAnError() {
+  @Test func theLockIsReleasedAfterAnError() {
     struct Refused: Error {}
     let value = Locked([1])
     #expect(throws: Refused.self) {

@@ -12,7 +12,7 @@ import Testing
     return writer.take()
   }
 
-  /// Golden: logs on disk and append messages of other builds hold exactly this.
+  /// Logs on disk and append messages of other builds contain exactly these bytes.
   @Test func goldenBytes() {
     #expect(
       encoded(entry).hexadecimal
@@ -23,7 +23,7 @@ import Testing
   }
 
   @Test(arguments: [EntryKind.noop, .command, .configuration], [0, 1, 100_000])
-  func whatIsWrittenIsRead(_ kind: EntryKind, _ count: Int) throws {
+  func encodingRoundTrips(_ kind: EntryKind, _ count: Int) throws {
     let entry = LogEntry(
       index: LogIndex(.max), term: Term(.max), kind: kind, logTimeMilliseconds: .max,
       payload: Bytes([UInt8](repeating: 0xab, count: count)))
@@ -54,8 +54,8 @@ import Testing
     }
   }
 
-  /// The payload is the client's own bytes: a slice, not a copy.
-  @Test func thePayloadIsASliceOfWhatWasRead() throws {
+  /// The payload shares the input's buffer and is not copied.
+  @Test func thePayloadIsASliceOfTheInput() throws {
     let bytes = encoded(entry)
     var reader = ByteReader(bytes)
     let read = try LogEntry(from: &reader)

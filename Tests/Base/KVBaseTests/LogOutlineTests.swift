@@ -1,7 +1,7 @@
 import KVBase
 import Testing
 
-/// The dumb version: every entry since the beginning, and where the log begins now.
+/// A naive model that keeps every entry ever appended, and the current start of the log.
 private struct Model {
   struct Entry {
     var term: Term
@@ -51,9 +51,10 @@ private struct Model {
     GroupConfiguration(voters: voters.map { ReplicaID(rawValue: $0) })
   }
 
-  /// Appends, truncations and compactions in random order, and a store that gives it back.
+  /// Appends, truncates and compacts in random order, and also restores the outline from its stored
+  /// form.
   @Test(arguments: 1...40)
-  func saysWhatTheEntriesWouldSay(_ seed: UInt64) throws {
+  func theOutlineMatchesTheEntries(_ seed: UInt64) throws {
     var random = SeededRandom(seed: seed)
     let first = configuration(1, 2, 3)
     var outline = LogOutline(baseIndex: .zero, baseTerm: .zero, configuration: first)
@@ -108,8 +109,8 @@ private struct Model {
     #expect(restored == outline)
   }
 
-  /// Bytes from a disk may say anything.
-  @Test func whatIsTrueOfNoLogIsRefused() {
+  /// Bytes from a disk are untrusted.
+  @Test func anImpossibleOutlineIsRefused() {
     func outline(
       base: UInt64 = 5, last: UInt64 = 9, runs: [(term: UInt64, first: UInt64)] = [],
       configurations: [UInt64] = [0]

@@ -2,7 +2,7 @@ import KVBase
 import Testing
 
 @Suite struct RingQueueTests {
-  /// Against an array, the dumb queue, over many random steps.
+  /// Compares the queue with an array over many random steps.
   @Test(arguments: [1, 2, 7, 8, 9, 64])
   func behavesAsAnArray(_ limit: Int) {
     var random = SeededRandom(seed: UInt64(limit))
@@ -36,7 +36,7 @@ import Testing
 
   private final class Token {}
 
-  @Test func whatIsTakenOutIsReleased() {
+  @Test func removedElementsAreReleased() {
     var queue = RingQueue<Token>(limit: 8)
     weak var first: Token?
     weak var last: Token?
@@ -53,7 +53,7 @@ import Testing
     #expect(last == nil)
   }
 
-  @Test func aQueueWithoutRoomIsRefused() async {
+  @Test func aQueueWithoutCapacityIsRefused() async {
     await #expect(processExitsWith: .failure) { _ = RingQueue<Int>(limit: 0) }
   }
 

@@ -11,7 +11,7 @@ import Testing
     #expect(first != (0..<100).map { _ in c.next() })
   }
 
-  @Test func belowStaysBelowItsBoundAndReachesAll() {
+  @Test func belowStaysUnderItsBoundAndProducesEveryValue() {
     var random = SeededRandom(seed: 1)
     var seen = [Int](repeating: 0, count: 7)
     for _ in 0..<7_000 { seen[Int(random.below(7))] += 1 }

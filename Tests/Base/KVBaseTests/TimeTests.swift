@@ -11,8 +11,9 @@ import Testing
     #expect(later.description == "8ms")
   }
 
-  /// Clocks of a paused machine or of two nodes may seem to go back: never a huge interval.
-  @Test func theTimeToAnEarlierInstantIsNone() {
+  /// The clock of a paused machine or of another node may appear to go backwards. That must not
+  /// produce a huge interval.
+  @Test func theTimeToAnEarlierInstantIsZero() {
     #expect(Instant.zero - Instant(nanoseconds: 1) == .zero)
     #expect(Instant(nanoseconds: 7) - .distantFuture == .zero)
   }
@@ -33,7 +34,7 @@ import Testing
     #expect(TimeAmount.milliseconds(1) < .seconds(1))
     #expect(TimeAmount.seconds(12).description == "12 s")
     #expect(TimeAmount.milliseconds(1_500).description == "1.5 s")
-    // Not 0, which nothing could be below.
+    // A small amount is not rounded to 0, which would be misleading as a limit.
     #expect(TimeAmount.microseconds(7).description == "7 µs")
     #expect(TimeAmount.zero.description == "0 ms")
   }
@@ -56,7 +57,7 @@ import Testing
     }
   }
 
-  @Test func indexesCount() {
+  @Test func indexAndTermArithmetic() {
     #expect(LogIndex.zero.previous == .zero)
     #expect(LogIndex(5).previous == LogIndex(4) && LogIndex(5).next == LogIndex(6))
     #expect(LogIndex(5) - LogIndex(7) == -2)

@@ -11,7 +11,7 @@ import Testing
     #expect(try Command(decoding: encoded) == command)
   }
 
-  /// A leader asks for it before it proposes the bytes.
+  /// A leader reads the time before it proposes the encoded command.
   @Test(arguments: Samples.bodies.indices)
   func theCreationTimeIsReadFromTheBytes(_ sample: Int) {
     let encoded = bytes {
@@ -20,8 +20,8 @@ import Testing
     #expect(Command.createdMilliseconds(inEncoded: encoded) == 0x0102_0304)
   }
 
-  /// A fingerprint is that of what a command does, whoever sends it and what it acknowledges.
-  @Test func aFingerprintIsThatOfTheBody() {
+  /// A fingerprint covers only the command's body, and not its sender or its acknowledgements.
+  @Test func aFingerprintDependsOnlyOnTheBody() {
     var seen: [UInt64] = []
     for sample in Samples.bodies {
       func fingerprint(_ session: SessionStamp) -> UInt64 {
@@ -66,8 +66,8 @@ import Testing
     #expect(try ClusterMap(from: &reader) == .empty)
   }
 
-  /// A formed map has the meta group and a power of two of partitions, each with a voter.
-  @Test func aMapWhoseGroupsDoNotFitIsRefused() {
+  /// A bootstrapped map has the meta group and a power of two of partitions, each with a voter.
+  @Test func aMapWithInvalidGroupsIsRefused() {
     let set = ReplicaSet(epoch: Epoch(1), voters: [ReplicaID(node: NodeID(1))])
     func decoded(_ sets: [ReplicaSet], epoch: UInt64 = 1) throws -> ClusterMap {
       var map = ClusterMap(forming: 1, members: [], replicaSets: sets, defaultMode: .cp)
@@ -88,8 +88,8 @@ import Testing
     #expect(throws: WireError.self) { try decoded([set, ReplicaSet(epoch: Epoch(1), voters: [])]) }
   }
 
-  /// Every proper beginning of every command is refused, and so is a byte after its end.
-  @Test func aCommandIsReadWhollyOrNotAtAll() {
+  /// Every proper prefix of every command is refused, and so is a trailing byte.
+  @Test func aCommandIsReadCompletelyOrNotAtAll() {
     for sample in Samples.bodies {
       let whole = bytes {
         Command(session: Samples.session, body: sample.body).encode(into: &$0)
@@ -103,7 +103,7 @@ import Testing
     }
   }
 
-  @Test func whatMakesNoSenseIsRefused() {
+  @Test func invalidCommandsAreRefused() {
     let empty = bytes {
       Command(
         session: .none,
@@ -129,8 +129,8 @@ import Testing
     #expect(throws: WireError.self) { try Command(decoding: long) }
   }
 
-  /// Random bytes, and real commands with bytes changed: decoding answers or throws, never traps,
-  /// and what it takes encodes to the same bytes.
+  /// Decodes random bytes and mutated commands. Decoding never traps, and an accepted input encodes
+  /// to the same bytes again.
   @Test(arguments: 0..<8 as Range<UInt64>)
   func garbageNeverTraps(_ seed: UInt64) {
     var random = SeededRandom(seed: seed)

@@ -1,8 +1,8 @@
 import KVBase
 import KVCommand
 
-/// One value of every kind, with its bytes in hexadecimal. The bytes are the format: where one of
-/// these changes, logs and data of earlier builds can no longer be read.
+/// One value of every kind, with its bytes in hexadecimal. These bytes define the format. Changing
+/// them makes the logs and data of earlier builds unreadable.
 enum Samples {
   static let session = SessionStamp(
     client: ClientID(createdMilliseconds: 0x0102_0304, random: 0xA1B2), sequence: 7,
@@ -175,12 +175,12 @@ enum Samples {
         + "0000000300000002" + "00" + "0000000000000004" + "00000001" + "0000000000000002"
         + "00000000" + "01" + "00000009" + "00000001" + "0000000000000001" + "00000000"
         + "00000001" + "0000000500000002" + "02" + "0000000000000005"
-        // Replication, the last move, no ap keyspace when it was formed.
+        // The replication factor, the last move, and no ap keyspace at bootstrap.
         + "03" + "00000000" + "00"
-        // Keyspaces: the next, those there are, those dropped.
+        // Keyspaces: the next ID, the existing ones, and the dropped ones.
         + "00000004" + "00000002" + "00000001" + "0007" + "64656661756c74" + "01" + "00000003"
         + "0001" + "62" + "02" + "010200" + "00000001" + "00000002" + "00000002"
-        // The policy of moves, and the chosen leaders.
+        // The move policy and the preferred leaders.
         + "01" + "0002" + "0000000000000102" + "00000001" + "00000001" + "00000002" + "00000000"
     )
   }

@@ -3,9 +3,9 @@ import KVCommand
 import Testing
 
 @Suite struct KeyMutationTests {
-  /// Only what no other mutation can disturb needs no order, and only an unconditional put is
+  /// Only an unconditional put or delete works without consensus, and only an unconditional put is
   /// applied without a read.
-  @Test func whatEachNeeds() {
+  @Test func eachMutationDeclaresItsRequirements() {
     let conditions: [Condition] = [.ifAbsent, .ifPresent, .ifVersion(.zero), .ifValue("v")]
     let put = KeyMutation.put(value: "v")
     let delete = KeyMutation.delete()
@@ -19,14 +19,14 @@ import Testing
     for mutation in others { #expect(mutation.needsRecord && mutation.needsConsensus) }
   }
 
-  /// Where `needsRecord` is false the effect is the same whatever is there.
-  @Test func whatNeedsNoRecordAsksForNone() {
+  /// If `needsRecord` is false, the effect does not depend on the existing record.
+  @Test func aMutationThatNeedsNoRecordIgnoresIt() {
     let put = KeyMutation.put(value: "v")
     let there = Record(version: LogIndex(3), value: "old")
     #expect(put.effect(on: there, at: LogIndex(4)) == put.effect(on: nil, at: LogIndex(4)))
   }
 
-  @Test func limitsAreSaidInSentences() {
+  @Test func exceededLimitsHaveReadableMessages() {
     let long = Bytes([UInt8](repeating: 0, count: Limits.valueBytes + 1))
     let sentence = "value too large: 1048577 bytes, the limit is 1048576"
     #expect(KeyMutation.put(value: long).problem == sentence)
@@ -42,13 +42,13 @@ import Testing
     for mutation in good { #expect(mutation.problem == nil) }
   }
 
-  @Test func namesAreThoseOfTheCalls() {
+  @Test func mutationsAreNamedAfterTheirCalls() {
     #expect(KeyMutation.Kind.allCases.map { "\($0)" } == ["put", "delete", "add", "append"])
     #expect(KeyMutation.put(value: "v").name == "put")
   }
 
-  /// Up to the last byte that a value may have, and not one more.
-  @Test func anAppendEndsAtTheLimitOfAValue() {
+  /// An append may fill a value exactly to its size limit, but not beyond.
+  @Test func anAppendIsBoundedByTheValueLimit() {
     let limit = Limits.valueBytes
     let present = Record(
       version: LogIndex(3), value: Bytes([UInt8](repeating: 1, count: limit - 2)))
@@ -69,8 +69,8 @@ import Testing
     #expect(nothing.change == .put(value: ""))
   }
 
-  /// What took effect says at which index; nothing else says so.
-  @Test func conclusions() {
+  /// Exactly the results that took effect report a version.
+  @Test func onlyEffectiveResultsHaveAVersion() {
     let at = LogIndex(9)
     let effective = Samples.results.map(\.result).filter {
       if case .effective = $0.conclusion { true } else { false }

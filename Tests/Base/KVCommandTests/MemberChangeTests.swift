@@ -2,7 +2,7 @@ import KVBase
 import KVCommand
 import Testing
 
-/// What the map makes of nodes that join, leave and are replaced.
+/// How the map changes when nodes join, leave and are replaced.
 @Suite struct MemberChangeTests {
   private static func map(_ nodes: UInt32 = 3) -> ClusterMap {
     let ids = (1...nodes).map { ReplicaID(node: NodeID($0)) }
@@ -16,7 +16,7 @@ import Testing
 
   private static let fourth = MemberRecord(node: NodeID(4), directoryID: 0, address: "n4:1")
 
-  @Test func aMoveGivesNewReplicasNewIdsAndIsDoneOnce() {
+  @Test func aMoveGivesNewReplicasNewIDsAndCompletesOnce() {
     var map = Self.map()
     #expect(map.apply(.addMember(Self.fourth)) == .done)
     #expect(map.isChangingMembers)
@@ -24,16 +24,17 @@ import Testing
     let old = map.replicaSets[1].voters
     let new = ReplicaID(node: NodeID(4), ordinal: 1)
     #expect(map.replicaSets[1].move?.voters == [old[0], old[1], new])
-    #expect(map.replicaSets[1].includes(old[2]), "it votes until the move is done")
+    #expect(
+      map.replicaSets[1].includes(old[2]), "the leaving replica votes until the move completes")
     #expect(map.apply(.completeMove(GroupID(1), number: 7)) == .done)
-    #expect(map.replicaSets[1].move != nil, "another move's end is not this one's")
+    #expect(map.replicaSets[1].move != nil, "completing another move does not complete this one")
     _ = map.apply(.completeMove(GroupID(1), number: 1))
     #expect(map.replicaSets[1].voters == [old[0], old[1], new])
     #expect(!map.replicaSets[1].includes(old[2]))
   }
 
-  /// What an earlier move has added may vote already.
-  @Test func aMoveThatTakesTheNextOnesPlaceKeepsItsReplicasNamed() {
+  /// A replica that an earlier move added may already be a voter.
+  @Test func aSupersededMoveKeepsItsReplicasInTheMap() {
     var map = Self.map()
     _ = map.apply(.addMember(Self.fourth))
     _ = map.apply(.move(GroupID(1), voters: [1, 2, 4].map { NodeID($0) }, learners: []))
@@ -44,8 +45,8 @@ import Testing
     #expect(map.replicaSets[1].voters == Self.map().replicaSets[1].voters)
   }
 
-  /// `sim --profile members`, seed 52: the node kept the replica that it had, and waited for ever.
-  @Test func aMoveBackTakesTheReplicaThatIsStillThere() {
+  /// The node still has the earlier replica, so a move that expected a new one would wait forever.
+  @Test func aMoveBackReusesTheExistingReplica() {
     var map = Self.map()
     _ = map.apply(.addMember(Self.fourth))
     for voters in [[1, 2, 4], [1, 2, 3], [1, 4, 3]] as [[UInt32]] {
@@ -86,7 +87,7 @@ import Testing
     #expect(map.replicaSets[1].move?.voters[2] == ReplicaID(node: NodeID(4), ordinal: ordinal))
   }
 
-  /// What replicas of ap records have to agree on comes first.
+  /// A partition with ap records must copy them in stages before its Raft group changes.
   @Test func aMoveGoesThroughItsStages() {
     var map = Self.map()
     _ = map.apply(.createKeyspace(name: "ap", mode: .ap))
@@ -99,23 +100,24 @@ import Testing
     for stage in [MoveStage.copying, .joint, .copying] {
       _ = map.apply(.advanceMove(GroupID(1), number: 1, to: stage))
     }
-    #expect(map.replicaSets[1].move?.stage == .joint, "no stage comes twice")
+    #expect(map.replicaSets[1].move?.stage == .joint, "a stage is never repeated")
     var other = map
     _ = other.apply(.move(GroupID(1), voters: [1, 3, 4].map { NodeID($0) }, learners: []))
-    #expect(other.replicaSets[1].move?.stage == .announced, "whoever is new has to be filled")
+    #expect(other.replicaSets[1].move?.stage == .announced, "a new replica must copy the records")
     #expect(other.replicaSets[1].move?.epoch == other.epoch)
     _ = other.apply(.dropKeyspace(name: "ap"))
     _ = other.apply(.move(GroupID(1), voters: [1, 2, 4].map { NodeID($0) }, learners: []))
-    #expect(other.replicaSets[1].move?.stage == .announced, "replicas keep what they promised")
+    #expect(
+      other.replicaSets[1].move?.stage == .announced, "replicas keep their earlier guarantees")
     #expect((map.replicaSets[1].move?.epoch ?? Epoch(0)) > (announced ?? Epoch(0)))
     _ = map.apply(.completeMove(GroupID(1), number: 1))
-    #expect(map.replicaSets[1].move != nil, "records are not on all yet")
+    #expect(map.replicaSets[1].move != nil, "not all replicas have the records yet")
     _ = map.apply(.advanceMove(GroupID(1), number: 1, to: .ready))
     _ = map.apply(.completeMove(GroupID(1), number: 1))
     #expect(map.replicaSets[1].move == nil)
   }
 
-  @Test func aLostDiskIsNotLetInAgainAndItsReplicasAreOthers() {
+  @Test func aLostDiskIsFencedAndItsReplicasGetNewIDs() {
     var map = Self.map()
     let replace = MetaCommand.replaceMember(NodeID(3), directoryID: 3)
     #expect(map.apply(replace) == .done)
@@ -126,12 +128,12 @@ import Testing
     #expect(map.apply(.registerMember(new)) == .done)
     let before = map
     #expect(map.apply(replace) == .done)
-    #expect(map == before, "the new disk is not given up by what was asked for the old one")
+    #expect(map == before, "a repeated command for the old disk does not affect the new one")
     _ = map.apply(.move(GroupID(1), voters: [1, 2, 3].map { NodeID($0) }, learners: []))
     #expect(map.replicaSets[1].move?.voters[2] == ReplicaID(node: NodeID(3), ordinal: 1))
   }
 
-  @Test func whatCannotBeIsRefused() {
+  @Test func impossibleChangesAreRefused() {
     var map = Self.map()
     #expect(map.apply(.removeMember(NodeID(9))) == .memberRefused(.unknown))
     #expect(map.apply(.replaceMember(NodeID(9), directoryID: 9)) == .memberRefused(.unknown))
@@ -152,10 +154,12 @@ import Testing
     _ = map.apply(.move(GroupID(1), voters: [1, 2, 4].map { NodeID($0) }, learners: []))
     _ = map.apply(.advanceMove(GroupID(1), number: 1, to: stage))
     _ = map.apply(.abortMove(GroupID(1), number: 7))
-    #expect(!map.replicaSets[1].isMovingBack, "that was meant for another move")
+    #expect(!map.replicaSets[1].isMovingBack, "the abort was for another move")
     _ = map.apply(.abortMoves)
     #expect(map.movePolicy.isPaused && map.replicaSets[1].isMovingBack)
-    #expect(map.replicaSets[1].includes(ReplicaID(node: NodeID(4), ordinal: 1)), "it may vote yet")
+    #expect(
+      map.replicaSets[1].includes(ReplicaID(node: NodeID(4), ordinal: 1)),
+      "the added replica may still vote")
     let aborted = map
     _ = map.apply(.abortMoves)
     _ = map.apply(.completeMove(GroupID(1), number: 1))
@@ -165,7 +169,7 @@ import Testing
     #expect(map.replicaSets[1].voters == Self.map().replicaSets[1].voters)
   }
 
-  /// Going back would make a new, empty replica in the place of the lost one, and skip its copy.
+  /// An abort would create a new, empty replica in place of the lost one, and skip its copy.
   @Test func aMoveThatReplacesALostReplicaIsNotAborted() {
     var map = Self.map()
     _ = map.apply(.createKeyspace(name: "ap", mode: .ap))
@@ -205,14 +209,14 @@ import Testing
     _ = map.apply(.move(GroupID(1), voters: [1, 2].map { NodeID($0) }, learners: []))
     _ = map.apply(.completeMove(GroupID(1), number: 1))
     _ = map.apply(.deleteMember(NodeID(3)))
-    #expect(map.member(NodeID(3)) != nil, "it votes in the meta group")
+    #expect(map.member(NodeID(3)) != nil, "the node votes in the meta group")
     _ = map.apply(.move(.meta, voters: [1, 2].map { NodeID($0) }, learners: [NodeID(3)]))
     _ = map.apply(.completeMove(.meta, number: 2))
     _ = map.apply(.deleteMember(NodeID(3)))
     #expect(map.member(NodeID(3)) == nil)
   }
 
-  /// The group may have made it its only voter already, and needs it to move back.
+  /// The group may already have made the node its only voter, and needs it to undo the move.
   @Test func aNodeIsNotForgottenWhileAnAbortedMoveNamesIt() {
     var map = Self.map(1)
     let node = NodeID(4)

@@ -63,7 +63,7 @@ import Testing
     #expect(create("c", seconds: 4) == 250_000)
   }
 
-  @Test func aClockBefore2025GivesLowerRevisionsThanARightOne() {
+  @Test func aClockBefore2025GivesLowerRevisionsThanACorrectOne() {
     let early = HistorySettings.revision(atMicroseconds: 1_735_689_599_000_000)
     #expect(
       early > 1 << 32 && early < HistorySettings.revision(atMicroseconds: 1_767_225_600_000_000))
