@@ -4,18 +4,18 @@ import Testing
 
 @testable import KVLink
 
-/// A link on a transport that does anything, from a seed.
+/// Runs a link on a transport that behaves randomly, from a seed.
 @Suite struct LinkPropertyTests {
   enum Transport: Equatable { case none, opening, open, greeted }
 
-  /// The other side, the transport, and the owner.
+  /// Simulates the peer, the transport and the link's owner.
   struct World {
     var link: Link
     var random: SeededRandom
     var now = Instant(nanoseconds: 1_000_000_000)
     var transport = Transport.none
     var isHealthy = false
-    /// When the other side was last heard from on a link that is ready and watched.
+    /// The last time that the peer was heard from on a ready, monitored link.
     var silentSince = Instant.zero
     var opens: [Instant] = []
     var problems: [String] = []
@@ -70,7 +70,7 @@ import Testing
       give(event)
     }
 
-    /// Time passes up to `end`; ticks come when they are due, or a little later.
+    /// Advances time to `end`. Ticks occur when they are due, or slightly later.
     mutating func advance(to end: Instant) {
       var steps = 0
       while let due = link.nextDeadline, due <= end {
@@ -123,7 +123,7 @@ import Testing
       }
     }
 
-    /// All is well from now on: what was asked for is done within 50 ms.
+    /// Stops injecting failures. Every requested action then completes within 50 ms.
     mutating func heal(for length: TimeAmount) {
       isHealthy = true
       give(.dial)
@@ -148,7 +148,7 @@ import Testing
     var world = World(seed: UInt64(seed))
     world.give(.dial)
     for _ in 0..<300 { world.stepOfChaos() }
-    // A greeting or a draining of before may have to run into its time-out first.
+    // An earlier handshake or drain may first have to time out.
     world.heal(for: .seconds(5))
     #expect(world.link.isReady, "seed \(seed): \(world.link.state)")
     #expect(world.problems.isEmpty, "seed \(seed): \(world.problems.prefix(3))")
@@ -161,7 +161,7 @@ import Testing
     #expect(world.problems.isEmpty, "seed \(seed): \(world.problems.prefix(3))")
   }
 
-  /// Whatever the transport does, a link does not dial more often than its back-off allows.
+  /// A link never dials more often than its back-off allows, whatever the transport does.
   @Test(arguments: 0..<50) func dialingIsBounded(seed: Int) {
     var settings = LinkSettings.toNode
     settings.stableAfter = .seconds(1)
@@ -171,7 +171,7 @@ import Testing
     let end = world.now + .seconds(60)
     while world.now < end {
       if world.transport == .opening {
-        // Half of the attempts fail at once; others are ready for a moment.
+        // Half of the attempts fail at once. The others are ready for a moment.
         if world.random.chance(1, in: 2) {
           world.give(.refused)
         } else {
@@ -184,14 +184,14 @@ import Testing
       }
       world.advance(to: world.link.nextDeadline ?? world.now)
     }
-    // At least a quarter of a second apart in the end.
+    // The attempts end up at least a quarter of a second apart.
     #expect(world.opens.count < 60 * 4 + 10, "\(world.opens.count)")
     for (a, b) in zip(world.opens.dropFirst(8), world.opens.dropFirst(9)) {
       #expect(b - a >= .milliseconds(250))
     }
   }
 
-  @Test func backOffGrowsToItsBoundAndStartsAnew() {
+  @Test func backOffGrowsToItsBoundAndResets() {
     var backoff = Backoff(
       shortest: .milliseconds(10), longest: .milliseconds(300), random: SeededRandom(seed: 1))
     for round in 0..<3 {

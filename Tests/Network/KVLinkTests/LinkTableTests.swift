@@ -4,7 +4,7 @@ import Testing
 
 @testable import KVLink
 
-/// What a link is given.
+/// The inputs of a link.
 enum LinkEvent: String, CaseIterable {
   case dial, appeared, opened, refused, lost, accept, refuse
   case hello, otherVersion, badHello, peer, request, response, ping, longPing, pong, goaway
@@ -48,12 +48,13 @@ enum LinkEvent: String, CaseIterable {
   }
 }
 
-/// Every event in every state: the table that `Link` promises to follow.
+/// Specifies the behaviour of `Link` for every event in every state.
 @Suite struct LinkTableTests {
   static let start = Instant(nanoseconds: 5_000_000_000)
 
-  /// A cell is the action and the state after it; `.` is no action and the same state. `after`,
-  /// `close` and `gone` are ends, by what is to be done with the transport; `+` opens another.
+  /// Each cell has the action and the next state. `.` means no action and the same state. `after`,
+  /// `close` and `gone` end the connection, and differ in what happens to the transport. `+` opens
+  /// another connection.
   static let dialed = """
     event         idle       connecting  greeting    judging     ready       draining    backingOff
     dial          open>conn  .           .           .           .           .           .
@@ -83,7 +84,7 @@ enum LinkEvent: String, CaseIterable {
     tick          .          .           .           .           .           .           .
     """
 
-  /// A long time after the state was reached.
+  /// The behaviour long after the state was entered.
   static let late = """
     event         idle       connecting  greeting    judging     ready       draining    backingOff
     dial          open>conn  .           .           .           .           .           open>conn
@@ -158,7 +159,7 @@ enum LinkEvent: String, CaseIterable {
     #expect(Set(LinkEvent.allCases).subtracting(accepted) == [.dial])
   }
 
-  @Test(arguments: allRows) func anEventDoesWhatTheTableSays(row: Row) {
+  @Test(arguments: allRows) func everyEventMatchesTheTable(row: Row) {
     for (state, expected) in row.cells {
       var link = Self.link(
         in: state, side: row.table.hasPrefix("accepted") ? .accepted : .dialsAsNode)

@@ -4,7 +4,7 @@ import Testing
 
 @testable import KVLink
 
-/// The rules of a link, each by a short story.
+/// Tests each rule of a link with a short scenario.
 @Suite struct LinkTests {
   var now = Instant(nanoseconds: 1_000_000_000)
 
@@ -25,7 +25,7 @@ import Testing
     if case .end(let end) = action { end } else { nil }
   }
 
-  @Test func aFrameOnAReadyLinkIsTheOwners() {
+  @Test func aFrameOnAReadyLinkIsDelivered() {
     var client = ready(.toServer, .dialsAsClient)
     #expect(client.receive(.response, "x", now: now) == .deliver)
     #expect(client.receive(.window, "x", now: now) == .none)
@@ -37,8 +37,8 @@ import Testing
     #expect(end(server.receive(.peer, "x", now: now))?.cause == .unexpected(.peer))
   }
 
-  /// A frame of megabytes takes longer than the silence that ends a link, over a slow network.
-  @Test func aLargeFrameOnItsWayIsNoSilence() {
+  /// On a slow network, a frame of several megabytes takes longer than the silence timeout.
+  @Test func aPartlyReceivedFrameIsNotSilence() {
     var link = ready()
     var later = now
     for _ in 0..<10 {
@@ -49,7 +49,7 @@ import Testing
     #expect(end(link.tick(now: later + link.settings.silenceLimit))?.cause == .silence)
   }
 
-  @Test func theOtherSidesHelloIsHandedOutAsItIs() throws {
+  @Test func thePeersHelloIsPassedOnForValidation() throws {
     var link = dialed()
     #expect(link.dial(now: now) == .open)
     #expect(link.opened(now: now) == .sendHello)
@@ -61,7 +61,7 @@ import Testing
     #expect(link.isReady)
   }
 
-  @Test func anotherVersionIsToldSo() {
+  @Test func aPeerWithAnotherVersionGetsAGoaway() {
     var link = Link(acceptedAt: now)
     let payload = Samples.hello {
       $0.lowestVersion = 97
@@ -78,7 +78,7 @@ import Testing
     #expect(goaway.message.contains(own) && goaway.message.contains("97 to 98"))
   }
 
-  @Test mutating func anAcceptedConnectionThatSaysNothingIsClosed() {
+  @Test mutating func anAcceptedConnectionThatStaysSilentIsClosed() {
     var link = Link(acceptedAt: now)
     #expect(link.nextDeadline == now + .seconds(10))
     now = now + .milliseconds(9_999)
@@ -89,7 +89,7 @@ import Testing
     #expect(end?.transport == .closeAfter(Goaway(.noHello, "no HELLO within 10 s")))
   }
 
-  @Test mutating func aTransportThatDoesNotOpenIsGivenUp() {
+  @Test mutating func aTransportThatDoesNotOpenTimesOut() {
     var link = dialed()
     _ = link.dial(now: now)
     now = now + .seconds(1)
@@ -97,8 +97,8 @@ import Testing
     #expect(link.isBackingOff(now))
   }
 
-  /// Any frame is a sign of life, and PING asks for one.
-  @Test mutating func silenceIsAskedAboutAndThenEndsTheLink() {
+  /// Any frame is a sign of life, and PING requests one.
+  @Test mutating func silenceCausesAPingAndThenEndsTheLink() {
     var link = ready()
     now = now + .milliseconds(400)
     #expect(link.tick(now: now) == .none)
@@ -115,8 +115,8 @@ import Testing
     #expect(end?.reopens == true)
   }
 
-  /// A frame of the owner's is a sign of life as well.
-  @Test mutating func aPeerThatSendsIsNotAsked() {
+  /// A frame for the link's owner is also a sign of life.
+  @Test mutating func aPeerThatSendsFramesIsNotPinged() {
     var link = Link(acceptedAt: now)
     _ = link.receive(.hello, Samples.hello(), now: now)
     _ = link.accept(isMonitored: true, now: now)
@@ -127,7 +127,7 @@ import Testing
     }
   }
 
-  @Test mutating func aClientsLinkIsWatchedOnlyWhileItIsAskedFor() {
+  @Test mutating func aClientsLinkIsMonitoredOnlyOnRequest() {
     var link = ready(.toServer, .dialsAsClient)
     #expect(link.nextDeadline == nil)
     now = now + .seconds(100)
@@ -142,7 +142,7 @@ import Testing
     link.startMonitoring(now: now)
     now = now + .seconds(2)
     #expect(end(link.tick(now: now))?.cause == .silence)
-    // It is dialed when it is needed, and at once.
+    // The link is dialed on demand, without back-off.
     #expect(link.state == .idle && link.dial(now: now) == .open)
   }
 
@@ -167,7 +167,7 @@ import Testing
     }
   }
 
-  /// Else two sides that accept and break would dial each other without a pause.
+  /// Otherwise two sides that accept and then disconnect would dial each other without a pause.
   @Test mutating func aLinkThatBreaksAsSoonAsItIsReadyBacksOff() {
     var link = dialed()
     var opens = 0
@@ -189,7 +189,7 @@ import Testing
     #expect(opens > 20 && opens < 60, "\(opens)")
   }
 
-  @Test mutating func aLinkThatBacksOffIsDialedWhenTheOtherSideAppears() {
+  @Test mutating func aLinkThatBacksOffIsDialedWhenThePeerAppears() {
     var link = dialed()
     _ = link.dial(now: now)
     for _ in 0..<6 {
@@ -200,12 +200,12 @@ import Testing
     _ = link.closed(isRefused: true, now: now)
     #expect(link.otherSideAppeared(now: now) == .open)
     #expect(link.otherSideAppeared(now: now) == .none)
-    // The failures before it no longer count.
+    // Earlier failures no longer count.
     _ = link.closed(isRefused: true, now: now)
     #expect(link.nextDeadline.map { $0 - now <= .milliseconds(20) } == true)
   }
 
-  @Test mutating func goawayLetsWhatIsInFlightBeAnswered() {
+  @Test mutating func goawayLetsRequestsInFlightComplete() {
     var link = ready(.toServer, .dialsAsClient)
     now = now + .seconds(5)
     let goaway = Goaway(.shuttingDown, "it ends")
@@ -215,11 +215,11 @@ import Testing
     let end = end(link.drained(now: now))
     #expect(
       end == LinkEnd(cause: .goaway(goaway), transport: .close, wasReady: true, reopens: false))
-    // It was asked to go away: not back at once, however long the link had lasted.
+    // After GOAWAY the link backs off, however long it had been stable.
     #expect(link.isBackingOff(now))
   }
 
-  @Test mutating func drainingHasAnEnd() {
+  @Test mutating func drainingTimesOut() {
     var link = Link(acceptedAt: now)
     _ = link.receive(.hello, Samples.hello(role: .client), now: now)
     _ = link.accept(isMonitored: false, now: now)
@@ -231,7 +231,7 @@ import Testing
     #expect(link.state == .idle)
   }
 
-  @Test mutating func whoHangsUpIsNotConnectedAgain() {
+  @Test mutating func aLinkThatHangsUpDoesNotReconnect() {
     var link = ready()
     now = now + .seconds(5)
     #expect(end(link.hangUp(now: now))?.reopens == false)
@@ -240,8 +240,8 @@ import Testing
     #expect(link.dial(now: now) == .open)
   }
 
-  /// Seen from an earlier time, a link waits for longer than its settings say.
-  @Test func invariantsCanBeBroken() {
+  /// At an earlier `now`, the link's deadlines are further away than its settings allow.
+  @Test func theInvariantCheckCanFail() {
     let earlier = Instant(nanoseconds: now.nanoseconds - 1)
     var link = dialed()
     #expect(link.brokenInvariant(now: earlier) == nil)
@@ -255,8 +255,8 @@ import Testing
     #expect(ready().brokenInvariant(now: earlier)?.contains("future") ?? false)
   }
 
-  /// An owner that forgets to tick a link leaves it in a state that it had to leave.
-  @Test mutating func aDeadlineThatIsMissedBreaksAnInvariant() {
+  /// If the owner fails to tick a link, the link stays in its state beyond the deadline.
+  @Test mutating func aMissedDeadlineBreaksAnInvariant() {
     func broken(_ link: Link, after amount: TimeAmount) -> String? {
       let later = now + amount
       #expect(link.brokenInvariant(now: later) == nil)

@@ -15,22 +15,22 @@ import Testing
     return error.kind
   }
 
-  @Test func refused() async throws {
+  @Test func aRefusedConnectionIsReported() async throws {
     try await withLoop { loop in
-      // A port that was just free.
+      // Use a port that was free a moment ago.
       let worker = EchoWorker(loop)
       let target = try await worker.listen()
       let port = try LoopbackSocket(backlog: 0)
       port.close()
       #expect(await failureKind(loop, port.address, .seconds(10)) == .refused)
-      // The loop serves on.
+      // The loop keeps serving.
       _ = try await TestClient.open(loop, target)
     }
   }
 
-  @Test func timedOut() async throws {
+  @Test func aConnectionAttemptTimesOut() async throws {
     try await withLoop { loop in
-      // A queue of one, full: the system leaves further attempts without an answer.
+      // The kernel ignores further attempts while the listener's queue of one is full.
       let listener = try LoopbackSocket(backlog: 0)
       defer { listener.close() }
       var fillers: [TestClient] = []
@@ -44,12 +44,12 @@ import Testing
     }
   }
 
-  @Test func reset() async throws {
+  @Test func aResetIsReported() async throws {
     try await withLoop { loop in
       let worker = EchoWorker(loop)
       let client = try await TestClient.open(loop, try await worker.listen())
       #expect(await eventually { await worker.connections.count == 1 })
-      // Closing with unread bytes resets.
+      // Closing a socket with unread bytes resets the connection.
       let connection = await worker.connections[0]
       await loop.on { connection.pauseReading() }
       await client.write("unread")
@@ -62,8 +62,8 @@ import Testing
     }
   }
 
-  /// `localhost` may stand for `::1` first, where nobody listens.
-  @Test func aNameIsLookedUpAndEachAddressTried() async throws {
+  /// `localhost` may resolve to `::1` first, on which nothing listens.
+  @Test func aNameIsResolvedAndEachAddressIsTried() async throws {
     try await withLoop { loop in
       let worker = EchoWorker(loop)
       let port = try await worker.listen().port
@@ -75,7 +75,7 @@ import Testing
     }
   }
 
-  @Test func aNameWithoutAddress() async throws {
+  @Test func aNameWithoutAnAddressFails() async throws {
     try await withLoop { loop in
       let kind = await failureKind(
         loop, HostPort(host: "no-such-host.invalid", port: 1), .seconds(20))
@@ -83,7 +83,7 @@ import Testing
     }
   }
 
-  @Test func anAttemptIsGivenUp() async throws {
+  @Test func anAttemptCanBeCancelled() async throws {
     try await withLoop { loop in
       for host in ["127.0.0.1", "localhost", "no-such-host.invalid"] {
         let recorder = EventRecorder()
@@ -102,7 +102,7 @@ import Testing
     }
   }
 
-  @Test func aPortThatIsTaken() async throws {
+  @Test func aPortInUseIsAnError() async throws {
     try await withLoop { loop in
       let first = EchoWorker(loop)
       let target = try await first.listen()
@@ -127,14 +127,14 @@ import Testing
   @Test(arguments: [
     ("127.0.0.1:7401", "127.0.0.1", 7401), ("[::1]:80", "::1", 80), ("node-1:0", "node-1", 0),
   ])
-  func hostAndPort(text: String, host: String, port: UInt16) {
+  func validAddressesAreParsed(text: String, host: String, port: UInt16) {
     let parsed = HostPort(parsing: text)
     #expect(parsed == HostPort(host: host, port: port))
     #expect(parsed?.description == text)
   }
 
   @Test(arguments: ["", "host", ":80", "host:", "host:65536", "host:-1", "::1:80", "[]:1", "a:b"])
-  func notHostAndPort(text: String) { #expect(HostPort(parsing: text) == nil) }
+  func invalidAddressesAreRefused(text: String) { #expect(HostPort(parsing: text) == nil) }
 }
 
 extension LoopbackSocket {

@@ -4,8 +4,8 @@ import KVLoop
 import KVWire
 import Testing
 
-/// Frames per second over loopback, a server's loop and a client's loop on a thread each.
-/// Numbers, not a check; run by
+/// Measures frames per second over loopback, with one thread each for the server's and the client's
+/// loop. It checks nothing. Run it with
 /// `LOOP_BENCH=1 swift test -c release -Xswiftc -enable-testing --filter EchoBenchmark`.
 @Suite(.enabled(if: unsafe getenv("LOOP_BENCH") != nil), .serialized) struct EchoBenchmark {
   @Test(arguments: [(1, 1), (64, 1), (64, 8), (64, 64)])
@@ -59,7 +59,7 @@ private actor BenchServer: ListenerHandler {
   }
 }
 
-/// One connection's state; confined to the loop's thread, as the connection is.
+/// The state of one connection. Like the connection, it is confined to the loop's thread.
 private final class BenchSession: ConnectionHandler, @unchecked Sendable {
   private let server: BenchServer
   private var decoder = FrameDecoder()

@@ -49,7 +49,7 @@ import Testing
     }
   }
 
-  @Test func clientAndServerOnLoopsOfTheirOwn() async throws {
+  @Test func clientAndServerCanUseSeparateLoops() async throws {
     try await withLoop { serverLoop in
       let worker = EchoWorker(serverLoop)
       let target = try await worker.listen()
@@ -71,7 +71,7 @@ import Testing
     }
   }
 
-  @Test func whatIsWrittenBeforeTheConnectionIsOpenIsSent() async throws {
+  @Test func bytesWrittenBeforeTheConnectionOpensAreSent() async throws {
     try await withLoop { loop in
       let worker = EchoWorker(loop)
       let target = try await worker.listen()
@@ -89,7 +89,7 @@ import Testing
     }
   }
 
-  @Test func badBytesCloseTheirConnectionAndNoOther() async throws {
+  @Test func invalidBytesCloseOnlyTheirConnection() async throws {
     try await withLoop { loop in
       let worker = EchoWorker(loop)
       let target = try await worker.listen()
@@ -103,16 +103,16 @@ import Testing
     }
   }
 
-  /// A slow reader stops being read from, so what waits for it stays bounded; when it reads on, it
-  /// gets everything.
-  @Test func aSlowReaderIsHeldBack() async throws {
+  /// The server stops reading from a slow reader, so its pending output stays bounded. The reader
+  /// receives everything once it resumes.
+  @Test func aSlowReaderGetsBackpressure() async throws {
     try await withLoop { loop in
       let worker = EchoWorker(loop)
       let client = try await TestClient.open(loop, try await worker.listen())
       await loop.on { client.connection.pauseReading() }
       let count = 64
       let part = payload(1 << 20, seed: 1)
-      // Written bit by bit, since the client's own output has a limit too.
+      // Write in small steps, because the client's own output is limited too.
       for stream in 0..<count as Range<Int> {
         await client.send([Frame(type: .request, stream: UInt32(stream), payload: part)])
       }
@@ -132,8 +132,8 @@ import Testing
     }
   }
 
-  /// Whether a program that is silent takes what it is sent.
-  @Test func aConnectionKnowsThatItDrains() async throws {
+  /// A connection can tell whether a silent peer is still reading.
+  @Test func aConnectionReportsWhetherItsOutputDrains() async throws {
     try await withLoop { loop in
       let worker = EchoWorker(loop)
       await worker.configure(outputLimit: nil, pausesWhenCongested: false)
@@ -144,7 +144,7 @@ import Testing
           Frame(type: .request, stream: stream, payload: payload(1 << 20, seed: 1))
         ])
       }
-      // What the machines between them hold is full.
+      // The kernel's socket buffers are full.
       #expect(await eventually { await worker.pendingNow() > LoopLimits.congestedBytes })
       #expect(await eventually { await !worker.hasDrained() })
       #expect(await !worker.hasDrained())
@@ -153,7 +153,7 @@ import Testing
     }
   }
 
-  @Test func aReaderThatTakesNothingIsClosed() async throws {
+  @Test func aPeerThatNeverReadsIsDisconnected() async throws {
     try await withLoop { loop in
       let worker = EchoWorker(loop)
       await worker.configure(outputLimit: 4 << 20, pausesWhenCongested: false)
@@ -171,8 +171,9 @@ import Testing
     }
   }
 
-  /// Not only at the turn's end: one turn could bring requests for any amount of answers.
-  @Test func congestionIsSeenWithinTheTurn() async throws {
+  /// A check only at the end of the iteration would be too late, because the requests of one
+  /// iteration can produce any amount of output.
+  @Test func congestionIsDetectedWithinAnIteration() async throws {
     try await withLoop { loop in
       let worker = EchoWorker(loop)
       let client = try await TestClient.open(loop, try await worker.listen())
@@ -196,9 +197,9 @@ import Testing
     }
   }
 
-  /// What was written before `closeAfterFlush` arrives, however slow the reader and whatever it
-  /// still sends.
-  @Test func theLastWordArrives() async throws {
+  /// Bytes written before `closeAfterFlush` arrive, even if the peer reads slowly and keeps
+  /// sending.
+  @Test func theFinalBytesArriveBeforeTheClose() async throws {
     try await withLoop { loop in
       let last = LastWordServer(size: 3 << 20)
       let target = try await loop.on {
@@ -220,7 +221,7 @@ import Testing
   }
 }
 
-/// Says one thing to whoever speaks, and closes.
+/// Sends one message to any client that sends something, and closes the connection.
 private final class LastWordServer: ListenerHandler, ConnectionHandler, Sendable {
   let size: Int
   init(size: Int) { self.size = size }

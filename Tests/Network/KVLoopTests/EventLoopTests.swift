@@ -5,7 +5,7 @@ import KVWire
 import TestSupport
 import Testing
 
-/// Counts what it is told, on its loop.
+/// Counts its events on its loop.
 private actor Counter {
   nonisolated let loop: EventLoop
   nonisolated var unownedExecutor: UnownedSerialExecutor { unsafe loop.asUnownedSerialExecutor() }
@@ -35,7 +35,7 @@ private actor Counter {
     loop.onTurnEnd = { [weak self] in self?.assumeIsolated { $0.note("turn") } }
   }
 
-  /// A task made on the loop runs in the same turn, and before its end.
+  /// A task that is created on the loop runs before the end of the same iteration.
   func spawn() {
     note("first")
     Task { self.note("second") }
@@ -75,7 +75,7 @@ private actor Counter {
     }
   }
 
-  @Test func jobsOfTheLoopRunInTheSameTurn() async throws {
+  @Test func jobsOfTheLoopRunInTheSameIteration() async throws {
     try await withLoop { loop in
       let counter = Counter(loop)
       await counter.observeTurns()
@@ -88,12 +88,12 @@ private actor Counter {
     }
   }
 
-  @Test func aTurnEndsOnceForAllThatItBrought() async throws {
+  @Test func anIterationEndsOnceForAllItsEvents() async throws {
     try await withLoop { loop in
       let turns = Locked(0)
       let ran = Locked(0)
       await loop.on { loop.onTurnEnd = { turns.withLock { $0 += 1 } } }
-      // The loop is held, so that everything is posted before its next turn.
+      // Block the loop, so that everything is posted before its next iteration.
       let gate = DispatchGate()
       _ = loop.post { gate.wait() }
       for _ in 0..<1000 { _ = loop.post { ran.withLock { $0 += 1 } } }
@@ -169,8 +169,8 @@ private actor Counter {
     }
   }
 
-  /// A task that makes itself ready again and again leaves sockets and timers their turn.
-  @Test func aBusyTaskDoesNotHoldTheLoop() async throws {
+  /// A task that repeatedly reschedules itself must not starve sockets and timers.
+  @Test func aBusyTaskDoesNotBlockTheLoop() async throws {
     try await withLoop { loop in
       let counter = Counter(loop)
       await counter.startTimer()
@@ -178,7 +178,7 @@ private actor Counter {
     }
   }
 
-  /// Everything is closed, every handler told, and nothing left in memory.
+  /// Stopping closes every handle, notifies every handler and leaks no memory.
   @Test func stoppingClosesEverything() async throws {
     weak var weakLoop: EventLoop?
     weak var weakWorker: EchoWorker?
@@ -199,7 +199,7 @@ private actor Counter {
         _ = Connection.connect(
           loop: loop, to: HostPort(host: "no-such-host.invalid", port: 1),
           handler: EventRecorder())
-        // More than the socket takes at once.
+        // More than the socket accepts in one write.
         let frame = Frame(type: .data, stream: 1, payload: payload(3 << 20, seed: 1))
         for _ in 0..<4 { FrameEncoder.append(frame, into: &connection.output) }
         connection.setNeedsFlush()
@@ -211,18 +211,18 @@ private actor Counter {
     }
     clients = []
     #expect(weakWorker == nil)
-    // A look-up that can't be cancelled may hold its loop; this one had time for none.
+    // A lookup that cannot be cancelled may retain its loop. This loop had no time to start one.
     _ = weakLoop
   }
 
-  @Test func stoppedBeforeItRuns() throws {
+  @Test func aLoopCanBeStoppedBeforeItRuns() throws {
     let loop = try EventLoop()
     loop.stop()
     loop.run()
     loop.stop()
   }
 
-  @Test func neverRun() throws {
+  @Test func aLoopThatNeverRunsIsReleased() throws {
     weak var weakLoop: EventLoop?
     do {
       let loop = try EventLoop()
@@ -246,7 +246,7 @@ private actor Counter {
     #expect(name.withLock { $0 } == "log-writer-of-t")
   }
 
-  @Test func clocksGoOn() {
+  @Test func clocksAdvance() {
     let first = SystemClock.now()
     let second = SystemClock.now()
     #expect(first.instant <= second.instant)
@@ -255,10 +255,10 @@ private actor Counter {
   }
 }
 
-/// From the wrong thread.
+/// Enters the actor from the wrong thread.
 private func enter(_ counter: Counter) { counter.assumeIsolated { $0.note("never") } }
 
-/// Holds a thread until it is opened.
+/// Blocks a thread until the gate is opened.
 private final class DispatchGate: Sendable {
   private let isOpen = Locked(false)
   func open() { isOpen.withLock { $0 = true } }

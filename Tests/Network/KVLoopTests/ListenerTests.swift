@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 @Suite(.ownProcess, .timeLimit(.minutes(1))) struct ListenerTests {
-  @Test func connectionsBeyondTheLimitAreTurnedAwayAndOthersServed() async throws {
+  @Test func connectionsBeyondTheLimitAreRefusedAndOthersAreServed() async throws {
     try await withLoop { loop in
       let worker = EchoWorker(loop)
       let target = try await worker.listen(limit: 4)
@@ -22,12 +22,12 @@ import Testing
       for client in beyond { #expect(await client.closeReason() == .endOfStream) }
       #expect(await worker.refusedCount() == 5)
       #expect(await worker.refusals.first?.kind == .tooManyFiles)
-      // Those who were first are served on.
+      // The earlier connections are still served.
       for client in served {
         await client.send([Frame(type: .ping, stream: 9, payload: Bytes())])
         #expect(try await client.nextFrame().stream == 9)
       }
-      // With room again, new ones are.
+      // New connections are served once there is room again.
       await worker.close(first: 2)
       #expect(await eventually { await worker.connections.count == 2 })
       let late = try await TestClient.open(loop, target)
@@ -48,7 +48,7 @@ import Testing
         #expect(try await client.nextFrame().stream == stream)
         clients.append(client)
       }
-      // The oldest made room, the newest are served on.
+      // The oldest connections were closed to make room, and the newest are served.
       for client in clients.prefix(3) { #expect(await client.closeReason() == .endOfStream) }
       for client in clients.suffix(2) {
         await client.send([Frame(type: .ping, stream: 9, payload: Bytes())])
@@ -59,7 +59,7 @@ import Testing
     }
   }
 
-  @Test func aFloodOfRefusalsIsSlow() async throws {
+  @Test func refusalsAreRateLimited() async throws {
     try await withLoop { loop in
       let worker = EchoWorker(loop)
       let target = try await worker.listen(limit: 0)
@@ -88,24 +88,25 @@ import Testing
         throw TestFailure("not refused")
       }
       #expect(error.kind == .refused)
-      // What was accepted stays.
+      // Accepted connections stay open.
       await client.send([Frame(type: .ping, stream: 9, payload: Bytes())])
       #expect(try await client.nextFrame().stream == 9)
     }
   }
 
-  /// Where descriptors run out all the same, new connections end and the others are served. In a
-  /// process of its own, since the limit is the whole process's.
-  @Test func descriptorsRunOut() async {
+  /// If descriptors run out, new connections are closed and existing ones are still served. The
+  /// test needs its own process, because the limit applies to the whole process.
+  @Test func runningOutOfDescriptorsAffectsOnlyNewConnections() async {
     await #expect(processExitsWith: .success) {
       try await withLoop { loop in
         let worker = EchoWorker(loop)
         let target = try await worker.listen()
         let first = try await TestClient.open(loop, target)
-        // The runtime's own timers take their descriptors now, and trap where they get none.
+        // Let the runtime's timers allocate their descriptors now, because they trap if none is
+        // available.
         try await Task.sleep(for: .milliseconds(1))
-        // Seven more descriptors: an accepted connection has two here, one at each end. Their
-        // numbers need not be in a row, since the runtime's threads open files for a moment.
+        // Allow seven more descriptors. An accepted connection takes two, one at each end. The
+        // numbers may not be consecutive, because the runtime's threads briefly open files.
         let free = (0..<7).map { _ in dup(0) }
         for descriptor in free { close(descriptor) }
         var limit = rlimit()
@@ -115,7 +116,7 @@ import Testing
         var ended = 0
         var others: [TestClient] = []
         for _ in 0..<20 {
-          // Refused a descriptor at this end, or turned away at the other.
+          // Either the client got no descriptor, or the server refused the connection.
           guard let client = try? await TestClient.open(loop, target) else {
             ended += 1
             continue
@@ -131,13 +132,13 @@ import Testing
           precondition(answer.stream == stream, "\(answer)")
         }
         for client in others { await client.close() }
-        // With descriptors again, there are new connections.
+        // New connections succeed once descriptors are available again.
         let isServed = await eventually {
           guard let late = try? await TestClient.open(loop, target) else { return false }
           await late.send([Frame(type: .ping, stream: 1, payload: Bytes())])
           return (try? await late.nextFrame()) != nil
         }
-        precondition(isServed, "nobody is served any more")
+        precondition(isServed, "no new connection is served")
       }
     }
   }

@@ -4,8 +4,8 @@ import KVWire
 import TestSupport
 import Testing
 
-/// Starts a loop, gives it to `body`, stops it and waits for its thread, whatever `body` does. The
-/// loop itself traps where a handle is left over.
+/// Starts a loop and passes it to `body`. Always stops the loop and waits for its thread
+/// afterwards. The loop traps if a handle is still open.
 func withLoop<R: Sendable>(
   _ body: (EventLoop) async throws -> R
 ) async throws -> R {
@@ -33,8 +33,8 @@ extension EventLoop {
   }
 }
 
-/// An actor on a loop, entered from the loop's callbacks: what a server is made like. It echoes
-/// every frame, writing straight into the connection's output.
+/// An actor that the loop's callbacks enter, as they do in a server. It echoes every frame by
+/// writing directly to the connection's output.
 actor EchoWorker: ListenerHandler, ConnectionHandler {
   nonisolated let loop: EventLoop
   nonisolated var unownedExecutor: UnownedSerialExecutor { unsafe loop.asUnownedSerialExecutor() }
@@ -138,7 +138,7 @@ actor EchoWorker: ListenerHandler, ConnectionHandler {
   }
 }
 
-/// What happened to a connection, as a stream that a test reads.
+/// The events of a connection, which a test reads as a stream.
 enum ConnectionEvent: Sendable {
   case opened
   case frame(Frame)
@@ -177,13 +177,13 @@ final class EventRecorder: ConnectionHandler, Sendable {
   }
 }
 
-/// A connection of a test, and what happens to it.
+/// A test's connection and its events.
 struct TestClient: Sendable {
   let connection: Connection
   let recorder: EventRecorder
   var loop: EventLoop { connection.loop }
 
-  /// Begins to connect.
+  /// Starts to connect.
   static func start(
     _ loop: EventLoop, _ target: HostPort, timeout: TimeAmount = .seconds(10)
   ) async -> TestClient {
@@ -194,7 +194,7 @@ struct TestClient: Sendable {
     return TestClient(connection: connection, recorder: recorder)
   }
 
-  /// Connects, and fails the test where that fails.
+  /// Connects, and fails the test if that fails.
   static func open(_ loop: EventLoop, _ target: HostPort) async throws -> TestClient {
     let client = await start(loop, target)
     let first = await client.next()

@@ -24,7 +24,7 @@ import Testing
     }
   }
 
-  @Test func anAttemptThatIsGivenUpMakesTheNextOneTryAnotherAddress() async throws {
+  @Test func anAbandonedAttemptMakesTheNextOneTryAnotherAddress() async throws {
     try await withLoop { loop in
       let target = HostPort(host: "no-such-host.invalid", port: 1)
       let workers = [EchoWorker(loop), EchoWorker(loop)]

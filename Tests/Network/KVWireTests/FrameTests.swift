@@ -2,7 +2,7 @@ import KVBase
 import KVWire
 import Testing
 
-/// The frames of `bytes`, fed as chunks that end where `cuts` says.
+/// Decodes the frames of `bytes`, which are fed in chunks that end at `cuts`.
 func decodeFrames(
   _ bytes: [UInt8], cuts: [Int] = [], decoder: FrameDecoder = FrameDecoder()
 ) throws(WireError) -> [Frame] {
@@ -81,7 +81,7 @@ func encoded(_ frames: [Frame]) -> [UInt8] {
     #expect(decoder.bufferedBytes == 0)
   }
 
-  @Test func encoderWritesBehindWhatIsThereAndAbandons() throws {
+  @Test func theEncoderAppendsAndCanAbandonAFrame() throws {
     var writer = ByteWriter()
     FrameEncoder.append(Frame(type: .ping, stream: 1, payload: "x"), into: &writer)
     let before = writer.bytes
@@ -94,7 +94,7 @@ func encoded(_ frames: [Frame]) -> [UInt8] {
     #expect(try decodeFrames(writer.bytes).map(\.type) == [.ping, .end])
   }
 
-  @Test func theLongestPayloadPasses() throws {
+  @Test func theLongestPayloadIsAccepted() throws {
     let frame = Frame(
       type: .data, stream: 1, payload: Bytes([UInt8](repeating: 9, count: Frame.payloadLimit)))
     let bytes = encoded([frame])
@@ -112,7 +112,7 @@ func encoded(_ frames: [Frame]) -> [UInt8] {
     return bytes
   }
 
-  @Test func aLengthIsRefusedBeforeAnythingElseArrives() {
+  @Test func anInvalidLengthIsRefusedBeforeTheRestArrives() {
     var decoder = FrameDecoder()
     decoder.feed(Bytes([0x00, 0x40, 0x00, 0x00]))
     #expect(throws: WireError.tooLong(what: "frame", length: (4 << 20) + 4, limit: 4 << 20)) {
@@ -129,7 +129,7 @@ func encoded(_ frames: [Frame]) -> [UInt8] {
     }
   }
 
-  @Test func headerFieldsAreRefused() {
+  @Test func invalidHeaderFieldsAreRefused() {
     #expect(throws: WireError.unknownValue(what: "frame version", value: 2)) {
       try decodeFrames(damaged { $0[4] = 2 })
     }
@@ -144,15 +144,16 @@ func encoded(_ frames: [Frame]) -> [UInt8] {
     }
   }
 
-  @Test func everyFlippedBitIsFound() throws {
+  @Test func everyFlippedBitIsDetected() throws {
     let good = damaged { _ in }
     for bit in 0..<good.count * 8 {
       var bytes = good
       bytes[bit / 8] ^= 1 << UInt8(bit % 8)
       var frames: [Frame] = []
-      // A length that became longer waits for more; whatever is answered is never a frame.
+      // With an increased length, the decoder waits for more bytes. It never returns a frame.
       do { frames = try decodeFrames(bytes) } catch {}
-      // Clearing the checksum flag makes another valid frame: who needs it, requires it.
+      // Clearing the checksum flag gives another valid frame. A decoder that needs checksums must
+      // therefore require them.
       if bit == 7 * 8 { continue }
       #expect(frames.isEmpty, "bit \(bit)")
     }
@@ -183,7 +184,7 @@ func encoded(_ frames: [Frame]) -> [UInt8] {
     #expect(decoder.bufferedBytes == 0)
   }
 
-  @Test func aSmallerLimitHolds() {
+  @Test func aSmallerLimitIsEnforced() {
     let frame = encoded([Frame(type: .hello, stream: 0, payload: Bytes([UInt8](1...100)))])
     #expect(throws: WireError.tooLong(what: "frame", length: 120, limit: 64)) {
       try decodeFrames(frame, decoder: FrameDecoder(limit: 64))
@@ -219,7 +220,7 @@ func encoded(_ frames: [Frame]) -> [UInt8] {
     #expect(try decodeFrames(bytes, cuts: Array(0..<bytes.count)) == frames)
   }
 
-  /// Errors come at the same frame however the bytes are cut, and nothing traps.
+  /// An error occurs at the same frame however the bytes are split, and nothing traps.
   @Test(arguments: 0..<300 as Range<UInt64>)
   func garbageGivesTheSameErrorInAnyChunks(seed: UInt64) {
     var random = SeededRandom(seed: seed)
@@ -245,12 +246,12 @@ func encoded(_ frames: [Frame]) -> [UInt8] {
     let cut = outcome(
       cuts: (0..<random.below(20)).map { _ in Int(random.below(UInt64(bytes.count + 1))) })
     #expect(whole.0 == cut.0)
-    // The kind of the error: of two that are wrong, an early chunk shows only the first.
+    // The errors may differ. If two fields are invalid, an early chunk reveals only the first.
     #expect((whole.1 == nil) == (cut.1 == nil))
   }
 
-  /// A frame that announces the limit and trickles in takes memory as it arrives.
-  @Test func memoryFollowsWhatArrived() throws {
+  /// A frame that announces the maximum length and arrives slowly uses memory only as it arrives.
+  @Test func memoryGrowsOnlyWithTheReceivedBytes() throws {
     var decoder = FrameDecoder()
     decoder.feed(Bytes([0x00, 0x3f, 0xff, 0x00, 1, 4, 0, 0, 0, 0, 0, 1]))
     #expect(try decoder.next() == nil)

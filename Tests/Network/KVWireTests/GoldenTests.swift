@@ -27,7 +27,7 @@ import Testing
   @Test func everyFrameHasItsGoldenBytes() throws {
     var samples: [(name: String, bytes: Bytes)] = []
     for type in FrameType.allCases {
-      // Between nodes every frame has its checksum.
+      // Every frame between nodes has a checksum.
       for flags in type == .peer ? [FrameFlags.checksum] : [.checksum, []] {
         let frame = Frame(type: type, flags: flags, stream: 7, payload: "payload")
         let encoded = Self.bytes { FrameEncoder.append(frame, into: &$0) }
@@ -38,7 +38,7 @@ import Testing
     try Self.expectGolden("frames", version: Int(Frame.version), samples)
   }
 
-  @Test func everyStandingIsReadBack() throws {
+  @Test func everyBootstrapStateRoundTrips() throws {
     for standing in [Hello.BootstrapState.active, .empty, .initialized] {
       var hello = Hello(
         role: .node, clusterID: 0, creationDigest: 9, node: NodeID(3), directoryID: 10,
@@ -47,7 +47,8 @@ import Testing
       let bytes = Self.bytes { hello.encode(into: &$0) }
       #expect(try Hello(decoding: bytes) == hello)
       var unknown = bytes.array
-      // After role, versions, features, cluster, digest, node and incarnation.
+      // This byte follows the role, versions, features, cluster, digest, node and data directory
+      // ID.
       unknown[37] = 3
       #expect(throws: WireError.self) { try Hello(decoding: Bytes(unknown)) }
     }
@@ -181,7 +182,7 @@ import Testing
     ordinaryRequests + RestoreSamples.requests + TransactionSamples.requests
   }
 
-  /// Of a level, the number stands on the wire.
+  /// A level's raw value is sent on the wire.
   @Test func levelsKeepTheirNumbers() {
     #expect(Consistency.allCases.map(\.rawValue) == [1, 2, 3, 4, 5, 6])
     #expect(Receipt.Served.allCases.map(\.rawValue) == [1, 2, 3, 4, 5])
@@ -379,7 +380,7 @@ import Testing
     }
   }
 
-  /// A kind of reply that the decoder knows and no sample has would have no golden bytes.
+  /// A kind of reply without a sample would have no golden bytes.
   @Test func everyKindOfReplyHasASample() {
     // An OK reply: status, flags, kind.
     let sampled = Set(
@@ -400,7 +401,7 @@ import Testing
 
   // MARK: The comparison itself
 
-  @Test func aChangeIsFound() {
+  @Test func aChangeIsDetected() {
     func compare(_ samples: [(name: String, bytes: String)], _ recorded: String) -> [String] {
       GoldenBytes.compare(samples, version: 1, recorded: "version 1\n" + recorded)
     }
@@ -410,7 +411,7 @@ import Testing
     #expect(compare([], "a 00\n") == ["a is recorded, and has no sample"])
   }
 
-  @Test func bytesOfAnotherVersionAreFound() {
+  @Test func bytesOfAnotherVersionAreDetected() {
     let recorded = "version 1\na 00\n"
     #expect(
       GoldenBytes.compare([("a", "00")], version: 2, recorded: recorded)
@@ -420,7 +421,8 @@ import Testing
         == ["recorded for version ?, and this is 1"])
   }
 
-  /// What has gone out under a version stays what it is: to record another needs a new version.
+  /// The bytes of a released version never change. Recording different bytes requires a new
+  /// version.
   @Test func recordedBytesChangeOnlyWithTheVersion() {
     let recorded = GoldenBytes.text([("a", "00"), ("b", "01")], version: 1)
     func changes(_ samples: [(name: String, bytes: String)], version: Int) -> [String] {

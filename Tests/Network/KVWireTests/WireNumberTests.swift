@@ -4,9 +4,9 @@ import KVCommand
 import KVWire
 import Testing
 
-/// The number of every case that travels as one. A sample of a request holds one level, and one of
-/// GOAWAY one reason: two others that changed places would be seen by no test, and by every client
-/// of another version.
+/// Records the number of every enum case that is sent on the wire. A sample request has only one
+/// level, and a sample GOAWAY only one reason. Swapping two other cases would pass those tests and
+/// break every client of another version.
 @Suite struct WireNumberGoldenBytesTests {
   /// Cases whose label in the golden file differs from their Swift name.
   private static let recordedLabels = [
@@ -48,8 +48,8 @@ import Testing
     #expect(problems.isEmpty, "\(problems.joined(separator: "\n"))")
   }
 
-  /// Two levels that changed places: each is still written and read back.
-  @Test func numbersThatChangePlacesAreFound() {
+  /// Two swapped levels still round-trip, so only the recorded numbers reveal the change.
+  @Test func swappedNumbersAreDetected() {
     let recorded = "version 1\nlevel.session 03\nlevel.stale 04\n"
     let swapped = [(name: "level.session", bytes: "04"), (name: "level.stale", bytes: "03")]
     #expect(GoldenBytes.compare(swapped, version: 1, recorded: recorded).count == 2)

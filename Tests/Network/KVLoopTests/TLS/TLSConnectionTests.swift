@@ -87,7 +87,7 @@ import Testing
   }
 
   @Test(arguments: [true, false])
-  func aServerThatDoesNotAnswer(closes: Bool) async throws {
+  func aServerThatDoesNotAnswerFailsTheHandshake(closes: Bool) async throws {
     try await withLoop { loop in
       let port = try await loop.on {
         try Listener(
@@ -139,7 +139,7 @@ import Testing
   }
 
   @Test(arguments: [true, false])
-  func theEndOfTheStream(isTruncated: Bool) async throws {
+  func cleanAndTruncatedEndsOfTheStreamAreHandled(isTruncated: Bool) async throws {
     try await withLoop { loop in
       let server = try await TestServer(loop, tls: pki.context("node"))
       let session = try TLSSession(
