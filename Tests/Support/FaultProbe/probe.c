@@ -1,5 +1,5 @@
-// A program that does to files and clocks what it is told, line by line, and says what came of it:
-// `ok`, with what was found out, or `error` and its number. Tests preload the faults into it.
+// Executes one file or clock command per input line. It prints `ok` and the result, or `error` and
+// the error number. Tests run it with the fault library preloaded.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
@@ -39,7 +39,7 @@ static long long reading(clockid_t clock) {
   return now.tv_sec * 1000000000ll + now.tv_nsec;
 }
 
-/// As many of a letter as asked for.
+/// Fills the block with `count` copies of a letter.
 static size_t fill(const char *letter, long count) {
   size_t length = count < 0 || count > LARGEST ? LARGEST : (size_t)count;
   memset(block, letter != NULL ? letter[0] : 0, length);
@@ -64,7 +64,7 @@ static long sync_directory(const char *path) {
   return result;
 }
 
-/// The bytes of a stretch, as text.
+/// Prints a range of the file as text.
 static void show(int descriptor, long offset, long count) {
   long got = pread(descriptor, block, fill(NULL, count), offset);
   if (got < 0) {
@@ -84,7 +84,7 @@ static void show_clocks(void) {
   fflush(stdout);
 }
 
-/// Whether a clock that is read all the time ever goes back, in that many milliseconds.
+/// Reads the clock continuously for `milliseconds`, and returns how often it went backwards.
 static long times_back(long milliseconds) {
   long long begun = reading(CLOCK_MONOTONIC), last = begun;
   long back = 0;
@@ -114,7 +114,7 @@ static long wait_on_condition(long milliseconds) {
   return 0;
 }
 
-// Several threads: each writes its letter to its own places of one file and syncs it now and then.
+// Each thread writes its letter to its own ranges of one file, and occasionally syncs the file.
 
 struct writer {
   int descriptor, index, all;
@@ -149,8 +149,8 @@ static long write_from_threads(int descriptor, int all, long count) {
   return failed;
 }
 
-/// Nanoseconds, by the clock and of processor time, for each write of a record, each write with a
-/// sync, and each reading of a clock.
+/// Prints the wall time and CPU time, in nanoseconds, of a write, a write with a sync, and a clock
+/// reading.
 static void measure(int descriptor, long count) {
   size_t length = fill("m", 136);
   long long time[4], work[4];
@@ -175,7 +175,7 @@ static void measure(int descriptor, long count) {
   fflush(stdout);
 }
 
-/// A child process that writes to the same file: it is not followed.
+/// Writes to the same file from a child process, whose writes the fault library does not track.
 static long write_in_child(int descriptor, const char *letter, long count) {
   pid_t child = fork();
   if (child == 0) _exit(write(descriptor, block, fill(letter, count)) < 0);

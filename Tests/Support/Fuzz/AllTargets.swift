@@ -3,8 +3,8 @@ import KVCommand
 import KVWire
 
 extension FuzzTarget {
-  /// Every decoder of bytes from outside. A new message is added here and nowhere else: its name,
-  /// some valid bytes, and how to decode and encode it.
+  /// Every decoder of untrusted bytes. A new message needs only an entry here, with its name, some
+  /// valid bytes, and its decoder and encoder.
   static let all: [FuzzTarget] =
     [
       FuzzTarget(name: "frames", seeds: frameSeeds, run: runFrames),

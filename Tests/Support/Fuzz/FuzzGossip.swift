@@ -2,8 +2,8 @@ import KVBase
 import KVGossip
 
 extension FuzzTarget {
-  /// The input is a gossip message without its checksum, which would refuse nearly every mutation.
-  /// What decodes is also given to a failure detector, since anybody can send a datagram.
+  /// The input is a gossip message without its checksum, which would reject nearly every mutation.
+  /// A decoded message is also passed to a failure detector, because any host can send a datagram.
   static let gossip = FuzzTarget(name: "gossip", seeds: gossipSeeds) { bytes in
     _ = try? GossipMessage(decoding: bytes)
     var writer = ByteWriter()

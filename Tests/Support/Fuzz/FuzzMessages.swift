@@ -46,12 +46,12 @@ extension FuzzTarget {
       }),
   ]
 
-  /// What comes from disks, and in snapshots from peers.
+  /// Data from disks and from peers' snapshots.
   static let stored: [FuzzTarget] = [
     FuzzTarget(
       name: "snapshot chunk", seeds: snapshotSeeds,
       run: { bytes in
-        // Without its checksum, which is made to fit: else no change would get past it.
+        // Compute a matching checksum, which would otherwise reject every mutation.
         guard bytes.count >= 34 else { return false }
         var writer = ByteWriter()
         writer.append(raw: bytes)
@@ -69,7 +69,7 @@ extension FuzzTarget {
     FuzzTarget(
       name: "log segment header", seeds: segmentHeaderSeeds,
       run: { bytes in
-        // With a checksum that fits: else no change would get past it.
+        // Compute a matching checksum, which would otherwise reject every mutation.
         guard bytes.count >= LogFormat.segmentHeaderSize else { return false }
         var writer = ByteWriter()
         writer.append(raw: bytes[0..<LogFormat.segmentHeaderSize - 8])
@@ -234,8 +234,9 @@ private func quorumBodies() -> [APMessage.Body] {
 }
 
 @Sendable private func snapshotSeeds() -> [[UInt8]] {
-  // u8 version, u8 flags, u32 group, u64 index, u64 term, u32 sequence, u64 digest before; one
-  // record; and in the second, which is the last, the count of all.
+  // The header is u8 version, u8 flags, u32 group, u64 index, u64 term, u32 sequence and u64
+  // previous digest. One record follows. The second seed is a last chunk, so it also has the total
+  // count.
   [0, 2].map { (flags: UInt8) in
     var writer = ByteWriter()
     writer.append(SnapshotFormat.formatVersion)

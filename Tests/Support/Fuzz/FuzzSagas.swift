@@ -19,14 +19,14 @@ extension FuzzTarget {
       plan.steps, run: SagaRun(coordinator: GroupID(3), index: LogIndex(9)), milliseconds: 7)
   }
 
-  /// What clients ask of sagas, what groups tell each other of them, and what they keep.
+  /// The saga requests of clients, the saga messages between groups, and the stored saga rows.
   static let sagas: [FuzzTarget] = [
     FuzzTarget(
       name: "saga request",
       seeds: { [SagaRequest.start(plan).encoded.array, SagaRequest.command(.skip).encoded.array] },
       run: { bytes in
         guard let request = try? SagaRequest(decoding: bytes) else { return false }
-        // A node judges it before it proposes it.
+        // A node validates a plan before it proposes it.
         if case .start(let plan) = request { return plan.problem == nil && plan.digest != 0 }
         return true
       }),

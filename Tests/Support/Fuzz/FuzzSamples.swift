@@ -2,7 +2,7 @@ import KVBase
 import KVCommand
 import KVWire
 
-/// The first byte seeds how the rest is cut into chunks.
+/// The first byte seeds the splitting of the rest into chunks.
 @Sendable func runFrames(_ bytes: Bytes) -> Bool {
   guard let seed = bytes.isEmpty ? nil : bytes[0] else { return false }
   var random = SeededRandom(seed: UInt64(seed))
@@ -23,12 +23,12 @@ import KVWire
     precondition(decoder.bufferedBytes < 1 << 16, "\(decoder.bufferedBytes) bytes buffered")
     precondition(
       decoder.reservedBytes <= 4 * decoder.bufferedBytes + 64,
-      "\(decoder.reservedBytes) bytes taken for \(decoder.bufferedBytes)")
+      "\(decoder.reservedBytes) bytes reserved for \(decoder.bufferedBytes)")
   }
   return wellFormed
 }
 
-/// What was decoded is decoded again from its own encoding.
+/// Checks that a decoded frame survives encoding and decoding.
 private func check(_ frame: Frame) {
   var writer = ByteWriter()
   FrameEncoder.append(frame, into: &writer)

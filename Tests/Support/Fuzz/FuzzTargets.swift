@@ -1,16 +1,16 @@
 import KVBase
 
-/// One decoder under test. It is run on any bytes; a trap is a finding, and so is a value that
-/// decodes and does not come back from its own encoding.
+/// One decoder under test, which runs on arbitrary bytes. A trap is a finding, and so is a decoded
+/// value that does not survive encoding and decoding.
 struct FuzzTarget: Sendable {
   let name: String
   /// Valid inputs to start from.
   let seeds: @Sendable () -> [[UInt8]]
-  /// Whether the input was well-formed.
+  /// Returns whether the input was well-formed.
   let run: @Sendable (Bytes) -> Bool
 
-  /// A target of a type that has more bytes than it keeps: what decodes must be the same when it
-  /// is encoded and decoded once more.
+  /// A target for a type whose values can have several encodings. A decoded value must be equal
+  /// after it is encoded and decoded again.
   static func lenient<Value: Sendable>(
     _ name: String, samples: @escaping @Sendable () -> [Value],
     decode: @escaping @Sendable (Bytes) throws(WireError) -> Value,
@@ -38,7 +38,7 @@ struct FuzzTarget: Sendable {
     return writer.bytes
   }
 
-  /// A target of a type whose every value has one encoding.
+  /// A target for a type whose values each have exactly one encoding.
   static func value<Value: Sendable>(
     _ name: String, samples: @escaping @Sendable () -> [Value],
     decode: @escaping @Sendable (inout ByteReader) throws(WireError) -> Value,
@@ -58,7 +58,7 @@ struct FuzzTarget: Sendable {
       })
   }
 
-  /// Runs the target that the first byte chooses on the rest: how one input serves all targets.
+  /// The first byte selects a target, which runs on the rest. One corpus thus serves all targets.
   static func runChosen(_ input: Bytes) {
     guard !input.isEmpty else { return }
     _ = all[Int(input[0]) % all.count].run(input[1..<input.count])

@@ -1,10 +1,13 @@
 #if LIBFUZZER
   import KVBase
 
-  /// The entry that libFuzzer calls, which brings its own `main`. Built, with a scratch path of its
-  /// own, by `KV_FUZZ=1 swift build -c release --sanitize=fuzzer --product wire-fuzz`, and run as
-  /// `SWIFT_BACKTRACE=enable=no wire-fuzz -max_total_time=600 CORPUS`: without the runtime's own
-  /// crash handler, the input that trapped is saved as `crash-…`, and repeated by naming it.
+  /// The entry point for libFuzzer, which supplies `main`.
+  ///
+  /// Build it in a separate scratch path with
+  /// `KV_FUZZ=1 swift build -c release --sanitize=fuzzer --product wire-fuzz`, and run
+  /// `SWIFT_BACKTRACE=enable=no wire-fuzz -max_total_time=600 CORPUS`. With the runtime's crash
+  /// handler disabled, libFuzzer saves an input that traps as `crash-…`. Pass that file as the
+  /// argument to reproduce the trap.
   @c(LLVMFuzzerTestOneInput)
   public func fuzzOneInput(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
     let input = unsafe Array(UnsafeBufferPointer(start: data, count: count))
@@ -12,7 +15,7 @@
     return 0
   }
 
-  /// Now and then gives the run a valid input, so that it need not guess the formats.
+  /// Occasionally substitutes a valid input, so that the fuzzer need not guess the formats.
   @c(LLVMFuzzerCustomMutator)
   public func mutateInput(
     _ data: UnsafeMutablePointer<UInt8>, _ count: Int, _ limit: Int, _ seed: CUnsignedInt

@@ -2,9 +2,9 @@
   import Glibc
   import KVBase
 
-  /// The same targets without coverage feedback, for a machine without libFuzzer and as a quick
-  /// check: `wire-fuzz [--seconds 10] [--seed 1] [--from 0] [--only PREFIX]`. Every input is a
-  /// function of these flags, so a trap is repeated with `--seed` and `--from` as last printed.
+  /// Runs the same targets without coverage feedback, as a quick check or on a machine without
+  /// libFuzzer: `wire-fuzz [--seconds 10] [--seed 1] [--from 0] [--only PREFIX]`. These flags
+  /// determine every input, so the last printed `--seed` and `--from` reproduce a trap.
   @main
   struct MutationFuzzer {
     static func main() {
@@ -37,7 +37,7 @@
       var number = first
       repeat {
         print("seed \(seed) from \(number)")
-        // Out before the next input may trap.
+        // Flush now, because the next input may trap.
         fflush(nil)
         for _ in 0..<200_000 {
           var random = SeededRandom(seed: seed &* 0x9E37_79B9 &+ number)
@@ -51,7 +51,7 @@
       for (target, count) in zip(targets, wellFormed) { print("  \(target.name): \(count)") }
     }
 
-    /// A valid input with up to eight changes, or noise.
+    /// Returns a valid input with up to eight mutations, or random bytes.
     static func mutated(_ seeds: [[UInt8]], random: inout SeededRandom) -> [UInt8] {
       guard !random.chance(1, in: 50) else {
         return (0..<random.below(64)).map { _ in UInt8(random.below(256)) }

@@ -1,16 +1,15 @@
 import Foundation
 
-/// Holds encoded bytes against those that `Tests/Golden` records: a change of a format is seen, and
-/// made on purpose.
+/// Compares encoded bytes with those recorded in `Tests/Golden`, so that no format changes by
+/// accident.
 ///
-/// A file says first to which version of its format it belongs, then has a line for each sample:
-/// its name, a space, and its bytes in hexadecimal.
-/// `RECORD_GOLDEN_BYTES=1 swift test --filter GoldenBytes` writes the files anew; the difference
-/// then shows what has changed. Bytes that are recorded change only together with the version:
-/// until that is raised, nothing is written.
+/// The first line of a file names the version of its format. Each further line has a sample's name,
+/// a space, and its bytes in hexadecimal. `RECORD_GOLDEN_BYTES=1 swift test --filter GoldenBytes`
+/// rewrites the files, and their diff then shows the changes. Recording refuses to change existing
+/// bytes unless the version has been raised.
 package enum GoldenBytes {
-  /// What is wrong, as sentences; none where every sample is as recorded for this version of the
-  /// format, and all records have one.
+  /// Describes each problem in a sentence. The result is empty if the samples and the bytes
+  /// recorded for this version match exactly.
   package static func problems(
     _ file: String, version: Int, _ samples: [(name: String, bytes: String)]
   ) throws -> [String] {
@@ -29,7 +28,7 @@ package enum GoldenBytes {
     return problems
   }
 
-  /// How the samples and what is recorded differ.
+  /// Describes the differences between the samples and the recorded bytes.
   package static func compare(
     _ samples: [(name: String, bytes: String)], version: Int, recorded text: String
   ) -> [String] {
@@ -51,8 +50,8 @@ package enum GoldenBytes {
     return problems + recorded.keys.sorted().map { "\($0) is recorded, and has no sample" }
   }
 
-  /// Why the samples can't be recorded over what there is: the version is the same, and bytes that
-  /// it stands for are not. What is new may come to any version.
+  /// Returns the reasons why the samples must not be recorded. Existing bytes may change only with
+  /// a higher version, but new samples may be added to any version.
   package static func changes(
     _ samples: [(name: String, bytes: String)], version: Int, recorded text: String
   ) -> [String] {

@@ -3,7 +3,7 @@ import KVCommand
 import KVLeaderless
 import KVWire
 
-/// The keyspace `carts` of the server, in mode ap with siblings.
+/// The server's keyspace `carts`, in ap mode with siblings.
 struct LoopbackQuorum {
   static let keyspace = KeyspaceDescriptor(
     id: KeyspaceID(2), name: "carts", mode: .ap, apSettings: APSettings(conflict: .siblings))
@@ -19,7 +19,7 @@ struct LoopbackQuorum {
       repaired: [NodeID(2)])
   }
 
-  /// Its context is longer than a client is given.
+  /// A key whose context is too long to return to a client.
   static let crowded: Bytes = "crowded"
 
   private func found(_ key: Bytes) -> FoundValues {
@@ -29,7 +29,7 @@ struct LoopbackQuorum {
     return FoundValues(values: live, context: context.encoded(for: KeyName(Self.keyspace.id, key)))
   }
 
-  /// `nil`: it is about another keyspace.
+  /// Returns `nil` if the request is for another keyspace.
   mutating func reply(to request: Request) -> Reply? {
     switch request.body {
     case .mutate(let command, _):

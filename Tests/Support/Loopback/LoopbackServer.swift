@@ -4,16 +4,16 @@ import KVLoop
 import KVTLS
 import KVWire
 
-/// A server on loopback that speaks the protocol and keeps one dictionary: a cluster of one node,
-/// with switches for what can go wrong on a real connection.
+/// A one-node cluster on loopback that speaks the protocol and stores one dictionary. A test can
+/// inject the failures of a real connection.
 final class LoopbackServer: ListenerHandler, @unchecked Sendable {
   enum Mood: Sendable {
     case normal
-    /// Requests are taken and not answered.
+    /// The server accepts requests and never responds.
     case silent
-    /// Bytes that are no frame, instead of one answer.
+    /// The server sends invalid bytes instead of the next response.
     case garbageOnce
-    /// The request is carried out, and the connection closed instead of an answer, once.
+    /// The server executes the next request, and closes the connection instead of responding.
     case hangUpOnce
   }
 
@@ -23,7 +23,7 @@ final class LoopbackServer: ListenerHandler, @unchecked Sendable {
     var requests = 0
     var connections = 0
     var pongs = 0
-    /// Groups that were told that a client leaves.
+    /// The groups in which a client has ended its session.
     var left: [GroupID?] = []
     /// The number of cluster maps that the server has returned.
     var maps = 0
@@ -49,7 +49,7 @@ final class LoopbackServer: ListenerHandler, @unchecked Sendable {
   /// Shared with the test.
   let shared = Locked(Counts())
 
-  // For the loop's thread.
+  // Used only on the loop's thread.
   private var listener: Listener?
   private(set) var port: UInt16 = 0
   var data: [Bytes: Record] = [:]
@@ -105,7 +105,7 @@ final class LoopbackServer: ListenerHandler, @unchecked Sendable {
   func listener(_ listener: Listener, didRefuse error: LoopError) {}
 }
 
-/// One client.
+/// The connection of one client.
 final class ServedConnection: ConnectionHandler {
   private let server: LoopbackServer
   private var decoder = FrameDecoder()
