@@ -91,7 +91,7 @@ import Testing
     #expect(try commit(.release(group), attempt: 2) > hold.next)
   }
 
-  @Test func theReleaseOfAnotherAttemptEndsNoHold() throws {
+  @Test func theReleaseOfAnotherAttemptDoesNotEndAHold() throws {
     try commit(.hold(group))
     try commit(.release(group), attempt: 2)
     _ = try waitingPut()

@@ -8,13 +8,13 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// Connections that clients open to a node: which of them it serves.
+/// Tests which client connections a node accepts.
 @Suite struct ClientConnectionTests {
   private func accept(_ cluster: TestCluster, _ connection: UInt64) throws {
     try cluster.nodes[0].give(.accepted(ConnectionID(connection), from: "a client"), cluster.now)
   }
 
-  /// Says HELLO on a new connection. Why it was refused; `nil`: it is served.
+  /// Sends HELLO on a new connection. Returns the refusal, or `nil` if the node accepts the client.
   private func greet(
     _ cluster: TestCluster, _ connection: UInt64, clusterID: UInt64 = 0
   ) throws -> Goaway? {
@@ -33,7 +33,7 @@ import Testing
     return try Goaway(decoding: answer.payload)
   }
 
-  @Test func aPlaceIsFreeWhenItsClientHasGone() throws {
+  @Test func aDisconnectedClientFreesItsSlot() throws {
     let cluster = try TestCluster(nodes: 1) { $0.clientLimit = 1 }
     func clients() -> UInt32 {
       cluster.nodes[0].core.report(now: cluster.now).clientConnections
@@ -48,10 +48,10 @@ import Testing
     #expect(clients() == 1)
   }
 
-  @Test func roomIsMadeByTheOldestThatHasSaidNothingForLong() throws {
+  @Test func theOldestSilentConnectionIsEvictedAfterAGracePeriod() throws {
     let cluster = try TestCluster(nodes: 1)
     let node = cluster.nodes[0]
-    /// The connection that was closed for another one.
+    /// Returns the connection that the node closed to make room, if any.
     func makeRoom() throws -> UInt64? {
       let isThereRoom = node.driver.makeRoom()
       try node.endTurn(cluster.now)
@@ -75,14 +75,14 @@ import Testing
     #expect(try makeRoom() == nil)
     try cluster.run(milliseconds: 100)
     #expect(try makeRoom() == 4)
-    // Who is served keeps its place.
+    // A client that has completed its handshake is never evicted.
     try cluster.run(milliseconds: 1_000)
     #expect(try makeRoom() == nil)
   }
 
   @Test func aClientOfAnotherClusterIsRefused() throws {
     let cluster = try TestCluster(nodes: 1)
-    // Before the cluster has an id every client may be right.
+    // Until the cluster has an ID, the node accepts clients with any cluster ID.
     #expect(try greet(cluster, 2, clusterID: 99) == nil)
     try cluster.run(milliseconds: 1_000)
     let id = cluster.nodes[0].map.clusterID

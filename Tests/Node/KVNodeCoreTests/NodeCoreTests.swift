@@ -32,7 +32,7 @@ import Testing
       case .read(.record(let record), let read)? = try cluster.ask(
         leader, cluster.get(key), timeout: 200)
     else {
-      Issue.record("the get was not answered")
+      Issue.record("the get did not succeed")
       return
     }
     #expect(record == Record(version: version, value: "1"))
@@ -46,7 +46,7 @@ import Testing
     let leader = try #require(cluster.leader(of: "a"))
     guard case .failed(let failure)? = try cluster.ask((leader + 1) % 3, cluster.put("a", "1"))
     else {
-      Issue.record("a follower took a put")
+      Issue.record("a follower accepted a put")
       return
     }
     #expect(failure.reason == .notLeader)
@@ -54,7 +54,7 @@ import Testing
     #expect(failure.leader == cluster.nodes[leader].configuration.node)
   }
 
-  @Test func withoutAMajorityTheSurvivorSaysSoAndStillReadsStale() throws {
+  @Test func aNodeWithoutAMajorityReportsNoQuorumAndServesStaleReads() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 300)
     let leader = try #require(cluster.leader(of: "a"))
@@ -64,7 +64,7 @@ import Testing
     for at in 0..<3 where at != survivor { try cluster.setDown(at) }
     try cluster.run(milliseconds: 2_000)
     guard case .failed(let failure)? = try cluster.ask(survivor, cluster.put("a", "2")) else {
-      Issue.record("a put was answered without a majority")
+      Issue.record("a put did not fail without a majority")
       return
     }
     #expect(failure.code == .unavailable)
@@ -83,7 +83,7 @@ import Testing
     #expect(receipt.served == .stale)
   }
 
-  @Test func aStaleReadKeepsItsMaximumAge() throws {
+  @Test func aStaleReadRespectsItsMaximumAge() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 300)
     let leader = try #require(cluster.leader(of: "a"))
@@ -93,14 +93,15 @@ import Testing
     var request = cluster.get("a", .stale)
     request.maximumAge = .milliseconds(200)
     guard case .read? = try cluster.ask(follower, request) else {
-      Issue.record("a follower that is up to date refused")
+      Issue.record("an up-to-date follower refused the read")
       return
     }
-    // Alone, its age grows; restarted alone, it has none.
+    // The age of an isolated follower grows. If the follower restarts in isolation, its age is
+    // unknown.
     for at in 0..<3 where at != follower { try cluster.setDown(at) }
     try cluster.run(milliseconds: 500)
     guard case .failed(let failure)? = try cluster.ask(follower, request) else {
-      Issue.record("an old state was read")
+      Issue.record("a state above the maximum age was read")
       return
     }
     #expect(failure.reason == .tooOld)
@@ -111,11 +112,11 @@ import Testing
         cluster.nodes[follower].configuration, log: cluster.nodes[follower].log.restart(),
         state: cluster.nodes[follower].machines.store, now: cluster.now))
     guard case .failed(let unknown)? = try cluster.ask(follower, request) else {
-      Issue.record("a restarted node vouched for an age")
+      Issue.record("a restarted node served a read with a maximum age")
       return
     }
     #expect(unknown.message.contains("has an unknown age"))
-    // No limit would do.
+    // No maximum age would help, so the message must not suggest a higher one.
     #expect(unknown.message.contains("omit --max-age"))
     #expect(!unknown.message.contains("raise --max-age"))
   }
@@ -133,13 +134,13 @@ import Testing
     #expect(wiped.core.report(now: cluster.now).groups.isEmpty)
     let fatal = try #require(wiped.fatal)
     #expect(fatal.contains("\(DirectoryAdvice.lostDisk)"))
-    // Whoever asks the others learns why it is not there.
+    // The other nodes report that they refused the node.
     let links = (0...1).flatMap { cluster.nodes[$0].core.report(now: cluster.now).peers }
       .filter { $0.node == NodeID(3) }.map(\.link)
     #expect(links.contains(.refused) && !links.contains(.connected))
   }
 
-  @Test func aBlankNodeDoesNotVoteBeforeAMajorityHasMetIt() throws {
+  @Test func anEmptyNodeDoesNotVoteBeforeItIsAdmitted() throws {
     let node = try TestNode(
       TestCluster.configuration(1, of: 3, partitions: 4), log: try TestCluster.makeLog(node: 1),
       state: MemoryState(),
@@ -154,7 +155,7 @@ import Testing
     #expect(node.frames.isEmpty)
   }
 
-  @Test func aStalledDiskGivesUpLeadership() throws {
+  @Test func aLeaderWithAStalledDiskStepsDown() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 300)
     let leader = try #require(cluster.leader(of: "a"))
@@ -169,7 +170,7 @@ import Testing
     #expect(cluster.leader(of: "a", seenBy: other) != leader)
   }
 
-  /// The followers answer heartbeats, and store nothing: whoever waits for a write gets an answer.
+  /// The followers respond to heartbeats but store nothing. A waiting write must still get a reply.
   @Test func aLeaderWhoseFollowersStoreNothingStepsDown() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 1_000)
@@ -177,7 +178,7 @@ import Testing
     for at in 0..<3 where at != leader { cluster.nodes[at].isDiskStuck = true }
     let reply = try cluster.ask(leader, cluster.put("a", "1"), timeout: 3_000)
     guard case .failed(let failure)? = reply else {
-      Issue.record("not answered: \(String(describing: reply))")
+      Issue.record("the put did not fail: \(String(describing: reply))")
       return
     }
     #expect(failure.reason == .leadershipLost && !failure.notStarted)
@@ -185,7 +186,7 @@ import Testing
     #expect(replica.role != .leader)
   }
 
-  @Test func shutdownHandsLeadershipsOver() throws {
+  @Test func aShutdownTransfersLeaderships() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 300)
     let leader = try #require(cluster.leader(of: "a"))
@@ -236,21 +237,21 @@ import Testing
     #expect(failure.code == .notFound)
   }
 
-  @Test(arguments: [Consistency.one, .all]) func levelsOfOtherModesAreNamed(
+  @Test(arguments: [Consistency.one, .all]) func anApLevelIsRefusedWithTheValidLevels(
     _ level: Consistency
   ) throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 300)
     let leader = try #require(cluster.leader(of: "a"))
     guard case .failed(let failure)? = try cluster.ask(leader, cluster.get("a", level)) else {
-      Issue.record("level \(level) was taken")
+      Issue.record("level \(level) was accepted")
       return
     }
     #expect(failure.code == .invalidArgument)
     #expect(failure.message.contains("linearizable, quorum, session or stale"))
   }
 
-  @Test func garbageIsAnsweredAndHarmsNobody() throws {
+  @Test func malformedRequestsGetAReplyAndDoNoHarm() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 300)
     var random = SeededRandom(seed: 3)
@@ -261,7 +262,7 @@ import Testing
     #expect(cluster.nodes[0].replies.count == 500)
     let leader = try #require(cluster.leader(of: "a"))
     guard case .applied? = try cluster.ask(leader, cluster.put("a", "1"), timeout: 200) else {
-      Issue.record("the cluster does not serve any more")
+      Issue.record("the cluster no longer serves requests")
       return
     }
   }

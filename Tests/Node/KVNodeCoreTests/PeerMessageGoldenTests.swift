@@ -9,7 +9,7 @@ import Testing
 
 /// The bytes of every peer message, as `Tests/Golden/peer-messages.txt` records them.
 @Suite struct PeerMessageGoldenBytesTests {
-  /// Where the kind stands in a message.
+  /// The offset of the kind byte in a message.
   private static let kindOffset = 18
 
   private static let samples: [(name: String, body: PeerMessage.Body)] = [
@@ -95,10 +95,10 @@ import Testing
     }
   }
 
-  /// A kind that the decoder knows and no sample has would have no golden bytes.
+  /// A kind without a sample would have no golden bytes.
   @Test func everyKindHasASample() {
     let sampled = Set(Self.samples.map { Self.encoded($0.body).array[Self.kindOffset] })
-    // 0 stands before an envelope.
+    // Kind 0 introduces an envelope.
     for kind in 1...UInt8.max {
       let header = Self.encoded(.raft(.timeoutNow)).array.prefix(Self.kindOffset)
       var isKnown = true

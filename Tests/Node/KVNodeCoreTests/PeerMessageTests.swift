@@ -45,7 +45,7 @@ import Testing
       term: Term(3), body: body)
   }
 
-  @Test func everyKindSurvivesItsBytes() throws {
+  @Test func everyKindRoundTrips() throws {
     var writer = ByteWriter()
     var envelope: PeerEnvelope?
     for body in Self.bodies { Self.message(body).encode(after: &envelope, into: &writer) }
@@ -57,8 +57,9 @@ import Testing
     #expect(reader.isAtEnd)
   }
 
-  /// Of replicas of one node and another; a replica that was made anew has another id.
-  @Test func messagesOfAFrameShareTheirEnvelopeWhileItIsTheSame() throws {
+  /// An envelope names the sending and the receiving replica. A recreated replica has a different
+  /// ID.
+  @Test func consecutiveMessagesOfAFrameShareAnEqualEnvelope() throws {
     let anew = ReplicaID(node: NodeID(3), ordinal: 2)
     var messages = Self.bodies.map { Self.message($0) }
     messages[3].to = anew
@@ -71,11 +72,11 @@ import Testing
     }
     #expect(reader.isAtEnd)
     let alone = messages.reduce(0) { $0 + Self.encoded($1).count }
-    // Three envelopes, of 18 bytes each, instead of one for each message.
+    // The frame has three envelopes of 18 bytes, instead of one for each message.
     #expect(payload.count == alone - (messages.count - 3) * 18)
   }
 
-  /// Each frame is read without what came before it.
+  /// Each frame is decoded independently of earlier frames.
   @Test func everyFrameBeginsWithAnEnvelope() throws {
     let chunk = Self.message(
       .snapshot(
@@ -90,7 +91,7 @@ import Testing
     }
   }
 
-  /// The frames that a turn sends on one connection.
+  /// Returns the payloads of the frames that one turn sends on a connection.
   private static func payloads(_ messages: [PeerMessage]) -> [Bytes] {
     var frames = PeerFrames()
     for message in messages { frames.append(message, on: ConnectionID(1)) }
@@ -116,7 +117,7 @@ import Testing
     return writer.take()
   }
 
-  /// The whole of `bytes`.
+  /// Decodes one message, which must fill `bytes`.
   static func decoded(_ bytes: Bytes) throws(WireError) -> PeerMessage {
     var reader = ByteReader(bytes)
     var envelope: PeerEnvelope?
@@ -125,7 +126,7 @@ import Testing
     return message
   }
 
-  @Test(arguments: bodies) func everyCutIsTruncatedAndNothingElse(_ body: PeerMessage.Body) throws {
+  @Test(arguments: bodies) func everyTruncatedMessageIsRejected(_ body: PeerMessage.Body) throws {
     let bytes = Self.encoded(Self.message(body))
     for count in 0..<bytes.count {
       #expect(throws: WireError.self) { try Self.decoded(bytes[0..<count]) }

@@ -88,7 +88,7 @@ import Testing
     #expect(new != old && cluster.leader(of: key, seenBy: old) != old)
   }
 
-  @Test(.fullOnly) func aWriteAfterALongRestCausesNoElection() throws {
+  @Test(.fullOnly) func aWriteAfterALongIdlePeriodCausesNoElection() throws {
     let cluster = try idleCluster()
     try cluster.run(milliseconds: 12_000)
     let (before, leader) = (terms(cluster), try #require(cluster.leader(of: key)))

@@ -169,7 +169,7 @@ import Testing
     }
     #expect(receipt.version.time > clock)
 
-    // The step rows go once a watermark has passed the restored run.
+    // The step rows are deleted once a watermark has passed the restored run.
     try cluster.run(milliseconds: 3_000)
     let steps = ScanCommand(
       keyspace: .sagaState, from: Bytes([2]), to: Bytes([3]), descending: false, keysOnly: true,

@@ -314,7 +314,7 @@ import Testing
     }
   }
 
-  @Test func onlyAnAdminLearnsOfOtherUsers() throws {
+  @Test func onlyAnAdminSeesOtherUsers() throws {
     let cluster = try TestCluster.secured()
     let admin = try cluster.admin()
     try admin.change(.addRole("app"), .addRole("unused"))

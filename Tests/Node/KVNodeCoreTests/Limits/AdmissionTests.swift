@@ -11,10 +11,10 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// Who may let a blank node in, where a member has lost its disk meanwhile: none of the writes that
-/// were acknowledged with it may be lost.
+/// Tests which nodes may admit an empty node, which could be a member that has lost its disk. No
+/// write that was acknowledged with the lost disk may be lost.
 struct AdmissionTests {
-  /// Nodes 1 and 2 form the cluster, and node 3 was never there. Positions of leader and follower.
+  /// Bootstraps nodes 1 and 2 without node 3. Returns the indexes of the leader and the follower.
   private func formWithoutThird(
     _ cluster: TestCluster
   ) throws -> (leader: Int, follower: Int) {
@@ -27,7 +27,7 @@ struct AdmissionTests {
 
   private func key(_ number: Int) -> Bytes { Bytes("key\(number)") }
 
-  /// The keys whose puts were acknowledged.
+  /// Puts the keys, and returns those that were acknowledged.
   private func put(_ keys: Range<Int>, _ cluster: TestCluster, at nodes: [Int]) throws -> [Int] {
     try keys.filter { number in
       for at in nodes {
@@ -39,7 +39,7 @@ struct AdmissionTests {
     }
   }
 
-  /// Of these keys, those that a node answers to be absent.
+  /// Returns the keys that a read reports as absent.
   private func lost(_ keys: [Int], _ cluster: TestCluster, at nodes: [Int]) throws -> [Int] {
     try keys.filter { number in
       for at in nodes {
@@ -50,15 +50,15 @@ struct AdmissionTests {
     }
   }
 
-  /// Node 3 with an empty disk.
+  /// Returns node 3 with an empty disk.
   private func blankThird(_ cluster: TestCluster) throws -> TestNode {
     try TestNode(
       TestCluster.configuration(3, of: 3, partitions: 4, directoryID: 3333),
       log: TestCluster.makeLog(node: 3), state: MemoryState(), now: cluster.now)
   }
 
-  /// A follower whose disk is stalled keeps the leader that it had for as long as the stall lasts.
-  @Test(.fullOnly) func aStalledFollowerLetsNoLostDiskIn() throws {
+  /// A follower with a stalled disk keeps its last known leader for the duration of the stall.
+  @Test(.fullOnly) func aStalledFollowerDoesNotAdmitAWipedNode() throws {
     let cluster = try TestCluster(down: 0..<3)
     let (leader, follower) = try formWithoutThird(cluster)
     cluster.nodes[follower].isDiskStuck = true
@@ -91,14 +91,14 @@ struct AdmissionTests {
     #expect(try lost(acknowledged, cluster, at: [leader, follower]) == [])
   }
 
-  /// A follower that hears heartbeats, and whose answers are lost, follows a leader and lacks what
-  /// that has committed.
-  @Test(.fullOnly) func aFollowerThatLagsLetsNoLostDiskIn() throws {
+  /// A follower that receives heartbeats but whose responses are lost has a leader, yet lacks
+  /// committed entries.
+  @Test(.fullOnly) func aLaggingFollowerDoesNotAdmitAWipedNode() throws {
     let cluster = try TestCluster(down: 0..<3)
     let (leader, follower) = try formWithoutThird(cluster)
     try cluster.setUp(2)
     for _ in 0..<500 where cluster.nodes[2].replicas.isEmpty { try cluster.run(milliseconds: 10) }
-    // The follower can't dial the leader any more; the leader's connection to it works.
+    // The follower can no longer dial the leader, but the leader's connection to it still works.
     try cluster.cutDial(follower, leader)
     try cluster.run(milliseconds: 6_000)
     let acknowledged = try put(0..<20, cluster, at: [leader, 2, leader])
@@ -115,8 +115,8 @@ struct AdmissionTests {
     #expect(try lost(acknowledged, cluster, at: [follower, 2]) == [])
   }
 
-  /// A new version of the map is applied, and HELLO of a lost disk comes in the same turn.
-  @Test func aMapThatIsAppliedJudgesAtOnce() throws {
+  /// The node applies a new map and receives the HELLO of a wiped node in the same turn.
+  @Test func aHelloIsValidatedAgainstAMapAppliedInTheSameTurn() throws {
     let cluster = try TestCluster(nodes: 4, partitions: 1, down: 3..<4)
     try cluster.run(milliseconds: 1_000)
     let leader = try #require(cluster.leader(of: .meta))
@@ -149,9 +149,8 @@ struct AdmissionTests {
     #expect(try Goaway(decoding: answer.payload).reason == .wipedDisk)
   }
 
-  /// What has been applied in a turn that goes on counts for the next tick: replicas that an older
-  /// map does not name would go.
-  @Test func aTickGoesByTheMapThatIsApplied() throws {
+  /// A tick that used the older map would remove the replicas that this map does not list.
+  @Test func aTickUsesAMapAppliedInTheSameTurn() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 1_000)
     let leader = try #require(cluster.leader(of: .meta))
@@ -170,8 +169,8 @@ struct AdmissionTests {
     try node.endTurn(cluster.now)
   }
 
-  /// A blank node met a peer before that had begun, and can't reach the other one.
-  @Test(.fullOnly) func aPeerThatHasBegunMeanwhileIsAskedAgain() throws {
+  /// An empty node met one peer before that peer became active, and cannot reach the other peer.
+  @Test(.fullOnly) func aPeerThatHasBecomeActiveIsAskedAgain() throws {
     let cluster = try TestCluster(down: 0..<3)
     cluster.cut = [[1, 2], [2, 1]]
     try cluster.start(0, with: cluster.madeLog(0))
@@ -183,9 +182,9 @@ struct AdmissionTests {
   }
 }
 
-/// Who is not a member of a formed cluster is told so, and does not wait for ever.
-@Suite struct StrangerTests {
-  @Test func aNodeThatIsNotAMemberEndsWithAClearMessage() throws {
+/// A node that is not a member of the cluster is refused, instead of waiting forever.
+@Suite struct NonMemberTests {
+  @Test func aNodeThatIsNotAMemberExitsWithAClearMessage() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 1_000)
     cluster.nodes.append(
@@ -200,7 +199,7 @@ struct AdmissionTests {
     for node in cluster.nodes[0..<3] { #expect(node.fatal == nil) }
   }
 
-  @Test(.fullOnly) func aNodeThatWasRemovedEndsToo() throws {
+  @Test(.fullOnly) func aRemovedNodeExits() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 1_000)
     let leader = try #require(cluster.leader(of: .meta))

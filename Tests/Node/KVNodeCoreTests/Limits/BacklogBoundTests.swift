@@ -8,11 +8,11 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// What the followers of a node have to apply is bounded for each group, and for all together.
+/// The apply backlog of a node's followers is bounded per group and for the whole node.
 @Suite struct BacklogBoundTests {
   private static let mebibyte = Bytes([UInt8](repeating: 7, count: 1 << 20))
 
-  /// Follows node 2, and has so many entries of 1 MiB committed and not applied.
+  /// Returns a follower of node 2 with `count` committed but unapplied entries of 1 MiB.
   private func follower(_ group: UInt32, holding count: UInt64) -> RaftCore {
     let own = ReplicaID(node: NodeID(1))
     let leader = ReplicaID(node: NodeID(2))
@@ -54,7 +54,7 @@ import Testing
     #expect(backlog.condition(of: behind, in: &turn) == .all)
   }
 
-  @Test func theNodesBoundHoldsWhereNoGroupHasReachedItsOwn() {
+  @Test func theNodeLimitAppliesEvenIfNoGroupHasReachedItsOwn() {
     var turn = Self.turn
     let each: UInt64 = 6
     let groups = UInt32(NodeLimits.nodeBacklogBytes >> 20) / UInt32(each) + 1
@@ -69,10 +69,10 @@ import Testing
       backlogs.append(backlog)
     }
     #expect(full == [groups])
-    // One that holds little goes on.
+    // A follower without a backlog still accepts entries.
     var idle = FollowerBacklog()
     #expect(idle.condition(of: follower(groups + 1, holding: 0), in: &turn).isEmpty)
-    // Another one leaves: there is room again.
+    // Closing another follower frees its share of the limit.
     backlogs[0].close(in: &turn)
     let last = backlogs.count - 1
     #expect(

@@ -254,7 +254,7 @@ import Testing
   }
 
   @Test(arguments: [false, true])
-  func aNoticeKeepsItsBytes(isFull: Bool) throws {
+  func aDiskNoticeHasAFixedEncoding(isFull: Bool) throws {
     let notice = DiskNotice(from: NodeID(1), to: NodeID(2), isFull: isFull)
     var (writer, last) = (ByteWriter(), PeerEnvelope?.none)
     notice.encode(after: &last, into: &writer)

@@ -12,11 +12,11 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// What a node holds for its log is bounded for the node, however many groups it has.
+/// The memory that a node holds for its log is bounded, regardless of the number of groups.
 @Suite struct LogBoundsTests {
   private static let mebibyte = Bytes([UInt8](repeating: 7, count: 1 << 20))
 
-  /// A key of each partition.
+  /// Returns one key for each partition.
   private func keys(_ cluster: TestCluster) -> [Bytes] {
     let count = cluster.nodes[0].configuration.partitions
     var keys = [Bytes?](repeating: nil, count: count)
@@ -30,13 +30,14 @@ import Testing
     return keys.compactMap(\.self)
   }
 
-  @Test func whatGathersDuringAStallIsWrittenInBoundedBatches() throws {
+  @Test func entriesQueuedDuringAStallAreWrittenInBoundedBatches() throws {
     let cluster = try TestCluster(nodes: 1, partitions: 4)
     try cluster.run(milliseconds: 500)
     let node = cluster.nodes[0]
     let keys = keys(cluster)
     node.isDiskStuck = true
-    // More turns than may have a write on its way; then the next write gathers.
+    // Once the maximum number of writes is in flight, further entries accumulate for the next
+    // write.
     let value = Bytes([UInt8](repeating: 1, count: 100 << 10))
     for number in 0..<HostLimits.persistsInFlight + 100 {
       var writer = ByteWriter()
@@ -51,12 +52,12 @@ import Testing
     let largest = try #require(node.persistSizes.max())
     #expect(
       largest <= LogLimits.writeBytes,
-      "a write of \(largest) bytes, and \(LogLimits.writeBytes) are the limit")
+      "a write of \(largest) bytes exceeds the limit of \(LogLimits.writeBytes)")
     #expect(node.replies.count == HostLimits.persistsInFlight + 100)
     #expect(node.replies.allSatisfy { if case .applied = $0.reply { true } else { false } })
   }
 
-  @Test(.fullOnly) func whatIsProposedAndNotAppliedIsBoundedForTheNode() throws {
+  @Test(.fullOnly) func unappliedProposalsAreBoundedPerNode() throws {
     let cluster = try TestCluster(nodes: 1, partitions: 16)
     try cluster.run(milliseconds: 500)
     let node = cluster.nodes[0]
@@ -71,7 +72,7 @@ import Testing
     let waiting = sent - node.replies.count
     #expect(
       waiting <= RaftLimits.nodeUncommittedBytes >> 20,
-      "\(waiting) MiB are proposed, and \(RaftLimits.nodeUncommittedBytes >> 20) are the limit")
+      "\(waiting) MiB of proposals exceed the limit of \(RaftLimits.nodeUncommittedBytes >> 20)")
     for (_, reply) in node.replies {
       guard case .failed(let failure) = reply else {
         Issue.record("\(reply)")
@@ -79,20 +80,20 @@ import Testing
       }
       #expect(failure.code == .resourceExhausted && failure.notStarted)
     }
-    // With the disk back, all of it is applied, and there is room again.
+    // After the stall, the node applies all proposals and accepts new ones.
     node.isDiskStuck = false
     try node.log.sync()
     try node.give(.persisted(try #require(node.stuck.last)), cluster.now)
     try cluster.run(milliseconds: 500)
     guard case .applied? = try cluster.ask(0, cluster.put("again", "1"), timeout: 200) else {
-      Issue.record("the node does not serve any more")
+      Issue.record("the node no longer serves requests")
       return
     }
     #expect(node.replies.count == sent + 1)
   }
 
-  /// Else a burst after a stall would hold back the heartbeats of all groups.
-  @Test func whatGatheredDuringAStallIsAppliedInBoundedTurns() throws {
+  /// Otherwise a burst after a stall would delay the heartbeats of all groups.
+  @Test func entriesQueuedDuringAStallAreAppliedInBoundedTurns() throws {
     let cluster = try TestCluster(nodes: 1, partitions: 16)
     try cluster.run(milliseconds: 500)
     let node = cluster.nodes[0]
@@ -111,21 +112,21 @@ import Testing
     try node.give(.persisted(try #require(node.stuck.last)), cluster.now)
     try cluster.run(milliseconds: 500)
     let largest = try #require(node.applySizes.max())
-    // The last one that begins in a turn may be beyond it by an entry.
+    // The last apply request of a turn may exceed the limit by one entry.
     #expect(
       largest <= ReplicaLimits().applyTurnBytes + 2 * size,
-      "\(largest) bytes were to be applied in one turn")
-    // Nobody is forgotten, and each group's entries keep their order.
+      "one turn applied \(largest) bytes")
+    // Every request succeeds.
     #expect(node.replies.count == 320)
     #expect(node.replies.allSatisfy { if case .applied = $0.reply { true } else { false } })
   }
 
-  @Test(.fullOnly) func aFollowerTakesNoMoreThanItMayHoldForItsLog() throws {
+  @Test(.fullOnly) func aFollowerBoundsItsUndurableEntries() throws {
     let cluster = try TestCluster(partitions: 32)
     try cluster.run(milliseconds: 500)
     let keys = keys(cluster)
     let follower = cluster.nodes[2]
-    // It can't vote for itself meanwhile, so it leads nothing: only what others send it is counted.
+    // It cannot persist a vote, so it leads no group, and only entries from other leaders count.
     follower.isDiskStuck = true
     try cluster.run(milliseconds: 3_000)
     var applied = 0
@@ -136,7 +137,8 @@ import Testing
       if case .applied? = reply { applied += 1 } else { try cluster.run(milliseconds: 20) }
     }
     #expect(applied == 3 * keys.count)
-    // What is stuck, and what gathered behind it: that is written as soon as the disk is back.
+    // Count the stalled writes and the entries queued after them, which are written when the stall
+    // ends.
     follower.isDiskStuck = false
     let stuck = follower.stuckBytes
     let writes = follower.persistSizes.count
@@ -145,7 +147,7 @@ import Testing
     let held = follower.persistSizes[writes...].reduce(stuck, +)
     #expect(
       held <= MemoryLimits().undurableBytes + 2 * Limits.valueBytes,
-      "\(held >> 20) MiB are undurable, and \(MemoryLimits().undurableBytes >> 20) are the limit"
+      "\(held >> 20) MiB are undurable, but the limit is \(MemoryLimits().undurableBytes >> 20)"
     )
     try cluster.run(milliseconds: 2_000)
     for key in keys {

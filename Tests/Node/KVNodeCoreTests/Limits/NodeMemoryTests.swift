@@ -11,18 +11,18 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// A node whose disk and state can't keep up holds no more than its bound, whatever clients send:
-/// what its core holds, and what that has given to its interpreter.
+/// A node whose disk and state store cannot keep up stays within its memory bound, whatever clients
+/// send. The bound covers the core and the data that it has passed to the driver.
 @Suite struct NodeMemoryTests {
   private static let partitions = 32
-  /// Of clients, to each node.
+  /// The number of client connections to each node.
   private static let connections: UInt64 = 16
-  /// docs/reference/limits/load.md, without RocksDB's part.
+  /// The bound from docs/reference/limits/load.md, without the part for RocksDB.
   private static let bound =
     RaftLimits.nodeUncommittedBytes + MemoryLimits().undurableBytes + RaftLimits.nodeTailBytes
     + MemoryLimits().heldReadBytes + StateLimits.nodeLookupBytes
 
-  /// One key of each partition; longer ones that begin with it are of the same partition.
+  /// Returns one key for each partition. Keys that start with it belong to the same partition.
   private func keys(_ cluster: TestCluster) -> [Bytes] {
     var keys = [Bytes?](repeating: nil, count: Self.partitions)
     var number = 0
@@ -41,7 +41,7 @@ import Testing
     return writer.take()
   }
 
-  /// A put of 1 MiB that depends on the record that is there.
+  /// Returns a conditional put of 1 MiB, which must look up the existing record.
   private static func put(_ key: Bytes) -> Bytes {
     let value = Bytes([UInt8](repeating: 7, count: Limits.valueBytes))
     let body = CommandBody.mutate(
@@ -52,7 +52,7 @@ import Testing
     return encoded(Request(.mutate(command, encoded: writer.take())))
   }
 
-  /// A read that holds 256 KiB.
+  /// Returns a read request that occupies 256 KiB.
   private static func get(_ key: Bytes) -> Bytes {
     let padding = [UInt8](repeating: 1, count: Limits.keyBytes - 16)
     let keys = (0..<64).map { Bytes(key.array + padding + [$0]) }
@@ -60,10 +60,10 @@ import Testing
       Request(.read(.multiGet(keyspace: .default, keys: keys)), deadline: .seconds(60)))
   }
 
-  /// What clients send: so many of a hundred requests are writes.
+  /// A client workload in which `writes` percent of the requests are writes.
   private struct Load {
     let writes: Int
-    /// By key, and who leads it.
+    /// The leader and the encoded requests for each key.
     let requests: [(leader: Int, put: Bytes, get: Bytes)]
     private var sent = 0
     private var written = 0
@@ -75,7 +75,8 @@ import Testing
       }
     }
 
-    /// Sends requests until so many of them were writes, all at one time and each to its leader.
+    /// Sends one burst of requests that includes `count` writes. Each request goes to its key's
+    /// leader.
     mutating func send(writes count: Int, to cluster: TestCluster) throws {
       var batches = cluster.nodes.map { _ in [(ConnectionID, UInt32, Bytes)]() }
       let end = written + count
@@ -84,7 +85,7 @@ import Testing
         sent += 1
         if isWrite { written += 1 }
         let request = requests[(isWrite ? written : sent) % requests.count]
-        // Each comes in a buffer of its own.
+        // Each request arrives in its own buffer.
         let payload = (isWrite ? request.put : request.get).detached()
         let client = ConnectionID(1 + UInt64(sent) % NodeMemoryTests.connections)
         batches[request.leader].append((client, UInt32(sent), payload))
@@ -94,11 +95,11 @@ import Testing
     }
   }
 
-  /// Of a hundred requests five are writes.
+  /// Five percent of the requests are writes.
   @Test(.fullOnly) func aNodeHoldsNoMoreThanItsBound() throws {
     let cluster = try TestCluster(partitions: Self.partitions)
     try cluster.run(milliseconds: 500)
-    // Half of the load is for what this node leads.
+    // Half of the load goes to partitions that the first node leads.
     let all = keys(cluster)
     let own = all.filter { cluster.leader(of: $0) == 0 }
     let others = all.filter { cluster.leader(of: $0) != 0 }
@@ -107,13 +108,13 @@ import Testing
       let value = Bytes([UInt8](repeating: 7, count: Limits.valueBytes))
       let done = try cluster.ask(0, cluster.put(key, value), timeout: 200)
       guard case .applied? = done else {
-        Issue.record("not put: \(String(describing: done))")
+        Issue.record("the put failed: \(String(describing: done))")
         return
       }
     }
     var load = Load(
       cluster, others.indices.flatMap { [own[$0 % own.count], others[$0]] }, writes: 5)
-    // Its entries wait for records of files, and then its disk stalls.
+    // The node's entries first wait for record lookups on disk, and then its disk stalls.
     let node = cluster.nodes[0]
     node.holdsLookups = true
     try load.send(writes: 20, to: cluster)
@@ -126,8 +127,8 @@ import Testing
     let held = HeldMemory.of(
       node.core, node.stuckWrites, node.driver.state.applies.lookups, node.lookedUp)
     #expect(
-      held <= Self.bound, "\(held >> 20) MiB are held, and \(Self.bound >> 20) are the limit")
-    // It was put under load.
+      held <= Self.bound, "the node holds \(held >> 20) MiB, but the limit is \(Self.bound >> 20)")
+    // The load must be high enough to test the bound.
     #expect(held > Self.bound / 3, "\(held >> 20) MiB")
   }
 }

@@ -10,9 +10,10 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// A majority that is slow is not reported as one that is missing: callers keep their deadlines.
+/// A slow majority must not be reported as a missing one, so that clients retry until their
+/// deadlines.
 @Suite struct OverloadTests {
-  /// Why these nodes refuse a put, asked every 10 ms for so long.
+  /// Sends a put to each of the nodes every 10 ms, and returns the refusals.
   private func refusals(
     of nodes: [Int], _ cluster: TestCluster, milliseconds: UInt64
   ) throws -> [Failure] {
@@ -26,8 +27,8 @@ import Testing
     return failures
   }
 
-  /// Clients give up where every replica that they reach says "no quorum".
-  @Test func anElectionThatWaitsForDisksIsNoLackOfQuorum() throws {
+  /// A client gives up if every replica that it reaches reports "no quorum".
+  @Test func anElectionThatWaitsForDisksIsNotReportedAsNoQuorum() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3_000)
     let leader = try #require(cluster.leader(of: "a"))
@@ -43,8 +44,8 @@ import Testing
     #expect(cluster.leader(of: "a", seenBy: others[0]).map(others.contains) == true)
   }
 
-  /// Its connections stay open for seconds.
-  @Test(.fullOnly, arguments: [3, 5]) func aSilentMajorityIsMissedAfterTwoElectionTimeouts(
+  /// The connections to the silent nodes stay open for several seconds.
+  @Test(.fullOnly, arguments: [3, 5]) func aSilentMajorityIsReportedAfterTwoElectionTimeouts(
     nodes: Int
   ) throws {
     let cluster = try TestCluster(nodes: nodes, partitions: 1) { $0.replication = nodes }
@@ -57,8 +58,8 @@ import Testing
     #expect(failures.count { $0.reason != .noQuorum } == 0)
   }
 
-  /// Its node is heard, with another disk.
-  @Test func aLostReplicaIsNoPartOfAMajority() {
+  /// The replica's node is reachable, but it has a new disk.
+  @Test func aLostReplicaDoesNotCountTowardsAMajority() {
     var peers = PeerTable()
     let voters = [1, 2, 3].map { ReplicaID(node: NodeID($0)) }
     peers.set(NodeID(2), ConnectionID(7), isRefusing: false, now: .zero)
@@ -72,7 +73,7 @@ import Testing
     #expect(!peers.reachesMajority(of: voters, own: NodeID(1), after: .zero))
   }
 
-  @Test func onlyTheOverloadedReplicaIsSentAWriteAgainAndNotOften() throws {
+  @Test func aWriteIsResentOnlyToTheOverloadedReplicaAndAtALimitedRate() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     (cluster.nodes[1].isUnderPressure, cluster.nodes[2].isDiskStuck) = (true, true)
     try cluster.run(milliseconds: 10)

@@ -6,8 +6,8 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// The state store is about to slow its writers down: nothing is given to it until it has caught
-/// up.
+/// A state store under pressure is about to stall its writers, so it gets no writes until it
+/// recovers.
 @Suite struct PressureTests {
   private func expectOverloaded(_ reply: Reply?) {
     guard case .failed(let failure)? = reply else {
@@ -40,7 +40,7 @@ import Testing
     #expect(asked.applies.count == 1)
     bench.worker.applied(asked.applies.map(WorkerBench.result), now: bench.now, &bench.outputs)
     guard case .applied? = bench.endTurn().asked.answers()[waiting] else {
-      Issue.record("the put was not answered")
+      Issue.record("the put got no reply")
       return
     }
   }
@@ -54,7 +54,7 @@ import Testing
     #expect(try bench.receiveChunk())
   }
 
-  @Test func aGaugeOfTheInterpreterIsPressure() throws {
+  @Test func theDriversGaugeSignalsPressure() throws {
     let cluster = try TestCluster(nodes: 1)
     try cluster.run(milliseconds: 1_000)
     try cluster.nodes[0].give(.tick(NodeGauges(isUnderPressure: true)), cluster.now)

@@ -9,11 +9,11 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// Reads that wait are bounded in what they hold, and go with whoever asked.
+/// The memory of waiting reads is bounded, and is released when their client disconnects.
 @Suite struct ReadBoundsTests {
   private static let client = ConnectionID(1)
 
-  /// A scan that waits for `index`, and holds about 4 KiB.
+  /// Returns a scan that waits for `index` and occupies about 4 KiB.
   private func scan(_ group: GroupID, after index: UInt64, seconds: UInt64) -> Bytes {
     let command = ScanCommand(
       keyspace: .default, from: Bytes([UInt8](repeating: 1, count: Limits.keyBytes)), to: nil,
@@ -45,7 +45,7 @@ import Testing
     }
     #expect(failure.code == .outOfRange && failure.notStarted)
     #expect(failure.message.contains("entry 1000000 of partition"), "\(failure.message)")
-    // The last entry there is can be asked for.
+    // A read may wait for the last index in the log.
     let last = try #require(
       cluster.nodes[leader].report(cluster.group(of: "a"), cluster.now)?.last)
     request.after = last
@@ -55,21 +55,21 @@ import Testing
     }
   }
 
-  @Test func aLeaderThatIsDeposedDoesNotJudgeAnIndex() throws {
+  @Test func aDeposedLeaderDoesNotReportAnIndexAsOutOfRange() throws {
     let (cluster, leader) = try cluster()
-    // What others committed meanwhile is beyond its log, and was acknowledged.
+    // A newer leader may have committed and acknowledged entries beyond this leader's log.
     for other in 0..<3 where other != leader { try cluster.setDown(other) }
     var request = cluster.get("a", .session)
     request.deadline = .milliseconds(200)
     request.after = LogIndex(1_000)
     guard case .failed(let failure)? = try cluster.ask(leader, request, timeout: 1_000) else {
-      Issue.record("answered without a majority")
+      Issue.record("the read did not fail without a majority")
       return
     }
     #expect(failure.code != .outOfRange && failure.notStarted, "\(failure.message)")
   }
 
-  @Test func whatWaitsIsBoundedForEachConnection() throws {
+  @Test func waitingReadsAreBoundedPerConnection() throws {
     let (cluster, leader) = try cluster()
     let follower = (leader + 1) % 3
     let group = cluster.group(of: "a")
@@ -91,7 +91,7 @@ import Testing
     }
   }
 
-  @Test func aClientThatLeavesTakesItsReadsWithIt() throws {
+  @Test func aDisconnectReleasesTheClientsReads() throws {
     let (cluster, leader) = try cluster()
     let follower = (leader + 1) % 3
     let group = cluster.group(of: "a")
@@ -101,10 +101,11 @@ import Testing
     try cluster.nodes[follower].give(.closed(Self.client, isRefused: false), cluster.now)
     try cluster.run(milliseconds: 2_000)
     let answers = cluster.nodes[follower].replies.count
-    #expect(answers == 0, "\(answers) reads of a client that had left were held until their time")
+    #expect(
+      answers == 0, "\(answers) reads of a disconnected client were held until their deadline")
   }
 
-  @Test func aReadThatWaitsForLongHoldsItsKeyAndNoMore() throws {
+  @Test func aLongWaitingReadRetainsOnlyItsKey() throws {
     let chunk = Bytes([UInt8](repeating: 65, count: Limits.readBytes))
     var reads = WaitingReads()
     let read = PendingRead(
@@ -122,7 +123,7 @@ import Testing
     }
   }
 
-  @Test func theBudgetIsGivenBack() {
+  @Test func theBudgetIsReleased() {
     var budget = ReadBudget()
     let one = ConnectionID(1)
     let other = ConnectionID(2)
@@ -133,7 +134,7 @@ import Testing
     #expect(first && !second && ofOther)
     budget.release(half, of: one)
     #expect(!budget.isHeld(by: one) && budget.isHeld(by: other))
-    // One read is always let in, however large, as long as the node has room.
+    // A connection's first read may have any size that fits the node's budget.
     let large = budget.reserve(MemoryLimits().connectionReadBytes + 1, for: one)
     let tooLarge = budget.reserve(MemoryLimits().heldReadBytes, for: ConnectionID(3))
     #expect(large && !tooLarge)

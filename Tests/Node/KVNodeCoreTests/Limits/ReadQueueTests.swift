@@ -6,7 +6,7 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// Reads of clients that wait for room.
+/// Tests client reads that wait for disk capacity or for a congested connection.
 @Suite struct ReadQueueTests {
   private func read(_ number: UInt64, of connection: UInt64 = 1) -> NodeOutputs.Read {
     NodeOutputs.Read(
@@ -14,9 +14,9 @@ import Testing
       caller: Caller(connection: ConnectionID(connection), stream: 1))
   }
 
-  /// What others have read from the files is in memory for those that wait: they take no place, and
-  /// nobody would begin the ones behind them.
-  @Test func allThatWaitForFilesAreBegunWhereThereIsRoom() {
+  /// A queued read may find its data cached by an earlier one. It then never occupies a slot, and
+  /// no completion would start the reads queued after it.
+  @Test func allQueuedDiskReadsStartOnceASlotIsFree() {
     var files = ReadQueue.DiskReads(limit: 2)
     let begun = (1...9 as ClosedRange<UInt64>).map {
       files.begin(.group(read($0)))
@@ -46,7 +46,7 @@ import Testing
     #expect(held == 0 && released == [1, 0])
   }
 
-  @Test func aConnectionThatTakesNothingIsStalledInTheEnd() {
+  @Test func aConnectionThatNeverDrainsIsReportedAsStalled() {
     var queue = ReadQueue()
     queue.congested(ConnectionID(7), now: .zero)
     queue.congested(ConnectionID(8), now: .zero)

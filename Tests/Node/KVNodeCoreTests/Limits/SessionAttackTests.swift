@@ -8,7 +8,7 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// Clients that would lock others out (docs/internals/client-sessions.md).
+/// Tests client IDs that could lock out other clients (docs/internals/client-sessions.md).
 @Suite struct SessionAttackTests {
   private func put(_ key: Bytes, by client: ClientID, sequence: UInt64 = 1) -> Request {
     let command = Command(
@@ -23,7 +23,7 @@ import Testing
     if case .applied(.written, _)? = reply { true } else { false }
   }
 
-  /// The leader says what is wrong, and which time it admits, before anything is proposed.
+  /// The refusal names the problem and a creation time that the leader accepts.
   @Test func aCreationTimeAheadOfTheLeaderIsRefusedBeforeItIsProposed() throws {
     let cluster = try TestCluster(nodes: 1, partitions: 1)
     try cluster.run(milliseconds: 300)
@@ -47,7 +47,7 @@ import Testing
     #expect(isWritten(try cluster.ask(leader, put("a", by: renewed), timeout: 100)))
   }
 
-  /// A session ends where the request names its group, and nowhere without.
+  /// A request to end a session is malformed unless it names a group.
   @Test func theEndOfASessionNamesItsGroup() throws {
     let cluster = try TestCluster(nodes: 1, partitions: 2)
     try cluster.run(milliseconds: 300)
@@ -61,7 +61,7 @@ import Testing
     command.encode(into: &writer)
     var request = Request(.mutate(command, encoded: writer.take()))
     guard case .failed(let failure)? = try cluster.ask(leader, request) else {
-      Issue.record("an end of no group was taken")
+      Issue.record("a request without a group was accepted")
       return
     }
     #expect(failure.reason == .malformed)
@@ -77,10 +77,10 @@ import Testing
     }
   }
 
-  /// 4,100 sessions whose creation time lies in the future, then a correct client: it works, also
-  /// after all nodes have been restarted.
+  /// After 4,100 sessions with creation times in the future, a correct client can still write, also
+  /// after a restart.
   @Test(.fullOnly, arguments: [100, 9_000, 86_400_000, UInt64.max / 2] as [UInt64])
-  func sessionsOfTheFutureLockNobodyOut(ahead: UInt64) throws {
+  func sessionsCreatedInTheFutureLockOutNoClient(ahead: UInt64) throws {
     let cluster = try TestCluster(nodes: 1, partitions: 1)
     try cluster.run(milliseconds: 300)
     let key: Bytes = "a"

@@ -8,12 +8,12 @@ import Testing
 
 @testable import KVQuorumAndSagaTests
 
-/// A node that ends in order tells its clients first. An ap write that meets a closing connection
-/// can't be sent again, and its outcome is unknown.
+/// A node that stops gracefully notifies its clients first. Otherwise an ap write could hit a
+/// closing connection, which leaves its outcome unknown and rules out a retry.
 @Suite struct DismissalTests {
   private let client = ConnectionID(1)
 
-  /// The last node has a client.
+  /// Returns a cluster and its last node, which has a client.
   private func cluster() throws -> (TestCluster, TestNode) {
     let cluster = try TestCluster(nodes: 4, partitions: 2)
     try cluster.run(milliseconds: 3000)
@@ -21,14 +21,14 @@ import Testing
     return (cluster, cluster.nodes[3])
   }
 
-  @Test func aRemovedNodeSendsClientsAwayBeforeItEnds() throws {
+  @Test func aRemovedNodeDismissesItsClientsBeforeItExits() throws {
     let (cluster, node) = try cluster()
     let meta = try #require(cluster.leader(of: .meta))
     _ = try cluster.ask(meta, cluster.mutation(.meta(.removeMember(NodeID(4)))), timeout: 500)
     for _ in 0..<2000 where !node.core.hasLeft { try cluster.run(milliseconds: 10) }
     #expect(node.core.hasLeft && node.fatal == nil && node.sentAway.contains(client))
 
-    // What was on its way is still answered, and no new client is let in.
+    // Requests in flight still get a reply, but new clients are refused.
     guard case .failed(let failure)? = try cluster.ask(3, cluster.put("a", "1")) else {
       throw QuorumTests.TestFailure("not refused")
     }
@@ -38,7 +38,7 @@ import Testing
     #expect(node.sentAway.contains(late))
   }
 
-  @Test(.fullOnly) func aNodeThatCannotFinishSendsClientsAwayAllTheSame() throws {
+  @Test(.fullOnly) func aNodeThatCannotFinishItsRequestsStillDismissesItsClients() throws {
     let cluster = try TestCluster { $0.defaultMode = .ap }
     try cluster.run(milliseconds: 3000)
     let node = cluster.nodes[0]
@@ -52,7 +52,7 @@ import Testing
   }
 
   @Test(.fullOnly, arguments: [true, false])
-  func aShutdownWaitsUpToASecondForClientsToHangUp(hangsUp: Bool) throws {
+  func aShutdownWaitsUpToASecondForClientsToDisconnect(hangsUp: Bool) throws {
     let (cluster, node) = try cluster()
     try node.give(.shutdown, cluster.now)
     try cluster.run(milliseconds: 500)

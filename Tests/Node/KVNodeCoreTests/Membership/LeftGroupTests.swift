@@ -9,11 +9,11 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// What is asked of a replica that its group has removed, and what a message may not do to one.
+/// Tests reads at a replica that its group has removed, and messages with an implausible term.
 @Suite struct LeftGroupTests {
   private let group = GroupID(1)
 
-  /// A replica of node 1 in a group of two, which follows node 2.
+  /// Returns node 1's replica in a group of two, whose preferred leader is node 2.
   private func follower() throws -> WorkerBench {
     var bench = WorkerBench()
     bench.give(
@@ -33,8 +33,8 @@ import Testing
       payload: writer.take())
   }
 
-  /// Nobody sends such a replica anything any more, so nothing would ever serve what waits.
-  @Test func aReadThatWaitsAtAReplicaThatHasLeftItsGroupIsAnswered() throws {
+  /// A removed replica receives no more entries, so a waiting read could never be served.
+  @Test func aWaitingReadFailsWhenItsReplicaLeavesTheGroup() throws {
     var bench = try follower()
     let waiting = bench.get(.session, after: LogIndex(100))
     #expect(bench.endTurn().asked.answers().isEmpty)
@@ -46,7 +46,7 @@ import Testing
     let append = RaftMessage.AppendRequest(
       previousIndex: .zero, previousTerm: .zero, commit: LogIndex(1), round: 1, entries: entries)
     try bench.receive(.raft(.append(append)), term: Term(2))
-    // Not before it is certain: what is not committed may be rolled back.
+    // The read keeps waiting, because the uncommitted removal may still be rolled back.
     let (asked, batch) = bench.endTurn()
     #expect(asked.answers().isEmpty)
     bench.persisted(batch)
@@ -57,7 +57,7 @@ import Testing
     try bench.receive(.raft(.append(committed)), term: Term(2))
     var answers = bench.endTurn().asked.answers()
     try expectNotReplica(answers[waiting])
-    // Nor does a later one wait.
+    // A later read fails immediately.
     let late = bench.get(.session, after: LogIndex(100))
     answers = bench.endTurn().asked.answers()
     try expectNotReplica(answers[late])
@@ -65,14 +65,15 @@ import Testing
 
   private func expectNotReplica(_ reply: KVWire.Reply?) throws {
     guard case .failed(let failure)? = reply else {
-      Issue.record("a read at a replica that was removed: \(String(describing: reply))")
+      Issue.record("a removed replica did not refuse the read: \(String(describing: reply))")
       return
     }
     #expect(failure.reason == .notReplica && failure.notStarted)
     #expect(failure.leader == NodeID(2))
   }
 
-  /// No term follows the last one: a node that entered it could not go on.
+  /// The maximum term has no successor, so a node that entered it could never hold another
+  /// election.
   @Test(arguments: [UInt64.max, UInt64.max - 1])
   func aTermFarBeyondTheGroupsIsAProtocolViolation(term: UInt64) throws {
     var bench = try follower()
@@ -84,7 +85,7 @@ import Testing
     }
     _ = bench.endTurn()
     #expect(try #require(bench.report).term == .zero)
-    // An honest one is followed.
+    // A plausible term is accepted.
     try bench.receive(.raft(.heartbeat(.init(commit: .zero, round: 1))), term: Term(7))
     _ = bench.endTurn()
     #expect(try #require(bench.report).term == Term(7))

@@ -11,8 +11,7 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// The map is an input: how a cluster is formed, who gets the map, and what a later start reads of
-/// its flags.
+/// Tests how the cluster map is created and distributed, and how it overrides flags at a restart.
 @Suite struct MapTests {
   private func failure(_ reply: Reply?) -> Failure? {
     if case .failed(let failure)? = reply { failure } else { nil }
@@ -22,7 +21,7 @@ import Testing
     if case .applied? = reply { true } else { false }
   }
 
-  // MARK: Forming
+  // MARK: Bootstrap
 
   @Test func theFirstVersionIsAnEntryOfTheMetaGroup() throws {
     let cluster = try TestCluster()
@@ -41,13 +40,13 @@ import Testing
       #expect(first.epoch == Epoch(1) && first.clusterID == node.map.clusterID)
       #expect(first.replicaSets == node.map.replicaSets)
       #expect(node.map == cluster.nodes[0].map)
-      // Every member has been met, and the identity file knows the cluster.
+      // Every member is registered, and the identity file has the cluster ID.
       #expect(node.map.members.map(\.directoryID) == [1000, 2000, 3000])
       #expect(node.clusterID == node.map.clusterID)
     }
   }
 
-  /// A node that has not met enough others, and one whose cluster has no map yet.
+  /// Covers a node that has not reached enough peers, and a node whose cluster has no map yet.
   @Test(arguments: [true, false])
   func beforeThereIsAMapOnlyStatusAndHealthAreServed(_ isAlone: Bool) throws {
     let cluster = try TestCluster(down: isAlone ? 1..<3 : 0..<3)
@@ -85,9 +84,9 @@ import Testing
     #expect(report.clusterID == 0 && report.epoch == Epoch(0))
   }
 
-  /// With five nodes, three that have met rule nothing out: the other two and a wiped one may have
-  /// been a majority.
-  @Test func aBlankNodeWritesNothingUntilEnoughHaveMet() throws {
+  /// Three empty nodes of five are not enough. One of them may have been wiped after it formed a
+  /// majority with the other two nodes.
+  @Test func anEmptyNodeWritesNothingUntilEnoughFoundersAreConnected() throws {
     let cluster = try TestCluster(nodes: 5, down: 3..<5)
     try cluster.run(milliseconds: 3_000)
     for node in cluster.nodes {
@@ -103,7 +102,7 @@ import Testing
     #expect(cluster.nodes[4].map.member(NodeID(5))?.directoryID == 5000)
   }
 
-  /// The meta group has five voters; the other nodes learn every version from them.
+  /// The meta group has five voters. The other nodes receive every version of the map as learners.
   @Test(arguments: [6, 7])
   func everyNodeGetsEveryVersion(_ count: Int) throws {
     let cluster = try TestCluster(nodes: count)
@@ -126,9 +125,9 @@ import Testing
     }
   }
 
-  // MARK: Later starts
+  // MARK: Restarts
 
-  @Test func aRestartWithOtherFlagsOpensWhatTheDiskHolds() throws {
+  @Test func aRestartWithDifferentFlagsUsesTheStoredMap() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 500)
     let leader = try #require(cluster.leader(of: "a"))
@@ -149,7 +148,8 @@ import Testing
     let report = node.core.report(now: cluster.now)
     #expect(report.peers.map(\.node.rawValue) == [1, 2])
     #expect(report.peers.allSatisfy { $0.link == .connected })
-    // It takes part again, and routes by the map: with 8 partitions most keys would go elsewhere.
+    // The node rejoins and routes by the map. With 8 partitions, most keys would be routed
+    // differently.
     for at in 0..<40 {
       let key = Bytes("k\(at)")
       guard case .read(_, let receipt)? = try cluster.ask(2, cluster.get(key, .stale)) else {
@@ -164,8 +164,9 @@ import Testing
     }
   }
 
-  /// All at once, each alone in its flags: nothing but the disk says who the others are.
-  @Test func aClusterRestartedWithoutPeersFindsItselfAgain() throws {
+  /// All nodes restart with flags that list no peers, so only their disks identify the other
+  /// members.
+  @Test func aClusterRestartedWithoutPeersReconnects() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 500)
     let map = cluster.nodes[0].map
@@ -181,10 +182,10 @@ import Testing
     for node in cluster.nodes { #expect(node.map == map) }
   }
 
-  /// Killed when its replica of the meta group is made and before there is a map; what was not
-  /// synced may be gone.
+  /// The node is killed after it creates its meta group replica and before there is a map. Unsynced
+  /// data may be lost.
   @Test(arguments: [true, false], [true, false])
-  func aNodeKilledBetweenAdmissionAndFormationComesBackRight(
+  func aNodeKilledBetweenAdmissionAndBootstrapRecovers(
     _ losingPower: Bool, _ wasSynced: Bool
   ) throws {
     let cluster = try TestCluster(down: 0..<3)
@@ -196,8 +197,8 @@ import Testing
     try cluster.restart(1, losingPower: losingPower)
     try cluster.run(milliseconds: 1_500)
     let node = cluster.nodes[1]
-    // Blank again where nothing was durable; else what it had made is there, and not made anew.
-    // The replicas of partitions follow the map.
+    // If nothing was durable, the node is empty again. Otherwise it recovers its meta group
+    // replica. In both cases it creates its partition replicas from the map.
     #expect(node.log.recovered.isEmpty == (losingPower && !wasSynced))
     let firstBegun: UInt32 = losingPower && !wasSynced ? 0 : 1
     #expect(node.begun == (firstBegun..<5).map { GroupID($0) })
@@ -218,11 +219,12 @@ import Testing
 
   // MARK: Addresses
 
-  @Test(.fullOnly) func aMemberUnderAnotherAddressIsRegisteredAndFound() throws {
+  @Test(.fullOnly) func aMemberWithANewAddressIsRegisteredAndReachable() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 1_000)
     for at in 0..<3 {
-      // Whoever leads the meta group, the one that moves and the others.
+      // Every node moves in turn, so the test covers the leader of the meta group and its
+      // followers.
       let address = "127.0.0.1:\(9401 + at)"
       let epoch = cluster.nodes[0].map.epoch
       try cluster.restart(at) { $0.address = address }
@@ -233,7 +235,7 @@ import Testing
         let peers = node.core.report(now: cluster.now).peers
         #expect(peers.allSatisfy { $0.link == .connected })
       }
-      // A client that knows only the map of today finds it.
+      // Clients get the new address from the current map.
       guard case .map(let view)? = try cluster.ask(at, Request(.map)) else {
         Issue.record("no map")
         return
@@ -251,7 +253,7 @@ import Testing
     try cluster.run(milliseconds: 1_000)
     #expect(cluster.nodes[0].map.isBootstrapped)
     #expect(cluster.nodes[0].map.member(NodeID(2))?.address == "127.0.0.1:7402")
-    // Once there is a map, after a restart, and when the member has moved.
+    // The override applies after bootstrap, after a restart, and after the member has moved.
     try cluster.restart(1)
     try cluster.run(milliseconds: 500)
     try cluster.restart(0)

@@ -8,7 +8,7 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// Whom a node talks with.
+/// Tests which peers a node accepts.
 @Suite struct MembershipTests {
   private static let own = TestCluster.configuration(1, of: 3, partitions: 4)
 
@@ -30,9 +30,10 @@ import Testing
       address: "127.0.0.1:7402")
   }
 
-  /// While one side does not know its cluster the digests must be equal; afterwards the ids must.
+  /// Until both sides know their cluster ID, their creation digests must match. After that, the IDs
+  /// must.
   @Test(arguments: [UInt64(0), 7], [UInt64(0), 7, 8])
-  func digestsCountWhileOneSideIsUnformed(_ own: UInt64, _ other: UInt64) {
+  func digestsMustMatchUntilBothSidesHaveAClusterID(_ own: UInt64, _ other: UInt64) {
     let membership = membership(clusterID: own)
     for digest in [nil, 99] as [UInt64?] {
       let hello = hello(clusterID: other, digest: digest)
@@ -47,7 +48,8 @@ import Testing
     }
   }
 
-  /// What a node was made with counts, not the flags of this start.
+  /// The digest comes from the flags that created the directory, not from those of the current
+  /// start.
   @Test func theDigestIsThatOfTheDataDirectory() {
     var later = Self.own
     later.recordedDigest = later.creationDigest
@@ -58,7 +60,7 @@ import Testing
     #expect(later.creationDigest != Self.own.creationDigest)
   }
 
-  @Test func theMapSaysWhoIsAMember() {
+  @Test func theMapDefinesTheMembers() {
     let formed = membership(clusterID: 7) { map in
       map.members.removeAll { $0.node == NodeID(3) }
       map.members.append(MemberRecord(node: NodeID(9), directoryID: 0, address: "h:9"))
@@ -69,7 +71,7 @@ import Testing
       )?.reason
     }
     #expect(reasons == [nil, .notAMember, nil])
-    // Who is a member of another cluster decides nothing here.
+    // A node of another cluster is refused for its cluster ID, before its membership is checked.
     let stranger = hello(clusterID: 8, node: 3, directoryID: 3000)
     #expect(formed.problem(withDialing: stranger, canJudge: true)?.reason == .wrongCluster)
     #expect(formed.others.map(\.address) == ["127.0.0.1:7402", "h:9"])
@@ -79,11 +81,11 @@ import Testing
       unformed.problem(withDialing: hello(node: 9), canJudge: true)?.reason == .creationDiffers)
   }
 
-  @Test func anotherIncarnationIsAWipedDisk() {
+  @Test func aDifferentDirectoryIDMeansAWipedDisk() {
     let hello = hello(clusterID: 0, directoryID: 2001)
     #expect(
       membership(clusterID: 7).problem(withDialing: hello, canJudge: true)?.reason == .wipedDisk)
-    // Only what this version can do is advised.
+    // The message includes the remedy and fits the size limit.
     let advice = membership(clusterID: 7).problem(withDialing: hello, canJudge: true)?.message
     #expect(advice?.contains("\(DirectoryAdvice.lostDisk)") == true)
     #expect(advice?.contains("kvctl members replace") == true)
@@ -93,9 +95,9 @@ import Testing
     #expect(unmet.problem(withDialing: hello, canJudge: false)?.reason == .cannotValidateYet)
   }
 
-  /// After a crash of all, the map here may be from before a node joined, and only that node may
-  /// have a newer one.
-  @Test func whoHoldsReplicasIsAGuestUntilTheMapCanJudge() throws {
+  /// After all nodes crash, the local map may predate a node's join, and only that node may have a
+  /// newer map.
+  @Test func anUnknownActiveNodeIsUnverifiedUntilTheMapIsCurrent() throws {
     var membership = membership(clusterID: 7) { $0.members.removeLast() }
     var joined = hello(clusterID: 7, node: 3, directoryID: 3000)
     joined.bootstrapState = .active
@@ -106,15 +108,15 @@ import Testing
     #expect(membership.unverifiedPeers.takeChange(mapAsOf: nil) == [])
     #expect(membership.unverifiedPeers.takeChange(mapAsOf: Instant(nanoseconds: 4)) == nil)
     #expect(membership.others.map(\.node) == [NodeID(2), NodeID(3)])
-    // The map is as recent as the HELLO, and does not have the node: it says HELLO again.
+    // The map is now as recent as the HELLO and lacks the node, which must repeat its handshake.
     #expect(membership.unverifiedPeers.takeChange(mapAsOf: came) == [NodeID(3)])
     #expect(membership.others.map(\.node) == [NodeID(2)])
     let again = membership.problem(withDialing: joined, mapAsOf: came, now: later)
     #expect(again?.reason == .notAMember)
   }
 
-  /// What was given up for lost stays so, however old the map here is.
-  @Test func aReplacedDiskIsNobodysGuest() {
+  /// A disk that was declared lost stays fenced, however old the local map is.
+  @Test func aReplacedDiskIsNeverAcceptedAsUnverified() {
     var membership = membership(clusterID: 7) { map in
       map.members[1].declareDiskLost(firstMove: 1)
       map.members[1].directoryID = 2001
@@ -128,7 +130,7 @@ import Testing
 }
 
 extension Membership {
-  /// `canJudge`: the map is as recent as the HELLO.
+  /// `canJudge` means that the map is as recent as the HELLO.
   func problem(withDialing hello: Hello, canJudge: Bool) -> Goaway? {
     var membership = self
     let now = Instant(nanoseconds: 1_000)

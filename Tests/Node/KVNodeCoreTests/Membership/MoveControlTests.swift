@@ -10,7 +10,7 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// What an operator says about moves and leaders, carried out by whole nodes.
+/// Tests operator commands for replica moves and leaders on whole nodes.
 @Suite struct MoveControlTests {
   private func change(_ cluster: TestCluster, _ command: MetaCommand) throws {
     let up = try #require(cluster.isDown.firstIndex(of: false))
@@ -21,8 +21,8 @@ import Testing
     }
   }
 
-  /// Four nodes and one partition: the position of its leader, a follower, and the position of the
-  /// node without a replica.
+  /// Returns a cluster with four nodes and one partition, the index of the leader, the ID of a
+  /// follower, and the index of the node without a replica.
   private func cluster(_ mode: KeyspaceMode, flushBytes: Int = 64 << 10) throws -> (
     TestCluster, leader: Int, leaver: NodeID, spare: Int
   ) {
@@ -56,15 +56,15 @@ import Testing
     #expect(MovePlan.isSettled(cluster.nodes[leader].core.map))
   }
 
-  /// One that does not know would pass that stable time on to the replica that has left, which may
-  /// lack records below it (`sim --profile ap-members --seconds 30`, seed 145).
-  @Test(.fullOnly) func theNewReplicasHoldNoRoundUntilAllKnowThatTheMoveHasEnded() throws {
+  /// A replica that is unaware of the end would pass the new stable time to the removed replica,
+  /// which may lack records below that time.
+  @Test(.fullOnly) func antiEntropyWaitsUntilAllReplicasKnowThatTheMoveHasEnded() throws {
     let (cluster, leader, leaver, spare) = try cluster(.ap)
     var set: ReplicaSet { cluster.nodes[leader].core.map.replicaSets[1] }
     var rounds: Int { cluster.nodes.map(\.rounds.count).reduce(0, +) }
     try change(cluster, .removeMember(leaver))
     for _ in 0..<1000 where set.move?.stage != .ready { try cluster.run(milliseconds: 10) }
-    // Neither drives the rounds nor leads a group.
+    // Choose a node that neither drives anti-entropy rounds nor leads a group.
     let meta = try #require(cluster.leader(of: .meta))
     let busy = [leader, meta, Int(set.nextVoters[0].node.rawValue) - 1]
     let late = try #require([spare, Int(set.nodes[1].rawValue) - 1].first { !busy.contains($0) })
@@ -84,8 +84,7 @@ import Testing
     #expect(rounds > before)
   }
 
-  /// `sim --profile ap-members --seconds 30`, seed 404.
-  @Test(.fullOnly) func noGroupShrinksWhileANodeIsExpectedThatCanTakeTheReplica() throws {
+  @Test(.fullOnly) func noGroupShrinksWhileAJoiningNodeCouldTakeTheReplica() throws {
     let cluster = try TestCluster(partitions: 2)
     try cluster.run(milliseconds: 3000)
     var voters: [Int] { cluster.nodes[0].core.map.replicaSets.map(\.voters.count) }
@@ -98,13 +97,13 @@ import Testing
     #expect(voters == [2, 2, 2])
   }
 
-  /// Its log says that it has joined a later version of the replicas than an older map has.
+  /// The replica's log records a later epoch of the replica set than an older map would have.
   @Test(.fullOnly, arguments: [false, true])
-  func afterAMoveAnApReplicaServesThoughItRestartsCutOff(isRemovalPending: Bool) throws {
+  func anApReplicaThatRestartsIsolatedAfterAMoveServesWrites(isRemovalPending: Bool) throws {
     let (cluster, leader, leaver, _) = try cluster(.ap, flushBytes: 1 << 30)
     try change(cluster, .removeMember(leaver))
     try cluster.run(milliseconds: 600)
-    // The members stay the same, whose change would have the map flushed in any case.
+    // Keep the members unchanged, because a change of members always flushes the map.
     try change(cluster, isRemovalPending ? .abortMoves : .undrainMember(leaver))
     try cluster.run(milliseconds: 10_000)
     #expect(cluster.nodes[leader].core.map.replicaSets[1].epoch > Epoch(1))
@@ -132,7 +131,7 @@ import Testing
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, .default, "2", at: leader, .one))
   }
 
-  /// Raft dissertation §4.2.1, and then the deadline of a move.
+  /// See the Raft dissertation, §4.2.1. The move is aborted at its deadline.
   @Test(.fullOnly) func aLearnerThatDoesNotCatchUpGetsNoVoteAndItsMoveIsAborted() throws {
     let (cluster, leader, leaver, spare) = try cluster(.cp)
     var set: ReplicaSet { cluster.nodes[leader].core.map.replicaSets[1] }
@@ -149,7 +148,7 @@ import Testing
     #expect(!set.nodes.contains(leaver))
   }
 
-  @Test(.fullOnly) func leadersFollowDrainsAndChoices() throws {
+  @Test(.fullOnly) func leadersFollowDrainsAndPreferences() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 3000)
     func leaders() -> [Int?] { (0...4).map { cluster.leader(of: GroupID($0)) } }
@@ -166,7 +165,7 @@ import Testing
     #expect(leaders().allSatisfy { $0 == 2 })
   }
 
-  @Test func aSuspectedReplicaIsAskedLast() throws {
+  @Test func aSuspectedReplicaIsQueriedLast() throws {
     let replicas = (1...3).map { ReplicaID(node: NodeID($0)) }
     let set = try #require(QuorumSet(ReplicaSet(epoch: Epoch(1), voters: replicas), own: NodeID(1)))
     var peers = PeerTable()

@@ -45,7 +45,7 @@ import Testing
 
   private var fenced: [Bool] { cluster.nodes.map { $0.core.history.fencedBecause != nil } }
 
-  /// Node 3 hears no refusal at first, so it lives long enough to refuse both other nodes.
+  /// Node 3 receives no refusal at first, so it runs long enough to refuse both other nodes.
   @Test(.fullOnly, arguments: [FrameType.goaway, .hello])
   func theMajorityKeepsRunningAndTheOtherNodeIsFenced(lost: FrameType) throws {
     var refusals = 0

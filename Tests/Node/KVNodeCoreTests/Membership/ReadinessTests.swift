@@ -12,11 +12,11 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// Nodes on their way into a cluster, and those that come back into one.
+/// Tests nodes that are bootstrapping or rejoining a cluster.
 @Suite struct ReadinessTests {
-  /// A node whose replicas were made and which was cut off before it voted is where it was: it asks
-  /// nobody, and vouches for the blank ones.
-  @Test func aNodeCutOffBetweenItsReplicasAndItsFirstVoteGoesOn() throws {
+  /// A node that stopped after creating its replicas and before voting resumes from there. It needs
+  /// no admission, and vouches for the empty nodes.
+  @Test func aNodeThatStoppedBeforeItsFirstVoteResumesTheBootstrap() throws {
     let cluster = try TestCluster(down: 0..<3)
     let log = try TestCluster.makeLog(node: 1)
     for (at, set) in Bootstrap.replicaSets(cluster.nodes[0].configuration).enumerated() {
@@ -38,7 +38,7 @@ import Testing
       #expect(node.map.members.map(\.directoryID) == [1000, 2000, 3000])
       #expect(node.fatal == nil)
     }
-    // What it had made is there, and not made anew.
+    // The node recovered its replicas instead of creating them again.
     #expect(cluster.nodes[0].begun.isEmpty)
     let leader = try #require(cluster.leader(of: "a"))
     guard case .applied? = try cluster.ask(leader, cluster.put("a", "1"), timeout: 200) else {
@@ -47,7 +47,7 @@ import Testing
     }
   }
 
-  @Test func aNodeThatNobodyLetInIsNotReady() throws {
+  @Test func aNodeThatIsNotAdmittedIsNotReady() throws {
     let cluster = try TestCluster(down: 1..<3)
     try cluster.run(milliseconds: 1_000)
     #expect(cluster.nodes[0].replicas.isEmpty)
@@ -76,7 +76,7 @@ import Testing
     return report.waitsFor
   }
 
-  @Test func aNodeThatWaitsSaysForWhomAndWhy() throws {
+  @Test func aWaitingNodeReportsTheMissingPeersAndTheReasons() throws {
     let cluster = try TestCluster(down: 1..<3)
     try cluster.run(milliseconds: 5_000)
     let alone = try waiting(cluster, 0)
@@ -85,9 +85,9 @@ import Testing
         "no connection to these nodes: n2 (connection refused at 127.0.0.1:7402), "
           + "n3 (connection refused at 127.0.0.1:7403)"),
       "\(alone)")
-    // Whoever is turned away hears the same, and the log once.
+    // Refused clients get the same text, and the node logs it once.
     guard case .failed(let failure)? = try cluster.ask(0, cluster.get("a")) else {
-      Issue.record("a get was answered")
+      Issue.record("the get was not refused")
       return
     }
     #expect(failure.reason == .starting && failure.message.hasSuffix(alone))
@@ -99,7 +99,7 @@ import Testing
     #expect(cluster.nodes[0].notes.count { $0 == alone } == 1)
   }
 
-  @Test func aNodeThatIsRefusedSaysWhy() throws {
+  @Test func aRefusedNodeReportsTheReason() throws {
     let cluster = try TestCluster(nodes: 3) { configuration in
       if configuration.node == NodeID(2) { configuration.partitions = 8 }
     }
@@ -113,7 +113,7 @@ import Testing
     )
   }
 
-  @Test func anInterpretersReasonIsSaid() throws {
+  @Test func theDriversReasonForAFailedDialIsReported() throws {
     let cluster = try TestCluster(down: 1..<3)
     cluster.unknownAddresses = ["127.0.0.1:7402": "the name has no address"]
     try cluster.run(milliseconds: 1_000)
@@ -121,8 +121,8 @@ import Testing
       try waiting(cluster, 0).contains("n2 (the name has no address), n3 (connection refused"))
   }
 
-  /// One that comes back into a formed cluster waits as well, and one that is cut off later.
-  @Test func aMemberWithoutAMajoritySaysForWhomItWaits() throws {
+  /// Covers a node that loses its majority while it runs, and one that restarts without a majority.
+  @Test func aMemberWithoutAMajorityReportsTheMissingPeers() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 1_000)
     try cluster.setDown(1)
@@ -237,8 +237,9 @@ import Testing
     }
   }
 
-  /// Who comes back is dialed, greeted and sent to first; a leadership is for one that lasts.
-  @Test func leadershipGoesBackOnlyToANodeThatHasBeenThereForAWhile() throws {
+  /// A returning node is reconnected and caught up first. It gets leaderships back only once it is
+  /// stable.
+  @Test func leadershipReturnsOnlyToANodeThatHasBeenUpForAWhile() throws {
     let cluster = try TestCluster(partitions: 8)
     try cluster.run(milliseconds: 500)
     let preferring = cluster.nodes[1].map.replicaSets.enumerated().compactMap { at, set in
@@ -255,13 +256,13 @@ import Testing
       try cluster.run(milliseconds: 100)
       #expect(ledByFirst() == 0)
     }
-    // Attempts that failed while it was away have made the pauses longer.
+    // Attempts that failed while the node was down have increased the back-off.
     for _ in 0..<20 where ledByFirst() < preferring.count { try cluster.run(milliseconds: 1_000) }
     #expect(ledByFirst() == preferring.count)
   }
 
-  /// A link tries several times a second; the log says the reason once.
-  @Test func whyADialIsRefusedIsSaidOnce() throws {
+  /// A link retries several times per second, but the reason is logged only once.
+  @Test func theReasonForARefusedDialIsLoggedOnce() throws {
     let cluster = try TestCluster {
       // Node 3 was started for another cluster.
       if $0.node == NodeID(3) { $0.partitions = 8 }
@@ -277,7 +278,7 @@ import Testing
 
   // MARK: Addresses
 
-  /// A node started without peers has no address that others could reach it by.
+  /// A node started without peers has no address to advertise.
   @Test(.fullOnly) func aNodeWithoutAnAddressKeepsTheOneInTheMap() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 1_000)
@@ -289,7 +290,7 @@ import Testing
     for node in cluster.nodes { #expect(node.map == map) }
   }
 
-  /// Nor is one registered with the incarnation, when the map has yet to learn that.
+  /// An empty address is also ignored when the node registers its data directory ID.
   @Test func anEmptyAddressIsNotRegistered() throws {
     let cluster = try TestCluster(down: 0..<3) { $0.address = "" }
     for at in 0..<3 { cluster.proxies["127.0.0.1:\(7401 + at)"] = at }

@@ -8,8 +8,8 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// A new replica catches up through configurations that name an earlier replica of its node. A
-/// restart meanwhile must not make it that one, whose votes and entries it does not have.
+/// A new replica catches up through configurations that list an earlier replica on its node. If it
+/// restarts meanwhile, it must not adopt that replica's ID, because it lacks its votes and entries.
 @Suite struct ReplicaIdentityTests {
   private let group = GroupID(1)
   private let new = ReplicaID(node: NodeID(1), ordinal: 9)
@@ -36,11 +36,11 @@ import Testing
     return found
   }
 
-  @Test(arguments: [1, 3, 6] as [UInt64]) func itKeepsItsIDOverARestart(last: UInt64) {
+  @Test(arguments: [1, 3, 6] as [UInt64]) func aNewReplicaKeepsItsIDAcrossARestart(last: UInt64) {
     #expect(recovered(through: last).identity(on: NodeID(1)) == new)
   }
 
-  @Test func compactionKeepsAConfigurationThatNamesIt() {
+  @Test func compactionKeepsAConfigurationThatListsTheNewReplica() {
     var bench = WorkerBench([recovered(through: 6)])
     func compactions(flushed index: UInt64) -> Int {
       let flushed = FlushedGroup(

@@ -25,7 +25,7 @@ import Testing
     }
   }
 
-  @Test func aReplicaBeginsWithARecordAndAnEmptyState() throws {
+  @Test func aNewReplicaStartsWithAResetRecordAndAnEmptyState() throws {
     var bench = WorkerBench()
     bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     let (asked, batch) = bench.endTurn()
@@ -33,14 +33,14 @@ import Testing
     #expect(records.first.map { isRecord($0, "reset") } == true)
     #expect(asked.creations.map(\.group) == [group])
     #expect(asked.creations.map(\.generation) == [Generation(1)])
-    // Once: it is there.
+    // Adding an existing replica has no effect.
     bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     let (again, none) = bench.endTurn()
     #expect(again.creations.isEmpty && none == nil)
     bench.lead()
   }
 
-  @Test func whoWaitsForARemovedReplicaIsAnswered() throws {
+  @Test func pendingRequestsOfARemovedReplicaFail() throws {
     var bench = WorkerBench()
     bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     bench.lead()
@@ -52,7 +52,7 @@ import Testing
     let indexed = bench.get(.session, after: LogIndex(100))
     bench.remove(group)
     var answers = bench.endTurn().asked.answers()
-    // What was proposed may yet take effect; of a read nothing was done.
+    // The proposal may still take effect, but the reads fail as not started.
     for (stream, notStarted) in [(proposed, false), (ticketed, true), (indexed, true)] {
       guard case .failed(let failure)? = answers[stream] else {
         Issue.record("stream \(stream): \(String(describing: answers[stream]))")
@@ -61,19 +61,19 @@ import Testing
       #expect(failure.notStarted == notStarted)
       #expect(failure.reason == (notStarted ? .notReplica : .leadershipLost))
     }
-    // The state that this one was to be read from is about to go, or has gone.
+    // This read completes on a state that is being deleted, so it must fail too.
     bench.worker.readDone(
       number, AppliedRead(.record(nil), at: LogIndex(1)), now: bench.now, &bench.outputs)
     answers = bench.endTurn().asked.answers()
     guard case .failed(let failure)? = answers[opened] else {
-      Issue.record("a read of a removed replica: \(String(describing: answers[opened]))")
+      Issue.record("a removed replica served a read: \(String(describing: answers[opened]))")
       return
     }
     #expect(failure.reason == .notReplica && failure.notStarted)
     let isDrained = bench.worker.cp.isDrained(in: bench.worker.turn)
     let leaders = bench.worker.cp.leaders(of: 2)
     #expect(isDrained && !leaders.contains(WorkerBench.own.node))
-    // Later ones are told where the group is.
+    // Later requests get the group's route.
     let late = bench.get(.stale)
     guard case .failed(let turn)? = bench.endTurn().asked.answers()[late] else {
       Issue.record("served without a replica")
@@ -82,7 +82,7 @@ import Testing
     #expect(turn.reason == .notReplica && turn.route?.group == group)
   }
 
-  @Test func theStateGoesWhenTheRecordIsDurable() throws {
+  @Test func theStateIsDeletedOnceTheRemovalIsDurable() throws {
     var bench = WorkerBench()
     bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     bench.lead()
@@ -96,8 +96,8 @@ import Testing
     #expect(bench.endTurn().asked.removals == [group])
   }
 
-  /// The next replica's state was begun anew already, and must not go with the earlier one.
-  @Test func theStateOfTheNextReplicaStays() throws {
+  /// The next replica has already created its state, which the earlier removal must not delete.
+  @Test func aRemovalKeepsTheStateOfTheNextReplica() throws {
     var bench = WorkerBench()
     bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     bench.lead()
@@ -105,17 +105,17 @@ import Testing
     let (_, removal) = bench.endTurn()
     bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     let (asked, _) = bench.endTurn()
-    // Told apart from what was applied for the earlier one.
+    // The new generation separates its state from that of the earlier replica.
     #expect(asked.creations.map(\.generation) == [Generation(2)])
     bench.persisted(removal)
     #expect(bench.endTurn().asked.removals.isEmpty)
   }
 
-  @Test func aLatePersistedOrAppliedIsNotTheNextReplicas() throws {
+  @Test func aLatePersistOrApplyDoesNotAffectTheNextReplica() throws {
     var bench = WorkerBench()
     bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     bench.lead()
-    // One write and one apply are on their way.
+    // One write and one apply are in flight.
     _ = bench.put()
     let (_, first) = bench.endTurn()
     bench.persisted(first)
@@ -140,14 +140,14 @@ import Testing
     #expect(after.role == before.role && after.term == before.term)
     #expect(after.applied == .zero && after.commit == .zero && after.digest == 0)
     #expect(late.isEmpty && batch == nil)
-    // Its own make it the leader.
+    // Its own writes let it become the leader.
     bench.persisted(own)
     bench.persisted(campaign)
     bench.lead()
   }
 
-  @Test func aLateReadOfTheLogIsNotTheNextReplicas() throws {
-    // What a restart finds: entries that are durable and not applied, and none of them in memory.
+  @Test func aLateLogReadDoesNotAffectTheNextReplica() throws {
+    // After a restart, the entries are durable but neither applied nor in memory.
     let configuration = GroupConfiguration(voters: [WorkerBench.own])
     var recovered = NodeRecovery.Group(
       new: group, generation: Generation(1), configuration: configuration, map: nil)
@@ -174,12 +174,12 @@ import Testing
     }
     bench.worker.logRead(read.number, entries, now: bench.now, &bench.outputs)
     #expect(bench.endTurn().asked.isEmpty)
-    // Nor is its absence a reason to stop.
+    // A late read that finds no entries is not fatal either.
     bench.worker.logRead(read.number, nil, now: bench.now, &bench.outputs)
     #expect(bench.endTurn().asked.fatal == nil)
   }
 
-  @Test func aMessageInAnothersNameIsRefused() throws {
+  @Test func aMessageWithAnotherNodesSenderIDIsRefused() throws {
     var bench = WorkerBench()
     var writer = ByteWriter()
     var envelope: PeerEnvelope?
@@ -195,8 +195,8 @@ import Testing
     }
   }
 
-  /// Such as one that the node had before it was made anew.
-  @Test func aMessageToAnotherReplicaIsPassedOver() throws {
+  /// An example is a message to an earlier replica on the same node.
+  @Test func aMessageToAnotherReplicaIsIgnored() throws {
     var bench = WorkerBench()
     let pair = ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other, WorkerBench.own])
     bench.give(.addReplica(group, WorkerBench.own, pair))
@@ -218,8 +218,9 @@ import Testing
     }
   }
 
-  /// The sender would compact its log up to there, with fewer durable copies than it counts.
-  @Test func anOfferForWhatIsCommittedAndNotDurableIsNotAcknowledged() throws {
+  /// Otherwise the sender would count a copy that is not durable, and compact its log up to that
+  /// index.
+  @Test func aSnapshotOfferIsNotAcknowledgedUntilItsEntriesAreDurable() throws {
     var bench = WorkerBench()
     let pair = ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other, WorkerBench.own])
     bench.give(.addReplica(group, WorkerBench.own, pair))
@@ -238,7 +239,7 @@ import Testing
     #expect(try bench.endTurn().asked.messages().isEmpty)
     bench.persisted(batch)
     _ = bench.endTurn()
-    // The offer comes again.
+    // The sender repeats the offer.
     try bench.receive(.snapshot(offer), term: Term(2))
     let sent = try bench.endTurn().asked.messages().map(\.body)
     #expect(sent.contains(.snapshot(.done(transfer: 4, succeeded: true))), "\(sent)")
@@ -262,7 +263,7 @@ import Testing
     }
   }
 
-  @Test func aLateStepOfASnapshotIsNotTheNextReplicas() throws {
+  @Test func aLateSnapshotStepDoesNotAffectTheNextReplica() throws {
     var bench = WorkerBench()
     let pair = ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other, WorkerBench.own])
     bench.give(.addReplica(group, WorkerBench.own, pair))
@@ -272,7 +273,7 @@ import Testing
     guard
       case .beginInstall(let transfer, _, let generation)? = bench.endTurn().asked.snapshots.first
     else {
-      Issue.record("the offer was not taken")
+      Issue.record("the offer was not accepted")
       return
     }
     bench.remove(group)
@@ -294,9 +295,8 @@ import Testing
     #expect(bench.report?.applied == .zero && bench.report?.last == .zero)
   }
 
-  /// An image that is opened for a replica that has gone is released, and its share of the node's
-  /// transfers is free again.
-  @Test func imagesOfARemovedReplicaAreReleased() throws {
+  /// Closing the snapshot also frees its slot among the node's outgoing transfers.
+  @Test func snapshotsOfARemovedReplicaAreReleased() throws {
     var bench = WorkerBench()
     for round in 0..<(CPLimits.outgoingSnapshots * 2) {
       let transfer = try bench.openImage()
@@ -324,9 +324,9 @@ import Testing
     }
   }
 
-  /// Entries may be applied between the moment when a read is handed over and the one when it is
-  /// done. A session that has seen their effect must not find less elsewhere.
-  @Test func aReadIsAnsweredAsOfTheStateThatItSaw() throws {
+  /// Entries may be applied between the dispatch of a read and its execution. The receipt must
+  /// cover them, or the session could later read older data from another replica.
+  @Test func aReadReportsTheIndexOfTheStateThatItRead() throws {
     var bench = WorkerBench()
     bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     bench.lead()
@@ -335,7 +335,7 @@ import Testing
     bench.worker.readDone(
       read.number, AppliedRead(.record(nil), at: LogIndex(77)), now: bench.now, &bench.outputs)
     guard case .read(_, let receipt)? = bench.endTurn().asked.answers()[stream] else {
-      Issue.record("no answer")
+      Issue.record("the read got no reply")
       return
     }
     #expect(receipt.index == LogIndex(77))

@@ -10,7 +10,7 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// Data directories that are older copies, run twice, or were given up while they run.
+/// Tests data directories that are older copies, run twice, or are declared lost while they run.
 @Suite struct RestoredDirectoryTests {
   private static func starts(_ all: [(nonce: UInt64, logEnd: UInt64)]) -> StartHistory {
     var starts = StartHistory()
@@ -49,9 +49,9 @@ import Testing
     }
   }
 
-  @Test func aCopyIsRefusedWhateverItWritesAndHoweverOftenItStarts() {
+  @Test func aCopyIsRefusedRegardlessOfItsWritesAndRestarts() {
     var peer = Peer()
-    // Taken before the second start, and during it.
+    // The copies were taken before the second start, or during the second run.
     #expect(peer.refusal([(1, 0), (9, 100)]) == .rolledBack)
     #expect(peer.refusal([(1, 0), (9, 100), (10, 9000)]) == .rolledBack)
     #expect(peer.refusal([(1, 0), (2, 100), (9, 499)]) == .rolledBack)
@@ -69,19 +69,19 @@ import Testing
   }
 
   @Test(arguments: [true, false])
-  func aSecondProcessIsRefusedOnlyWhereTheFirstAnswers(answers: Bool) {
+  func aSecondProcessIsRefusedOnlyIfTheFirstResponds(answers: Bool) {
     var peer = Peer()
     let second: [(UInt64, UInt64)] = [(1, 0), (2, 100), (3, 500)]
     #expect(peer.refusal(second, isOpen: true) == .cannotValidateYet)
     #expect(peer.outputs.frames.map(\.type) == [.ping])
-    // The answer to an earlier PING proves nothing.
+    // The response to an earlier PING proves nothing.
     peer.receive(.pong, answers ? 3 : 77)
     #expect(peer.refusal(second, isOpen: true, after: .seconds(1)) == (answers ? .rolledBack : nil))
     peer.receive(.position, 600)
     #expect(peer.refusal([(1, 0), (2, 100)]) == (answers ? nil : .rolledBack))
   }
 
-  /// This peer was away, and accepts a copy that another one refuses. Then the original starts.
+  /// This peer was down, so it accepts a copy that another peer refuses. Then the original starts.
   @Test func aCopyThatHasWrittenNothingDoesNotDisplaceTheOriginal() throws {
     var peer = Peer()
     let copy: [(UInt64, UInt64)] = [(1, 0), (2, 100), (8, 500)]
@@ -92,8 +92,8 @@ import Testing
     #expect(peer.refusal(copy) == .rolledBack)
   }
 
-  /// The same of a peer that joined while the node was down.
-  @Test func norDoesOneThatIsTheFirstToBeSeen() {
+  /// This peer joined while the node was down, so it sees the copy before the original.
+  @Test func aCopyThatIsSeenFirstDoesNotDisplaceTheOriginal() {
     var peer = Peer()
     peer.watch = RollbackDetector(DirectoryHistory())
     let copy: [(UInt64, UInt64)] = [(1, 0), (8, 100)]
@@ -103,7 +103,7 @@ import Testing
     #expect(peer.refusal(copy) == .rolledBack)
   }
 
-  /// Without it, a peer that restarts refuses no copy.
+  /// Without a saved position, a peer that restarts could not refuse a copy.
   @Test func theFirstPositionIsSavedAtOnce() {
     var peer = Peer()
     peer.watch = RollbackDetector(DirectoryHistory())
@@ -121,7 +121,7 @@ import Testing
     #expect(!participation.runsReplicas && participation.exitReason(now: .zero) == "a copy")
   }
 
-  @Test func theFileHasItsFormatAndDamageIsFound() throws {
+  @Test func theFileHasAFixedFormatAndDamageIsDetected() throws {
     var history = Peer().watch.history
     history.starts = Self.starts([(5, 6)])
     history.fencedBecause = "x"
@@ -154,10 +154,10 @@ import Testing
     if case .failed = reply { return false } else { return true }
   }
 
-  @Test func aCopyWaitsForThePeerThatKnowsBetter() throws {
+  @Test func aCopyWaitsForThePeerThatCanDetectIt() throws {
     let cluster = try formed()
     try cluster.setDown(2)
-    // Node 2 knows nothing of node 3 any more, and node 1 is slow to answer.
+    // Node 2 loses its record of node 3, and node 1 is slow to respond.
     let end = cluster.nodes[1].log.end
     try cluster.restart(1) { $0.history.starts.recordStart(nonce: 2, logEnd: end) }
     var sent = 0
@@ -174,13 +174,13 @@ import Testing
     #expect(cluster.nodes[2].core.history.fencedBecause != nil)
   }
 
-  /// Else the peer could count its vote, and then accept a directory that lacks it.
-  @Test func aStartSaysThatItHasWrittenBeforeAnythingElse() throws {
+  /// Otherwise the peer could count the node's vote, and later accept a directory that lacks it.
+  @Test func aNodeReportsItsLogPositionBeforeAnyPeerMessage() throws {
     let cluster = try formed()
     let leader = try #require(cluster.leader(of: "a"))
     let peer = (leader + 1) % 3
     try cluster.setDown(peer)
-    // Its last report has just gone out.
+    // The leader has just sent its latest position report.
     _ = try cluster.ask(leader, cluster.put("a", "1"))
     var sent: [FrameType] = []
     cluster.loses = { from, to, frame in
@@ -193,7 +193,7 @@ import Testing
     #expect(sent.first { $0 == .position || $0 == .peer } == .position)
   }
 
-  @Test func aNodeThatStartsCutOffServesStaleReadsAfterASecond() throws {
+  @Test func aNodeThatStartsIsolatedServesStaleReadsAfterASecond() throws {
     let cluster = try formed()
     cluster.loses = { from, to, _ in from == 2 || to == 2 }
     let end = cluster.nodes[2].log.end
@@ -203,9 +203,9 @@ import Testing
     #expect(try serves(cluster, 2))
   }
 
-  /// It learns so from the map, or else from the others' refusal.
+  /// The node learns of it from the map or from its peers' refusals.
   @Test(arguments: [true, false])
-  func aRunningNodeThatIsGivenUpStopsServingAtOnce(getsMap: Bool) throws {
+  func aRunningNodeThatIsDeclaredLostStopsServingAtOnce(getsMap: Bool) throws {
     let cluster = try formed()
     #expect(try serves(cluster, 2))
     cluster.loses = { _, to, frame in !getsMap && to == 2 && frame.type == .peer }

@@ -10,7 +10,7 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// How much of snapshots a node reads and sends in a tick.
+/// Tests how many snapshot bytes a node reads and sends per tick.
 @Suite struct TransferRateTests {
   private let most = MapLimits.transferBytesPerSecond / 100
   private let least = HostLimits.busyTransferBytesPerSecond / 100
@@ -77,8 +77,8 @@ import Testing
     #expect(budget(moves: [2, 3], minute: 159) == most)
   }
 
-  /// A chunk is larger than what a busy node may send in a tick.
-  @Test func aRateBelowAChunkInEachTickIsKept() {
+  /// One chunk is larger than a busy node's budget for one tick.
+  @Test func aRateBelowOneChunkPerTickIsEnforced() {
     var budget = SnapshotBudget(firstTransfer: 1)
     var sent = 0
     for _ in 0..<100 {
@@ -89,15 +89,15 @@ import Testing
     #expect(sent <= allowed + NodeLimits.snapshotChunkBytes && sent > allowed * 9 / 10)
   }
 
-  /// What is not used is not saved up.
-  @Test func anIdleTimeAllowsNoBurst() {
+  /// Unused budget does not accumulate.
+  @Test func anIdlePeriodAllowsNoBurst() {
     var budget = SnapshotBudget(firstTransfer: 1)
     for _ in 0..<10 { budget.refill(1_000) }
     #expect(budget.trySpend(1_000) && !budget.trySpend(1))
   }
 
-  /// The follower has a part of the image, up to which this one is read and not sent.
-  @Test(arguments: [1, 4]) func whatIsReadAndNotSentIsPartOfTheBudget(workers: Int) throws {
+  /// The follower already has the first chunks, which the leader reads but does not send.
+  @Test(arguments: [1, 4]) func skippedChunksCountTowardsTheBudget(workers: Int) throws {
     var bench = WorkerBench()
     bench.worker.setBulkShare(BulkShare(1, of: workers))
     let transfer = try bench.openImage()

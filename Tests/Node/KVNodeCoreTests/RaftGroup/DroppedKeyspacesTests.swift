@@ -11,9 +11,9 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// Keyspaces that come and go leave nothing behind.
+/// Dropped keyspaces must not accumulate state.
 @Suite struct DroppedKeyspacesTests {
-  @Test(.fullOnly) func whatIsStoredOfDroppedKeyspacesDoesNotGrow() throws {
+  @Test(.fullOnly) func theMetadataOfDroppedKeyspacesDoesNotGrow() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 500)
     let at = try #require(cluster.leader(of: .meta))
@@ -42,9 +42,9 @@ import Testing
     }
   }
 
-  /// A group refuses to note more ranges than it may have: the others are proposed all the same,
-  /// and none again and again.
-  @Test func dropsThatAreRefusedMakeRoomForOthers() throws {
+  /// A group refuses a drop that would exceed its limit on ID ranges. The leader must still propose
+  /// the other drops, and must propose each only once.
+  @Test func refusedDropsDoNotBlockOtherDrops() throws {
     var bench = WorkerBench()
     bench.give(.addReplica(GroupID(1), WorkerBench.own, WorkerBench.alone))
     bench.lead()
@@ -60,7 +60,7 @@ import Testing
       bench.persisted(batch)
       for request in asked.applies {
         refused += request.entries.count
-        // Nothing was noted.
+        // The result records no drop.
         bench.worker.applied([WorkerBench.result(request)], now: bench.now, &bench.outputs)
       }
       bench.tick()
@@ -68,7 +68,7 @@ import Testing
     #expect(refused == count)
   }
 
-  @Test func whatIsSettledIsNotProposedAgain() {
+  @Test func anAppliedDropIsNotProposedAgain() {
     var all = KeyspaceIDSet()
     for id in UInt32(2)..<1_002 { all.insert(KeyspaceID(id)) }
     var proposals = DropProposals(dropped: [])

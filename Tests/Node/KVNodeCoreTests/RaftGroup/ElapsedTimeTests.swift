@@ -123,7 +123,7 @@ import Testing
   }
 
   /// The floors can rise to log time. New IDs need a creation time between the two.
-  @Test func logTimeMovesOnWhileItIsAhead() throws {
+  @Test func logTimeAdvancesWhileItIsAheadOfTheWallClock() throws {
     try putWithClockAhead()
     let floor = try progress()[0].logTimeMilliseconds
     try cluster.run(milliseconds: 900)

@@ -10,7 +10,7 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// How leadership goes from one node to another, and to whom it does not go.
+/// Tests when leadership is transferred, and which nodes are eligible as successors.
 @Suite struct LeadershipTests {
   private let group = GroupID(1)
 
@@ -18,7 +18,7 @@ import Testing
     cluster.nodes[at].report(group, cluster.now)?.role == .leader
   }
 
-  /// Milliseconds until it leads, or the limit.
+  /// Returns the milliseconds until the node leads, or `limit` if it never does.
   private func timeToLead(_ at: Int, _ cluster: TestCluster, limit: UInt64) throws -> UInt64 {
     let begin = cluster.milliseconds
     while !leads(at, cluster), cluster.milliseconds - begin < limit {
@@ -34,8 +34,8 @@ import Testing
     cluster.nodes[at].isUnderPressure = false
   }
 
-  /// The preferred node's store can't keep up whenever it leads.
-  @Test(.fullOnly) func leadershipComesBackLessAndLessOftenWhereItDoesNotLast() throws {
+  /// The preferred leader's store comes under pressure whenever that node leads.
+  @Test(.fullOnly) func theReturnToAnUnstablePreferredLeaderBacksOff() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 5_000)
     let preferred = try #require(cluster.leader(of: group))
@@ -44,19 +44,19 @@ import Testing
       try makeItYield(preferred, cluster)
       pauses.append(try timeToLead(preferred, cluster, limit: 70_000))
     }
-    // Whichever of the others leads meanwhile.
+    // The back-off doubles regardless of which other node leads in between.
     for (pause, least) in zip(pauses, [2_000, 4_000, 8_000, 16_000]) {
       #expect(pause >= least - 200 && pause <= least + 3_000, "\(pauses)")
     }
-    // It leads for long enough: next time it has it back soon.
+    // A long enough time as the leader resets the back-off.
     try cluster.run(milliseconds: 61_000)
     #expect(leads(preferred, cluster))
     try makeItYield(preferred, cluster)
     #expect(try timeToLead(preferred, cluster, limit: 70_000) <= 3_000)
   }
 
-  /// No store bears the work of a leader, and each recovers without it.
-  @Test(.fullOnly) func leadershipGoesRoundLessAndLessOften() throws {
+  /// Every store comes under pressure while its node leads, and recovers when the node steps down.
+  @Test(.fullOnly) func transfersBackOffIfEveryLeaderIsOverloaded() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3_000)
     var leader = cluster.nodes.indices.first { leads($0, cluster) }
@@ -73,11 +73,12 @@ import Testing
     }
     let first = try changes(inSeconds: 60)
     let second = try changes(inSeconds: 60)
-    #expect(first <= 20 && second <= 10, "\(first) changes in a minute, \(second) in the next")
+    #expect(
+      first <= 20 && second <= 10, "\(first) changes in the first minute, \(second) in the second")
   }
 
-  /// The first of the others can't keep up with what it has.
-  @Test func aNodeThatShutsDownHandsOverToAFitOne() throws {
+  /// The first follower is under pressure.
+  @Test func aNodeThatShutsDownTransfersLeadershipToAHealthyOne() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3_000)
     let leader = try #require(cluster.leader(of: group))
@@ -90,7 +91,7 @@ import Testing
     #expect(leads(others[1], cluster))
   }
 
-  /// The votes for it are on their way when its disk stalls.
+  /// The candidate's disk stalls while the votes for it are in flight.
   @Test func aCandidateWhoseDiskIsStalledDoesNotLead() throws {
     var bench = WorkerBench()
     let voters = [WorkerBench.own, WorkerBench.other]
@@ -108,7 +109,7 @@ import Testing
     bench.give(.diskStalled(true))
     try bench.receive(.raft(.voteResponse(.init(isPreVote: false, granted: true))), term: term())
     #expect(role() == .follower)
-    // Nor does it campaign.
+    // It does not campaign during the stall either.
     for _ in 0..<200 where role() == .follower {
       bench.tick()
       _ = bench.endTurn()

@@ -9,12 +9,13 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// A node that makes no progress hands over, and a follower that can't apply says so.
+/// A leader that makes no progress steps down, and a follower that cannot apply reports its
+/// backlog.
 @Suite struct ProgressTests {
   private let key: Bytes = "a"
   private let group = GroupID(1)
 
-  /// Puts to whoever leads until one is done; how long that took, in milliseconds.
+  /// Sends puts to the current leader until one succeeds. Returns the elapsed milliseconds.
   private func timeToPut(_ cluster: TestCluster, limit: UInt64 = 15_000) throws -> UInt64 {
     let begin = cluster.milliseconds
     while cluster.milliseconds < begin + limit {
@@ -51,7 +52,7 @@ import Testing
     #expect(cluster.nodes[leader].core.health.alarms.isEmpty)
   }
 
-  /// `pause`: of good writes between two stalls, in milliseconds.
+  /// `pause` is the time with successful writes between two stalls, in milliseconds.
   @Test(.fullOnly, arguments: [4_000, 8_000]) func theSixthStallIsNoticedAsSoonAsTheFirst(
     pause: UInt64
   ) throws {
@@ -73,8 +74,9 @@ import Testing
     #expect(outages.allSatisfy { $0 <= 1_500 }, "milliseconds without service: \(outages)")
   }
 
-  /// The patience with the disk has grown, and the followers commit what the leader can't apply.
-  @Test(.fullOnly) func aLeaderThatCannotStoreWhatIsCommittedStepsDown() throws {
+  /// The disk's adaptive timeout has grown, and the followers commit entries that the leader cannot
+  /// apply.
+  @Test(.fullOnly) func aLeaderThatCannotStoreCommittedEntriesStepsDown() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3_000)
     var outages: [UInt64] = []
@@ -84,16 +86,16 @@ import Testing
       outages.append(try timeToPut(cluster))
       try cluster.run(milliseconds: 1_000)
       try release(cluster.nodes[leader], cluster)
-      // No writes: nothing says that the disk is good again.
+      // Without writes, nothing shows that the disk has recovered.
       try cluster.run(milliseconds: 5_000)
     }
-    // So each stall of one node is waited for longer, until leadership is not given back to it.
+    // The timeout thus grows with each stall, until leadership no longer returns to that node.
     #expect(
       outages.allSatisfy { $0 <= 2_200 } && outages.count { $0 > 1_500 } <= 1,
       "milliseconds without service: \(outages)")
   }
 
-  @Test(.fullOnly) func aLeaderUnderPressureOfItsStoreHandsOver() throws {
+  @Test(.fullOnly) func aLeaderWhoseStoreIsUnderPressureTransfersLeadership() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3_000)
     let leader = try #require(cluster.leader(of: group))
@@ -101,7 +103,7 @@ import Testing
     try cluster.run(milliseconds: 10)
     let outage = try timeToPut(cluster)
     #expect(outage <= 1_500, "\(outage) ms without service")
-    // And it stays where it can be carried out.
+    // Leadership does not return while the pressure lasts.
     try cluster.run(milliseconds: 10_000)
     #expect(cluster.leader(of: group, seenBy: leader) != leader)
     #expect(try timeToPut(cluster) < 100)
@@ -110,8 +112,8 @@ import Testing
     #expect(cluster.leader(of: group) == leader)
   }
 
-  /// With all stores under pressure nobody would do better: reads go on, writes are refused.
-  @Test(.fullOnly) func whereAllAreUnderPressureLeadershipStays() throws {
+  /// No other node would be a better leader. Reads continue, and writes are refused.
+  @Test(.fullOnly) func leadershipStaysIfAllNodesAreUnderPressure() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3_000)
     let leader = try #require(cluster.leader(of: group))
@@ -120,15 +122,15 @@ import Testing
     try cluster.run(milliseconds: 10_000)
     #expect(cluster.nodes[leader].report(group, cluster.now)?.term == term)
     guard case .read? = try cluster.ask(leader, cluster.get(key), timeout: 200) else {
-      Issue.record("not read")
+      Issue.record("the read failed")
       return
     }
     for node in cluster.nodes { node.isUnderPressure = false }
     #expect(try timeToPut(cluster) < 200)
   }
 
-  /// With one of three gone, the majority waits for a follower that a snapshot is on its way to:
-  /// each new term would begin the snapshot again.
+  /// With one of three nodes down, the majority depends on a follower that is receiving a snapshot.
+  /// The leader must keep its term, because each election would interrupt the transfer.
   @Test(.fullOnly) func aLeaderWaitsForTheSnapshotThatItsMajorityNeeds() throws {
     let cluster = try TestCluster(partitions: 1) {
       $0.flushBytes = 1
@@ -140,12 +142,12 @@ import Testing
     try cluster.setDown(behind)
     for _ in 0..<100 {
       guard case .applied? = try cluster.ask(leader, cluster.put(key, "1"), timeout: 200) else {
-        Issue.record("not put")
+        Issue.record("the put failed")
         return
       }
     }
     try cluster.run(milliseconds: 500)
-    // Its store takes no chunk before it has caught up.
+    // The follower's store accepts no chunk while it is under pressure.
     cluster.nodes[behind].isUnderPressure = true
     try cluster.setUp(behind)
     try cluster.run(milliseconds: 3_000)
@@ -160,11 +162,11 @@ import Testing
     #expect(cluster.nodes[leader].report(group, cluster.now)?.term == term)
   }
 
-  // MARK: A follower that can't apply
+  // MARK: A follower that cannot apply
 
   private static let value = Bytes(Array(repeating: 7, count: 256 << 10))
 
-  /// Puts of 256 KiB to the leader; how many were done.
+  /// Sends `count` puts of 256 KiB to the leader, and returns how many succeeded.
   private func fill(_ count: Int, _ leader: Int, _ cluster: TestCluster) throws -> Int {
     var done = 0
     for _ in 0..<count {
@@ -175,7 +177,7 @@ import Testing
     return done
   }
 
-  @Test(.fullOnly) func aFollowerThatCannotApplyTakesNoMoreThanItsBound() throws {
+  @Test(.fullOnly) func aFollowerThatCannotApplyBoundsItsBacklog() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3_000)
     let leader = try #require(cluster.leader(of: group))
@@ -186,7 +188,7 @@ import Testing
     try cluster.run(milliseconds: 1_000)
     let held = try #require(cluster.nodes[follower].report(group, cluster.now))
     let bytes = (held.last - held.applied) * Self.value.count
-    #expect(bytes <= 10 << 20, "\(bytes) bytes that are not applied")
+    #expect(bytes <= 10 << 20, "\(bytes) unapplied bytes")
     #expect(cluster.nodes[leader].report(group, cluster.now)?.term == term)
     cluster.nodes[follower].isUnderPressure = false
     try cluster.run(milliseconds: 2_000)
@@ -195,8 +197,8 @@ import Testing
     #expect(after.applied == leading.applied && after.digest == leading.digest)
   }
 
-  /// A majority takes no more: the leader refuses before it appends, and goes on leading.
-  @Test(.fullOnly) func whereNoMajorityTakesMoreTheLeaderRefuses() throws {
+  /// The leader refuses writes before it appends them, and remains the leader.
+  @Test(.fullOnly) func theLeaderRefusesWritesIfAMajorityHasAFullBacklog() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3_000)
     let leader = try #require(cluster.leader(of: group))

@@ -12,11 +12,11 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// What of a group's log is kept for others when its state is durable.
+/// Tests which log entries a group keeps for other replicas after its state is flushed.
 struct RetentionTests {
   private let group = GroupID(1)
 
-  /// A leader with a learner that answers, and lacks everything.
+  /// Returns a leader with a learner that responds but has no entries.
   private func leaderWithLearner() throws -> WorkerBench {
     var bench = WorkerBench()
     bench.give(
@@ -30,14 +30,15 @@ struct RetentionTests {
     return bench
   }
 
-  /// The learner answers once.
+  /// Delivers one heartbeat response from the learner.
   private func hear(_ bench: inout WorkerBench) throws {
     let term = try #require(bench.report).term
     try bench.receive(.raft(.heartbeatResponse(.init(round: 0))), term: term)
     bench.persisted(bench.endTurn().batch)
   }
 
-  /// The first entry that the log still holds, when the state has been flushed.
+  /// Reports a flush of the state, and returns the index of the first entry that remains in the
+  /// log.
   private func firstKept(
     _ bench: inout WorkerBench, followers: LogIndex?, transfers: LogIndex? = nil
   ) throws -> LogIndex {
@@ -51,16 +52,16 @@ struct RetentionTests {
     return try #require(bench.report).base.next
   }
 
-  @Test func whatALiveFollowerNeedsIsKeptWithinTheGroupsShare() throws {
+  @Test func entriesThatALiveFollowerNeedsAreKeptWithinTheGroupsShare() throws {
     var bench = try leaderWithLearner()
     #expect(try firstKept(&bench, followers: LogIndex(1)) == LogIndex(1))
     #expect(try firstKept(&bench, followers: LogIndex(4)) == LogIndex(4))
-    // None of its entries is in that part of the log.
+    // The retained part of the log has no entry of this group.
     let applied = try #require(bench.report).applied
     #expect(try firstKept(&bench, followers: nil) == applied.next)
   }
 
-  /// It may lead next, and who is behind should then find what the last leader kept.
+  /// The follower may become the leader, and lagging replicas should then still find their entries.
   @Test func aFollowerKeepsItsGroupsShare() throws {
     var bench = WorkerBench()
     bench.give(
@@ -87,8 +88,8 @@ struct RetentionTests {
     #expect(try firstKept(&bench, followers: nil) == LogIndex(9))
   }
 
-  /// Else a node that is restarted before it has written enough never lets go of its log.
-  @Test func whatAnEarlierLifeLeftInTheLogMakesAFlushDue() {
+  /// Otherwise a node that always restarts before it has written enough would never trim its log.
+  @Test func logDataFromBeforeARestartCountsTowardsAFlush() {
     let configuration = TestCluster.configuration(1, of: 1, partitions: 1)
     let half = configuration.flushBytes / 2
     var schedule = FlushSchedule(configuration)
@@ -108,13 +109,13 @@ struct RetentionTests {
     #expect(!isDue(retained: half, written: half - 1))
     #expect(isDue(retained: half, written: half))
     _ = schedule.ended(gauges(0, half))
-    // What is written after that is counted from the flush.
+    // Later writes are counted from the flush.
     #expect(!isDue(retained: 2 * half, written: 3 * half - 1))
     #expect(isDue(retained: 2 * half, written: 3 * half))
   }
 
-  /// What a follower has is not kept for it, however large the share.
-  @Test func whatAFollowerHasIsNotKept() throws {
+  /// This holds however large the group's share is.
+  @Test func entriesThatAFollowerAlreadyHasAreNotKept() throws {
     var bench = try leaderWithLearner()
     let term = try #require(bench.report).term
     let outcome = RaftMessage.AppendResponse.Outcome.accepted(match: LogIndex(6))
@@ -133,8 +134,8 @@ struct RetentionTests {
     #expect(try firstKept(&bench, followers: LogIndex(1)) == applied.next)
   }
 
-  /// Else its follower would need the next snapshot as soon as this one has arrived.
-  @Test func whatFollowsASnapshotOnItsWayIsKept() throws {
+  /// Otherwise the follower would need another snapshot as soon as this one arrives.
+  @Test func entriesAfterASnapshotInFlightAreKept() throws {
     var bench = WorkerBench()
     let transfer = try bench.openImage()
     let report = try #require(bench.report)
@@ -144,12 +145,12 @@ struct RetentionTests {
     #expect(
       try firstKept(&bench, followers: nil, transfers: LogIndex(1)) == report.applied.next)
     #expect(bench.outputs.rewrites.isEmpty)
-    // Within the group's share.
+    // The group's share still limits the retention.
     #expect(try firstKept(&bench, followers: nil, transfers: LogIndex(8)) == LogIndex(8))
   }
 
-  /// Until the follower has caught up with it, also in the next term of the same leader.
-  @Test func whatFollowsAnInstalledSnapshotIsKeptOverATerm() throws {
+  /// The entries are kept until the follower catches up, even into a later term of the same leader.
+  @Test func entriesAfterAnInstalledSnapshotAreKeptAcrossTerms() throws {
     var bench = WorkerBench()
     let transfer = try bench.openImage()
     let report = try #require(bench.report)
@@ -168,7 +169,7 @@ struct RetentionTests {
     bench.lead()
     #expect(try #require(bench.report).term > later)
     #expect(try firstKept(&bench, followers: nil, transfers: LogIndex(1)) == first)
-    // It gets no further: nothing is kept for it any more.
+    // The follower makes no progress, so the leader stops keeping entries for it.
     for _ in 0..<1_001 {
       bench.tick()
       bench.persisted(bench.endTurn().batch)
@@ -176,8 +177,8 @@ struct RetentionTests {
     #expect(try firstKept(&bench, followers: nil, transfers: LogIndex(1)) > first)
   }
 
-  /// A transfer holds back no more than that, however long it takes.
-  @Test func whatFollowsASnapshotIsKeptForOneGibibyte() {
+  /// A transfer retains a bounded amount of log, however long it takes.
+  @Test func aSnapshotTransferRetainsOneGibibyteOfLog() {
     var configuration = WorkerBench.configuration
     let end = LogPosition(5 << 30)
     #expect(
@@ -188,7 +189,7 @@ struct RetentionTests {
     #expect(configuration.firstKept(before: LogPosition(9)).forTransfers == LogPosition(0))
   }
 
-  /// An entry that can't be committed must be kept, while ap keyspaces go on writing.
+  /// An entry that cannot be committed must be kept, while ap keyspaces continue to write.
   @Test(.fullOnly) func aGroupWithoutQuorumDoesNotHoldBackTheLog() throws {
     let (cluster, carts) = try QuorumTests.cluster {
       ($0.flushBytes, $0.logKeepBytes) = (1 << 20, 1 << 20)
@@ -204,7 +205,7 @@ struct RetentionTests {
     }
     #expect(cluster.nodes[alone].log.retainedBytes < 5 << 20)
 
-    // Of two nodes, the one with the longer log is elected.
+    // With only two nodes up, the one with the longer log is elected.
     try cluster.restart(alone, losingPower: true)
     try cluster.restart(others[0])
     try cluster.run(milliseconds: 3_000)
@@ -215,7 +216,8 @@ struct RetentionTests {
     #expect(record?.value == "kept")
   }
 
-  /// One group writes much, another one little: the share is a part of the log that both are in.
+  /// A busy and a quiet group share the log, and both keep the entries in the same final part of
+  /// it.
   @Test func aShareIsCountedInPositionsOfTheWholeLog() throws {
     let log = try TestCluster.makeLog(node: 1)
     let busy = GroupID(1)
@@ -246,7 +248,7 @@ struct RetentionTests {
       case .stateFlushed(let flushed) = try configuration.flushed(
         [(busy, LogIndex(25)), (quiet, LogIndex(2)), (GroupID(9), LogIndex(1))], log: log)
     else {
-      Issue.record("another input")
+      Issue.record("expected a stateFlushed input")
       return
     }
     #expect(flushed.map(\.firstForFollowers) == [LogIndex(18), LogIndex(2), nil])

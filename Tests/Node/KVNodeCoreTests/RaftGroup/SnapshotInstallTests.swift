@@ -10,7 +10,7 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// What a replica knows after a snapshot has taken the place of its log and state.
+/// Tests a replica whose log and state are replaced by a snapshot.
 @Suite struct SnapshotInstallTests {
   @Test func aSnapshotOfTheMetaGroupBringsTheMap() throws {
     let cluster = try TestCluster(partitions: 1) {
@@ -38,13 +38,13 @@ import Testing
     #expect(cluster.nodes[behind].map.keyspace(named: "carts") != nil)
   }
 
-  /// An image is committed state, whoever leads.
-  @Test func anImageThatIsWholeIsInstalledWithoutALeader() throws {
+  /// A snapshot contains only committed state, so it is valid under any leader.
+  @Test func aCompleteSnapshotIsInstalledWithoutALeader() throws {
     var bench = WorkerBench()
     let transfer = try bench.beginInstall()
     #expect(try bench.receiveChunk())
     bench.step(transfer, .stepDone(problem: nil))
-    // It is being made durable, and the leader is gone.
+    // The leader disappears while the snapshot is being made durable.
     for _ in 0..<100 where bench.report?.role != .preCandidate {
       bench.tick()
       bench.persisted(bench.endTurn().batch)
@@ -58,9 +58,9 @@ import Testing
     #expect(try #require(bench.report).applied == index)
   }
 
-  /// A chunk that was refused, and a sender that is gone for good.
+  /// The transfer is abandoned because a chunk is rejected or because the sender never returns.
   @Test(arguments: ["the chunk does not follow the last one", nil])
-  func whatWasInstalledOfASnapshotGivenUpIsDeleted(_ problem: String?) throws {
+  func thePartialStateOfAnAbandonedSnapshotIsDeleted(_ problem: String?) throws {
     var bench = WorkerBench()
     let transfer = try bench.beginInstall()
     if let problem {
@@ -79,7 +79,7 @@ import Testing
     #expect(deleted == [Generation(2)])
   }
 
-  @Test func whatASnapshotHasDroppedIsNotDroppedAgain() throws {
+  @Test func aKeyspaceDroppedInASnapshotIsNotDroppedAgain() throws {
     var bench = WorkerBench()
     let transfer = try bench.beginInstall()
     #expect(try bench.receiveChunk())
@@ -92,7 +92,8 @@ import Testing
     bench.persisted(bench.endTurn().batch)
     #expect(try #require(bench.report).applied == index)
     bench.lead()
-    /// What the leader writes where the map has dropped these. Ap replicas write it for themselves.
+    /// Counts the log records that the leader writes after the map drops these keyspaces. The
+    /// records of ap replicas are excluded, because each of those writes its own.
     func written(_ dropped: [KeyspaceID]) -> Int {
       var map = Bootstrap.map(WorkerBench.configuration, clusterID: 5) { _ in 1 }
       map.dropped = KeyspaceIDSet()

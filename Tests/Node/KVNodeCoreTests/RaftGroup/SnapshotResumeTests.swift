@@ -11,22 +11,22 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// A snapshot on its way to a follower when another term begins.
+/// Tests snapshot transfers that are in progress when a new term starts.
 @Suite struct SnapshotResumeTests {
   private let group = GroupID(1)
 
   private struct Transfer {
     var cluster: TestCluster
-    /// Who sends, who receives, and the third.
+    /// The indexes of the sender, the receiver and the third node.
     var leader: Int
     var behind: Int
     var other: Int
-    /// Chunks that the follower had installed, of how many.
+    /// The number of chunks that the follower has installed, and the total number.
     var installed: Int
     var chunks: Int
   }
 
-  /// Chunks of the image that a node would send now.
+  /// Returns the number of chunks in the snapshot that the node would send now.
   private func chunkCount(of node: TestNode) throws -> Int {
     let reader = try #require(try node.machines.beginSnapshot(group))
     var cursor: Bytes? = Bytes()
@@ -38,8 +38,8 @@ import Testing
     return count
   }
 
-  /// A follower that has a part of a snapshot of some megabytes, sent in a tick as the node's
-  /// budget allows.
+  /// Starts a rate-limited transfer of a snapshot of several megabytes, and returns when the
+  /// follower has a part of it.
   private func beginTransfer() throws -> Transfer {
     let cluster = try TestCluster(partitions: 1) {
       $0.flushBytes = 1
@@ -71,7 +71,7 @@ import Testing
       chunks: chunks)
   }
 
-  /// Lets the follower catch up; how many chunks it installed in all.
+  /// Lets the follower catch up, and returns the total number of chunks that it installed.
   private func finish(_ transfer: Transfer, from leader: Int) throws -> Int {
     let cluster = transfer.cluster
     let behind = cluster.nodes[transfer.behind]
@@ -98,11 +98,12 @@ import Testing
     try #require(transfer.cluster.nodes[node].report(group, transfer.cluster.now)).term
   }
 
-  @Test func aTransferGoesOnWhereItsLeaderLeadsAgain() throws {
+  @Test func aTransferResumesIfItsLeaderIsReelected() throws {
     let transfer = try beginTransfer()
     let cluster = transfer.cluster
     let before = try term(transfer, at: transfer.leader)
-    // Cut off for a while, it steps down; with the third gone nobody else can lead.
+    // The isolated leader steps down. With the third node down, no other node can become the
+    // leader.
     try cluster.setDown(transfer.other)
     try cluster.setDown(transfer.leader)
     try cluster.run(milliseconds: 3_000)
@@ -112,23 +113,23 @@ import Testing
     #expect(installed == transfer.chunks)
   }
 
-  /// Nothing was written since, so that both images end at the same entry.
-  @Test func aTransferGoesOnFromTheNextLeadersImageWhereThatIsTheSame() throws {
+  /// Nothing was written in between, so both snapshots end at the same entry.
+  @Test func aTransferResumesIfTheNextLeaderHasTheSameSnapshot() throws {
     let transfer = try beginTransfer()
     try transfer.cluster.setDown(transfer.leader)
     let installed = try finish(transfer, from: transfer.other)
     #expect(installed == transfer.chunks)
   }
 
-  @Test func aTransferBeginsAnewWhereTheNextLeadersImageIsAnother() throws {
+  @Test func aTransferRestartsIfTheNextLeaderHasADifferentSnapshot() throws {
     let transfer = try beginTransfer()
     let cluster = transfer.cluster
     let answer = try cluster.ask(transfer.leader, cluster.put("key 7", "another"), timeout: 200)
     guard case .applied? = answer else {
-      Issue.record("not put: \(String(describing: answer))")
+      Issue.record("the put failed: \(String(describing: answer))")
       return
     }
-    // The third learns that it is committed, and applies it.
+    // The third node learns that the put is committed, and applies it.
     try cluster.run(milliseconds: 50)
     try cluster.setDown(transfer.leader)
     let installed = try finish(transfer, from: transfer.other)
@@ -136,16 +137,17 @@ import Testing
   }
 }
 
-/// Which chunks of an image are read, and which are sent.
+/// Tests which chunks of a snapshot are read, and which are sent.
 @Suite struct SnapshotReadingTests {
-  /// Each ends with its digest, as chunks do.
+  /// Returns a chunk that ends with its digest, like a real one.
   private static func chunk(_ sequence: UInt64, of image: UInt64) -> Bytes {
     var writer = ByteWriter()
     writer.append(image * 1_000 + sequence)
     return writer.take()
   }
 
-  /// Reads an image of five chunks until one is to be sent; which, and how many were read.
+  /// Reads a snapshot of five chunks until one is ready to send. Returns its sequence number and
+  /// the number of chunks read.
   private static func sent(
     _ reading: inout SnapshotChunkReader, after first: SnapshotChunkReader.Step
   ) -> (sequence: UInt64?, read: Int) {
@@ -170,23 +172,24 @@ import Testing
   }
 
   @Test(arguments: 0...4 as ClosedRange<UInt64>)
-  func whatIsThereIsReadAndNotSent(held: UInt64) {
+  func chunksThatTheFollowerHasAreReadButNotSent(held: UInt64) {
     var reading = SnapshotChunkReader()
     let first = reading.begin(at: Self.place(held, of: 1))
     #expect(Self.sent(&reading, after: first) == (held, Int(held) + 1))
     guard held < 4 else { return }
     let next = reading.request(Self.place(held + 1, of: 1))
     #expect(Self.sent(&reading, after: next) == (held + 1, 1))
-    // Asked for again; and late.
+    // A repeated request resends the chunk, and an outdated request is ignored.
     let again = reading.request(Self.place(held + 1, of: 1))
     #expect(Self.sent(&reading, after: again) == (held + 1, 0))
     let late = reading.request(Self.place(held, of: 1))
     #expect(Self.sent(&reading, after: late) == (nil, 0))
   }
 
-  /// Also where the image has fewer chunks than are there, and where it was read further already.
+  /// This also holds if the follower has more chunks than the snapshot, or if the reader has
+  /// advanced.
   @Test(arguments: 1...9 as ClosedRange<UInt64>, [false, true])
-  func anotherDigestIsAnotherImage(held: UInt64, isReadFurther: Bool) {
+  func aDifferentDigestRestartsTheTransfer(held: UInt64, isReadFurther: Bool) {
     var reading = SnapshotChunkReader()
     if isReadFurther {
       let first = reading.begin(at: Self.place(3, of: 1))

@@ -8,7 +8,7 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// Reads that wait have a deadline each, and come in any order of deadlines.
+/// Each waiting read has its own deadline, and reads arrive in any order of deadlines.
 @Suite struct WaitingReadsTests {
   private func read(_ stream: UInt32, deadline: UInt64) -> PendingRead {
     PendingRead(
@@ -17,7 +17,7 @@ import Testing
       deadline: Instant(nanoseconds: deadline))
   }
 
-  @Test func aReadExpiresInTimeBehindOneWithALongerDeadline() {
+  @Test func aReadExpiresOnTimeEvenIfAnEarlierOneHasALaterDeadline() {
     var reads = WaitingReads()
     for (stream, deadline) in [(1, 90), (2, 10), (3, 80), (4, 20)] as [(UInt32, UInt64)] {
       let isTaken = reads.wait(

@@ -217,7 +217,7 @@ import Testing
   }
 
   @Test(.fullOnly, arguments: [false, true])
-  func aLargeFlushIsARangeDeletionUnlessSomebodyWatches(isWatched: Bool) throws {
+  func aLargeFlushIsARangeDeletionUnlessTheKeysAreWatched(isWatched: Bool) throws {
     try fill(keys: 8200)
     try run("rpush list \(large) \(large)", "expire k1 100")
     let before = try lastIndex()

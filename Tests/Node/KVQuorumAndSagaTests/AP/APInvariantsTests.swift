@@ -31,7 +31,7 @@ import Testing
       APInvariants.brokenInvariant(of: [replica], scheduledBy: active, sharing: shared)
     }
 
-    /// Starts a request without telling `active`.
+    /// Starts a request without notifying `active`.
     mutating func start(_ body: APRequest.Body) {
       let request = APRequest(
         body: body, settings: APSettings(), level: .one, deadline: .distantFuture, terms: .none)

@@ -10,22 +10,22 @@ import Testing
     return try #require(begun == joined ? begun : nil)
   }
 
-  @Test func anAnswerCountsForItsRoundAndThoseBefore() throws {
+  @Test func aResponseCountsForItsRoundAndEarlierOnes() throws {
     var random = SeededRandom(seed: 1)
     var rounds = ClockRounds(&random)
     let (first, second) = (try begin(&rounds), try begin(&rounds))
     let isNews = rounds.recordResponse(second, by: NodeID(2))
     #expect(isNews)
     #expect(rounds.hasResponded(first, NodeID(2)) && !rounds.hasResponded(first, NodeID(3)))
-    // It has not begun: whoever joins it waits for a clock that is read later.
+    // The next round has not started. A write that joins it needs a clock reading taken after that.
     let next = rounds.requestRound()
     let isAnswered = rounds.recordResponse(next, by: NodeID(2))
     #expect(!isAnswered && !rounds.hasResponded(next, NodeID(2)))
   }
 
-  /// A node that starts again counts anew. What answers a round of its earlier life has read its
-  /// clock before the writes came that wait now.
-  @Test func answersToAnEarlierLifeDoNotCount() throws {
+  /// A restarted node numbers its rounds afresh. A response to a round from before the restart
+  /// carries a clock reading that predates the waiting writes.
+  @Test func responsesToRoundsFromBeforeARestartDoNotCount() throws {
     for seed in 0..<100 {
       var (before, after) = (
         SeededRandom(seed: UInt64(seed)), SeededRandom(seed: UInt64(seed) + 1000)

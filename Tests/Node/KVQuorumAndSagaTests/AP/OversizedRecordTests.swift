@@ -24,7 +24,7 @@ import Testing
     return record.live.map(\.version)
   }
 
-  @Test(.fullOnly) func itBlocksNeitherRoundsNorMovesAndSurvivesACrash() throws {
+  @Test(.fullOnly) func anOversizedRecordBlocksNeitherRoundsNorMovesAndSurvivesACrash() throws {
     let (cluster, carts) = try QuorumTests.cluster(
       APSettings(conflict: .siblings), nodes: 4, partitions: 1
     ) { $0.flushBytes = 1 << 30 }

@@ -7,7 +7,7 @@ import Testing
 @testable import KVAPEngine
 @testable import KVNodeCore
 
-/// The accumulator of answers to one read.
+/// Tests how one read accumulates the responses of its replicas.
 @Suite struct ReadOperationTests {
   private let replicas = (1...3).map { ReplicaID(node: NodeID(UInt32($0))) }
 
@@ -55,9 +55,9 @@ import Testing
     #expect(result?.stable == other.stable && result?.purge == other.purge)
   }
 
-  /// One holds a value that the others have superseded, and forgotten that: as of its old stable
-  /// time nobody can say so, and two that agree need nobody to.
-  @Test func aReplicaThatIsBehindHoldsUpNoRead() throws {
+  /// One replica holds a value that the others have superseded and no longer list. Its old stable
+  /// time makes a merge impossible, but the two replicas that agree form a quorum without it.
+  @Test func aLaggingReplicaDoesNotBlockARead() throws {
     let set = try #require(
       QuorumSet(ReplicaSet(epoch: Epoch(1), voters: replicas), own: replicas[0].node))
     var read = read()

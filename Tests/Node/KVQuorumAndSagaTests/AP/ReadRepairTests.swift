@@ -48,7 +48,7 @@ import Testing
   }
 
   @Test(arguments: [false, true], [0, 1])
-  func aLaterQuorumFindsNoLess(scans: Bool, coordinator: Int) throws {
+  func aLaterQuorumReadReturnsNoOlderValue(scans: Bool, coordinator: Int) throws {
     let (cluster, carts) = try diverged()
     #expect(try read(cluster, carts, at: coordinator, .quorum, scans: scans) == ["new"])
     try cluster.setDown(0)

@@ -8,7 +8,7 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// How the pages of several replicas become one.
+/// Tests how a scan merges the pages of several replicas.
 @Suite struct ScanOperationTests {
   private static let keyspace = KeyspaceID(9)
   private let later = Instant(nanoseconds: 2)
@@ -24,10 +24,10 @@ import Testing
       more: more, stable: .zero)
   }
 
-  /// One replica's page ends early, and has newer values; the other one's reaches further: beyond
-  /// the end of the first nobody knows yet what is newer.
+  /// One replica's page ends early and has newer values. The other page reaches further, but its
+  /// remaining values may be outdated too.
   @Test(arguments: [false, true])
-  func whatNotAllPagesReachIsLeftToTheNext(descending: Bool) throws {
+  func keysBeyondTheShortestPageAreLeftToTheNextPage(descending: Bool) throws {
     let voters = (1...3).map { ReplicaID(node: NodeID(UInt32($0))) }
     let set = try #require(
       QuorumSet(ReplicaSet(epoch: Epoch(1), voters: voters), own: NodeID(1)))

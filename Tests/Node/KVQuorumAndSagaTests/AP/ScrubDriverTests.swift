@@ -8,18 +8,18 @@ import Testing
 @testable import KVAPEngine
 @testable import KVNodeCore
 
-/// A scrub over replicas that are dictionaries.
+/// Tests the scrub driver against replicas that are modelled as dictionaries.
 @Suite struct ScrubDriverTests {
   static let keyspace = KeyspaceID(9)
   static let stable = HybridTime(milliseconds: 1000)
 
   final class Replicas {
     var records: [[Bytes: APRecord]] { didSet { order = [:] } }
-    /// The keys of each replica in order, as far as they were asked for since the last change.
+    /// A cache of each replica's sorted keys, which every change clears.
     private var order: [Int: [Bytes]] = [:]
     var stables: [HybridTime]
     var silent: ReplicaID?
-    /// Bytes of the records that a replica was given at once.
+    /// The size in bytes of the largest transfer to a replica.
     var largestGift = 0
     var driver = ScrubDriver()
     var now = Instant(nanoseconds: 1_000_000_000)
@@ -32,7 +32,8 @@ import Testing
       stables = Array(repeating: ScrubDriverTests.stable, count: 3)
     }
 
-    /// Sums and bounds need no more than that equal records have equal ones.
+    /// A simple hash is enough for the sums and range boundaries, because it only has to be
+    /// deterministic.
     private static func hash(_ key: Bytes, _ record: APRecord? = nil) -> UInt64 {
       let parts =
         key.array.map { UInt64($0) }
@@ -44,7 +45,7 @@ import Testing
       let all = order[at] ?? records[at].keys.sorted()
       order[at] = all
       let begin = all.firstIndex { key in range.after.map { $0 < key } ?? true } ?? all.count
-      // One more than is asked for says that there is more.
+      // One key beyond the limit shows that more keys follow.
       return all[begin...].prefix(range.limit + 1).filter { key in
         range.through.map { key <= $0 } ?? true
       }
@@ -81,7 +82,7 @@ import Testing
       }
     }
 
-    /// One step, up to its end; `nil`: it failed.
+    /// Runs one step of the scrub to completion. Returns `nil` if the step failed.
     func step(after: Bytes?, isDryRun: Bool) -> RepairStep? {
       begun += 1_000_000
       var orders = driver.begin(
@@ -145,16 +146,16 @@ import Testing
     Dictionary(uniqueKeysWithValues: (0..<count).map { (key($0), record(500)) })
   }
 
-  @Test func equalReplicasSendEachOtherSumsOnly() throws {
+  @Test func equalReplicasExchangeOnlySums() throws {
     let replicas = Replicas(Self.records(20_000))
     let found = try replicas.scrub()
     #expect(found.compared == 20_000 && found.differing == 0)
     #expect(found.bytes < 20_000 * 2)
   }
 
-  /// What came after the stable time is merged, whoever lacks it, and however much it is.
+  /// Any number of records above the stable time are merged into every replica that lacks them.
   @Test(arguments: Effort.sample(2, of: [1, 500, 0, 10, 2000]))
-  func replicasThatDifferAreMadeEqual(_ count: Int) throws {
+  func replicasThatDifferConverge(_ count: Int) throws {
     let replicas = Replicas(Self.records(2000))
     var random = SeededRandom(seed: UInt64(count))
     for number in 0..<count {
@@ -173,8 +174,8 @@ import Testing
     #expect(try replicas.scrub().differing == 0)
   }
 
-  /// Each replica answers with no more than a page, and together they hold more.
-  @Test func whatReplicasAreGivenAtOnceIsNoLongerThanAPage() throws {
+  /// Each replica responds with at most one page, but together they hold more than a page.
+  @Test func eachTransferOfAScrubFitsIntoAPage() throws {
     let replicas = Replicas([:])
     let value = Bytes([UInt8](repeating: 7, count: 100_000))
     for number in 0..<60 {
@@ -185,7 +186,7 @@ import Testing
     #expect(replicas.records[0].count == 60 && replicas.records[0] == replicas.records[2])
   }
 
-  @Test(.fullOnly) func anEmptyReplicaIsFilledWithWhatCameAfterTheStableTime() throws {
+  @Test(.fullOnly) func anEmptyReplicaReceivesTheRecordsAboveTheStableTime() throws {
     let records = Dictionary(
       uniqueKeysWithValues: (0..<3000).map { (Self.key($0), Self.record(2000)) })
     let replicas = Replicas(records)
@@ -195,9 +196,9 @@ import Testing
     #expect(replicas.records.allSatisfy { $0 == records })
   }
 
-  /// A merge would take what is missing for deleted, and delete it everywhere.
+  /// A merge would treat the missing records as deleted, and delete them from every replica.
   @Test(arguments: [true, false])
-  func whatAReplicaHasLostBelowTheStableTimeIsReportedAndLeft(_ isDryRun: Bool) throws {
+  func recordsLostBelowTheStableTimeAreReportedButNotMerged(_ isDryRun: Bool) throws {
     let all = Self.records(9000)
     let replicas = Replicas(all)
     for number in 100..<110 { replicas.records[2][Self.key(number)] = nil }
@@ -209,8 +210,8 @@ import Testing
     #expect(replicas.records[0] == all && replicas.records[1] == all)
   }
 
-  /// No merge can say which of the two was written.
-  @Test func whatDiffersUnderOneVersionIsReportedAndLeft() throws {
+  /// A merge cannot determine which of the two records is the original.
+  @Test func differentRecordsWithTheSameVersionAreReportedButNotMerged() throws {
     let replicas = Replicas(Self.records(10))
     replicas.records[1][Self.key(4)]?.live[0].expiry = HybridTime(milliseconds: 9000)
     let before = replicas.records
@@ -230,15 +231,18 @@ import Testing
     return APRecord(.siblings, live: live, seen: SeenVersions(later))
   }
 
-  /// A value that one replica has lost, and a later sibling that has not come to all: that one is
-  /// brought to them, since a round commits a time beyond it, and the lost one stays where it is.
+  /// One replica has lost a value, and a later sibling has not reached all replicas. The scrub must
+  /// spread the sibling, because the round commits a time above it. It must not restore the lost
+  /// value.
   @Test(
     arguments: [
       ([[], [500], [500, 2000]], [[2000], [500, 2000], [500, 2000]]),
       ([[500, 2000], [2000], [500]], [[500, 2000], [2000], [500, 2000]]),
       ([[500], [500, 2000], [2000]], [[500, 2000], [500, 2000], [2000]]),
     ] as [([[UInt64]], [[UInt64]])])
-  func whatCameAfterALostSiblingIsBroughtToAll(_ before: [[UInt64]], _ after: [[UInt64]]) throws {
+  func aSiblingWrittenAfterALostOneReachesAllReplicas(_ before: [[UInt64]], _ after: [[UInt64]])
+    throws
+  {
     let replicas = Replicas([:])
     for at in 0..<3 {
       replicas.records[at] = before[at].isEmpty ? [:] : [Self.key(1): Self.siblings(before[at])]
@@ -250,25 +254,25 @@ import Testing
     #expect(found.records.first?.others == [replicas.ids[lost].node])
   }
 
-  @Test func replicasOfDifferentStableTimesAreAskedAgain() throws {
+  @Test func replicasWithDifferentStableTimesAreQueriedAgain() throws {
     let replicas = Replicas(Self.records(10))
     replicas.records[2][Self.key(1)] = nil
     replicas.stables[2] = HybridTime(milliseconds: 2000)
     let found = try replicas.scrub()
-    // They stay so: nothing can be said of it, and nothing is changed.
+    // The stable times keep differing, so the scrub draws no conclusion and changes nothing.
     #expect(found.differing == 1 && found.undecided == 0 && found.repaired == 0)
     #expect(replicas.records[0] == Self.records(10))
   }
 
-  @Test func whoDoesNotAnswerIsNamed() {
+  @Test func aReplicaThatDoesNotRespondIsReported() {
     let replicas = Replicas(Self.records(10))
     replicas.silent = replicas.ids[1]
     let step = replicas.step(after: nil, isDryRun: true)
     #expect(step == nil && replicas.driver.isIdle)
   }
 
-  /// 200,000 records a second.
-  @Test(.fullOnly) func aScrubKeepsToItsRate() throws {
+  /// The limit is 200,000 records per second.
+  @Test(.fullOnly) func aScrubRespectsItsRateLimit() throws {
     let replicas = Replicas(Self.records(20_000))
     let began = replicas.now
     _ = try replicas.scrub()

@@ -138,7 +138,8 @@ import Testing
     for node in cluster.nodes { #expect(node.core.health.alarms.map(\.kind) == [.clockStep]) }
   }
 
-  /// At the first cluster version, the timestamps get ahead as they did in release 1ddabd9.
+  /// At the first cluster version, a node refuses writes while its clock is behind its stored
+  /// timestamps.
   @Test(.fullOnly) func raisingTheClusterVersionEndsTheRefusals() throws {
     let (cluster, carts) = try QuorumTests.cluster { $0.holdsUpgrade = true }
     let ahead = try Self.jump(cluster, carts)

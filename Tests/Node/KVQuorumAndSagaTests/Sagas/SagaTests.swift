@@ -11,7 +11,7 @@ import Testing
 @testable import KVCPEngine
 @testable import KVNodeCore
 
-/// What a node does for sagas beside the rules.
+/// Tests the node's part in sagas: request validation, timeouts, resends and ap steps.
 @Suite struct SagaTests {
   private static let home = GroupID(1)
 
@@ -25,8 +25,8 @@ import Testing
       run: SagaRun(coordinator: home, index: LogIndex(1)), milliseconds: 1)
   }
 
-  /// An entry that no state could carry out would stop every node that applies it.
-  @Test func whatIsNoRequestAboutASagaComesIntoNoLog() throws {
+  /// An entry that the state machine cannot execute would stop every node that applies it.
+  @Test func anInvalidSagaRequestIsNotProposed() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 500)
     let leader = try #require(cluster.leader(of: "x"))
@@ -43,19 +43,19 @@ import Testing
     ] {
       let request = cluster.mutation(.mutate(keyspace: .sagas, key: "x", mutation))
       guard case .failed? = try cluster.ask(leader, request, timeout: 300) else {
-        Issue.record("\(mutation) was taken")
+        Issue.record("\(mutation) was accepted")
         continue
       }
     }
     let good = SagaRequest.start(Self.plan([add])).encoded
     let request = cluster.mutation(.mutate(keyspace: .sagas, key: "x", .put(value: good)))
     guard case .applied(.written, _)? = try cluster.ask(leader, request, timeout: 300) else {
-      Issue.record("a good one was refused")
+      Issue.record("a valid request was refused")
       return
     }
   }
 
-  /// Such a step left a record that no replica could decode at its next start.
+  /// Such a step could write a record that no replica can decode at its next start.
   @Test(arguments: [KeyspaceID.sagas, .sagaState])
   func aStepInAnInternalKeyspaceIsRejected(_ keyspace: KeyspaceID) throws {
     let cluster = try TestCluster(partitions: 1)
@@ -78,7 +78,7 @@ import Testing
     return updates
   }
 
-  @Test func aStepThatIsNotAnsweredIsGivenUpAfterItsTime() {
+  @Test func aStepWithoutAResponseTimesOut() {
     var step = SagaOperation(.default, "a", .add(delta: 1), role: .compensatable)
     step.timeoutMilliseconds = 300
     let record = Self.record(step)
@@ -196,8 +196,8 @@ import Testing
     }
   }
 
-  /// Between the half of its pause and one and a half.
-  @Test func aRefusedStepWaitsBeforeItComesAgain() {
+  /// The delay is between 0.5 and 1.5 times the step's back-off.
+  @Test func aRefusedStepIsRetriedAfterABackOff() {
     var step = SagaOperation(.default, "a", .add(delta: 1), role: .compensatable)
     step.retries = 3
     step.retryMilliseconds = 1000
@@ -215,9 +215,9 @@ import Testing
     #expect(outbox.count == 1)
   }
 
-  /// A group that remembers steps asks their home after a while, less often where that did not
-  /// help.
-  @Test func aQuietHomeIsReminded() {
+  /// A participant with step rows queries their coordinator after a delay. It backs off if the
+  /// response does not let it delete them.
+  @Test func anIdleCoordinatorIsReminded() {
     var reminders = SagaReminders()
     var updates = SagaUpdates()
     updates.trackedCoordinators = [GroupID(3)]
@@ -234,7 +234,8 @@ import Testing
     #expect(reminders.take(now: .zero + .seconds(1000)) == [])
   }
 
-  /// Where replicas are stable past the version of a write, the record says whether it was done.
+  /// Once the stable time has passed a write's version, the stored record shows whether it took
+  /// effect.
   @Test(
     arguments: [
       (5, false, SagaResponse.Body.outdated(SagaTests.version(7))), (7, false, SagaTests.applied),
@@ -242,7 +243,7 @@ import Testing
       (nil, false, .step(attempt: 0, .refused(.sagaRefused(.unclear)))),
       (nil, true, SagaTests.applied),
     ] as [(UInt64?, Bool, SagaResponse.Body)])
-  func whatALateWriteFindsSaysWhetherItWasDone(
+  func aLateWriteLearnsFromTheRecordWhetherItTookEffect(
     _ found: UInt64?, _ isDelete: Bool, _ expected: SagaResponse.Body
   ) throws {
     var operation = SagaOperation(
@@ -259,7 +260,7 @@ import Testing
       Issue.record("\(request.body)")
       return
     }
-    // It is not asked for twice at a time.
+    // A step that is in progress is not started a second time.
     let again = writes.begin(message, in: keyspace, stable: HybridTime(9), now: .zero)
     #expect(again == nil)
     let values = found.map { [VersionedValue(Self.version($0), "y", expiry: .zero)] } ?? []

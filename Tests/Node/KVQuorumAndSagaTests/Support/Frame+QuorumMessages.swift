@@ -10,7 +10,7 @@ extension APMessage.Body {
 }
 
 extension Frame {
-  /// What replicas of ap keyspaces say in a frame between nodes.
+  /// The bodies of the ap messages in a peer frame.
   var quorumMessages: [APMessage.Body] {
     guard type == .peer else { return [] }
     var reader = ByteReader(payload)

@@ -1,8 +1,7 @@
 @testable import KVBase
 
-/// What a value holds on the heap, found by walking through it: each buffer once, however many
-/// parts of it are held, and with all that it has room for. No counter of the code under test is
-/// asked.
+/// Measures the heap memory that a value retains, by reflection instead of the counters of the code
+/// under test. Each buffer counts once and with its full capacity, however many slices refer to it.
 struct HeldMemory {
   private(set) var bytes = 0
   private var seen: Set<UInt> = []
@@ -14,7 +13,7 @@ struct HeldMemory {
   }
 
   private mutating func add(_ value: Any) {
-    // A run of bytes holds the whole of its buffer.
+    // A slice retains its whole buffer.
     if let run = value as? Bytes {
       note(run.storage.buffer)
       return
@@ -25,7 +24,7 @@ struct HeldMemory {
     for child in Mirror(reflecting: value).children { add(child.value) }
   }
 
-  /// False where it was counted before, or there is none.
+  /// Counts the buffer. Returns false if it is nil or was already counted.
   @discardableResult
   private mutating func note(_ buffer: HeapBuffer?) -> Bool {
     guard let buffer, seen.insert(buffer.address).inserted else { return false }
@@ -41,9 +40,9 @@ private struct HeapBuffer {
 
 /// A collection that keeps its elements on the heap.
 private protocol HeapHolder {
-  /// `nil`: it is empty.
+  /// The storage, or `nil` if the collection has none.
   var buffer: HeapBuffer? { get }
-  /// Its elements hold nothing themselves.
+  /// Whether the elements retain no heap memory of their own.
   var isFlat: Bool { get }
 }
 

@@ -7,9 +7,9 @@ import Testing
 
 @testable import KVHost
 
-/// Nodes of a cluster whose forming was cut off.
+/// Helpers for clusters whose bootstrap was interrupted.
 extension TestCluster {
-  /// The log of a node that has made its replica of the meta group, and perhaps voted.
+  /// Returns the log of a node that has created its meta group replica, and optionally voted.
   func madeLog(_ at: Int, vote: ReplicaID? = nil) throws -> MemoryLog {
     let log = try Self.makeLog(node: UInt32(at + 1))
     let set = try #require(Bootstrap.replicaSets(nodes[at].configuration).first)

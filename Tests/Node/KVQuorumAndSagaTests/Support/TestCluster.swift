@@ -9,7 +9,7 @@ import KVWire
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// Transports between nodes: in order, and without delay.
+/// The connections between nodes, which deliver frames in order and without delay.
 struct TestTransports {
   struct End: Hashable {
     var node: Int
@@ -38,14 +38,15 @@ struct TestTransports {
   }
 }
 
-/// Nodes with a perfect network but for the cuts that a test makes, and a clock that it moves.
+/// Whole nodes in memory. The test advances the clock, and the network is perfect unless the test
+/// injects a fault.
 final class TestCluster {
   var nodes: [TestNode]
   var isDown: [Bool]
   private(set) var transports = TestTransports()
   var milliseconds: UInt64 = 1_000
   var nextStream: UInt32 = 1
-  /// Bytes of the largest one between nodes.
+  /// The size in bytes of the largest frame sent between nodes.
   var largestFrame = 0
   var nextSequence: UInt64 = 1
   let client = ClientID(createdMilliseconds: 1, random: 7)
@@ -109,7 +110,8 @@ final class TestCluster {
     try run(milliseconds: 10)
   }
 
-  /// What a start finds: the flags, and what the data directory keeps beside log and state.
+  /// Returns the configuration for a restart: the flags plus the values saved in the data
+  /// directory.
   func flagsAfterRestart(_ at: Int) -> NodeConfiguration {
     var configuration = nodes[at].configuration
     configuration.clusterID = nodes[at].clusterID
@@ -119,7 +121,7 @@ final class TestCluster {
     return configuration
   }
 
-  /// The process ends and starts again; with `losingPower`, what was not synced is gone.
+  /// Stops and restarts a node. With `losingPower`, unsynced data is lost.
   func restart(
     _ at: Int, losingPower: Bool = false, _ adjust: (inout NodeConfiguration) -> Void = { _ in }
   ) throws {
@@ -135,16 +137,15 @@ final class TestCluster {
         state: losingPower ? state.crash(keeping: 0) : state, now: now))
   }
 
-  /// Addresses that lead to a node beside its own.
+  /// Additional addresses of nodes, mapped to their positions.
   var proxies: [String: Int] = [:]
-  /// What nodes have dialed.
+  /// Every dial that a node has attempted.
   var dialed: [(from: Int, address: String)] = []
 
-  /// Addresses that can't be dialed, and why not.
+  /// Addresses that cannot be dialed, with the reason for the failure.
   var unknownAddresses: [String: String] = [:]
 
-  /// Carries out what nodes ask of transports, delivers everything, and what that brings, until
-  /// nothing is left.
+  /// Delivers frames and executes connection actions until the nodes produce no more.
   func deliver() throws {
     var isBusy = true
     while isBusy {
@@ -171,12 +172,12 @@ final class TestCluster {
     }
   }
 
-  /// Frames that get lost, by sender and receiver, on connections that stay.
+  /// Selects the frames that are lost, given their sender and receiver. The connections stay open.
   var loses: (Int, Int, Frame) -> Bool = { _, _, _ in false }
 
   var cut: Set<[Int]> = []
 
-  /// `from` can't dial `to` from now on, and loses the connection that it has dialed.
+  /// Closes the connection that `from` has dialed to `to`, and makes its later dials fail.
   func cutDial(_ from: Int, _ to: Int) throws {
     cut.insert([from, to])
     for end in transports.ends(of: from) where end.connection.rawValue >= 1 << 63 {
@@ -218,7 +219,7 @@ final class TestCluster {
       }
       try nodes[from].give(.opened(connection), now)
     case .close(let connection), .closeWhenSent(let connection):
-      // What was sent before has been delivered.
+      // All frames sent before the close have already been delivered.
       guard let other = transports.close(.init(node: from, connection: connection)) else { return }
       try nodes[other.node].give(.closed(other.connection, isRefused: false), now)
     }
@@ -255,14 +256,14 @@ final class TestCluster {
       .frame(client, Frame(type: .hello, stream: 0, payload: writer.take())), now)
   }
 
-  /// Sends the bytes of a request, whatever they are.
+  /// Sends a request frame with an arbitrary payload.
   func send(_ at: Int, stream: UInt32, _ payload: Bytes) throws {
     try greet(at, from: Self.client)
     try nodes[at].give(
       .frame(Self.client, Frame(type: .request, stream: stream, payload: payload)), now)
   }
 
-  /// The same of several clients, all in one turn of the node.
+  /// Sends the requests of several clients in one turn of the node.
   func send(_ at: Int, _ requests: [(ConnectionID, UInt32, Bytes)]) throws {
     for (client, stream, payload) in requests {
       try greet(at, from: client)
@@ -271,7 +272,8 @@ final class TestCluster {
     try nodes[at].endTurn(now)
   }
 
-  /// Sends a request to a node and returns its answer, after at most `timeout` milliseconds.
+  /// Sends a request to a node. Returns the reply, or `nil` after `timeout` milliseconds without
+  /// one.
   func ask(_ at: Int, _ request: Request, timeout: UInt64 = 0) throws -> Reply? {
     let stream = nextStream
     nextStream += 1

@@ -41,26 +41,26 @@ final class TestNode {
   private var jobs: [BackgroundJob] = []
   private var failure: (any Error)?
   private var turns = 0
-  /// Log writes are not done while this is set.
+  /// While set, log writes do not complete.
   var isDiskStuck = false
-  /// How far its wall clock is ahead of the cluster's.
+  /// The milliseconds by which the node's wall clock is ahead of the cluster's.
   var wallAhead: UInt64 = 0
-  /// What the gauge of its store says.
+  /// The pressure that the node's state store reports.
   var isUnderPressure = false
   var volumes: [Volume] = []
   var stuck: [UInt64] = []
-  /// Bytes of what is stuck.
+  /// The total size of the writes that the stuck disk has held back.
   var stuckBytes = 0
-  /// What is stuck.
+  /// The writes that the stuck disk holds back.
   var stuckWrites: [NodeOutputs.Persist] = []
-  /// Entry bytes that were given to be applied in one turn.
+  /// The entry bytes applied in each turn.
   var applySizes: [Int] = []
-  /// Bytes of each log write.
+  /// The size in bytes of each log write.
   var persistSizes: [Int] = []
-  /// What is to be applied is kept in `heldApplies` while this is set.
+  /// While set, apply requests collect in `heldApplies`.
   var holdsApplies = false
   var heldApplies: [ApplyRequest] = []
-  /// No record is in memory: what applies need is read from files, and held back while this is set.
+  /// While set, no record is in memory, and the disk lookups that applies need are held back.
   var holdsLookups = false
   /// The lookups that have read their records and are held back.
   private(set) var lookedUp: [BackgroundJob] = []
@@ -68,9 +68,9 @@ final class TestNode {
   var frames: [(connection: ConnectionID, frame: Frame)] = []
   var connections: [NodeOutputs.ConnectionAction] = []
   var replies: [(stream: UInt32, reply: Reply)] = []
-  /// The connections whose other side reads nothing.
+  /// The connections whose remote end has stopped reading.
   var congested: [ConnectionID] = []
-  /// Where it has sent GOAWAY.
+  /// The connections on which the node has sent GOAWAY.
   var sentAway: [ConnectionID] = []
   var goaways: [ConnectionID: Goaway] = [:]
   var closed: Set<ConnectionID> = []
@@ -80,9 +80,9 @@ final class TestNode {
   var notes: [String] = []
   var audits: [AuditRecord] = []
   var rounds: [(keys: Int, records: Int, bytes: Int)] = []
-  /// The links to other nodes that came and went, as reported.
+  /// The connects and disconnects of peers that the node has reported.
   var peerEvents: [(node: NodeID, isConnected: Bool)] = []
-  /// What the identity file would say.
+  /// The cluster version saved in the identity file.
   var directoryVersion = ClusterVersion.first
   /// The last change of the upgrade hold in the data directory.
   var savedHold: Bool?
@@ -90,14 +90,14 @@ final class TestNode {
   /// Every version of the file `committed` that this process has saved.
   var commitMarks: [CommitMarks] = []
   var hasSpaceForMarks = true
-  /// Groups whose replica was begun in this life of the node.
+  /// The groups whose replica was created or reset since this process started.
   var begun: [GroupID] = []
-  /// Chunks of snapshots that were installed, by group.
+  /// The number of installed snapshot chunks, by group.
   var chunksInstalled: [GroupID: Int] = [:]
   /// Called with each request that takes 10 ms or longer.
   var onSlowRequest: ((FinishedRequest, StageClock) -> Void)?
 
-  /// `recentKeys`: of the ap plane, fewer than real nodes have where these are to overflow.
+  /// A test can lower `recentKeys` to make the ap plane's list of recent keys overflow.
   init(
     _ configuration: NodeConfiguration, log: MemoryLog, state: MemoryState,
     recentKeys: Int = ReplicaLimits().recentKeys, now: Now
@@ -225,7 +225,7 @@ final class TestNode {
     try endTurn(now)
   }
 
-  /// The log writes that are stuck are done, and later ones at once.
+  /// Completes the stuck log writes, and lets later ones complete at once.
   func releaseDisk(_ now: Now) throws {
     isDiskStuck = false
     try log.sync()
@@ -242,12 +242,12 @@ final class TestNode {
   /// The cluster map, as this node knows it.
   var map: ClusterMap { core.clusterView.map }
 
-  /// The groups of which it holds a replica.
+  /// The groups of which the node holds a replica.
   var replicas: [GroupID] {
     core.report(now: Now(instant: .zero, wallMilliseconds: 0)).groups.map(\.group)
   }
 
-  /// The commands in the log of one of its replicas, from its begin.
+  /// Returns the commands in a replica's log, starting at index 1.
   func commands(of group: GroupID) throws -> [Command] {
     let entries = try log.read(
       group, from: LogIndex(1),

@@ -9,9 +9,10 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// Snapshots of group 1, sent and received by hand.
+/// Helpers that drive snapshot transfers of group 1 step by step.
 extension WorkerBench {
-  /// A leader whose log begins after what its learner, node 2, has: it opens an image.
+  /// Creates a leader that has compacted the entries that its learner on node 2 needs, and runs it
+  /// until it opens a snapshot.
   mutating func openImage() throws -> TransferID {
     let group = GroupID(1)
     give(
@@ -36,11 +37,11 @@ extension WorkerBench {
         if let answer = Self.answer(to: message.body) { try receive(answer, term: report.term) }
       }
     }
-    Issue.record("no image was asked for: \(String(describing: self.report))")
+    Issue.record("no snapshot was opened: \(String(describing: self.report))")
     throw CancellationError()
   }
 
-  /// What a learner with an empty log says.
+  /// Returns the response of a learner with an empty log.
   private static func answer(to body: PeerMessage.Body) -> PeerMessage.Body? {
     switch body {
     case .raft(.append(let append)):
@@ -56,8 +57,8 @@ extension WorkerBench {
   /// The last entry of the snapshot that node 2 offers, and its term.
   static let snapshot = (index: LogIndex(50), term: Term(2))
 
-  /// A follower of node 2 that lacks everything: its installation of a snapshot has begun, and
-  /// waits for the first chunk.
+  /// Creates an empty follower of node 2 that has started to install a snapshot and waits for the
+  /// first chunk.
   mutating func beginInstall() throws -> TransferID {
     give(
       .addReplica(
@@ -68,14 +69,14 @@ extension WorkerBench {
     let (asked, batch) = endTurn()
     persisted(batch)
     guard case .beginInstall(let transfer, _, _)? = asked.snapshots.first else {
-      Issue.record("the offer was not taken")
+      Issue.record("the offer was not accepted")
       throw CancellationError()
     }
     step(transfer, .stepDone(problem: nil))
     return transfer
   }
 
-  /// The only chunk of that snapshot comes. True where it is to be installed.
+  /// Delivers the snapshot's only chunk, and returns whether the worker installs it.
   mutating func receiveChunk() throws -> Bool {
     let chunk = SnapshotMessage.chunk(transfer: 4, sequence: 0, isLast: true, bytes: "chunk")
     try receive(.snapshot(chunk), term: Self.snapshot.term)
@@ -86,7 +87,7 @@ extension WorkerBench {
     worker.snapshotStep(transfer, step, now: now, &outputs)
   }
 
-  /// What a state of one replica holds after these entries.
+  /// Returns the status of a single-voter group that has applied the entries through `index`.
   static func status(through index: LogIndex, term: Term) -> GroupStatus {
     var status = NodeRecovery.Group(
       new: GroupID(1), generation: Generation(1),

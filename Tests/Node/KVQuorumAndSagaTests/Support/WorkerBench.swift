@@ -19,7 +19,7 @@ struct WorkerBench {
   static let own = ReplicaID(node: NodeID(1))
   static let other = ReplicaID(node: NodeID(2))
   static let alone = ReplicaSet(epoch: Epoch(1), voters: [own])
-  /// Keys of partition 0 and 1, that is of groups 1 and 2.
+  /// A key of partition 0, which is group 1.
   static let key = keys(of: GroupID(1))
 
   var worker: WorkerCore
@@ -53,7 +53,7 @@ struct WorkerBench {
 
   mutating func give(_ input: WorkerInput) { worker.step(input, now: now, &outputs) }
 
-  /// What the turn asked for, and its log batch.
+  /// Ends the turn, and returns its outputs and its log batch.
   mutating func endTurn() -> (asked: NodeOutputs, batch: LogBatch?) {
     worker.finishTurn(now: now, &outputs)
     defer { outputs = NodeOutputs() }
@@ -71,7 +71,7 @@ struct WorkerBench {
     worker.tick(now: now, &outputs)
   }
 
-  /// Sends a request; its stream.
+  /// Sends a request, and returns its stream.
   mutating func request(_ request: Request) -> UInt32 {
     nextStream += 1
     let caller = Caller(connection: ConnectionID(1), stream: nextStream)
@@ -100,7 +100,7 @@ struct WorkerBench {
     try receive(.group(message))
   }
 
-  /// From node 2.
+  /// Delivers a message from node 2.
   mutating func receive(_ message: PeerPayload) throws {
     var writer = ByteWriter()
     var envelope: PeerEnvelope?
@@ -110,8 +110,8 @@ struct WorkerBench {
 
   var report: NodeReport.Group? { worker.cp.groupReports.first { $0.group == GroupID(1) } }
 
-  /// Lets time pass until the only voter of group 1 leads and has applied what it has; everything
-  /// is carried out as soon as it is asked for.
+  /// Advances time until the only voter of group 1 is the leader and has applied its whole log. Log
+  /// writes and applies complete immediately.
   mutating func lead() {
     for _ in 0..<200 {
       tick()

@@ -10,11 +10,11 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// What the ap plane of a node takes on, and what it holds back, is bounded.
+/// The work that a node's ap plane accepts, and the memory that it holds, are bounded.
 @Suite struct QuorumBoundsTests {
   private static let mebibyte = Bytes([UInt8](repeating: 7, count: Limits.valueBytes))
 
-  /// What is not given back would be missing for ever, and only be missed after hours.
+  /// Expects that all ap resources are released. A leak would otherwise show only after hours.
   static func expectNothingLeftOver(
     _ cluster: TestCluster, sourceLocation: SourceLocation = #_sourceLocation
   ) throws {
@@ -23,8 +23,8 @@ import Testing
     #expect(left.allSatisfy { $0 == nil }, "\(left)", sourceLocation: sourceLocation)
   }
 
-  /// Writes that wait for the same clocks are given their versions together.
-  @Test(.fullOnly) func writesOfOneTurnMayBeMoreThanOneRecordOfTheLog() throws {
+  /// Writes that wait for the same clock responses get their versions together.
+  @Test(.fullOnly) func theWritesOfOneTurnMaySpanSeveralLogRecords() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     let keys = QuorumTests.keys(cluster, of: 1, 5)
     let puts = keys.map { (key: $0, value: Self.mebibyte) }
@@ -43,15 +43,16 @@ import Testing
     }
   }
 
-  /// A replica whose state can't keep up holds so much and no more, and has all of it in the end.
-  @Test(.fullOnly) func whatIsDurableAndNotAppliedIsBounded() throws {
+  /// A replica whose state store cannot keep up bounds its backlog, and eventually gets every
+  /// write.
+  @Test(.fullOnly) func durableButUnappliedWritesAreBounded() throws {
     let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
     let slow = cluster.nodes[2]
     slow.quorumHolds.lookups = true
     slow.quorumHolds.appliedBytes = 0
     let all = QuorumTests.keys(cluster, of: 1, 31)
     let keys = all.dropLast()
-    // Once it has been silent for a second, updates are sent to it again.
+    // The coordinator resumes sending updates to a replica that has not responded for a second.
     for wave in 0..<3 {
       for key in keys[(10 * wave)..<(10 * wave + 10)] {
         let put = try QuorumTests.put(cluster, carts, Self.mebibyte, at: 0, .quorum, key: key)
@@ -70,17 +71,17 @@ import Testing
       let read = try QuorumTests.get(cluster, carts, at: 2, .one, key: key)
       #expect(try QuorumTests.values(read) == [Self.mebibyte])
     }
-    // It was silent for long, and takes updates as the others do.
+    // After its long stall, the replica accepts updates again.
     let next = try QuorumTests.put(cluster, carts, "x", at: 0, .all, key: all[30])
     _ = try QuorumTests.receipt(next)
     try Self.expectNothingLeftOver(cluster)
   }
 
-  /// Each key of a multi-get is a question to the state.
-  @Test(.fullOnly) func moreReadsThanANodeHasRoomForAreRefused() throws {
+  /// Each key of a multi-get is a separate query to the state store.
+  @Test(.fullOnly) func readsBeyondTheNodesLimitAreRefused() throws {
     let (cluster, carts) = try QuorumTests.cluster(partitions: 4)
     let keys = (0..<4).map { QuorumTests.keys(cluster, of: $0, Limits.multiGetKeys) }
-    // They are answered in the turn after the one in which they come.
+    // All requests arrive in one turn, and none completes before the next.
     let requests = (0..<80).map { number in
       Request(.read(.multiGet(keyspace: carts, keys: keys[number % 4])), consistency: .one)
     }
@@ -99,7 +100,7 @@ import Testing
     try Self.expectNothingLeftOver(cluster)
   }
 
-  @Test(.fullOnly) func aMultiGetThatFailsGivesItsRoomBack() throws {
+  @Test(.fullOnly) func aFailedMultiGetReleasesItsResources() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     let keys = QuorumTests.keys(cluster, of: 1, Limits.multiGetKeys)
     cluster.loses = { _, _, frame in
@@ -115,9 +116,9 @@ import Testing
     try Self.expectNothingLeftOver(cluster)
   }
 
-  /// A connection breaks with all that is on its way, and with it ends the read's only question.
+  /// A broken connection loses the messages in flight, which may include a read's only query.
   @Test(arguments: [Consistency.quorum, .all], [false, true])
-  func aQuestionThatIsLostIsAskedAgain(_ level: Consistency, _ isScan: Bool) throws {
+  func aLostQueryIsResent(_ level: Consistency, _ isScan: Bool) throws {
     let (cluster, carts) = try QuorumTests.cluster()
     let keys = QuorumTests.keys(cluster, of: 0, 2)
     for key in keys {
@@ -147,8 +148,8 @@ import Testing
     }
   }
 
-  /// Those that are on their way are as many as there may be, and all of them are lost.
-  @Test(.fullOnly) func updatesThatAreLostAreSentAgainHoweverManyThereAre() throws {
+  /// The updates in flight reach their limit, and all of them are lost.
+  @Test(.fullOnly) func lostUpdatesAreResentEvenAtTheInFlightLimit() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     let puts = QuorumTests.keys(cluster, of: 1, 12).map { (key: $0, value: Self.mebibyte) }
     cluster.loses = { _, _, frame in
@@ -164,7 +165,8 @@ import Testing
     try Self.expectNothingLeftOver(cluster)
   }
 
-  /// While they wait for other replicas; what begins further reads is held against it.
+  /// Values held while reads wait for other replicas count towards the limit for starting more
+  /// reads.
   @Test func theValuesThatReadsHoldAreCounted() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     let put = try QuorumTests.put(cluster, carts, Self.mebibyte, at: 0, .all)
@@ -183,15 +185,15 @@ import Testing
     #expect(QuorumTests.replies(cluster, sent, at: 0).count == 20)
   }
 
-  /// The clock's ceiling is in the log of one partition, for all of them.
-  @Test(.fullOnly) func aPartitionThatWaitsForFilesHoldsUpNoOther() throws {
+  /// The log of one partition stores the clock ceiling for all partitions.
+  @Test(.fullOnly) func aPartitionThatWaitsForDiskReadsBlocksNoOther() throws {
     let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
     let node = cluster.nodes[0]
     node.quorumHolds.lookups = true
     let first = QuorumTests.keys(cluster, of: 0, 1)[0]
     _ = try QuorumTests.receipt(
       try QuorumTests.put(cluster, carts, "milk", at: 1, .quorum, key: first))
-    // No record is missing in the other partition.
+    // Lookups in the other partition are served from memory.
     node.quorumHolds.lookups = false
     for _ in 0..<20 {
       try cluster.run(milliseconds: 200)
@@ -201,8 +203,8 @@ import Testing
     }
   }
 
-  /// Each copy is written to the log of a replica whose disk can't keep up.
-  @Test func whatAReadBringsBackIsSentAgainLessAndLessOften() throws {
+  /// Each copy adds to the log of a replica whose disk already cannot keep up.
+  @Test func aReadRepairIsResentWithBackOff() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     cluster.loses = { _, to, frame in
       to == 1 && frame.quorumMessages.contains { if case .update = $0 { true } else { false } }
@@ -227,9 +229,9 @@ import Testing
     #expect(try QuorumTests.values(QuorumTests.replies(cluster, sent, at: 0).first) == ["milk"])
   }
 
-  /// Bytes that may be on their way to another node are bounded: what is more is neither refused
-  /// nor left half done.
-  @Test(.fullOnly) func writesWaitUntilTheirReplicasHaveRoom() throws {
+  /// The bytes in flight to a node are bounded. Further writes wait instead of being refused or
+  /// partly sent.
+  @Test(.fullOnly) func writesWaitUntilTheirReplicasHaveCapacity() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     let puts = QuorumTests.keys(cluster, of: 1, 20).map { (key: $0, value: Self.mebibyte) }
     let sent = try QuorumTests.sendPuts(cluster, carts, puts, at: 0, .quorum)
@@ -239,8 +241,8 @@ import Testing
     for reply in replies { _ = try QuorumTests.receipt(reply) }
   }
 
-  /// They wait for as long as their client does, and not only as others are waited for.
-  @Test(.fullOnly) func writesWaitForReplicasThatHaveNoRoomForLong() throws {
+  /// These writes wait until the client's deadline, not only for the usual replica timeout.
+  @Test(.fullOnly) func writesWaitThroughALongStallOfTheirReplicas() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     for node in 1...2 { cluster.nodes[node].isDiskStuck = true }
     let requests = QuorumTests.keys(cluster, of: 1, 20).map { key in
@@ -272,7 +274,7 @@ import Testing
     let refused = try QuorumTests.replies(cluster, sent, at: 0).map(QuorumTests.failure)
     #expect((5...7).contains(refused.count))
     #expect(refused.allSatisfy { $0.notStarted && $0.reason == .overloaded })
-    // Nothing was done for any of the others either, and what they held is free again.
+    // The other writes time out too, and release their memory.
     try cluster.run(milliseconds: 6000)
     cluster.loses = { _, _, _ in false }
     try cluster.run(milliseconds: 3000)
@@ -282,8 +284,8 @@ import Testing
     try Self.expectNothingLeftOver(cluster)
   }
 
-  /// Each value may be a mebibyte, and is held until other replicas have answered.
-  @Test func aMultiGetAsksForAFewKeysAtATime() throws {
+  /// Each value can be 1 MiB, and is held until the other replicas have responded.
+  @Test func aMultiGetReadsAFewKeysAtATime() throws {
     var random = SeededRandom(seed: 1)
     var reads = APReads(&random)
     let names = (0..<1000).map { KeyName(KeyspaceID(9), Bytes("\($0)")) }

@@ -9,11 +9,11 @@ import Testing
 @testable import KVAPEngine
 @testable import KVNodeCore
 
-/// Nodes whose wall clocks are wrong, as seen by clients of ap keyspaces.
+/// Tests how wrong wall clocks affect the clients of ap keyspaces.
 @Suite struct QuorumClockTests {
-  /// A clock that never falls would keep an hour that was shown for a moment, hand it to clients,
-  /// and give no versions until that hour has come.
-  @Test(.fullOnly) func aClockSetAheadForAMomentLeavesNothingBehind() throws {
+  /// A hybrid clock never decreases. If it adopted a reading that is an hour ahead, it would pass
+  /// that time to clients, and the node could assign no versions for an hour.
+  @Test(.fullOnly) func aClockThatIsBrieflyAheadHasNoLastingEffect() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .all))
     try cluster.run(milliseconds: 2000)
@@ -22,7 +22,7 @@ import Testing
     #expect(refused.notStarted && refused.message.contains("ahead of the clocks"), "\(refused)")
     let read = try QuorumTests.receipt(try QuorumTests.get(cluster, carts, at: 0, .quorum))
     try cluster.run(milliseconds: 3000)
-    // Whoever has read there goes on elsewhere.
+    // A client that has read from that node can still write through another.
     let terms = APRequestOptions(clock: read.clock)
     let elsewhere = try QuorumTests.put(cluster, carts, "new", at: 1, .quorum, terms: terms)
     _ = try QuorumTests.receipt(elsewhere)
@@ -33,10 +33,9 @@ import Testing
     #expect(try QuorumTests.values(last) == ["newer"])
   }
 
-  /// Soon after a start one other clock was heard, and that says nothing about which one is wrong:
-  /// but a clock that goes on otherwise than it did was set (simulation, profile `ap`, seed 70 of
-  /// 20 seconds: it gave a version seven seconds ahead).
-  @Test func aClockThatIsSetWhileTheNodeRunsIsComparedAnew() {
+  /// With one peer's clock, a node cannot tell which of the two is wrong. It can still notice a
+  /// step of its own wall clock, and must then stop trusting that clock.
+  @Test func aClockThatStepsWhileTheNodeRunsIsValidatedAgain() {
     func now(_ milliseconds: UInt64, ahead: UInt64 = 0) -> Now {
       Now(
         instant: Instant(nanoseconds: milliseconds * 1_000_000),
@@ -54,11 +53,11 @@ import Testing
     #expect(clock.isTrusted)
     _ = clock.correct(now(20, ahead: 7000), offsets, isAlone: false)
     #expect(!clock.isTrusted)
-    // Two others can tell.
+    // Two peers are enough to identify the wrong clock.
     hears(3, at: 30, &offsets)
     let judged = clock.correct(now(30, ahead: 7000), offsets, isAlone: false)
     #expect(clock.isTrusted && judged.wallMilliseconds < now(30).wallMilliseconds + 10)
-    // It was set back.
+    // The clock is set back to the correct time.
     let back = clock.correct(now(40), offsets, isAlone: false)
     #expect(clock.isTrusted && back.wallMilliseconds == now(40).wallMilliseconds)
   }
@@ -76,10 +75,9 @@ import Testing
     try cluster.setUp(at, node)
   }
 
-  /// A node that has just started has not heard how far its clock is off (simulation, profiles
-  /// `ap-clocks`, seed 117, and `ap`, seed 70).
+  /// A node that has just started has not yet measured its clock's offset.
   @Test(arguments: [false, true])
-  func aClockSetAheadAtAStartLeavesNothingBehind(afterwards: Bool) throws {
+  func aClockThatIsAheadAtStartupHasNoLastingEffect(afterwards: Bool) throws {
     let (cluster, carts) = try QuorumTests.cluster()
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .all))
     try Self.start(cluster, 0, downFor: 300, wallAhead: afterwards ? 0 : 9000)
@@ -89,7 +87,7 @@ import Testing
     try cluster.run(milliseconds: 100)
     cluster.nodes[0].wallAhead = 0
     try cluster.run(milliseconds: 20)
-    // Whoever has read there goes on elsewhere, and the node gives versions again.
+    // A client that has read from that node can write through another, and through the node itself.
     let terms = APRequestOptions(clock: read.clock)
     for node in [1, 0] {
       _ = try QuorumTests.receipt(
@@ -97,8 +95,8 @@ import Testing
     }
   }
 
-  /// Its clock is far ahead of what it knew, and there is nobody to compare it with.
-  @Test func aNodeThatStartsAloneServesByItsOwnClock() throws {
+  /// The node's clock is far ahead of its stored timestamps, and it has no peer to compare it with.
+  @Test func aNodeThatStartsAloneUsesItsOwnClock() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     for other in [1, 2] { try cluster.setDown(other) }
     try Self.start(cluster, 0, downFor: 60_000)
@@ -109,14 +107,14 @@ import Testing
     #expect(receipt.version.time.milliseconds + 100 > cluster.now.wallMilliseconds)
   }
 
-  @Test func theOnlyNodeOfAClusterWaitsForNobody() throws {
+  @Test func aSingleNodeClusterDoesNotWaitForClocks() throws {
     let (cluster, carts) = try QuorumTests.cluster(nodes: 1)
     try Self.start(cluster, 0, downFor: 60_000)
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "x", at: 0, .one))
   }
 
-  /// Where the others' clocks agree, a node that was down for long serves once it has met one.
-  @Test(.fullOnly) func aNodeThatWasDownForLongServesOnceItHasMetAnother() throws {
+  /// One peer is enough if the two clocks agree.
+  @Test(.fullOnly) func aNodeThatWasDownForLongServesOnceItReachesAPeer() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     try cluster.setDown(2)
     try Self.start(cluster, 0, downFor: 60_000)

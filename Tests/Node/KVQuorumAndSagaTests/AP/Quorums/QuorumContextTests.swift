@@ -10,7 +10,7 @@ import Testing
 
 /// Writes to `siblings` keyspaces with the context of a read at another replica.
 @Suite struct QuorumContextTests {
-  /// Whether it makes the version stable.
+  /// Returns whether the frame commits a stable time that covers the version.
   private static func commits(_ version: Version, _ frame: Frame) -> Bool {
     frame.quorumMessages.contains {
       if case .round(.commit(let through)) = $0 { through >= version.time } else { false }
@@ -29,12 +29,12 @@ import Testing
         terms: APRequestOptions(context: found.context, clock: receipt.clock)))
   }
 
-  /// The stable time in it covers values of this key that its read never saw.
+  /// The context's stable time covers values of this key that the read of the other key never saw.
   @Test func theContextOfAnotherKeyIsRefusedAndSupersedesNothing() throws {
     let (cluster, carts) = try QuorumTests.cluster(
       APSettings(conflict: .siblings), partitions: 1)
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "precious", at: 0, .all))
-    // Until it is stable.
+    // Wait until the write is stable.
     try cluster.run(milliseconds: 6000)
     let other = try QuorumTests.get(cluster, carts, at: 0, .quorum, key: "other")
     guard case .values(let found, _) = other else {
@@ -64,11 +64,12 @@ import Testing
     #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 0, .quorum)) == [])
   }
 
-  /// The replica that was read from is stable through a time of which the coordinator of the write
-  /// has not heard. What the write supersedes is known there by that time alone. It must not come
-  /// back when the coordinator meets a third replica, neither before nor after that one has heard
-  /// of the time: a record has seen what it held itself, and says so until it is stable that far.
-  @Test func whatAContextOfAHigherStableTimeSupersedesStaysSuperseded() throws {
+  /// The client reads from a replica whose stable time is ahead of that of the write's coordinator.
+  /// The coordinator learns what the write supersedes only from the stable time in the context. The
+  /// superseded values must not reappear when it merges with the third replica, whether or not that
+  /// replica knows the stable time. A record must therefore list the versions that it has seen
+  /// until the local stable time passes them.
+  @Test func valuesSupersededByAContextWithAHigherStableTimeStaySuperseded() throws {
     let (cluster, carts) = try QuorumTests.cluster(
       APSettings(conflict: .siblings), partitions: 1)
     let set = try #require(cluster.nodes[0].map.replicaSet(of: GroupID(partition: PartitionID(0))))
@@ -76,7 +77,7 @@ import Testing
     let (writer, third) = ((ahead + 1) % 3, (ahead + 2) % 3)
     let written = try QuorumTests.receipt(
       try QuorumTests.put(cluster, carts, "first", at: ahead, .all))
-    // From the commit on nobody hears of anybody, but for those that are let through.
+    // From the commit onwards, only the links in `open` deliver frames.
     var isCut = false
     var open: Set<[Int]> = []
     cluster.loses = { from, to, frame in
@@ -92,7 +93,7 @@ import Testing
     try Self.put(cluster, carts, "third", at: writer, after: second)
     #expect(
       try QuorumTests.values(try QuorumTests.get(cluster, carts, at: writer, .one)) == ["third"])
-    // Until both are owed.
+    // Wait until both writes have hints.
     try cluster.run(milliseconds: 1500)
     open = [[writer, third], [third, writer]]
     try cluster.run(milliseconds: 3000)

@@ -8,20 +8,20 @@ import Testing
 
 @testable import KVNodeCore
 
-/// What takes long in the ap plane, and ends when much has changed since it began.
+/// Tests slow ap operations that complete after the state has changed.
 @Suite struct QuorumDelayTests {
-  /// Two records of a partition became durable by one sync, and the second waited for files while
-  /// the state was flushed: the log must have it still.
-  @Test func theLogKeepsWhatIsDurableAndNotApplied() throws {
+  /// One sync makes two log records of a partition durable. The second waits for a disk lookup
+  /// while the state is flushed, so the log must retain it.
+  @Test func theLogKeepsDurableButUnappliedRecords() throws {
     let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings), nodes: 1)
     let notes = try QuorumTests.keyspace(cluster, "notes", APSettings())
     let node = cluster.nodes[0]
     let keys = QuorumTests.keys(cluster, of: 0, 2)
-    // Until the clock, which was idle, may give versions for a while.
+    // Renew the ceiling of the idle clock, so that the node can assign versions for a while.
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, notes, "old", at: 0, .one))
     try cluster.run(milliseconds: 50)
     node.isDiskStuck = true
-    // Its record is replaced without being read.
+    // A last-write-wins put replaces its record without a lookup.
     let replaced = try QuorumTests.sendPuts(cluster, notes, [(keys[0], "call")], at: 0, .one)
     let sent = try QuorumTests.sendPuts(cluster, carts, [(keys[1], "milk")], at: 0, .one)
     node.quorumHolds.lookups = true
@@ -31,7 +31,7 @@ import Testing
     try node.flushState(cluster.now)
     try node.releaseLookups(cluster.now)
     _ = try QuorumTests.receipt(QuorumTests.replies(cluster, sent, at: 0).first)
-    // What the log need not keep is written down where the next segment begins.
+    // The log records its trim point when it starts a new segment, so fill the current one.
     for number in 0..<4 {
       let value = Bytes([UInt8](repeating: 1, count: 500 << 10))
       let reply = try cluster.ask(0, cluster.put(Bytes("\(number)"), value), timeout: 500)
@@ -43,9 +43,9 @@ import Testing
     #expect(try QuorumTests.values(read) == ["milk"])
   }
 
-  /// A replica answers a read with what it held when that began. What the read merges is sent back
-  /// as of then, however far the stable time has come: else it would delete what came in between.
-  @Test(.fullOnly) func aWriteBackSaysTheStableTimeOfWhatWasMerged() throws {
+  /// A replica responds with the record that it had when the read started. The read repair must
+  /// carry the stable time of that moment. A later one would delete the writes made in between.
+  @Test(.fullOnly) func aReadRepairCarriesTheStableTimeOfTheMergedRecords() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "first", at: 0, .all))
     let slow = cluster.nodes[1]

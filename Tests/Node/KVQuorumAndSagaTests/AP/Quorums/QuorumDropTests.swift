@@ -8,7 +8,7 @@ import Testing
 @testable import KVAPEngine
 @testable import KVNodeCore
 
-/// Ap keyspaces that are dropped leave nothing on any node, whenever it hears of that.
+/// A dropped ap keyspace leaves no data on any node, however late that node learns of the drop.
 @Suite struct QuorumDropTests {
   private static func drop(_ cluster: TestCluster, _ name: String = "carts") throws {
     let meta = try #require(cluster.leader(of: .meta))
@@ -33,8 +33,8 @@ import Testing
     return isAny
   }
 
-  /// One node is away, and finds in its log and with others what was written before.
-  @Test func aDroppedKeyspaceIsGoneAlsoWhereANodeWasAway() throws {
+  /// One node is down during the drop. Its own log and its peers' hints still have earlier writes.
+  @Test func aDroppedKeyspaceIsAlsoDeletedOnANodeThatWasDown() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .all))
     let away = try #require((0..<3).last { $0 != cluster.leader(of: .meta) })
@@ -51,12 +51,12 @@ import Testing
     #expect(cluster.nodes.allSatisfy { $0.errors.isEmpty && $0.fatal == nil })
   }
 
-  /// It knows that the keyspace is gone, and its log does not.
-  @Test func aNodeThatCrashesBeforeItHasDroppedAKeyspaceDoesSoWhenItStarts() throws {
+  /// The node's map records the drop, but the log of its ap replica does not.
+  @Test func aNodeThatCrashesBeforeItDropsAKeyspaceDropsItAtStartup() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .all))
     let at = try #require((0..<3).last { $0 != cluster.leader(of: .meta) })
-    // What it held is there again when the log no longer has the entry that dropped it.
+    // Restoring the record below simulates the loss of the log entry that dropped it.
     let partition = try #require(cluster.group(of: QuorumTests.key).partition)
     let row = StateKey(partition).record(carts, QuorumTests.key)
     let record = try #require(try cluster.nodes[at].machines.store.makeView().get(row))
@@ -72,14 +72,14 @@ import Testing
     #expect(try !Self.holdsAny(cluster, carts, at: at))
   }
 
-  /// It hears of its end together with its begin.
-  @Test func aKeyspaceThatWasMadeAndDroppedBetweenTwoMapsIsGone() throws {
+  /// The node learns of the keyspace's creation and of its drop at the same time.
+  @Test func aKeyspaceCreatedAndDroppedBetweenTwoMapsIsDeleted() throws {
     let (cluster, _) = try QuorumTests.cluster()
     let meta = try #require(cluster.leader(of: .meta))
     let late = (meta + 1) % 3
     let node = cluster.nodes[late]
     node.holdsApplies = true
-    // What comes after the first change is applied at once.
+    // The changes after this first one are applied in a single batch.
     _ = try QuorumTests.keyspace(cluster, "first", APSettings(), seenBy: meta)
     let short = try QuorumTests.keyspace(cluster, "short", APSettings(), seenBy: meta)
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, short, "value", at: meta, .all))
@@ -95,8 +95,8 @@ import Testing
     for node in 0..<3 { #expect(try !Self.holdsAny(cluster, short, at: node), "n\(node + 1)") }
   }
 
-  /// Their time ends as any other's.
-  @Test func requestsToTheLastKeyspaceAreAnsweredWhenItIsDropped() throws {
+  /// The requests time out as usual.
+  @Test func requestsToTheLastKeyspaceGetAReplyAfterItIsDropped() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     cluster.loses = { _, _, frame in
       frame.quorumMessages.contains {
@@ -122,9 +122,9 @@ import Testing
     for reply in replies { _ = try QuorumTests.failure(reply) }
   }
 
-  /// Two replicas have dropped a keyspace, and one has not come to its end in one step: what is
-  /// behind it is compared too.
-  @Test func aRoundComparesWhatFollowsAKeyspaceThatSomeHaveDropped() throws {
+  /// Two replicas have dropped a keyspace, and the third needs several steps to scan it. The scrub
+  /// must continue with the next keyspace.
+  @Test func aScrubContinuesAfterAKeyspaceThatSomeReplicasHaveDropped() throws {
     let partition = PartitionID(0)
     let (dropped, next) = (KeyspaceID(3), KeyspaceID(5))
     let replicas = (1...3).map { ReplicaID(node: NodeID(UInt32($0))) }

@@ -10,14 +10,14 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// What a replica that was away is owed. Another one is away when it comes back: so there is no
-/// round, and only a hint brings it anything.
+/// Tests hinted handoff. Another replica is down when the hinted one returns, so no anti-entropy
+/// round can run and only hints deliver the missed writes.
 @Suite struct QuorumHintTests {
   private static func owed(_ cluster: TestCluster) -> UInt64 {
     cluster.nodes[0].core.report(now: cluster.now).apReport.hints.reduce(0) { $0 + $1.keys }
   }
 
-  @Test func aNodeThatWasAwayGetsWhatItIsOwed() throws {
+  @Test func aNodeThatWasDownReceivesItsHints() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .all))
     try cluster.setDown(2)
@@ -28,7 +28,7 @@ import Testing
     try cluster.setUp(2)
     try cluster.run(milliseconds: 1000)
     #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["new"])
-    // What it answered while it had no connection of its own is asked for again.
+    // Hints that the node could not acknowledge before it had dialed back are resent.
     try cluster.run(milliseconds: 5000)
     #expect(Self.owed(cluster) == 0)
   }
@@ -52,15 +52,15 @@ import Testing
     #expect(counts.subtracting([300]) == [0], "\(counts)")
   }
 
-  /// The record is read before a write that is not durable yet, and sent without it.
-  @Test func aWriteThatIsNotAppliedWhenAHintIsReadStaysOwed() throws {
+  /// The hint's record is read and sent before a newer write is durable.
+  @Test func aHintIsKeptIfAWriteIsUnappliedWhenItsRecordIsRead() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     try cluster.setDown(1)
     try cluster.setDown(2)
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .one))
     cluster.nodes[0].isDiskStuck = true
     #expect(try QuorumTests.put(cluster, carts, "new", at: 0, .one, timeout: 0) == nil)
-    // Until they have found each other, and longer.
+    // Wait well beyond the time that the nodes need to reconnect.
     try cluster.setUp(2)
     try cluster.run(milliseconds: 5000)
     try cluster.nodes[0].releaseDisk(cluster.now)
@@ -69,7 +69,7 @@ import Testing
     #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["new"])
   }
 
-  @Test func aReplicaUnderPressureTakesWhatItIsOwedLater() throws {
+  @Test func aReplicaUnderPressureReceivesItsHintsLater() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .all))
     try cluster.setDown(2)
@@ -79,7 +79,7 @@ import Testing
     try cluster.setUp(2)
     try cluster.run(milliseconds: 5000)
     #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["old"])
-    // Who reads does not wait for that.
+    // A quorum read does not wait for the handoff.
     #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 0, .quorum)) == ["new"])
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "newer", at: 0, .one))
     cluster.nodes[2].isUnderPressure = false
@@ -87,8 +87,8 @@ import Testing
     #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["newer"])
   }
 
-  /// Else nobody would look up what the replica is owed ever again.
-  @Test func aLookUpThatHasNoRoomIsBegunAnew() throws {
+  /// Otherwise the replica's hints would never be looked up again.
+  @Test func aHintLookupIsRetriedIfTheQueryLimitIsReached() throws {
     var random = SeededRandom(seed: 1)
     let now = Now(instant: time(10), wallMilliseconds: 1_700_000_000_000)
     var shared = APSharedState(at: now, random: &random)
@@ -136,7 +136,7 @@ import Testing
     Instant(nanoseconds: 1_000_000_000 + milliseconds * 1_000_000)
   }
 
-  @Test func aKeyThatIsWrittenWhileOnItsWayStaysOwed() {
+  @Test func aKeyWrittenDuringItsDeliveryKeepsItsHint() {
     var delivery = makeDelivery()
     delivery.changed(record(0, 1))
     #expect(delivery.begin([backlog], { _ in false }, now: time(0)).isEmpty)
@@ -147,13 +147,13 @@ import Testing
     #expect(delivery.delivered(transfer + 1, to: replica).isEmpty)
     #expect(delivery.delivered(transfer, to: replica) == [names[0]])
     #expect(delivery.delivered(transfer, to: replica).isEmpty && !delivery.isDelivering)
-    // It has its turn again at once, and nothing is left of what was written before.
+    // The next delivery starts immediately, and is not affected by the earlier write.
     #expect(delivery.begin([backlog], { _ in true }, now: time(30)).map(\.0) == [replica])
     let next = delivery.send(names, [], to: replica, version: .first, now: time(40))
     #expect(delivery.delivered(next, to: replica) == names)
   }
 
-  @Test func whatIsNotAnsweredIsSentAgainAndALateAnswerIsNone() {
+  @Test func anUnacknowledgedBatchIsResentAndALateResponseIsIgnored() {
     var delivery = makeDelivery()
     _ = delivery.begin([backlog], { _ in true }, now: time(0))
     let lost = delivery.send(names, [], to: replica, version: .first, now: time(0))
@@ -165,8 +165,8 @@ import Testing
     #expect(delivery.delivered(next, to: replica) == names)
   }
 
-  /// What is written while the look-up lasts is not in what it finds, however long it lasts.
-  @Test func aLookUpThatTakesLongIsNotBegunAnew() {
+  /// A lookup does not see writes made after it started, so they must be tracked until it ends.
+  @Test func aSlowLookupIsNotRestarted() {
     var delivery = makeDelivery()
     _ = delivery.begin([backlog], { _ in true }, now: time(0))
     delivery.changed(record(0, 1))
@@ -175,8 +175,8 @@ import Testing
     #expect(delivery.delivered(transfer, to: replica) == [names[1]])
   }
 
-  /// Replicas that owe each other a key send it to each other at the same time, and would go on.
-  @Test func whatTheReplicaWasSentIsNoChangeWhenItComesFromElsewhere() {
+  /// Otherwise two replicas with hints for each other could exchange the same record forever.
+  @Test func receivingTheRecordInFlightDoesNotCountAsAChange() {
     var delivery = makeDelivery()
     _ = delivery.begin([backlog], { _ in true }, now: time(0))
     let records = [record(0, 1), record(1, 1)]
@@ -186,8 +186,8 @@ import Testing
     #expect(delivery.delivered(transfer, to: replica) == [names[0]])
   }
 
-  /// Its siblings are more than a message may have: only a client can resolve them.
-  @Test func keysAfterOneThatIsTooLongAreDelivered() {
+  /// The first key's siblings exceed the message size limit, and only a client can resolve them.
+  @Test func keysAfterAnOversizedRecordAreDelivered() {
     var delivery = makeDelivery()
     let version = Version(time: HybridTime(milliseconds: 1), replica: replica)
     let value = Bytes([UInt8](repeating: 1, count: LeaderlessLimits.recordBytes + 1))
@@ -201,7 +201,7 @@ import Testing
     #expect(delivery.delivered(transfer, to: replica) == [names[1]])
     #expect(delivery.begin([backlog], { _ in true }, now: time(20)).first?.after == names[1])
     delivery.found([], more: false, for: replica)
-    // Perhaps it is resolved by then.
+    // The oversized record is retried after a pause, because a client may have resolved it.
     #expect(delivery.begin([backlog], { _ in true }, now: time(30)).isEmpty)
     let again = delivery.begin([backlog], { _ in true }, now: time(2100))
     #expect(again.count == 1 && again.first?.after == nil)
@@ -233,8 +233,8 @@ import Testing
     #expect(lookups <= count / 1000 + 1)
   }
 
-  /// Keys are slices of what a connection read, values and all.
-  @Test func whatIsNotedOfWritesHoldsNoneOfTheirBuffers() {
+  /// A key is a slice of a connection's read buffer, which also contains the values.
+  @Test func trackedWritesDoNotRetainTheirBuffers() {
     var delivery = makeDelivery()
     _ = delivery.begin([backlog], { _ in true }, now: time(0))
     for number in 0..<64 as Range<UInt8> {

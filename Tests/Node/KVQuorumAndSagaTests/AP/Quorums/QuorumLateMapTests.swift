@@ -8,12 +8,12 @@ import Testing
 
 @testable import KVNodeCore
 
-/// A replica holds records of ap keyspaces that its node has not heard of: the map comes by the
-/// meta group, which ap keyspaces do not wait for.
+/// A replica can hold records of an ap keyspace that its node does not know yet. The meta group
+/// distributes the map, and ap replication does not wait for that group.
 @Suite struct QuorumLateMapTests {
   private static let keys = (0..<100).map { Bytes("key-\($0)") }
 
-  /// Whether a replica has a record of the key, whatever its node knows of keyspaces.
+  /// Returns whether the node stores the key, regardless of the keyspaces in its map.
   private static func holds(
     _ cluster: TestCluster, _ keyspace: KeyspaceID, _ key: Bytes, at node: Int
   ) throws -> Bool {
@@ -22,8 +22,9 @@ import Testing
     return try cluster.nodes[node].machines.store.makeView().get(row) != nil
   }
 
-  /// The driver of the rounds was away while a keyspace was made and written, and is back without
-  /// the new map and without what it was owed. The others have forgotten which keys changed.
+  /// The anti-entropy driver was down while a keyspace was created and written. It returns without
+  /// the new map, its hints have expired, and the other replicas' lists of recent keys have
+  /// overflowed.
   private static func lateDriver() throws -> (
     TestCluster, carts: KeyspaceID, late: KeyspaceID, driver: Int
   ) {
@@ -45,20 +46,20 @@ import Testing
     return (cluster, carts, late, driver)
   }
 
-  @Test(.fullOnly) func aRoundComparesKeyspacesThatItsDriverHasNotHeardOf() throws {
+  @Test(.fullOnly) func aRoundComparesKeyspacesThatItsDriverDoesNotKnow() throws {
     let (cluster, _, late, driver) = try Self.lateDriver()
     try cluster.run(milliseconds: 20_000)
     #expect(!cluster.nodes[driver].map.keyspaces.contains { $0.id == late })
     let missing = try Self.keys.filter { try !Self.holds(cluster, late, $0, at: driver) }
     #expect(missing.isEmpty, "\(missing.count) records")
-    // The stable time has risen beyond them.
+    // The stable time has passed these writes.
     let report = cluster.nodes[driver].core.report(now: cluster.now).apReport
     #expect(report.stableLagMilliseconds < 10_000 && report.alarms == 0)
   }
 
-  /// One replica has its records from the others before its node hears that there ever was such a
-  /// keyspace, and by then the others have dropped it.
-  @Test(.fullOnly) func aKeyspaceThatSomeHaveDroppedHoldsUpNoRound() throws {
+  /// One replica receives the keyspace's records before its node learns of the keyspace. The other
+  /// replicas drop the keyspace in the meantime.
+  @Test(.fullOnly) func aKeyspaceThatSomeReplicasHaveDroppedBlocksNoRound() throws {
     let (cluster, carts, late, driver) = try Self.lateDriver()
     try cluster.run(milliseconds: 20_000)
     let meta = try #require(cluster.leader(of: .meta, seenBy: (driver + 1) % 3))
@@ -69,8 +70,8 @@ import Testing
       #expect(try !Self.holds(cluster, late, Self.keys[0], at: node))
     }
     #expect(try Self.holds(cluster, late, Self.keys[0], at: driver))
-    // More than is remembered: a round compares all again. What one replica has dropped and another
-    // one has not is no damage.
+    // These writes overflow the list of recent keys, which forces another full comparison. A
+    // keyspace that only some replicas have dropped must not be reported as data loss.
     for key in Self.keys {
       _ = try QuorumTests.receipt(
         try QuorumTests.put(cluster, carts, "value", at: driver, .all, key: key))
@@ -79,7 +80,7 @@ import Testing
     let report = cluster.nodes[driver].core.report(now: cluster.now).apReport
     #expect(report.stableLagMilliseconds < 10_000)
     #expect(cluster.nodes[driver].errors.isEmpty)
-    // Once it has the map, the next start leaves nothing of it.
+    // Once the node has the map, its next start deletes the keyspace's records.
     for _ in 0..<2 {
       try cluster.restart(driver)
       try cluster.run(milliseconds: 5000)
@@ -88,8 +89,9 @@ import Testing
     #expect(try !Self.holds(cluster, late, Self.keys[0], at: driver))
   }
 
-  /// It answers updates before they are durable, and nobody waits for what it writes.
-  @Test func aNodeThatHasHeardOfNoKeyspaceWritesWhatItHasAcknowledged() throws {
+  /// The node acknowledges periodic updates before they are durable, so no request forces the
+  /// write.
+  @Test func aNodeThatKnowsNoApKeyspaceStillLogsAcknowledgedUpdates() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 1500)
     let meta = try #require(cluster.leader(of: .meta))

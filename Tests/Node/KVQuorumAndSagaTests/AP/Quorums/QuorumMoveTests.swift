@@ -9,8 +9,8 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// How the ap replicas of a partition move: which quorums count, when the next stage may begin, and
-/// how a new replica is filled.
+/// Tests moves of ap replicas: the quorums that apply, the conditions for each stage, and the
+/// copying of data to a new replica.
 @Suite struct QuorumMoveTests {
   private static func replicas(_ nodes: UInt32...) -> [ReplicaID] {
     nodes.map { ReplicaID(node: NodeID($0)) }
@@ -41,12 +41,14 @@ import Testing
       let held = nodes.map { ReplicaID(node: NodeID($0)) }
       #expect(set.isMet(.quorum, by: held) == isMet, "\(nodes)")
     }
-    #expect(!set.isMet(.one, by: Self.replicas(1)), "what only a leaver has would go with it")
+    #expect(
+      !set.isMet(.one, by: Self.replicas(1)),
+      "a write held only by a departing replica would be lost")
     #expect(set.isMet(.one, by: Self.replicas(3)))
   }
 
-  /// Two sides of one replica each have none in common.
-  @Test func aSingleReplicaThatMovesAsksTheOther() throws {
+  /// The old and the new replica set have one replica each, and they do not overlap.
+  @Test func aQuorumInTheMoveOfASingleReplicaNeedsBothReplicas() throws {
     let moving = Self.set(Self.replicas(1), to: Self.replicas(2))
     let set = try #require(QuorumSet(moving, own: NodeID(1)))
     #expect(set.needed(.quorum) == 2 && set.needed(.one) == 1)
@@ -64,7 +66,7 @@ import Testing
     #expect(filling.isCopying)
   }
 
-  @Test func aLostReplicaIsAskedNothingAndCountsAll() throws {
+  @Test func aLostReplicaIsNotQueriedButCountsTowardsTheQuorumSize() throws {
     var member = MemberRecord(node: NodeID(3), directoryID: 0, address: "")
     member.firstMove = 1
     let set = try #require(
@@ -74,9 +76,10 @@ import Testing
     #expect(!set.isMet(.quorum, by: Self.replicas(1)) && !set.isMet(.all, by: set.replicas))
   }
 
-  /// It was fenced in a round that did not end. The new replicas may have ended one without it.
+  /// The replica was fenced in an unfinished round. The new replica set may have finished a round
+  /// without it.
   @Test(arguments: [9, 12] as [UInt64])
-  func aStableTimeOfLaterReplicasIsNotTakenOver(epoch: UInt64) throws {
+  func theStableTimeOfALaterEpochIsNotAdopted(epoch: UInt64) throws {
     let moving = Self.set(Self.replicas(1, 2, 3), to: Self.replicas(1, 2, 4))
     let set = try #require(QuorumSet(moving, own: NodeID(3)))
     var random = SeededRandom(seed: 1)
@@ -126,19 +129,20 @@ import Testing
     return next
   }
 
-  @Test func aStageBeginsWhenAllHaveSaidSo() {
+  @Test func aStageStartsWhenAllRequiredReplicasHaveReported() {
     #expect(next(.announced, [(1, 5, 0, 0), (2, 5, 0, 0)]) == nil)
     #expect(next(.announced, [(1, 5, 0, 0), (2, 5, 0, 0), (3, 4, 0, 0)]) == nil)
     #expect(next(.announced, [(1, 5, 0, 0), (2, 5, 0, 0), (3, 5, 0, 0)]) == .copying)
     #expect(next(.copying, [(1, 5, 0, 0), (2, 5, 0, 0), (3, 5, 0, 0)]) == nil)
     #expect(next(.copying, [(4, 5, 0, 0)]) == .joint)
-    // The new one's disk is lost: another move is to come.
+    // If the new replica's disk is lost, the move does not advance, because another will replace
+    // it.
     #expect(next(.copying, [(4, 5, 0, 0)], lost: 4) == nil)
     #expect(next(.announced, [(1, 5, 0, 0), (2, 5, 0, 0), (3, 5, 0, 0)], lost: 4) == nil)
   }
 
-  /// Something that was written before the last one had joined may be missing on a new replica.
-  @Test func theOldReplicasGoWhenTheNewOnesHaveEverything() {
+  /// A new replica may lack writes that were made before the last replica joined the epoch.
+  @Test func theOldReplicasLeaveWhenTheNewOnesHaveAllWrites() {
     let joined =
       [(1, 9, 10, 50), (2, 9, 40, 50), (3, 9, 45, 0)] as [(UInt32, UInt64, UInt64, UInt64)]
     func with(_ stable: UInt64) -> MoveStage? {
@@ -151,7 +155,7 @@ import Testing
     #expect(with(45) == .ready)
   }
 
-  // MARK: Filling
+  // MARK: Copying
 
   private func record(_ key: Bytes) -> KeyedRecord {
     let version = Version(time: HybridTime(5), replica: ReplicaID(rawValue: 1))
@@ -159,7 +163,7 @@ import Testing
       KeyName(.default, key), APRecord(.lastWriteWins, live: [VersionedValue(version, "v")]))
   }
 
-  /// What an order does, in a word.
+  /// Returns a short description of an action.
   private func word(_ order: ReplicaAction) -> String {
     switch order {
     case .send(.page(_, let range), _, _): "ask \(range.keyspace.rawValue) \(range.from)"
@@ -194,7 +198,7 @@ import Testing
     _ = copy.pageReceived([record("c")], more: false, stable: HybridTime(3), clock: HybridTime(7))
     #expect(copy.pageStored(keyspaces, now: now).map(word) == ["ask 7 \"\""])
     _ = copy.pageReceived([], more: false, stable: HybridTime(3), clock: HybridTime(7))
-    // What any of the others may have fenced is not taken first-hand here either.
+    // The new replica also fences every time that another replica may have fenced.
     #expect(
       copy.pageStored(keyspaces, now: now).map(word)
         == [
@@ -217,8 +221,8 @@ import Testing
     #expect(copy.pageStored([.default], now: now).map(word) == ["ask 1 \(Bytes(stem + "b"))"])
   }
 
-  /// A link that breaks for a moment costs nothing.
-  @Test func anotherReplicaGoesOnWithTheCopy() {
+  /// A broken link to the source loses no progress.
+  @Test func aCopyContinuesFromAnotherReplica() {
     var random = SeededRandom(seed: 1)
     var copy = ReplicaCopy(for: Epoch(5), &random)
     let now = Instant(nanoseconds: 1)
@@ -234,8 +238,8 @@ import Testing
     #expect(replica == both[1])
   }
 
-  /// Pages of two stable times are no replica's state.
-  @Test func aCopyBeginsAnewWhereTheStableTimeHasRisen() {
+  /// Pages with different stable times do not form a valid replica state.
+  @Test func aCopyRestartsIfTheStableTimeHasRisen() {
     var random = SeededRandom(seed: 1)
     var copy = ReplicaCopy(for: Epoch(5), &random)
     let now = Instant(nanoseconds: 1)

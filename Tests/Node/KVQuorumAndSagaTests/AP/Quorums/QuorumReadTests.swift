@@ -9,7 +9,7 @@ import Testing
 
 @testable import KVNodeCore
 
-/// What reads of ap keyspaces bring about, and values with an end.
+/// Tests ap reads: read repair, sessions, siblings and expiry.
 @Suite struct QuorumReadTests {
   private static func values(
     _ cluster: TestCluster, _ keyspace: KeyspaceID, at node: Int, _ level: Consistency
@@ -17,13 +17,13 @@ import Testing
     try QuorumTests.values(try QuorumTests.get(cluster, keyspace, at: node, level))
   }
 
-  /// Without the third node the stable time stands still, so there is no round.
-  @Test func aReadBringsAReplicaWhatItLacks() throws {
+  /// With the third node down, no anti-entropy round can run.
+  @Test func aReadRepairsAReplicaThatLacksTheRecord() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     try cluster.setDown(2)
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "milk", at: 0, .quorum))
     try QuorumRepairTests.remove(cluster, carts, QuorumTests.key, at: 1)
-    // What was in memory would say that it is there.
+    // Restart the node to clear any cached copy of the record.
     try cluster.restart(1)
     try cluster.run(milliseconds: 2000)
     #expect(try Self.values(cluster, carts, at: 1, .one) == [])
@@ -35,8 +35,8 @@ import Testing
     #expect(again.repaired.isEmpty)
   }
 
-  /// Where the last write wins there is nothing for a context to say.
-  @Test func theEmptyContextOfAReadIsNone() throws {
+  /// A read from a last-write-wins keyspace returns an empty context.
+  @Test func anEmptyContextCountsAsNoContext() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .quorum))
     guard
@@ -52,7 +52,7 @@ import Testing
     #expect(try Self.values(cluster, carts, at: 1, .quorum) == ["new"])
   }
 
-  /// The keys are read one by one, and the first of them is found last.
+  /// The keys are read individually, and the read of the first key completes last.
   @Test func aMultiGetGivesEachKeyItsOwnValue() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     let keys = QuorumTests.keys(cluster, of: 0, 3)
@@ -75,9 +75,10 @@ import Testing
     #expect(found.map { $0.values.map(\.value) } == values.map { [$0] })
   }
 
-  /// The replica that is asked has not heard of what its client wrote elsewhere: it asks others.
+  /// The coordinator lacks the write that its client made on another node, so it queries other
+  /// replicas.
   @Test(arguments: ConflictPolicy.allCases)
-  func aSessionFindsItsOwnWriteWhereNobodyHasHeardOfIt(conflict: ConflictPolicy) throws {
+  func aSessionReadsItsOwnWriteThroughAReplicaThatLacksIt(conflict: ConflictPolicy) throws {
     let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: conflict))
     cluster.loses = { _, to, _ in to == 1 }
     let written = try QuorumTests.receipt(
@@ -91,7 +92,8 @@ import Testing
 
   // MARK: Siblings
 
-  /// One replica gives both versions, and claims nothing that their clients have not seen.
+  /// One replica assigns both versions, but must not supersede a value that the client has not
+  /// seen.
   @Test func twoPutsWithoutContextThroughOneNodeAreSiblings() throws {
     let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
     for value: Bytes in ["milk", "eggs"] {
@@ -102,7 +104,7 @@ import Testing
     }
   }
 
-  @Test func aKeyTakesSoManySiblingsUntilOneWriteSupersedesThem() throws {
+  @Test func aKeyRefusesSiblingsBeyondTheLimitUntilAWriteSupersedesThem() throws {
     let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
     for number in 0..<ReplicaLimits().siblings {
       let stored = try QuorumTests.put(cluster, carts, Bytes("\(number)"), at: number % 3, .quorum)
@@ -123,7 +125,7 @@ import Testing
     #expect(try Self.values(cluster, carts, at: 2, .quorum) == ["all"])
   }
 
-  @Test func siblingsMayHaveSoManyBytes() throws {
+  @Test func siblingsAreLimitedInBytes() throws {
     let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
     let half = Bytes([UInt8](repeating: 1, count: MapLimits.siblingBytes(ofReplicas: 3) / 2))
     for _ in 0..<2 {
@@ -133,7 +135,7 @@ import Testing
     #expect(refused.notStarted && refused.message.contains("1 MiB"), "\(refused)")
   }
 
-  /// One replica alone would find nothing.
+  /// The coordinator's own replica has none of the keys.
   @Test(arguments: [false, true])
   func aMultiGetAndAScanAtQuorumFindWhatAReplicaLacks(_ descending: Bool) throws {
     let (cluster, carts) = try QuorumTests.cluster()
@@ -164,7 +166,7 @@ import Testing
     #expect(found.map { $0.values.first?.value } == keys && receipt.responders.count > 1)
   }
 
-  /// What a client is told of a deletion is a version that its session can hold others to.
+  /// A read of a deleted key returns the tombstone's version, which the session then requires.
   @Test(arguments: ConflictPolicy.allCases)
   func aSessionThatHasSeenADeletionDoesNotFindTheValueAgain(_ policy: ConflictPolicy) throws {
     let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: policy))
@@ -185,8 +187,8 @@ import Testing
     #expect(try QuorumTests.values(read) == [])
   }
 
-  /// Answers are held against a limit before they are encoded.
-  @Test func foundValuesKnowTheirSize() throws {
+  /// The size of a reply is checked against a limit before the reply is encoded.
+  @Test func theEncodedSizeOfFoundValuesIsExact() throws {
     let version = Version(time: HybridTime(milliseconds: 5), replica: ReplicaID(node: NodeID(1)))
     let found = FoundValues(
       values: ["milk", "eggs and tea"].map { VersionedValue(version, $0) }, context: "context")
@@ -197,15 +199,15 @@ import Testing
 
   // MARK: Time to live
 
-  /// Nobody writes to the partition any more when the value ends.
-  @Test(.fullOnly) func aValueThatEndsLongAfterTheLastWriteIsForgotten() throws {
+  /// The partition is idle when the value expires.
+  @Test(.fullOnly) func aValueThatExpiresLongAfterTheLastWriteIsPurged() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     let terms = APRequestOptions(timeToLive: .seconds(60))
     _ = try QuorumTests.receipt(
       try QuorumTests.put(cluster, carts, "milk", at: 0, .all, terms: terms))
     let partition = try #require(cluster.group(of: QuorumTests.key).partition)
     let row = StateKey(partition).record(carts, QuorumTests.key)
-    // Time passes in steps that no connection takes for silence.
+    // Advances time in steps that are too short for a connection to time out.
     func pass(seconds: UInt64) throws {
       for _ in 0..<seconds * 4 {
         cluster.milliseconds += 240
@@ -218,7 +220,7 @@ import Testing
     for node in cluster.nodes { #expect(try node.machines.store.makeView().get(row) == nil) }
   }
 
-  @Test(.fullOnly) func aValueEndsForAllReadersAndIsForgottenEverywhere() throws {
+  @Test(.fullOnly) func aValueExpiresForAllReadersAndIsPurgedEverywhere() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     let terms = APRequestOptions(timeToLive: .milliseconds(500))
     _ = try QuorumTests.receipt(
@@ -237,23 +239,23 @@ import Testing
     for node in cluster.nodes { #expect(try node.machines.store.makeView().get(row) == nil) }
   }
 
-  /// A clock that is ahead of the others' comes to the end of a value before them. Once a reader
-  /// was told that there is none, no other one may find it.
-  @Test func aValueThatHasEndedForOneReaderHasEndedForAll() throws {
+  /// A node whose clock is ahead sees a value expire first. After one quorum read has reported the
+  /// value as absent, no later one may return it.
+  @Test func aValueThatHasExpiredForOneReaderHasExpiredForAll() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     cluster.nodes[0].wallAhead = 100
     try cluster.run(milliseconds: 100)
     let terms = APRequestOptions(timeToLive: .milliseconds(500))
     let stored = try QuorumTests.receipt(
       try QuorumTests.put(cluster, carts, "milk", at: 0, .all, terms: terms))
-    // Up to the last millisecond by that clock.
+    // Advance to the last millisecond before the expiry on that node's clock.
     let end = stored.version.time.milliseconds + 500
     try cluster.run(milliseconds: 480)
     cluster.milliseconds = end - 1 - 100 - 1_700_000_000_000
     let get = Request(.read(.get(keyspace: carts, key: QuorumTests.key)), consistency: .quorum)
     var writer = ByteWriter()
     get.encode(into: &writer)
-    // Its questions are on their way when the value ends.
+    // The value expires while the read's queries are in flight.
     try cluster.send(0, stream: 9_999, writer.take())
     cluster.milliseconds += 3
     try cluster.deliver()

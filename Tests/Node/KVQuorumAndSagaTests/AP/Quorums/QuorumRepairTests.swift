@@ -10,8 +10,8 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// How replicas of ap keyspaces become equal where hints and rounds do not suffice, and what nodes
-/// say of it.
+/// Tests how ap replicas converge when hints or ordinary anti-entropy rounds are not enough, and
+/// the warnings that nodes log about it.
 @Suite struct QuorumRepairTests {
   private static func repair(
     _ cluster: TestCluster, _ keyspace: KeyspaceID, at node: Int, isDryRun: Bool
@@ -45,13 +45,13 @@ import Testing
     try cluster.nodes[at].machines.store.write(&batch)
   }
 
-  @Test(.fullOnly) func recordsThatWereRemovedByHandAreFoundAndAnAlarmNamesTheNode() throws {
+  @Test(.fullOnly) func recordsLostFromTheStoreAreDetectedAndAnAlarmNamesTheNode() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     for number in 0..<100 {
       _ = try QuorumTests.receipt(
         try QuorumTests.put(cluster, carts, "value", at: 0, .all, key: Self.key(number)))
     }
-    // Until the stable time has passed them.
+    // Wait until the stable time has passed the writes.
     try cluster.run(milliseconds: 5000)
     for number in 0..<5 { try Self.remove(cluster, carts, Self.key(number), at: 1) }
     for isDryRun in [true, false] {
@@ -62,7 +62,7 @@ import Testing
     }
     #expect(cluster.nodes[0].errors.contains { $0.contains("possible data loss on n2: records") })
     #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.alarms > 0)
-    // The others hold them still, and a new version is taken by all.
+    // The other replicas still have the records, and all replicas accept a new version.
     for number in 0..<5 {
       let key = Self.key(number)
       #expect(
@@ -75,7 +75,8 @@ import Testing
     #expect(try Self.repair(cluster, carts, at: 2, isDryRun: true).differing == 0)
   }
 
-  /// What a replica has lost below the stable time is not there, as if it had been deleted.
+  /// A record that is lost below the stable time looks like a deleted one whose tombstone was
+  /// purged.
   @Test(arguments: ConflictPolicy.allCases, [true, false])
   func aRecordThatOneReplicaHasLostIsReadAndNotDeleted(
     _ policy: ConflictPolicy, isCoordinator: Bool
@@ -105,7 +106,7 @@ import Testing
     #expect(cluster.nodes[reader].core.report(now: cluster.now).apReport.alarms == 1)
     let found = try Self.repair(cluster, carts, at: 0, isDryRun: false)
     #expect(found.undecided == 1 && found.records.first?.others == [NodeID(2)])
-    // As 'kvctl repair --restore' does it.
+    // Write the values again, as `kvctl repair --restore` does.
     let held = try #require(found.records.first?.held.found)
     var context = held.context.isEmpty ? nil : held.context
     for value in held.values {
@@ -118,9 +119,9 @@ import Testing
     #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 1, .one)) == values)
   }
 
-  @Test func replicasAreMadeEqualWhileAThirdIsAway() throws {
+  @Test func aRepairMakesTwoReplicasConvergeWhileTheThirdIsDown() throws {
     let (cluster, carts) = try QuorumTests.cluster()
-    // Without all replicas the stable time stands still.
+    // The stable time cannot advance while a replica is down.
     try cluster.setDown(1)
     for number in 0..<50 {
       _ = try QuorumTests.receipt(
@@ -137,9 +138,9 @@ import Testing
     }
   }
 
-  /// Replicas that have forgotten which keys were changed compare all of them, and the stable time
+  /// After their lists of recent keys overflow, the replicas compare all keys, and the stable time
   /// rises.
-  @Test(.fullOnly) func aRoundComparesEverythingWhereMoreHasChangedThanIsRemembered() throws {
+  @Test(.fullOnly) func aRoundComparesAllKeysIfTooManyHaveChanged() throws {
     let (cluster, carts) = try QuorumTests.cluster(recentKeys: 16)
     try cluster.setDown(2)
     for number in 0..<100 {
@@ -161,12 +162,12 @@ import Testing
   }
 
   /// The names of the keys that differ are too long for one message.
-  @Test(.fullOnly) func aRoundComparesMoreKeysThanAMessageMayName() throws {
+  @Test(.fullOnly) func aRoundComparesMoreKeysThanFitInOneMessage() throws {
     let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
     let keys = (0..<700).map { number in
       Bytes([UInt8](repeating: 1, count: Limits.keyBytes - 4) + Array("\(1000 + number)".utf8))
     }
-    // So that they are above the stable time of one partition, and in the slots of one second.
+    // This keeps the keys above the stable time of one partition, and in the slots of one second.
     try cluster.setDown(2)
     for key in keys {
       _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "v", at: 0, .one, key: key))
@@ -192,8 +193,9 @@ import Testing
     #expect(try QuorumTests.failure(reply).reason == .wrongMode)
   }
 
-  /// Such as one whose directory was set back: what it would forget by that time may be alive.
-  @Test func aStableTimeThatAReplicaWasNotAskedForIsNotTakenOver() throws {
+  /// This can happen to a rolled-back replica. With that stable time, it could discard live
+  /// records.
+  @Test func aStableTimeFromARoundWithoutThisReplicaIsNotAdopted() throws {
     var bench = WorkerBench()
     try bench.receive(
       .partition(
@@ -213,7 +215,7 @@ import Testing
 
   // MARK: Hints
 
-  @Test func hintsThatAreTooOldAreLeftToARound() throws {
+  @Test func expiredHintsAreLeftToAntiEntropy() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     try cluster.setDown(2)
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: 0, .quorum))
@@ -236,7 +238,9 @@ import Testing
   }
 
   /// One of the three nodes drives the rounds, and it has no later write and no new connection.
-  @Test(.fullOnly, arguments: 0..<3) func aRoundBringsWhatAnOverloadedReplicaDeclined(_ at: Int)
+  @Test(.fullOnly, arguments: 0..<3) func aRoundDeliversTheWriteThatAnOverloadedReplicaDeclined(
+    _ at: Int
+  )
     throws
   {
     let (cluster, carts) = try QuorumTests.cluster { $0.hintKeepBytes = 0 }
@@ -250,7 +254,7 @@ import Testing
     #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: at, .one)) == ["new"])
   }
 
-  @Test func whereNoHintsAreKeptARoundBringsWhatWasMissed() throws {
+  @Test func withoutHintsARoundDeliversMissedWrites() throws {
     let (cluster, carts) = try QuorumTests.cluster { $0.hintKeepBytes = 0 }
     try cluster.setDown(2)
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: 0, .quorum))
@@ -261,13 +265,13 @@ import Testing
     try cluster.setUp(2)
     try cluster.run(milliseconds: 10_000)
     #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["new"])
-    // Two of three list the key, one is given it.
+    // Two replicas list the key, and the third receives the record.
     let later = cluster.nodes.flatMap(\.rounds).dropFirst(rounds)
     #expect(later.reduce(0) { $0 + $1.keys } == 2 && later.reduce(0) { $0 + $1.records } == 1)
     #expect(later.contains { $0.records == 1 && $0.bytes > "new".utf8.count })
   }
 
-  @Test func aNodeThatIsOwedTooMuchLosesTheHintsOfTheLargestPartitions() {
+  @Test func hintsAboveTheLimitAreDroppedForTheLargestPartitions() {
     func owed(
       _ partition: UInt16, _ node: UInt32, _ bytes: Int, keys: Int = 0, since: UInt64 = 900
     ) -> HintBounds.Excess {
@@ -284,13 +288,13 @@ import Testing
       owed(1, 2, 30), owed(2, 2, 60), owed(3, 2, 20), owed(1, 3, 100), owed(4, 3, 1, since: 400),
     ]
     #expect(bounds.excess(all, now: now) == [all[4], all[1]])
-    // Hints of little have a price, too.
+    // Each key counts towards the limit, even if it has no bytes.
     #expect(bounds.excess([owed(1, 2, 0, keys: 1)], now: now).count == 1)
   }
 
-  // MARK: Notes
+  // MARK: Log messages
 
-  @Test func whatAPersonShouldKnowIsNotedOnceWhenItBeginsAndOnceWhenItEnds() {
+  @Test func aLaggingStableTimeIsLoggedOnceWhenItStartsAndOnceWhenItEnds() {
     var watch = APMonitor()
     var events: [NodeEvent] = []
     var now = Instant(nanoseconds: 0)
@@ -307,7 +311,7 @@ import Testing
       defer { events = [] }
       return events.compactMap { if case .note(_, let text) = $0 { text } else { nil } }
     }
-    // What was late before this node started has not had its round yet.
+    // A lag from before the node's start is not logged until a round has had time to run.
     observe(APReport(), lag: 90_000)
     #expect(notes().isEmpty)
     let isDueAgain = watch.isDue(now: now)
@@ -320,7 +324,7 @@ import Testing
     #expect(notes().count == 1)
   }
 
-  @Test(.fullOnly) func aWrongClockIsLoggedOnceWhenItBeginsAndOnceWhenItEnds() throws {
+  @Test(.fullOnly) func aWrongClockIsLoggedOnceWhenItStartsAndOnceWhenItEnds() throws {
     let (cluster, _) = try QuorumTests.cluster()
     let node = cluster.nodes[0]
     func logged() -> [String] {

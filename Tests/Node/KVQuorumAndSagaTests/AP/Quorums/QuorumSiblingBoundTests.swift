@@ -10,8 +10,7 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// How much the values of one key of a `siblings` keyspace may be together, however they came
-/// about.
+/// Tests the limits on the number and the total size of one key's siblings.
 @Suite struct QuorumSiblingBoundTests {
   private static let settings = APSettings(conflict: .siblings)
 
@@ -28,11 +27,11 @@ import Testing
     _ = try QuorumTests.receipt(stored)
   }
 
-  /// None of them finds another one in the state.
+  /// All writes look up the record before any of them is applied.
   @Test(
     .fullOnly, arguments: [Consistency.one, .quorum],
     [(Limits.valueBytes, 10, 1), (100_000, 20, 10), (1, 120, 100)])
-  func aBurstOfWritesKeepsToTheLimits(
+  func aBurstOfWritesRespectsTheLimits(
     _ level: Consistency, _ burst: (bytes: Int, puts: Int, stored: Int)
   ) throws {
     let (cluster, carts) = try QuorumTests.cluster(Self.settings)
@@ -51,11 +50,11 @@ import Testing
     }
   }
 
-  /// The state is read before it has the first one, and the answer comes after that is durable.
-  @Test func aWriteThatIsAppliedWhileSiblingsAreCountedIsOneOfThem() throws {
+  /// The second write's lookup starts before the first write is applied, and completes after it.
+  @Test func aWriteAppliedDuringALookupCountsAsASibling() throws {
     let (cluster, carts) = try QuorumTests.cluster(Self.settings)
     let node = cluster.nodes[0]
-    // Until its clock may give versions for a while.
+    // Renew the clock ceiling, so that the node can assign versions for a while.
     let before = try QuorumTests.put(cluster, carts, "before", at: 0, .one, key: "other")
     _ = try QuorumTests.receipt(before)
     try cluster.run(milliseconds: 50)
@@ -72,8 +71,8 @@ import Testing
     #expect(refused.notStarted && refused.message.contains("siblings"), "\(refused)")
   }
 
-  /// They have no version, so that no answer of the state will ever have them.
-  @Test(.fullOnly) func writesThatWereGivenUpAreNoSiblings() throws {
+  /// These writes never get a version, so no lookup will ever return them.
+  @Test(.fullOnly) func abandonedWritesDoNotCountAsSiblings() throws {
     let (cluster, carts) = try QuorumTests.cluster(Self.settings)
     cluster.loses = { _, _, _ in true }
     let puts = [(key: QuorumTests.key, value: Self.value(1))]
@@ -88,8 +87,8 @@ import Testing
     try QuorumBoundsTests.expectNothingLeftOver(cluster)
   }
 
-  /// Counting them may take a look into files; clocks are waited for from then on.
-  @Test func theTimeForClocksBeginsWhenSiblingsAreCounted() throws {
+  /// Counting the siblings may need a slow disk lookup, which must not use up the clock timeout.
+  @Test func theClockTimeoutStartsAfterTheSiblingsAreCounted() throws {
     let (cluster, carts) = try QuorumTests.cluster(Self.settings)
     let node = cluster.nodes[0]
     node.quorumHolds.reads = true
@@ -104,10 +103,10 @@ import Testing
     _ = try QuorumTests.receipt(QuorumTests.replies(cluster, sent, at: 0).first)
   }
 
-  /// Each replica takes all that it may while it hears of no other: all of that is one record then,
-  /// which is sent, logged, replayed, read and resolved as any other.
+  /// Each isolated replica accepts siblings up to its limit. They then merge into one record, which
+  /// must be sent, logged, replayed, read and resolved like any other.
   @Test(.fullOnly, arguments: [3, 5])
-  func whatIsolatedReplicasTakeFitsIntoOneRecord(_ count: Int) throws {
+  func theSiblingsOfIsolatedReplicasFitIntoOneRecord(_ count: Int) throws {
     let cluster = try TestCluster(nodes: count, partitions: 1) { $0.replication = count }
     try cluster.run(milliseconds: 1500)
     let carts = try QuorumTests.keyspace(cluster, "carts", Self.settings)
@@ -137,7 +136,7 @@ import Testing
 
   /// The first cluster version cannot replicate such a record. The node raises an alarm, and
   /// clients resolve the record in steps.
-  @Test(.fullOnly) func aRecordThatIsLongerThanAMessageStopsNobody() throws {
+  @Test(.fullOnly) func aRecordLargerThanAMessageStopsNoNode() throws {
     let (cluster, carts) = try QuorumTests.cluster(Self.settings) { $0.holdsUpgrade = true }
     let partition = try #require(cluster.group(of: QuorumTests.key).partition)
     let live = (1...6).map { number in
@@ -169,8 +168,8 @@ import Testing
     }
   }
 
-  /// One replica has a long record, and another one has many before it.
-  @Test func aPageOfAScanThatSeveralReplicasFillFitsIntoAnAnswer() throws {
+  /// One replica has a large record, and another has many records with smaller keys.
+  @Test func aScanPageMergedFromSeveralReplicasFitsIntoOneReply() throws {
     func record(_ key: Bytes, _ bytes: Int, by node: UInt32) -> KeyedRecord {
       let version = Version(time: HybridTime(5), replica: ReplicaID(node: NodeID(node)))
       return KeyedRecord(

@@ -8,7 +8,7 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// Keyspaces of mode ap, through whole nodes over a perfect network but for what a test cuts.
+/// Tests ap keyspaces on whole nodes. The network is perfect unless a test injects a fault.
 @Suite struct QuorumTests {
   static let key: Bytes = "cart"
 
@@ -33,12 +33,12 @@ import Testing
     guard case .applied(.keyspace(let keyspace), _) = created else {
       throw TestFailure("\(String(describing: created))")
     }
-    // Until every clock has a ceiling that is durable.
+    // Wait until every node's clock ceiling is durable.
     try cluster.run(milliseconds: 1500)
     return keyspace.id
   }
 
-  /// Sends puts to a node, all in one turn; their streams.
+  /// Sends the puts to a node in one turn, and returns their streams.
   static func sendPuts(
     _ cluster: TestCluster, _ keyspace: KeyspaceID, _ puts: [(key: Bytes, value: Bytes)],
     at node: Int, _ level: Consistency
@@ -70,7 +70,7 @@ import Testing
     cluster.nodes[node].replies.filter { streams.contains($0.stream) }.map(\.reply)
   }
 
-  /// Keys of one partition.
+  /// Returns `count` keys of one partition.
   static func keys(
     _ cluster: TestCluster, of partition: UInt16, _ count: Int, _ prefix: String = "key"
   ) -> [Bytes] {
@@ -129,7 +129,7 @@ import Testing
   }
 
   @Test(arguments: [Consistency.one, .quorum, .all])
-  func whatWasWrittenIsReadEverywhere(_ level: Consistency) throws {
+  func aWriteIsReadableThroughEveryNode(_ level: Consistency) throws {
     let (cluster, carts) = try Self.cluster()
     let written = try Self.receipt(try Self.put(cluster, carts, "milk", at: 0, level))
     #expect(written.responders.count >= (level == .all ? 3 : level == .quorum ? 2 : 1))
@@ -141,7 +141,7 @@ import Testing
     }
   }
 
-  @Test func aLaterWriteElsewhereWins() throws {
+  @Test func aLaterWriteThroughAnotherNodeWins() throws {
     let (cluster, carts) = try Self.cluster()
     for (at, value) in ["a", "b", "c", "d", "e"].enumerated() {
       _ = try Self.receipt(try Self.put(cluster, carts, Bytes(value), at: at % 3, .quorum))
@@ -166,7 +166,7 @@ import Testing
     }
   }
 
-  @Test func aWriteThatWaitsForClocksIsRefusedWhenTheirNodesAreGone() throws {
+  @Test func aWriteThatWaitsForClocksIsRefusedWhenItsPeersGoDown() throws {
     let (cluster, carts) = try Self.cluster()
     cluster.loses = { _, _, _ in true }
     let sent = try Self.sendPuts(cluster, carts, [(Self.key, "milk")], at: 0, .quorum)
@@ -179,8 +179,8 @@ import Testing
     #expect(refused.notStarted && refused.reason == .noQuorum, "\(refused)")
   }
 
-  /// Its connections look whole for seconds.
-  @Test func aNodeThatIsCutOffRefusesAWriteSoon() throws {
+  /// The node's connections stay open for several seconds.
+  @Test func anIsolatedNodeRefusesAWritePromptly() throws {
     let (cluster, carts) = try Self.cluster()
     cluster.loses = { _, _, _ in true }
     let sent = try Self.sendPuts(cluster, carts, [(Self.key, "milk")], at: 0, .quorum)
@@ -189,7 +189,7 @@ import Testing
     #expect(refused.notStarted && refused.reason == .noQuorum, "\(refused)")
   }
 
-  @Test func anUpdateThatGotLostIsSentAgainWhileAClientWaits() throws {
+  @Test func aLostUpdateIsResentWhileTheClientWaits() throws {
     let (cluster, carts) = try Self.cluster()
     var lost = 0
     cluster.loses = { _, to, frame in
@@ -203,19 +203,19 @@ import Testing
     #expect(try Self.receipt(stored).responders.count == 3 && lost == 1)
   }
 
-  @Test func aDeletedKeyStaysDeletedAndIsForgotten() throws {
+  @Test func aDeletedKeyStaysDeletedAndItsTombstoneIsPurged() throws {
     let (cluster, carts) = try Self.cluster()
     _ = try Self.receipt(try Self.put(cluster, carts, "old", at: 0, .all))
     try cluster.setDown(2)
     _ = try Self.receipt(try Self.put(cluster, carts, nil, at: 1, .quorum))
-    // Its replica holds the value still: the deletion is kept, however old it is.
+    // The replica that is down still has the value, so the tombstone is kept regardless of its age.
     try cluster.run(milliseconds: 20_000)
     #expect(try Self.values(try Self.get(cluster, carts, at: 0, .one)) == [])
     try cluster.setUp(2)
     try cluster.run(milliseconds: 10_000)
     for node in 0..<3 {
       #expect(try Self.values(try Self.get(cluster, carts, at: node, .one)) == [])
-      // All replicas have committed a time beyond it.
+      // All replicas have committed a stable time after the delete.
       let status = try cluster.nodes[node].quorums.open(
         try #require(cluster.group(of: Self.key).partition))
       #expect(status.stable > .zero && status.tombstones == 0, "node \(node + 1): \(status)")
@@ -223,7 +223,7 @@ import Testing
     }
   }
 
-  @Test func concurrentWritesAreSiblingsUntilOneHasSeenThem() throws {
+  @Test func concurrentWritesAreSiblingsUntilAWriteSupersedesThem() throws {
     let (cluster, carts) = try Self.cluster(APSettings(conflict: .siblings))
     _ = try Self.receipt(try Self.put(cluster, carts, "milk", at: 0, .quorum))
     _ = try Self.receipt(try Self.put(cluster, carts, "eggs", at: 1, .quorum))
@@ -240,13 +240,13 @@ import Testing
     }
   }
 
-  @Test func whatNeedsConsensusIsRefusedWithAdvice() throws {
+  @Test func operationsThatNeedConsensusAreRefusedWithAdvice() throws {
     let (cluster, carts) = try Self.cluster()
     let add = KeyMutation.add(delta: 1, minimum: .min, maximum: .max)
     let refused = try Self.failure(
       try cluster.ask(
         0, cluster.mutation(.mutate(keyspace: carts, key: Self.key, add))))
-    // In the words of the client, which asks no node where it knows the mode.
+    // The client gives the same message without a request if it knows the keyspace's mode.
     #expect(refused.reason == .wrongMode && refused.message == add.problemWithoutConsensus)
     let read = try Self.failure(try Self.get(cluster, carts, at: 0, .linearizable))
     #expect(read.message == Consistency.linearizable.problem(in: .ap, isWrite: false))
@@ -254,7 +254,7 @@ import Testing
     #expect(write.message == Consistency.session.problem(in: .ap, isWrite: true))
   }
 
-  @Test func aRestartKeepsWhatWasAcknowledged() throws {
+  @Test func acknowledgedWritesSurviveAPowerLoss() throws {
     let (cluster, carts) = try Self.cluster()
     _ = try Self.receipt(try Self.put(cluster, carts, "kept", at: 0, .all))
     for node in 0..<3 { try cluster.restart(node, losingPower: true) }
@@ -266,11 +266,12 @@ import Testing
     #expect(try Self.values(try Self.get(cluster, carts, at: 2, .quorum)) == ["later"])
   }
 
-  /// Those that are acknowledged before they are durable. Who reads one does not wait for the tick.
+  /// Periodic writes are acknowledged before they are durable. A read forces the sync before the
+  /// next tick.
   @Test func periodicWritesShareASync() throws {
     let (cluster, notes) = try Self.cluster(APSettings(isPeriodic: true), nodes: 1)
     let node = cluster.nodes[0]
-    // Until its clock, which was idle, may give versions for a while.
+    // Renew the ceiling of the idle clock, so that the node can assign versions for a while.
     _ = try Self.receipt(try Self.put(cluster, notes, "first", at: 0, .one))
     try cluster.run(milliseconds: 50)
     let before = node.persistSizes.count
@@ -287,12 +288,12 @@ import Testing
     #expect(try Self.values(try Self.get(cluster, notes, at: 0, .one)) == ["d"])
   }
 
-  /// Not refused for good: it may be a keyspace of any mode.
-  @Test func aNodeThatHasNotHeardOfAKeyspaceSaysSoWhateverTheLevel() throws {
+  /// The refusal must be retryable, because the unknown keyspace could have either mode.
+  @Test func anUnknownKeyspaceFailsWithMapBehindRegardlessOfTheLevel() throws {
     let (cluster, carts) = try Self.cluster()
     let next = KeyspaceID(carts.rawValue + 1)
     guard case .failed(let failure)? = try Self.put(cluster, next, "milk", at: 0, .one) else {
-      Issue.record("it was stored")
+      Issue.record("the put did not fail")
       return
     }
     #expect(failure.reason == .mapBehind, "\(failure)")

@@ -7,15 +7,15 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// A leader whose disk stores nothing while its followers commit: a core of three replicas, in
-/// which the test plays the others and the disk.
-@Suite struct ProgressWatchTests {
+/// Tests when a leader without progress steps down. The tests drive one Raft core of a group of
+/// three, and simulate its followers and its disk.
+@Suite struct ProgressMonitorTests {
   private struct Leader {
     private(set) var core: RaftCore
     private(set) var now = Instant.zero
     private var outputs = RaftOutputs()
     private var watch = ProgressMonitor()
-    /// What its disk is still to store.
+    /// The disk writes in flight.
     private var writes: [(token: PersistToken, since: Instant)] = []
 
     private static func replica(_ node: UInt32) -> ReplicaID { ReplicaID(node: NodeID(node)) }
@@ -48,7 +48,7 @@ import Testing
       core.persisted(last.token, now: now, into: &outputs)
     }
 
-    /// Proposes, and the followers store it.
+    /// Proposes an entry, which both followers acknowledge.
     mutating func commit() throws {
       _ = try core.propose(
         .command, payload: "x", wallMilliseconds: 0, now: now, into: &outputs)
@@ -60,14 +60,14 @@ import Testing
       try #require(core.commitIndex == core.lastIndex)
     }
 
-    /// Proposes; the followers answer, and do not store it.
+    /// Proposes an entry, which only the leader stores.
     mutating func propose() throws {
       _ = try core.propose(
         .command, payload: "x", wallMilliseconds: 0, now: now, into: &outputs)
       store()
     }
 
-    /// Its disk is done with what it was given so long ago.
+    /// Completes the disk writes that were issued at least `delay` ago.
     mutating func store(after delay: TimeAmount) {
       core.flush(now: now, into: &outputs)
       writes += outputs.persists.map { ($0.token, now) }
@@ -78,7 +78,7 @@ import Testing
       }
     }
 
-    /// For so long its disk does its work.
+    /// Commits and stores entries for `time`, during which the leader must not step down.
     mutating func work(for time: TimeAmount) throws {
       let end = now + time
       while now < end {
@@ -89,7 +89,7 @@ import Testing
       }
     }
 
-    /// After 100 ms more.
+    /// Advances the clock by 100 ms, and returns whether the leader must step down.
     mutating func isToStepDown(hasHealthySuccessor: Bool) -> Bool {
       now = now + .milliseconds(100)
       return watch.causeToStepDown(
@@ -97,7 +97,7 @@ import Testing
         hasHealthySuccessor: hasHealthySuccessor, now: now) != nil
     }
 
-    /// Until it is to step down, in milliseconds; 60 s: it is not.
+    /// Returns the milliseconds until the leader must step down, or 60,000 if it never must.
     mutating func patience() -> UInt64 {
       let begin = now
       while now - begin < .seconds(60), !isToStepDown(hasHealthySuccessor: true) {}
@@ -105,18 +105,18 @@ import Testing
     }
   }
 
-  @Test func itStaysWhereNobodyCouldDoBetter() throws {
+  @Test func aLeaderStaysWithoutAHealthySuccessor() throws {
     var leader = try Leader()
     try leader.commit()
     var timesAsked = 0
     while timesAsked < 200, !leader.isToStepDown(hasHealthySuccessor: false) { timesAsked += 1 }
     #expect(timesAsked == 200)
-    // It has waited for long enough when there is somebody.
+    // The timeout has passed, so the leader steps down as soon as there is a successor.
     let patience = leader.patience()
     #expect(patience <= 100)
   }
 
-  @Test func itWaitsTwiceAsLongEachTimeAndLessAgainAfterGoodWork() throws {
+  @Test func theTimeoutDoublesEachTimeAndResetsAfterProgress() throws {
     var leader = try Leader()
     try leader.work(for: .seconds(1))
     try leader.commit()
@@ -130,8 +130,8 @@ import Testing
     #expect(patience <= 1_200)
   }
 
-  /// Where everybody is that slow, a new term every 2 s would be all that is done.
-  @Test func itWaitsLongerEachTimeForWhatItsFollowersDoNotStore() throws {
+  /// Otherwise a cluster of slow nodes would do nothing but elect a new leader every 2 s.
+  @Test func theTimeoutForUncommittedEntriesDoublesEachTime() throws {
     var leader = try Leader()
     try leader.work(for: .seconds(1))
     try leader.propose()
@@ -141,9 +141,9 @@ import Testing
       "\(times)")
   }
 
-  /// Its disk moves all the time, and falls behind by half a second in each, up to this much.
+  /// The disk keeps completing writes, but its delay grows by 0.5 s per second, up to `delay`.
   @Test(arguments: [500, 3_000] as [UInt64])
-  func aLeaderIsReplacedWhoseDiskIsFarBehindItsFollowers(milliseconds delay: UInt64) throws {
+  func aLeaderWhoseDiskIsFarBehindItsFollowersStepsDown(milliseconds delay: UInt64) throws {
     var leader = try Leader()
     try leader.work(for: .seconds(1))
     var steps: UInt64 = 0
@@ -155,7 +155,8 @@ import Testing
     #expect(delay < 1_000 ? steps == 200 : steps <= 40, "\(steps) steps of 100 ms")
   }
 
-  /// A backlog is written in steps: each write waits for seconds, and one is done every 400 ms.
+  /// The disk works through a backlog. Each write waits for seconds, but one completes every 400
+  /// ms.
   @Test func aDiskThatIsBusyIsNotStalled() {
     var watch = DiskMonitor(RaftSettings())
     var outputs = NodeOutputs()
@@ -170,7 +171,7 @@ import Testing
       }
       watch.finished(since: now.earlier(by: .seconds(3)), now: now)
     }
-    // Until none is done.
+    // The disk counts as stalled only when no write completes.
     let oldest = (number: UInt64(101), since: now)
     let change = watch.tick(oldest: oldest, now: now + .milliseconds(601), &outputs)
     #expect(change == true)

@@ -5,12 +5,12 @@ import Testing
 @testable import KVAPEngine
 @testable import KVNodeCore
 
-/// The driver of rounds by itself.
-@Suite struct RoundDriverTests {
+/// Tests the anti-entropy driver in isolation.
+@Suite struct AntiEntropyDriverTests {
   private let replicas = (1...3).map { ReplicaID(node: NodeID(UInt32($0))) }
   private let now = Instant(nanoseconds: 1_000_000_000)
 
-  /// A round up to where all records must be compared.
+  /// Runs a round up to the point at which it needs a scrub of all records.
   private func scrubs(_ driver: inout AntiEntropyDriver, _ round: UInt64) {
     _ = driver.begin(round, replicas, now: now)
     let mark = HybridTime(milliseconds: 9000)
@@ -36,11 +36,11 @@ import Testing
     #expect(!driver.defersScrub(lastHintBatchAt: beyond, now: beyond))
   }
 
-  /// It has compared nothing of what was written since, and would commit that.
-  @Test func aScrubThatWasBegunForAnEarlierRoundEndsNoLaterOne() {
+  /// The earlier scrub has not compared the writes made since, which the later round would commit.
+  @Test func aScrubStartedForAnEarlierRoundDoesNotCompleteALaterOne() {
     var driver = AntiEntropyDriver()
     scrubs(&driver, 1)
-    // A replica is away for a moment.
+    // A replica is briefly unreachable, which aborts the round.
     driver.tick(areAllReachable: false, now: now)
     #expect(driver.isIdle)
     scrubs(&driver, 2)
@@ -52,10 +52,10 @@ import Testing
     }
   }
 
-  /// A hybrid clock that is ahead of the physical one stands still, and so did the number of
-  /// rounds. A late answer was then taken for one to the next round, and T was committed without
-  /// the fence of whoever gave it.
-  @Test func aLateAnswerToARoundOfTheSameTimeIsNoneToTheNext() {
+  /// A hybrid clock that is ahead of the wall clock stands still, so two rounds can start at the
+  /// same time. They need different numbers, or a late response could commit a time that its sender
+  /// has not fenced.
+  @Test func aLateResponseDoesNotCountForTheNextRoundWithTheSameTime() {
     var driver = AntiEntropyDriver()
     func round(through second: UInt64, answeredBy answering: ArraySlice<ReplicaID>) -> UInt64 {
       let orders = driver.begin(7, replicas, now: now)
@@ -82,8 +82,8 @@ import Testing
     }
   }
 
-  /// Each answers with no more than a page, and lacks what the others hold.
-  @Test func whatARoundGivesAtOnceIsNoLongerThanAPage() throws {
+  /// Each replica responds with at most one page, and lacks the records of all others.
+  @Test func eachTransferOfARoundFitsIntoAPage() throws {
     let replicas = (1...7).map { ReplicaID(node: NodeID(UInt32($0))) }
     let value = Bytes([UInt8](repeating: 7, count: Limits.pageBytes / 2 - 100))
     let records = replicas.flatMap { replica in
@@ -137,10 +137,9 @@ import Testing
     #expect(given > 0)
   }
 
-  /// A network may bring an answer twice. The second one says nothing of the keys that were asked
-  /// for since: else what one replica alone holds would be given to nobody, and a time above it
-  /// committed.
-  @Test func anAnswerThatComesTwiceIsNoAnswerToTheNextQuestion() {
+  /// The network can duplicate a response. If the duplicate counted for the keys requested next,
+  /// the round could commit a stable time above records that only one replica has.
+  @Test func aDuplicateResponseDoesNotCountForTheNextRequest() {
     let replicas = (1...3).map { ReplicaID(node: NodeID(UInt32($0))) }
     let version = Version(time: HybridTime(milliseconds: 8000), replica: replicas[2])
     let records = (0..<200).map { number in

@@ -7,9 +7,9 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// What a node answers a client that was routed by another map.
-@Suite struct WrongTurnTests {
-  /// Four nodes, three of which hold each partition; a key, and who does not hold it.
+/// Tests the replies to a client that routes by a different version of the map.
+@Suite struct MisroutedRequestTests {
+  /// Returns a cluster of four nodes, a key, the key's three replicas, and the node without one.
   private func cluster() throws -> (TestCluster, key: Bytes, holders: [Int], stranger: Int) {
     let cluster = try TestCluster(nodes: 4)
     try cluster.run(milliseconds: 1_000)
@@ -28,7 +28,7 @@ import Testing
     return failure
   }
 
-  @Test func aNodeWithoutAReplicaSaysWhereTheGroupIs() throws {
+  @Test func aNodeWithoutAReplicaReturnsTheGroupsRoute() throws {
     let (cluster, key, holders, stranger) = try cluster()
     let map = cluster.nodes[stranger].map
     let group = cluster.group(of: key)
@@ -49,15 +49,15 @@ import Testing
       #expect(
         route.replicas.map(\.address) == holders.map { cluster.nodes[$0].configuration.address })
     }
-    // Who holds a replica and does not lead says who leads; nothing is wrong with the route.
+    // A follower names the leader but returns no route, because the client's route is correct.
     let leader = try #require(cluster.leader(of: group, seenBy: holders[0]))
     let follower = try #require(holders.first { $0 != leader })
     let refusal = try failure(try cluster.ask(follower, cluster.put(key, "1")))
     #expect(refusal.reason == .notLeader && refusal.route == nil)
   }
 
-  /// The client knows a newer version than the node: it is not to be sent back by an older one.
-  @Test func aNewerEpochThanTheNodesIsAnsweredMapBehind() throws {
+  /// The client has a newer map than the node, so the node must not redirect it by the older map.
+  @Test func aRequestWithANewerEpochFailsWithMapBehind() throws {
     let (cluster, key, holders, stranger) = try cluster()
     let set = try #require(cluster.nodes[0].map.replicaSet(of: cluster.group(of: key)))
     let newer = Epoch(set.epoch.rawValue + 1)
@@ -69,7 +69,7 @@ import Testing
         #expect(refusal.route == nil && refusal.retryAfter > .zero)
       }
     }
-    // What has changed elsewhere in the map is no reason: the group's own epoch counts.
+    // Only the group's own epoch counts, so unrelated changes of the map cause no refusal.
     let meta = try #require(cluster.leader(of: .meta))
     _ = try cluster.ask(
       meta, cluster.mutation(.meta(.createKeyspace(name: "carts", mode: .cp))), timeout: 200)
@@ -86,8 +86,8 @@ import Testing
     }
   }
 
-  /// What is refused by the map alone, before anything is proposed or read.
-  @Test func whatTheMapDoesNotHaveIsRefusedWithItsReason() throws {
+  /// The map alone is enough to refuse these requests, before anything is proposed or read.
+  @Test func requestsThatContradictTheMapAreRefusedWithTheirReason() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 500)
     let meta = try #require(cluster.leader(of: .meta))
@@ -123,7 +123,7 @@ import Testing
       ("scan of the meta group", Request(.read(.scan(scan)), group: .meta), .malformed),
       ("scan of no group", Request(.read(.scan(scan))), .malformed),
     ]
-    // Each of the three, so that the leader is among them.
+    // Ask all three nodes, so that the leader is included.
     for at in 0..<3 {
       for (name, request, reason) in cases {
         let reply = try cluster.ask(at, request)

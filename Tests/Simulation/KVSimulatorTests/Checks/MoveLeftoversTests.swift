@@ -6,7 +6,7 @@ import Testing
 
 @testable import KVSimulator
 
-@Suite struct MoveRemainsTests {
+@Suite struct MoveLeftoversTests {
   /// After a join, the test puts each kind of leftover on a node, and the check must report it.
   @Test(.fullOnly) func leftoversOfAMoveAreReported() throws {
     let simulation = try Simulation(MoveCrashSweep.options(.join, isAp: true, seed: 1))

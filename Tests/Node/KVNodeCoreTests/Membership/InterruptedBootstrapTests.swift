@@ -12,8 +12,8 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// A cluster that is cut off while it is being formed, and disks that are lost meanwhile.
-@Suite struct FormationTests {
+/// Tests bootstraps that are interrupted, and disks that are lost during a bootstrap.
+@Suite struct InterruptedBootstrapTests {
   private static func expectFormed(_ cluster: TestCluster) throws {
     for node in cluster.nodes {
       #expect(node.map.isBootstrapped && node.map == cluster.nodes[0].map)
@@ -31,8 +31,8 @@ import Testing
 
   // MARK: No disk was lost
 
-  /// One has voted, one has made its replica, and one has nothing yet.
-  @Test func aVoteBeforeACrashOfAllKeepsNobodyOut() throws {
+  /// One node has voted, one has only created its replica, and one is still empty.
+  @Test func bootstrapResumesAfterAllNodesCrashDuringTheFirstVote() throws {
     let cluster = try TestCluster(down: 0..<3)
     try cluster.start(0, with: cluster.madeLog(0, vote: ReplicaID(node: NodeID(1))))
     try cluster.start(1, with: cluster.madeLog(1))
@@ -41,9 +41,8 @@ import Testing
     try Self.expectFormed(cluster)
   }
 
-  /// With three of five that hold replicas, the other two are judged by the cluster that those
-  /// form.
-  @Test(.fullOnly) func ofFiveTheThreeThatHoldReplicasGoOn() throws {
+  /// Three of five nodes hold replicas. They form the cluster, which then admits the other two.
+  @Test(.fullOnly) func threeOfFiveNodesWithReplicasCompleteTheBootstrap() throws {
     let cluster = try TestCluster(nodes: 5, down: 0..<5)
     try cluster.start(0, with: cluster.madeLog(0, vote: ReplicaID(node: NodeID(1))))
     for at in 1...2 { try cluster.start(at, with: cluster.madeLog(at)) }
@@ -52,7 +51,7 @@ import Testing
     try Self.expectFormed(cluster)
   }
 
-  /// Else a vote could be counted of a replica that a loss of power undoes.
+  /// Otherwise a candidate could count the vote of a replica that a power loss then erases.
   @Test func aNewReplicaSendsNothingBeforeItIsDurable() throws {
     let cluster = try TestCluster(down: 0..<3)
     cluster.nodes[0].isDiskStuck = true
@@ -64,7 +63,7 @@ import Testing
       #expect(
         cluster.nodes[0].core.report(now: Now(instant: .zero, wallMilliseconds: 0)).groups.count
           == 1)
-      // It needs this one, and so stays in term 0.
+      // Node 2 needs node 1 for a majority, so it stays in term 0.
       #expect(cluster.nodes[1].report(.meta, cluster.now)?.term == .zero)
     }
     cluster.nodes[0].isDiskStuck = false
@@ -75,7 +74,7 @@ import Testing
     #expect(cluster.nodes[1].map.isBootstrapped)
   }
 
-  /// A partition's replica is made when the map names the node's data directory, not before.
+  /// A node creates its partition replicas only after the map lists its data directory.
   @Test func replicasOfPartitionsFollowTheMap() throws {
     let cluster = try TestCluster(down: 0..<3)
     for at in 0..<3 {
@@ -97,8 +96,7 @@ import Testing
     }
   }
 
-  /// A map that does not name the data directory yet is not enough: the registration of node 4 is
-  /// held back.
+  /// A map without the node's data directory is not enough. The test delays node 4's registration.
   @Test func replicasOfPartitionsWaitForTheRegistration() throws {
     let cluster = try TestCluster(nodes: 4, partitions: 8, down: 3..<4)
     try cluster.run(milliseconds: 1_000)
@@ -118,10 +116,10 @@ import Testing
     #expect(last.replicas.count > 1)
   }
 
-  /// The map was applied, and a loss of power came before the record of the replicas was durable.
-  /// `keepsState`: what was applied is durable, so that the map is not applied again.
+  /// The node applied the map, but lost power before the creation of its replicas was durable. With
+  /// `keepsState`, the applied state survives, so the node does not apply the map again.
   @Test(.fullOnly, arguments: [true, false])
-  func replicasThatALossOfPowerTookAreMadeAgain(_ keepsState: Bool) throws {
+  func replicasLostInAPowerLossAreCreatedAgain(_ keepsState: Bool) throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 1_000)
     let node = cluster.nodes[2]
@@ -143,9 +141,9 @@ import Testing
 
   // MARK: A disk was lost
 
-  /// Node 1 has voted, perhaps with node 2, of which it is not known that it is new: both are kept
-  /// out, and told what a person must do.
-  @Test(.fullOnly) func whereAMajorityOfTheFirstDisksIsGoneAPersonIsAsked() throws {
+  /// Node 1 has voted, possibly together with a node that has since lost its disk. Both empty nodes
+  /// therefore stay out, and log advice for the operator.
+  @Test(.fullOnly) func theLossOfAMajorityOfTheFirstDisksNeedsAnOperator() throws {
     let cluster = try TestCluster(down: 0..<3)
     try cluster.start(0, with: cluster.madeLog(0, vote: ReplicaID(node: NodeID(2))))
     for at in 1...2 { try cluster.setUp(at) }
@@ -163,7 +161,7 @@ import Testing
     #expect(!cluster.nodes[0].map.isBootstrapped)
   }
 
-  /// Four of five formed a cluster without the fifth and were stopped; the fifth was started first.
+  /// Four of five nodes bootstrap the cluster and stop. The fifth node then starts before them.
   @Test(.fullOnly) func noAdviceWhileTheClusterIsOnlyStarting() throws {
     let cluster = try TestCluster(nodes: 5, down: 4..<5)
     try cluster.run(milliseconds: 3_000)
@@ -177,8 +175,8 @@ import Testing
     try Self.expectFormed(cluster)
   }
 
-  /// Two that wait for a third ask each other again and again: no news.
-  @Test func askingAgainIsNotReported() throws {
+  /// Two nodes that wait for a third query each other repeatedly, which must not flood the log.
+  @Test func repeatedBootstrapQueriesAreNotLogged() throws {
     let cluster = try TestCluster(down: 2..<3)
     try cluster.run(milliseconds: 10_000)
     for at in 0..<2 {
@@ -191,7 +189,7 @@ import Testing
     try Self.expectFormed(cluster)
   }
 
-  /// A node that has begun lets a blank one in only where it can tell that its disk is the first.
+  /// An active node admits an empty one only if it can verify that this is the node's first disk.
   @Test(arguments: [true, false])
   func aRegisteredDirectoryNeedsNoLeader(_ isRegistered: Bool) throws {
     let own = TestCluster.configuration(1, of: 3, partitions: 4)
@@ -203,15 +201,16 @@ import Testing
     let expected: Goaway.Reason? = isRegistered ? nil : .cannotValidateYet
     #expect(membership.problem(withDialing: hello, canJudge: false)?.reason == expected)
     #expect(membership.problem(withDialing: hello, canJudge: true) == nil)
-    // A leader without a map knows nobody.
+    // A leader without a map cannot validate any node.
     let unformed = Membership(own, isBlank: false, map: .empty)
     #expect(
       unformed.problem(withDialing: hello, canJudge: true)?.reason == .cannotValidateYet)
   }
 
-  // MARK: Who vouches
+  // MARK: Vouching for an empty node
 
-  /// How many of these peers it took to let the node in, in this order; `nil`: all do not suffice.
+  /// Returns how many of the peers, in order, are needed to admit the node, or `nil` if all are too
+  /// few.
   private func peersNeeded(
     by node: UInt32, of count: Int, _ peers: [(UInt32, Hello.BootstrapState)],
     refusedBy refusing: UInt32? = nil
@@ -228,7 +227,7 @@ import Testing
     return nil
   }
 
-  @Test func aJudgeSufficesAndVouchersMustBeEnough() {
+  @Test func admissionNeedsOneActivePeerOrEnoughInactiveOnes() {
     #expect(peersNeeded(by: 2, of: 3, [(1, .active)]) == 1)
     #expect(peersNeeded(by: 2, of: 3, [(1, .initialized), (1, .empty), (3, .empty)]) == 3)
     #expect(peersNeeded(by: 2, of: 5, [(1, .empty), (4, .initialized), (5, .empty)]) == 3)
@@ -236,7 +235,7 @@ import Testing
     #expect(peersNeeded(by: 1, of: 2, [(2, .empty)]) == 1)
   }
 
-  /// The others know nothing of what the five voters of the meta group have done.
+  /// Other nodes cannot know whether the five voters of the meta group have already voted.
   @Test func onlyVotersOfTheMetaGroupVouch() {
     let peers =
       (5...9).map { (UInt32($0), Hello.BootstrapState.empty) } + [(4, .empty), (3, .initialized)]

@@ -6,9 +6,9 @@ import Testing
 @testable import KVNodeContract
 @testable import KVQuorumAndSagaTests
 
-/// A node that writes nothing for a while closes its log, once.
-@Suite struct LogCoverTests {
-  @Test func anIdleNodeClosesItsLogOnce() {
+/// A node that has not written for a while seals its log once.
+@Suite struct LogSealTests {
+  @Test func anIdleNodeSealsItsLogOnce() {
     var log = NodeLog(TestCluster.configuration(1, of: 3, partitions: 2))
     var milliseconds: UInt64 = 5_000
     func covers(_ count: Int) -> Int {
@@ -22,11 +22,11 @@ import Testing
       return covers
     }
     var now: Instant { Instant(nanoseconds: milliseconds * 1_000_000) }
-    // What it was opened with may lack one.
+    // The recovered log may lack a seal.
     #expect(covers(100) == 1)
     var outputs = NodeOutputs()
     log.write(LogBatch(), now: Instant(nanoseconds: milliseconds * 1_000_000), &outputs)
-    // Not while a write is on its way, and not at once.
+    // The log is not sealed while a write is in flight, or immediately after a fast write.
     #expect(covers(200) == 0)
     while log.nextPersisted(through: 1, now: now) != nil {}
     #expect(covers(1) == 1)
@@ -37,8 +37,8 @@ import Testing
     #expect(covers(20) == 1)
   }
 
-  /// All of it: a cluster that is left alone damages nothing unseen.
-  @Test func damageOfWhatAnIdleNodeHasAcknowledgedIsFound() throws {
+  /// Sealing lets recovery detect damage to any acknowledged write of an idle node.
+  @Test func damageToAnIdleNodesAcknowledgedWritesIsDetected() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 300)
     let leader = try #require(cluster.leader(of: "a"))
@@ -49,7 +49,7 @@ import Testing
     try cluster.run(milliseconds: 2_000)
     let before = log.extent.end
     try cluster.run(milliseconds: 2_000)
-    #expect(log.extent.end == before, "an idle node goes on writing")
+    #expect(log.extent.end == before, "an idle node keeps writing")
     #expect(try log.reopenedImage() == nil)
     for offset in [0, written / 4, written / 2, written - LogFormat.alignment] {
       try log.damage(at: offset)
@@ -64,7 +64,7 @@ import Testing
 }
 
 extension MemoryLog {
-  /// Why what is on the disk now can't be opened; `nil`: it can.
+  /// Opens a copy of the log's files, and returns the error, or `nil` on success.
   fileprivate func reopenedImage() throws -> StorageError? {
     let directory = MemoryDirectory(files: try directory.contents())
     do throws(StorageError) {
