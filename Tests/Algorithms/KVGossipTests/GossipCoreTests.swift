@@ -3,7 +3,7 @@ import Testing
 
 @testable import KVGossip
 
-/// One node's failure detector, and what it is told by others that the test plays.
+/// One node's failure detector. The test plays the other members.
 private struct Stage {
   var core: GossipCore
   var now = Instant.zero
@@ -62,7 +62,7 @@ private struct Stage {
 
   func liveness(_ node: UInt32) -> Liveness? { core.status(of: NodeID(node))?.liveness }
 
-  /// What it says of itself in a message.
+  /// The node's update about itself in a message.
   static func own(_ message: GossipMessage) -> MemberUpdate? {
     message.updates.first { $0.node == NodeID(1) }
   }
@@ -85,9 +85,9 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
 }
 
 @Suite struct GossipCoreTests {
-  // MARK: Who is meant
+  // MARK: Identities
 
-  @Test func aPingForAnotherNodeOrDiskIsNotAnswered() throws {
+  @Test func aPingForAnotherNodeOrDataDirectoryIsNotAnswered() throws {
     var stage = try Stage()
     stage.sent = []
     try stage.receive(from: 2, .ping(sequence: 1, target: NodeID(3), directoryID: 3))
@@ -97,8 +97,8 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     #expect(stage.sent.count == 1)
   }
 
-  /// Two clusters that reuse each other's addresses stay two.
-  @Test func anotherClusterIsNotHeard() throws {
+  /// Two clusters that reuse each other's addresses must not merge.
+  @Test func anotherClusterIsIgnored() throws {
     var stage = try Stage()
     stage.sent = []
     let ping = GossipMessage.Body.ping(sequence: 1, target: NodeID(1), directoryID: 1)
@@ -108,7 +108,7 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     #expect(stage.liveness(3) == .unknown)
   }
 
-  @Test func anotherDataDirectoryOfAMemberIsNotHeard() throws {
+  @Test func anotherDataDirectoryOfAMemberIsIgnored() throws {
     var stage = try Stage()
     stage.sent = []
     let ping = GossipMessage.Body.ping(sequence: 1, target: NodeID(1), directoryID: 1)
@@ -117,9 +117,10 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     #expect(stage.liveness(3) == .unknown)
   }
 
-  /// SWIM §4.2: to be heard is not to refute.
+  /// SWIM §4.2: a message from a member does not refute a suspicion. Only a higher incarnation
+  /// number does.
   @Test(arguments: [MemberUpdate.Claim.suspect(by: [NodeID(3)]), .down(by: NodeID(3))])
-  func aMemberThatSpeaksIsNotUpBeforeItSaysSo(claim: MemberUpdate.Claim) throws {
+  func aMemberIsNotUpAgainUntilItRefutes(claim: MemberUpdate.Claim) throws {
     var stage = try Stage()
     let update = MemberUpdate(node: NodeID(2), directoryID: 2, incarnation: 4, claim: claim)
     try stage.receive(from: 3, .updates, [update])
@@ -132,19 +133,19 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     #expect(stage.liveness(2) == .up)
   }
 
-  // MARK: Announcements
+  // MARK: Incarnation numbers
 
-  @Test func aNumberIsAskedForOnce() throws {
+  @Test func anIncarnationNumberIsPersistedOnlyOnce() throws {
     var stage = try Stage(isAnnounced: false)
     try stage.run(milliseconds: 10)
     #expect(stage.outputs.incarnation != nil)
     stage.outputs.incarnation = nil
     try stage.run(milliseconds: 500)
-    #expect(stage.outputs.incarnation == nil, "the disk has much to do")
+    #expect(stage.outputs.incarnation == nil, "the first write is still pending")
   }
 
-  /// The disk has lost its number, and others remember an earlier life.
-  @Test func whatItSaidInAnEarlierLifeIsOutdone() throws {
+  /// The node has lost its stored incarnation number, and other members remember a higher one.
+  @Test func anIncarnationFromAnEarlierRunIsSuperseded() throws {
     var stage = try Stage()
     stage.sent = []
     func up(_ number: UInt64, at address: String) -> MemberUpdate {
@@ -159,8 +160,8 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     #expect(stage.sent.compactMap { Stage.own($0.message) }.last == up(51, at: "n1:1"))
   }
 
-  /// No honest member is so far ahead, and what it asks for would leave no next number.
-  @Test func anAbsurdNumberIsNotOutdone() throws {
+  /// No correct member is that far ahead, and refuting the claim could exhaust the numbers.
+  @Test func anImplausibleIncarnationIsNotRefuted() throws {
     var stage = try Stage()
     stage.outputs.incarnation = nil
     try stage.receive(from: 2, .updates, [accusation(1, 1 << 61)])
@@ -173,7 +174,7 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     #expect(stage.liveness(3) == .up)
   }
 
-  @Test func anyClockAndLoadCanBeShown() throws {
+  @Test func anyReportedClockAndLoadCanBeShown() throws {
     var stage = try Stage()
     stage.sent = []
     try stage.run(milliseconds: 400)
@@ -195,11 +196,11 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     stage.sent = []
     try stage.run(milliseconds: 300)
     let own = try #require(stage.sent.compactMap { Stage.own($0.message) }.first)
-    #expect(own.incarnation == 41, "the disk had 40: the node may have used it")
+    #expect(own.incarnation == 41, "the disk had 40, so the node may have used that number")
     #expect(number >= own.incarnation)
   }
 
-  /// SWIM §4.2: only the member itself refutes what is said of it.
+  /// SWIM §4.2: only the member itself refutes a claim about it.
   @Test func aSuspicionOfItselfIsRefuted() throws {
     var stage = try Stage()
     stage.sent = []
@@ -210,7 +211,7 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     #expect(own.claim == .up(address: "n1:1", software: "s"))
   }
 
-  @Test func whoeverHasNotHeardTheRefutationIsToldAgain() throws {
+  @Test func aRefutationIsRepeatedToAMemberThatMissedIt() throws {
     var stage = try Stage()
     try stage.receive(from: 2, .updates, [accusation(1, 1)])
     try stage.run(milliseconds: 2000)
@@ -220,8 +221,8 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     #expect(stage.sent.compactMap { Stage.own($0.message)?.incarnation } == [2])
   }
 
-  /// More is asked of the disk only when the numbers that it has are used up.
-  @Test func aRefutationBeyondWhatIsDurableWaits() throws {
+  /// The node persists a new incarnation number only after it has used up the reserved ones.
+  @Test func aRefutationBeyondTheDurableNumbersWaits() throws {
     var stage = try Stage()
     stage.outputs.incarnation = nil
     stage.sent = []
@@ -237,8 +238,9 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
 
   // MARK: Probes
 
-  /// SWIM §3.1 and the connection: a silent member is asked in every way before it is suspected.
-  @Test func aSilentMemberIsAskedByOthersAndOverItsLinkThenSuspectedThenDown() throws {
+  /// SWIM §3.1: a silent member is probed directly and indirectly before it is suspected. Here it
+  /// is also probed over its link.
+  @Test func aSilentMemberIsProbedIndirectlyAndOverItsLinkThenSuspectedThenDown() throws {
     var stage = try Stage(members: 4)
     for _ in 0..<20 {
       try stage.run(milliseconds: 50)
@@ -275,15 +277,15 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     #expect(stage.outputs.losingDatagrams.contains(NodeID(3)))
   }
 
-  /// For others: Lifeguard's nack tells that the one who was asked is there.
-  @Test func whoeverAskedIsToldOfAnAnswerAndOfSilence() throws {
+  /// In an indirect probe, Lifeguard's nack shows the requester that the helper is alive.
+  @Test func anIndirectProbeIsAnsweredWithAnAckOrANack() throws {
     var stage = try Stage()
     stage.sent = []
     try stage.receive(from: 2, .pingRequest(sequence: 70, target: NodeID(3), directoryID: 3))
     let ping = try #require(stage.sent.first)
     #expect(ping.to == NodeID(3))
     guard case .ping(let sequence, _, _) = ping.message.body else {
-      Issue.record("\(ping.message.body) is no ping")
+      Issue.record("\(ping.message.body) is not a ping")
       return
     }
     try stage.receive(from: 3, .ack(sequence: sequence, GossipMessage.Vitals(load: 4)))
@@ -293,8 +295,8 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     #expect(stage.sent.contains { $0.to == NodeID(2) && $0.message.body == .nack(sequence: 71) })
   }
 
-  /// Lifeguard §IV.C: the suspected member hears of it from whoever probes it.
-  @Test func aSuspectedMemberIsToldSo() throws {
+  /// Lifeguard §IV.C: a node that probes a suspected member informs it of the suspicion.
+  @Test func aSuspectedMemberIsInformed() throws {
     var stage = try Stage()
     try stage.receive(from: 2, .updates, [accusation(3, 1)])
     stage.sent = []
@@ -306,8 +308,8 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     #expect(pings.allSatisfy { $0.message.updates.contains { $0.node == NodeID(3) } })
   }
 
-  /// A process that was stopped for a while finds every deadline passed when it goes on.
-  @Test func aNodeThatSleptJudgesNobodyByIt() throws {
+  /// A process that resumes after a long pause finds that all of its deadlines have passed.
+  @Test func aNodeThatWasPausedAccusesNoMemberForThePause() throws {
     var stage = try Stage(members: 4)
     for _ in 0..<20 {
       try stage.run(milliseconds: 50)
@@ -320,12 +322,12 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     #expect(stage.liveness(3) == .suspect)
     #expect(stage.liveness(2) == .up)
     try stage.run(milliseconds: 10_000)
-    #expect(stage.liveness(3) == .down, "nobody has refuted it since")
+    #expect(stage.liveness(3) == .down, "the suspicion was never refuted")
   }
 
-  // MARK: Spreading
+  // MARK: Dissemination
 
-  /// Others' whole knowledge may be old: who is taken for down there has time to say otherwise.
+  /// A full state exchange may be outdated, so a member that it lists as down gets time to refute.
   @Test func aDownMemberOfAnExchangeIsSuspected() throws {
     var stage = try Stage()
     let down = MemberUpdate(
@@ -336,7 +338,7 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     #expect(stage.liveness(3) == .down)
   }
 
-  @Test func aNodeThatStopsSaysSoAndDoesNotTakeItBack() throws {
+  @Test func aStoppingNodeAnnouncesThatItIsDownAndDoesNotRefuteIt() throws {
     var stage = try Stage()
     stage.core.stop(into: &stage.outputs)
     stage.sent = []
@@ -354,7 +356,7 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     #expect(other.liveness(2) == .stopped)
   }
 
-  @Test func aMemberThatIsElsewhereIsFoundByItsWordOrItsSeed() throws {
+  @Test func aMemberThatMovedIsFoundByItsAnnouncementOrTheMap() throws {
     var stage = try Stage()
     let moved = MemberUpdate(
       node: NodeID(2), directoryID: 2, incarnation: 9, claim: .up(address: "new:1", software: ""))
@@ -362,13 +364,13 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     #expect(stage.core.address(of: NodeID(2)) == "new:1")
     #expect(stage.outputs.moved == [NodeID(2)])
 
-    // The map has followed it, or knows better.
+    // A later address in the cluster map takes precedence.
     let later = GossipMember(node: NodeID(2), directoryID: 2, address: "later:1")
     stage.core.set(clusterID: 9, [later], now: stage.now)
     #expect(stage.core.address(of: NodeID(2)) == "later:1")
   }
 
-  @Test(arguments: [false, true]) func aSeedIsTriedUnlessTheAddressIsGiven(isFixed: Bool) throws {
+  @Test(arguments: [false, true]) func aSeedIsTriedUnlessTheAddressIsFixed(isFixed: Bool) throws {
     var stage = try Stage()
     let member = GossipMember(
       node: NodeID(9), directoryID: 9, address: "old:1", isAddressFixed: isFixed, seed: "seed:1")
@@ -379,7 +381,7 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     #expect(stage.addresses.contains("seed:1") == !isFixed)
   }
 
-  @Test func anExchangeIsAnsweredWithAllThatIsKnown() throws {
+  @Test func anExchangeIsAnsweredWithTheFullState() throws {
     var stage = try Stage()
     try stage.receive(from: 2, .updates, [accusation(3, 4)])
     stage.sent = []
@@ -390,6 +392,6 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     stage.sent = []
     try stage.receive(from: 2, .exchange(isResponse: true), by: .link)
     try stage.receive(from: 2, .exchange(isResponse: false))
-    #expect(stage.sent.isEmpty, "an answer is not answered, and a datagram is no exchange")
+    #expect(stage.sent.isEmpty, "neither a response nor an exchange in a datagram is answered")
   }
 }

@@ -27,7 +27,7 @@ import Testing
     }
   }()
 
-  @Test(arguments: messages) func itIsReadAsItWasWritten(message: GossipMessage) throws {
+  @Test(arguments: messages) func encodingRoundTrips(message: GossipMessage) throws {
     #expect(try GossipMessage(decoding: message.encoded) == message)
   }
 
@@ -39,7 +39,7 @@ import Testing
     #expect(problems.isEmpty, "\(problems.joined(separator: "\n"))")
   }
 
-  /// A datagram has no connection that vouches for its bytes.
+  /// A datagram has no connection that protects its bytes.
   @Test(arguments: messages) func damagedBytesAreRefused(message: GossipMessage) {
     let bytes = message.encoded.array
     for at in bytes.indices {
@@ -50,7 +50,7 @@ import Testing
     }
   }
 
-  /// With a right checksum: of nobody, of too many, out of order, twice.
+  /// The checksums are valid. The accusers are missing, too many, unsorted or repeated.
   @Test(arguments: [[], [1, 2, 3, 4, 5], [2, 1], [1, 1]] as [[UInt32]])
   func aSuspicionNamesOneToFourNodes(sources: [UInt32]) {
     let update = MemberUpdate(
@@ -61,8 +61,8 @@ import Testing
     #expect(throws: WireError.self) { try GossipMessage(decoding: message.encoded) }
   }
 
-  /// With a right checksum, too.
-  @Test func anAnnouncementWithoutANextOneIsRefused() {
+  /// The checksum is valid here too.
+  @Test func theMaximumIncarnationNumberIsRefused() {
     let update = MemberUpdate(
       node: NodeID(1), directoryID: 1, incarnation: .max, claim: .down(by: NodeID(2)))
     let message = GossipMessage(

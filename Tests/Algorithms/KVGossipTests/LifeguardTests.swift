@@ -3,7 +3,7 @@ import Testing
 
 @testable import KVGossip
 
-/// A prober without members: it makes only the probes that a test asks for.
+/// A prober without members, which makes only the probes that a test requests.
 private struct Probes {
   var prober: Prober
   private let table: MemberTable
@@ -17,8 +17,8 @@ private struct Probes {
     table = MemberTable(settings)
   }
 
-  /// Probes a silent member, with three helpers of which so many say `nack`. The milliseconds until
-  /// the helpers are asked, and until the member is suspected.
+  /// Probes a silent member through three helpers, of which `nacks` send a nack. Returns the
+  /// milliseconds until the helpers are asked, and until the member is suspected.
   @discardableResult mutating func silent(nacks: Int = 3) -> [Int] {
     var orders: [Prober.Action] = []
     var times: [Int] = []
@@ -55,8 +55,8 @@ private struct Probes {
   }
 }
 
-/// The rules of Lifeguard (Dadgar, Phillips and Currey, 2018), one by one. The buddy system (§IV.C)
-/// is `GossipCoreTests.aSuspectedMemberIsToldSo`.
+/// The rules of Lifeguard (Dadgar, Phillips and Currey, 2018).
+/// `GossipCoreTests.aSuspectedMemberIsInformed` covers the buddy system (§IV.C).
 @Suite struct LifeguardTests {
   // MARK: §IV.A, local health aware probe
 
@@ -100,7 +100,8 @@ private struct Probes {
     (suspicion.deadline - Instant.zero).milliseconds
   }
 
-  /// max − (max − min) · log(C + 1) / log(K + 1), with K = 3. Only the first K are passed on.
+  /// The timeout is max − (max − min) · log(C + 1) / log(K + 1), with K = 3. Only the first K
+  /// confirmations are forwarded.
   @Test func independentConfirmationsShortenASuspicion() {
     var suspicion = suspicion(members: 100)
     let steps: [(source: UInt32, isNews: Bool, timeout: UInt64)] = [
@@ -114,7 +115,8 @@ private struct Probes {
     }
   }
 
-  /// Fewer than five members can't give three confirmations, and do not wait for them.
+  /// A cluster of fewer than five members cannot give three confirmations, and does not wait for
+  /// them.
   @Test func theTimeoutDependsOnTheSizeOfTheCluster() {
     #expect([4, 5, 1000].map { timeout(suspicion(members: $0)) } == [840, 5040, 7200])
   }

@@ -3,7 +3,7 @@ import Testing
 
 @testable import KVGossip
 
-/// SWIM §4.2: which of two claims holds.
+/// SWIM §4.2: which of two claims takes precedence.
 @Suite struct MemberTableTests {
   private static let given = (1...3).map {
     GossipMember(node: NodeID($0), directoryID: UInt64($0), address: "n\($0):1")
@@ -21,7 +21,7 @@ import Testing
       claim: claims[Int(random.below(3))])
   }
 
-  /// Whatever order updates arrive in, all members come to the same view.
+  /// All members converge on the same view, in whatever order the updates arrive.
   @Test(arguments: 1...200) func theOrderOfUpdatesDoesNotMatter(seed: Int) {
     var random = SeededRandom(seed: UInt64(seed))
     let updates = (0..<20).map { _ in Self.randomUpdate(&random) }
@@ -51,7 +51,7 @@ import Testing
   }
 
   /// Lifeguard §IV.B.
-  @Test func aSuspicionEndsTheSoonerTheMoreMembersHaveIt() {
+  @Test func moreAccusersShortenASuspicion() {
     var suspicion = Suspicion(by: [NodeID(1)], members: 100, GossipSettings(), now: .zero)
     var deadlines = [suspicion.deadline]
     for source in 2...4 {
@@ -61,7 +61,7 @@ import Testing
     }
     #expect(deadlines == deadlines.sorted(by: >))
     #expect(Set(deadlines).count == 4)
-    // A fifth one changes nothing.
+    // A fifth accuser changes nothing.
     let isNews = suspicion.confirm(by: [NodeID(2), NodeID(9)])
     #expect(!isNews)
   }

@@ -3,7 +3,7 @@ import Testing
 
 @testable import KVGossip
 
-/// SWIM §4.1: what is new rides along with everything that is sent, a number of times.
+/// SWIM §4.1: each update is piggybacked on a limited number of outgoing messages.
 @Suite struct UpdateQueueTests {
   private static func up(_ node: UInt32, _ incarnation: UInt64 = 1) -> MemberUpdate {
     MemberUpdate(
@@ -11,20 +11,20 @@ import Testing
       claim: .up(address: "n\(node):1", software: "s"))
   }
 
-  @Test func whatHasGoneOutLeastIsSentFirst() {
+  @Test func theLeastTransmittedUpdateIsSentFirst() {
     var queue = UpdateQueue()
     queue.add(Self.up(1))
     let first = queue.next(bytes: 1000, transmissions: 3)
     #expect(first == [Self.up(1)])
     queue.add(Self.up(2))
-    // There is room for one.
+    // The message has room for one update.
     let second = queue.next(bytes: 40, transmissions: 3)
     #expect(second == [Self.up(2)])
     let third = queue.next(bytes: 1000, transmissions: 3)
     #expect(Set(third) == [Self.up(1), Self.up(2)])
   }
 
-  @Test func eachIsSentSoOftenAndNoMore() {
+  @Test func eachUpdateIsSentALimitedNumberOfTimes() {
     var queue = UpdateQueue()
     for node in 1...5 { queue.add(Self.up(UInt32(node))) }
     var sent: [NodeID: Int] = [:]
@@ -35,7 +35,7 @@ import Testing
     #expect(sent.values.allSatisfy { $0 == 4 })
   }
 
-  @Test func aLaterUpdateTakesTheEarlierOnesPlace() {
+  @Test func aLaterUpdateReplacesTheEarlierOne() {
     var queue = UpdateQueue()
     for number in 1...1000 { queue.add(Self.up(1, UInt64(number))) }
     queue.add(Self.up(2))
@@ -46,7 +46,7 @@ import Testing
     #expect(rest.isEmpty)
   }
 
-  @Test func theSizeIsThatOfTheBytes() {
+  @Test func theSizeEqualsTheEncodedSize() {
     let claims: [MemberUpdate.Claim] = [
       .up(address: "a:1", software: "kvnode"), .down(by: NodeID(3)),
       .suspect(by: [NodeID(1)]), .suspect(by: [NodeID(1), NodeID(2), NodeID(9)]),

@@ -3,7 +3,7 @@ import KVLeaderless
 import Testing
 
 @Suite struct ClockOffsetsTests {
-  /// Wall clocks beside the true time; node 1 is the one that measures.
+  /// Wall clocks as offsets from the true time. Node 1 takes the measurements.
   private struct Clocks {
     var offsets = ClockOffsets()
     var own: Int64 = 0
@@ -18,7 +18,7 @@ import Testing
         wallMilliseconds: UInt64(Self.epoch + Int64(instant) + own))
     }
 
-    /// The answer is written `there` after the request, and arrives `back` after that.
+    /// The peer responds `there` after the request, and the response arrives `back` after that.
     mutating func ask(_ peer: Int, there: UInt64 = 1, back: UInt64 = 1) {
       let sent = now.instant
       instant += there
@@ -31,11 +31,11 @@ import Testing
     mutating func askAll() { for peer in others.indices { ask(peer) } }
   }
 
-  @Test func theClockThatIsOffIsQuarantinedAndNoOther() throws {
+  @Test func onlyTheWrongClockIsQuarantined() throws {
     for (own, others, isBad) in [
       (0, [0, 0], false), (0, [0, 10_000], false), (400, [0, 0], true), (-400, [0, 0], true),
       (240, [0, 0], false), (0, [0, 0, 5000, 5000], false), (5000, [0, 0, 0, 5000], true),
-      // Of two clocks, nobody knows which one is wrong.
+      // With two clocks, or two equal camps, the node cannot tell which is wrong.
       (5000, [0], false), (5000, [0, 0, 5000], false),
     ] as [(Int64, [Int64], Bool)] {
       var clocks = Clocks(own: own, others: others)
@@ -51,7 +51,7 @@ import Testing
         == "this node's clock is 411 ms behind the clocks of the other nodes; correct the clock")
   }
 
-  @Test func aComparisonIsConclusiveWhereOneAgreesOrTwoWereHeard() {
+  @Test func aComparisonIsConclusiveIfOnePeerAgreesOrTwoHaveResponded() {
     for (own, others, isConclusive) in [
       (0, [], false), (0, [0], true), (240, [0], true), (5000, [0], false), (-5000, [0], false),
       (5000, [0, 0], true), (0, [5000, -5000], true),
@@ -62,8 +62,8 @@ import Testing
     }
   }
 
-  /// By the monotonic clock, before any peer has answered again.
-  @Test func aJumpIsSeenAtOnceAndSoIsItsEnd() {
+  /// The monotonic clock reveals the jump before any peer has responded again.
+  @Test func aJumpAndItsCorrectionAreDetectedAtOnce() {
     var clocks = Clocks(others: [3, -3])
     clocks.askAll()
     #expect(clocks.offsets.quarantineReason(now: clocks.now) == nil)
@@ -73,8 +73,8 @@ import Testing
     #expect(clocks.offsets.quarantineReason(now: clocks.now) == nil)
   }
 
-  /// What never falls must not follow a clock that was set ahead for a moment.
-  @Test func aHybridClockIsNotCarriedAwayByAJump() {
+  /// A hybrid clock never decreases, so it must not follow a wall clock that is briefly set ahead.
+  @Test func aHybridClockDoesNotFollowAJump() {
     var clocks = Clocks(others: [3, -3])
     clocks.askAll()
     let before = clocks.now.wallMilliseconds
@@ -86,8 +86,9 @@ import Testing
     #expect(clocks.offsets.physicalMilliseconds(now: clocks.now) == clocks.now.wallMilliseconds)
   }
 
-  /// A slow answer says little: it must not quarantine a good clock, nor push out what is known.
-  @Test func slowAnswersAreNoEvidence() {
+  /// A slow response is imprecise. It must neither quarantine a good clock nor replace a better
+  /// measurement.
+  @Test func slowResponsesAreNotEvidence() {
     var clocks = Clocks(others: [0, 0])
     for peer in 0..<2 { clocks.ask(peer, there: 1200, back: 0) }
     #expect(clocks.offsets.quarantineReason(now: clocks.now) == nil)
@@ -98,8 +99,8 @@ import Testing
     #expect(clocks.offsets.quarantineReason(now: clocks.now) != nil)
   }
 
-  /// Others may have set their clocks: what contradicts an older answer replaces it.
-  @Test func othersThatWereSetAreBelieved() {
+  /// Peers may have set their clocks, so a response replaces an older one that it contradicts.
+  @Test func aPeersClockChangeReplacesTheOldMeasurement() {
     var clocks = Clocks(others: [0, 0])
     clocks.askAll()
     clocks.others = [900, 900]
@@ -107,19 +108,20 @@ import Testing
     #expect(clocks.offsets.quarantineReason(now: clocks.now) != nil)
   }
 
-  /// It goes by what was confirmed last, for however long: that it may have drifted is no evidence.
+  /// The node relies on its last measurement indefinitely. Possible drift is not evidence of a
+  /// wrong clock.
   @Test func aNodeThatIsCutOffTrustsItsClock() {
     var clocks = Clocks(own: 101, others: [0, 0])
     clocks.askAll()
     clocks.instant += 600_000
     #expect(clocks.offsets.quarantineReason(now: clocks.now) == nil)
-    // What was set meanwhile is seen without another answer.
+    // A step of the node's own clock is detected without another response.
     clocks.own += 400
     let sentence = clocks.offsets.quarantineReason(now: clocks.now)
     #expect(sentence?.hasSuffix("(measured 600 s ago); correct the clock") ?? false)
   }
 
-  /// A peer that is gone has no say where others have.
+  /// Peers that have stopped responding do not count while another peer responds.
   @Test func silentPeersAreForgotten() {
     var clocks = Clocks(others: [0, 700, 700, 700])
     clocks.askAll()
@@ -129,8 +131,8 @@ import Testing
     #expect(clocks.offsets.quarantineReason(now: clocks.now) == nil)
   }
 
-  /// A peer may answer with anything.
-  @Test func wildClocksAreNoTrap() {
+  /// A peer may report any time.
+  @Test func extremeClocksDoNotTrap() {
     var offsets = ClockOffsets()
     let instant = Instant(nanoseconds: .max)
     for (node, physical) in [(2, 0), (3, UInt64.max), (4, .max), (5, .max)] as [(UInt32, UInt64)] {

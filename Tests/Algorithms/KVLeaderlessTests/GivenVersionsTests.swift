@@ -7,8 +7,9 @@ import Testing
     KeyName(KeyspaceID(UInt32(number % 3)), Bytes("key \(number / 3)"))
   }
 
-  /// A claim covers no version given on its key before: the client may not have seen it.
-  @Test func aClaimBeginsNoEarlierThanTheLastVersionOfItsKey() {
+  /// An update claims no earlier version of its key, because the client may not have seen that
+  /// version.
+  @Test func aClaimStartsNoEarlierThanTheLastVersionOfItsKey() {
     for (seed, keys) in [(1, 10), (2, 4000), (3, 60_000)] as [(UInt64, UInt64)] {
       var random = SeededRandom(seed: seed)
       var all: [KeyName: HybridTime] = [:]
@@ -21,13 +22,13 @@ import Testing
       for _ in 0..<30_000 {
         time = HybridTime(time.rawValue + 1 + random.below(3))
         if random.chance(1, in: 20_000) {
-          // A restart: what was given before lies at or below the clock that it begins with.
+          // After a restart, all earlier versions are at or below the initial clock.
           start = time
           given = AssignedVersions(since: start)
           time = time.next
         }
         if random.chance(1, in: 1000) { stable = HybridTime(time.rawValue - random.below(500) - 1) }
-        // Most of them of a few keys.
+        // Half of the writes go to a few hot keys.
         let name = self.name(random.below(random.chance(1, in: 2) ? 10 : keys))
         let after = given.recordAssignment(name, time, stable: stable)
         let least = max(all[name] ?? .zero, stable)
@@ -36,14 +37,14 @@ import Testing
         all[name] = time
       }
       #expect(wrong == [])
-      // With few keys it forgets nothing, and claims all that it may.
+      // With few keys, the table forgets nothing, so every claim is as wide as possible.
       #expect(
         exact == 30_000 || keys > UInt64(LeaderlessLimits.assignedVersions) / 2 && exact > 15_000)
     }
   }
 
-  /// Keys written last are known, however many others there were.
-  @Test func whatIsWrittenOftenIsNotForgotten() {
+  /// Recently written keys are remembered, however many other keys there were.
+  @Test func frequentlyWrittenKeysAreNotForgotten() {
     var given = AssignedVersions(since: .zero)
     var last = HybridTime.zero
     for time in UInt64(1)...30_000 {

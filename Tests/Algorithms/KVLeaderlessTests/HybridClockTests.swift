@@ -3,8 +3,8 @@ import KVLeaderless
 import Testing
 
 @Suite struct HybridClockTests {
-  /// A node whose physical clock does what it likes, with a log that is late and loses what was not
-  /// durable in a crash.
+  /// A node with an arbitrary physical clock, and a slow log that loses its unsynced writes in a
+  /// crash.
   private struct Node {
     var clock = HybridClock(ceiling: .zero, latest: .zero)
     var durable = HybridTime.zero
@@ -28,7 +28,6 @@ import Testing
     }
   }
 
-  /// DESIGN §8, "Version".
   @Test func versionsRiseOverRestartsWhateverPhysicalClocksDo() {
     var given = 0
     for seed in UInt64(1)...40 {
@@ -86,7 +85,8 @@ import Testing
     node.given.append(time)
   }
 
-  /// One log write before the first version; then the ceiling is raised before it is reached.
+  /// The first version needs one log write. After that, the ceiling is raised before the clock
+  /// reaches it.
   @Test func aClockInUseNeverWaitsForItsCeiling() {
     var clock = HybridClock(ceiling: .zero, latest: .zero)
     let early = clock.assignTimestamp(physical: 5000)
@@ -98,7 +98,7 @@ import Testing
       #expect(given != nil)
       guard let ceiling = clock.ceilingDue(physical: now) else { continue }
       writes += 1
-      // It takes a while.
+      // The log write takes some time.
       given = clock.assignTimestamp(physical: now + 19)
       #expect(given != nil)
       clock.ceilingDurable(ceiling)
@@ -124,7 +124,7 @@ import Testing
     #expect(due == nil)
   }
 
-  @Test func afterAStartItWaitsUntilOthersAcceptItsTimes() throws {
+  @Test func afterAStartTheClockWaitsUntilPeersWouldAcceptItsTimes() throws {
     let ceiling = HybridTime(milliseconds: 10_000)
     var clock = HybridClock(ceiling: ceiling, latest: .zero)
     raiseCeiling(of: &clock, physical: 9000)
@@ -140,8 +140,8 @@ import Testing
     #expect(held.mark == ceiling)
   }
 
-  /// The last time that there is has no next one.
-  @Test func theEndOfTimeIsNotGivenTwice() {
+  /// The maximum time has no successor.
+  @Test func theMaximumTimeIsNotAssignedTwice() {
     var clock = HybridClock(ceiling: HybridTime(.max), latest: HybridTime(.max))
     let given = clock.assignTimestamp(physical: .max)
     #expect(given == nil)

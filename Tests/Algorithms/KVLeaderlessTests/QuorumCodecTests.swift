@@ -67,7 +67,7 @@ import Testing
     return writer.take()
   }
 
-  /// The bytes of the store and of the node's log: they must stay readable.
+  /// The bytes in the store and in the node's log must stay readable.
   @Test func storedFormatsHaveTheirGoldenBytes() throws {
     let fragment = ("fragment", APDataRecords.split(Self.encoded([.clear]), size: 6)[1])
     let samples =
@@ -78,7 +78,7 @@ import Testing
     #expect(problems.isEmpty, "\(problems.joined(separator: "\n"))")
   }
 
-  /// Clients store it.
+  /// Clients store contexts, so the format must not change.
   @Test func aContextHasItsGoldenBytes() throws {
     let bytes = Self.context.encoded(for: Self.name).hexadecimal
     let problems = try GoldenBytes.problems("contexts", version: 2, [("context", bytes)])
@@ -93,7 +93,7 @@ import Testing
     }
   }
 
-  @Test func whatIsEncodedIsDecoded() throws {
+  @Test func encodingRoundTrips() throws {
     for (_, record) in Self.records {
       #expect(try APRecord(decoding: record.encoded) == record)
       #expect(record.encodedSize == record.encoded.count)
@@ -105,7 +105,7 @@ import Testing
 
   // MARK: Damage
 
-  /// Decodes and encodes again; `nil` where the bytes are refused.
+  /// Decodes the bytes and encodes them again. The result is `nil` if the bytes are refused.
   private struct Decoder: Sendable {
     var name: String
     var samples: [Bytes]
@@ -127,12 +127,13 @@ import Testing
     },
   ]
 
-  /// A value of `lastWriteWins` ends with its record, whose length is told by what it stands in.
-  @Test func whatIsCutOffIsAnError() {
+  /// A `lastWriteWins` value has no length field. It extends to the end of its record, whose length
+  /// comes from the container.
+  @Test func truncatedInputIsAnError() {
     for decoder in Self.decoders {
       for (number, sample) in decoder.samples.enumerated() {
         let shortest = decoder.name == "record" && number == 1 ? APRecord.headerSize : .max
-        // An entry may be missing altogether: that is what a list without it looks like.
+        // A list that is cut before an entry is a valid shorter list.
         let head = decoder.name == "entries" ? 9 : -1
         for count in 0..<min(shortest, sample.count) where count != head {
           #expect(decoder.again(sample[0..<count]) == nil, "\(decoder.name) \(number): \(count)")
@@ -141,8 +142,8 @@ import Testing
     }
   }
 
-  /// Whatever the bytes are, they are refused or mean one thing, which has no other bytes.
-  @Test func damagedBytesAreRefusedOrMeanWhatTheySay() {
+  /// Any bytes are either refused, or are the only encoding of their value.
+  @Test func damagedBytesAreRefusedOrCanonical() {
     var random = SeededRandom(seed: 11)
     var accepted = 0
     var changed: [String] = []
@@ -167,15 +168,15 @@ import Testing
     #expect(accepted > 500)
   }
 
-  /// Counts that no bytes follow are refused before anything is allocated for them.
-  @Test func countsAreHeldAgainstTheBytes() {
+  /// A count that exceeds the remaining bytes is refused before any allocation.
+  @Test func countsAreCheckedAgainstTheRemainingBytes() {
     let most = "ffffffff"
     let none = "00000000"
     let number = "0000000000000001"
     for bytes in ["12" + most, "12" + none + most, "12" + none + "00000001" + number + most] {
       #expect(throws: WireError.self) { try APRecord(decoding: Self.bytes(bytes)) }
     }
-    // Up to the count of versions.
+    // The bytes before the number of versions.
     let head = Self.context.encoded(for: Self.name)[0..<17].hexadecimal
     for bytes in [head + most, head + none + most] {
       #expect(throws: WireError.self) {
@@ -198,9 +199,9 @@ import Testing
 
   // MARK: Long contexts
 
-  /// A client's context fits into a request whatever the key's history: what does not fit is not
-  /// claimed, and so not superseded.
-  @Test func aLongContextIsCutWhereNothingIsLost() throws {
+  /// A client's context fits into a request, whatever the key's history. Versions that do not fit
+  /// are omitted, so the write does not supersede them.
+  @Test func aLongContextIsShortenedWithoutLosingData() throws {
     let many = (1...3000).map { Self.version($0 * 2, 1) }
     let narrow = VersionContext(
       live: Array(many.suffix(100)), seen: SeenVersions(many), floor: HybridTime(1))

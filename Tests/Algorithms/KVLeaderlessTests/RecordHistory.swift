@@ -1,22 +1,22 @@
 import KVBase
 import KVLeaderless
 
-/// One key on three replicas, as the protocol of ap keyspaces lets it come to pass, on cores of
-/// records alone: updates with and without contexts that arrive late, twice or never, records that
-/// arrive second-hand and stale, restarts that forget what was given, and rounds that raise stable
+/// Generates histories that the ap protocol permits for one key on three replicas, using only the
+/// record logic. Updates with and without contexts arrive late, twice or never. Replicas forward
+/// stale records, restarts forget the assigned versions, and anti-entropy rounds raise the stable
 /// times.
 ///
-/// Each record stands beside all updates that were merged into it, untrimmed: `known`. What it
-/// shows must be what a plain merge of those gives.
+/// Each record is paired with `known`, the untrimmed set of all updates that were merged into it.
+/// Its visible values must equal a naive merge of those updates.
 struct RecordHistory {
   struct Update {
     var version: Version
     var record: APRecord
     var floor: HybridTime
     var isDeletion: Bool
-    /// What the client's context had seen.
+    /// The updates that the client's context had seen.
     var context: Set<Int>
-    /// Earlier ones that are gone where this one is known.
+    /// The earlier updates that this one supersedes.
     var supersedes: Set<Int> = []
   }
 
@@ -34,7 +34,7 @@ struct RecordHistory {
 
   let policy: ConflictPolicy
   private(set) var updates: [Update] = []
-  /// Records as they were, with their floors: what may be on its way.
+  /// Earlier states of the records, with their floors. Any of them may still be in flight.
   private(set) var snapshots: [Holding] = []
   private(set) var problems: [String] = []
   private(set) var rounds = 0
@@ -103,7 +103,7 @@ struct RecordHistory {
         return update.record.seen.contains(earlier) || earlier.time <= update.floor
       })
     updates.append(update)
-    // Else its coordinator has crashed before it was durable there.
+    // Otherwise the coordinator crashed before the update was durable in its own log.
     if random.chance(9, in: 10) { deliver(updates.count - 1, to: at) }
   }
 
@@ -117,7 +117,7 @@ struct RecordHistory {
 
   // MARK: Merges
 
-  /// Second-hand: whoever hears of a higher stable time takes that first.
+  /// Merges a forwarded record. A replica that learns of a higher stable time adopts it first.
   private mutating func merge(_ incoming: Holding, into at: Int) {
     commit(incoming.floor, at)
     merge(incoming, directly: false, into: at)
@@ -136,7 +136,7 @@ struct RecordHistory {
     check(mine, "replica \(at + 1)")
   }
 
-  /// Of two replicas' records, as a coordinator does it.
+  /// Merges the records of two replicas, as a coordinator does.
   static func merged(_ a: Holding, _ b: Holding) -> Holding {
     Holding(
       record: a.record.merged(with: b.record, floor: a.floor, otherFloor: b.floor),
@@ -152,8 +152,8 @@ struct RecordHistory {
 
   // MARK: Rounds
 
-  /// All replicas refuse what comes first-hand up to a time, and then hold the same. Each takes the
-  /// new stable time when it hears of it.
+  /// All replicas fence coordinators' writes up to a time, and then converge. Each replica adopts
+  /// the new stable time when it learns of it.
   private mutating func round() {
     let through = HybridTime(clock.rawValue - random.below(min(clock.rawValue, 12)))
     guard through > committed else { return }
@@ -170,7 +170,7 @@ struct RecordHistory {
     replicas[at].holding.record.trim(through: through)
   }
 
-  // MARK: The plain merge
+  // MARK: The naive merge
 
   private mutating func check(_ holding: Holding, _ who: String) {
     let shown = holding.record.visibleValues(at: clock).map(\.version)

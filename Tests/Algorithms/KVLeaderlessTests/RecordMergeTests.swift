@@ -4,10 +4,10 @@ import TestSupport
 import Testing
 
 @Suite struct RecordMergeTests {
-  /// What a replica or a read shows is a plain merge of all updates that it knows, whatever was
-  /// trimmed: so nothing that was deleted comes back, and nothing that was not goes.
+  /// The visible values of a replica or a read equal a naive merge of all updates that it knows,
+  /// despite trimming. A deleted value therefore never returns, and no other value is lost.
   @Test(arguments: ConflictPolicy.allCases)
-  func recordsShowThePlainMergeOfAllThatTheyKnow(_ policy: ConflictPolicy) {
+  func recordsShowTheNaiveMergeOfAllKnownUpdates(_ policy: ConflictPolicy) {
     var rounds = 0
     for seed in UInt64(1)...500 {
       var history = RecordHistory(policy, seed: seed)
@@ -35,7 +35,8 @@ import Testing
           RecordHistory.merged(ab, c), RecordHistory.merged(a, RecordHistory.merged(b, c)), seed)
         expectEqual(RecordHistory.merged(ab, b), ab, seed)
         #expect(RecordHistory.merged(a, a).record == a.record, "seed \(seed)")
-        // Whoever keeps to the protocol has lost nothing, however old what it said is.
+        // A replica that follows the protocol never appears to have lost a value, however old its
+        // record is.
         #expect(
           a.record.lost(
             by: b.record, floor: a.floor, otherFloor: b.floor, purge: .init(impliedBy: a.floor)
@@ -58,8 +59,9 @@ import Testing
     Version(time: HybridTime(time), replica: ReplicaID(rawValue: replica))
   }
 
-  /// A replica that is stable further than the other side hears there what superseded its value.
-  @Test func whatIsAdmittedStillSupersedes() {
+  /// A replica with the higher stable time still learns from the other record that its value was
+  /// superseded.
+  @Test func anAdmittedRecordStillSupersedes() {
     let old = VersionedValue(version(15), "old")
     let new = VersionedValue(version(30, 2), "new")
     let mine = APRecord(.siblings, live: [old])
@@ -71,7 +73,7 @@ import Testing
     #expect(merged.live == [new])
   }
 
-  @Test func whatWasDeletedBelowTheFloorIsNotAdmitted() {
+  @Test func aValueDeletedBelowTheFloorIsNotAdmitted() {
     let deleted = VersionedValue(version(10), "deleted")
     for policy in ConflictPolicy.allCases {
       let mine = APRecord(policy)
@@ -83,9 +85,9 @@ import Testing
     }
   }
 
-  /// Replicas that are stable through the same time hold the same up to it. Where one does not, it
-  /// has lost a value, and its floor would delete that everywhere.
-  @Test func whatAReplicaHasLostIsNotTakenForADeletion() {
+  /// Replicas with the same stable time agree up to that time. A replica that lacks such a value
+  /// has lost it, and its floor must not delete the value everywhere.
+  @Test func aLostValueIsNotMistakenForADeletion() {
     let old = VersionedValue(version(10), "old")
     let later = VersionedValue(version(30, 2), "later")
     let floor = HybridTime(20)
@@ -99,13 +101,13 @@ import Testing
           .isEmpty)
       #expect(whole.merged(with: nothing, floor: floor, otherFloor: floor) == whole)
       #expect(nothing.merged(with: whole, floor: floor, otherFloor: floor) == whole)
-      // One that is behind may not have heard of the deletion.
+      // A replica with a lower floor may not have learned of the deletion yet.
       let behind = HybridTime(15)
       #expect(
         whole.lost(by: nothing, floor: behind, otherFloor: floor, purge: .init(impliedBy: behind))
           .isEmpty)
       #expect(whole.merged(with: nothing, floor: behind, otherFloor: floor).live.isEmpty)
-      // The later write may have superseded it.
+      // The later write may have superseded the value.
       var replaced = APRecord(policy, live: [later])
       if policy == .siblings { replaced.seen = SeenVersions([later.version]) }
       #expect(
@@ -113,7 +115,7 @@ import Testing
           .isEmpty)
       #expect(whole.merged(with: replaced, floor: floor, otherFloor: floor) == replaced)
     }
-    // The one that has lost it has heard of nothing that the other one does not know.
+    // The replica that lost the value knows no write that the other replica lacks.
     let seen = SeenVersions([later.version])
     let whole = APRecord(.siblings, live: [old, later], seen: seen)
     for other in [APRecord(.siblings), APRecord(.siblings, live: [later], seen: seen)] {
@@ -123,7 +125,7 @@ import Testing
         ])
       #expect(other.merged(with: whole, floor: floor, otherFloor: floor) == whole)
     }
-    // What has deleted `later` there may have superseded `old` too.
+    // The write that deleted `later` on that replica may have superseded `old` too.
     let deleted = APRecord(.siblings, seen: SeenVersions([later.version, version(31, 2)]))
     #expect(
       whole.lost(by: deleted, floor: floor, otherFloor: floor, purge: .init(impliedBy: floor))

@@ -2,7 +2,7 @@ import KVBase
 import KVLeaderless
 import Testing
 
-/// Intervals against the plain set of versions that they stand for.
+/// Compares the intervals with the plain set of versions that they represent.
 @Suite struct SeenVersionsTests {
   private static let universe: [Version] = (1...3).flatMap { replica in
     (1...40).map { Version(time: HybridTime($0), replica: ReplicaID(rawValue: replica)) }
@@ -43,11 +43,11 @@ import Testing
     #expect(pair.seen.isEmpty == pair.plain.isEmpty)
     #expect(pair.seen.latest == pair.plain.map(\.time).max() ?? .zero)
     #expect(pair.seen.earliest?.next == pair.plain.map(\.time).min())
-    // One form only, so that equal sets are equal values.
+    // The representation is canonical, so equal sets are equal values.
     #expect(pair.seen == SeenVersions(Array(pair.plain)), "seed \(seed)")
   }
 
-  @Test func unionAndTrimAreThoseOfSets() {
+  @Test func unionAndTrimMatchSetOperations() {
     for seed in UInt64(1)...400 {
       var random = SeededRandom(seed: seed)
       var one = Pair(&random)
@@ -66,8 +66,8 @@ import Testing
     }
   }
 
-  /// What a client made up may be long: it must not take time by its square.
-  @Test func manyReplicasAndIntervalsAreMergedInOneWalk() {
+  /// A client can forge a long context, so merging must not take quadratic time.
+  @Test func manyReplicasAndIntervalsAreMergedInOnePass() {
     let versions = (1...40_000).map {
       Version(time: HybridTime($0 * 2), replica: ReplicaID(rawValue: $0 % 20_000))
     }

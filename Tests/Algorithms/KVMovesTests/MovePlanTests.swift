@@ -5,7 +5,7 @@ import KVPlacement
 import TestSupport
 import Testing
 
-/// What the leader of the meta group has moved, carried out at once.
+/// Tests the moves that the meta group's leader plans, by applying them to the map at once.
 @Suite struct MovePlanTests {
   private static func member(_ id: UInt32, zones: UInt32) -> MemberRecord {
     MemberRecord(
@@ -31,7 +31,7 @@ import Testing
     _ = map.apply(.registerMember(Self.member(id, zones: zones)))
   }
 
-  /// Begins what can be begun, and ends nothing. The partitions that move.
+  /// Starts every possible move without completing any. Returns the replica sets that are moving.
   @discardableResult
   private func begin(_ map: inout ClusterMap, unreachable: [NodeID] = []) -> [ReplicaSet] {
     var plan = MovePlan()
@@ -41,11 +41,11 @@ import Testing
       }
       _ = map.apply(command)
     }
-    Issue.record("moves begin for ever")
+    Issue.record("the planner never stops starting moves")
     return []
   }
 
-  /// Carries out what is planned, each move to its end, until nothing is. The most moves at a time.
+  /// Completes planned moves until none remains. Returns the maximum number of concurrent moves.
   private func settle(_ map: inout ClusterMap, unreachable: [NodeID] = []) -> Int {
     var most = 0
     var plan = MovePlan()
@@ -62,7 +62,7 @@ import Testing
       _ = map.apply(.advanceMove(group, number: move.number, to: .ready))
       _ = map.apply(.completeMove(group, number: move.number))
     }
-    Issue.record("replicas move for ever")
+    Issue.record("the replicas never stop moving")
     return most
   }
 
@@ -79,7 +79,7 @@ import Testing
       map.replicaSets.dropFirst().count { $0.replica(on: node) != nil }
     }
     let mean = Double(64 * copies) / Double(nodes.count)
-    // Zones of unequal size can't all have the same.
+    // Zones of unequal size cannot all have the same load per node.
     let sizes = Dictionary(grouping: map.members, by: \.zone).values.map(\.count)
     if Set(sizes).count == 1 {
       #expect(Double(loads.max() ?? 0) <= 1.1 * mean + 1, "\(loads)")
@@ -187,13 +187,13 @@ import Testing
     for id in [2, 5, 4, 1, 6] as [UInt32] {
       _ = map.apply(.removeMember(NodeID(id)))
       _ = settle(&map)
-      #expect(map.member(NodeID(id)) == nil, "who holds nothing is forgotten")
+      #expect(map.member(NodeID(id)) == nil, "a leaving node without replicas is removed")
       check(map)
     }
   }
 
-  /// Whoever waits for a node that is down must not hold up the repair of another.
-  @Test func lostReplicasComeBeforeAllElse() {
+  /// A move that waits for a node that is down must not delay the repair of another node.
+  @Test func lostReplicasAreRepairedFirst() {
     var map = Self.formed(5, zones: 1, .ap)
     let joiner = Self.member(6, zones: 1)
     _ = map.apply(.addMember(joiner))
@@ -238,7 +238,7 @@ import Testing
     #expect(Set(begin(&map).map(\.nextVoters.count)) == [replication])
   }
 
-  @Test func theForecastIsWhatHappens() {
+  @Test func theForecastMatchesTheMoves() {
     var map = Self.formed(4, zones: 2, .cp)
     for change in [MetaCommand.addMember(Self.member(5, zones: 2)), .removeMember(NodeID(2))] {
       _ = map.apply(change)
@@ -255,14 +255,14 @@ import Testing
     }
   }
 
-  @Test func theForecastCountsWhatDependsOnOneZone() {
+  @Test func theForecastCountsPartitionsThatDependOnOneZone() {
     var map = Self.formed(4, zones: 3, .cp)
     #expect(MoveForecast(map).partitionsDependingOnAZone == 0)
     _ = map.apply(.removeMember(NodeID(3)))
     #expect(MoveForecast(map).partitionsDependingOnAZone == 64)
   }
 
-  @Test func movesKeepToThePolicy() {
+  @Test func movesFollowThePolicy() {
     var map = Self.formed(3, zones: 1, .cp)
     _ = map.apply(.pauseMoves(true))
     _ = map.apply(.limitMoves(atOnce: 2, bytesPerSecond: 0))
@@ -273,7 +273,7 @@ import Testing
     check(map)
   }
 
-  @Test func aNodeWhoseRemovalIsCalledOffGetsItsShareBack() {
+  @Test func aNodeWhoseRemovalIsCancelledGetsItsShareBack() {
     var map = Self.formed(4, zones: 1, .ap)
     _ = map.apply(.removeMember(NodeID(2)))
     begin(&map)
@@ -287,9 +287,9 @@ import Testing
     #expect(load() == 48)
   }
 
-  /// openraft#808: a change was stuck behind a snapshot to a dead node.
+  /// A membership change must not get stuck behind a snapshot to a dead node (openraft#808).
   @Test(arguments: [KeyspaceMode.cp, .ap])
-  func movesToAnUnreachableNodeAreAbortedAndBegunAgain(_ mode: KeyspaceMode) {
+  func movesToAnUnreachableNodeAreAbortedAndRestarted(_ mode: KeyspaceMode) {
     var map = Self.formed(3, zones: 1, mode)
     join(4, &map)
     let begun = begin(&map).count
@@ -302,7 +302,7 @@ import Testing
     check(map)
   }
 
-  /// The copy never ended, and no other move could take its place.
+  /// The copy can never finish, so another move must be able to replace it.
   @Test func aJoinerThatIsLostDuringItsCopyCanBeRemoved() {
     var map = Self.formed(3, zones: 1, .ap)
     join(4, &map)
@@ -335,7 +335,7 @@ import Testing
     #expect(zones.sorted() == ["z0", "z0", "z1", "z1", "z2"])
   }
 
-  @Test func aMovingGroupKeepsItsLeaderUnlessThatLeaves() {
+  @Test func aMovingGroupKeepsItsLeaderUnlessTheLeaderLeaves() {
     var map = Self.formed(3, zones: 1, .cp)
     let (group, nodes) = (GroupID(1), map.replicaSets[1].nodes)
     #expect(map.nextLeader(of: group, after: nodes[1], avoiding: []) == nodes[0])

@@ -17,7 +17,7 @@ import Testing
     arrivals(new, old)
   }
 
-  /// The goals of placement, which hold where a node has at least 16 replicas.
+  /// Checks the balance goals of placement, which hold if a node has at least 16 replicas.
   private func expectBalanced(
     _ placement: Placement, _ members: [PlacementMember], replication: Int, _ comment: Comment
   ) {
@@ -87,7 +87,8 @@ import Testing
     }
   }
 
-  /// Random churn far from an even start: every change alone keeps the goals.
+  /// Random joins and departures lead far from the even start. The goals must hold after each
+  /// change.
   @Test(.fullOnly) func churnDoesNotDrift() {
     var random = SeededRandom(seed: 99)
     let all = members(16)
@@ -145,15 +146,15 @@ import Testing
     }
   }
 
-  /// A node that joins twice joins once.
-  @Test func whoIsThereJoinsNothingAgain() {
+  /// Adding an existing member changes nothing.
+  @Test func aRepeatedJoinChangesNothing() {
     let present = members(2)
     let placement = Placement.initial(members: present, partitions: 8, replication: 3)
     let again = placement.adding(present[1], to: [present[0]], replication: 3)
     #expect(again.replicas.allSatisfy { Set($0).count == $0.count }, "\(again)")
   }
 
-  @Test func fewerNodesThanReplicationFillUpAsTheyCome() {
+  @Test func replicaSetsGrowToTheFactorAsNodesJoin() {
     let one = Placement.initial(members: members(1), partitions: 8, replication: 3)
     let two = one.adding(members(2)[1], to: members(1), replication: 3)
     let three = two.adding(members(3)[2], to: members(2), replication: 3)

@@ -3,13 +3,13 @@ import KVPlacement
 import TestSupport
 import Testing
 
-/// One join, judged by a slow model that shares no code with the placement.
+/// Checks one join with a slow model that shares no code with the placement.
 private struct Join {
   let old: Placement
   let new: Placement
-  /// The joiner is the last.
+  /// The joiner is the last member.
   let all: [PlacementMember]
-  /// By node id.
+  /// The zone of each node, indexed by node ID.
   private var zoneOf: [Int]
 
   init(_ old: Placement, _ all: [PlacementMember]) {
@@ -36,7 +36,8 @@ private struct Join {
         && zones(after[0], after[1], after[2]) == min(3, sizes.count)
         && after.allSatisfy { $0 == joiner.node || before.contains($0) }
     }
-    #expect(isWellFormed, "\(comment): a node twice, too few zones, or a move between survivors")
+    #expect(
+      isWellFormed, "\(comment): a repeated node, too few zones, or a move between existing nodes")
     let mean = Double(3 * old.replicas.count) / Double(all.count)
     let moved = new.load(of: joiner.node)
     let ideal = idealShare(sizes)
@@ -44,16 +45,16 @@ private struct Join {
     #expect(Double(moved) >= ideal.rounded(.down) - 1, comment)
     let highest = loads(new, all).max() ?? 0
     if mean >= 16, Set(sizes.values).count == 1 { #expect(Double(highest) <= 1.1 * mean, comment) }
-    #expect(canReach(highest, moving: moved), "\(comment): the model misses what was done")
-    // The choice is greedy. It misses the optimum, by less than 3 %, where the joiner's zone is one
-    // of more than three and has to enter every partition.
+    #expect(canReach(highest, moving: moved), "\(comment): the model cannot reproduce the result")
+    // The choice is greedy. It misses the optimum by less than 3 % if there are more than three
+    // zones and the joiner's zone must be in every partition.
     let slack =
       sizes.count > 3 && sizes[joiner.zone, default: 0] * 3 >= all.count ? highest / 40 : 0
     #expect(!canReach(highest - 1 - slack, moving: moved), "\(comment): \(loads(new, all))")
   }
 
-  /// The joiner's even share within its zone. All nodes have the same load, found by bisection,
-  /// except where a zone would have too few or too many replicas of a partition.
+  /// The joiner's even share within its zone. Bisection finds a load that all nodes share, unless a
+  /// zone would then have too few or too many replicas of a partition.
   private func idealShare(_ sizes: [String: Int]) -> Double {
     let (least, most) = (sizes.count <= 3 ? 1 : 0, max(1, 4 - sizes.count))
     func replicas(_ size: Int, _ load: Double) -> Double {
@@ -68,8 +69,9 @@ private struct Join {
     return replicas(size, high) / Double(size) * Double(old.replicas.count)
   }
 
-  /// Whether any `count` moves to the joiner leave no node above `limit`. Exact: each replica above
-  /// the limit is matched with a partition of its own, by augmenting paths (Kuhn, 1955).
+  /// Whether some `count` moves to the joiner leave no node above `limit`. The result is exact,
+  /// because augmenting paths match each replica above the limit with its own partition (Kuhn,
+  /// 1955).
   private func canReach(_ limit: Int, moving count: Int) -> Bool {
     let donors = all.flatMap {
       repeatElement($0.node, count: max(0, old.load(of: $0.node) - limit))
@@ -100,7 +102,7 @@ private struct Join {
 }
 
 @Suite struct PlacementJoinTests {
-  /// To a cluster that has grown node by node, and to one that was formed at that size.
+  /// Joins both a cluster that has grown node by node and one that was bootstrapped at that size.
   @Test(arguments: Effort.sample(1, of: [32, 128, 512]), [1, 2, 3, 5])
   func oneNodeJoinsThreeToFifty(_ partitions: Int, _ zones: Int) {
     func formed(_ count: Int) -> Placement {

@@ -3,7 +3,8 @@ import KVPlacement
 import TestSupport
 import Testing
 
-/// Members 1…`count` (ids not in a row), in zones by turns where `zones` > 0.
+/// Returns `count` members with non-consecutive IDs. If `zones` > 0, they are assigned to the zones
+/// in rotation.
 func members(_ count: Int, zones: Int = 0) -> [PlacementMember] {
   (0..<count).map {
     PlacementMember(node: NodeID(UInt32($0 * 3 + 1)), zone: zones == 0 ? "" : "z\($0 % zones)")
@@ -20,7 +21,7 @@ func leaderships(_ placement: Placement, _ members: [PlacementMember]) -> [Int] 
 
 func spread(_ numbers: [Int]) -> Int { (numbers.max() ?? 0) - (numbers.min() ?? 0) }
 
-/// What must hold of every placement.
+/// Checks the invariants of every placement.
 func expectWellFormed(
   _ placement: Placement, _ members: [PlacementMember], partitions: Int, replication: Int,
   _ comment: Comment
@@ -34,8 +35,9 @@ func expectWellFormed(
   }
 }
 
-/// The lowest that the busiest leader's count can be: for each set of nodes, the partitions whose
-/// replicas all lie in it must be led from within it (Hall). Tries every set.
+/// The lowest possible number of partitions that the busiest leader leads. Partitions whose
+/// replicas all lie in a set of nodes must be led from within that set (Hall's theorem). This
+/// function tries every set.
 func lowestPossibleMaximum(_ placement: Placement, _ members: [PlacementMember]) -> Int {
   let masks = placement.replicas.map { replicas in
     replicas.reduce(0) { mask, node in
@@ -52,7 +54,7 @@ func lowestPossibleMaximum(_ placement: Placement, _ members: [PlacementMember])
 
 @Suite struct PlacementTests {
   @Test(arguments: Effort.sample(2, of: [8, 32, 128, 256]), 1...5)
-  func withoutZonesTheLoadIsAsEvenAsCanBe(_ partitions: Int, _ replication: Int) {
+  func withoutZonesTheLoadIsAsEvenAsPossible(_ partitions: Int, _ replication: Int) {
     for count in 1...20 {
       let members = members(count)
       let placement = Placement.initial(
@@ -66,7 +68,7 @@ func lowestPossibleMaximum(_ placement: Placement, _ members: [PlacementMember])
   }
 
   @Test(arguments: Effort.sample(1, of: [8, 16, 64]), 1...5)
-  func withZonesEachPartitionIsInAsManyAsCanBe(_ partitions: Int, _ replication: Int) {
+  func eachPartitionIsInAsManyZonesAsPossible(_ partitions: Int, _ replication: Int) {
     for count in 1...20 {
       for zones in 1...5 {
         let members = members(count, zones: zones)
@@ -89,7 +91,7 @@ func lowestPossibleMaximum(_ placement: Placement, _ members: [PlacementMember])
     for replicas in placement.replicas {
       let used = replicas.compactMap { zoneOf[$0] }
       #expect(Set(used).count == min(all.count, replicas.count), comment)
-      // No zone has two more than another that still has a node to give.
+      // No zone has two more replicas than another zone that still has an unused node.
       for zone in all {
         for other in all {
           let inZone = used.count { $0 == zone }
@@ -102,7 +104,7 @@ func lowestPossibleMaximum(_ placement: Placement, _ members: [PlacementMember])
   }
 
   @Test func unevenZones() {
-    // One zone with one node, one with five, three replicas: the lone node must be everywhere.
+    // With three replicas and zones of one and five nodes, the lone node must hold every partition.
     let nodes = (1...6).map {
       PlacementMember(node: NodeID(UInt32($0)), zone: $0 == 1 ? "small" : "large")
     }
@@ -112,9 +114,9 @@ func lowestPossibleMaximum(_ placement: Placement, _ members: [PlacementMember])
     #expect(spread(leaderships(placement, nodes)) <= 1)
   }
 
-  /// Leadership is as even as the replica lists allow, by trying every set of nodes.
+  /// Tries every set of nodes to check that leadership is as even as the replica sets allow.
   @Test(arguments: 1...10)
-  func preferredLeadersAreAsEvenAsCanBe(_ count: Int) {
+  func preferredLeadersAreAsEvenAsPossible(_ count: Int) {
     for zones in 0...3 {
       for replication in 1...3 {
         for partitions in [8, 32] {
@@ -140,8 +142,8 @@ func lowestPossibleMaximum(_ placement: Placement, _ members: [PlacementMember])
     }
   }
 
-  /// Golden: nodes of different builds must compute the same first map.
-  @Test func theFirstPlacementOfThreeNodesStays() {
+  /// Nodes of different builds must compute the same first map.
+  @Test func theFirstPlacementOfThreeNodesIsStable() {
     let members = (1...3).map { PlacementMember(node: NodeID($0)) }
     let placement = Placement.initial(members: members, partitions: 8, replication: 3)
     #expect(
@@ -150,15 +152,15 @@ func lowestPossibleMaximum(_ placement: Placement, _ members: [PlacementMember])
       ])
   }
 
-  @Test func aSingleNodeHoldsAndLeadsAll() {
+  @Test func aSingleNodeHoldsAndLeadsAllPartitions() {
     let placement = Placement.initial(members: members(1), partitions: 32, replication: 3)
     #expect(placement.replicas == [[NodeID]](repeating: [NodeID(1)], count: 32))
     #expect(placement.replicas(of: PartitionID(31)).first == NodeID(1))
     #expect(placement.replicas(of: PartitionID(0)) == [NodeID(1)])
   }
 
-  /// Consistent hashing: the replicas of one node are not always with the same companions.
-  @Test func companionsVary() {
+  /// As in consistent hashing, a node shares its partitions with many different nodes.
+  @Test func aNodeSharesPartitionsWithManyNodes() {
     let members = members(12)
     let placement = Placement.initial(members: members, partitions: 256, replication: 3)
     for member in members {
@@ -167,7 +169,7 @@ func lowestPossibleMaximum(_ placement: Placement, _ members: [PlacementMember])
     }
   }
 
-  @Test func theLargestClusterIsQuick() {
+  @Test func theLargestClusterIsPlacedQuickly() {
     let clock = ContinuousClock()
     let members = members(64, zones: 3)
     let elapsed = clock.measure {

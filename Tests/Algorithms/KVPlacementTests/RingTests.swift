@@ -14,7 +14,7 @@ import Testing
     #expect(Ring.token(of: bytes).rawValue == XXH3.hash(Bytes(part)))
   }
 
-  /// The same by strings, the slow and obvious way.
+  /// A naive implementation on strings.
   private static func dumbRoutingPart(_ key: String) -> String {
     let pieces = key.split(separator: "{", maxSplits: 1, omittingEmptySubsequences: false)
     guard pieces.count == 2, let closing = pieces[1].firstIndex(of: "}") else { return key }
@@ -22,7 +22,7 @@ import Testing
     return tag.isEmpty ? key : String(tag)
   }
 
-  @Test func theRoutingPartIsThatOfTheObviousWay() {
+  @Test func theRoutingPartMatchesANaiveImplementation() {
     var random = SeededRandom(seed: 11)
     for _ in 0..<5_000 {
       let key = String(
@@ -32,15 +32,15 @@ import Testing
     }
   }
 
-  /// Golden: a change here would move every key of every cluster there is.
-  @Test func partitionsOfKnownKeysStay() {
+  /// A change here would move the keys of every existing cluster.
+  @Test func partitionsOfKnownKeysAreStable() {
     #expect(Ring.token(of: "").rawValue == 0x2d06_8005_38d3_94c2)
     #expect(Ring.partition(of: "", partitions: 32) == PartitionID(5))
     #expect(Ring.partition(of: "", partitions: 4096) == PartitionID(0x2d0))
   }
 
   @Test(arguments: [1, 2, 8, 32, 256, 4096])
-  func aPartitionIsOneOfEqualRanges(_ partitions: Int) {
+  func partitionsAreEqualRanges(_ partitions: Int) {
     for number in 0..<2_000 {
       let key = Bytes("key-\(number)")
       let partition = Ring.partition(of: key, partitions: partitions)
@@ -70,7 +70,7 @@ import Testing
     #expect(seen.allSatisfy { $0 > 850 && $0 < 1_150 }, "\(seen)")
   }
 
-  @Test func whichNumbersOfPartitionsAreValid() {
+  @Test func partitionCountsAreValidated() {
     for valid in [1, 2, 4, 32, 4096] { #expect(Ring.isValid(partitions: valid)) }
     for invalid in [0, -1, -8, 3, 33, 4095, 8192, .min] {
       #expect(!Ring.isValid(partitions: invalid))

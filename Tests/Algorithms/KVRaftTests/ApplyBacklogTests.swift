@@ -3,7 +3,7 @@ import Testing
 
 @testable import KVRaft
 
-/// What a follower has to apply, counted in runs.
+/// The size of a follower's unapplied entries, which is counted in runs.
 struct ApplyBacklogTests {
   private func entry(_ index: UInt64) -> LogEntry {
     LogEntry(
@@ -11,8 +11,8 @@ struct ApplyBacklogTests {
       payload: Bytes([1, 2, 3]))
   }
 
-  /// Many small appends, of which the last one is not committed yet.
-  @Test func whatIsCommittedIsCountedHoweverManyAppendsThereWere() {
+  /// The follower receives many small appends, and the last one is not committed yet.
+  @Test func committedBytesAreCountedForAnyNumberOfAppends() {
     var backlog = ApplyBacklog()
     let count = UInt64(RaftLimits.backlogRuns) * 3
     for index in 1...count { backlog.received([entry(index)], logEnd: LogIndex(index)) }

@@ -23,7 +23,7 @@ import Testing
     #expect(seen.count == 10)
   }
 
-  @Test func section5_2_wordFromTheLeaderPutsOffTheElection() {
+  @Test func section5_2_aMessageFromTheLeaderPostponesTheElection() {
     var solo = Solo(log: [1])
     for at in stride(from: 200, through: 2000, by: 50) {
       solo.tick(at: ms(UInt64(at)))
@@ -79,7 +79,7 @@ import Testing
     #expect(solo.core.commitIndex == LogIndex(1))
   }
 
-  @Test func section5_2_ofFiveTwoGrantsWithOneRefusalWin() {
+  @Test func section5_2_twoGrantsAndOneRefusalElectOneOfFive() {
     var solo = Solo(of: GroupConfiguration(1...5))
     solo.tick(at: solo.core.nextDeadline)
     let grant = RaftMessage.Body.voteResponse(.init(isPreVote: true, granted: true))
@@ -100,7 +100,7 @@ import Testing
     #expect(solo.core.role == .leader)
   }
 
-  @Test func section5_2_refusedByAMajorityMeansFollower() {
+  @Test func section5_2_candidateRefusedByAMajorityBecomesFollower() {
     var solo = Solo()
     solo.tick(at: solo.core.nextDeadline)
     solo.receive(.voteResponse(.init(isPreVote: true, granted: true)), term: 1, from: 2)
@@ -123,7 +123,7 @@ import Testing
     #expect(solo.core.term == Term(1))
   }
 
-  @Test func section5_2_candidateWithoutAnAnswerBeginsAnewWithAPreVote() {
+  @Test func section5_2_candidateWithoutResponsesRestartsWithAPreVote() {
     var solo = Solo()
     solo.tick(at: solo.core.nextDeadline)
     solo.receive(.voteResponse(.init(isPreVote: true, granted: true)), term: 1, from: 2)
@@ -143,13 +143,13 @@ import Testing
     #expect(answer.term == Term(5))
   }
 
-  @Test func figure2_requestVote2_oneVoteATermFirstComeFirstServed() throws {
+  @Test func figure2_requestVote2_oneVotePerTermFirstComeFirstServed() throws {
     var solo = Solo(log: [1])
     let first = solo.receive(.vote(1, 1), term: 2, from: 2)
     #expect(try #require(first.voteResponse).response.granted)
     #expect(first.persists.map(\.hardState) == [HardState(term: Term(2), vote: r(2))])
     #expect(try #require(first.voteResponse).after == first.persists[0].token)
-    // Another is refused, the same one is answered as before.
+    // Another candidate is refused, and the same candidate gets the same response again.
     #expect(
       try #require(solo.receive(.vote(1, 5), term: 2, from: 3).voteResponse).response.granted
         == false)
@@ -168,7 +168,7 @@ import Testing
     #expect(try #require(solo.receive(.vote(1, 1), term: 2, from: 2).voteResponse).response.granted)
   }
 
-  /// Later last term wins, then the longer log.
+  /// The higher last term wins. With equal terms, the longer log wins.
   @Test(
     arguments: [
       (2, 1, false), (1, 9, false), (2, 3, true), (2, 4, true), (3, 1, true), (2, 2, false),
@@ -180,7 +180,7 @@ import Testing
       var solo = Solo(log: [1, 2, 2], hardState: HardState(term: Term(3)))
       let out = solo.receive(.vote(lastTerm, lastIndex, pre: pre), term: 4, from: 2)
       #expect(try #require(out.voteResponse).response.granted == granted)
-      // The term is adopted from a real request whether the vote is given or not.
+      // A real request raises the term, whether or not the vote is granted.
       #expect(solo.core.term == Term(pre ? 3 : 4))
     }
   }
@@ -206,7 +206,7 @@ import Testing
     }
   }
 
-  @Test func section5_1_leaderLearnsOfAHigherTermFromAnyAnswer() throws {
+  @Test func section5_1_leaderLearnsOfAHigherTermFromAnyResponse() throws {
     var solo = Solo()
     solo.leadAndCommit()
     let ticket = solo.core.requestRead()
@@ -219,7 +219,7 @@ import Testing
   @Test(arguments: [
     RaftMessage.Body.heartbeat(commit: 1), .append(after: 1, 1, entries([2], from: 2), commit: 2),
   ])
-  func section5_1_messagesOfALowerTermAreRefusedAndTheSenderTold(body: RaftMessage.Body) {
+  func section5_1_requestsOfALowerTermAreRefusedWithTheCurrentTerm(body: RaftMessage.Body) {
     var solo = Solo(log: [1], hardState: HardState(term: Term(5)))
     let deadline = solo.core.nextDeadline
     let out = solo.receive(body, term: 2, from: 2)
@@ -228,7 +228,7 @@ import Testing
     #expect(solo.core.commitIndex == .zero && solo.core.nextDeadline == deadline)
   }
 
-  @Test func section5_1_answersOfALowerTermAreIgnored() {
+  @Test func section5_1_responsesOfALowerTermAreIgnored() {
     var solo = Solo(of: GroupConfiguration(1...5), log: [1])
     solo.lead()
     for peer: UInt32 in 2...5 {

@@ -3,10 +3,11 @@ import Testing
 
 @testable import KVRaft
 
-/// How old a replica says that its state is at most: what reads with a maximum age rest on.
+/// A replica's upper bound on the age of its state, on which reads with a maximum age depend.
 @Suite struct FreshnessTests {
-  /// What a leader said before a pause arrives after it: it says nothing of the time of the pause.
-  @Test func afterAPauseWhatWasSaidBeforeItIsOld() {
+  /// A message that the leader sent before a follower's pause arrives after it, and must not count
+  /// as recent.
+  @Test func messagesFromBeforeAPauseCountAsOld() {
     let cluster = Cluster.ledByFirst(3)
     cluster.run(milliseconds: 300)
     cluster.pause(1, milliseconds: 2_000)
@@ -21,7 +22,7 @@ import Testing
     #expect(cluster.hosts[1].core?.age(now: cluster.now).map { $0 < .milliseconds(200) } == true)
   }
 
-  @Test func aFollowerThatHearsItsLeaderKnowsHowOldItIs() {
+  @Test func aFollowerInContactWithItsLeaderKnowsTheAgeOfItsState() {
     let cluster = Cluster.ledByFirst(3)
     cluster.run(milliseconds: 300)
     for step in 0..<100 {
@@ -35,7 +36,7 @@ import Testing
     #expect(cluster.findings == [])
   }
 
-  @Test func oneThatHearsNothingGrowsOld() {
+  @Test func theStateOfAnIsolatedFollowerAges() {
     let cluster = Cluster.ledByFirst(3)
     cluster.run(milliseconds: 300)
     cluster.isolate(2)

@@ -3,9 +3,9 @@ import Testing
 
 @testable import KVRaft
 
-/// What a replica's entries hold in memory is what they take, not what they came with.
+/// A replica's entries retain only their own bytes, and not the buffers in which they arrived.
 @Suite struct HeldBytesTests {
-  /// Everything that a connection read at one time: mostly other requests.
+  /// The buffer of one read from a connection, which mostly contains other requests.
   private func chunk() -> Bytes { Bytes([UInt8](repeating: 5, count: Limits.readBytes)) }
 
   @Test func aLeaderHoldsNoMoreThanItsEntries() throws {
@@ -38,7 +38,7 @@ import Testing
       let asked = solo.receive(
         .append(after: 2 * number, number == 0 ? 0 : 1, entries), term: 1, from: 2)
       #expect(asked.persists.count == 1)
-      // What is written is what was sent.
+      // The persisted entries equal the received ones.
       #expect(asked.persists[0].entries == entries)
       solo.sync()
     }
@@ -59,7 +59,7 @@ import Testing
     #expect(asked.persists[0].entries[0].payload.sharesBuffer(with: payload))
   }
 
-  @Test func groupsShareWhatANodeKeepsInMemory() {
+  @Test func groupsShareTheNodesMemoryBudget() {
     let settings = RaftSettings()
     for groups in [1, 33, 513, 4097] {
       let shared = settings.shared(by: groups)

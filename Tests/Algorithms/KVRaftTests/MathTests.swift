@@ -3,14 +3,14 @@ import Testing
 
 @testable import KVRaft
 
-/// The arithmetic of quorums and logs against versions that are too simple to be wrong.
+/// Compares the arithmetic of quorums and logs with naive implementations.
 @Suite struct MathTests {
-  /// By sorting: the value that the middle voter has reached.
+  /// Sorts the values and returns that of the median voter.
   private func dumbMajority(_ values: [UInt64]) -> UInt64 {
     values.sorted(by: >)[values.count / 2]
   }
 
-  @Test func aMajorityReachesWhatSortingSays() {
+  @Test func theMajorityValueMatchesSorting() {
     var random = SeededRandom(seed: 1)
     for _ in 0..<20_000 {
       let count = 1 + Int(random.below(9))
@@ -31,8 +31,9 @@ import Testing
     }
   }
 
-  /// Every set of answers of up to seven replicas in random, also joint, configurations.
-  @Test func votesAreCountedAsTheSubsetsSay() {
+  /// Tries every set of responses from up to seven replicas, in random simple and joint
+  /// configurations.
+  @Test func voteCountsMatchTheSubsets() {
     var random = SeededRandom(seed: 3)
     for _ in 0..<5_000 {
       let all = (1...7).map { r(UInt32($0)) }
@@ -43,7 +44,8 @@ import Testing
       let yes = all.filter { _ in random.chance(1, in: 2) }
       let no = all.filter { !yes.contains($0) && random.chance(1, in: 2) }
       var tally = VoteTally()
-      // Who is asked again may grant what it has refused, and never takes back what it has granted.
+      // A voter that is asked again may grant a vote that it refused, but never revokes a granted
+      // one.
       for voter in yes {
         if random.chance(1, in: 2) { tally.record(false, from: voter) }
         tally.record(true, from: voter)
@@ -62,10 +64,9 @@ import Testing
     }
   }
 
-  /// Acknowledgements in any order, in joint configurations: what is committed is what a majority
-  /// of
-  /// each set holds.
-  @Test func commitIndexIsWhatBothMajoritiesHold() throws {
+  /// Acknowledgements arrive in any order. A joint configuration commits the entries that a
+  /// majority of each set holds.
+  @Test func commitIndexIsHeldByBothMajorities() throws {
     var random = SeededRandom(seed: 4)
     for round in 0..<300 {
       var solo = Solo(of: GroupConfiguration(1...(3 + UInt32(random.below(3)))))
@@ -90,7 +91,7 @@ import Testing
         let peer = others[Int(random.below(UInt64(others.count)))]
         let match = LogIndex(random.below(last.rawValue + 1))
         held[peer] = max(held[peer] ?? .zero, match)
-        // Once the joint configuration is committed it is left: that is not what is tested here.
+        // The leader leaves the joint configuration once it is committed, which this test avoids.
         let joint = min(
           dumbMajority(new.map { held[$0]?.rawValue ?? 0 }),
           dumbMajority(old.map { held[$0]?.rawValue ?? 0 }))
@@ -101,12 +102,12 @@ import Testing
     }
   }
 
-  /// Appends, truncations, compactions and evictions against an array.
+  /// Compares appends, truncations, compactions and evictions with an array.
   @Test func theLogIsAnArrayOfEntries() {
     var random = SeededRandom(seed: 5)
     for _ in 0..<200 {
       var log = RaftLog(.empty)
-      var model: [LogEntry] = []  // all entries from index 1 on
+      var model: [LogEntry] = []  // All entries from index 1 on.
       var base = 0
       var term: UInt64 = 1
       for _ in 0..<200 {
@@ -154,7 +155,7 @@ import Testing
     }
   }
 
-  @Test func aStoreMayNameTermsThatBeganBeforeItsBase() throws {
+  @Test func aStoreMayNameTermsThatStartedBeforeItsBase() throws {
     let runs = [(1, 1), (2, 5), (3, 8), (4, 12)].map {
       TermRun(term: Term(UInt64($0.0)), firstIndex: LogIndex(UInt64($0.1)))
     }

@@ -3,7 +3,7 @@ import Testing
 
 @testable import KVRaft
 
-/// What may be asked of a change of members, and voters that were never heard from.
+/// Valid and invalid membership changes, and voters that the leader has never heard from.
 @Suite struct MembershipInputTests {
   @discardableResult
   private func change(
@@ -22,7 +22,7 @@ import Testing
     let joint = try change(&solo, to: [1, 2], learners: [3])
     solo.turn()
     solo.sync()
-    // Until the joint configuration is left its vote counts.
+    // Its vote counts until the group leaves the joint configuration.
     #expect(solo.core.configuration.outgoing == [1, 2, 3].map(r))
     #expect(solo.core.progress.map(\.isLearner) == [false, false])
     solo.acknowledge(joint, from: 2)
@@ -35,7 +35,7 @@ import Testing
     #expect(solo.core.commitIndex == joint.next)
   }
 
-  @Test func section4_3_aDemotedVoterIsSentWhatFollows() throws {
+  @Test func section4_3_aDemotedVoterStillReceivesEntries() throws {
     let cluster = Cluster.ledByFirst(3)
     cluster.input(0) {
       _ = try? $0.proposeConfiguration(
@@ -53,7 +53,7 @@ import Testing
 
   // MARK: Inputs
 
-  @Test func aConfigurationThatCannotBeIsRefusedAndChangesNothing() throws {
+  @Test func anInvalidConfigurationIsRefusedAndChangesNothing() throws {
     var solo = Solo()
     solo.leadAndCommit()
     let last = solo.core.lastIndex
@@ -63,17 +63,17 @@ import Testing
     }
     let many = Array(4...UInt32(Limits.replicasPerGroup + 4))
     #expect(throws: RaftCore.ConfigurationRefusal.self) { try change(&solo, to: many) }
-    // A joint configuration has the replicas of both.
+    // A joint configuration counts the replicas of both sets against the limit.
     let new = Array(4...UInt32(Limits.replicasPerGroup + 1))
     #expect(throws: RaftCore.ConfigurationRefusal.self) { try change(&solo, to: new) }
     #expect(solo.core.lastIndex == last && solo.core.configuration == GroupConfiguration(1...3))
-    // It goes on.
+    // A valid change still succeeds.
     try change(&solo, to: [1, 2])
   }
 
   // MARK: Voters that were never heard from
 
-  /// Elected by itself and 3; nothing was ever heard from 2.
+  /// Returns a leader that was elected by itself and 3, and has never heard from 2.
   private func ledWithout2() -> Solo {
     var solo = Solo()
     solo.tick(at: solo.core.nextDeadline)
@@ -84,7 +84,7 @@ import Testing
     return solo
   }
 
-  @Test func section3_10_aVoterNeverHeardFromIsAskedToTakeNothingOver() {
+  @Test func section3_10_aVoterNeverHeardFromIsNotATransferTarget() {
     var solo = ledWithout2()
     #expect(solo.core.role == .leader)
     var isBegun = solo.core.transferLeadership(to: r(2), now: solo.now, into: &solo.out)
@@ -98,13 +98,13 @@ import Testing
 
   @Test func section6_2_votersHeardFromAreCounted() {
     var solo = ledWithout2()
-    // The vote counts as a sign of life, and for no longer than any other.
+    // A vote counts as a sign of life for as long as any other message does.
     let elected = solo.now
     while solo.core.role == .leader { solo.tick(at: solo.core.nextDeadline) }
     #expect(solo.now >= elected + .milliseconds(300) && solo.now < elected + .milliseconds(331))
   }
 
-  /// A leader of long standing gives voters that it adds an election time-out, and no longer.
+  /// An established leader gives each added voter exactly one election timeout to respond.
   @Test func section6_2_aVoterThatIsAddedHasAnElectionTimeoutToBeHeardFrom() throws {
     var solo = Solo(of: GroupConfiguration(1...1))
     solo.lead()

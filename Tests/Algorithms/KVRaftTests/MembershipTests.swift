@@ -3,7 +3,7 @@ import Testing
 
 @testable import KVRaft
 
-/// Membership (Raft paper §6, dissertation §4): joint consensus, learners, and leaders that go.
+/// Membership (Raft paper §6, dissertation §4): joint consensus, learners, and removed leaders.
 @Suite struct MembershipTests {
   private func change(
     _ solo: inout Solo, to voters: [UInt32], learners: [UInt32] = []
@@ -37,7 +37,7 @@ import Testing
     #expect(solo.core.commitIndex < joint)
     let out = solo.acknowledge(joint, from: 4)
     #expect(solo.core.commitIndex == joint)
-    // It is left without anybody asking.
+    // The leader leaves the joint configuration automatically.
     #expect(!solo.core.configuration.isJoint)
     #expect(solo.core.lastIndex == joint.next)
     #expect(out.persists[0].entries.map(\.kind) == [.configuration])
@@ -80,7 +80,7 @@ import Testing
     solo.turn()
     solo.sync()
     #expect(solo.core.progress.map(\.isLearner) == [false, false, true])
-    // It does not count.
+    // The learner's acknowledgement does not count.
     solo.acknowledge(index, from: 4)
     #expect(solo.core.commitIndex < index)
     solo.acknowledge(index, from: 3)
@@ -124,7 +124,7 @@ import Testing
     solo.sync()
     let joint = solo.core.lastIndex
     solo.acknowledge(joint, from: 2)
-    // The joint one is committed, the one that leaves it is not.
+    // The joint configuration is committed, but the entry that leaves it is not.
     #expect(solo.core.commitIndex == joint)
     #expect(throws: RaftCore.ConfigurationRefusal.inProgress) { try change(&solo, to: [1]) }
   }
@@ -163,7 +163,7 @@ import Testing
     #expect(solo.core.configuration == GroupConfiguration(voters: [1, 4, 5].map(r)))
   }
 
-  @Test func section4_2_2_aRemovedLeaderStaysUntilThatIsCommittedAndThenGoes() throws {
+  @Test func section4_2_2_aRemovedLeaderStepsDownOnceItsRemovalIsCommitted() throws {
     let cluster = Cluster(GroupConfiguration(1...4))
     cluster.startAll()
     cluster.hosts[0].core?.campaignSoon(now: cluster.now)
@@ -175,7 +175,7 @@ import Testing
     }
     #expect(cluster.hosts[0].core?.role == .leader)
     #expect(cluster.run(within: 100) { cluster.hosts[0].core?.role == .learner })
-    // Another was asked to campaign.
+    // The leader has asked another voter to campaign.
     #expect(cluster.run(within: 50) { cluster.leader != nil })
     #expect(cluster.leader != 0)
     let voters = cluster.hosts[cluster.leader ?? 1].core?.configuration.voters
@@ -203,13 +203,13 @@ import Testing
     #expect(out.timeoutNowTargets == [r(2)])
   }
 
-  @Test func section4_2_3_aRemovedReplicaDoesNotDisturb() {
+  @Test func section4_2_3_aRemovedReplicaDoesNotDisruptTheGroup() {
     let cluster = Cluster(GroupConfiguration(1...4))
     cluster.startAll()
     cluster.hosts[0].core?.campaignSoon(now: cluster.now)
     cluster.input(0) { _, _ in }
     #expect(cluster.converges(within: 500))
-    // It never hears of its removal, and asks for votes for ever.
+    // The replica never learns of its removal, and keeps requesting votes.
     cluster.isolate(4)
     cluster.input(0) {
       _ = try? $0.proposeConfiguration(

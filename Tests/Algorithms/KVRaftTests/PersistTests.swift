@@ -3,7 +3,8 @@ import Testing
 
 @testable import KVRaft
 
-/// Several messages in one turn: the one persist at its end carries what they amount to.
+/// If several messages arrive in one event loop iteration, a single persist carries their net
+/// effect.
 @Suite struct PersistTests {
   private func entry(_ index: Int, _ term: UInt64) -> LogEntry {
     LogEntry(
@@ -11,9 +12,10 @@ import Testing
       payload: Bytes("\(term).\(index)"))
   }
 
-  /// Windows of the logs of changing leaders, in any order, old ones among them, against arrays.
+  /// Delivers parts of the logs of successive leaders in any order, including stale ones, and
+  /// compares the disk with an array.
   @Test(arguments: 1...30)
-  func theDiskHoldsWhatTheMessagesAmountTo(_ seed: UInt64) {
+  func theDiskHoldsTheNetEffectOfTheMessages(_ seed: UInt64) {
     var random = SeededRandom(seed: seed)
     var solo = Solo(log: [])
     var disk = DiskImage(baseConfiguration: GroupConfiguration(1...3))

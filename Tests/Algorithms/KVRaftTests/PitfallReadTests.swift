@@ -4,7 +4,7 @@ import Testing
 
 @testable import KVRaft
 
-/// The faults of `PitfallTests` that are about membership, reads and leases.
+/// Continues `PitfallTests` with the bugs that concern membership, reads and leases.
 @Suite struct PitfallReadTests {
   // MARK: Membership
 
@@ -18,7 +18,8 @@ import Testing
     }
   }
 
-  /// etcd#11284, etcd#12359: in force when appended, and rolled back when truncated.
+  /// etcd#11284, etcd#12359: a configuration takes effect when it is appended, and is rolled back
+  /// when it is truncated.
   @Test func aConfigurationIsInForceWhenAppendedAndRolledBackWhenTruncated() {
     var solo = Solo(log: [1])
     let joint = GroupConfiguration(voters: [2, 3].map(r), outgoing: [1, 2, 3].map(r))
@@ -39,14 +40,14 @@ import Testing
       let out = solo.receive(.vote(1, 2, pre: pre), term: 2, from: 2)
       #expect(out.voteResponse?.response.granted == true)
     }
-    // One that knows no configuration too.
+    // A replica without any configuration votes too.
     var blank = Solo(5, of: GroupConfiguration(voters: []))
     #expect(blank.receive(.vote(1, 2), term: 2, from: 2).voteResponse?.response.granted == true)
   }
 
-  /// etcd#11038, ClickHouse PR#118740: removed and added again, as a replica of its own, while the
-  /// earlier copy is still there and speaks.
-  @Test func aReplicaRemovedAndAddedAgainIsAnotherOne() throws {
+  /// etcd#11038, ClickHouse PR#118740: a node is removed and added again as a new replica, while
+  /// its earlier replica still sends messages.
+  @Test func aReplicaRemovedAndAddedAgainIsADifferentReplica() throws {
     let second = ReplicaID(node: NodeID(3), ordinal: 1)
     let cluster = Cluster(GroupConfiguration(1...3), spares: [second])
     cluster.startAll()
@@ -59,7 +60,7 @@ import Testing
       }
       #expect(cluster.converges(within: 1000))
     }
-    // Acknowledgements of the earlier copy count for nothing.
+    // Acknowledgements from the earlier replica do not count.
     let known = try #require(cluster.hosts[0].core.map { Array($0.progress) })
     cluster.input(0) {
       $0.receive(
@@ -107,7 +108,7 @@ import Testing
     solo.turn()
     #expect(solo.core.configuration == GroupConfiguration(1...4))
     #expect(solo.core.role == .follower)
-    // An older one, offered late, is of no use and can't be installed.
+    // An older snapshot that is offered late is not needed and cannot be installed.
     let isNeeded = solo.core.offeredSnapshot(
       from: r(2), term: Term(3), index: LogIndex(5), snapshotTerm: Term(2), now: solo.now,
       into: &solo.out)
@@ -117,8 +118,8 @@ import Testing
     #expect(solo.core.configuration == GroupConfiguration(1...4))
   }
 
-  /// etcd#18055, ClickHouse PR#107141: the second of two offers supersedes the first, and what came
-  /// by appends in between makes both useless.
+  /// etcd#18055, ClickHouse PR#107141: the second of two offers supersedes the first. Appends that
+  /// arrive in between make both unnecessary.
   @Test func twoSnapshotsInQuickSuccession() {
     var solo = Solo(log: [1])
     for index: UInt64 in [10, 20] {
@@ -153,14 +154,14 @@ import Testing
       let answer = solo.receive(.heartbeatResponse(.init(round: 1)), term: 2, from: peer)
       #expect(answer.reads.isEmpty)
     }
-    // Once it is, the read asks for a round of its own.
+    // Once an entry is committed, the read starts its own round.
     let committed = solo.acknowledge(LogIndex(3), from: 2)
     let round = try #require(committed.heartbeats.first).heartbeat.round
     let ready = solo.receive(.heartbeatResponse(.init(round: round)), term: 2, from: 2).readiness
     #expect(ready.map(\.through) == [ticket] && ready.map(\.index) == [LogIndex(3)])
   }
 
-  /// etcd#20418: a context that is sent again would be answered by what was asked before a pause.
+  /// etcd#20418: if a retry reused a context, a response from before a pause could confirm it.
   @Test func aReadContextIsNotReusedOverARetry() throws {
     var solo = Solo()
     solo.leadAndCommit()
@@ -171,11 +172,11 @@ import Testing
       solo.receive(.heartbeatResponse(.init(round: 0)), term: 1, from: 2)
       rounds += solo.tick(at: solo.core.nextDeadline).heartbeats.map(\.heartbeat.round)
     }
-    // Two receivers each.
+    // Each round has two receivers.
     #expect(rounds.count == 12 && Set(rounds).count == 6)
   }
 
-  /// hashicorp/raft#99: the one asked to campaign may be elected at once.
+  /// hashicorp/raft#99: the target of a leadership transfer may be elected at once.
   @Test func noLeaseOnceAnotherWasAskedToCampaign() throws {
     var solo = Solo()
     solo.leadAndCommit()
@@ -186,7 +187,7 @@ import Testing
     #expect(began)
     solo.turn()
     #expect(solo.core.leaseRead(now: solo.now) == nil)
-    // For the rest of the term, also when the transfer was given up.
+    // The lease stays disabled for the rest of the term, even if the transfer is abandoned.
     for _ in 0..<20 {
       let beat = solo.tick(at: solo.now + .milliseconds(30)).heartbeats[0].heartbeat.round
       for peer: UInt32 in [2, 3] {
@@ -195,15 +196,15 @@ import Testing
       #expect(solo.core.leaseRead(now: solo.now) == nil)
     }
     #expect(!solo.core.isTransferring)
-    // ReadIndex goes on.
+    // ReadIndex still works.
     _ = try solo.askToRead()
     let beat = try #require(solo.turn().heartbeats.first).heartbeat.round
     let ready = solo.receive(.heartbeatResponse(.init(round: beat)), term: 1, from: 2).readiness
     #expect(ready.count == 1)
   }
 
-  /// hashicorp/raft#166, raft-rs#140: with clocks as far apart as the bound allows, and links cut
-  /// at random, no read under a lease misses what another leader committed.
+  /// hashicorp/raft#166, raft-rs#140: clocks drift as much as the bound allows, and links are cut
+  /// at random. No lease read may miss an entry that another leader committed.
   @Test(arguments: Effort.sample(1, of: 1...UInt64(5)))
   func leasesEndBeforeAnotherCanBeElected(seed: UInt64) {
     var random = SeededRandom(seed: seed)

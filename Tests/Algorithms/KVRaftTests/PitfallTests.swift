@@ -3,13 +3,12 @@ import Testing
 
 @testable import KVRaft
 
-/// Faults that other systems of this kind really had, each named after the fault; where it was seen
-/// is said with it.
+/// Bugs that are known from other Raft implementations. Each test cites its source.
 @Suite struct PitfallTests {
   // MARK: Elections and leadership
 
-  /// Cloudflare's etcd outage of 2020, cockroach#107060. One link is cut, in one direction or both:
-  /// the leader that reaches a majority stays.
+  /// Cloudflare's etcd outage of 2020, cockroach#107060. One link is cut in one or both directions.
+  /// A leader that still reaches a majority stays leader.
   @Test(
     arguments: [[(1, 2)], [(2, 1)], [(1, 2), (2, 1)], [(2, 3), (3, 2)], [(2, 3)]]
       as [[(UInt32, UInt32)]])
@@ -28,8 +27,8 @@ import Testing
     #expect(cluster.findings == [])
   }
 
-  /// The same sources. The leader hears nobody, or reaches nobody, or only r3 reaches everyone: one
-  /// that can lead does.
+  /// From the same sources. The leader receives nothing, or can send nothing, or only r3 reaches
+  /// all replicas. A replica that is able to lead must take over.
   @Test(arguments: 0...3)
   func partialPartitionDoesNotKeepAUselessLeader(shape: Int) {
     let cluster = Cluster.ledByFirst(5)
@@ -41,7 +40,7 @@ import Testing
         for b: UInt32 in 1...5 where a != b && a != 3 && b != 3 { cluster.block(a, b) }
       }
     default:
-      // r1 keeps one follower; r2, r3, r4 hear each other, r5 only r4.
+      // r1 keeps one follower. r2, r3 and r4 reach each other, and r5 reaches only r4.
       for other: UInt32 in 3...5 {
         cluster.block(1, other)
         cluster.block(other, 1)
@@ -75,7 +74,7 @@ import Testing
     let out = solo.receive(.vote(1, 1), term: 2, from: 2)
     #expect(out.persists.count == 1)
     #expect(out.persists[0].hardState == HardState(term: Term(2), vote: r(2)))
-    // A term alone never stands with the vote of another.
+    // A new term is never stored with the vote of an earlier term.
     let next = solo.receive(.heartbeat(), term: 3, from: 3)
     #expect(next.persists[0].hardState == HardState(term: Term(3), vote: nil))
   }
@@ -89,7 +88,7 @@ import Testing
   }
 
   /// openraft#1802.
-  @Test func commitIndexIsTakenInOrderOfMatchNotOfId() throws {
+  @Test func commitIndexIsOrderedByMatchIndexAndNotByID() throws {
     for order in [[9, 2, 5, 7], [2, 9, 7, 5], [5, 7, 9, 2], [7, 5, 2, 9]] as [[UInt64]] {
       var solo = Solo(of: GroupConfiguration(1...5))
       solo.leadAndCommit()
@@ -99,13 +98,13 @@ import Testing
       for (offset, match) in order.enumerated() {
         solo.acknowledge(LogIndex(match), from: UInt32(offset) + 2)
       }
-      // Own 11, then 9, 7, 5, 2.
+      // The leader has 11, and the followers have 9, 7, 5 and 2.
       #expect(solo.core.commitIndex == LogIndex(7))
     }
   }
 
   /// hashicorp/raft#503, etcd#13527, tikv#19626.
-  @Test func aLeaderWithAStalledDiskHandsOver() {
+  @Test func aLeaderWithAStalledDiskTransfersLeadership() {
     let cluster = Cluster.ledByFirst(3)
     cluster.hosts[0].isDiskStalled = true
     cluster.propose(0, "stuck")
@@ -113,7 +112,7 @@ import Testing
     cluster.input(0) { $0.stepDown(now: cluster.now, into: &$1) }
     #expect(cluster.run(within: 50) { cluster.leader != nil })
     #expect(cluster.leader != 0)
-    // And it does not come back to lead while its disk stands still.
+    // It does not become leader again while its disk is stalled.
     cluster.run(milliseconds: 3000)
     #expect(cluster.leader != 0)
     cluster.resumeDisk(0)
@@ -134,7 +133,7 @@ import Testing
       cluster.run(milliseconds: 10)
       if let leader = cluster.leader { cluster.propose(leader, "meanwhile") }
     }
-    // The first thing it does is to answer reads.
+    // Its first action after the pause is to serve reads.
     cluster.askToRead(0)
     cluster.run(milliseconds: 2000)
     #expect(cluster.converges(within: 2000))
@@ -149,13 +148,13 @@ import Testing
     let out = solo.receive(.append(after: 1, 1, entries([1], from: 2)), term: 1, from: 2)
     #expect(solo.core.lastIndex == LogIndex(5) && out.persists.isEmpty)
     #expect(out.appendResponses.map(\.outcome) == [.accepted(match: LogIndex(2))])
-    // Nor does one without entries.
+    // An append without entries does not truncate either.
     solo.receive(.append(after: 3, 1), term: 1, from: 2)
     #expect(solo.core.lastIndex == LogIndex(5))
   }
 
   /// etcd-io/raft `async_storage_writes_append_aba_race`.
-  @Test func anOldCompletionIsNotTakenForANewEntry() {
+  @Test func anOldCompletionDoesNotCountForANewEntry() {
     var solo = Solo(log: [1])
     let first = solo.receive(.append(after: 1, 1, entries([2, 2], from: 2)), term: 2, from: 2)
     let second = solo.receive(.append(after: 1, 1, entries([3, 3], from: 2)), term: 3, from: 3)
@@ -167,7 +166,7 @@ import Testing
     #expect(solo.core.stableIndex == LogIndex(3))
   }
 
-  /// The same, for a leader that counts itself.
+  /// The same race, for a leader that counts its own copy.
   @Test func anOldCompletionDoesNotCountForALeaderOfALaterTerm() throws {
     var solo = Solo(hardState: HardState(term: .zero))
     solo.leadAndCommit()
@@ -175,7 +174,7 @@ import Testing
     let old = solo.turn().persists[0].token
     solo.receive(.append(after: 1, 1, entries([2], from: 2)), term: 2, from: 3)
     solo.now = solo.now + .milliseconds(200)
-    // The disk has not finished any of it yet, but for the vote's sake.
+    // Only the old write completes, which must not make the new entries durable.
     solo.core.persisted(old, now: solo.now, into: &solo.out)
     solo.turn()
     #expect(solo.core.stableIndex == LogIndex(1))
@@ -192,9 +191,8 @@ import Testing
     #expect(solo.core.commitIndex == index)
   }
 
-  /// etcd#10219: what is said in a term waits for the term to be durable, also after a
-  /// snapshot.
-  @Test func theAnswerToASnapshotWaitsForTheTerm() {
+  /// etcd#10219: a message waits until its term is durable, even after a snapshot.
+  @Test func theResponseToASnapshotWaitsForTheTerm() {
     var solo = Solo(log: [1])
     _ = solo.core.offeredSnapshot(
       from: r(2), term: Term(4), index: LogIndex(9), snapshotTerm: Term(3), now: solo.now,

@@ -6,7 +6,7 @@ import Testing
 /// Scenarios in which a planted fault breaks a guarantee. Each passes without the fault. With the
 /// fault, the checks in `Cluster+Checks.swift` report the violation.
 @Suite struct PlantedFaultTests {
-  /// r1 and r2 don't hear each other; r3 votes for both, with a crash between.
+  /// r1 and r2 cannot reach each other. r3 is asked to vote for both, and crashes in between.
   private func crashBetweenTwoVotes() -> Cluster {
     let cluster = Cluster(GroupConfiguration(1...3))
     cluster.startAll()
@@ -25,8 +25,8 @@ import Testing
     return cluster
   }
 
-  /// The leader's disk stands still, it and one follower hold an entry; then it crashes, and the
-  /// follower is cut off.
+  /// The leader's disk stalls while it and one follower hold an entry. Then the leader crashes, and
+  /// the follower is cut off.
   private func leaderLosesWhatItCounted() -> Cluster {
     let cluster = Cluster(GroupConfiguration(1...3))
     cluster.startAll()
@@ -76,7 +76,8 @@ import Testing
     return cluster
   }
 
-  /// A leader is cut off, and the others, who were told, elect before it notices.
+  /// A leader is cut off. The others learn that it is unreachable, and elect a new leader before it
+  /// notices.
   private func readAfterTheLease() -> Cluster {
     let cluster = Cluster(GroupConfiguration(1...3))
     cluster.startAll()
@@ -96,7 +97,7 @@ import Testing
     return cluster
   }
 
-  @Test func theCodeAsItIsComesThrough() {
+  @Test func everyScenarioPassesWithoutAFault() {
     for cluster in [
       crashBetweenTwoVotes(), leaderLosesWhatItCounted(), figure8(),
       readAfterTheLease(),

@@ -30,7 +30,7 @@ import Testing
     #expect(solo.core.role == .follower && solo.core.term == Term(1))
   }
 
-  @Test func section9_6_refusalWithAHigherTermIsTakenOver() {
+  @Test func section9_6_theHigherTermOfARefusalIsAdopted() {
     var solo = Solo(log: [1])
     solo.tick(at: solo.core.nextDeadline)
     solo.receive(.voteResponse(.init(isPreVote: true, granted: false)), term: 6, from: 2)
@@ -40,7 +40,7 @@ import Testing
     #expect(out.voteRequests.first?.send.message.term == Term(7))
   }
 
-  @Test func section9_6_aGrantForAnEarlierQuestionDoesNotCount() {
+  @Test func section9_6_aGrantForAnEarlierRequestDoesNotCount() {
     var solo = Solo(log: [1])
     solo.tick(at: solo.core.nextDeadline)
     solo.receive(.voteResponse(.init(isPreVote: true, granted: true)), term: 9, from: 2)
@@ -56,9 +56,9 @@ import Testing
     }
   }
 
-  /// 100 ms of lease and 10 ms of drift.
+  /// The lease lasts 100 ms, with 10 ms for drift.
   @Test(arguments: [true, false])
-  func section6_4_1_noVoteWhileALeaseMayStand(pre: Bool) throws {
+  func section6_4_1_noVoteWhileALeaseMayBeValid(pre: Bool) throws {
     var voter = Solo(log: [1])
     voter.receive(.heartbeat(), term: 1, from: 3)
     voter.now = voter.now + .milliseconds(109)
@@ -71,7 +71,7 @@ import Testing
   }
 
   @Test(arguments: [true, false])
-  func section6_4_1_norForThatLongAfterAStart(pre: Bool) {
+  func section6_4_1_noVoteForOneLeaseAfterAStart(pre: Bool) {
     var voter = Solo(log: [1])
     voter.now = ms(109)
     let early = voter.receive(.vote(1, 1, pre: pre), term: 2, from: 2)
@@ -81,11 +81,11 @@ import Testing
     #expect(late.voteResponse?.response.granted == true)
   }
 
-  @Test func section6_4_1_aReplicaThatNeverKnewATermPromisesNothingAtItsStart() {
+  @Test func section6_4_1_aReplicaWithoutATermVotesRightAfterItsStart() {
     var voter = Solo()
     voter.now = ms(1)
     #expect(voter.receive(.vote(0, 0), term: 1, from: 2).voteResponse?.response.granted == true)
-    // So the answer to a first heartbeat waits for the term.
+    // That is safe because the response to a first heartbeat waits until the term is durable.
     var fresh = Solo()
     let out = fresh.receive(.heartbeat(round: 1), term: 1, from: 2)
     #expect(out.sends[0].after == out.persists[0].token)
@@ -93,7 +93,7 @@ import Testing
     #expect(fresh.receive(.heartbeat(round: 2), term: 1, from: 2).sends[0].after == nil)
   }
 
-  @Test func section6_4_1_thePromiseBindsTheCandidateItself() {
+  @Test func section6_4_1_aReplicaDoesNotCampaignWhileALeaseMayBeValid() {
     var solo = Solo(log: [1])
     solo.receive(.heartbeat(), term: 1, from: 2)
     let heard = solo.now
@@ -113,7 +113,7 @@ import Testing
     #expect(try #require(answer.voteResponse).response.granted)
   }
 
-  @Test func section4_2_3_aLeaderIsNotDisturbedByVoteRequests() {
+  @Test func section4_2_3_aLeaderIsNotDisruptedByVoteRequests() {
     var solo = Solo()
     solo.leadAndCommit()
     solo.receive(.vote(9, 9), term: 5, from: 3)
@@ -137,7 +137,7 @@ import Testing
       if !solo.tick(at: solo.core.nextDeadline).voteRequests.isEmpty { asked += 1 }
     }
     #expect(asked >= 6)
-    // Not for ever.
+    // The quick retries end after a while.
     solo.now = solo.now + .milliseconds(600)
     solo.tick(at: solo.now)
     #expect(solo.core.nextDeadline - solo.now >= .milliseconds(300))
@@ -175,7 +175,7 @@ import Testing
     #expect(times[29] <= 300, "worst \(times[29]) ms")
   }
 
-  @Test func section6_2_aLeaderThatHearsOfNoMajorityStepsDown() throws {
+  @Test func section6_2_aLeaderWithoutAMajorityStepsDown() throws {
     var solo = Solo(of: GroupConfiguration(1...5))
     solo.leadAndCommit()
     let start = solo.now
@@ -190,7 +190,7 @@ import Testing
     #expect(solo.core.term == Term(1))
   }
 
-  @Test func section6_2_aLeaderThatHearsOfAMajorityStays() {
+  @Test func section6_2_aLeaderWithAMajorityStays() {
     var solo = Solo(of: GroupConfiguration(1...5))
     solo.leadAndCommit()
     for _ in 0..<100 {

@@ -10,7 +10,7 @@ import Testing
       .heartbeatResponse(.init(round: round)), term: solo.core.term.rawValue, from: from)
   }
 
-  @Test func section6_4_readsOfATurnShareARound() throws {
+  @Test func section6_4_readsOfOneIterationShareARound() throws {
     var solo = Solo(of: GroupConfiguration(1...3, learners: [4]))
     solo.leadAndCommit()
     let first = try solo.askToRead()
@@ -26,12 +26,12 @@ import Testing
     #expect(confirm(&solo, round: round, from: 2).reads.isEmpty)
   }
 
-  @Test func section6_4_aReadIsConfirmedOnlyByARoundThatBeganAfterIt() throws {
+  @Test func section6_4_aReadIsConfirmedOnlyByARoundThatStartedAfterIt() throws {
     var solo = Solo()
     solo.leadAndCommit()
     let before = solo.tick(at: solo.core.nextDeadline).heartbeats[0].heartbeat.round
     let ticket = try solo.askToRead()
-    // The answer to the earlier round comes in the same turn.
+    // The response to the earlier round arrives in the same iteration.
     let early = confirm(&solo, round: before, from: 2)
     #expect(early.reads.isEmpty)
     let round = early.heartbeats[0].heartbeat.round

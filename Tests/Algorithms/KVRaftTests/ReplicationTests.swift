@@ -7,7 +7,7 @@ import Testing
 @Suite struct ReplicationTests {
   // MARK: The follower
 
-  @Test func figure2_appendEntries2_refusedWithoutTheEntryBefore() {
+  @Test func figure2_appendEntries2_refusedWithoutThePreviousEntry() {
     var solo = Solo(log: [1, 1])
     let short = solo.receive(.append(after: 5, 1), term: 1, from: 2)
     #expect(
@@ -22,7 +22,7 @@ import Testing
     #expect(solo.core.lastIndex == LogIndex(2))
   }
 
-  @Test func figure2_appendEntries3_aConflictingEntryGoesWithAllThatFollow() {
+  @Test func figure2_appendEntries3_aConflictingEntryAndAllLaterOnesAreDeleted() {
     var solo = Solo(log: [1, 1, 2, 2, 2])
     let out = solo.receive(.append(after: 2, 1, entries([3], from: 3)), term: 3, from: 2)
     #expect(solo.core.lastIndex == LogIndex(3))
@@ -31,7 +31,7 @@ import Testing
     #expect(out.appendResponses.map(\.outcome) == [.accepted(match: LogIndex(3))])
   }
 
-  @Test func figure2_appendEntries4_onlyWhatIsNewIsAppended() {
+  @Test func figure2_appendEntries4_onlyNewEntriesAreAppended() {
     var solo = Solo(log: [1, 1])
     let out = solo.receive(.append(after: 0, 0, entries([1, 1, 1])), term: 1, from: 2)
     #expect(out.persists[0].entries == entries([1], from: 3))
@@ -43,7 +43,7 @@ import Testing
     #expect(solo.core.commitIndex == LogIndex(1))
     solo.receive(.append(after: 3, 1, [], commit: 2), term: 2, from: 2)
     #expect(solo.core.commitIndex == LogIndex(2))
-    // It never goes back.
+    // The commit index never decreases.
     solo.receive(.append(after: 1, 1, [], commit: 1), term: 2, from: 2)
     #expect(solo.core.commitIndex == LogIndex(2))
   }
@@ -67,7 +67,7 @@ import Testing
     #expect(out.appendResponses[0].after == out.persists[0].token)
   }
 
-  @Test func section5_3_severalMessagesOfATurnAreOnePersist() {
+  @Test func section5_3_theMessagesOfOneIterationShareAPersist() {
     var solo = Solo(log: [1])
     for index: UInt64 in 2...4 {
       solo.core.receive(
@@ -81,7 +81,7 @@ import Testing
     #expect(out.appendResponses.allSatisfy { $0.after == out.persists[0].token })
   }
 
-  @Test func section5_3_aConflictWithinATurnPersistsOnlyTheOutcome() {
+  @Test func section5_3_aConflictWithinAnIterationPersistsOnlyTheOutcome() {
     var solo = Solo(log: [1])
     let messages: [(UInt64, UInt32, RaftMessage.Body)] = [
       (2, 2, .append(after: 1, 1, entries([2, 2, 2], from: 2))),
@@ -97,7 +97,7 @@ import Testing
     #expect(out.persists[0].hardState == HardState(term: Term(3)))
   }
 
-  @Test func appliedIsWhatIsCommittedAndDurableHere() {
+  @Test func onlyCommittedAndLocallyDurableEntriesAreApplied() {
     var solo = Solo(log: [1])
     let out = solo.receive(
       .append(after: 1, 1, entries([1, 1], from: 2), commit: 3), term: 1, from: 2)
@@ -109,7 +109,7 @@ import Testing
     }
     #expect(from == LogIndex(1) && through == LogIndex(1))
     guard case .nothing = solo.core.nextToApply(maxBytes: 1 << 20) else {
-      Issue.record("entries were handed out before they were durable")
+      Issue.record("entries were returned before they were durable")
       return
     }
     #expect(solo.sync().commitAdvanced)
@@ -121,7 +121,7 @@ import Testing
     solo.core.applied(through: LogIndex(3))
   }
 
-  @Test func badMessagesOfAPeerAreDropped() {
+  @Test func invalidMessagesOfAPeerAreDropped() {
     var solo = Solo(log: [1, 1])
     let gap = [entries([1], from: 3)[0], entries([1], from: 5)[0]]
     let future = entries([9], from: 3)
@@ -142,7 +142,7 @@ import Testing
 
   // MARK: The leader
 
-  @Test func section5_3_leaderSendsWhatWasProposedAtTheEndOfTheTurn() throws {
+  @Test func section5_3_leaderSendsProposalsAtTheEndOfTheIteration() throws {
     var solo = Solo()
     solo.leadAndCommit()
     try solo.propose("a")
@@ -152,7 +152,7 @@ import Testing
     #expect(out.persists[0].entries.map(\.payload) == ["a", "b"])
     #expect(out.appends.count == 2)
     for (_, request) in out.appends { #expect(request.entries == out.persists[0].entries) }
-    // Ahead of acknowledgements, the next turn sends on.
+    // The next iteration sends more entries without waiting for acknowledgements.
     try solo.propose("c")
     let next = solo.turn()
     #expect(next.appends.map(\.request.previousIndex) == [LogIndex(3), LogIndex(3)])
@@ -193,7 +193,7 @@ import Testing
       Issue.record("expected the no-op")
       return
     }
-    // Not yet durable here, so not yet applied here.
+    // The entry is not applied here until it is durable here.
     #expect(ready.map(\.index) == [LogIndex(1)])
   }
 
@@ -257,7 +257,7 @@ import Testing
     solo.leadAndCommit()
     for _ in 0..<100 { try solo.propose(String(repeating: "v", count: 71)) }
     let out = solo.turn()
-    // Three entries of 100 bytes a message, four messages reach the window.
+    // Each message has three entries of 100 bytes, so four messages fill the window.
     #expect(out.to(2).count == 4)
     #expect(out.appends.allSatisfy { $0.request.entries.count == 3 })
     #expect(solo.turn().sends.isEmpty)
@@ -271,14 +271,14 @@ import Testing
     solo.lead()
     try solo.propose("a")
     #expect(solo.turn().appends.isEmpty)
-    // A lost probe is repeated at a later sign of life.
+    // A lost probe is repeated at the peer's next sign of life.
     solo.now = solo.now + .milliseconds(35)
     let out = solo.receive(.heartbeatResponse(.init(round: 0)), term: 1, from: 2)
     #expect(out.appends.map(\.to) == [r(2)])
     #expect(out.appends[0].request.entries.count == 2)
   }
 
-  @Test func aLostAppendIsFoundAndSentAgain() throws {
+  @Test func aLostAppendIsDetectedAndResent() throws {
     var solo = Solo()
     solo.leadAndCommit()
     let index = try solo.propose("lost")
@@ -297,7 +297,7 @@ import Testing
     #expect(again.appends[0].request.previousIndex == index.previous)
   }
 
-  @Test func staleAnswersChangeNothing() throws {
+  @Test func staleResponsesChangeNothing() throws {
     var solo = Solo()
     solo.leadAndCommit()
     let index = try solo.propose("a")
@@ -314,7 +314,7 @@ import Testing
     #expect(Array(solo.core.progress) == before)
   }
 
-  @Test func heartbeatsNameNoMoreThanTheReceiverHolds() throws {
+  @Test func heartbeatsCommitNoMoreThanTheReceiverHolds() throws {
     var solo = Solo()
     solo.leadAndCommit()
     let index = try solo.propose("a")
@@ -326,7 +326,7 @@ import Testing
     #expect(out.heartbeats.map(\.heartbeat.commit) == [index, LogIndex(1)])
   }
 
-  @Test func logTimeNeverGoesBack() throws {
+  @Test func logTimeNeverDecreases() throws {
     var solo = Solo()
     solo.leadAndCommit()
     try solo.propose("a", wall: 500)
@@ -358,7 +358,7 @@ import Testing
     _ = solo.core.nextToApply(maxBytes: 1 << 20)
     solo.core.applied(through: LogIndex(2))
     try solo.propose(text)
-    // One always fits.
+    // One proposal is always accepted if nothing is uncommitted.
     solo.turn()
     solo.sync()
     _ = solo.core.nextToApply(maxBytes: 1 << 20)
@@ -366,7 +366,7 @@ import Testing
     try solo.propose(String(repeating: "v", count: 1000))
   }
 
-  @Test func onlyALeaderTakesProposals() {
+  @Test func onlyALeaderAcceptsProposals() {
     var solo = Solo()
     #expect(throws: RaftCore.ProposeRefusal.notLeader) { try solo.propose() }
     #expect(solo.core.requestRead() == nil)

@@ -5,10 +5,10 @@ import Testing
 
 @testable import KVRaft
 
-/// Groups under random faults, from a seed: the properties of figure 3 hold after every step, and
-/// once the faults end the group works again.
+/// Runs groups under random faults, from a seed. The properties of figure 3 must hold after every
+/// step, and the group must recover once the faults end.
 @Suite struct SafetyTests {
-  /// One random run. Answers what was broken.
+  /// Performs one random run, and returns the cluster with its findings.
   static func run(seed: UInt64, milliseconds: UInt64 = 6000) -> Cluster {
     var choices = SeededRandom(seed: seed)
     var options = Cluster.Options()
@@ -33,7 +33,7 @@ import Testing
     return cluster
   }
 
-  /// `RAFT_SEEDS=500 swift test` runs more of them; `RAFT_FIRST_SEED` says where to begin.
+  /// `RAFT_SEEDS=500 swift test` runs more seeds, and `RAFT_FIRST_SEED` sets the first one.
   static var seeds: ClosedRange<UInt64> {
     let environment = ProcessInfo.processInfo.environment
     let first = environment["RAFT_FIRST_SEED"].flatMap(UInt64.init) ?? 1
@@ -52,7 +52,7 @@ import Testing
       cluster.start(host)
     }
     let hasConverged = cluster.converges(within: 20_000)
-    #expect(hasConverged, "seed \(seed): the group does not work again")
+    #expect(hasConverged, "seed \(seed): the group did not recover")
     #expect(cluster.findings.isEmpty, "seed \(seed): \(cluster.findings.first ?? "")")
     #expect(cluster.highestCommit > LogIndex(5), "seed \(seed): nothing happened")
   }
@@ -132,7 +132,7 @@ final class Chaos {
         self.cluster.start(host)
       }
     case 2:
-      // Two at once, started together.
+      // Two replicas crash at once and restart together.
       for other in [host, anyHost()] {
         cluster.crash(other)
         cluster.at(cluster.now + .milliseconds(20)) { self.cluster.start(other) }

@@ -3,10 +3,10 @@ import Testing
 
 @testable import KVRaft
 
-/// Every log has a queue that takes longer than an election time-out.
+/// Every log write waits in a queue for longer than an election timeout.
 @Suite struct SlowDiskTests {
   @Test(arguments: [400, 1_500], 1...10 as ClosedRange<UInt64>)
-  func aLeaderIsElectedWhereEveryVoteWaits(delay: UInt64, seed: UInt64) {
+  func aLeaderIsElectedAlthoughEveryVoteIsSlow(delay: UInt64, seed: UInt64) {
     var options = Cluster.Options()
     options.disk = delay...delay
     let cluster = Cluster(GroupConfiguration(1...3), seed: seed, options: options)
@@ -19,7 +19,7 @@ import Testing
     #expect(cluster.findings.isEmpty)
   }
 
-  /// Its disk is done at last: the votes of the others may take as long.
+  /// Once its own vote is durable, a candidate allows the other voters' disks just as much time.
   @Test func aCandidateKeepsItsTermUntilItsOwnVoteIsDurable() {
     var solo = Solo(log: [1])
     solo.sync()
@@ -28,7 +28,7 @@ import Testing
     #expect(solo.core.role == .candidate)
     for _ in 0..<5 { solo.tick(at: solo.core.nextDeadline) }
     #expect(solo.core.role == .candidate && solo.core.term == Term(2))
-    // What it would vote comes later still.
+    // It refuses a pre-vote, because a real vote would be durable even later.
     let answer = solo.receive(.vote(1, 1, pre: true), term: 3, from: 2).voteResponse
     #expect(answer?.response.granted == false)
     let asked = solo.now
@@ -38,7 +38,7 @@ import Testing
   }
 
   /// One voter is dead, and the request to the other is lost with its connection.
-  @Test func aCandidateThatWaitsForVotesAsksAgain() {
+  @Test func aCandidateThatWaitsForVotesRepeatsItsRequests() {
     var solo = Solo(log: [1])
     solo.sync()
     solo.tick(at: solo.core.nextDeadline)

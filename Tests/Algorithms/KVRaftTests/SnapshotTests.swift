@@ -35,17 +35,17 @@ import Testing
     let out = install(&solo, index: 10, term: 3, GroupConfiguration(1...4))
     #expect(out.configurationChanged)
     #expect(out.appendResponses.map(\.outcome) == [.accepted(match: LogIndex(10))])
-    // The term it is given in must be durable.
+    // The response waits until its term is durable.
     #expect(out.appendResponses[0].after != nil)
     #expect(solo.core.lastIndex == LogIndex(10) && solo.core.lastTerm == Term(3))
     #expect(solo.core.commitIndex == LogIndex(10) && solo.core.stableIndex == LogIndex(10))
     #expect(solo.core.configuration == GroupConfiguration(1...4))
-    // And the log goes on after it.
+    // The log continues after the snapshot.
     let next = solo.receive(.append(after: 10, 3, entries([3], from: 11)), term: 3, from: 2)
     #expect(next.appendResponses.map(\.outcome) == [.accepted(match: LogIndex(11))])
   }
 
-  @Test func section7_aSnapshotOfWhatTheLogHoldsKeepsTheLog() {
+  @Test func section7_aSnapshotOfEntriesInTheLogKeepsTheLog() {
     var solo = Solo(log: [1, 1, 2, 2])
     #expect(!offer(&solo, index: 3, term: 2, in: 2))
     let out = solo.turn()
@@ -60,7 +60,7 @@ import Testing
     #expect(solo.core.leader == nil)
   }
 
-  @Test func section7_theLeaderAsksForASnapshotWhereItsLogBeginsLater() throws {
+  @Test func section7_theLeaderRequestsASnapshotIfItsLogStartsTooLate() throws {
     var solo = Solo(of: GroupConfiguration(1...3), log: [1, 1, 1, 1], applied: 4)
     solo.core.compacted(through: LogIndex(4))
     solo.leadAndCommit()
@@ -69,7 +69,7 @@ import Testing
       .init(
         outcome: .rejected(previousIndex: LogIndex(5), hint: LogIndex(1), hintTerm: Term(1)),
         round: 0))
-    // A peer that follows and then lost nothing can't reject what it acknowledged.
+    // A rejection of entries that the follower has already acknowledged is ignored.
     #expect(solo.receive(rejected, term: 2, from: 2).snapshotsNeeded.isEmpty)
     var fresh = Solo(of: GroupConfiguration(1...3), log: [1, 1, 1, 1], applied: 4)
     fresh.core.compacted(through: LogIndex(4))
@@ -81,7 +81,7 @@ import Testing
     let out = fresh.receive(early, term: 2, from: 2)
     #expect(out.snapshotsNeeded == [r(2)])
     #expect(fresh.core.progress[0].state == .snapshot)
-    // Once: nothing more is sent to it before the transfer ends, but heartbeats.
+    // The snapshot is requested once. The peer receives only heartbeats until the transfer ends.
     try fresh.propose()
     #expect(fresh.turn().to(2).isEmpty)
     #expect(fresh.tick(at: fresh.core.nextDeadline).heartbeats.map(\.to).contains(r(2)))
@@ -90,7 +90,7 @@ import Testing
     #expect(fresh.core.progress[0].match == LogIndex(4))
   }
 
-  @Test func section7_aFailedTransferIsBegunAgainLater() {
+  @Test func section7_aFailedTransferIsRestartedLater() {
     var solo = Solo(log: [1, 1], applied: 2)
     solo.core.compacted(through: LogIndex(2))
     solo.lead()
@@ -161,11 +161,11 @@ import Testing
       }
     }
     #expect(solo.core.progress.allSatisfy { $0.match == LogIndex(21) })
-    // The second peer was served by the reads of the first.
+    // The reads for the first peer also served the second.
     #expect(reads <= 10)
   }
 
-  @Test func whatTheStoreNoLongerKeepsMeansASnapshot() {
+  @Test func compactedEntriesRequireASnapshot() {
     var solo = Solo(log: [1, 1, 1])
     solo.lead()
     let rejected = RaftMessage.Body.appendResponse(
@@ -188,7 +188,7 @@ import Testing
     #expect(solo.turn().to(2).isEmpty)
   }
 
-  @Test func memoryIsBoundedByBytesBehindWhatIsApplied() throws {
+  @Test func appliedEntriesInMemoryAreBoundedByBytes() throws {
     var settings = RaftSettings()
     settings.tailBytes = 1000
     var solo = Solo(of: GroupConfiguration(1...1), settings: settings)
@@ -232,8 +232,9 @@ import Testing
     #expect(entries.first?.index == through.next && entries.count == 1)
   }
 
-  /// A replica that gets the state without its entries stamps no earlier log time as leader.
-  @Test func section7_logTimeGoesOnAfterASnapshot() {
+  /// A replica that receives a snapshot instead of entries must not assign an earlier log time as
+  /// leader.
+  @Test func section7_logTimeContinuesAfterASnapshot() {
     var solo = Solo(log: [1, 1])
     #expect(offer(&solo, index: 10, term: 3, in: 3))
     solo.turn()

@@ -3,9 +3,10 @@ import Testing
 
 @testable import KVRaft
 
-/// Who takes over from a leader that gives leadership up, and who must not become one.
+/// The choice of a successor when a leader steps down, and the replicas that must not be chosen.
 @Suite struct SuccessionTests {
-  /// Of three, leads in term 1. 3 holds everything; 2 needs a snapshot.
+  /// Returns the leader of three replicas in term 1. Replica 3 has every entry, and 2 needs a
+  /// snapshot.
   private func whereFollower2NeedsASnapshot() throws -> Solo {
     var solo = Solo()
     solo.leadAndCommit()
@@ -38,11 +39,11 @@ import Testing
     return solo.turn()
   }
 
-  @Test func section3_10_oneThatNeedsASnapshotIsNotAskedToCampaign() throws {
+  @Test func section3_10_aFollowerThatNeedsASnapshotIsNotAskedToCampaign() throws {
     var solo = try whereFollower2NeedsASnapshot()
     says(.unhealthy, 3, &solo)
     #expect(stepDown(&solo).timeoutNowTargets == [r(3)])
-    // Nor where nobody else is there.
+    // It is not chosen even if no other follower is available.
     solo = try whereFollower2NeedsASnapshot()
     for _ in 0..<12 {
       says([], 2, &solo)
@@ -52,8 +53,8 @@ import Testing
     #expect(stepDown(&solo).timeoutNowTargets == [])
   }
 
-  /// It would lose: a majority holds more.
-  @Test func section5_4_1_oneThatLacksWhatIsCommittedIsNotAskedToCampaign() throws {
+  /// It would lose the election, because a majority has longer logs.
+  @Test func section5_4_1_aFollowerThatLacksCommittedEntriesIsNotAskedToCampaign() throws {
     var solo = Solo()
     solo.leadAndCommit()
     let index = try solo.propose()
@@ -65,14 +66,14 @@ import Testing
     #expect(stepDown(&solo).timeoutNowTargets == [r(3)])
   }
 
-  @Test func aFitOneIsAskedBeforeOneThatIsNot() throws {
+  @Test func aHealthyFollowerIsPreferred() throws {
     var solo = Solo()
     solo.leadAndCommit()
     says(.unhealthy, 2, &solo)
     #expect(stepDown(&solo).timeoutNowTargets == [r(3)])
   }
 
-  /// Its disk does nothing any more; the votes are on their way.
+  /// The candidate's disk stalls while the votes are in flight.
   @Test(arguments: [RaftRole.preCandidate, .candidate]) func aCandidateThatStepsDownDoesNotLead(
     role: RaftRole
   ) {
@@ -91,7 +92,7 @@ import Testing
         from: voter)
     }
     #expect(solo.core.role == .follower)
-    // It tries again when it would have.
+    // Its next election keeps the original deadline.
     #expect(solo.core.nextDeadline == deadline)
     solo.tick(at: deadline)
     #expect(solo.core.role == .preCandidate)

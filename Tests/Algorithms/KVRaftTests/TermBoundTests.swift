@@ -3,8 +3,8 @@ import Testing
 
 @testable import KVRaft
 
-/// A term is a number that anybody who can connect may name. One far beyond the replica's own is
-/// not entered: there would be no next one.
+/// Any peer that can connect may send any term. A replica refuses a term far beyond its own,
+/// because that could exhaust the terms.
 @Suite struct TermBoundTests {
   private static let bodies: [RaftMessage.Body] = [
     .heartbeat(), .append(), .vote(9, 9), .vote(9, 9, transfer: true), .timeoutNow,
@@ -20,7 +20,7 @@ import Testing
       let out = solo.receive(Self.bodies[at], term: term, from: 2)
       #expect(solo.core.term == Term(1) && out.sends.isEmpty)
     }
-    // It campaigns, leads, and takes what an honest leader says.
+    // It can still campaign, lead, and follow a correct leader.
     solo.lead()
     #expect(solo.core.term == Term(2))
     solo.receive(.heartbeat(), term: 3, from: 3)
@@ -35,7 +35,7 @@ import Testing
     #expect(solo.core.term == Term(1 + RaftLimits.termJump))
   }
 
-  /// Step by step, too.
+  /// The maximum cannot be exceeded in small steps either.
   @Test func noTermAboveTheHighestIsEntered() {
     let highest = RaftLimits.highestTerm
     var solo = Solo(log: [1], hardState: HardState(term: Term(highest - 1)))
@@ -45,7 +45,7 @@ import Testing
     #expect(solo.core.term == Term(highest))
   }
 
-  @Test func aSnapshotOfATermFarBeyondItsOwnIsNotTaken() {
+  @Test func aSnapshotOfATermFarBeyondItsOwnIsRefused() {
     var solo = Solo(log: [1])
     let isNeeded = solo.core.offeredSnapshot(
       from: r(2), term: Term(.max), index: LogIndex(9), snapshotTerm: Term(3), now: solo.now,

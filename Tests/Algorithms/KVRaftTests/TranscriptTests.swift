@@ -12,7 +12,7 @@ import Testing
   ) -> Cluster {
     var options = Cluster.Options()
     options.keepEntries = keepEntries
-    // Rare, so that the scenario can be read.
+    // Infrequent heartbeats keep the transcript readable.
     options.settings.heartbeatInterval = .milliseconds(50)
     let cluster = Cluster(configuration, spares: spares, options: options)
     cluster.transcript = Transcript()

@@ -9,7 +9,7 @@ import Testing
     solo.core.transferLeadership(to: r(target), now: solo.now, into: &solo.out)
   }
 
-  @Test func section3_10_theTargetIsAskedOnceItHasEverything() throws {
+  @Test func section3_10_theTargetCampaignsOnceItHasCaughtUp() throws {
     var solo = Solo()
     solo.leadAndCommit()
     let index = try solo.propose()
@@ -21,7 +21,7 @@ import Testing
     #expect(solo.acknowledge(index, from: 3).timeoutNowTargets.isEmpty)
   }
 
-  @Test func section3_10_noProposalsMeanwhile() {
+  @Test func section3_10_noProposalsDuringATransfer() {
     var solo = Solo()
     solo.leadAndCommit()
     #expect(transfer(&solo, to: 2))
@@ -34,7 +34,7 @@ import Testing
     }
   }
 
-  @Test func section3_10_givenUpAfterAnElectionTimeout() throws {
+  @Test func section3_10_aTransferIsAbandonedAfterAnElectionTimeout() throws {
     var solo = Solo()
     solo.leadAndCommit()
     #expect(transfer(&solo, to: 2))
@@ -48,7 +48,7 @@ import Testing
     try solo.propose()
   }
 
-  @Test func section3_10_onlyALivingVoterCanBeTheTarget() {
+  @Test func section3_10_onlyALiveVoterCanBeTheTarget() {
     var solo = Solo(of: GroupConfiguration(1...3, learners: [4]))
     #expect(!transfer(&solo, to: 2))
     solo.leadAndCommit()
@@ -71,12 +71,12 @@ import Testing
     #expect(out.voteRequests.count == 2)
     #expect(out.voteRequests.allSatisfy { $0.request.isTransfer && !$0.request.isPreVote })
     #expect(out.voteRequests.allSatisfy { $0.send.after == out.persists[0].token })
-    // Should it fail, later tries are ordinary ones.
+    // If that election fails, later ones use pre-vote again.
     let again = target.tick(at: target.core.nextDeadline)
     #expect(again.voteRequests.allSatisfy { !$0.request.isTransfer && $0.request.isPreVote })
   }
 
-  @Test func section3_10_onlyItsLeaderCanAskAndOnlyAVoter() {
+  @Test func section3_10_onlyTheLeaderCanRequestItAndOnlyFromAVoter() {
     var other = Solo(2, log: [1])
     other.receive(.heartbeat(), term: 1, from: 1)
     other.receive(.timeoutNow, term: 1, from: 3)
@@ -87,7 +87,7 @@ import Testing
     #expect(learner.core.role == .learner)
   }
 
-  @Test func section3_10_aTransferTakesNoElectionTimeout() throws {
+  @Test func section3_10_aTransferDoesNotWaitForAnElectionTimeout() throws {
     let cluster = Cluster(GroupConfiguration(1...3))
     cluster.startAll()
     let leader = try #require(cluster.waitForLeader())

@@ -68,7 +68,7 @@ import Testing
     #expect(plan.steps[1].value?.pieces == [.answer(step: 0, .sum), .bytes(" left")])
     #expect(plan.steps[2].mutation == .put(value: "yes", condition: .ifValue("no")))
     #expect(try SagaRequest(decoding: SagaRequest.start(plan).encoded) == .start(plan))
-    // What an earlier step has answered is filled in when the step is sent.
+    // The result of an earlier step is substituted when the step is sent.
     let run = SagaRun(coordinator: GroupID(1), index: LogIndex(1))
     let id = SagaID(createdMilliseconds: 5, name: "a")
     var record = SagaRecord(id, digest: plan.digest, plan.steps, run: run, milliseconds: 6)
@@ -76,7 +76,7 @@ import Testing
     #expect(record.messages.map(\.operation.mutation) == [.put(value: "17 left")])
   }
 
-  @Test func afterThePivotAStepMayBeInAnApKeyspace() throws {
+  @Test func afterThePivotAStepMayBeInAnAPKeyspace() throws {
     let text = Self.order.replacing(
       "\"append\": {\"keyspace\": \"orders\", \"key\": \"${id}\", \"value\": \", sent\"}",
       with: "\"delete\": {\"keyspace\": \"carts\", \"key\": \"${id}\"}")
@@ -84,7 +84,7 @@ import Testing
     #expect(plan.steps.map(\.isAP) == [false, false, false, true])
     #expect(plan.problem == nil)
     #expect(try SagaRequest(decoding: SagaRequest.start(plan).encoded) == .start(plan))
-    // It is written with one version, however often it is sent.
+    // The write has the same version however often it is sent.
     let run = SagaRun(coordinator: GroupID(1), index: LogIndex(1))
     let id = SagaID(createdMilliseconds: 5, name: "a")
     var record = SagaRecord(id, digest: plan.digest, plan.steps, run: run, milliseconds: 6)
@@ -99,7 +99,7 @@ import Testing
     record.handleOutdatedVersion(3, first)
     #expect(record.messages.map(\.body) == [.version(attempt: 0)])
     record.handleStepResponse(3, attempt: 0, .applied(.written(version: LogIndex(8))))
-    // Its replicas know of no saga.
+    // The replicas of an ap keyspace keep no saga state, so they need no release.
     guard case .ending(let ending) = record.state else {
       Issue.record("\(record.state)")
       return
@@ -107,7 +107,7 @@ import Testing
     #expect(ending.keys == [0, 1, 2] && ending.outcome == .completed)
   }
 
-  @Test func aRefusedStepIsTriedAgainAsOftenAsItSays() throws {
+  @Test func aRefusedStepIsRetriedUpToItsLimit() throws {
     let text = Self.order.replacing(
       "\"timeout_ms\": 500", with: "\"retry\": {\"times\": 2, \"pause_ms\": 50}")
     let plan = try plan(["id": "o1", "count": "3"], text)
@@ -116,7 +116,7 @@ import Testing
     let id = SagaID(createdMilliseconds: 5, name: "a")
     var record = SagaRecord(id, digest: plan.digest, plan.steps, run: run, milliseconds: 6)
     for attempt in 0..<2 as Range<UInt32> {
-      // An answer that comes twice counts once.
+      // A duplicate response counts once.
       for _ in 0..<2 {
         record.handleStepResponse(0, attempt: attempt, .refused(.outOfBounds(current: 1)))
       }
@@ -127,8 +127,8 @@ import Testing
     #expect(record.events.map(\.kind) == [.retried, .retried, .refused])
   }
 
-  /// A step whose value needs an answer that there is not does not write something else.
-  @Test func aMissingAnswerMakesNoValue() throws {
+  /// If a step's value refers to a missing result, the step must not write a substitute.
+  @Test func aMissingResultProducesNoValue() throws {
     let plan = try plan(["id": "o1", "count": "3"])
     let run = SagaRun(coordinator: GroupID(1), index: LogIndex(1))
     let id = SagaID(createdMilliseconds: 5, name: "a")
@@ -137,7 +137,7 @@ import Testing
     #expect(record.cause == .refused(step: 1, .notAnInteger))
   }
 
-  @Test func aSagaIsGivenUpUntilItIsDecided() throws {
+  @Test func aSagaCanBeAbortedUntilItIsDecided() throws {
     let plan = try plan(["id": "o1", "count": "3"])
     let run = SagaRun(coordinator: GroupID(1), index: LogIndex(1))
     let id = SagaID(createdMilliseconds: 5, name: "a")
@@ -145,14 +145,14 @@ import Testing
     record.handleStepResponse(0, attempt: 0, .applied(.added(value: 17, version: LogIndex(9))))
     var atPivot = record
     record.execute(.abort)
-    // Also the step that is on its way.
+    // The step in flight is compensated too.
     guard case .compensating(let undoing) = record.state else {
       Issue.record("\(record.state)")
       return
     }
     #expect(undoing.steps == [.waiting, .waiting, .unnecessary, .unnecessary])
     #expect(record.refusal(of: .abort) == .decided)
-    // The pivot may have been done: its group says whether it was.
+    // The pivot may have taken effect, so its participant decides the outcome.
     atPivot.handleStepResponse(1, attempt: 0, .applied(.written(version: LogIndex(10))))
     atPivot.execute(.abort)
     #expect(atPivot.messages.map(\.body) == [.fence])
@@ -164,7 +164,7 @@ import Testing
     #expect(atPivot.cause == .aborted(step: 2))
   }
 
-  @Test func whatCanNotBeCarriedOutIsRefused() {
+  @Test func aPlanThatCannotBeExecutedIsRefused() {
     let good = ["id": "o1", "count": "3"]
     for (inputs, old, new, what) in [
       (["id": "o1"], "", "", "missing input 'count'"),
@@ -216,7 +216,7 @@ import Testing
     #expect(problem?.text.contains(expected) == true, "\(String(describing: problem))")
   }
 
-  /// What is changed in the transfer, the line that is named, and what is said.
+  /// Each case has an edit of the transfer definition, the reported line, and the message.
   @Test(arguments: [
     ("\"lock\": true", "\"lock\": 1", 5, "true or false, found a number"),
     ("\"delta\": \"-${amount}\"", "\"delta\": \"-${amuont}\"", 6, "did you mean 'amount'?"),
@@ -235,7 +235,7 @@ import Testing
     ("\"steps\": [", "\"steps\": [,", 4, "invalid JSON"),
     ("\"keyspace\": \"log\"", "\"keyspace\": 7", 10, "a non-empty string"),
   ])
-  func whatIsWrongIsSaidWithItsPlace(
+  func errorsAreReportedWithTheirLine(
     _ old: String, _ new: String, _ line: Int, _ text: String
   ) {
     let found = problem(Self.transfer.replacing(old, with: new))
@@ -243,7 +243,7 @@ import Testing
       found?.line == line && found?.text.contains(text) == true, "\(String(describing: found))")
   }
 
-  @Test func rulesOfSteps() throws {
+  @Test func invalidStepsAreRefused() throws {
     func saga(_ steps: String) -> String { "{\"name\": \"x\", \"steps\": [\(steps)]}" }
     let delete = "{\"name\": \"a\", \"delete\": {\"keyspace\": \"k\", \"key\": \"1\"}"
     #expect(problem(saga(delete + "}"))?.text.contains("\"lock\": true") == true)
@@ -260,8 +260,8 @@ import Testing
     #expect(problem("[1]")?.text.contains("a saga must be an object, found an array") == true)
   }
 
-  /// Whatever stands there: a problem, never a trap.
-  @Test func cutAndGarbledDefinitionsAreRefused() {
+  /// Any input produces at worst an error, and never a trap.
+  @Test func truncatedAndGarbledDefinitionsAreRefused() {
     let bytes = Array(Self.transfer.utf8)
     for count in 0..<bytes.count {
       #expect(problem(String(decoding: bytes[..<count], as: UTF8.self)) != nil)

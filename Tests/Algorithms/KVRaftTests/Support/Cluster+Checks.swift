@@ -13,7 +13,7 @@ extension Cluster {
     if stepCount % 64 == 0 { checkLogMatching() }
   }
 
-  /// At most one leader a term; and it holds everything that was committed before.
+  /// Each term has at most one leader, which holds every entry that was committed earlier.
   private func checkElectionSafety(_ core: RaftCore) {
     if let known = leaders[core.term] {
       if known != core.id {
@@ -31,7 +31,7 @@ extension Cluster {
     }
   }
 
-  /// Where two logs have an entry with the same index and term, they are the same up to there.
+  /// If two logs have an entry with the same index and term, they are identical up to that entry.
   func checkLogMatching() {
     for a in hosts.indices {
       for b in hosts.indices where b > a {
@@ -52,7 +52,7 @@ extension Cluster {
     }
   }
 
-  /// No two replicas apply different entries at one index, nor skip one.
+  /// No two replicas apply different entries at one index, and none skips an entry.
   func applied(_ entry: LogEntry, on host: Int) {
     guard entry.index == hosts[host].written.appliedIndex.next else {
       findings.append(
@@ -71,7 +71,8 @@ extension Cluster {
       committed.append(entry)
       commitTimes.append(now)
     }
-    // Durable here before it is applied: after a crash the log must not lag the state.
+    // An entry must be durable before it is applied, so that the log never lags the state after a
+    // crash.
     if entry.index > hosts[host].durable.lastIndex {
       findings.append("\(hosts[host].id) applies \(entry.index), which is not durable")
     }
@@ -106,7 +107,8 @@ extension Cluster {
     }
   }
 
-  /// A replica that says how old its state is at most lacks nothing that was committed before that.
+  /// A replica that reports a maximum age must have applied everything that was committed before
+  /// that time.
   private func checkFreshness(of core: RaftCore) {
     guard let age = core.age(now: now) else { return }
     agesStated += 1
@@ -117,9 +119,9 @@ extension Cluster {
         + "the next entry was committed \(now - commitTimes[missing]) ago")
   }
 
-  // MARK: What tests ask
+  // MARK: Queries for tests
 
-  /// The leader of the highest term, if it runs.
+  /// The leader of the highest term, if it is running.
   var leader: Int? {
     var best: Int?
     for host in hosts.indices {
@@ -142,7 +144,7 @@ extension Cluster {
     return index
   }
 
-  /// Proposes at whoever leads, until everyone who runs and is a member has applied it.
+  /// Proposes an entry at the current leader, until every running member has applied it.
   func converges(within milliseconds: UInt64, _ text: String = "last") -> Bool {
     var index: LogIndex?
     return run(within: milliseconds) {

@@ -19,7 +19,7 @@ extension Cluster {
     input(host) { _, _ in }
   }
 
-  /// Power is lost: of what was written and not synced, a prefix may have reached the disk.
+  /// Simulates a power failure, in which a prefix of the unsynced writes may reach the disk.
   func crash(_ host: Int, keepingWrites: Int? = nil) {
     guard hosts[host].core != nil else { return }
     transcript?.note(now, "\(hosts[host].id) crashes")
@@ -66,7 +66,7 @@ extension Cluster {
       case .persist(let persist):
         transcript?.note(now, "\(hosts[host].id) synced \(Transcript.describe(persist))")
         hosts[host].completed = persist.token
-        // What waited for it leaves before the core says more.
+        // Messages that waited for this write are sent before the core produces more.
         let free = hosts[host].held.filter { $0.after.map { $0 <= persist.token } ?? true }
         hosts[host].held.removeAll { $0.after.map { $0 <= persist.token } ?? true }
         for send in free { transmit(send.message, from: hosts[host].id, to: send.to) }
@@ -84,7 +84,7 @@ extension Cluster {
 
   // MARK: State
 
-  /// Applies what is ready, and now and then makes the state durable and compacts the log.
+  /// Applies the ready entries. Occasionally makes the state durable and compacts the log.
   func apply(_ host: Int) {
     while true {
       guard let next = hosts[host].core?.nextToApply(maxBytes: options.maxApplyBytes) else {

@@ -3,18 +3,19 @@ import KVBase
 
 @testable import KVRaft
 
-/// A group over a simulated network and simulated disks: one thread, one clock, one seed.
+/// Runs a group on a simulated network and simulated disks, with one thread, one clock and one
+/// seed.
 ///
-/// Everything that Raft guarantees of a group is checked after every step (`Cluster+Checks.swift`);
-/// what is broken is collected in `findings`.
+/// `Cluster+Checks.swift` checks Raft's guarantees after every step, and `findings` collects the
+/// violations.
 final class Cluster {
   struct Options {
-    var latency: ClosedRange<UInt64> = 1...1  // milliseconds
+    var latency: ClosedRange<UInt64> = 1...1  // In milliseconds.
     var disk: ClosedRange<UInt64> = 1...1
     var dropPercent: UInt64 = 0
     var duplicatePercent: UInt64 = 0
     var settings = RaftSettings()
-    /// Compacts each log to this many entries before what is applied; 0: never.
+    /// Compaction keeps this many entries before the applied index. 0 disables compaction.
     var keepEntries = 0
     var maxApplyBytes = 1 << 20
     var checkEvery = 8
@@ -57,7 +58,7 @@ final class Cluster {
   private var actions: [() -> Void] = []
   var stepCount = 0
 
-  // What the checks remember.
+  // The state of the checks.
   var findings: [String] = []
   var leaders: [Term: ReplicaID] = [:]
   /// Committed entries as first seen, by index.
@@ -65,7 +66,7 @@ final class Cluster {
   var highestCommit: LogIndex { LogIndex(UInt64(committed.count)) }
   /// The state's hash after each index.
   var stateHashes: [UInt64] = [0]
-  /// When each of them was first applied anywhere.
+  /// The time at which each entry was first applied on any replica.
   var commitTimes: [Instant] = []
   var agesStated = 0
   var readsServed = 0
@@ -81,7 +82,7 @@ final class Cluster {
     for id in configuration.members {
       hosts.append(Host(id: id, configuration: configuration))
     }
-    // A replica that is yet to be added knows nothing.
+    // A replica that has not been added yet starts empty.
     for id in spares {
       hosts.append(Host(id: id, configuration: GroupConfiguration(voters: [])))
     }
@@ -143,7 +144,7 @@ final class Cluster {
     now = max(now, end)
   }
 
-  /// Runs until `condition` holds; false where it doesn't within the time.
+  /// Runs until `condition` holds. Returns false if the time runs out first.
   func run(within milliseconds: UInt64, until condition: () -> Bool) -> Bool {
     let end = now + .milliseconds(milliseconds)
     while !condition() {
@@ -192,7 +193,7 @@ final class Cluster {
     }
   }
 
-  /// A paused replica gets what is meant for it when it goes on.
+  /// The events of a paused replica are delivered when it resumes.
   func isRunning(_ host: Int, boot: Int? = nil, else event: Event) -> Bool {
     guard hosts[host].core != nil, boot == nil || boot == hosts[host].boot else { return false }
     if hosts[host].pausedUntil > now {
@@ -202,7 +203,7 @@ final class Cluster {
     return true
   }
 
-  // MARK: One turn of a replica
+  // MARK: One event loop iteration of a replica
 
   func input(_ host: Int, _ body: (inout RaftCore, inout RaftOutputs) -> Void) {
     guard var core = hosts[host].core else { return }

@@ -2,7 +2,8 @@ import KVBase
 
 @testable import KVRaft
 
-/// What a replica's disk holds: its log, and a state that is a chained hash of what was applied.
+/// The contents of a replica's disk: its log, and a state that is a chained hash of the applied
+/// entries.
 struct DiskImage {
   var hardState = HardState()
   var baseIndex = LogIndex.zero
@@ -76,7 +77,8 @@ struct DiskImage {
   }
 }
 
-/// A replica's machine: the core while it runs, its disk, and what is under way between them.
+/// A replica's machine, with its core while it runs, its disk, and the operations in flight between
+/// them.
 struct Host {
   enum Write {
     case persist(RaftOutputs.Persist)
@@ -85,11 +87,11 @@ struct Host {
 
   let id: ReplicaID
   var core: RaftCore?
-  /// Counts starts, so that what was meant for an earlier one is told apart.
+  /// Counts the starts, so that events for an earlier process can be ignored.
   var boot = 0
-  /// What a crash leaves.
+  /// The contents that survive a crash.
   var durable: DiskImage
-  /// What reads see: everything written, synced or not.
+  /// The contents that reads see, including unsynced writes.
   var written: DiskImage
   var writing: [(number: Int, write: Write)] = []
   var writeCount = 0
@@ -99,7 +101,7 @@ struct Host {
   var wakeAt = Instant.distantFuture
   var pausedUntil = Instant.zero
   var isDiskStalled = false
-  /// Open reads: what was already committed anywhere when they were asked.
+  /// The pending reads, each with the highest index that any replica had committed when it started.
   var openReads: [(ticket: ReadTicket, floor: LogIndex)] = []
   var isReceivingSnapshot = false
 

@@ -36,7 +36,7 @@ func recovery(
     appliedIndex: LogIndex(applied))
 }
 
-/// One replica by itself: a test plays everyone else, and the disk.
+/// A single replica. The test plays all other replicas and the disk.
 struct Solo {
   var core: RaftCore
   var out = RaftOutputs()
@@ -53,11 +53,11 @@ struct Solo {
       recovery: recovery(
         terms: terms, configuration: configuration, hardState: hardState, applied: applied),
       random: SeededRandom(seed: seed), now: .zero)
-    // Votes are withheld at first after every start.
+    // A replica withholds its vote for a while after every start.
     now = ms(150)
   }
 
-  /// Ends the turn; what was asked for since the last call.
+  /// Ends the event loop iteration, and returns the outputs since the last call.
   @discardableResult
   mutating func turn() -> RaftOutputs {
     core.flush(now: now, into: &out)
@@ -83,7 +83,7 @@ struct Solo {
     return turn()
   }
 
-  /// The disk has done everything asked of it.
+  /// Completes all pending disk writes.
   @discardableResult
   mutating func sync() -> RaftOutputs {
     guard let last = persists.last else { return RaftOutputs() }
@@ -91,7 +91,7 @@ struct Solo {
     return turn()
   }
 
-  /// Campaigns and wins, with everything durable; the followers hold nothing of the new term.
+  /// Campaigns and wins, and makes everything durable. The followers have no entry of the new term.
   mutating func lead() {
     sync()
     tick(at: core.nextDeadline)
@@ -123,7 +123,7 @@ struct Solo {
     return try #require(ticket)
   }
 
-  /// Everything sent to a follower is durable there.
+  /// Acknowledges entries on behalf of a follower.
   @discardableResult
   mutating func acknowledge(_ index: LogIndex, from: UInt32, round: UInt64 = 0) -> RaftOutputs {
     receive(
@@ -131,7 +131,7 @@ struct Solo {
       term: core.term.rawValue, from: from)
   }
 
-  /// Leads with its no-op committed.
+  /// Becomes leader and commits the no-op.
   mutating func leadAndCommit() {
     lead()
     for peer in core.configuration.members where peer != core.id {
