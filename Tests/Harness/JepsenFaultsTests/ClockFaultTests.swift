@@ -4,18 +4,18 @@ import Testing
 
 @testable import JepsenFaults
 
-/// Clocks that are off, jump, and run at another rate: what the process reads, beside the clocks of
-/// the test.
+/// Compares the clocks that a process reads under offsets, jumps and rate changes with the real
+/// clocks.
 @Suite(.ownProcess) struct ClockFaultTests {
   private static let second: Int64 = 1_000_000_000
 
-  /// How far the probe's clocks are from those of this process: wall, monotonic.
+  /// The offsets of the probe's wall and monotonic clocks from those of this process.
   private func offsets(_ probe: Probe) throws -> (wall: Int64, monotonic: Int64) {
     let numbers = try probe.numbers("clocks")
     try #require(numbers.count == 5)
     let wall = numbers[0] - Int64(RealClock.wall())
     let monotonic = numbers[1] - Int64(RealClock.monotonic())
-    // The other ways to read the wall clock agree, as far as they are exact.
+    // The other ways to read the wall clock agree within their resolution.
     #expect(abs(numbers[3] - numbers[0]) < Self.second / 2)
     #expect(abs(numbers[4] - numbers[0]) <= Self.second + Self.second / 2)
     return (wall, monotonic)
@@ -98,7 +98,7 @@ import Testing
     #expect(try probe.say("times-back 150") == "ok 0")
   }
 
-  @Test func aJumpForwardStaysWhenHealed() throws {
+  @Test func aForwardJumpRemainsAfterHealing() throws {
     let rig = try Rig()
     let probe = try rig.start()
     rig.handle.jumpMonotonic(milliseconds: 50_000)
@@ -110,9 +110,9 @@ import Testing
     #expect(near(try offsets(try rig.start()).monotonic, 0))
   }
 
-  /// A deadline reckoned by the shown clock is met after the length that was meant.
+  /// A wait for a deadline that was computed from the shifted clock takes the intended time.
   @Test(arguments: [7_200_000, -7_200_000])
-  func aWaitUntilATimeIsAsLongAsItWasMeant(_ milliseconds: Int) throws {
+  func aWaitForADeadlineTakesTheIntendedTime(_ milliseconds: Int) throws {
     let rig = try Rig()
     let probe = try rig.start()
     rig.handle.setWallOffset(milliseconds: milliseconds)
@@ -121,7 +121,7 @@ import Testing
     #expect(rig.handle.counters.waitsChanged > 0)
   }
 
-  @Test func waitsFollowTheRateWhereAskedFor() throws {
+  @Test func waitsFollowTheRateOnRequest() throws {
     let rig = try Rig()
     let probe = try rig.start()
     rig.handle.setRate(partsPerMillion: -500_000, scalesWaits: true)

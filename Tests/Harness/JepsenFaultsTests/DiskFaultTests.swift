@@ -4,7 +4,7 @@ import Testing
 
 @testable import JepsenFaults
 
-/// Disks that fail, lie, are full, or slow.
+/// Disks that fail, ignore syncs, fill up or are slow.
 @Suite(.ownProcess) struct DiskFaultTests {
   private func rigWithFile() throws -> (Rig, Probe) {
     let rig = try Rig()
@@ -14,12 +14,12 @@ import Testing
     return (rig, probe)
   }
 
-  @Test func whatASyncFailedForIsNeverDurable() throws {
+  @Test func dataOfAFailedSyncNeverBecomesDurable() throws {
     let (rig, probe) = try rigWithFile()
     rig.handle.failSyncs(1, of: "/a")
     try probe.does("pwrite 1 2 b 4")
     #expect(try probe.say("datasync 1") == "error \(EIO)")
-    // The next sync has success, and covers only what was written since.
+    // The next sync succeeds, but covers only later writes.
     try probe.does("pwrite 1 4 c 3", "sync 1", "pwrite 1 0 d 1")
     #expect(rig.text("a") == "dxbbcccxx")
     _ = try rig.powerLoss()
@@ -33,7 +33,7 @@ import Testing
     rig.handle.failSyncs(5, of: ".sst")
     try probe.does("sync 1")
     #expect(try probe.say("sync 2") == "error \(EIO)")
-    // A file goes by its new name.
+    // The pattern is matched against a renamed file's new name.
     try probe.does("rename \(rig.path("b.sst")) \(rig.path("b.log"))", "sync 2")
     rig.handle.heal()
     try probe.does("rename \(rig.path("b.log")) \(rig.path("c.sst"))", "sync 2")
@@ -52,7 +52,7 @@ import Testing
     #expect(rig.handle.counters.syncsLied == 2)
   }
 
-  @Test func aFullDiskTakesWhatFitsAndThenRefuses() throws {
+  @Test func aFullDiskAcceptsAPartialWriteAndThenRefuses() throws {
     let (rig, probe) = try rigWithFile()
     rig.handle.limitSpace(toBytes: 10)
     try probe.does("pwrite 1 0 y 9")
@@ -72,7 +72,7 @@ import Testing
     #expect(rig.names == ["a", "b"])
   }
 
-  @Test func overwritesCountWhereAskedFor() throws {
+  @Test func overwritesConsumeSpaceOnRequest() throws {
     let (rig, probe) = try rigWithFile()
     rig.handle.limitSpace(toBytes: 4, countsOverwrites: true)
     #expect(try probe.say("pwrite 1 0 y 9") == "ok 4")
@@ -93,7 +93,7 @@ import Testing
     #expect(rig.handle.counters.delays == 2)
   }
 
-  @Test func aStallLastsUntilItsEndOrItsTime() throws {
+  @Test func aStallLastsUntilItIsHealedOrExpires() throws {
     let (rig, probe) = try rigWithFile()
     let clock = ContinuousClock()
     rig.handle.stall(forMilliseconds: 150)
@@ -116,7 +116,7 @@ import Testing
     let wrong = zip(answer, "xxxxxxxxx".unicodeScalars).filter { $0 != $1 }
     #expect(answer.count == 9 && wrong.count == 1)
     for (found, written) in wrong where found != "\u{FFFD}" {
-      // With its highest bit flipped an x is no text any more, and is shown so.
+      // An x with its highest bit flipped is invalid UTF-8, and appears as a replacement character.
       #expect((found.value ^ written.value).nonzeroBitCount == 1)
     }
     rig.handle.heal()
@@ -151,7 +151,7 @@ import Testing
     }
   }
 
-  // What the library is for.
+  // MARK: Scope of the library
 
   @Test func filesOutsideTheRootAreLeftAlone() throws {
     let (rig, probe) = try rigWithFile()
@@ -173,7 +173,7 @@ import Testing
     #expect(rig.handle.counters.loads == 1)
   }
 
-  /// Only one process at a time has the journal.
+  /// Only one process at a time owns the journal.
   @Test func aSecondProcessIsLeftAlone() throws {
     let (rig, probe) = try rigWithFile()
     let second = try Probe(environment: rig.handle.environment)
@@ -186,7 +186,7 @@ import Testing
     #expect(!rig.handle.isLoaded)
   }
 
-  @Test func aProgramThatLoadsNothingIsSaid() throws {
+  @Test func aProgramThatCannotLoadTheLibraryIsReported() throws {
     let (rig, _) = try rigWithFile()
     #expect(FaultLibrary.incompatibility(with: "/bin/sh") == nil)
     #expect(FaultLibrary.incompatibility(with: rig.path("a")) != nil)

@@ -4,7 +4,7 @@ import Testing
 
 @testable import JepsenFaults
 
-/// A real node of one, under the library.
+/// A real single-node cluster with the fault library preloaded.
 private final class Node {
   let rig: Rig
   private let port: UInt16
@@ -44,7 +44,7 @@ private final class Node {
     return try TestProgram(tool("kvctl"), flags + words).run(errors: .discarded)
   }
 
-  /// Puts that many values; the keys of those that were acknowledged.
+  /// Puts `count` values and returns the acknowledged keys.
   func put(_ count: Int, _ prefix: String) throws -> [String] {
     try (0..<count).map { "\(prefix)\($0)" }.filter { try ask("put", $0, "v-\($0)").code == 0 }
   }
@@ -55,14 +55,14 @@ private final class Node {
 
   func kill() { running?.kill() }
 
-  /// In good order: what it holds is in files.
+  /// Shuts down cleanly, so that all of the node's data is in files.
   func shutDown() throws {
     process.terminate()
     process.waitUntilExit()
     try #require(process.terminationStatus == 0, "\(text)")
   }
 
-  /// The system's number of a thread of its process.
+  /// The kernel's ID of the named thread in the node's process.
   func thread(_ name: String) throws -> Int32 {
     let folder = "/proc/\(process.processIdentifier)/task"
     let found = try FileManager.default.contentsOfDirectory(atPath: folder).first {
@@ -71,17 +71,17 @@ private final class Node {
     return try #require(found.flatMap { Int32($0) }, "no thread \(name)")
   }
 
-  /// Its exit code, where it ends by itself in a while.
+  /// Returns the exit code if the node exits by itself within a timeout.
   func end() -> Int32? {
     let hasEnded = Polling(times: 100, every: .milliseconds(50)).block { !process.isRunning }
     return hasEnded ? process.terminationStatus : nil
   }
 }
 
-/// The faults reach the real node, and it does as it says.
+/// Injects faults into a real node, and checks that it behaves as documented.
 @Suite(.ownProcess) struct NodeFaultTests {
   @Test(.fullOnly, arguments: PowerLoss.Mode.allCases)
-  func whatWasAcknowledgedOutlivesAPowerLoss(_ mode: PowerLoss.Mode) throws {
+  func acknowledgedWritesSurviveAPowerLoss(_ mode: PowerLoss.Mode) throws {
     let node = try Node()
     var keys: [String] = []
     for round in 0..<3 {
@@ -121,7 +121,7 @@ private final class Node {
     #expect(try node.missing(after) == after)
   }
 
-  @Test func aFailedSyncEndsTheNodeWithASentence() throws {
+  @Test func aFailedSyncStopsTheNodeWithAMessage() throws {
     let node = try Node()
     node.rig.handle.failSyncs(1, of: "/log/")
     #expect(try node.put(1, "a") == [])
@@ -132,7 +132,7 @@ private final class Node {
     try node.start()
   }
 
-  @Test func aFullDiskEndsTheNodeWithASentence() throws {
+  @Test func aFullDiskStopsTheNodeWithAMessage() throws {
     let node = try Node()
     let keys = try node.put(1, "before-")
     node.rig.handle.limitSpace(toBytes: 0, of: "/log/", countsOverwrites: true)
@@ -145,13 +145,14 @@ private final class Node {
     #expect(try node.missing(keys) == [])
   }
 
-  /// What needs a file is done by other threads, for records that are in no memory too.
-  @Test func theThreadOfTheLoopTouchesNoFile() throws {
+  /// Other threads perform all file access, including reads of records that are not in memory.
+  @Test func theEventLoopThreadTouchesNoFile() throws {
     let node = try Node()
-    // Each in a block of its own.
+    // Each value fills its own block.
     let long = String(repeating: "x", count: 8 << 10)
     var isAnyRead = false
-    // A start may find in its log, and so have in memory, what it is to read from files.
+    // A restart may replay the records from the log into memory, so repeat until a read needs a
+    // file.
     for round in 1...5 where !isAnyRead {
       for key in ["a", "b", "c", "d", "e"] {
         #expect(try node.ask("put", "\(key)\(round)", long).code == 0)
@@ -170,7 +171,7 @@ private final class Node {
       isAnyRead = node.rig.handle.counters.reads > reads
     }
     #expect(isAnyRead, "everything was in memory")
-    // Who writes the log is seen.
+    // As a control, the calls of the log's thread are counted.
     node.rig.handle.watch(thread: try node.thread("kv-log"))
     #expect(try node.put(1, "z").count == 1)
     #expect(node.rig.handle.counters.watchedCalls > 0)
@@ -185,7 +186,7 @@ private final class Node {
     #expect(taken >= .milliseconds(400))
   }
 
-  @Test func theClocksThatItReadsAreCaught() throws {
+  @Test func theNodesClockReadsAreIntercepted() throws {
     let node = try Node()
     let before = node.rig.handle.counters
     node.rig.handle.setWallOffset(milliseconds: 60_000)
@@ -195,7 +196,7 @@ private final class Node {
     #expect(after.clockReadsChanged > before.clockReadsChanged)
     let read = node.rig.handle.clockReading
     #expect(read.wallOffsetNanoseconds == 60_000_000_000)
-    // What leases are reckoned by.
+    // Leases are measured with the boot-time clock.
     #expect(read.bootOffsetNanoseconds > 0)
     #expect(read.monotonicOffsetNanoseconds > 0)
   }

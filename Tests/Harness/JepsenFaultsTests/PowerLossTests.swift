@@ -4,9 +4,9 @@ import Testing
 
 @testable import JepsenFaults
 
-/// What a power loss leaves of the files of a killed process.
+/// The effect of a power loss on the files of a killed process.
 @Suite(.ownProcess) struct PowerLossTests {
-  @Test func whatWasSyncedStays() throws {
+  @Test func syncedDataSurvives() throws {
     let rig = try Rig()
     let probe = try rig.start()
     try probe.does(
@@ -22,7 +22,7 @@ import Testing
     #expect(report.tookEffect)
   }
 
-  @Test func whatWasOverwrittenComesBack() throws {
+  @Test func anUnsyncedOverwriteIsReverted() throws {
     let rig = try Rig()
     let probe = try rig.start()
     try probe.does(
@@ -35,8 +35,8 @@ import Testing
     #expect(report.caveats.isEmpty)
   }
 
-  /// The descriptor that writes can't read: the library reads through one of its own.
-  @Test func whatWasOverwrittenThroughAWriteOnlyDescriptorComesBack() throws {
+  /// The program's descriptor is write-only, so the library reads the old data through its own.
+  @Test func anOverwriteThroughAWriteOnlyDescriptorIsReverted() throws {
     let rig = try Rig()
     let probe = try rig.start()
     try probe.does(
@@ -47,7 +47,7 @@ import Testing
     #expect(rig.text("a") == "xxxxxx")
   }
 
-  @Test func aFileThatWasEmptiedComesBack() throws {
+  @Test func anUnsyncedTruncationIsReverted() throws {
     let rig = try Rig()
     let probe = try rig.start()
     try probe.does(
@@ -58,7 +58,7 @@ import Testing
     #expect(rig.text("a") == "xxxxxx")
   }
 
-  @Test func allocatedSpaceGoes() throws {
+  @Test func unsyncedAllocationsAreLost() throws {
     let rig = try Rig()
     let probe = try rig.start()
     try probe.does(
@@ -79,7 +79,7 @@ import Testing
     #expect(!report.tookEffect)
   }
 
-  // Names.
+  // MARK: Directory entries
 
   @Test func aNewNameNeedsASyncOfItsDirectory() throws {
     let rig = try Rig()
@@ -90,9 +90,9 @@ import Testing
     #expect(report.namesDropped == 1)
   }
 
-  /// The usual way to replace a file, cut off after each of its steps.
+  /// Interrupts the usual procedure for replacing a file after each of its steps.
   @Test(arguments: 0...4)
-  func replacingAFileIsOldOrNew(_ steps: Int) throws {
+  func aReplacedFileIsEitherOldOrNew(_ steps: Int) throws {
     let rig = try Rig()
     let probe = try rig.start()
     try probe.does(
@@ -120,7 +120,7 @@ import Testing
     #expect(rig.text("a") == "xxx")
   }
 
-  @Test func directoriesAreNamesToo() throws {
+  @Test func newDirectoriesAlsoNeedASync() throws {
     let rig = try Rig()
     let probe = try rig.start()
     try probe.does(
@@ -131,9 +131,9 @@ import Testing
     #expect(rig.names == ["old"])
   }
 
-  // Over several processes.
+  // MARK: Several processes
 
-  /// A kill leaves unsynced bytes with the system: they are still not durable.
+  /// A kill leaves unsynced bytes in the page cache, where they are still not durable.
   @Test func aRestartMakesNothingDurable() throws {
     let rig = try Rig()
     let first = try rig.start()
@@ -150,7 +150,7 @@ import Testing
     #expect(rig.handle.counters.loads == 2)
   }
 
-  @Test func theNextProcessMakesItDurable() throws {
+  @Test func aSyncByTheNextProcessMakesTheDataDurable() throws {
     let rig = try Rig()
     let first = try rig.start()
     try first.does(
@@ -181,9 +181,9 @@ import Testing
     try probe.does("sleep 0")
   }
 
-  // What can't be followed is said.
+  // MARK: Reports of untracked writes
 
-  @Test func aChildProcessAndASharedMappingAreNotFollowed() throws {
+  @Test func aChildProcessAndASharedMappingAreNotTracked() throws {
     let rig = try Rig()
     let probe = try rig.start()
     try probe.does(
@@ -194,7 +194,7 @@ import Testing
     #expect(report.caveats == ["1 writable shared mappings bypassed the undo journal"])
   }
 
-  @Test func aFullJournalIsSaid() throws {
+  @Test func aFullJournalIsReported() throws {
     let rig = try Rig(journalBytes: 64 << 10)
     let probe = try rig.start()
     try probe.does(

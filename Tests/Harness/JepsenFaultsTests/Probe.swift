@@ -4,7 +4,7 @@ import Testing
 
 @testable import JepsenFaults
 
-/// A scratch folder with a handle for it, and the processes that were started under it.
+/// A scratch folder with its fault handle and the processes that were started in it.
 final class Rig {
   private let temporary: TemporaryDirectory
   var folder: String { temporary.path }
@@ -31,7 +31,7 @@ final class Rig {
   func start() throws -> Probe {
     let probe = try Probe(environment: handle.environment)
     probes.append(probe)
-    // Its answer shows that the library has had its turn.
+    // A response shows that the library has been initialized.
     #expect(try probe.say("sleep 0") == "ok 0")
     #expect(handle.process == probe.pid)
     return probe
@@ -51,7 +51,7 @@ final class Rig {
   }
 }
 
-/// The program of Tests/FaultProbe, as a process.
+/// A process of the program in Tests/Support/FaultProbe.
 final class Probe {
   private let process = Process()
   private let input = Pipe()
@@ -73,7 +73,7 @@ final class Probe {
     FaultLibrary.find().map { ($0 as NSString).deletingLastPathComponent + "/fault-probe" }
   }
 
-  /// Its answer to one line.
+  /// Sends one line and returns the response.
   @discardableResult
   func say(_ line: String) throws -> String {
     try input.fileHandleForWriting.write(contentsOf: Data((line + "\n").utf8))
@@ -88,7 +88,7 @@ final class Probe {
     }
   }
 
-  /// Several lines, each of which must be answered with `ok`.
+  /// Sends several lines, and expects `ok` for each.
   func does(_ lines: String..., sourceLocation: SourceLocation = #_sourceLocation) throws {
     for line in lines {
       let answer = try say(line)

@@ -5,9 +5,9 @@ import Testing
 
 @testable import JepsenFaults
 
-/// Power losses that leave a part of what was not synced.
+/// Power losses that keep part of the unsynced data.
 @Suite(.ownProcess) struct TornWriteTests {
-  /// Ten blocks durable, ten more not.
+  /// Writes ten durable blocks and ten unsynced ones, and returns the result of a power loss.
   private func leftover(_ mode: PowerLoss.Mode, seed: UInt64) throws -> (String, PowerLossReport) {
     let rig = try Rig()
     let probe = try rig.start()
@@ -18,13 +18,13 @@ import Testing
     return (try #require(rig.text("a")), report)
   }
 
-  @Test func atTheTearEarlierWritesAreWholeAndLaterOnesGone() throws {
+  @Test func writesBeforeTheTearAreCompleteAndLaterOnesAreLost() throws {
     let whole = "abcdefghij".reduce("") { $0 + String(repeating: $1, count: 500) }
     var lengths: Set<Int> = []
     for seed in 1...12 {
       let (text, report) = try leftover(.tornTail, seed: UInt64(seed))
       #expect(text.hasPrefix(String(repeating: "D", count: 5000)))
-      // Zeros stand where the length is durable and the bytes are not.
+      // The file contains zeros if its length is durable and its bytes are not.
       let tail = text.dropFirst(5000).split(separator: "\0").first ?? ""
       #expect(whole.hasPrefix(tail))
       #expect(report.bytesDropped == 5000 - tail.utf8.count)
@@ -35,7 +35,7 @@ import Testing
     #expect(lengths.contains { $0 % 500 != 0 }, "\(lengths)")
   }
 
-  @Test func reorderedSectorsStayOrGoByThemselves() throws {
+  @Test func reorderedSectorsSurviveIndependently() throws {
     var holes = 0
     for seed in 1...6 {
       let (text, report) = try leftover(.reordered, seed: UInt64(seed))
@@ -54,9 +54,9 @@ import Testing
     }
   }
 
-  /// Random changes of one file and syncs of it: what is left is the file at its last sync.
+  /// Randomly changes and syncs one file. Afterwards it must have the contents of its last sync.
   @Test(arguments: 1...6 as ClosedRange<UInt64>)
-  func losingAllGivesTheFileOfTheLastSync(_ seed: UInt64) throws {
+  func losingAllUnsyncedDataRestoresTheLastSync(_ seed: UInt64) throws {
     var random = SeededRandom(seed: seed)
     let rig = try Rig()
     let probe = try rig.start()
@@ -81,8 +81,8 @@ import Testing
     #expect(rig.text("a") == synced)
   }
 
-  /// The library's lists stay right where several threads write and sync one file.
-  @Test func threadsWriteAndSync() throws {
+  /// The library's bookkeeping stays correct if several threads write and sync one file.
+  @Test func concurrentWritesAndSyncsAreTracked() throws {
     let rig = try Rig()
     let probe = try rig.start()
     try probe.does("open 1 \(rig.path("a")) c", "sync-directory \(rig.root)")
@@ -94,14 +94,14 @@ import Testing
     let text = try #require(rig.text("a"))
     #expect(text.utf8.count == whole.utf8.count)
     #expect(report.caveats.isEmpty)
-    // Each place is of one thread, before or after: never a mixture.
+    // Each range has either its old or its new contents, and never a mixture.
     let bytes = Array(text.utf8)
     for start in stride(from: 0, to: bytes.count, by: 64) {
       #expect(Set(bytes[start..<start + 64]).count == 1)
     }
   }
 
-  /// Appends that are never synced, as of a program's own log, do not fill the journal.
+  /// Appends that are never synced, such as those to a program's own log, do not fill the journal.
   @Test func aLongLogTakesLittleOfTheJournal() throws {
     let rig = try Rig(journalBytes: 64 << 10)
     let probe = try rig.start()

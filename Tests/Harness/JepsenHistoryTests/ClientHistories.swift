@@ -2,18 +2,19 @@ import KVBase
 
 @testable import JepsenHistory
 
-/// What clients of one register do at the same time: each remembers the value that it last saw,
-/// and its cas expects that one. Linearizable by the way it is made.
+/// Generates histories of concurrent clients of one register. Each client's cas expects the last
+/// value that it saw. The histories are linearizable by construction.
 struct ClientHistories {
   var clients = 32
-  /// In a hundred.
+  /// In percent.
   var reads: UInt64 = 40
   var writes: UInt64 = 25
-  /// In ten thousand.
+  /// Per ten thousand operations.
   var unknown: UInt64 = 50
-  /// In a hundred: a cas that expects any recent value, seen or not.
+  /// The percentage of cas operations that expect any recent value, even one that the client has
+  /// not seen.
   var guesses: UInt64 = 10
-  /// How much longer than usual one answer in a hundred takes.
+  /// The factor by which one response in a hundred is slower than usual.
   var slowness: UInt64 = 20
   var seed: UInt64 = 1
 
@@ -74,7 +75,7 @@ struct ClientHistories {
       }
       return Call(operation: operation, effect: effect, client: client)
     }
-    /// A client whose call gets no answer goes on after a while.
+    /// A client whose call gets no response continues after a while.
     func startKnown(_ client: Int, at now: UInt64) {
       var now = now
       while started < count {

@@ -2,10 +2,10 @@ import KVBase
 
 @testable import JepsenHistory
 
-/// Small histories of one register, as clients of a real one make them: a value of its own for each
-/// write, deletes, compare-and-sets that expect the present value, the one before it, absent, or an
-/// earlier one, and outcomes that stay unknown, where the operation takes effect in time, late, or
-/// never. Half of the reads are then given an earlier value.
+/// Generates small, realistic histories of one register, with deletes and a unique value for each
+/// write. A compare-and-set expects the current value, the previous one, absence, or an older
+/// value. An operation with an unknown outcome takes effect in time, late, or never. Half of the
+/// reads are then changed to return an earlier value.
 struct DeletingHistories {
   private enum Kind: Int, CaseIterable { case read, write, delete, cas, guess }
 
@@ -13,7 +13,7 @@ struct DeletingHistories {
     var kind: Kind
     var start: UInt64
     var effect: UInt64
-    /// `nil`: unknown outcome.
+    /// `nil` if the outcome is unknown.
     var end: UInt64?
   }
 
@@ -49,7 +49,7 @@ struct DeletingHistories {
     return (0..<6 + random.below(5)).map { number in
       let moment = 40 + number * 4
       let kind = mix[Int(random.below(UInt64(mix.count)))]
-      // A read without an answer says nothing.
+      // A read without a response carries no information.
       let isUnknown = kind != .read && random.below(10) < unknown
       let delay = isUnknown && random.chance(1, in: 2) ? random.below(30) : 0
       return Call(

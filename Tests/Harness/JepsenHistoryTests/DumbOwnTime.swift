@@ -1,12 +1,12 @@
 @testable import JepsenHistory
 
-/// What OwnTimeWitness says of the parts of a register or a counter, put together anew and decided
-/// by another search.
+/// An independent implementation of `OwnTimeWitness` for parts of a register's or a counter's
+/// history, which uses another search.
 struct DumbOwnTime {
   var steps: [LinearizabilityStep]
   var starts: [Int64]
 
-  /// `nil`: too many ways.
+  /// Returns `nil` if there are too many possibilities to try.
   func isViolated(keeping kept: [Int], isFromAnyState: Bool) -> Bool? {
     let isKept = Set(kept)
     let from = kept.map { steps[$0].start }.min() ?? 0

@@ -4,8 +4,8 @@ import Testing
 
 @testable import JepsenHistory
 
-/// Writes that nobody sees, overwritten at once by another: the searches do not choose when they
-/// happen (`SearchExpansion`), and must not lose an order by that.
+/// A hidden write is overwritten before any read sees it. The searches do not choose a time for
+/// such writes (`SearchExpansion`), and that shortcut must not miss a valid order.
 @Suite struct HiddenWriteTests {
   private func step(
     _ action: LinearizabilityStep.Action, _ start: UInt64, _ end: UInt64?
@@ -13,7 +13,7 @@ import Testing
     LinearizabilityStep(action: action, start: start, end: end, source: 0)
   }
 
-  /// What the checker and each search for itself say. The zones, where they apply, too.
+  /// The verdicts of the checker, of each search separately, and of the zones if they apply.
   private func verdicts(_ steps: [LinearizabilityStep]) -> [String: Bool] {
     let (space, model) = PreparedKey.space(steps, isCounter: false)
     var breadth = BreadthFirstSearch(space, model, initial: [0])
@@ -34,7 +34,7 @@ import Testing
     return found
   }
 
-  /// The same as a recorded history; 0 is absent.
+  /// Converts steps to a recorded history. The value 0 means absent.
   private static func operations(_ steps: [LinearizabilityStep]) -> [HistoryOperation] {
     func value(_ number: Int64) -> HistoryValue? { number == 0 ? nil : .integer(number) }
     return steps.map { step in
@@ -69,8 +69,8 @@ import Testing
     }
   }
 
-  /// Seed 343 of the profile cp: the key is absent, and the delete that got no answer makes it
-  /// absent again after the write that was under way.
+  /// The key is absent. A delete with an unknown outcome makes it absent again after a concurrent
+  /// write.
   @Test func aDeleteOfAnAbsentKeyHidesAWrite() {
     let write = step(.write(942), 41_396, 43_060)
     let delete = step(.write(0), 41_457, nil)
@@ -78,9 +78,9 @@ import Testing
     let read = step(.read(947), 43_190, 43_191)
     expect([write, delete, cas, read], isLinearizable: true)
     expect([write, cas, read], isLinearizable: false)
-    // Begun too late for it.
+    // This delete starts too late to hide the write.
     expect([write, step(.write(0), 43_061, nil), cas, read], isLinearizable: false)
-    // It hides both writes at once, but not one that begins later.
+    // The delete hides both writes at once, but not a write that starts later.
     expect(
       [write, step(.write(943), 41_400, 43_055), delete, cas, read], isLinearizable: true)
     expect(
@@ -97,8 +97,8 @@ import Testing
     expect([seven, write, cas, read], isLinearizable: false)
   }
 
-  /// The write of 5 may count as overwritten by that of 3, and yet it is the one that ends the
-  /// absence before the mismatch.
+  /// The write of 3 could hide the write of 5. Yet only the write of 5 can end the absence before
+  /// the mismatch.
   @Test func aHiddenWriteEndsAStateThatComesBeforeItsReturn() {
     let hiding = step(.write(3), 47, 55)
     let hidden = step(.write(5), 49, 59)
@@ -118,7 +118,7 @@ import Testing
     expect([steps[0], steps[1], steps[3]], isLinearizable: false)
   }
 
-  /// The write of 1 may count as overwritten by that of 2, and it hides that of 3.
+  /// The write of 2 can hide the write of 1, which in turn hides the write of 3.
   @Test func aHiddenWriteHidesAnother() {
     let one = step(.write(1), 0, 10)
     let seen = [step(.write(2), 1, 3), step(.read(2), 1, 4)]
@@ -130,7 +130,7 @@ import Testing
     expect([three, mismatch] + seen, isLinearizable: false)
   }
 
-  /// Seeds whose first histories have both of the faults above.
+  /// The first histories of these seeds contain both of the patterns above.
   @Test(arguments: [2, 3])
   func agreesWithAllOrders(seed: UInt64) {
     var histories = DeletingHistories(random: SeededRandom(seed: seed))
@@ -142,11 +142,11 @@ import Testing
       if expected { good += 1 }
       let found = verdicts(steps)
       if found.values.contains(!expected) {
-        Issue.record("\(found) where all orders say \(expected): \(steps)")
+        Issue.record("\(found), but trying all orders gives \(expected): \(steps)")
         return
       }
     }
-    // Both verdicts must be common, else the comparison says little.
+    // Both verdicts must be common, or the comparison proves little.
     #expect(good > runs / 4 && good < runs * 19 / 20, "\(good) of \(runs)")
   }
 }

@@ -4,7 +4,7 @@ import Testing
 
 @testable import JepsenHistory
 
-/// All orders, all subsets of the unknown operations: right by being dumb.
+/// A naive check that tries all orders and all subsets of the unknown operations.
 private func bruteForce(
   _ operations: [HistoryOperation], model: LinearizabilityChecker.Model
 ) -> Bool {
@@ -12,7 +12,7 @@ private func bruteForce(
     if left.allSatisfy({ $0.outcome == .unknown }) { return true }
     let horizon = left.filter { $0.outcome != .unknown }.compactMap(\.endNanoseconds).min()
     for (i, operation) in left.enumerated() {
-      // Something else must have ended before this one began, and is not placed yet.
+      // An operation that ended before this one started has not been placed yet.
       if let horizon, horizon < operation.startNanoseconds { continue }
       var after = state
       switch (operation.kind, model) {
@@ -121,11 +121,11 @@ private func randomHistory(
       if expected { good += 1 }
       if expected != (found == .linearizable) {
         Issue.record(
-          "\(found) where brute force says \(expected): \(operations.map(\.jsonLine))")
+          "\(found), but brute force gives \(expected): \(operations.map(\.jsonLine))")
         return
       }
     }
-    // Both verdicts must be common, else the comparison says little.
+    // Both verdicts must be common, or the comparison proves little.
     #expect(good > runs / 10 && good < runs * 9 / 10)
   }
 
@@ -142,7 +142,7 @@ private func randomHistory(
     let unknown = op(.write, "1", 0, nil, outcome: .unknown)
     #expect(isLinearizable([unknown, op(.read, nil, 100, 101)]))
     #expect(isLinearizable([unknown, op(.read, nil, 100, 101), op(.read, "1", 102, 103)]))
-    // But not twice.
+    // It cannot take effect twice.
     #expect(
       !isLinearizable([
         unknown, op(.read, "1", 100, 101), op(.delete, nil, 102, 103), op(.read, "1", 104, 105),
@@ -175,12 +175,12 @@ private func randomHistory(
     #expect(checker.checkKey(history, model: .counter) == .linearizable)
   }
 
-  @Test func givesUpHonestly() {
-    // Values repeat, so that zones can't tell.
+  @Test func anExhaustedSearchGivesNoVerdict() {
+    // Values repeat, so the zones cannot decide.
     var operations: [HistoryOperation] = []
     for i in 0..<40 { operations.append(op(.write, .text("\(i % 20)"), 0, 1000)) }
     for i in 0..<40 { operations.append(op(.read, .text("\(i % 20)"), 1000 + UInt64(i), 2000)) }
-    operations.append(op(.read, "nobody wrote this", 3000, 3001))
+    operations.append(op(.read, "never written", 3000, 3001))
     let verdict = LinearizabilityChecker(maximumSteps: 1000).checkKey(operations, model: .register)
     guard case .unknown(let steps) = verdict else {
       Issue.record("\(verdict)")
@@ -189,7 +189,7 @@ private func randomHistory(
     #expect(steps >= 1000)
   }
 
-  @Test func longHistoryIsQuick() {
+  @Test func aLongHistoryIsCheckedQuickly() {
     var random = SeededRandom(seed: 5)
     var operations: [HistoryOperation] = []
     var value: HistoryValue?
@@ -213,7 +213,7 @@ private func randomHistory(
     #expect(!isLinearizable(operations))
   }
 
-  @Test func keysAreCheckedApart() {
+  @Test func keysAreCheckedSeparately() {
     var history = [op(.write, "1", 0, 1), op(.read, "1", 2, 3)]
     var other = op(.read, "1", 2, 3)
     other.key = "l"
@@ -222,7 +222,7 @@ private func randomHistory(
     #expect(found.map(\.key) == ["l"])
   }
 
-  @Test func jsonLine() {
+  @Test func anOperationIsWrittenAsAJSONLine() {
     #expect(
       op(.cas, "b\"", 1, nil, outcome: .unknown).jsonLine
         == #"{"process":0,"op":"cas","key":"k","value":"b\"","expected":null,"#

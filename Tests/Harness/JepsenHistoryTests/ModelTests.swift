@@ -26,7 +26,8 @@ private func compare(
     let verdict = checker.check(history, model: model)
     if expected { good += 1 }
     if verdict.status != (expected ? .passed : .violated) {
-      Issue.record("\(verdict) where all orders say \(expected): \(history.map(\.jsonLine))")
+      Issue.record(
+        "\(verdict), but trying all orders gives \(expected): \(history.map(\.jsonLine))")
       return
     }
     if verdict.status == .violated && verdict.witness?.operations.isEmpty ?? true {
@@ -57,7 +58,7 @@ private func compare(
     }
   }
 
-  @Test func neitherBeginsTheOther() {
+  @Test func readsThatAreNotPrefixesOfEachOtherAreCaught() {
     let history = [
       operation(.append, 1, 0, 9), operation(.append, 2, 0, 9),
       operation(.read, list(1, 2), 10, 11), operation(.read, list(2), 10, 11),
@@ -132,7 +133,7 @@ private func compare(
     #expect(verdict.status == .violated && verdict.witness?.operations.count == 2)
   }
 
-  @Test func elementsFromNowhereAreCaught() {
+  @Test func inventedElementsAreCaught() {
     #expect(status([operation(.read, list(1), 2, 3)], .set) == .violated)
     #expect(
       status([operation(.add, 1, 5, 6), operation(.read, list(1), 2, 3)], .set) == .violated)
@@ -179,7 +180,7 @@ private func compare(
     if givesInitial { checker.initial = balances(2, 2) }
     let start = balances(2, 2)
     guard givesInitial else {
-      // Without the balances at first every total of 4 must be tried.
+      // Without initial balances, every distribution of the total of 4 must be tried.
       let any = SequentialOrders { orders.next($0, $1) }
       var maker = SmallModelHistory(random: SeededRandom(seed: 29))
       for _ in 0..<500 {

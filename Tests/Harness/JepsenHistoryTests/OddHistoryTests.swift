@@ -2,17 +2,17 @@ import Testing
 
 @testable import JepsenHistory
 
-/// Histories that were once judged wrongly.
+/// Unusual histories that are easy to check incorrectly.
 @Suite struct OddHistoryTests {
   private func verdict(
     _ history: [HistoryOperation], _ model: LinearizabilityChecker.Model
   ) -> Verdict { LinearizabilityChecker().check(history, model: model) }
 
-  /// One accent in two ways: equal to Swift, and other bytes to a store.
+  /// Two encodings of one accent. Swift considers them equal, but a store sees different bytes.
   private let composed = "\u{E9}"
   private let decomposed = "e\u{301}"
 
-  @Test func textsAreTheSameWhereTheirBytesAre() throws {
+  @Test func textsAreComparedByTheirBytes() throws {
     let (one, other) = (HistoryValue.text(composed), HistoryValue.text(decomposed))
     #expect(composed == decomposed && one != other)
     #expect(HistoryValue.list([one]) != .list([other]))
@@ -20,7 +20,7 @@ import Testing
     let appended = operation(.append, one, 0, 1)
     #expect(verdict([appended, operation(.read, .list([one]), 2, 3)], .list).status == .passed)
     #expect(verdict([appended, operation(.read, .list([other]), 2, 3)], .list).status == .violated)
-    // Long enough not to be packed.
+    // These texts are too long to be packed inline.
     let long = "a text of more than fifteen bytes "
     let history = [
       operation(.write, .text(long + composed), 0, 1),
@@ -34,7 +34,7 @@ import Testing
       ).operations.count == 1)
   }
 
-  @Test func keysAreTheSameWhereTheirBytesAre() {
+  @Test func keysAreComparedByTheirBytes() {
     let history = [
       operation(.write, 1, 0, 1, key: composed), operation(.write, 2, 2, 3, key: decomposed),
     ]
@@ -45,7 +45,7 @@ import Testing
     #expect(verdict(history + [one], .scan).status == .violated)
   }
 
-  @Test func whatLooksAtNothingHasNotPassed() {
+  @Test func aCheckThatExaminesNothingDoesNotPass() {
     let read = operation(.read, 1, 0, 1)
     for model in [LinearizabilityChecker.Model.ids, .scan, .locks] {
       #expect(verdict([read], model).status == .invalid)
@@ -53,7 +53,7 @@ import Testing
     #expect(verdict([operation(.generate, nil, 0, 1)], .ids).status == .invalid)
   }
 
-  @Test func sumsBeyond64BitsAreNoBounds() {
+  @Test func sumsBeyond64BitsDoNotBoundACounter() {
     let half = operation(.add, .integer(Int64.max), 0, nil, outcome: .unknown)
     #expect(verdict([half, half, operation(.read, 0, 2, 3)], .counter).status == .passed)
   }
@@ -67,14 +67,14 @@ import Testing
     #expect(verdict([history[0]], .list).status == .invalid)
   }
 
-  @Test func aLateReleaseMayEndALaterHolding() {
+  @Test func aLateReleaseMayEndALaterAcquisition() {
     func acquire(_ process: Int, _ token: HistoryValue?, _ start: UInt64) -> HistoryOperation {
       operation(.acquire, nil, start, start + 1, process: process, result: token)
     }
     var late = operation(.release, nil, 2, nil, process: 0, outcome: .unknown)
     let history = [acquire(0, 1, 0), acquire(0, 2, 4), acquire(1, 3, 6)]
     #expect(verdict(history + [late], .locks).status == .passed)
-    // One with a token ends the holding of that token only.
+    // A release with a token ends only the acquisition with that token.
     late.result = 1
     #expect(verdict(history + [late], .locks).status == .violated)
   }
@@ -88,7 +88,7 @@ import Testing
     #expect(verdict([acquire(0, 0), acquire(1, 4)], .locks).status == .violated)
   }
 
-  @Test func aTypedNumberIsOneWhereOnlyACasHasNumbers() throws {
+  @Test func aTypedValueIsANumberIfOnlyACasHasNumbers() throws {
     let cas = operation(.cas, nil, 0, 1, expected: 2, outcome: .mismatch)
     #expect(try HistoryValue.typed("2", like: [cas]) == .integer(2))
     #expect(try HistoryValue.typed("2", like: [operation(.read, "2", 0, 1)]) == .text("2"))
@@ -99,13 +99,13 @@ import Testing
     (#""op":"write","ok":"unknown""#, "value"), (#""op":"generate","ok":true"#, "value"),
     (#""op":"cas","value":1,"old":2,"ok":false"#, "expected"),
   ])
-  func aFieldUnderAnotherNameIsMissed(_ fields: String, _ missing: String) {
+  func aFieldWithAnotherNameIsReportedAsMissing(_ fields: String, _ missing: String) {
     #expect(
       problem(#"{"process":1,"key":"a","start_ns":0,"end_ns":1,"# + fields + "}")
         == "line 1: field \"\(missing)\" is missing; write null for an absent value")
   }
 
-  @Test func aReadOfAKeyAndNothingIsOfManyKeys() throws {
+  @Test func aReadOfAKeyAndNilIndicatesIndependentKeys() throws {
     let history =
       "{:process 0, :type :invoke, :f :write, :value [0 3], :time 1}"
       + "{:process 0, :type :ok, :f :write, :value [0 3], :time 2}"
@@ -117,7 +117,7 @@ import Testing
     #expect(try read(history, options).operations.map(\.key) == ["0", "0"])
   }
 
-  @Test func whatAnAcquireAnswersIsItsToken() throws {
+  @Test func theResultOfAnAcquireIsItsToken() throws {
     let history =
       "{:process 0, :type :invoke, :f :acquire, :value nil, :time 1}"
       + "{:process 0, :type :ok, :f :acquire, :value 7, :time 2}"

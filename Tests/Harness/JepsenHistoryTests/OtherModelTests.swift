@@ -15,7 +15,7 @@ private func status(
     operation(.scan, .list(keys), start, end, key: "p/")
   }
 
-  @Test func whatWasWrittenIsFound() {
+  @Test func aScanReturnsWrittenKeys() {
     #expect(status([write, scan(["p/1"], 2, 3)], .scan) == .passed)
     let verdict = LinearizabilityChecker().check([write, scan([], 2, 3)], model: .scan)
     #expect(verdict.status == .violated && verdict.witness?.operations.count == 2)
@@ -23,21 +23,21 @@ private func status(
     #expect(status([write, scan([], 1, 3)], .scan) == .passed)
   }
 
-  @Test func whatWasDeletedIsNotFound() {
+  @Test func aScanOmitsDeletedKeys() {
     let delete = operation(.delete, nil, 4, 5, key: "p/1")
     #expect(status([write, delete, scan(["p/1"], 6, 7)], .scan) == .violated)
     #expect(status([write, delete, scan([], 6, 7)], .scan) == .passed)
     #expect(status([write, delete, scan([], 2, 4)], .scan) == .passed)
     #expect(status([write, delete, scan([], 2, 3)], .scan) == .violated)
-    // A write of unknown outcome may bring it back.
+    // A write with an unknown outcome may restore the key.
     let late = operation(.write, "y", 2, nil, key: "p/1", outcome: .unknown)
     #expect(status([write, late, delete, scan(["p/1"], 6, 7)], .scan) == .passed)
-    // A delete of unknown outcome may take it away.
+    // A delete with an unknown outcome may remove the key.
     let maybe = operation(.delete, nil, 4, nil, key: "p/1", outcome: .unknown)
     #expect(status([write, maybe, scan([], 6, 7)], .scan) == .passed)
   }
 
-  @Test func whatWasNeverWrittenIsNotFound() {
+  @Test func aScanOmitsKeysThatWereNeverWritten() {
     #expect(status([write, scan(["p/1", "p/2"], 2, 3)], .scan) == .violated)
     #expect(status([write, scan(["p/0", "p/1"], 2, 3)], .scan) == .violated)
     let later = operation(.write, "x", 8, 9, key: "p/2")
@@ -46,7 +46,7 @@ private func status(
     #expect(status([write, refused, scan(["p/1", "p/2"], 2, 3)], .scan) == .violated)
   }
 
-  @Test func orderDoublesAndPrefix() {
+  @Test func wrongOrderDuplicatesAndForeignKeysAreCaught() {
     let other = operation(.write, "x", 0, 1, key: "p/2")
     let outside = operation(.write, "x", 0, 1, key: "q/2")
     #expect(status([write, other, scan(["p/2", "p/1"], 2, 3)], .scan) == .violated)
@@ -83,7 +83,7 @@ private func status(
     #expect(checker.check(both, model: .locks).status == .passed)
     checker.lockLeaseNanoseconds = 4
     #expect(checker.check(both, model: .locks).status == .violated)
-    // A release that may have happened before is none that can be counted on.
+    // A release with an unknown outcome may have happened in between.
     let maybe = operation(.release, nil, 1, nil, outcome: .unknown)
     #expect(status([acquire(0, 1, 0, 1), maybe, acquire(1, 2, 2, 3)], .locks) == .passed)
   }
@@ -108,7 +108,7 @@ private func status(
 }
 
 @Suite struct UniqueIDModelTests {
-  @Test func twiceIsCaught() {
+  @Test func aDuplicateIsCaught() {
     let ids = [operation(.generate, "1", 0, 1), operation(.generate, "2", 0, 1)]
     #expect(status(ids, .ids) == .passed)
     let verdict = LinearizabilityChecker().check(
@@ -118,7 +118,7 @@ private func status(
 }
 
 @Suite struct CheckerFrontTests {
-  @Test func initialValue() {
+  @Test func theInitialValueIsHonoured() {
     var checker = LinearizabilityChecker()
     let read = [operation(.read, "7", 0, 1)]
     #expect(checker.check(read, model: .register).status == .violated)
@@ -128,7 +128,7 @@ private func status(
     #expect(checker.check(read, model: .counter).status == .passed)
   }
 
-  @Test func failedCas() {
+  @Test func aFailedCasCanBeAnObservation() {
     var checker = LinearizabilityChecker()
     let history = [
       operation(.write, "1", 0, 1),
@@ -139,14 +139,14 @@ private func status(
     #expect(checker.check(history, model: .register).status == .passed)
   }
 
-  @Test func counterBounds() {
+  @Test func aCounterIsCheckedAgainstItsBounds() {
     let history = [
       operation(.add, 5, 0, 1), operation(.add, -2, 0, nil, outcome: .unknown),
       operation(.read, 2, 2, 3),
     ]
     let verdict = LinearizabilityChecker().check(history, model: .counter)
     #expect(verdict.status == .violated && verdict.method == "bounds of the sum")
-    // No sum of any of the adds is 2.
+    // No subset of the additions sums to 2.
     #expect(verdict.witness?.operations.map(\.kind) == [.read])
     #expect(
       verdict.witness?.explanation.contains(
@@ -155,19 +155,19 @@ private func status(
       "\(verdict)")
   }
 
-  @Test func foreignOperationIsNoVerdict() {
+  @Test func anOperationOutsideTheModelGivesNoVerdict() {
     #expect(status([operation(.append, 1, 0, 1)], .register) == .invalid)
     #expect(status([operation(.write, 1, 0, 1)], .list) == .invalid)
     #expect(status([operation(.read, .list([1]), 0, 1)], .counter) == .invalid)
-    // One key that can't be judged hides no violation of another.
+    // A key that cannot be checked does not hide a violation on another key.
     let history = [
       operation(.append, 1, 0, 1, key: "a"), operation(.read, 7, 0, 1, key: "b"),
     ]
     #expect(status(history, .register) == .violated)
   }
 
-  /// Sums are no numbers of values: they may be below zero, and far from it.
-  @Test func countersThatNobodyAddedToAreJudged() {
+  /// A sum is not an index into the table of values. It may be negative or very large.
+  @Test func countersWithoutAdditionsAreChecked() {
     for sum in [-2, 1_000_000_000_000] as [Int64] {
       let history = [operation(.read, .integer(sum), 0, 1)]
       let checker = LinearizabilityChecker(bounds: .init(), initial: .integer(sum))
@@ -176,7 +176,7 @@ private func status(
     }
   }
 
-  @Test func keysOfOtherBytesAreOtherKeys() {
+  @Test func keysWithDifferentBytesAreDifferentKeys() {
     let history = [
       operation(.write, 1, 0, 1, key: "\u{E9}"), operation(.write, 2, 2, 3, key: "e\u{301}"),
       operation(.read, 1, 4, 5, key: "\u{E9}"),
@@ -184,7 +184,7 @@ private func status(
     #expect(status(history, .register) == .passed)
   }
 
-  /// Values repeat, so that zones can't decide, and one key is impossible after much else.
+  /// Values repeat, so the zones cannot decide. One key has a violation late in its history.
   @Test func searchNamesTheViolatedKey() {
     var history: [HistoryOperation] = []
     for key in ["a", "b", "c"] {
@@ -196,7 +196,7 @@ private func status(
       }
     }
     #expect(status(history, .register) == .passed)
-    // In the middle of b: what is written only later.
+    // A read in the middle of b's history returns a value that is written only later.
     history[901].value = history[903].value
     let verdict = LinearizabilityChecker().check(history, model: .register)
     #expect(verdict.status == .violated)
@@ -204,7 +204,7 @@ private func status(
     #expect((verdict.witness?.operations.count ?? 99) <= 20, "\(verdict)")
   }
 
-  @Test func givesUpOnStepsAndSaysSo() {
+  @Test func theSearchStopsAtItsStepLimitAndReportsIt() {
     let checker = LinearizabilityChecker(maximumSteps: 10)
     for seed in UInt64(0)..<20 {
       let verdict = checker.check(HistoryBench.hard(seed: seed), model: .register)
@@ -213,11 +213,11 @@ private func status(
         return
       }
     }
-    Issue.record("nothing was given up after 10 steps")
+    Issue.record("the search did not stop after 10 steps")
   }
 
-  @Test func hardHistoriesAreDecidedAlike() {
-    // The same history always takes the same way, as nothing reads a clock.
+  @Test func hardHistoriesAreDecidedDeterministically() {
+    // The search reads no clock, so the same history always takes the same path.
     for seed in 0..<40 {
       let history = HistoryBench.hard(seed: UInt64(seed), operations: 60)
       let first = LinearizabilityChecker().check(history, model: .register)

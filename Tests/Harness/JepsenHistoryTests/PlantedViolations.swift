@@ -2,12 +2,12 @@ import KVBase
 
 @testable import JepsenHistory
 
-/// Puts one violation into a history that has none.
+/// Inserts one violation into a valid history.
 enum PlantedViolation: String, CaseIterable, Sendable {
   case staleRead, lostWrite, valueReplacedTwice, readFromTheFuture, neverWritten, missedValue
   case writeFromTheFuture, mismatchInCalm
 
-  /// Unknown operations whose values nobody ever saw.
+  /// Removes the unknown operations whose values were never observed.
   private static func removeUnseen(from history: inout [HistoryOperation]) {
     var seen: Set<HistoryValue?> = []
     for _ in 0..<10 {
@@ -78,7 +78,7 @@ enum PlantedViolation: String, CaseIterable, Sendable {
       add(.write, 900_000_004, from: end + 50_000_000, to: end + 60_000_000)
       add(.read, 900_000_004, from: end + 1, to: end + 2_000)
     case .mismatchInCalm:
-      // After everything: nothing can have replaced the last value.
+      // After all other operations have ended, nothing can replace the last value.
       let end = (history.compactMap(\.endNanoseconds).max() ?? 0) + 1_000
       Self.removeUnseen(from: &history)
       add(.write, 900_000_005, from: end, to: end + 1_000)

@@ -4,8 +4,8 @@ import Testing
 
 @testable import JepsenHistory
 
-/// Small histories of a register with few values, or of a counter: effects in order, intervals
-/// around them, some answers changed.
+/// Small histories of a counter, or of a register with few values. Operations take effect in order
+/// within their intervals, and some results are then changed.
 struct RepeatedHistories {
   var random: SeededRandom
 
@@ -42,7 +42,7 @@ struct RepeatedHistories {
 }
 
 @Suite struct SearchTests {
-  /// Each search for itself, in small slices.
+  /// Runs each search separately, in small slices.
   @Test(arguments: Effort.sample(1, of: [true, false]))
   func searchesAgreeWithAllOrders(isCounter: Bool) {
     var histories = RepeatedHistories(random: SeededRandom(seed: isCounter ? 31 : 37))
@@ -59,7 +59,7 @@ struct RepeatedHistories {
       while ends[0] == nil { ends[0] = breadth.run(steps: 7, maximumBytes: 1 << 20) }
       while ends[1] == nil { ends[1] = depth.run(steps: 7, maximumBytes: 1 << 20) }
       if ends.contains(where: { ($0 == .linearizable) != expected }) {
-        Issue.record("\(ends) where all orders say \(expected): \(steps)")
+        Issue.record("\(ends), but trying all orders gives \(expected): \(steps)")
         return
       }
     }
@@ -77,7 +77,7 @@ struct RepeatedHistories {
     #expect(verdict.text.contains("memory"))
   }
 
-  /// What the search finds is a violation by itself, and far shorter than the history.
+  /// The reduced history is a violation by itself, and is far shorter than the original.
   @Test func reducedViolationsAreViolations() {
     var reduced = 0
     for seed in 0..<60 {

@@ -14,7 +14,7 @@ import Testing
     return StepWitnessBuilder(key, LinearizabilityChecker().bounds)
   }
 
-  /// Any part of any small history.
+  /// Covers arbitrary parts of small histories.
   @Test(arguments: [false, true])
   func partsAgreeWithAllOrders(isCounter: Bool) throws {
     var histories = RepeatedHistories(random: SeededRandom(seed: isCounter ? 41 : 43))
@@ -43,8 +43,8 @@ import Testing
     #expect(violated[0] > runs / 20 && violated[1] > runs / 100, "\(violated)")
   }
 
-  /// Every violated hard history has a witness that is violated, and irreducible, for another
-  /// search too.
+  /// Every hard history with a violation has a witness. An independent search confirms that the
+  /// witness is a violation and irreducible.
   @Test(.fullOnly) func hardHistoriesHaveIrreducibleWitnesses() throws {
     var (violated, flagged, undecided, most) = (0, 0, 0, 0)
     for seed in 0..<(Self.isTimed ? 2_000 : 200) {
@@ -65,7 +65,7 @@ import Testing
       var steps = key.steps
       let horizon = steps[stuckAt].end ?? .max
       for position in steps.indices {
-        // What was open when the search got stuck may have happened.
+        // An operation that was pending when the search got stuck may have taken effect.
         guard case .compareAndSet = steps[position].action else { continue }
         if steps[position].end ?? .max > horizon { steps[position].end = nil }
       }
@@ -148,7 +148,7 @@ import Testing
   private var size: Int { Self.isTimed ? 100_000 : 5_000 }
 
   @Test(arguments: Effort.sample(1, of: [1, -1, 40, -40]), [false, true])
-  func counters(change: Int64, isAnswered: Bool) {
+  func aCounterViolationHasAWitness(change: Int64, isAnswered: Bool) {
     var sum: Int64 = 0
     var history = history(size, seed: 3, read: 3) { random, _ in
       (.add, .integer(1 + Int64(random.below(4))))
@@ -164,7 +164,7 @@ import Testing
       }
     }
     let position = history[(size / 2)...].firstIndex { $0.kind == .read } ?? 0
-    // Far enough from what is under way, or else in a quiet moment.
+    // A large error is evident despite concurrent operations. A small one needs a quiet moment.
     if abs(change) == 1 {
       history[position].startNanoseconds = UInt64(position) * 1_000 + 20_000
       history[position].endNanoseconds = history[position].startNanoseconds
@@ -179,7 +179,7 @@ import Testing
   }
 
   @Test(arguments: ["order", "lost", "future", "twice"], [false, true])
-  func lists(_ violation: String, isRepeated: Bool) {
+  func aListViolationHasAWitness(_ violation: String, isRepeated: Bool) {
     var elements: [HistoryValue] = []
     var history = history(size, seed: 5, read: UInt64(size / 50)) { random, number in
       (.append, .integer(isRepeated ? Int64(random.below(40)) : Int64(number)))
@@ -196,7 +196,7 @@ import Testing
       found.swapAt(found.count - 1, other)
     case "lost": found.removeLast(20)
     case "future":
-      // The list as it will be.
+      // Use a later state of the list.
       guard case .list(let later)? = history[reads[reads.count / 2 + 1]].value else { return }
       found = Array(later.prefix(found.count + 20))
     default: found.append(found[found.count - 1])
@@ -206,7 +206,7 @@ import Testing
   }
 
   @Test(arguments: ["other", "lost", "never"], [false, true])
-  func sets(_ violation: String, isRepeated: Bool) {
+  func aSetViolationHasAWitness(_ violation: String, isRepeated: Bool) {
     var elements: [HistoryValue] = []
     var known: Set<HistoryValue> = []
     var history = history(size, seed: 7, read: UInt64(size / 50)) { random, number in
@@ -230,7 +230,7 @@ import Testing
   }
 
   @Test(arguments: [true, false])
-  func banks(givesInitial: Bool) {
+  func aBankViolationHasAWitness(givesInitial: Bool) {
     var accounts: [Int64] = [50, 50]
     var history = history(size, seed: 9, read: 2) { random, _ in
       let isFromA = random.chance(1, in: 2)

@@ -1,9 +1,11 @@
 import JepsenHistory
 import KVBase
 
-/// All orders that respect time, all subsets of the unknown operations: right by being dumb.
+/// A naive check that tries all orders that respect real time, and all subsets of the unknown
+/// operations.
 struct SequentialOrders: Sendable {
-  /// The state after the operation; the outer `nil` where it can't happen.
+  /// Returns the state after the operation. The outer optional is `nil` if the operation is
+  /// impossible.
   var next: @Sendable (HistoryOperation, HistoryValue?) -> HistoryValue??
 
   func explain(_ operations: [HistoryOperation], from state: HistoryValue? = nil) -> Bool {
@@ -47,8 +49,8 @@ func balances(_ a: Int64, _ b: Int64) -> HistoryValue {
   .map([.init("a", .integer(a)), .init("b", .integer(b))])
 }
 
-/// Small random histories, of which about as many are right as wrong: operations take effect in
-/// order on a real object, and some answers are then changed.
+/// Generates small random histories, about half of which are valid. Operations take effect in order
+/// on a real object, and some results are then changed.
 struct SmallModelHistory {
   var random: SeededRandom
 

@@ -2,8 +2,8 @@ import KVBase
 
 @testable import JepsenHistory
 
-/// Decides tiny histories by trying all orders and all subsets of the unknown operations: right by
-/// being dumb, quick by remembering which sets of operations and which value led nowhere.
+/// Decides tiny histories by trying all orders and all subsets of the unknown operations. It
+/// remembers the combinations of placed operations and value that failed.
 struct BruteForce {
   private let steps: [LinearizabilityStep]
   private var failed: Set<UInt64> = []
@@ -29,7 +29,7 @@ struct BruteForce {
       if let end = steps[position].end { horizon = min(horizon, end) }
     }
     for position in 0..<steps.count where done & (1 << UInt32(position)) == 0 {
-      // Something that ended before this one began is not placed yet.
+      // An operation that ended before this one started has not been placed yet.
       if steps[position].start > horizon { continue }
       guard let next = steps[position].next(after: state) else { continue }
       if go(done | 1 << UInt32(position), next) { return true }
@@ -50,7 +50,7 @@ struct SmallHistories {
     random.chance(1, in: 4) ? anything() : nearlyRight()
   }
 
-  /// Times and values without any plan.
+  /// Generates arbitrary times and values.
   private mutating func anything() -> [LinearizabilityStep] {
     let count = 2 + Int(random.below(UInt64(maximumOperations - 1)))
     let span = 2 + random.below(12)
@@ -81,7 +81,7 @@ struct SmallHistories {
     return steps
   }
 
-  /// What a register did, then up to two small lies.
+  /// Generates a valid history of a register, and then makes up to two small changes.
   private mutating func nearlyRight() -> [LinearizabilityStep] {
     let count = 2 + Int(random.below(UInt64(maximumOperations - 1)))
     let reach = 1 + random.below(8)

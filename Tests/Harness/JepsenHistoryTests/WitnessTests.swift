@@ -5,7 +5,7 @@ import Testing
 @testable import JepsenHistory
 
 @Suite struct WitnessTests {
-  /// Whether it was violated, and then that its witness is right.
+  /// Returns whether the history is a violation, and checks its witness if so.
   private func check(_ operations: [HistoryOperation], _ what: String) throws -> Bool {
     let steps = ClientHistories.steps(of: operations)
     guard case .violated(let suspects) = RegisterZones.decide(steps) else {
@@ -43,7 +43,7 @@ import Testing
       let operations = violation.plant(in: shape.make(2_000), random: &random)
       if try check(operations, "\(violation), seed \(seed)") { found += 1 }
     }
-    // What was planted may be explainable by chance.
+    // A planted violation may have a valid explanation by chance.
     #expect(found >= 4, "\(violation)")
   }
 
@@ -58,8 +58,8 @@ import Testing
     }
   }
 
-  /// Every violated small history has a witness that is violated, and irreducible, for the dumb
-  /// check too.
+  /// Every small history with a violation has a witness. The naive check confirms that the witness
+  /// is a violation and irreducible.
   @Test func smallHistoriesHaveIrreducibleWitnesses() throws {
     var makes = SmallHistories(seed: 11)
     var violated = 0
@@ -101,9 +101,10 @@ import Testing
     #expect(!unsure.isIrreducible)
   }
 
-  /// KV_ZONES_TIMES=1: how long a witness takes among 100,000 operations, in a release build.
+  /// With KV_ZONES_TIMES=1 in a release build, measures the time to find a witness among 100,000
+  /// operations.
   @Test(.enabled(if: ProcessInfo.processInfo.environment["KV_ZONES_TIMES"] != nil))
-  func timesOfWitnesses() throws {
+  func measuresTheTimeOfWitnesses() throws {
     for violation in PlantedViolation.allCases {
       var random = SeededRandom(seed: 6)
       let operations = violation.plant(in: ClientHistories(seed: 8).make(100_000), random: &random)
@@ -126,8 +127,8 @@ import Testing
   }
 }
 
-/// What WitnessRegister says of parts, done without thought: every dropped write is tried as left
-/// out, and as one that happened.
+/// A naive implementation of `WitnessRegister` for parts of a history. It tries every dropped write
+/// both as omitted and as applied.
 private struct DumbParts {
   let steps: [LinearizabilityStep]
   let dropped: WitnessRegister.DroppedWrites
@@ -148,7 +149,7 @@ private struct DumbParts {
           write.start = 0
           write.end = nil
         } else {
-          // Found means written.
+          // A value that was observed must have been written.
           for other in steps {
             switch (other.action, other.end) {
             case (.read(value), let end?), (.compareAndSet(value, _), let end?):

@@ -18,7 +18,7 @@ import Testing
     makes.maximumOperations = maximumOperations
     for index in 0..<histories {
       var steps = makes.next()
-      // Values far apart take another way than those close together.
+      // Widely spaced values take a different code path from dense ones.
       let initial = index % 3 == 0 ? Self.spread(0) : 0
       if index % 3 == 0 { Self.spread(&steps) }
       let truth = BruteForce.isLinearizable(steps, initial: initial)
@@ -52,7 +52,7 @@ import Testing
     }
   }
 
-  /// KV_ZONES_HISTORIES=1000000 for the whole million.
+  /// Set KV_ZONES_HISTORIES=1000000 to run a million histories.
   @Test func agreesWithBruteForceOnSmallHistories() async {
     let wanted = ProcessInfo.processInfo.environment["KV_ZONES_HISTORIES"].flatMap { Int($0) }
     let perTask = (wanted ?? Effort.runs(32_000)) / 8
@@ -79,7 +79,7 @@ import Testing
     #expect(tally.undecided * 100 < all)
   }
 
-  /// Histories as clients make them are decided, whatever they do most.
+  /// The zones decide realistic histories, whatever their mix of operations.
   @Test(arguments: [
     ClientHistories(), ClientHistories(reads: 10, writes: 10),
     ClientHistories(reads: 10, writes: 2),
@@ -87,7 +87,7 @@ import Testing
     ClientHistories(reads: 20, writes: 20, unknown: 300, guesses: 80, slowness: 200),
     ClientHistories(clients: 100, reads: 20, writes: 40, slowness: 1),
   ])
-  func decidesWhatClientsDo(_ shape: ClientHistories) {
+  func decidesRealisticHistories(_ shape: ClientHistories) {
     var counts: [String: Int] = [:]
     let seeds = ProcessInfo.processInfo.environment["KV_ZONES_SEEDS"].flatMap { Int($0) } ?? 10
     for seed in 1...seeds {
@@ -123,7 +123,7 @@ import Testing
     #expect(RegisterZones.decide(late) == .linearizable)
     #expect(
       RegisterZones.decide(late + [Self.step(.read(2), 7, 8)]) != .linearizable)
-    // A mismatch that only a write which nobody saw explains.
+    // Only an unobserved write explains this mismatch.
     let missed = [
       Self.step(.write(1), 0, nil), Self.step(.write(2), 1, 2),
       Self.step(.differs(from: 2), 3, 4),
@@ -132,10 +132,10 @@ import Testing
     #expect(RegisterZones.decide(Array(missed.dropFirst())) == .violated(steps: [0, 1]))
   }
 
-  @Test func whatTheZonesCannotTellIsLeftToTheSearch() {
+  @Test func historiesThatTheZonesCannotDecideAreLeftToTheSearch() {
     let cases = [
       [Self.step(.write(1), 0, 1), Self.step(.write(1), 2, 3)],
-      // A delete is a write of what was there at first.
+      // A delete writes the initial value again.
       [Self.step(.write(0), 0, 1)],
       [Self.step(.add(1), 0, 1)],
       [Self.step(.read(0), 4, 3)],
@@ -151,9 +151,10 @@ import Testing
     #expect(RegisterZones.decide([Self.step(.read(0), 0, 1)], initial: 7) == .violated(steps: [0]))
   }
 
-  /// KV_ZONES_TIMES=1: how long a million operations on one key take, in a release build.
+  /// With KV_ZONES_TIMES=1 in a release build, measures the time to check a million operations on
+  /// one key.
   @Test(.enabled(if: ProcessInfo.processInfo.environment["KV_ZONES_TIMES"] != nil))
-  func timesOfAMillion() {
+  func measuresTheTimeOfAMillionOperations() {
     for shape in [ClientHistories(), ClientHistories(reads: 10, writes: 10, guesses: 30)] {
       let steps = shape.steps(1_000_000)
       var decision = RegisterZones.Decision.linearizable
@@ -167,7 +168,7 @@ import Testing
     }
   }
 
-  /// What this thread has worked, whatever else the machine does.
+  /// The CPU time of this thread, which does not depend on other load.
   private static func processorSeconds() -> Double {
     var time = timespec()
     unsafe clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)

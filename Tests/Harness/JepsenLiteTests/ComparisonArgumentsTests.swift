@@ -13,7 +13,7 @@ import Testing
       text.split(separator: " ").map(String.init), now: "now", readFile: { _ in file })
   }
 
-  @Test func aPartitionIsAllThatItTakes() throws {
+  @Test func aPartitionIsTheOnlyArgumentNeeded() throws {
     let parsed = try parse("--partition n3 --seconds 60")
     #expect(parsed.columns.map(\.name) == ["cp", "quorum", "one", "siblings"])
     #expect(parsed.load.faults.map(\.description) == ["at 10 s: cut n1,n2/n3 for 60 s"])
@@ -23,7 +23,7 @@ import Testing
       try parse("--partition n1/n2 --nodes 5").load.faults[0].action.scheduleText == "cut n1/n2")
   }
 
-  @Test func othersChooseMore() throws {
+  @Test func furtherFlagsOverrideTheDefaults() throws {
     let parsed = try parse(
       "--schedule f --levels all --rate 9", file: "at 5 s: kill n1 for 5 s")
     #expect(parsed.columns.map(\.name) == ["cp", "all"] && parsed.load.seconds == 20)
@@ -39,14 +39,14 @@ import Testing
     "--partition n1 --nemesis mix", "--schedule none", "--workload set", "--seconds",
     "--nodes 1", "--nodes 9", "--clients 2", "--nemesis halves,what",
   ])
-  func invalidOnesAreRefused(_ text: String) {
+  func invalidArgumentsAreRefused(_ text: String) {
     let problem = #expect(throws: UsageError.self) { try parse(text) }
     #expect(problem?.description.isEmpty == false)
   }
 
-  /// What is printed as the command that does it again does it again.
+  /// The printed replay command reproduces the same comparison.
   @Test(arguments: ["", "--levels cp", "--nemesis mix --seconds 90 --levels all"])
-  func theCommandDoesTheSame(_ text: String) throws {
+  func theReplayCommandHasTheSameArguments(_ text: String) throws {
     let parsed = try parse(text)
     let again = try parse(
       parsed.command.split(separator: " ").dropFirst(2).joined(separator: " "))
@@ -71,8 +71,8 @@ import Testing
     }
   }
 
-  /// Each part of a comparison can be judged as a run.
-  @Test func itsPartsAreRuns() throws {
+  /// Each part of a comparison can be checked as a run.
+  @Test func eachPartIsAValidRun() throws {
     let parsed = try parse("")
     for column in parsed.columns {
       let command = parsed.asRun(column.keyspace).command

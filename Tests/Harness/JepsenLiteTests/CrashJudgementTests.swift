@@ -7,7 +7,8 @@ import Testing
 @testable import JepsenCrash
 @testable import JepsenSupport
 
-/// Each kind of judgement of `jepsen-lite crash` is shown what it must find, and what it must not.
+/// Gives each check of `jepsen-lite crash` cases that it must detect, and cases that it must
+/// accept.
 @Suite struct CrashJudgementTests {
   private func value(_ ledger: WriterLedger, _ sequence: UInt64, version: UInt64) -> CallResult {
     var read = CallResult(.done)
@@ -36,7 +37,7 @@ import Testing
     #expect(ledger.violations == [])
   }
 
-  @Test func anAcknowledgedWriteThatIsGoneIsFound() {
+  @Test func aLostAcknowledgedWriteIsFound() {
     var absent = ledger()
     absent.found(0, CallResult(.done))
     #expect(absent.violations.count == 1)
@@ -46,15 +47,15 @@ import Testing
     #expect(older.violations.count == 1)
   }
 
-  @Test func anUnknownWriteCantComeBackAfterALaterAcknowledgedOne() {
+  @Test func anUnknownWriteCannotReturnAfterALaterAcknowledgedOne() {
     var ledger = ledger()
     ledger.wrote(0, ledger.nextSequence(), version: 20)
     ledger.found(0, value(ledger, 2, version: 21))
     #expect(ledger.violations.count == 1)
   }
 
-  /// Once a later unknown write was seen, the earlier one is gone for good.
-  @Test func whatWasReadMayNotGoBack() {
+  /// Once a later unknown write has been read, the earlier one must never return.
+  @Test func readsMustBeMonotonic() {
     var ledger = ledger()
     ledger.found(0, value(ledger, 3, version: 12))
     ledger.found(0, value(ledger, 2, version: 13))
@@ -67,13 +68,13 @@ import Testing
     #expect(ledger.violations.count == 1)
   }
 
-  @Test func aValueThatNobodyWroteIsFound() {
+  @Test func aValueThatWasNeverWrittenIsFound() {
     var ledger = ledger()
     ledger.found(1, value(ledger, 9, version: 3))
     #expect(ledger.violations.count == 1)
   }
 
-  @Test func aConditionThatMustHoldAndDoesNotIsFound() {
+  @Test func aWronglyFailedConditionIsFound() {
     var ledger = ledger()
     ledger.conditionFailed(0, 4, found: 17)
     #expect(ledger.violations.count == 1)
@@ -112,12 +113,12 @@ import Testing
     #expect(WriterLedger.problems(withCounter: 0, final: final, ledgers) == [])
   }
 
-  @Test(arguments: [2, 6] as [Int64]) func aCounterOutsideIsFound(final: Int64) {
+  @Test(arguments: [2, 6] as [Int64]) func aCounterOutsideItsBoundsIsFound(final: Int64) {
     let ledgers = counted([1, 2, 3], unknown: 2)
     #expect(!WriterLedger.problems(withCounter: 0, final: final, ledgers).isEmpty)
   }
 
-  @Test func aSumThatWasAnsweredTwiceIsFound() {
+  @Test func aSumThatWasReturnedTwiceIsFound() {
     let ledgers = counted([1, 2, 2], unknown: 0)
     #expect(WriterLedger.problems(withCounter: 0, final: 3, ledgers).count == 1)
   }
@@ -142,7 +143,7 @@ import Testing
       faultAt: Instant(nanoseconds: 100), until: Instant(nanoseconds: 1000))
   }
 
-  @Test func theLongestIntervalIsTakenOverAllAndForEachPartition() {
+  @Test func theLongestOutageIsComputedOverallAndPerPartition() {
     let seen = outage(
       operations([(0, 90, 1), (1, 95, 1), (0, 300, 2), (1, 600, 2), (0, 700, 2), (1, 990, 2)]),
       targets: 2)
@@ -153,19 +154,19 @@ import Testing
     #expect(seen.servedByOthers == 4)
   }
 
-  @Test func aPartitionThatNeverComesBackCountsToTheEnd() {
+  @Test func anOutageThatNeverEndsCountsUntilTheEndOfTheRun() {
     let seen = outage(operations([(0, 90, 1), (1, 95, 1), (0, 300, 2)]), targets: 2)
     #expect(seen.overall == 700)
     #expect(seen.worstPartition == 905)
   }
 
-  @Test func failedProbesAreNoService() {
+  @Test func failedProbesDoNotCountAsService() {
     var failed = operations([(0, 90, 1), (0, 500, 2), (0, 950, 2)])
     failed[1].result.outcome = .refused("no leader")
     #expect(outage(failed, targets: 1).overall == 860)
   }
 
-  @Test func aSpreadIsOfRanksNearest() {
+  @Test func percentilesUseTheNearestRank() {
     let spread = DurationSummary((1...10).map { UInt64($0) * 1_000_000 })
     #expect(spread.description == "min 1.0  median 5.0  p90 9.0  max 10.0 ms")
     #expect(DurationSummary([7]) == DurationSummary([7, 7, 7]))
@@ -179,7 +180,7 @@ import Testing
 }
 
 @Suite struct CrashArgumentTests {
-  @Test func defaults() throws {
+  @Test func defaultsApplyWithoutArguments() throws {
     let arguments = try CrashArguments([])
     #expect(arguments.scenarios == CrashScenario.allCases)
     #expect(arguments.rounds(of: .leaderKill) == 50)
@@ -192,7 +193,7 @@ import Testing
     ["--rounds"], ["--rounds", "0"], ["--rounds", "x"], ["--scenario", "fire"],
     ["--scenario", ""], ["-o", "xml"], ["--no-such"], ["leader-kill"],
   ])
-  func invalidArgumentsAreRefusedWithASentence(arguments: [String]) {
+  func invalidArgumentsAreRefusedWithAMessage(arguments: [String]) {
     #expect(throws: UsageError.self) { try CrashArguments(arguments) }
   }
 
@@ -210,7 +211,7 @@ import Testing
     #expect(good.json.line.contains("\"time_ms\":[1.5,2.5]"))
   }
 
-  @Test func textKeepsWithinEightyColumns() {
+  @Test func textFitsInEightyColumns() {
     var report = CrashReport(.term)
     for length in [5, 40, 200] {
       report.addLine((0..<length).map { "word\($0)" }.joined(separator: " "))

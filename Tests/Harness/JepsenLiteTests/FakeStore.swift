@@ -3,32 +3,32 @@ import KVBase
 
 @testable import JepsenCluster
 
-/// A store in memory that is linearizable, but for the fault that is planted in it.
+/// An in-memory store that is linearizable except for its planted fault.
 final class FakeStore: Sendable {
   enum Fault: Sendable {
-    /// A read now and then finds what was there before the last change.
+    /// A read sometimes returns the value from before the last change.
     case staleRead
-    /// A replace is now and then answered as done, and not done.
+    /// A replace is sometimes acknowledged without taking effect.
     case lostReplace
-    /// An add now and then adds twice.
+    /// An add sometimes takes effect twice.
     case doubleAdd
-    /// An add now and then answers with the sum before, and adds nothing.
+    /// An add sometimes returns the previous sum and adds nothing.
     case repeatedSum
-    /// A replace does not look at the version.
+    /// A replace ignores the version.
     case replaceAnyVersion
-    /// A delete of a version deletes whatever is there.
+    /// A conditional delete ignores the version.
     case deleteAnyVersion
-    /// A scan now and then leaves out its first key.
+    /// A scan sometimes omits its first key.
     case shortScan
-    /// What was deleted comes back with the next change of another key.
+    /// A deleted key returns at the next change of another key.
     case resurrection
-    /// A write is now and then answered as done, and not done.
+    /// A write is sometimes acknowledged without taking effect.
     case lostWrite
-    /// A workflow now and then ends in its middle, and says that it is completed.
+    /// A workflow sometimes stops halfway and reports that it completed.
     case halfWorkflow
-    /// A workflow that comes again takes effect again.
+    /// A repeated workflow takes effect again.
     case repeatedWorkflow
-    /// What an undone workflow has made can be seen.
+    /// A record that a compensated workflow created stays visible.
     case leakedRecord
     /// A pop sometimes returns a job without its last byte.
     case shortJob
@@ -50,9 +50,9 @@ final class FakeStore: Sendable {
   }
 
   private let fault: Fault?
-  /// Of a thousand calls, so many end unknown, half of them with effect.
+  /// The number of calls per thousand with an unknown outcome. Half of those take effect.
   private let unknownPerThousand: UInt64
-  /// How long every fourth pause is.
+  /// The length of every fourth pause.
   private let pauseMicroseconds: Int
   private let state = Locked(State())
 

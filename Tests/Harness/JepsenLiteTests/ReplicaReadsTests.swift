@@ -32,7 +32,7 @@ import Testing
     #expect(verdict.status == .violated)
     #expect(verdict.text == "replicas differ: key b is '2' on n1 and '3' on n3")
     #expect(judge(["a": ["1", nil, "1"]]).status == .violated)
-    // Equal to a reader's eye, and not in bytes.
+    // These values look equal, but their bytes differ.
     #expect(judge(["a": ["\u{E9}", "e\u{301}", "\u{E9}"]]).status == .violated)
   }
 
@@ -45,10 +45,10 @@ import Testing
     #expect(ReplicaReads.check(found, keys: ["a", "c"], skipped: 0).status == .unknown)
   }
 
-  @Test func whatWasNotReadProvesNothing() {
+  @Test func unreadCopiesProveNothing() {
     #expect(judge(["a": ["1", "1", "1"]], unread: 2).status == .unknown)
     #expect(judge([:]).status == .unknown)
-    // Where the copies that were read differ, that is enough.
+    // A difference between the copies that were read is sufficient.
     #expect(judge(["a": ["1", "1", "2"]], unread: 2).status == .violated)
   }
 }

@@ -33,12 +33,12 @@ import Testing
     #expect(parsed.seed == 9 && parsed.out == "here" && parsed.reads == "lease" && parsed.keys == 7)
     #expect(parsed.timeoutMilliseconds == 500 && parsed.requiredRate == 3 && parsed.keepsData)
     #expect(parsed.logKeep == "1MiB" && parsed.plant == "x" && parsed.bin == "b")
-    // The command of a run does the same again.
+    // A run's printed command reproduces its arguments.
     let again = parsed.command.split(separator: " ").dropFirst(2).joined(separator: " ")
     #expect(try parse(again).get() == parsed)
   }
 
-  @Test func keyspacesOfModeAP() throws {
+  @Test func apKeyspacesAreConfigured() throws {
     let parsed = try parse("--out x --mode ap --level one").get()
     #expect(parsed.mode == .ap && parsed.level == .one)
     #expect(try parse("--out x --mode ap").get().level == .quorum)
@@ -50,12 +50,12 @@ import Testing
     let siblings = try parse("--out x --mode ap --workload set --conflict siblings").get()
     #expect(siblings.keyspace.keepsSiblings && siblings.command.contains("--conflict siblings"))
     guard case .failure = parse("--out x --mode ap --conflict siblings") else {
-      Issue.record("registers with siblings were taken")
+      Issue.record("registers with siblings were accepted")
       return
     }
     for entry in WorkloadCatalog.all where entry.makeForAP == nil {
       guard case .failure(let problem) = parse("--out x --mode ap --workload \(entry.name)") else {
-        Issue.record("\(entry.name) was taken")
+        Issue.record("\(entry.name) was accepted")
         continue
       }
       #expect(
@@ -64,7 +64,7 @@ import Testing
     }
   }
 
-  @Test func leastRateFollowsFromTheRate() throws {
+  @Test func theMinimumRateFollowsFromTheRate() throws {
     #expect(try parse("--out x --rate 500").get().requiredRate == 100)
     #expect(try parse("--out x --rate 0").get().requiredRate == 10)
   }
@@ -79,13 +79,13 @@ import Testing
   ])
   func invalidArgumentsAreRefused(arguments: String) {
     guard case .failure(let problem) = parse(arguments) else {
-      Issue.record("\(arguments) was taken")
+      Issue.record("\(arguments) was accepted")
       return
     }
     #expect(!problem.description.isEmpty && problem.description.split(separator: "\n").count == 1)
   }
 
-  @Test func aFileGivesWhatTheCommandLineDoesNot() throws {
+  @Test func aConfigFileSuppliesMissingArguments() throws {
     let file = """
       # a run of an hour
       workload = bank
@@ -99,7 +99,7 @@ import Testing
     #expect(parsed.keepsData)
     for bad in ["workload", "what = 1", "rate = many", "config = other"] {
       guard case .failure(let problem) = parse("--config f --out x", file: "\n" + bad) else {
-        Issue.record("\(bad) was taken")
+        Issue.record("\(bad) was accepted")
         continue
       }
       #expect(problem.description.contains("f, line 2"), "\(problem.description)")
@@ -119,7 +119,7 @@ import Testing
     for nemesis in NemesisCatalog.all { #expect(text.contains("  \(nemesis.name) ")) }
   }
 
-  @Test func verdictsAreOneLineWhereAllIsWell() {
+  @Test func aPassingVerdictTakesOneLine() {
     let long = Verdict(
       "linearizability of registers", .violated, method: "zones",
       text: String(repeating: "words ", count: 40))
@@ -133,18 +133,18 @@ import Testing
     #expect(whole.split(separator: " ").count { $0 == "words" } == 40 && !whole.contains("\n"))
   }
 
-  @Test func foldersOfOthersAreLeftAlone() throws {
+  @Test func foreignFoldersAreLeftAlone() throws {
     let temporary = try TemporaryDirectory()
     let base = temporary.url.appending(path: "folder")
     let path = base.appending(path: "deep/er").path
     let folder = try RunFolder(path, command: "jepsen-lite run")
     #expect(folder.write("history.jsonl", "{}\n"))
     #expect(FileManager.default.createFile(atPath: path + "/notes", contents: nil))
-    // An earlier run is not lost without a word.
+    // An earlier run is never overwritten silently.
     let refusal = #expect(throws: SystemProblem.self) { try RunFolder(path, command: "") }
     #expect(refusal?.description.contains("--force") == true)
     #expect(FileManager.default.fileExists(atPath: path + "/history.jsonl"))
-    // The same folder again: what is of the run goes, and what is not stays.
+    // Reusing the folder removes the run's own files and keeps all others.
     _ = try RunFolder(path + "/", command: "jepsen-lite run --seed 2", replacing: true)
     let left = try FileManager.default.contentsOfDirectory(atPath: path).sorted()
     #expect(left == ["notes", "run.txt"])
@@ -170,7 +170,7 @@ import Testing
     return validity.verdict
   }
 
-  @Test func soundRunsAreTests() {
+  @Test func soundRunsAreValid() {
     #expect(validity { _ in }.status == .passed)
     #expect(validity { $0.wasFull = true }.status == .passed)
     #expect(validity { $0.wasFull = true }.text.contains("history reached its size limit"))
@@ -208,8 +208,8 @@ import Testing
     }
   }
 
-  /// A kind of a mixture is judged by itself: that the others bit says nothing of it.
-  @Test func aMixtureIsJudgedKindByKind() {
+  /// Each kind of fault in a mixture must take effect, regardless of the other kinds.
+  @Test func aMixtureIsCheckedKindByKind() {
     func fault(_ nemesis: String, _ tookEffect: Bool) -> FaultRecord {
       var fault = bitten
       fault.nemesis = nemesis
@@ -227,7 +227,7 @@ import Testing
     let never = mixed([fault("full-disk", false), fault("full-disk", false)])
     #expect(never.status == .invalid)
     #expect(never.text.contains("none of the 2 full-disk faults took effect"))
-    // What came up once may miss, and is listed.
+    // A kind that was injected only once may have no effect, and is then listed.
     let once = mixed([fault("full-disk", false)])
     #expect(
       once.status == .passed && once.text.contains("Faults without effect: full-disk at 0.0 s"))
@@ -236,7 +236,7 @@ import Testing
       many.status == .invalid && many.text.contains("only 20 of the 27 mix faults took effect"))
   }
 
-  @Test func aQuarterOfAKindMayMiss() {
+  @Test func aQuarterOfAKindMayHaveNoEffect() {
     var missed = bitten
     missed.tookEffect = false
     for (misses, status) in [(2, Verdict.Status.passed), (3, .invalid), (4, .invalid)] {
@@ -248,9 +248,8 @@ import Testing
     }
   }
 
-  /// The rate is met by reads, and every add was refused: nothing of what a counter promises was
-  /// tried.
-  @Test func aRunWhoseAddsWereAllRefusedIsNoTest() {
+  /// Reads alone meet the rate. Every add was refused, so no guarantee of the counter was tested.
+  @Test func aRunWhoseAddsWereAllRefusedIsInvalid() {
     func operation(
       _ kind: HistoryOperation.Kind, _ outcome: HistoryOperation.Outcome
     ) -> HistoryOperation {
@@ -273,9 +272,9 @@ import Testing
     #expect(few.status == .invalid && few.text.contains("9 of 2000 add operations"))
   }
 
-  @Test func onlyWhatBreaksAPromiseIsAViolation() {
+  @Test func onlyABrokenGuaranteeIsAViolation() {
     #expect(RunValidity.verdict(ofEnds: []) == nil)
-    // What it said last does not matter.
+    // The node's last message does not affect the verdict.
     let stop = NodeFinding(text: "n2 ended; it said last: (signal 4)", isViolation: false)
     #expect(RunValidity.verdict(ofEnds: [stop])?.status == .invalid)
     let wentOn = NodeFinding(text: "n1 went on after 2 of its fsyncs failed", isViolation: true)

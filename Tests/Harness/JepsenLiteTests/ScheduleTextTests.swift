@@ -9,7 +9,7 @@ import Testing
     nodes: 5, hasFramedLinks: true, usesFaultLibrary: true)
   private static let names = NemesisCatalog.nemeses.map(\.name).filter { $0 != "none" }
 
-  /// What a run has done is done again, whatever it was.
+  /// Every fault of a run can be replayed from its text.
   @Test(arguments: names) func everyFaultIsReadBackAsItWasWritten(_ name: String) throws {
     for seed in 1...20 as ClosedRange<UInt64> {
       let rounds = FaultSchedule.make([name], milliseconds: 60_000, seed: seed, Self.five)
@@ -34,8 +34,8 @@ import Testing
     }
   }
 
-  /// The named victims are those that the leader's choice would have been.
-  @Test(arguments: names) func aResolvedFaultHitsTheSame(_ name: String) {
+  /// Resolving a fault against the current leader names the same victims that it would have hit.
+  @Test(arguments: names) func aResolvedFaultHitsTheSameNodes(_ name: String) {
     for seed in 1...20 as ClosedRange<UInt64> {
       for plan in FaultSchedule.make([name], milliseconds: 60_000, seed: seed, Self.five)
         .flatMap(\.plans)
@@ -54,7 +54,7 @@ import Testing
     }
   }
 
-  @Test func schedulesAreWrittenByHand() throws {
+  @Test func handWrittenSchedulesAreParsed() throws {
     let faults = try FaultSchedule.parse(
       """
       # a long one
@@ -87,12 +87,12 @@ import Testing
     ("at 5 s: clock n1 for 5 s", "clock n1 by 5000 ms for 5 s"),
     ("at 5 kg: cut n1 for 5 s", "'5 kg'"),
   ])
-  func whatIsWrongWithAScheduleIsSaid(_ text: String, _ what: String) {
+  func errorsInAScheduleAreReported(_ text: String, _ what: String) {
     let problem = #expect(throws: FaultSchedule.Problem.self) { try FaultSchedule.parse(text) }
     #expect(problem?.text.contains(what) == true, "\(problem?.text ?? "")")
   }
 
-  @Test func everyOrderHasAnExample() throws {
+  @Test func everyActionHasAnExample() throws {
     for (scheduleText, _) in FaultAction.examples {
       let faults = try FaultSchedule.parse("at 10 s: \(scheduleText) for 5 s")
       #expect(faults.count == 1)
@@ -100,7 +100,7 @@ import Testing
         scheduleText.contains("leader") || faults[0].action.scheduleText.hasPrefix(scheduleText),
         "\(scheduleText)")
     }
-    // What a run can write can be looked up.
+    // Every action that a run can write has an example.
     for name in Self.names {
       let plans = FaultSchedule.make([name], milliseconds: 60_000, seed: 1, Self.five)
         .flatMap(\.plans)
@@ -117,7 +117,7 @@ import Testing
 
   private static let readme = Repository.url(of: "docs/testing/schedules.md").path
 
-  @Test func faultsThatCanNotBeAreRefused() throws {
+  @Test func impossibleFaultsAreRefused() throws {
     let three = ClusterCapabilities(nodes: 3, hasFramedLinks: false, usesFaultLibrary: false)
     for (text, what) in [
       ("kill n4", "no node n4"), ("cut n1->n5", "no node n5"), ("power-loss n1", "fault library"),
@@ -137,7 +137,7 @@ import Testing
     }
   }
 
-  /// The second and the fifth together do it, and only every third time.
+  /// The failure needs both the second and the fifth fault, and occurs only in every third run.
   @Test func onlyFaultsThatMatterAreLeft() {
     var shrinker = ScheduleShrinker(faults: faults(6))
     var runs = 0
@@ -150,7 +150,7 @@ import Testing
     #expect(shrinker.faults.map(\.startMilliseconds) == [2000, 5000])
   }
 
-  @Test func aReplayIsHeldAgainstItsRun() {
+  @Test func aReplayIsComparedWithItsRun() {
     var done = faults(3)
     done[1].startMilliseconds += 40
     #expect(ReplayCommand.difference(faults(3), done).contains("by at most 40 ms"))
@@ -164,7 +164,7 @@ import Testing
     try ConsoleCommand(line, nodes: 3)
   }
 
-  @Test func ordersAreUnderstood() throws {
+  @Test func commandsAreParsed() throws {
     #expect(try order("cut n3") == .cut(.isolate(.explicit([3]))))
     #expect(try order("cut n1 n2") == .cut(.groups([[1], [2]])))
     #expect(try order("cut n1->n2") == .cut(.links([NodeLink(from: 1, to: 2)])))
@@ -179,7 +179,7 @@ import Testing
     "cut", "cut n4", "kill 2", "kill n2 now", "melt n1", "slow", "heal n1", "cut n1 n7",
     "cut leader", "kill leader",
   ])
-  func othersAreRefusedInASentence(_ line: String) {
+  func invalidCommandsAreRefusedWithAMessage(_ line: String) {
     let problem = #expect(throws: FaultSchedule.Problem.self) { try order(line) }
     #expect(problem?.text.isEmpty == false)
   }

@@ -83,7 +83,7 @@ import Testing
     var missing = SimulationSummary()
     missing.add(try report(definite: 500, unknown: 20, injected: 30, bit: 9))
     #expect(missing.problems == ["fault crash was injected 30 times but took effect only 9 times"])
-    // Reads alone made up what was definite: every add was refused.
+    // Only reads had definite outcomes, because every add was refused.
     var useless = try report(definite: 500, unknown: 20, injected: 9, bit: 1)
     useless.counts.kinds[OperationKind.add.index].tried = 100
     useless.counts.kinds[OperationKind.add.index].succeeded = 0
@@ -93,7 +93,7 @@ import Testing
     var hoarding = SimulationSummary()
     hoarding.add(try report(definite: 10_000, unknown: 20, injected: 9, bit: 1))
     #expect(hoarding.problems == ["compaction is untested: none occurred in 10000 operations"])
-    // Nobody lags where there are no faults.
+    // Without faults no replica lags, so no snapshot is expected.
     for (injected, problems) in [
       (9, ["snapshots are untested: none was installed in 10000 operations"]), (0, []),
     ] as [(UInt64, [String])] {
@@ -109,13 +109,13 @@ import Testing
     }
   }
 
-  /// Hashes have another seed in every process: a run that depended on their order would differ.
-  @Test(.fullOnly) func twoProcessesRunASeedAlike() throws {
+  /// Each process seeds its hashes differently, so a run that depended on hash order would differ.
+  @Test(.fullOnly) func twoProcessesRunASeedIdentically() throws {
     let program = try TestProgram(
       TestProgram.path(of: "jepsen-lite"), ["sim", "--replay", "21", "--seconds", "5", "--trace"])
     var outputs: [String] = []
     for _ in 0..<2 {
-      // The last lines tell of real time.
+      // The last lines report real time.
       let lines = try program.run(errors: .inherited).text.split(separator: "\n")
       outputs.append(lines.prefix { !$0.hasPrefix("1 runs") }.joined(separator: "\n"))
     }

@@ -8,9 +8,9 @@ import Testing
 @testable import JepsenCluster
 
 @Suite struct SystemTests {
-  // MARK: Answers, base 64, HTTP
+  // MARK: JSON, base 64 and HTTP
 
-  @Test func answersAreLookedAt() throws {
+  @Test func jsonResponsesAreParsed() throws {
     let text = #"""
       {"a": [1, -2, "x\n\"é\u00e9", null], "b": {"c": true, "d": {}}, "e": "12", "f": 1.5}
       """#
@@ -20,7 +20,7 @@ import Testing
     #expect(value["e"]?.integer == 12 && value["f"] == .number(1.5) && value["g"] == nil)
   }
 
-  @Test func base64() {
+  @Test func base64IsEncodedAndDecoded() {
     var random = SeededRandom(seed: 6)
     for count in 0..<40 {
       let bytes = (0..<count).map { _ in UInt8(random.below(256)) }
@@ -31,7 +31,7 @@ import Testing
     #expect(Encodings.bytes(base64: "a?") == nil)
   }
 
-  /// Feeds an answer in pieces of every size.
+  /// Feeds a response to the parser in pieces.
   private func response(_ text: String, pieces: Int) -> HTTPResponseParser.Progress {
     var response = HTTPResponseParser()
     let bytes = Array(text.utf8)
@@ -47,10 +47,10 @@ import Testing
     "HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhello",
     "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n3;x=y\r\nllo\r\n0\r\n\r\n",
   ])
-  func answersInPieces(text: String) {
+  func responsesAreParsedInPieces(text: String) {
     for pieces in [1, 2, 3, 7, 1000] {
       guard case .complete(let found) = response(text, pieces: pieces) else {
-        Issue.record("not whole in pieces of \(pieces)")
+        Issue.record("incomplete in pieces of \(pieces)")
         continue
       }
       #expect(found.status == 200 && found.body == Array("hello".utf8))
@@ -64,14 +64,14 @@ import Testing
     "nonsense\r\n\r\n", "HTTP/1.1 200 OK\r\n\r\n", "HTTP/1.1 200 OK\r\ncontent-length: -1\r\n\r\n",
     "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\nxyz\r\n",
   ])
-  func brokenAnswersAreNoted(text: String) {
+  func malformedResponsesAreDetected(text: String) {
     guard case .broken = response(text, pieces: 1000) else {
-      Issue.record("\(text) was taken")
+      Issue.record("\(text) was accepted")
       return
     }
   }
 
-  // MARK: What nodes say of their inside
+  // MARK: The nodes' reports of their internal state
 
   private func inspect(_ files: [String]) throws -> [Inspection] {
     var events = KVEvents()
@@ -93,9 +93,9 @@ import Testing
     "{\"time_ms\":1,\"node\":\(node),\"event\":\"committed\",\"group\":7,\"index\":\(index)}\n"
   }
 
-  @Test func soundEventsAreGood() throws {
+  @Test func consistentEventsPass() throws {
     let first = role(1, "leader", term: 2) + commit(1, 4) + commit(1, 5) + "{\"torn"
-    // It starts again, takes a role, and begins lower.
+    // The node restarts, takes a role, and reports a lower commit index.
     let second =
       role(2, "follower", term: 2) + commit(2, 5) + role(2, "follower", term: 2) + commit(2, 3)
       + role(2, "leader", term: 3)
@@ -108,7 +108,7 @@ import Testing
     #expect(!found[0].isPassed && found[0].couldCheck && found[0].text.contains("term 2"))
   }
 
-  @Test func commitsThatAreTakenBackAreFound() throws {
+  @Test func aDecreasingCommitIndexIsFound() throws {
     let found = try inspect([role(1, "leader", term: 2) + commit(1, 4) + commit(1, 3)])
     #expect(!found[1].isPassed && found[1].couldCheck)
   }
@@ -139,7 +139,7 @@ import Testing
     #expect(reports.leaderProblem == nil && reports.committed[GroupID(4)] == LogIndex(9))
   }
 
-  @Test func unequalCopiesHaveNot() {
+  @Test func unequalCopiesHaveNotConverged() {
     let digests = KVReports([
       report(1, leads: true, applied: 9, digest: 5), report(2, leads: false, applied: 9, digest: 6),
     ])
@@ -158,7 +158,7 @@ import Testing
     #expect(!short.hasConverged && !short.convergence.isPassed)
     #expect(short.convergence.text.contains("2 of 3 replicas, on n1, n2"))
     #expect(KVReports(two, copies: 2).hasConverged)
-    // By the map: as it says, one missing, one left behind.
+    // Compare with the map: all copies match, one is missing, and one is left over.
     let before = [[NodeID]](repeating: [], count: Int(two[0].groups[0].group.rawValue))
     let nodes = two.map(\.node)
     #expect(KVReports(two).placement(before + [nodes]).isPassed)
@@ -167,7 +167,7 @@ import Testing
     #expect(!KVReports([], copies: 3).hasConverged && !KVReports([]).convergence.isPassed)
   }
 
-  @Test func leadersAreAgreedOn() {
+  @Test func nodesMustAgreeOnOneLeader() {
     let none = KVReports([report(1, leads: false, applied: 9, digest: 5, leader: 0)])
     #expect(none.leaderProblem?.contains("0 leaders") == true)
     let other = KVReports([

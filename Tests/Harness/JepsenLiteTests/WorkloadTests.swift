@@ -7,7 +7,8 @@ import Testing
 @testable import JepsenRun
 @testable import JepsenSupport
 
-/// On a store in memory. One after the other: the clients of each keep the machine busy.
+/// Runs workloads on an in-memory store. The tests run one at a time, because the clients of each
+/// one keep the machine busy.
 @Suite(.ownProcess) struct WorkloadTests {
   private struct Result {
     var verdicts: [Verdict]
@@ -56,13 +57,13 @@ import Testing
   }
 
   @Test(arguments: WorkloadCatalog.all.filter { !$0.usesLibrary }.map(\.name))
-  func unknownOutcomesAreNoViolation(workload: String) async throws {
+  func unknownOutcomesAreNotViolations(workload: String) async throws {
     let store = FakeStore(unknownPerThousand: 30)
     let result = try await judge(workload, store)
     for verdict in result.verdicts { #expect(verdict.status == .passed, "\(verdict)") }
     let unknown = result.history.filter { $0.outcome == .unknown }
     #expect(!unknown.isEmpty && unknown.allSatisfy { $0.endNanoseconds == nil })
-    // A process whose operation ended unknown has said its last.
+    // A process makes no further operation after one with an unknown outcome.
     for operation in unknown {
       #expect(
         !result.history.contains {
@@ -110,8 +111,9 @@ import Testing
     for verdict in result.verdicts { #expect(verdict.status == .passed, "\(verdict)") }
   }
 
-  /// What nobody knows the end of is no violation, and no success either; the rest is judged.
-  @Test func workflowsWithoutAnEndAreNotJudged() {
+  /// A workflow with an unknown outcome is neither a violation nor a success. The others are still
+  /// checked.
+  @Test func unfinishedWorkflowsAreNotChecked() {
     func operation(
       _ kind: HistoryOperation.Kind, _ key: String, _ value: HistoryValue, result: String? = nil,
       at start: UInt64
@@ -136,27 +138,27 @@ import Testing
     #expect(status(5) == .violated)
   }
 
-  @Test func staleReadsAreMeasuredNotCondemned() async throws {
+  @Test func staleReadsAreMeasuredAndAreNotViolations() async throws {
     let result = try await judge("stale", FakeStore(.staleRead))
     #expect(result.verdicts.first?.status == .passed, "\(result.verdicts)")
   }
 
   @Test(arguments: [QuorumLevel.one, .quorum, .all])
-  func registersWithoutConsensus(level: QuorumLevel) async throws {
+  func registersWithoutConsensusAreCheckedByLevel(level: QuorumLevel) async throws {
     let sound = try await judge(RegisterWorkload(keys: 12, level: level), FakeStore(), 800)
     for verdict in sound.verdicts { #expect(verdict.status == .passed, "\(verdict)") }
     #expect(Set(sound.history.map(\.kind)) == [.read, .write, .delete])
     let faulty = try await judge(
       RegisterWorkload(keys: 12, level: level), FakeStore(.lostWrite), 2000)
     guard level == .one else { return try expectViolation(faulty) }
-    // Not promised there: it is counted.
+    // Level `one` does not guarantee this, so the losses are only counted.
     #expect(Verdict.Status(of: faulty.verdicts) == .passed, "\(faulty.verdicts)")
     #expect(faulty.verdicts.contains { $0.statusLabel == "allowed" && $0.witness != nil })
     #expect(
       faulty.verdicts.contains { $0.text.contains("final reads lack an acknowledged write") })
   }
 
-  @Test func wheelGivesEveryKeyItsShare() {
+  @Test func rotationGivesEveryKeyItsShare() {
     let wheel = RotatingKeys("k", keys: 2, usesPerKey: 10)
     var random = SeededRandom(seed: 4)
     for _ in 0..<100 { _ = wheel.use(&random) }

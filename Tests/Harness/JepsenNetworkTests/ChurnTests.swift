@@ -32,7 +32,7 @@ import Testing
       if random.chance(1, in: 2) { opener?.endSending() }
     }
     link.set { _ in }
-    // Those that nobody accepted.
+    // Drain the connections that were never accepted.
     while link.listener.hasConnection(within: 20) { _ = try link.listener.accept() }
     #expect(eventually { link.network.openConnections == 0 })
   }
@@ -49,8 +49,8 @@ import Testing
     #expect(eventually { network.openConnections == 0 })
   }
 
-  @Test func `networks that are closed give their descriptors back`() throws {
-    // Others run at the same time: what grows with every round is looked for, not an equal count.
+  @Test func `closed networks release their descriptors`() throws {
+    // Other tests run concurrently, so look for growth in every round instead of an exact count.
     let before = descriptorCount()
     for _ in 0..<300 {
       let link = try TestLink()
@@ -66,7 +66,8 @@ import Testing
     (0..<20_000).count { fcntl(Int32($0), F_GETFD) >= 0 }
   }
 
-  /// Both ends of as many connections as there may be, and what other tests need.
+  /// Whether the descriptor limit allows both ends of the maximum number of connections, plus the
+  /// needs of other tests.
   private static let mayOpenEnough: Bool = {
     let wanted = UInt(2 * NetworkLimits.connections + 1000)
     var limit = rlimit()

@@ -65,7 +65,7 @@ import Testing
     target.endSending()
   }
 
-  @Test func `the sender of a cut link is read no further than a bound`() throws {
+  @Test func `a cut link buffers a bounded number of bytes`() throws {
     let link = try TestLink()
     defer { link.network.close() }
     let (opener, target) = try link.connect()
@@ -117,7 +117,7 @@ import Testing
     #expect(!link.listener.hasConnection(within: 50))
   }
 
-  @Test func `a side that is gone is missed only after healing`() throws {
+  @Test func `a closed side is noticed only after healing`() throws {
     let link = try TestLink()
     defer { link.network.close() }
     var opener: TestSocket? = nil
@@ -131,19 +131,19 @@ import Testing
     opener = nil
     // The end of the stream is held back too.
     #expect(!target.hasNews(within: 50))
-    // Bytes for one that is gone are answered with a reset, which is held back as well.
+    // Bytes sent to a closed peer cause a reset, which is held back as well.
     try target.send([1])
     usleep(20_000)
     try target.send([2])
     #expect(!target.hasNews(within: 50))
     link.set { _ in }
     #expect(target.hasNews(within: 5000))
-    // The end or a reset, but never bytes.
+    // The target sees the end of the stream or a reset, but never bytes.
     #expect((try? target.receive())?.isEmpty != false)
     #expect(eventually { link.network.openConnections == 0 })
   }
 
-  @Test func `a connection that both sides have left does not outlive them in a cut`() throws {
+  @Test func `a connection that both sides close during a cut is released`() throws {
     let link = try TestLink()
     defer { link.network.close() }
     do {
@@ -179,7 +179,7 @@ import Testing
     #expect(try there.receive() == [9])
   }
 
-  @Test func `what the target said before it closed still arrives`() throws {
+  @Test func `bytes that the target sent before closing still arrive`() throws {
     let link = try TestLink()
     defer { link.network.close() }
     var pair: (opener: TestSocket, target: TestSocket)? = try link.connect()

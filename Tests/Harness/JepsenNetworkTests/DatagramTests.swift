@@ -5,7 +5,7 @@ import Testing
 
 @Suite(.ownProcess) struct DatagramTests {
   private let network: Network
-  /// Sends to the proxy, and is its target.
+  /// Both sends to the proxy and serves as its target.
   private let socket: TestSocket
   private let port: UInt16
 
@@ -30,7 +30,7 @@ import Testing
     return try socket.receive()
   }
 
-  @Test func aCutDropsDatagramsOfItsDirectionForGood() throws {
+  @Test func aCutPermanentlyDropsDatagramsInItsDirection() throws {
     network.set(.cut, from: .node(2), to: .node(1))
     send([1])
     #expect(try receive() == [1])
@@ -55,7 +55,7 @@ import Testing
     #expect(try receive().map(\.nonzeroBitCount) == [1])
   }
 
-  @Test func aThrottleDropsWhatExceedsIt() {
+  @Test func aThrottleDropsDatagramsAboveItsRate() {
     send([1, 2, 3]) { $0.bytesPerSecond = 20 }
     #expect(eventually { counters.droppedDatagrams == 1 })
   }

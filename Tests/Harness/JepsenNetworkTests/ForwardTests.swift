@@ -5,10 +5,12 @@ import Testing
 
 @testable import JepsenNetwork
 
-/// Bytes pass unchanged where no rule says otherwise.
+/// Bytes pass unchanged unless a rule applies.
 @Suite("Proxies: forwarding", .ownProcess) struct ForwardTests {
   @Test(arguments: [false, true], [UInt64(1), 2, 3])
-  func `random writes arrive the same both ways`(isFramed: Bool, seed: UInt64) async throws {
+  func `random writes arrive unchanged in both directions`(isFramed: Bool, seed: UInt64)
+    async throws
+  {
     let link = try TestLink(isFramed: isFramed)
     defer { link.network.close() }
     let (opener, target) = try link.connect()
@@ -21,7 +23,7 @@ import Testing
     #expect(eventually { link.network.openConnections == 0 })
   }
 
-  /// Sends random pieces while another thread reads, and compares.
+  /// Sends random pieces while another thread reads them, and compares the bytes.
   private func exchange(
     from source: TestSocket, to sink: TestSocket, seed: UInt64
   ) async throws -> Int {
@@ -56,7 +58,7 @@ import Testing
     #expect(eventually { link.network.openConnections == 0 })
   }
 
-  @Test func `a target that is not there resets the opener`() throws {
+  @Test func `an absent target resets the opener`() throws {
     let network = try Network(isFramed: false)
     defer { network.close() }
     let gone = try TestListener().port
@@ -99,7 +101,7 @@ import Testing
   }
 }
 
-/// Runs what waits on a thread of its own.
+/// Runs blocking work on its own thread.
 func onThread<Result: Sendable>(
   _ body: @escaping @Sendable () throws -> Result
 ) async throws -> Result {

@@ -6,7 +6,7 @@ import Testing
 @testable import JepsenNetwork
 
 @Suite("Proxies: frames and bits", .ownProcess) struct FrameFaultTests {
-  /// A frame of some length that says its number.
+  /// Returns a frame that contains its number, followed by padding.
   private func frame(_ number: Int, padding: Int = 0) -> [UInt8] {
     var bytes = [UInt8](repeating: 0, count: 8 + padding)
     let length = UInt32(4 + padding)
@@ -23,7 +23,7 @@ import Testing
   }
 
   private func sendFrames(_ count: Int, over socket: TestSocket, seed: UInt64) throws {
-    // Cut into pieces that have nothing to do with frames.
+    // Split the stream into pieces that ignore frame boundaries.
     var random = SeededRandom(seed: seed)
     var stream = (0..<count).flatMap { frame($0, padding: Int(random.below(300))) }[...]
     while !stream.isEmpty {
@@ -75,7 +75,7 @@ import Testing
   }
 
   @Test(arguments: [UInt64(1), 2, 3])
-  func `frames change places with the next, but not the first`(seed: UInt64) throws {
+  func `frames are swapped with the next, but not the first`(seed: UInt64) throws {
     let link = try TestLink(isFramed: true, seed: seed)
     defer { link.network.close() }
     link.set { $0.reorderPerThousand = 300 }
@@ -89,7 +89,7 @@ import Testing
     #expect(late > 10)
   }
 
-  @Test func `a frame that no other follows goes alone`() throws {
+  @Test func `a frame without a successor is sent alone`() throws {
     let link = try TestLink(isFramed: true)
     defer { link.network.close() }
     link.set { $0.reorderPerThousand = 1000 }
@@ -100,7 +100,7 @@ import Testing
     #expect(link.there.reorderedFrames == 0)
   }
 
-  @Test func `a rule that comes in the middle of a frame leaves that frame alone`() throws {
+  @Test func `a rule set in the middle of a frame leaves that frame alone`() throws {
     let link = try TestLink(isFramed: true)
     defer { link.network.close() }
     let (opener, target) = try link.connect()
@@ -111,14 +111,14 @@ import Testing
     try opener.send(Array(middle[500...]) + frame(2))
     _ = try target.receive(exactly: 508)
     #expect(try readFrames(target, 2) == [2, 2])
-    // And one that goes in the middle of a frame sends on what it has kept back.
+    // Removing a rule in the middle of a frame forwards the bytes that it held back.
     try opener.send(Array(middle[..<500]))
     #expect(!target.hasNews(within: 30))
     link.set { _ in }
     #expect(try target.receive(exactly: 500) == Array(middle[..<500]))
   }
 
-  @Test func `a stream of no frames passes through`() throws {
+  @Test func `an unframed stream passes through`() throws {
     let link = try TestLink(isFramed: true)
     defer { link.network.close() }
     link.set {

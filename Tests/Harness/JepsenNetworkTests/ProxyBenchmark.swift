@@ -3,8 +3,8 @@ import Testing
 
 @testable import JepsenNetwork
 
-/// What a proxy costs. Not run with the tests: `KV_BENCH=1 swift test -c release
-/// -Xswiftc -enable-testing --filter ProxyBenchmark`.
+/// Measures the overhead of a proxy. It runs only with
+/// `KV_BENCH=1 swift test -c release -Xswiftc -enable-testing --filter ProxyBenchmark`.
 @Suite(.enabled(if: unsafe getenv("KV_BENCH") != nil), .serialized) struct ProxyBenchmark {
   private static let seconds = 2.0
 
@@ -36,7 +36,7 @@ import Testing
     }
   }
 
-  /// What the threads of proxies in this process have used so far.
+  /// The CPU time that the proxy threads of this process have used so far.
   private func proxyNanoseconds() -> UInt64 {
     var total: UInt64 = 0
     for task in SourceSearch.names(in: "/proc/self/task") {

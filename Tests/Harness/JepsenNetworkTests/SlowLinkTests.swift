@@ -4,9 +4,9 @@ import Testing
 
 @testable import JepsenNetwork
 
-/// Bounds of time are wide: only what a rule promises is asked for.
+/// The time bounds are wide, and check only the guarantees of each rule.
 @Suite("Proxies: delay and throttle", .ownProcess) struct SlowLinkTests {
-  @Test func `a delay is at least what was asked for, one way`() throws {
+  @Test func `a delay lasts at least its duration, in one direction`() throws {
     let link = try TestLink()
     defer { link.network.close() }
     let (opener, target) = try link.connect()
@@ -39,7 +39,7 @@ import Testing
     #expect(try target.receive(exactly: 100) == sent)
   }
 
-  @Test func `a delay taken away frees what waits`() throws {
+  @Test func `removing a delay releases the waiting bytes`() throws {
     let link = try TestLink()
     defer { link.network.close() }
     let (opener, target) = try link.connect()
@@ -50,7 +50,7 @@ import Testing
     #expect(try target.receive() == [1])
   }
 
-  @Test func `the end of a stream waits like its bytes`() throws {
+  @Test func `the end of a stream is delayed like its bytes`() throws {
     let link = try TestLink()
     defer { link.network.close() }
     let (opener, target) = try link.connect()
@@ -63,7 +63,7 @@ import Testing
   }
 
   @Test(arguments: [1, 3])
-  func `a throttle holds a rate over all connections`(connections: Int) async throws {
+  func `a throttle limits the total rate of all connections`(connections: Int) async throws {
     let link = try TestLink()
     defer { link.network.close() }
     let pairs = try (0..<connections).map { _ in try link.connect() }

@@ -4,8 +4,8 @@ import Testing
 
 @testable import JepsenNetwork
 
-@Suite("Proxies: who opened a connection", .ownProcess) struct SourceTests {
-  @Test func `a connection of this process is known by it`() throws {
+@Suite("Proxies: the source of a connection", .ownProcess) struct SourceTests {
+  @Test func `a connection from this process is attributed to it`() throws {
     let network = try Network(isFramed: false)
     defer { network.close() }
     let listener = try TestListener()
@@ -23,7 +23,7 @@ import Testing
     #expect(network.counters(from: .node(2), to: .node(7)).forwardedBytes == 1)
   }
 
-  @Test func `a connection of nobody known is a client's`() throws {
+  @Test func `a connection from an unknown process counts as a client's`() throws {
     let network = try Network(isFramed: false)
     defer { network.close() }
     let listener = try TestListener()
@@ -36,12 +36,12 @@ import Testing
   }
 
   @Test(.enabled(if: hasBash))
-  func `a child process is told from this one`() throws {
+  func `a child process is distinguished from this one`() throws {
     let network = try Network(isFramed: false)
     defer { network.close() }
     let listener = try TestListener()
     let own = getpid()
-    // The child comes to be known after the link: all processes are looked at.
+    // The child starts after the link is opened, so the lookup must examine all processes.
     let port = try network.openLinkIdentifyingSource(
       to: .node(2), target: listener.port,
       source: { pid in pid == own ? .clients : parent(of: pid) == own ? .node(5) : nil })
@@ -60,7 +60,7 @@ import Testing
     #expect(network.counters(from: .clients, to: .node(2)).forwardedBytes == 1)
   }
 
-  @Test func `a rule holds by the source that was found`() throws {
+  @Test func `a rule applies according to the identified source`() throws {
     let network = try Network(isFramed: false)
     defer { network.close() }
     let listener = try TestListener()
@@ -76,7 +76,7 @@ import Testing
     #expect(try listener.accept().receive() == [1])
   }
 
-  @Test func `lines of the tables are read`() throws {
+  @Test func `lines of the socket tables are parsed`() throws {
     let four =
       "   0: 0100007F:1F90 0200007F:9C40 01 "
       + "00000000:00000000 00:00000000 00000000  1000        0 4711 1"
@@ -106,7 +106,7 @@ private func spawn(_ script: String) throws -> pid_t {
   return pid
 }
 
-/// From `/proc/PID/stat`: the fourth field, after a name in brackets.
+/// Reads the fourth field of `/proc/PID/stat`, which follows a name in parentheses.
 private func parent(of pid: pid_t) -> pid_t? {
   let file = unsafe open("/proc/\(pid)/stat", O_RDONLY | O_CLOEXEC)
   guard file >= 0 else { return nil }

@@ -4,7 +4,7 @@ import Testing
 
 @testable import JepsenNetwork
 
-/// A blocking socket of a test, closed with it. Every wait is bounded by `timeoutSeconds`.
+/// A blocking socket that is closed when it is released. Every wait is bounded by `timeoutSeconds`.
 final class TestSocket: Sendable {
   let descriptor: Int32
   static let timeoutSeconds = 30
@@ -34,7 +34,7 @@ final class TestSocket: Sendable {
 
   deinit { Glibc.close(descriptor) }
 
-  /// Sends all of it.
+  /// Sends all of the bytes.
   func send(_ bytes: [UInt8]) throws {
     var sent = 0
     while sent < bytes.count {
@@ -46,7 +46,7 @@ final class TestSocket: Sendable {
     }
   }
 
-  /// What comes first, at most so many bytes; none at the end.
+  /// Returns the next available bytes, up to `most`. The result is empty at the end of the stream.
   func receive(_ most: Int = 65536) throws -> [UInt8] {
     var room = [UInt8](repeating: 0, count: most)
     let count = unsafe recv(descriptor, &room, most, 0)
@@ -54,7 +54,7 @@ final class TestSocket: Sendable {
     return Array(room[..<count])
   }
 
-  /// Exactly so many bytes.
+  /// Receives exactly `wanted` bytes.
   func receive(exactly wanted: Int) throws -> [UInt8] {
     var bytes: [UInt8] = []
     while bytes.count < wanted {
@@ -65,7 +65,7 @@ final class TestSocket: Sendable {
     return bytes
   }
 
-  /// Everything up to the end.
+  /// Receives everything until the end of the stream.
   func receiveAll() throws -> [UInt8] {
     var bytes: [UInt8] = []
     while true {
@@ -75,7 +75,7 @@ final class TestSocket: Sendable {
     }
   }
 
-  /// Whether something can be read within that time: bytes, the end, or an error.
+  /// Whether bytes, the end of the stream or an error arrive within the given time.
   func hasNews(within milliseconds: Int32) -> Bool {
     var wanted = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
     return unsafe poll(&wanted, 1, milliseconds) > 0
@@ -102,14 +102,14 @@ enum TestAddress {
   }
 }
 
-/// A listener of a test, on a free port.
+/// A listener on a free port.
 final class TestListener: Sendable {
   let descriptor: Int32
   let port: UInt16
 
   init() throws {
     (descriptor, port) = try Descriptor.listen()
-    // The tests wait for connections.
+    // The tests block while they wait for connections.
     _ = fcntl(descriptor, F_SETFL, 0)
   }
 
@@ -165,7 +165,7 @@ struct TestLink {
   }
 }
 
-/// Asks until it holds, for at most `timeoutSeconds` seconds.
+/// Polls until the condition holds, for at most `timeoutSeconds`.
 func eventually(_ holds: () -> Bool) -> Bool {
   Polling(times: TestSocket.timeoutSeconds * 500, every: .milliseconds(2)).block(until: holds)
 }

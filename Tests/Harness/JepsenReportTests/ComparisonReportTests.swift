@@ -4,7 +4,7 @@ import Testing
 
 @testable import JepsenReport
 
-/// A made-up comparison: n3 is alone from 10 s to 20 s of 30.
+/// A synthetic comparison of 30 s, in which n3 is isolated from 10 s to 20 s.
 @Suite struct ComparisonReportTests {
   private static let second: UInt64 = 1_000_000_000
 
@@ -16,7 +16,7 @@ import Testing
         process: number % 6, kind: number % 2 == 0 ? .read : .add, key: "set-1",
         value: .text("\(number)"), startNanoseconds: start, endNanoseconds: start + 1_000_000,
         outcome: .ok)
-      // Clients 2 and 5 are beside n3.
+      // Clients 2 and 5 are on n3's side of the partition.
       if number % 3 == 2, (10 * second..<20 * second).contains(start), !servesAlone {
         operation.outcome = .refused("no quorum")
       }
@@ -57,7 +57,7 @@ import Testing
       ])
   }
 
-  @Test func eachSideIsCountedByItself() {
+  @Test func eachSideIsCountedSeparately() {
     let analysis = ComparisonAnalysis(Self.record)
     #expect(analysis.sides.map(\.nodes) == [[1, 2], [3]])
     #expect(analysis.phases.map(\.name) == ["before", "during", "after"])
@@ -71,11 +71,12 @@ import Testing
       analysis.cells[0][0][1].reads.fraction == 1 && analysis.cells[0][2][1].reads.fraction == 1)
   }
 
-  /// A client that waits in vain tries few operations, and is out for as long as another one.
-  @Test func timeCountsAndNotTheNumberOfTries() throws {
+  /// A client that waits for timeouts makes few attempts, but is unavailable for just as long as a
+  /// client that fails quickly.
+  @Test func availabilityIsMeasuredInTimeAndNotInAttempts() throws {
     var record = Self.record
     record.run.faults[0].nodes = [1, 2, 3]
-    // Of six clients two are cut off, and try one operation in five seconds.
+    // Two of six clients are cut off, and attempt one operation every five seconds.
     record.keyspaces[0].history.removeAll {
       $0.process % 3 == 2 && (10 * Self.second..<20 * Self.second).contains($0.startNanoseconds)
         && $0.startNanoseconds % (5 * Self.second) > Self.second / 10
@@ -90,7 +91,7 @@ import Testing
     #expect(analysis.sides.count == 1 && (0.6...0.72).contains(part), "\(part)")
   }
 
-  /// What is on its way when a failure begins or ends was served.
+  /// An operation that is in flight when a failure starts or ends counts as served.
   @Test func operationsAtTheEdgesOfAFailureAreAnswered() {
     var record = Self.record
     for at in record.keyspaces[1].history.indices {
@@ -113,7 +114,7 @@ import Testing
     #expect(calls.map(\.slow) == [67, 33])
   }
 
-  @Test func theSentencesSayWhatEachGaveAndTook() {
+  @Test func theNarrativeStatesEachModesTradeOff() {
     let record = Self.record
     let words = ComparisonNarrative(record: record, analysis: ComparisonAnalysis(record))
     let (cp, one) = (

@@ -19,16 +19,16 @@ import Testing
     #expect(analysis.effects[1].availability == 1)
   }
 
-  @Test func recoveryIsSeenLateWhereServiceStaysAway() throws {
+  @Test func recoveryIsLateIfServiceStaysUnavailable() throws {
     var run = SampleRun.make()
-    // Nothing is answered until 2.3 s after the first fault's end.
+    // No call succeeds until 2.3 s after the end of the first fault.
     let (from, to) = (12 * SampleRun.second, 20_300_000_000 as UInt64)
     run.history.removeAll { $0.startNanoseconds >= from && $0.startNanoseconds < to }
     let recovery = try #require(RunAnalysis(run).effects[0].recoveryNanoseconds)
     #expect(recovery >= 2_200_000_000 && recovery <= 2_500_000_000)
   }
 
-  @Test func anEmptyRunIsARunAndNotPassed() {
+  @Test func anEmptyRunIsReportedAndDoesNotPass() {
     var run = SampleRun.make()
     run.history = []
     run.faults = []
@@ -39,7 +39,7 @@ import Testing
     #expect(RunAnalysis(run).rate == 0)
   }
 
-  @Test func theWorstVerdictIsTheRuns() {
+  @Test func theWorstVerdictDecidesTheRun() {
     var run = SampleRun.make(isViolated: false)
     #expect(run.status == .passed)
     run.verdicts.append(Verdict("a", .unknown, method: "", text: ""))
@@ -50,7 +50,7 @@ import Testing
     #expect(run.status == .violated)
   }
 
-  @Test func thePageHoldsEverythingAndLoadsNothing() throws {
+  @Test func thePageIsSelfContained() throws {
     let page = Report.html(SampleRun.make())
     for text in [
       "violated", "n1 cut off from n2 &amp; n3", "n2 killed &lt;at once&gt;", "had no effect",
@@ -59,7 +59,7 @@ import Testing
       #expect(page.contains(text), "\(text) is missing")
     }
     #expect(!page.contains("http://") && !page.contains("https://") && !page.contains("<script"))
-    // Every element that is opened is closed: the page is well-formed but for its head.
+    // Apart from its head, the page is well-formed XML.
     let body = try #require(page.range(of: "<body>"))
     let inside = String(page[body.upperBound...])
       .replacing("</body></html>", with: "").replacing("<br>", with: "")
@@ -95,7 +95,7 @@ import Testing
     #expect(XMLText(body).problem == nil)
   }
 
-  @Test func tableRowHasTheHeadsColumns() {
+  @Test func aTableRowHasAsManyColumnsAsTheHeader() {
     let columns = Report.tableHead.split(separator: "\n").map { $0.count { $0 == "|" } }
     #expect(columns == [8, 8])
     let row = Report.tableRow(SampleRun.make())
@@ -106,17 +106,17 @@ import Testing
   @Test(arguments: [
     (0, "0"), (999, "999"), (1000, "1,000"), (-1_234_567, "-1,234,567"),
   ])
-  func grouped(number: Int, text: String) { #expect(Numbers.grouped(number) == text) }
+  func digitsAreGrouped(number: Int, text: String) { #expect(Numbers.grouped(number) == text) }
 
   @Test(arguments: [
     (0.05, 1, "0.1"), (12.34, 1, "12.3"), (1999.96, 1, "2,000.0"), (-0.04, 1, "0.0"),
     (7, 0, "7"), (1.005, 3, "1.005"),
   ])
-  func decimals(number: Double, digits: Int, text: String) {
+  func decimalsAreFormatted(number: Double, digits: Int, text: String) {
     #expect(Numbers.decimal(number, digits) == text)
   }
 
-  @Test func stepsAreRoundAndEnough() {
+  @Test func axisStepsAreRoundAndSufficient() {
     for high in [0.001, 0.3, 1, 7, 99, 100, 1234, 5e7] {
       let step = Numbers.step(upTo: high, count: 5)
       #expect(high / step <= 5.0001 && high / step > 1.5, "\(high): \(step)")

@@ -1,8 +1,8 @@
 import JepsenHistory
 import KVBase
 
-/// A made-up run: 60 s at about 200 operations a second, two faults with service lost for a while,
-/// and a stale read.
+/// A synthetic run of 60 s at about 200 operations per second. It has two faults that each cause an
+/// outage, and one stale read.
 enum SampleRun {
   static let second: UInt64 = 1_000_000_000
 
@@ -79,7 +79,7 @@ enum SampleRun {
     }
     return Verdict(
       "linearizability of registers", .violated, method: "zones",
-      text: "no order explains what was read of k1",
+      text: "no order explains the reads of k1",
       witness: Witness(
         key: "k1",
         operations: [
@@ -87,7 +87,7 @@ enum SampleRun {
           operation(2, .read, "0.16", 14, 18), operation(3, .write, "3.9", 4, nil),
         ],
         explanation: [
-          "process 1's write of 1.17 ended before process 2's read began",
+          "process 1's write of 1.17 ended before process 2's read started",
           "so the read must find 1.17 or something newer, but it found 0.16",
         ]))
   }

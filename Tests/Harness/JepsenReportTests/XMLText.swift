@@ -1,4 +1,4 @@
-/// Whether every element that is opened is closed, in order; enough to find a tag that is not.
+/// Checks that every element is closed in the right order, which suffices to find an unclosed tag.
 struct XMLText {
   private(set) var problem: String?
 

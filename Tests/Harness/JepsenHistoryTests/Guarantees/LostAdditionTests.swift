@@ -60,7 +60,7 @@ import Testing
     #expect(causes(history, kept: ["a"]) == [.race, .fault])
   }
 
-  @Test func whatIsNotAcknowledgedOrNotReadIsNotLost() {
+  @Test func unacknowledgedAndUnreadAdditionsAreNotLost() {
     var open = add("a", 0, 10)
     open.outcome = .unknown
     open.endNanoseconds = nil
@@ -70,7 +70,7 @@ import Testing
     #expect(Guarantees([add("a", 0, 10), read(["a"], 20)]).additions(finalFrom: 100).unread == 1)
   }
 
-  @Test func aLostWriteIsNamedWithTheOneThatStayed() throws {
+  @Test func aLostWriteIsReportedWithTheSurvivingOne() throws {
     func operation(
       _ kind: HistoryOperation.Kind, _ value: String, _ start: UInt64
     ) -> HistoryOperation {
@@ -85,8 +85,8 @@ import Testing
       Guarantees(history + [operation(.read, "new", 100)]).lostWrites(finalFrom: 100).isEmpty)
   }
 
-  /// It is as empty as one that is absent.
-  @Test func aSetToWhichNobodyAddedIsNoLostWrite() {
+  /// An empty set is equivalent to an absent one.
+  @Test func aSetWithoutAdditionsHasNoLostWrite() {
     var other = add("a", 0, 10)
     other.key = "y"
     var found = read(["a"], 20)
@@ -95,7 +95,7 @@ import Testing
     #expect(verdict.status == .passed, "\(verdict)")
   }
 
-  @Test func readsAreAsOldAsTheFirstElementThatTheyLack() {
+  @Test func aReadIsAsStaleAsTheFirstElementThatItLacks() {
     let found = Guarantees([
       add("a", 0, 10), add("b", 20, 30), add("lost", 20, 30), read(["a"], 50),
       read(["a", "b"], 60),

@@ -4,7 +4,7 @@ import Testing
 
 @testable import JepsenHistory
 
-/// An operation on the key `x` in few words.
+/// A shorthand for an operation on the key `x`.
 private func op(
   _ process: Int, _ kind: HistoryOperation.Kind, _ value: HistoryValue?, _ start: UInt64,
   _ end: UInt64?, _ outcome: HistoryOperation.Outcome = .ok, index: UInt64? = nil,
@@ -19,7 +19,7 @@ private func op(
 }
 
 @Suite struct PromisesTests {
-  // MARK: no acknowledged write lost
+  // MARK: Lost writes
 
   @Test func aReplacedValueAtTheEndIsALostWrite() throws {
     let history = [
@@ -37,7 +37,7 @@ private func op(
       ])
   }
 
-  @Test func concurrentUnknownAndRefusedWritesMayStandAtTheEnd() {
+  @Test func concurrentUnknownAndRefusedWritesCanExplainTheFinalValue() {
     let good: [[HistoryOperation]] = [
       [op(0, .write, "a", 0, 12), op(1, .write, "b", 12, 20), op(2, .read, "a", 100, 101)],
       [
@@ -58,7 +58,7 @@ private func op(
     }
   }
 
-  @Test func anAbsentOrMadeUpValueAtTheEndIsALostWrite() {
+  @Test func anAbsentOrInventedFinalValueIsALostWrite() {
     let bad: [[HistoryOperation]] = [
       [op(0, .write, "a", 1, 2), op(2, .read, nil, 90, 99)],
       [op(0, .write, "a", 1, 2), op(2, .read, "z", 90, 99)],
@@ -68,7 +68,7 @@ private func op(
     }
   }
 
-  @Test func elementsOfSetsAndListsMustBeThere() {
+  @Test func elementsOfSetsAndListsMustBePresent() {
     func verdict(_ found: [HistoryValue]) -> Verdict {
       Guarantees([
         op(0, .add, 1, 0, 1), op(0, .add, 2, 2, 3), op(1, .add, 3, 2, nil, .unknown),
@@ -96,7 +96,7 @@ private func op(
     #expect(verdict(nil) == .violated)
   }
 
-  @Test func keysThatNobodyReadAreSaid() {
+  @Test func unreadKeysAreReported() {
     let unread = Guarantees([op(0, .write, "a", 0, 1, key: "y")]).noLostWrites(finalFrom: 50)
     #expect(unread.status == .invalid)
     let partly = Guarantees([
@@ -106,42 +106,42 @@ private func op(
     #expect(partly.text.contains("1 keys with acknowledged writes were not read"))
   }
 
-  // MARK: deletes
+  // MARK: Deletes
 
-  @Test func whatWasDeletedMustNotComeBack() {
+  @Test func aDeletedValueMustNotReturn() {
     let write = op(0, .write, "a", 0, 10)
     let delete = op(1, .delete, nil, 20, 30)
     #expect(
       Guarantees([write, delete, op(2, .read, "a", 40, 41)]).noResurrection().status == .violated)
     #expect(
       Guarantees([write, delete, op(2, .read, nil, 40, 41)]).noResurrection().status == .passed)
-    // The read began before the delete was acknowledged.
+    // The read started before the delete was acknowledged.
     #expect(
       Guarantees([write, delete, op(2, .read, "a", 30, 41)]).noResurrection().status == .invalid)
-    // The write may have come after the delete.
+    // The write may have taken effect after the delete.
     let late = op(0, .write, "a", 0, 20)
     #expect(
       Guarantees([late, delete, op(2, .read, "a", 40, 41)]).noResurrection().status == .passed)
-    // A delete without an answer promises nothing.
+    // A delete without a response guarantees nothing.
     let unknown = op(1, .delete, nil, 20, nil, .unknown)
     #expect(
       Guarantees([write, unknown, op(2, .read, "a", 40, 41)]).noResurrection().status == .invalid)
   }
 
-  // MARK: sessions
+  // MARK: Sessions
 
-  @Test func readsMustNotGoBack() {
+  @Test func readsMustBeMonotonic() {
     let writes = [op(0, .write, "a", 0, 1), op(0, .write, "b", 2, 3)]
     let back = writes + [op(1, .read, "b", 10, 11), op(1, .read, "a", 12, 13)]
     let verdict = Guarantees(back).monotonicReads()
     #expect(verdict.status == .violated)
     #expect(verdict.witness?.operations == back)
-    // Another process may be behind.
+    // Another process may read an older value.
     let other = writes + [op(1, .read, "b", 10, 11), op(2, .read, "a", 12, 13)]
     #expect(Guarantees(other).monotonicReads().status == .invalid)
     let forth = writes + [op(1, .read, "a", 10, 11), op(1, .read, "b", 12, 13)]
     #expect(Guarantees(forth).monotonicReads().status == .passed)
-    // Concurrent writes have no order but by their indexes.
+    // Only their indexes order concurrent writes.
     let concurrent = [op(0, .write, "a", 0, 5), op(9, .write, "b", 2, 7)]
     func reads(_ first: UInt64?, _ second: UInt64?) -> Verdict.Status {
       Guarantees(
@@ -207,7 +207,7 @@ private func op(
     #expect(status(.add, 1) == .violated)
   }
 
-  @Test func writesComeAfterWhatTheSessionSaw() {
+  @Test func writesFollowTheSessionsReads() {
     func status(_ index: UInt64) -> Verdict.Status {
       Guarantees([
         op(1, .read, "a", 0, 1, index: 5), op(1, .write, "b", 2, 3, index: index),
@@ -218,7 +218,7 @@ private func op(
     #expect(Guarantees([op(1, .write, "b", 2, 3)]).writesInOrder().status == .invalid)
   }
 
-  // MARK: staleness
+  // MARK: Staleness
 
   @Test func stalenessIsCountedInVersionsAndTime() {
     let history = [
@@ -246,15 +246,15 @@ private func op(
         + " max 30 ns, allowed 29 ns")
   }
 
-  @Test func whatNobodyWroteIsNeverFresh() {
+  @Test func aValueThatWasNeverWrittenIsNeverFresh() {
     let verdict = Guarantees([op(1, .read, "z", 0, 1)]).versionStaleness(bound: 1000)
     #expect(verdict.status == .violated)
     #expect(verdict.text.hasSuffix("; 1 reads returned a value that had not been written"))
   }
 
-  // MARK: ends
+  // MARK: End of a run
 
-  @Test func replicasMustHoldTheSame() {
+  @Test func replicasMustBeEqual() {
     let writes = [op(0, .write, "a", 0, 1), op(0, .write, "b", 2, 3)]
     func verdict(_ values: [HistoryValue?]) -> Verdict {
       let reads = values.enumerated().map {
@@ -284,7 +284,7 @@ private func op(
   }
 }
 
-/// The same by looking at all pairs.
+/// A naive implementation that examines all pairs of operations.
 private struct DumbPromises {
   var history: [HistoryOperation]
 
@@ -305,7 +305,8 @@ private struct DumbPromises {
     return found
   }
 
-  /// Acknowledged writes that surely came after what was read, and before the read.
+  /// The acknowledged writes that definitely follow the write of the returned value, and precede
+  /// the read.
   func newer(_ read: HistoryOperation) -> [HistoryOperation]? {
     let written = writes(read.value, by: read.endNanoseconds ?? .max)
     guard !written.isEmpty else { return nil }
@@ -346,7 +347,7 @@ private struct DumbPromises {
     }
   }
 
-  @Test func countingAgreesWithLookingAtAllPairs() {
+  @Test func countingAgreesWithExaminingAllPairs() {
     var source = SeededRandom(seed: 11)
     var violated = [0, 0, 0]
     for round in 0..<Effort.runs(5000) {

@@ -45,7 +45,7 @@ import Testing
         """)
   }
 
-  @Test func nothingIsWiderThanAskedFor() {
+  @Test func noLineExceedsTheRequestedWidth() {
     var random = SeededRandom(seed: 5)
     for _ in 0..<Effort.runs(300) {
       let operations = (0..<random.below(80)).map { _ in RandomHistory.operation(&random) }

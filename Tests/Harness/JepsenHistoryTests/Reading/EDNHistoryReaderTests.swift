@@ -43,7 +43,7 @@ import Testing
       ])
   }
 
-  @Test func aFailedCasIsAnObservationWhereThatIsSaid() throws {
+  @Test func aFailedCasIsAnObservationIfConfigured() throws {
     let text = """
       {:type :invoke, :f :cas, :value [3 4], :process 3}
       {:type :fail, :f :cas, :value [3 4], :process 3}
@@ -54,7 +54,7 @@ import Testing
     options.failedCas = .observed
     let operations = try read(text, options).operations
     #expect(operations.map(\.outcome) == [.mismatch, .refused(":unavailable")])
-    // Without :time the order stands for it.
+    // Without :time, the order of the events serves as the time.
     #expect(operations.map(\.startNanoseconds) == [1, 3])
     #expect(operations.map(\.endNanoseconds) == [2, 4])
   }
@@ -78,7 +78,7 @@ import Testing
     #expect(history.operations.map(\.value) == [7, .list([7])])
   }
 
-  @Test func keysAreTakenApartWhereThatIsSaid() throws {
+  @Test func independentKeysAreSplitIfConfigured() throws {
     var options = ReadingOptions()
     options.isIndependent = true
     let operations = try read(
@@ -94,7 +94,7 @@ import Testing
     #expect(operations[1].value == 2)
   }
 
-  @Test func banksSetsAndTransactionsOfOne() throws {
+  @Test func banksSetsAndSingleStepTransactionsAreRead() throws {
     let operations = try read(
       """
       {:type :invoke, :f :transfer, :value {:from 0, :to 1, :amount 5}, :process 0}
@@ -173,7 +173,7 @@ import Testing
   ]
 
   @Test(arguments: broken)
-  func whatIsWrongIsSaidInASentence(_ text: String, _ sentence: String) {
+  func errorsHaveReadableMessages(_ text: String, _ sentence: String) {
     var options = ReadingOptions()
     options.format = .edn
     #expect(problem(text, options) == sentence)
@@ -200,7 +200,7 @@ import Testing
     }
   }
 
-  @Test func noBytesTrapTheReader() {
+  @Test func noInputTrapsTheReader() {
     var random = SeededRandom(seed: 3)
     let good = Array(
       """

@@ -18,7 +18,7 @@ func problem(_ text: String, _ options: ReadingOptions = ReadingOptions()) -> St
   }
 }
 
-/// Values of every kind, some of them odd.
+/// Values of every kind, including unusual ones.
 enum RandomHistory {
   static func value(_ random: inout SeededRandom, depth: Int = 0) -> HistoryValue {
     switch random.below(depth < 3 ? 5 : 3) {
@@ -40,7 +40,7 @@ enum RandomHistory {
       .joined()
   }
 
-  /// A byte that means something to a reader.
+  /// Returns a byte that is significant to a parser.
   static func mark(_ random: inout SeededRandom) -> UInt8 {
     let marks = Array("{}[]()\",:\\-0e#_;\n".utf8)
     return marks[Int(random.below(UInt64(marks.count)))]
@@ -72,7 +72,7 @@ enum RandomHistory {
 }
 
 @Suite struct JSONHistoryReaderTests {
-  @Test func aLineGivesAllThatItSays() throws {
+  @Test func everyFieldOfALineIsRead() throws {
     let history = try read(
       #"{"process":3,"op":"read","key":"a","value":"v","start_ns":5,"end_ns":9,"#
         + #""ok":true,"node":2,"index":7,"served":"lease"}"# + "\n\n"
@@ -105,7 +105,7 @@ enum RandomHistory {
       ])
   }
 
-  @Test func aFailedCasIsNoObservationWhereThatIsSaid() throws {
+  @Test func aFailedCasIsNotAnObservationIfConfigured() throws {
     let line =
       #"{"process":1,"op":"cas","key":"a","value":1,"expected":2,"#
       + #""start_ns":0,"end_ns":1,"ok":false}"#
@@ -168,7 +168,7 @@ enum RandomHistory {
   ]
 
   @Test(arguments: broken)
-  func whatIsWrongIsSaidInASentence(_ text: String, _ sentence: String) {
+  func errorsHaveReadableMessages(_ text: String, _ sentence: String) {
     #expect(problem(text) == sentence)
   }
 
@@ -178,7 +178,7 @@ enum RandomHistory {
     #expect(throws: HistoryProblem.self) { try HistoryReader.read(line) }
   }
 
-  @Test func limitsAreHeld() {
+  @Test func limitsAreEnforced() {
     var options = ReadingOptions()
     options.limits.operationBytes = 10
     #expect(problem(Self.whole, options) == "line 1: a line is longer than 10 bytes")
@@ -189,13 +189,13 @@ enum RandomHistory {
         == "line 2: too many operations: the limit is 1")
   }
 
-  @Test func nothingIsAHistoryOfNothing() throws {
+  @Test func emptyInputIsAnEmptyHistory() throws {
     #expect(try read("").operations.isEmpty)
     #expect(try read(" \n\n").operations.isEmpty)
     #expect(try read("\u{FEFF}" + Self.whole).operations.count == 1)
   }
 
-  @Test func whatIsWrittenIsReadAgain() throws {
+  @Test func writtenHistoriesAreReadBack() throws {
     var random = SeededRandom(seed: 1)
     for round in 0..<200 {
       let operations = (0..<random.below(40)).map { _ in RandomHistory.operation(&random) }
@@ -211,8 +211,8 @@ enum RandomHistory {
     }
   }
 
-  /// Bytes at random, and good histories with some bytes changed: an answer, never a trap.
-  @Test func noBytesTrapTheReader() {
+  /// Random bytes and mutated valid histories give a result or an error, and never a trap.
+  @Test func noInputTrapsTheReader() {
     var random = SeededRandom(seed: 2)
     for _ in 0..<Effort.runs(3000) {
       var bytes = Array(

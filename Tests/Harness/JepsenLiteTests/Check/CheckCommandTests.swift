@@ -8,7 +8,7 @@ import Testing
 @testable import JepsenSupport
 
 @Suite struct CheckCommandTests {
-  /// Judges a history that is in a file for as long.
+  /// Writes a history to a temporary file and checks it.
   private func judge(_ history: String, _ flags: [String] = []) throws -> CheckReport {
     let temporary = try TemporaryDirectory()
     let file = temporary.url.appending(path: "file.jsonl")
@@ -52,7 +52,7 @@ import Testing
     #"{"process":0,"op":"read","key":"x","start_ns":0,"ok":"unknown"}"#,
     #"{"process":0,"op":"read","key":"x","start_ns":0,"ok":false,"error":"no"}"#,
   ])
-  func aHistoryWhereNothingIsKnownProvesNothing(_ history: String) throws {
+  func aHistoryWithoutKnownOutcomesProvesNothing(_ history: String) throws {
     let report = try judge(history)
     #expect(report.verdict.status == .invalid)
     #expect(HarnessExit(report.verdict.status) == .invalid)
@@ -61,12 +61,12 @@ import Testing
   @Test func noLineIsWiderThanATerminal() throws {
     for history in [good, bad, ""] {
       let lines = try judge(history).text.split(separator: "\n")
-      // The name of the file may be a long word.
+      // The file name may be a long word.
       #expect(lines.allSatisfy { $0.count <= 80 }, "\(lines.filter { $0.count > 80 })")
     }
   }
 
-  @Test func theJSONHasWhatTheTextHas() throws {
+  @Test func theJSONMatchesTheText() throws {
     let object = try JSONSerialization.jsonObject(with: Data(try judge(bad).json.utf8))
     let fields = try #require(object as? [String: Any])
     #expect(fields["verdict"] as? String == "violated")
@@ -106,7 +106,7 @@ import Testing
   ]
 
   @Test(arguments: wrong)
-  func wrongArgumentsAreSaidInASentence(_ arguments: [String], _ sentence: String) {
+  func invalidArgumentsHaveReadableMessages(_ arguments: [String], _ sentence: String) {
     do throws(UsageError) {
       _ = try CheckArguments(arguments)
       Issue.record("taken: \(arguments)")
@@ -115,7 +115,7 @@ import Testing
     }
   }
 
-  @Test func brokenFilesAreSaidInASentence() throws {
+  @Test func invalidFilesHaveReadableMessages() throws {
     func sentence(_ file: String) -> String {
       do throws(UsageError) {
         return "\(try CheckInput.read(file, ReadingOptions()).operations.count) operations"
@@ -133,7 +133,7 @@ import Testing
         + " \(folder)/history.jsonl")
   }
 
-  @Test func modelsAreSeenFromTheOperations() throws {
+  @Test func modelsAreInferredFromTheOperations() throws {
     func model(_ history: String) throws -> CheckModel? {
       try judge(history).model
     }

@@ -7,7 +7,7 @@ import Testing
 
 @testable import JepsenCheck
 
-/// What `check` may not say of histories that show nothing, or that are odd.
+/// `check` must not draw conclusions from histories that prove nothing or are unusual.
 @Suite(.ownProcess) struct CheckDoubtTests {
   private func judge(_ lines: [String], _ flags: [String]) throws -> CheckReport {
     let temporary = try TemporaryDirectory()
@@ -27,7 +27,7 @@ import Testing
     ("ids", #""key":"a","op":"read","value":1"#), ("scan", #""key":"a","op":"read","value":1"#),
     ("locks", #""key":"a","op":"read","value":1"#),
   ])
-  func whatTheModelDoesNotLookAtProvesNothing(_ model: String, _ fields: String) throws {
+  func operationsThatTheModelIgnoresProveNothing(_ model: String, _ fields: String) throws {
     #expect(try judge([line(fields, 0)], ["--model", model]).verdict.status == .invalid)
   }
 
@@ -83,7 +83,7 @@ import Testing
     #expect(try judge(lines, ["--model", "bank", "--no-overdraft"]).verdict.status == .violated)
   }
 
-  @Test func keysAreNoCommandsToTheTerminal() throws {
+  @Test func keysCannotControlTheTerminal() throws {
     let key = #"\u001b[31m\u009b31m\r"# + String(repeating: "k", count: 200)
     let text = try judge([line(#""key":"\#(key)","op":"read","value":1"#, 0)], []).text
     #expect(text.contains("VIOLATED"))
@@ -92,14 +92,14 @@ import Testing
     #expect(text.split(separator: "\n").allSatisfy { $0.count <= 80 })
   }
 
-  @Test(.fullOnly) func aLongValueIsShownByItsBeginning() throws {
+  @Test(.fullOnly) func aLongValueIsTruncatedInTheReport() throws {
     let value = String(repeating: "v", count: 3_000_000)
     let text = try judge([line(#""key":"a","op":"read","value":"\#(value)""#, 0)], []).text
     #expect(text.contains("VIOLATED") && text.utf8.count < 20_000)
     #expect(text.split(separator: "\n").allSatisfy { $0.count <= 80 })
   }
 
-  @Test func aWitnessThatCanNotBeWrittenLeavesTheVerdict() async throws {
+  @Test func aWitnessThatCannotBeWrittenDoesNotChangeTheVerdict() async throws {
     let temporary = try TemporaryDirectory()
     let file = temporary.url.appending(path: "file.jsonl")
     try Data(line(#""key":"a","op":"read","value":1"#, 0).utf8).write(to: file)

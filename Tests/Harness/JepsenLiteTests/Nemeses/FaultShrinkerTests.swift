@@ -25,15 +25,15 @@ import Testing
   }
 
   @Test(arguments: [[7], [1, 40], [3, 4, 5], [2, 11, 23, 37], Array(1...10), []])
-  func theFewestThatFailAreFound(needed: [Int]) async {
+  func theSmallestFailingSetIsFound(needed: [Int]) async {
     let found = await shrink(40) { lengths, _ in needed.allSatisfy { lengths[$0] != nil } }
     #expect(found.best.faults.kept.map(\.number) == needed)
     #expect(found.isComplete)
     #expect(found.runs < 1_500)
   }
 
-  /// Either of two will do, and one of two lengths must not fall below 300 ms.
-  @Test func alternativesAndLengths() async {
+  /// The failure needs either one of two faults, and another fault that lasts at least 300 ms.
+  @Test func alternativesAndDurationsAreShrunk() async {
     let found = await shrink(20) { lengths, _ in
       (lengths[4] ?? 0) >= 300 && (lengths[9] != nil || lengths[10] != nil)
     }
@@ -42,7 +42,7 @@ import Testing
     #expect((found.best.faults.kept[1].milliseconds ?? 1000) <= 40)
   }
 
-  /// What fails with few faults only by chance is found in another variant.
+  /// If a small set of faults fails only by chance, another variant of the run finds the failure.
   @Test func rareCoincidencesAreFoundInVariants() async {
     let found = await shrink(16) { lengths, variant in
       guard lengths[3] != nil, lengths[12] != nil else { return false }
@@ -78,9 +78,9 @@ import Testing
     #expect(FaultSelection(parsing: "5")?.applied(to: plan) == nil)
   }
 
-  /// The whole plan, kept by number, is the seed's own run; a variant is another one of the same
-  /// plan.
-  @Test(.fullOnly) func selectionsAndVariantsRepeat() async throws {
+  /// Selecting every fault of the plan by number repeats the seed's own run. A variant is a
+  /// different run of the same plan.
+  @Test(.fullOnly) func selectionsAndVariantsAreReproducible() async throws {
     var arguments = SimulationArguments()
     arguments.seconds = 4
     arguments.profile = "network"

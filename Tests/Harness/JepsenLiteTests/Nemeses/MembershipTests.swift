@@ -66,7 +66,7 @@ import Testing
     #expect(status() == .invalid)
   }
 
-  @Test func serviceDuringMovesIsComparedWithThatBefore() throws {
+  @Test func serviceDuringMovesIsComparedWithEarlierService() throws {
     let verdicts = MembershipVerdicts(
       try changes("--nemesis", "grow"), faults: [record("join", 2..<4)])
     func read(at second: UInt64, milliseconds: UInt64?) -> HistoryOperation {

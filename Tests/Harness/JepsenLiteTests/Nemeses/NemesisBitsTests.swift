@@ -7,12 +7,12 @@ import Testing
 @testable import JepsenSupport
 
 @Suite struct NemesisBitsTests {
-  @Test func aBitIsSetRightUnlessThePlaceWasWrittenAnew() throws {
+  @Test func aFlippedBitIsRestoredUnlessItWasOverwritten() throws {
     let temporary = try TemporaryDirectory()
     let folder = temporary.path + "/folder"
     #expect(Scratch.makeDirectory(folder) && Scratch.makeDirectory(folder + "/data"))
     let path = folder + "/data/file"
-    let before = String(repeating: "what stands in the file, line for line\n", count: 100)
+    let before = String(repeating: "one line of the file's sample contents\n", count: 100)
     Scratch.append(before, to: path)
     func flip(_ seed: UInt64) throws -> DamagedBit {
       let rot = try BitRot.flip(
@@ -21,11 +21,11 @@ import Testing
     }
     let first = try flip(1)
     #expect(Scratch.read(path) != before)
-    // The file may grow meanwhile, and keeps what it has become.
+    // Restoring the bit keeps data that was appended in the meantime.
     Scratch.append("more", to: path)
     #expect(first.restore())
     #expect(Scratch.read(path) == before + "more")
-    #expect(!first.restore(), "it is right already")
+    #expect(!first.restore(), "the bit is already restored")
 
     let second = try flip(2)
     let anew = String(repeating: "something else altogether\n", count: 200)

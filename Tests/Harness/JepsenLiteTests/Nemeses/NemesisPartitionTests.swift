@@ -11,7 +11,7 @@ import Testing
       })
   }
 
-  /// Whether a hears b and is heard.
+  /// Whether a and b can reach each other in both directions.
   private func together(_ a: Int, _ b: Int, _ cuts: Set<NodeLink>) -> Bool {
     !cuts.contains(NodeLink(from: a, to: b)) && !cuts.contains(NodeLink(from: b, to: a))
   }
@@ -23,7 +23,7 @@ import Testing
   @Test func isolationFollowsTheLeader() {
     #expect(
       NetworkPartition.isolate(.leader).cuts(nodes: 3, leader: 2) == links("2>1 2>3 1>2 3>2"))
-    // To cut off any other node would be another fault.
+    // Isolating any other node would be a different fault.
     #expect(NetworkPartition.isolate(.leader).cuts(nodes: 3, leader: nil).isEmpty)
     #expect(
       NetworkPartition.isolate(.follower(1)).cuts(nodes: 3, leader: 2) == links("3>1 3>2 1>3 2>3"))
@@ -47,7 +47,7 @@ import Testing
     #expect(together(5, 1, cuts) && together(2, 4, cuts) && !together(5, 2, cuts))
   }
 
-  @Test func inARingAllHaveAMajorityAndNoTwoTheSame() {
+  @Test func inARingEveryNodeReachesADifferentMajority() {
     let cuts = NetworkPartition.ring(order: [2, 4, 1, 5, 3]).cuts(nodes: 5, leader: nil)
     #expect(isSymmetric(cuts))
     var seen: Set<Set<Int>> = []
@@ -59,7 +59,7 @@ import Testing
     #expect(seen.count == 5)
   }
 
-  @Test(arguments: 5...9) func inARingOfAnySizeAllHaveAMajorityAndNoneAll(_ nodes: Int) {
+  @Test(arguments: 5...9) func inARingOfAnySizeEveryNodeReachesAMajorityButNotAll(_ nodes: Int) {
     let cuts = NetworkPartition.ring(order: Array((1...nodes).reversed())).cuts(
       nodes: nodes, leader: nil)
     for node in 1...nodes {
@@ -75,7 +75,7 @@ import Testing
       NetworkPartition.deaf(.explicit([2])).cuts(nodes: 5, leader: 1) == links("1>2 3>2 4>2 5>2"))
   }
 
-  @Test func aMajorityHasTheLeader() {
+  @Test func theMajorityContainsTheLeader() {
     #expect(NodeChoice.majority(order: [3, 2, 1]).nodes(of: 3, leader: 1) == [1, 3])
     #expect(NodeChoice.majority(order: [5, 3, 2, 1, 4]).nodes(of: 5, leader: 3) == [2, 3, 5])
     #expect(NodeChoice.leader.nodes(of: 1, leader: nil) == [1])

@@ -4,8 +4,8 @@ import Testing
 @testable import JepsenRun
 
 @Suite struct NemesisProofTests {
-  /// A clock that an earlier fault has left shifted shows nothing of this one.
-  @Test func aClockProvesOnlyWhatItDidSinceTheFaultBegan() {
+  /// An offset that remains from an earlier fault does not prove that this fault took effect.
+  @Test func onlyClockChangesSinceTheFaultStartedCountAsProof() {
     let before = DriftSample(observed: -68_000_000, expected: -68_000_000)
     let still = DriftSample(observed: -68_000_000, expected: -40_000_000).since(before)
     #expect(!still.isAsExpected)
@@ -18,7 +18,7 @@ import Testing
     #expect(!before.since(before).isAsExpected)
   }
 
-  @Test func aWallClockProvesOnlyWhatWasReadInTheFault() {
+  @Test func onlyWallClockReadsDuringTheFaultCountAsProof() {
     let jump = ClockFault.jump(milliseconds: -5000)
     var looks = ClockSamples()
     for _ in 0..<10 { looks.add(nil, jump) }

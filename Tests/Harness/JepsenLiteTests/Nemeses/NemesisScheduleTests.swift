@@ -15,7 +15,7 @@ import Testing
   }
 
   @Test(arguments: names.filter { $0 != "none" }, [60_000, 90_000, 600_000])
-  func aRunHasEnoughFaultsAndEndsCalmly(_ name: String, _ milliseconds: Int) {
+  func aRunHasEnoughFaultsAndEndsWithoutOne(_ name: String, _ milliseconds: Int) {
     for seed in 1...20 as ClosedRange<UInt64> {
       let rounds = FaultSchedule.make([name], milliseconds: milliseconds, seed: seed, Self.five)
       #expect(rounds.count >= milliseconds / 20_000)
@@ -39,7 +39,7 @@ import Testing
     #expect(FaultSchedule.make(["none"], milliseconds: 60_000, seed: 1, Self.five).isEmpty)
   }
 
-  @Test func severalTakeTurns() {
+  @Test func severalNemesesAlternate() {
     let rounds = FaultSchedule.make(
       ["halves", "kill-all"], milliseconds: 120_000, seed: 3, Self.five)
     let names = rounds.flatMap { $0.plans.map(\.nemesis) }
@@ -88,7 +88,7 @@ import Testing
     #expect(FaultSchedule.problem(["halves"], seconds: 1) == nil)
   }
 
-  @Test func whatCannotBeDoneIsRefusedInASentence() throws {
+  @Test func anImpossibleScheduleIsRefusedWithAMessage() throws {
     let three = ClusterCapabilities(nodes: 3, hasFramedLinks: false, usesFaultLibrary: false)
     #expect(NemesisCatalog.problem(["isolate-leader", "kill-all"], three) == nil)
     #expect(NemesisCatalog.problem(["ring"], three)?.contains("needs 5 nodes") == true)
@@ -99,13 +99,13 @@ import Testing
         == true)
     #expect(NemesisCatalog.problem(["no-such"], three)?.contains("choose from none") == true)
     #expect(NemesisCatalog.problem([], three) != nil)
-    // A mixture has only what the stage can do.
+    // A mixture contains only the faults that the test cluster supports.
     let mixture = NemesisCatalog.mixture(three).map(\.name)
     #expect(mixture.contains("halves") && !mixture.contains("ring"))
     #expect(!mixture.contains("fsync-error") && !mixture.contains("reorder"))
   }
 
-  @Test func everyNameHasItsLine() {
+  @Test func everyNemesisHasAUniqueNameAndADescription() {
     let all = NemesisCatalog.all
     #expect(Set(all.map(\.name)).count == all.count)
     #expect(all.allSatisfy { !$0.text.isEmpty && $0.name.count + $0.text.count < 110 })

@@ -14,7 +14,7 @@ import Testing
 /// A system whose nodes only sleep.
 private struct Sleepers: SystemUnderTest {
   var nodes: Int
-  /// What a node runs.
+  /// The script that each node runs.
   var script = "exec sleep 3600"
 
   var name: String { "sleepers" }
@@ -25,7 +25,7 @@ private struct Sleepers: SystemUnderTest {
     Launch(command: ["/bin/sh", "-c", script], environment: ["NODE": "\(node)"])
   }
   func connect(client number: Int, _ layout: Layout) async throws -> any SystemClient {
-    throw ClusterFailure("nobody listens")
+    throw ClusterFailure("nothing listens")
   }
   var leading: Int? = 2
   var hasLeaders = true
@@ -36,7 +36,7 @@ private struct Sleepers: SystemUnderTest {
   func close() async {}
 }
 
-/// Accepts every change of members, and carries out none.
+/// Accepts every membership change, and executes none.
 private struct IdleControl: MemberControl {
   func admit(_ node: Int) {}
   func dismiss(_ node: Int) {}
@@ -84,7 +84,7 @@ private struct IdleControl: MemberControl {
     return await injection.execute()
   }
 
-  @Test func aChangeOfMembersThatTheMapDoesNotShowDidNotBite() async throws {
+  @Test func aMembershipChangeThatTheMapDoesNotShowHadNoEffect() async throws {
     try await withStage(Sleepers(nodes: 2, memberControl: IdleControl())) { stage in
       for (kind, node) in [
         (MemberChange.Kind.join, 2), (.remove, 1), (.replace, 1), (.replicate, 0),
@@ -119,7 +119,7 @@ private struct IdleControl: MemberControl {
     }
   }
 
-  @Test func aKilledNodeIsProvedDeadAndStartedAgain() async throws {
+  @Test func aKilledNodeIsVerifiedDeadAndRestarted() async throws {
     try await withStage(Sleepers(nodes: 3)) { stage in
       let before = stage.node(2).pid
       let record = await inject(stage, .kill(.leader), milliseconds: 200)
@@ -132,17 +132,17 @@ private struct IdleControl: MemberControl {
     }
   }
 
-  @Test func aPausedNodeIsProvedStoppedAndGoesOn() async throws {
+  @Test func aPausedNodeIsVerifiedStoppedAndResumed() async throws {
     try await withStage(Sleepers(nodes: 2)) { stage in
       let record = await inject(stage, .pause(.explicit([1])), milliseconds: 300)
       #expect(record.tookEffect, "\(record)")
-      // It sleeps, or is just about to.
+      // The process is sleeping or about to sleep.
       let state = try #require(stage.node(1).processState)
       #expect("SR".contains(state))
     }
   }
 
-  @Test func aPauseThatDidNotLastDidNotBite() async throws {
+  @Test func aPauseThatDidNotLastHadNoEffect() async throws {
     try await withStage(Sleepers(nodes: 2)) { stage in
       let pid = try #require(stage.node(1).pid)
       async let record = inject(stage, .pause(.explicit([1])), milliseconds: 2_000)
@@ -152,7 +152,7 @@ private struct IdleControl: MemberControl {
     }
   }
 
-  @Test func healingStartsAndContinuesAll() async throws {
+  @Test func healingRestartsAndResumesAllNodes() async throws {
     try await withStage(Sleepers(nodes: 3)) { stage in
       stage.node(1).pause()
       _ = await stage.node(3).terminate(by: SIGKILL)
@@ -166,14 +166,14 @@ private struct IdleControl: MemberControl {
     }
   }
 
-  @Test func aCutWithoutTrafficDidNotBite() async throws {
+  @Test func aCutWithoutTrafficHadNoEffect() async throws {
     try await withStage(Sleepers(nodes: 2)) { stage in
       let record = await inject(stage, .partition(.isolate(.explicit([1]))), milliseconds: 200)
       #expect(!record.tookEffect)
     }
   }
 
-  @Test func aNodeThatEndsByItselfIsFound() async throws {
+  @Test func aNodeThatExitsByItselfIsDetected() async throws {
     let ends = "[ $NODE = 2 ] && sleep 0.3 && echo said last && exit 7; exec sleep 3600"
     try await withStage(Sleepers(nodes: 3, script: ends)) { stage in
       try await Task.sleep(for: .milliseconds(800))
@@ -194,7 +194,7 @@ private struct IdleControl: MemberControl {
     }
   }
 
-  @Test func anExcusedEndIsNoFinding() async throws {
+  @Test func anExpectedExitIsNotAFinding() async throws {
     let ends = "[ $NODE = 2 ] && sleep 0.3 && exit 7; exec sleep 3600"
     try await withStage(Sleepers(nodes: 3, script: ends)) { stage in
       stage.node(2).allowExits(
@@ -206,11 +206,14 @@ private struct IdleControl: MemberControl {
     }
   }
 
-  /// Under a fault a trap, another exit code, and other last words are findings.
+  /// Even during a fault, a trap, an unexpected exit code or an unexpected last message is a
+  /// finding.
   @Test(arguments: [
     ("kill -ABRT $$", ""), ("exit 6", ""), ("echo all is well && exit 7", "the disk is full"),
   ])
-  func anotherEndThanTheFaultsOwnIsAViolation(_ script: String, _ message: String) async throws {
+  func anExitThatTheFaultDoesNotExplainIsAViolation(_ script: String, _ message: String)
+    async throws
+  {
     let ends = "[ $NODE = 2 ] && sleep 0.3 && \(script); exec sleep 3600"
     try await withStage(Sleepers(nodes: 2, script: ends)) { stage in
       stage.node(2).allowExits(
@@ -225,7 +228,7 @@ private struct IdleControl: MemberControl {
     }
   }
 
-  @Test func aFaultOfTheLeaderIsNotDoneToAnotherNode() async throws {
+  @Test func aFaultForTheLeaderDoesNotHitAnotherNode() async throws {
     var system = Sleepers(nodes: 3)
     system.leading = nil
     try await withStage(system) { stage in
@@ -236,7 +239,7 @@ private struct IdleControl: MemberControl {
     }
   }
 
-  @Test func aRecordSaysWhyItsVictimWasChosen() async throws {
+  @Test func aRecordExplainsTheChoiceOfItsVictim() async throws {
     try await withStage(Sleepers(nodes: 3)) { stage in
       let killed = await inject(stage, .kill(.leader), milliseconds: 100)
       #expect(
@@ -248,7 +251,7 @@ private struct IdleControl: MemberControl {
     }
   }
 
-  @Test func aScheduleIsCarriedOutAndLogged() async throws {
+  @Test func aScheduleIsExecutedAndLogged() async throws {
     try await withStage(Sleepers(nodes: 3)) { stage in
       let records = await stage.runNemeses(
         ["kill-all"], seconds: 4, seed: 5, clock: RunClock(), hotKey: "k")
@@ -261,7 +264,7 @@ private struct IdleControl: MemberControl {
 }
 
 @Suite(.ownProcess) struct NemesisBoardTests {
-  @Test func layersAddUpAndComeOffByThemselves() {
+  @Test func layeredRulesCombineAndAreRemovedIndependently() {
     let rules = Locked<[Link: LinkRule]>([:])
     let board = LinkRuleStack(
       apply: { rule, link in rules.withLock { $0[link] = rule } }, count: { _ in LinkCounters() })
@@ -281,7 +284,7 @@ private struct IdleControl: MemberControl {
     board.removeLayer(late)
   }
 
-  @Test func aReservedPortCanBeListenedOnAgainAndAgain() throws {
+  @Test func aReservedPortCanBeListenedOnRepeatedly() throws {
     let held = try #require(HeldPort())
     #expect(held.port < 32_768)
     #expect(!RawSocket.connects(to: held.port))
@@ -290,7 +293,7 @@ private struct IdleControl: MemberControl {
       #expect(RawSocket.connects(to: held.port))
       server.stop()
     }
-    // Nobody else who looks for a port is given it.
+    // Another search for a free port does not return it.
     let other = try #require(HeldPort())
     #expect(other.port != held.port)
   }
@@ -309,7 +312,7 @@ private struct IdleControl: MemberControl {
   }
 }
 
-/// Listens as servers do.
+/// Listens on a port as a server does.
 private final class TestListener {
   private let descriptor: Int32
 
