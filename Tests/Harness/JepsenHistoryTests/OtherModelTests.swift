@@ -117,7 +117,7 @@ private func status(
   }
 }
 
-@Suite struct CheckerFrontTests {
+@Suite struct CheckerVerdictTests {
   @Test func theInitialValueIsHonoured() {
     var checker = LinearizabilityChecker()
     let read = [operation(.read, "7", 0, 1)]

@@ -159,7 +159,7 @@ import Testing
   }
 }
 
-@Suite struct StageOrderTests {
+@Suite struct StageCommandTests {
   private func order(_ line: String) throws -> ConsoleCommand? {
     try ConsoleCommand(line, nodes: 3)
   }

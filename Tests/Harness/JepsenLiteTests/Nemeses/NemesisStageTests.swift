@@ -263,7 +263,7 @@ private struct IdleControl: MemberControl {
   }
 }
 
-@Suite(.ownProcess) struct NemesisBoardTests {
+@Suite(.ownProcess) struct LinkRuleStackTests {
   @Test func layeredRulesCombineAndAreRemovedIndependently() {
     let rules = Locked<[Link: LinkRule]>([:])
     let board = LinkRuleStack(

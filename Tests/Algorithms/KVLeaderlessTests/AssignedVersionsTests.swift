@@ -2,7 +2,7 @@ import KVBase
 import KVLeaderless
 import Testing
 
-@Suite struct GivenVersionsTests {
+@Suite struct AssignedVersionsTests {
   private func name(_ number: UInt64) -> KeyName {
     KeyName(KeyspaceID(UInt32(number % 3)), Bytes("key \(number / 3)"))
   }

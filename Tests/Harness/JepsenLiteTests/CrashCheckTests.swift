@@ -9,7 +9,7 @@ import Testing
 
 /// Gives each check of `jepsen-lite crash` cases that it must detect, and cases that it must
 /// accept.
-@Suite struct CrashJudgementTests {
+@Suite struct CrashCheckTests {
   private func value(_ ledger: WriterLedger, _ sequence: UInt64, version: UInt64) -> CallResult {
     var read = CallResult(.done)
     read.value = ledger.value(sequence, bytes: 40)

@@ -4,7 +4,7 @@ import KVState
 import Testing
 
 /// Retry deduplication, as described in docs/internals/client-sessions.md.
-@Suite struct StateOnceTests {
+@Suite struct DeduplicationTests {
   private struct Sent {
     var stamp: SessionStamp
     var answer: CommandResult?

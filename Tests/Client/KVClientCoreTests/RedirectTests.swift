@@ -5,7 +5,7 @@ import KVWire
 import Testing
 
 /// After a group has moved, a node that no longer holds it redirects the client.
-@Suite struct TurnTests {
+@Suite struct RedirectTests {
   private func put(_ key: String) -> ClientOperation { .mutate(key: Bytes(key), .put(value: "v")) }
 
   /// Returns a cluster of four nodes. In the client's current map, node 4 does not hold the group

@@ -18,7 +18,7 @@ private func op(
   return operation
 }
 
-@Suite struct PromisesTests {
+@Suite struct GuaranteesTests {
   // MARK: Lost writes
 
   @Test func aReplacedValueAtTheEndIsALostWrite() throws {
@@ -327,7 +327,7 @@ private struct DumbPromises {
   }
 }
 
-@Suite struct PromisesPropertyTests {
+@Suite struct GuaranteesPropertyTests {
   private func random(_ random: inout SeededRandom) -> [HistoryOperation] {
     let values: [HistoryValue] = ["a", "b", "c", "d", "e", "f"]
     var clock: [UInt64] = [1, 1, 1]

@@ -5,7 +5,7 @@ import Testing
 
 /// The seal of an idle log records the last batch as durable. Damage to that batch therefore stops
 /// the node, and is not mistaken for a torn write.
-@Suite struct LogStoreCover {
+@Suite struct LogStoreSeal {
   private let group = GroupID(1)
   private let pageBytes = 4096
 
