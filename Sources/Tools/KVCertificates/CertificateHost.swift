@@ -1,4 +1,5 @@
 internal import Glibc
+internal import KVTLS
 
 /// A host name or an IP address for which a node's certificate is valid.
 package struct CertificateHost: Hashable, Sendable, CustomStringConvertible {
@@ -17,7 +18,7 @@ package struct CertificateHost: Hashable, Sendable, CustomStringConvertible {
   /// Parses `HOST` or `HOST:PORT`. An IPv6 address needs brackets only if a port follows it.
   package init(parsing text: String) throws(CertificateError) {
     let host = Self.withoutPort(text)
-    let address = Self.address(host)
+    let address = IPAddress(host)?.bytes
     guard host != "*", address?.allSatisfy({ $0 == 0 }) != true else {
       throw CertificateError(
         .invalid,
@@ -74,12 +75,5 @@ package struct CertificateHost: Hashable, Sendable, CustomStringConvertible {
       host = host[..<colon]
     }
     return String(host.hasPrefix("[") && host.hasSuffix("]") ? host.dropFirst().dropLast() : host)
-  }
-
-  private static func address(_ host: String) -> [UInt8]? {
-    var bytes = [UInt8](repeating: 0, count: 16)
-    if unsafe inet_pton(AF_INET, host, &bytes) == 1 { return Array(bytes.prefix(4)) }
-    // The zone of a link-local address has a meaning only on one machine.
-    return unsafe inet_pton(AF_INET6, String(host.prefix { $0 != "%" }), &bytes) == 1 ? bytes : nil
   }
 }

@@ -8,6 +8,7 @@ import KVLoop
 internal import KVNodeContract
 import KVNodeCore
 import KVServer
+import KVTLS
 import KVText
 
 /// Builds a `ServerConfiguration` from the settings. Invalid settings throw a `UsageError`.
@@ -276,10 +277,8 @@ enum NodeSettings {
     guard let bound = HostPort(parsing: listen), let dialed = HostPort(parsing: address),
       bound.port == dialed.port
     else { return false }
-    let hasName = [bound.host, dialed.host].contains {
-      !$0.contains(":") && $0.contains(where: \.isLetter)
-    }
-    return hasName || MemberRecord.isWildcard(listen) || bound.host == dialed.host
+    guard let own = IPAddress(bound.host), let listed = IPAddress(dialed.host) else { return true }
+    return MemberRecord.isWildcard(listen) || own == listed
   }
 
   private static func checkZones(_ zones: [UInt32], _ peers: [UInt32]) throws(UsageError) {

@@ -180,6 +180,11 @@ import Testing
     #expect(members == ["n1 a:1 x", "n2 [::1]:2 y", "n3 c:3 z"])
   }
 
+  @Test func aPeerListMaySpellTheListenAddressDifferently() throws {
+    let arguments = ["--id", "1", "--peers", "[0:0::1]:1,[::1]:2", "--listen", "[::1]:1"]
+    #expect(try node(arguments).members.count == 2)
+  }
+
   @Test func aPeerAddressListWithoutIDsSkipsThisNode() throws {
     let overrides = try node(["--id", "2", "--peer-address", "p:1,p:2,p:3"]).peerAddresses
     #expect(overrides.map { "\($0.node) \($0.address)" } == ["n1 p:1", "n3 p:3"])

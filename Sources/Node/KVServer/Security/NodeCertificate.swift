@@ -77,8 +77,7 @@ struct NodeCertificate: Sendable {
 
   /// Applies the checks of other nodes, such as the host name and the key usage, in memory.
   private static func handshakeWithItself(_ context: TLSContext, host: String) throws(TLSError) {
-    var address = in_addr()
-    let isAddress = unsafe host.contains(":") || inet_pton(AF_INET, host, &address) == 1
+    let isAddress = IPAddress(host) != nil
     let client = try TLSSession(context, as: .client(host: host, isAddress: isAddress))
     let server = try TLSSession(context, as: .server(asksForCertificate: true))
     var records = Bytes()
