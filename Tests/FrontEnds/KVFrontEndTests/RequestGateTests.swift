@@ -10,7 +10,7 @@ import Testing
     await #expect(throws: KVError.self) { try await gate.enter(within: .milliseconds(1)) }
   }
 
-  @Test func aWaiterTakesThePlaceOfARequestThatEnds() async throws {
+  @Test func aWaiterTakesTheSlotOfAFinishedRequest() async throws {
     for _ in 0..<2 { try await gate.enter(within: .zero) }
     async let waiter: Void = gate.enter(within: .seconds(60))
     gate.leave()
@@ -18,7 +18,7 @@ import Testing
     await expectFull()
   }
 
-  @Test func aWaitThatEndsTakesNoPlace() async throws {
+  @Test func anAbandonedWaitTakesNoSlot() async throws {
     for _ in 0..<2 { try await gate.enter(within: .zero) }
     await expectFull()
     let cancelled = Task { try await gate.enter(within: .seconds(60)) }

@@ -3,11 +3,11 @@ import KVBase
 import TestSupport
 import Testing
 
-/// Whatever a message about a data directory says that can be done is done here, and works. A piece
-/// of advice without a test does not compile, and TidyTests finds advice that stands elsewhere.
+/// Follows each piece of advice about data directories on real nodes. The switch fails to compile
+/// if a case has no test, and TidyTests finds advice that is defined outside `DirectoryAdvice`.
 @Suite(.ownProcess) struct DirectoryAdviceTests {
   @Test(arguments: Effort.sample(2, of: DirectoryAdvice.allCases))
-  func whatIsAdvisedWorks(_ advice: DirectoryAdvice) throws {
+  func theAdviceWorks(_ advice: DirectoryAdvice) throws {
     switch advice {
     case .inUse: try inUse()
     case .otherNode: try otherNode()
@@ -36,7 +36,7 @@ import Testing
     }
   }
 
-  /// It may be read by someone whose directory is a good one.
+  /// The operator who reads the advice may have an intact directory.
   @Test func noAdviceDestroysAnything() {
     for advice in DirectoryAdvice.allCases {
       for word in ["remove", "delete", "overwrite", "wipe"] {
@@ -65,21 +65,21 @@ import Testing
     #expect(text.contains("\(advice)"), "\(text)", sourceLocation: sourceLocation)
   }
 
-  // MARK: Whose it is
+  // MARK: Ownership
 
   private func inUse() throws {
     let nodes = try RealNodes(1...1)
     let other = try RealNodes(1...1)
     try nodes.start(1)
     try expect(other.refusal(of: 1, in: nodes.directory(1)), .inUse)
-    // Of another cluster, with another directory.
+    // The second node can start on a directory of its own, or on the first once that is free.
     try other.startAll()
     try other.stop(1)
     try nodes.stop(1)
     try other.start(1, in: nodes.directory(1))
     try other.awaitReady()
     try other.stop(1)
-    // Whatever else has a part of it open.
+    // The node is also refused if another process has locked only the log.
     let log = unsafe open(nodes.directory(1) + "/log", O_RDONLY | O_DIRECTORY)
     #expect(flock(log, LOCK_EX | LOCK_NB) == 0)
     try expect(nodes.refusal(of: 1), .inUse)
@@ -103,7 +103,7 @@ import Testing
     try nodes.stop(1)
     try expect(nodes.refusal(of: 1, partitions: 8), .otherSettings)
     try nodes.startAll()
-    // They were wrong in another cluster.
+    // If the original settings were the mistake, the remedy is a new directory.
     let others = try RealNodes()
     try others.start(1, partitions: 8)
     try others.stop(1)
@@ -116,7 +116,7 @@ import Testing
     let nodes = try RealNodes(1...1)
     try files.createDirectory(
       atPath: nodes.directory(1), withIntermediateDirectories: true)
-    // The name of a node's file, and somebody else's.
+    // An unrelated file has the same name as one of a node's files.
     let file = URL(filePath: nodes.directory(1) + "/identity")
     try Data("a person's".utf8).write(to: file)
     try expect(nodes.refusal(of: 1), .notEmpty)
@@ -128,13 +128,13 @@ import Testing
     try nodes.start(1, in: nodes.folder + "/empty")
   }
 
-  // MARK: Its parts
+  // MARK: Missing and mismatched files
 
   private func lostIdentity() throws {
     let nodes = try RealNodes(1...1)
     let file = nodes.directory(1) + "/identity"
     try nodes.start(1)
-    // As old as it can be: the cluster is not formed yet, or just so.
+    // Take the oldest possible copy, from before or just after the bootstrap.
     let copy = try Data(contentsOf: URL(filePath: file))
     try nodes.awaitReady()
     try nodes.put("a")
@@ -163,7 +163,8 @@ import Testing
     try lostIdentityOfAMember()
   }
 
-  /// Whoever takes its directory for one that holds nothing has lost nothing.
+  /// An operator who mistakes the directory for an empty one and moves it away can still restore
+  /// it.
   private func lostIdentityOfAMember() throws {
     let nodes = try RealNodes()
     try nodes.startAll()
@@ -211,9 +212,9 @@ import Testing
     try nodes.expect(["a", "b", "c", "d", "e", "f", "g"])
   }
 
-  // MARK: What is lost
+  // MARK: Lost data
 
-  /// Every record is in a new cluster, with all copies.
+  /// Exports all records, imports them into a new cluster, and checks that they are replicated.
   private func moveToNewCluster(_ nodes: RealNodes, _ keys: [String]) throws {
     let file = nodes.folder + "/export.jsonl"
     let exported = try nodes.ask("export", file)
@@ -223,7 +224,7 @@ import Testing
     let imported = try new.ask("import", file)
     #expect(imported.code == 0, "\(imported.text)")
     try new.expect(keys)
-    // All copies: whichever node fails.
+    // The records must survive the failure of a node.
     try new.stop(1)
     try new.expect(keys)
   }
@@ -234,7 +235,7 @@ import Testing
     try nodes.put("a")
     try nodes.stop(1)
     for file in try DirectoryDamage.filesWithFormat(nodes.directory(1)) {
-      // What another build wrote, and this one left as it was.
+      // The node must refuse a file in another build's format, and leave it unchanged.
       let written = try Data(contentsOf: file)
       try DirectoryDamage.setFormat(format, of: file)
       let other = try Data(contentsOf: file)
@@ -258,7 +259,7 @@ import Testing
     try expect(nodes.refusal(of: 3), .lostData)
     try nodes.put("d")
     try nodes.expect(["a", "b", "c", "d"])
-    // An image of this very disk.
+    // One remedy is to restore an image of the same disk.
     try nodes.start(3, in: image)
     try nodes.awaitReady()
     try nodes.stop(3)
@@ -276,7 +277,7 @@ import Testing
     try nodes.stop(3)
     try expect(nodes.refusal(of: 3, in: nodes.folder + "/empty"), .lostDisk)
     try nodes.put("b")
-    // Others say the same of it, and not that it is to be started.
+    // kvctl gives the same advice, instead of suggesting that the node is not running.
     for command in ["status", "health"] {
       let said = try nodes.ask(command).text.replacing("\n", with: " ")
       expect(said, .lostDisk)
@@ -285,11 +286,11 @@ import Testing
     try nodes.replaceThird()
     try nodes.expect(["a", "b"])
     #expect(try !nodes.ask("status").text.contains("refused"))
-    // The others can go now: it has all that they have.
+    // The replacement has all records, so another node may now fail.
     try nodes.stop(1)
     try nodes.expect(["a", "b"])
     try nodes.start(1)
-    // The other case: the disk was there all the time.
+    // If the original disk still exists, the remedy is to start the node with it.
     let others = try RealNodes()
     try others.startAll()
     try others.stop(3)
@@ -350,7 +351,7 @@ import Testing
     try other.stop(3)
     try nodes.startAll()
     try nodes.stop(3)
-    // It knows no other node, and is known to all.
+    // Node 3 now knows no peers, but the other nodes still dial it.
     try nodes.start(3, in: other.directory(3))
     for id in 1...2 { try nodes.awaitText("\(DirectoryAdvice.otherCluster)", of: id) }
     try nodes.stop(3)
@@ -379,7 +380,7 @@ import Testing
     try nodes.awaitReady()
   }
 
-  /// Node 1 has voted, and so had node 2 in its first directory.
+  /// Node 1 has voted, and so did node 2 in its original directory.
   private func lostVotes() throws {
     let nodes = try RealNodes()
     let first = nodes.folder + "/first"
@@ -393,7 +394,7 @@ import Testing
     try nodes.start(3)
     try nodes.awaitReady()
     try nodes.stopAll()
-    // Where it is lost, the same cluster is begun anew.
+    // If the original directory is lost, the remedy is to bootstrap the cluster again.
     for id in 1...3 { try moveAway(nodes.directory(id)) }
     try nodes.startAll()
   }

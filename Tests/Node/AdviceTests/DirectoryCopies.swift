@@ -2,8 +2,8 @@ import Foundation
 import KVBase
 import Testing
 
-/// Three real nodes with a cp and an ap keyspace, each with the key `old`; and what becomes of
-/// copies of their directories.
+/// Scenarios that start nodes on copies of their data directories. The cluster has three real
+/// nodes, and a cp and an ap keyspace that each contain the key `old`.
 struct DirectoryCopies {
   private let nodes: RealNodes
 
@@ -15,7 +15,7 @@ struct DirectoryCopies {
     try putOnAll("old")
   }
 
-  /// Afterwards every node is linked, and has written.
+  /// Writes at level `all`, so that every node is connected and has written to its log.
   private func putOnAll(_ key: String) throws {
     try succeed(nodes.ask("put", key, "v-\(key)", "--keyspace", "carts", "--consistency", "all"))
   }
@@ -46,23 +46,23 @@ struct DirectoryCopies {
     try nodes.start(3)
     try nodes.awaitReady()
     let after = try nodes.copyDirectory(of: 3, as: "after")
-    // Twice at once, at another address: the first process goes on.
+    // A second process at another address is refused, and the first keeps running.
     let twin = try nodes.copyDirectory(of: 3, as: "twin")
     try putOnAll("linked")
     try expect(RealNodes(3...3).refusal(of: 3, in: twin), advice)
     try deleteOld()
     try putOnAll("new")
-    // The tombstones are gone, so that nothing would mask a value that came back.
+    // Wait until the tombstones are purged, so that nothing would hide a resurrected value.
     try nodes.awaitStableTime()
     try nodes.stop(3)
     try expect(nodes.refusal(of: 3, in: before), "older copy", advice)
-    // It stays refused, with nobody there to say so.
+    // The copy stays fenced even if no peer is running.
     try nodes.stopAll()
     try expect(nodes.refusal(of: 3, in: before), "fenced", advice)
-    // A peer remembers over its own restart, and gets no vote of the copy.
+    // A peer still detects a copy after its own restart, and does not count the copy's vote.
     try nodes.start(1)
     try expect(nodes.refusal(of: 3, in: after), "older copy", advice)
-    // The directory that it had last: two of three come up.
+    // With node 3's latest directory, two of the three nodes form a majority.
     try nodes.start(3)
     try nodes.put("a")
     try nodes.start(2)
@@ -98,7 +98,7 @@ struct DirectoryCopies {
     try expectOldDeleted()
   }
 
-  /// Copies of all directories, taken while all nodes were stopped.
+  /// Restores copies of all directories that were taken while all nodes were stopped.
   func wholeCluster() throws {
     try nodes.stopAll()
     let copies = try nodes.ids.map { try nodes.copyDirectory(of: $0, as: "copy-\($0)") }
@@ -110,7 +110,7 @@ struct DirectoryCopies {
     try nodes.expect(["old"])
     try expect(nodes.ask("get", "old", "--keyspace", "carts").text, "v-old")
     try putOnAll("new")
-    // The last resort: without their histories the directories start, a fenced one too.
+    // As a last resort, deleting the history files lets all directories start, even a fenced one.
     try nodes.stop(3)
     try expect(nodes.refusal(of: 3), "older copy")
     try nodes.stopAll()

@@ -8,7 +8,7 @@ import Testing
 
 @testable import KVServer
 
-/// What can become of a data directory whose node does not run.
+/// Ways to damage the data directory of a stopped node.
 enum DirectoryDamage {
   private static func segment(_ directory: String) throws -> URL {
     let log = directory + "/log"
@@ -16,7 +16,7 @@ enum DirectoryDamage {
     return URL(filePath: log + "/" + (try #require(names.filter { !$0.contains("spare") }.max())))
   }
 
-  /// In the middle of what the log holds.
+  /// Flips a bit in the middle of the log's contents.
   static func flipBit(inLogOf directory: String) throws {
     let file = try segment(directory)
     var bytes = try Data(contentsOf: file)
@@ -25,7 +25,7 @@ enum DirectoryDamage {
     try bytes.write(to: file)
   }
 
-  /// The state store no longer knows its own files.
+  /// Corrupts the manifest, which lists the files of the state store.
   static func cutManifest(ofStateOf directory: String) throws {
     let state = directory + "/state"
     let names = try FileManager.default.contentsOfDirectory(atPath: state)
@@ -39,7 +39,7 @@ enum DirectoryDamage {
     [URL(filePath: directory + "/identity"), try segment(directory)]
   }
 
-  /// As a build of another format would have written it.
+  /// Rewrites the file's header as a build with that format would have written it.
   static func setFormat(_ format: UInt8, of file: URL) throws {
     var bytes = [UInt8](try Data(contentsOf: file))
     if file.lastPathComponent == "identity" {
@@ -58,7 +58,7 @@ enum DirectoryDamage {
 
   // MARK: Votes
 
-  /// Makes the directory of a node that has voted for node 2, in a cluster that was never formed.
+  /// Creates the directory of a node that has voted for node 2 during an unfinished bootstrap.
   static func makeVoter(_ id: UInt32, of nodes: UInt32, in directory: String) throws {
     var node = NodeConfiguration(
       node: NodeID(id), members: (1...nodes).map { .init(node: NodeID($0), address: "") },

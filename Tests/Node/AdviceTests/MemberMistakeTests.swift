@@ -31,7 +31,7 @@ import Testing
     #expect(try nodes.ask("members").text.contains("n2"))
   }
 
-  @Test func theDiskOfANodeThatStallsIsNotGivenUp() throws {
+  @Test func theDiskOfAStalledNodeIsNotDeclaredLost() throws {
     let nodes = try RealNodes()
     try nodes.startAll()
     try nodes.awaitMoves()

@@ -2,9 +2,9 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Real nodes on loopback: each a process with its data directory in one scratch folder.
+/// Real node processes on loopback, with their data directories in one scratch folder.
 final class RealNodes {
-  /// Far more than anything here takes, on a busy machine too.
+  /// The limit is far above the duration of any step, even on a busy machine.
   private static let polling = Polling(for: .seconds(120), every: .milliseconds(20))
 
   private let temporary: TemporaryDirectory
@@ -36,8 +36,8 @@ final class RealNodes {
 
   // MARK: Nodes
 
-  /// Starts a node, and returns once it listens. `members`: those of its `--peers`; `joining`: the
-  /// node of its `--join`.
+  /// Starts a node, and returns once it listens. `members` selects the nodes in `--peers`, and
+  /// `joining` the node in `--join`.
   func start(
     _ id: Int, of members: ClosedRange<Int>? = nil, in directory: String? = nil,
     partitions: Int = 4, joining: Int? = nil
@@ -51,7 +51,7 @@ final class RealNodes {
     try awaitReady()
   }
 
-  /// Starts a node that must end by itself: what it said.
+  /// Starts a node that must exit with an error, and returns its output.
   func refusal(
     of id: Int, members: ClosedRange<Int>? = nil, in directory: String? = nil,
     partitions: Int = 4, joining: Int? = nil
@@ -68,7 +68,7 @@ final class RealNodes {
     partitions: Int = 4,
     joining: Int? = nil
   ) throws -> Process {
-    #expect(processes[id]?.process.isRunning != true, "node \(id) runs already")
+    #expect(processes[id]?.process.isRunning != true, "node \(id) is already running")
     var arguments: [String] = [
       "-c", prelude + #"; exec "$0" "$@""#, try TestProgram.path(of: "kvnode"),
       "--id", "\(id)", "--peers",
@@ -82,7 +82,7 @@ final class RealNodes {
     return node.process
   }
 
-  /// In good order.
+  /// Stops a node gracefully.
   func stop(_ id: Int) throws {
     let process = try #require(processes[id]).process
     process.terminate()
@@ -90,7 +90,7 @@ final class RealNodes {
     #expect(process.terminationStatus == 0, "\(text(of: id))")
   }
 
-  /// As a snapshot of its disk would be, whether it runs or not.
+  /// Copies a node's directory atomically, like a disk snapshot. The node may be running.
   func copyDirectory(of id: Int, as name: String) throws -> String {
     let running = processes[id].flatMap {
       $0.process.isRunning ? $0.process.processIdentifier : nil
@@ -101,14 +101,14 @@ final class RealNodes {
     return "\(folder)/\(name)"
   }
 
-  /// The node goes on by itself after so long.
+  /// Suspends a node, and resumes it in the background after `seconds`.
   func stall(_ id: Int, seconds: TimeInterval) throws {
     let process = try #require(processes[id]).process.processIdentifier
     try suspend(process)
     DispatchQueue.global().asyncAfter(deadline: .now() + seconds) { kill(process, SIGCONT) }
   }
 
-  /// A thread stops only when its system call has ended.
+  /// Waits until all threads have stopped, because each first finishes its current system call.
   private func suspend(_ process: pid_t) throws {
     kill(process, SIGSTOP)
     let threads = "/proc/\(process)/task"
@@ -139,7 +139,7 @@ final class RealNodes {
 
   func wait(_ what: String, until isTrue: () throws -> Bool) throws {
     let isInTime = try Self.polling.block(until: isTrue)
-    try #require(isInTime, "waited for \(what) in vain")
+    try #require(isInTime, "timed out waiting for \(what)")
   }
 
   // MARK: kvctl
@@ -149,12 +149,12 @@ final class RealNodes {
     return try Self.run("kvctl", ["--endpoints", endpoints, "--timeout", "1m"] + words)
   }
 
-  /// To its end: what it wrote to both outputs.
+  /// Runs a program to completion, and returns its exit code and its combined output.
   static func run(_ name: String, _ words: [String]) throws -> (code: Int32, text: String) {
     try TestProgram(TestProgram.path(of: name), words).run()
   }
 
-  /// Until no replica is on its way.
+  /// Waits until no replica move is in progress.
   func awaitMoves() throws {
     try wait("the end of all moves") {
       guard let said = try? ask("members"), said.code == 0 else { return false }
@@ -162,7 +162,7 @@ final class RealNodes {
     }
   }
 
-  /// Node 3 comes back as a new incarnation, in the directory `new`.
+  /// Replaces node 3, which rejoins with an empty data directory named `new`.
   func replaceThird() throws {
     let replaced = try ask("members", "replace", "3")
     try #require(replaced.code == 0, "\(replaced.text)")
@@ -171,7 +171,7 @@ final class RealNodes {
     try awaitMoves()
   }
 
-  /// Until every node says that all writes of ap keyspaces are stable.
+  /// Waits until every node reports that all writes to ap keyspaces are stable.
   func awaitStableTime() throws {
     try wait("the stable time") {
       let status = try? ask("status", "--output", "json")

@@ -28,7 +28,7 @@ final class RecordedRelease {
     try Repository.unpack("\(files)/\(archive)", into: nodes.folder)
   }
 
-  /// The output of the release's `kvctl` before the nodes were ended.
+  /// The output of the release's `kvctl` before the nodes were stopped.
   func expected(_ name: String) throws -> [String] {
     try Self.lines(URL(filePath: "\(nodes.folder)/expected/\(name)"))
   }

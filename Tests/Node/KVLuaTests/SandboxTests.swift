@@ -31,7 +31,7 @@ import Testing
     #expect(database.eval("\u{1B}LuaQ").contains("unexpected symbol"))
   }
 
-  @Test func knownOverflowsDoNotCrashTheInterpreter() {
+  @Test func knownOverflowsDoNotCrashLua() {
     #expect(database.eval("return bit.tohex(65535, -2 ^ 31)") == "$8 0000FFFF")
     #expect(database.eval("return bit.tohex(65535, 'nan(0x80000000)')") == "$8 0000ffff")
     #expect(database.eval("return unpack({1}, 0, 2 ^ 31 - 1)").contains("too many results"))

@@ -33,7 +33,7 @@ import Testing
     }
   }
 
-  @Test func flagsAreTakenInEveryForm() throws {
+  @Test func flagsAreAcceptedInEveryForm() throws {
     let parsed = try spec.parse([
       "k", "--timeout", "1s", "-o", "json", "--keyspace=a=b", "--hex", "--", "--value",
     ])
@@ -44,11 +44,11 @@ import Testing
       ])
   }
 
-  @Test func negativeNumbersAndDashesAreNoFlags() throws {
+  @Test func negativeNumbersAndDashesAreNotFlags() throws {
     #expect(try spec.parse(["-5", "-"]).positionals == ["-5", "-"])
   }
 
-  @Test func mistakesGetASentence() {
+  @Test func mistakesAreExplained() {
     #expect(problem(["k", "--timout", "1s"])?.contains("did you mean --timeout?") == true)
     #expect(problem(["k", "--time", "1s"])?.contains("did you mean --timeout?") == true)
     #expect(problem(["k", "--xyzzy"])?.contains("did you mean") == false)
@@ -62,7 +62,7 @@ import Testing
     #expect(problem(["a", "b", "c"])?.contains("unexpected argument 'c'") == true)
   }
 
-  @Test func helpWinsOverMistakes() throws {
+  @Test func helpTakesPrecedenceOverMistakes() throws {
     #expect(try spec.parse(["--help", "--nonsense"]).helpRequested)
     #expect(try spec.parse(["k", "-h"]).helpRequested)
   }
@@ -84,12 +84,12 @@ import Testing
     #expect(all.setting("token").origin == .unset)
   }
 
-  @Test func whatIsNoSettingComesFromTheFlagAlone() throws {
+  @Test func anOptionThatIsNotASettingComesOnlyFromItsFlag() throws {
     #expect(!(try settings(["k"], environment: ["TOOL_TOKEN": "x"])).has("token"))
     #expect(problem(["k", "--config", "the.conf"], file: "token = x")?.contains("line 1") == true)
   }
 
-  @Test func badFilesGetASentence() {
+  @Test func invalidConfigFilesAreExplained() {
     func problem(_ file: String) -> String? {
       self.problem(["k", "--config", "the.conf"], file: file)
     }
@@ -134,17 +134,17 @@ import Testing
   @Test(arguments: [
     ("500ms", Duration.milliseconds(500)), ("2s", .seconds(2)), ("1.5s", .milliseconds(1500)),
     ("1m", .seconds(60)), ("2h", .seconds(7200)), ("3", .seconds(3)), ("250us", .microseconds(250)),
-  ]) func durations(text: String, value: Duration) {
+  ]) func durationsAreParsed(text: String, value: Duration) {
     #expect(Measure.duration(text) == value)
   }
 
-  @Test func noDurations() {
+  @Test func invalidDurationsAreRefused() {
     for text in ["", "s", "-1s", "1x", "1s2", "nan", "1e400s", "999999999999h"] {
       #expect(Measure.duration(text) == nil, "\(text)")
     }
   }
 
-  @Test func numbersOfBytes() {
+  @Test func byteCountsAreParsed() {
     #expect(Measure.bytes("64KiB") == 65_536)
     #expect(Measure.bytes("1GB") == 1_000_000_000)
     #expect(Measure.bytes("7") == 7)

@@ -4,7 +4,8 @@ import KVCommandLine
 import KVWire
 import Testing
 
-/// What `kvctl plan`, `moves`, `ring` and `leader` show of four partitions of 1 GiB on three nodes.
+/// Tests the output of `kvctl plan`, `moves`, `ring` and `leader` for four partitions of 1 GiB on
+/// three nodes.
 @Suite struct ListingTests: ClusterSamples {
   private var joining: ClusterMap {
     map([
@@ -149,7 +150,7 @@ import Testing
     #expect(!safety.isSafe && safety.isFinal && !safety.isWorthWaiting)
   }
 
-  @Test func whatWouldCostAMajorityOrAReplicaIsObjectedTo() {
+  @Test func aChangeThatWouldLoseAMajorityOrAReplicaRaisesAnObjection() {
     let replaced = map([.replaceMember(NodeID(3), directoryID: 3)])
     #expect(PlanListing(status(map(), down: 3), after: replaced).objection == nil)
     #expect(
@@ -159,7 +160,7 @@ import Testing
     let removal = PlanListing(status(map()), after: map([.removeMember(NodeID(3))]))
     #expect(removal.objection?.contains("2 replicas instead of 3") == true)
     #expect(PlanListing.objection(toDraining: NodeID(1), status(map())) == nil)
-    // Node 3 answers with a new disk, which holds nothing yet.
+    // A replaced node 3 responds, but its new disk has no data yet.
     for weakened in [
       status(map(), down: 2), status(map([.drainMember(NodeID(2))])), status(replaced),
     ] {
@@ -217,8 +218,9 @@ import Testing
     #expect(objection?.hasSuffix("its move never finishes") == true)
   }
 
-  /// Removing the expected node, too, would be refused.
-  @Test func aRemovalThatWaitsForASuccessorIsToBeCalledOff() {
+  /// Removing the successor alone would be refused, so the advice first cancels the earlier
+  /// removal.
+  @Test func theAdviceCancelsARemovalThatWaitsForASuccessor() {
     let successor = MemberRecord(node: NodeID(4), directoryID: 0, address: "h:4")
     let waiting = map([.addMember(successor), .removeMember(NodeID(3))])
     let advice = PlanListing(status(waiting, down: 4), after: waiting).blockedMoveAdvice(for: [
@@ -228,7 +230,7 @@ import Testing
       advice.first?.contains("'kvctl members undrain 3' and 'kvctl members remove 4'") == true)
   }
 
-  @Test func movesShowTheirProgressAndWhomTheyWaitFor() {
+  @Test func movesShowTheirProgressAndTheNodesThatTheyWaitFor() {
     #expect(
       MovesListing(status(joining)).text(width: 80) == """
         PARTITION  FROM  TO  STAGE  SIZE  COPIED
@@ -245,7 +247,7 @@ import Testing
     #expect(MovesListing(status(map())).isSettled && !MovesListing(status(joining)).isSettled)
   }
 
-  @Test func theRingAndItsLeaders() {
+  @Test func theRingShowsItsLeaders() {
     let ring = RingListing(status(joining), listsPartitions: false).text(width: 80)
     #expect(ring.contains("    0\nn1  LLLL\nn2  oooo\nn3  o-oo\nn4  .+..\n"))
     let outage = RingListing(status(map(), down: 3), listsPartitions: false)

@@ -18,7 +18,7 @@ import Testing
         """)
   }
 
-  @Test func elasticColumnsGiveWayAtEightyColumns() {
+  @Test func elasticColumnsShrinkToFitEightyColumns() {
     var table = Table([.elastic("KEY"), .right("VERSION"), .elastic("VALUE")])
     table.add([String(repeating: "k", count: 70), "123", String(repeating: "v", count: 70)])
     table.add(["line\nbreak", "1", "tab\there"])
@@ -63,7 +63,7 @@ import Testing
       ])
   }
 
-  @Test func theStatusIsATableThatAPersonReads() {
+  @Test func theStatusIsAReadableTable() {
     let text = status().text()
     #expect(
       text == """
@@ -79,8 +79,8 @@ import Testing
         """)
   }
 
-  /// To start it again as it is would be of no use.
-  @Test func aNodeWithoutItsDirectoryIsNotSaidToBeDown() throws {
+  /// Advice to start the node again would not help.
+  @Test func aNodeWithTheWrongDirectoryIsNotReportedAsDown() throws {
     var status = status()
     status.rows[1].report?.peers = [.init(node: NodeID(3), link: .refused, sinceMilliseconds: 1)]
     let text = status.text().replacing("\n", with: " ")
@@ -96,7 +96,7 @@ import Testing
       return
     }
     #expect(nodes[2]["state"] == .text("refused"))
-    // It has come back since, and the one that refused it has a connection.
+    // Once no peer reports a refusal, the node counts as down.
     status.rows[1].report?.peers[0].link = .lost
     #expect(status.text().contains("n3 down: start it"))
   }
@@ -109,7 +109,7 @@ import Testing
     #expect(status.json().line.contains("\"state_bytes\":0,"))
   }
 
-  @Test func aNodeThatStartsSaysWhatItWaitsFor() throws {
+  @Test func aStartingNodeReportsWhyItWaits() throws {
     var status = status()
     status.rows[1].report?.groups = []
     status.rows[1].report?.waitsFor = "it waits; not met: n1 (nobody listens at 127.0.0.1:7401)"
@@ -124,7 +124,7 @@ import Testing
     #expect(nodes[1]["waits_for"] == status.rows[1].report.map { .text($0.waitsFor) })
   }
 
-  @Test func withoutAMapEveryEndpointSpeaksForItself() throws {
+  @Test func withoutAMapEachEndpointReportsItsOwnState() throws {
     var waiting = report(1, leads: [], groups: 0, applied: 0)
     waiting.waitsFor = "this node is new; not met: n2 (nobody listens at 127.0.0.1:7402)"
     let status = EndpointStatus(rows: [
@@ -156,8 +156,8 @@ import Testing
     alarms: 1,
     quarantine: "this node's clock is 300 ms ahead of the clocks of the other nodes")
 
-  /// Said where there is an ap keyspace, and of nodes that answer.
-  @Test func theStatusSaysHowReplicasOfApKeyspacesAre() throws {
+  /// The section appears only if there is an ap keyspace, and covers the nodes that respond.
+  @Test func theStatusShowsTheStateOfApReplicas() throws {
     var status = status()
     #expect(!status.text().contains("ap:"))
     status.view.map.keyspaces.append(
@@ -173,7 +173,7 @@ import Testing
         the node's log); not coordinating writes: this node's clock is 300 ms ahead of
         the clocks of the other nodes
         """), "\(text)")
-    // There is nothing to do about it.
+    // Node 2 needs no attention, so it gets no line.
     #expect(!text.contains("n2: ap:"))
     guard case .array(let nodes) = try JSON(parsing: status.json().line.utf8)["nodes"] else {
       Issue.record("no nodes")
@@ -183,7 +183,7 @@ import Testing
     #expect(nodes[1]["ap"]?["quarantine"] == .null && nodes[2]["ap"] == nil)
   }
 
-  @Test func hintsAreListedByTheNodeThatIsOwedThem() {
+  @Test func hintsAreListedByTheirTargetNode() {
     var status = status()
     #expect(HintList(status.rows).text() == "no pending hints\n")
     status.rows[0].report?.apReport = Self.quorum
@@ -195,7 +195,7 @@ import Testing
         """)
   }
 
-  @Test func aRepairSaysWhatItFoundAndWhatIsLeftToAPerson() {
+  @Test func aRepairReportsItsFindingsAndTheRecordsThatNeedAnOperator() {
     var summary = RepairSummary(isDryRun: false)
     var step = RepairStep()
     (step.compared, step.differing, step.repaired, step.bytes) = (600, 5, 4, 1 << 20)
@@ -217,8 +217,8 @@ import Testing
     #expect(summary.json(seconds: 2)["undecided"] == .unsigned(1))
   }
 
-  /// A script must not take it for whole where a replica was not compared.
-  @Test func aRepairEndsAsWhatItLeavesSays() {
+  /// A script must not see success if a replica was not compared.
+  @Test func theExitCodeOfARepairReflectsTheRemainingProblems() {
     func ending(absent: [NodeID], undecided: UInt64) -> ExitCode {
       var summary = RepairSummary(isDryRun: false)
       var step = RepairStep()
@@ -239,7 +239,7 @@ import Testing
     #expect(lines.allSatisfy { $0.count <= 80 && $0.last != " " })
   }
 
-  @Test func theStatusIsJSONToo() throws {
+  @Test func theStatusIsAvailableAsJSON() throws {
     let json = try JSON(parsing: status().json().line.utf8)
     #expect(json["groups_without_leader"] == .integer(2))
     guard case .array(let nodes) = json["nodes"] else {
@@ -265,7 +265,7 @@ import Testing
     #expect(Encodings.bytes(hexadecimal: "zz") == nil)
   }
 
-  @Test func aHistogramIsNearTheSortedTruth() {
+  @Test func histogramPercentilesAreCloseToTheExactOnes() {
     var random = SeededRandom(seed: 9)
     var histogram = Histogram()
     var all: [UInt64] = []

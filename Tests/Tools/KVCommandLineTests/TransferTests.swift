@@ -5,7 +5,7 @@ import Testing
 
 @testable import KVCommandLine
 
-/// Files that are written whole or not at all, and what an import says of its failures.
+/// Tests atomic file writes, and the failure reports of an import.
 @Suite struct TransferTests {
   private func withFolder(_ body: (String) throws -> Void) throws {
     let temporary = try TemporaryDirectory()
@@ -16,7 +16,7 @@ import Testing
     FileManager.default.contents(atPath: path).map { String(decoding: $0, as: UTF8.self) }
   }
 
-  @Test func aFileThatIsNotEndedLeavesTheFormerOne() throws {
+  @Test func anUnfinishedWriteLeavesThePreviousFile() throws {
     try withFolder { folder in
       let path = folder + "/backup"
       try Data("old\n".utf8).write(to: URL(fileURLWithPath: path))
@@ -26,13 +26,13 @@ import Testing
       try Self.write("new", to: path, ends: true)
       #expect(text(path) == "new\n")
       #expect(try FileManager.default.contentsOfDirectory(atPath: folder) == ["backup"])
-      // A new file appears at its end.
+      // A new file appears only when its write is finished.
       try Self.write("x", to: folder + "/other", ends: false)
       #expect(text(folder + "/other") == nil)
     }
   }
 
-  @Test func aFileKeepsItsPermissionsAndALinkItsPlace() throws {
+  @Test func aWriteKeepsPermissionsAndFollowsASymbolicLink() throws {
     try withFolder { folder in
       let path = folder + "/backup"
       try Data("old\n".utf8).write(to: URL(fileURLWithPath: path))
@@ -48,13 +48,13 @@ import Testing
 
   private static func write(_ line: String, to path: String, ends: Bool) throws {
     var writer = try FileWriter(path: path)
-    // More than is gathered in memory.
+    // This line exceeds the writer's buffer, so it reaches the disk.
     if !ends { try writer.write(line: [UInt8](repeating: 65, count: 100_000)) }
     try writer.write(line: Array(line.utf8))
     if ends { try writer.commit() }
   }
 
-  @Test func failuresAreToldInTheOrderOfTheLines() {
+  @Test func failuresAreReportedInLineOrder() {
     var failures = ImportFailures()
     for number in [1, 2, 4, 5] { failures.begin(number) }
     #expect(failures.end(4, [4], .init("down", isPermanent: false)).isEmpty)
@@ -83,7 +83,7 @@ import Testing
       failures.summary(path: nil, command: "again").contains("use --failures FILE"))
   }
 
-  @Test func linesThatCanNeverBeStoredAreNotOfferedAsTheyAre() {
+  @Test func theSummaryAsksToCorrectInvalidLinesBeforeARetry() {
     var failures = ImportFailures()
     failures.begin(1)
     _ = failures.end(1, [1], .init("not a JSON object", isPermanent: true))
@@ -92,14 +92,14 @@ import Testing
         == ", 1 failed; correct the failed lines in f, then retry with 'again'")
   }
 
-  @Test func whatAnEarlierImportLeftIsNotReplaced() {
+  @Test func theFailureFileOfAnEarlierImportIsNotReplaced() {
     let there: Set = ["f", "f-2"]
     #expect(ImportFailures.unusedPath("f", exists: there.contains) == "f-3")
     #expect(ImportFailures.unusedPath("g", exists: there.contains) == "g")
   }
 
-  /// Else the lines go into another keyspace, or to another cluster.
-  @Test func theCommandThatIsAdvisedHasTheFlagsThatWereGiven() throws {
+  /// Otherwise the retry would import the lines into another keyspace or cluster.
+  @Test func theSuggestedCommandRepeatsTheGivenFlags() throws {
     let spec = CommandSpec(
       "kvctl import", "", examples: [], positionals: [Positional("FILE", "")],
       flags: [
@@ -118,7 +118,7 @@ import Testing
         == "kvctl import in.failed \"--keyspace=my space\" --endpoints=h:1,h:2 --hex=true")
   }
 
-  @Test func aSentenceBeginsWithTheToolOnce() {
+  @Test func anErrorMessageNamesTheToolOnce() {
     #expect(Console.errorText("kvctl", "kvctl put has no flag -x") == "kvctl put has no flag -x")
     #expect(Console.errorText("kvctl", "KEY is missing") == "kvctl: KEY is missing")
     #expect(Measure.records(1) == "1 record" && Measure.records(2000) == "2,000 records")

@@ -7,7 +7,7 @@ import Testing
 @testable import KVCommandLine
 
 @Suite struct ValueFormTests {
-  @Test func durations() {
+  @Test func durationsAreParsed() {
     let seconds: [String: Double] = [
       "7d": 604_800, "1w": 604_800, "1h30m": 5400, "5min": 300, "2 s": 2, " 10S ": 10, ".5": 0.5,
       "1.5 hours": 5400, "3 d 4 h": 273_600, "1m0.25s": 60.25, "0": 0, "5.": 5,
@@ -20,7 +20,7 @@ import Testing
     }
   }
 
-  @Test func sizes() {
+  @Test func sizesAreParsed() {
     let sizes = [
       "1.5GiB": 3 << 29, "64Mi": 64 << 20, "64 MiB": 64 << 20, "64m": 64 << 20, "0": 0,
       "1TB": 1_000_000_000_000, "1.1kb": 1100, "9223372036854775807": Int.max,
@@ -44,7 +44,7 @@ import Testing
     }
   }
 
-  @Test func endpoints() throws {
+  @Test func endpointsAreParsed() throws {
     #expect(try Endpoint(validating: " db:7401\r") == Endpoint(address: "db:7401"))
     #expect(
       try Endpoint(validating: "2 = [::1]:9") == Endpoint(node: NodeID(2), address: "[::1]:9"))

@@ -13,7 +13,7 @@ import Testing
 @testable import KVServer
 @testable import kvnode
 
-/// What the flags make of a node.
+/// Tests how flags become a node's configuration.
 @Suite struct NodeSettingsTests {
   private func server(_ arguments: [String]) throws -> ServerConfiguration {
     let settings = try Settings(
@@ -59,8 +59,8 @@ import Testing
     try #require(throws: UsageError.self) { _ = try server(arguments) }.description
   }
 
-  /// Where a node listens may be behind a proxy, or every address of the machine.
-  @Test func onlyPeersSayWhereANodeIsReached() throws {
+  /// The listen address may be a wildcard or behind a proxy, so it is not advertised.
+  @Test func theAdvertisedAddressComesOnlyFromPeers() throws {
     let peers = "1=10.0.0.1:7401,2=10.0.0.2:7402"
     #expect(
       try node(["--id", "2", "--peers", peers, "--listen", "0.0.0.0:7402"]).address
@@ -68,7 +68,7 @@ import Testing
     #expect(try node(["--id", "2", "--listen", "0.0.0.0:7402"]).address.isEmpty)
     #expect(try node(["--id", "2"]).address.isEmpty)
     #expect(try node(["--id", "2", "--peers", "1=a:1,2=0.0.0.0:7402"]).address.isEmpty)
-    // A cluster of one is formed of where it listens.
+    // A single-node cluster is bootstrapped with its listen address.
     #expect(
       try node(["--id", "2", "--listen", "h:7402"]).members.map(\.address) == ["h:7402"])
   }
@@ -79,8 +79,8 @@ import Testing
     #expect(try refusal(["--id", "1", "--mode", "both"]).contains("cp, ap"))
   }
 
-  /// What nobody gave has no effect either, and is no reason for a warning.
-  @Test func onlyWhatWasGivenCountsAsGiven() throws {
+  /// A default value must not cause a warning about an ignored flag.
+  @Test func onlyExplicitSettingsCountAsGiven() throws {
     let silent = try server(["--id", "1"])
     #expect(silent.givenPartitions == nil && silent.givenReplication == nil)
     #expect(silent.givenMode == nil)
@@ -90,7 +90,7 @@ import Testing
     #expect(server.givenMode == .cp)
   }
 
-  @Test func theStoreHasTheCacheThatTheFlagSays() throws {
+  @Test func theStoreHasTheConfiguredCacheSize() throws {
     let temporary = try TemporaryDirectory()
     let path = temporary.path + "/data"
     var configuration = try server(["--id", "1", "--data-dir", path, "--cache", "5MiB"])
@@ -99,12 +99,12 @@ import Testing
     #expect(stores.machines.value.store.property("rocksdb.block-cache-capacity") == 5 << 20)
   }
 
-  /// The map would be committed, and nobody could read it.
   @Test func theZoneIsKeptIfPeersListsOnlyThisNode() throws {
     let flags = ["--id", "4", "--join", "a:1", "--peers", "4=d:1", "--zone", "east"]
     #expect(try node(flags).members.map(\.zone) == ["east"])
   }
 
+  /// Otherwise the cluster would commit a map that no node can decode.
   @Test func aZoneThatTheMapCannotHoldIsRefused() throws {
     let long = String(repeating: "z", count: 257)
     #expect(try refusal(["--id", "1", "--zone", long]).contains("257 bytes"))
@@ -115,14 +115,14 @@ import Testing
       try node(["--id", "1", "--zone", String(long.dropLast())]).members[0].zone.count == 256)
   }
 
-  /// Where others reach a node is where it listens, unless it is told otherwise.
-  @Test func aNodeListensWhereItsOwnEntryOfPeersSays() throws {
+  /// `--listen` overrides this default.
+  @Test func aNodeListensOnItsOwnAddressInPeers() throws {
     let peers = "1=10.0.0.1:8401,2=10.0.0.2:8402"
     #expect(try server(["--id", "2", "--peers", peers]).listen == "10.0.0.2:8402")
     #expect(
       try server(["--id", "2", "--peers", peers, "--listen", "0.0.0.0:9"]).listen == "0.0.0.0:9")
     #expect(try server(["--id", "2"]).listen == "127.0.0.1:7402")
-    // A proxy before the others changes nothing of it.
+    // A proxy in front of the other nodes does not affect the node's own address.
     let proxied = ["--id", "2", "--peers", peers, "--peer-address", "1=127.0.0.1:9"]
     #expect(try server(proxied).listen == "10.0.0.2:8402")
     #expect(try node(proxied).address == "10.0.0.2:8402")
@@ -137,7 +137,7 @@ import Testing
     (":7401", "0.0.0.0:7401"), ("::1:7401", "in brackets"), ("h:0", "has port 0"),
     ("h:70000", "1 to 65535"), ("h:+7", "1 to 65535"), ("h:x", "1 to 65535"), ("", "has no port"),
   ])
-  func aMalformedAddressIsRefusedWithWhatToWrite(_ address: String, _ said: String) throws {
+  func aMalformedAddressIsRefusedWithTheCorrectForm(_ address: String, _ said: String) throws {
     let listen = try refusal(["--id", "1", "--listen=\(address)"])
     #expect(listen.hasPrefix("--listen: '\(address)' ") && listen.contains(said), "\(listen)")
     if address.isEmpty { return }
@@ -208,8 +208,8 @@ import Testing
     #expect(text.contains(expected), "\(text)")
   }
 
-  /// timeout(1) signals its child, and then the group that the child is in.
-  @Test func aSignalThatIsRepeatedAtOnceIsOne() {
+  /// timeout(1) signals its child and then the child's process group, so the signal arrives twice.
+  @Test func aSignalThatIsRepeatedImmediatelyCountsOnce() {
     var requests = StopRequests()
     let begin = ContinuousClock().now
     #expect(requests.add(at: begin) == .shutDown)

@@ -7,7 +7,7 @@ import Testing
 
 @testable import kvbench
 
-/// What a load is refused for before it begins.
+/// Tests how flags become a benchmark plan, and which plans are refused before they start.
 @Suite struct PlanTests {
   private func plan(_ arguments: [String]) throws -> Plan {
     let settings = try Settings(
@@ -72,7 +72,7 @@ import Testing
     #expect(try !result.line(plan([])).contains("goodput"))
   }
 
-  @Test func aLevelOfApKeyspacesIsRefusedWithTheFlagsThatHaveIt() throws {
+  @Test func anApLevelIsRefusedWithTheFlagsThatEnableIt() throws {
     let error = #expect(throws: UsageError.self) {
       try plan(["-k", "carts", "--consistency", "one"])
     }
@@ -91,8 +91,9 @@ import Testing
     #expect(mixed.writeOptions.consistency == nil && mixed.options.consistency == level)
   }
 
-  /// It would be reported as cp, and fill a keyspace that keeps siblings.
-  @Test func aLoadForACPKeyspaceGoesToNoOther() throws {
+  /// Otherwise the results would be reported as cp, and the load could fill a keyspace with
+  /// siblings.
+  @Test func aCPLoadRefusesAnApKeyspace() throws {
     var map = ClusterMap.empty
     map.keyspaces = [
       KeyspaceDescriptor(id: .default, name: "default", mode: .cp),
@@ -106,8 +107,8 @@ import Testing
     }
   }
 
-  /// Puts without a context add siblings, up to the limit, and then nearly all of them fail.
-  @Test func aLoadGoesToNoKeyspaceThatKeepsSiblings() throws {
+  /// Puts without a context add siblings up to the limit, after which nearly all of them fail.
+  @Test func aLoadRefusesAKeyspaceThatKeepsSiblings() throws {
     let plan = try plan(["--mode", "ap", "-k", "carts"])
     func problem(_ mode: KeyspaceMode, _ quorum: APSettings) -> String? {
       plan.problem(

@@ -5,10 +5,10 @@ import Testing
 @testable import Loopback
 @testable import kvctl
 
-/// `del` where siblings are kept.
+/// Tests `kvctl del` in a keyspace that keeps siblings.
 @Suite(.ownProcess, .timeLimit(.minutes(1))) struct DeleteTests {
-  /// A delete removes what its context has seen: without one, nothing.
-  @Test func allSiblingsThatAreThereAreDeleted() async throws {
+  /// A delete removes only the values in its context, so the command must read them first.
+  @Test func allCurrentSiblingsAreDeleted() async throws {
     let server = try await LoopbackServer.start()
     defer { server.stop() }
     func run(_ words: [String]) async -> ExitCode {
@@ -20,7 +20,7 @@ import Testing
     #expect(await run(["get", "9"]) == .notFound)
   }
 
-  @Test func aContextGoesWithOneKey() async throws {
+  @Test func aContextIsRefusedForSeveralKeys() async throws {
     let server = try await LoopbackServer.start()
     defer { server.stop() }
     let words = ["del", "8", "9", "--context", "AAAA", "-k", "carts"]

@@ -85,7 +85,7 @@ import Testing
       """#)
   }
 
-  @Test func aSagaStaysInSight() throws {
+  @Test func aStuckSagaStaysVisible() throws {
     try NodeShell().run(
       #"""
       start data

@@ -6,9 +6,10 @@ import Testing
 @testable import Loopback
 @testable import kvctl
 
-/// What a run of the tool leaves in the partitions.
+/// Tests that kvctl leaves no client session behind in the partitions.
 @Suite(.ownProcess, .timeLimit(.minutes(1))) struct SessionEndTests {
-  /// Else thousands of runs would push out sessions that are in use. So also where it fails.
+  /// Otherwise thousands of runs would evict sessions that are in use. A failed run must end its
+  /// session too.
   @Test(arguments: [["put", "a", "1"], ["put", "a", "1", "--if-version", "7"]])
   func aRunEndsItsSession(_ words: [String]) async throws {
     let server = try await LoopbackServer.start()

@@ -15,7 +15,7 @@ extension TransferLine {
   }
 }
 
-/// What an export writes of a record is what an import reads.
+/// Tests that an import reads the lines that an export writes.
 @Suite struct TransferLineTests {
   private func context() throws -> Context {
     let command = try #require(Kvctl.commands.first { $0.name == "export" })
@@ -30,15 +30,15 @@ extension TransferLine {
     return ShownRecord("code", VersionedValue(version, value, expiry: expiry))
   }
 
-  @Test func aTimeToLiveIsExportedAsItsEnd() throws {
+  @Test func aTimeToLiveIsExportedAsAnExpiryTime() throws {
     let expiring = record("1234", expiry: HybridTime(milliseconds: 1_800_000_000_000).next)
     let line = TransferLine(expiring).json(try context()).line
     #expect(line == #"{"key":"code","value":"1234","expires_at_ms":1800000000000}"#)
     #expect(try TransferLine(parsing: Array(line.utf8)) == TransferLine(expiring))
   }
 
-  /// As all exports were before values had a time to live in them.
-  @Test func aValueWithoutOneHasNoSuchField() throws {
+  /// This is also the format of the exports of earlier releases.
+  @Test func aValueWithoutATimeToLiveHasNoExpiryField() throws {
     let staying = record(Bytes([0, 255]), expiry: .zero)
     let line = TransferLine(staying).json(try context()).line
     #expect(line == #"{"key":"code","value":"AP8=","value_base64":true}"#)
@@ -48,7 +48,7 @@ extension TransferLine {
     #expect(try TransferLine(parsing: Array(null.utf8)).expiry == nil)
   }
 
-  @Test func linesOfOneKeyAreCountedSinceOneOfThemStays() {
+  @Test func repeatedLinesOfOneKeyAreCountedForAWarning() {
     var siblings = ImportedSiblings()
     for key: Bytes in ["a", "b", "b", "b", "c", "a"] { siblings.add(key) }
     #expect(siblings.count == 2)
@@ -58,18 +58,18 @@ extension TransferLine {
   }
 
   @Test(arguments: ["\"soon\"", "-1", "0", "1.5", "true"])
-  func whatIsNoTimeIsRefused(_ time: String) {
+  func anInvalidExpiryTimeIsRefused(_ time: String) {
     let line = #"{"key":"a","value":"b","expires_at_ms":\#(time)}"#
     let error = #expect(throws: TextError.self) { try TransferLine(parsing: Array(line.utf8)) }
     #expect(error?.description.contains("expires_at_ms") == true)
   }
 
-  @Test func theRestOfATimeToLiveIsCountedFromNow() {
+  @Test func theRemainingTimeToLiveIsCountedFromNow() {
     let expiry = Expiry(milliseconds: 1000)
     #expect(!expiry.hasPassed(at: 999) && expiry.timeToLive(at: 999) == .milliseconds(1))
     #expect(expiry.timeToLive(at: 400) == .milliseconds(600))
     #expect(expiry.hasPassed(at: 1000) && expiry.timeToLive(at: 5000) == .milliseconds(1))
-    // Whatever a file says.
+    // The largest possible value does not overflow.
     #expect(Expiry(milliseconds: .max).timeToLive(at: 0) > .seconds(500 * 365 * 86_400))
   }
 }

@@ -9,7 +9,7 @@ import Testing
 
 @testable import kvctl
 
-/// What is found wrong before any node is asked, and what the help says.
+/// Tests the usage errors that are detected before any request, and the help texts.
 @Suite(.ownProcess) struct UsageTests {
   private func context(_ name: String, _ arguments: [String], _ environment: [String: String] = [:])
     throws -> Context
@@ -28,7 +28,7 @@ import Testing
     return text.split(whereSeparator: { $0 == " " || $0.isNewline }).joined(separator: " ")
   }
 
-  @Test func aLevelThatACommandDoesNotHaveIsRefusedWithThoseThatItHas() throws {
+  @Test func anUnsupportedLevelIsRefusedWithTheSupportedOnes() throws {
     for level in ["strong", "session", "stale"] {
       let put = try context("put", ["a", "b", "--consistency", level])
       let error = #expect(throws: UsageError.self) { try put.options() }
@@ -40,7 +40,7 @@ import Testing
     #expect(
       error?.description.hasSuffix("one of linearizable, quorum, session, stale, one, all")
         == true)
-    // Which of them the keyspace has is known once its mode is.
+    // The keyspace's mode is not known yet, so the levels of both modes are accepted.
     #expect(try context("get", ["a", "--consistency", "one"]).options().consistency == .one)
     let session = try context("get", ["a", "--consistency", "session", "--after", "7"])
     #expect(try session.options().consistency == .session)
@@ -63,7 +63,7 @@ import Testing
     #expect(try get.options().consistency == .stale)
   }
 
-  @Test func aLevelUnderTheNameOfAnotherCommandsFlagIsGuessed() throws {
+  @Test func anotherCommandsFlagForTheLevelGetsASuggestion() throws {
     let get = #expect(throws: UsageError.self) { try context("get", ["a", "--level", "one"]) }
     #expect(get?.description.contains("did you mean --consistency?") == true)
     let create = #expect(throws: UsageError.self) {
@@ -94,15 +94,15 @@ import Testing
     #expect(error?.description.contains("is not a valid session file") == true)
   }
 
-  @Test func anEndpointThatIsNoneIsWrongUsage() throws {
+  @Test func anInvalidEndpointIsAUsageError() throws {
     let error = #expect(throws: KVError.self) {
       try context("get", ["a", "--endpoints", "1:2:3"])
     }
     #expect(error.map { ExitCode($0) } == .usage)
   }
 
-  /// A retry within a call takes effect once; kvctl run again is another call.
-  @Test func theHelpOfWhatMayBeDoneTwiceSaysToReadFirst() throws {
+  /// A retry within one call takes effect once, but a second run of kvctl is a new call.
+  @Test func theHelpOfNonIdempotentCommandsAdvisesAReadBeforeARetry() throws {
     for name in ["append", "incr"] {
       let text = try help(name)
       #expect(text.contains("Exit code 6 means that the outcome is unknown"), "\(text)")
@@ -113,12 +113,12 @@ import Testing
     #expect(try help("put").contains("up to 1 MiB"))
   }
 
-  @Test func theHelpSaysWhichCommandsHaveTablesAndWhatABareNumberIs() throws {
+  @Test func theHelpDescribesTableOutputAndNumbersWithoutAUnit() throws {
     #expect(try help("incr").contains("no table format print the simple format"))
     #expect(try help("get").contains("a bare number is seconds"))
   }
 
-  @Test func theListOfCommandsIsInColumnsAndSaysTheExitCodes() throws {
+  @Test func theCommandListIsAlignedAndIncludesTheExitCodes() throws {
     let lines = Overview.text.split(separator: "\n").map(String.init)
     var columns: Set<Int> = []
     for command in Kvctl.commands {
@@ -134,7 +134,7 @@ import Testing
     }
   }
 
-  @Test func aKeyspaceCommandOfAnotherNameIsGuessed() async throws {
+  @Test func aMisspelledKeyspaceCommandGetsASuggestion() async throws {
     let names = ["keyspace rm": "keyspace drop", "keyspace creat": "keyspace create"]
     for (typed, meant) in names {
       let error = Overview.unknown(typed.split(separator: " ").map(String.init))

@@ -10,10 +10,10 @@ import Testing
 
 @testable import KVServer
 
-/// What a data directory holds at the moment at which it first says that the cluster is formed.
+/// Tests the contents of a data directory at the moment when it first records a cluster ID.
 @Suite(.ownProcess) struct FormedDirectoryTests {
-  /// From then on the map counts and the flags do not, so the map must be durable: a process that
-  /// is killed loses what the state store had not flushed.
+  /// From then on the map overrides the flags, so it must be durable. A killed process loses all
+  /// unflushed state.
   @Test func aDirectoryThatKnowsItsClusterHasTheMap() throws {
     let temporary = try TemporaryDirectory()
     let path = temporary.path + "/n1"
@@ -30,7 +30,7 @@ import Testing
       clusterID = try Self.clusterID(path)
     }
     #expect(clusterID != 0)
-    // What a kill leaves: the files as they are, and nothing of the process's memory.
+    // Simulate a kill by copying the files while the node runs.
     let killed = temporary.path + "/killed"
     // Copy only files that the running node does not rename, and the log after the state.
     let files = FileManager.default

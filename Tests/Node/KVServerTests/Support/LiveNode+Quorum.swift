@@ -7,18 +7,19 @@ import Testing
 
 @testable import KVServer
 
-/// A keyspace of mode ap, as a test made it.
+/// An ap keyspace that a test has created.
 struct LiveKeyspace {
   fileprivate let descriptor: KeyspaceDescriptor
   fileprivate let partitions: Int
 }
 
 extension LiveNode {
-  /// Returns when the node knows it.
+  /// Creates an ap keyspace, and returns once it is in the node's map.
   func makeKeyspace(_ name: String, _ settings: APSettings) throws -> LiveKeyspace {
     var map = ClusterMap.empty
     let isMade = try Self.wait {
-      // Before the meta group has a leader it refuses; a second one of the name is refused, too.
+      // Retry until the meta group has a leader. A duplicate creation is refused, so it does no
+      // harm.
       send(.meta(.createKeyspace(name: name, mode: .ap, quorum: settings)))
       map = try self.map()
       return map.keyspaces.contains { $0.name == name }
@@ -42,7 +43,7 @@ extension LiveNode {
     return try stores.apStates.value.read(partition, query, tier: tier)
   }
 
-  /// The last value that the replica holds.
+  /// Returns the last live value in the replica's record.
   func value(of key: Bytes, in keyspace: LiveKeyspace) throws -> Bytes? {
     guard case .record(let record)? = try read(key, in: keyspace, tier: .all)?.result else {
       return nil
@@ -50,7 +51,7 @@ extension LiveNode {
     return record.live.last?.value
   }
 
-  /// Whether a read of it needs no file.
+  /// Returns whether the key can be read without disk access.
   func isInMemory(_ key: Bytes, in keyspace: LiveKeyspace) throws -> Bool {
     try read(key, in: keyspace, tier: .memory) != nil
   }

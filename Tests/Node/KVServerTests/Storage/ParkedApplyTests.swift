@@ -8,19 +8,19 @@ import Testing
 
 @testable import KVServer
 
-/// Entries whose records are in files only, on a node with its threads.
+/// Tests entries that must wait for records on disk, on a node with real threads.
 @Suite(.ownProcess) struct ParkedApplyTests {
-  /// So long that no two share a block of a file: reading one brings no other into memory.
+  /// The value is too large to share a block with another, so reading one key caches no other.
   private static let old = Bytes([UInt8](repeating: 1, count: 16 << 10))
 
-  /// The keys of a group, out of few.
+  /// Returns a few keys of the group, in order.
   private static func keys(_ group: GroupID) -> [Bytes] {
     (0..<32).map { Bytes("key \($0)") }.filter {
       GroupID(partition: Ring.partition(of: $0, partitions: 2)) == group
     }.sorted()
   }
 
-  /// Before a group has a leader it refuses: its first key is written until that is done.
+  /// Writes the group's first key until that succeeds, which shows that the group has a leader.
   private func awaitLeader(of group: GroupID, _ node: LiveNode, _ value: Bytes) throws {
     let key = Self.keys(group)[0]
     let isLed = try LiveNode.wait {
@@ -30,7 +30,7 @@ import Testing
     #expect(isLed)
   }
 
-  @Test func aGroupWaitsForItsRecordsAndOthersGoOn() throws {
+  @Test func aGroupThatWaitsForItsRecordsBlocksNoOther() throws {
     let temporary = try TemporaryDirectory()
     let configuration = DataDirectoryTests.configuration(temporary.path + "/n1", partitions: 2)
     let groups = [GroupID(1), GroupID(2)]
@@ -39,7 +39,7 @@ import Testing
       defer { node.shutDown() }
       for group in groups {
         try awaitLeader(of: group, node, "first")
-        // Once each: what is in the log and not yet applied at the end comes into memory again.
+        // Write each key once. A write that is unapplied at shutdown would be replayed into memory.
         for key in Self.keys(group).dropFirst() {
           node.put(key, Self.old)
           #expect(try LiveNode.wait { try node.value(of: key, in: group) == Self.old })
@@ -50,7 +50,8 @@ import Testing
     let node = try LiveNode(configuration)
     defer { node.stop() }
     for group in groups { try awaitLeader(of: group, node, "second") }
-    // Looking for what lies before and after the records, a start reads the first and the last.
+    // Startup caches the first and the last record while it scans the adjacent rows, so avoid
+    // those.
     let cold = Self.keys(groups[0])[3]
     let free = Self.keys(groups[1])[3]
     try #require(try !node.isInMemory(cold, of: groups[0]))
@@ -58,16 +59,16 @@ import Testing
       node.put(cold, "new", condition: .ifPresent)
       node.put(free, "new")
       #expect(try LiveNode.wait { try node.value(of: free, in: groups[1]) == "new" })
-      // It was given first, and only the threads that are held may read what it needs.
+      // This put was sent first, but only the blocked threads can look up its record.
       let present = try node.value(of: cold, in: groups[0])
       #expect(present == Self.old, "\(present?.count ?? -1) bytes")
     }
     #expect(try LiveNode.wait { try node.value(of: cold, in: groups[0]) == "new" })
   }
 
-  /// A value among siblings is merged with what is there, which no cache holds. Where the last
-  /// write wins a put needs no record.
-  @Test func aPartitionWaitsForItsRecordsAndOthersGoOn() throws {
+  /// A put to a siblings keyspace must merge with the stored record, which is not cached. A
+  /// last-write-wins put needs no lookup.
+  @Test func anApPartitionThatWaitsForItsRecordsBlocksNoOther() throws {
     let temporary = try TemporaryDirectory()
     var configuration = DataDirectoryTests.configuration(temporary.path + "/n1", partitions: 2)
     configuration.cacheBytes = 1 << 10
@@ -89,7 +90,7 @@ import Testing
     let cold = keys[0][3]
     let free = keys[1][0]
     let new = Bytes([UInt8](repeating: 2, count: Self.old.count))
-    // Before it serves it refuses.
+    // Retry until the node accepts writes.
     let serves = try LiveNode.wait {
       node.put(keys[1][1], "first", in: notes)
       return try node.value(of: keys[1][1], in: notes) == "first"

@@ -9,7 +9,7 @@ import Testing
 
 @testable import KVServer
 
-/// The log of a node that goes on writing: flushes of the state let it forget.
+/// A node under continuous writes trims its log after each flush of the state.
 @Suite(.ownProcess) struct LogRetentionTests {
   private static let valueBytes = 16 << 10
   private static let rounds = 4
@@ -19,7 +19,7 @@ import Testing
     Bytes(Array(repeating: UInt8(truncatingIfNeeded: number), count: valueBytes))
   }
 
-  /// What is written to: a keyspace of mode ap, or the first one, which is cp.
+  /// The keyspace that a test writes to: an ap keyspace, or else the default cp keyspace.
   private struct Target {
     let node: LiveNode
     var keyspace: LiveKeyspace?
@@ -37,7 +37,7 @@ import Testing
   }
 
   @Test(arguments: KeyspaceMode.allCases)
-  func theLogIsLetGoAndWhatItHeldIsThereAfterAKill(mode: KeyspaceMode) throws {
+  func trimmedEntriesSurviveAKill(mode: KeyspaceMode) throws {
     let temporary = try TemporaryDirectory()
     var configuration = DataDirectoryTests.configuration(temporary.path + "/n1", partitions: 1)
     configuration.node.flushBytes = 64 << 10
@@ -51,10 +51,9 @@ import Testing
     }
   }
 
-  /// The files as a kill leaves them, with nothing of the process's memory: a store that is closed
-  /// writes down what it has.
+  /// The test copies the files of the running node, because closing the store would flush it.
   @Test(arguments: KeyspaceMode.allCases)
-  func whatTheLogAloneHoldsIsThereAfterAKill(mode: KeyspaceMode) throws {
+  func unflushedEntriesAreRecoveredFromTheLogAfterAKill(mode: KeyspaceMode) throws {
     let temporary = try TemporaryDirectory()
     var configuration = DataDirectoryTests.configuration(temporary.path + "/n1", partitions: 1)
     let target = try serve(configuration, mode)
@@ -70,8 +69,8 @@ import Testing
     for number in 0..<8 { #expect(try LiveNode.wait { try next.has(number) }, "key \(number)") }
   }
 
-  /// A flush speaks of what was applied when it was asked for.
-  @Test func whatIsAppliedDuringAFlushStaysInTheLog() throws {
+  /// A flush covers only the entries that were applied when it was requested.
+  @Test func entriesAppliedDuringAFlushStayInTheLog() throws {
     let temporary = try TemporaryDirectory()
     var configuration = DataDirectoryTests.configuration(temporary.path + "/n1", partitions: 1)
     configuration.node.flushBytes = 512 << 10
@@ -85,13 +84,13 @@ import Testing
       // the log reaches the flush threshold.
       try write(0..<28, target)
       try write(28..<before / Self.valueBytes, target)
-      // Until it is asked for.
+      // Wait until the node has requested the flush.
       usleep(100_000)
       try write(100..<120, target)
     }
     let isLetGo = try LiveNode.wait { target.node.retainedBytes < before }
     #expect(isLetGo, "\(target.node.retainedBytes) bytes are retained")
-    // Until nothing more is let go.
+    // Wait until the trimming has finished.
     usleep(300_000)
     #expect(target.node.retainedBytes >= 20 * Self.valueBytes)
   }
@@ -111,7 +110,7 @@ import Testing
     #expect(hasSpare)
   }
 
-  /// Returns when the node has formed its cluster.
+  /// Starts a node, and returns once it accepts writes.
   private func serve(
     _ configuration: ServerConfiguration, _ mode: KeyspaceMode
   ) throws -> Target {
@@ -126,7 +125,7 @@ import Testing
     return target
   }
 
-  /// Writes 2 MiB, and the log lets go of each 512 KiB of them; then the node is killed.
+  /// Writes 2 MiB, expects the log to be trimmed after every 512 KiB, and then kills the node.
   private func fill(
     _ configuration: ServerConfiguration, _ mode: KeyspaceMode
   ) throws -> LiveKeyspace? {
@@ -134,18 +133,20 @@ import Testing
     let node = target.node
     defer { node.stop() }
     for round in 0..<Self.rounds {
-      // A flush that begins before the first ones are applied is followed by another one.
+      // Write in two parts, so that a flush that starts before the first is applied is followed by
+      // another.
       let first = round * Self.perRound
       try write(first..<first + Self.perRound - 4, target)
       try write(first + Self.perRound - 4..<first + Self.perRound, target)
-      // Its share, what came since the last flush, and the segments that both begin in.
+      // The limit covers the group's share, the writes since the last flush, and two partial
+      // segments.
       let isLetGo = try LiveNode.wait { node.retainedBytes <= 256 << 10 }
       #expect(isLetGo, "round \(round): \(node.retainedBytes) bytes are retained")
     }
     return target.keyspace
   }
 
-  /// Returns when they are applied.
+  /// Writes the keys, and returns once they are applied.
   private func write(_ numbers: Range<Int>, _ target: Target) throws {
     for number in numbers { target.put(number) }
     #expect(try LiveNode.wait { try target.has(numbers.upperBound - 1) })

@@ -12,7 +12,7 @@ import Testing
 @testable import KVServer
 
 extension TemporaryDirectory {
-  /// Every file and its bytes.
+  /// Returns the contents of every file, by relative path.
   func image(of name: String) throws -> [String: Data] {
     var image: [String: Data] = [:]
     let root = path + "/" + name
@@ -39,7 +39,7 @@ extension TemporaryDirectory {
     return configuration
   }
 
-  /// Opens, appends some hard states, and closes again.
+  /// Opens the directory, appends some hard states, and closes it.
   static func fill(_ configuration: ServerConfiguration) throws {
     var configuration = configuration
     let stores = try OpenedStores(&configuration, log: { _ in })
@@ -55,7 +55,7 @@ extension TemporaryDirectory {
     stores.directory.release()
   }
 
-  @Test func aDirectoryIsKnownAgain() throws {
+  @Test func aDirectoryIsRecoveredWhenItIsReopened() throws {
     let temporary = try TemporaryDirectory()
     let path = temporary.path + "/n1"
     try Self.fill(Self.configuration(path))
@@ -89,8 +89,9 @@ extension TemporaryDirectory {
     #expect(try temporary.image(of: "n1") == before)
   }
 
-  /// Which setting differs can be found out by trying.
-  @Test func theSettingOfAnUnformedDirectoryThatDiffersIsSaid() throws {
+  /// Only a digest of the settings is stored, so the node finds the difference by trying other
+  /// values.
+  @Test func theSettingThatDiffersBeforeBootstrapIsNamed() throws {
     let temporary = try TemporaryDirectory()
     let path = temporary.path + "/n1"
     try Self.fill(Self.configuration(path))
@@ -120,8 +121,8 @@ extension TemporaryDirectory {
     }
   }
 
-  /// Nobody is later told to remove a directory that holds what is not ours.
-  @Test func aDirectoryOfOthersIsRefused() throws {
+  /// Otherwise later advice to delete the data directory could destroy unrelated files.
+  @Test func aDirectoryWithUnrelatedFilesIsRefused() throws {
     let temporary = try TemporaryDirectory()
     let path = temporary.path + "/n1"
     try FileManager.default.createDirectory(
@@ -140,9 +141,9 @@ extension TemporaryDirectory {
     stores.directory.release()
   }
 
-  /// Once the cluster is formed, its map says what it is: the flags of a later start do not count,
-  /// and the directory keeps the digest that it was made with.
-  @Test func aFormedDirectoryIsOpenedWhateverTheFlagsSay() throws {
+  /// After bootstrap, the cluster map overrides the flags, and the directory keeps its creation
+  /// digest.
+  @Test func aBootstrappedDirectoryOpensWithDifferentFlags() throws {
     let temporary = try TemporaryDirectory()
     let path = temporary.path + "/n1"
     var first = Self.configuration(path, nodes: 3)
@@ -165,7 +166,7 @@ extension TemporaryDirectory {
       #expect(stores.directory.identity.creationDigest == made)
       stores.directory.release()
     }
-    // Another node's it stays.
+    // A different node ID is still refused.
     var stranger = Self.configuration(path, node: 2, nodes: 3)
     #expect {
       try OpenedStores(&stranger, log: { _ in })
@@ -174,9 +175,8 @@ extension TemporaryDirectory {
     }
   }
 
-  /// A replica is what the log says, however the node is started: those that the flags would make
-  /// are not made beside it.
-  @Test func theReplicasAreThoseOfTheLog() throws {
+  /// The log determines a node's replicas. Different flags must not create additional ones.
+  @Test func replicasAreRecoveredFromTheLog() throws {
     let temporary = try TemporaryDirectory()
     let path = temporary.path + "/n1"
     var first = Self.configuration(path, nodes: 3)

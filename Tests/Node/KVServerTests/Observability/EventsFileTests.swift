@@ -5,8 +5,8 @@ import TestSupport
 import Testing
 
 @Suite(.ownProcess) struct EventsFileTests {
-  /// Each line is JSON, whatever a note says.
-  @Test func aNoteIsReadBackAsItWas() throws {
+  /// Each line is valid JSON, regardless of the characters in a note.
+  @Test func aNoteRoundTrips() throws {
     let temporary = try TemporaryDirectory()
     let path = temporary.path + "/file"
     let text = "a \"quoted\" path\\, a line\nand \u{1}"
@@ -19,7 +19,7 @@ import Testing
     #expect(event["node"] == .integer(2) && event["event"] == .text("note"))
   }
 
-  @Test func aRoundSaysWhatItCost() throws {
+  @Test func anAntiEntropyRoundRecordsItsCost() throws {
     let temporary = try TemporaryDirectory()
     let path = temporary.path + "/file"
     try EventsFile(path: path, node: NodeID(2)).append(

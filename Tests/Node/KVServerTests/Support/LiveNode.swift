@@ -14,7 +14,7 @@ import Testing
 @testable import KVNodeCore
 @testable import KVServer
 
-/// A node with its threads and files that is spoken to without a socket.
+/// A node with real threads and files, which the test drives without a socket.
 final class LiveNode: Sendable {
   let stores: OpenedStores
   private let loop: EventLoop
@@ -36,7 +36,7 @@ final class LiveNode: Sendable {
     let worker = worker
     _ = loop.post {
       worker.assumeIsolated { worker in
-        do { try worker.start(listen) } catch { Issue.record("not started: \(error)") }
+        do { try worker.start(listen) } catch { Issue.record("the node did not start: \(error)") }
       }
     }
     give(.accepted(ConnectionID(1), from: "a client"))
@@ -53,7 +53,8 @@ final class LiveNode: Sendable {
     return writer.take()
   }
 
-  /// The thread that has stopped an earlier node of the directory holds its store a moment longer.
+  /// Waits until the previous node on this directory has closed its store, shortly after it
+  /// stopped.
   private static func awaitStore(_ path: String) throws {
     guard FileManager.default.fileExists(atPath: path) else { return }
     #expect(try wait { (try? RocksStore(path: path, options: RocksOptions())) != nil })
@@ -68,7 +69,7 @@ final class LiveNode: Sendable {
     send(.mutate(keyspace: .default, key: key, .put(value: value, condition: condition)))
   }
 
-  /// The answer is not looked at.
+  /// Sends a command and ignores the reply.
   func send(_ body: CommandBody) {
     let command = Command(session: .none, body: body)
     var writer = ByteWriter()
@@ -88,7 +89,7 @@ final class LiveNode: Sendable {
         answer.withLock { $0 = map }
       }
     }
-    // A node that has stopped answers nothing.
+    // The wait is bounded, because a stopped node never responds.
     _ = try Self.wait { answer.withLock { $0 != nil } }
     return try #require(answer.withLock { $0 })
   }
@@ -100,7 +101,7 @@ final class LiveNode: Sendable {
     return record?.value
   }
 
-  /// Whether a read of it needs no file.
+  /// Returns whether the key can be read without disk access.
   func isInMemory(_ key: Bytes, of group: GroupID) throws -> Bool {
     try stores.machines.value.read(
       group, .get(keyspace: .default, key: key), tier: .memory) != nil
@@ -109,7 +110,7 @@ final class LiveNode: Sendable {
   var writtenBytes: Int { stores.log.statistics.bytesWritten }
   var retainedBytes: Int { stores.log.statistics.retainedBytes }
 
-  /// The threads of a pool do nothing else until `body` has ended, however it does.
+  /// Blocks the threads of a pool until `body` returns or throws.
   func holding(
     _ pool: @escaping @Sendable (FileThreads) -> ThreadPool, threads: Int,
     _ body: () throws -> Void
@@ -134,10 +135,10 @@ final class LiveNode: Sendable {
     try body()
   }
 
-  /// As where something is wrong: nothing is waited for.
+  /// Stops the node as after a fatal error, without waiting for pending work.
   func stop() { stop("killed") }
 
-  /// In good order: what was applied is in files.
+  /// Stops the node gracefully, which flushes the applied state.
   func shutDown() { stop(nil) }
 
   private func stop(_ problem: String?) {
@@ -147,7 +148,7 @@ final class LiveNode: Sendable {
     thread.join()
   }
 
-  /// Looks again and again, for 5 s at least.
+  /// Polls the condition for at least 5 s.
   static func wait(until isTrue: () throws -> Bool) throws -> Bool {
     try Polling(times: 5_000, every: .milliseconds(1)).block(until: isTrue)
   }

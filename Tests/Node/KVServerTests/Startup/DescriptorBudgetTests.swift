@@ -6,7 +6,9 @@ import Testing
 
 @Suite(.ownProcess) struct DescriptorBudgetTests {
   @Test(arguments: [(370, 64, 16), (512, 111, 111), (1024, 256, 478)])
-  func clientsGetOnlyWhatStorageAndPeersLeave(limit: Int, tables: Int, clients: Int) throws {
+  func clientsGetOnlyTheDescriptorsLeftByStorageAndPeers(limit: Int, tables: Int, clients: Int)
+    throws
+  {
     let configuration = DataDirectoryTests.configuration("unused").node
     let budget = try DescriptorBudget(limit: limit, configuration)
     #expect(budget.tables == tables && budget.clients == clients)

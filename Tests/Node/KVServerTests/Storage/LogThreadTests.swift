@@ -52,7 +52,7 @@ import Testing
     #expect(policies.withLock { $0 } == (isChosenByOperator ? kept : adjusted))
   }
 
-  /// Also where it is more than a write of the core, or a read of the log, may be.
+  /// This holds even if the rewrite exceeds the size limits for one write or one read of the log.
   @Test func aRewriteIsOneBatch() throws {
     let directory = try TemporaryDirectory()
     let log = try makeLog(in: directory)
@@ -67,8 +67,8 @@ import Testing
       try log.read(GroupID(1), from: LogIndex(1), through: LogIndex(9), maxBytes: .max).count == 6)
   }
 
-  /// What gathers behind a sync that takes long may be more than a log takes as one batch.
-  @Test func whatGatheredIsWrittenInBoundedBatches() throws {
+  /// The writes that queue up during a slow sync can exceed the size limit of one batch.
+  @Test func queuedWritesAreSplitIntoBoundedBatches() throws {
     let directory = try TemporaryDirectory()
     let log = try makeLog(in: directory)
     let before = log.statistics
@@ -77,7 +77,7 @@ import Testing
     var syncs = before.syncs
     try LogThread.execute(work, log) {
       durable.append($0.number)
-      // Nothing is durable that no sync has made so.
+      // Every report of durability follows a new sync.
       #expect(log.statistics.syncs > syncs)
       syncs = log.statistics.syncs
     }
@@ -85,9 +85,9 @@ import Testing
     let least = (32 * 1000 << 10) / LogLimits.writeBytes
     #expect(batches >= least, "32 MB were written in \(batches) batches")
     #expect(durable.last == 32)
-    // The node hears of progress meanwhile, often enough for a disk that is slow.
+    // Progress is reported often enough that a slow disk is not mistaken for a stalled one.
     for (last, next) in zip([0] + durable, durable) {
-      #expect(next > last && next - last <= 8, "durable were \(durable)")
+      #expect(next > last && next - last <= 8, "durable writes: \(durable)")
     }
     let read = try log.read(GroupID(1), from: LogIndex(1), through: LogIndex(32), maxBytes: .max)
     #expect(read.map(\.index) == (1...32).map { LogIndex(UInt64($0)) })

@@ -9,7 +9,8 @@ import Testing
 @testable import KVLoop
 @testable import KVServer
 
-/// What a person is told where a node can't start, or starts otherwise than was meant.
+/// Tests the messages of a node that cannot start, or whose flags probably do not have the intended
+/// effect.
 @Suite(.ownProcess) struct StartTests {
   private func refusal(listen: String) throws -> String {
     let temporary = try TemporaryDirectory()
@@ -24,21 +25,21 @@ import Testing
     return error.description
   }
 
-  @Test func anAddressThatIsTakenIsSaidSo() throws {
+  @Test func anAddressInUseIsReported() throws {
     let occupant = try LoopbackSocket(backlog: 1)
     let text = try refusal(listen: "127.0.0.1:\(occupant.port)")
     #expect(
       text.hasPrefix("127.0.0.1:\(occupant.port) is in use by another program"), "\(text)")
   }
 
-  @Test func anAddressOfAnotherMachineIsSaidSo() throws {
-    // TEST-NET-1 of RFC 5737: no machine has it.
+  @Test func anAddressOfAnotherMachineIsReported() throws {
+    // TEST-NET-1 of RFC 5737 is assigned to no machine.
     let text = try refusal(listen: "192.0.2.1:7401")
     #expect(text.hasPrefix("192.0.2.1:7401 is not an address of this machine"), "\(text)")
     #expect(text.contains("0.0.0.0:7401"))
   }
 
-  @Test func aNameWithoutAnAddressIsSaidSo() throws {
+  @Test func aNameThatDoesNotResolveIsReported() throws {
     let text = try refusal(listen: "nobody.invalid:7401")
     #expect(text.hasPrefix("can't resolve the listen host 'nobody.invalid'"), "\(text)")
     #expect(try refusal(listen: "7401").contains("is not HOST:PORT"))
@@ -78,20 +79,20 @@ import Testing
     ).all
   }
 
-  @Test func aClusterOfOneIsFormedWithAWord() {
+  @Test func theCreationOfASingleNodeClusterIsLogged() {
     let formed = Self.map([1])
     let said = notices(of: 1, map: nil, clusterID: 0)
     #expect(said.count == 1 && said[0].hasPrefix("creating a single-node cluster"))
     #expect(said[0].contains("in ./kvnode-1") && said[0].contains("--peers 1=127.0.0.1:7401,"))
-    // Once, and not where there are others.
+    // There is no notice at a later start, or for a cluster of several nodes.
     #expect(notices(of: 1, map: formed, clusterID: 7).isEmpty)
     #expect(notices(of: 3, map: nil, clusterID: 0).isEmpty)
   }
 
-  @Test func peersThatAreNotThoseOfTheClusterAreSaidToHaveNoEffect() {
+  @Test func peersThatDifferFromTheMembersCauseAWarning() {
     let said = notices(of: 3, map: Self.map([1]), clusterID: 7)
     #expect(said.count == 1)
-    // Its own entry still counts.
+    // The node's own entry still applies.
     #expect(
       said[0].hasPrefix("warning: --peers is ignored except for this node's own address"), "\(said)"
     )
@@ -101,7 +102,7 @@ import Testing
     #expect(notices(of: 1, map: Self.map([1, 2, 3]), clusterID: 7).isEmpty)
   }
 
-  @Test func aModeThatTheClusterDoesNotHaveIsSaidToHaveNoEffect() {
+  @Test func aModeThatDiffersFromTheClustersCausesAWarning() {
     var configuration = DataDirectoryTests.configuration("./kvnode-1", nodes: 3)
     let map = Self.map([1, 2, 3])
     for (given, isSaid) in [(KeyspaceMode.ap, true), (.cp, false), (nil, false)] {
@@ -115,8 +116,8 @@ import Testing
     }
   }
 
-  /// A start without --peers listens at the default address, and nobody else knows.
-  @Test func anAddressThatOthersDoNotKnowIsSaid() {
+  /// A node started without --peers listens on the default address, which its peers may not know.
+  @Test func aListenAddressThatDiffersFromTheMapIsReported() {
     let map = Self.map([1, 2, 3])
     var configuration = DataDirectoryTests.configuration("./kvnode-1", nodes: 1)
     configuration.node.address = ""
@@ -140,7 +141,7 @@ import Testing
     #expect((StartNotices.loopbackWarning(configuration, bound: bound) != nil) == warns)
   }
 
-  @Test func aServerSaysItsNotices() throws {
+  @Test func aServerLogsItsNotices() throws {
     let temporary = try TemporaryDirectory()
     let lines = Locked<[String]>([])
     let isStopped = DispatchSemaphore(value: 0)

@@ -6,9 +6,8 @@ import Testing
 @testable import KVServer
 
 @Suite(.ownProcess) struct WriterThreadTests {
-  /// As with a terminal that was stopped, or a full pipe. The loop goes on, and so does the end of
-  /// the node.
-  @Test func aReaderThatStandsStillHoldsUpNobody() {
+  /// A suspended terminal or a full pipe must block neither the event loop nor the node's shutdown.
+  @Test func aStalledReaderBlocksNeitherAppendNorStop() {
     let gate = DispatchSemaphore(value: 0)
     let written = Locked<[Int]>([])
     let thread = WriterThread<Int>(name: "kv-test", limit: 3) { number in
@@ -21,7 +20,7 @@ import Testing
     for _ in 0..<100 { gate.signal() }
   }
 
-  @Test func whatWaitsIsWrittenBeforeTheEnd() {
+  @Test func queuedItemsAreWrittenBeforeTheThreadStops() {
     let written = Locked<[Int]>([])
     let thread = WriterThread<Int>(name: "kv-test", limit: 100) { number in
       written.withLock { $0.append(number) }
