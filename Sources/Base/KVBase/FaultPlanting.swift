@@ -6,7 +6,8 @@
 /// in a real system. At most one is active at a time.
 ///
 /// Each module declares its faults in an enum of its own, so that a new fault rebuilds only that
-/// module and its dependents. A fault's name is unique among all modules.
+/// module and its dependents. The name of a case is the fault's name, and its raw value describes
+/// the bug. Both are unique among all modules.
 ///
 /// The code that a fault changes asks `isPlanted`, in one line. Without the package trait
 /// `PlantedFaults` the answer is the constant `false`, so the compiler removes the faulty branch.
@@ -14,7 +15,11 @@
 package protocol PlantedFault: RawRepresentable<String>, CaseIterable, Sendable {}
 
 extension PlantedFault {
-  package static var names: [String] { allCases.map(\.rawValue) }
+  package static var declarations: [DeclaredFault] { allCases.map(\.declaration) }
+  package var declaration: DeclaredFault { DeclaredFault(name: name, text: rawValue) }
+
+  /// The name comes from reflection, which is slow, so `isPlanted` compares descriptions instead.
+  package var name: String { String(describing: self) }
 
   /// Whether this fault is active.
   @inlinable @inline(__always) package var isPlanted: Bool {
@@ -31,18 +36,26 @@ extension PlantedFault {
   }
 }
 
+/// The name and the description of a `PlantedFault`, for lists that span several modules.
+package struct DeclaredFault: Hashable, Sendable {
+  package let name: String
+  package let text: String
+}
+
 /// Records which `PlantedFault` is active. This is the only production file that depends on the
 /// package trait `PlantedFaults`.
 @usableFromInline package enum FaultPlanting {
   /// An active fault.
   package final class Plant: Sendable {
-    package let name: String
+    package let fault: DeclaredFault
     /// The log entry that is affected if the fault targets a single entry.
     package let group: GroupID
     package let index: LogIndex
 
-    package init(name: String, group: GroupID = GroupID(1), index: LogIndex = LogIndex(20)) {
-      self.name = name
+    package init(
+      _ fault: DeclaredFault, group: GroupID = GroupID(1), index: LogIndex = LogIndex(20)
+    ) {
+      self.fault = fault
       self.group = group
       self.index = index
     }
@@ -85,7 +98,7 @@ extension PlantedFault {
   package static func with<Value>(
     fault: (some PlantedFault)?, _ body: () throws -> Value
   ) rethrows -> Value {
-    try with(fault.map { Plant(name: $0.rawValue) }, body)
+    try with(fault.map { Plant($0.declaration) }, body)
   }
 
   /// Whether any fault is active.
@@ -98,7 +111,7 @@ extension PlantedFault {
   }
 
   @usableFromInline static var isAnyActive: Bool { active != nil }
-  @usableFromInline static func isActive(_ name: String) -> Bool { active?.name == name }
+  @usableFromInline static func isActive(_ text: String) -> Bool { active?.fault.text == text }
 
   @usableFromInline static func isTarget(_ index: LogIndex, of group: GroupID) -> Bool {
     active.map { $0.group == group && $0.index == index } ?? false

@@ -2,49 +2,25 @@ internal import KVBase
 
 /// The planted faults of the cp engine.
 package enum CPEngineFault: String, PlantedFault {
-  /// An unconditional put is acknowledged to the client as soon as it is proposed.
-  case acknowledgeBeforeCommit
-  /// The leaders of a cluster that was restored from copies assign versions for a second time.
-  case restoreKeepsVersions
-  /// A lagging replica serves reads of a restored keyspace of which it has only some rows.
-  case stagedKeyspaceServed
-  /// A follower that cannot apply entries keeps accepting new ones.
-  case backlogUnbounded
-  /// A follower keeps refusing entries after its disk has space again.
-  case fullDiskPausesForever
-  /// Keys of a history keyspace keep expiring on full disks, which copies their values.
-  case historyExpiresOnFullDisk
-  /// The log is compacted up to the applied index, although the state is not yet flushed that
-  /// far.
-  case compactedPastFlush
-  /// A follower serves linearizable reads from its local state.
-  case readFromFollower
-  /// A replica serves a `session` read before it has applied everything that the session has
-  /// seen.
-  case sessionReadTooEarly
-  /// A leader accepts any timestamp in a client ID, even one far in the future.
-  case creationTimeUnchecked
-  /// A new replica installs a snapshot that was taken before the replica joined the group. The
-  /// snapshot lists an earlier replica on the same node, and after a restart the new replica
-  /// wrongly adopts that earlier replica's ID.
-  case replicaTakenForAnother
-  /// A new leader of a saga coordinator partition tells participants which sagas have ended
-  /// before it has loaded the list of running sagas.
-  case sagasJudgedEarly
-  /// A leader hides an overdue record from a read without waiting for its expiry entry.
-  case overdueHiddenLocally
-  /// The unanswered cp reads of one connection may exceed their memory limit.
-  case heldReadsUnbounded
-  /// A Redis job starts before a native write or an entry of an earlier term is applied.
-  case redisJobSkipsBarrier
-  /// A native write is proposed while a Redis job that has not seen it is running.
-  case writeOvertakesRedisJob
-  /// An expiry is proposed while a Redis job with an earlier time is running.
-  case expiryOvertakesRedisJob
-  /// A Redis call without an effect is answered without confirming the leadership.
-  case redisReadUnconfirmed
-  /// A Redis call without an effect is answered before the entries that it saw have committed.
-  case redisReadsUncommitted
-  /// A retry of a Redis call runs while the entry of an earlier attempt is not applied yet.
-  case redisAttemptsOverlap
+  case acknowledgeBeforeCommit = "a write is acknowledged to the client before it is committed"
+  case restoreKeepsVersions = "versions and fencing tokens repeat after a restore from copies"
+  case stagedKeyspaceServed = "a lagging replica serves a part of a restored keyspace"
+  case backlogUnbounded = "a follower keeps accepting entries although its apply backlog is full"
+  case fullDiskPausesForever = "a follower keeps refusing entries after its disk has space again"
+  case historyExpiresOnFullDisk = "expiry copies values into a history while the disks are full"
+  case compactedPastFlush = "log entries are discarded before their effects are flushed to disk"
+  case readFromFollower = "a follower serves linearizable reads"
+  case sessionReadTooEarly = "a session read is served by a replica that lags behind the session"
+  case creationTimeUnchecked = "a leader accepts client IDs with a timestamp far in the future"
+  case replicaTakenForAnother = "a new replica adopts the ID of an earlier replica on the same node"
+  case sagasJudgedEarly =
+    "a newly elected saga coordinator reports running sagas as finished before loading them"
+  case overdueHiddenLocally = "a read hides an overdue record before its expiry is committed"
+  case heldReadsUnbounded = "a connection's unanswered cp reads ignore their memory limit"
+  case redisJobSkipsBarrier = "Redis commands run before an earlier native write is applied"
+  case writeOvertakesRedisJob = "a native write precedes Redis commands that have not seen it"
+  case expiryOvertakesRedisJob = "an expiry precedes Redis commands that still saw the key"
+  case redisReadUnconfirmed = "a leader answers a Redis read without confirming its leadership"
+  case redisReadsUncommitted = "a Redis read returns writes that have not committed"
+  case redisAttemptsOverlap = "a retry of a Redis call runs while its first attempt is unapplied"
 }

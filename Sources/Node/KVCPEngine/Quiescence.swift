@@ -4,10 +4,9 @@ internal import KVRaft
 
 /// The planted faults of `Quiescence`, which unit tests catch.
 package enum QuiescenceFault: String, PlantedFault {
-  /// A node confirms a shared heartbeat although its replicas do not match the digest.
-  case sharedDigestIgnored
-  /// A round counts as confirmed when its first peer has responded.
-  case sharedRoundUnconfirmed
+  case sharedDigestIgnored =
+    "a node confirms a shared heartbeat although its replicas do not match the digest"
+  case sharedRoundUnconfirmed = "a round counts as confirmed when its first peer has responded"
 }
 
 /// Replaces the heartbeats of an idle node's groups with one `SharedHeartbeat` per peer.

@@ -16,11 +16,13 @@ internal import KVWatch
 
 /// The planted faults of all modules that a node's driver runs.
 package enum NodeFaults {
-  package static let names: [String] = [
-    RaftFault.names, CPEngineFault.names, LogFault.names, StateFault.names, ClusterMapFault.names,
-    HostFault.names, LinkFault.names, LeaderlessFault.names, APEngineFault.names, SagaFault.names,
-    WatchFault.names, AccessFault.names, NodeCoreFault.names, DriverFault.names, HistoryFault.names,
-    RedisFault.names,
+  package static let declarations: [DeclaredFault] = [
+    RaftFault.declarations, CPEngineFault.declarations, LogFault.declarations,
+    StateFault.declarations, ClusterMapFault.declarations, HostFault.declarations,
+    LinkFault.declarations, LeaderlessFault.declarations, APEngineFault.declarations,
+    SagaFault.declarations, WatchFault.declarations, AccessFault.declarations,
+    NodeCoreFault.declarations, DriverFault.declarations, HistoryFault.declarations,
+    RedisFault.declarations,
   ].flatMap { $0 }
 
   /// Whether rollback detection is enabled. Most faults disable it, so that their own checks catch
@@ -33,8 +35,8 @@ package enum NodeFaults {
 
   /// Whether a fault may be planted on `node`. The two faults that skip entries on one replica are
   /// planted only on node 2, so that it differs from the others.
-  package static func applies(_ name: String, to node: NodeID) -> Bool {
-    switch StateFault(rawValue: name) {
+  package static func applies(_ fault: DeclaredFault, to node: NodeID) -> Bool {
+    switch StateFault(rawValue: fault.text) {
     case .entrySkippedOnOneReplica, .oneEffectLost: node.rawValue == 2
     default: true
     }

@@ -2,40 +2,30 @@ internal import KVBase
 
 /// The planted faults of the node's core.
 package enum NodeCoreFault: String, PlantedFault {
-  /// A move promotes a learner without comparing its state with that of the voters.
-  case learnerNotVerified
-  /// Log replay rejects updates that were valid when they were logged, because it checks them
-  /// against the latest write fence (the timestamp up to which new writes are rejected).
-  case fenceJudgedAtReplay
-  /// After a crash, a node creates and removes replicas according to a possibly stale cluster
-  /// map.
-  case staleMapObeyed
-  /// The old replicas leave before the new replica has copied their data.
-  case joinerNotFilled
-  /// Members that gossip reports as down are left out of the replica sets of ap partitions.
-  case gossipDecidesOwnership
-  /// A scan of several partitions reports a partition that the node cannot serve as empty.
-  case refusedPartitionEmpty
+  case learnerNotVerified = "a learner becomes a voter before its state is compared"
+  case fenceJudgedAtReplay =
+    "log replay rejects ap writes as too old although they were valid when logged"
+  case staleMapObeyed = "a restarted node adds and removes replicas based on a stale cluster map"
+  case joinerNotFilled = "old ap replicas are removed before the new one has copied their data"
+  case gossipDecidesOwnership = "members are left out of quorums when gossip reports them as down"
+  case refusedPartitionEmpty = "a scan reports a partition that its node cannot serve as empty"
 }
 
 /// The planted faults of history keyspaces that have no head yet, which unit tests catch.
 package enum UnwrittenHistoryFault: String, PlantedFault {
-  /// A restore raises only the revisions of keyspaces that have a head in the backup.
-  case restoreSkipsUnwritten
-  /// A start from a copy raises only the revisions of keyspaces that have a head in the copy.
-  case copySkipsUnwritten
+  case restoreSkipsUnwritten =
+    "a restore raises only the revisions of keyspaces that have a head in the backup"
+  case copySkipsUnwritten =
+    "a start from a copy raises only the revisions of keyspaces that have a head in the copy"
 }
 
 /// The planted faults of `OtherWorkers`, which unit tests catch.
 package enum WorkerFault: String, PlantedFault {
-  /// Each worker's first replicas are created in a log write of their own.
-  case replicasMadeApart
-  /// The host passes requests to a worker however many are already waiting for it.
-  case workerQueueUnbounded
-  /// The partitions of a stalled worker keep accepting watches.
-  case stalledWorkerWatched
-  /// The saga records that another worker has read are sent without authorization.
-  case workerSagasUnchecked
-  /// A node responds to a clock query with the clock of its first worker alone.
-  case clockOfOneWorker
+  case replicasMadeApart = "each worker's first replicas are created in a log write of their own"
+  case workerQueueUnbounded =
+    "the host passes requests to a worker however many are already waiting for it"
+  case stalledWorkerWatched = "the partitions of a stalled worker keep accepting watches"
+  case workerSagasUnchecked =
+    "the saga records that another worker has read are sent without authorization"
+  case clockOfOneWorker = "a node answers a clock query with the clock of only one of its workers"
 }

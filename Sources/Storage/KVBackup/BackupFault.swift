@@ -2,10 +2,9 @@ internal import KVBase
 
 /// The planted faults of backups.
 package enum BackupFault: String, PlantedFault {
-  /// A cut is accepted although a group committed other entries between its hold and its release.
-  case lateReleaseAccepted
-  /// A cut is accepted with the ap views of fewer than a majority of a partition's replicas.
-  case tooFewViewsAccepted
-  /// The backup that a recovery builds omits the ID of a saga whose record was lost.
-  case lostSagaRunsAgain
+  case lateReleaseAccepted =
+    "a backup's cut is accepted although writes were committed during its hold"
+  case tooFewViewsAccepted =
+    "a backup is accepted with the views of only a minority of the ap replicas"
+  case lostSagaRunsAgain = "a saga whose record was lost runs again after a recovery"
 }

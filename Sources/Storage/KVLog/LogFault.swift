@@ -2,16 +2,10 @@ internal import KVBase
 
 /// The planted faults of the log.
 package enum LogFault: String, PlantedFault {
-  /// A restarted node remembers its term but forgets its vote in that term.
-  case voteForgottenOnRestart
-  /// The log reports writes as durable but never syncs.
-  case skippedSync
-  /// A failed log sync is treated as successful.
-  case failedSyncIgnored
-  /// A segment of the node's shared log is reused while one replica still needs it, because the
-  /// decision considers only the replica that needs the least log.
-  case neededSegmentRecycled
-  /// When a group's entries are copied to the end of the log to free old segments, only the first
-  /// log record is copied.
-  case rewriteCutShort
+  case voteForgottenOnRestart = "a node forgets its vote when it restarts"
+  case skippedSync = "the log never syncs"
+  case failedSyncIgnored = "a failed sync is treated as successful"
+  case neededSegmentRecycled = "a log segment is recycled while a replica still needs it"
+  case rewriteCutShort =
+    "log entries are lost while they are copied out of an old segment to free its space"
 }

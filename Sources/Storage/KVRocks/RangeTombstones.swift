@@ -3,8 +3,8 @@ internal import KVBase
 
 /// The planted fault of `RangeTombstones`. Only unit tests catch it.
 package enum TombstoneFault: String, PlantedFault {
-  /// The range tombstones in the files of a store that has just been opened are not looked for.
-  case oldTombstonesIgnored
+  case oldTombstonesIgnored =
+    "the range tombstones in the files of a store that has just been opened are not looked for"
 }
 
 /// The keys that a range tombstone may cover. A scan of other keys needs only one iterator. The set

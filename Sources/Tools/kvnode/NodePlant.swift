@@ -21,16 +21,16 @@ enum NodePlant {
     }
     let fault = try fault(named: name)
     guard NodeFaults.applies(fault, to: node) else { return nil }
-    FaultPlanting.plantInProcess(FaultPlanting.Plant(name: fault))
-    return "A FAULT IS PLANTED IN THIS NODE: \(fault). IT WILL VIOLATE ITS GUARANTEES AND MUST NOT "
-      + "HOLD REAL DATA."
+    FaultPlanting.plantInProcess(FaultPlanting.Plant(fault))
+    return "A FAULT IS PLANTED IN THIS NODE: \(fault.name). IT WILL VIOLATE ITS GUARANTEES AND "
+      + "MUST NOT HOLD REAL DATA."
   }
 
-  /// Returns the name of a planted fault as it is declared, whatever the letter case of `name`.
-  static func fault(named name: String) throws(UsageError) -> String {
-    let known = NodeFaults.names + BackupFault.names + CoordinationFault.names
-    guard let fault = known.first(where: { $0.lowercased() == name.lowercased() }) else {
-      let names = known.joined(separator: ", ")
+  /// Returns the planted fault with the given name, ignoring letter case.
+  static func fault(named name: String) throws(UsageError) -> DeclaredFault {
+    let known = NodeFaults.declarations + BackupFault.declarations + CoordinationFault.declarations
+    guard let fault = known.first(where: { $0.name.lowercased() == name.lowercased() }) else {
+      let names = known.map(\.name).joined(separator: ", ")
       throw UsageError("\(variable): unknown planted fault '\(name)'; choose one of \(names)")
     }
     return fault

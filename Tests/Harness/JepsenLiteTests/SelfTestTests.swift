@@ -1,7 +1,10 @@
 import Foundation
 import JepsenSupport
+import KVBackup
 import KVBase
 import KVCommandLine
+import KVCoordination
+import KVDriver
 import KVSimulator
 import Testing
 
@@ -17,7 +20,7 @@ import Testing
     #expect(Set(names).count == names.count)
     #expect(names == Planting.table.map(\.name))
     for fault in SelfTestCatalogue.all {
-      #expect(!fault.text.isEmpty)
+      #expect(fault.text != fault.name, "the case has no raw value that describes the bug")
       #expect(fault.backends.contains { $0.isSimulation }, "\(fault.name)")
       for way in fault.backends {
         switch way {
@@ -42,8 +45,12 @@ import Testing
   }
 
   @Test func theCatalogueHasEachFaultThatCanBePlanted() {
-    #expect(Planting.names.sorted() == SelfTestCatalogue.all.map(\.name).sorted())
-    #expect(Set(SelfTestCatalogue.runs.keys).isSubset(of: Planting.names))
+    let faults = NodeFaults.declarations + BackupFault.declarations + CoordinationFault.declarations
+    let names = faults.map(\.name)
+    #expect(names.sorted() == SelfTestCatalogue.all.map(\.name).sorted())
+    #expect(Set(SelfTestCatalogue.runs.keys).isSubset(of: names))
+    // Two faults with the same description would be active together.
+    #expect(Set(faults.map(\.text)).count == faults.count)
   }
 
   @Test func argumentsAreRead() throws {

@@ -1,3 +1,4 @@
+import KVBase
 import KVCommandLine
 import Testing
 
@@ -5,7 +6,7 @@ import Testing
 
 @Suite struct NodePlantTests {
   @Test func aFaultIsFoundInAnyLetterCase() throws {
-    #expect(try NodePlant.fault(named: "VOTESTWICE") == "votesTwice")
+    #expect(try NodePlant.fault(named: "VOTESTWICE").name == "votesTwice")
     #expect(throws: UsageError.self) { try NodePlant.fault(named: "votesThrice") }
   }
 }

@@ -2,28 +2,16 @@ internal import KVBase
 
 /// The planted faults of history keyspaces.
 package enum HistoryFault: String, PlantedFault {
-  /// Some writes reuse the revision of the write before them.
-  case revisionShared
-  /// A read in a transaction does not see the transaction's earlier writes.
-  case ownWritesUnseen
-  /// The check for duplicate keys skips nested transactions.
-  case nestedDuplicateAllowed
-  /// A read of changes below the floor starts at the floor instead of failing.
-  case compactedChangesSkipped
-  /// Trimming also removes the changes of the floor's own revision.
-  case floorChangesTrimmed
-  /// A compaction sets the revision to the floor.
-  case compactionLowersRevision
-  /// The count of a range stops at the limit.
-  case countStopsAtLimit
-  /// A read of an old revision misses the keys that were deleted later.
-  case deletedKeysForgotten
-  /// An expired lease leaves its keys.
-  case leaseLeavesKeys
-  /// A new term ends all leases.
-  case electionEndsLeases
-  /// A restore keeps the revision and the floor.
-  case restoreKeepsRevisions
-  /// A keyspace that replaces another of the same name starts at revision 1.
-  case reusedNameRestarts
+  case revisionShared = "two writes to a history keyspace get the same revision"
+  case ownWritesUnseen = "a read in a transaction misses the transaction's earlier writes"
+  case nestedDuplicateAllowed = "a nested transaction may change a key for a second time"
+  case compactedChangesSkipped = "a watch from a compacted revision skips to the retained changes"
+  case floorChangesTrimmed = "a compaction also removes the changes of its own revision"
+  case compactionLowersRevision = "a compaction lowers the keyspace's revision"
+  case countStopsAtLimit = "the count of a range stops at the limit"
+  case deletedKeysForgotten = "a read of an old revision misses keys that were deleted later"
+  case leaseLeavesKeys = "an expired lease of a history keyspace leaves its keys"
+  case electionEndsLeases = "an election ends all leases"
+  case restoreKeepsRevisions = "revisions repeat after a restore"
+  case reusedNameRestarts = "revisions repeat when a keyspace's name is used again"
 }

@@ -46,6 +46,5 @@ package struct UsageRights: Sendable {
 
 /// The planted faults of usage reports, which unit tests catch.
 package enum UsageFault: String, PlantedFault {
-  /// A grant for a prefix reveals the busiest keys of its whole keyspace.
-  case grantPrefixIgnored
+  case grantPrefixIgnored = "a grant for a prefix reveals the busiest keys of its whole keyspace"
 }

@@ -1,30 +1,48 @@
+import KVAPEngine
+import KVAccess
 import KVBackup
-import KVBase
+package import KVBase
+import KVCPEngine
+import KVCommand
 import KVCoordination
 import KVDriver
+import KVHost
+import KVLeaderless
 import KVLink
+import KVLog
+import KVNodeCore
+import KVRaft
+import KVRedisCommands
+import KVSaga
+import KVState
+import KVWatch
 
-/// The planted faults: deliberate bugs that can be enabled to show that the checks catch them.
+/// Lists how the simulator catches each planted fault. The modules declare the faults themselves.
 package enum Planting {
   /// A planted fault with a profile that exposes it and the checks that are expected to catch it.
   /// The fault does not count as caught if a different check fails first.
-  package typealias Row = (name: String, profile: String, checks: [Check])
+  package struct Row: Sendable {
+    package let fault: DeclaredFault
+    package let profile: String
+    package let checks: [Check]
+
+    package var name: String { fault.name }
+  }
 
   /// The valid values of `SimulationOptions.plant`. Empty in a build without planted faults.
   package static var all: [Row] { FaultPlanting.isAvailable ? table : [] }
 
   /// Every planted fault, whether or not this build can plant it.
-  package static var table: [Row] {
-    groups.flatMap { group in group.faults.map { ($0, group.profile, group.checks) } }
+  package static let table: [Row] = groups.flatMap { group in
+    group.faults.map { Row(fault: $0.declaration, profile: group.profile, checks: group.checks) }
   }
 
-  /// The names of the faults that the modules declare.
-  package static let names: [String] =
-    NodeFaults.names + BackupFault.names + CoordinationFault.names
+  /// The faults of `table` by name.
+  static let faults = Dictionary(uniqueKeysWithValues: table.map { ($0.name, $0.fault) })
 
   /// Corrects the letter case of a planted fault's name. Returns any other text unchanged.
   package static func canonicalName(_ text: String) -> String {
-    names.first { $0.lowercased() == text.lowercased() } ?? text
+    table.first { $0.name.lowercased() == text.lowercased() }?.name ?? text
   }
 
   /// Returns the seed at which the search for a fault starts. For a fault that rarely shows, it is
@@ -32,201 +50,268 @@ package enum Planting {
   package static func firstSeed(of name: String) -> UInt64 { knownSeeds[name] ?? 1 }
 
   private static let knownSeeds: [String: UInt64] = [
-    "readWithoutMajority": 65, "leaseReadAfterLease": 117, "compactedPastFlush": 222,
-    "installBeforeDurable": 28, "allWithQuorumClocks": 34, "readWithoutWriteBack": 41,
-    "staleMapObeyed": 50, "joinedMapNotReplayed": 17, "sagasJudgedEarly": 52, "rewriteCutShort": 10,
-    "watchSkipsGap": 4, "watchSkipsRevisions": 2, "commitOldTermByCounting": 8,
-    "electionWithoutMajority": 3, "lostAppendNotRepeated": 3, "diskReadsUnbounded": 4,
-    "batchesUnbounded": 8, "sagaStepRepeated": 5, "configurationAtApply": 3,
-    "removedReplicaVotes": 3, "epochIgnored": 4, "deletionForgottenByAge": 3,
-    "committedBeforeExchange": 3, "fenceIgnored": 4, "commitNotTakenFirst": 5,
-    "versionTimeStalls": 4, "writeWithoutClocks": 11, "scanWithoutWriteBack": 3,
+    RaftFault.readWithoutMajority.name: 65, RaftFault.leaseReadAfterLease.name: 117,
+    CPEngineFault.compactedPastFlush.name: 222, DriverFault.installBeforeDurable.name: 28,
+    APEngineFault.allWithQuorumClocks.name: 34, APEngineFault.readWithoutWriteBack.name: 41,
+    NodeCoreFault.staleMapObeyed.name: 50, DriverFault.joinedMapNotReplayed.name: 17,
+    CPEngineFault.sagasJudgedEarly.name: 52, LogFault.rewriteCutShort.name: 10,
+    WatchFault.watchSkipsGap.name: 4, WatchFault.watchSkipsRevisions.name: 2,
+    RaftFault.commitOldTermByCounting.name: 8, RaftFault.electionWithoutMajority.name: 3,
+    RaftFault.lostAppendNotRepeated.name: 3, DriverFault.diskReadsUnbounded.name: 4,
+    StateFault.batchesUnbounded.name: 8, StateFault.sagaStepRepeated.name: 5,
+    RaftFault.configurationAtApply.name: 3, RaftFault.removedReplicaVotes.name: 3,
+    APEngineFault.epochIgnored.name: 4, StateFault.deletionForgottenByAge.name: 3,
+    APEngineFault.committedBeforeExchange.name: 3, APEngineFault.fenceIgnored.name: 4,
+    APEngineFault.commitNotTakenFirst.name: 5, LeaderlessFault.versionTimeStalls.name: 4,
+    APEngineFault.writeWithoutClocks.name: 11, APEngineFault.scanWithoutWriteBack.name: 3,
   ]
 
   /// Faults that share a profile and checks. A test verifies that each fault is listed once.
-  private static let groups: [(faults: [String], profile: String, checks: [Check])] = [
-    (["voteBeforePersist"], "crash-votes", [.electionSafety, .sentBeforeDurable]),
-    (["voteForgottenOnRestart"], "crash-votes", [.durability]),
-    (["fenceJudgedAtReplay"], "ap-clocks", [.durability]),
-    (["persistedBeforeSync"], "crash-votes", [.durability, .sentBeforeDurable]),
-    (["voteWithoutComparingLogs"], "network", [.leaderCompleteness]),
-    (["commitOldTermByCounting"], "figure-8", [.leaderCompleteness]),
+  private static let groups: [(faults: [any PlantedFault], profile: String, checks: [Check])] = [
+    ([RaftFault.voteBeforePersist], "crash-votes", [.electionSafety, .sentBeforeDurable]),
+    ([LogFault.voteForgottenOnRestart], "crash-votes", [.durability]),
+    ([NodeCoreFault.fenceJudgedAtReplay], "ap-clocks", [.durability]),
+    ([DriverFault.persistedBeforeSync], "crash-votes", [.durability, .sentBeforeDurable]),
+    ([RaftFault.voteWithoutComparingLogs], "network", [.leaderCompleteness]),
+    ([RaftFault.commitOldTermByCounting], "figure-8", [.leaderCompleteness]),
     // The checks may see the two leaders' conflicting entries before the second election.
-    (["electionWithoutMajority"], "lease", [.electionSafety, .logMatching]),
-    (["votesTwice"], "crash-votes", [.oneVote]),
-    (["campaignsOnce"], "network", [.liveness]),
-    (["campaignsBeforeDurable"], "disk-queue", [.liveness]),
-    (["leaderRewritesEntry"], "crash-votes", [.leaderAppendOnly]),
-    (["lostAppendNotRepeated"], "network", [.convergence]),
-    (["appliedBeforeDurable"], "crash-votes", [.applyOrder]),
-    (["backlogUnbounded"], "pressure", [.applyBacklog]),
-    (["fullDiskPausesForever"], "full", [.convergence, .liveness]),
-    (["diskReadsUnbounded", "batchesUnbounded"], "cp", [.memory]),
-    (["lookupsUnbounded", "heldReadsUnbounded"], "pressure", [.memory]),
-    (["snapshotLacksVoter"], "snapshot", [.configuration]),
-    (["countLeaderBeforeDurable"], "crash-votes", [.durableMajority]),
-    (["commitAtHighestMatch"], "network", [.durableMajority]),
-    (["acknowledgeBeforeDurable"], "crash-votes", [.durableMajority, .sentBeforeDurable]),
-    (["acknowledgeBeforeCommit"], "network", [.realTime, .linearizability]),
+    ([RaftFault.electionWithoutMajority], "lease", [.electionSafety, .logMatching]),
+    ([RaftFault.votesTwice], "crash-votes", [.oneVote]),
+    ([RaftFault.campaignsOnce], "network", [.liveness]),
+    ([RaftFault.campaignsBeforeDurable], "disk-queue", [.liveness]),
+    ([RaftFault.leaderRewritesEntry], "crash-votes", [.leaderAppendOnly]),
+    ([RaftFault.lostAppendNotRepeated], "network", [.convergence]),
+    ([RaftFault.appliedBeforeDurable], "crash-votes", [.applyOrder]),
+    ([CPEngineFault.backlogUnbounded], "pressure", [.applyBacklog]),
+    ([CPEngineFault.fullDiskPausesForever], "full", [.convergence, .liveness]),
+    ([DriverFault.diskReadsUnbounded, StateFault.batchesUnbounded], "cp", [.memory]),
+    ([StateFault.lookupsUnbounded, CPEngineFault.heldReadsUnbounded], "pressure", [.memory]),
+    ([StateFault.snapshotLacksVoter], "snapshot", [.configuration]),
+    ([RaftFault.countLeaderBeforeDurable], "crash-votes", [.durableMajority]),
+    ([RaftFault.commitAtHighestMatch], "network", [.durableMajority]),
+    ([RaftFault.acknowledgeBeforeDurable], "crash-votes", [.durableMajority, .sentBeforeDurable]),
+    ([CPEngineFault.acknowledgeBeforeCommit], "network", [.realTime, .linearizability]),
     (
-      ["truncateOnEveryAppend"], "network",
-      [.leaderCompleteness, .durableMajority, .sentBeforeDurable]
+      [RaftFault.truncateOnEveryAppend],
+      "network", [.leaderCompleteness, .durableMajority, .sentBeforeDurable]
     ),
     // Opening the log fails if it lacks entries that the state has already applied.
-    (["skippedSync"], "crash-votes", [.durability, .nodeStopped, .sentBeforeDurable]),
-    (["failedSyncIgnored"], "disk", [.durability, .nodeStopped, .sentBeforeDurable]),
-    (["uncommittedReplayed"], "crash-votes", [.stateMachineSafety]),
-    (["rewriteCutShort"], "snapshot", [.durability, .nodeStopped]),
+    ([LogFault.skippedSync], "crash-votes", [.durability, .nodeStopped, .sentBeforeDurable]),
+    ([LogFault.failedSyncIgnored], "disk", [.durability, .nodeStopped, .sentBeforeDurable]),
+    ([DriverFault.uncommittedReplayed], "crash-votes", [.stateMachineSafety]),
+    ([LogFault.rewriteCutShort], "snapshot", [.durability, .nodeStopped]),
     (
       [
-        "leaseReadAfterLease", "readWithoutMajority", "readBeforeOwnTermCommit", "readFromFollower",
-      ],
-      "lease", [.realTime]
+        RaftFault.leaseReadAfterLease, RaftFault.readWithoutMajority,
+        RaftFault.readBeforeOwnTermCommit, CPEngineFault.readFromFollower,
+      ], "lease", [.realTime]
     ),
-    (["refusedPartitionEmpty"], "scans", [.linearizability]),
-    (["sessionReadTooEarly"], "cp", [.sessionOrder]),
-    (["sessionsIgnored"], "sessions", [.exactlyOnce, .commandIdentity]),
-    (["evictedWithoutFloor"], "sessions", [.exactlyOnce]),
+    ([NodeCoreFault.refusedPartitionEmpty], "scans", [.linearizability]),
+    ([CPEngineFault.sessionReadTooEarly], "cp", [.sessionOrder]),
+    ([StateFault.sessionsIgnored], "sessions", [.exactlyOnce, .commandIdentity]),
+    ([StateFault.evictedWithoutFloor], "sessions", [.exactlyOnce]),
     // Replicas that evict different client sessions return different results.
-    (["lastUseForgotten"], "sessions", [.stateMachineSafety, .equalState]),
-    (["forgetSessionsInSnapshot"], "snapshot", [.stateMachineSafety, .equalState]),
-    (["creationTimeUnchecked"], "sessions", [.creationTime]),
-    (["elapsedCountedTwice"], "network", [.elapsedTime]),
-    (["fingerprintIgnored"], "sessions", [.commandIdentity]),
-    (["ageFromArrival"], "stale", [.staleness]),
-    (["echoBeforeConfirmation"], "succession", [.staleness]),
-    (["conditionIgnored"], "cp", [.stateMachineSafety]),
+    ([StateFault.lastUseForgotten], "sessions", [.stateMachineSafety, .equalState]),
+    ([StateFault.forgetSessionsInSnapshot], "snapshot", [.stateMachineSafety, .equalState]),
+    ([CPEngineFault.creationTimeUnchecked], "sessions", [.creationTime]),
+    ([RaftFault.elapsedCountedTwice], "network", [.elapsedTime]),
+    ([StateFault.fingerprintIgnored], "sessions", [.commandIdentity]),
+    ([RaftFault.ageFromArrival], "stale", [.staleness]),
+    ([RaftFault.echoBeforeConfirmation], "succession", [.staleness]),
+    ([StateFault.conditionIgnored], "cp", [.stateMachineSafety]),
     (
-      ["snapshotMissesRecords", "snapshotsMixed"], "snapshot",
-      [.stateMachineSafety, .readContent, .equalState]
+      [StateFault.snapshotMissesRecords, StateFault.snapshotsMixed],
+      "snapshot", [.stateMachineSafety, .readContent, .equalState]
     ),
     (
-      ["entrySkippedOnOneReplica", "appliedTwice"], "cp",
-      [.stateMachineSafety, .readContent, .equalState]
+      [StateFault.entrySkippedOnOneReplica, StateFault.appliedTwice],
+      "cp", [.stateMachineSafety, .readContent, .equalState]
     ),
-    (["deleteLostOnRestart"], "disk", [.stateMachineSafety, .readContent, .equalState]),
-    (["oneEffectLost"], "cp", [.equalState]),
-    (["digestCoversGeneration"], "cp", [.verification]),
-    (["learnerNotVerified"], "members", [.verification]),
+    ([StateFault.deleteLostOnRestart], "disk", [.stateMachineSafety, .readContent, .equalState]),
+    ([StateFault.oneEffectLost], "cp", [.equalState]),
+    ([StateFault.digestCoversGeneration], "cp", [.verification]),
+    ([NodeCoreFault.learnerNotVerified], "members", [.verification]),
     // These bugs leave a gap between the applied state and the first log entry after a crash.
-    (["compactedPastFlush", "installBeforeDurable"], "snapshot", [.nodeStopped]),
+    (
+      [CPEngineFault.compactedPastFlush, DriverFault.installBeforeDurable],
+      "snapshot", [.nodeStopped]
+    ),
     // `MemoryState` imitates these two faults of the real store.
-    (["flushSkipsDeferred"], "snapshot", [.nodeStopped, .durability]),
-    (["recordCacheStale"], "snapshot", [.readContent, .stateMachineSafety, .linearizability]),
-    (["neededSegmentRecycled"], "disk", [.nodeStopped]),
+    ([StateFault.flushSkipsDeferred], "snapshot", [.nodeStopped, .durability]),
+    (
+      [StateFault.recordCacheStale],
+      "snapshot", [.readContent, .stateMachineSafety, .linearizability]
+    ),
+    ([LogFault.neededSegmentRecycled], "disk", [.nodeStopped]),
     // The checks may first notice that entries the node once acknowledged are missing, and only
     // later that the node was wrongly admitted.
-    (["lostDiskAdmitted", "formsWithoutAsking"], "disk", [.admission, .stateMachineSafety]),
-    (["linkNeverReconnects", "silentPeerUnnoticed"], "links", [.connection]),
-    (["linkWithoutBackoff"], "links", [.backoff]),
-    (["helloAwaitedTooLong"], "links", [.linkInvariant]),
-    (["helloInsteadOfPing"], "links", [.peerProtocol]),
-    (["hintCountedAsCopy"], "ap-away", [.acknowledgedWrite]),
-    (["jointQuorumIgnored"], "ap-members", [.acknowledgedWrite]),
-    (["oldQuorumSizeKept"], "ap-replication", [.acknowledgedWrite]),
-    (["joinedMapNotReplayed"], "ap-members", [.liveness]),
-    (["oversizedRecordNotSent"], "ap-aborts", [.convergence, .liveness, .stableTime]),
-    (["updateCountedForever"], "ap-away", [.leftOver]),
-    (["sagasJudgedEarly", "sagaStepRepeated", "compensationErased"], "sagas", [.sagas]),
+    (
+      [HostFault.lostDiskAdmitted, HostFault.formsWithoutAsking],
+      "disk", [.admission, .stateMachineSafety]
+    ),
+    ([LinkFault.linkNeverReconnects, LinkFault.silentPeerUnnoticed], "links", [.connection]),
+    ([LinkFault.linkWithoutBackoff], "links", [.backoff]),
+    ([LinkFault.helloAwaitedTooLong], "links", [.linkInvariant]),
+    ([HostFault.helloInsteadOfPing], "links", [.peerProtocol]),
+    ([APEngineFault.hintCountedAsCopy], "ap-away", [.acknowledgedWrite]),
+    ([APEngineFault.jointQuorumIgnored], "ap-members", [.acknowledgedWrite]),
+    ([APEngineFault.oldQuorumSizeKept], "ap-replication", [.acknowledgedWrite]),
+    ([DriverFault.joinedMapNotReplayed], "ap-members", [.liveness]),
+    ([APEngineFault.oversizedRecordNotSent], "ap-aborts", [.convergence, .liveness, .stableTime]),
+    ([APEngineFault.updateCountedForever], "ap-away", [.leftOver]),
+    (
+      [CPEngineFault.sagasJudgedEarly, StateFault.sagaStepRepeated, SagaFault.compensationErased],
+      "sagas", [.sagas]
+    ),
     (
       [
-        "undoneTwice", "fenceForgotten", "lockLeftBehind", "pivotNotAwaited", "rowRemovedEarly",
-        "silenceTakenForRefusal", "pendingShown", "watermarkPassesLive", "ageForgotten",
-        "reservationForgotten", "markOfSaga", "diedWithoutRow", "undoOverwrites", "lockShared",
-        "retentionByLogTime",
-        "abortForgetsLastStep", "pivotTakenForRefused", "versionGivenAnew", "idStartsAnew",
-        "fullKeyWaits", "leftEffectUnreported", "unlockKeepsVersion", "stuckSagasBlockAll",
-        "ownLockNotPublished",
+        SagaFault.undoneTwice, SagaFault.fenceForgotten, SagaFault.lockLeftBehind,
+        SagaFault.pivotNotAwaited, SagaFault.rowRemovedEarly, SagaFault.silenceTakenForRefusal,
+        SagaFault.pendingShown, SagaFault.watermarkPassesLive, SagaFault.ageForgotten,
+        SagaFault.reservationForgotten, SagaFault.markOfSaga, SagaFault.diedWithoutRow,
+        SagaFault.undoOverwrites, SagaFault.lockShared, SagaFault.retentionByLogTime,
+        SagaFault.abortForgetsLastStep, SagaFault.pivotTakenForRefused, SagaFault.versionGivenAnew,
+        SagaFault.idStartsAnew, SagaFault.fullKeyWaits, SagaFault.leftEffectUnreported,
+        SagaFault.unlockKeepsVersion, SagaFault.stuckSagasBlockAll, SagaFault.ownLockNotPublished,
       ], SagaRulesRun.profile, [.sagas]
     ),
-    (["copyJudgedByStartCount", "positionsForgotten"], "restored", [.admission]),
-    (["replicaTakenForAnother"], "replaced", [.admission]),
-    (["removedDiskAdmitted"], "members", [.admission]),
-    (["upgradeHoldIgnored"], "upgrade", [.upgrade]),
-    (["lateReleaseAccepted"], "backup", [.backup]),
-    (["tooFewViewsAccepted"], "ap-backup", [.backup]),
-    (["revocationIgnored", "sessionSharedByUsers", "sagaStepsUnchecked"], "access", [.access]),
-    (["userActsForOthers"], "access", [.access]),
-    (["clustersMerged"], "addresses", [.admission]),
-    (["configurationAtApply", "removedReplicaVotes"], "members", [.electionQuorum]),
+    ([HostFault.copyJudgedByStartCount, HostFault.positionsForgotten], "restored", [.admission]),
+    ([CPEngineFault.replicaTakenForAnother], "replaced", [.admission]),
+    ([ClusterMapFault.removedDiskAdmitted], "members", [.admission]),
+    ([HostFault.upgradeHoldIgnored], "upgrade", [.upgrade]),
+    ([BackupFault.lateReleaseAccepted], "backup", [.backup]),
+    ([BackupFault.tooFewViewsAccepted], "ap-backup", [.backup]),
     (
-      ["epochIgnored", "joinerNotFilled"], "ap-members",
-      [.admission, .acknowledgedWrite, .stableTime, .linearizability, .realTime]
+      [
+        AccessFault.revocationIgnored, AccessFault.sessionSharedByUsers,
+        AccessFault.sagaStepsUnchecked,
+      ], "access", [.access]
+    ),
+    ([AccessFault.userActsForOthers], "access", [.access]),
+    ([HostFault.clustersMerged], "addresses", [.admission]),
+    (
+      [RaftFault.configurationAtApply, RaftFault.removedReplicaVotes], "members", [.electionQuorum]
     ),
     (
-      ["staleMapObeyed", "lostReplicasMadeAnew"], "members",
-      [.admission, .durability, .configuration]
+      [APEngineFault.epochIgnored, NodeCoreFault.joinerNotFilled],
+      "ap-members", [.admission, .acknowledgedWrite, .stableTime, .linearizability, .realTime]
+    ),
+    (
+      [NodeCoreFault.staleMapObeyed, HostFault.lostReplicasMadeAnew],
+      "members", [.admission, .durability, .configuration]
     ),
     // This bug can also fail `.durability`, because log replay may purge different tombstones.
     (
-      ["deletionForgottenByAge"], "ap-away",
-      [.acknowledgedWrite, .stableTime, .linearizability, .durability]
+      [StateFault.deletionForgottenByAge],
+      "ap-away", [.acknowledgedWrite, .stableTime, .linearizability, .durability]
     ),
-    (["committedBeforeExchange", "fenceIgnored", "commitNotTakenFirst"], "ap-away", [.stableTime]),
-    (["purgedBeforeExpiry"], "ap", [.acknowledgedWrite]),
-    (["markAboveOpenWrite"], "ap", [.stableTime]),
-    (["fencedBeforeDurable"], "ap", [.sentBeforeDurable]),
-    (["exchangeDeletes", "gossipDecidesOwnership"], "ap-away", [.stableTime, .acknowledgedWrite]),
-    (["versionGivenAgain"], "ap", [.versions]),
-    (["futureClockAccepted", "allWithQuorumClocks"], "ap-clocks", [.versions]),
-    (["versionTimeStalls"], "ap-clocks", [.convergence, .liveness]),
-    (["contextCoversUnseen", "claimCoversUnseen"], "ap-siblings", [.acknowledgedWrite]),
-    (["floorNotSeen", "pieceMergedAsWhole"], "ap-siblings", [.acknowledgedWrite, .stableTime]),
-    (["writeWithoutClocks"], "ap", [.realTime, .linearizability]),
-    (["readWithoutWriteBack"], "ap", [.linearizability]),
-    (["scanWithoutWriteBack"], "ap-away", [.readContent, .linearizability]),
-    (["readBeforeApplied"], "ap-periodic", [.linearizability]),
     (
-      ["transactionTorn", "comparisonsIgnored", "sagaNotToldOfWrite"], "transactions",
-      [.transactions]
+      [
+        APEngineFault.committedBeforeExchange, APEngineFault.fenceIgnored,
+        APEngineFault.commitNotTakenFirst,
+      ], "ap-away", [.stableTime]
     ),
-    (["idempotencyKeyIgnored", "idempotencyReuseIgnored"], "transactions", [.transactions]),
-    (["idempotencyKeyShared", "fullKeyTableSkipped"], "transactions", [.transactions]),
-    (["expiryByLogTime"], "transactions", [.elapsedTime, .expiry]),
+    ([APEngineFault.purgedBeforeExpiry], "ap", [.acknowledgedWrite]),
+    ([APEngineFault.markAboveOpenWrite], "ap", [.stableTime]),
+    ([APEngineFault.fencedBeforeDurable], "ap", [.sentBeforeDurable]),
+    (
+      [APEngineFault.exchangeDeletes, NodeCoreFault.gossipDecidesOwnership],
+      "ap-away", [.stableTime, .acknowledgedWrite]
+    ),
+    ([LeaderlessFault.versionGivenAgain], "ap", [.versions]),
+    (
+      [LeaderlessFault.futureClockAccepted, APEngineFault.allWithQuorumClocks],
+      "ap-clocks", [.versions]
+    ),
+    ([LeaderlessFault.versionTimeStalls], "ap-clocks", [.convergence, .liveness]),
+    (
+      [APEngineFault.contextCoversUnseen, APEngineFault.claimCoversUnseen],
+      "ap-siblings", [.acknowledgedWrite]
+    ),
+    (
+      [APEngineFault.floorNotSeen, APEngineFault.pieceMergedAsWhole],
+      "ap-siblings", [.acknowledgedWrite, .stableTime]
+    ),
+    ([APEngineFault.writeWithoutClocks], "ap", [.realTime, .linearizability]),
+    ([APEngineFault.readWithoutWriteBack], "ap", [.linearizability]),
+    ([APEngineFault.scanWithoutWriteBack], "ap-away", [.readContent, .linearizability]),
+    ([APEngineFault.readBeforeApplied], "ap-periodic", [.linearizability]),
+    (
+      [StateFault.transactionTorn, StateFault.comparisonsIgnored, StateFault.sagaNotToldOfWrite],
+      "transactions", [.transactions]
+    ),
+    (
+      [StateFault.idempotencyKeyIgnored, StateFault.idempotencyReuseIgnored],
+      "transactions", [.transactions]
+    ),
+    (
+      [StateFault.idempotencyKeyShared, StateFault.fullKeyTableSkipped],
+      "transactions", [.transactions]
+    ),
+    ([StateFault.expiryByLogTime], "transactions", [.elapsedTime, .expiry]),
     // A wrong deadline or lease can show in a transaction's result before anything expires.
     (
-      ["overdueHiddenLocally", "oldDeadlineObeyed", "endedLeaseRenewed"],
-      "transactions", [.expiry, .transactions]
+      [
+        CPEngineFault.overdueHiddenLocally, StateFault.oldDeadlineObeyed,
+        StateFault.endedLeaseRenewed,
+      ], "transactions", [.expiry, .transactions]
     ),
-    (["watchSkipsGap", "watchRepeatsChange"], "transactions", [.watches]),
-    (["lockTakenWithoutKey", "fencingTokenIgnored"], "transactions", [.locks]),
-    (["watchIgnoresHistory"], "cluster-restored", [.watches]),
-    (["restoreKeepsVersions"], "cluster-restored", [.locks]),
-    (["versionBaseIgnored"], "cluster-backup", [.locks]),
-    (["loadingGroupServesReads"], "cluster-backup", [.readContent]),
-    (["sealedGroupTakesRows", "stagedKeyspaceServed"], "keyspace-restored", [.readContent]),
-    (["lostSagaRunsAgain"], "cluster-recovered", [.sagas]),
+    ([WatchFault.watchSkipsGap, WatchFault.watchRepeatsChange], "transactions", [.watches]),
+    (
+      [CoordinationFault.lockTakenWithoutKey, CoordinationFault.fencingTokenIgnored],
+      "transactions", [.locks]
+    ),
+    ([WatchFault.watchIgnoresHistory], "cluster-restored", [.watches]),
+    ([CPEngineFault.restoreKeepsVersions], "cluster-restored", [.locks]),
+    ([StateFault.versionBaseIgnored], "cluster-backup", [.locks]),
+    ([StateFault.loadingGroupServesReads], "cluster-backup", [.readContent]),
+    (
+      [StateFault.sealedGroupTakesRows, CPEngineFault.stagedKeyspaceServed],
+      "keyspace-restored", [.readContent]
+    ),
+    ([BackupFault.lostSagaRunsAgain], "cluster-recovered", [.sagas]),
     // A watch can deliver a wrong revision before any other reply shows it.
     (
       [
-        "revisionShared", "compactedChangesSkipped", "floorChangesTrimmed", "leaseLeavesKeys",
-        "compactionLowersRevision",
+        HistoryFault.revisionShared, HistoryFault.compactedChangesSkipped,
+        HistoryFault.floorChangesTrimmed, HistoryFault.leaseLeavesKeys,
+        HistoryFault.compactionLowersRevision,
       ], "history", [.revisions, .watches]
     ),
     (
-      ["ownWritesUnseen", "nestedDuplicateAllowed", "countStopsAtLimit", "deletedKeysForgotten"],
-      "history", [.revisions]
+      [
+        HistoryFault.ownWritesUnseen, HistoryFault.nestedDuplicateAllowed,
+        HistoryFault.countStopsAtLimit, HistoryFault.deletedKeysForgotten,
+      ], "history", [.revisions]
     ),
-    (["electionEndsLeases"], "history", [.elapsedTime]),
-    (
-      ["progressAheadOfEvents", "futureWatchStartsEarly", "watchSkipsRevisions"], "history",
-      [.watches]
-    ),
-    (["restoreKeepsRevisions", "reusedNameRestarts"], "cluster-backup", [.revisions]),
-    (["historyExpiresOnFullDisk"], "history-full", [.revisions]),
+    ([HistoryFault.electionEndsLeases], "history", [.elapsedTime]),
     (
       [
-        "redisJobSkipsBarrier", "writeOvertakesRedisJob", "expiryOvertakesRedisJob",
-        "redisReadsUncommitted", "watchMissesUnapplied",
+        CoordinationFault.progressAheadOfEvents, CoordinationFault.futureWatchStartsEarly,
+        WatchFault.watchSkipsRevisions,
+      ], "history", [.watches]
+    ),
+    (
+      [HistoryFault.restoreKeepsRevisions, HistoryFault.reusedNameRestarts],
+      "cluster-backup", [.revisions]
+    ),
+    ([CPEngineFault.historyExpiresOnFullDisk], "history-full", [.revisions]),
+    (
+      [
+        CPEngineFault.redisJobSkipsBarrier, CPEngineFault.writeOvertakesRedisJob,
+        CPEngineFault.expiryOvertakesRedisJob, CPEngineFault.redisReadsUncommitted,
+        RedisFault.watchMissesUnapplied,
       ], "redis", [.redis]
     ),
     (
-      ["redisAttemptsOverlap", "redisReplyForgotten", "emptyRetryUnrecorded"], "redis",
-      [.exactlyOnce]
+      [
+        CPEngineFault.redisAttemptsOverlap, StateFault.redisReplyForgotten,
+        RedisFault.emptyRetryUnrecorded,
+      ], "redis", [.exactlyOnce]
     ),
-    (["orphanKept"], "redis", [.leftOver]),
-    (["redisReadUnconfirmed"], "redis-clocks", [.redis]),
-    (["heldElementLost"], "redis-queue", [.redis]),
+    ([StateFault.orphanKept], "redis", [.leftOver]),
+    ([CPEngineFault.redisReadUnconfirmed], "redis-clocks", [.redis]),
+    ([RedisFault.heldElementLost], "redis-queue", [.redis]),
   ]
 }
 
@@ -234,14 +319,18 @@ extension SimulationOptions {
   /// Returns the run's planted fault if it applies to `node`. A fault that targets a single log
   /// entry gets one that varies by seed and is written in the first seconds of the run.
   func plant(on node: NodeID) -> FaultPlanting.Plant? {
-    guard let plant, NodeFaults.applies(plant, to: node) else { return nil }
+    guard let plant, let fault = Planting.faults[plant], NodeFaults.applies(fault, to: node)
+    else { return nil }
     var random = SeededRandom(seed: seed &+ 0x0E11)
     return FaultPlanting.Plant(
-      name: plant, group: GroupID(1 + UInt32(random.below(UInt64(profile.partitions)))),
+      fault, group: GroupID(1 + UInt32(random.below(UInt64(profile.partitions)))),
       index: LogIndex(5 + random.below(150)))
   }
 
   /// Whether to check the internal invariants of the connection state machines. The check is off if
   /// a different check is meant to catch the run's planted fault.
-  var checksLinks: Bool { plant == nil || plant == LinkFault.helloAwaitedTooLong.rawValue }
+  var checksLinks: Bool {
+    guard let plant else { return true }
+    return Planting.faults[plant]?.text == LinkFault.helloAwaitedTooLong.rawValue
+  }
 }

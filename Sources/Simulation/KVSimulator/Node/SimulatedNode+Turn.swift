@@ -9,7 +9,9 @@ import KVWire
 /// A node's event loop. Each iteration ("turn") passes all queued inputs to the driver and then
 /// ends the driver's turn.
 extension SimulatedNode {
-  private var reportsBeforeSync: Bool { plant?.name == DriverFault.persistedBeforeSync.rawValue }
+  private var reportsBeforeSync: Bool {
+    plant?.fault.text == DriverFault.persistedBeforeSync.rawValue
+  }
 
   private static let maximumRounds = 1000
   /// The cores' invariant checks scan all of their state, which is too slow to do in every event

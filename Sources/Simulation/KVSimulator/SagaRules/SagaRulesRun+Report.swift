@@ -7,7 +7,8 @@ extension SagaRulesRun {
   /// Performs a mix of short and long model runs from one seed. This profile has no simulated
   /// clock, so `seconds` is used as the number of runs. `plant` names a `PlantedFault` to enable.
   package static func report(seed: UInt64, seconds: UInt64, plant: String?) -> SimulationReport {
-    FaultPlanting.with(plant.map { FaultPlanting.Plant(name: $0) }) {
+    let fault = plant.flatMap { Planting.faults[$0] }
+    return FaultPlanting.with(fault.map { FaultPlanting.Plant($0) }) {
       report(seed: seed, seconds: seconds)
     }
   }

@@ -128,8 +128,6 @@ package struct StopSafety: ClusterListing {
 
 /// The planted faults of `StopSafety`, which unit tests catch.
 package enum StopFault: String, PlantedFault {
-  /// A replica that is behind counts towards the remaining quorum.
-  case laggingReplicaCounts
-  /// A node that does not respond counts towards the remaining quorum.
-  case silentNodeCounts
+  case laggingReplicaCounts = "a replica that is behind counts towards the remaining quorum"
+  case silentNodeCounts = "a node that does not respond counts towards the remaining quorum"
 }

@@ -32,7 +32,7 @@ import Testing
   /// The simulator's own checks notice the lost effects first, so the run must continue past them.
   @Test func theBackgroundComparisonFindsAReplicaThatLosesEffects() throws {
     var options = SimulationOptions(seed: 1, profile: .cp, seconds: 10)
-    options.plant = StateFault.entrySkippedOnOneReplica.rawValue
+    options.plant = StateFault.entrySkippedOnOneReplica.name
     options.stopsAtViolation = false
     let simulation = try Simulation(options)
     _ = simulation.run()
