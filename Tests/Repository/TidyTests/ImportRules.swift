@@ -59,24 +59,8 @@ enum Imports {
 
   // Package.swift.
 
-  /// What a target of `Package.swift` depends on.
-  struct Target {
-    var name: String
-    var line: Int
-    var dependencies: [String] = []
-    var path: String?
-
-    var folder: String { path?.split(separator: "/").last.map(String.init) ?? name }
-  }
-
-  /// Libraries that a target needs at run time only, each with its reason.
-  static let withoutImport: [String: Set<String>] = [:]
-
-  static func manifestFindings(
-    _ manifest: SourceFile, _ files: [SourceFile]
-  ) -> [Finding] {
-    let targets = targets(of: manifest)
-    let libraries = Set(targets.map(\.name)).subtracting(executables(of: manifest))
+  static func manifestFindings(_ manifest: Manifest, _ files: [SourceFile]) -> [Finding] {
+    let libraries = Set(manifest.targets.filter { !$0.isExecutable }.map(\.name))
     var imported: [String: Set<String>] = [:]
     for file in files where file.isSwift {
       for (_, module) in Layers.imports(of: file) {
@@ -84,81 +68,15 @@ enum Imports {
       }
     }
     var result: [Finding] = []
-    for target in targets {
+    for target in manifest.targets {
       guard let names = imported[target.folder] else { continue }
       for dependency in target.dependencies
       where libraries.contains(dependency) && !names.contains(dependency) {
-        guard withoutImport[target.name]?.contains(dependency) != true else { continue }
         result.append(
-          manifest.finding(
+          manifest.file.finding(
             target.line,
             "\(target.name) depends on \(dependency), and no file of it imports that: name what"
               + " is imported"))
-      }
-    }
-    return result
-  }
-
-  private static let heads = [
-    "library(", "harness(", "tool(", "tests(", ".target(", ".executableTarget(", ".testTarget(",
-    ".systemLibrary(",
-  ]
-
-  /// The targets, by the strings of each: the first is the name, one behind `path:` the folder.
-  static func targets(of manifest: SourceFile) -> [Target] {
-    var result: [Target] = []
-    for (line, arguments) in targetTexts(of: manifest) {
-      let parts = arguments.split(separator: "\"", omittingEmptySubsequences: false)
-      // The manifest's helper functions take the name as a parameter and declare no target.
-      guard parts.count > 1, !parts[0].contains("name: name") else { continue }
-      var target = Target(name: String(parts[1]), line: line)
-      var position = 3
-      while position < parts.count {
-        let before = parts[position - 1]
-        if before.hasSuffix("path: ") {
-          target.path = String(parts[position])
-        } else if before.contains("pkgConfig") || before.contains("apt(") {
-          break
-        } else {
-          target.dependencies.append(String(parts[position]))
-        }
-        position += 2
-      }
-      result.append(target)
-    }
-    return result
-  }
-
-  private static func executables(of manifest: SourceFile) -> Set<String> {
-    Set(
-      targetTexts(of: manifest, heads: ["tool(", ".executableTarget("]).compactMap { _, arguments in
-        arguments.split(separator: "\"", omittingEmptySubsequences: false).dropFirst().first
-          .map(String.init)
-      })
-  }
-
-  /// Line and text of each target's arguments, up to the bracket that closes them.
-  private static func targetTexts(
-    of manifest: SourceFile, heads: [String] = heads
-  ) -> [(Int, String)] {
-    var result: [(Int, String)] = []
-    for head in heads {
-      for at in manifest.code.offsets(of: head) {
-        // `func library(_ name: …` is no target.
-        let line = manifest.line(at: at)
-        let before = manifest.code[manifest.range(ofLine: line).lowerBound..<at]
-        guard before.allSatisfy({ $0 == UInt8(ascii: " ") }) else { continue }
-        var depth = 0
-        var end = at
-        while end < manifest.code.count {
-          if manifest.code[end] == UInt8(ascii: "(") { depth += 1 }
-          if manifest.code[end] == UInt8(ascii: ")") {
-            depth -= 1
-            if depth == 0 { break }
-          }
-          end += 1
-        }
-        result.append((line, String(decoding: manifest.bytes[at..<end], as: UTF8.self)))
       }
     }
     return result

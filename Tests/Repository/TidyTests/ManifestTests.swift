@@ -22,7 +22,8 @@ import Testing
 
   /// Loading Foundation would add to the start time and the memory of every process.
   @Test func theToolsDoNotImportFoundation() {
-    let modules = ["kvnode", "kvctl"].flatMap { [$0] + (Layers.reachable(from: $0) ?? []) }
+    let dependencies = Manifest.repository.dependencies
+    let modules = ["kvnode", "kvctl"].flatMap { [$0] + dependencies.reachable(from: $0) }
     for file in Repository.files where file.isSource && modules.contains(file.module) {
       let imports = Layers.imports(of: file).map(\.module)
       #expect(!imports.contains { $0.contains("Foundation") }, "\(file.path)")

@@ -157,7 +157,7 @@ import Testing
       ("Sources/Tools/kvctl/A.swift", "import KVWire"),
       ("Tests/Algorithms/KVRaftTests/A.swift", "@testable import KVRaft"),
     ].map { SourceFile(path: $0, text: $1) }
-    #expect(Imports.manifestFindings(manifest, files).map(\.line) == [5, 6])
+    #expect(Imports.manifestFindings(Manifest(manifest), files).map(\.line) == [5, 6])
   }
 
   // MARK: Documents

@@ -42,13 +42,6 @@ import Testing
     #expect(Layers.findings(file("import KVSimulator\n", path)).isEmpty)
   }
 
-  @Test func aForbiddenDependencyInThePackageIsFound() {
-    let bad = "    library(\"KVRaft\", [\"KVBase\", \"KVWire\"]),\n"
-    #expect(Layers.manifestFindings(file(bad, "Package.swift")).count == 1)
-    let good = "    tool(\"kvnode\", [\"KVServer\", \"KVDashboard\"]),\n"
-    #expect(Layers.manifestFindings(file(good, "Package.swift")).isEmpty)
-  }
-
   // Sizes.
 
   @Test func aLongLineIsFound() {

@@ -5,7 +5,7 @@ import Testing
 @Suite struct TidyTests {
   @Test func theSourcesAreFound() throws {
     #expect(try Repository.files(where: \.isSource).count > 20)
-    _ = try manifest()
+    #expect(Manifest.repository.dependencies.count > 20)
   }
 
   @Test func aRuleThatMatchesNoFileFails() {
@@ -13,17 +13,13 @@ import Testing
   }
 
   @Test func everyModuleThatARuleNamesHasFiles() {
-    let named = Set(Layers.table.map(\.module)).union(Layers.cores).union(Layers.simulated)
-      .union(Layers.system).union(Banned.tools).union(Sizes.engines)
+    let named = Layers.cores.union(Layers.simulated).union(Layers.system).union(Banned.tools)
+      .union(Sizes.engines)
     #expect(named.subtracting(Repository.files.map(\.module)).isEmpty)
   }
 
   @Test func importsFollowTheLayers() throws {
     expectNone(try Repository.files(where: \.isSource).flatMap(Layers.findings))
-  }
-
-  @Test func thePackageFollowsTheLayers() throws {
-    expectNone(Layers.manifestFindings(try manifest()))
   }
 
   @Test func filesFunctionsAndLinesAreShort() throws {
@@ -65,12 +61,11 @@ import Testing
     expectNone(Imports.findings(try index()))
   }
 
-  @Test func dependenciesAreImported() throws {
-    let targets = Imports.targets(of: try manifest())
+  @Test func dependenciesAreImported() {
+    let targets = Manifest.repository.targets
     let modules = Set(Repository.files.map(\.module))
-    #expect(targets.count >= Layers.table.count)
     for target in targets { #expect(modules.contains(target.folder), "\(target.name) has no file") }
-    expectNone(Imports.manifestFindings(try manifest(), Repository.files))
+    expectNone(Imports.manifestFindings(.repository, Repository.files))
   }
 
   @Test func namesInTheInternalsPagesExist() throws {
@@ -98,8 +93,6 @@ import Testing
   private func file(_ path: String) throws -> SourceFile {
     try Repository.files { $0.path == path }[0]
   }
-
-  private func manifest() throws -> SourceFile { try file("Package.swift") }
 
   private func index() throws -> CodeIndex {
     _ = try Repository.files { $0.isSource && !$0.module.isEmpty }
