@@ -54,6 +54,12 @@ import Testing
     #expect(Sizes.fileFindings(file(String(repeating: "let x\n", count: 600))).isEmpty)
   }
 
+  @Test(arguments: [("More.swift", 1), ("More/More.swift", 0), ("More.md", 0)])
+  func aTwentySixthSwiftFileInAFolderIsFound(_ name: String, _ count: Int) {
+    let names = (1...25).map { "File\($0).swift" } + [name]
+    #expect(Sizes.folderFindings(names.map { file("", "Sources/A/B/\($0)") }).count == count)
+  }
+
   @Test(arguments: [
     "func f() {", "init(a: Int) {", "init?(a: Int) throws(E) {", "deinit {",
     "static func f<T>(_ a: T)\n  -> Int where T: P {", "func f(\n  a: Int, b: (Int) -> Int\n) {",

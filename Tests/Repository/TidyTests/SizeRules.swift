@@ -1,8 +1,9 @@
-/// How long files, functions, parameter lists and lines may be.
+/// Limits the size of folders, files, functions, parameter lists and lines.
 enum Sizes {
   static let lineLength = 100
   static let functionLines = 70
   static let fileLines = 600
+  static let folderFiles = 25
   static let engineParameters = 5
   static let engines: Set = ["KVCPEngine", "KVAPEngine"]
 
@@ -30,6 +31,14 @@ enum Sizes {
     let count = file.lineCount - (file.range(ofLine: file.lineCount - 1).isEmpty ? 1 : 0)
     guard count > fileLines else { return [] }
     return [file.finding(count - 1, "\(count) lines: split the file by idea, \(fileLines) at most")]
+  }
+
+  static func folderFindings(_ files: [SourceFile]) -> [Finding] {
+    let folders = Dictionary(grouping: files.filter(\.isSwift)) { $0.path.dropLast($0.name.count) }
+    return folders.filter { $0.value.count > folderFiles }.map { folder, files in
+      files[0].finding(
+        0, "\(folder) has \(files.count) Swift files, and the limit is \(folderFiles); split it")
+    }
   }
 
   static func functionFindings(_ file: SourceFile) -> [Finding] {

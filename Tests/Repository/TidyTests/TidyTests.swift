@@ -27,6 +27,10 @@ import Testing
     expectNone(Repository.files.flatMap(Sizes.findings))
   }
 
+  @Test func foldersAreSmall() throws {
+    expectNone(Sizes.folderFindings(try Repository.files(where: \.isSwift)))
+  }
+
   @Test func theEnginesFunctionsHaveFewParameters() throws {
     expectNone(Sizes.parameterFindings(try index()))
   }
