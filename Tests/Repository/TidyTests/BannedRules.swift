@@ -1,11 +1,11 @@
-/// Words that must not stand in the sources, and what to write instead.
+/// Words that must not appear in the sources, each with its alternative.
 enum Banned {
   struct Rule: Sendable {
     var word: String
     var instead: String
-    /// Looks at comments and strings too.
+    /// Whether comments and strings are searched too.
     var inText = false
-    /// Whether the rule holds for a file.
+    /// Whether the rule applies to a file.
     var applies: @Sendable (SourceFile) -> Bool
   }
 
@@ -13,27 +13,27 @@ enum Banned {
     file.isSource && Layers.cores.contains(file.module)
   }
 
-  /// What must give the same run for the same seed.
-  @Sendable private static func isRepeatable(_ file: SourceFile) -> Bool {
+  /// Whether the file must behave identically in every run with the same seed.
+  @Sendable private static func isDeterministic(_ file: SourceFile) -> Bool {
     isCore(file)
       || (file.isSource && (file.module == "KVBase" || Layers.simulated.contains(file.module)))
   }
 
   @Sendable private static func isHot(_ file: SourceFile) -> Bool {
-    isRepeatable(file) && file.module != "KVSimulator"
+    isDeterministic(file) && file.module != "KVSimulator"
   }
 
   static let tools: Set<String> = [
     "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVCommandLine",
   ]
 
-  /// Cores that may say `unsafe`, each for a reason given there.
+  /// Files of cores that may use `unsafe`. Each gives its reason in a comment.
   static let unsafeCores: Set<String> = ["Sources/Algorithms/KVPlacement/Ring.swift"]
   /// The existential in this file only affects a memory layout, and never holds a value.
   private static let layoutMarker = "Sources/Algorithms/KVRaft/PassedByAddress.swift"
 
-  /// What can be done about a data directory is said in one place.
-  @Sendable private static func mayNotAdvise(_ file: SourceFile) -> Bool {
+  /// Advice about data directories belongs only in `adviceFile`.
+  @Sendable private static func mustNotAdvise(_ file: SourceFile) -> Bool {
     file.path.hasPrefix("Sources/") && !tools.contains(file.module)
       && file.path != adviceFile
   }
@@ -45,21 +45,25 @@ enum Banned {
   @Sendable private static func source(_ file: SourceFile) -> Bool { file.isSource }
   @Sendable private static func everything(_ file: SourceFile) -> Bool { true }
 
-  private static let advice = "DirectoryAdvice, of which every case is tried"
+  private static let advice = "DirectoryAdvice, which has a test for each case"
 
   static let rules: [Rule] = [
     Rule(word: "try!", instead: "throw, or state the contract with a precondition") { $0.isSwift },
-    Rule(word: "as!", instead: "as?, with what to do otherwise", applies: source),
+    Rule(word: "as!", instead: "as?, and handle the failure", applies: source),
     Rule(
       word: "fatalError(", instead: "a precondition with both values, or an error value",
       applies: source),
-    Rule(word: "assert(", instead: "precondition(, which is on in release too", applies: source),
+    Rule(
+      word: "assert(", instead: "precondition(, which also works in release builds", applies: source
+    ),
     Rule(word: "assertionFailure(", instead: "preconditionFailure(", applies: source),
-    Rule(word: "TO" + "DO", instead: "do it, or leave it out", inText: true, applies: everything),
-    Rule(word: "FIX" + "ME", instead: "mend it", inText: true, applies: everything),
+    Rule(
+      word: "TO" + "DO", instead: "a complete implementation", inText: true, applies: everything),
+    Rule(word: "FIX" + "ME", instead: "a fix", inText: true, applies: everything),
     Rule(word: "-O" + "unchecked", instead: "-O", inText: true, applies: everything),
-    // Who depends on this package could not build its products; nobody else builds its tests.
-    Rule(word: "unsafe" + "Flags", instead: "settings with names", inText: true) {
+    // Other packages cannot depend on a product with such flags. Package.swift is exempt, because
+    // it uses them only for tests and on request.
+    Rule(word: "unsafe" + "Flags", instead: "named settings", inText: true) {
       $0.isSwift && $0.path != "Package.swift"
     },
     Rule(
@@ -71,35 +75,35 @@ enum Banned {
     Rule(word: "print(", instead: "an event, or a tool's own output") {
       $0.isSource && !tools.contains($0.module)
     },
-    Rule(word: "Date()", instead: "`now`, given with each input", applies: isRepeatable),
-    Rule(word: "ContinuousClock", instead: "`now`, given with each input", applies: isRepeatable),
-    Rule(word: "SuspendingClock", instead: "`now`, given with each input", applies: isRepeatable),
+    Rule(word: "Date()", instead: "the `now` of each input", applies: isDeterministic),
+    Rule(word: "ContinuousClock", instead: "the `now` of each input", applies: isDeterministic),
+    Rule(word: "SuspendingClock", instead: "the `now` of each input", applies: isDeterministic),
     Rule(
-      word: "SystemRandomNumberGenerator", instead: "SeededRandom, given from outside",
-      applies: isRepeatable),
+      word: "SystemRandomNumberGenerator", instead: "a SeededRandom from the caller",
+      applies: isDeterministic),
     Rule(
       word: ".random(", instead: "SeededRandom's below(_:) or chance(_:in:)",
-      applies: isRepeatable),
-    Rule(word: "randomElement()", instead: "SeededRandom's below(_:)", applies: isRepeatable),
-    Rule(word: "shuffled()", instead: "shuffled(using: &random)", applies: isRepeatable),
+      applies: isDeterministic),
+    Rule(word: "randomElement()", instead: "SeededRandom's below(_:)", applies: isDeterministic),
+    Rule(word: "shuffled()", instead: "shuffled(using: &random)", applies: isDeterministic),
     Rule(word: "hashValue", instead: "XXH3: Swift's hash differs from run to run") {
-      isRepeatable($0)
+      isDeterministic($0)
     },
     Rule(word: "Hasher()", instead: "XXH3: Swift's hash differs from run to run") {
-      isRepeatable($0)
+      isDeterministic($0)
     },
     Rule(word: "async ", instead: "an input and an output", applies: isCore),
     Rule(word: "await ", instead: "an input and an output", applies: isCore),
     Rule(word: "Locked", instead: "state owned by one worker", applies: isCore),
     Rule(word: "Mutex", instead: "Locked, the project's one lock") { $0.isSwift },
-    Rule(word: "@escaping", instead: "a value that says what to do", applies: isCore),
+    Rule(word: "@escaping", instead: "a value that describes the action", applies: isCore),
     Rule(word: "any ", instead: "a generic or an enum") { isHot($0) && $0.path != layoutMarker },
     Rule(word: "unsafe ", instead: "Bytes, ByteReader and ByteWriter") {
       isCore($0) && !unsafeCores.contains($0.path)
     },
-    Rule(word: "--data-dir", instead: advice, inText: true, applies: mayNotAdvise),
-    Rule(word: "kvctl import", instead: advice, inText: true, applies: mayNotAdvise),
-    Rule(word: "remove the directory", instead: advice, inText: true, applies: mayNotAdvise),
+    Rule(word: "--data-dir", instead: advice, inText: true, applies: mustNotAdvise),
+    Rule(word: "kvctl import", instead: advice, inText: true, applies: mustNotAdvise),
+    Rule(word: "remove the directory", instead: advice, inText: true, applies: mustNotAdvise),
     Rule(
       word: "/" + "root/", instead: "a path from the repository or a temporary folder",
       inText: true, applies: everything),
@@ -119,7 +123,7 @@ enum Banned {
     for rule in rules where rule.applies(file) {
       let text = rule.inText ? file.bytes : file.code
       var lines: Set<Int> = []
-      for at in text.offsets(of: rule.word) where isWhole(text, at) {
+      for at in text.offsets(of: rule.word) where startsWord(text, at) {
         let line = file.line(at: at)
         guard lines.insert(line).inserted else { continue }
         result.append(file.finding(line, "`\(rule.word)`: use \(rule.instead)"))
@@ -128,8 +132,8 @@ enum Banned {
     return result
   }
 
-  /// Whether what stands at `offset` is not the end of a longer word.
-  private static func isWhole(_ text: [UInt8], _ offset: Int) -> Bool {
+  /// Whether the match at `offset` starts a word, and is not the end of a longer one.
+  private static func startsWord(_ text: [UInt8], _ offset: Int) -> Bool {
     offset == 0 || !isLetter(text[offset]) || !isLetter(text[offset - 1])
   }
 

@@ -1,13 +1,13 @@
-/// Declarations of the sources without a caller: functions that nothing calls, properties that
-/// nothing reads, cases that nothing makes, types that nothing names, and parameters that a body
-/// does not use. What only tests use is found too, unless its comment (or that of a type around it)
-/// says "For tests".
+/// Finds unused declarations in the sources: functions that are never called, properties that are
+/// never read, cases that are never constructed, types that are never named, and unused parameters.
+/// A declaration that only tests use is reported too, unless its comment or that of an enclosing
+/// type contains "For tests".
 ///
-/// Goes by names, since no types are known here: a name that two types declare is used by both
-/// where one is. Functions of one name are told apart by their labels and by how many arguments
-/// there are.
+/// The rule compares names, because it has no type information. If two types declare the same name,
+/// a use of one counts for both. Functions with the same name are distinguished by their labels and
+/// their number of arguments.
 enum Callers {
-  /// Names that the language or its library calls: requirements of protocols that are not ours.
+  /// Requirements of protocols outside this project, which the language or its library calls.
   private static let calledByTheLibrary: Set<Name> = Set(
     [
       "description", "debugDescription", "errorDescription", "customMirror", "hash", "next",
@@ -17,14 +17,14 @@ enum Callers {
       "Index", "distance", "id",
     ].map { Name($0) })
 
-  /// What stays without a caller, by file and name, each with its reason. Each must still be a
-  /// finding.
+  /// Unused declarations that are kept, by file and name, each with its reason. A test fails if one
+  /// of them is in use.
   static let exceptions: [String: [String: String]] = [
     "Sources/Algorithms/KVRaft/RaftCore.swift": [
-      "installAbandoned": "the other end of `beginInstall`, beside `installed`"
+      "installAbandoned": "the counterpart of `installed` for a `beginInstall` that fails"
     ],
     "Jepsen-lite/JepsenHistory/Guarantees/Guarantees+Staleness.swift": [
-      "versionStaleness": "the bounds of reads in ap keyspaces are held by it"
+      "versionStaleness": "it checks the staleness bounds of reads in ap keyspaces"
     ],
   ]
 
@@ -32,7 +32,7 @@ enum Callers {
     unexpected(all(index))
   }
 
-  /// Exceptions that are none any more.
+  /// Returns the exceptions that are no longer needed.
   static func staleExceptions(_ index: CodeIndex) -> [String] {
     let found = Set(all(index).map { "\($0.finding.path) \($0.name)" })
     return exceptions.flatMap { path, names in names.keys.map { "\(path) \($0)" } }
@@ -49,64 +49,64 @@ enum Callers {
     var result: [(name: String, finding: Finding)] = []
     for (number, file) in index.files.enumerated() where file.source.isSource {
       for declaration in file.declarations {
-        guard !declaration.isOpen, !calledByTheLibrary.contains(declaration.name),
-          let what = fault(of: declaration, in: number, index)
+        guard !declaration.isExported, !calledByTheLibrary.contains(declaration.name),
+          let problem = Self.problem(of: declaration, in: number, index)
         else { continue }
         let name = file.text(of: declaration.token)
         result.append(
-          (name, file.source.finding(file.line(of: declaration.token), "\(name) \(what)")))
+          (name, file.source.finding(file.line(of: declaration.token), "\(name) \(problem)")))
       }
     }
     return result
   }
 
-  /// nil where the sources use it.
-  private static func fault(
+  /// Describes why the declaration counts as unused. Returns `nil` if it is used.
+  private static func problem(
     of declaration: Declaration, in file: Int, _ index: CodeIndex
   ) -> String? {
-    let lacks: String
+    let condition: String
     switch declaration.kind {
-    case .function: lacks = "has no caller"
+    case .function: condition = "has no caller"
     case .property:
-      // Two values are compared, and one is hashed, by all that they store.
-      guard !declaration.isStored || !heads(of: declaration, index, have: comparing) else {
+      // Synthesized comparison and hashing read every stored property.
+      guard !declaration.isStored || !owner(of: declaration, index, conformsTo: comparable) else {
         return nil
       }
-      lacks = "is never read"
+      condition = "is never read"
     case .enumCase:
-      guard !heads(of: declaration, index, have: raw) else { return nil }
-      lacks = "is never made"
-    case .type, .alias: lacks = "is named nowhere"
+      guard !owner(of: declaration, index, conformsTo: rawTypes) else { return nil }
+      condition = "is never constructed"
+    case .type, .alias: condition = "is never used"
     }
     var isUsedByTests = false
     for place in index.places[declaration.name] ?? [] {
       guard !index.declared[place.file].contains(place.token) else { continue }
-      // Its own body does not keep it alive.
+      // A use in its own body does not count.
       if place.file == file, let body = declaration.body, body.contains(place.token) { continue }
       guard uses(declaration, index.files[place.file].tokens, place.token) else { continue }
       if index.files[place.file].source.isSource { return nil }
       isUsedByTests = true
     }
-    if !isUsedByTests { return "\(lacks): remove it" }
+    if !isUsedByTests { return "\(condition): remove it" }
     return declaration.isForTests
       ? nil
-      : "\(lacks) but in tests: move it there, remove it, or say \"For tests\" in its comment"
+      : "\(condition) outside tests: move it there, remove it, or add \"For tests\" to its comment"
   }
 
-  private static let comparing: Set<Name> = [
+  private static let comparable: Set<Name> = [
     Name("Hashable"), Name("Equatable"), Name("Comparable"), Name("Codable"),
   ]
-  /// Cases of these are made from a raw value, or all at once.
-  private static let raw: Set<Name> = [
+  /// The cases of such an enum can be constructed from a raw value or through `allCases`.
+  private static let rawTypes: Set<Name> = [
     Name("String"), Name("Int"), Name("UInt8"), Name("UInt16"), Name("UInt32"), Name("Int32"),
     Name("UInt64"), Name("CaseIterable"),
   ]
 
-  private static func heads(
-    of member: Declaration, _ index: CodeIndex, have words: Set<Name>
+  private static func owner(
+    of member: Declaration, _ index: CodeIndex, conformsTo words: Set<Name>
   ) -> Bool {
-    guard let owner = member.owner, let head = index.heads[owner] else { return false }
-    return !head.isDisjoint(with: words)
+    guard let owner = member.owner, let header = index.headers[owner] else { return false }
+    return !header.isDisjoint(with: words)
   }
 
   private static func uses(
@@ -122,10 +122,10 @@ enum Callers {
 
   private static let extensionWord = Name("extension")
 
-  // Parameters.
+  // MARK: Parameters
 
-  /// Parameters of functions that their bodies do not name. A function whose name another has too
-  /// may answer to a protocol, which gives it its parameters.
+  /// Reports parameters that a function's body does not use. It skips a function whose name is not
+  /// unique, because a protocol may dictate its parameters.
   static func parameterFindings(_ index: CodeIndex) -> [Finding] {
     var count: [Name: Int] = [:]
     for file in index.files where file.source.isSource {
@@ -136,7 +136,8 @@ enum Callers {
     var all: [(name: String, finding: Finding)] = []
     for file in index.files where file.source.isSource {
       for declaration in file.declarations
-      where declaration.kind == .function && !declaration.isOpen && count[declaration.name] == 1 {
+      where declaration.kind == .function && !declaration.isExported && count[declaration.name] == 1
+      {
         guard let body = declaration.body, file.tokens[body.upperBound - 1].name != Name("{") else {
           continue
         }

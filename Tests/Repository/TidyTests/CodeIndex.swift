@@ -1,4 +1,4 @@
-/// What the Swift files of the repository declare, and where each declared name stands.
+/// An index of the declarations in the repository's Swift files, and of the uses of their names.
 struct CodeIndex: Sendable {
   struct File: Sendable {
     var source: SourceFile
@@ -20,25 +20,26 @@ struct CodeIndex: Sendable {
   }
 
   let files: [File]
-  /// Where a name that the sources declare stands, its declarations included.
+  /// All occurrences of each name that the sources declare, including its declarations.
   let places: [Name: [Place]]
-  /// Where declarations stand: for each file, by token.
+  /// For each file, the indexes of the tokens that are declared names.
   let declared: [Set<Int>]
-  /// The words in the heads of a type and of its extensions: conformances and raw types among them.
-  let heads: [Name: Set<Name>]
+  /// For each type, the words in its header and in the headers of its extensions. They include its
+  /// conformances and its raw type.
+  let headers: [Name: Set<Name>]
 
   init(_ sources: [SourceFile]) {
-    var heads: [Name: Set<Name>] = [:]
+    var headers: [Name: Set<Name>] = [:]
     files = sources.filter(\.isSwift).map { source in
       let tokens = Name.tokens(of: source.code)
       let parser = DeclarationParser(source, tokens)
-      for (type, words) in parser.extended { heads[type, default: []].formUnion(words) }
+      for (type, words) in parser.extended { headers[type, default: []].formUnion(words) }
       for type in parser.found where type.kind == .type {
-        heads[type.name, default: []].formUnion(type.head)
+        headers[type.name, default: []].formUnion(type.header)
       }
       return File(source: source, tokens: tokens, declarations: parser.found)
     }
-    self.heads = heads
+    self.headers = headers
     var places: [Name: [Place]] = [:]
     for file in files where file.source.isSource {
       for declaration in file.declarations { places[declaration.name] = [] }
@@ -53,5 +54,4 @@ struct CodeIndex: Sendable {
     self.places = places
     declared = files.map { Set($0.declarations.map(\.token)) }
   }
-
 }

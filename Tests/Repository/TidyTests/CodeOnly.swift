@@ -1,5 +1,5 @@
-/// Blanks comments and the insides of string literals, and leaves all other bytes where they are.
-/// What an interpolation holds is code and stays.
+/// Replaces comments and the contents of string literals with spaces, so that all other bytes keep
+/// their offsets. Interpolations are code and are kept.
 struct CodeOnly {
   private let text: [UInt8]
   private var at = 0
@@ -31,7 +31,7 @@ struct CodeOnly {
     }
   }
 
-  /// Code up to the end, or up to the bracket that closes an interpolation.
+  /// Scans code up to the end of the file, or up to the parenthesis that closes an interpolation.
   private mutating func scanCode(untilClosing: Bool) {
     var depth = 0
     while at < text.count {

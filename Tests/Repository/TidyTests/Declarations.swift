@@ -1,43 +1,43 @@
-/// Something that a file declares.
+/// A declaration in a file.
 struct Declaration: Sendable {
   enum Kind: String, Sendable {
     case function, property, type, enumCase = "case", alias = "type alias"
   }
 
   struct Parameter: Sendable {
-    /// What the caller writes before the colon; nil for `_`.
+    /// The argument label, or `nil` for `_`.
     var label: Name?
-    /// The token of the name that the body knows it by.
+    /// The index of the token with the parameter's internal name.
     var token: Int
-    /// A call may leave it out.
+    /// Whether a call may omit the argument.
     var isOptional: Bool
   }
 
   var kind: Kind
   var name: Name
-  /// The index of its name among the file's tokens.
+  /// The index of the name among the file's tokens.
   var token: Int
-  /// The type around it.
+  /// The enclosing type.
   var owner: Name?
-  /// For a property: whether it has a value of its own and is not computed.
+  /// Whether a property is stored rather than computed.
   var isStored = false
-  /// For a type: the words between its name and its brace, conformances and raw type among them.
-  var head: Set<Name> = []
-  /// For a function.
+  /// The words between a type's name and its brace, which include conformances and the raw type.
+  var header: Set<Name> = []
+  /// The parameters of a function.
   var parameters: [Parameter] = []
-  /// The tokens of its body, where it has one.
+  /// The tokens of the body, if there is one.
   var body: Range<Int>?
-  /// Whether something outside the sources may use it: `public`, `override`, or a name given to C.
-  var isOpen = false
-  /// Whether only its own file sees it.
+  /// Whether code outside the sources may use it, because it is `public`, an override or exported
+  /// to C.
+  var isExported = false
+  /// Whether it is visible only in its own file.
   var isPrivate = false
-  /// Whether its comment, or that of a type around it, says "For tests".
+  /// Whether its comment, or that of an enclosing type, contains "For tests".
   var isForTests = false
 }
 
-/// Finds the declarations of a file by their keywords and brackets: functions everywhere, types,
-/// and the properties and cases of types. What is declared with `let` in a body is the compiler's
-/// to judge.
+/// Finds a file's functions, types, properties and enum cases by their keywords and brackets. It
+/// skips local variables, because the compiler reports unused ones.
 struct DeclarationParser {
   private struct Scope {
     enum Kind { case type, enumeration, requirements, body }
@@ -63,7 +63,7 @@ struct DeclarationParser {
     static let all: Set<Name> = types.union(properties).union([
       extensionWord, function, caseWord, alias,
     ])
-    /// What may stand before a declaration's keyword.
+    /// The tokens that may precede a declaration's keyword.
     static let modifiers: Set<Name> = [
       Name("public"), Name("package"), Name("internal"), Name("private"), Name("fileprivate"),
       Name("static"), Name("class"), Name("final"), Name("mutating"), Name("nonisolated"),
@@ -75,8 +75,8 @@ struct DeclarationParser {
       Name("Sendable"), Name("MainActor"), Name("c"), Name("_cdecl"), Name("main"),
       Name("@"), Name("("), Name(")"),
     ]
-    static let closed: Set<Name> = [Name("private"), Name("fileprivate")]
-    static let open: Set<Name> = [
+    static let hiding: Set<Name> = [Name("private"), Name("fileprivate")]
+    static let exporting: Set<Name> = [
       Name("public"), Name("override"), Name("open"), Name("c"), Name("_cdecl"), Name("main"),
     ]
   }
@@ -105,7 +105,7 @@ struct DeclarationParser {
   private var pending: Scope?
   private var brackets = 0
   private(set) var found: [Declaration] = []
-  /// The words in the heads of extensions, by type.
+  /// The words in the headers of extensions, by type.
   private(set) var extended: [Name: Set<Name>] = [:]
 
   init(_ file: SourceFile, _ tokens: [Token]) {
@@ -158,13 +158,14 @@ struct DeclarationParser {
     }
   }
 
-  /// Records what the keyword at `at` declares, and answers where to go on.
+  /// Records the declaration whose keyword is at `at`. Returns the index at which parsing
+  /// continues.
   private mutating func declaration(_ word: Name, _ at: Int) -> Int {
-    if word == Word.extensionWord { return extensionHead(at) }
+    if word == Word.extensionWord { return extensionHeader(at) }
     if Word.types.contains(word) { return type(word, at) }
     if word == Word.function { return function(at) }
-    let holdsMembers = scopes.last.map { $0.kind != .body } ?? true
-    guard holdsMembers, brackets == 0 else { return at + 1 }
+    let hasMembers = scopes.last.map { $0.kind != .body } ?? true
+    guard hasMembers, brackets == 0 else { return at + 1 }
     if Word.properties.contains(word) {
       if let next = name(at + 1), next.isWord {
         let index = add(.property, at + 1, keyword: at)
@@ -180,7 +181,7 @@ struct DeclarationParser {
     return at + 1
   }
 
-  /// Whether accessors follow the name and type of a property, and no value before them.
+  /// Whether a property's name and type are followed by accessors, without an initial value.
   private func isComputed(_ start: Int) -> Bool {
     var at = start + 1
     while let next = name(at), next != Mark.equals, !Word.all.contains(next) {
@@ -199,28 +200,28 @@ struct DeclarationParser {
       kind: kind, name: tokens[token].name, token: token, owner: scopes.last?.owner)
     var first = keyword
     while first > 0, Word.modifiers.contains(tokens[first - 1].name),
-      tokens[first - 1].name != Mark.roundEnd || holdsModifier(before: first - 1)
+      tokens[first - 1].name != Mark.roundEnd || endsModifier(at: first - 1)
     {
       first -= 1
-      if Word.open.contains(tokens[first].name) { declaration.isOpen = true }
-      if Word.closed.contains(tokens[first].name), tokens[first + 1].name != Mark.round {
+      if Word.exporting.contains(tokens[first].name) { declaration.isExported = true }
+      if Word.hiding.contains(tokens[first].name), tokens[first + 1].name != Mark.round {
         declaration.isPrivate = true
       }
     }
     declaration.isForTests =
-      (scopes.last?.isForTests ?? false) || commentSaysForTests(before: Int(tokens[first].start))
+      (scopes.last?.isForTests ?? false) || hasForTestsComment(before: Int(tokens[first].start))
     found.append(declaration)
     return found.count - 1
   }
 
-  /// Whether a closing bracket ends `private(set)`, `@inline(always)` or the like, and not the end
-  /// of the declaration before.
-  private func holdsModifier(before bracket: Int) -> Bool {
+  /// Whether a closing parenthesis ends a modifier such as `private(set)` or `@inline(always)`,
+  /// rather than the previous declaration.
+  private func endsModifier(at bracket: Int) -> Bool {
     bracket >= 3 && tokens[bracket - 2].name == Mark.round
       && Word.modifiers.contains(tokens[bracket - 3].name)
   }
 
-  private func commentSaysForTests(before offset: Int) -> Bool {
+  private func hasForTestsComment(before offset: Int) -> Bool {
     var line = file.line(at: offset) - 1
     while line >= 0 {
       let range = file.range(ofLine: line)
@@ -240,7 +241,7 @@ struct DeclarationParser {
     else { return at + 1 }
     let index = add(.type, at + 1, keyword: at)
     found[index].body = at + 2..<at + 2
-    found[index].head = head(from: at + 2)
+    found[index].header = header(from: at + 2)
     let kind: Scope.Kind =
       switch word {
       case Word.enumeration: .enumeration
@@ -252,7 +253,7 @@ struct DeclarationParser {
     return at + 2
   }
 
-  private mutating func extensionHead(_ at: Int) -> Int {
+  private mutating func extensionHeader(_ at: Int) -> Int {
     guard scopes.isEmpty, brackets == 0, var owner = name(at + 1), owner.isWord else {
       return at + 1
     }
@@ -261,13 +262,13 @@ struct DeclarationParser {
       owner = part
       next += 2
     }
-    extended[owner, default: []].formUnion(head(from: next))
+    extended[owner, default: []].formUnion(header(from: next))
     pending = Scope(
-      kind: .type, owner: owner, isForTests: commentSaysForTests(before: Int(tokens[at].start)))
+      kind: .type, owner: owner, isForTests: hasForTestsComment(before: Int(tokens[at].start)))
     return next
   }
 
-  private func head(from start: Int) -> Set<Name> {
+  private func header(from start: Int) -> Set<Name> {
     var words: Set<Name> = []
     var at = start
     while let next = name(at), next != Mark.brace {
@@ -280,7 +281,7 @@ struct DeclarationParser {
   private mutating func function(_ at: Int) -> Int {
     guard let next = name(at + 1) else { return at + 1 }
     // An operator is used without a call.
-    guard next.isWord else { return operatorHead(at) }
+    guard next.isWord else { return operatorHeader(at) }
     let index = add(.function, at + 1, keyword: at)
     var cursor = at + 2
     if name(cursor) == Mark.less { cursor = afterAngles(cursor) }
@@ -290,7 +291,7 @@ struct DeclarationParser {
     return cursor
   }
 
-  private mutating func operatorHead(_ at: Int) -> Int {
+  private mutating func operatorHeader(_ at: Int) -> Int {
     var cursor = at + 1
     while let next = name(cursor), next != Mark.round { cursor += 1 }
     pending = Scope(
@@ -318,7 +319,7 @@ struct DeclarationParser {
     return at
   }
 
-  /// Reads the parameters of a function, and answers what follows them.
+  /// Parses a function's parameters. Returns the index of the token after them.
   private mutating func parameters(_ start: Int, of index: Int) -> Int {
     var depth = 0
     var angles = 0
@@ -331,7 +332,7 @@ struct DeclarationParser {
       case Mark.less: angles += 1
       case Mark.greater where tokens[at - 1].name != Mark.minus: angles -= 1
       case Mark.comma where depth == 1 && angles == 0: isAtLabel = true
-      // A default value, or any number of values.
+      // The parameter has a default value or is variadic.
       case Mark.equals where depth == 1 && name(at + 1) != Mark.equals,
         Mark.dot where depth == 1 && name(at + 1) == Mark.dot:
         if let last = found[index].parameters.indices.last {

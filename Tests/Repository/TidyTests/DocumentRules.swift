@@ -23,8 +23,8 @@ enum Documents {
     guard !names.isEmpty else { return [document.finding(0, "the page names no code")] }
     let known = Known(index, withTests: document.path != requestPath)
     return names.compactMap { line, name in
-      known.holds(name)
-        ? nil : document.finding(line, "`\(name)` is declared nowhere: name what there is")
+      known.contains(name)
+        ? nil : document.finding(line, "`\(name)` is not declared: use an existing name")
     }
   }
 
@@ -32,7 +32,7 @@ enum Documents {
     var modules: Set<String> = []
     /// Types by module.
     var types: [String: Set<Name>] = [:]
-    /// Members by type, of whatever module.
+    /// Members by type, from all modules.
     var members: [Name: Set<Name>] = [:]
     var all: Set<Name> = []
 
@@ -54,7 +54,7 @@ enum Documents {
       }
     }
 
-    func holds(_ text: String) -> Bool {
+    func contains(_ text: String) -> Bool {
       var parts = text.split(separator: ".").map(String.init)
       guard let first = parts.first else { return false }
       if modules.contains(first) {
@@ -72,7 +72,7 @@ enum Documents {
   }
 }
 
-/// Suites, tests and faults that docs/testing/track-record.md names, held against the code.
+/// Checks that the suites, tests and faults in docs/testing/track-record.md exist in the code.
 enum TrackRecord {
   static func findings(_ document: SourceFile, _ index: CodeIndex) -> [Finding] {
     guard document.proseLines.contains(where: { $0.text.hasPrefix("| ") && $0.text.contains("`") })
@@ -84,18 +84,18 @@ enum TrackRecord {
       guard line.hasPrefix("| ") else { continue }
       let parts = line.split(separator: "`", omittingEmptySubsequences: false)
       for position in stride(from: 1, to: parts.count, by: 2)
-      where !known.holds(String(parts[position])) {
+      where !known.contains(String(parts[position])) {
         findings.append(
-          document.finding(number, "`\(parts[position])` is declared nowhere: name what there is"))
+          document.finding(number, "`\(parts[position])` is not declared: use an existing name"))
       }
     }
     return findings
   }
 
   private struct Known {
-    /// Types of the tests, and their modules.
+    /// The names of the test modules and of their types.
     var suites: Set<String> = []
-    /// Members by type, of the tests.
+    /// The members of each type in the tests.
     var tests: [Name: Set<Name>] = [:]
     var all: Set<Name> = []
 
@@ -111,9 +111,9 @@ enum TrackRecord {
       }
     }
 
-    /// `Suite.test`, `Suite`, `Begin…` of several suites, or the name of a fault. Other words, such
-    /// as commands and profiles, are in lower case or of several parts.
-    func holds(_ text: String) -> Bool {
+    /// Accepts `Suite.test`, `Suite`, a prefix of suites such as `Raft…`, or the name of a fault.
+    /// Text in lower case or with several words is a command or a profile, and is not checked.
+    func contains(_ text: String) -> Bool {
       guard text.contains(where: \.isUppercase), !text.contains(where: { " -".contains($0) }) else {
         return true
       }

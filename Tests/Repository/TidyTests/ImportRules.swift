@@ -1,12 +1,11 @@
-/// Imports of the project's own modules that a file does not use, and dependencies in
-/// `Package.swift` that no file of the target imports.
+/// Finds unused imports of the project's modules, and dependencies in `Package.swift` that no file
+/// of the target imports.
 ///
-/// A file uses a module where it names a type, a function or a value that the module declares, or
-/// a member of one of its types: that, too, needs the import. Types are not known here, so a member
-/// of the same name that another module declares counts as well.
+/// A file uses a module if it names one of the module's types, functions, values or members. The
+/// rule has no type information, so a member with the same name from another module counts too.
 enum Imports {
   struct Names {
-    /// Types, functions and values of the module itself.
+    /// The module's types, and its top-level functions and values.
     var global: Set<Name> = []
     var members: [Name: [Declaration]] = [:]
   }
@@ -39,7 +38,7 @@ enum Imports {
           continue
         }
         result.append(
-          file.source.finding(line, "imports \(module) and names nothing of it: remove the import"))
+          file.source.finding(line, "imports \(module) but does not use it: remove the import"))
       }
     }
     return result
@@ -57,7 +56,7 @@ enum Imports {
     }
   }
 
-  // Package.swift.
+  // MARK: Package.swift
 
   static func manifestFindings(_ manifest: Manifest, _ files: [SourceFile]) -> [Finding] {
     let libraries = Set(manifest.targets.filter { !$0.isExecutable }.map(\.name))
@@ -75,8 +74,8 @@ enum Imports {
         result.append(
           manifest.file.finding(
             target.line,
-            "\(target.name) depends on \(dependency), and no file of it imports that: name what"
-              + " is imported"))
+            "\(target.name) depends on \(dependency) but does not import it: list the"
+              + " modules that it imports"))
       }
     }
     return result

@@ -1,19 +1,19 @@
 /// Checks imports. A module may import its dependencies in `Package.swift`, and theirs.
 enum Layers {
-  /// Modules that decide and therefore read nothing from the machine: no Foundation, C library,
-  /// lock or thread.
+  /// The modules that make protocol decisions. They use no Foundation, C library, lock or thread.
   static let cores: Set<String> = [
     "KVCommand", "KVRaft", "KVGossip", "KVPlacement", "KVLeaderless", "KVSaga", "KVLink",
     "KVNodeContract", "KVAccess", "KVHost", "KVCPEngine", "KVAPEngine", "KVWatch",
     "KVMoves", "KVClientCore", "KVCoordination", "KVNodeCore", "KVProtocol1",
   ]
 
-  /// Modules that run in simulation beside the cores: no Foundation or C library either, but locks.
+  /// The other modules that run in the simulator. They may use locks, but no Foundation or C
+  /// library.
   static let simulated: Set<String> = [
     "KVWire", "KVLog", "KVState", "KVDriver", "KVRecovery", "KVSimulator",
   ]
 
-  /// Modules that call the system: files, sockets, threads, signals.
+  /// The modules that make system calls for files, sockets, threads or signals.
   static let system: Set<String> = [
     "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine", "KVHTTP",
     "KVGRPC", "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash",
@@ -34,14 +34,14 @@ enum Layers {
     let allowed = dependencies.reachable(from: file.module)
     var result: [Finding] = []
     for (number, name) in imports(of: file) {
-      if let reason = refusal(of: name, in: file.module, allowed: allowed) {
+      if let reason = violation(of: name, in: file.module, allowed: allowed) {
         result.append(file.finding(number, "\(file.module) imports \(name): \(reason)"))
       }
     }
     return result
   }
 
-  private static func refusal(
+  private static func violation(
     of name: String, in module: String, allowed: Set<String>
   ) -> String? {
     if dependencies[name] != nil {
@@ -51,19 +51,20 @@ enum Layers {
       return allowed.contains(name) ? nil : "it is not a direct or indirect dependency"
     }
     if name == "Synchronization" {
-      return cores.contains(module) ? "a core is pure: state is owned by one worker" : nil
+      return cores.contains(module) ? "a core needs no locks, because one worker owns it" : nil
     }
     if name == "Foundation" || name == "FoundationEssentials" {
       return cores.contains(module) || simulated.contains(module)
-        ? "what runs in simulation takes values as inputs" : nil
+        ? "simulated code must get such values as inputs" : nil
     }
     if systemLibraries.contains(name) {
-      return system.contains(module) ? nil : "only modules that call the system may"
+      return system.contains(module)
+        ? nil : "only the modules in Layers.system may make system calls"
     }
     return "Package.swift has no such module, and the project uses no other packages"
   }
 
-  /// What a file imports, by line.
+  /// Returns a file's imports with their lines.
   static func imports(of file: SourceFile) -> [(line: Int, module: String)] {
     var result: [(line: Int, module: String)] = []
     for at in file.code.offsets(of: "import ") {
@@ -73,7 +74,7 @@ enum Layers {
     return result
   }
 
-  /// The module of an import line, whatever stands before `import`.
+  /// Returns the module that a line imports, ignoring attributes and access modifiers.
   static func importedModule(_ line: String) -> String? {
     let words = line.split(whereSeparator: { $0 == " " || $0 == "\t" })
     guard let keyword = words.firstIndex(of: "import"), keyword + 1 < words.count else {

@@ -1,7 +1,7 @@
 import Testing
 
-/// The rules about what is declared and used catch the faults that they are there for, and let
-/// their neighbours pass.
+/// The rules on declarations and their uses report planted violations, and accept similar code that
+/// is valid.
 @Suite struct PlantedCodeTests {
   private static let path = "Sources/Algorithms/KVRaft/Planted.swift"
 
@@ -11,7 +11,7 @@ import Testing
 
   // MARK: Callers
 
-  /// The line of the fault is the one that says so.
+  /// The comment `// here` marks the line of each violation.
   @Test(arguments: [
     "func unused() {}  // here",
     "func again(_ n: Int) {  // here\n  if n > 0 { again(n - 1) }\n}",
@@ -32,7 +32,7 @@ import Testing
     "private func hidden() {}  // here",
     "let text = \"\"\"\n  unused()\n  \"\"\"\nfunc unused() {}  // here\n_ = text",
   ])
-  func whatHasNoCallerIsFound(_ text: String) {
+  func anUnusedDeclarationIsFound(_ text: String) {
     let lines = text.split(separator: "\n", omittingEmptySubsequences: false)
     let expected = lines.indices.filter { lines[$0].hasSuffix("// here") }.map { $0 + 1 }
     #expect(Callers.findings(index((Self.path, text))).map(\.line) == expected)
@@ -58,17 +58,17 @@ import Testing
     "func f() { let local = 1 }\nf()", "func + (a: S, b: S) -> S { a }\nstruct S {}",
     "struct S { static func `in`() {} }\nS.in()",
   ])
-  func whatHasACallerPasses(_ text: String) {
+  func aUsedDeclarationPasses(_ text: String) {
     #expect(Callers.findings(index((Self.path, text))) == [])
   }
 
-  @Test func whatOnlyTestsUseIsFoundUnlessItSaysSo() {
+  @Test func aDeclarationThatOnlyTestsUseMustBeMarked() {
     let test = ("Tests/Algorithms/KVRaftTests/Planted.swift", "func f() { probe(); _ = T().probe }")
     func findings(_ text: String) -> [Int] {
       Callers.findings(index((Self.path, text), test)).map(\.line)
     }
     #expect(findings("func probe() {}") == [1])
-    #expect(findings("/// For tests: a look inside.\nfunc probe() {}") == [])
+    #expect(findings("/// For tests, which inspect the state.\nfunc probe() {}") == [])
     #expect(findings("/// Long.\n/// For tests.\n@inlinable\npackage func probe() {}") == [])
     #expect(findings("/// A type for tests.\nstruct T {\n  var probe = 1\n}") == [2, 3])
     #expect(findings("/// For tests: a type.\nstruct T {\n  var probe = 1\n}") == [])
@@ -90,7 +90,7 @@ import Testing
     #expect(findings("func f(a: Int) { g(a) }") == [])
     #expect(findings("func f(_: Int) { g() }\nfunc h(a _: Int) { g() }") == [])
     #expect(findings("func f(a: Int) {}") == [])
-    // They may answer to a protocol.
+    // These functions may implement a protocol requirement.
     #expect(findings("protocol P { func f(a: Int) }\nstruct S: P { func f(a: Int) { g() } }") == [])
   }
 
@@ -162,7 +162,7 @@ import Testing
 
   // MARK: Documents
 
-  @Test func aNameThatIsGoneIsFoundInTheWayOfARequest() {
+  @Test func anUndeclaredNameInTheRequestPathIsFound() {
     let code = index(
       (
         "Sources/Network/KVWire/A.swift",
@@ -178,7 +178,8 @@ import Testing
     }
     #expect(
       findings("`KVWire.Request` `KVWire.Request.Kind.get` `NodeCore.finish` `send` `KVWire`") == 0)
-    #expect(findings("`KVWire.Response` then `NodeCore.start`, `Nobody.finish` and `receive`") == 4)
+    #expect(
+      findings("`KVWire.Response` then `NodeCore.start`, `Missing.finish` and `receive`") == 4)
     #expect(findings("`KVNodeCore.Request`") == 1)
     #expect(findings("nothing is named") == 1)
   }

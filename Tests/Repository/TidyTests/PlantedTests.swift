@@ -1,6 +1,6 @@
 import Testing
 
-/// Each rule catches the fault that it is there for, and lets its neighbour pass.
+/// Each rule reports planted violations, and accepts similar code that is valid.
 @Suite struct PlantedTests {
   private func file(_ text: String, _ path: String = "Sources/Algorithms/KVRaft/Planted.swift")
     -> SourceFile
@@ -8,7 +8,7 @@ import Testing
     SourceFile(path: path, text: text)
   }
 
-  // Layers.
+  // MARK: Layers
 
   @Test(arguments: [
     ("KVRaft", "import KVCommand"), ("KVRaft", "internal import Foundation"),
@@ -17,7 +17,7 @@ import Testing
     ("KVPlacement", "import struct Foundation.Date"), ("KVClient", "import KVServer"),
     ("KVServer", "import CRocksDB"), ("KVBase", "import Logging"), ("kvctl", "import KVServer"),
     ("KVRaft", "  @testable import KVWire"), ("KVRaft", "import Synchronization"),
-    ("KVUnheardOf", "import KVBase"), ("KVSimulator", "import Glibc"),
+    ("KVUndeclared", "import KVBase"), ("KVSimulator", "import Glibc"),
     ("KVState", "import Foundation"), ("KVWire", "import Glibc"),
   ])
   func aForbiddenImportIsFound(_ module: String, _ line: String) {
@@ -36,13 +36,13 @@ import Testing
     #expect(Layers.findings(file("\(line)\n", "Sources/Group/\(module)/Planted.swift")).isEmpty)
   }
 
-  @Test func theHarnessIsHeldToo() {
+  @Test func theHarnessIsCheckedToo() {
     let path = "Jepsen-lite/JepsenSimulation/Planted.swift"
     #expect(Layers.findings(file("import KVServer\n", path)).count == 1)
     #expect(Layers.findings(file("import KVSimulator\n", path)).isEmpty)
   }
 
-  // Sizes.
+  // MARK: Sizes
 
   @Test func aLongLineIsFound() {
     #expect(Sizes.lineFindings(file(String(repeating: "x", count: 101))).count == 1)
@@ -65,10 +65,11 @@ import Testing
     "static func f<T>(_ a: T)\n  -> Int where T: P {", "func f(\n  a: Int, b: (Int) -> Int\n) {",
     "func f(_ a: Int = { 1 }()) async\n{",
   ])
-  func aLongFunctionIsFound(_ head: String) {
-    let own = head.split(separator: "\n").count
+  func aLongFunctionIsFound(_ signature: String) {
+    let signatureLines = signature.split(separator: "\n").count
     func function(_ lines: Int) -> String {
-      "struct S {\n\(head)\n" + String(repeating: "  work { 1 }\n", count: lines - own - 1)
+      "struct S {\n\(signature)\n"
+        + String(repeating: "  work { 1 }\n", count: lines - signatureLines - 1)
         + "}\n}\n"
     }
     #expect(Sizes.functionFindings(file(function(71))).count == 1)
@@ -76,7 +77,7 @@ import Testing
     #expect(Sizes.functionFindings(file(function(70))).isEmpty)
   }
 
-  @Test func whatHasNoBodyIsNotAFunction() {
+  @Test func requirementsAndCallsAreNotFunctions() {
     let text = """
       protocol P {
         func f(a: Int) -> Int
@@ -87,12 +88,12 @@ import Testing
     #expect(FunctionScanner.functions(in: file(text)).isEmpty)
   }
 
-  // Words.
+  // MARK: Banned words
 
   private static let anywhere = "Sources/Node/KVServer/Planted.swift"
   private static let core = "Sources/Algorithms/KVRaft/Planted.swift"
 
-  /// A word that must not stand in this file either is broken by a `~`.
+  /// A `~` splits the words that are banned in this file too.
   private static let banned: [(String, String)] = [
     (anywhere, "let x = try! f()"), (anywhere, "fatalError(\"no\")"), (anywhere, "assert(x)"),
     (anywhere, "let x = y as! Z"), (anywhere, "// TO~DO later"), (anywhere, "// FIX~ME"),
@@ -137,11 +138,11 @@ import Testing
   ]
 
   @Test(arguments: allowed)
-  func itsNeighbourPasses(_ path: String, _ line: String) {
+  func similarValidCodePasses(_ path: String, _ line: String) {
     #expect(Banned.findings(file("\n\(line)\n", path)).isEmpty)
   }
 
-  // Iteration.
+  // MARK: Iteration
 
   @Test(arguments: [
     "var peers: [NodeID: Peer]\nfor (id, peer) in peers {",
@@ -167,11 +168,11 @@ import Testing
     "var peers: [NodeID: Peer]\nlet one = peers[id]",
     "var votes: Set<NodeID> = []\nlet one = votes.contains(id)",
   ])
-  func whatHasAnOrderPasses(_ text: String) {
+  func orderedIterationAndLookupsPass(_ text: String) {
     #expect(Iteration.findings([file(text)]).isEmpty)
   }
 
-  // Comments and strings.
+  // MARK: Comments and strings
 
   @Test(arguments: [
     ("a // b", "a     "), ("a /* b /* c */ d */ e", "a                   e"),
@@ -182,7 +183,7 @@ import Testing
     #expect(CodeOnly.blanked(Array(text.utf8)) == Array(code.utf8))
   }
 
-  @Test func linesStayWhereTheyAre() {
+  @Test func blankingPreservesLines() {
     let text = "a\n\"\"\"\n  b \"c\" \\(d)\n  \"\"\"\n/* e\nf */ g\n"
     let code = "a\n\"\"\"\n         (d)\n  \"\"\"\n    \n     g\n"
     #expect(CodeOnly.blanked(Array(text.utf8)) == Array(code.utf8))

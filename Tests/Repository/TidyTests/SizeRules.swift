@@ -17,10 +17,10 @@ enum Sizes {
     guard !file.path.hasSuffix(".md"), !file.path.hasSuffix(".json"), !isRecorded else { return [] }
     var result: [Finding] = []
     for number in 0..<file.lineCount where file.range(ofLine: number).count > lineLength {
-      // Characters are counted only where there are enough bytes for too many of them.
+      // Counting characters is slow, so it is done only for lines with too many bytes.
       let count = file.text(ofLine: number).count
       guard count > lineLength else { continue }
-      result.append(file.finding(number, "\(count) characters: at most \(lineLength)"))
+      result.append(file.finding(number, "\(count) characters: the limit is \(lineLength)"))
     }
     return result
   }
@@ -30,7 +30,7 @@ enum Sizes {
     // The last line ends with a newline, and nothing follows it.
     let count = file.lineCount - (file.range(ofLine: file.lineCount - 1).isEmpty ? 1 : 0)
     guard count > fileLines else { return [] }
-    return [file.finding(count - 1, "\(count) lines: split the file by idea, \(fileLines) at most")]
+    return [file.finding(count - 1, "\(count) lines: the limit is \(fileLines); split the file")]
   }
 
   static func folderFindings(_ files: [SourceFile]) -> [Finding] {
@@ -48,7 +48,7 @@ enum Sizes {
       result.append(
         file.finding(
           function.firstLine,
-          "\(function.name) has \(function.lineCount) lines: at most \(functionLines)"))
+          "\(function.name) has \(function.lineCount) lines: the limit is \(functionLines)"))
     }
     return result
   }
@@ -58,14 +58,14 @@ enum Sizes {
       file.declarations.filter { $0.parameters.count > engineParameters }.map { function in
         file.source.finding(
           file.line(of: function.token),
-          "\(file.text(of: function.token)) has \(function.parameters.count) parameters: at most "
-            + "\(engineParameters); make one type of the values that travel together")
+          "\(file.text(of: function.token)) has \(function.parameters.count) parameters: the limit "
+            + "is \(engineParameters); combine related values into one type")
       }
     }
   }
 }
 
-/// Finds where functions and initialisers begin and end, by their braces.
+/// Finds the extent of functions and initializers by matching their braces.
 enum FunctionScanner {
   struct Function {
     var name: String
@@ -92,7 +92,7 @@ enum FunctionScanner {
       || (97...122).contains(byte) || byte >= 128
   }
 
-  /// The name of the function or initialiser declared at this offset.
+  /// Returns the name of the function or initializer that is declared at this offset.
   private static func declaration(_ text: [UInt8], _ at: Int) -> String? {
     guard at == 0 || !(isWord(text[at - 1]) || text[at - 1] == UInt8(ascii: ".")) else {
       return nil
@@ -105,7 +105,7 @@ enum FunctionScanner {
     return String(decoding: name, as: UTF8.self)
   }
 
-  /// The offset of the brace that opens the body; nil for a requirement of a protocol.
+  /// Returns the offset of the brace that opens the body, or `nil` for a protocol requirement.
   private static func bodyStart(_ text: [UInt8], _ start: Int) -> Int? {
     var depth = 0
     var at = start
@@ -115,7 +115,7 @@ enum FunctionScanner {
       case UInt8(ascii: ")"), UInt8(ascii: "]"): depth -= 1
       case UInt8(ascii: "{") where depth == 0: return at
       case UInt8(ascii: "}") where depth <= 0: return nil
-      case UInt8(ascii: "\n") where depth == 0 && !goesOn(text, at): return nil
+      case UInt8(ascii: "\n") where depth == 0 && !continues(text, at): return nil
       default: break
       }
       if depth < 0 { return nil }
@@ -124,8 +124,8 @@ enum FunctionScanner {
     return nil
   }
 
-  /// Whether a signature goes on after the end of a line.
-  private static func goesOn(_ text: [UInt8], _ newline: Int) -> Bool {
+  /// Whether a signature continues on the next line.
+  private static func continues(_ text: [UInt8], _ newline: Int) -> Bool {
     let after = text[newline...].drop { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: " ") }
     if ["{", "->", "throws", "async", "where"].contains(where: { after.starts(with: $0.utf8) }) {
       return true

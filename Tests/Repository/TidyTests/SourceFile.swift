@@ -1,18 +1,18 @@
 import Foundation
 import Testing
 
-/// A text file of the repository, by its path from the root. Rules work on bytes: in a debug build
-/// they are many times cheaper than characters.
+/// A text file, with its path from the root of the repository. The rules work on bytes, which are
+/// much faster than characters in a debug build.
 struct SourceFile: Sendable {
   let path: String
   let name: String
   /// The file's module: `Sources/GROUP/MODULE`, `Tests/GROUP/MODULE` or `Jepsen-lite/MODULE`.
   let module: String
   let bytes: [UInt8]
-  /// The bytes with comments and the insides of strings blanked: what the compiler sees. As long as
-  /// `bytes`.
+  /// The bytes with comments and the contents of strings replaced by spaces. The length equals that
+  /// of `bytes`.
   let code: [UInt8]
-  /// Where each line begins.
+  /// The offset at which each line starts.
   private let lineStarts: [Int]
 
   init(path: String, text: String) { self.init(path: path, bytes: Array(text.utf8)) }
@@ -36,10 +36,10 @@ struct SourceFile: Sendable {
 
   var definesCModule: Bool { name.hasSuffix(".c") || name == "module.modulemap" }
 
-  /// How many lines there are; after a last newline stands one more, which is empty.
+  /// The number of lines, including the empty line after a final newline.
   var lineCount: Int { lineStarts.count }
 
-  /// The line that holds the byte at `offset`.
+  /// Returns the line that contains the byte at `offset`.
   func line(at offset: Int) -> Int {
     var low = 0
     var high = lineStarts.count
@@ -73,14 +73,14 @@ struct SourceFile: Sendable {
     }
   }
 
-  func finding(_ line: Int, _ what: String) -> Finding {
-    Finding(path: path, line: line + 1, what: what)
+  func finding(_ line: Int, _ message: String) -> Finding {
+    Finding(path: path, line: line + 1, message: message)
   }
 }
 
 extension [UInt8] {
-  /// Where `word` stands, from left to right and without overlaps. Searched by the C library, which
-  /// is as fast in a debug build: a text has no byte 0.
+  /// Returns the offsets of the non-overlapping occurrences of `word`. It uses `strstr`, which is
+  /// fast even in a debug build, so the text must not contain a zero byte.
   func offsets(of word: String) -> [Int] {
     unsafe (self + [0]).withUnsafeBytes { bytes in
       unsafe word.withCString { wanted in
@@ -99,22 +99,22 @@ extension [UInt8] {
   }
 }
 
-/// Something to mend, and how.
+/// A violation of a rule, with its location and its remedy.
 struct Finding: Hashable, CustomStringConvertible {
   var path: String
   var line: Int
-  var what: String
+  var message: String
 
-  var description: String { "\(path):\(line): \(what)" }
+  var description: String { "\(path):\(line): \(message)" }
 }
 
 enum Repository {
-  /// The folder that holds `Package.swift`, found from where this file was compiled.
+  /// The folder that contains `Package.swift`, derived from this file's path at compile time.
   static let root: URL = URL(filePath: #filePath).resolvingSymlinksInPath()
     .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
     .deletingLastPathComponent()
 
-  /// What is written by hand and belongs to the repository. Each file is read once.
+  /// The repository's text files. Each file is read once.
   static let files: [SourceFile] = {
     var found: [String] = []
     for folder in ["Sources", "Tests", "Jepsen-lite", "deploy", "docs", ".ci"] {

@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-/// Holds the repository against its own rules.
+/// Checks the repository against its own rules.
 @Suite struct TidyTests {
   @Test func theSourcesAreFound() throws {
     #expect(try Repository.files(where: \.isSource).count > 20)
@@ -37,7 +37,9 @@ import Testing
 
   @Test func exemptFilesExist() {
     for path in Banned.unsafeCores + [Banned.adviceFile, Banned.plantingFile] {
-      #expect(Repository.files.contains { $0.path == path }, "\(path) is gone: remove its row")
+      #expect(
+        Repository.files.contains { $0.path == path },
+        "\(path) does not exist: remove its exemption")
     }
   }
 
@@ -79,7 +81,7 @@ import Testing
     }
   }
 
-  @Test func theTrackRecordNamesWhatThereIs() throws {
+  @Test func namesInTheTrackRecordExist() throws {
     expectNone(TrackRecord.findings(try file("docs/testing/track-record.md"), try index()))
   }
 

@@ -1,13 +1,13 @@
-/// A word, or one byte of punctuation, of a file's code.
+/// A word or one byte of punctuation in a file's code.
 struct Token: Sendable {
-  /// A word's hash, or the byte itself: words are compared as numbers.
+  /// The word's hash or the punctuation byte, so that tokens are compared as numbers.
   var name: Name
   var start: Int32
   var length: Int32
 }
 
-/// A word of code as a number: FNV-1a over its bytes, never below 256. Single bytes of punctuation
-/// are their own.
+/// A token as a number. A word is represented by its FNV-1a hash, which is made at least 256, and a
+/// punctuation byte by its own value.
 struct Name: Hashable, Sendable {
   let value: UInt64
 
@@ -40,7 +40,7 @@ struct Name: Hashable, Sendable {
 
   static func isWord(_ byte: UInt8) -> Bool { words[Int(byte)] }
 
-  /// The words and punctuation of blanked code. Backticks around a word are left out.
+  /// Splits blanked code into words and punctuation. Backticks around a word are omitted.
   static func tokens(of code: [UInt8]) -> [Token] {
     let isWord = words
     var result: [Token] = []

@@ -1,4 +1,4 @@
-/// How a name is used where it stands, as far as its neighbours tell.
+/// Classifies one occurrence of a name by its neighboring tokens.
 struct Usage {
   private let tokens: [Token]
   private let at: Int
@@ -27,8 +27,8 @@ struct Usage {
   ]
   private static let operators: Set<Name> = Set("+-*/|&^%".map { Name(String($0)) })
 
-  /// Whether it may be the value of a property: not a label, a new name, what is assigned to, nor
-  /// the `x` of `self.x = x`.
+  /// Whether the occurrence may read a property. A label, a new binding, the target of an
+  /// assignment and the right side of `self.x = x` do not.
   var isRead: Bool {
     guard let before = name(-1), let after = name(1) else { return true }
     if after == Self.colon,
@@ -43,7 +43,7 @@ struct Usage {
     return !(before == Self.equals && name(-2) == name(0) && name(-3) == Self.dot)
   }
 
-  /// Whether it stands in a pattern, or is only compared with.
+  /// Whether the occurrence is in a pattern or a comparison.
   var isMatched: Bool {
     if name(-1) == Self.dot, name(-2) == Self.equals,
       name(-3) == Self.equals || name(-3) == Self.exclamation
@@ -69,12 +69,12 @@ struct Usage {
   }
 }
 
-/// The arguments with which a name is called, or no call where it is only named.
+/// The arguments of a call. A name that is mentioned without a call has none.
 struct Call {
   private var labels: [Name] = []
   private var arguments = 0
   private var isCall = false
-  /// A comma may then stand between generic arguments.
+  /// If this is set, a comma may separate generic arguments instead of call arguments.
   private var hasAngles = false
   private var hasTrailingClosure = false
 
@@ -114,7 +114,7 @@ struct Call {
     hasTrailingClosure = at + 1 < tokens.count && tokens[at + 1].name == Self.brace
   }
 
-  /// Whether a function with these parameters can be what is called, or named, here.
+  /// Whether this call or mention can refer to the given function.
   func fits(_ declaration: Declaration) -> Bool {
     guard isCall else { return true }
     let parameters = declaration.parameters
