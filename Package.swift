@@ -34,10 +34,10 @@ enum Group: String {
   case network = "Network"
   case storage = "Storage"
   case node = "Node"
-  case frontEnds = "FrontEnds"
   case client = "Client"
+  case presentation = "Presentation"
+  case frontEnds = "FrontEnds"
   case tools = "Tools"
-  case simulation = "Simulation"
   case harness = "Harness"
   case repository = "Repository"
 }
@@ -71,7 +71,7 @@ func tests(
 }
 
 /// The targets form layers. A target may import only its direct and indirect dependencies.
-/// `TidyTests` checks the sources against this list.
+/// `TidyTests` checks the sources against this list, and that the groups form no cycle.
 let package = Package(
   name: "kvstore",
   products: [
@@ -165,12 +165,11 @@ let package = Package(
         "KVLua",
       ]),
     library("KVRecovery", in: .node, ["KVDriver", "KVBackup"]),
-    library("KVSimulator", in: .simulation, ["KVRecovery", "KVCoordination", "JepsenHistory"]),
     library("KVClient", in: .client, ["KVCoordination", "KVLoop", "KVSaga"]),
     // Layer 6.
     library("KVClientFoundation", in: .client, ["KVClient"]),
-    library("KVCommandLine", in: .tools, ["KVClient", "KVMoves", "KVText"]),
-    library("KVJSONForms", in: .tools, ["KVCommandLine"]),
+    library("KVCommandLine", in: .presentation, ["KVClient", "KVMoves", "KVText"]),
+    library("KVJSONForms", in: .presentation, ["KVCommandLine"]),
     library("KVDashboard", in: .tools, ["KVJSONForms"]),
     library("KVEtcdImport", in: .tools, ["KVCommandLine", "CCurl"]),
     library("KVRestore", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles"]),
@@ -200,6 +199,7 @@ let package = Package(
     harness("JepsenFaults", ["KVBase", "FaultControl"]),
     harness("JepsenTransactions", ["JepsenHistory"]),
     harness("JepsenReport", ["JepsenHistory"]),
+    harness("KVSimulator", ["KVRecovery", "KVCoordination", "JepsenHistory"]),
     harness("JepsenSupport", ["KVCommandLine", "JepsenHistory"]),
     harness("JepsenCheck", ["JepsenSupport", "JepsenTransactions", "JepsenReport"]),
     harness("JepsenSimulation", ["JepsenSupport", "KVSimulator"]),
@@ -254,7 +254,7 @@ let package = Package(
     tests("KVClientCoreTests", in: .client, ["KVClientCore"]),
     tests("KVCoordinationTests", in: .client, ["KVCoordination"]),
     tests("KVClientTests", in: .client, ["KVClient", "KVClientFoundation", "Loopback"]),
-    tests("KVCommandLineTests", in: .tools, ["KVCommandLine"]),
+    tests("KVCommandLineTests", in: .presentation, ["KVCommandLine"]),
     tests("KVCertificatesTests", in: .tools, ["KVCertificates"]),
     tests("KVArchiveTests", in: .tools, ["KVArchive", "GoldenBytes"]),
     tests("KVDashboardTests", in: .tools, ["KVDashboard", "Loopback"]),
@@ -281,7 +281,7 @@ let package = Package(
       "AdviceTests", in: .node, ["KVServer", "JepsenFaults", "kvnode", "kvctl"]),
     tests("KvctlTests", in: .tools, ["kvctl", "kvnode", "kvbench", "Loopback"]),
     tests("KvbenchTests", in: .tools, ["kvbench"]),
-    tests("KVSimulatorTests", in: .simulation, ["KVSimulator"]),
+    tests("KVSimulatorTests", in: .harness, ["KVSimulator"]),
     tests("JepsenHistoryTests", in: .harness, ["JepsenHistory"]),
     tests("JepsenTransactionsTests", in: .harness, ["JepsenTransactions", "JepsenReport"]),
     tests("JepsenNetworkTests", in: .harness, ["JepsenNetwork"]),

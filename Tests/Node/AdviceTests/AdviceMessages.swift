@@ -14,7 +14,7 @@ struct AdviceMessages {
   static func all() throws -> [Message] {
     let sources = Repository.url(of: "Sources")
     let search = #"""
-      grep -rlE --include='*.swift' --exclude-dir={Simulation,Completion,Page,kvbench} \
+      grep -rlE --include='*.swift' --exclude-dir={Completion,Page,kvbench} \
         -e '--[a-z\\]|kv(ctl|node) | -k '
       """#
     let paths = try TestProgram.bash(["-c", search], environment: [:], in: sources.path).run().text

@@ -34,8 +34,8 @@ enum Banned {
 
   /// Advice about data directories belongs only in `adviceFile`.
   @Sendable private static func mustNotAdvise(_ file: SourceFile) -> Bool {
-    file.path.hasPrefix("Sources/") && !tools.contains(file.module)
-      && file.path != adviceFile
+    (file.path.hasPrefix("Sources/") || file.module == "KVSimulator")
+      && !tools.contains(file.module) && file.path != adviceFile
   }
 
   static let adviceFile = "Sources/Base/KVBase/Diagnostics/DirectoryAdvice.swift"

@@ -107,7 +107,7 @@ import Testing
     ("Tests/Network/KVLoopTests/Planted.swift", "let m = Mutex(1)"),
     (core, "f(_ done: @escaping Done)"),
     (core, "unsafe bytes.withUnsafeBytes { 1 }"), (core, "let text = \"\\(Date())\""),
-    ("Sources/Simulation/KVSimulator/Planted.swift", "Bool.random()"),
+    ("Jepsen-lite/KVSimulator/Planted.swift", "Bool.random()"),
     ("Sources/Base/KVBase/Planted.swift", "let x: any P"),
     ("Sources/Storage/KVState/Planted.swift", "let now = Date()"),
     ("Tests/Algorithms/KVRaftTests/Planted.swift", "let x = try! f()"),

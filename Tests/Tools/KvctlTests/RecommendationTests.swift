@@ -19,7 +19,7 @@ import Testing
       [
         "-c",
         #"""
-        find . -name '*.swift' -not -path './Simulation/*' -not -path '*/Completion/*' \
+        find . -name '*.swift' -not -path '*/Completion/*' \
           -not -path '*/Page/*' -print0 | xargs -0 grep -h '"' | grep -v '^ *//' |
           sed -zE 's/"\s*\+\s*"//g' | grep -E 'kv(ctl|node|bench) |--[a-z]'
         """#,
