@@ -10,8 +10,8 @@ package struct AppliedRead: Sendable {
   package var deadlines: [(key: Bytes, deadline: UInt64)] = []
   /// Whether the pages of other groups wait for this result, so that the read must not run again.
   package var isShared = false
-  /// Whether the read had neither a history keyspace's head nor its settings. Its revision is then
-  /// a guess.
+  /// Whether the read did not run, because it had neither a history keyspace's head nor its
+  /// settings. The keyspace's revision is then unknown.
   package var lacksHead = false
 
   /// Returns the keys for the `CommandBody.expire` entry that a linearizable read must wait for,

@@ -26,12 +26,19 @@ struct HistoryRead<Store: StateStore> {
     _ request: HistoryRequest, in keyspace: KeyspaceID, _ settings: HistorySettings?,
     _ progress: GroupProgress, on source: consuming RecordSource<Store>
   ) throws(Interruption) -> AppliedRead {
-    // A keyspace without a head has not been written yet.
-    var head = settings.map { HistoryHead(keyspace, $0) } ?? HistoryHead(keyspace)
-    var context = progress.readContext
     let (key, first) = (source.stateKey, HistoryRow.head.key(keyspace))
-    let row = try source.record(.history, first)
-    if let row { head = try source.decode(row.value, HistoryHead.init(from:)) }
+    let head: HistoryHead
+    if let row = try source.record(.history, first) {
+      head = try source.decode(row.value, HistoryHead.init(from:))
+    } else if let settings {
+      // A keyspace without a head has not been written yet.
+      head = HistoryHead(keyspace, settings)
+    } else {
+      var refused = AppliedRead(.transaction(.noSuchKeyspace), at: progress.index)
+      refused.lacksHead = true
+      return refused
+    }
+    var context = progress.readContext
     context.counts = counts
     if case .size = request {
       let (records, end) = (key.records(of: keyspace), HistoryRow.change.end(keyspace))
@@ -40,8 +47,6 @@ struct HistoryRead<Store: StateStore> {
         + store.approximateBytes(from: key.record(.history, first), to: key.record(.history, end))
     }
     let effects = try HistoryJob.run(request, head, context, on: &source)
-    var read = AppliedRead(.transaction(effects.result), at: progress.index)
-    read.lacksHead = row == nil && settings == nil
-    return read
+    return AppliedRead(.transaction(effects.result), at: progress.index)
   }
 }

@@ -13,14 +13,29 @@ struct HistoryTable {
     var last = (index: LogIndex.zero, isExpiry: false, ordinal: UInt32(0))
   }
 
-  private var entries: [Entry]
+  /// In the order of the keyspace IDs, because every batch looks up each of its deadline queues.
+  private var entries: [Entry] = []
 
-  init(_ heads: [HistoryHead] = []) { entries = heads.map { Entry(head: $0) } }
+  init(_ heads: [HistoryHead] = []) {
+    for head in heads { entries.insert(Entry(head: head), at: rank(of: head.keyspace)) }
+  }
 
   var isEmpty: Bool { entries.isEmpty }
 
+  /// Returns the number of entries with a lower keyspace ID.
+  private func rank(of keyspace: KeyspaceID) -> Int {
+    var low = 0
+    var high = entries.count
+    while low < high {
+      let middle = (low + high) / 2
+      if entries[middle].head.keyspace < keyspace { low = middle + 1 } else { high = middle }
+    }
+    return low
+  }
+
   private func position(of keyspace: KeyspaceID) -> Int? {
-    entries.firstIndex { $0.head.keyspace == keyspace }
+    let at = rank(of: keyspace)
+    return at < entries.count && entries[at].head.keyspace == keyspace ? at : nil
   }
 
   subscript(keyspace: KeyspaceID) -> HistoryHead? {
@@ -45,7 +60,7 @@ struct HistoryTable {
 
   mutating func set(_ head: HistoryHead) {
     guard let at = position(of: head.keyspace) else {
-      return entries.append(Entry(head: head, isChanged: true))
+      return entries.insert(Entry(head: head, isChanged: true), at: rank(of: head.keyspace))
     }
     if head.isImporting || head.revision != entries[at].head.revision { entries[at].hasGap = true }
     (entries[at].head, entries[at].isChanged) = (head, true)
