@@ -56,7 +56,9 @@ extension StateMachines {
     _ group: GroupID, generation: Generation, log: (base: LogIndex, last: LogIndex),
     configuration: GroupConfiguration?
   ) throws(StorageError) -> GroupStatus {
-    if StateFault.deleteLostOnRestart.isPlanted { applier.replayedThrough[group] = log.last }
+    if StateFault.deleteLostOnRestart.isPlanted {
+      applier.commands.replayedThrough[group] = log.last
+    }
     guard let status = try open(group, generation: generation) else {
       guard log.base == .zero, let configuration else {
         throw .damaged(

@@ -92,7 +92,7 @@ package final class StateMachines<Store: StateStore> {
     let part = StateMachines(store: store, limits: limits, sharing: self)
     part.groups = groups.split(taking: isTaken)
     (part.groupsAtStart, part.batchedSnapshotBytes) = (groupsAtStart, batchedSnapshotBytes)
-    part.applier.replayedThrough = applier.replayedThrough
+    part.applier.commands.replayedThrough = applier.commands.replayedThrough
     return part
   }
 

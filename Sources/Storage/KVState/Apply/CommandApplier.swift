@@ -1,0 +1,251 @@
+internal import KVBase
+internal import KVCommand
+internal import KVLeaderless
+internal import KVSaga
+
+/// Executes one command at a time for `BatchApplier`. `prepare` performs the command's reads, and
+/// `execute` then changes the group's state and adds rows to the batch without reading the store.
+struct CommandApplier {
+  var records = BatchRecords()
+  /// The reads of the current entry, if it has any.
+  private var prepared: PreparedEntry?
+  /// See the properties of `ApplyResult`. They describe the current request.
+  var marks = HistoryMarks()
+  var hasRestoredRecords = false
+  /// Planted fault: each group's last log index at startup. Empty unless `deleteLostOnRestart` is
+  /// active.
+  var replayedThrough: [GroupID: LogIndex] = [:]
+
+  // MARK: Reads
+
+  /// Performs the reads of a command. Returns false if the entry must be parked.
+  mutating func prepare(
+    _ command: DecodedEntry, _ position: BatchWrites.Position, _ state: GroupState,
+    _ store: some StateStore, tier: ReadTier
+  ) throws(StorageError) -> Bool {
+    prepared = try .of(command, at: position, state, &records.reader, store, tier: tier)
+    records.batch.noteRead(bytes: records.reader.readBytes)
+    records.reader.readBytes = 0
+    return prepared?.obstacle == nil
+  }
+
+  /// The reason why the last `prepare` has returned false.
+  var obstacle: PreparedEntry.Obstacle? { prepared?.obstacle }
+
+  @inline(__always) mutating func discardReads() {
+    if prepared != nil { prepared = nil }
+  }
+
+  // MARK: Commands
+
+  /// Executes the entry to which the group's progress has just advanced.
+  mutating func execute(
+    _ decoded: DecodedEntry, _ position: BatchWrites.Position, on state: inout GroupState
+  ) throws(StorageError) -> CommandResult {
+    // Records and sagas know an entry only by this number, which includes the version base.
+    let index = state.progress.recordVersion
+    switch decoded.command.body {
+    case .mutate where state.progress.isRestoring, .saga where state.progress.isRestoring:
+      return .restoreRefused(.inProgress)
+    case .restore(let entry): return try restore(entry, position, on: &state)
+    case .mutate(.sagas, let name, let mutation):
+      return try executeSagaRequest(name, mutation, at: index, on: &state)
+    case .mutate(let keyspace, let key, let mutation):
+      guard !state.isDropped(keyspace) else { return .keyspaceDropped }
+      // The first test avoids a copy of the saga table.
+      if !state.sagas.intents.isEmpty, let saga = state.sagas.lock(keyspace, key) {
+        return .locked(saga: saga.name)
+      }
+      if mutation.needsRecord || decoded.alwaysReads {
+        return execute(mutation, KeyName(keyspace, key), on: &state)
+      }
+      let effect = mutation.effect(on: nil, at: index)
+      guard case .put(let value) = effect.change, !isLost(effect.change, state) else {
+        return effect.result
+      }
+      // The old record is not read, so its row in the deadline index stays until it is due.
+      let record = Record(version: index, value: value)
+      records.store(record, keyspace, key, of: state.key, isBlind: true)
+      records.reader.writes.note(position, version: index)
+      records.publish(.put, keyspace, key, value: value, at: state.progress, isFirst: true)
+      noteWrite(mutation, keyspace, key, on: &state)
+      return effect.result
+    case .dropKeyspaceRecords(let keyspace):
+      guard state.drop(keyspace) else { return .tooManyKeyspaces }
+      records.drop(keyspace, of: &state)
+      state.sagas.drop(keyspace)
+      records.writeSagas(of: &state)
+      return .done
+    case .saga:
+      if let saga = decoded.saga { execute(saga, at: index, on: &state) }
+      return .done
+    case .expireSessions(let time):
+      state.sessions.expire(
+        throughMilliseconds: time, logTimeMilliseconds: state.progress.logTimeMilliseconds)
+      return .done
+    // Only reached if the command has no client, so there is no session to end.
+    case .endSession: return .done
+    case .version, .raiseVersions: return raise(&state, by: decoded.command.body)
+    case .openHistory, .raiseRevisions:
+      state.changeHistories(by: decoded.command.body, wallMilliseconds: wallTime(at: position))
+      return .done
+    case .transaction, .history, .expireDue, .expireDueWithHistory, .expire:
+      return commitEffects(to: &state)
+    case .redis(let entry): return execute(entry, on: &state)
+    case .digestState, .backupHold, .backupRelease: return .done
+    case .meta(let command):
+      // Only the meta group has a cluster map. In any other group the command has nothing to act
+      // on.
+      guard let before = state.meta?.epoch else { return .noSuchKeyspace }
+      let time = state.progress.logTimeMilliseconds
+      let wall = wallTime(at: position)
+      let result = state.meta?.apply(command, logTimeMilliseconds: time, wallMilliseconds: wall)
+      if state.meta?.epoch != before { state.changed.insert(.map) }
+      return result ?? .noSuchKeyspace
+    }
+  }
+
+  private func wallTime(at position: BatchWrites.Position) -> UInt64 {
+    records.reader.requests[position.request].entries[position.entry].wallMilliseconds
+  }
+
+  /// Records that the current entry has replaced the mark `old`.
+  mutating func noteMark(replacing old: UInt32, _ progress: GroupProgress) {
+    guard progress.history != old else { return }
+    if marks.all.isEmpty { marks.append(HistoryMark(old, at: .zero)) }
+    marks.append(HistoryMark(progress.history, at: progress.index))
+  }
+
+  private mutating func raise(_ state: inout GroupState, by command: CommandBody) -> CommandResult {
+    let old = state.progress.history
+    if case .version(let version) = command { state.raise(to: version) }
+    if case .raiseVersions(let floor) = command { state.raiseVersions(to: floor) }
+    noteMark(replacing: old, state.progress)
+    return .done
+  }
+
+  /// Commits the effects that the current entry has prepared, and returns their result.
+  @discardableResult
+  private mutating func commitEffects(to state: inout GroupState) -> CommandResult {
+    guard let effects = prepared?.effects else { return .done }
+    records.commit(effects, to: &state)
+    return effects.result
+  }
+
+  private mutating func execute(_ entry: RedisEntry, on state: inout GroupState) -> CommandResult {
+    if let refusal = prepared?.effects?.result, refusal != .done { return refusal }
+    RedisApplier.open(entry, in: &state)
+    commitEffects(to: &state)
+    RedisApplier.apply(entry, to: &state, &records)
+    return .done
+  }
+
+  /// Executes a mutation that depends on the current record.
+  private mutating func execute(
+    _ mutation: KeyMutation, _ name: KeyName, on state: inout GroupState
+  ) -> CommandResult {
+    if let refusal = state.histories.refusal(ofWriteTo: name.keyspace) { return refusal }
+    commitEffects(to: &state)
+    let current = prepared?.record
+    let index = state.progress.recordVersion
+    let mutation = StateFault.conditionIgnored.isPlanted ? unconditional(mutation) : mutation
+    let effect = mutation.effect(on: current, at: index)
+    guard effect.change != .none, !isLost(effect.change, state) else { return effect.result }
+    var record: Record?
+    if case .put(let value) = effect.change {
+      record = mutation.record(value, replacing: current, at: index)
+    }
+    records.replace(current, by: record, name, of: &state)
+    if StateFault.appliedTwice.isPlanted { prepared?.record = record }
+    noteWrite(mutation, name.keyspace, name.key, on: &state)
+    return effect.result
+  }
+
+  private mutating func restore(
+    _ entry: RestoreEntry, _ position: BatchWrites.Position, on state: inout GroupState
+  ) throws(StorageError) -> CommandResult {
+    let wall = wallTime(at: position)
+    let result = try GroupRestore.apply(entry, wallMilliseconds: wall, to: &state, &records)
+    // A staged keyspace has no watchers that could miss its records.
+    if state.progress.isRestoring, case .rows = entry.step {
+      hasRestoredRecords = hasRestoredRecords || result == .done
+    }
+    records.writeSagas(of: &state)
+    return result
+  }
+
+  // MARK: Sagas
+
+  /// Executes a client's request to a saga's coordinator partition.
+  private mutating func executeSagaRequest(
+    _ name: Bytes, _ mutation: KeyMutation, at index: LogIndex, on state: inout GroupState
+  ) throws(StorageError) -> CommandResult {
+    guard case .put(let put) = mutation,
+      let request = try? SagaRequest(decoding: put.value.detached())
+    else { throw .damaged("entry \(index) of \(state.group) is not a valid saga request") }
+    let result = state.sagas.request(
+      name, request, at: index, milliseconds: state.progress.logTimeMilliseconds,
+      version: state.progress.version)
+    records.writeSagas(of: &state)
+    return result
+  }
+
+  private mutating func execute(
+    _ entry: SagaEntry, at index: LogIndex, on state: inout GroupState
+  ) {
+    let milliseconds = state.progress.logTimeMilliseconds
+    switch entry {
+    case .message(let message, let watermark):
+      let name = KeyName(message.operation.keyspace, message.operation.key)
+      if StateFault.sagaStepRepeated.isPlanted { state.sagas.forgetSteps() }
+      commitEffects(to: &state)
+      let before = prepared?.record
+      let after = state.sagas.execute(
+        message, watermark, record: before, isDropped: state.isDropped(name.keyspace), at: index,
+        milliseconds: milliseconds, version: state.progress.version)
+      if after != before { records.replace(before, by: after, name, of: &state) }
+      if StateFault.appliedTwice.isPlanted { prepared?.record = after }
+      // The index drops a row that becomes due while its record has a write intent.
+      if case .end = message.body, let after, !state.sagas.intents.contains(name) {
+        records.reschedule(name, from: 0, to: after.deadline, of: &state)
+      }
+    case .answer(let answer): state.sagas.apply(answer, at: index, milliseconds: milliseconds)
+    case .timedOut(let run, let saga, let number, let attempt):
+      state.sagas.timedOut(
+        run, saga, number: number, attempt: attempt, at: index, milliseconds: milliseconds)
+    case .reminder(let group): state.sagas.reminded(by: group)
+    case .ended(let coordinator, let watermark): state.sagas.ended(watermark, of: coordinator)
+    }
+    records.writeSagas(of: &state)
+  }
+
+  /// Tells the saga table that a write outside any saga changed a record.
+  private mutating func noteWrite(
+    _ mutation: KeyMutation, _ keyspace: KeyspaceID, _ key: Bytes, on state: inout GroupState
+  ) {
+    let index = state.progress.recordVersion
+    state.sagas.written(keyspace, key, isAddition: mutation.kind == .add, at: index)
+    records.writeSagas(of: &state)
+  }
+
+  // MARK: Planted faults
+
+  /// Whether a planted fault discards the change of the current entry.
+  private func isLost(_ change: MutationEffect.Change, _ state: GroupState) -> Bool {
+    let index = state.progress.recordVersion
+    if StateFault.oneEffectLost.targets(index, of: state.group) { return true }
+    return switch change {
+    case .none: false
+    case .put: StateFault.entrySkippedOnOneReplica.isPlanted && index.rawValue % 8 == 5
+    case .delete:
+      StateFault.deleteLostOnRestart.isPlanted && index <= replayedThrough[state.group] ?? .zero
+    }
+  }
+
+  /// Planted fault: removes the condition of a put.
+  private func unconditional(_ mutation: KeyMutation) -> KeyMutation {
+    guard case .put(var put) = mutation else { return mutation }
+    put.condition = .always
+    return .put(put)
+  }
+}
