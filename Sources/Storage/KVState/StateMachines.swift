@@ -11,6 +11,14 @@ struct PublishedGroup: Sendable {
   var mayHaveIntents: Bool
 
   var appliedIndex: LogIndex { progress.index }
+
+  /// The index must rise, because the log discards the entries up to an index that was published.
+  @inline(__always) mutating func advance(to next: GroupProgress) {
+    requireInvariant(
+      next.index > progress.index,
+      "the published index must rise, but goes from \(progress.index) to \(next.index)")
+    progress = next
+  }
 }
 
 /// The state machines of all Raft groups on a node, backed by one store. The server and the
@@ -137,7 +145,7 @@ package final class StateMachines<Store: StateStore> {
     published.withLock { published in
       for slot in applier.touched {
         guard let position = published.slot(of: groups.groups[slot]) else { continue }
-        published[slot: position].progress = groups[slot: slot].progress
+        published[slot: position].advance(to: groups[slot: slot].progress)
         published[slot: position].mayHaveIntents = !groups[slot: slot].sagas.intents.isEmpty
       }
     }

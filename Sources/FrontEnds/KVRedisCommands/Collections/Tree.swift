@@ -6,6 +6,9 @@ internal import KVBase
 ///
 /// The root is in memory until `StoredCollection.save` stores it. After an error, the command must
 /// fail, so that its writes are rolled back.
+///
+/// Stored bytes can be damaged, so a contradiction in them is the error `damagedCollection`. The
+/// assertions here and in `TreeBalancer` and `TreeRows` hold for any stored bytes.
 final class Tree {
   struct Element {
     let key: Bytes
@@ -97,7 +100,9 @@ final class Tree {
     _ ranks: Range<Int>, descending: Bool = false, _ body: (Element) throws(CommandError) -> Bool
   ) throws(CommandError) {
     let ranks = ranks.clamped(to: 0..<count)
+    let before = count
     if !ranks.isEmpty { _ = try visit(ranks, of: root, descending: descending, body) }
+    requireInvariant(count == before, "a visit has changed \(before) elements into \(count)")
   }
 
   func elements(_ ranks: Range<Int>, descending: Bool = false) throws(CommandError) -> [Element] {
@@ -263,6 +268,11 @@ final class Tree {
   private func write(
     _ changed: TreeNode, below path: [TreeBalancer.Step], added: Int, at ranks: Range<Int>
   ) throws(CommandError) {
+    requireInvariant(
+      ranks.lowerBound >= 0 && ranks.upperBound <= count,
+      "cannot change the ranks \(ranks) of \(count) elements")
+    requireInvariant(
+      added <= 1 && -added <= ranks.count, "cannot add \(added) elements at the ranks \(ranks)")
     let end: TreeBalancer.End? =
       ranks.lowerBound == 0 ? .first : ranks.upperBound == count ? .last : nil
     root = try TreeBalancer(rows: rows, added: added, end: end).write(changed, below: path) ?? root

@@ -51,6 +51,9 @@ struct TreeBalancer {
   /// Returns the new parent, or `nil` if it is unchanged.
   private func write(_ changed: TreeNode, at step: Step) throws(CommandError) -> TreeNode? {
     let parent = step.node
+    requireInvariant(
+      changed.height + 1 == parent.height,
+      "a node of height \(changed.height) has a parent of height \(parent.height)")
     var (node, entry) = (changed, step.entry)
     if node.isEmpty {
       try rows.free(entry.child)
@@ -89,6 +92,9 @@ struct TreeBalancer {
     var first = siblings[index]
     let second = siblings[index + 1]
     let isFirst = first.start == own.start
+    requireInvariant(
+      isFirst || second.start == own.start,
+      "the entry at \(own.start) is not one of the siblings at \(first.start) and \(second.start)")
     let sibling = try rows.child(isFirst ? second : first, of: parent)
     let (left, right) = isFirst ? (node, sibling) : (sibling, node)
     // The separator moves down into an inner node, where it replaces the unused one.
@@ -112,6 +118,8 @@ struct TreeBalancer {
     let entries = try node.entries()
     guard entries.count >= (node.isLeaf ? 2 : 2 * Self.minimumFanOut) else { return nil }
     let cut = side == .first ? 1 : side == .last ? entries.count - 1 : entries.count / 2
+    requireInvariant(
+      cut > 0 && cut < entries.count, "a split at \(cut) of \(entries.count) leaves an empty node")
     let (middle, leftRow, rightRow) = (entries[cut], row(), rows.allocate())
     var writer = ByteWriter(capacity: 32)
     writer.append(varint: leftRow)

@@ -23,6 +23,8 @@ final class TreeRows {
   }
 
   func write(_ bytes: Bytes, to row: Int) throws(CommandError) {
+    // `allocate` would hand out a higher row again, and row 0 is the head of a system collection.
+    requireInvariant(row > 0 && row <= last, "cannot write row \(row): the last one is \(last)")
     try dataset.setPage(UInt64(row), of: id, to: bytes)
   }
 

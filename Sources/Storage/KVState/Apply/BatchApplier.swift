@@ -82,6 +82,7 @@ struct BatchApplier {
   private mutating func apply(
     _ entries: [LogEntry], of request: Int, to state: inout GroupState, _ store: some StateStore
   ) throws(StorageError) -> ApplyResult {
+    let indexBefore = state.progress.index
     let epochBefore = state.meta?.epoch
     let count = entries.count
     var results: [CommandResult] = []
@@ -137,6 +138,7 @@ struct BatchApplier {
     result.endsAtDigestEntry = endsAtDigestEntry
     result.backupAttempt = backupAttempt
     moveEffects(of: &state, into: &result)
+    result.checkInvariants(after: indexBefore)
     return result
   }
 
@@ -233,5 +235,17 @@ struct BatchApplier {
       state.sessions.cache(result.forSession, of: use, admittedAt: admitted)
       return result
     }
+  }
+}
+
+extension ApplyResult {
+  /// The engine matches results to entries by position, and watches resume by index.
+  @inline(__always) fileprivate func checkInvariants(after before: LogIndex) {
+    requireInvariant(
+      index - before == results.count,
+      "\(group) has \(results.count) results for the entries \(before.next) to \(index)")
+    requireInvariant(
+      changes.isEmpty || changes[0].index > before,
+      "\(group) reports a change of entry \(changes[0].index) after entry \(before)")
   }
 }

@@ -229,7 +229,7 @@ struct BatchRecords {
 
   private mutating func commit(_ effects: HistoryEffects, to state: inout GroupState) {
     let keyspace = effects.head.keyspace
-    state.histories.set(effects.head)
+    state.histories.commit(effects.head)
     for row in effects.trimmedRows { store(nil, .history, row, of: state.key) }
     for imported in effects.imported {
       var record = Record(version: state.progress.recordVersion, value: imported.value)

@@ -89,8 +89,8 @@ struct CommandApplier {
     case .openHistory, .raiseRevisions:
       state.changeHistories(by: decoded.command.body, wallMilliseconds: wallTime(at: position))
       return .done
-    case .transaction, .history, .expireDue, .expireDueWithHistory, .expire:
-      return commitEffects(to: &state)
+    case .transaction, .expireDue, .expireDueWithHistory, .expire: return commitEffects(to: &state)
+    case .history: return commitHistoryRequest(to: &state)
     case .redis(let entry): return execute(entry, on: &state)
     case .digestState, .backupHold, .backupRelease: return .done
     case .meta(let command):
@@ -127,9 +127,23 @@ struct CommandApplier {
   /// Commits the effects that the current entry has prepared, and returns their result.
   @discardableResult
   private mutating func commitEffects(to state: inout GroupState) -> CommandResult {
+    requireInvariant(
+      prepared?.obstacle == nil,
+      "entry \(state.progress.index) of \(state.group) runs although it had to be parked")
     guard let effects = prepared?.effects else { return .done }
     records.commit(effects, to: &state)
     return effects.result
+  }
+
+  /// `HistoryJob` has predicted the revision for its reply, and `HistoryTable` assigns it now.
+  private mutating func commitHistoryRequest(to state: inout GroupState) -> CommandResult {
+    let result = commitEffects(to: &state)
+    if case .history(let reply) = result, let head = state.histories[reply.keyspace] {
+      requireInvariant(
+        reply.revision == head.revision,
+        "\(head.keyspace) is at revision \(head.revision), but its reply has \(reply.revision)")
+    }
+    return result
   }
 
   private mutating func execute(_ entry: RedisEntry, on state: inout GroupState) -> CommandResult {
@@ -144,6 +158,9 @@ struct CommandApplier {
   private mutating func execute(
     _ mutation: KeyMutation, _ name: KeyName, on state: inout GroupState
   ) -> CommandResult {
+    // Without its read, the mutation would treat an existing key as absent.
+    requireInvariant(
+      prepared != nil, "entry \(state.progress.index) of \(state.group) has not read its record")
     if let refusal = state.histories.refusal(ofWriteTo: name.keyspace) { return refusal }
     commitEffects(to: &state)
     let current = prepared?.record

@@ -35,7 +35,11 @@ package struct HistoryHead: Hashable, Sendable {
   }
 
   mutating func compact(to floor: Int64, now: UInt64) {
-    (self.floor, trimAt) = (floor, max(1, now))
+    requireInvariant(
+      floor >= self.floor && floor <= revision,
+      "cannot compact \(keyspace) to \(floor): it has the revisions \(self.floor) to \(revision)")
+    self.floor = floor
+    trimAt = max(1, now)
   }
 
   /// Skips every revision that the discarded history can have used, and makes clients list again.

@@ -95,6 +95,9 @@ final class HistorySource<Store: StateStore> {
   func write(_ name: KeyName, from stored: Record?, to record: Record?, isExpiry: Bool = false) {
     if name.keyspace == keyspace {
       changed = (changed.keys + 1, changed.bytes + name.key.count + (stored?.value.count ?? 0))
+      requireInvariant(
+        changed.keys <= HistoryLimits.changedKeys,
+        "a request changes \(changed.keys) keys, but the limit is \(HistoryLimits.changedKeys)")
     }
     if !writes.isEmpty { positions[name] = writes.count }
     var slot = OverlaySlot(name, stored: stored)

@@ -59,11 +59,29 @@ struct HistoryTable {
   }
 
   mutating func set(_ head: HistoryHead) {
+    // The decoder rejects any other head, so storing one would prevent the next start.
+    requireInvariant(
+      head.revision >= 1 && head.floor >= 0 && head.floor <= head.revision,
+      "\(head.keyspace) has the floor \(head.floor) at revision \(head.revision)")
     guard let at = position(of: head.keyspace) else {
       return entries.insert(Entry(head: head, isChanged: true), at: rank(of: head.keyspace))
     }
     if head.isImporting || head.revision != entries[at].head.revision { entries[at].hasGap = true }
     (entries[at].head, entries[at].isChanged) = (head, true)
+  }
+
+  /// Stores the head of a job, which must have run on the current one. Only an import lets a job
+  /// set the revision or lower the floor. Writes get their revisions from `assign`.
+  mutating func commit(_ head: HistoryHead) {
+    if !head.isImporting, let old = self[head.keyspace] {
+      requireInvariant(
+        head.revision == old.revision,
+        "a job moves \(head.keyspace) from revision \(old.revision) to \(head.revision)")
+      requireInvariant(
+        head.floor >= old.floor,
+        "a job lowers the floor of \(head.keyspace) from \(old.floor) to \(head.floor)")
+    }
+    set(head)
   }
 
   mutating func remove(_ keyspace: KeyspaceID) {

@@ -20,7 +20,11 @@ struct OperationExecutor<Store: StateStore> {
     var executor = Self(source)
     try executor.plan(operation)
     if let refusal = executor.readRefusal { throw source.head.refusal(refusal) }
-    return try executor.execute(operation)
+    let result = try executor.execute(operation)
+    requireInvariant(
+      executor.started == executor.outcomes.count,
+      "\(executor.started) transactions have run, but \(executor.outcomes.count) were planned")
+    return result
   }
 
   private init(_ source: HistorySource<Store>) { self.source = source }

@@ -10,6 +10,10 @@ struct RangeReader<Store: StateStore> {
 
   /// A revision of 0 or less selects the current state, with the request's own writes.
   init(_ source: HistorySource<Store>, at revision: Int64 = 0) {
+    // Outside this range, rows are missing and the reader would silently skip keys.
+    requireInvariant(
+      revision <= 0 || revision >= source.head.floor && revision <= source.head.revision,
+      "cannot read revision \(revision), only \(source.head.floor) to \(source.head.revision)")
     self.source = source
     self.revision = revision > 0 ? revision : source.head.revision
     seesWrites = revision <= 0 && !source.writes.isEmpty
