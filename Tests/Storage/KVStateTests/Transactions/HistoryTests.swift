@@ -113,6 +113,30 @@ import Testing
     #expect(try ask(.renew([-1])).body == .leases([]))
   }
 
+  @Test func keyspacesThatOpenInAnyOrderKeepTheirOwnRevisions() throws {
+    let keyspaces = [KeyspaceID(9), KeyspaceID(3), KeyspaceID(12), KeyspaceID(5)]
+    for (position, keyspace) in keyspaces.enumerated() {
+      try replica.apply(.openHistory(keyspace, HistorySettings(retentionSeconds: 0)))
+      for earlier in keyspaces[...position] {
+        try replica.apply(.mutate(keyspace: earlier, key: "k", .put(value: "v")))
+      }
+    }
+    let revisions = try keyspaces.map { try replica.read(.history($0, .head)).result }.compactMap {
+      if case .transaction(.history(let reply)) = $0 { reply.revision } else { nil }
+    }
+    #expect(revisions == [5, 4, 3, 2])
+  }
+
+  @Test func aReadWithoutAHeadRunsOnlyWithSettings() throws {
+    let unopened = KeyspaceID(7)
+    let refused = try replica.read(.history(unopened, .head))
+    #expect(refused.lacksHead && refused.result == .transaction(.noSuchKeyspace))
+    let settings = HistorySettings(retentionSeconds: 0, firstRevision: 40)
+    let served = try replica.read(.history(unopened, .head, settings))
+    let reply = HistoryReply(.done, keyspace: unopened, revision: 40, floor: 40)
+    #expect(!served.lacksHead && served.result == .transaction(.history(reply)))
+  }
+
   @Test func aReadInTheLogHasNoEffect() throws {
     for request in [HistoryRequest.size, .head, .leases(after: 0)] {
       #expect(try replica.apply(.history(.default, request)) == .done)
