@@ -25,13 +25,19 @@ prints() {
   return 1
 }
 
-# http ADDRESS METHOD PATH [BODY]: prints the response.
-http() {
+# send ADDRESS TEXT: sends the text over TCP, and prints all that arrives until the server closes.
+send() {
   exec 3<>"/dev/tcp/${1/://}" || return
-  printf '%s\r\n' "$2 $3 HTTP/1.0" 'Host: localhost' 'Content-Type: application/json' \
-    "Content-Length: ${#4}" '' >&3
-  printf %s "$4" >&3
+  printf %s "$2" >&3
   cat <&3
+}
+
+# http ADDRESS METHOD PATH [BODY [HEADER...]]: prints the response.
+http() {
+  local head
+  printf -v head '%s\r\n' "$2 $3 HTTP/1.0" 'Host: localhost' 'Content-Type: application/json' \
+    "Content-Length: ${#4}" "${@:5}" ''
+  send "$1" "$head$4"
 }
 
 # isolated LINE: runs a line with private mounts, in a network that has no route to any other.
