@@ -229,6 +229,10 @@ let package = Package(
     .target(
       name: "Loopback", dependencies: ["KVLoop", "KVWire"], path: "Tests/Support/Loopback",
       swiftSettings: settings),
+    // Real node processes, with new data directories or those of earlier releases.
+    .target(
+      name: "RealCluster", dependencies: ["JepsenFaults", "TestSupport"],
+      path: "Tests/Support/RealCluster", swiftSettings: settings),
     tests("TidyTests", in: .repository, []),
     tests(
       "ManualTests", in: .repository,
@@ -259,7 +263,8 @@ let package = Package(
     tests("KVArchiveTests", in: .tools, ["KVArchive", "GoldenBytes"]),
     tests("KVDashboardTests", in: .tools, ["KVDashboard", "Loopback"]),
     tests(
-      "KVQuorumAndSagaTests", in: .node, ["KVDriver", "GoldenBytes"], exclude: ["Transcripts"]),
+      "KVQuorumAndSagaTests", in: .node, ["KVDriver", "GoldenBytes"],
+      exclude: ["Transcripts"]),
     // These tests use the in-memory cluster of the target above.
     tests("KVNodeCoreTests", in: .node, ["KVQuorumAndSagaTests"]),
     tests("KVWatchTests", in: .node, ["KVWatch"]),
@@ -277,8 +282,8 @@ let package = Package(
     tests("KVHTTPAPITests", in: .frontEnds, ["KVHTTPAPI"]),
     tests("KVRecoveryTests", in: .node, ["KVRecovery"]),
     tests("KVNodeTests", in: .tools, ["kvnode"]),
-    tests(
-      "AdviceTests", in: .node, ["KVServer", "JepsenFaults", "kvnode", "kvctl"]),
+    tests("AdviceTests", in: .node, ["KVServer", "RealCluster", "kvnode", "kvctl"]),
+    tests("ReleaseAndUpgradeTests", in: .node, ["RealCluster", "kvnode", "kvctl"]),
     tests("KvctlTests", in: .tools, ["kvctl", "kvnode", "kvbench", "Loopback"]),
     tests("KvbenchTests", in: .tools, ["kvbench"]),
     tests("KVSimulatorTests", in: .harness, ["KVSimulator"]),

@@ -1,4 +1,5 @@
 import Foundation
+import RealCluster
 import TestSupport
 import Testing
 

@@ -1,5 +1,6 @@
 import Foundation
 import KVBase
+import RealCluster
 import TestSupport
 import Testing
 
@@ -17,8 +18,8 @@ import Testing
     case .mixed: try mixed()
     case .newerFormat: try otherFormat(9, .newerFormat)
     case .olderFormat: try otherFormat(2, .olderFormat)
-    case .migrationFlags: try MigratedCluster().withOtherFlags()
-    case .migrationFailed: try MigratedCluster().withoutSpace()
+    case .migrationFlags: try migrationFlags()
+    case .migrationFailed: try migrationFailed()
     case .lostData: try lostData()
     case .unmountedLog: try HostTests().unmountedLog()
     case .lostDisk: try lostDisk()
@@ -43,10 +44,6 @@ import Testing
         #expect(!"\(advice)".contains(word), "\(advice)")
       }
     }
-  }
-
-  @Test(.fullOnly) func aKilledClusterOfTheFirstReleaseIsMigrated() throws {
-    try MigratedCluster().killed()
   }
 
   @Test(.fullOnly) func aWholeClusterIsRestoredFromCopies() throws {
@@ -210,6 +207,29 @@ import Testing
     try swap(logs[0], old)
     try nodes.startAll()
     try nodes.expect(["a", "b", "c", "d", "e", "f", "g"])
+  }
+
+  // MARK: Migration
+
+  private func migrationFlags() throws {
+    let cluster = try MigratedCluster(from: "stopped.tar.gz")
+    let nodes = cluster.nodes
+    try expect(nodes.refusal(of: 1, members: 1...2), .migrationFlags)
+    try cluster.start(1...3)
+    #expect(try cluster.expectRecords().isEmpty)
+  }
+
+  /// A limit on the size of files makes the write of the new log fail, as a full disk would.
+  private func migrationFailed() throws {
+    let cluster = try MigratedCluster(from: "killed.tar.gz")
+    let nodes = cluster.nodes
+    nodes.prelude = "trap '' XFSZ; ulimit -f 2048"
+    try expect(nodes.refusal(of: 2), .migrationFailed)
+    let names = try files.contentsOfDirectory(atPath: nodes.directory(2) + "/log")
+    #expect(names == ["0000000000000001.log"])
+    nodes.prelude = ":"
+    try cluster.start(2...3)
+    #expect(try cluster.expectRecords().isEmpty)
   }
 
   // MARK: Lost data

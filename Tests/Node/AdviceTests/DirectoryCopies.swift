@@ -1,5 +1,6 @@
 import Foundation
 import KVBase
+import RealCluster
 import Testing
 
 /// Scenarios that start nodes on copies of their data directories. The cluster has three real

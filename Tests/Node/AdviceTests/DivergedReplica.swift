@@ -1,6 +1,7 @@
 import KVBase
 import KVRocks
 import KVState
+import RealCluster
 import Testing
 
 /// A record disappears from a stopped node, and the operator follows the advice of `kvctl verify`.

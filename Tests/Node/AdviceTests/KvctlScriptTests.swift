@@ -1,6 +1,7 @@
 import Foundation
 import KVBase
 import KVCommandLine
+import RealCluster
 import TestSupport
 import Testing
 

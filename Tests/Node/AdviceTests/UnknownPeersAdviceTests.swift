@@ -1,5 +1,6 @@
 import Foundation
 import KVBase
+import RealCluster
 import TestSupport
 import Testing
 

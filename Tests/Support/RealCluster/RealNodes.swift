@@ -1,24 +1,24 @@
-import Foundation
-import TestSupport
-import Testing
+package import Foundation
+internal import TestSupport
+internal import Testing
 
 /// Real node processes on loopback, with their data directories in one scratch folder.
-final class RealNodes {
+package final class RealNodes {
   /// The limit is far above the duration of any step, even on a busy machine.
   private static let polling = Polling(for: .seconds(120), every: .milliseconds(20))
 
   private let temporary: TemporaryDirectory
-  var folder: String { temporary.path }
-  let ids: ClosedRange<Int>
+  package var folder: String { temporary.path }
+  package let ids: ClosedRange<Int>
   private let ports: [UInt16]
   private var processes: [Int: TestProcess] = [:]
   /// A shell command that runs before each start of a node, in the node's process.
-  var prelude = ":"
-  var extraFlags: [String] = []
+  package var prelude = ":"
+  package var extraFlags: [String] = []
   /// The nodes whose entry in `--peers` is a wildcard address.
-  var wildcards: [Int] = []
+  package var wildcards: [Int] = []
 
-  init(_ ids: ClosedRange<Int> = 1...3) throws {
+  package init(_ ids: ClosedRange<Int> = 1...3) throws {
     self.ids = ids
     temporary = try TemporaryDirectory()
     ports = try LoopbackSocket.freePorts(ids.count)
@@ -27,8 +27,8 @@ final class RealNodes {
   // The nodes must end before their folder is removed.
   deinit { for node in processes.values { node.kill() } }
 
-  func directory(_ id: Int) -> String { "\(folder)/n\(id)" }
-  func address(_ id: Int) -> String { "127.0.0.1:\(ports[id - ids.lowerBound])" }
+  package func directory(_ id: Int) -> String { "\(folder)/n\(id)" }
+  package func address(_ id: Int) -> String { "127.0.0.1:\(ports[id - ids.lowerBound])" }
 
   private func peer(_ id: Int) -> String {
     "\(id)=" + (wildcards.contains(id) ? "0.0.0.0:\(ports[id - ids.lowerBound])" : address(id))
@@ -38,7 +38,7 @@ final class RealNodes {
 
   /// Starts a node, and returns once it listens. `members` selects the nodes in `--peers`, and
   /// `joining` the node in `--join`.
-  func start(
+  package func start(
     _ id: Int, of members: ClosedRange<Int>? = nil, in directory: String? = nil,
     partitions: Int = 4, joining: Int? = nil
   ) throws {
@@ -46,13 +46,13 @@ final class RealNodes {
     try awaitText("listening on", of: id)
   }
 
-  func startAll() throws {
+  package func startAll() throws {
     for id in ids { try start(id) }
     try awaitReady()
   }
 
   /// Starts a node that must exit with an error, and returns its output.
-  func refusal(
+  package func refusal(
     of id: Int, members: ClosedRange<Int>? = nil, in directory: String? = nil,
     partitions: Int = 4, joining: Int? = nil
   ) throws -> String {
@@ -63,7 +63,7 @@ final class RealNodes {
   }
 
   @discardableResult
-  func run(
+  package func run(
     _ id: Int, of members: ClosedRange<Int>? = nil, in directory: String? = nil,
     partitions: Int = 4,
     joining: Int? = nil
@@ -83,7 +83,7 @@ final class RealNodes {
   }
 
   /// Stops a node gracefully.
-  func stop(_ id: Int) throws {
+  package func stop(_ id: Int) throws {
     let process = try #require(processes[id]).process
     process.terminate()
     try wait("the stop of node \(id)") { !process.isRunning }
@@ -91,7 +91,7 @@ final class RealNodes {
   }
 
   /// Copies a node's directory atomically, like a disk snapshot. The node may be running.
-  func copyDirectory(of id: Int, as name: String) throws -> String {
+  package func copyDirectory(of id: Int, as name: String) throws -> String {
     let running = processes[id].flatMap {
       $0.process.isRunning ? $0.process.processIdentifier : nil
     }
@@ -102,7 +102,7 @@ final class RealNodes {
   }
 
   /// Suspends a node, and resumes it in the background after `seconds`.
-  func stall(_ id: Int, seconds: TimeInterval) throws {
+  package func stall(_ id: Int, seconds: TimeInterval) throws {
     let process = try #require(processes[id]).process.processIdentifier
     try suspend(process)
     DispatchQueue.global().asyncAfter(deadline: .now() + seconds) { kill(process, SIGCONT) }
@@ -120,42 +120,42 @@ final class RealNodes {
     }
   }
 
-  func stopAll() throws {
+  package func stopAll() throws {
     for id in ids where processes[id]?.process.isRunning == true { try stop(id) }
   }
 
-  func awaitText(_ part: String, of id: Int) throws {
+  package func awaitText(_ part: String, of id: Int) throws {
     try wait("'\(part)' of node \(id)") {
       text(of: id).contains(part) || processes[id]?.process.isRunning != true
     }
     try #require(text(of: id).contains(part), "\(text(of: id))")
   }
 
-  func text(of id: Int) -> String {
+  package func text(of id: Int) -> String {
     (try? String(contentsOfFile: logPath(id), encoding: .utf8)) ?? ""
   }
 
   private func logPath(_ id: Int) -> String { "\(folder)/n\(id).txt" }
 
-  func wait(_ what: String, until isTrue: () throws -> Bool) throws {
+  package func wait(_ what: String, until isTrue: () throws -> Bool) throws {
     let isInTime = try Self.polling.block(until: isTrue)
     try #require(isInTime, "timed out waiting for \(what)")
   }
 
   // MARK: kvctl
 
-  func ask(_ words: String...) throws -> (code: Int32, text: String) {
+  package func ask(_ words: String...) throws -> (code: Int32, text: String) {
     let endpoints = ids.map(address).joined(separator: ",")
     return try Self.run("kvctl", ["--endpoints", endpoints, "--timeout", "1m"] + words)
   }
 
   /// Runs a program to completion, and returns its exit code and its combined output.
-  static func run(_ name: String, _ words: [String]) throws -> (code: Int32, text: String) {
+  package static func run(_ name: String, _ words: [String]) throws -> (code: Int32, text: String) {
     try TestProgram(TestProgram.path(of: name), words).run()
   }
 
   /// Waits until no replica move is in progress.
-  func awaitMoves() throws {
+  package func awaitMoves() throws {
     try wait("the end of all moves") {
       guard let said = try? ask("members"), said.code == 0 else { return false }
       return !said.text.contains("Replica moves") && !said.text.contains("not met yet")
@@ -163,7 +163,7 @@ final class RealNodes {
   }
 
   /// Replaces node 3, which rejoins with an empty data directory named `new`.
-  func replaceThird() throws {
+  package func replaceThird() throws {
     let replaced = try ask("members", "replace", "3")
     try #require(replaced.code == 0, "\(replaced.text)")
     try start(3, in: folder + "/new", joining: 1)
@@ -172,24 +172,24 @@ final class RealNodes {
   }
 
   /// Waits until every node reports that all writes to ap keyspaces are stable.
-  func awaitStableTime() throws {
+  package func awaitStableTime() throws {
     try wait("the stable time") {
       let status = try? ask("status", "--output", "json")
       return status?.text.ranges(of: #""stable_lag_ms":0"#).count == ids.count
     }
   }
 
-  func awaitReady() throws {
+  package func awaitReady() throws {
     let health = try ask("health", "--wait", "100s")
     try #require(health.code == 0, "\(health.text)")
   }
 
-  func put(_ key: String) throws {
+  package func put(_ key: String) throws {
     let put = try ask("put", key, "v-\(key)")
     try #require(put.code == 0, "\(put.text)")
   }
 
-  func expect(_ keys: [String]) throws {
+  package func expect(_ keys: [String]) throws {
     for key in keys {
       let got = try ask("get", key)
       #expect(got.code == 0 && got.text.contains("v-\(key)"), "\(key): \(got.text)")

@@ -1,40 +1,40 @@
-import Foundation
-import JepsenFaults
-import TestSupport
-import Testing
+internal import Foundation
+internal import JepsenFaults
+internal import TestSupport
+internal import Testing
 
 /// Nodes of this build for the files that `Tests/System/record-release` wrote to `Tests/Releases`.
 ///
 /// Hints, saga steps and values with a time to live expire. The nodes' wall clocks are therefore
 /// set relative to the time of the recording, so that a test has the same result on every date.
-final class RecordedRelease {
-  static let names = ["1ddabd9", "b4924f01", "898219cf"]
+package final class RecordedRelease {
+  package static let names = ["1ddabd9", "b4924f01", "898219cf"]
 
-  let nodes: RealNodes
+  package let nodes: RealNodes
   private let files: String
   private var clocks: [FaultHandle] = []
 
-  init(_ name: String, nodes ids: ClosedRange<Int>) throws {
+  package init(_ name: String, nodes ids: ClosedRange<Int>) throws {
     nodes = try RealNodes(ids)
     files = "Tests/Releases/\(name)"
   }
 
-  func lines(of file: String) throws -> [String] {
+  package func lines(of file: String) throws -> [String] {
     try Self.lines(Repository.url(of: "\(files)/\(file)"))
   }
 
   /// Unpacks the nodes' data directories and the expected output.
-  func unpack(_ archive: String) throws {
+  package func unpack(_ archive: String) throws {
     try Repository.unpack("\(files)/\(archive)", into: nodes.folder)
   }
 
   /// The output of the release's `kvctl` before the nodes were stopped.
-  func expected(_ name: String) throws -> [String] {
+  package func expected(_ name: String) throws -> [String] {
     try Self.lines(URL(filePath: "\(nodes.folder)/expected/\(name)"))
   }
 
   /// Removes the estimates from a line of `keyspace ls`, because they change with the files.
-  static func withoutSizes(_ line: String) -> String {
+  package static func withoutSizes(_ line: String) -> String {
     line.replacing(#/,"keys":\w+,"bytes":\w+/#, with: "")
   }
 
@@ -43,7 +43,7 @@ final class RecordedRelease {
   }
 
   /// Call this before the first start.
-  func setClocks(toMilliseconds time: Int) throws {
+  package func setClocks(toMilliseconds time: Int) throws {
     let library = try #require(FaultLibrary.find(), "build the product jepsen-faults")
     let offset = time - Int(Date().timeIntervalSince1970 * 1000)
     clocks = try nodes.ids.map { id in
@@ -55,7 +55,7 @@ final class RecordedRelease {
     }
   }
 
-  func start(_ id: Int) throws {
+  package func start(_ id: Int) throws {
     let clock = clocks[id - 1]
     nodes.prelude = "export " + clock.environment.map { "\($0)='\($1)'" }.joined(separator: " ")
     let others = nodes.ids.filter { $0 != id }
@@ -66,7 +66,7 @@ final class RecordedRelease {
 
   /// Runs a `kvctl` command that must succeed, and returns its lines of JSON.
   @discardableResult
-  func ask(_ command: String) throws -> [String] {
+  package func ask(_ command: String) throws -> [String] {
     let flags = ["--endpoints", addresses(of: Array(nodes.ids)), "--timeout", "1m", "-o", "json"]
     let result = try RealNodes.run("kvctl", command.split(separator: " ").map(String.init) + flags)
     try #require(result.code == 0, "kvctl \(command): \(result.text)")
@@ -74,7 +74,7 @@ final class RecordedRelease {
   }
 
   /// Waits until the output of a command satisfies a condition.
-  func wait(for command: String, until isDone: (String) -> Bool) throws {
+  package func wait(for command: String, until isDone: (String) -> Bool) throws {
     try nodes.wait("the output of 'kvctl \(command)'") { isDone(try ask(command).joined()) }
   }
 
