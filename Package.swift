@@ -263,7 +263,7 @@ let package = Package(
     tests("KVArchiveTests", in: .tools, ["KVArchive", "GoldenBytes"]),
     tests("KVDashboardTests", in: .tools, ["KVDashboard", "Loopback"]),
     tests(
-      "KVQuorumAndSagaTests", in: .node, ["KVDriver", "GoldenBytes"],
+      "KVQuorumAndSagaTests", in: .node, ["KVDriver", "KVCoordination", "GoldenBytes"],
       exclude: ["Transcripts"]),
     // These tests use the in-memory cluster of the target above.
     tests("KVNodeCoreTests", in: .node, ["KVQuorumAndSagaTests"]),
