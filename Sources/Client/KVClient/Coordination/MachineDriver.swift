@@ -1,25 +1,24 @@
 internal import KVBase
-internal import KVClientCore
 internal import KVCoordination
 internal import KVLoop
 
-/// Runs a `CoordinationMachine` on the client's event loop, so that busy tasks cannot delay the
-/// renewal of a lease. The stored properties belong to the loop's thread.
+/// Gives tasks access to a `CoordinationMachine` that runs on the client's event loop, where busy
+/// tasks cannot delay the renewal of a lease. The stored properties belong to the loop's thread.
 final class MachineDriver<Machine: CoordinationMachine>: @unchecked Sendable {
   /// The loop's timers do not count the time for which the machine was suspended.
   private static var longestSleep: TimeAmount { .milliseconds(250) }
 
   private let client: Client
+  private let runner: MachineRunner
   private var machine: Machine
-  private var calls = CoordinationCalls()
   /// Each is called after every step until it returns `true`.
   private var observers: [(inout Machine) -> Bool] = []
-  private var timer: LoopTimer?
 
   /// The machine starts with the first `update` or `wait`.
   init(_ machine: Machine, client: Client) {
     self.machine = machine
     self.client = client
+    runner = MachineRunner(client)
   }
 
   func update(_ change: @escaping @Sendable (inout Machine) -> Void) {
@@ -68,26 +67,15 @@ final class MachineDriver<Machine: CoordinationMachine>: @unchecked Sendable {
     let now = SystemClock.instant()
     var hasObserved = true
     while hasObserved {
-      machine.advance(now: now, into: &calls)
+      runner.advance(&machine, now: now)
       let before = observers
       observers = before.filter { !$0(&machine) }
       hasObserved = observers.count < before.count
     }
-    if let deadline = machine.nextDeadline {
-      let timer = self.timer ?? LoopTimer(loop: client.loop) { self.step() }
-      self.timer = timer
-      timer.start(after: min(max(deadline, now) - now + .milliseconds(1), Self.longestSleep))
-    } else {
-      timer?.close()
-      timer = nil
-    }
-    // A call can complete at once, which starts another step.
-    for call in calls.take() {
-      client.start(call.operation, call.options) { outcome in
-        self.machine.completed(call.id, outcome, now: SystemClock.instant())
-        self.step()
-      }
-    }
+    let deadline = machine.nextDeadline.map { min($0, now + Self.longestSleep) }
+    runner.start(wakingAt: [deadline], now: now)
+    // The runner keeps this object alive only while a wake-up is pending.
+    if deadline == nil, runner.isIdle { runner.stop() } else { runner.onWake = step }
   }
 }
 

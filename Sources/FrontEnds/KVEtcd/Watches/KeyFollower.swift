@@ -1,8 +1,8 @@
 internal import KVBase
+internal import KVClient
 internal import KVCommand
 internal import KVCoordination
 internal import KVEtcdWire
-internal import KVFrontEnd
 internal import KVLoop
 internal import KVWire
 

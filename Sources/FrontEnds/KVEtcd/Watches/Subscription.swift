@@ -1,8 +1,8 @@
 internal import KVBase
+internal import KVClient
 internal import KVCommand
 internal import KVCoordination
 internal import KVEtcdWire
-internal import KVFrontEnd
 
 /// One watcher of a stream. It fills its buffer from a `RevisionWatcher`. It can be suspended at
 /// any time, because the keyspace retains the events.

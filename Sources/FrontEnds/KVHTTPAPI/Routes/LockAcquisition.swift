@@ -1,7 +1,6 @@
 internal import KVBase
 internal import KVClient
 internal import KVCoordination
-internal import KVFrontEnd
 internal import KVLoop
 
 /// Drives a `LockContender` until it holds its lock or its wait ends, and then leaves the lease to

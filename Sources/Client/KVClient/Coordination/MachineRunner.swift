@@ -1,5 +1,4 @@
 package import KVBase
-package import KVClient
 package import KVClientCore
 package import KVCoordination
 internal import KVLoop
