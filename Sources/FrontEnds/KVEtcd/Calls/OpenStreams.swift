@@ -13,12 +13,14 @@ final class OpenStreams {
   private let clientLimit: Int
   /// The number of watchers on all streams.
   var watchers = 0
-  let permits: PagePermits
+  /// Limits the streams that are reading or sending a large page of events. One large write can
+  /// reach thousands of streams at once, and the request budget would then close prompt readers.
+  let largePages: RequestGate
 
   /// `loops` is the number of loops that share the port's limits.
   init(loops: Int) {
     clientLimit = EtcdLimits.streamClients / loops
-    permits = PagePermits(limit: EtcdLimits.largePages / loops)
+    largePages = RequestGate("large pages of watches", limit: EtcdLimits.largePages / loops)
   }
 
   func add(_ call: EtcdCall, client: Client) throws(EtcdError) {
@@ -41,7 +43,6 @@ final class OpenStreams {
   private func tick() {
     if calls.isEmpty { timer.take()?.close() }
     let now = SystemClock.instant()
-    permits.tick(now: now)
     for (call, _) in calls.values {
       let frontEnd = call.service.frontEnd
       do {

@@ -2,6 +2,7 @@ internal import KVBase
 internal import KVCommand
 internal import KVCoordination
 internal import KVEtcdWire
+internal import KVFrontEnd
 internal import KVLoop
 internal import KVWire
 
@@ -9,8 +10,9 @@ internal import KVWire
 ///
 /// No watcher polls while the stream is congested. The polls in flight can still return one large
 /// write for each watcher, so watchers are suspended above `EtcdLimits.stalledBytes`, or if
-/// they get none of the `PagePermits`. New and suspended watchers start one at a time.
-final class WatchDelivery {
+/// they get no permit for a large page. New and suspended watchers start one at a time. All state
+/// is confined to the call's event loop.
+final class WatchDelivery: @unchecked Sendable {
   /// A progress response makes the client resume every watcher after its revision. It must
   /// therefore follow all earlier events and precede all later ones, which are held back for it.
   private struct Barrier {
@@ -29,9 +31,12 @@ final class WatchDelivery {
   private var barrier: Barrier?
   private var highestSent: Int64 = 0
   private var heldBytes = 0
+  /// The stream's places in `largePages`. After the deadline, the stream counts as stalled, and is
+  /// left to the request budget.
+  private var permit: (pages: Int, deadline: Instant)?
   private var awaitsPermit = false
 
-  private var permits: PagePermits { call.service.streams.permits }
+  private var largePages: RequestGate { call.service.streams.largePages }
 
   init(_ call: EtcdCall, _ store: CallerStore) { (self.call, self.store) = (call, store) }
 
@@ -55,14 +60,9 @@ final class WatchDelivery {
 
   func stop() {
     (stalled, starting) = ([], [])
-    permits.remove(self)
+    releasePermit()
     barrier.take()?.done.resume()
     for watcher in watchers.values { remove(watcher) }
-  }
-
-  func permitIsFree() {
-    awaitsPermit = false
-    startNext()
   }
 
   func drained() {
@@ -78,11 +78,11 @@ final class WatchDelivery {
 
   private func startNext() {
     guard !call.transport.isCongested, starting.first?.isSuspended ?? true else { return }
-    permits.release(for: self)
+    releasePermit()
     guard let next = starting.first, next.isSuspended, !awaitsPermit else { return }
     let pages = next.assembles == nil ? 1 : EtcdLimits.largeRevisionPages
-    awaitsPermit = next.isRereading && !permits.acquire(for: self, pages: pages)
-    guard !awaitsPermit else { return permits.wait(self) }
+    awaitsPermit = next.isRereading && !acquirePermit(pages: pages)
+    guard !awaitsPermit else { return largePages.whenOpen { [weak self] in self?.permitIsFree() } }
     next.resume(store) { self.step(next) }
     next.poll(target: 0, now: SystemClock.instant())
   }
@@ -122,7 +122,7 @@ final class WatchDelivery {
     guard !call.transport.isCongested else {
       return pageBytes == 0 || heldBytes <= EtcdLimits.stalledBytes
     }
-    return pageBytes <= EtcdLimits.smallPageBytes || permits.acquire(for: self)
+    return pageBytes <= EtcdLimits.smallPageBytes || acquirePermit(pages: 1)
   }
 
   private func deliver(_ watcher: Subscription, _ now: Instant) {
@@ -165,6 +165,24 @@ final class WatchDelivery {
     return change()
   }
 
+  // MARK: Permits
+
+  private func acquirePermit(pages: Int) -> Bool {
+    if permit == nil, largePages.enterIfOpen(places: pages) {
+      permit = (pages, SystemClock.instant() + EtcdLimits.largePageTime * UInt64(pages))
+    }
+    return permit != nil
+  }
+
+  private func releasePermit() {
+    if let permit = permit.take() { largePages.leave(places: permit.pages) }
+  }
+
+  private func permitIsFree() {
+    awaitsPermit = false
+    startNext()
+  }
+
   // MARK: Progress
 
   /// Notifies each idle watcher that has asked for it, once it has reached the revision `head`.
@@ -195,6 +213,7 @@ final class WatchDelivery {
   }
 
   func tick(now: Instant) {
+    if let permit, now >= permit.deadline { releasePermit() }
     if now >= barrier?.deadline ?? .distantFuture { barrier.take()?.done.resume() }
   }
 

@@ -41,10 +41,10 @@ final class StreamQuotas: Sendable {
   }
 
   /// Returns the right to keep a large page, or `nil` if the caller would have to wait.
-  func pagePermit() -> Permit? { pages.enterIfOpen() ? Permit(release: pages.leave) : nil }
+  func pagePermit() -> Permit? { pages.enterIfOpen() ? Permit { self.pages.leave() } : nil }
 
   func waitForPagePermit() async throws(KVError) -> Permit {
     try await pages.enter(within: APILimits.pageWait)
-    return Permit(release: pages.leave)
+    return Permit { self.pages.leave() }
   }
 }
