@@ -155,7 +155,7 @@ let package = Package(
     library("KVGRPC", in: .network, ["KVHTTP", "KVWire", "CNGHTTP2"]),
     library("KVCertificates", in: .tools, ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
     library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics", "KVRedisCommands"]),
-    library("KVTracing", in: .node, ["KVLoop", "KVMetrics", "CCurl"]),
+    library("KVTracing", in: .node, ["KVLoop", "KVWire", "KVMetrics", "CCurl"]),
     library("KVLua", in: .node, ["KVRedisCommands", "CLuaSandbox", "COpenSSL"]),
     library("KVMigration", in: .storage, ["KVRocks", "KVFiles", "KVPlacement"]),
     library(

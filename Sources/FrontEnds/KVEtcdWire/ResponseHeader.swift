@@ -1,4 +1,4 @@
-internal import KVBase
+package import KVBase
 package import KVCommand
 
 /// The first field of every response. `Schema` has the names of the other field numbers.
