@@ -148,6 +148,7 @@ let package = Package(
     library("KVFiles", in: .storage, ["KVLog", "CStatx"]),
     library("KVBackup", in: .storage, ["KVState", "KVLog", "KVPlacement"]),
     library("KVTLS", in: .network, ["KVBase", "COpenSSL"]),
+    library("KVCurl", in: .network, ["KVBase", "CCurl"]),
     library("KVLoop", in: .network, ["KVBase", "KVTLS", "CLibUV"]),
     // Layer 5.
     library("KVCoordination", in: .client, ["KVClientCore"]),
@@ -155,7 +156,7 @@ let package = Package(
     library("KVGRPC", in: .network, ["KVHTTP", "KVWire", "CNGHTTP2"]),
     library("KVCertificates", in: .tools, ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
     library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics", "KVRedisCommands"]),
-    library("KVTracing", in: .node, ["KVLoop", "KVWire", "KVMetrics", "CCurl"]),
+    library("KVTracing", in: .node, ["KVLoop", "KVMetrics", "KVCurl"]),
     library("KVLua", in: .node, ["KVRedisCommands", "CLuaSandbox", "COpenSSL"]),
     library("KVMigration", in: .storage, ["KVRocks", "KVFiles", "KVPlacement"]),
     library(
@@ -171,9 +172,9 @@ let package = Package(
     library("KVCommandLine", in: .presentation, ["KVClient", "KVMoves", "KVText"]),
     library("KVJSONForms", in: .presentation, ["KVCommandLine"]),
     library("KVDashboard", in: .tools, ["KVJSONForms"]),
-    library("KVEtcdImport", in: .tools, ["KVCommandLine", "CCurl"]),
+    library("KVEtcdImport", in: .tools, ["KVCommandLine", "KVCurl"]),
     library("KVRestore", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles"]),
-    library("KVArchive", in: .tools, ["KVCommandLine", "KVBackup", "CCurl", "COpenSSL"]),
+    library("KVArchive", in: .tools, ["KVCommandLine", "KVBackup", "KVCurl", "COpenSSL"]),
     library("KVFrontEnd", in: .frontEnds, ["KVClient", "KVAccess"]),
     library("KVRedisStore", in: .frontEnds, ["KVRedisCommands", "KVFrontEnd"]),
     library("KVRedis", in: .frontEnds, ["KVRedisStore"]),
@@ -185,10 +186,7 @@ let package = Package(
       ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis", "KVEtcd"]),
     tool(
       "kvctl",
-      [
-        "KVJSONForms", "KVRestore", "KVArchive", "KVCertificates", "KVEtcdImport", "KVRESP",
-        "CCurl",
-      ]),
+      ["KVJSONForms", "KVRestore", "KVArchive", "KVCertificates", "KVEtcdImport", "KVRESP"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),

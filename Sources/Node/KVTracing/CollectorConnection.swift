@@ -1,29 +1,33 @@
-internal import CCurl
 internal import KVBase
+internal import KVCurl
 
 /// Posts to an OTLP/HTTP collector, and keeps the connection open between posts. Only one thread
 /// may use it.
-@safe struct CollectorConnection: ~Copyable {
-  private let handle: UnsafeMutableRawPointer?
+struct CollectorConnection {
+  /// The rest of a longer response is ignored.
+  private static let responseBytes = 1024
+
+  private let session = CurlSession()
   private let url: CollectorURL
 
-  init(_ url: CollectorURL) {
-    self.url = url
-    unsafe handle = curl_easy_init()
-  }
-
-  deinit { unsafe curl_easy_cleanup(handle) }
+  init(_ url: CollectorURL) { self.url = url }
 
   /// Blocks for at most `timeout`.
   func post(_ body: [UInt8], timeout: TimeAmount) -> ExportResult {
-    var response = kv_curl_response()
-    let code = unsafe kv_curl_post(
-      handle, url.text, body, body.count, Int(timeout.milliseconds), &response)
-    guard code == CURLE_OK else {
-      return ExportResult(problem: unsafe String(cString: curl_easy_strerror(code)))
+    var response: [UInt8] = []
+    do {
+      // The empty header avoids the wait for "100 Continue" before a large body.
+      try session.send(
+        to: url.text, headers: ["Content-Type: application/x-protobuf", "Expect:"],
+        body: Bytes(body), [.userAgent("kvnode"), .timeout(timeout)]
+      ) { part in
+        response += part.prefix(Self.responseBytes - response.count)
+        return true
+      }
+    } catch {
+      return ExportResult(problem: error.summary)
     }
     return ExportResult(
-      status: response.status, retryAfterSeconds: response.retry_after,
-      body: unsafe withUnsafeBytes(of: response.body) { unsafe Array($0.prefix(response.count)) })
+      status: session.status, retryAfterSeconds: session.retryAfterSeconds, body: response)
   }
 }

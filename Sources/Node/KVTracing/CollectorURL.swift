@@ -1,4 +1,4 @@
-internal import CCurl
+internal import KVCurl
 
 /// The URL to which a node posts spans.
 package struct CollectorURL: Sendable {
@@ -11,7 +11,7 @@ package struct CollectorURL: Sendable {
     guard let scheme = ["http://", "https://"].first(where: lowercased.hasPrefix),
       base.dropFirst(scheme.count).first ?? "/" != "/",
       !base.utf8.contains(where: { $0 <= 0x20 || "?#".utf8.contains($0) }),
-      unsafe kv_curl_is_url(base)
+      URLParts(base) != nil
     else { return nil }
     var base = base
     while base.hasSuffix("/") { base.removeLast() }

@@ -1,8 +1,8 @@
-internal import CCurl
 internal import Glibc
 internal import KVBase
 internal import KVClient
 internal import KVCommandLine
+internal import KVCurl
 internal import KVTLS
 
 struct S3Request {
@@ -41,32 +41,22 @@ struct S3Response {
 }
 
 /// Sends signed requests for one object, and retries them. Its calls block.
-@safe final class S3Client {
+final class S3Client {
   /// The retry time until the first response, because a wrong endpoint should be reported soon.
   private static let firstRetryTime = Duration.seconds(10)
   private static let longestPauseMilliseconds: UInt32 = 5000
-  /// The failures of libcurl that a retry cannot fix.
-  private static let permanentFailures = [
-    CURLE_PEER_FAILED_VERIFICATION, CURLE_SSL_CACERT_BADFILE, CURLE_URL_MALFORMAT,
-    CURLE_FAILED_INIT, CURLE_UNKNOWN_OPTION, CURLE_NOT_BUILT_IN,
-  ]
 
   let object: S3Object
   /// The number of times that any request was sent again.
   private(set) var retries = 0
-  private var handle = unsafe curl_easy_init()
+  private var session = CurlSession()
   private var hasResponded = false
 
   init(_ object: S3Object) { self.object = object }
 
-  deinit { unsafe curl_easy_cleanup(handle) }
-
   /// libcurl silently repeats a request if a reused connection closes without a response. After
   /// this call, the next request uses a new connection, so `retries` counts all its repetitions.
-  func disconnect() {
-    unsafe curl_easy_cleanup(handle)
-    unsafe handle = curl_easy_init()
-  }
+  func disconnect() { session = CurlSession() }
 
   /// Returns the first response that a retry would not change, which can be a refusal.
   func send(_ request: S3Request) throws(KVError) -> S3Response {
@@ -77,16 +67,14 @@ struct S3Response {
     var firstFailure: ContinuousClock.Instant?
     var (attempts, pause) = (0, UInt32(100))
     while true {
-      let (code, failure, response) = attempt(request, headers: headers)
-      let isComplete = code == CURLE_OK || code == CURLE_WRITE_ERROR
+      let (response, failure) = attempt(request, headers: headers)
       if response.status != 0 { hasResponded = true }
-      if isComplete, !Self.isTransient(response, to: request) { return response }
+      if failure == nil, !Self.isTransient(response, to: request) { return response }
       attempts += 1
-      let reason = isComplete ? describe(response) : failure
+      let reason = failure?.detail ?? describe(response)
       let began = firstFailure ?? .now
       let limit = hasResponded ? request.retryTime : Self.firstRetryTime
-      guard attempts < object.maximumAttempts, .now < began + limit,
-        !Self.permanentFailures.contains(code)
+      guard attempts < object.maximumAttempts, .now < began + limit, failure?.isPermanent != true
       else {
         throw KVError(
           .rejected, .unavailable,
@@ -138,32 +126,31 @@ struct S3Response {
     return String(text.prefix(500))
   }
 
-  private func attempt(_ request: S3Request, headers: [String])
-    -> (code: CURLcode, failure: String, response: S3Response)
-  {
-    var list: UnsafeMutablePointer<curl_slist>? = nil
-    defer { unsafe curl_slist_free_all(list) }
-    for header in headers { unsafe list = curl_slist_append(list, header) }
-    var failure = [CChar](repeating: 0, count: Int(CURL_ERROR_SIZE))
-    var (code, status) = (CURLE_OK, 0)
-    let url = object.url + (request.query.isEmpty ? "" : "?" + request.query)
-    let body = unsafe [UInt8](unsafeUninitializedCapacity: request.responseBytes) { bytes, count in
-      var buffer = unsafe kv_curl_buffer(bytes: bytes.baseAddress, count: 0, capacity: bytes.count)
-      code = unsafe request.body.withUnsafeBytes {
-        unsafe kv_curl_signed(
-          handle, request.method, url, list, "aws:amz:\(object.region):s3", object.keyID,
-          object.secret, object.authorityFile, $0.baseAddress, $0.count, request.stallSeconds,
-          &status, &buffer, &failure)
+  private func attempt(_ request: S3Request, headers: [String]) -> (S3Response, CurlError?) {
+    let options: [CurlOption] = [
+      .method(request.method), .http1, .userAgent("kvctl"), .proxyForTLS,
+      .authority(object.authorityFile), .connectTimeout(.seconds(10)),
+      .stallTimeout(seconds: request.stallSeconds),
+      .signature(scope: "aws:amz:\(object.region):s3", keyID: object.keyID, secret: object.secret),
+    ]
+    var body: [UInt8] = []
+    body.reserveCapacity(request.responseBytes)
+    var failure: CurlError?
+    do {
+      try session.send(
+        to: object.url + (request.query.isEmpty ? "" : "?" + request.query), headers: headers,
+        body: ["PUT", "POST"].contains(request.method) ? request.body : nil, options
+      ) { part in
+        guard body.count + part.count <= request.responseBytes else { return false }
+        body += part
+        return true
       }
-      count = unsafe buffer.count
+    } catch {
+      if !error.isFromReceiver { failure = error }
     }
-    let detail = failure.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }
     let response = S3Response(
-      status: status, body: body, etag: header("ETag"), contentRange: header("Content-Range"))
-    return (code, String(decoding: detail, as: UTF8.self), response)
-  }
-
-  private func header(_ name: String) -> String {
-    unsafe String(cString: kv_curl_header(handle, name))
+      status: session.status, body: body, etag: session.header("ETag"),
+      contentRange: session.header("Content-Range"))
+    return (response, failure)
   }
 }

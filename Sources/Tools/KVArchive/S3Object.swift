@@ -1,6 +1,6 @@
-internal import CCurl
 internal import KVBase
 package import KVCommandLine
+internal import KVCurl
 
 /// The address of an object in an S3-compatible store, and the settings for reaching it.
 ///
@@ -95,8 +95,8 @@ package struct S3Object: Sendable {
       let isLabel = bucket.allSatisfy { $0.isLowercase || $0.isNumber || $0 == "-" }
       return isLabel ? "https://\(bucket).\(host)" : "https://\(host)/\(bucket)"
     }
-    let isURL = unsafe kv_curl_is_url(endpoint)
-    guard isURL, endpoint.hasPrefix("http://") || endpoint.hasPrefix("https://"),
+    guard URLParts(endpoint) != nil,
+      endpoint.hasPrefix("http://") || endpoint.hasPrefix("https://"),
       !endpoint.contains(where: "@?#".contains)
     else {
       throw UsageError(

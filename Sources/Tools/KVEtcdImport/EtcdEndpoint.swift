@@ -1,5 +1,5 @@
-internal import CCurl
 package import KVBase
+internal import KVCurl
 
 /// The address of an etcd member, and the credentials for it.
 package struct EtcdEndpoint {
@@ -19,7 +19,7 @@ package struct EtcdEndpoint {
     let url = url.hasSuffix("/") ? String(url.dropLast()) : url
     guard let scheme = ["http://", "https://"].first(where: url.hasPrefix),
       !url.utf8.dropFirst(scheme.count).contains(where: { "/?#@".utf8.contains($0) }),
-      unsafe kv_curl_is_url(url)
+      URLParts(url) != nil
     else { return nil }
     (self.url, self.timeout) = (url, timeout)
   }

@@ -1,9 +1,9 @@
-internal import CCurl
 internal import KVBase
 internal import KVClient
+internal import KVCurl
 
 /// A blocking client of etcd's JSON gateway, which sends each message as one line.
-@safe final class EtcdGateway {
+final class EtcdGateway {
   /// A longer message ends its request with `Oversized`.
   private static let messageBytes = 64 << 20
 
@@ -53,7 +53,7 @@ internal import KVClient
     }
   }
 
-  private let handle = unsafe curl_easy_init()
+  private let session = CurlSession()
   private let endpoint: EtcdEndpoint
   /// The header with the user's token, or an empty string.
   private var authorization = ""
@@ -62,8 +62,6 @@ internal import KVClient
     self.endpoint = endpoint
     try authenticate()
   }
-
-  deinit { unsafe curl_easy_cleanup(handle) }
 
   /// Returns the response to a unary call.
   func call(_ path: String, _ request: KeyValuePairs<String, JSON>) throws -> JSON {
@@ -99,27 +97,30 @@ internal import KVClient
     _ receive: @escaping (JSON) throws -> Bool
   ) throws {
     let receiver = Receiver(receive)
-    var failure = [CChar](repeating: 0, count: Int(CURL_ERROR_SIZE))
-    var status = 0
-    let code = unsafe kv_curl_post_json(
-      handle, "\(endpoint.url)/v3/\(path)", JSON.object(request).line, authorization,
-      endpoint.authorityFile, endpoint.certificateFile, endpoint.keyFile,
-      Int(endpoint.timeout.milliseconds), &status, &failure,
-      Unmanaged.passUnretained(receiver).toOpaque()
-    ) { data, _, count, context in
-      guard let context = unsafe context else { return 0 }
-      let receiver = unsafe Unmanaged<Receiver>.fromOpaque(context).takeUnretainedValue()
-      receiver.add(unsafe Array(UnsafeRawBufferPointer(start: data, count: count)))
-      return receiver.result == nil ? count : 0
+    // The empty header avoids the wait for "100 Continue" before a large body.
+    let headers = ["Content-Type: application/json", authorization, "Expect:"].filter { $0 != "" }
+    let options: [CurlOption] = [
+      .http1, .timeout(endpoint.timeout), .authority(endpoint.authorityFile),
+      .identity(certificate: endpoint.certificateFile, key: endpoint.keyFile),
+    ]
+    var failure: CurlError?
+    do {
+      try session.send(
+        to: "\(endpoint.url)/v3/\(path)", headers: headers, body: Bytes(JSON.object(request).line),
+        options
+      ) { part in
+        receiver.add(part)
+        return receiver.result == nil
+      }
+      receiver.endLine()
+    } catch {
+      failure = error
     }
-    if code == CURLE_OK { receiver.endLine() }
     try receiver.result?.get()
-    if receiver.result != nil, status == 200 { return }
-    guard code != CURLE_OK else { throw KVError.unexpected("status \(status) without a result") }
-    let detail = failure.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }
+    if receiver.result != nil, session.status == 200 { return }
+    guard let failure else { throw KVError.unexpected("status \(session.status) without a result") }
     throw KVError(
-      .rejected, .unavailable,
-      "cannot read from etcd at \(endpoint.url): \(String(decoding: detail, as: UTF8.self))")
+      .rejected, .unavailable, "cannot read from etcd at \(endpoint.url): \(failure.detail)")
   }
 }
 

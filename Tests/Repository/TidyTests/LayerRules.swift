@@ -20,7 +20,7 @@ enum Layers {
     "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport", "JepsenTransactions",
     "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVCertificates", "KVEtcdImport",
-    "KVTracing", "KVTLS", "KVRedis", "KVLua", "KVArchive",
+    "KVTracing", "KVTLS", "KVRedis", "KVLua", "KVArchive", "KVCurl",
   ]
   private static let systemLibraries: Set<String> = ["Glibc", "Musl", "Darwin", "Dispatch"]
 

@@ -1,47 +1,37 @@
-internal import CCurl
 internal import KVBase
 internal import KVClient
+internal import KVCurl
 internal import KVRESP
 
 /// A blocking RESP2 connection to a Redis server. libcurl provides the socket and TLS.
-@safe final class RedisConnection {
-  /// The paths of PEM files. An empty path means that there is none.
-  struct Certificates {
-    var authority = ""
-    var certificate = ""
-    var key = ""
-  }
-
+final class RedisConnection {
   /// A longer string is cut to this length, which still shows that it cannot be stored.
   private static let stringBytes = Limits.valueBytes + 1
   /// A reply with a longer line or deeper nesting is an error.
   private static let lineBytes = 64 << 10
   private static let depth = 8
 
-  private let handle = unsafe curl_easy_init()
+  private let session = CurlSession()
   private let address: String
-  private let timeout: Int
+  private let timeout: TimeAmount
   private var input = [UInt8](repeating: 0, count: 64 << 10)
   private var unread = 0..<0
 
   /// Connects, authenticates and selects the database. `timeout` limits each wait for the server.
-  init(_ url: RedisURL, _ files: Certificates, timeout: TimeAmount) throws(KVError) {
-    (address, self.timeout) = (url.address, Int(timeout.milliseconds))
-    var detail = [CChar](repeating: 0, count: Int(CURL_ERROR_SIZE))
-    let code = unsafe kv_curl_connect(
-      handle, (url.usesTLS ? "https://" : "http://") + address, files.authority, files.certificate,
-      files.key, self.timeout, &detail)
-    guard code == CURLE_OK else {
-      let text = detail.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }
-      throw unavailable(String(decoding: text, as: UTF8.self))
+  init(_ url: RedisURL, _ files: [CurlOption], timeout: TimeAmount) throws(KVError) {
+    address = url.address
+    self.timeout = timeout
+    let scheme = url.usesTLS ? "https" : "http"
+    do {
+      try session.connect(to: "\(scheme)://\(address)", files + [.connectTimeout(timeout)])
+    } catch {
+      throw unavailable(error.detail)
     }
     if let password = url.password {
       _ = try call(["AUTH"] + [url.user, password].compactMap { $0.map { Bytes($0) } })
     }
     if url.database != 0 { _ = try call(["SELECT", Bytes(url.database.description)]) }
   }
-
-  deinit { unsafe curl_easy_cleanup(handle) }
 
   func call(_ command: [Bytes]) throws(KVError) -> RESPValue {
     try send([command])
@@ -53,7 +43,7 @@ internal import KVRESP
     for command in commands {
       RESPValue.array(command.map { .bulk($0) }).encode(into: &output, isRESP3: false)
     }
-    try check(unsafe kv_curl_write(handle, output, output.count, timeout))
+    do { try session.write(output, timeout: timeout) } catch { throw unavailable(error.summary) }
   }
 
   /// Returns the next reply. An error reply is thrown, unless it starts with one of `tolerated`.
@@ -111,16 +101,12 @@ internal import KVRESP
 
   private func fill() throws(KVError) {
     guard unread.isEmpty else { return }
-    var count = 0
-    let capacity = input.count
-    try check(unsafe kv_curl_read(handle, &input, capacity, &count, timeout))
-    guard count > 0 else { throw unavailable("the server has closed the connection") }
-    unread = 0..<count
-  }
-
-  private func check(_ code: CURLcode) throws(KVError) {
-    guard code != CURLE_OK else { return }
-    throw unavailable(unsafe String(cString: curl_easy_strerror(code)))
+    do {
+      unread = 0..<(try session.read(into: &input, timeout: timeout))
+    } catch {
+      throw unavailable(error.summary)
+    }
+    if unread.isEmpty { throw unavailable("the server has closed the connection") }
   }
 
   private func unavailable(_ detail: String) -> KVError {

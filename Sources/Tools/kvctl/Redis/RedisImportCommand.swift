@@ -3,6 +3,7 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
+internal import KVCurl
 internal import KVRESP
 internal import KVWire
 
@@ -78,7 +79,7 @@ enum RedisImportCommand {
 
   private static func source(
     _ context: Context
-  ) throws(UsageError) -> (RedisURL, RedisConnection.Certificates) {
+  ) throws(UsageError) -> (RedisURL, [CurlOption]) {
     let settings = context.settings
     var url = try RedisURL(context.positional(0) ?? "")
     guard settings.has("redis-cert") == settings.has("redis-key") else {
@@ -96,9 +97,11 @@ enum RedisImportCommand {
     guard url.user == nil || url.password != nil else {
       throw UsageError("the Redis user needs a password; use --redis-password-file")
     }
-    let files = RedisConnection.Certificates(
-      authority: settings.text("redis-ca") ?? "", certificate: settings.text("redis-cert") ?? "",
-      key: settings.text("redis-key") ?? "")
+    let files: [CurlOption] = [
+      .authority(settings.text("redis-ca") ?? ""),
+      .identity(
+        certificate: settings.text("redis-cert") ?? "", key: settings.text("redis-key") ?? ""),
+    ]
     return (url, files)
   }
 
