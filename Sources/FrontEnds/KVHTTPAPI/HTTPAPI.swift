@@ -74,7 +74,8 @@ package struct HTTPAPI: HTTPService {
         return try await route.handler(call)
       } catch {
         var problem = Problem(error)
-        problem.detail = Levels.fitting(problem.detail, to: route.levels)
+        problem.detail = Levels.fitting(
+          problem.detail, to: Levels.reads.map(\.name).filter(route.accepts))
         return problem.response
       }
     }

@@ -10,9 +10,30 @@ internal import KVWire
 final class ServedKeyspace: Sendable {
   private struct State {
     var clusterID: UInt64?
+    /// The keyspace that has sent the last reply. Another one can take its name.
     var id: KeyspaceID?
-    var floor: Int64 = 0
+    /// The highest revision that a reply has reported as the oldest readable one.
+    var oldestRevision: Int64 = 0
     var latest = ResponseHeader()
+
+    /// Clients see each keyspace as another etcd cluster, whose revisions and terms start again.
+    mutating func serve(_ keyspace: KeyspaceID, as member: NodeID) {
+      var writer = ByteWriter()
+      writer.append(clusterID ?? 0)
+      writer.append(keyspace.rawValue)
+      self = State(clusterID: clusterID, id: keyspace)
+      latest.cluster = writer.checksum(from: 0)
+      latest.member = UInt64(member.rawValue)
+    }
+
+    /// Replies can arrive out of order, so the revision normally only rises. The exception is an
+    /// import into a keyspace that has no writes yet, which moves it to the source's revision.
+    mutating func record(_ reply: HistoryReply, term: Term) {
+      let isImported = latest.revision == oldestRevision && reply.floor < oldestRevision
+      latest.revision = isImported ? reply.revision : max(latest.revision, reply.revision)
+      oldestRevision = isImported ? reply.floor : max(oldestRevision, reply.floor)
+      latest.term = max(latest.term, term.rawValue)
+    }
   }
 
   let name: String
@@ -31,7 +52,8 @@ final class ServedKeyspace: Sendable {
   /// The header of a response that has read nothing.
   var identity: ResponseHeader {
     var header = ResponseHeader()
-    (header.cluster, header.member) = (latest.cluster, UInt64(frontEnd.nodeID.rawValue))
+    header.cluster = latest.cluster
+    header.member = UInt64(frontEnd.nodeID.rawValue)
     return header
   }
 
@@ -54,23 +76,11 @@ final class ServedKeyspace: Sendable {
     state.withLock { $0.clusterID = map.clusterID }
   }
 
+  /// Returns the header for the response to `reply`, and updates `latest`.
   func header(for reply: HistoryReply, _ receipt: KVWire.Receipt) -> ResponseHeader {
     var header = state.withLock { state in
-      if reply.keyspace != state.id {
-        var writer = ByteWriter()
-        writer.append(state.clusterID ?? 0)
-        writer.append(reply.keyspace.rawValue)
-        (state.id, state.latest, state.floor) = (reply.keyspace, ResponseHeader(), 0)
-        state.latest.cluster = writer.checksum(from: 0)
-        state.latest.member = UInt64(frontEnd.nodeID.rawValue)
-      }
-      // An import into an unwritten keyspace can lower its revision.
-      if state.latest.revision == state.floor, reply.floor < state.floor {
-        (state.latest.revision, state.floor) = (0, 0)
-      }
-      state.latest.revision = max(state.latest.revision, reply.revision)
-      state.floor = max(state.floor, reply.floor)
-      state.latest.term = max(state.latest.term, receipt.term.rawValue)
+      if reply.keyspace != state.id { state.serve(reply.keyspace, as: frontEnd.nodeID) }
+      state.record(reply, term: receipt.term)
       return state.latest
     }
     header.revision = reply.revision

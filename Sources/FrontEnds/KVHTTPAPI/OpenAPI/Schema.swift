@@ -12,6 +12,12 @@ struct Schema: Sendable {
 
   var json: JSON { .object(members) }
 
+  /// Whether the schema is a `choice` that includes `name`.
+  func offers(_ name: String) -> Bool {
+    guard case .array(let names)? = json["enum"] else { return false }
+    return names.contains(.text(name))
+  }
+
   /// Tools disagree on whether the schema of a stream describes one event or all of its text.
   static let anything = Schema([:])
   static let string = Schema(["type": .text("string")])

@@ -18,7 +18,6 @@ struct Parameter: Sendable {
   let isRequired: Bool
   /// The name under which `HTTPRequest` has a header.
   let lowercaseName: String
-  private(set) var choices: [String] = []
 
   init(
     _ name: String, in place: Place = .query, _ schema: Schema, isRequired: Bool = false,
@@ -30,11 +29,6 @@ struct Parameter: Sendable {
     self.summary = summary
     self.isRequired = isRequired || place == .path || place == .restOfPath
     lowercaseName = name.lowercased()
-  }
-
-  init(_ name: String, choices: [String], _ summary: String) {
-    self.init(name, .choice(choices), summary)
-    self.choices = choices
   }
 
   /// Creates an optional string parameter.
@@ -52,9 +46,9 @@ extension Parameter {
   static let traceparent = Parameter(
     "traceparent", in: .header, "The W3C trace to which the request belongs.")
   static let readLevel = Parameter(
-    "consistency", choices: Levels.reads.map(\.name), "The level, if not the keyspace's default.")
+    "consistency", .choice(Levels.reads.map(\.name)), "The level, if not the keyspace's default.")
   static let writeLevel = Parameter(
-    "consistency", choices: Levels.writes.map(\.name), "The level, if not the keyspace's default.")
+    "consistency", .choice(Levels.writes.map(\.name)), "The level, if not the keyspace's default.")
   static let maximumAge = Parameter(
     "max_age", .duration, "At level stale, the maximum lag of the replica.")
   static let session = Parameter(

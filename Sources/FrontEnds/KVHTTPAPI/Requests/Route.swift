@@ -65,8 +65,9 @@ struct Route: Sendable {
     }
   }
 
-  /// The names of the consistency levels that the route accepts.
-  var levels: [String] { parameters.first { $0.name == Parameter.readLevel.name }?.choices ?? [] }
+  func accepts(level name: String) -> Bool {
+    parameters.contains { $0.name == Parameter.readLevel.name && $0.schema.offers(name) }
+  }
 
   /// Returns the route of a request, and the parameters in its path, still percent-encoded.
   static func select(
