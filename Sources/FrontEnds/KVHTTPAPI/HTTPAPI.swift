@@ -1,6 +1,5 @@
 internal import KVBase
 internal import KVClient
-internal import KVCommandLine
 package import KVFrontEnd
 package import KVHTTP
 package import KVLoop
@@ -74,8 +73,7 @@ package struct HTTPAPI: HTTPService {
         return try await route.handler(call)
       } catch {
         var problem = Problem(error)
-        problem.detail = Levels.fitting(
-          problem.detail, to: Levels.reads.map(\.name).filter(route.accepts))
+        problem.fitAdvice(to: route)
         return problem.response
       }
     }

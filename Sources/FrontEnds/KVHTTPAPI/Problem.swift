@@ -2,6 +2,7 @@ internal import KVBase
 internal import KVClient
 internal import KVHTTP
 internal import KVSaga
+internal import KVWire
 
 /// An error response in the format of RFC 9457.
 struct Problem: Error {
@@ -73,10 +74,11 @@ struct Problem: Error {
   private static let detailBytes = 1024
 
   private let code: Code
-  var detail: String
+  private var detail: String
   private var status: UInt32
   private var outcome = KVError.Outcome.rejected
   private var isPermanent = false
+  private var isNoQuorum = false
   private var floor: Int64?
   var currentVersion: UInt64?
   /// The saga that the request tried to start.
@@ -104,6 +106,7 @@ struct Problem: Error {
     self.init(Code(error.kind), error.message)
     (outcome, isPermanent) = (error.outcome, error.isAtFixedLimit || error.isPermanentConflict)
     (currentVersion, floor) = (error.currentVersion, error.revisionFloor)
+    isNoQuorum = error.isNoQuorum
     if outcome == .unknown {
       // Clients and proxies assume that a request with status 4xx or 503 had no effect.
       if code != .internal { status = 504 }
@@ -119,6 +122,11 @@ struct Problem: Error {
     var problem = Problem(.malformedRequest, "method not allowed: use \(list)", status: 405)
     problem.headers = [("Allow", list)]
     return problem
+  }
+
+  /// Only the error for a missing quorum recommends another level.
+  mutating func fitAdvice(to route: Route) {
+    if isNoQuorum { detail = FailureCause.fitting(detail, toLevels: route.accepts) }
   }
 
   /// Whether the same request may succeed later. `outcome` tells whether repeating it is safe.

@@ -8,11 +8,11 @@ enum APRefusals {
   static func tooFewReplicas(
     _ partition: PartitionID, _ state: String, _ level: Consistency, hasQuorum: Bool
   ) -> Failure {
-    let weaker = level == .all && hasQuorum ? "quorum" : "one"
+    let cause = FailureCause.needsWeakerLevel(level == .all && hasQuorum ? .quorum : .one)
     return Failure(
       .unavailable, .noQuorum, notStarted: true,
       "not enough replicas of partition \(partition.rawValue) for level \(level.name) (\(state)): "
-        + "nothing was changed; retry, or use level \(weaker) (kvctl: --consistency \(weaker))",
+        + "nothing was changed; retry\(cause.phrase)",
       retryAfter: .milliseconds(200))
   }
 

@@ -93,7 +93,7 @@ struct JoinCluster: Sendable {
       // The existing member may be this node, if its first start was interrupted. Continuing is
       // safe because the other nodes check its data directory.
       break
-    case .rejected(let failure) where failure.message.hasPrefix("no quorum"):
+    case .rejected(let failure) where failure.has(.lostMajority):
       return .failure(Problem(description: "\(failure.message). \(DirectoryAdvice.lostMajority)"))
     default: return .failure(Self.problem(KVError(outcome)))
     }

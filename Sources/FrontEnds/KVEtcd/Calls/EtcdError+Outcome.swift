@@ -21,7 +21,7 @@ extension EtcdError {
       switch (failure.code, failure.reason) {
       case (.permissionDenied, _): .permissionDenied
       case (.unauthenticated, _): .invalidToken
-      case (.resourceExhausted, _) where failure.message.contains(Failure.diskFullText):
+      case (.resourceExhausted, _) where failure.has(.diskFull):
         Self(.resourceExhausted, server: "mvcc: database space exceeded")
       case (.resourceExhausted, _): .tooManyRequests
       case (_, .noLeader), (_, .notLeader), (_, .noQuorum): .noLeader

@@ -122,9 +122,7 @@ package struct GroupRoute: Hashable, Sendable {
 
 /// An error response.
 package struct Failure: Error, Hashable, Sendable {
-  /// Identifies a refusal for lack of disk space. It has no `Reason` of its own, because the
-  /// clients of every release must know how to react to it.
-  package static var diskFullText: String { "disk full" }
+  package static var diskFullText: String { FailureCause.diskFull.phrase }
 
   package var code: StatusCode
   package var reason: Reason

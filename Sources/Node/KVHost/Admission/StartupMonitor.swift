@@ -11,12 +11,12 @@ struct StartupMonitor: Sendable {
   private static let logDelay = TimeAmount.seconds(1)
   /// The remedy for a lost majority is logged only after this time, which outlasts a restart.
   private static let adviceDelay = TimeAmount.seconds(30)
-  private static let noMajority = "waiting for a majority of the nodes to become reachable"
 
   /// The reason why the node cannot serve, or empty if there is none.
   private(set) var text = ""
   /// Whether `text` may be outdated, so that `update` must be called.
   private(set) var isStale = true
+  private var lacksMajority = false
   private var logged = ""
   private var logAt: Instant?
   private var adviseAt: Instant?
@@ -31,21 +31,18 @@ struct StartupMonitor: Sendable {
     now: Instant
   ) -> Bool {
     isStale = false
-    let new = waitReason(
-      bootstrap, isBootstrapped: isBootstrapped, unreachable: unreachable, others: others)
+    let lackedMajority = lacksMajority
+    lacksMajority = bootstrap.isAdmitted && isBootstrapped && unreachable.count * 2 >= others + 1
+    if lacksMajority != lackedMajority { adviseAt = lacksMajority ? now + Self.adviceDelay : nil }
+    let new = waitReason(bootstrap, isBootstrapped: isBootstrapped, unreachable: unreachable)
     guard new != text else { return false }
-    if !new.hasPrefix(Self.noMajority) {
-      adviseAt = nil
-    } else if !text.hasPrefix(Self.noMajority) {
-      adviseAt = now + Self.adviceDelay
-    }
     text = new
     if logAt == nil { logAt = now + Self.logDelay }
     return true
   }
 
   private func waitReason(
-    _ bootstrap: BootstrapProtocol, isBootstrapped: Bool, unreachable: [NodeID], others: Int
+    _ bootstrap: BootstrapProtocol, isBootstrapped: Bool, unreachable: [NodeID]
   ) -> String {
     let reason: String
     if !bootstrap.isAdmitted {
@@ -54,8 +51,8 @@ struct StartupMonitor: Sendable {
       reason = "the cluster is bootstrapping"
     } else if !isBootstrapped {
       reason = "waiting for a majority of the nodes to bootstrap the cluster"
-    } else if unreachable.count * 2 >= others + 1 {
-      reason = Self.noMajority
+    } else if lacksMajority {
+      reason = "waiting for a majority of the nodes to become reachable"
     } else {
       return ""
     }

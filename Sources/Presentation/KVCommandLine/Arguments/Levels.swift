@@ -14,16 +14,10 @@ package enum Levels {
     levels.map { (name: $0.name, value: $0) }
   }
 
-  /// Removes from an error message the advice to use a level that `command` does not accept. The
-  /// client and the nodes give that advice without knowing which command has made the request.
+  /// Removes from an error message the advice to use a level that `command` does not accept.
   package static func fitting(_ message: String, to command: CommandSpec) -> String {
-    fitting(message, to: command.flags.first { $0.name == "consistency" }?.choices ?? [])
-  }
-
-  package static func fitting(_ message: String, to accepted: [String]) -> String {
-    reads.map(\.name).filter { !accepted.contains($0) }.reduce(message) { text, level in
-      text.replacing(", or use level \(level) (kvctl: --consistency \(level))", with: "")
-    }
+    let accepted = command.flags.first { $0.name == "consistency" }?.choices ?? []
+    return FailureCause.fitting(message, toLevels: accepted.contains)
   }
 
   /// Describes the guarantees and costs of `level` in a keyspace of `mode`, as a heading and five
