@@ -269,6 +269,7 @@ let package = Package(
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),
     tests("KVTracingTests", in: .node, ["KVTracing"]),
     tests("KVLuaTests", in: .node, ["KVLua"]),
+    tests("KVCurlTests", in: .network, ["KVCurl"]),
     tests("KVHTTPTests", in: .network, ["KVHTTP"]),
     tests("KVServerTests", in: .node, ["KVServer", "KVCertificates", "KVClient"]),
     tests("KVRESPTests", in: .network, ["KVRESP"]),

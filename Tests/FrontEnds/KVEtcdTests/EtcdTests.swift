@@ -2,6 +2,7 @@ import KVBase
 import KVClientCore
 import KVCommand
 import KVEtcdWire
+import KVNodeContract
 import KVWire
 import Testing
 
@@ -84,5 +85,13 @@ private func event(_ revision: Int64) -> RevisionEvent {
       let outcome = Outcome.unknown(Failure(code, .noLeader, notStarted: false, ""))
       #expect(EtcdError(outcome) == .timedOut)
     }
+  }
+
+  @Test func onlyAFullDiskExceedsTheDatabaseSpace() {
+    let full = Refusals.diskFull(on: [NodeID(1)], in: GroupID(1), retry: .shortly)
+    #expect(full.has(.diskFull))
+    #expect(EtcdError(.rejected(full)).message == "etcdserver: mvcc: database space exceeded")
+    let busy = Failure(full.code, full.reason, notStarted: true, "overloaded")
+    #expect(EtcdError(.rejected(busy)) == .tooManyRequests)
   }
 }

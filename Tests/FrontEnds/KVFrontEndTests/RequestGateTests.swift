@@ -1,3 +1,4 @@
+import KVBase
 import KVClient
 import KVFrontEnd
 import TestSupport
@@ -27,5 +28,31 @@ import Testing
     gate.leave()
     try await gate.enter(within: .zero)
     await expectFull()
+  }
+
+  @Test func aLargeRequestMayExceedTheLimit() {
+    #expect(gate.enterIfOpen())
+    #expect(gate.enterIfOpen(places: 8))
+    gate.leave()
+    #expect(!gate.enterIfOpen())
+    gate.leave(places: 8)
+    #expect(gate.enterIfOpen())
+  }
+
+  @Test func retriesRunInOrderUntilTheGateIsFullAgain() {
+    let retried = Locked<[Int]>([])
+    #expect(gate.enterIfOpen(places: 2))
+    for number in 1...4 {
+      gate.whenOpen { [gate] in
+        retried.withLock { $0.append(number) }
+        // The first waiter no longer needs a place.
+        if number > 1 { #expect(gate.enterIfOpen()) }
+      }
+    }
+    #expect(retried.withLock { $0.isEmpty })
+    gate.leave(places: 2)
+    #expect(retried.withLock { $0 } == [1, 2, 3])
+    gate.leave()
+    #expect(retried.withLock { $0 } == [1, 2, 3, 4])
   }
 }

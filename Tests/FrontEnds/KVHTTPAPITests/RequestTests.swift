@@ -2,6 +2,7 @@ import KVBase
 import KVClient
 import KVCommand
 import KVHTTP
+import KVWire
 import Testing
 
 @testable import KVHTTPAPI
@@ -173,5 +174,15 @@ private func status<Value>(_ body: () throws -> Value) -> UInt32 {
       #expect(inPath == declared.map { "{\($0.name)}" })
       #expect(Set(route.parameters.map(\.name)).count == route.parameters.count)
     }
+  }
+
+  @Test(arguments: [
+    ("GET /v1/kv/a/b", true), ("PUT /v1/kv/a/b", false), ("GET /v1/locks/a/b", false),
+  ])
+  func aLevelIsRecommendedOnlyOnRoutesThatAcceptIt(line: String, isKept: Bool) throws {
+    let advice = "retry" + FailureCause.needsWeakerLevel(.stale).phrase
+    var problem = Problem(KVError(.rejected, .unavailable, advice, isNoQuorum: true))
+    problem.fitAdvice(to: try Route.select(request(line), from: HTTPAPI.routes).0)
+    #expect(problem.json["detail"] == .text(isKept ? advice : "retry"))
   }
 }
