@@ -1,4 +1,5 @@
 internal import CLibUV
+internal import KVTLS
 
 /// An error from one of the event loop's system calls, classified into the kinds that callers
 /// handle differently.
@@ -34,12 +35,19 @@ package struct LoopError: Error, Hashable, Sendable, CustomStringConvertible {
   package let attempt: String
   /// The cause, if `kind` and `code` do not identify it.
   private var detail: String?
+  /// Whether a TLS peer has refused this side's certificate, or the lack of one.
+  package private(set) var isCertificateRejected = false
 
   init(_ kind: Kind, attempt: String, detail: String? = nil) {
     self.detail = detail
     self.kind = kind
     code = 0
     self.attempt = attempt
+  }
+
+  init(_ error: TLSError, attempt: String) {
+    self.init(.tls, attempt: attempt, detail: error.description)
+    isCertificateRejected = error.isCertificateRejected
   }
 
   init(code: Int32, attempt: String) {
@@ -67,9 +75,11 @@ package struct LoopError: Error, Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  package var description: String { "can't \(attempt): \(detail ?? reason)" }
+  package var description: String { "can't \(attempt): \(reason)" }
 
-  private var reason: String {
+  /// The description without the attempt.
+  package var reason: String {
+    if let detail { return detail }
     guard code == 0 else { return unsafe String(cString: uv_strerror(code)) }
     return switch kind {
     case .timedOut: "timed out"

@@ -51,39 +51,48 @@ extension OpenSSL.QueuedError {
   /// Describes a session's failure. OpenSSL reports a received alert as `SSL_AD_REASON_OFFSET` plus
   /// the alert's number.
   func sessionError(files: TLSFiles) -> TLSError {
-    let rejected = "the peer rejected the certificate in \(files.certificate ?? "use")"
-    let noCommonProtocol =
+    let alert = protocolReason - SSL_AD_REASON_OFFSET
+    if let message = certificateRejection(alert, files) {
+      return TLSError(message, isCertificateRejected: true)
+    }
+    let alerts = [
+      TLS1_AD_PROTOCOL_VERSION, SSL3_AD_HANDSHAKE_FAILURE, TLS1_AD_INSUFFICIENT_SECURITY,
+    ]
+    let reasons = [
+      SSL_R_UNSUPPORTED_PROTOCOL, SSL_R_NO_SHARED_CIPHER, SSL_R_VERSION_TOO_LOW,
+      SSL_R_NO_SUITABLE_KEY_SHARE,
+    ]
+    guard alerts.contains(alert) || reasons.contains(protocolReason) else {
+      return TLSError("TLS protocol error: \(text)")
+    }
+    return TLSError(
       "no common TLS version or cipher (\(text)); both sides need TLS 1.2 or 1.3 with ECDHE and"
-      + " AES-GCM or ChaCha20-Poly1305"
-    let message =
-      switch protocolReason - SSL_AD_REASON_OFFSET {
-      case TLS1_AD_UNKNOWN_CA:
-        "\(rejected): unknown CA; use a certificate from a CA in the peer's CA file, or add its CA"
-          + " to that file"
-      case TLS1_AD_DECRYPT_ERROR:
-        "\(rejected): a signature is invalid; the peer may trust another CA with the same name, so"
-          + " compare the CA files"
-      case SSL3_AD_CERTIFICATE_EXPIRED:
-        "\(rejected): it or its CA has expired; renew it, or correct the peer's clock"
-      case SSL3_AD_BAD_CERTIFICATE:
-        "\(rejected): it lacks the host name or address that the peer connected to, or is not yet"
-          + " valid; check its names and the peer's clock"
-      case SSL3_AD_UNSUPPORTED_CERTIFICATE:
-        "\(rejected): wrong key usage; a server needs the extended key usage serverAuth, a client"
-          + " needs clientAuth, and a node needs both"
-      case SSL3_AD_CERTIFICATE_UNKNOWN, SSL3_AD_CERTIFICATE_REVOKED:
-        "\(rejected) (\(text)); see the peer's log"
-      case TLS13_AD_CERTIFICATE_REQUIRED:
-        "the peer requires a client certificate; specify a certificate and its key"
-      case TLS1_AD_PROTOCOL_VERSION, SSL3_AD_HANDSHAKE_FAILURE, TLS1_AD_INSUFFICIENT_SECURITY:
-        noCommonProtocol
-      default:
-        [
-          SSL_R_UNSUPPORTED_PROTOCOL, SSL_R_NO_SHARED_CIPHER, SSL_R_VERSION_TOO_LOW,
-          SSL_R_NO_SUITABLE_KEY_SHARE,
-        ]
-        .contains(protocolReason) ? noCommonProtocol : "TLS protocol error: \(text)"
-      }
-    return TLSError(message)
+        + " AES-GCM or ChaCha20-Poly1305")
+  }
+
+  /// Returns `nil` unless `alert` concerns this side's certificate.
+  private func certificateRejection(_ alert: Int32, _ files: TLSFiles) -> String? {
+    let rejected = "the peer rejected the certificate in \(files.certificate ?? "use")"
+    return switch alert {
+    case TLS1_AD_UNKNOWN_CA:
+      "\(rejected): unknown CA; use a certificate from a CA in the peer's CA file, or add its CA"
+        + " to that file"
+    case TLS1_AD_DECRYPT_ERROR:
+      "\(rejected): a signature is invalid; the peer may trust another CA with the same name, so"
+        + " compare the CA files"
+    case SSL3_AD_CERTIFICATE_EXPIRED:
+      "\(rejected): it or its CA has expired; renew it, or correct the peer's clock"
+    case SSL3_AD_BAD_CERTIFICATE:
+      "\(rejected): it lacks the host name or address that the peer connected to, or is not yet"
+        + " valid; check its names and the peer's clock"
+    case SSL3_AD_UNSUPPORTED_CERTIFICATE:
+      "\(rejected): wrong key usage; a server needs the extended key usage serverAuth, a client"
+        + " needs clientAuth, and a node needs both"
+    case SSL3_AD_CERTIFICATE_UNKNOWN, SSL3_AD_CERTIFICATE_REVOKED:
+      "\(rejected) (\(text)); see the peer's log"
+    case TLS13_AD_CERTIFICATE_REQUIRED:
+      "the peer requires a client certificate; specify a certificate and its key"
+    default: nil
+    }
   }
 }

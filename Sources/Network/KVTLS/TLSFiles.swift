@@ -17,7 +17,13 @@ package struct TLSFiles: Hashable, Sendable {
 /// A failure of TLS files or of a TLS session. The description gives the cause and the remedy.
 package struct TLSError: Error, Hashable, Sendable, CustomStringConvertible {
   package let description: String
-  package init(_ description: String) { self.description = description }
+  /// Whether the peer has refused this side's certificate, or the lack of one.
+  package let isCertificateRejected: Bool
+
+  package init(_ description: String, isCertificateRejected: Bool = false) {
+    self.description = description
+    self.isCertificateRejected = isCertificateRejected
+  }
 }
 
 /// The limits of TLS files and sessions.

@@ -232,12 +232,9 @@ package final class ClientDriver: @unchecked Sendable {
     guard isCurrent(connection) else { return }
     connections[Int(connection.peer.rawValue)] = nil
     // The core's messages name the peer themselves.
-    let cause = error.description.trimmingPrefix("can't \(error.attempt): ")
-    let isRejected =
-      cause.hasPrefix("the peer rejected the certificate")
-      || cause.hasPrefix("the peer requires a client certificate")
     core.tlsFailed(
-      connection.peer, "TLS failed: \(cause)", isCertificateRejected: isRejected,
+      connection.peer, "TLS failed: \(error.reason)",
+      isCertificateRejected: error.isCertificateRejected,
       now: SystemClock.now(), into: &outputs)
     executeOutputs()
   }

@@ -96,12 +96,12 @@ final class TLSLayer {
     let (plaintext, stream) = unsafe session.decrypt(bytes)
     if case .failed(let error) = stream {
       // The handler may write, and a failed session must not encrypt.
-      phase = .failed(loopError(error.description))
+      phase = .failed(LoopError(error, attempt: attempt))
     }
     if !plaintext.isEmpty { connection.handler?.connection(connection, didRead: plaintext) }
     switch stream {
     case .open: if session.outputCount > 0 { connection.setNeedsFlush() }
-    case .failed(let error): fail(error.description)
+    case .failed(let error): fail(error)
     case .ended:
       guard case .established = phase else { return }
       phase = .peerEnded
@@ -167,7 +167,7 @@ final class TLSLayer {
       connection.updateReading()
       return rest
     } catch {
-      fail(error.description)
+      fail(error)
       return nil
     }
   }
@@ -203,7 +203,7 @@ final class TLSLayer {
     do {
       try session.encrypt(connection.output.bytes)
     } catch {
-      abort(error.description)
+      connection.close(reason: .failed(LoopError(error, attempt: attempt)))
       return true
     }
     if isLast {
@@ -215,8 +215,10 @@ final class TLSLayer {
 
   // MARK: Closing
 
+  private var attempt: String { "use TLS with \(peer)" }
+
   private func loopError(_ detail: String, kind: LoopError.Kind = .tls) -> LoopError {
-    LoopError(kind, attempt: "use TLS with \(peer)", detail: detail)
+    LoopError(kind, attempt: attempt, detail: detail)
   }
 
   /// Closes the connection without an alert.
@@ -227,10 +229,10 @@ final class TLSLayer {
   }
 
   /// Sends OpenSSL's alert and closes the connection.
-  private func fail(_ detail: String) {
+  private func fail(_ error: TLSError) {
     if case .closed = phase { return }
     endHandshake()
-    phase = .failed(loopError(detail))
+    phase = .failed(LoopError(error, attempt: attempt))
     // A TLS 1.3 client is already sending data when its certificate is rejected. Closing now would
     // reset the connection, and the client could miss the alert.
     if inbound != nil, connection.isOpen {

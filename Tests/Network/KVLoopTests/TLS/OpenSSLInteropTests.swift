@@ -96,6 +96,7 @@ import Testing
     try await withServer(options) { _, client in
       let failure = try await client.failure()
       #expect(failure.contains(message))
+      #expect(await client.isCertificateRejected() == options.contains("-Verify"))
     }
   }
 }

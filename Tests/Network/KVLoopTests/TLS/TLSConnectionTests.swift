@@ -71,6 +71,8 @@ import Testing
       #expect(try await client.failure().contains("foreign.crt: unknown CA"))
       let accepted = try await server.accepted()
       #expect(try await accepted.failure().contains("(CN=kvnode-2) is signed by an unknown CA"))
+      #expect(await client.isCertificateRejected())
+      #expect(await !accepted.isCertificateRejected())
       #expect(accepted.events.received.isEmpty)
     }
   }

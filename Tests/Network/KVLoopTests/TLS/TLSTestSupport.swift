@@ -76,6 +76,11 @@ final class Endpoint: ConnectionHandler, Sendable {
     }
     return error.description
   }
+
+  func isCertificateRejected() async -> Bool {
+    guard case .failed(let error) = await closeReason() else { return false }
+    return error.isCertificateRejected
+  }
 }
 
 /// A listener whose connections are `Endpoint`s.
