@@ -1,4 +1,5 @@
-internal import KVBackup
+import KVBackup
+import KVBackupClient
 import KVBase
 import KVCommand
 import KVLeaderless
@@ -8,7 +9,7 @@ import KVState
 /// Checks one attempt of a backup against the commits and acknowledgements that the observer saw.
 struct BackupChecks {
   /// The contents of one replica's view.
-  struct View {
+  private struct View {
     var node: NodeID
     /// See `BackupReply.page`.
     var state: Bytes
@@ -41,29 +42,83 @@ struct BackupChecks {
         + "\(commitIndexes) before the releases were sent")
   }
 
-  /// Checks that a group's views are equal, and that their records follow from the log up to
-  /// `index`. The model of the log omits the writes of sagas.
-  static func checkCP(_ views: [View], _ group: GroupID, at index: LogIndex, _ world: World) throws
+  /// Reads and checks the views of all replicas, because the backup could copy any of them.
+  func checkViews(of cut: BackupCut, _ map: ClusterMap, _ reader: ViewReader, _ world: World)
+    async throws
   {
-    let what = "the view of \(group) at entry \(index) on \(views[0].node)"
-    for other in views where other.page != views[0].page {
-      world.violate(.backup, "\(what) differs from the view on \(other.node)")
+    var cut = cut
+    for (at, set) in map.replicaSets.enumerated() {
+      let group = GroupID(UInt32(at))
+      // A resent hold commits a second entry, at which a replica replaces its view.
+      let held = try await Self.views(of: group, .cp, on: set.nodes, reader).filter {
+        var state = ByteReader($0.state)
+        return try GroupMetaFormat.progress(from: &state).index == cut.holds[group]
+      }
+      if let first = held.first {
+        let what = "the view of \(group) on \(first.node)"
+        for other in held where other.page != first.page {
+          world.violate(.backup, "\(what) differs from the view on \(other.node)")
+        }
+        try Self.checkCP(first.page.rows, group, cut, what, world)
+      }
+      guard let partition = group.partition, !cut.apViews.isEmpty else { continue }
+      let views = try await Self.views(of: group, .ap, on: cut.apViews.keys.sorted(), reader)
+      cut.apViews = cut.apViews.filter { node, _ in views.contains { $0.node == node } }
+      try checkMerges(of: views, partition, cut, map, world)
     }
-    let records = try views[0].page.rows.filter { SagaChecks.isOrdinaryKey($0.keyspace, $0.key) }
+  }
+
+  func checkFiles(of backup: SimulatedBackup, _ cut: BackupCut, _ world: World) throws {
+    let map = backup.manifest.map
+    for (partition, stored) in zip(map.partitionIDs, backup.manifest.partitions) {
+      let what = "the files of \(partition)"
+      let group = GroupID(partition: partition)
+      try Self.checkCP(backup.rows(of: partition, .cp), group, cut, what, world)
+      try checkAP(backup.rows(of: partition, .ap), stored.ap, partition, map, what, world)
+    }
+  }
+
+  /// Omits the nodes that do not deliver their whole view.
+  private static func views(
+    of group: GroupID, _ plane: Plane, on nodes: [NodeID], _ reader: ViewReader
+  ) async throws -> [View] {
+    var reader = reader
+    var views: [View] = []
+    for node in nodes {
+      var view = View(node: node, state: Bytes(), page: BackupPage())
+      var next: KeyName?
+      do {
+        repeat {
+          let page = try await reader.read(group, plane, on: node, from: next)
+          // The state of the last page shows whether the view was replaced in the meantime.
+          view.state = page.state
+          for row in page.content.rows { view.page.append(row) }
+          next = page.next
+        } while next != nil
+        views.append(view)
+      } catch is ViewReader.Unavailable {}
+    }
+    return views
+  }
+
+  /// Checks that a group's records follow from its log up to its hold. The model of the log omits
+  /// the writes of sagas.
+  private static func checkCP(
+    _ rows: [BackupPage.Row], _ group: GroupID, _ cut: BackupCut, _ what: String, _ world: World
+  ) throws {
+    let index = cut.holds[group] ?? .zero
+    let plain = try rows.filter { SagaChecks.isOrdinaryKey($0.keyspace, $0.key) }
       .map { (keyspace: $0.keyspace, key: $0.key, try RecordFormat.decode($0.value)) }
-    if let difference = world.observer.effects.difference(records, group, at: index) {
-      world.violate(.backup, "wrong records in \(what): \(difference)")
+    if let difference = world.observer.effects.difference(plain, group, at: index) {
+      world.violate(.backup, "wrong records in \(what) at entry \(index): \(difference)")
     }
   }
 
   /// Checks the merge of every subset of the views that the cut accepts, because any node can fail
-  /// while its view is copied. The keyspace's conflict policy must be `lastWriteWins`.
-  func checkAP(
-    _ views: [View], _ partition: PartitionID, _ cut: BackupCut, _ map: ClusterMap, _ world: World
+  /// while its view is copied.
+  private func checkMerges(
+    of views: [View], _ partition: PartitionID, _ cut: BackupCut, _ map: ClusterMap, _ world: World
   ) throws {
-    let writes = acknowledged.filter {
-      Ring.partition(of: $0.name.key, partitions: map.partitions) == partition
-    }
     for failures in 0..<(1 << views.count) {
       var remaining = cut
       for at in views.indices where failures & (1 << at) != 0 {
@@ -72,30 +127,33 @@ struct BackupChecks {
       guard let nodes = try? remaining.apSources(of: partition, in: map, allowsGap: false) else {
         continue
       }
-      let (records, progress) = try Self.merge(views.filter { nodes.contains($0.node) })
-      for (name, update) in writes {
-        // Only a write at or below the stable time can have been purged.
-        let stable = world.observer.ap.updates[name]?.filter { $0.version.time <= progress.stable }
-        if update.isAccountedFor(by: records[name], among: stable ?? [], progress.purge) {
-          continue
-        }
-        world.violate(
-          .backup,
-          "write \(update.version) of key \(name.key) was acknowledged at quorum before the cut, "
-            + "but the merged views of \(nodes) have versions "
-            + "\(records[name]?.live.map(\.version) ?? [])")
+      let sources = views.filter { nodes.contains($0.node) }
+      var merge = APMerge(try sources.map { try APRowFormat.progress($0.state) })
+      for (at, view) in sources.enumerated() { merge.add(view.page, isLast: true, from: at) }
+      var rows: [BackupPage.Row] = []
+      while !merge.isDone {
+        if let row = try merge.next() { rows.append(row) }
       }
+      try checkAP(rows, merge.progress, partition, map, "the merged views of \(nodes)", world)
     }
   }
 
-  private static func merge(_ views: [View]) throws -> ([KeyName: APRecord], APProgress) {
-    var merge = APMerge(try views.map { try APRowFormat.progress($0.state) })
-    for (at, view) in views.enumerated() { merge.add(view.page, isLast: true, from: at) }
-    var merged: [KeyName: APRecord] = [:]
-    while !merge.isDone {
-      guard let row = try merge.next() else { continue }
-      merged[KeyName(row.keyspace, row.key)] = try APRecord(decoding: row.value)
+  /// The keyspace's conflict policy must be `lastWriteWins`.
+  private func checkAP(
+    _ rows: [BackupPage.Row], _ progress: APProgress, _ partition: PartitionID, _ map: ClusterMap,
+    _ what: String, _ world: World
+  ) throws {
+    var records: [KeyName: APRecord] = [:]
+    for row in rows { records[KeyName(row.keyspace, row.key)] = try APRecord(decoding: row.value) }
+    for (name, update) in acknowledged
+    where Ring.partition(of: name.key, partitions: map.partitions) == partition {
+      // Only a write at or below the stable time can have been purged.
+      let stable = world.observer.ap.updates[name]?.filter { $0.version.time <= progress.stable }
+      if update.isAccountedFor(by: records[name], among: stable ?? [], progress.purge) { continue }
+      world.violate(
+        .backup,
+        "write \(update.version) of key \(name.key) was acknowledged at quorum before the cut, "
+          + "but \(what) have versions \(records[name]?.live.map(\.version) ?? [])")
     }
-    return (merged, merge.progress)
   }
 }

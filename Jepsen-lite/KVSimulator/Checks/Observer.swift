@@ -13,6 +13,8 @@ struct Observer {
   var sagaRecords: [String: String] = [:]
   var finishedSagas = FinishedSagas()
   var unclearSagas = UnclearSagas()
+  /// The steps of backups and restores at which an `OperatorProcess` has crashed.
+  var crashedSteps: Set<String> = []
   var raft: RaftChecks
   var votes = VoteChecks()
   var jointQuorums: JointQuorumChecks

@@ -85,7 +85,7 @@ final class SimulatedClient {
         Int64(SimulatedClock.wallStart + time / 1_000_000) + clockAhead))
   }
 
-  private func now(_ time: UInt64) -> Now { Self.now(time, clockAhead: clockAhead) }
+  func now(_ time: UInt64) -> Now { Self.now(time, clockAhead: clockAhead) }
 
   /// Returns the process number under which a lane (one of the client's simulated threads) appears
   /// in the history.

@@ -8,8 +8,17 @@ final class PolledClient {
 
   let client: SimulatedClient
   private var outcomes: [CallID: Outcome] = [:]
+  /// The latest process that has used the client. It is advanced after each of the client's events.
+  var process: OperatorProcess?
 
   init(_ client: SimulatedClient) { self.client = client }
+
+  deinit {
+    process?.kill()
+    process?.advance()
+  }
+
+  var isIdle: Bool { process?.hasExited != false }
 
   func call(_ operation: ClientOperation, _ options: CallOptions = options, in world: World)
     -> CallID
@@ -20,10 +29,14 @@ final class PolledClient {
 
   func takeOutcome(of call: CallID) -> Outcome? { outcomes.removeValue(forKey: call) }
 
-  func wake(_ world: World) { if client.wake(world) { run(world) } }
+  func wake(_ world: World) {
+    if client.wake(world) { run(world) }
+    process?.advance()
+  }
 
   func receive(_ arrival: ClientArrival, _ world: World) {
     if client.receive(arrival, world) { run(world) }
+    process?.advance()
   }
 
   private func run(_ world: World) {

@@ -1,3 +1,4 @@
+import KVBackupClient
 import KVBase
 import KVCommand
 import KVLog
@@ -28,11 +29,11 @@ struct RestoreOperator {
   private enum Phase {
     case running
     case copied(Copy)
+    case backingUp(MemoryDirectory)
     case backedUp(SimulatedBackup)
     /// All nodes but these are lost in the next step.
     case failing(survivors: [SimulatedNode])
-    case loading(BackupLoader)
-    case staging(KeyspaceLoader)
+    case restoring(RestoreRun)
   }
 
   static let clientCount = 3
@@ -59,21 +60,21 @@ struct RestoreOperator {
 
   /// Describes work that must end after the faults are healed.
   var unfinished: (check: Check, what: String)? {
-    if case .loading(let loader) = phase, !loader.isDone {
-      return (.liveness, "the restore of a backup has not finished")
+    if case .restoring(let run) = phase, !run.isDone {
+      return (.liveness, "the restore of a \(run.isFull ? "backup" : "keyspace") has not finished")
     }
-    if case .staging = phase { return (.liveness, "the restore of a keyspace has not finished") }
     return workload.unfinished
   }
 
   mutating func act(_ world: World) {
     do {
       switch phase {
-      case .loading(let loader): load(loader, world)
-      case .staging(var loader):
-        loader.advance(clients[Self.restorer], reader: clients[Self.reader], world)
-        phase = loader.isDone ? .running : .staging(loader)
+      case .restoring(let run): advance(run, world)
       case .failing(let survivors): try recover(from: survivors, world)
+      case .backingUp(let directory) where clients[Self.restorer].isIdle:
+        // A backup without a manifest has failed, and is repeated.
+        phase = (try? SimulatedBackup(in: directory)).map(Phase.backedUp) ?? .running
+      case .backingUp: break
       case .running, .copied, .backedUp:
         sagas?.check(clients[Self.application], world)
         if world.time >= nextChange, world.time < world.loadEnds { try change(world) }
@@ -106,22 +107,17 @@ struct RestoreOperator {
     case (.copied(let copy), _):
       try restore(copy, world)
       if random.chance(1, in: 2) { phase = .running }
+    case (.backedUp(let backup), .keyspace):
+      if workload.holdsLock { world.observer.counts.restoresUnderLock += 1 }
+      try beginRestore(of: backup, as: "restored-\(world.time)", world)
     case (.backedUp(let backup), _): try replaceCluster(from: backup, world)
     case (_, .copies), (_, .snapshots):
       guard ready.count == nodes.count else { return }
       phase = .copied(try takeCopy(world))
-    case (_, .backup):
-      guard let map = ready.newestMap, map.restore == nil,
-        let backup = try SimulatedBackup(of: nodes, map, world)
-      else { return }
-      phase = .backedUp(backup)
-    case (_, .keyspace):
-      guard let map = ready.newestMap else { return }
-      if workload.holdsLock { world.observer.counts.restoresUnderLock += 1 }
-      let readNode = Int(random.below(UInt64(nodes.count)))
-      let partition = PartitionID(UInt16(random.below(UInt64(map.partitions))))
-      clients[Self.reader] = makeClient(Self.reader, pinnedNode: readNode, world)
-      phase = .staging(KeyspaceLoader(map, readNode: readNode, partition: partition, world))
+    case (_, .backup), (_, .keyspace):
+      guard let map = ready.newestMap, map.restore == nil else { return }
+      beginBackup(world)
+      if method == .keyspace { return }
     case (_, .survivors):
       let survivors = ready.filter { _ in random.chance(1, in: 4) }.prefix(nodes.count / 2)
       // A recovery refuses a map with an unfinished restore.
@@ -186,22 +182,43 @@ struct RestoreOperator {
       node.configuration.directoryID = random.next() | 1
     }
     world.observer.rewind(to: blank.observer)
-    let readNode = Int(random.below(UInt64(nodes.count)))
     clients[Self.restorer] = makeClient(Self.restorer, world)
-    clients[Self.reader] = makeClient(Self.reader, pinnedNode: readNode, world)
-    phase = .loading(BackupLoader(backup, readNode: readNode))
+    try beginRestore(of: backup, as: nil, world)
     noteRestore(to: nil, world)
   }
 
+  // MARK: Commands
+
+  /// `BackupOperator` checks backups and interrupts them, so this one runs undisturbed.
+  private mutating func beginBackup(_ world: World) {
+    let directory = MemoryDirectory()
+    func create(_ process: OperatorProcess) async throws {
+      let taker = BackupTaker(host: process, timeout: .seconds(1))
+      _ = try await taker.run(into: DirectoryTarget(directory))
+    }
+    let process = OperatorProcess(
+      clients[Self.restorer], plant: nodes[0].plant, world, command: create)
+    process.longestTimeout = .milliseconds(200)
+    process.advance()
+    phase = .backingUp(directory)
+  }
+
+  private mutating func beginRestore(of backup: SimulatedBackup, as name: String?, _ world: World)
+    throws
+  {
+    let readNode = Int(random.below(UInt64(nodes.count)))
+    clients[Self.reader] = makeClient(Self.reader, pinnedNode: readNode, world)
+    phase = .restoring(try RestoreRun(backup, as: name, readNode: readNode, world))
+  }
+
   /// The application gets a new client only after its watches and locks have ended by themselves.
-  private mutating func load(_ loader: BackupLoader, _ world: World) {
-    var loader = loader
-    loader.advance(clients[Self.restorer], newest: nodes.newestMap, world)
-    loader.read(clients[Self.reader], world)
-    phase = .loading(loader)
-    guard loader.isDone, workload.isIdle else { return }
+  private mutating func advance(_ run: RestoreRun, _ world: World) {
+    run.advance(clients[Self.restorer], reader: clients[Self.reader], plant: nodes[0].plant)
+    guard run.isDone, !run.isFull || workload.isIdle else { return }
+    phase = .running
+    guard run.isFull else { return world.observer.counts.restores += 1 }
     clients[Self.application] = makeClient(Self.application, world)
-    (phase, workload.needsNewClient) = (.running, false)
+    workload.needsNewClient = false
     sagas?.request(clients[Self.application], world)
     rest(world)
   }

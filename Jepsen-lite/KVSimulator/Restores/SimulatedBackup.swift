@@ -1,39 +1,22 @@
 import KVBackup
+import KVBackupClient
 import KVBase
-import KVCommand
-import KVLeaderless
 import KVLog
 import KVRecovery
 import KVState
 
-/// The manifest and the cp rows of a backup.
-struct SimulatedBackup {
-  private(set) var manifest: BackupManifest
-  /// Indexed by partition.
-  private(set) var rows: [[BackupPage.Row]] = []
+/// A complete backup in memory.
+struct SimulatedBackup: Sendable {
+  private static let pagesPerFile = 3
+
+  let manifest: BackupManifest
+  private let directory: MemoryDirectory
   /// The IDs of the sagas that a recovery has reported.
   private(set) var suspects: [Bytes] = []
 
-  /// Reads a view of each partition's leader at one instant. `BackupOperator` tests how a client
-  /// obtains such views. Returns `nil` if a partition has no leader.
-  init?(of nodes: [SimulatedNode], _ map: ClusterMap, _ world: World) throws {
-    manifest = BackupManifest(createdMilliseconds: 0, map: map.forBackup)
-    for at in manifest.partitions.indices {
-      let group = GroupID(UInt32(at + 1))
-      guard let leader = world.leader(of: at + 1),
-        let view = try nodes[leader.node].state.machines(of: group).beginBackup(of: group)
-      else { return nil }
-      var state = ByteReader(view.state)
-      manifest.partitions[at].cp = try GroupMetaFormat.progress(from: &state)
-      rows.append([])
-      var start: KeyName?
-      repeat {
-        let (page, next) = try view.page(from: start)
-        // As in `VerifiedBackup`: the group may not yet have deleted a dropped keyspace.
-        rows[at] += page.rows.filter { !map.dropped.contains($0.owner) }
-        start = next
-      } while start != nil
-    }
+  init(in directory: MemoryDirectory) throws {
+    manifest = try BackupManifest(in: directory)
+    self.directory = directory
   }
 
   /// Runs the recovery of `kvnode recover` on stopped nodes, whose stores it changes.
@@ -42,12 +25,29 @@ struct SimulatedBackup {
       nodes.map { try Survivor($0.state.stores(with: $0.log.store), $0.configuration) })
     let directory = MemoryDirectory()
     try recovery.writeBackup(in: directory, nowMilliseconds: 0) { _ in }
-    manifest = try BackupManifest(in: directory)
+    try self.init(in: directory)
     suspects = recovery.report.sagas.map(\.id)
-    for at in manifest.partitions.indices {
-      var file = try BackupFileReader(PartitionID(UInt16(at)), .cp, of: manifest, in: directory)
-      rows.append([])
-      while let page = try file.next() { rows[at] += page.rows }
+  }
+
+  func rows(of partition: PartitionID, _ plane: Plane) throws -> [BackupPage.Row] {
+    var file = try BackupFileReader(partition, plane, of: manifest, in: directory)
+    var rows: [BackupPage.Row] = []
+    while let page = try file.next() { rows += page.rows }
+    return rows
+  }
+
+  /// Splits every file into a few pages, so that a replica can have a part of its rows.
+  var source: BackupSource {
+    var source = BackupSource(name: directory.path, manifest: manifest) { partition, plane in
+      var rest = try rows(of: partition, plane)[...]
+      let count = rest.count / Self.pagesPerFile + 1
+      return {
+        var page = BackupPage()
+        while page.rows.count < count, let row = rest.popFirst() { page.append(row) }
+        return page.rows.isEmpty ? nil : page
+      }
     }
+    source.pageBytes = Int(manifest.totals.bytes) / manifest.partitions.count / Self.pagesPerFile
+    return source
   }
 }

@@ -1,4 +1,5 @@
 import Glibc
+import KVBackupClient
 import KVBase
 import KVCommand
 import KVCommandLine

@@ -1,4 +1,5 @@
 import Dispatch
+import KVBackupClient
 import KVBase
 import KVClient
 import KVCommand
@@ -174,11 +175,13 @@ struct RecoveredNode: Sendable {
     async throws -> RestoredUsers
   {
     let client = try Client(endpoints: [address], security: .init(tls: tls, token: nil))
-    let restorer = Restorer(
-      client: client, source: try BackupSource(directory: backup), timeout: Self.timeout,
-      keepsTokens: keepsTokens)
+    let source = try BackupSource(directory: backup)
+    let timeout = TimeAmount(Self.timeout)
     func restore() async throws -> RestoredUsers {
-      try await restorer.run(versionWait: Self.timeout)
+      try await client.operate {
+        try await Restorer(host: $0, source: source, timeout: timeout, keepsTokens: keepsTokens)
+          .run(versionWait: timeout)
+      }
     }
     do {
       let secure = RecoveredAccess(client: client, timeout: Self.timeout)

@@ -20,7 +20,7 @@ enum Banned {
   }
 
   @Sendable private static func isHot(_ file: SourceFile) -> Bool {
-    isDeterministic(file) && file.module != "KVSimulator"
+    isDeterministic(file) && !["KVSimulator", "KVBackupClient"].contains(file.module)
   }
 
   static let tools: Set<String> = [

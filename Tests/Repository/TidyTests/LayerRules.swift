@@ -10,7 +10,7 @@ enum Layers {
   /// The other modules that run in the simulator. They may use locks, but no Foundation or C
   /// library.
   static let simulated: Set<String> = [
-    "KVWire", "KVLog", "KVState", "KVDriver", "KVRecovery", "KVSimulator",
+    "KVWire", "KVLog", "KVState", "KVDriver", "KVRecovery", "KVBackupClient", "KVSimulator",
   ]
 
   /// The modules that make system calls for files, sockets, threads or signals.

@@ -5,7 +5,7 @@ import KVWire
 import TestSupport
 import Testing
 
-@testable import KVRestore
+@testable import KVBackupClient
 @testable import kvctl
 
 /// The wait for a change of users to reach nodes 1 to 3. Node 1 is the leader.

@@ -10,6 +10,7 @@ import KVState
 import TestSupport
 import Testing
 
+@testable import KVBackupClient
 @testable import KVRestore
 
 /// The pass over a backup that precedes a restore.
@@ -78,9 +79,10 @@ import Testing
   }
 
   @Test func errorsGiveOnlyAdviceThatApplies() {
-    #expect(KVError(.notEmpty, in: nil).message.contains("earlier restore"))
+    #expect(OperatorError.restoreRefused(.notEmpty).clientError.message.contains("earlier restore"))
+    let full = OperatorError(interruptedBy: "disk full on node 1; delete keys", isDiskFull: true)
     #expect(
-      KVError(interruptedBy: "disk full on node 1; delete keys").message
+      full.clientError.message
         == "restore interrupted (disk full on node 1); add disk space, and run the restore again")
   }
 

@@ -1,17 +1,15 @@
 internal import KVBackup
+internal import KVBackupClient
 internal import KVBase
 internal import KVClient
 internal import KVCommand
 internal import KVCommandLine
-internal import KVLoop
+internal import KVRestore
 internal import KVWire
 
 /// The `kvctl backup` commands that create and check a backup.
 enum BackupCommands {
   static let all: [Subcommand] = [create, verify]
-
-  /// The number of cuts that `create` tries before it fails.
-  private static let attempts = 8
 
   static let create = Kvctl.command(
     "backup create", "back up all keyspaces, sagas and users while the cluster runs",
@@ -54,8 +52,12 @@ enum BackupCommands {
     let target = try location.create()
     let manifest: BackupManifest
     do {
-      manifest = try await copy(into: target, rate: rate, context)
-      try target.finish(manifest)
+      manifest = try await context.client.operate { host in
+        var taker = BackupTaker(host: host, timeout: TimeAmount(context.timeout))
+        taker.rate = rate
+        taker.allowsGap = context.settings.isOn("allow-missing-replicas")
+        return try await taker.run(into: target)
+      }
     } catch {
       // Leave nothing behind, so that the command can be repeated.
       target.discard()
@@ -96,35 +98,6 @@ enum BackupCommands {
       let reason = (error as? KVError)?.message ?? "\(error)"
       Console.reportError(
         "kvctl", "warning: the backup is complete, but its time was not recorded: \(reason)")
-    }
-  }
-
-  private static func copy(into target: any BackupTarget, rate: Int, _ context: Context)
-    async throws -> BackupManifest
-  {
-    let allowsGap = context.settings.isOn("allow-missing-replicas")
-    var failures = 0
-    while true {
-      let map = try await context.client.map(try context.options()).map
-      let taker = CutTaker(context: context, map: map)
-      do {
-        return try await taker.keepingViews {
-          let (cut, leaders) = try await taker.take(allowsGap: allowsGap)
-          var copier = BackupCopier(
-            cut, leaders: leaders, map: map,
-            reader: ViewReader(context, attempt: taker.attempt, rate: rate), target: target)
-          return try await copier.copy(
-            createdMilliseconds: SystemClock.now().wallMilliseconds, allowsGap: allowsGap)
-        }
-      } catch let problem as BackupCut.Problem {
-        failures += 1
-        guard failures < attempts else {
-          throw KVError(
-            .rejected, .unavailable, "backup failed after \(attempts) attempts: \(problem)")
-        }
-        // Let the writes that waited complete. The jitter separates concurrent backups.
-        try await Task.sleep(for: .milliseconds(failures * Int.random(in: 50...150)))
-      }
     }
   }
 

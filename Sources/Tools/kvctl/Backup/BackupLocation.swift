@@ -1,6 +1,7 @@
 internal import Glibc
 internal import KVArchive
 internal import KVBackup
+internal import KVBackupClient
 internal import KVBase
 internal import KVClient
 internal import KVCommandLine
@@ -71,7 +72,8 @@ struct BackupLocation {
         .rejected, .alreadyExists, "directory is not empty: \(name); use a new one for each backup")
     }
     directory.makePrivate()
-    guard let key else { return DirectoryTarget(directory) }
+    // The files are evicted from the page cache, so that they do not displace a local node's data.
+    guard let key else { return DirectoryTarget(directory) { $0.evictFromCache() } }
     return ArchiveWriter(to: try DirectoryArchive(directory), key: key)
   }
 

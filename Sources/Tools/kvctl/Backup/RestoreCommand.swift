@@ -1,4 +1,6 @@
+internal import KVBackupClient
 internal import KVBase
+internal import KVClient
 internal import KVCommand
 internal import KVCommandLine
 internal import KVRestore
@@ -44,28 +46,32 @@ enum RestoreCommand {
     ]
   ) { context in
     let settings = context.settings
+    let timeout = TimeAmount(context.timeout)
     try checkFlags(context)
     guard !settings.isOn("abort") else {
-      let isAborted = try await RestoreAborter(client: context.client, timeout: context.timeout)
-        .run()
+      let isAborted = try await context.client.operate {
+        try await RestoreAborter(host: $0, timeout: timeout).run()
+      }
       let text = isAborted ? "The restore was aborted." : "The cluster has no unfinished restore."
       return show(.object(["done": .bool(true), "aborted": .bool(isAborted)]), [text], context)
     }
     let source = try await BackupLocation(context).open()
     if let name = settings.text("keyspace") {
       let new = settings.text("as") ?? name
-      var restorer = KeyspaceRestorer(
-        client: context.client, source: source, timeout: context.timeout)
-      restorer.discardsUnfinished = settings.isOn("discard-unfinished")
-      try await restorer.run(name, as: new)
+      try await context.client.operate { host in
+        var restorer = KeyspaceRestorer(host: host, source: source, timeout: timeout)
+        restorer.discardsUnfinished = settings.isOn("discard-unfinished")
+        try await restorer.run(name, as: new)
+      }
       let text = "Keyspace '\(new)' was restored, without its grants."
       return show(.object(["done": .bool(true), "keyspace": .text(new)]), [text], context)
     }
-    var restorer = Restorer(
-      client: context.client, source: source, timeout: context.timeout,
-      keepsTokens: settings.isOn("keep-tokens"))
-    restorer.discardsUnfinished = settings.isOn("discard-unfinished")
-    let restored = try await restorer.run()
+    let restored = try await context.client.operate { host in
+      var restorer = Restorer(
+        host: host, source: source, timeout: timeout, keepsTokens: settings.isOn("keep-tokens"))
+      restorer.discardsUnfinished = settings.isOn("discard-unfinished")
+      return try await restorer.run()
+    }
     func names(_ names: [String]) -> JSON { .array(names.map { .text($0) }) }
     let json = JSON.object([
       "done": .bool(true), "users": names(restored.users), "roles": names(restored.roles),

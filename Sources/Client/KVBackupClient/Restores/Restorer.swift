@@ -1,18 +1,11 @@
 internal import KVBackup
-internal import KVBase
-package import KVClient
+package import KVBase
 internal import KVCommand
-package import KVCommandLine
-internal import KVLoop
 internal import KVWire
 
 /// Restores a backup into a cluster without data, or continues an interrupted restore of the
 /// same backup. See docs/internals/restore.md.
 package struct Restorer: Sendable {
-  package static let keepTokensFlag = Flag(
-    "keep-tokens", isSetting: false,
-    "keep the restored tokens valid, including any that were revoked later (default: disable them)")
-
   /// The state that outlasts a retry after an outdated map.
   private struct Run {
     var attempt: Epoch?
@@ -29,17 +22,18 @@ package struct Restorer: Sendable {
   /// for at least `TargetCluster.retryTime`.
   ///
   /// - Parameter keepsTokens: Whether the backup's tokens stay valid. Otherwise they are disabled.
-  package init(client: Client, source: BackupSource, timeout: Duration, keepsTokens: Bool) {
-    cluster = TargetCluster(client: client, timeout: timeout)
+  package init(host: any OperatorHost, source: BackupSource, timeout: TimeAmount, keepsTokens: Bool)
+  {
+    cluster = TargetCluster(host: host, timeout: timeout)
     self.source = source
     self.keepsTokens = keepsTokens
   }
 
-  /// Throws a `StorageError` if the backup is incomplete or damaged, and otherwise a `KVError`.
-  /// Shows its progress if standard error is a terminal.
+  /// Throws a `StorageError` if the backup is incomplete or damaged, and otherwise an
+  /// `OperatorError`.
   ///
   /// - Parameter versionWait: How long to wait for a new cluster to raise its version.
-  package func run(versionWait: Duration = .seconds(5)) async throws -> RestoredUsers {
+  package func run(versionWait: TimeAmount = .seconds(5)) async throws -> RestoredUsers {
     try await cluster.awaitVersion(.second, for: versionWait, BackupRequest.versionMessage)
     if try await cluster.map().restore?.isAborted == true {
       _ = try await RestoreAborter(cluster: cluster).run()
@@ -47,11 +41,11 @@ package struct Restorer: Sendable {
     // Refuse an unsuitable cluster early, because verifying a large backup takes long.
     _ = try await suitableMap(after: nil)
     if source.manifest.map.access.isEnabled, try await !cluster.accessReport().table.isEnabled {
-      Console.err(
-        "warning: the backup's cluster required authentication, but this cluster does not. Every"
+      cluster.host.warn(
+        "the backup's cluster required authentication, but this cluster does not. Every"
           + " client can read and change the restored data until you run 'kvctl auth enable'")
     }
-    let backup = try VerifiedBackup(source)
+    let backup = try VerifiedBackup(source, progress: cluster.host.makeProgress("verify"))
     try await cluster.awaitVersion(
       backup.requiredVersion, toRestore: "this backup", for: versionWait)
     var run = Run()
@@ -63,12 +57,12 @@ package struct Restorer: Sendable {
     var map = try await cluster.map()
     if let attempt, map.restore?.attempt != attempt {
       if map.epoch <= attempt { throw TargetCluster.Outdated() }
-      throw KVError.restoreSuperseded
+      throw OperatorError.restoreSuperseded
     }
     if let restore = map.restore {
       if [source.manifest.id, source.manifest.convertedID].contains(restore.backup) { return map }
-      throw KVError(
-        .rejected, .conditionFailed,
+      throw OperatorError.failed(
+        .failedPrecondition,
         "the cluster has an unfinished restore of another backup: run that restore again, or "
           + "discard it with 'kvctl backup restore --abort'")
     }
@@ -77,8 +71,8 @@ package struct Restorer: Sendable {
       try await cluster.awaitVersion(.third, toRestore: "a backup of \(partitions) partitions")
       map = try await cluster.map()
     }
-    if let obstacle = map.obstacleToRestore { throw KVError(obstacle, in: map) }
-    guard try await cluster.isEmpty(map) else { throw KVError(.notEmpty, in: map) }
+    if let obstacle = map.obstacleToRestore { throw OperatorError(obstacle, in: map) }
+    guard try await cluster.isEmpty(map) else { throw OperatorError.restoreRefused(.notEmpty) }
     return map
   }
 
@@ -93,23 +87,24 @@ package struct Restorer: Sendable {
     if let conversion {
       access.moveGrants { conversion.byOldID[$0]?.id }
       try backup.checkConversion(
-        of: nil, toPartitions: map.partitions, discardsUnfinished: discardsUnfinished)
+        of: nil, toPartitions: map.partitions, discardsUnfinished: discardsUnfinished,
+        host: cluster.host)
     }
     let isInstalled = map.restore?.stage == .loading || map.restore?.stage == .resuming
     let users = RestoredUsers(access, into: target.table, isInstalled: isInstalled)
     if map.restore == nil {
       let step = backup.manifest.startStep(
-        highestVersion: backup.highestVersion, wallMilliseconds: SystemClock.wallMilliseconds(),
+        highestVersion: backup.highestVersion, wallMilliseconds: cluster.host.now.wallMilliseconds,
         converts: conversion != nil)
       let start = RestoreEntry(map.epoch, step)
       try await cluster.send(.entry(start), to: .meta)
       _ = map.apply(start)
       for keyspace in map.keyspaces where keyspace.hasHistory {
-        Console.err("warning: the restore discards the history of keyspace '\(keyspace.name)'")
+        cluster.host.warn("the restore discards the history of keyspace '\(keyspace.name)'")
       }
     }
     run.attempt = map.restore?.attempt
-    var cancellation: KVError?
+    var cancellation = OperatorError.restoreRefused(.notEmpty)
     while let state = map.restore {
       let stages = RestoreStages(
         backup: backup, target: RestoreAttempt(cluster: cluster, map: map, id: state.attempt),
@@ -122,22 +117,21 @@ package struct Restorer: Sendable {
         try await cluster.send(.entry(next), to: .meta)
       } catch let error as TargetCluster.NotInstallable {
         // Unlock the groups, or the cluster would never accept writes again.
-        cancellation = KVError(.rejected, .conditionFailed, "restore cancelled: \(error.reason)")
+        cancellation = OperatorError.failed(
+          .failedPrecondition, "restore cancelled: \(error.reason)")
         next.step = .cancel
         try await cluster.send(.entry(next), to: .meta)
       }
       _ = map.apply(next)
       guard state.stage == .cancelling else { continue }
-      guard run.forcesConversion, conversion == nil else {
-        throw cancellation ?? KVError(.notEmpty, in: map)
-      }
+      guard run.forcesConversion, conversion == nil else { throw cancellation }
       run.attempt = nil
       throw TargetCluster.Outdated()
     }
     let table = isInstalled ? target.table : target.table.merged(with: access)
     if let table, table.encodedSize > AccessLimits.tableBytes {
-      Console.err(
-        "warning: the users and roles now exceed their limit of \(AccessLimits.tableBytes >> 10)"
+      cluster.host.warn(
+        "the users and roles now exceed their limit of \(AccessLimits.tableBytes >> 10)"
           + " KiB. No user, role, token or grant can be added until you remove enough of them")
     }
     return users

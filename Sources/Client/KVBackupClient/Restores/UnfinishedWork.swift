@@ -1,5 +1,4 @@
 internal import KVBase
-internal import KVClient
 internal import KVCommand
 internal import KVSaga
 internal import KVState
@@ -57,15 +56,5 @@ struct UnfinishedWork: Sendable {
     guard count > 0 else { return nil }
     let rest = count > Self.shownNames ? ", and \(count - Self.shownNames) more" : ""
     return names.prefix(Self.shownNames).joined(separator: ", ") + rest
-  }
-}
-
-extension KVError {
-  init(omitting work: String, partitions: Int) {
-    self.init(
-      .rejected, .conditionFailed,
-      "the backup has unfinished sagas or leases that cannot continue in this restore: \(work); "
-        + "restore all of it into a new cluster with --partitions \(partitions), or give "
-        + "--discard-unfinished")
   }
 }

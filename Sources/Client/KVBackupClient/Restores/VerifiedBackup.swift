@@ -1,11 +1,10 @@
 internal import KVBackup
 internal import KVBase
-internal import KVClient
 internal import KVCommand
-internal import KVCommandLine
 internal import KVLeaderless
 internal import KVSaga
 internal import KVState
+internal import KVWire
 
 /// A backup whose checksums match and whose rows can all be decoded.
 struct VerifiedBackup: Sendable {
@@ -20,11 +19,11 @@ struct VerifiedBackup: Sendable {
   private(set) var reservations: [(saga: SagaID, version: Version)] = []
   private(set) var unfinished = UnfinishedWork()
 
-  init(_ source: BackupSource) throws {
+  init(_ source: BackupSource, progress: (any ProgressDisplay)? = nil) throws {
     self.source = source
     let path = source.name
     if manifest.map.keyspaces.contains(where: \.hasHistory) { requiredVersion = .third }
-    var meter = RowMeter("verify", manifest)
+    var meter = RowMeter(progress, manifest)
     defer { meter.clear() }
     for (partition, stored) in zip(partitions, manifest.partitions) {
       let (version, overflow) = stored.cp.index.rawValue.addingReportingOverflow(
@@ -52,14 +51,21 @@ struct VerifiedBackup: Sendable {
 
   /// Throws if a conversion of the keyspaces would omit unfinished work, unless that is allowed.
   func checkConversion(
-    of keyspace: KeyspaceDescriptor?, toPartitions count: Int, discardsUnfinished: Bool
-  ) throws(KVError) {
+    of keyspace: KeyspaceDescriptor?, toPartitions count: Int, discardsUnfinished: Bool,
+    host: any OperatorHost
+  ) throws {
     let work = unfinished.omitted(
       from: keyspace.map { [$0] } ?? manifest.map.keyspaces, isFull: keyspace == nil,
       isRepartitioned: count != partitions.count)
     guard let work else { return }
-    guard discardsUnfinished else { throw KVError(omitting: work, partitions: partitions.count) }
-    Console.err("warning: the restore discards these unfinished sagas or leases: \(work)")
+    guard discardsUnfinished else {
+      throw OperatorError.failed(
+        .failedPrecondition,
+        "the backup has unfinished sagas or leases that cannot continue in this restore: \(work); "
+          + "restore all of it into a new cluster with --partitions \(partitions.count), or give "
+          + "--discard-unfinished")
+    }
+    host.warn("the restore discards these unfinished sagas or leases: \(work)")
   }
 
   func pages(of partition: PartitionID, _ plane: Plane) throws -> Pages {
@@ -113,13 +119,13 @@ extension SagaRecord {
 
 /// Shows the progress of one pass over a backup.
 struct RowMeter: Sendable {
-  private var bar: Progress
+  private var bar: (any ProgressDisplay)?
   private let totalBytes: Double
   private var rows = 0
   private var bytes = 0
 
-  init(_ name: String, _ manifest: BackupManifest) {
-    bar = Progress(name)
+  init(_ bar: (any ProgressDisplay)?, _ manifest: BackupManifest) {
+    self.bar = bar
     totalBytes = manifest.partitions.reduce(1) {
       $0 + Double($1.cpFile.bytes) + Double($1.apFile.bytes)
     }
@@ -128,8 +134,9 @@ struct RowMeter: Sendable {
   mutating func add(_ page: BackupPage) {
     rows += page.rows.count
     bytes += page.bytes
-    bar.update(count: rows, share: Double(bytes) / totalBytes)
+    let share = Double(bytes) / totalBytes
+    bar?.update(count: rows, share: share)
   }
 
-  mutating func clear() { bar.clear() }
+  mutating func clear() { bar?.clear() }
 }

@@ -1,7 +1,6 @@
 internal import KVBackup
 internal import KVBase
 internal import KVCommand
-internal import KVCommandLine
 internal import KVLeaderless
 internal import KVState
 
@@ -18,21 +17,25 @@ struct BackupCopier {
   private var map: ClusterMap
   /// The nodes that have failed to deliver a page. They are tried last.
   private var failed: Set<NodeID> = []
-  private var progress = Progress("backup")
+  private var progress: (any ProgressDisplay)?
   private var rows = 0
   private var share = 0.0
 
   init(
     _ cut: BackupCut, leaders: [GroupID: NodeID], map: ClusterMap, reader: ViewReader,
-    target: any BackupTarget
+    target: any BackupTarget, progress: (any ProgressDisplay)?
   ) {
-    (self.cut, self.leaders, self.map) = (cut, leaders, map)
-    (self.reader, self.target) = (reader, target)
+    self.cut = cut
+    self.leaders = leaders
+    self.map = map
+    self.reader = reader
+    self.target = target
+    self.progress = progress
   }
 
   /// Returns the manifest, which the caller must write to complete the backup.
   mutating func copy(createdMilliseconds: UInt64, allowsGap: Bool) async throws -> BackupManifest {
-    defer { progress.clear() }
+    defer { progress?.clear() }
     map = try await onAnyReplica(of: .meta) { copier, node in
       var rest = try await copier.readHeld(.meta, on: node, from: nil).rest
       return try ClusterMap(from: &rest)
@@ -96,7 +99,7 @@ struct BackupCopier {
     while true {
       let (page, state, _) = try await readHeld(GroupID(partition: partition), on: node, from: next)
       for row in page.content.rows { try append(row) }
-      progress.update(count: rows, share: share)
+      progress?.update(count: rows, share: share)
       next = page.next
       if next == nil { return (state, try target.finishFile()) }
     }
@@ -133,7 +136,7 @@ struct BackupCopier {
       if let at = merge.starvedSource {
         pages[at] = try await reader.read(group, .ap, on: nodes[at], from: pages[at].next)
         merge.add(pages[at].content, isLast: pages[at].next == nil, from: at)
-        progress.update(count: rows, share: share)
+        progress?.update(count: rows, share: share)
       } else if let row = try merge.next() {
         try append(row)
       }

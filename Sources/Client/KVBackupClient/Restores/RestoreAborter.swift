@@ -1,5 +1,4 @@
-internal import KVBase
-package import KVClient
+package import KVBase
 internal import KVCommand
 internal import KVLeaderless
 internal import KVWire
@@ -55,7 +54,7 @@ package struct RestoreAborter: Sendable {
 }
 
 extension RestoreAborter {
-  package init(client: Client, timeout: Duration) {
-    cluster = TargetCluster(client: client, timeout: timeout)
+  package init(host: any OperatorHost, timeout: TimeAmount) {
+    cluster = TargetCluster(host: host, timeout: timeout)
   }
 }

@@ -1,9 +1,7 @@
 internal import KVBackup
 internal import KVBase
-internal import KVClient
 internal import KVClientCore
 internal import KVCommand
-internal import KVCommandLine
 internal import KVWire
 
 /// Sends the requests of one attempt at a backup's cut. Writes pause from the holds to the
@@ -11,12 +9,13 @@ internal import KVWire
 struct CutTaker {
   /// The longest wait for the replies of a phase. By then the leaders have ended their holds.
   private static let phaseTimeout = TimeAmount.seconds(2)
-  private static let renewalInterval = Duration.seconds(5)
+  private static let renewalInterval = TimeAmount.seconds(5)
 
-  let context: Context
+  let host: any OperatorHost
+  let timeout: TimeAmount
   /// The cluster map before the cut.
   let map: ClusterMap
-  let attempt = UInt64.random(in: .min ... .max)
+  let attempt: UInt64
 
   private var groups: [GroupID] { map.replicaSets.indices.map { GroupID(UInt32($0)) } }
 
@@ -24,10 +23,10 @@ struct CutTaker {
   func take(allowsGap: Bool) async throws -> (BackupCut, leaders: [GroupID: NodeID]) {
     // Connect and find the leaders first, and pause no write for an attempt that cannot succeed. A
     // release without a hold has no effect.
-    for (_, outcome) in await commit({ .release($0) }, timeout: TimeAmount(context.timeout)) {
+    for (_, outcome) in await commit({ .release($0) }, timeout: timeout) {
       if case .applied = outcome { continue }
-      if outcome.denial != nil { throw KVError(outcome) }
-      throw KVError(.rejected, .unavailable, "cannot start a backup: \(KVError(outcome).message)")
+      if outcome.denial != nil { throw OperatorError.call(outcome) }
+      throw OperatorError.failed(.unavailable, "cannot start a backup: \(outcome.problem)")
     }
     var cut = BackupCut()
     cut.apViews = await send(.renew, to: map.members.map(\.node))
@@ -38,7 +37,7 @@ struct CutTaker {
     let holds = receipts(await commit({ .hold($0) }, timeout: Self.phaseTimeout))
     let hasAP = map.keyspaces.contains { $0.mode == .ap }
     let opens = hasAP && holds.count == groups.count
-    cut.apViews = await send(.open, to: opens ? Array(cut.apViews.keys) : [])
+    cut.apViews = await send(.open, to: opens ? cut.apViews.keys.sorted() : [])
     let releases = receipts(await commit({ .release($0) }, timeout: Self.phaseTimeout))
     cut.holds = holds.mapValues(\.index)
     cut.releases = releases.mapValues(\.index)
@@ -47,17 +46,17 @@ struct CutTaker {
   }
 
   /// Runs `body` while keeping the attempt's views open, and then releases them.
-  func keepingViews<Value>(_ body: () async throws -> Value) async throws -> Value {
+  func keepingViews<Value: Sendable>(_ body: () async throws -> Value) async throws -> Value {
     let nodes = map.members.map(\.node)
-    let renewals = Task {
-      while true {
-        try await Task.sleep(for: Self.renewalInterval)
-        _ = await send(.renew, to: nodes)
+    let result: Result<Value, any Error> = await withTaskGroup(of: Void.self) { renewals in
+      renewals.addTask {
+        while (try? await host.sleep(for: Self.renewalInterval)) != nil {
+          _ = await send(.renew, to: nodes)
+        }
       }
+      defer { renewals.cancelAll() }
+      do { return .success(try await body()) } catch { return .failure(error) }
     }
-    let result: Result<Value, any Error>
-    do { result = .success(try await body()) } catch { result = .failure(error) }
-    renewals.cancel()
     _ = await send(.close, to: nodes)
     return try result.get()
   }
@@ -68,11 +67,11 @@ struct CutTaker {
     let operations = groups.map {
       ClientOperation.backup(nil, BackupRequest(attempt: attempt, action($0)))
     }
-    return Array(zip(groups, await perform(operations, timeout: timeout)))
+    return Array(zip(groups, await host.perform(all: operations, timeout: timeout)))
   }
 
-  private func receipts(_ outcomes: [(GroupID, Outcome)]) -> [GroupID: KVWire.Receipt] {
-    var receipts: [GroupID: KVWire.Receipt] = [:]
+  private func receipts(_ outcomes: [(GroupID, Outcome)]) -> [GroupID: Receipt] {
+    var receipts: [GroupID: Receipt] = [:]
     for case (let group, .applied(.done, let receipt)) in outcomes { receipts[group] = receipt }
     return receipts
   }
@@ -81,22 +80,12 @@ struct CutTaker {
   private func send(_ action: BackupRequest.Action, to nodes: [NodeID]) async -> [NodeID: [Epoch?]]
   {
     let request = BackupRequest(attempt: attempt, action)
-    let outcomes = await perform(nodes.map { .backup($0, request) }, timeout: Self.phaseTimeout)
+    let outcomes = await host.perform(
+      all: nodes.map { .backup($0, request) }, timeout: Self.phaseTimeout)
     var epochs: [NodeID: [Epoch?]] = [:]
     for case (let node, .backup(.replicas(let list))) in zip(nodes, outcomes) {
       epochs[node] = list
     }
     return epochs
-  }
-
-  private func perform(_ operations: [ClientOperation], timeout: TimeAmount) async -> [Outcome] {
-    await withTaskGroup(of: (Int, Outcome).self) { [client = context.client] tasks in
-      for (at, operation) in operations.enumerated() {
-        tasks.addTask { (at, await client.perform(operation, CallOptions(timeout: timeout))) }
-      }
-      var outcomes: [(Int, Outcome)] = []
-      for await outcome in tasks { outcomes.append(outcome) }
-      return outcomes.sorted { $0.0 < $1.0 }.map(\.1)
-    }
   }
 }

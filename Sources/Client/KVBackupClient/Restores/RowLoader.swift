@@ -1,6 +1,5 @@
 internal import KVBackup
 internal import KVBase
-internal import KVClient
 internal import KVCommand
 internal import KVState
 internal import KVWire
@@ -14,15 +13,15 @@ struct RowLoader: Sendable {
     /// Incomplete pages are sent once they have this size together.
     private static let maximumBytes = 16 << 20
 
-    private var pages: [PartitionID: BackupPage] = [:]
+    let pageBytes: Int
+    var pages: [PartitionID: BackupPage] = [:]
 
     /// Returns the pages to send now. With `isLast`, that includes the incomplete ones.
     mutating func add(_ rows: [BackupConverter.Placed], isLast: Bool) -> [Placed] {
       var ready: [Placed] = []
       for (partition, row) in rows {
-        if pages[partition]?.hasRoom(for: row) == false,
-          let page = pages.removeValue(forKey: partition)
-        {
+        if let page = pages[partition], !page.hasRoom(for: row) || page.bytes >= pageBytes {
+          pages[partition] = nil
           ready.append((partition, page))
         }
         pages[partition, default: BackupPage()].append(row)
@@ -44,8 +43,9 @@ struct RowLoader: Sendable {
   /// Sends one partition after the other, in descending order of the nodes' store keys, so that
   /// the flushed files do not overlap earlier ones. See docs/internals/restore.md.
   func load(convertedBy converter: BackupConverter?) async throws {
-    var (converter, meter) = (converter, RowMeter("restore", backup.manifest))
-    var buffer = PageBuffer()
+    var converter = converter
+    var meter = RowMeter(target.cluster.host.makeProgress("restore"), backup.manifest)
+    var buffer = PageBuffer(pageBytes: backup.source.pageBytes)
     defer { meter.clear() }
     for plane in [Plane.cp, .ap] {
       var sources = backup.partitions.filter { converter?.needs($0, plane) ?? true }
@@ -105,6 +105,6 @@ struct RowLoader: Sendable {
         latest = last
       }
     }
-    throw KVError(interruptedBy: "the replicas of \(partition) are too slow")
+    throw OperatorError(interruptedBy: "the replicas of \(partition) are too slow")
   }
 }

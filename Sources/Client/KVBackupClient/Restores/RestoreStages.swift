@@ -1,6 +1,5 @@
 internal import KVBackup
 internal import KVBase
-internal import KVClient
 internal import KVCommand
 internal import KVLeaderless
 internal import KVSaga
@@ -44,12 +43,17 @@ struct RestoreStages: Sendable {
         return .resume
       }
       try await target.forEachPartition { try await target.send(.clear, to: $0) }
-      let elapsed = Array(repeating: latest(\.elapsedMilliseconds), count: target.map.partitions)
+      let latest = manifest.partitions.map(\.cp.elapsedMilliseconds).max() ?? 0
+      let elapsed = Array(repeating: latest, count: target.map.partitions)
       try await loader.load(
         convertedBy: BackupConverter(manifest, keyspaces: conversion.byOldID, elapsed: elapsed))
       return .resume
     case .resuming:
-      try await target.forEachPartition { try await target.send(activation(of: $0), to: $0) }
+      try await target.forEachPartition {
+        let step = manifest.activationStep(
+          of: conversion == nil ? $0 : nil, state, dropped: target.map.dropped)
+        try await target.send(step, to: $0)
+      }
       for (saga, version) in backup.reservations where conversion == nil {
         try await awaitStep(of: saga, version)
       }
@@ -67,26 +71,18 @@ struct RestoreStages: Sendable {
       of: partition)
   }
 
-  private func latest(_ time: (GroupProgress) -> UInt64) -> UInt64 {
-    manifest.partitions.map { time($0.cp) }.max() ?? 0
-  }
-
-  private func activation(of partition: PartitionID) -> RestoreEntry.Step {
-    let source = conversion == nil ? partition : nil
-    return manifest.activationStep(of: source, state, dropped: target.map.dropped)
-  }
-
   /// Waits until a saga no longer needs its reserved version. An earlier anti-entropy round would
   /// raise the stable time above that version, and the saga would be stuck.
   private func awaitStep(of saga: SagaID, _ version: Version) async throws {
-    let deadline = ContinuousClock.now + target.cluster.retryTime
+    let host = target.cluster.host
+    let deadline = host.now.instant + target.cluster.retryTime
     while try await target.cluster.record(of: saga)?.reservedVersion == version {
-      guard ContinuousClock.now < deadline else {
-        throw KVError(
-          .rejected, .unavailable,
+      guard host.now.instant < deadline else {
+        throw OperatorError.failed(
+          .unavailable,
           "saga '\(saga)' has not written its step to an ap keyspace; \(TargetCluster.advice)")
       }
-      try await Task.sleep(for: .milliseconds(50))
+      try await host.sleep(for: .milliseconds(50))
     }
   }
 }

@@ -1,8 +1,6 @@
 internal import KVBase
-internal import KVClient
 internal import KVClientCore
 internal import KVCommand
-internal import KVCommandLine
 internal import KVSaga
 internal import KVWire
 
@@ -19,54 +17,61 @@ struct TargetCluster: Sendable {
 
   static let advice = "check that all nodes are running, and run the restore again"
   /// The longest wait for the status of a node, which may be frozen.
-  private static let reportTimeout = Duration.seconds(2)
+  private static let reportTimeout = TimeAmount.seconds(2)
 
-  let client: Client
-  let timeout: Duration
+  let host: any OperatorHost
+  let timeout: TimeAmount
   /// A cluster that serves should not stay on a full disk while a request is repeated.
   var waitsForSpace = true
 
-  var options: CallOptions { CallOptions(timeout: TimeAmount(timeout)) }
+  var options: CallOptions { CallOptions(timeout: timeout) }
   /// How long a request is repeated. It is long enough for a node to restart.
-  var retryTime: Duration { max(timeout, .seconds(30)) }
+  var retryTime: TimeAmount { max(timeout, .seconds(30)) }
 
   /// Returns a map that the meta group's leader has confirmed. A node that has just restarted or is
   /// cut off serves an old one, which would hide an unfinished restore.
   func map() async throws -> ClusterMap {
-    let deadline = ContinuousClock.now + timeout
-    let probe = CallOptions(timeout: TimeAmount(min(timeout, Self.reportTimeout)))
+    let deadline = host.now.instant + timeout
     while true {
-      let view = try await client.map(options)
-      let reports = try await ClusterStatus.permittedRows(view, client, probe).compactMap(\.report)
+      let map = try await host.map(timeout: timeout)
+      let outcomes = await host.perform(
+        all: map.members.map { .status($0.node) }, timeout: min(timeout, Self.reportTimeout))
+      let reports = outcomes.compactMap { if case .status(let report) = $0 { report } else { nil } }
+      if reports.isEmpty, let denied = outcomes.first(where: { $0.denial != nil }) {
+        throw OperatorError.call(denied)
+      }
       let metas = reports.flatMap(\.groups).filter { $0.group == .meta }
-      let voters = view.map.replicaSet(of: .meta)?.voters.count ?? 0
+      let voters = map.replicaSet(of: .meta)?.voters.count ?? 0
       // A new leader may not have applied its log yet, and a former one may not know its successor.
       let hasLeader = metas.contains { leader in
         leader.role == .leader && leader.applied == leader.last
           && metas.count { $0.term == leader.term && $0.role != .learner } * 2 > voters
       }
-      if hasLeader, reports.allSatisfy({ $0.epoch <= view.map.epoch }) { return view.map }
-      guard .now < deadline else {
-        throw KVError(
-          .rejected, .unavailable,
+      if hasLeader, reports.allSatisfy({ $0.epoch <= map.epoch }) { return map }
+      guard host.now.instant < deadline else {
+        throw OperatorError.failed(
+          .unavailable,
           "no leader of the meta group confirms the cluster map; check that a majority of the nodes"
             + " is running, and retry")
       }
-      try await Task.sleep(for: .milliseconds(50))
+      try await host.sleep(for: .milliseconds(50))
     }
   }
 
-  func awaitVersion(_ version: ClusterVersion, for wait: Duration, _ message: String) async throws {
-    let deadline = ContinuousClock.now + wait
+  func awaitVersion(_ version: ClusterVersion, for wait: TimeAmount, _ message: String) async throws
+  {
+    let deadline = host.now.instant + wait
     while try await map().version < version {
-      guard .now < deadline else { throw KVError(.rejected, .conditionFailed, message) }
-      try await Task.sleep(for: .milliseconds(100))
+      guard host.now.instant < deadline else {
+        throw OperatorError.failed(.failedPrecondition, message)
+      }
+      try await host.sleep(for: .milliseconds(100))
     }
   }
 
   /// `subject` is `nil` for an abort.
   func awaitVersion(
-    _ version: ClusterVersion, toRestore subject: String?, for wait: Duration = .seconds(5)
+    _ version: ClusterVersion, toRestore subject: String?, for wait: TimeAmount = .seconds(5)
   ) async throws {
     let action = subject.map { "restore \($0)" } ?? "abort the restore"
     try await awaitVersion(
@@ -79,21 +84,21 @@ struct TargetCluster: Sendable {
       do {
         return try await body()
       } catch is Outdated {
-        try await Task.sleep(for: .milliseconds(100))
+        try await host.sleep(for: .milliseconds(100))
       }
     }
-    throw KVError(.rejected, .conditionFailed, RestoreRefusal.outdated.text)
+    throw OperatorError.restoreRefused(.outdated)
   }
 
   /// Sends an entry to the meta group, and ignores the outcome.
   func sendOnce(_ entry: RestoreEntry) async {
-    _ = await client.perform(.restore(.entry(entry), .meta, nil), options)
+    _ = await host.perform(.restore(.entry(entry), .meta, nil), options)
   }
 
   /// Sends a step to the leader of `group`, or to `node`.
   @discardableResult
   func send(_ request: RestoreRequest, to group: GroupID, on node: NodeID? = nil) async throws
-    -> (result: CommandResult, receipt: KVWire.Receipt)
+    -> (result: CommandResult, receipt: Receipt)
   {
     let outcome = try await perform(.restore(request, group, node), options)
     switch outcome {
@@ -105,7 +110,7 @@ struct TargetCluster: Sendable {
     case .rejected(let failure) where failure.code == .failedPrecondition: throw Outdated()
     case .unknown(let failure) where failure.code == .failedPrecondition: throw Outdated()
     case .applied(.restoreRefused(.notEmpty), _): throw NotLockable()
-    case .applied(.restoreRefused(let refusal), _): throw KVError(refusal, in: nil)
+    case .applied(.restoreRefused(let refusal), _): throw OperatorError.restoreRefused(refusal)
     case .applied(.accessRefused, _):
       throw NotInstallable(
         reason: "the users and roles of the backup and of the cluster exceed the size limit; remove"
@@ -113,14 +118,14 @@ struct TargetCluster: Sendable {
     case .rejected(let failure) where failure.reason == .malformed:
       guard case .entry(let entry) = request, case .install = entry.step else { fallthrough }
       throw NotInstallable(reason: failure.message)
-    default: throw KVError(outcome)
+    default: throw OperatorError.call(outcome)
     }
   }
 
   /// Returns the users and roles as one of the nodes has them.
   func accessReport() async throws -> AccessReport {
     let outcome = try await perform(.access(nil, .everyone), options)
-    guard case .access(let report) = outcome else { throw KVError(outcome) }
+    guard case .access(let report) = outcome else { throw OperatorError.call(outcome) }
     return report
   }
 
@@ -134,7 +139,7 @@ struct TargetCluster: Sendable {
         switch outcome {
         case .page(let page): if !page.records.isEmpty { return false }
         case .keyPage(let page): if !page.records.isEmpty { return false }
-        default: throw KVError(outcome)
+        default: throw OperatorError.call(outcome)
         }
         query.advance(past: outcome)
       } while query.token != nil
@@ -146,46 +151,46 @@ struct TargetCluster: Sendable {
     var options = options
     options.keyspace = KeyspaceDescriptor.sagas.name
     let outcome = try await perform(.get(key: saga.name), options)
-    guard case .record(let record, _) = outcome else { throw KVError(outcome) }
+    guard case .record(let record, _) = outcome else { throw OperatorError.call(outcome) }
     return try record.map { try SagaRecord(decoding: $0.value) }
   }
 
   /// Performs an idempotent operation, and repeats it while the cluster is unavailable.
   private func perform(_ operation: ClientOperation, _ options: CallOptions) async throws -> Outcome
   {
-    let deadline = ContinuousClock.now + retryTime
+    let deadline = host.now.instant + retryTime
     while true {
-      let outcome = await client.perform(operation, options)
+      let outcome = await host.perform(operation, options)
       switch outcome {
       case .rejected(let failure), .unknown(let failure):
         guard [.unavailable, .deadlineExceeded, .resourceExhausted].contains(failure.code) else {
           return outcome
         }
-        let mayPass = waitsForSpace || !failure.message.contains(Failure.diskFullText)
-        guard mayPass, .now < deadline else { throw KVError(interruptedBy: failure.message) }
-        try await Task.sleep(for: .milliseconds(100))
+        let isDiskFull = failure.has(.diskFull)
+        guard waitsForSpace || !isDiskFull, host.now.instant < deadline else {
+          throw OperatorError(interruptedBy: failure.message, isDiskFull: isDiskFull)
+        }
+        try await host.sleep(for: .milliseconds(100))
       default: return outcome
       }
     }
   }
 }
 
-extension KVError {
-  static let restoreSuperseded = KVError(
-    .rejected, .conditionFailed,
+extension OperatorError {
+  static let restoreSuperseded = OperatorError.failed(
+    .failedPrecondition,
     "another command has aborted, replaced or completed this restore; see 'kvctl status'")
 
-  init(_ refusal: RestoreRefusal, in map: ClusterMap?) {
-    let staged = refusal == .inProgress ? map?.staged : nil
-    self.init(.rejected, .conditionFailed, staged?.text ?? refusal.text)
+  init(_ refusal: RestoreRefusal, in map: ClusterMap) {
+    let staged = refusal == .inProgress ? map.staged : nil
+    self = staged.map { .failed(.failedPrecondition, $0.text) } ?? .restoreRefused(refusal)
   }
 
-  /// A full disk has no error code of its own. The node's advice to delete keys is omitted, because
-  /// a restore blocks deletes.
-  init(interruptedBy message: String) {
-    let isFull = message.contains(Failure.diskFullText)
-    let cause = isFull ? String(message.prefix { $0 != ";" }) : message
-    let advice = isFull ? "add disk space, and run the restore again" : TargetCluster.advice
-    self.init(.rejected, .unavailable, "restore interrupted (\(cause)); \(advice)")
+  /// On a full disk, the node's advice to delete keys is omitted, because a restore blocks deletes.
+  init(interruptedBy message: String, isDiskFull: Bool = false) {
+    let cause = isDiskFull ? String(message.prefix { $0 != ";" }) : message
+    let advice = isDiskFull ? "add disk space, and run the restore again" : TargetCluster.advice
+    self = .failed(.unavailable, "restore interrupted (\(cause)); \(advice)")
   }
 }

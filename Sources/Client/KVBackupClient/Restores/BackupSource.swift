@@ -1,6 +1,5 @@
 package import KVBackup
 package import KVBase
-internal import KVFiles
 package import KVState
 
 /// A complete backup whose data files can be read in any order, and more than once.
@@ -10,19 +9,13 @@ package struct BackupSource: Sendable {
   /// The location, for messages.
   package let name: String
   package let manifest: BackupManifest
+  /// The size at which a page of converted rows ends. The simulator lowers it, because its backups
+  /// would otherwise have one page for each partition.
+  package var pageBytes = BackupPage.targetBytes
   private let open: Opener
 
   package init(name: String, manifest: BackupManifest, open: @escaping Opener) {
     (self.name, self.manifest, self.open) = (name, manifest, open)
-  }
-
-  package init(directory: String) throws(StorageError) {
-    let manifest = try BackupManifest(in: PosixDirectory(directory, isReadOnly: true))
-    self.init(name: directory, manifest: manifest) { partition, plane in
-      var reader = try BackupFileReader(
-        partition, plane, of: manifest, in: PosixDirectory(directory, isReadOnly: true))
-      return { try reader.next() }
-    }
   }
 
   /// Opens a data file, and returns a function that reads and checks its next page. That function

@@ -1,5 +1,4 @@
 internal import KVCommand
-internal import KVCommandLine
 
 /// Describes the effect of a restore on the cluster's users and roles.
 package struct RestoredUsers: Hashable, Sendable {
@@ -46,22 +45,5 @@ package struct RestoredUsers: Hashable, Sendable {
       }
     }
     return table
-  }
-
-  /// The report for the operator. It is empty if the backup has no users or roles.
-  package var sentences: [String] {
-    guard !users.isEmpty || !roles.isEmpty || !kept.isEmpty else { return [] }
-    let counts = [Measure.counted(users.count, "user"), Measure.counted(roles.count, "role")]
-    var sentences = ["Restored \(counts.joined(separator: " and "))."]
-    if !kept.isEmpty {
-      sentences.append(
-        "The cluster kept its own user or role for these names: \(kept.joined(separator: ", ")).")
-    }
-    if disabledTokens > 0 {
-      sentences.append(
-        "Disabled \(Measure.counted(disabledTokens, "restored token")). Generate new ones with"
-          + " 'kvctl user token NAME'.")
-    }
-    return sentences
   }
 }

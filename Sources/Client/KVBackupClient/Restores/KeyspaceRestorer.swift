@@ -1,6 +1,5 @@
 internal import KVBackup
-internal import KVBase
-package import KVClient
+package import KVBase
 internal import KVCommand
 internal import KVWire
 
@@ -11,24 +10,24 @@ package struct KeyspaceRestorer: Sendable {
   /// See `Restorer.discardsUnfinished`.
   package var discardsUnfinished = false
 
-  package init(client: Client, source: BackupSource, timeout: Duration) {
-    cluster = TargetCluster(client: client, timeout: timeout, waitsForSpace: false)
+  package init(host: any OperatorHost, source: BackupSource, timeout: TimeAmount) {
+    cluster = TargetCluster(host: host, timeout: timeout, waitsForSpace: false)
     self.source = source
   }
 
   /// Restores the backup's keyspace `name` as `newName`, which must be valid.
   package func run(_ name: String, as newName: String) async throws {
     guard let old = source.manifest.map.keyspace(named: name) else {
-      throw KVError(
-        .rejected, .notFound,
+      throw OperatorError.failed(
+        .notFound,
         "the backup has no keyspace '\(name)'; 'kvctl backup verify -o json' lists its keyspaces")
     }
     try await cluster.awaitVersion(.third, toRestore: "one keyspace")
     // Refuse an unsuitable cluster early, because verifying a large backup takes long.
     let partitions = try await suitableMap(for: old, as: newName).map.partitions
-    let backup = try VerifiedBackup(source)
+    let backup = try VerifiedBackup(source, progress: cluster.host.makeProgress("verify"))
     try backup.checkConversion(
-      of: old, toPartitions: partitions, discardsUnfinished: discardsUnfinished)
+      of: old, toPartitions: partitions, discardsUnfinished: discardsUnfinished, host: cluster.host)
     let (target, new) = try await cluster.repeatingIfOutdated {
       let (map, new) = try await suitableMap(for: old, as: newName)
       try await cluster.send(.entry(RestoreEntry(map.epoch, .stage(new))), to: .meta)
@@ -40,7 +39,7 @@ package struct KeyspaceRestorer: Sendable {
     } catch {
       // If this fails too, a repeated restore discards the rows.
       await cluster.sendOnce(RestoreEntry(target.id, .abort))
-      throw error is TargetCluster.Outdated ? KVError.restoreSuperseded : error
+      throw error is TargetCluster.Outdated ? OperatorError.restoreSuperseded : error
     }
   }
 
@@ -52,11 +51,11 @@ package struct KeyspaceRestorer: Sendable {
     new.name = name
     switch map.obstacle(toStaging: new) {
     case nil: return (map, new)
-    case .tooManyKeyspaces: throw KVError(CommandResult.tooManyKeyspaces)
-    case .restoreRefused(let refusal): throw KVError(refusal, in: map)
+    case .tooManyKeyspaces: throw OperatorError.result(.tooManyKeyspaces)
+    case .restoreRefused(let refusal): throw OperatorError(refusal, in: map)
     case .some:
-      throw KVError(
-        .rejected, .alreadyExists,
+      throw OperatorError.failed(
+        .alreadyExists,
         "keyspace '\(name)' already exists: give a free name with --as, or drop the keyspace first")
     }
   }

@@ -1,0 +1,48 @@
+package import KVBase
+internal import KVClientCore
+package import KVLeaderless
+package import KVState
+internal import KVWire
+
+/// Reads the pages of a backup attempt's views, at a limited rate.
+package struct ViewReader {
+  /// A node did not deliver a page. Another replica's view may do instead.
+  package struct Unavailable: Error {
+    var node: NodeID
+    var reason: String
+  }
+
+  package struct Page {
+    /// See `BackupReply.page`.
+    package var state: Bytes
+    package var content: BackupPage
+    package var next: KeyName?
+  }
+
+  let host: any OperatorHost
+  let timeout: TimeAmount
+  let attempt: UInt64
+  /// In bytes per second. Zero means no limit.
+  let rate: Int
+  var nextRead = Instant.zero
+
+  package mutating func read(
+    _ group: GroupID, _ plane: Plane, on node: NodeID, from start: KeyName?
+  )
+    async throws -> Page
+  {
+    if nextRead > host.now.instant { try await host.sleep(for: nextRead - host.now.instant) }
+    let began = host.now.instant
+    let request = BackupRequest(attempt: attempt, .read(group, plane, from: start))
+    switch await host.perform(.backup(node, request), CallOptions(timeout: timeout)) {
+    case .backup(.page(let state, let rows, let next)):
+      if rate > 0 {
+        nextRead = began + TimeAmount(nanoseconds: UInt64(rows.count * 1_000_000_000 / rate))
+      }
+      return Page(state: state, content: try BackupPage(decoding: rows), next: next)
+    case .rejected(let failure) where failure.code == .outOfRange:
+      throw StorageError.misuse(failure.message)
+    case let outcome: throw Unavailable(node: node, reason: outcome.problem)
+    }
+  }
+}
