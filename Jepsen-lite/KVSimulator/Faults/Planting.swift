@@ -264,6 +264,7 @@ package enum Planting {
     ([WatchFault.watchIgnoresHistory], "cluster-restored", [.watches]),
     ([CPEngineFault.restoreKeepsVersions], "cluster-restored", [.locks]),
     ([StateFault.versionBaseIgnored], "cluster-backup", [.locks]),
+    ([BackupFault.abortTakenForData], "cluster-backup", [.readContent]),
     ([StateFault.loadingGroupServesReads], "cluster-backup", [.readContent]),
     (
       [StateFault.sealedGroupTakesRows, CPEngineFault.stagedKeyspaceServed],

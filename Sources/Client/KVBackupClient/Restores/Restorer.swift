@@ -104,6 +104,10 @@ package struct Restorer: Sendable {
       }
     }
     run.attempt = map.restore?.attempt
+    // An earlier command may have cancelled for any reason, such as an abort. This one completes
+    // the cancellation and starts again, because it has no evidence that the cluster has data.
+    let startsAgain =
+      map.restore?.stage == .cancelling && !BackupFault.abortTakenForData.isPlanted
     var cancellation = OperatorError.restoreRefused(.notEmpty)
     while let state = map.restore {
       let stages = RestoreStages(
@@ -124,7 +128,7 @@ package struct Restorer: Sendable {
       }
       _ = map.apply(next)
       guard state.stage == .cancelling else { continue }
-      guard run.forcesConversion, conversion == nil else { throw cancellation }
+      guard startsAgain || run.forcesConversion && conversion == nil else { throw cancellation }
       run.attempt = nil
       throw TargetCluster.Outdated()
     }
