@@ -265,6 +265,7 @@ package enum Planting {
     ([CPEngineFault.restoreKeepsVersions], "cluster-restored", [.locks]),
     ([StateFault.versionBaseIgnored], "cluster-backup", [.locks]),
     ([BackupFault.abortTakenForData], "cluster-backup", [.readContent]),
+    ([BackupFault.repeatedRestoreSkipsRows], "cluster-backup", [.readContent]),
     ([StateFault.loadingGroupServesReads], "cluster-backup", [.readContent]),
     (
       [StateFault.sealedGroupTakesRows, CPEngineFault.stagedKeyspaceServed],

@@ -9,4 +9,6 @@ package enum BackupFault: String, PlantedFault {
   case lostSagaRunsAgain = "a saga whose record was lost runs again after a recovery"
   case abortTakenForData =
     "after an interrupted abort, a restore reports that the empty cluster has data"
+  case repeatedRestoreSkipsRows =
+    "a repeated restore assumes that the interrupted one has loaded all rows"
 }

@@ -113,7 +113,9 @@ package struct Restorer: Sendable {
       let stages = RestoreStages(
         backup: backup, target: RestoreAttempt(cluster: cluster, map: map, id: state.attempt),
         state: state, conversion: conversion, access: access)
-      var next = RestoreEntry(state.attempt, try await stages.runCurrent())
+      let skipsRows =
+        BackupFault.repeatedRestoreSkipsRows.isPlanted && isInstalled && state.stage == .loading
+      var next = RestoreEntry(state.attempt, skipsRows ? .resume : try await stages.runCurrent())
       // Ended sagas and empty Redis databases, which only the lock reveals, need a conversion.
       let converts = next.step == .cancel && conversion == nil && map.version >= .third
       run.forcesConversion = run.forcesConversion || converts
