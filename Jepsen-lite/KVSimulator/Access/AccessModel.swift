@@ -32,7 +32,7 @@ enum AccessModel {
     }
     switch request.body {
     case .map: return true
-    case .status: return user.roles.contains(Role.monitor)
+    case .admin(.status): return user.roles.contains(Role.monitor)
     case .read(.get(let keyspace, let key)): return has(.read, keyspace, key)
     case .read(.multiGet(let keyspace, let keys)):
       return keys.allSatisfy { has(.read, keyspace, $0) }

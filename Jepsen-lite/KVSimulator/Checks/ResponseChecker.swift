@@ -60,8 +60,7 @@ struct ResponseChecker {
       let record = page.records.first { $0.key == Bytes(operation.key) }?.record
       operation.value = Workload.historyValue(record?.value.text, of: operation.key)
       operation.outcome = .ok
-    case .records, .sessionsEnded, .map, .status, .health, .upgrade, .compaction, .repair,
-      .verify, .backup, .access, .watch, .usage:
+    default:
       return world.violate(
         .readContent, "unexpected response to \(operation.kind.rawValue): \(outcome)")
     }

@@ -76,7 +76,7 @@ private final class BackupRun {
   }
 
   func willSend(_ operation: ClientOperation, _ process: OperatorProcess) async throws -> String? {
-    guard case .backup(_, let request) = operation, !isInspecting else { return nil }
+    guard case .admin(.backup(let request), _, _, _) = operation, !isInspecting else { return nil }
     if attempts.last != request.attempt {
       attempts.append(request.attempt)
       phase = "prepare"

@@ -89,7 +89,7 @@ final class RestoreRun {
   private func willSend(_ operation: ClientOperation, _ process: OperatorProcess) async throws
     -> String?
   {
-    guard case .restore(.entry(let entry), let group, _) = operation else { return nil }
+    guard case .admin(.restore(.entry(let entry)), _, let group?, _) = operation else { return nil }
     switch entry.step {
     case .install(let keyspaces, _, _, _):
       target = keyspaces.first { $0.name == "default" }?.id

@@ -26,9 +26,7 @@ extension KVError {
       self.init(.rejected, kind, refusal.text)
       isAtFixedLimit = refusal == .tooLarge || refusal == .leaseFull
     case .applied(let result, _): self.init(result)
-    case .record, .records, .page, .stored, .values, .valuesOfKeys, .keyPage, .sessionsEnded, .map,
-      .status, .health, .upgrade, .compaction, .repair, .verify, .backup, .access, .watch, .usage:
-      self.init(.unknown, .internal, "the response type does not match the request")
+    default: self.init(.unknown, .internal, "the response type does not match the request")
     }
   }
 

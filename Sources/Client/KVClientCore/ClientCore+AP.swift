@@ -26,9 +26,7 @@ extension ClientCore {
     case (.page(_, let partition), .keyPage(let keys, let more, let receipt)):
       clock = max(clock, receipt.clock)
       pagesArrived(slot, [(partition, .keys(keys), more)], by: peer, now, &outputs)
-    case (.repair, .repair(let step)): finish(slot, .repair(step), now, &outputs)
-    default:
-      protocolViolation(slot, "the response does not match the request", by: peer, now, &outputs)
+    default: handleRoutedReply(slot, reply, by: peer, now, &outputs)
     }
   }
 }

@@ -196,7 +196,7 @@ extension ClientCore {
       return "read its keys before repeating the transaction, or it may be applied twice"
     }
     switch work {
-    case .history, .redis: return "check whether it took effect before repeating it"
+    case .history, .routed: return "check whether it took effect before repeating it"
     default: break
     }
     guard case .mutate = work else {

@@ -63,12 +63,9 @@ extension ClientCore {
     case (.watch(_, let request), .watch(let parts))
     where parts.map(\.partition) == request.cursors.map(\.partition):
       finish(slot, .watch(parts), now, &outputs)
-    case (.endSession, .applied(.done, let receipt)), (.backup, .applied(.done, let receipt)):
+    case (.endSession, .applied(.done, let receipt)):
       learnLeader(slot, from: receipt, peer)
       finish(slot, .applied(.done, receipt), now, &outputs)
-    case (.restore, .applied(let result, let receipt)):
-      learnLeader(slot, from: receipt, peer)
-      finish(slot, .applied(result, receipt), now, &outputs)
     case (.gets(let keys, _), .read(.records(let records), let receipt))
     where keys.count == records.count:
       learnLeader(slot, from: receipt, peer)
@@ -105,19 +102,20 @@ extension ClientCore {
       if let problem = mapArrived(slot, view, now, &outputs) {
         protocolViolation(slot, problem, by: peer, now, &outputs)
       }
-    case (.status, .status(let report)), (.statusAt, .status(let report)):
-      finish(slot, .status(report), now, &outputs)
-    case (.access, .access(let report)): finish(slot, .access(report), now, &outputs)
-    case (.usage, .usage(let report)): finish(slot, .usage(report), now, &outputs)
-    case (.upgrade, .upgrade(let report)): finish(slot, .upgrade(report), now, &outputs)
-    case (.health, .health(let report)):
-      finish(slot, .health(report), now, &outputs)
-    case (.backup, .backup(let reply)): finish(slot, .backup(reply), now, &outputs)
-    case (.verify, .verify(let step)): finish(slot, .verify(step), now, &outputs)
-    case (.compact, .compaction(let report)): finish(slot, .compaction(report), now, &outputs)
-    default:
-      protocolViolation(slot, "the response does not match the request", by: peer, now, &outputs)
+    default: handleRoutedReply(slot, reply, by: peer, now, &outputs)
     }
+  }
+
+  mutating func handleRoutedReply(
+    _ slot: Int32, _ reply: Reply, by peer: Int, _ now: Now, _ outputs: inout ClientOutputs
+  ) {
+    guard case .routed(let request, _) = calls[slot].work, let outcome = request.outcome(of: reply)
+    else {
+      let problem = "the response does not match the request"
+      return protocolViolation(slot, problem, by: peer, now, &outputs)
+    }
+    if case .applied(_, let receipt) = outcome { learnLeader(slot, from: receipt, peer) }
+    finish(slot, outcome, now, &outputs)
   }
 
   /// Handles a response that violates the protocol. The connection can no longer be trusted, so it
@@ -183,8 +181,8 @@ extension ClientCore {
           + "acknowledges it, and the limit per client is reached")
       backOff(slot, atLeast: settings.shortestBackoff, now)
     // Another attempt that is still on its way may have an effect, which this reply would hide.
-    case .redis(let reply)
-    where !reply.isRecorded && calls[slot].work.isMutation && calls[slot].attempts.uncertain > 0:
+    case _
+    where result.isUnrecorded && calls[slot].work.isMutation && calls[slot].attempts.uncertain > 0:
       if isCurrent { calls.makeReady(slot) }
     case .keyspaceDropped:
       keyspaceDropped(slot, now, &outputs)

@@ -11,39 +11,14 @@ extension ClientCore {
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) -> Bool {
     switch calls[slot].work {
-    case .map, .access(nil, _):
+    case .map:
       calls[slot].route = .anyone
       return true
-    case .status(let node), .health(let node), .upgrade(let node, _), .compact(let node, _):
-      return resolve(slot, to: node, now, &outputs)
-    case .statusAt(let endpoint):
-      if let peer = peers.index(ofEndpoint: endpoint) {
-        calls[slot].route = .peer(peer)
-        return true
-      }
-      finish(
-        slot,
-        .rejected(
-          Failure(
-            .invalidArgument, .none, notStarted: true,
-            "'\(endpoint)' is not one of the client's endpoints")),
-        now, &outputs)
-      return false
+    case .routed(let request, _): return resolve(slot, to: request.destination, now, &outputs)
     case .meta:
       guard routes.hasMap else { return waitForMap(slot, now) }
       guard checkClusterVersion(slot, now, &outputs) else { return false }
       calls[slot].route = .group(0)
-      return true
-    case .restore(_, _, let node?), .access(let node?, _), .usage(let node, _):
-      return resolve(slot, to: node, now, &outputs)
-    case .verify(let group, _), .restore(_, let group, nil):
-      guard routes.hasMap else { return waitForMap(slot, now) }
-      calls[slot].route = .group(Int(group.rawValue))
-      return true
-    case .backup(let node?, _): return resolve(slot, to: node, now, &outputs)
-    case .backup(nil, let request):
-      guard routes.hasMap else { return waitForMap(slot, now) }
-      calls[slot].route = .group(Int((request.entry?.group ?? .meta).rawValue))
       return true
     case .endSessions:
       beginEndSessions(slot, now, &outputs)
@@ -52,12 +27,36 @@ extension ClientCore {
       calls[slot].route = .group(group)
       return true
     case .mutate, .get, .transaction, .readTransaction, .watch, .multiGet, .scan, .gets, .page,
-      .repair, .history, .redis:
+      .history:
       guard let keyspace = resolveKeyspace(slot, now, &outputs),
         checkClusterVersion(slot, now, &outputs)
       else { return false }
       return resolve(slot, in: keyspace, now, &outputs)
     }
+  }
+
+  private mutating func resolve(
+    _ slot: Int32, to destination: Destination, _ now: Now, _ outputs: inout ClientOutputs
+  ) -> Bool {
+    switch destination {
+    case .anyNode: calls[slot].route = .anyone
+    case .node(let node): return resolve(slot, to: node, now, &outputs)
+    case .endpoint(let endpoint):
+      guard let peer = peers.index(ofEndpoint: endpoint) else {
+        let message = "'\(endpoint)' is not one of the client's endpoints"
+        fail(slot, Failure(.invalidArgument, .none, notStarted: true, message), now, &outputs)
+        return false
+      }
+      calls[slot].route = .peer(peer)
+    case .leader(let group):
+      guard routes.hasMap else { return waitForMap(slot, now) }
+      calls[slot].route = .group(Int(group.rawValue))
+    case .partition(let partition):
+      guard resolveKeyspace(slot, now, &outputs) != nil, checkClusterVersion(slot, now, &outputs)
+      else { return false }
+      calls[slot].route = .group(Int(GroupID(partition: partition).rawValue))
+    }
+    return true
   }
 
   private mutating func resolve(
@@ -71,13 +70,6 @@ extension ClientCore {
       group = routes.group(of: key, in: keyspace)
     case .gets(let keys, _): group = routes.group(of: keys[0], in: keyspace)
     case .page(_, let partition): group = partition + 1
-    case .redis where calls[slot].options.plannedKeyspace ?? keyspace.id != keyspace.id:
-      fetchMap(now)
-      let message = "keyspace '\(keyspace.name)' was replaced; retry"
-      fail(slot, Failure(.notFound, .unknownKeyspace, notStarted: true, message), now, &outputs)
-      return false
-    case .repair(let partition, _, _), .redis(_, let partition, _):
-      group = Int(GroupID(partition: partition).rawValue)
     case .transaction(let transaction), .readTransaction(let transaction):
       guard let partition = keyspace.partition(of: transaction, partitions: routes.partitions)
       else {
@@ -160,7 +152,15 @@ extension ClientCore {
     }
     calls[slot].keyspace = keyspace.id
     calls[slot].mode = keyspace.mode
-    guard var problem = calls[slot].problem(in: keyspace) else { return keyspace }
+    guard var problem = calls[slot].problem(in: keyspace) else {
+      guard let planned = calls[slot].options.plannedKeyspace, planned != keyspace.id else {
+        return keyspace
+      }
+      fetchMap(now)
+      let message = "keyspace '\(keyspace.name)' was replaced; retry"
+      fail(slot, Failure(.notFound, .unknownKeyspace, notStarted: true, message), now, &outputs)
+      return nil
+    }
     // The caller may have forgotten to name a keyspace, so explain how to select one.
     if keyspace.name == "default" {
       problem +=

@@ -121,10 +121,7 @@ package struct ClientCore: Sendable {
       outputs.completions.append(.init(call: id, outcome: .rejected(failure)))
       return
     }
-    var work = operation.work
-    if options.onlyReads, case .redis(let call, let partition, _) = work {
-      work = .redis(call, partition, writes: false)
-    }
+    let work = operation.work(onlyReads: options.onlyReads)
     // A get of pending values may wait for a saga, so its latency does not indicate overload.
     let isLimited = work.isSingleKey && !options.includesPending
     if isLimited, concurrency.rejects(timeout: options.timeout) {

@@ -32,69 +32,6 @@ package struct Endpoint: Hashable, Sendable {
   }
 }
 
-/// An operation that the application requests. The keyspace is given in `CallOptions`.
-package enum ClientOperation: Sendable {
-  case mutate(key: Bytes, KeyMutation)
-  case get(key: Bytes)
-  /// Reads several keys, which may be in different partitions. The keys are not read from a single
-  /// snapshot; see `Client.multiGet`.
-  case multiGet(keys: [Bytes])
-  /// Reads one page of a scan across all partitions, in key order.
-  case scan(ScanQuery)
-  /// Runs a transaction in a cp keyspace. The outcome is `applied`. A transaction without a write
-  /// in either branch is sent as a read, so the options of reads apply to it.
-  indirect case transaction(Transaction)
-  /// Runs a request in a history keyspace. The outcome is `applied`, also for a read.
-  indirect case history(HistoryRequest)
-  /// Runs Redis commands in a partition of a cp keyspace. The outcome is `applied`. Unless
-  /// `CallOptions.onlyReads` is set, the call gets a session stamp and may write.
-  indirect case redis(RedisCall, PartitionID)
-  /// Makes one attempt at the node, which may hold the request until the call's timeout. The
-  /// request keeps its keyspace ID, so that it never reaches a newer keyspace of the same name.
-  indirect case watch(NodeID, WatchRequest)
-  /// Reads one page from one partition of a cp keyspace. The outcome is a `page` with a receipt,
-  /// whose `next` is its last key if more records follow.
-  indirect case partitionPage(PartitionID, ScanCommand)
-  /// Creates a keyspace. `quorum` holds the settings that apply only to an ap keyspace.
-  case createKeyspace(
-    name: String, mode: KeyspaceMode, quorum: APSettings = APSettings())
-  /// Creates a cp keyspace whose keys are all in one partition.
-  case createPinnedKeyspace(name: String)
-  case createHistoryKeyspace(name: String, retentionSeconds: UInt32)
-  case dropKeyspace(name: String)
-  /// Sends a command to the meta group, such as adding a node or a user.
-  case changeMembers(MetaCommand)
-  /// Tells the partitions that this client has finished, so that they evict its retry deduplication
-  /// state first. Partitions with a mutation of this client in flight are skipped. The client
-  /// remains usable and continues under new client IDs.
-  case endSessions
-  /// Fetches the cluster map from a node.
-  case map
-  /// Requests a node's status report. The request goes only to that node.
-  case status(NodeID)
-  case health(NodeID)
-  /// Reports on one node's part in an upgrade, or changes its hold.
-  case upgrade(NodeID, UpgradeAction)
-  /// Starts the compaction `id` of a node's state store unless it has started, and gets its state.
-  case compact(NodeID, id: UInt64)
-  /// Requests the status report of whichever node listens at `endpoint`. This works without a
-  /// cluster map.
-  case statusAt(endpoint: String)
-  /// Compares and repairs the next range of keys across the replicas of one partition, in an ap
-  /// keyspace. `after` is the key at which the previous range ended, or `nil` at the start.
-  case repair(PartitionID, after: Bytes?, isDryRun: Bool)
-  /// Starts a comparison of a Raft group's replicas, or polls it with the index from the reply.
-  case verify(GroupID, after: LogIndex?)
-  /// Sends a step of a backup to the node. A hold or a release goes to its group's leader instead,
-  /// and needs no node.
-  indirect case backup(NodeID?, BackupRequest)
-  /// Sends a step of a restore to the group's leader, or to the given node.
-  indirect case restore(RestoreRequest, GroupID, NodeID?)
-  /// Requests users and roles from the given node, or from any node.
-  case access(NodeID?, AccessQuery)
-  case usage(NodeID, UsageQuery)
-}
-
 package struct CallOptions: Sendable {
   package var keyspace: String = "default"
   /// The time limit for the call, including retries.
@@ -115,12 +52,14 @@ package struct CallOptions: Sendable {
   package var includesPending = false
   /// Validates a transaction, and then sends only the claim of its idempotency key.
   package var onlyClaims = false
-  /// The keyspace for whose placement a Redis call was planned. Another one of that name fails it.
+  /// The keyspace for whose placement the caller has planned the call. If another keyspace has
+  /// taken its name, the call fails and is not rerouted.
   package var plannedKeyspace: KeyspaceID?
-  /// Whether a Redis call has no write.
+  /// Declares that the call has no write, for a request whose commands the client cannot inspect.
+  /// The call is then retried like a read, and needs no sequence number.
   package var onlyReads = false
-  /// Replaces `timeout` while an attempt of a Redis call has an unknown outcome. Giving up on a pop
-  /// would lose its element.
+  /// Replaces `timeout` while an attempt has an unknown outcome. Set it if the result cannot be
+  /// read again, such as an element that the call removes from a queue.
   package var timeoutIfUnknown: TimeAmount?
   /// A summary of the session's earlier writes and reads, in keyspaces of either mode.
   ///
@@ -191,6 +130,20 @@ package enum Outcome: Sendable {
   /// The call may have taken effect, may take effect later, or may never do so. It takes effect at
   /// most once.
   case unknown(Failure)
+
+  init(_ reply: AdminReply) {
+    switch reply {
+    case .status(let report): self = .status(report)
+    case .health(let report): self = .health(report)
+    case .compaction(let report): self = .compaction(report)
+    case .repair(let step): self = .repair(step)
+    case .upgrade(let report): self = .upgrade(report)
+    case .verify(let step): self = .verify(step)
+    case .backup(let reply): self = .backup(reply)
+    case .access(let report): self = .access(report)
+    case .usage(let report): self = .usage(report)
+    }
+  }
 }
 
 /// One page of a scan.

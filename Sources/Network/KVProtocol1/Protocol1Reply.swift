@@ -26,8 +26,8 @@ package enum Protocol1Reply {
       let message = "the values of these keys exceed \(Limits.multiGetBytes >> 20) MiB: get fewer"
       encode(Failure(.resourceExhausted, .none, notStarted: true, message), into: &writer)
     case .map(let view): encode(view, into: &writer)
-    case .status(let report): encode(report, into: &writer)
-    case .health(let report):
+    case .admin(.status(let report)): encode(report, into: &writer)
+    case .admin(.health(let report)):
       encodeHeader(.health, into: &writer)
       writer.append(report.node.rawValue)
       writer.append(report.groupsWithLeader)

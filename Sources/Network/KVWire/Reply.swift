@@ -20,15 +20,7 @@ package enum Reply: Sendable {
   case valuesOfKeys([FoundValues], APReceipt)
   case keyPage([FoundKey], more: Bool, APReceipt)
   case map(ClusterView)
-  case status(NodeReport)
-  case health(HealthReport)
-  case repair(RepairStep)
-  case upgrade(UpgradeReport)
-  case verify(VerificationStep)
-  case compaction(CompactionReport)
-  case backup(BackupReply)
-  indirect case access(AccessReport)
-  indirect case usage(UsageReport)
+  case admin(AdminReply)
   /// Has a part for each cursor of the request, in the same order.
   case watch([WatchProgress])
   case failed(Failure)
@@ -54,40 +46,13 @@ package enum Reply: Sendable {
     case .applied(.redis(let result), _): return header + result.replies.count
     case .watch(let parts):
       return parts.reduce(header) { $0 + perRecord + $1.contentSize }
-    case .compaction: return header
-    case .access(let report): return header + report.table.encodedSize
-    case .backup(let reply): return header + reply.approximateSize
-    case .usage(let report): return header + report.approximateSize
-    case .read, .applied, .stored, .map, .status, .health, .repair, .verify, .upgrade, .failed:
-      return header
+    case .admin(let reply): return header + reply.approximateSize
+    case .read, .applied, .stored, .map, .failed: return header
     }
   }
 }
 
 extension Reply {
-  private enum Kind: UInt8 {
-    case applied = 1
-    case record = 2
-    case records = 3
-    case page = 4
-    case map = 5
-    case status = 6
-    case health = 7
-    case stored = 8
-    case values = 9
-    case valuesOfKeys = 10
-    case keyPage = 11
-    case repair = 12
-    case upgrade = 13
-    case verify = 14
-    case compaction = 15
-    case backup = 16
-    case access = 17
-    case watch = 18
-    case usage = 19
-    case pages = 20
-  }
-
   package func encode(into writer: inout ByteWriter) {
     switch self {
     case .applied(let result, let receipt):
@@ -125,33 +90,9 @@ extension Reply {
     case .map(let view):
       Self.encodeHeader(.map, into: &writer)
       view.encode(into: &writer)
-    case .status(let report):
-      Self.encodeHeader(.status, into: &writer)
-      report.encode(into: &writer)
-    case .health(let report):
-      Self.encodeHeader(.health, into: &writer)
-      report.encode(into: &writer)
-    case .repair(let step):
-      Self.encodeHeader(.repair, into: &writer)
-      step.encode(into: &writer)
-    case .upgrade(let report):
-      Self.encodeHeader(.upgrade, into: &writer)
-      report.encode(into: &writer)
-    case .verify(let step):
-      Self.encodeHeader(.verify, into: &writer)
-      step.encode(into: &writer)
-    case .compaction(let report):
-      Self.encodeHeader(.compaction, into: &writer)
-      report.encode(into: &writer)
-    case .backup(let reply):
-      Self.encodeHeader(.backup, into: &writer)
+    case .admin(let reply):
+      Self.encodeHeader(reply.kind, into: &writer)
       reply.encode(into: &writer)
-    case .access(let report):
-      Self.encodeHeader(.access, into: &writer)
-      report.encode(into: &writer)
-    case .usage(let report):
-      Self.encodeHeader(.usage, into: &writer)
-      report.encode(into: &writer)
     case .watch(let parts):
       Self.encodeHeader(.watch, into: &writer)
       WatchProgress.encode(parts, into: &writer)
@@ -159,7 +100,7 @@ extension Reply {
     }
   }
 
-  private static func encodeHeader(_ kind: Kind, into writer: inout ByteWriter) {
+  private static func encodeHeader(_ kind: ReplyKind, into writer: inout ByteWriter) {
     // The low byte holds the flags, of which none is set.
     writer.append(UInt16(StatusCode.ok.rawValue) << 8)
     writer.append(kind.rawValue)
@@ -210,7 +151,7 @@ extension Reply {
       try reader.finish()
       return
     }
-    let kind: Kind = try reader.readCase(what: "reply kind")
+    let kind: ReplyKind = try reader.readCase(what: "reply kind")
     switch kind {
     case .applied:
       self = try Self.applied(from: &reader)
@@ -249,16 +190,8 @@ extension Reply {
       }
       self = .keyPage(keys, more: more, receipt)
     case .map: self = .map(try ClusterView(from: &reader))
-    case .status: self = .status(try NodeReport(from: &reader))
-    case .health: self = .health(try HealthReport(from: &reader))
-    case .repair: self = .repair(try RepairStep(from: &reader))
-    case .upgrade: self = .upgrade(try UpgradeReport(from: &reader))
-    case .verify: self = .verify(try VerificationStep(from: &reader))
-    case .compaction: self = .compaction(try CompactionReport(from: &reader))
-    case .backup: self = .backup(try BackupReply(from: &reader))
-    case .access: self = .access(try AccessReport(from: &reader))
-    case .usage: self = .usage(try UsageReport(from: &reader))
     case .watch: self = .watch(try WatchProgress.list(from: &reader))
+    default: self = .admin(try AdminReply(kind, from: &reader))
     }
     try reader.finish()
   }

@@ -2,29 +2,6 @@ package import KVBase
 package import KVCommand
 internal import KVLeaderless
 
-/// A request's method ID. The high byte is the service and the low byte is the method.
-package enum Method: UInt16, Sendable, CaseIterable {
-  case get = 0x0101
-  case multiGet = 0x0102
-  case scan = 0x0103
-  case mutate = 0x0104
-  case readTransaction = 0x0105
-  case watch = 0x0106
-  case readHistory = 0x0107
-  case redis = 0x0108
-  case map = 0x0201
-  case status = 0x0202
-  case health = 0x0203
-  case repair = 0x0204
-  case upgrade = 0x0205
-  case verify = 0x0206
-  case compact = 0x0207
-  case backup = 0x0208
-  case restore = 0x0209
-  case access = 0x020A
-  case usage = 0x020B
-}
-
 /// The payload of a REQUEST frame: u16 method, u8 count of metadata pairs, the pairs (u8 tag, u16
 /// length, value; unknown tags are ignored), then the method's body.
 package struct Request: Sendable {
@@ -34,18 +11,7 @@ package struct Request: Sendable {
     /// log unchanged.
     case mutate(Command, encoded: Bytes)
     case map
-    case status
-    case health
-    case repair(RepairCommand)
-    case upgrade(UpgradeAction)
-    /// Starts or polls a comparison of the replicas of `group`. See `VerificationStep`.
-    case verify
-    /// Starts the compaction with this ID (u64) unless it has started, and requests its state.
-    case compact(id: UInt64)
-    indirect case backup(BackupRequest)
-    indirect case restore(RestoreRequest)
-    case access(AccessQuery)
-    case usage(UsageQuery)
+    case admin(AdminCall)
     indirect case watch(WatchRequest)
     /// Runs in the partition `group`.
     indirect case redis(RedisCall)
@@ -86,21 +52,16 @@ package struct Request: Sendable {
     self.apOptions = apOptions
   }
 
+  package init(_ call: AdminCall, after: LogIndex? = nil, group: GroupID? = nil) {
+    self.init(.admin(call), after: after, group: group)
+  }
+
   package var method: Method {
     switch body {
     case .read(let command): command.method
     case .mutate: .mutate
     case .map: .map
-    case .status: .status
-    case .health: .health
-    case .repair: .repair
-    case .upgrade: .upgrade
-    case .verify: .verify
-    case .compact: .compact
-    case .backup: .backup
-    case .restore: .restore
-    case .access: .access
-    case .usage: .usage
+    case .admin(let call): call.descriptor.method
     case .watch: .watch
     case .redis: .redis
     }
@@ -176,14 +137,8 @@ extension Request {
     switch body {
     case .read(let command): command.encode(into: &writer)
     case .mutate(_, let encoded): writer.append(raw: encoded)
-    case .repair(let command): command.encode(into: &writer)
-    case .compact(let id): writer.append(id)
-    case .backup(let request): request.encode(into: &writer)
-    case .restore(let step): step.encode(into: &writer)
-    case .map, .status, .health, .verify: break
-    case .upgrade(let action): writer.append(action.rawValue)
-    case .access(let query): writer.append(query.rawValue)
-    case .usage(let query): writer.append(query.rawValue)
+    case .map: break
+    case .admin(let call): call.encode(into: &writer)
     case .watch(let request): request.encode(into: &writer)
     case .redis(let call): call.encode(into: &writer)
     }
@@ -215,16 +170,6 @@ extension Request {
       let encoded = reader.readRest()
       body = .mutate(try Command(decoding: encoded), encoded: encoded)
     case .map: body = .map
-    case .status: body = .status
-    case .health: body = .health
-    case .upgrade: body = .upgrade(try UpgradeAction(from: &reader))
-    case .verify: body = .verify
-    case .repair: body = .repair(try RepairCommand(from: &reader))
-    case .compact: body = .compact(id: try reader.read(UInt64.self))
-    case .backup: body = .backup(try BackupRequest(from: &reader))
-    case .restore: body = .restore(try RestoreRequest(from: &reader))
-    case .access: body = .access(try AccessQuery(from: &reader))
-    case .usage: body = .usage(try reader.readCase(what: "usage query"))
     case .watch: body = .watch(try WatchRequest(from: &reader))
     case .redis: body = .redis(try RedisCall(from: &reader))
     case .readHistory:
@@ -236,6 +181,7 @@ extension Request {
       let transaction = try Transaction(from: &reader)
       guard transaction.isReadOnly else { throw .invalid("read transaction: it has a write") }
       body = .read(.transaction(transaction))
+    default: body = .admin(try AdminCall(method, from: &reader))
     }
     try reader.finish()
   }

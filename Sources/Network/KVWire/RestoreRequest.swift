@@ -18,6 +18,24 @@ package enum RestoreRequest: Hashable, Sendable {
   /// passed one. The receipt's index is the node's clock. Requires `ClusterVersion.third`.
   case apWrites(attempt: Epoch, Bytes)
 
+  package var attempt: Epoch {
+    switch self {
+    case .entry(let entry): entry.attempt
+    case .apRows(let attempt, _), .apEnd(let attempt, _, _, _), .apWrites(let attempt, _): attempt
+    }
+  }
+
+  var auditAction: String {
+    guard case .entry(let entry) = self else { return "restore" }
+    return switch entry.step {
+    case .finish, .publish: "restore_finish"
+    case .cancel, .abort: "restore_cancel"
+    case .start, .install, .resume, .lock, .rows, .activate, .unlock, .lockUsed, .clear, .stage,
+      .open, .seal:
+      "restore"
+    }
+  }
+
   func encode(into writer: inout ByteWriter) {
     switch self {
     case .entry(let entry):

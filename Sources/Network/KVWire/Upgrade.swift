@@ -6,10 +6,6 @@ package enum UpgradeAction: UInt8, Sendable {
   /// Keeps the cluster version from rising, also across restarts of the node.
   case hold = 1
   case release = 2
-
-  init(from reader: inout ByteReader) throws(WireError) {
-    self = try reader.readCase(what: "upgrade action")
-  }
 }
 
 /// One node's part in an upgrade. The versions are plain numbers, because the node may know

@@ -191,7 +191,8 @@ package struct AccessGate: Sendable {
   }
 
   private static func concernsOnlyTheNode(_ request: Request) -> Bool {
-    [.status, .health, .upgrade, .compact].contains(request.method)
+    guard case .admin(let call) = request.body else { return false }
+    return [.process, .directory].contains(call.descriptor.target)
   }
 
   private mutating func refusal(

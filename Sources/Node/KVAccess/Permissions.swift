@@ -4,8 +4,8 @@ internal import KVNodeContract
 internal import KVSaga
 internal import KVWire
 
-/// The requests that a client may send. All authorization rules are here, and
-/// docs/internals/access-control.md explains them.
+/// The requests that a client may send. All authorization rules are here or in an
+/// `AdminDescriptor`, and docs/internals/access-control.md explains them.
 ///
 /// No switch has a `default`, so a new kind of request does not compile until it has a rule.
 struct Permissions: Hashable, Sendable {
@@ -37,13 +37,13 @@ struct Permissions: Hashable, Sendable {
     case .watch(let watch): has(.read, watch.keyspace, watch.range)
     // The executor checks each key (`rights`).
     case .redis(let call): hasAny(.read, call.keyspace) || hasAny(.write, call.keyspace)
-    case .map, .access(.caller): true
-    // The report has only what `usageRights` allows.
-    case .usage: true
-    case .status, .health, .upgrade(.report): mayMonitor
-    case .upgrade(.hold), .upgrade(.release), .access(.everyone), .repair, .verify, .compact,
-      .backup, .restore:
-      isAdmin
+    case .map: true
+    case .admin(let call):
+      switch call.descriptor.permission {
+      case .user: true
+      case .monitor: mayMonitor
+      case .admin: isAdmin
+      }
     }
   }
 

@@ -5,20 +5,11 @@ internal import KVWire
 
 /// Describes a request for the audit log and for error messages, without keys or values.
 struct RequestSummary: Hashable, Sendable {
-  enum Kind: Sendable {
-    /// Only a denial is recorded.
-    case ordinary
-    /// An administrative action that consists of this request.
-    case action
-    /// One of the many requests of an administrative action, such as a backup.
-    case step
-  }
-
   let action: String
   let target: String
-  let kind: Kind
+  let kind: AuditKind
 
-  private init(_ action: String, _ target: String = "", _ kind: Kind = .action) {
+  private init(_ action: String, _ target: String = "", _ kind: AuditKind = .action) {
     self.action = action
     self.target = target
     self.kind = kind
@@ -46,23 +37,17 @@ struct RequestSummary: Hashable, Sendable {
     case .watch(let watch): Self("watch", name(watch.keyspace, map), .ordinary)
     case .redis(let call): Self("redis", name(call.keyspace, map), .ordinary)
     case .map: Self("map", "", .ordinary)
-    case .status: Self("status", "", .ordinary)
-    case .health: Self("health", "", .ordinary)
-    case .usage: Self("usage", "", .ordinary)
-    case .access(.caller): Self("whoami", "", .ordinary)
-    case .access(.everyone): Self("user_list", "", .ordinary)
-    case .upgrade(.report): Self("upgrade_status", "", .ordinary)
-    case .upgrade(.hold): Self("upgrade_hold")
-    case .upgrade(.release): Self("upgrade_release")
-    case .repair(let command):
-      Self(command.isDryRun ? "repair_dry_run" : "repair", name(command.keyspace, map), .step)
-    case .verify: Self("verify", "", .step)
-    case .compact(let id): Self("compact", hexadecimal(id), .step)
-    case .backup(let backup): Self("backup", hexadecimal(backup.attempt), .step)
-    case .restore(.entry(let entry)): of(entry)
-    case .restore(.apRows(let attempt, _)), .restore(.apEnd(let attempt, _, _, _)),
-      .restore(.apWrites(let attempt, _)):
-      Self("restore", "attempt \(attempt.rawValue)", .step)
+    case .admin(let call): of(call, map)
+    }
+  }
+
+  private static func of(_ call: AdminCall, _ map: ClusterMap) -> Self {
+    let audit = call.descriptor.audit
+    return switch audit.subject {
+    case nil: Self(audit.action, "", audit.kind)
+    case .id(let id): Self(audit.action, hexadecimal(id), audit.kind)
+    case .attempt(let epoch): Self(audit.action, "attempt \(epoch.rawValue)", audit.kind)
+    case .keyspace(let id): Self(audit.action, name(id, map), audit.kind)
     }
   }
 
@@ -108,18 +93,6 @@ struct RequestSummary: Hashable, Sendable {
     case .beginImport: "history_import"
     default: nil
     }
-  }
-
-  private static func of(_ entry: RestoreEntry) -> Self {
-    let action =
-      switch entry.step {
-      case .finish, .publish: "restore_finish"
-      case .cancel, .abort: "restore_cancel"
-      case .start, .install, .resume, .lock, .rows, .activate, .unlock, .lockUsed, .clear, .stage,
-        .open, .seal:
-        "restore"
-      }
-    return Self(action, "attempt \(entry.attempt.rawValue)", .step)
   }
 
   private static func of(_ command: MetaCommand, _ map: ClusterMap) -> Self {

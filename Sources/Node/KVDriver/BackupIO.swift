@@ -58,10 +58,10 @@ final class BackupIO<IO: WorkerIO> {
     case .open: try gate.run { [self] () throws(StorageError) in try open(operation) }
     case .renew:
       _ = use(id)
-      reply(caller, .backup(.replicas(epochs: operation.epochs)))
+      reply(caller, .admin(.backup(.replicas(epochs: operation.epochs))))
     case .close:
       end(id)
-      reply(caller, .backup(.replicas(epochs: [])))
+      reply(caller, .admin(.backup(.replicas(epochs: []))))
     case .read(let group, let plane, let start): read(group, plane, from: start, of: id, caller)
     case .hold, .release: preconditionFailure("\(operation.request) must go to the Raft group")
     }
@@ -107,7 +107,7 @@ final class BackupIO<IO: WorkerIO> {
     }
     // A resent request may arrive after the release, so it must not replace the view.
     if attempt.ap == nil { attempt.ap = (try machines.store.makeView(), operation.epochs) }
-    reply(operation.caller, .backup(.replicas(epochs: attempt.ap?.epochs ?? [])))
+    reply(operation.caller, .admin(.backup(.replicas(epochs: attempt.ap?.epochs ?? []))))
   }
 
   private func read(
@@ -144,7 +144,7 @@ final class BackupIO<IO: WorkerIO> {
     if let problem = page.rows.first?.problem {
       return .failed(Failure(.outOfRange, .none, notStarted: true, problem))
     }
-    return .backup(.page(state: view.state, rows: page.encoded, next: next))
+    return .admin(.backup(.page(state: view.state, rows: page.encoded, next: next)))
   }
 
   private func fail(_ caller: Caller, _ code: StatusCode, _ message: String) {

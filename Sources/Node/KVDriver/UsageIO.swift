@@ -33,14 +33,14 @@ final class UsageIO<IO: NodeIO> {
     switch request.subject {
     case .load:
       guard request.rights.maySeeAnything else {
-        return reply(request.caller, .usage(UsageReport()))
+        return reply(request.caller, .admin(.usage(UsageReport())))
       }
       guard loadRequests.count < Self.requestLimit else { return refuse(request.caller) }
       loadRequests.append(request)
       if loadRequests.count == 1 { reportLoad() }
     case .sizes(let all, let partitions):
       guard all.contains(where: { request.rights.maySeeTotals(of: $0.id) }) else {
-        return reply(request.caller, .usage(UsageReport()))
+        return reply(request.caller, .admin(.usage(UsageReport())))
       }
       if let (survey, expiry) = latest, now < expiry, survey.covers(all, partitions) {
         return answer(request, from: survey)
@@ -63,7 +63,7 @@ final class UsageIO<IO: NodeIO> {
     } then: { [self] (report: UsageReport) in
       var report = report
       if rights.mayMonitor { report.certificateExpiry = certificateExpiry }
-      reply(caller, .usage(report))
+      reply(caller, .admin(.usage(report)))
       loadRequests.removeFirst()
       reportLoad()
     }
@@ -105,7 +105,7 @@ final class UsageIO<IO: NodeIO> {
     for (keyspace, size) in survey.sizes where request.rights.maySeeTotals(of: keyspace) {
       report.sizes.append(UsageReport.Size(keyspace, keys: size.keys, bytes: size.bytes))
     }
-    reply(request.caller, .usage(report))
+    reply(request.caller, .admin(.usage(report)))
   }
 
   private func refuse(_ caller: Caller) {

@@ -78,8 +78,8 @@ package struct RequestArrival: Sendable {
     case .watch(let watch): (.watch, watch.keyspace, false)
     case .redis(let call): (.transaction, call.keyspace, call.stamp.client != .none)
     case .map: (.map, nil, false)
-    case .status: (.status, nil, false)
-    case .health: (.health, nil, false)
+    case .admin(.status): (.status, nil, false)
+    case .admin(.health): (.health, nil, false)
     default: (.admin, nil, false)
     }
   }

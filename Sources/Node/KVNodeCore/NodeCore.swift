@@ -214,17 +214,30 @@ package struct NodeCore: Sendable {
   private mutating func serveOnHost(
     _ request: Request, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) {
-    guard let query = worker.request(request, caller: caller, now: now, &outputs) else { return }
+    guard !worker.request(request, caller: caller, now: now, &outputs) else { return }
+    answer(request, from: caller, now: now, &outputs)
+  }
+
+  /// Answers a request about the node as a whole.
+  @inline(never) private mutating func answer(
+    _ request: Request, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
+  ) {
     var reply: Reply
-    switch query {
+    switch request.body {
     case .map: reply = .map(clusterView)
-    case .status: reply = .status(report(now: now))
-    case .health: reply = .health(health)
-    case .upgrade(let action):
-      reply = .upgrade(host.upgrade(action, replicasAt: replicas.lowestVersion, &outputs))
-    case .compact(let id): reply = .compaction(compactions.request(id, host.gauges.compactions))
-    case .access(let query): reply = .access(gate.report(query, for: caller.connection))
-    case .usage(let query): return outputs.usage.append(usage(query, for: caller, now: now.instant))
+    case .admin(.status): reply = .admin(.status(report(now: now)))
+    case .admin(.health): reply = .admin(.health(health))
+    case .admin(.upgrade(let action)):
+      reply = .admin(.upgrade(host.upgrade(action, replicasAt: replicas.lowestVersion, &outputs)))
+    case .admin(.compact(let id)):
+      reply = .admin(.compaction(compactions.request(id, host.gauges.compactions)))
+    case .admin(.access(let query)):
+      reply = .admin(.access(gate.report(query, for: caller.connection)))
+    case .admin(.usage(let query)):
+      return outputs.usage.append(usage(query, for: caller, now: now.instant))
+    case .admin(.repair), .admin(.verify), .admin(.backup), .admin(.restore), .read, .mutate,
+      .watch, .redis:
+      preconditionFailure("a \(request.method) request was not routed to a replica")
     }
     OlderClients.adapt(&reply, to: host.newestVersion(of: caller.connection))
     outputs.reply(caller, reply)

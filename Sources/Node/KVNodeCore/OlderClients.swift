@@ -43,13 +43,13 @@ enum OlderClients {
     case .read(let result, var receipt):
       receipt.history = 0
       reply = .read(result, receipt)
-    case .status(var report):
+    case .admin(.status(var report)):
       report.stuckSagas = 0
       for at in report.groups.indices where version == .first { report.groups[at].voters = [] }
-      reply = .status(report)
-    case .health(var report) where version == .first:
+      reply = .admin(.status(report))
+    case .admin(.health(var report)) where version == .first:
       report.alarms = []
-      reply = .health(report)
+      reply = .admin(.health(report))
     case .applied(.keyspace(let keyspace), let receipt):
       reply = .applied(.keyspace(adapted(keyspace, to: version)), receipt)
     case .applied(.keyspaceExists(let keyspace), let receipt):

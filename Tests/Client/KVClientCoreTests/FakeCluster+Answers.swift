@@ -30,17 +30,19 @@ extension FakeCluster {
     if let answer = quorumAnswer(node, request) { return answer }
     switch request.body {
     case .map: return .map(view)
-    case .status:
-      return .status(
-        NodeReport(
-          node: node, directoryID: 5, clusterID: 77, epoch: view.map.epoch, version: "1",
-          uptimeMilliseconds: 5, logBytes: 1, stateBytes: 2, clientConnections: 1, groups: [],
-          peers: []))
-    case .health:
-      return .health(
-        HealthReport(node: node, groupsWithLeader: 3, groups: 3, isShuttingDown: false))
-    case .compact(let id): return .compaction(CompactionReport(id: id))
-    case .repair, .verify, .upgrade, .backup, .restore, .access, .watch, .redis, .usage:
+    case .admin(.status):
+      return .admin(
+        .status(
+          NodeReport(
+            node: node, directoryID: 5, clusterID: 77, epoch: view.map.epoch, version: "1",
+            uptimeMilliseconds: 5, logBytes: 1, stateBytes: 2, clientConnections: 1, groups: [],
+            peers: [])))
+    case .admin(.health):
+      return .admin(
+        .health(
+          HealthReport(node: node, groupsWithLeader: 3, groups: 3, isShuttingDown: false)))
+    case .admin(.compact(let id)): return .admin(.compaction(CompactionReport(id: id)))
+    case .admin, .watch, .redis:
       return Self.failure(.wrongMode, code: .invalidArgument)
     case .mutate(let command, _):
       let group = command.target.map { self.group(of: $0.key) } ?? request.group ?? .meta

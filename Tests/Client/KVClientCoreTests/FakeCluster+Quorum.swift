@@ -28,8 +28,7 @@ extension FakeCluster {
     switch request.body {
     case .mutate(let command, _): id = command.target?.keyspace
     case .read(let read): id = read.keyspace
-    case .map, .status, .health, .compact, .repair, .verify, .upgrade, .backup, .restore, .access,
-      .usage, .watch, .redis:
+    case .map, .admin, .watch, .redis:
       id = nil
     }
     guard let id, let keyspace = view.map.keyspace(id), keyspace.mode == .ap else { return nil }
@@ -57,8 +56,7 @@ extension FakeCluster {
       var request = request
       request.body = .read(plain)
       return quorumAnswer(node, request)
-    case .map, .status, .health, .compact, .repair, .verify, .upgrade, .backup, .restore, .access,
-      .usage, .watch, .redis, .read(.transaction), .read(.history):
+    case .map, .admin, .watch, .redis, .read(.transaction), .read(.history):
       return nil
     }
   }

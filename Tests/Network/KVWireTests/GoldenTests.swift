@@ -253,26 +253,33 @@ import Testing
   private static let replies: [(name: String, reply: Reply)] = [
     ("stored", .stored(quorumReceipt)), ("values", .values(found, quorumReceipt)),
     ("values-of-keys", .valuesOfKeys([found, absent], quorumReceipt)),
-    ("repair", .repair(step)),
+    ("repair", .admin(.repair(step))),
     (
       "upgrade",
-      .upgrade(UpgradeReport(clusterVersion: 2, appliedVersion: 1, newestVersion: 3, isHeld: true))
+      .admin(
+        .upgrade(
+          UpgradeReport(clusterVersion: 2, appliedVersion: 1, newestVersion: 3, isHeld: true)))
     ),
     (
       "access",
-      .access(
-        AccessReport(
-          epoch: Epoch(4), mode: .require, caller: "alice", table: AccessGoldenBytesTests.table))
+      .admin(
+        .access(
+          AccessReport(
+            epoch: Epoch(4), mode: .require, caller: "alice", table: AccessGoldenBytesTests.table)))
     ),
-    ("usage", .usage(usage)),
-    ("verify-running", .verify(.running(after: LogIndex(77)))),
-    ("verify-done", .verify(.done(comparison))),
-    ("backup-replicas", .backup(.replicas(epochs: [Epoch(3), nil]))),
-    ("backup-page", .backup(.page(state: "state", rows: "rows", next: KeyName(.default, "k")))),
+    ("usage", .admin(.usage(usage))),
+    ("verify-running", .admin(.verify(.running(after: LogIndex(77))))),
+    ("verify-done", .admin(.verify(.done(comparison)))),
+    ("backup-replicas", .admin(.backup(.replicas(epochs: [Epoch(3), nil])))),
+    (
+      "backup-page",
+      .admin(.backup(.page(state: "state", rows: "rows", next: KeyName(.default, "k"))))
+    ),
     (
       "compaction",
-      .compaction(
-        CompactionReport(id: 9, hasEnded: true, bytesBefore: 3, bytesAfter: 2, problem: "no"))
+      .admin(
+        .compaction(
+          CompactionReport(id: 9, hasEnded: true, bytesBefore: 3, bytesAfter: 2, problem: "no")))
     ),
     ("key-page", .keyPage([FoundKey(key: "key", found: found)], more: true, quorumReceipt)),
     (
@@ -304,19 +311,21 @@ import Testing
     ),
     ("keyspace-dropped", .read(.keyspaceDropped, receipt)),
     ("too-large", .read(.tooLarge, receipt)),
-    ("map", .map(view)), ("status", .status(report(.connected))),
-    ("status-of-a-refused-peer", .status(report(.refused))),
+    ("map", .map(view)), ("status", .admin(.status(report(.connected)))),
+    ("status-of-a-refused-peer", .admin(.status(report(.refused)))),
     (
       "health",
-      .health(
-        HealthReport(node: NodeID(2), groupsWithLeader: 32, groups: 33, isShuttingDown: false))
+      .admin(
+        .health(
+          HealthReport(node: NodeID(2), groupsWithLeader: 32, groups: 33, isShuttingDown: false)))
     ),
     (
       "health-of-a-waiting-node",
-      .health(
-        HealthReport(
-          node: NodeID(2), groupsWithLeader: 0, groups: 0, isShuttingDown: false,
-          waitsFor: "not met: n1"))
+      .admin(
+        .health(
+          HealthReport(
+            node: NodeID(2), groupsWithLeader: 0, groups: 0, isShuttingDown: false,
+            waitsFor: "not met: n1")))
     ),
     (
       "failed",

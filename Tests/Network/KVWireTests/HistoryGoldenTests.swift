@@ -38,12 +38,12 @@ import Testing
       ("poll", bytes(Request(.watch(poll)).encode)), ("changes", bytes(Reply.watch(parts).encode)),
       ("page", bytes(Reply.read(.page([], more: false), receipt).encode)),
       ("map-with-former-keyspace", bytes(map.encode)),
-      ("status-with-stuck-sagas", bytes(Reply.status(report).encode)),
+      ("status-with-stuck-sagas", bytes(Reply.admin(.status(report)).encode)),
     ]
     guard case .watch(poll) = try Request(decoding: samples[0].1).body,
       case .watch(parts) = try Reply(decoding: samples[1].1),
       case .read(_, receipt) = try Reply(decoding: samples[2].1),
-      case .status(report) = try Reply(decoding: samples[4].1)
+      case .admin(.status(report)) = try Reply(decoding: samples[4].1)
     else { throw WireError.invalid("a sample does not decode to its value") }
     let problems = try GoldenBytes.problems(
       "history", version: 9, samples.map { ($0.0, $0.1.hexadecimal) })

@@ -32,17 +32,17 @@ import Testing
       alarms: [Alarm(.diskLow, "low"), Alarm(Alarm.Kind("of_a_newer_node"), "")])
     let samples = [
       ("map", bytes(map.encode)), ("version-entry", bytes(entry.encode)),
-      ("report", bytes(Reply.upgrade(report).encode)),
-      ("health-with-alarms", bytes(Reply.health(health).encode)),
-      ("status-with-voters", bytes(Reply.status(status).encode)),
+      ("report", bytes(Reply.admin(.upgrade(report)).encode)),
+      ("health-with-alarms", bytes(Reply.admin(.health(health)).encode)),
+      ("status-with-voters", bytes(Reply.admin(.status(status)).encode)),
       ("map-with-removed-directory", bytes(later.encode)),
     ]
     var reader = ByteReader(samples[0].1)
     #expect(try ClusterMap(from: &reader) == map)
     #expect(try Command(decoding: samples[1].1) == entry)
-    guard case .upgrade(report) = try Reply(decoding: samples[2].1),
-      case .health(health) = try Reply(decoding: samples[3].1),
-      case .status(status) = try Reply(decoding: samples[4].1)
+    guard case .admin(.upgrade(report)) = try Reply(decoding: samples[2].1),
+      case .admin(.health(health)) = try Reply(decoding: samples[3].1),
+      case .admin(.status(status)) = try Reply(decoding: samples[4].1)
     else { throw WireError.invalid("a sample does not decode to its value") }
     let problems = try GoldenBytes.problems(
       "upgrade", version: 8, samples.map { ($0.0, $0.1.hexadecimal) })

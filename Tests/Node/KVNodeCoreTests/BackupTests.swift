@@ -52,7 +52,7 @@ import Testing
     var start: KeyName?
     repeat {
       let reply = try ask(.read(group, plane, from: start), at: node, attempt: attempt)
-      guard case .backup(.page(_, let rows, let next))? = reply else { return nil }
+      guard case .admin(.backup(.page(_, let rows, let next)))? = reply else { return nil }
       keys += try BackupPage(decoding: rows).rows.map(\.key)
       start = next
     } while start != nil
@@ -150,7 +150,7 @@ import Testing
 
   @Test func aDelayedRequestOpensNoViewForAnAttemptThatHasEnded() throws {
     func opens(_ attempt: UInt64) throws -> Bool {
-      if case .backup? = try ask(.open, attempt: attempt) { true } else { false }
+      if case .admin(.backup)? = try ask(.open, attempt: attempt) { true } else { false }
     }
     // The fifth attempt replaces the first.
     for attempt: UInt64 in 1...5 { #expect(try opens(attempt)) }
@@ -179,7 +179,7 @@ import Testing
     try put("first")
     try cluster.run(milliseconds: 20)
     try put("second")
-    guard case .backup(.replicas(let epochs))? = try ask(.open) else { throw TestFailure() }
+    guard case .admin(.backup(.replicas(let epochs)))? = try ask(.open) else { throw TestFailure() }
     #expect(epochs == [cluster.nodes[0].map.replicaSet(of: group)?.apEpoch])
     try put("third")
     _ = try ask(.open)

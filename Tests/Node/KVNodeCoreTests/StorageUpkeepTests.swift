@@ -83,7 +83,7 @@ import Testing
     func ask(_ id: UInt64) throws -> CompactionReport? {
       let caller = Caller(connection: ConnectionID(1), stream: 1)
       try node.give(.request(Request(.compact(id: id)), from: caller), cluster.now)
-      guard case .compaction(let report)? = node.replies.last?.reply else { return nil }
+      guard case .admin(.compaction(let report))? = node.replies.last?.reply else { return nil }
       return report
     }
     #expect(try ask(7) == CompactionReport(id: 7) && ask(8) == CompactionReport(id: 8))

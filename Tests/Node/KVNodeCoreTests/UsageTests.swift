@@ -57,7 +57,9 @@ import Testing
 
 @Suite struct UsageRequestTests {
   private func usage(_ reply: Reply?) throws -> UsageReport {
-    guard case .usage(let report)? = reply else { throw reply?.refusal ?? Refusals.cancelled }
+    guard case .admin(.usage(let report))? = reply else {
+      throw reply?.refusal ?? Refusals.cancelled
+    }
     return report
   }
 

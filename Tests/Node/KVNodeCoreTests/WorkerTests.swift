@@ -306,12 +306,13 @@ import Testing
     #expect(try ask(.open) == nil)
     cluster.nodes[0].workers[0].isStalled = false
     try cluster.run(milliseconds: 10)
-    guard case .backup(.replicas(let epochs))? = cluster.nodes[0].replies.last?.reply else {
+    guard case .admin(.backup(.replicas(let epochs)))? = cluster.nodes[0].replies.last?.reply else {
       throw QuorumTests.TestFailure("the view was not opened")
     }
     #expect(epochs.compactMap { $0 }.count == 8)
     for (group, key) in zip(groups, keys) {
-      guard case .backup(.page(_, let rows, _))? = try ask(.read(group, .ap, from: nil)) else {
+      guard case .admin(.backup(.page(_, let rows, _)))? = try ask(.read(group, .ap, from: nil))
+      else {
         throw QuorumTests.TestFailure("no view of \(group)")
       }
       #expect(try BackupPage(decoding: rows).rows.map(\.key) == [key])

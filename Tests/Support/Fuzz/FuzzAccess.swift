@@ -181,6 +181,6 @@ func clientHello(token: Bytes) -> Hello {
   let limited = Failure(
     .resourceExhausted, .rateLimited, notStarted: true, "limit", retryAfter: .seconds(1))
   return TLSMode.allCases.map {
-    .access(AccessReport(epoch: Epoch(3), mode: $0, caller: "ann", table: sampleTable))
+    .admin(.access(AccessReport(epoch: Epoch(3), mode: $0, caller: "ann", table: sampleTable)))
   } + [.applied(.accessRefused(.lastAdmin), receipt), .failed(limited)]
 }

@@ -67,7 +67,7 @@ extension FuzzTarget {
     }
     switch (user, request.body) {
     case ("unknown", _): return false
-    case ("root", _), (_, .map), (_, .access(.caller)), (_, .usage): return true
+    case ("root", _), (_, .map), (_, .admin(.access(.caller))), (_, .admin(.usage)): return true
     case (_, .read(let read)): return mayRead(read)
     // The executor checks each key.
     case ("reader", .redis(let call)), ("writer", .redis(let call)):

@@ -150,18 +150,20 @@ extension FuzzTarget {
     .read(.records([record, nil]), receipt),
     .read(.page([ScannedRecord(key: "key", record: record)], more: true), receipt),
     .pages([GroupPage([ScannedRecord(key: "key", record: record)], more: true, receipt)]),
-    .map(view), .status(report), .watch([events]),
+    .map(view), .admin(.status(report)), .watch([events]),
     .watch([
       WatchProgress(PartitionID(0), .ok, through: LogIndex(4), leader: NodeID(1), changes: changes),
       WatchProgress(PartitionID(1), .tooOld, through: LogIndex(2)),
     ]),
-    .backup(.replicas(epochs: [Epoch(3), nil])),
-    .backup(.page(state: "state", rows: "rows", next: KeyName(.default, "k"))),
-    .usage(usageSample()),
-    .compaction(CompactionReport(id: 9, hasEnded: true, bytesBefore: 3, problem: "no space")),
-    .health(
-      HealthReport(
-        node: NodeID(1), groupsWithLeader: 2, groups: 3, isShuttingDown: false, waitsFor: "n2")),
+    .admin(.backup(.replicas(epochs: [Epoch(3), nil]))),
+    .admin(.backup(.page(state: "state", rows: "rows", next: KeyName(.default, "k")))),
+    .admin(.usage(usageSample())),
+    .admin(
+      .compaction(CompactionReport(id: 9, hasEnded: true, bytesBefore: 3, problem: "no space"))),
+    .admin(
+      .health(
+        HealthReport(
+          node: NodeID(1), groupsWithLeader: 2, groups: 3, isShuttingDown: false, waitsFor: "n2"))),
     .failed(
       Failure(
         .unavailable, .noQuorum, notStarted: true, "no quorum", leader: NodeID(2),

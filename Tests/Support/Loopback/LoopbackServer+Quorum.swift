@@ -54,8 +54,7 @@ struct LoopbackQuorum {
     case .read(.scan(let scan)) where scan.keyspace == Self.keyspace.id:
       let keys = values.keys.sorted().map { FoundKey(key: $0, found: found($0)) }
       return .keyPage(keys, more: false, receipt(request, nil))
-    case .read, .map, .status, .health, .compact, .repair, .verify, .upgrade, .backup, .restore,
-      .access, .watch, .redis, .usage:
+    case .read, .map, .admin, .watch, .redis:
       return nil
     }
   }

@@ -225,14 +225,15 @@ extension LoopbackServer {
       return reply(to: plain)
     case .read(.transaction(let transaction)):
       return .applied(shared.withLock { $0.transaction }(transaction), receipt)
-    case .health:
-      return .health(
-        HealthReport(node: NodeID(1), groupsWithLeader: 2, groups: 2, isShuttingDown: false))
-    case .access:
+    case .admin(.health):
+      return .admin(
+        .health(
+          HealthReport(node: NodeID(1), groupsWithLeader: 2, groups: 2, isShuttingDown: false)))
+    case .admin(.access):
       let caller = shared.withLock { $0.credentials.last ?? "" }
-      return .access(AccessReport(epoch: Epoch(1), mode: .off, caller: caller, table: .init()))
-    case .status, .compact, .repair, .verify, .upgrade, .backup, .restore, .watch, .redis,
-      .usage, .read(.history):
+      return .admin(
+        .access(AccessReport(epoch: Epoch(1), mode: .off, caller: caller, table: .init())))
+    case .admin, .watch, .redis, .read(.history):
       return .failed(Failure(.unimplemented, .none, notStarted: true, "not here"))
     }
   }

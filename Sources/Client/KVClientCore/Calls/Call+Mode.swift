@@ -14,11 +14,10 @@ extension Call {
       return problem + "; to supersede only the values that you have read, pass the context of that"
         + " read (in kvctl, the token from 'kvctl get --context')"
     }
-    if let problem = problemWithTransaction { return problem }
+    if let problem = problemWithWork { return problem }
     if let problem = options.consistency?.problem(in: mode, isWrite: work.isMutation) {
       return problem
     }
-    if mode == .cp, case .repair = work { return RepairCommand.cpKeyspaceMessage }
     return mode == .ap ? problemWithAPOptions : problemWithCPOptions
   }
 
@@ -33,12 +32,12 @@ extension Call {
     }
   }
 
-  private var problemWithTransaction: String? {
+  private var problemWithWork: String? {
     switch work {
     case .watch where mode == .ap:
       "an ap keyspace does not support watches, because its writes have no single order; use a cp"
         + " keyspace"
-    case .redis where mode == .ap: "an ap keyspace does not support Redis calls; use a cp keyspace"
+    case .routed(let request, _): request.problem(in: mode)
     case .transaction where mode == .ap, .readTransaction where mode == .ap:
       "an ap keyspace does not support transactions, leases, or changing a time to live without a"
         + " put; use a cp keyspace"

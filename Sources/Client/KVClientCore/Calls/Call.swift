@@ -19,7 +19,7 @@ enum Work: Sendable {
   indirect case transaction(Transaction)
   indirect case readTransaction(Transaction)
   indirect case history(HistoryRequest, writes: Bool)
-  indirect case redis(RedisCall, PartitionID, writes: Bool)
+  indirect case routed(RoutedRequest, writes: Bool)
   indirect case watch(NodeID, WatchRequest)
   case get(key: Bytes)
   /// The keys of a multi-get that are sent in one request. `positions` holds the index of each key
@@ -34,25 +34,13 @@ enum Work: Sendable {
   /// Ends the client's session in one Raft group, on behalf of `endSessions`.
   case endSession(ClientID, group: Int)
   case map
-  case status(NodeID)
-  case health(NodeID)
-  case upgrade(NodeID, UpgradeAction)
-  case compact(NodeID, id: UInt64)
-  case statusAt(endpoint: String)
-  case repair(PartitionID, after: Bytes?, isDryRun: Bool)
-  case verify(GroupID, after: LogIndex?)
-  indirect case backup(NodeID?, BackupRequest)
-  indirect case restore(RestoreRequest, GroupID, NodeID?)
-  case access(NodeID?, AccessQuery)
-  case usage(NodeID, UsageQuery)
 
   var isMutation: Bool {
     switch self {
     case .mutate, .meta, .transaction: true
-    case .history(_, let writes), .redis(_, _, let writes): writes
-    case .get, .gets, .page, .multiGet, .scan, .endSessions, .endSession, .map, .status, .statusAt,
-      .health, .upgrade, .compact, .repair, .verify, .backup, .restore, .access, .readTransaction,
-      .watch, .usage:
+    case .history(_, let writes), .routed(_, let writes): writes
+    case .get, .gets, .page, .multiGet, .scan, .endSessions, .endSession, .map, .readTransaction,
+      .watch:
       false
     }
   }
@@ -78,7 +66,8 @@ enum Work: Sendable {
   /// Whether the request can be slow even on a healthy node, and so gets a longer attempt timeout.
   var isLong: Bool {
     switch self {
-    case .gets, .page, .repair, .backup, .restore, .usage: true
+    case .gets, .page: true
+    case .routed(let request, _): request.isSlow
     case .history(let request, _): request.scans
     default: false
     }
@@ -90,7 +79,7 @@ enum Work: Sendable {
     case .mutate(_, let mutation): mutation.name
     case .transaction, .readTransaction: "transaction"
     case .history: "history request"
-    case .redis: "Redis call"
+    case .routed(let request, _): request.name
     case .watch: "watch"
     case .meta(.createKeyspace), .meta(.createPinnedKeyspace), .meta(.createHistoryKeyspace):
       "create keyspace"
@@ -104,16 +93,6 @@ enum Work: Sendable {
     case .page, .scan: "scan"
     case .endSessions, .endSession: "end session"
     case .map: "cluster map request"
-    case .status, .statusAt: "status request"
-    case .health: "health check"
-    case .upgrade: "upgrade request"
-    case .compact: "compaction"
-    case .repair: "repair"
-    case .verify: "verification"
-    case .backup: "backup request"
-    case .restore: "restore"
-    case .access: "request for users and roles"
-    case .usage: "usage request"
     }
   }
 }
@@ -324,7 +303,8 @@ struct Call: Sendable {
     switch work {
     case .transaction(let transaction): transaction.requiredVersion
     case .readTransaction, .watch, .meta(.createPinnedKeyspace): .second
-    case .history, .redis, .meta(.createHistoryKeyspace), .meta(.setDefaultLevel),
+    case .routed(let request, _): request.requiredVersion
+    case .history, .meta(.createHistoryKeyspace), .meta(.setDefaultLevel),
       .meta(.setReplication), .meta(.recordBackup):
       .third
     default: lifetime == nil ? .first : .second
@@ -337,7 +317,8 @@ struct Call: Sendable {
   mutating func expected(_ result: CommandResult) -> CommandResult? {
     switch work {
     case .mutate: break
-    case .meta, .transaction, .readTransaction, .history, .redis: return result
+    case .meta, .transaction, .readTransaction, .history: return result
+    case .routed(let request, _): return request.isCommand ? result : nil
     default: return nil
     }
     switch result {

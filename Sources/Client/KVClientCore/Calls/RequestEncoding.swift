@@ -21,10 +21,6 @@ extension Call {
     request.epoch = epoch
     request.traceparent = options.traceparent
     if mode == .ap { request.apOptions = apRequestOptions(clock: clock) }
-    func send(_ body: Request.Body) {
-      request.body = body
-      request.encode(into: &writer)
-    }
     switch work {
     case .mutate(let key, let change):
       encode(command(key, change), mode == .ap ? SessionStamp.none : stamp, &request, into: &writer)
@@ -35,12 +31,13 @@ extension Call {
     case .history(let history, true):
       encode(.history(keyspace, history), stamp, &request, into: &writer)
     case .history(let history, false): encode(.history(keyspace, history), &request, into: &writer)
-    case .redis(var call, let partition, _):
+    case .routed(let routed, _):
       // The current attempt already counts as uncertain.
-      (call.keyspace, call.stamp, call.isRetry) = (keyspace, stamp ?? .none, attempts.uncertain > 1)
-      request.group = GroupID(partition: partition)
-      send(.redis(call))
-    case .watch(_, let watch): send(.watch(watch))
+      routed.fill(&request, keyspace: keyspace, stamp: stamp, isRetry: attempts.uncertain > 1)
+      request.encode(into: &writer)
+    case .watch(_, let watch):
+      request.body = .watch(watch)
+      request.encode(into: &writer)
     case .meta(let change):
       encode(.meta(change), stamp, &request, into: &writer)
     case .get(let key):
@@ -58,23 +55,7 @@ extension Call {
       request.group = GroupID(UInt32(group))
       let stamp = SessionStamp(client: client, sequence: 0, lowestUnacknowledged: 0)
       encode(.endSession, stamp, &request, into: &writer)
-    case .repair(let partition, let after, let isDryRun):
-      request.group = GroupID(partition: partition)
-      send(.repair(RepairCommand(keyspace: keyspace, after: after, isDryRun: isDryRun)))
-    case .verify(let group, let after):
-      (request.body, request.group, request.after) = (.verify, group, after)
-      request.encode(into: &writer)
-    case .backup(_, let backup): send(.backup(backup))
-    case .restore(let step, let group, _):
-      (request.body, request.group) = (.restore(step), group)
-      request.encode(into: &writer)
-    case .access(_, let query): send(.access(query))
-    case .usage(_, let query): send(.usage(query))
     case .map: request.encode(into: &writer)
-    case .status, .statusAt: send(.status)
-    case .compact(_, let id): send(.compact(id: id))
-    case .health: send(.health)
-    case .upgrade(_, let action): send(.upgrade(action))
     case .multiGet, .scan, .endSessions:
       preconditionFailure(
         "cannot encode '\(work.name)' as one request: it must first be split "

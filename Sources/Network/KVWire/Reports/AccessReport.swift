@@ -19,10 +19,6 @@ package enum AccessQuery: UInt8, Sendable, CaseIterable {
   case caller = 0
   /// Asks for all users and roles.
   case everyone = 1
-
-  init(from reader: inout ByteReader) throws(WireError) {
-    self = try reader.readCase(what: "access query")
-  }
 }
 
 /// The reply to an `AccessQuery`, from the responding node's copy of the access table.

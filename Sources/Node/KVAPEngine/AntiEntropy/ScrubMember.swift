@@ -137,7 +137,7 @@ struct ScrubMember: Sendable {
       var step = step
       step.absent = absent
       step.clock = shared.clocks.expiryTime()
-      return actions.append(.reply(caller, .repair(step)))
+      return actions.append(.reply(caller, .admin(.repair(step))))
     }
     // Differences that a merge cannot resolve (`undecided`) do not block the anti-entropy round.
     // They concern old data, and the round covers only writes above the stable time.

@@ -44,11 +44,11 @@ struct Verifier: Sendable {
   ) -> Reply? {
     guard let replica = cp.summary(of: group) else { return nil }
     if let after, let latest = results.latest(of: group), latest.index > after {
-      return .verify(.done(latest))
+      return .admin(.verify(.done(latest)))
     }
     if let failure = cp.notLeader(of: group, now: now, status) { return .failed(failure) }
     request(group, isUrgent: true)
-    return .verify(.running(after: after ?? replica.report.applied))
+    return .admin(.verify(.running(after: after ?? replica.report.applied)))
   }
 
   /// Returns the replicas that a move may promote to voters.

@@ -11,13 +11,8 @@ internal import KVWire
 /// maps at different times.
 struct RequestRouter: Sendable {
   enum Route: Sendable {
-    case map
-    case status
-    case health
-    case upgrade(UpgradeAction)
-    case compact(id: UInt64)
-    case access(AccessQuery)
-    case usage(UsageQuery)
+    /// The request is about the node as a whole, and `NodeCore` answers it.
+    case node
     case engine(GroupID, CPRequest)
     case partition(PartitionID, APRequest)
     case verify(GroupID)
@@ -142,28 +137,15 @@ struct RequestRouter: Sendable {
       return .refused(failure)
     }
     switch request.body {
-    case .status: return .status
-    case .health: return .health
-    case .compact(let id): return .compact(id: id)
+    case .admin(let call): return route(call, request, now: now)
     case _ where isFenced: return .refused(Refusals.shuttingDown(node))
-    case .upgrade(let action): return .upgrade(action)
-    case .map where map.isBootstrapped: return .map
-    case .access(let query) where map.isBootstrapped: return .access(query)
-    case .usage(let query) where map.isBootstrapped: return .usage(query)
-    case .read(let command) where map.isBootstrapped: return route(command, request, now: now)
-    case .mutate(let command, let encoded) where map.isBootstrapped:
-      return route(command, encoded, request, now: now)
-    case .repair(let command) where map.isBootstrapped:
-      return route(command, request, now: now)
-    case .verify where map.isBootstrapped: return routeVerification(of: request.group)
-    case .backup(let backup) where map.isBootstrapped: return route(backup)
-    case .restore(let step) where map.isBootstrapped:
-      return RestoreRoute.route(step, of: request.group, map, behind: mapBehind)
-    case .watch(let watch) where map.isBootstrapped:
+    case _ where !map.isBootstrapped: return .notServing
+    case .map: return .node
+    case .read(let command): return route(command, request, now: now)
+    case .mutate(let command, let encoded): return route(command, encoded, request, now: now)
+    case .watch(let watch):
       return problem(using: "watches", in: watch.keyspace).map(Route.refused) ?? .watch(watch)
-    case .redis(let call) where map.isBootstrapped: return route(call, request, now: now)
-    case .map, .read, .mutate, .repair, .verify, .backup, .restore, .access, .watch, .redis, .usage:
-      return .notServing
+    case .redis(let call): return route(call, request, now: now)
     }
   }
 
@@ -343,6 +325,23 @@ struct RequestRouter: Sendable {
       level: request.consistency ?? .linearizable,
       deadline: now + (request.deadline ?? readTimeout), after: request.after,
       maximumAge: request.maximumAge)
+  }
+
+  // MARK: Administrative calls
+
+  private func route(_ call: AdminCall, _ request: Request, now: Instant) -> Route {
+    let target = call.descriptor.target
+    guard !isFenced || target == .process else { return .refused(Refusals.shuttingDown(node)) }
+    guard map.isBootstrapped || target == .process || target == .directory else {
+      return .notServing
+    }
+    return switch call {
+    case .repair(let command): route(command, request, now: now)
+    case .verify: routeVerification(of: request.group)
+    case .backup(let backup): route(backup)
+    case .restore(let step): RestoreRoute.route(step, of: request.group, map, behind: mapBehind)
+    default: .node
+    }
   }
 
   private func route(_ command: RepairCommand, _ request: Request, now: Instant) -> Route {

@@ -22,7 +22,8 @@ enum RestoreRoute {
         case .mutate, .transaction, .history: false
         default: true
         }
-      case .map, .status, .health, .upgrade, .compact, .verify, .restore, .access, .usage: true
+      case .map: true
+      case .admin(let call): call.descriptor.target != .records
       default: false
       }
     return isServed ? nil : Refusals.restoreInProgress
@@ -32,7 +33,8 @@ enum RestoreRoute {
   static func route(
     _ request: RestoreRequest, of group: GroupID?, _ map: ClusterMap, behind: Failure
   ) -> RequestRouter.Route {
-    let (attempt, stage) = position(of: request, map)
+    let attempt = request.attempt
+    let stage = requiredStage(of: request, map)
     guard let group, (group == .meta) == (stage == nil) else {
       return .refused(Refusals.malformed("a restore request must specify the group of its step"))
     }
@@ -64,16 +66,14 @@ enum RestoreRoute {
     }
   }
 
-  /// Returns the request's attempt, and the stage that it needs unless it is for the meta group.
-  private static func position(of request: RestoreRequest, _ map: ClusterMap)
-    -> (Epoch, RestoreState.Stage?)
+  /// Returns the stage that the request needs, or `nil` if it is for the meta group.
+  private static func requiredStage(of request: RestoreRequest, _ map: ClusterMap)
+    -> RestoreState.Stage?
   {
     switch request {
-    case .entry(let entry): (entry.attempt, entry.partitionStage)
-    case .apWrites(let attempt, let page) where page.isEmpty && map.restore?.stage == .checking:
-      (attempt, .checking)
-    case .apRows(let attempt, _), .apEnd(let attempt, _, _, _), .apWrites(let attempt, _):
-      (attempt, .loading)
+    case .entry(let entry): entry.partitionStage
+    case .apWrites(_, let page) where page.isEmpty && map.restore?.stage == .checking: .checking
+    case .apRows, .apEnd, .apWrites: .loading
     }
   }
 

@@ -74,37 +74,31 @@ struct WorkerCore: Sendable {
 
   // MARK: Requests
 
-  /// Returns a query if the request is about the node as a whole, and `nil` if it has been replied
-  /// to or passed to an engine.
+  /// Returns `true` if the request has been replied to or passed to an engine. Returns `false` if
+  /// it is about the node as a whole, and the caller must reply.
   @inline(never) mutating func request(
     _ request: Request, caller: Caller, arrivedAt: Instant? = nil, now: Now,
     _ outputs: inout NodeOutputs
-  ) -> NodeQuery? {
+  ) -> Bool {
     turn.now = now
     var arrival = RequestArrival(request, from: caller, at: arrivedAt ?? now.instant)
     defer { outputs.arrivals.append(arrival) }
     let replies = outputs.replies.count
-    let query = dispatch(request, caller: caller, &arrival, now: now, &outputs)
+    let isHandled = dispatch(request, caller: caller, &arrival, now: now, &outputs)
     RequestLoad.count(request, arrival, into: &load, &outputs, earlierReplies: replies)
-    return query
+    return isHandled
   }
 
   /// Neither method is inlined, so that a profile shows the cost of recording an arrival.
   @inline(never) private mutating func dispatch(
     _ request: Request, caller: Caller, _ arrival: inout RequestArrival, now: Now,
     _ outputs: inout NodeOutputs
-  ) -> NodeQuery? {
+  ) -> Bool {
     // A client may reuse the stream of a request that was answered before its cancellation arrived.
     if !cancelled.isEmpty { cancelled.remove(caller) }
     let isShuttingDown = turn.status.isShuttingDown
     switch router.route(request, now: arrival.time) {
-    case .map: return .map
-    case .status: return .status
-    case .health: return .health
-    case .upgrade(let action): return .upgrade(action)
-    case .compact(let id): return .compact(id: id)
-    case .access(let query): return .access(query)
-    case .usage(let query): return .usage(query)
+    case .node: return false
     case .refused(let failure): outputs.fail(caller, failure)
     case .watch(let watch):
       let failure = watchRouter.poll(
@@ -146,14 +140,14 @@ struct WorkerCore: Sendable {
       } else if !router.histories.all.isEmpty, !openHistory(for: arrival) {
         outputs.fail(caller, Refusals.historyNotOpen)
       } else if sagas.waiters.hold(cpRequest, of: group, caller: caller, now: now.instant, cp) {
-        return nil
+        return true
       } else if arrival.operation == .scan, case .read(.scan(let scan), let limits) = cpRequest {
         start(scan, limits, of: group, from: caller, &outputs)
       } else if !cp.request(cpRequest, of: group, from: caller, in: &turn, &outputs) {
         outputs.fail(caller, router.notReplica(of: group))
       }
     }
-    return nil
+    return true
   }
 
   private mutating func verify(_ group: GroupID, _ request: Request, now: Instant) -> Reply {

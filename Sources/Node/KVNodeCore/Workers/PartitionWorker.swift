@@ -38,8 +38,9 @@ package struct PartitionWorker: Sendable {
   ) {
     switch item {
     case .request(let request, let caller, let arrival):
-      let query = worker.request(request, caller: caller, arrivedAt: arrival, now: now, &outputs)
-      requireInvariant(query == nil, "worker \(report.worker) got a query about the node")
+      let isHandled = worker.request(
+        request, caller: caller, arrivedAt: arrival, now: now, &outputs)
+      requireInvariant(isHandled, "worker \(report.worker) got a query about the node")
     case .cancel(let caller): worker.cancel(caller, &outputs)
     case .disconnected(let client): worker.clientDisconnected(client)
     case .peer(let payload, let connection):

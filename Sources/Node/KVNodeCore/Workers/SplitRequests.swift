@@ -81,8 +81,8 @@ struct SplitRequests: Sendable {
     case (.pages(let pages), _): add(pages, to: &join)
     case (.read(.page(let records, let more), let receipt), _):
       add([GroupPage(records, more: more, receipt)], to: &join)
-    case (.backup(.replicas(let epochs)), .backup(.replicas(let others))?):
-      join.reply = .backup(.replicas(epochs: zip(epochs, others).map { $0 ?? $1 }))
+    case (.admin(.backup(.replicas(let epochs))), .admin(.backup(.replicas(let others)))?):
+      join.reply = .admin(.backup(.replicas(epochs: zip(epochs, others).map { $0 ?? $1 })))
     case (_, .failed?): break
     // The refusal of another group would mislead the client about the requested one.
     default: if worker == join.first ?? worker { join.reply = reply }

@@ -238,7 +238,8 @@ import Testing
     }
     _ = try admin.ask(Request(.backup(BackupRequest(attempt: 1, .hold(.meta)))))
     let read = BackupRequest(attempt: 1, .read(.meta, .cp, from: nil))
-    guard case .backup(.page(let state, _, _))? = try admin.ask(Request(.backup(read))) else {
+    guard case .admin(.backup(.page(let state, _, _)))? = try admin.ask(Request(.backup(read)))
+    else {
       throw Refusals.cancelled
     }
     #expect(state.count > table.encodedSize)

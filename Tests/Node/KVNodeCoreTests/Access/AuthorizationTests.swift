@@ -179,14 +179,17 @@ import Testing
       (.admin, .get(keyspace: .system, key: "a/k")),
     ]
     var bodies: [(Need, Request.Body)] = [
-      (.user, .map), (.user, .access(.caller)), (.admin, .access(.everyone)), (.monitor, .status),
-      (.monitor, .health), (.monitor, .upgrade(.report)), (.admin, .upgrade(.hold)),
-      (.user, .usage(.load)), (.user, .usage(.sizes)),
-      (.admin, .upgrade(.release)), (.admin, .verify), (.admin, .compact(id: 1)),
-      (.admin, .repair(RepairCommand(keyspace: .default, after: nil, isDryRun: true))),
-      (.admin, .backup(BackupRequest(attempt: 1, .read(GroupID(1), .cp, from: nil)))),
+      (.user, .map), (.user, .admin(.access(.caller))), (.admin, .admin(.access(.everyone))),
+      (.monitor, .admin(.status)),
+      (.monitor, .admin(.health)), (.monitor, .admin(.upgrade(.report))),
+      (.admin, .admin(.upgrade(.hold))),
+      (.user, .admin(.usage(.load))), (.user, .admin(.usage(.sizes))),
+      (.admin, .admin(.upgrade(.release))), (.admin, .admin(.verify)),
+      (.admin, .admin(.compact(id: 1))),
+      (.admin, .admin(.repair(RepairCommand(keyspace: .default, after: nil, isDryRun: true)))),
+      (.admin, .admin(.backup(BackupRequest(attempt: 1, .read(GroupID(1), .cp, from: nil))))),
       (.tenant, .redis(RedisCall(.pipeline, [["get", "a/k"]]))),
-      (.admin, .restore(.entry(RestoreEntry(Epoch(1), .lock)))),
+      (.admin, .admin(.restore(.entry(RestoreEntry(Epoch(1), .lock))))),
       (.read, watch(.default, KeyRange(prefix: "a/"))), (.read, watch(.default, .init(key: "a/k"))),
       (.admin, watch(.default, KeyRange(prefix: "a"))), (.admin, watch(.leases, .init(key: "a/k"))),
     ]
@@ -320,8 +323,8 @@ import Testing
     try admin.change(.addRole("app"), .addRole("unused"))
     try admin.addUser("alice", roles: ["app"])
     let alice = try TestConnection(cluster, token: "token-alice")
-    guard case .access(let own)? = try alice.ask(Request(.access(.caller))),
-      case .access(let all)? = try admin.ask(Request(.access(.everyone))),
+    guard case .admin(.access(let own))? = try alice.ask(Request(.access(.caller))),
+      case .admin(.access(let all))? = try admin.ask(Request(.access(.everyone))),
       case .map(let view)? = try admin.ask(Request(.map))
     else { throw Refusals.cancelled }
     #expect(own.caller == "alice" && own.mode == .require && own.epoch == view.map.epoch)

@@ -74,8 +74,8 @@ import Testing
         + "n3 (connection refused at 127.0.0.1:7403)"
       #expect(refusal.message.contains(isAlone ? missing : "is bootstrapping"))
     }
-    guard case .health(let health)? = try cluster.ask(0, Request(.health)),
-      case .status(let report)? = try cluster.ask(0, Request(.status))
+    guard case .admin(.health(let health))? = try cluster.ask(0, Request(.health)),
+      case .admin(.status(let report))? = try cluster.ask(0, Request(.status))
     else {
       Issue.record("status and health are not served")
       return

@@ -51,14 +51,14 @@ import Testing
     let cluster = try TestCluster(down: 1..<3)
     try cluster.run(milliseconds: 1_000)
     #expect(cluster.nodes[0].replicas.isEmpty)
-    guard case .health(let alone)? = try cluster.ask(0, Request(.health)) else {
+    guard case .admin(.health(let alone))? = try cluster.ask(0, Request(.health)) else {
       Issue.record("health is not served")
       return
     }
     #expect(alone.groups == 0 && !alone.isReady)
     for at in 1..<3 { try cluster.setUp(at) }
     try cluster.run(milliseconds: 1_000)
-    guard case .health(let formed)? = try cluster.ask(0, Request(.health)) else {
+    guard case .admin(.health(let formed))? = try cluster.ask(0, Request(.health)) else {
       Issue.record("health is not served")
       return
     }
@@ -66,8 +66,8 @@ import Testing
   }
 
   private func waiting(_ cluster: TestCluster, _ at: Int) throws -> String {
-    guard case .status(let report)? = try cluster.ask(at, Request(.status)),
-      case .health(let health)? = try cluster.ask(at, Request(.health))
+    guard case .admin(.status(let report))? = try cluster.ask(at, Request(.status)),
+      case .admin(.health(let health))? = try cluster.ask(at, Request(.health))
     else {
       Issue.record("status and health are not served")
       return ""

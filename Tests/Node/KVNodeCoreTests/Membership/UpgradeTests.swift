@@ -14,7 +14,7 @@ import Testing
   private func report(_ cluster: TestCluster, _ at: Int, _ action: UpgradeAction = .report) throws
     -> UpgradeReport
   {
-    guard case .upgrade(let report)? = try cluster.ask(at, Request(.upgrade(action))) else {
+    guard case .admin(.upgrade(let report))? = try cluster.ask(at, Request(.upgrade(action))) else {
       throw StorageError.misuse("node \(at + 1) sent no upgrade report")
     }
     return report
@@ -150,7 +150,7 @@ import Testing
       core.step(.request(Request(.status), from: caller), now: cluster.now, into: &outputs)
     }
     let counts = outputs.replies.map { _, reply -> Int? in
-      guard case .status(let report) = reply else { return nil }
+      guard case .admin(.status(let report)) = reply else { return nil }
       return report.groups.first { $0.group == .meta }?.voters.count
     }
     #expect(counts == [0, 3])

@@ -51,8 +51,8 @@ import Testing
     for _ in 0..<2000 {
       let request = Request(.verify, after: after, group: group)
       switch try cluster.ask(try leader(cluster, of: group), request) {
-      case .verify(.done(let comparison)): return comparison
-      case .verify(.running(let index)): after = index
+      case .admin(.verify(.done(let comparison))): return comparison
+      case .admin(.verify(.running(let index))): after = index
       case let reply: throw QuorumTests.TestFailure("\(String(describing: reply))")
       }
       try cluster.run(milliseconds: 10)

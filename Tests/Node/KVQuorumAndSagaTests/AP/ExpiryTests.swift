@@ -182,7 +182,7 @@ import Testing
     try QuorumRepairTests.remove(bench.cluster, bench.keyspace, "live", at: 1)
     let command = RepairCommand(keyspace: bench.keyspace, after: nil, isDryRun: false)
     let request = Request(.repair(command), group: GroupID(partition: PartitionID(0)))
-    guard case .repair(let step)? = try bench.cluster.ask(0, request, timeout: 2000) else {
+    guard case .admin(.repair(let step))? = try bench.cluster.ask(0, request, timeout: 2000) else {
       throw QuorumTests.TestFailure("no repair step")
     }
     #expect(step.records.flatMap(\.held.found.values).map(\.value) == ["v"])

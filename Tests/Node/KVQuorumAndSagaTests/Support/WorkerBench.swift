@@ -75,8 +75,8 @@ struct WorkerBench {
   mutating func request(_ request: Request) -> UInt32 {
     nextStream += 1
     let caller = Caller(connection: ConnectionID(1), stream: nextStream)
-    let question = worker.request(request, caller: caller, now: now, &outputs)
-    #expect(question == nil)
+    let isHandled = worker.request(request, caller: caller, now: now, &outputs)
+    #expect(isHandled)
     return nextStream
   }
 

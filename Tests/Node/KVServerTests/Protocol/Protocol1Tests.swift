@@ -69,13 +69,14 @@ import Testing
       node: NodeID(1), directoryID: map.members[0].directoryID, clusterID: map.clusterID,
       epoch: map.epoch, version: "0.1.0", uptimeMilliseconds: 1208, logBytes: 720, stateBytes: 0,
       clientConnections: 1, load: 500, groups: groups, peers: [], waitsFor: "node 2")
-    #expect(try encoded(.status(report)) == recording.payload("status-reply"))
+    #expect(try encoded(.admin(.status(report))) == recording.payload("status-reply"))
     report.peers = [.init(node: NodeID(2), link: .refused, sinceMilliseconds: 5)]
-    #expect(encoded(.status(report)).hexadecimal.hasSuffix("0000000100000002000000000000000005"))
+    #expect(
+      encoded(.admin(.status(report))).hexadecimal.hasSuffix("0000000100000002000000000000000005"))
 
     let health = HealthReport(
       node: NodeID(1), groupsWithLeader: 2, groups: 2, isShuttingDown: false, waitsFor: "node 2")
-    #expect(try encoded(.health(health)) == recording.payload("health-reply"))
+    #expect(try encoded(.admin(.health(health))) == recording.payload("health-reply"))
   }
 
   // MARK: Requests
@@ -165,7 +166,7 @@ import Testing
   @Test func aNodeWithoutGroupsIsNotReady() {
     let health = HealthReport(
       node: NodeID(1), groupsWithLeader: 0, groups: 0, isShuttingDown: false)
-    #expect(encoded(.health(health)).hexadecimal == "00000700000001000000000000000100")
+    #expect(encoded(.admin(.health(health))).hexadecimal == "00000700000001000000000000000100")
   }
 
   @Test mutating func aMovingPartitionListsItsOldAndNewVoters() {

@@ -21,7 +21,7 @@ import Testing
       let command = RepairCommand(keyspace: keyspace, after: nil, isDryRun: isDryRun)
       let group = GroupID(partition: PartitionID(UInt16(partition)))
       let reply = try cluster.ask(node, Request(.repair(command), group: group), timeout: 5000)
-      guard case .repair(let step) = reply else {
+      guard case .admin(.repair(let step)) = reply else {
         throw QuorumTests.TestFailure("\(String(describing: reply))")
       }
       #expect(step.next == nil)
