@@ -9,18 +9,17 @@ package import KVWire
 /// The driver passes in each input together with `now`, then executes and clears the outputs. It
 /// calls `tick` at `nextDeadline` or soon after.
 ///
-/// **Components.**
-/// - `RouteTable` holds the cluster map and the presumed leader of each group.
-/// - `PeerTable` holds a `Link` to each node and the requests in flight on it.
-/// - `Sessions` assigns sequence numbers to mutations.
-/// - `CallTable` holds the calls and their deadlines.
+/// **Parts.** `CallTable` holds the calls and their deadlines, and `KnownCluster` holds the
+/// connections and the routes. A call passes the other parts in this order:
 /// - `ConcurrencyLimit` queues new single-key calls while the cluster is overloaded.
-/// - `Composites` collects the results of the parts (sub-calls) of multi-gets and scans.
-/// - `MapFetch` tracks the fetch of the cluster map.
-/// - `EndpointComparison` holds the first calls until the endpoints agree on the cluster.
+/// - `CallRouter` finds the nodes that can serve the call, and `MapFetch` gets the map for that.
+/// - `CallSplitter` divides multi-gets and scans into sub-calls, and combines their results.
+/// - `Sessions` assigns sequence numbers to mutations.
+/// - `Dispatcher` chooses a node and sends the request.
+/// - `ReplyReader` handles a successful response, and `RetryPolicy` any other end of an attempt.
 ///
-/// This type connects the components. An input updates one component, and then `run` drains the
-/// queue of connection events and the queue of ready calls.
+/// A part returns a `CallStep`, which this type performs. After each input, `run` drains the queue
+/// of connection events and the queue of ready calls.
 ///
 /// **Call states.** A call moves through the following states (`CallState`). At its deadline it
 /// moves from any state to `finish`.
@@ -56,42 +55,35 @@ package import KVWire
 /// group's lowest unacknowledged sequence number. If the cluster map lacks a call's keyspace, the
 /// call waits for a new map up to three times.
 package struct ClientCore: Sendable {
-  let settings: ClientSettings
-  var peers: PeerTable
-  var routes: RouteTable
-  var sessions: Sessions
-  var calls = CallTable()
-  var concurrency = ConcurrencyLimit()
-  var composites = Composites()
-  var mapFetch: MapFetch
-  var comparison: EndpointComparison
-  /// The latest hybrid timestamp received from an ap keyspace. It is sent with each ap request, so
-  /// that this client's writes are ordered after everything that the client has seen.
-  var clock = HybridTime.zero
-  /// The source of jitter for the back-off between retry rounds.
-  var random: SeededRandom
+  private var calls = CallTable()
+  private var cluster: KnownCluster
+  private var concurrency = ConcurrencyLimit()
+  private var mapFetch: MapFetch
+  private var splitter = CallSplitter()
+  private var sessions: Sessions
+  private let dispatcher: Dispatcher
+  private var replies = ReplyReader()
+  private var retries: RetryPolicy
 
   package init(settings: ClientSettings, random: SeededRandom, now: Now) {
     precondition(
       !settings.endpoints.isEmpty && settings.endpoints.count <= ClientLimits.endpoints,
       "invalid endpoint count \(settings.endpoints.count): expected 1 to \(ClientLimits.endpoints)"
     )
-    self.settings = settings
-    self.random = random
-    sessions = Sessions(random: self.random.fork(), now: now)
-    routes = RouteTable(rotation: Int(self.random.below(UInt64(settings.endpoints.count))))
-    peers = PeerTable(settings: settings, random: self.random.fork())
+    var random = random
+    sessions = Sessions(random: random.fork(), now: now)
+    cluster = KnownCluster(settings: settings, random: &random)
     mapFetch = MapFetch(interval: settings.mapInterval)
-    comparison = EndpointComparison(settings: settings, endpoints: peers.count)
-    routes.rebuild(peers)
+    dispatcher = Dispatcher(settings: settings)
+    retries = RetryPolicy(settings: settings, random: random)
   }
 
   /// The newest cluster map that the client has received.
-  package var map: ClusterView? { routes.view }
+  package var map: ClusterView? { cluster.routes.view }
 
   /// Returns the keyspace as calls would resolve it now, without fetching the cluster map.
   package mutating func keyspace(named name: String) -> KeyspaceDescriptor? {
-    routes.keyspace(named: name)
+    cluster.routes.keyspace(named: name)
   }
 
   /// For tests, which check that no call is leaked: the number of unfinished calls. The count
@@ -99,10 +91,10 @@ package struct ClientCore: Sendable {
   package var callsInProgress: Int { calls.count }
 
   /// Returns the ID of the node behind `peer`, or `nil` if it is not known yet.
-  package func node(of peer: PeerID) -> NodeID? { peers.node(of: peer.index) }
+  package func node(of peer: PeerID) -> NodeID? { cluster.peers.node(of: peer.index) }
 
   /// Returns the `host:port` address at which to connect to `peer`.
-  package func address(of peer: PeerID) -> String { peers.address(of: peer.index) }
+  package func address(of peer: PeerID) -> String { cluster.peers.address(of: peer.index) }
 
   // MARK: Calls
 
@@ -117,7 +109,7 @@ package struct ClientCore: Sendable {
       outputs.completions.append(.init(call: id, outcome: .rejected(failure)))
       return
     }
-    if let failure = comparison.refusal(now.instant) {
+    if let failure = cluster.comparison.refusal(now.instant) {
       outputs.completions.append(.init(call: id, outcome: .rejected(failure)))
       return
     }
@@ -139,7 +131,7 @@ package struct ClientCore: Sendable {
     let inserted = calls.insert(
       Call(id: id, work: work, options: options, began: now.instant, deadline: deadline))
     if isLimited {
-      startOrQueue(inserted, now)
+      concurrency.admit(inserted, &calls, now: now.instant)
     } else if calls[inserted.slot].work.servesWatch {
       calls.addToWatches(id, inserted.slot)
     }
@@ -153,9 +145,7 @@ package struct ClientCore: Sendable {
       if calls[slot].work.isWatch, case .sent(let peer, let stream) = calls[slot].state {
         outputs.send(.cancel, to: peer, stream: stream, from: outputs.sendBytes.count)
       }
-      fail(
-        slot, Failure(.cancelled, .none, notStarted: true, "the call was cancelled"), now,
-        &outputs)
+      perform(.refuse(.cancelled, .none, "the call was cancelled"), slot, now, &outputs)
     }
     run(now, &outputs)
   }
@@ -163,29 +153,18 @@ package struct ClientCore: Sendable {
   /// Cancels all calls and closes all connections.
   package mutating func shutDown(now: Now, into outputs: inout ClientOutputs) {
     cancelAll(now: now, into: &outputs)
-    if let fetch = mapFetch.abandon(), calls.isLive(fetch) { calls.remove(fetch.slot) }
-    peers.shutDown(now.instant, &outputs)
+    mapFetch.abandon(&calls)
+    cluster.peers.shutDown(now.instant, &outputs)
   }
 
   /// Cancels all application calls because the client is about to close.
   package mutating func cancelAll(now: Now, into outputs: inout ClientOutputs) {
     for slot in 0..<calls.capacity where calls[slot].id != nil {
-      fail(
-        slot, Failure(.cancelled, .shuttingDown, notStarted: true, "the client was closed"), now,
-        &outputs)
+      perform(.refuse(.cancelled, .shuttingDown, "the client was closed"), slot, now, &outputs)
     }
   }
 
   // MARK: Connections
-
-  /// The HELLO message that the client sends first on every connection.
-  private var hello: Hello {
-    var hello = Hello(
-      role: .client, clusterID: routes.clusterID, creationDigest: 0, node: NodeID(0),
-      directoryID: 0, isEmptyNode: false, software: settings.software)
-    hello.token = settings.token
-    return hello
-  }
 
   /// Called by the driver when a connection requested by a `connect` step has opened.
   ///
@@ -194,14 +173,7 @@ package struct ClientCore: Sendable {
   package mutating func opened(
     _ peer: PeerID, isConfidential: Bool = true, now: Now, into outputs: inout ClientOutputs
   ) {
-    guard settings.token != nil, !isConfidential else {
-      return peers.opened(peer.index, hello, now.instant, &outputs)
-    }
-    let problem = PeerProblem.Kind.denied(
-      "the token was not sent, because the connection has no TLS and the address is not a"
-        + " loopback address; give the client the cluster's CA (--certs-dir or --ca-file)")
-    outputs.steps.append(.close(peer))
-    peers.closed(peer.index, isRefused: false, problem, now.instant, &outputs)
+    if cluster.greet(peer.index, isConfidential: isConfidential, now.instant, &outputs) { return }
     run(now, &outputs)
   }
 
@@ -210,7 +182,7 @@ package struct ClientCore: Sendable {
     _ type: FrameType, stream: UInt32, _ payload: Bytes, from peer: PeerID, now: Now,
     into outputs: inout ClientOutputs
   ) {
-    if peers.receive(peer.index, type, stream, payload, now.instant, &outputs) {
+    if cluster.peers.receive(peer.index, type, stream, payload, now.instant, &outputs) {
       handleResponse(stream, payload, by: peer.index, now, &outputs)
     }
     run(now, &outputs)
@@ -219,14 +191,14 @@ package struct ClientCore: Sendable {
   /// Called by the driver when part of a frame has arrived or the peer has accepted more of the
   /// outgoing bytes.
   package mutating func progressed(_ peer: PeerID, now: Now) {
-    peers.progressed(peer.index, now.instant)
+    cluster.peers.progressed(peer.index, now.instant)
   }
 
   /// Called by the driver when the bytes from `peer` cannot be decoded as a frame.
   package mutating func receivedGarbage(
     _ error: WireError, from peer: PeerID, now: Now, into outputs: inout ClientOutputs
   ) {
-    peers.violatedProtocol(peer.index, error, nil, now.instant, &outputs)
+    cluster.peers.violatedProtocol(peer.index, error, nil, now.instant, &outputs)
     run(now, &outputs)
   }
 
@@ -240,7 +212,7 @@ package struct ClientCore: Sendable {
     into outputs: inout ClientOutputs
   ) {
     let problem = because.map { PeerProblem.Kind.address($0) }
-    peers.closed(peer.index, isRefused: refused, problem, now.instant, &outputs)
+    cluster.peers.closed(peer.index, isRefused: refused, problem, now.instant, &outputs)
     run(now, &outputs)
   }
 
@@ -253,79 +225,71 @@ package struct ClientCore: Sendable {
   ) {
     var problem: PeerProblem.Kind? = isCertificateRejected ? .denied(cause) : .tls(cause)
     // The node closes the connection after its GOAWAY, which has the better explanation.
-    if peers.isDraining(peer.index) { problem = nil }
-    if peers.isConnected(peer.index) { problem = .other(cause) }
-    peers.closed(peer.index, isRefused: false, problem, now.instant, &outputs)
+    if cluster.peers.isDraining(peer.index) { problem = nil }
+    if cluster.peers.isConnected(peer.index) { problem = .other(cause) }
+    cluster.peers.closed(peer.index, isRefused: false, problem, now.instant, &outputs)
     run(now, &outputs)
   }
 
-  /// Accepts a peer's HELLO if it comes from the expected node and cluster. Otherwise refuses the
-  /// connection with GOAWAY.
-  private mutating func validateHello(
-    _ peer: Int, _ hello: Hello, _ now: Now, _ outputs: inout ClientOutputs
+  /// Handles the payload of a RESPONSE frame. Responses to finished calls and unsolicited responses
+  /// are ignored. A response that cannot be decoded closes the connection.
+  private mutating func handleResponse(
+    _ stream: UInt32, _ payload: Bytes, by peer: Int, _ now: Now, _ outputs: inout ClientOutputs
   ) {
-    guard let (reason, problem) = problem(with: hello, from: peer) else {
-      return accept(hello, from: peer, now, &outputs)
+    guard let call = cluster.peers.closeStream(peer, stream, now.instant) else { return }
+    let reply: Reply
+    do {
+      reply = try Reply(decoding: payload)
+    } catch {
+      attemptLost(call, stream, at: peer, now, &outputs)
+      let problem = "cannot decode the response: \(error)"
+      return cluster.peers.violatedProtocol(peer, error, problem, now.instant, &outputs)
     }
-    let goaway = Goaway(reason, "the client rejected this connection: \(problem)")
-    peers.refuse(peer, goaway, problem, now.instant, &outputs)
+    if calls.isLive(call) {
+      let slot = call.slot
+      let step =
+        if case .failed(let failure) = reply {
+          retries.refused(
+            &calls[slot], failure, stream: stream, by: peer, in: &cluster, now.instant)
+        } else {
+          replies.read(reply, to: &calls[slot], stream: stream, from: peer, &cluster.routes)
+        }
+      perform(step, slot, now, &outputs)
+    }
+    cluster.peers.closeIfIdle(peer, now.instant, &outputs)
   }
 
-  private mutating func accept(
-    _ hello: Hello, from peer: Int, _ now: Now, _ outputs: inout ClientOutputs
+  private mutating func attemptLost(
+    _ call: CallRef, _ stream: UInt32, at peer: Int, _ now: Now, _ outputs: inout ClientOutputs
   ) {
-    guard !comparison.isDone else {
-      routes.learn(clusterID: hello.clusterID)
-      let isUnverified = settings.comparisonWait != nil && hello.clusterID != routes.clusterID
-      return peers.accept(peer, as: hello.node, isUnverified: isUnverified, now.instant, &outputs)
-    }
-    if comparison.awaitsCluster, hello.clusterID != 0 { beginComparison(now, &outputs) }
-    comparison.record(hello, from: peer)
-    peers.accept(peer, as: nil, now.instant, &outputs)
-  }
-
-  private func problem(with hello: Hello, from peer: Int) -> (Goaway.Reason, String)? {
-    if hello.role != .node { return (.wrongNode, "the peer is not a kvstore node") }
-    if let expected = peers.node(of: peer), expected != hello.node {
-      let address = peers.address(of: peer)
-      return (.wrongNode, "wrong node: the node at \(address) identifies itself as \(hello.node)")
-    }
-    if routes.clusterID != 0, hello.clusterID != 0, hello.clusterID != routes.clusterID {
-      return (
-        .wrongCluster,
-        "the node belongs to a different cluster; check that all endpoints are in one cluster"
-      )
-    }
-    // Such a node does not bind client sessions to the token, so a retry could be executed twice.
-    if settings.token != nil, hello.newestVersion == .first {
-      return (.version, "the node's release does not support tokens: upgrade it, or omit the token")
-    }
-    return nil
+    guard calls.isLive(call) else { return }
+    let step = retries.lost(&calls[call.slot], stream: stream, at: peer, in: cluster, now.instant)
+    perform(step, call.slot, now, &outputs)
   }
 
   private mutating func handle(
     _ event: PeerEvent, _ now: Now, _ outputs: inout ClientOutputs
   ) {
     switch event {
-    case .hello(let peer, let hello): validateHello(peer, hello, now, &outputs)
+    case .hello(let peer, let hello):
+      cluster.validate(hello, from: peer, calls, now.instant, &outputs)
     case .ready(let peer, let waiting):
-      for call in waiting { connectionReady(call, to: peer, now, &outputs) }
-      peers.closeIfIdle(peer, now.instant, &outputs)
+      for call in waiting where calls.isLive(call) {
+        let step = dispatcher.connected(&calls[call.slot], to: peer, in: cluster, now.instant)
+        perform(step, call.slot, now, &outputs)
+      }
+      cluster.peers.closeIfIdle(peer, now.instant, &outputs)
     case .lost(let peer, let unanswered, let waiting):
-      for (stream, call) in unanswered { attemptLost(call, stream, peer, now, &outputs) }
-      for call in waiting { connectionFailed(call, to: peer) }
+      for (stream, call) in unanswered { attemptLost(call, stream, at: peer, now, &outputs) }
+      for call in waiting where calls.isLive(call, in: .waitingForConnection(peer: peer)) {
+        perform(calls[call.slot].skip(peer, cluster.routes), call.slot, now, &outputs)
+      }
     case .merged(let kept, let dropped):
       for slot in 0..<calls.capacity where calls[slot].route == .peer(dropped) {
         calls[slot].route = .peer(kept)
       }
-      routes.rebuild(peers)
+      cluster.routes.rebuild(cluster.peers)
     }
-  }
-
-  // MARK: Comparing the endpoints
-
-  mutating func beginComparison(_ now: Now, _ outputs: inout ClientOutputs) {
-    comparison.begin(callDeadline: calls.earliestCallDeadline, &peers, now.instant, &outputs)
   }
 
   /// Resumes or fails the calls that were started before the verdict.
@@ -334,7 +298,7 @@ package struct ClientCore: Sendable {
   ) {
     switch verdict {
     case .agreed(let clusterID):
-      routes.learn(clusterID: clusterID)
+      cluster.routes.learn(clusterID: clusterID)
       for slot in 0..<calls.capacity {
         switch calls[slot].state {
         case .waitingForComparison, .waitingForConnection, .backingOff:
@@ -357,7 +321,7 @@ package struct ClientCore: Sendable {
   /// Checks the invariants of each connection's state machine (`Link`), for the simulator. Returns
   /// a description of the first violation, or `nil` if there is none.
   package mutating func brokenLinkInvariant(now: Now, isAfterTick: Bool = false) -> String? {
-    peers.brokenLinkInvariant(now: now.instant, isAfterTick: isAfterTick)
+    cluster.peers.brokenLinkInvariant(now: now.instant, isAfterTick: isAfterTick)
   }
 
   /// The time at which the driver must call `tick`, or `nil` if no timer is pending.
@@ -365,32 +329,203 @@ package struct ClientCore: Sendable {
     // This getter modifies nothing. It is declared `mutating` to avoid a copy: if a class holds the
     // `ClientCore`, Swift copies the whole struct to call a non-mutating getter.
     mutating get {
-      guard var link = peers.nextDeadline else { return calls.nextDeadline }
+      guard var link = cluster.peers.nextDeadline else { return calls.nextDeadline }
       // A comparison in progress waits for a connection, which has a deadline too.
-      if let compared = comparison.deadline { link = min(link, compared) }
+      if let compared = cluster.comparison.deadline { link = min(link, compared) }
       return calls.nextDeadline.map { min($0, link) } ?? link
     }
   }
 
   package mutating func tick(now: Now, into outputs: inout ClientOutputs) {
-    peers.tick(now.instant, &outputs)
-    while let slot = calls.popDue(now.instant) { handleTimeout(slot, now, &outputs) }
+    cluster.peers.tick(now.instant, &outputs)
+    while let slot = calls.popDue(now.instant) {
+      perform(timerExpired(slot, now), slot, now, &outputs)
+    }
     run(now, &outputs)
   }
+
+  private mutating func timerExpired(_ slot: Int32, _ now: Now) -> CallStep {
+    if case .queued = calls[slot].state { return .finish(.rejected(ConcurrencyLimit.rejection)) }
+    if calls[slot].isOverdue(now.instant) { return expire(slot, now) }
+    return retries.waitEnded(&calls[slot], in: &cluster, now.instant)
+  }
+
+  private mutating func expire(_ slot: Int32, _ now: Now) -> CallStep {
+    let call = calls[slot]
+    if call.isCounted, call.attempts.uncertain > 0 { concurrency.timedOut(now: now.instant) }
+    let diagnosis = CallDiagnosis(call, cluster, now.instant)
+    return .finish(diagnosis.timeout(mapRefusal: mapFetch.refusal(in: calls)))
+  }
+
+  // MARK: Steps
 
   /// Handles connection events and advances ready calls until both queues are empty.
   private mutating func run(_ now: Now, _ outputs: inout ClientOutputs) {
     while true {
-      while let event = peers.popEvent() { handle(event, now, &outputs) }
+      while let event = cluster.peers.popEvent() { handle(event, now, &outputs) }
       if let slot = calls.popReady() {
-        advance(slot, now, &outputs)
-      } else if let call = concurrency.dequeue(now: now.instant) {
-        if calls.isLive(call) { startQueued(call.slot, now) }
-      } else if let verdict = comparison.conclude(&peers, now.instant, &outputs) {
+        perform(advance(slot, now, &outputs), slot, now, &outputs)
+      } else if concurrency.startNext(&calls, now: now.instant) {
+        continue
+      } else if let verdict = cluster.comparison.conclude(&cluster.peers, now.instant, &outputs) {
         handle(verdict, now, &outputs)
       } else {
         return
       }
     }
+  }
+
+  /// Takes a ready call as far as the choice of a node.
+  private mutating func advance(_ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs)
+    -> CallStep
+  {
+    if calls[slot].isOverdue(now.instant) { return expire(slot, now) }
+    if calls[slot].route == .unresolved, let step = CallRouter.resolve(&calls[slot], in: &cluster) {
+      return step
+    }
+    let ref = calls.ref(slot)
+    if calls[slot].work.isMutation, calls[slot].mode == .cp, calls[slot].ticket == nil,
+      let step = sessions.admit(&calls[slot], ref)
+    {
+      return step
+    }
+    return dispatcher.dispatch(&calls[slot], ref, in: &cluster, now.instant, &outputs)
+  }
+
+  private mutating func perform(
+    _ step: consuming CallStep, _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
+  ) {
+    if cluster.routes.needsMap {
+      cluster.routes.needsMap = false
+      mapFetch.start(&calls, now.instant)
+    }
+    switch consume step {
+    case .stay: break
+    case .proceed: calls.makeReady(slot)
+    case .wait(let state, let until): calls.wait(slot, state, until: until)
+    case .backOff(let minimum):
+      let pause = retries.backOff(after: calls[slot].round.number, atLeast: minimum)
+      calls.wait(slot, .backingOff, until: now.instant + pause)
+    case .backOffBriefly: perform(.backOff(atLeast: retries.shortestBackoff), slot, now, &outputs)
+    case .send(let peer):
+      let ref = calls.ref(slot)
+      let stamp = calls[slot].ticket.map { sessions.stamp($0) }
+      let next = dispatcher.send(
+        &calls[slot], ref, to: peer, stamp: stamp, clock: replies.clock, in: &cluster, now.instant,
+        &outputs)
+      perform(next, slot, now, &outputs)
+    case .endRound where calls[slot].isMapFetch: endFetchRound(slot, now, &outputs)
+    case .endRound:
+      perform(retries.roundEnded(calls[slot], in: &cluster, now.instant), slot, now, &outputs)
+    case .awaitMap:
+      calls.wait(slot, .waitingForMap)
+      mapFetch.wait(calls.ref(slot))
+      mapFetch.start(&calls, now.instant)
+    case .fail(let failure): finish(slot, calls[slot].outcome(failingWith: failure), now, &outputs)
+    case .finish(let outcome): finish(slot, outcome, now, &outputs)
+    case .split(let keyspace):
+      guard let outcome = splitter.split(slot, in: keyspace, cluster.routes, &calls) else { return }
+      finish(slot, outcome, now, &outputs)
+    case .endSessions:
+      let used = sessions.endAll(now: now)
+      guard let outcome = splitter.endSessions(used, for: slot, &calls) else { return }
+      finish(slot, outcome, now, &outputs)
+    case .halve: splitter.halve(slot, &calls)
+    case .switchKeyspace: perform(switchKeyspace(slot, now, &outputs), slot, now, &outputs)
+    case .mergePages(let pages, let peer):
+      guard let done = splitter.merge(pages, of: slot, from: peer, cluster.peers, &calls) else {
+        return
+      }
+      finish(done.slot, done.outcome, now, &outputs)
+    case .installMap(let view, let peer): install(view, from: peer, for: slot, now, &outputs)
+    case .renewSession(let time):
+      perform(sessions.renew(&calls[slot], createdAt: time), slot, now, &outputs)
+    case .protocolViolation(let what, let peer):
+      perform(retries.distrust(&calls[slot], at: peer, what, in: cluster), slot, now, &outputs)
+      // The connection can no longer be trusted, so it is closed.
+      cluster.peers.violatedProtocol(peer, .invalid("response"), what, now.instant, &outputs)
+    }
+  }
+
+  /// Starts a call over in the keyspace that has replaced its own. A sub-call cannot do that,
+  /// because its parent has divided the work by the old partitions, so the parent starts over.
+  private mutating func switchKeyspace(_ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs)
+    -> CallStep
+  {
+    let parent = calls[slot].parent
+    if let parent, calls.isLive(parent), splitter.startOver(parent.slot, &calls) { return .stay }
+    guard parent == nil, calls[slot].attempts.uncertain == 0 else {
+      return .fail(calls[slot].keyspaceDropped)
+    }
+    // A sequence number is valid only in the group for which it was assigned.
+    if let ticket = calls[slot].ticket.take() { sessions.release(ticket, &calls) }
+    calls[slot].keyspace = .system
+    return advance(slot, now, &outputs)
+  }
+
+  /// Finishes a call and releases its state. Responses that arrive later are ignored.
+  private mutating func finish(
+    _ slot: Int32, _ outcome: consuming Outcome, _ now: Now, _ outputs: inout ClientOutputs
+  ) {
+    if case .rejected(var failure) = outcome, failure.isOutage, cluster.reachesOnlyOtherCluster {
+      failure.reason = .otherCluster
+      outcome = .rejected(failure)
+    }
+    let call = calls.ref(slot)
+    let id = calls[slot].id
+    let parent = calls[slot].parent
+    let ticket = calls[slot].ticket
+    let composite = calls[slot].composite
+    let work = id == nil ? calls[slot].work : nil
+    if calls[slot].isCounted {
+      concurrency.finished(outcome, after: calls[slot].attempts, now: now.instant)
+    }
+    calls.remove(slot)
+    if let ticket { sessions.release(ticket, &calls) }
+    if composite >= 0 { splitter.end(composite, &calls) }
+    if let id {
+      outputs.completions.append(.init(call: id, outcome: outcome))
+    } else if let parent, let work, calls.isLive(parent),
+      let whole = splitter.finished(call, work, outcome, of: calls[parent.slot].composite)
+    {
+      finish(parent.slot, whole, now, &outputs)
+    }
+  }
+
+  // MARK: The cluster map
+
+  /// Finishes the call that fetched a cluster map, and resumes the calls that were waiting for it.
+  private mutating func install(
+    _ view: ClusterView, from peer: Int, for slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
+  ) {
+    if let step = cluster.install(view, from: peer, calls, now.instant, &outputs) {
+      return perform(step, slot, now, &outputs)
+    }
+    sessions.prepare(groups: cluster.routes.partitions + 1)
+    mapFetch.arrived(by: calls.ref(slot), now.instant)
+    finish(slot, .map(view), now, &outputs)
+    for call in mapFetch.releaseWaiting() where calls.isLive(call, in: .waitingForMap) {
+      calls.makeReady(call.slot)
+    }
+  }
+
+  /// Called when the client has tried every node and none returned the cluster map. If all nodes
+  /// were unreachable, fails the calls that have waited long enough for the map. If no call is
+  /// still waiting, abandons the fetch.
+  private mutating func endFetchRound(_ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs) {
+    let isBlocked = calls[slot].round.isBlocked(
+      candidates: cluster.routes.candidates(of: .anyone).count)
+    let failure = isBlocked ? CallDiagnosis(calls[slot], cluster, now.instant).mapUnavailable : nil
+    var isWanted = false
+    for call in mapFetch.releaseWaiting() where calls.isLive(call, in: .waitingForMap) {
+      if let failure, retries.mayFailWithoutMap(calls[call.slot], cluster.peers, now.instant) {
+        perform(.fail(failure), call.slot, now, &outputs)
+      } else {
+        mapFetch.wait(call)
+        isWanted = true
+      }
+    }
+    guard isWanted else { return mapFetch.abandon(&calls) }
+    perform(.backOff(atLeast: .zero), slot, now, &outputs)
   }
 }

@@ -73,6 +73,21 @@ enum Work: Sendable {
     }
   }
 
+  /// The advice for a mutation whose outcome is unknown. Retries are deduplicated only within one
+  /// call, so repeating the call could apply the mutation twice.
+  var adviceIfUnknown: String {
+    switch self {
+    case .mutate: "read the key before repeating the write, or it may be applied twice"
+    case .transaction(let transaction) where transaction.idempotencyKey != nil:
+      "repeat it with the same idempotency key"
+    case .transaction: "read its keys before repeating the transaction, or it may be applied twice"
+    case .history, .routed: "check whether it took effect before repeating it"
+    case .meta(.access):
+      "before repeating the request, list the users or roles to see if it took effect"
+    default: "before repeating the request, list the keyspaces or members to see if it took effect"
+    }
+  }
+
   /// The name of the operation in error messages.
   var name: String {
     switch self {
@@ -165,6 +180,12 @@ struct RetryRound: Sendable {
     redirects = 0
   }
 
+  /// Whether the route has candidates, and none of them could serve the call.
+  func isBlocked(candidates count: Int) -> Bool {
+    let all: UInt64 = count >= 64 ? .max : (1 << UInt64(count)) - 1
+    return count > 0 && blocked & all == all
+  }
+
   mutating func markTried(_ position: Int) { tried |= 1 << UInt64(position) }
 
   /// Allows the call to try a node again in this round, because another node has named it as the
@@ -252,6 +273,27 @@ struct Call: Sendable {
     (state, id, work) = (.free, nil, .map)
     options.session = nil
     options.context = nil
+  }
+
+  /// Whether this is the client's own fetch of the cluster map (see `MapFetch`).
+  var isMapFetch: Bool { id == nil && parent == nil }
+
+  var keyspaceDropped: Failure {
+    Failure(
+      .notFound, .unknownKeyspace, notStarted: true, "keyspace '\(options.keyspace)' was dropped")
+  }
+
+  /// Returns `rejected` if every attempt is known to have had no effect, and `unknown` otherwise. A
+  /// refused retry proves nothing about earlier attempts.
+  func outcome(failingWith failure: Failure) -> Outcome {
+    var failure = failure
+    failure.notStarted = attempts.uncertain == 0
+    if failure.notStarted { return .rejected(failure) }
+    if work.isMutation {
+      failure.message +=
+        "; an earlier attempt may have taken effect or may still do so; \(work.adviceIfUnknown)"
+    }
+    return .unknown(failure)
   }
 
   var preference: Preference {

@@ -33,6 +33,10 @@ struct CallTable: Sendable {
     slots[Int(ref.slot)].generation == ref.generation && slots[Int(ref.slot)].state != .free
   }
 
+  func isLive(_ ref: CallRef, in state: CallState) -> Bool {
+    isLive(ref) && slots[Int(ref.slot)].state == state
+  }
+
   /// Finds an application call. Unless it belongs to a watch, that takes a search of the table.
   func slot(of id: CallID) -> Int32? {
     watchSlots[id] ?? (0..<capacity).first { slots[Int($0)].id == id }
@@ -80,7 +84,7 @@ struct CallTable: Sendable {
     while nextReady < ready.count {
       let ref = ready[nextReady]
       nextReady += 1
-      if isLive(ref), slots[Int(ref.slot)].state == .ready { return ref.slot }
+      if isLive(ref, in: .ready) { return ref.slot }
     }
     ready.empty()
     nextReady = 0

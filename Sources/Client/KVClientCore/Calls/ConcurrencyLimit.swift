@@ -46,13 +46,10 @@ struct ConcurrencyLimit: Sendable {
     "cluster overloaded: the call could not be sent in time; reduce the load or retry later")
 
   /// Returns how long a call with this timeout may stay in the queue.
-  static func longestWait(timeout: TimeAmount) -> TimeAmount {
+  private static func longestWait(timeout: TimeAmount) -> TimeAmount {
     let total = timeout.nanoseconds
     return TimeAmount(nanoseconds: total - min(total / 2, reservedTime.nanoseconds))
   }
-
-  /// Whether a new call may start without passing through the queue.
-  var isOpen: Bool { inFlight < limit && queue.count == 0 }
 
   /// Whether a new call would wait so long that it should be rejected at once. The bound is below
   /// `longestWait`, so that an accepted call rarely expires in the queue.
@@ -63,20 +60,31 @@ struct ConcurrencyLimit: Sendable {
     return queue.isFull || UInt64(queue.count) * nanosecondsPerCall + margin > longest
   }
 
-  /// Queues a call that `rejects` has let through.
-  mutating func enqueue(_ call: CallRef) {
+  /// Counts a new call that `rejects` has let through as in flight, or queues it.
+  mutating func admit(_ call: CallRef, _ calls: inout CallTable, now: Instant) {
+    if inFlight < limit, queue.count == 0 { return count(&calls[call.slot]) }
     if queue.isEmpty { (wasQueuedThroughout, nanosecondsPerCall) = (false, 0) }
     _ = queue.append(call)
+    let wait = Self.longestWait(timeout: calls[call.slot].options.timeout)
+    calls.wait(call.slot, .queued, until: now + wait)
   }
 
-  /// Removes the oldest queued call if another call may start. That call may have finished.
-  mutating func dequeue(now: Instant) -> CallRef? {
-    guard queue.count > 0 else { return nil }
+  /// Takes the oldest call from the queue and starts it, unless it has finished. Returns `false` if
+  /// the queue is empty or no further call may start.
+  mutating func startNext(_ calls: inout CallTable, now: Instant) -> Bool {
+    guard queue.count > 0 else { return false }
     adjust(now: now)
-    return inFlight < limit || probes > 0 ? queue.popFirst() : nil
+    guard inFlight < limit || probes > 0, let call = queue.popFirst() else { return false }
+    guard calls.isLive(call) else { return true }
+    // The time in the queue must not shorten the call's wait for an election.
+    calls[call.slot].began = now
+    count(&calls[call.slot])
+    calls.makeReady(call.slot)
+    return true
   }
 
-  mutating func started() {
+  private mutating func count(_ call: inout Call) {
+    call.isCounted = true
     if inFlight >= limit { probes -= 1 }
     inFlight += 1
     mostInFlight = max(mostInFlight, inFlight)
@@ -88,12 +96,14 @@ struct ConcurrencyLimit: Sendable {
     adjust(now: now)
   }
 
-  /// `latency` is `nil` unless the call succeeded at its first attempt.
-  mutating func finished(after latency: TimeAmount?, now: Instant) {
+  mutating func finished(_ outcome: Outcome, after attempts: Attempts, now: Instant) {
     inFlight -= 1
-    guard let latency else { return }
+    switch outcome {
+    case .rejected, .unknown: return
+    default: guard attempts.count == 1 else { return }
+    }
     latencies.count += 1
-    latencies.nanoseconds += latency.nanoseconds
+    latencies.nanoseconds += (now - attempts.lastSentAt).nanoseconds
     adjust(now: now)
   }
 

@@ -1,24 +1,29 @@
 internal import KVBase
+internal import KVWire
 
 /// Tracks the client's internal fetch of the cluster map and the calls that wait for it. At most
 /// one fetch runs at a time, and a fetch is sent no sooner than `interval` after the last
-/// successful one.
+/// successful one. The map is fetched when a call needs it, a response suggests that it has
+/// changed, or a call's retry rounds keep failing.
 struct MapFetch: Sendable {
   private let interval: TimeAmount
-  private(set) var running: CallRef?
+  private var running: CallRef?
   private var earliestNext: Instant = .zero
   private var waiting: [CallRef] = []
 
   init(interval: TimeAmount) { self.interval = interval }
 
-  func isRunning(_ calls: CallTable) -> Bool { running.map { calls.isLive($0) } ?? false }
+  /// Starts a fetch unless one is already in progress.
+  mutating func start(_ calls: inout CallTable, _ now: Instant) {
+    if let running, calls.isLive(running) { return }
+    let fetch = calls.insert(Call(work: .map, began: now))
+    running = fetch
+    if now < earliestNext { calls.wait(fetch.slot, .backingOff, until: earliestNext) }
+  }
 
-  func isFetch(_ call: CallRef) -> Bool { running == call }
-
-  /// Registers `call` as the fetch in progress. Returns the earliest time at which it may be sent.
-  mutating func begin(_ call: CallRef) -> Instant {
-    running = call
-    return earliestNext
+  /// The last error that a node returned to the fetch in progress, if any.
+  func refusal(in calls: CallTable) -> Failure? {
+    running.flatMap { calls.isLive($0) ? calls[$0.slot].lastFailure : nil }
   }
 
   /// Called when `call` has received a cluster map. If `call` is the fetch in progress, ends the
@@ -29,10 +34,8 @@ struct MapFetch: Sendable {
     running = nil
   }
 
-  /// Abandons the fetch in progress and returns its call, if there is one.
-  mutating func abandon() -> CallRef? {
-    defer { running = nil }
-    return running
+  mutating func abandon(_ calls: inout CallTable) {
+    if let fetch = running.take(), calls.isLive(fetch) { calls.remove(fetch.slot) }
   }
 
   /// Adds `call` to the calls that resume when a cluster map arrives.

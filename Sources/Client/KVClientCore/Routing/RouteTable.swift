@@ -48,6 +48,8 @@ struct RouteTable: Sendable {
   private(set) var version: UInt32 = 0
   /// A round-robin counter that spreads reads over the replicas if any replica may serve them.
   private var rotation: Int
+  /// Set if the cluster map may be outdated. `ClientCore` then fetches the map and clears this.
+  var needsMap = false
 
   init(rotation: Int) { self.rotation = rotation }
 
@@ -182,9 +184,13 @@ struct RouteTable: Sendable {
     return lists.map(\.partitions)
   }
 
-  /// Records `peer` as the leader because it sent a response that only the leader can send.
-  mutating func confirmLeader(_ peer: Int, of route: Route) {
-    if case .group(let group) = route { groups[group].leaderHint = Int32(peer) }
+  /// Records `peer` as the leader if only the leader can send a response with this receipt.
+  mutating func learnLeader(_ peer: Int, of route: Route, from receipt: Receipt) {
+    guard case .group(let group) = route else { return }
+    switch receipt.served {
+    case .commit, .readIndex, .lease: groups[group].leaderHint = Int32(peer)
+    case .session, .stale: break
+    }
   }
 
   /// Forgets the group's presumed leader if it is `peer`, which has reported that it is not the

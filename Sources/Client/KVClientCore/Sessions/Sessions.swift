@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVCommand
+internal import KVWire
 
 /// Identifies an in-flight mutation for retry deduplication: its client ID, its sequence number,
 /// and its entry in the `SessionWindow` of its Raft group.
@@ -21,16 +22,9 @@ struct SessionTicket: Hashable, Sendable {
 /// A client ID contains the time at which it was created. The client starts with one ID for all
 /// groups. If a group has evicted the session or rejects the ID's timestamp, it responds with a
 /// timestamp that it accepts. If it can safely retry the mutation, the client then creates a new ID
-/// for that group only (`renewed`) and keeps its sessions in the other groups. `endAll` ends the
+/// for that group only (`renew`) and keeps its sessions in the other groups. `endAll` ends the
 /// sessions that the groups may hold for this client.
 struct Sessions: Sendable {
-  enum Admission {
-    case admitted(SessionTicket)
-    case waits
-    /// The queue is full: `ClientLimits.waitingMutations` mutations are already waiting.
-    case refused
-  }
-
   private let initialID: ClientID
   private var nextSequence: UInt64 = 1
   /// The in-flight mutations of each Raft group, indexed by group ID. Empty until the cluster map
@@ -52,25 +46,41 @@ struct Sessions: Sendable {
     precondition(windows.count == groups, "group count changed from \(windows.count) to \(groups)")
   }
 
-  mutating func admit(_ call: CallRef, to group: Int) -> Admission {
-    guard windows[group].isFull else {
-      let ordinal = windows[group].open(nextSequence)
-      defer { nextSequence += 1 }
-      return .admitted(
-        SessionTicket(
-          client: windows[group].client, sequence: nextSequence, group: group, ordinal: ordinal))
+  /// Gives a mutation its ticket and returns `nil`. If too many mutations to its Raft group are in
+  /// flight, returns a step that queues the mutation, or fails it if the queue is full.
+  mutating func admit(_ call: inout Call, _ ref: CallRef) -> CallStep? {
+    guard case .group(let group) = call.route else {
+      preconditionFailure(
+        "invalid route for a mutation: expected a Raft group, found \(call.route)")
     }
-    return windows[group].waiting.append(call) ? .waits : .refused
+    guard windows[group].isFull else {
+      call.ticket = nextTicket(in: group)
+      return nil
+    }
+    if windows[group].waiting.append(ref) { return .wait(.waitingForSession) }
+    return .refuse(
+      .resourceExhausted, .overloaded,
+      "client overloaded: \(ClientLimits.waitingMutations) writes are queued for "
+        + "\(CallDiagnosis.name(ofGroup: group)); wait for some to finish, then retry")
   }
 
-  /// Removes a finished mutation from its group's window of in-flight mutations. `nextWaiting` may
-  /// then return queued calls.
-  mutating func release(_ ticket: SessionTicket) { windows[ticket.group].close(ticket.ordinal) }
+  private mutating func nextTicket(in group: Int) -> SessionTicket {
+    let ordinal = windows[group].open(nextSequence)
+    defer { nextSequence += 1 }
+    return SessionTicket(
+      client: windows[group].client, sequence: nextSequence, group: group, ordinal: ordinal)
+  }
 
-  /// Dequeues the next mutation that is waiting for `group`. Returns `nil` if none is waiting or
-  /// the group still has too many mutations in flight.
-  mutating func nextWaiting(for group: Int) -> CallRef? {
-    windows[group].isFull ? nil : windows[group].waiting.popFirst()
+  /// Removes a finished mutation from its group's window of in-flight mutations, and resumes the
+  /// queued mutations that then fit into the window.
+  mutating func release(_ ticket: SessionTicket, _ calls: inout CallTable) {
+    let group = ticket.group
+    windows[group].close(ticket.ordinal)
+    while !windows[group].isFull, let call = windows[group].waiting.popFirst() {
+      guard calls.isLive(call, in: .waitingForSession) else { continue }
+      calls[call.slot].ticket = nextTicket(in: group)
+      calls.makeReady(call.slot)
+    }
   }
 
   /// Returns the deduplication header to send with a mutation: its client ID, its sequence number
@@ -81,16 +91,17 @@ struct Sessions: Sendable {
       lowestUnacknowledged: windows[ticket.group].lowestUnacknowledged ?? ticket.sequence)
   }
 
-  /// Called after a Raft group has refused a mutation's client ID. Returns `ticket` with a new
-  /// client ID, for the retry. The new ID is created with the timestamp `time`, unless an earlier
-  /// refusal has already replaced the group's ID.
-  mutating func renewed(_ ticket: SessionTicket, createdAt time: UInt64) -> SessionTicket {
+  /// Gives a mutation a new client ID, after its Raft group has refused the old one. The ID is
+  /// created with the timestamp `time`, unless an earlier refusal has already replaced it.
+  mutating func renew(_ call: inout Call, createdAt time: UInt64) -> CallStep {
+    guard let ticket = call.ticket else { preconditionFailure("a \(call.work.name) has no ticket") }
     if ticket.client == windows[ticket.group].client {
       windows[ticket.group].renew(as: ClientID(createdMilliseconds: time, random: random.next()))
     }
-    var renewed = ticket
-    renewed.client = windows[ticket.group].client
-    return renewed
+    call.ticket?.client = windows[ticket.group].client
+    // One new client ID normally suffices, so retry immediately the first time. Repeated refusals
+    // mean that many clients are arriving at once, so back off.
+    return call.renewals == 1 ? .proceed : .backOffBriefly
   }
 
   /// Returns the groups in which the client should end its session, each with the client ID used

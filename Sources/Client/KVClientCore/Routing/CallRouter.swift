@@ -1,0 +1,139 @@
+internal import KVBase
+internal import KVCommand
+internal import KVWire
+
+/// Looks up the keyspace of a call, and determines which nodes can serve the call.
+enum CallRouter {
+  /// Sets the call's route and returns `nil`, or returns a step if the call cannot be sent yet.
+  static func resolve(_ call: inout Call, in cluster: inout KnownCluster) -> CallStep? {
+    switch call.work {
+    case .map: call.route = .anyone
+    case .meta:
+      guard cluster.routes.hasMap else { return .awaitMap }
+      if let step = checkVersion(&call, cluster.routes.clusterVersion) { return step }
+      call.route = .group(0)
+    case .routed(let request, _): return resolve(&call, to: request.destination, in: &cluster)
+    case .endSessions: return .endSessions
+    case .endSession(_, let group): call.route = .group(group)
+    case .mutate, .get, .transaction, .readTransaction, .watch, .multiGet, .scan, .gets, .page,
+      .history:
+      return resolveInKeyspace(&call, in: &cluster)
+    }
+    return nil
+  }
+
+  private static func resolve(
+    _ call: inout Call, to destination: Destination, in cluster: inout KnownCluster
+  ) -> CallStep? {
+    switch destination {
+    case .anyNode: call.route = .anyone
+    case .node(let node):
+      guard let peer = cluster.peers.index(of: node) else {
+        guard cluster.routes.hasMap else { return .awaitMap }
+        return .refuse(.notFound, .none, "node \(node) is not in the cluster map")
+      }
+      call.route = .peer(peer)
+    case .endpoint(let address):
+      guard let peer = cluster.peers.index(ofEndpoint: address) else {
+        return .refuse(.invalidArgument, .none, "'\(address)' is not one of the client's endpoints")
+      }
+      call.route = .peer(peer)
+    case .leader(let group):
+      guard cluster.routes.hasMap else { return .awaitMap }
+      call.route = .group(Int(group.rawValue))
+    case .partition(let partition):
+      if let step = resolveInKeyspace(&call, in: &cluster) { return step }
+      call.route = .group(Int(GroupID(partition: partition).rawValue))
+    }
+    return nil
+  }
+
+  private static func resolveInKeyspace(_ call: inout Call, in cluster: inout KnownCluster)
+    -> CallStep?
+  {
+    guard let keyspace = cluster.routes.keyspace(named: call.options.keyspace),
+      cluster.routes.hasMap
+    else {
+      if cluster.routes.hasMap { call.mapMisses += 1 }
+      guard call.mapMisses > ClientSettings.mapRefetches else { return .awaitMap }
+      return .refuse(
+        .notFound, .unknownKeyspace,
+        "keyspace '\(call.options.keyspace)' does not exist; list keyspaces with 'kvctl keyspace"
+          + " ls' or create it with 'kvctl keyspace create'")
+    }
+    guard call.keyspace == keyspace.id || call.keyspace == .system else { return .switchKeyspace }
+    call.keyspace = keyspace.id
+    call.mode = keyspace.mode
+    if let problem = call.problem(in: keyspace) {
+      return wrongMode(problem, in: keyspace, &cluster.routes)
+    }
+    if let step = checkVersion(&call, cluster.routes.clusterVersion) { return step }
+    if let planned = call.options.plannedKeyspace, planned != keyspace.id {
+      cluster.routes.needsMap = true
+      return .refuse(.notFound, .unknownKeyspace, "keyspace '\(keyspace.name)' was replaced; retry")
+    }
+    return selectGroup(&call, of: keyspace, in: &cluster)
+  }
+
+  private static func selectGroup(
+    _ call: inout Call, of keyspace: KeyspaceDescriptor, in cluster: inout KnownCluster
+  ) -> CallStep? {
+    let group: Int
+    switch call.work {
+    case .mutate(let key, _): group = cluster.routes.group(of: key, in: keyspace)
+    case .get(let key):
+      if let node = call.options.onlyNode { return resolve(&call, to: .node(node), in: &cluster) }
+      group = cluster.routes.group(of: key, in: keyspace)
+    case .gets(let keys, _): group = cluster.routes.group(of: keys[0], in: keyspace)
+    case .page(_, let partition): group = partition + 1
+    case .routed: return nil  // Its destination names the group.
+    case .transaction(let transaction), .readTransaction(let transaction):
+      let partitions = cluster.routes.partitions
+      guard let partition = keyspace.partition(of: transaction, partitions: partitions) else {
+        return .refuse(.invalidArgument, .none, Transaction.severalPartitionsMessage)
+      }
+      guard call.options.onlyClaims, let id = transaction.idempotencyKey else {
+        group = Int(GroupID(partition: partition).rawValue)
+        break
+      }
+      var claim = Transaction(then: [])
+      claim.idempotencyKey = id
+      call.work = .transaction(claim)
+      group = cluster.routes.group(of: id.key, in: keyspace)
+    case .history:
+      guard keyspace.hasHistory else {
+        // The keyspace may have been replaced by one with history.
+        cluster.routes.needsMap = true
+        return .refuse(.invalidArgument, .wrongMode, keyspace.noHistoryMessage)
+      }
+      group = cluster.routes.group(of: Bytes(), in: keyspace)
+    case .watch(let node, _): return resolve(&call, to: .node(node), in: &cluster)
+    case .multiGet, .scan: return .split(keyspace)
+    default: preconditionFailure("a \(call.work.name) has no keyspace")
+    }
+    call.route = .group(group)
+    return nil
+  }
+
+  /// Returns a step if the call needs a later cluster version than the cluster map has. A node of
+  /// an earlier release could not decode its request.
+  private static func checkVersion(_ call: inout Call, _ version: ClusterVersion?) -> CallStep? {
+    guard let version, version < .newest, version < call.requiredVersion else { return nil }
+    call.mapMisses += 1
+    if call.mapMisses <= ClientSettings.mapRefetches { return .awaitMap }
+    return .refuse(.unimplemented, .none, TransactionRefusal.needs(call.requiredVersion).text)
+  }
+
+  private static func wrongMode(
+    _ problem: String, in keyspace: KeyspaceDescriptor, _ routes: inout RouteTable
+  ) -> CallStep {
+    guard keyspace.name == "default" else { return .refuse(.invalidArgument, .wrongMode, problem) }
+    // A restore may have changed its mode since the map was fetched.
+    if keyspace.mode == .cp, routes.view?.map.hasHadAPKeyspace == false { routes.needsMap = true }
+    // The caller may have forgotten to name a keyspace, so explain how to select one.
+    return .refuse(
+      .invalidArgument, .wrongMode,
+      "\(problem); 'default' is \(keyspace.mode == .cp ? "a cp" : "an ap") keyspace (in kvctl,"
+        + " select another with -k NAME)")
+  }
+}
