@@ -7,6 +7,8 @@ internal import KVCommand
 /// discarded history has written to it. Such a keyspace starts at a raised revision.
 struct HistoryKeyspaces: Sendable {
   private(set) var all: [KeyspaceDescriptor] = []
+  /// The keyspaces whose first revision this node has not raised.
+  private var unraised: [KeyspaceDescriptor] = []
   /// See `NodeConfiguration.versionFloor`.
   private let copiedAt: UInt64
   /// No copy has this keyspace or a later one. It is `nil` until the node has a current map.
@@ -16,8 +18,15 @@ struct HistoryKeyspaces: Sendable {
 
   subscript(id: KeyspaceID?) -> KeyspaceDescriptor? { all.first { $0.id == id } }
 
+  /// Returns the settings on which all nodes agree. Returns `nil` if this node has raised the first
+  /// revision, because another leader may have chosen another one.
+  func agreedSettings(of id: KeyspaceID) -> HistorySettings? {
+    unraised.first { $0.id == id }?.history
+  }
+
   mutating func update(_ map: ClusterMap) {
     all = map.keyspaces.filter(\.hasHistory)
+    unraised = all
     guard copiedAt > 0, !UnwrittenHistoryFault.copySkipsUnwritten.isPlanted else { return }
     let raised = HistorySettings.revision(atMicroseconds: copiedAt)
     for at in all.indices where firstNew.map({ all[at].id < $0 }) ?? true {
@@ -26,6 +35,7 @@ struct HistoryKeyspaces: Sendable {
           retentionSeconds: $0.retentionSeconds, firstRevision: max($0.firstRevision, raised))
       }
     }
+    unraised = zip(unraised, all).filter { $0.history == $1.history }.map(\.0)
   }
 
   /// Call when the map is known to have been current since the node started.

@@ -299,10 +299,7 @@ struct RequestRouter: Sendable {
       return problem(using: "transactions", in: transaction.keyspace).map(Route.refused)
         ?? route(transaction, as: .read(command, constraints(of: request, now: now)))
     case .history(let keyspace, let history, _):
-      // If this node has raised the first revision, another leader may have chosen another one.
-      let settings = map.keyspace(keyspace)?.history
-      let isAgreed = histories[keyspace]?.history == settings
-      let read = ReadCommand.history(keyspace, history, isAgreed ? settings : nil)
+      let read = ReadCommand.history(keyspace, history, histories.agreedSettings(of: keyspace))
       return route(history: keyspace, as: .read(read, constraints(of: request, now: now)))
     case .pending(let plain):
       let route = route(plain, request, now: now)
