@@ -65,6 +65,15 @@ import Testing
     #expect(last?.command?.session.lowestUnacknowledged == first?.command?.session.sequence)
   }
 
+  @Test func aPlannedWriteDoesNotFollowItsKeyspace() {
+    replaceKeyspace(pinnedTo: 1)
+    var options = options
+    options.plannedKeyspace = KeyspaceID(7)
+    let failure = cluster.rejection(.mutate(key: "k", .delete()), options)
+    #expect(failure?.message == "keyspace 'config' was replaced; retry")
+    #expect(cluster.sentRequests.map { $0.command?.target?.keyspace } == [KeyspaceID(7)])
+  }
+
   @Test func aWriteInDoubtIsNotRepeatedInTheNewKeyspace() {
     replaceKeyspace(pinnedTo: 1, first: .disconnect)
     guard case .unknown = cluster.run(.mutate(key: "k", .add(delta: 1)), options) else {
