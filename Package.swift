@@ -143,7 +143,7 @@ let package = Package(
     library("KVAPEngine", in: .node, ["KVNodeContract"]),
     library("KVWatch", in: .node, ["KVNodeContract"]),
     library("KVNodeCore", in: .node, ["KVHost", "KVCPEngine", "KVAPEngine", "KVWatch"]),
-    library("KVRedisCommands", in: .frontEnds, ["KVRESP", "KVCommand", "KVPlacement"]),
+    library("KVRedisCommands", in: .frontEnds, ["KVRESP", "KVNodeContract"]),
     library("KVRocks", in: .storage, ["KVState", "CRocksDB"]),
     library("KVFiles", in: .storage, ["KVLog", "CStatx"]),
     library("KVBackup", in: .storage, ["KVState", "KVLog", "KVPlacement"]),
@@ -156,16 +156,13 @@ let package = Package(
     library("KVHTTP", in: .network, ["KVLoop", "CMicroHTTPD"]),
     library("KVGRPC", in: .network, ["KVHTTP", "KVWire", "CNGHTTP2"]),
     library("KVCertificates", in: .tools, ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
-    library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics", "KVRedisCommands"]),
+    library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics"]),
     library("KVTracing", in: .node, ["KVLoop", "KVMetrics", "KVCurl"]),
-    library("KVLua", in: .node, ["KVRedisCommands", "CLuaSandbox", "COpenSSL"]),
+    library("KVLua", in: .frontEnds, ["KVRedisCommands", "CLuaSandbox", "COpenSSL"]),
     library("KVMigration", in: .storage, ["KVRocks", "KVFiles", "KVPlacement"]),
     library(
       "KVServer", in: .node,
-      [
-        "KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing",
-        "KVLua",
-      ]),
+      ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing"]),
     library("KVRecovery", in: .node, ["KVDriver", "KVBackup"]),
     library("KVClient", in: .client, ["KVCoordination", "KVLoop", "KVSaga"]),
     // Layer 6.
@@ -184,7 +181,10 @@ let package = Package(
     library("KVHTTPAPI", in: .frontEnds, ["KVFrontEnd", "KVHTTP", "KVJSONForms"]),
     tool(
       "kvnode",
-      ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis", "KVEtcd"]),
+      [
+        "KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis", "KVLua",
+        "KVEtcd",
+      ]),
     tool(
       "kvctl",
       ["KVJSONForms", "KVRestore", "KVArchive", "KVCertificates", "KVEtcdImport", "KVRESP"]),
@@ -198,7 +198,9 @@ let package = Package(
     harness("JepsenFaults", ["KVBase", "FaultControl"]),
     harness("JepsenTransactions", ["JepsenHistory"]),
     harness("JepsenReport", ["JepsenHistory"]),
-    harness("KVSimulator", ["KVRecovery", "KVCoordination", "KVBackupClient", "JepsenHistory"]),
+    harness(
+      "KVSimulator",
+      ["KVRecovery", "KVRedisCommands", "KVCoordination", "KVBackupClient", "JepsenHistory"]),
     harness("JepsenSupport", ["KVCommandLine", "JepsenHistory"]),
     harness("JepsenCheck", ["JepsenSupport", "JepsenTransactions", "JepsenReport"]),
     harness("JepsenSimulation", ["JepsenSupport", "KVSimulator"]),
@@ -210,7 +212,8 @@ let package = Package(
       path: "Jepsen-lite/jepsen-lite"),
     // Tests.
     .executableTarget(
-      name: "wire-fuzz", dependencies: ["KVDriver", "KVProtocol1", "KVRESP", "KVEtcdWire"],
+      name: "wire-fuzz",
+      dependencies: ["KVDriver", "KVProtocol1", "KVRedisCommands", "KVEtcdWire"],
       path: "Tests/Support/Fuzz", swiftSettings: settings + fuzzing),
     // A program on which the tests inject disk and clock faults.
     .executableTarget(name: "fault-probe", path: "Tests/Support/FaultProbe"),
@@ -218,7 +221,9 @@ let package = Package(
     .target(name: "AllocationCounter", path: "Tests/Support/AllocationCounter"),
     .executableTarget(
       name: "cost-probe",
-      dependencies: ["KVDriver", "KVRocks", "KVClientCore", "AllocationCounter"],
+      dependencies: [
+        "KVDriver", "KVRedisCommands", "KVRocks", "KVClientCore", "AllocationCounter",
+      ],
       path: "Tests/Support/CostProbe", swiftSettings: settings),
     // Compares encoded bytes with the files in Tests/Golden, and transcripts with recorded ones.
     .target(name: "GoldenBytes", path: "Tests/Support/GoldenBytes", swiftSettings: settings),
@@ -262,17 +267,19 @@ let package = Package(
     tests("KVArchiveTests", in: .tools, ["KVArchive", "GoldenBytes"]),
     tests("KVDashboardTests", in: .tools, ["KVDashboard", "Loopback"]),
     tests(
-      "KVQuorumAndSagaTests", in: .node, ["KVDriver", "KVCoordination", "GoldenBytes"],
+      "KVQuorumAndSagaTests", in: .node,
+      ["KVDriver", "KVRedisCommands", "KVCoordination", "GoldenBytes"],
       exclude: ["Transcripts"]),
     // These tests use the in-memory cluster of the target above.
     tests("KVNodeCoreTests", in: .node, ["KVQuorumAndSagaTests"]),
     tests("KVWatchTests", in: .node, ["KVWatch"]),
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),
     tests("KVTracingTests", in: .node, ["KVTracing"]),
-    tests("KVLuaTests", in: .node, ["KVLua"]),
+    tests("KVLuaTests", in: .frontEnds, ["KVLua"]),
     tests("KVCurlTests", in: .network, ["KVCurl"]),
     tests("KVHTTPTests", in: .network, ["KVHTTP"]),
-    tests("KVServerTests", in: .node, ["KVServer", "KVCertificates", "KVClient"]),
+    tests(
+      "KVServerTests", in: .node, ["KVServer", "KVRedisCommands", "KVCertificates", "KVClient"]),
     tests("KVRESPTests", in: .network, ["KVRESP"]),
     tests("KVRedisCommandsTests", in: .frontEnds, ["KVRedisCommands"]),
     tests("KVFrontEndTests", in: .frontEnds, ["KVFrontEnd"]),

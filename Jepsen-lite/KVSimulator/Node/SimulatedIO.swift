@@ -108,7 +108,7 @@ final class SimulatedIO: NodeIO {
     case .applyLookup, .apLookup:
       world.observer.counts.parkedApplies += 1
       (start, end) = (world.time, node.disk.lookupEnds(world.time))
-    case .redis:
+    case .leaderJob:
       world.observer.redis.counts[.backgroundJob, default: 0] += 1
       // One job in four takes as long as a slow script.
       let work = node.random.chance(1, in: 4) ? node.random.below(30_000_000) : 0

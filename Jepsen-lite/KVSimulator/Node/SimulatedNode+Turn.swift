@@ -3,6 +3,7 @@ import KVCommand
 import KVDriver
 internal import KVNodeContract
 import KVNodeCore
+import KVRedisCommands
 import KVState
 import KVWire
 
@@ -237,7 +238,7 @@ extension SimulatedNode {
       outputs.digests[at] = .read(group, index, maxBytes: min(bytes, 128 << self.index))
     }
     chooseCacheMisses()
-    for job in outputs.redisJobs { willRun(job, machines, groups()) }
+    for job in outputs.jobs { willRun(RedisJob(job), machines, groups()) }
   }
 
   /// Sends half of the jobs to the background, because most of the executor's rules concern those.

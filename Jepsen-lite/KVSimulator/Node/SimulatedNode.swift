@@ -5,6 +5,7 @@ import KVLeaderless
 import KVLog
 internal import KVNodeContract
 import KVNodeCore
+import KVRedisCommands
 import KVState
 
 /// One simulated node: its machine, its stores, and the process that runs a `NodeDriver` on them.
@@ -184,7 +185,8 @@ final class SimulatedNode {
     let io = SimulatedIO(self, configuration)
     let driver = NodeDriver(
       configuration: configuration, recovery: recovery, stores: state.stores(with: log.store),
-      files: SimulatedFiles(node: self), io: io, random: random.fork(), limits: limits)
+      files: SimulatedFiles(node: self), io: io, jobs: RedisJobRunner(), random: random.fork(),
+      limits: limits)
     // Simulated snapshots are small. Lower the threshold so that they exercise both write batches
     // and file ingestion.
     state.machines.batchedSnapshotBytes = world.options.profile.snapshotChunkBytes

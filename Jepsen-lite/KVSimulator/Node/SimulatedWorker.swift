@@ -3,6 +3,7 @@ import KVDriver
 import KVLog
 import KVNodeContract
 import KVNodeCore
+import KVRedisCommands
 import KVState
 
 /// A worker other than the host's, with its thread. Its inputs and its reports arrive in order
@@ -36,7 +37,8 @@ final class SimulatedWorker: WorkerIO {
     let core = PartitionWorker(
       configuration: configuration, recovery: recovery, random: node.random.fork(), now: host.now)
     driver = WorkerDriver(
-      core, stores: stores, io: self, limits: node.limits.share(for: configuration.workers)
+      core, stores: stores, io: self, limits: node.limits.share(for: configuration.workers),
+      jobs: RedisJobRunner()
     ) { [unowned self] in send($0) }
   }
 

@@ -221,7 +221,7 @@ package struct CPEngine: Sendable {
   }
 
   package mutating func executed(
-    _ job: UInt64, of group: GroupID, _ outcome: RedisJob.Outcome, in turn: inout CPTurn,
+    _ job: UInt64, of group: GroupID, _ outcome: LeaderJob.Outcome, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
     guard let slot = touch(table.slot(of: group)) else { return }

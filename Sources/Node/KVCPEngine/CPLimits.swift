@@ -23,17 +23,17 @@ package enum CPLimits {
   /// Maximum number of paused snapshots that a node keeps open so that their transfers can resume
   /// in a later term. Any further snapshot is released, and its transfer restarts.
   package static var pausedSnapshots: Int { 4 }
-  /// Maximum number of writes per group that wait for a backup's hold to end, and for a Redis job.
+  /// Maximum number of writes per group that wait for a backup's hold to end, and for a job.
   /// Further writes get RESOURCE_EXHAUSTED.
   package static var heldWrites: Int { 4096 }
-  /// Maximum number and size of a group's Redis calls that wait for a job. Further calls get
+  /// Maximum number and size of a group's calls that wait for a job. Further calls get
   /// RESOURCE_EXHAUSTED. No job starts while this size of replies waits either.
-  package static var redisCalls: Int { 8192 }
-  package static var redisBytes: Int { 32 << 20 }
-  /// Maximum number of a group's Redis jobs whose replies wait, and of those with an entry. The
+  package static var jobCalls: Int { 8192 }
+  package static var jobBytes: Int { 32 << 20 }
+  /// Maximum number of a group's jobs whose replies wait, and of those with an entry. The
   /// next job waits.
-  package static var redisBatches: Int { 64 }
-  package static var redisEntries: Int { 4 }
+  package static var jobBatches: Int { 64 }
+  package static var jobEntries: Int { 4 }
   /// Maximum number of waiting reads per group. Further reads get RESOURCE_EXHAUSTED.
   package static var waitingReads: Int { 16_384 }
 }

@@ -1,5 +1,6 @@
 package import KVBase
 package import KVCommand
+package import KVNodeContract
 package import KVWire
 
 /// A request that the router passes to the cp engine.
@@ -7,19 +8,8 @@ package enum CPRequest: Sendable {
   /// An encoded command, exactly as the client sent it.
   case mutate(Bytes)
   case read(ReadCommand, ReadConstraints)
-  indirect case redis(RedisRequest)
-}
-
-package struct RedisRequest: Sendable {
-  package var call: RedisCall
-  /// See `RedisJob.Context.shard`.
-  let shard: (partition: PartitionID, count: Int)?
-  /// The call fails if no job has taken it by this time.
-  let deadline: Instant
-
-  package init(_ call: RedisCall, shard: (PartitionID, Int)?, deadline: Instant) {
-    (self.call, self.shard, self.deadline) = (call, shard, deadline)
-  }
+  /// A request that the leader executes in a job.
+  indirect case call(LeaderJob.Call)
 }
 
 /// The consistency level and limits of a read.

@@ -13,8 +13,8 @@ package struct CPSharedState: Sendable {
   var reads = OpenReads()
   var logReads = OpenLogReads()
   var snapshots: SnapshotBudget
-  /// The number of the last `RedisJob`.
-  var redisJobs: UInt64 = 0
+  /// The number of the last `LeaderJob`.
+  var lastJob: UInt64 = 0
 
   init(_ configuration: NodeConfiguration, firstTransfer: UInt64) {
     linearizableReads = configuration.linearizableReads

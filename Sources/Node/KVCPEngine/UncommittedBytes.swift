@@ -4,7 +4,7 @@
 struct UncommittedBytes: Sendable {
   private let limit: Int
   private var bytes = 0
-  /// The part of `bytes` that is in Redis calls.
+  /// The part of `bytes` that is in the calls of jobs.
   private var callBytes = 0
 
   init(limit: Int) { self.limit = limit }

@@ -2,7 +2,6 @@ package import KVBase
 package import KVCommand
 package import KVNodeContract
 package import KVNodeCore
-package import KVRedisCommands
 internal import KVState
 internal import KVWatch
 internal import KVWire
@@ -50,9 +49,8 @@ package final class NodeDriver<IO: NodeIO> {
   /// Creates the core from `recovery`. The caller must keep `io` alive.
   package init(
     configuration: NodeConfiguration, recovery: NodeRecovery, stores: NodeStores<IO.Store, IO.Log>,
-    files: IO.Files, io: IO, random: SeededRandom,
-    limits: DriverLimits = DriverLimits(), reporting: RequestReporting? = nil,
-    jobs: JobRunner = JobRunner()
+    files: IO.Files, io: IO, jobs: some JobRunner, random: SeededRandom,
+    limits: DriverLimits = DriverLimits(), reporting: RequestReporting? = nil
   ) {
     let core = NodeCore(
       configuration: configuration, recovery: recovery, random: random, now: io.now)

@@ -9,12 +9,11 @@ internal import KVLink
 internal import KVLog
 internal import KVNodeCore
 internal import KVRaft
-internal import KVRedisCommands
 internal import KVSaga
 internal import KVState
 internal import KVWatch
 
-/// The planted faults of all modules that a node's driver runs.
+/// The planted faults of the driver and of the modules below it.
 package enum NodeFaults {
   package static let declarations: [DeclaredFault] = [
     RaftFault.declarations, CPEngineFault.declarations, LogFault.declarations,
@@ -22,7 +21,6 @@ package enum NodeFaults {
     LinkFault.declarations, LeaderlessFault.declarations, APEngineFault.declarations,
     SagaFault.declarations, WatchFault.declarations, AccessFault.declarations,
     NodeCoreFault.declarations, DriverFault.declarations, HistoryFault.declarations,
-    RedisFault.declarations,
   ].flatMap { $0 }
 
   /// Whether rollback detection is enabled. Most faults disable it, so that their own checks catch

@@ -85,8 +85,8 @@ package enum JobKind: Sendable, CaseIterable {
   /// Slow work: a client's scan or multi-get, and the other queries and the maintenance steps of ap
   /// replicas.
   case pageRead, apScan
-  /// A `RedisJob`, which may wait for a script.
-  case redis
+  /// A `LeaderJob`, which may wait for a script.
+  case leaderJob
 }
 
 /// Lets simulations and tests watch a driver. By default, these methods do nothing.

@@ -2,7 +2,6 @@ internal import KVBase
 internal import KVLog
 internal import KVNodeContract
 internal import KVNodeCore
-internal import KVRedisCommands
 internal import KVState
 
 /// Executes the outputs that concern one worker's replicas, for either kind of driver.
@@ -11,7 +10,7 @@ internal import KVState
 /// | --- | --- |
 /// | `ReadScheduler` | admits reads and serves them from memory or in the background |
 /// | `ApplyScheduler` | applies entries and looks up the records that they wait for |
-/// | `RedisScheduler` | executes Redis calls, on the event loop or in the background |
+/// | `JobScheduler` | runs leader jobs, on the event loop or in the background |
 /// | `SnapshotIO` | reads and installs snapshots |
 /// | `DigestIO` | computes the digests with which replicas are compared |
 /// | `BackupIO` | keeps and reads the views of backups |
@@ -21,7 +20,7 @@ final class StateWork<IO: WorkerIO> {
   let applies: ApplyScheduler<IO>
   private let runner: CoreRunner<IO>
   private let stores: NodeStores<IO.Store, IO.Log>
-  private let redis: RedisScheduler<IO>
+  private let runJob: (LeaderJob) throws(StorageError) -> Void
   private let snapshots: SnapshotIO<IO>
   private let digests: DigestIO<IO>
   private let backups: BackupIO<IO>
@@ -29,7 +28,7 @@ final class StateWork<IO: WorkerIO> {
 
   init(
     _ runner: CoreRunner<IO>, _ stores: NodeStores<IO.Store, IO.Log>, limits: DriverLimits,
-    jobs: JobRunner
+    jobs: some JobRunner
   ) {
     (self.runner, self.stores) = (runner, stores)
     gate = WriteGate(stores.machines.store)
@@ -38,7 +37,7 @@ final class StateWork<IO: WorkerIO> {
     backups = BackupIO(runner, stores.machines, gate, limits: limits)
     applies = ApplyScheduler(
       runner, stores.machines, stores.apStates, gate, digests, backups, limits: limits)
-    redis = RedisScheduler(runner, stores.machines, jobs)
+    runJob = JobScheduler(runner: runner, machines: stores.machines, jobs: jobs).run
     snapshots = SnapshotIO(runner, stores.machines, gate)
   }
 
@@ -93,7 +92,7 @@ final class StateWork<IO: WorkerIO> {
     for read in outputs.reads { try reads.begin(.group(read)) }
     for scans in outputs.sharedScans { try reads.begin(.groups(scans)) }
     for read in outputs.apReads { try reads.begin(.partition(read)) }
-    for job in outputs.redisJobs { try redis.run(job) }
+    for job in outputs.jobs { try runJob(job) }
   }
 
   /// Runs removals before creations, so that a group that is removed and added again in one

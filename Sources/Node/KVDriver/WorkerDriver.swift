@@ -1,7 +1,6 @@
 internal import KVBase
-internal import KVNodeContract
+package import KVNodeContract
 package import KVNodeCore
-package import KVRedisCommands
 internal import KVState
 
 /// Runs a `PartitionWorker`, as `NodeDriver` runs the host and its worker. One thread owns the
@@ -19,7 +18,7 @@ package final class WorkerDriver<IO: WorkerIO> {
   /// order. The caller must keep `io` alive.
   package init(
     _ core: PartitionWorker, stores: NodeStores<IO.Store, IO.Log>, io: IO, limits: DriverLimits,
-    jobs: JobRunner = JobRunner(), send: @escaping (WorkerReport) -> Void
+    jobs: some JobRunner, send: @escaping (WorkerReport) -> Void
   ) {
     runner = WorkerRunner(core, io: io)
     state = StateWork(runner, stores, limits: limits, jobs: jobs)

@@ -51,7 +51,7 @@ extension NodeOutputs {
     swap(&work.apApplies, &apApplies)
     swap(&work.reads, &reads)
     swap(&work.sharedScans, &sharedScans)
-    swap(&work.redisJobs, &redisJobs)
+    swap(&work.jobs, &jobs)
     swap(&work.apReads, &apReads)
     swap(&work.flushState, &flushState)
     return work.isEmpty ? nil : work

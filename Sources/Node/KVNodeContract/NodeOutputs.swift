@@ -14,7 +14,7 @@ package import KVWire
 /// 3. Removals, then creations, then snapshots. This order ensures that a group starts empty if it
 ///    is removed and added again in one event loop iteration. A newly created or installed copy of
 ///    a group's state must also exist before step 4 uses it.
-/// 4. Applies, then reads and Redis jobs.
+/// 4. Applies, then reads and leader jobs.
 /// 5. Everything else, in any order.
 package struct NodeOutputs: Sendable {
   /// Append these records to the log as one batch, sync, then report `persisted(number)`. Several
@@ -220,8 +220,8 @@ package struct NodeOutputs: Sendable {
   package var reads: [Read] = []
   /// Run each list of scans on one view of the state, then report all of their results at once.
   package var sharedScans: [[Read]] = []
-  /// Execute these Redis calls, then report `executed`.
-  package var redisJobs: [RedisJob] = []
+  /// Pass these to the `JobRunner`, then report `executed`.
+  package var jobs: [LeaderJob] = []
   /// Apply these entries to the ap replicas, then report `apApplied`.
   package var apApplies: [APApplyRequest] = []
   package var apReads: [APRead] = []
@@ -293,7 +293,7 @@ package struct NodeOutputs: Sendable {
       digests.isEmpty, backups.isEmpty, !sealsLog, !recyclesLog, !flushState,
       incarnation == nil, identity == nil, events.isEmpty,
       upgradeHold == nil, history == nil, fatal == nil, audits.isEmpty,
-      redisJobs.isEmpty, usage.isEmpty, sharedScans.isEmpty
+      jobs.isEmpty, usage.isEmpty, sharedScans.isEmpty
     else { return false }
     return true
   }
@@ -311,7 +311,7 @@ package struct NodeOutputs: Sendable {
     applies.empty()
     reads.empty()
     sharedScans.empty()
-    redisJobs.empty()
+    jobs.empty()
     apApplies.empty()
     apReads.empty()
     logReads.empty()

@@ -459,7 +459,7 @@ package struct NodeCore: Sendable {
     _modify { yield &worker.watchRouter.watches }
   }
 
-  /// The driver adds the Redis commands that it has executed.
+  /// The driver adds the operations that jobs have executed.
   package var load: LoadSampler {
     _read { yield worker.load }
     _modify { yield &worker.load }

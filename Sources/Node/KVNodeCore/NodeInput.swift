@@ -1,5 +1,4 @@
 package import KVBase
-package import KVCommand
 package import KVLeaderless
 package import KVNodeContract
 package import KVState
@@ -42,8 +41,8 @@ package enum NodeInput: Sendable {
   case apRead(UInt64, APQueryResponse)
   /// Response to `NodeOutputs.reads`. The result is `nil` if the group's state no longer exists.
   case readDone(UInt64, AppliedRead?)
-  /// Response to `NodeOutputs.redisJobs`, with the job's number and group.
-  indirect case executed(UInt64, GroupID, RedisJob.Outcome)
+  /// Response to `NodeOutputs.jobs`, with the job's number and group.
+  indirect case executed(UInt64, GroupID, LeaderJob.Outcome)
   /// Response to `NodeOutputs.logReads`. The result is `nil` if the entries have been compacted.
   case logRead(UInt64, [LogEntry]?)
   /// Response to `NodeOutputs.snapshots`.

@@ -36,8 +36,8 @@ package final class Server: Sendable {
   /// node has stopped. Its argument is `nil` after a requested stop or after the node has left the
   /// cluster. Otherwise the argument is the reason for the stop, which has already been logged.
   package init(
-    _ configuration: ServerConfiguration, log: @escaping @Sendable (String) -> Void,
-    onStop: @escaping @Sendable (String?) -> Void
+    _ configuration: ServerConfiguration, jobs: any JobRunner,
+    log: @escaping @Sendable (String) -> Void, onStop: @escaping @Sendable (String?) -> Void
   ) throws {
     ProcessMemory.configure()
     var configuration = configuration
@@ -67,7 +67,9 @@ package final class Server: Sendable {
     loop = try EventLoop()
     let loopThread = Locked<NamedThread?>(nil)
     let joinLoop: @Sendable () -> Void = { loopThread.withLock { $0.take() }?.join() }
-    worker = try Worker(loop: loop, configuration: configuration, stores: opened, log: log) {
+    worker = try Worker(
+      loop: loop, configuration: configuration, stores: opened, jobs: jobs, log: log
+    ) {
       // After a failure, the caller must be able to exit even if the loop hangs.
       if $0 == nil { joinLoop() }
       onStop($0)

@@ -5,10 +5,8 @@ internal import KVDriver
 internal import KVFiles
 internal import KVLog
 internal import KVLoop
-internal import KVLua
 internal import KVNodeContract
 internal import KVNodeCore
-internal import KVRedisCommands
 internal import KVRocks
 internal import KVState
 internal import KVTLS
@@ -35,7 +33,7 @@ actor Worker {
   nonisolated let configuration: ServerConfiguration
   private let stores: OpenedStores
   private let reports: WriterThread<String>
-  private let lua = LuaEngine()
+  private let jobs: any JobRunner
   private let onStop: @Sendable (String?) -> Void
 
   private var space = DiskSpace()
@@ -68,12 +66,13 @@ actor Worker {
   private var hasStopped = false
 
   init(
-    loop: EventLoop, configuration: ServerConfiguration, stores: OpenedStores,
+    loop: EventLoop, configuration: ServerConfiguration, stores: OpenedStores, jobs: any JobRunner,
     log write: @escaping @Sendable (String) -> Void, onStop: @escaping @Sendable (String?) -> Void
   ) throws(StorageError) {
     self.loop = loop
     self.configuration = configuration
     self.stores = stores
+    self.jobs = jobs
     self.onStop = onStop
     compactor = RocksCompactor(stores.machines.value.store)
     volumeMeter = VolumeMeter(directory: stores.directory.path)
@@ -92,8 +91,8 @@ actor Worker {
       configuration: configuration.node, recovery: stores.recovery,
       stores: NodeStores(
         log: stores.log, machines: stores.machines.value, apStates: stores.apStates.value),
-      files: stores.directory, io: io, random: SeededRandom(seed: seed.next()),
-      reporting: reporter.reporting, jobs: JobRunner(scripts: lua))
+      files: stores.directory, io: io, jobs: jobs, random: SeededRandom(seed: seed.next()),
+      reporting: reporter.reporting)
     self.io = io
     let file = FeedFile(stores.directory.path, configuration.node)
     if let notice = driver.withCore({ core, _ in file.load(into: &core) }) {
@@ -140,7 +139,7 @@ actor Worker {
       for report in $0 { driver.step(.report(report)) }
     }
     let shared = WorkerThread.Shared(
-      log: logThread, threads: io.threads, jobs: Unchecked(JobRunner(scripts: lua)),
+      log: logThread, threads: io.threads, jobs: jobs,
       report: { reports.append($0) },
       // A report must not be lost, and the loop stops only after the workers.
       send: { sent in loop.postEventually { deliver.value(sent) } },
@@ -403,14 +402,13 @@ actor Worker {
     // Use a separate thread, because joining threads blocks and the event loop must keep running to
     // close its connections.
     _ = NamedThread(name: "kv-stop") {
-      [loop, reports, spans, auditLog, lua, otherWorkers, onStop] in
+      [loop, reports, spans, auditLog, otherWorkers, onStop] in
       machines.value.store.cancelCompactions()
       for worker in otherWorkers { worker.stop() }
       // This follows the last reports of the workers on the loop.
       let feed = problem == nil ? loop.resultBlocking { readFeed.value() } : nil
       logThread?.stop()
       threads.stop()
-      lua.stop()
       events?.stop()
       auditLog.stop()
       if problem == nil || history.fencedBecause != nil {

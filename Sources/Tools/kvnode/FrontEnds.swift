@@ -4,8 +4,10 @@ import KVCommand
 import KVFrontEnd
 import KVGRPC
 import KVLoop
+import KVLua
 import KVNodeContract
 import KVRedis
+import KVRedisCommands
 import KVServer
 import KVTLS
 import KVWire
@@ -20,6 +22,9 @@ final class FrontEnds: Sendable {
   private static let majorityTimeout = Duration.seconds(3)
 
   let etcd: EtcdPorts
+  private let lua = LuaEngine()
+  /// A node needs this even without a Redis port, because other nodes' ports send it their calls.
+  var jobs: RedisJobRunner { RedisJobRunner(scripts: lua) }
   private let servesHTTPAPI: Bool
   private let frontEnd: FrontEnd
   private let http: HTTPPort
@@ -83,6 +88,9 @@ final class FrontEnds: Sendable {
         + "read or change all data unless authentication is on: use a loopback address, or "
         + "--certs-dir with --tls-mode require")
   }
+
+  /// Call this once the node has stopped.
+  func stopScripts() { lua.stop() }
 
   func nodeStarted(_ server: Server) {
     // A certificate is valid for the node's name, but not necessarily for its numeric address.

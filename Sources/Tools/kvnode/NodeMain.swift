@@ -144,7 +144,8 @@ enum NodeMain {
     service.starting("opening the data directory")
     let server: Server
     do {
-      server = try Server(configuration, log: log) { problem in
+      server = try Server(configuration, jobs: frontEnds.jobs, log: log) { [frontEnds] problem in
+        frontEnds.stopScripts()
         (problem == nil ? ExitCode.ok : .other).exitImmediately()
       }
     } catch {

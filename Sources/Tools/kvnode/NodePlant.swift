@@ -3,6 +3,7 @@ import KVBase
 import KVCommandLine
 import KVCoordination
 import KVDriver
+import KVRedisCommands
 
 /// Enables the planted fault (a deliberate bug) that an environment variable names. Only a build
 /// with the package trait `PlantedFaults` supports this. Any other build refuses to start if a
@@ -28,7 +29,9 @@ enum NodePlant {
 
   /// Returns the planted fault with the given name, ignoring letter case.
   static func fault(named name: String) throws(UsageError) -> DeclaredFault {
-    let known = NodeFaults.declarations + BackupFault.declarations + CoordinationFault.declarations
+    let known =
+      NodeFaults.declarations + RedisFault.declarations + BackupFault.declarations
+      + CoordinationFault.declarations
     guard let fault = known.first(where: { $0.name.lowercased() == name.lowercased() }) else {
       let names = known.map(\.name).joined(separator: ", ")
       throw UsageError("\(variable): unknown planted fault '\(name)'; choose one of \(names)")

@@ -7,6 +7,7 @@ import KVCommandLine
 import KVFiles
 import KVLoop
 internal import KVNodeContract
+import KVRedisCommands
 import KVRestore
 import KVServer
 import KVTLS
@@ -147,7 +148,7 @@ struct RecoveredNode: Sendable {
     let users = Locked<[String]>([])
     let failure = Locked<String?>(nil)
     let (restored, stopped) = (DispatchSemaphore(value: 0), DispatchSemaphore(value: 0))
-    let server = try Server(configuration) { line in
+    let server = try Server(configuration, jobs: RedisJobRunner()) { line in
       // The advice for an unintended single-node cluster would discard the recovered directory.
       guard !line.contains(DirectoryAdvice.clusterOfOne.description) else { return }
       LogFormat(node: id).write(line)

@@ -5,6 +5,7 @@ import KVBase
 import KVCommandLine
 import KVCoordination
 import KVDriver
+import KVRedisCommands
 import KVSimulator
 import Testing
 
@@ -45,7 +46,9 @@ import Testing
   }
 
   @Test func theCatalogueHasEachFaultThatCanBePlanted() {
-    let faults = NodeFaults.declarations + BackupFault.declarations + CoordinationFault.declarations
+    let faults =
+      NodeFaults.declarations + RedisFault.declarations + BackupFault.declarations
+      + CoordinationFault.declarations
     let names = faults.map(\.name)
     #expect(names.sorted() == SelfTestCatalogue.all.map(\.name).sorted())
     #expect(Set(SelfTestCatalogue.runs.keys).isSubset(of: names))

@@ -3,6 +3,7 @@ internal import KVDriver
 internal import KVLog
 internal import KVNodeContract
 internal import KVNodeCore
+internal import KVRedisCommands
 internal import KVRocks
 internal import KVState
 internal import KVWire
@@ -34,7 +35,7 @@ final class ProbeNode: NodeIO {
       log: log, machines: StateMachines(store: store), apStates: APStates(store: store))
     driver = NodeDriver(
       configuration: configuration, recovery: try stores.recover(configuration), stores: stores,
-      files: DiscardedFiles(), io: self,
+      files: DiscardedFiles(), io: self, jobs: RedisJobRunner(),
       random: SeededRandom(seed: UInt64(configuration.node.rawValue)))
     driver?.start()
   }

@@ -4,6 +4,7 @@ import KVDriver
 import KVLog
 import KVNodeContract
 import KVNodeCore
+import KVRedisCommands
 import KVSaga
 import KVState
 import KVWire
@@ -168,7 +169,7 @@ private final class SecureNode: NodeIO {
       log: log, machines: StateMachines(store: store), apStates: APStates(store: store))
     let driver = NodeDriver(
       configuration: configuration, recovery: try stores.recover(configuration), stores: stores,
-      files: Files(), io: self, random: SeededRandom(seed: 1))
+      files: Files(), io: self, jobs: RedisJobRunner(), random: SeededRandom(seed: 1))
     driver.start()
     for step in 0..<200 {
       now = Now(

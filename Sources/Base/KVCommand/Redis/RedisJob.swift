@@ -1,6 +1,6 @@
 package import KVBase
 
-/// Calls of one database that a leader executes together. A job changes nothing.
+/// The calls of a leader job in a Redis database, as the commands and the state see them.
 package struct RedisJob: Sendable {
   /// The circumstances of the calls.
   package struct Context: Sendable {
@@ -23,27 +23,17 @@ package struct RedisJob: Sendable {
     package init() {}
   }
 
-  package struct Outcome: Sendable {
-    /// The results of one or more of the first calls. `nil` means that the disk is full.
-    package var results: [CommandResult?] = []
-    /// The entry that must commit before any result is sent, and its encoded command.
-    package var entry: (effects: RedisEntry, command: Bytes)?
-
-    package init() {}
-  }
-
-  /// Unique on the node.
-  package let number: UInt64
   package let group: GroupID
   package let calls: [RedisCall]
-  /// The driver adds the parts that describe the applied state.
+  /// `StateMachines.begin` adds the parts that describe the applied state.
   package var context = Context()
-  /// The time from the start of the leader's term to the job, from which the driver derives the
+  /// The time from the start of the leader's term to the job, from which `begin` derives the
   /// exact elapsed time. With a mere lower bound, a lock would end early.
   package let millisecondsInTerm: UInt64
 
-  package init(number: UInt64, group: GroupID, calls: [RedisCall], millisecondsInTerm: UInt64) {
-    (self.number, self.group, self.calls) = (number, group, calls)
+  package init(group: GroupID, calls: [RedisCall], millisecondsInTerm: UInt64) {
+    self.group = group
+    self.calls = calls
     self.millisecondsInTerm = millisecondsInTerm
   }
 }

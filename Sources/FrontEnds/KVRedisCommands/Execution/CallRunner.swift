@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVCommand
+internal import KVNodeContract
 internal import KVRESP
 
 /// Executes the calls of one `RedisJob`, and builds its entry.
@@ -40,19 +41,19 @@ struct CallRunner {
 
   /// `answers` has the result of each call that must not run.
   mutating func run(_ calls: [RedisCall], answers: [CommandResult?]) throws(ReadFailure)
-    -> RedisJob.Outcome
+    -> LeaderJob.Outcome
   {
-    var outcome = RedisJob.Outcome()
+    var outcome = LeaderJob.Outcome()
     // A group that refuses all calls would also refuse the entry.
     if answers.contains(nil) { try HeldElements(dataset: dataset).returnOverdue() }
     for (call, answer) in zip(calls, answers) {
       guard outcome.results.isEmpty || !isFull else { break }
       if let answer {
-        outcome.results.append(try restore(answer, of: call))
+        outcome.results.append(Self.describe(try restore(answer, of: call)))
         continue
       }
       guard let result = try run(call) else { break }
-      outcome.results.append(result)
+      outcome.results.append(result.map(Self.describe))
     }
     guard !isEntryEmpty || dataset.entry.flushes || dataset.needsEntry else { return outcome }
     var (entry, writer) = (dataset.entry, ByteWriter())
@@ -60,8 +61,16 @@ struct CallRunner {
     writer.bytes.reserveCapacity(128 + dataset.effectBytes + recordedBytes)
     Command(session: .none, body: .redis(entry)).encode(into: &writer)
     entry.replies = []
-    outcome.entry = (entry, writer.take())
+    outcome.entry = (writer.take(), .redis(entry), isBarrier: entry.flushes)
     return outcome
+  }
+
+  private static func describe(_ value: CommandResult) -> LeaderJob.Result {
+    var result = LeaderJob.Result(value)
+    guard case .redis(let own) = value else { return result }
+    result.bytes = own.replies.count
+    result.isRecorded = own.isRecorded
+    return result
   }
 
   /// Fetches the result of an earlier attempt that was too large for the session.

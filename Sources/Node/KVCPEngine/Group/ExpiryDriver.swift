@@ -100,9 +100,7 @@ struct ExpiryDriver: Sendable {
   ) -> LogIndex? {
     if let inFlight { return inFlight.index }
     // The deadline stays due, so the entry follows the job.
-    if writes.redis.isRunning, writes.redis.conflict(with: .expireDue) != .none {
-      return replica.raft.lastIndex.next
-    }
+    if writes.mustWait(.expireDue) { return replica.raft.lastIndex.next }
     // A full follower declines the larger entry, and must still get the ticks and the trimming.
     let isDue = historyDeadline ?? .max <= elapsed(at: turn.now.instant) ?? 0
     let includesHistory =

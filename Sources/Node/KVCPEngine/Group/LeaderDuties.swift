@@ -147,7 +147,7 @@ struct LeaderDuties: Sendable {
   ) -> Bool {
     var hasProposed = false
     // A deferred proposal could be dropped, and would still count as in flight.
-    for keyspace in drops.due(dropped) where !writes.redis.isRunning(in: keyspace) {
+    for keyspace in drops.due(dropped) where !writes.mustWait(.dropKeyspaceRecords(keyspace)) {
       let body = CommandBody.dropKeyspaceRecords(keyspace)
       guard let index = writes.proposeInternal(body, to: &replica, now: now) else { break }
       drops.noteProposed(keyspace, at: index)

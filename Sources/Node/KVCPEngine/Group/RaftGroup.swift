@@ -114,13 +114,12 @@ struct RaftGroup: Sendable {
       let mayMeetOverdue = duties.expiry.mayHaveOverdue(at: turn.now.instant)
       let read = PendingRead(command, from: caller, constraints, mayMeetOverdue: mayMeetOverdue)
       reads.request(read, constraints, on: &replica, in: &turn, &outputs)
-    case .redis(let request):
-      writes.submit(OpenCall(request: request, caller: caller), to: replica, in: &turn, &outputs)
+    case .call(let call): writes.submit(call, from: caller, to: replica, in: &turn, &outputs)
     }
   }
 
   mutating func executed(
-    _ job: UInt64, _ outcome: RedisJob.Outcome, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    _ job: UInt64, _ outcome: LeaderJob.Outcome, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     writes.executed(job, outcome, on: &replica, in: &turn, &outputs)
   }
@@ -356,7 +355,7 @@ struct RaftGroup: Sendable {
     if now.instant >= duties.expiry.nextDeadline {
       duties.expiry.proposeBatch(through: &writes, to: &replica, in: &turn)
     }
-    if !writes.redis.isUnused { writes.startRedisJob(on: &replica, in: &turn, &outputs) }
+    if writes.usesJobs { writes.startJob(on: &replica, in: &turn, &outputs) }
     if replica.raft.needsFlush, !transfers.isResetting { replica.flush(in: &turn) }
     execute(in: &turn, &outputs)
     // A write to a state store that is under pressure would block the whole node.

@@ -137,7 +137,7 @@ extension Refusals {
       retryAfter: .milliseconds(50))
   }
 
-  static var redisCallExpired: Failure {
+  static var callExpired: Failure {
     Failure(
       .deadlineExceeded, .expired, notStarted: true, "the command timed out in the leader's queue")
   }

@@ -53,7 +53,7 @@ enum RequestLoad {
       case .history(_, let request): visit(request, add)
       default: break
       }
-    // The driver samples Redis commands, because a call may run only some of its commands.
+    // The `JobRunner` samples a call, because only it knows which operations have run.
     default: break
     }
   }

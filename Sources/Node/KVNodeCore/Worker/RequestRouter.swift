@@ -263,11 +263,11 @@ struct RequestRouter: Sendable {
     guard let partition = request.group?.partition,
       partition == keyspace.pinnedPartition ?? partition
     else { return .refused(Refusals.malformed("a Redis call must specify its keys' partition")) }
-    let isSharded = keyspace.pinnedPartition == nil && partitions > 1
-    let redis = RedisRequest(
-      call, shard: isSharded ? (partition, partitions) : nil,
-      deadline: now + (request.deadline ?? readTimeout))
-    return .engine(GroupID(partition: partition), .redis(redis))
+    var queued = LeaderJob.Call(
+      request.body, in: call.keyspace, stamp: call.stamp, bytes: call.bytes)
+    if keyspace.pinnedPartition == nil, partitions > 1 { queued.shard = (partition, partitions) }
+    queued.deadline = now + (request.deadline ?? readTimeout)
+    return .engine(GroupID(partition: partition), .call(queued))
   }
 
   // MARK: Reads

@@ -125,7 +125,10 @@ struct WorkerCore: Sendable {
         outputs.fail(caller, router.notReplica(of: group))
       }
     case .engine(let group, var cpRequest):
-      noteNativeWatchers(in: &cpRequest, now: now.instant)
+      if case .call(var call) = cpRequest, turn.status.workers.isHost {
+        noteNativeWatchers(in: &call.request, now: now.instant)
+        cpRequest = .call(call)
+      }
       (arrival.mode, arrival.group, arrival.level) = (.cp, group, arrival.level ?? .linearizable)
       var version = ClusterVersion.first
       if arrival.operation == .admin, request.method == .backup { version = .second }
@@ -171,17 +174,14 @@ struct WorkerCore: Sendable {
 
   /// Prepares a request for another worker, and returns the replicas that it concerns.
   func scope(of request: inout Request, _ arrival: inout RequestArrival) -> RequestRouter.Scope {
-    if case .redis(var call) = request.body {
-      call.isWatchedNatively = watchRouter.isWatched(call.keyspace, now: arrival.time)
-      request.body = .redis(call)
-    }
+    noteNativeWatchers(in: &request.body, now: arrival.time)
     return RequestRouter.Scope(router.route(request, now: arrival.time), &arrival)
   }
 
-  private mutating func noteNativeWatchers(in request: inout CPRequest, now: Instant) {
-    guard case .redis(var redis) = request, turn.status.workers.isHost else { return }
-    redis.call.isWatchedNatively = watchRouter.isWatched(redis.call.keyspace, now: now)
-    request = .redis(redis)
+  @inline(__always) private func noteNativeWatchers(in body: inout Request.Body, now: Instant) {
+    guard case .redis(var call) = body else { return }
+    call.isWatchedNatively = watchRouter.isWatched(call.keyspace, now: now)
+    body = .redis(call)
   }
 
   @inline(never) private mutating func openHistory(for arrival: RequestArrival) -> Bool {
@@ -317,7 +317,7 @@ struct WorkerCore: Sendable {
       ap.queryCompleted(number, answer, now: now, turn.status, &outputs)
     case .executed(let job, let group, let outcome):
       cp.executed(job, of: group, outcome, in: &turn, &outputs)
-    case .logRead(let number, let entries): logRead(number, entries, now: now, &outputs)
+    case .logRead(let number, let entries): cp.logRead(number, entries, in: &turn, &outputs)
     case .snapshot(let transfer, let step): snapshotStep(transfer, step, now: now, &outputs)
     case .digested(let group, let index, let step): verifier.digested(group, index, step, &outputs)
     default: preconditionFailure("a worker got an input for the host")
@@ -329,13 +329,6 @@ struct WorkerCore: Sendable {
   ) {
     turn.now = now
     cp.readDone(number, found, in: &turn, &outputs)
-  }
-
-  mutating func logRead(
-    _ number: UInt64, _ entries: [LogEntry]?, now: Now, _ outputs: inout NodeOutputs
-  ) {
-    turn.now = now
-    cp.logRead(number, entries, in: &turn, &outputs)
   }
 
   mutating func snapshotStep(
@@ -549,9 +542,9 @@ struct WorkerCore: Sendable {
 }
 
 extension CPRequest {
-  /// The version that a group must have applied, if this request is a transaction or a Redis call.
+  /// The version that a group must have applied, if this request is a transaction or a call.
   fileprivate var transactionVersion: ClusterVersion {
-    if case .redis = self { return .third }
+    if case .call = self { return .third }
     guard case .mutate(let encoded) = self else { return .second }
     return Command.hasIdempotencyKey(inEncoded: encoded) ? .third : .second
   }

@@ -69,7 +69,7 @@ struct FileThreads: Sendable {
   let lookups = ThreadPool(name: "kv-lookup", threads: StateLimits.readThreads)
   let reads = ThreadPool(name: "kv-read", threads: StateLimits.readThreads)
   let scans = ThreadPool(name: "kv-scan", threads: ServerLimits.scanThreads)
-  let redis = ThreadPool(name: "kv-execute", threads: 2)
+  let jobs = ThreadPool(name: "kv-execute", threads: 2)
 
   /// A kind whose jobs must run in order gets a pool with a single thread.
   func pool(for kind: JobKind) -> ThreadPool {
@@ -80,14 +80,14 @@ struct FileThreads: Sendable {
     case .applyLookup, .apLookup, .logRead: lookups
     case .recordRead, .replicaRecordRead: reads
     case .pageRead, .apScan: scans
-    case .redis: redis
+    case .leaderJob: jobs
     }
   }
 
   /// Stops all pools except `compactions`, which can take seconds and is stopped last.
   func stop() {
     for pool in [
-      flushes, commitMarks, space, spares, snapshots, lookups, reads, scans, metrics, redis,
+      flushes, commitMarks, space, spares, snapshots, lookups, reads, scans, metrics, jobs,
     ] {
       pool.stop()
     }

@@ -4,7 +4,6 @@ internal import KVFiles
 internal import KVLoop
 internal import KVNodeContract
 internal import KVNodeCore
-internal import KVRedisCommands
 internal import KVRocks
 
 /// The thread of a worker other than the host's. It has no sockets and no timers, so it only waits
@@ -24,7 +23,7 @@ final class WorkerThread: Sendable {
   struct Shared: Sendable {
     let log: LogThread
     let threads: FileThreads
-    let jobs: Unchecked<JobRunner>
+    let jobs: any JobRunner
     let report: @Sendable (String) -> Void
     let send: @Sendable ([WorkerReport]) -> Void
     let fail: @Sendable (StopReason) -> Void
@@ -52,7 +51,7 @@ final class WorkerThread: Sendable {
         now: io.now)
       let driver = WorkerDriver(
         core, stores: stores.value, io: io, limits: DriverLimits().share(for: layout),
-        jobs: shared.jobs.value, send: { [unowned io] in io.reports.append($0) })
+        jobs: shared.jobs, send: { [unowned io] in io.reports.append($0) })
       Self.run(driver, io, meter, name: layout.index)
     }
   }

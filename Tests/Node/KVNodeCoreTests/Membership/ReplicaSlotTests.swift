@@ -172,10 +172,10 @@ import Testing
       LogEntry(
         index: LogIndex($0), term: Term(1), kind: .noop, logTimeMilliseconds: 1, payload: Bytes())
     }
-    bench.worker.logRead(read.number, entries, now: bench.now, &bench.outputs)
+    bench.worker.complete(.logRead(read.number, entries), now: bench.now, &bench.outputs)
     #expect(bench.endTurn().asked.isEmpty)
     // A late read that finds no entries is not fatal either.
-    bench.worker.logRead(read.number, nil, now: bench.now, &bench.outputs)
+    bench.worker.complete(.logRead(read.number, nil), now: bench.now, &bench.outputs)
     #expect(bench.endTurn().asked.fatal == nil)
   }
 

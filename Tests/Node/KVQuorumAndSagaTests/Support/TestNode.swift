@@ -2,6 +2,7 @@ import KVBase
 import KVCommand
 import KVLeaderless
 import KVLog
+import KVRedisCommands
 import KVState
 import KVWire
 import TestSupport
@@ -112,7 +113,7 @@ final class TestNode {
     let recovery = try stores.recover(configuration)
     started = NodeDriver(
       configuration: configuration, recovery: recovery, stores: stores,
-      files: TestFiles(node: self), io: self,
+      files: TestFiles(node: self), io: self, jobs: RedisJobRunner(),
       random: SeededRandom(seed: UInt64(configuration.node.rawValue)),
       reporting: RequestReporting(slowThreshold: .milliseconds(10), sampleRatio: nil, seed: 0) {
         [unowned self] finished, _, _, clock in onSlowRequest?(finished, clock)

@@ -1,5 +1,6 @@
 import KVBase
 import KVLog
+import KVRedisCommands
 import KVState
 
 @testable import KVDriver
@@ -39,7 +40,7 @@ final class TestWorker: WorkerIO {
     driver = WorkerDriver(
       PartitionWorker(configuration: configuration, recovery: recovery, random: random, now: now),
       stores: stores.split(for: configuration.workers), io: self,
-      limits: DriverLimits().share(for: configuration.workers)
+      limits: DriverLimits().share(for: configuration.workers), jobs: RedisJobRunner()
     ) { [unowned self] in reports.append($0) }
     driver?.start()
   }

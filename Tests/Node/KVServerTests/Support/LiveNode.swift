@@ -4,6 +4,7 @@ import KVCommand
 import KVDriver
 import KVLog
 import KVLoop
+import KVRedisCommands
 import KVRocks
 import KVState
 import KVWire
@@ -30,8 +31,8 @@ final class LiveNode: Sendable {
     loop = try EventLoop()
     let isStopped = isStopped
     worker = try Worker(
-      loop: loop, configuration: configuration, stores: stores, log: { _ in },
-      onStop: { _ in isStopped.signal() })
+      loop: loop, configuration: configuration, stores: stores, jobs: RedisJobRunner(),
+      log: { _ in }, onStop: { _ in isStopped.signal() })
     thread = loop.start(name: "kv-loop")
     let worker = worker
     _ = loop.post {
@@ -152,4 +153,11 @@ final class LiveNode: Sendable {
   static func wait(until isTrue: () throws -> Bool) throws -> Bool {
     try Polling(times: 5_000, every: .milliseconds(1)).block(until: isTrue)
   }
+}
+
+extension Server {
+  convenience init(
+    _ configuration: ServerConfiguration, log: @escaping @Sendable (String) -> Void,
+    onStop: @escaping @Sendable (String?) -> Void
+  ) throws { try self.init(configuration, jobs: RedisJobRunner(), log: log, onStop: onStop) }
 }

@@ -23,7 +23,7 @@ struct ProposalQueue: Sendable {
   /// Whether only the reserved part of the queue is left.
   private var isFull: Bool { pending.count >= CPLimits.pendingProposals }
 
-  /// Proposes a client's command, or a Redis entry without a caller. Returns the failure if the
+  /// Proposes a client's command, or a job's entry without a caller. Returns the failure if the
   /// command is rejected.
   mutating func propose(
     _ command: Bytes, from caller: Caller?, usesReserve: Bool = false,

@@ -7,32 +7,32 @@ internal import KVWire
 
 /// Manages the writes of one group, from the request until the reply.
 ///
-/// A client's command normally goes straight to the `ProposalQueue`. During a `BackupHold` it waits
-/// for the hold to end, and internal commands are refused. A command that is refused for overload
-/// gets a second attempt if the `LeaseReserve` admits it. A command that conflicts with the
-/// `RedisExecutor` is deferred until the end of its next job.
+/// A command goes to the `ProposalQueue` once the `WriteOrder` permits it. A command that is
+/// refused for overload gets a second attempt if the `LeaseReserve` admits it. A call goes to the
+/// `JobQueue`, and only the entry of its job is proposed.
 struct GroupWrites: Sendable {
   private var proposals = ProposalQueue()
-  private var hold = BackupHold()
-  private(set) var redis = RedisExecutor()
-  private var deferred = DeferredWrites()
+  private var order = WriteOrder()
+  private var jobs = JobQueue()
   private var uncommitted = UncommittedBytes.Share()
   /// The last version floor that this replica has proposed, and the term in which it did.
   private var raised = (floor: UInt64(0), term: Term.zero)
   /// The history keyspaces for which this replica has proposed `openHistory` in that term.
   private var opened = (keyspaces: KeyspaceIDSet(), term: Term.zero)
 
-  var isEmpty: Bool { proposals.isEmpty && !hold.isActive && redis.isEmpty && deferred.isEmpty }
-  var isHeld: Bool { hold.isActive }
+  var isEmpty: Bool { proposals.isEmpty && order.isEmpty && jobs.isEmpty }
+  var isHeld: Bool { order.isHeld }
+  /// Whether the group has had a call in this term.
+  var usesJobs: Bool { order.hasClaims }
 
   func hasOpenedHistory(of keyspace: KeyspaceID, in term: Term) -> Bool {
     opened.term == term && opened.keyspaces.contains(keyspace)
   }
 
-  var nextDeadline: Instant { hold.deadline }
+  var nextDeadline: Instant { order.holdDeadline }
   var proposalCount: Int { proposals.count }
 
-  /// Proposes a client's command, keeps it until a hold ends, or replies with a failure.
+  /// Proposes a client's command, keeps it until its turn, or replies with a failure.
   mutating func submit(
     _ command: Bytes, from caller: Caller, to replica: inout RaftReplica, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
@@ -40,53 +40,38 @@ struct GroupWrites: Sendable {
     if let step = Command.backupStep(inEncoded: command) {
       let isProposed = propose(command, from: caller, to: &replica, in: &turn, &outputs)
       if step.isHold {
-        if isProposed { hold.begin(step.attempt, now: turn.now.instant) }
-      } else if hold.attempt == step.attempt {
+        if isProposed { order.beginHold(step.attempt, now: turn.now.instant) }
+      } else if order.holdAttempt == step.attempt {
         endHold(on: &replica, in: &turn, &outputs)
       }
-    } else if !hold.isActive, redis.isUnused {
+    } else if order.isUnrestricted {
       propose(command, from: caller, to: &replica, in: &turn, &outputs)
-    } else if !hold.isActive {
-      submitBesideRedis(command, from: caller, to: &replica, in: &turn, &outputs)
-    } else if !turn.shared.uncommitted.isFull, hold.enqueue(command, of: caller) {
-      countUncommitted(replica.raft.unappliedBytes, in: &turn)
     } else {
-      outputs.fail(caller, turn.status.overloaded("writes that wait for a backup"))
+      submitInOrder(command, from: caller, to: &replica, in: &turn, &outputs)
     }
   }
 
-  @inline(never) private mutating func submitBesideRedis(
+  @inline(never) private mutating func submitInOrder(
     _ command: Bytes, from caller: Caller, to replica: inout RaftReplica, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    guard redis.isBusy || !deferred.isEmpty, conflictsWithRedis(command),
-      !CPEngineFault.writeOvertakesRedisJob.isPlanted
-    else { return proposeBesideRedis(command, from: caller, to: &replica, in: &turn, &outputs) }
-    guard deferred.add(command, of: caller, within: turn.shared.uncommitted) else {
-      return outputs.fail(caller, turn.status.overloaded("writes that wait for Redis commands"))
+    if order.mustWait(command, for: jobs.activity) {
+      if let failure = order.keep(command, of: caller, in: &turn) {
+        return outputs.fail(caller, failure)
+      }
+      countUncommitted(replica.raft.unappliedBytes, in: &turn)
+    } else if propose(command, from: caller, to: &replica, in: &turn, &outputs) {
+      order.proposed(command, at: replica.raft.lastIndex)
     }
-    countUncommitted(replica.raft.unappliedBytes, in: &turn)
-  }
-
-  private mutating func proposeBesideRedis(
-    _ command: Bytes, from caller: Caller, to replica: inout RaftReplica, in turn: inout CPTurn,
-    _ outputs: inout NodeOutputs
-  ) {
-    let isProposed = propose(command, from: caller, to: &replica, in: &turn, &outputs)
-    if isProposed, conflictsWithRedis(command) { redis.waitUntilApplied(replica.raft.lastIndex) }
-  }
-
-  private func conflictsWithRedis(_ command: Bytes) -> Bool {
-    (try? Command(decoding: command)).map { redis.conflict(with: $0.body) } == .write
   }
 
   /// Ends the hold, and proposes the commands that waited for it.
   mutating func endHold(
     on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    let waiting = hold.end()
+    let waiting = order.endHold()
     countUncommitted(replica.raft.unappliedBytes, in: &turn)
-    for (command, caller) in waiting {
+    for case .command(let command, let caller) in waiting {
       submit(command, from: caller, to: &replica, in: &turn, &outputs)
     }
   }
@@ -147,76 +132,78 @@ struct GroupWrites: Sendable {
     return true
   }
 
+  /// Whether `proposeInternal` would defer the command until a job has ended.
+  func mustWait(_ body: CommandBody) -> Bool { order.mustWait(body, for: jobs.activity) }
+
   /// Proposes an internal command. Returns its index, or `nil` if it cannot be proposed now. For a
-  /// command that has to wait for a Redis job, the index is a lower bound.
+  /// command that has to wait for a job, the index is a lower bound.
   mutating func proposeInternal(
     _ body: CommandBody, usesReserve: Bool = false, mayDefer: Bool = true,
     to replica: inout RaftReplica, now: Now
   ) -> LogIndex? {
-    guard !hold.isActive else { return nil }
-    let conflict = redis.isUnused ? .none : redis.conflict(with: body)
-    let mustWait = conflict == .write ? redis.isBusy : conflict == .expiry && redis.isRunning
-    guard !mustWait || !mayDefer else {
-      return deferred.add(body) ? replica.raft.lastIndex.next : nil
-    }
+    guard !order.isHeld else { return nil }
+    if mayDefer, mustWait(body) { return order.keep(body) ? replica.raft.lastIndex.next : nil }
     let index = proposals.proposeInternal(body, usesReserve: usesReserve, to: &replica, now: now)
-    if let index, conflict == .write || conflict == .drop { redis.waitUntilApplied(index) }
+    if let index { order.proposed(body, at: index) }
     return index
   }
 
-  // MARK: Redis calls
+  // MARK: Jobs
 
   mutating func submit(
-    _ call: OpenCall, to replica: borrowing RaftReplica, in turn: inout CPTurn,
-    _ outputs: inout NodeOutputs
+    _ call: LeaderJob.Call, from caller: Caller, to replica: borrowing RaftReplica,
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    guard replica.isLeader else {
-      let failure = Refusals.notLeader(replica.raft, now: turn.now.instant, turn.status)
-      return outputs.fail(call.caller, failure)
+    if !replica.isLeader {
+      outputs.fail(caller, Refusals.notLeader(replica.raft, now: turn.now.instant, turn.status))
+    } else if let failure = jobs.add(call, of: caller, in: &turn) {
+      outputs.fail(caller, failure)
+    } else {
+      order.claim(call.keyspace, lastIndex: replica.raft.lastIndex)
     }
-    let lastIndex = replica.raft.lastIndex
-    if turn.shared.uncommitted.isFull || !redis.add(call, lastIndex: lastIndex) {
-      outputs.fail(call.caller, turn.status.overloaded("Redis calls"))
+  }
+
+  mutating func startJob(
+    on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    if order.mayStartJob(applied: replica.appliedIndex) {
+      jobs.startJob(on: replica, in: &turn, &outputs)
     }
+    if jobs.activity == .idle { proposeDeferred(on: &replica, in: &turn, &outputs) }
   }
 
   /// Proposes the entry of a job, and then the commands that have waited for it.
   mutating func executed(
-    _ job: UInt64, _ outcome: RedisJob.Outcome, on replica: inout RaftReplica,
+    _ job: UInt64, _ outcome: LeaderJob.Outcome, on replica: inout RaftReplica,
     in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    guard redis.isRunning(job) else { return }
-    if let command = outcome.entry?.command {
-      if hold.isActive || !raiseVersions(on: &replica, in: &turn) {
-        redis.discardJob(
-          hold.isActive ? nil : Refusals.overloaded(replica.group, turn.status), &outputs)
-      } else if let failure = proposals.propose(command, from: nil, to: &replica, in: &turn) {
-        redis.discardJob(failure, &outputs)
+    guard jobs.isRunning(job) else { return }
+    if let entry = outcome.entry {
+      if order.isHeld {
+        jobs.discardJob(nil, &outputs)
+      } else if !raiseVersions(on: &replica, in: &turn) {
+        jobs.discardJob(Refusals.overloaded(replica.group, turn.status), &outputs)
+      } else if let failure = proposals.propose(entry.command, from: nil, to: &replica, in: &turn) {
+        jobs.discardJob(failure, &outputs)
+      } else if entry.isBarrier {
+        order.setBarrier(at: replica.raft.lastIndex)
       }
     }
-    redis.finishJob(outcome, on: &replica, in: &turn, &outputs)
+    jobs.finishJob(outcome, on: &replica, in: &turn, &outputs)
     proposeDeferred(on: &replica, in: &turn, &outputs)
-  }
-
-  mutating func startRedisJob(
-    on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
-  ) {
-    guard !hold.isActive else { return }
-    redis.startJob(on: replica, in: &turn, &outputs)
-    if !redis.isBusy { proposeDeferred(on: &replica, in: &turn, &outputs) }
   }
 
   /// The senders of internal commands repeat those that are dropped.
   private mutating func proposeDeferred(
     on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    guard !deferred.isEmpty, !hold.isActive, !redis.isRunning else { return }
-    let due = deferred.removeAll()
-    countUncommitted(replica.raft.unappliedBytes, in: &turn)
+    let due = order.takeDeferred(beside: jobs.activity)
+    if !due.isEmpty { countUncommitted(replica.raft.unappliedBytes, in: &turn) }
     for next in due {
       switch next {
       case .command(let command, let caller):
-        proposeBesideRedis(command, from: caller, to: &replica, in: &turn, &outputs)
+        guard propose(command, from: caller, to: &replica, in: &turn, &outputs) else { continue }
+        order.proposed(command, at: replica.raft.lastIndex)
       case .internal(let body):
         _ = proposeInternal(body, mayDefer: false, to: &replica, now: turn.now)
       }
@@ -226,15 +213,14 @@ struct GroupWrites: Sendable {
   mutating func advance(
     _ round: RaftOutputs.Read, on replica: borrowing RaftReplica, _ outputs: inout NodeOutputs
   ) {
-    if !redis.isUnused { redis.advance(round, on: replica, &outputs) }
+    if usesJobs { jobs.advance(round, on: replica, &outputs) }
   }
 
   // MARK: Completion
 
   /// Sets this group's share of the node's uncommitted bytes.
   mutating func countUncommitted(_ bytes: Int, in turn: inout CPTurn) {
-    uncommitted.update(
-      bytes + hold.bytes + deferred.bytes, calls: redis.bytes, in: &turn.shared.uncommitted)
+    uncommitted.update(bytes + order.bytes, calls: jobs.bytes, in: &turn.shared.uncommitted)
   }
 
   mutating func applied(
@@ -243,7 +229,7 @@ struct GroupWrites: Sendable {
   ) {
     let receipt = replica.receipt(forCommitOf: result.index)
     proposals.replyToApplied(result, from: firstIndex, receipt: receipt, into: &outputs)
-    if !redis.isUnused { redis.applied(on: replica, &outputs) }
+    if usesJobs { jobs.reply(on: replica, &outputs) }
   }
 
   /// Fails all writes. The proposed ones may still take effect, but this node no longer controls
@@ -253,8 +239,7 @@ struct GroupWrites: Sendable {
     let message = "the leader changed while the write waited; retry"
     let notStarted = Failure(
       .unavailable, .notLeader, notStarted: true, message, leader: failure.leader)
-    redis.failAll(unknown: failure, notStarted: notStarted, &outputs)
-    for (_, caller) in hold.end() { outputs.fail(caller, notStarted) }
-    for case .command(_, let caller) in deferred.removeAll() { outputs.fail(caller, notStarted) }
+    jobs.failAll(unknown: failure, notStarted: notStarted, &outputs)
+    for case .command(_, let caller) in order.endTerm() { outputs.fail(caller, notStarted) }
   }
 }

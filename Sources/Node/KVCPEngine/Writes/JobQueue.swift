@@ -1,0 +1,203 @@
+internal import KVBase
+internal import KVCommand
+internal import KVNodeContract
+internal import KVRaft
+internal import KVWire
+
+/// The calls of a group from their arrival until their replies. One `LeaderJob` runs at a time, and
+/// `WriteOrder` decides when it may start.
+///
+/// A call is *waiting* until a job takes it. Its result then waits in a `Batch` until the job's
+/// entry is applied. The results of a job without an entry wait until a heartbeat round or a lease
+/// has confirmed the leadership, and until all entries whose effects the job saw are applied.
+struct JobQueue: Sendable {
+  enum Activity: Equatable {
+    case idle, waiting
+    case running(KeyspaceID)
+
+    var isRunning: Bool { if case .running = self { true } else { false } }
+  }
+
+  private typealias OpenCall = (call: LeaderJob.Call, caller: Caller)
+
+  private struct Identity: Hashable {
+    let client: ClientID
+    let sequence: UInt64
+
+    init(_ stamp: SessionStamp) {
+      client = stamp.client
+      sequence = stamp.sequence
+    }
+  }
+
+  private struct Running: Sendable {
+    let number: UInt64
+    let keyspace: KeyspaceID
+    let calls: [OpenCall]
+    /// The error for the calls that need disk space.
+    let lackOfSpace: Failure?
+  }
+
+  private struct Batch: Sendable {
+    let keyspace: KeyspaceID
+    /// `nil` if the job has no entry.
+    let effects: CommandBody?
+    var index: LogIndex
+    var ticket: ReadTicket?
+    var results: [(caller: Caller, stamp: SessionStamp, result: LeaderJob.Result)] = []
+    var bytes = 0
+  }
+
+  private var waiting: [OpenCall] = []
+  private var running: Running?
+  private var batches: [Batch] = []
+  /// The stamps of all these calls. The session table knows only those that are applied.
+  private var stamps: Set<Identity> = []
+  /// The size of the waiting and running calls.
+  private(set) var bytes = 0
+
+  var isEmpty: Bool { running == nil && waiting.isEmpty && batches.isEmpty }
+  var activity: Activity {
+    running.map { .running($0.keyspace) } ?? (waiting.isEmpty ? .idle : .waiting)
+  }
+
+  func isRunning(_ number: UInt64) -> Bool { running?.number == number }
+
+  private var hasRoomForBatch: Bool {
+    batches.count < CPLimits.jobBatches
+      && batches.count { $0.effects != nil } < CPLimits.jobEntries
+      && batches.reduce(0) { $0 + $1.bytes } < CPLimits.jobBytes
+  }
+
+  /// Returns a failure if there is no room, or if another attempt of the call is in progress.
+  mutating func add(_ call: LeaderJob.Call, of caller: Caller, in turn: inout CPTurn) -> Failure? {
+    guard !turn.shared.uncommitted.isFull, waiting.count < CPLimits.jobCalls,
+      bytes < CPLimits.jobBytes,
+      call.stamp.client == .none || stamps.insert(Identity(call.stamp)).inserted
+        || CPEngineFault.redisAttemptsOverlap.isPlanted
+    else { return turn.status.overloaded("Redis calls") }
+    waiting.append((call, caller))
+    bytes += call.bytes
+    return nil
+  }
+
+  // MARK: Jobs
+
+  /// Starts a job with the waiting calls in the oldest call's keyspace, and fails the late calls.
+  mutating func startJob(
+    on replica: borrowing RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    guard running == nil, !waiting.isEmpty, hasRoomForBatch else { return }
+    var next: [OpenCall] = []
+    for open in exchange(&waiting, with: []) {
+      if open.call.deadline <= turn.now.instant {
+        fail(open, Refusals.callExpired, &outputs)
+      } else if next.isEmpty || next[0].call.keyspace == open.call.keyspace {
+        next.append(open)
+      } else {
+        waiting.append(open)
+      }
+    }
+    guard let keyspace = next.first?.call.keyspace else { return }
+    turn.shared.lastJob += 1
+    let lackOfSpace = LeaderSpace.refusalOfAnyData(by: replica.raft, in: &turn)
+    var job = LeaderJob(
+      number: turn.shared.lastJob, group: replica.group, calls: next.map(\.call), now: turn.now)
+    job.millisecondsInTerm = replica.raft.millisecondsInTerm(at: turn.now.instant)
+    job.unapplied = batches.compactMap { $0.keyspace == keyspace ? $0.effects : nil }
+    job.isDiskFull = lackOfSpace != nil
+    running = Running(number: job.number, keyspace: keyspace, calls: next, lackOfSpace: lackOfSpace)
+    outputs.jobs.append(job)
+  }
+
+  /// Ends the running job without an effect. Its calls fail, or run again if there is no failure.
+  mutating func discardJob(_ failure: Failure?, _ outputs: inout NodeOutputs) {
+    guard let job = running.take() else { return }
+    guard let failure else { return putBack(job.calls[...]) }
+    for open in job.calls { fail(open, failure, &outputs) }
+  }
+
+  /// Ends the running job. If it has an entry, that must be the last one in the log.
+  mutating func finishJob(
+    _ outcome: LeaderJob.Outcome, on replica: inout RaftReplica, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
+  ) {
+    guard let job = running.take() else { return }
+    var batch = Batch(
+      keyspace: job.keyspace, effects: outcome.entry?.effects, index: batches.last?.index ?? .zero)
+    if batch.effects != nil {
+      batch.index = replica.raft.lastIndex
+    } else if turn.shared.linearizableReads != .lease
+      || replica.raft.leaseRead(now: turn.now.instant) == nil
+    {
+      if !CPEngineFault.redisReadUnconfirmed.isPlanted { batch.ticket = replica.raft.requestRead() }
+    }
+    if batch.effects == nil, batch.index != .zero, CPEngineFault.redisReadsUncommitted.isPlanted {
+      batch.index = .zero
+      batch.ticket = nil
+    }
+    for (open, result) in zip(job.calls, outcome.results) {
+      guard let result else {
+        fail(open, job.lackOfSpace ?? Refusals.callExpired, &outputs)
+        continue
+      }
+      bytes -= open.call.bytes
+      batch.results.append((open.caller, open.call.stamp, result))
+      batch.bytes += result.bytes
+    }
+    putBack(job.calls.dropFirst(outcome.results.count))
+    batches.append(batch)
+    if batch.effects == nil { reply(on: replica, &outputs) }
+  }
+
+  /// Queues unexecuted calls again, after the calls in other keyspaces.
+  private mutating func putBack(_ calls: ArraySlice<OpenCall>) {
+    guard let keyspace = calls.first?.call.keyspace else { return }
+    let own = waiting.filter { $0.call.keyspace == keyspace }
+    waiting.removeAll { $0.call.keyspace == keyspace }
+    waiting += calls + own
+  }
+
+  // MARK: Replies
+
+  mutating func advance(
+    _ round: RaftOutputs.Read, on replica: borrowing RaftReplica, _ outputs: inout NodeOutputs
+  ) {
+    guard case .ready(let through, _) = round else { return }
+    for at in batches.indices where batches[at].ticket.map({ $0 <= through }) == true {
+      batches[at].ticket = nil
+    }
+    reply(on: replica, &outputs)
+  }
+
+  /// Sends the results that wait for nothing.
+  mutating func reply(on replica: borrowing RaftReplica, _ outputs: inout NodeOutputs) {
+    let applied = replica.appliedIndex
+    for batch in batches where batch.ticket == nil && batch.index <= applied {
+      var receipt = replica.receipt(forCommitOf: batch.effects == nil ? applied : batch.index)
+      if batch.effects == nil { receipt.served = .readIndex }
+      for (caller, stamp, result) in batch.results {
+        if stamp.client != .none { stamps.remove(Identity(stamp)) }
+        outputs.reply(caller, .applied(result.value, receipt))
+      }
+    }
+    batches.removeAll { $0.ticket == nil && $0.index <= applied }
+  }
+
+  /// Fails a call that has left `waiting` and has had no effect.
+  private mutating func fail(_ open: OpenCall, _ failure: Failure, _ outputs: inout NodeOutputs) {
+    bytes -= open.call.bytes
+    stamps.remove(Identity(open.call.stamp))
+    outputs.fail(open.caller, failure)
+  }
+
+  /// Ends the term. Only a recorded result can still take effect, and the outcome of a running job
+  /// will be ignored.
+  mutating func failAll(unknown: Failure, notStarted: Failure, _ outputs: inout NodeOutputs) {
+    for open in (running?.calls ?? []) + waiting { outputs.fail(open.caller, notStarted) }
+    for (caller, _, result) in batches.flatMap(\.results) {
+      outputs.fail(caller, result.isRecorded ? unknown : notStarted)
+    }
+    self = JobQueue()
+  }
+}

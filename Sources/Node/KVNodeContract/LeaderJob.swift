@@ -1,0 +1,82 @@
+package import KVBase
+package import KVCommand
+package import KVState
+package import KVWire
+
+/// Calls in one keyspace that a group's leader executes together, before it proposes anything. The
+/// log then carries their effects, so the other replicas never execute them.
+///
+/// The cp engine decides when a job runs, and a `JobRunner` interprets its calls.
+package struct LeaderJob: Sendable {
+  package struct Call: Sendable {
+    /// Only the runner interprets the request.
+    package var request: Request.Body
+    package let keyspace: KeyspaceID
+    package let stamp: SessionStamp
+    package let bytes: Int
+    /// The partition and the number of partitions, unless this partition has all the keys.
+    package var shard: (partition: PartitionID, count: Int)?
+    /// The call fails if no job has taken it by this time.
+    package var deadline = Instant.distantFuture
+
+    package init(_ request: Request.Body, in keyspace: KeyspaceID, stamp: SessionStamp, bytes: Int)
+    {
+      self.request = request
+      self.keyspace = keyspace
+      self.stamp = stamp
+      self.bytes = bytes
+    }
+  }
+
+  package struct Result: Sendable {
+    package let value: CommandResult
+    package var bytes = 0
+    /// Whether the log records the result, in which case the call can outlive this leader.
+    package var isRecorded = false
+
+    package init(_ value: CommandResult) { self.value = value }
+  }
+
+  package struct Outcome: Sendable {
+    /// The results of one or more of the first calls. `nil` means that the disk is full.
+    package var results: [Result?] = []
+    /// The command that must commit before any result is sent. Later jobs get its `effects` until
+    /// it is applied. If they cannot work from those, `isBarrier` makes them wait instead.
+    package var entry: (command: Bytes, effects: CommandBody, isBarrier: Bool)?
+
+    package init() {}
+  }
+
+  /// Unique on the node.
+  package let number: UInt64
+  package let group: GroupID
+  /// A job has at least one call.
+  package let calls: [Call]
+  package let now: Now
+  /// The time since the start of the leader's term.
+  package var millisecondsInTerm: UInt64 = 0
+  /// The effects of earlier jobs in the keyspace that may not be applied yet, oldest first.
+  package var unapplied: [CommandBody] = []
+  package var isDiskFull = false
+
+  package init(number: UInt64, group: GroupID, calls: [Call], now: Now) {
+    self.number = number
+    self.group = group
+    self.calls = calls
+    self.now = now
+  }
+}
+
+/// Executes jobs for a driver. A job only reads the state, so it can be repeated or discarded.
+package protocol JobRunner: Sendable {
+  typealias Work = () throws(StorageError) -> LeaderJob.Outcome?
+
+  /// Binds a job to the group's current state, or returns `nil` if the group is not open. Inline
+  /// work runs at once, and returns `nil` instead of blocking. Other work may run later on
+  /// any thread.
+  func prepare(_ job: LeaderJob, on machines: StateMachines<some StateStore>, isInline: Bool)
+    throws(StorageError) -> Work?
+  /// Counts the operations that a job has executed.
+  func sample(
+    _ job: LeaderJob, _ outcome: LeaderJob.Outcome, into load: inout LoadSampler, now: Instant)
+}
