@@ -17,9 +17,6 @@ struct ExpiryDriver: Sendable {
   private static let tickInterval = TimeAmount.seconds(1)
   /// The longest pause between two batches while deadlines have passed.
   private static let longestPause = TimeAmount.milliseconds(100)
-  /// The shortest time between two entries that copy their whole size. The node measures its disk
-  /// at this interval.
-  private static let copyInterval = TimeAmount.milliseconds(100)
   /// The delay before a refused proposal is repeated.
   private static let retryInterval = TimeAmount.milliseconds(50)
 
@@ -66,7 +63,9 @@ struct ExpiryDriver: Sendable {
       pausedUntil = now + min(now - batch.since, Self.longestPause)
       let copied = result.changes.reduce(0) { $0 + ($1.kind == .expire ? $1.event?.count ?? 0 : 0) }
       let size = UInt64(Self.mebibytes(turn.status.disk)) << 20
-      let pace = TimeAmount.milliseconds(Self.copyInterval.milliseconds * UInt64(copied) / size)
+      // At most one entry's size is copied between two measurements of the disk.
+      let interval = DiskStatus.measurementInterval.milliseconds
+      let pace = TimeAmount.milliseconds(interval * UInt64(copied) / size)
       pausedUntil = max(pausedUntil, now + min(pace, Self.tickInterval))
       inFlight = nil
     }

@@ -24,6 +24,9 @@ package enum CatchUpRoom: Comparable, Sendable {
 
 /// The disk space of this node and its peers, as far as it affects writes.
 package struct DiskStatus: Sendable {
+  /// The time between two measurements of a busy node's disk space.
+  package static var measurementInterval: TimeAmount { .milliseconds(100) }
+
   /// A peer counts as full for this long after its last notice.
   package static var noticeLifetime: TimeAmount { .seconds(2) }
 

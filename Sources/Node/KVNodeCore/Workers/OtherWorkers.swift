@@ -137,7 +137,9 @@ struct OtherWorkers: Sendable {
       }
       statuses[worker].stalledTicks = isStalled ? statuses[worker].stalledTicks + 1 : 0
       if statuses[worker].stalledTicks == Self.ticksBeforeWarning {
-        let text = "worker \(worker) has not responded for over 1 s, so its partitions wait"
+        let seconds = Self.stallLimit.milliseconds / 1000
+        let text =
+          "worker \(worker) has not responded for over \(seconds) s, so its partitions wait"
         outputs.events.append(.note(.warning, text))
       }
       guard isRunning else {

@@ -1,3 +1,4 @@
+internal import KVBase
 internal import KVFiles
 internal import KVNodeContract
 
@@ -5,7 +6,8 @@ internal import KVNodeContract
 struct VolumeMeter: Sendable {
   /// Space is measured after this many ticks or bytes of log, so that even the fastest writer uses
   /// little of the reserve before the core reacts. An idle node has a third of the ticks.
-  private static let intervalTicks = 10
+  private static let intervalTicks =
+    DiskStatus.measurementInterval.milliseconds / NodeConfiguration.tickInterval.milliseconds
   private static let intervalBytes = 4 << 20
   /// The ballast is resized again after this many ticks, in case its allocation failed.
   static let ballastRetryTicks = 1_000
