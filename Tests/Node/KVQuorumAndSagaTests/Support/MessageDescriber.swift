@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVLeaderless
+import KVNodeContract
 import KVSaga
 import KVWire
 
@@ -56,11 +57,29 @@ struct MessageDescriber {
     }
   }
 
+  func describe(_ job: LeaderJob) -> String {
+    var commands: [String] = []
+    for case .redis(let call) in job.calls.map(\.request) {
+      var reader = ByteReader(call.commands)
+      while !reader.isAtEnd, let arguments = try? RedisCall.arguments(from: &reader) {
+        commands.append(arguments.compactMap(\.text).joined(separator: " "))
+      }
+    }
+    return commands.joined(separator: ", ")
+  }
+
+  func describe(_ effects: RedisEntry) -> String {
+    let writes = effects.writes.all.map { "\($0.name.text ?? "") = \($0.record?.value.text ?? "")" }
+    return "the job's effect " + writes.joined(separator: ", ")
+  }
+
   mutating func describe(_ reply: Reply) -> String {
     switch reply {
     case .stored(let receipt): return "stored as \(describe(receipt.version))"
     case .values(let found, _): return describe(found.values)
     case .applied(.written, _): return "accepted"
+    case .applied(.redis(let result), _):
+      return result.replyList.compactMap(\.text).joined().filter { !$0.isNewline }
     case .read(.record(let record?), _):
       guard let saga = try? SagaRecord(decoding: record.value) else {
         return record.value.text ?? ""

@@ -66,6 +66,11 @@ final class TestNode {
   /// The lookups that have read their records and are held back.
   private(set) var lookedUp: [BackgroundJob] = []
   private(set) var lookupCount = 0
+  /// While set, no record is in memory, and leader jobs wait for `releaseLeaderJobs` once they have
+  /// read their records.
+  var holdsLeaderJobs = false
+  private var heldLeaderJobs: [BackgroundJob] = []
+  var startedLeaderJobs: [LeaderJob] = []
   var frames: [(connection: ConnectionID, frame: Frame)] = []
   var connections: [NodeOutputs.ConnectionAction] = []
   var replies: [(stream: UInt32, reply: Reply)] = []
@@ -200,7 +205,15 @@ final class TestNode {
     job.run()
     if job.kind == .applyLookup { lookupCount += 1 }
     if job.kind == .applyLookup, holdsLookups { return lookedUp.append(job) }
+    if job.kind == .leaderJob, holdsLeaderJobs { return heldLeaderJobs.append(job) }
     driver.complete(job)
+  }
+
+  /// Completes the held leader jobs, and later ones at once.
+  func releaseLeaderJobs(_ now: Now) throws {
+    holdsLeaderJobs = false
+    for job in exchange(&heldLeaderJobs, with: []) { driver.complete(job) }
+    try endTurn(now)
   }
 
   /// Completes the lookups that ap entries wait for, and later ones at once.
@@ -333,7 +346,8 @@ extension TestNode: DriverObserver {
   /// Takes out the work that the test holds back. A request to stop is only recorded, so that a
   /// test can see the core's later outputs.
   func willExecute(_ outputs: inout NodeOutputs, now _: Now) throws(StorageError) {
-    machines.store.missesMemory = holdsLookups || quorumHolds.lookups
+    machines.store.missesMemory = holdsLookups || quorumHolds.lookups || holdsLeaderJobs
+    startedLeaderJobs += outputs.jobs
     fatal = outputs.fatal.take() ?? fatal
     if holdsApplies {
       heldApplies += outputs.applies

@@ -11,9 +11,9 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// Three nodes whose ap messages, saga messages and client replies go into a transcript, in the
-/// order of their delivery. A saga entry in a Raft log appears once, when it is first replicated.
-/// Other Raft messages and periodic clock queries are left out.
+/// Three nodes whose ap messages, saga messages, leader jobs and client replies go into a
+/// transcript, in the order of their delivery. A Raft entry for a saga, a put or a job appears
+/// once, when it is first replicated. Other Raft messages and periodic clock queries are left out.
 final class TranscribedCluster {
   let cluster: TestCluster
   private(set) var transcript = Transcript()
@@ -21,16 +21,17 @@ final class TranscribedCluster {
   var loses: (String) -> Bool = { _ in false }
   private var describer: MessageDescriber
   private var replicated: Set<[UInt64]> = []
-  /// The request whose reply is not in the transcript yet.
-  private var pending: (node: Int, stream: UInt32)?
+  /// The requests whose replies are not in the transcript yet.
+  private var pending: [(node: Int, stream: UInt32)] = []
 
   /// Starts the transcript of a cluster that has been set up.
   init(_ cluster: TestCluster) {
     self.cluster = cluster
     describer = MessageDescriber(
       originMilliseconds: cluster.now.wallMilliseconds - cluster.milliseconds)
+    for node in cluster.nodes { node.startedLeaderJobs = [] }
     cluster.loses = { [unowned self] from, to, frame in
-      noteReply()
+      noteProgress()
       do { return try transcribe(frame, from: from, to: to) } catch { Issue.record(error) }
       return false
     }
@@ -40,28 +41,54 @@ final class TranscribedCluster {
 
   @discardableResult
   func ask(_ node: Int, _ text: String, _ request: Request) throws -> Reply {
-    note("client > n\(node + 1)  \(text)")
-    pending = (node, cluster.nextStream)
+    noteRequest(text, to: node)
     let reply = try cluster.ask(node, request, timeout: 1000)
-    noteReply()
+    noteProgress()
     return try #require(reply, "no reply to \(text)")
+  }
+
+  /// Sends a request without waiting for its reply, and returns its stream.
+  func send(_ node: Int, _ text: String, _ request: Request) throws -> UInt32 {
+    let stream = cluster.nextStream
+    noteRequest(text, to: node)
+    cluster.nextStream += 1
+    var writer = ByteWriter()
+    request.encode(into: &writer)
+    try cluster.send(node, stream: stream, writer.take())
+    try cluster.deliver()
+    noteProgress()
+    return stream
   }
 
   /// Advances the clock until the condition holds. The test fails if that takes 10 seconds.
   func run(until condition: () -> Bool, sourceLocation: SourceLocation = #_sourceLocation) throws {
     let deadline = cluster.milliseconds + 10_000
     while !condition(), cluster.milliseconds < deadline { try cluster.run(milliseconds: 10) }
+    noteProgress()
     #expect(cluster.milliseconds < deadline, sourceLocation: sourceLocation)
   }
 
   private func note(_ text: String) { transcript.note(milliseconds: cluster.milliseconds, text) }
 
-  private func noteReply() {
-    guard let (node, stream) = pending,
-      let reply = cluster.nodes[node].replies.last(where: { $0.stream == stream })?.reply
-    else { return }
-    pending = nil
-    note("n\(node + 1) > client  \(describer.describe(reply))")
+  private func noteRequest(_ text: String, to node: Int) {
+    note("client > n\(node + 1)  \(text)")
+    pending.append((node, cluster.nextStream))
+  }
+
+  /// Notes the new replies, and then the jobs that have started.
+  private func noteProgress() {
+    for (node, stream) in exchange(&pending, with: []) {
+      if let reply = cluster.nodes[node].replies.last(where: { $0.stream == stream })?.reply {
+        note("n\(node + 1) > client  \(describer.describe(reply))")
+      } else {
+        pending.append((node, stream))
+      }
+    }
+    for (at, node) in cluster.nodes.enumerated() {
+      for job in exchange(&node.startedLeaderJobs, with: []) {
+        note("n\(at + 1) starts    a job for \(describer.describe(job))")
+      }
+    }
   }
 
   /// Notes the messages of a frame, and returns whether the frame is lost.
@@ -76,11 +103,11 @@ final class TranscribedCluster {
       case .partition(let message): lines.append(route + describer.describe(message.body))
       case .saga(let message):
         lines.append(route + describer.describe(try SagaEntry(decoding: message.entry)))
-      case .clock(let message) where pending != nil:
+      case .clock(let message) where !pending.isEmpty:
         let text = if case .request = message.body { "query clock" } else { "clock" }
         lines.append(route + text)
       case .group(let message):
-        lines += try newSagaEntries(in: message).map { "n\(from + 1) \($0)" }
+        lines += try newEntries(in: message).map { "n\(from + 1) \($0)" }
       case .clock, .move, .verification, .disk, .heartbeat: break
       }
     }
@@ -89,7 +116,7 @@ final class TranscribedCluster {
     return isLost
   }
 
-  private func newSagaEntries(in message: PeerMessage) throws -> [String] {
+  private func newEntries(in message: PeerMessage) throws -> [String] {
     guard case .raft(.append(let append)) = message.body else { return [] }
     return try append.entries.compactMap { entry in
       guard entry.kind == .command,
@@ -99,6 +126,9 @@ final class TranscribedCluster {
       case .saga(let bytes):
         return "logs \(message.group)   \(describer.describe(try SagaEntry(decoding: bytes)))"
       case .mutate(keyspace: .sagas, _, _): return "logs \(message.group)   start the saga"
+      case .mutate(_, let key, .put(let put)):
+        return "logs \(message.group)   put \(key.text ?? "") = \(put.value.text ?? "")"
+      case .redis(let effects): return "logs \(message.group)   \(describer.describe(effects))"
       default: return nil
       }
     }
