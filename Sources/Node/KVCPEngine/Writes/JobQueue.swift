@@ -44,6 +44,7 @@ struct JobQueue: Sendable {
     let effects: CommandBody?
     var index: LogIndex
     var ticket: ReadTicket?
+    var served = Receipt.Served.commit
     var results: [(caller: Caller, stamp: SessionStamp, result: LeaderJob.Result)] = []
     var bytes = 0
   }
@@ -130,7 +131,10 @@ struct JobQueue: Sendable {
     } else if turn.shared.linearizableReads != .lease
       || replica.raft.leaseRead(now: turn.now.instant) == nil
     {
+      batch.served = .readIndex
       if !CPEngineFault.redisReadUnconfirmed.isPlanted { batch.ticket = replica.raft.requestRead() }
+    } else {
+      batch.served = .lease
     }
     if batch.effects == nil, batch.index != .zero, CPEngineFault.redisReadsUncommitted.isPlanted {
       batch.index = .zero
@@ -175,7 +179,8 @@ struct JobQueue: Sendable {
     let applied = replica.appliedIndex
     for batch in batches where batch.ticket == nil && batch.index <= applied {
       var receipt = replica.receipt(forCommitOf: batch.effects == nil ? applied : batch.index)
-      if batch.effects == nil { receipt.served = .readIndex }
+      receipt.served = batch.served
+      if batch.served == .lease { receipt.replicas = 1 }
       for (caller, stamp, result) in batch.results {
         if stamp.client != .none { stamps.remove(Identity(stamp)) }
         outputs.reply(caller, .applied(result.value, receipt))

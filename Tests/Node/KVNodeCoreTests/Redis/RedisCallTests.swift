@@ -243,6 +243,26 @@ import Testing
     }
   }
 
+  @Test(arguments: [false, true])
+  func aCallThatOnlyReadsHasTheReceiptOfANativeRead(usesLease: Bool) throws {
+    let cluster = try TestCluster(partitions: 1) {
+      $0.linearizableReads = usesLease ? .lease : .readIndex
+    }
+    try cluster.run(milliseconds: 2000)
+    // The lease of an idle group may have ended, and this read renews it.
+    _ = try cluster.askLeader(cluster.get("k"))
+    let call = Request(.redis(RedisCall(.pipeline, [["llen", "q"]])), group: group)
+    guard case .applied(_, let receipt)? = try cluster.askLeader(call),
+      case .read(_, let native)? = try cluster.askLeader(cluster.get("k"))
+    else {
+      Issue.record("a read has failed")
+      return
+    }
+    #expect(native.served == (usesLease ? .lease : .readIndex))
+    #expect(receipt.served == native.served)
+    #expect(receipt.replicas == native.replicas)
+  }
+
   @Test func onlySubscribersSeeMessages() throws {
     let before = try lastIndex()
     try run("publish k2 first", "set k 1", "publish k1 second", "publish other x")
