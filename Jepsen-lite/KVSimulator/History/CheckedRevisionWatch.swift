@@ -8,10 +8,10 @@ struct CheckedRevisionWatch {
   private let range: KeyRange
   private let withPrevious: Bool
   /// The highest revision that was acknowledged before the start.
-  private let acknowledged: Int64
+  private let acknowledged: Revision
   private var watch: ClientMachine<RevisionWatcher>
   /// The next revision to deliver, or 0 while a watch from now waits for its origin.
-  private var next: Int64
+  private var next: Revision
   private var pausedUntil: UInt64 = 0
 
   init(_ workload: inout HistoryWorkload) {
@@ -21,7 +21,7 @@ struct CheckedRevisionWatch {
     watch = .init(RevisionWatcher(range, from: next, withPrevious: withPrevious, options: options))
   }
 
-  var revision: Int64 { watch.machine.revision }
+  var revision: Revision { watch.machine.revision }
 
   /// Returns false once the watch has ended.
   mutating func advance(_ client: PolledClient, _ workload: inout HistoryWorkload, _ world: World)
@@ -39,7 +39,7 @@ struct CheckedRevisionWatch {
     if origin.revision < acknowledged {
       world.violate(.realTime, "a watch began at \(origin.revision) after revision \(acknowledged)")
     }
-    if next == 0 { next = origin.revision + 1 }
+    if next == 0 { next = origin.revision.next }
     if let page = watch.machine.take() { check(page, model, world) }
     guard let error = watch.machine.error else { return true }
     if case .compacted(let floor) = error, next < floor, floor <= model.floor {
@@ -60,7 +60,7 @@ struct CheckedRevisionWatch {
         "a watch has delivered \(page.events) instead of \(expected) for the revisions \(next) to "
           + "\(last) of \(model.revision)")
     }
-    next = max(next, last + 1)
+    next = max(next, last.next)
     for event in page.events { world.count(event.kind == .expire ? .expiry : .event) }
   }
 }

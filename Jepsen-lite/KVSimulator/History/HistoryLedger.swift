@@ -31,7 +31,7 @@ struct HistoryLedger {
 
   var group: GroupID? { keyspace?.group }
 
-  func revision(at index: LogIndex) -> Int64 {
+  func revision(at index: LogIndex) -> Revision {
     states.last { $0.index <= index }?.state.revision ?? 1
   }
 

@@ -9,7 +9,7 @@ struct HistoryRunner {
     let id: CallID
     let operation: ClientOperation
     /// The lowest revision that the reply may have.
-    let earliest: Int64
+    let earliest: Revision
   }
 
   static let clientCount = 2

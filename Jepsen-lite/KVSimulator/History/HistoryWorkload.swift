@@ -9,8 +9,8 @@ struct HistoryWorkload {
 
   private var random: SeededRandom
   /// The highest revision and floor in any reply.
-  private(set) var head: Int64 = 1
-  private var floor: Int64 = 0
+  private(set) var head: Revision = 1
+  private var floor: Revision = 0
 
   init(random: SeededRandom) { self.random = random }
 
@@ -28,7 +28,7 @@ struct HistoryWorkload {
   /// The slash excludes a key from `EffectChecks`. Some keys are prefixes of others.
   private mutating func key() -> Bytes { Bytes("h/\(below(5))" + (oneIn(2) ? "" : "\0")) }
   private mutating func value() -> Bytes { Bytes(String(below(1000))) }
-  private mutating func lease() -> Int64 { 1 + below(4) }
+  private mutating func lease() -> HistoryLeaseID { HistoryLeaseID(1 + below(4)) }
 
   mutating func range() -> KeyRange {
     KeyRange(from: oneIn(2) ? Bytes() : key(), to: oneIn(2) ? nil : key())
@@ -37,11 +37,11 @@ struct HistoryWorkload {
   private mutating func keys() -> KeySelector { oneIn(3) ? .key(key()) : .range(range()) }
 
   /// Returns a retained revision, or one near the floor or the head.
-  mutating func revision() -> Int64 {
+  mutating func revision() -> Revision {
     switch below(4) {
-    case 0: max(1, floor - below(2))
-    case 1: head + below(8)
-    default: max(1, floor + below(head - floor + 1))
+    case 0: max(1, floor.advanced(by: -below(2)))
+    case 1: head.advanced(by: below(8))
+    default: max(1, floor.advanced(by: below(floor.distance(to: head) + 1)))
     }
   }
 
@@ -77,7 +77,7 @@ struct HistoryWorkload {
     case 0...2: return .range(query(isOld: oneIn(depth == 0 ? 2 : 6)))
     case 3: return .delete(oneIn(4) ? keys() : .key(key()), returnsPrevious: oneIn(2))
     case 4...7:
-      let id: Int64? = oneIn(8) ? nil : oneIn(2) ? lease() : 0
+      let id: HistoryLeaseID? = oneIn(8) ? nil : oneIn(2) ? lease() : 0
       return .put(key: key(), value: oneIn(8) ? nil : value(), lease: id, returnsPrevious: oneIn(2))
     default: return transaction(depth: depth + 1)
     }
@@ -96,7 +96,7 @@ struct HistoryWorkload {
     case .key: comparison.bytes = key()
     case .value: comparison.bytes = value()
     case .writes, .lease: comparison.number = below(3)
-    case .created, .modified: comparison.number = oneIn(3) ? 0 : revision()
+    case .created, .modified: comparison.number = oneIn(3) ? 0 : revision().rawValue
     }
     return comparison
   }

@@ -4,7 +4,7 @@ import KVCommand
 /// A naive model of a history keyspace, which keeps all records of every revision. It shares no
 /// rule with the state machine, and has no size limits.
 struct ReferenceHistory {
-  struct Revision {
+  struct State {
     /// In key order.
     var records: [RevisionedRecord] = []
     var events: [RevisionEvent] = []
@@ -16,23 +16,23 @@ struct ReferenceHistory {
   }
 
   /// Indexed by revision.
-  private(set) var revisions = [Revision(), Revision()]
-  private(set) var floor: Int64 = 0
+  private(set) var revisions = [State(), State()]
+  private(set) var floor: Revision = 0
   /// The group's elapsed time in milliseconds.
   var now: UInt64 = 0
-  private var leases: [(lease: HistoryLease, deadline: UInt64)] = []
+  private var leases: [(lease: HistoryLease, deadline: ExpiryDeadline)] = []
   /// The keys with a native time to live.
-  private var deadlines: [(key: Bytes, deadline: UInt64)] = []
+  private var deadlines: [(key: Bytes, deadline: ExpiryDeadline)] = []
   /// The revision that the current request builds.
-  private var next = Revision()
+  private var next = State()
 
-  var revision: Int64 { Int64(revisions.count - 1) }
+  var revision: Revision { Revision(Int64(revisions.count - 1)) }
   var hasDeadlines: Bool { !leases.isEmpty || !deadlines.isEmpty }
 
-  func events(in range: KeyRange, from first: Int64, through last: Int64, withPrevious: Bool)
+  func events(in range: KeyRange, from first: Revision, through last: Revision, withPrevious: Bool)
     -> [RevisionEvent]
   {
-    revisions.prefix(Int(last) + 1).dropFirst(Int(first)).flatMap(\.events)
+    revisions.prefix(Int(last.rawValue) + 1).dropFirst(Int(first.rawValue)).flatMap(\.events)
       .filter { range.contains($0.record.key) }
       .map { RevisionEvent($0.kind, $0.record, previous: withPrevious ? $0.previous : nil) }
   }
@@ -41,11 +41,11 @@ struct ReferenceHistory {
 
   private func record(_ key: Bytes) -> RevisionedRecord? { next.records.first { $0.key == key } }
 
-  private mutating func put(_ key: Bytes, _ value: Bytes?, lease: Int64?) {
+  private mutating func put(_ key: Bytes, _ value: Bytes?, lease: HistoryLeaseID?) {
     let old = record(key)
-    var stamp = old?.stamp ?? RevisionStamp(created: revision + 1)
+    var stamp = old?.stamp ?? RevisionStamp(created: revision.next)
     stamp.writes += 1
-    (stamp.modified, stamp.lease) = (revision + 1, lease ?? stamp.lease)
+    (stamp.modified, stamp.lease) = (revision.next, lease ?? stamp.lease)
     let new = RevisionedRecord(key: key, value: value ?? old?.value ?? Bytes(), stamp: stamp)
     next.records = (next.records.filter { $0.key != key } + [new]).sorted { $0.key < $1.key }
     next.events.append(RevisionEvent(.put, new, previous: old))
@@ -54,7 +54,7 @@ struct ReferenceHistory {
 
   private mutating func remove(_ kind: Change.Kind, where isRemoved: (RevisionedRecord) -> Bool) {
     for old in next.records where isRemoved(old) {
-      let gone = RevisionedRecord(key: old.key, value: "", stamp: .init(modified: revision + 1))
+      let gone = RevisionedRecord(key: old.key, value: "", stamp: .init(modified: revision.next))
       next.events.append(RevisionEvent(kind, gone, previous: old))
       deadlines.removeAll { $0.key == old.key }
     }
@@ -68,7 +68,7 @@ struct ReferenceHistory {
     next.events = []
   }
 
-  private var overdueKeys: [Bytes] { deadlines.filter { $0.deadline <= now }.map(\.key) }
+  private var overdueKeys: [Bytes] { deadlines.filter { $0.deadline.isDue(at: now) }.map(\.key) }
 
   /// Runs an unconditional native put or delete, which first expires its key if that is overdue.
   mutating func run(_ mutation: KeyMutation, of key: Bytes, _ lifetime: Lifetime) {
@@ -79,7 +79,7 @@ struct ReferenceHistory {
     } else {
       remove(.delete) { $0.key == key }
     }
-    if case .timeToLive(let time) = lifetime { deadlines.append((key, now + time)) }
+    if case .timeToLive(let time) = lifetime { deadlines.append((key, ExpiryDeadline(now + time))) }
     commit()
   }
 
@@ -88,11 +88,11 @@ struct ReferenceHistory {
     let ended = revisions.lastIndex {
       !$0.events.isEmpty && $0.elapsed / 1000 + UInt64(retentionSeconds) < now / 1000
     }
-    if retentionSeconds > 0 { floor = max(floor, Int64(ended ?? 0)) }
+    if retentionSeconds > 0 { floor = max(floor, Revision(Int64(ended ?? 0))) }
   }
 
   mutating func expire() {
-    let (keys, ids) = (overdueKeys, leases.filter { $0.deadline <= now }.map(\.lease.id))
+    let (keys, ids) = (overdueKeys, leases.filter { $0.deadline.isDue(at: now) }.map(\.lease.id))
     leases.removeAll { ids.contains($0.lease.id) }
     remove(.expire) { keys.contains($0.key) || ids.contains($0.stamp.lease) }
     commit()
@@ -111,11 +111,16 @@ struct ReferenceHistory {
     if !condition { throw Refusal(reason: reason) }
   }
 
-  private func position(ofLease id: Int64) throws(Refusal) -> Int {
-    guard let at = leases.firstIndex(where: { $0.lease.id == id && $0.deadline > now }) else {
+  private func position(ofLease id: HistoryLeaseID) throws(Refusal) -> Int {
+    guard let at = leases.firstIndex(where: { $0.lease.id == id && !$0.deadline.isDue(at: now) })
+    else {
       throw Refusal(reason: .leaseNotFound)
     }
     return at
+  }
+
+  private func deadline(of lease: HistoryLease) -> ExpiryDeadline {
+    ExpiryDeadline(now + UInt64(lease.seconds) * 1000)
   }
 
   private mutating func execute(_ request: HistoryRequest) throws(Refusal) -> HistoryReply.Body {
@@ -127,9 +132,10 @@ struct ReferenceHistory {
       try require(from.revision >= floor, .compacted)
       return .events(
         events(in: range, from: from.revision, through: revision, withPrevious: withPrevious),
-        next: RevisionPosition(max(from.revision, revision + 1)))
+        next: RevisionPosition(max(from.revision, revision.next)))
     case .versions(let key, let last, let limit):
-      let first = revisions[Int(floor)].records.first { $0.key == key }?.stamp.modified ?? floor
+      let first =
+        revisions[Int(floor.rawValue)].records.first { $0.key == key }?.stamp.modified ?? floor
       let all = events(in: KeyRange(key: key), from: first, through: last, withPrevious: false)
       let rest = all.dropLast(Int(limit)).last?.revision ?? 0
       return .events(all.suffix(Int(limit)).reversed(), next: RevisionPosition(rest))
@@ -139,10 +145,10 @@ struct ReferenceHistory {
       floor = target
     case .grant(let lease):
       try require(!leases.contains { $0.lease.id == lease.id }, .leaseExists)
-      leases.append((lease, now + UInt64(lease.seconds) * 1000))
+      leases.append((lease, deadline(of: lease)))
     case .renew(let ids):
       let live = ids.compactMap { try? position(ofLease: $0) }
-      for at in live { leases[at].deadline = now + UInt64(leases[at].lease.seconds) * 1000 }
+      for at in live { leases[at].deadline = deadline(of: leases[at].lease) }
       return .leases(live.map { leases[$0].lease })
     case .revoke(let id, _):
       leases.remove(at: try position(ofLease: id))
@@ -150,7 +156,7 @@ struct ReferenceHistory {
     case .lease(let id, _):
       let (lease, deadline) = leases[try position(ofLease: id)]
       let keys = next.records.filter { $0.stamp.lease == id }.map(\.key)
-      return .lease(lease, remainingMilliseconds: deadline - now, keys: keys)
+      return .lease(lease, remainingMilliseconds: deadline.rawValue - now, keys: keys)
     case .head: break
     case .size, .leases, .beginImport, .load, .finishImport:
       preconditionFailure("the model does not cover \(request)")
@@ -178,7 +184,7 @@ struct ReferenceHistory {
   {
     switch operation {
     case .range(let query):
-      let state = query.revision > 0 ? revisions[Int(query.revision)] : next
+      let state = query.revision > 0 ? revisions[Int(query.revision.rawValue)] : next
       return .range(ReferenceQueries.page(query, of: state.records))
     case .put(let key, let value, let lease, let returnsPrevious):
       defer { put(key, value, lease: lease) }

@@ -8,14 +8,14 @@ enum ReferenceQueries {
     case .key: (0, record.key)
     case .value: (0, record.value)
     case .writes: (record.stamp.writes, Bytes())
-    case .created: (record.stamp.created, Bytes())
-    case .modified: (record.stamp.modified, Bytes())
-    case .lease: (record.stamp.lease, Bytes())
+    case .created: (record.stamp.created.rawValue, Bytes())
+    case .modified: (record.stamp.modified.rawValue, Bytes())
+    case .lease: (record.stamp.lease.rawValue, Bytes())
     }
   }
 
   static func page(_ query: RangeQuery, of records: [RevisionedRecord]) -> RangePage {
-    func isWithin(_ value: Int64, _ low: Int64, _ high: Int64) -> Bool {
+    func isWithin(_ value: Revision, _ low: Revision, _ high: Revision) -> Bool {
       value >= low && (high == 0 || value <= high)
     }
     let all = records.filter { query.keys.contains($0.key) }

@@ -13,7 +13,7 @@ struct ReferenceDatabase {
   struct Item: Equatable {
     var value: Value
     /// 0 if the key does not expire.
-    var deadline: UInt64 = 0
+    var deadline: ExpiryDeadline = 0
     var version = LogIndex.zero
   }
 
@@ -23,7 +23,8 @@ struct ReferenceDatabase {
   /// Overdue keys stay here, because `DBSIZE` may count them.
   private(set) var items: [String: Item] = [:]
   /// The popped elements whose delivery is not confirmed, oldest first.
-  private(set) var holds: [(number: UInt64, deadline: UInt64, key: String, element: String)] = []
+  private(set) var holds:
+    [(number: UInt64, deadline: ExpiryDeadline, key: String, element: String)] = []
   /// The group's elapsed time. It never decreases, so an expired key cannot return.
   private(set) var now: UInt64 = 0
   /// The version that the next writes get.
@@ -32,7 +33,7 @@ struct ReferenceDatabase {
 
   mutating func advance(to time: UInt64) { now = max(now, time) }
 
-  func isLive(deadline: UInt64) -> Bool { deadline == 0 || deadline > now }
+  func isLive(deadline: ExpiryDeadline) -> Bool { deadline == 0 || !deadline.isDue(at: now) }
 
   var liveKeyCount: Int { items.values.count { isLive(deadline: $0.deadline) } }
 
@@ -46,7 +47,7 @@ struct ReferenceDatabase {
 
   /// Returns the number of held elements that have gone back to their lists.
   mutating func returnOverdueElements() -> Int {
-    let overdue = holds.prefix { $0.deadline <= now }
+    let overdue = holds.prefix { $0.deadline.isDue(at: now) }
     holds.removeFirst(overdue.count)
     for hold in overdue.reversed() { _ = runOnList(["LPUSH", hold.key, hold.element]) }
     return overdue.count
@@ -90,7 +91,7 @@ struct ReferenceDatabase {
       return Self.number(0)
     case "BLPOP":
       guard case .list(let list)? = self[words[1]]?.value else { return "*-1\r\n" }
-      holds.append((hold, now + Self.holdMilliseconds, words[1], list[0]))
+      holds.append((hold, ExpiryDeadline(now + Self.holdMilliseconds), words[1], list[0]))
       _ = runOnList(["LPOP", words[1], "1"])
       return Self.array([words[1], list[0]])
     case "GET", "INCR": return runOnString(words)
@@ -103,7 +104,7 @@ struct ReferenceDatabase {
   private mutating func runOnKey(_ words: [String]) -> String {
     let key = words[1]
     if words[0] == "SET" {
-      let deadline = UInt64(words.dropFirst(4).first ?? "").map { now + $0 }
+      let deadline = UInt64(words.dropFirst(4).first ?? "").map { ExpiryDeadline(now + $0) }
       self[key] = Item(value: .string(words[2]), deadline: deadline ?? 0)
       return "+OK\r\n"
     }
@@ -113,7 +114,8 @@ struct ReferenceDatabase {
       (self[key], self[words[2]]) = (nil, item)
       return "+OK\r\n"
     case "DEL": self[key] = nil
-    case "PEXPIRE": self[key] = Item(value: item.value, deadline: now + (UInt64(words[2]) ?? 0))
+    case "PEXPIRE":
+      self[key] = Item(value: item.value, deadline: ExpiryDeadline(now + (UInt64(words[2]) ?? 0)))
     case "PERSIST" where item.deadline == 0: return Self.number(0)
     case "PERSIST": self[key] = Item(value: item.value)
     default: precondition(words[0] == "EXISTS", "the model lacks the command \(words[0])")

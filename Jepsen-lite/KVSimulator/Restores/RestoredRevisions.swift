@@ -15,7 +15,7 @@ struct RestoredRevisions {
 
   private var call: CallID?
   private var writes = 0
-  private var acknowledged: Int64 = 0
+  private var acknowledged: Revision = 0
   private var watch: ClientMachine<RevisionWatcher>?
   private var delivered: RevisionedRecord?
 
@@ -42,7 +42,8 @@ struct RestoredRevisions {
     }
     watch?.advance(client, world)
     for event in watch?.machine.take()?.events ?? [] {
-      if let last = delivered, event.previous != last || event.revision != last.stamp.modified + 1 {
+      if let last = delivered, event.previous != last || event.revision != last.stamp.modified.next
+      {
         world.violate(.revisions, "a watch has delivered \(event) after \(last)")
       }
       delivered = event.record

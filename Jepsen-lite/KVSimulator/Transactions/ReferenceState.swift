@@ -20,7 +20,7 @@ struct ReferenceState {
     case noSuchLease
   }
 
-  var deadlines: Set<UInt64> {
+  var deadlines: Set<ExpiryDeadline> {
     Set(Array(records.values).map(\.deadline) + Array(leases.values).map(\.deadline))
       .subtracting([0])
   }
@@ -28,11 +28,11 @@ struct ReferenceState {
   /// Returns the state without the records and leases that are overdue at this elapsed time.
   func withoutOverdue(at elapsed: UInt64) -> ReferenceState {
     var state = self
-    for number in leases.keys.sorted() where leases[number]?.deadline ?? 0 <= elapsed {
+    for number in leases.keys.sorted() where leases[number]?.deadline.isDue(at: elapsed) == true {
       state.leases[number] = nil
     }
     state.removeRecords { [leases = state.leases] record in
-      record.deadline != 0 && record.deadline <= elapsed
+      record.deadline != 0 && record.deadline.isDue(at: elapsed)
         || record.lease != 0 && leases[record.lease] == nil
     }
     return state
@@ -115,7 +115,7 @@ struct ReferenceState {
     case .grantLease(let anchor, let milliseconds, let member):
       let lease = LeaseID(anchor: anchor, number: moment.version.rawValue)
       leases[lease.number] = LeaseState(
-        milliseconds: milliseconds, deadline: moment.elapsed + milliseconds)
+        milliseconds: milliseconds, deadline: ExpiryDeadline(moment.elapsed + milliseconds))
       if let member {
         let name = KeyName(keyspace, lease.memberKey)
         _ = try mutate(name, .put(value: member), .lease(lease), at: moment)
@@ -123,7 +123,7 @@ struct ReferenceState {
       return .lease(leases[lease.number])
     case .renewLease(let lease):
       let milliseconds = leases[lease.number]?.milliseconds ?? 0
-      leases[lease.number]?.deadline = moment.elapsed + milliseconds
+      leases[lease.number]?.deadline = ExpiryDeadline(moment.elapsed + milliseconds)
       return .lease(leases[lease.number])
     case .revokeLease(let lease):
       removeRecords { $0.lease == lease.number }
@@ -158,7 +158,7 @@ struct ReferenceState {
     case .permanent: (record.deadline, record.lease) = (0, 0)
     case .timeToLiveIfNone where record.deadline != 0 || record.lease != 0: break
     case .timeToLive(let milliseconds), .timeToLiveIfNone(let milliseconds):
-      (record.deadline, record.lease) = (moment.elapsed + milliseconds, 0)
+      (record.deadline, record.lease) = (ExpiryDeadline(moment.elapsed + milliseconds), 0)
     case .lease(let lease):
       guard leases[lease.number] != nil else { throw .noSuchLease }
       (record.deadline, record.lease) = (0, lease.number)

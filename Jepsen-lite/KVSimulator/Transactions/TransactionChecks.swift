@@ -30,7 +30,7 @@ struct TransactionChecks {
   /// The writing transactions that have run, by group and version.
   private var executed: [[LogIndex: (Transaction, CommandResult)]]
   /// For each group, the true time before which its elapsed time must not reach a deadline.
-  private var earliest: [[UInt64: UInt64]]
+  private var earliest: [[ExpiryDeadline: UInt64]]
   /// Whether each group's newest state has a deadline, according to the state machine.
   private var hasDeadline: [Bool]
   private(set) var counts: [TransactionFeature: Int] = [:]
@@ -57,7 +57,8 @@ struct TransactionChecks {
   var groupsWithDeadlines: [Int] {
     ledgers.indices.filter { group in
       let state = ledgers[group].state
-      return hasDeadline[group] || state.records.values.contains { $0.deadline + $0.lease != 0 }
+      return hasDeadline[group]
+        || state.records.values.contains { $0.deadline != 0 || $0.lease != 0 }
     }
   }
 
@@ -82,7 +83,7 @@ struct TransactionChecks {
         executed[group][entry.index] = (transaction, outcome)
         close(transaction)
         for deadline in ledgers[group].state.deadlines.subtracting(deadlines) {
-          let shortest = (deadline - elapsed - 1) * (1_000_000 - clockBoundPartsPerMillion)
+          let shortest = (deadline.rawValue - elapsed - 1) * (1_000_000 - clockBoundPartsPerMillion)
           earliest[group][deadline] = (calls[transaction]?.start ?? 0) + shortest
         }
       }
@@ -104,7 +105,7 @@ struct TransactionChecks {
   }
 
   private mutating func checkDeadlines(_ group: Int, elapsed: UInt64, time: UInt64) {
-    for deadline in earliest[group].keys.filter({ $0 <= elapsed }).sorted() {
+    for deadline in earliest[group].keys.filter({ $0.isDue(at: elapsed) }).sorted() {
       guard let limit = earliest[group].removeValue(forKey: deadline), time < limit else {
         continue
       }
@@ -205,7 +206,7 @@ struct TransactionChecks {
           "\(what) returned \(record as Any) instead of \(expected as Any)"
         ))
     } else if let deadline = expected?.deadline, deadline != 0,
-      deadline <= ledger[LogIndex(floor)]?.elapsed ?? 0
+      deadline.isDue(at: ledger[LogIndex(floor)]?.elapsed ?? 0)
     {
       findings.append((.expiry, "\(what) returned a record that was overdue before it started"))
     }

@@ -93,7 +93,7 @@ package struct Record: Hashable, Sendable {
   package var value: Bytes
   /// The group's elapsed time at which the record expires, or 0. On the wire, only the results of
   /// transactions have this field and the next.
-  package var deadline: UInt64 = 0
+  package var deadline: ExpiryDeadline = 0
   /// The number of the lease whose end deletes the record, or 0.
   package var lease: UInt64 = 0
   /// Only a `HistoryReply` carries the stamp to clients.

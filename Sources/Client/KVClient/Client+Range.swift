@@ -70,11 +70,11 @@ extension Client {
 
 extension RangeQuery {
   fileprivate var hasRevisionBounds: Bool {
-    minimumModified | maximumModified | minimumCreated | maximumCreated != 0
+    minimumModified != 0 || maximumModified != 0 || minimumCreated != 0 || maximumCreated != 0
   }
 
   /// Returns the query for the rest of a page that has ended before the limit.
-  fileprivate func continued(after page: RangePage, at current: Int64) -> RangeQuery? {
+  fileprivate func continued(after page: RangePage, at current: Revision) -> RangeQuery? {
     guard page.more, page.records.count != limit, let last = page.records.last?.key else {
       return nil
     }

@@ -52,7 +52,7 @@ package enum CoordinationError: Error, Sendable {
   /// The watch's cursor belongs to a history that a restore has discarded.
   case otherHistory(PartitionID)
   /// The watch's next revision is below the floor of its history keyspace.
-  case compacted(floor: Int64)
+  case compacted(floor: Revision)
   /// The lock was still held by another client when the wait ended.
   case lockBusy
   /// The lease has ended, or may have ended because no renewal was confirmed in time.

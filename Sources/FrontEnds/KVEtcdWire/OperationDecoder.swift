@@ -40,7 +40,8 @@ package struct OperationDecoder {
 
   private mutating func range(_ request: ProtoMessage) throws(EtcdError) -> RangeQuery {
     var query = RangeQuery(
-      try KeySelector(request.bytes(1), end: request.bytes(2)), revision: request.integer(4),
+      try KeySelector(request.bytes(1), end: request.bytes(2)),
+      revision: Revision(request.integer(4)),
       limit: request.integer(3))
     let (order, field) = (request.integer(5), Int(request.integer(6)))
     guard (0...2).contains(order), Self.sortFields.indices.contains(field) else {
@@ -49,13 +50,17 @@ package struct OperationDecoder {
     (query.sortField, query.descending) = (Self.sortFields[field], order == 2)
     isSerializable = isSerializable != false && request.flag(7)
     query.content = request.flag(9) ? .countOnly : request.flag(8) ? .keysOnly : .records
-    (query.minimumModified, query.maximumModified) = (request.integer(10), request.integer(11))
-    (query.minimumCreated, query.maximumCreated) = (request.integer(12), request.integer(13))
+    query.minimumModified = Revision(request.integer(10))
+    query.maximumModified = Revision(request.integer(11))
+    query.minimumCreated = Revision(request.integer(12))
+    query.maximumCreated = Revision(request.integer(13))
     return query
   }
 
   private static func put(_ request: ProtoMessage) throws(EtcdError) -> RevisionOperation {
-    let (key, value, lease) = (request.bytes(1), request.bytes(2), request.integer(3))
+    let key = request.bytes(1)
+    let value = request.bytes(2)
+    let lease = HistoryLeaseID(request.integer(3))
     let (keepsValue, keepsLease) = (request.flag(5), request.flag(6))
     if key.isEmpty { throw .emptyKey }
     if keepsValue, !value.isEmpty { throw EtcdError(.invalidArgument, server: "value is provided") }

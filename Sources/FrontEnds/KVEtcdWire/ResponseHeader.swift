@@ -5,10 +5,10 @@ package import KVCommand
 package struct ResponseHeader: Sendable {
   package var cluster: UInt64 = 0
   package var member: UInt64 = 0
-  package var revision: Int64
+  package var revision: Revision
   package var term: UInt64 = 0
 
-  package init(revision: Int64 = 0) { self.revision = revision }
+  package init(revision: Revision = 0) { self.revision = revision }
 
   /// Encodes a response whose other fields take about `bytes`.
   package func response(bytes: Int = 0, _ fields: (inout ProtoWriter) -> Void = { _ in }) -> [UInt8]
@@ -21,7 +21,7 @@ package struct ResponseHeader: Sendable {
 
   /// Encodes a response of the KV service.
   package func response(_ result: RevisionResult) -> [UInt8] {
-    var current = result.changesKeys ? revision - 1 : revision
+    var current = result.changesKeys ? revision.previous : revision
     return response(bytes: result.encodedSize) { $0.append(result, &current, last: revision) }
   }
 
@@ -47,11 +47,11 @@ extension ProtoWriter {
   package mutating func append(_ number: Int, record: RevisionedRecord) {
     message(number) {
       $0.append(1, record.key)
-      $0.append(2, record.stamp.created)
-      $0.append(3, record.stamp.modified)
+      $0.append(2, record.stamp.created.rawValue)
+      $0.append(3, record.stamp.modified.rawValue)
       $0.append(4, record.stamp.writes)
       $0.append(5, record.value)
-      $0.append(6, record.stamp.lease)
+      $0.append(6, record.stamp.lease.rawValue)
     }
   }
 
@@ -59,14 +59,16 @@ extension ProtoWriter {
     message(1) {
       $0.append(1, header.cluster)
       $0.append(2, header.member)
-      $0.append(3, header.revision)
+      $0.append(3, header.revision.rawValue)
       $0.append(4, header.term)
     }
   }
 
   /// The header of a nested response has only the `current` revision, which becomes `last` at the
   /// transaction's first change. The header of a nested transaction is empty.
-  fileprivate mutating func append(_ result: RevisionResult, _ current: inout Int64, last: Int64) {
+  fileprivate mutating func append(
+    _ result: RevisionResult, _ current: inout Revision, last: Revision
+  ) {
     switch result {
     case .range(let page):
       for record in page.records { append(2, record: record) }

@@ -6,7 +6,7 @@ package enum WatchCommand {
   package struct Creation {
     package let range: KeyRange
     /// The first revision to deliver, or 0 for the one after the current revision.
-    package let start: Int64
+    package let start: Revision
     /// 0 lets the server choose.
     package let id: Int64
     package let notifiesProgress, withPrevious, allowsFragments: Bool
@@ -47,7 +47,8 @@ package enum WatchCommand {
     return .create(
       Creation(
         range: KeyRange(from: range.from.detached(), to: range.to?.detached()),
-        start: request.integer(3), id: request.integer(7), notifiesProgress: request.flag(4),
+        start: Revision(request.integer(3)), id: request.integer(7),
+        notifiesProgress: request.flag(4),
         withPrevious: request.flag(6), allowsFragments: request.flag(8),
         omitsPuts: request.list(5, contains: 0), omitsDeletes: request.list(5, contains: 1)))
   }

@@ -42,7 +42,7 @@ struct Snapshot {
     var view = KeyView(wallMilliseconds: SystemClock.wallMilliseconds())
     for (key, record) in records {
       // A key with a saga's write intent can outlive its deadline.
-      let remaining = max(1, record.deadline - min(record.deadline, elapsedMilliseconds))
+      let remaining = max(1, record.deadline.remainingMilliseconds(at: elapsedMilliseconds))
       let timeToLive = record.deadline == 0 ? nil : remaining
       view.load(key, KeyView.Entry(value: record.value, remainingMilliseconds: timeToLive))
     }

@@ -120,7 +120,7 @@ package struct WatchProgress: Hashable, Sendable {
   package var events: [RevisionEvent] = []
   /// If the request has asked for events, a lower bound of the keyspace's revision at `through`.
   /// It is at least the revision of the last event, and 0 if the node knows none.
-  package var revision: Int64 = 0
+  package var revision: Revision = 0
 
   /// The encoded size of the changes and events.
   package var contentSize: Int {
@@ -178,7 +178,7 @@ package struct WatchProgress: Hashable, Sendable {
     for at in parts.indices { parts[at].marks = try HistoryMarks(from: &reader) }
     guard !reader.isAtEnd else { return parts }
     for at in parts.indices {
-      let revision = try reader.read(Int64.self)
+      let revision = try reader.readRevision()
       let events = try reader.readList(RevisionEvent.init(from:))
       guard revision >= 0, events.allSatisfy({ $0.revision > 0 && $0.revision <= revision }) else {
         throw .invalid("watch: a revision is out of range")

@@ -6,7 +6,7 @@ struct FeedRevisions: Sendable {
   private struct Keyspace: Sendable {
     let id: KeyspaceID
     /// The keyspace had this revision after the entry at `index`.
-    var revision: Int64 = 0
+    var revision: Revision = 0
     var index = LogIndex.zero
     /// The highest index whose events are incomplete.
     var gap = LogIndex.zero
@@ -21,7 +21,7 @@ struct FeedRevisions: Sendable {
   }
 
   /// Returns a lower bound of the keyspace's revision after the entry at `index`.
-  func revision(_ keyspace: KeyspaceID, at index: LogIndex) -> Int64 {
+  func revision(_ keyspace: KeyspaceID, at index: LogIndex) -> Revision {
     keyspaces.first { $0.id == keyspace && $0.index <= index }?.revision ?? 0
   }
 

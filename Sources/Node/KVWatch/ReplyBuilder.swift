@@ -154,7 +154,7 @@ struct ReplyBuilder {
     let markBytes = (request.cursors.count + HistoryMarks.limit) * (4 + HistoryMark.encodedSize)
     guard bytes + (request.hasMarks ? markBytes : 0) <= limits.entryBytes else {
       parts[part].status = .tooOld
-      if let first = found.events.first { parts[part].revision = first.revision - 1 }
+      if let first = found.events.first { parts[part].revision = first.revision.previous }
       return false
     }
     parts[part].changes += found.changes

@@ -57,7 +57,7 @@ extension Record {
   /// with this machine's clock. Returns `nil` if the record is permanent or has a lease.
   package func wallExpiry(elapsedMilliseconds: UInt64) -> UInt64? {
     guard lease == 0, deadline != 0 else { return nil }
-    let remaining = deadline - min(deadline, elapsedMilliseconds)
+    let remaining = deadline.remainingMilliseconds(at: elapsedMilliseconds)
     let (time, overflow) = SystemClock.wallMilliseconds().addingReportingOverflow(remaining)
     return overflow ? .max : time
   }

@@ -122,7 +122,9 @@ package struct BackupConverter: Sendable {
 
   private mutating func add(_ keyspace: KeyspaceID, _ key: Bytes, _ record: Record, to at: Int) {
     var record = record
-    if record.deadline != 0 { record.deadline = max(1, rebased(record.deadline, for: at)) }
+    if record.deadline != 0 {
+      record.deadline = ExpiryDeadline(max(1, rebased(record.deadline.rawValue, for: at)))
+    }
     converted.append((PartitionID(UInt16(at)), BackupPage.Row(keyspace, key, record)))
   }
 

@@ -107,15 +107,16 @@ struct GroupState {
   }
 
   /// See `ApplyResult.nextDeadline`. Nothing expires during a restore.
-  var nextDeadlines: (plain: UInt64?, history: UInt64?) {
+  var nextDeadlines: (plain: ExpiryDeadline?, history: ExpiryDeadline?) {
     guard !progress.isRestoring else { return (nil, nil) }
-    var (plain, history) = (histories.isEmpty ? nil : histories.nextToTrim?.trimAt, UInt64?.none)
+    var plain = histories.isEmpty ? nil : histories.nextToTrim?.trimAt
+    var history: ExpiryDeadline?
     if !databases.isEmpty, databases.nextToCount != nil { plain = 0 }
     for bound in activeDeadlines.bounds {
       if histories.copiesExpiries(of: bound.first.queue) {
-        history = min(history ?? .max, bound.first.deadline)
+        history = min(history ?? .distantFuture, bound.first.deadline)
       } else {
-        plain = min(plain ?? .max, bound.first.deadline)
+        plain = min(plain ?? .distantFuture, bound.first.deadline)
       }
     }
     return (plain, history)

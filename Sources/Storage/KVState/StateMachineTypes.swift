@@ -66,9 +66,9 @@ package struct ApplyResult: Sendable {
   package var historyGaps: [KeyspaceID] = []
   /// A `CommandBody.expireDue` entry has no work before this elapsed time. It is a lower bound,
   /// which such an entry raises. `nil` if nothing has a deadline.
-  package var nextDeadline: UInt64?
+  package var nextDeadline: ExpiryDeadline?
   /// The same for the additional work of `CommandBody.expireDueWithHistory`.
-  package var nextHistoryDeadline: UInt64?
+  package var nextHistoryDeadline: ExpiryDeadline?
 
   /// Whether the remaining entries wait only until the caller has taken a view.
   package var awaitsView: Bool { endsAtDigestEntry || backupAttempt != nil }
@@ -117,7 +117,7 @@ package struct GroupStatus: Sendable, Hashable {
   package var isLoading = false
   package var stagedKeyspace: KeyspaceID?
   /// See `ApplyResult.nextDeadline`.
-  package var nextDeadline: UInt64?
+  package var nextDeadline: ExpiryDeadline?
 
   package init(
     generation: Generation, appliedIndex: LogIndex, appliedTerm: Term,

@@ -7,7 +7,7 @@ package struct AppliedRead: Sendable {
   package var index: LogIndex
   /// The records that the read has met and that can expire, each with its own deadline or that of
   /// its lease. A record with a saga's write intent cannot expire.
-  package var deadlines: [(key: Bytes, deadline: UInt64)] = []
+  package var deadlines: [(key: Bytes, deadline: ExpiryDeadline)] = []
   /// Whether the pages of other groups wait for this result, so that the read must not run again.
   package var isShared = false
   /// Whether the read did not run, because it had neither a history keyspace's head nor its
@@ -19,7 +19,7 @@ package struct AppliedRead: Sendable {
   /// do not fit in one entry are left for the next attempt.
   package func overdueKeys(at elapsedMilliseconds: UInt64) -> [Bytes] {
     var (keys, bytes) = ([Bytes](), 0)
-    for (key, deadline) in deadlines where deadline <= elapsedMilliseconds {
+    for (key, deadline) in deadlines where deadline.isDue(at: elapsedMilliseconds) {
       bytes += key.count
       guard keys.count < Limits.pageRecords, bytes <= Limits.pageBytes else { break }
       keys.append(key)

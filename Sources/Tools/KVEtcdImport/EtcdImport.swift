@@ -13,7 +13,7 @@ package final class EtcdImport {
 
   private let source: EtcdSnapshot
   private var keyspace: KeyspaceID?
-  private var leaseIDs: Set<Int64> = []
+  private var leaseIDs: Set<HistoryLeaseID> = []
 
   /// Contacts etcd, and selects its current revision.
   package init(from endpoint: EtcdEndpoint) throws { source = try EtcdSnapshot(endpoint) }
@@ -26,7 +26,7 @@ package final class EtcdImport {
       let keys = try await copyRecords(to: target)
       try await copyLeases(to: target)
       try await send(.finishImport, to: target)
-      return (source.revision, keys, leaseIDs.count)
+      return (source.revision.rawValue, keys, leaseIDs.count)
     } catch {
       var failure = error as? KVError ?? KVError(.rejected, .internal, "\(error)")
       failure.message += ". To repeat the import, first remove it with 'kvctl keyspace drop'"
@@ -76,7 +76,7 @@ package final class EtcdImport {
         + " value of \(value) bytes (limit \(HistoryLimits.valueBytes)); delete it in etcd")
   }
 
-  private func add(leases: [Int64]) throws {
+  private func add(leases: [HistoryLeaseID]) throws {
     leaseIDs.formUnion(leases.filter { $0 != 0 })
     guard leaseIDs.count > Self.leaseLimit else { return }
     throw KVError(.rejected, .outOfRange, "too many leases: the limit is \(Self.leaseLimit)")

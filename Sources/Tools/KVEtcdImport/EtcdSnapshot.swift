@@ -11,7 +11,7 @@ final class EtcdSnapshot {
   /// As a key, it is the first one. As the end of a range, it means no bound.
   private static let zero = JSON.text(Encodings.base64([0]))
 
-  let revision: Int64
+  let revision: Revision
   let count: Int64
   private let cluster: JSON?
   private let gateway: EtcdGateway
@@ -62,37 +62,37 @@ final class EtcdSnapshot {
   }
 
   /// The leases that exist now. Unlike records, they cannot be read at a revision.
-  func leaseIDs() throws -> [Int64] {
-    try call("lease/leases", [:]).list("leases").map { try $0.number("ID") }
+  func leaseIDs() throws -> [HistoryLeaseID] {
+    try call("lease/leases", [:]).list("leases").map { HistoryLeaseID(try $0.number("ID")) }
   }
 
   /// Returns a lease's granted time to live, or `nil` if the lease has ended.
-  func seconds(ofLease id: Int64) throws -> Int64? {
+  func seconds(ofLease id: HistoryLeaseID) throws -> Int64? {
     let seconds = try call("lease/timetolive", ["ID": .text("\(id)")]).number("grantedTTL")
     return seconds > 0 ? seconds : nil
   }
 
   /// Examines all changes after the snapshot. Returns the leases whose end has deleted keys, and
   /// fails for any other change.
-  func endedLeases() throws -> Set<Int64> {
+  func endedLeases() throws -> Set<HistoryLeaseID> {
     let current = try call("kv/range", ["key": Self.zero]).revision()
     guard current >= revision else { throw KVError.unexpected("a lower revision, \(current)") }
     guard current > revision else { return [] }
-    var deleted: [Int64: KVError] = [:]
+    var deleted: [HistoryLeaseID: KVError] = [:]
     let watch = JSON.object([
-      "key": Self.zero, "range_end": Self.zero, "start_revision": .text("\(revision + 1)"),
+      "key": Self.zero, "range_end": Self.zero, "start_revision": .text("\(revision.next)"),
       "prev_kv": .bool(true),
     ])
     try gateway.stream("watch", ["create_request": watch]) { message in
       guard let result = message["result"], result["canceled"] != .bool(true) else {
         throw Self.changed("the changes through revision \(current) cannot be read")
       }
-      var seen: Int64 = 0
+      var seen: Revision = 0
       for event in result.list("events") {
         let record = try (event["kv"] ?? .null).record()
         seen = record.stamp.modified
         let error = Self.changed("revision \(seen) has changed key \(record.shownKey)")
-        let lease = try event["prev_kv"]?.number("lease") ?? 0
+        let lease = HistoryLeaseID(try event["prev_kv"]?.number("lease") ?? 0)
         guard event["type"] == .text("DELETE"), lease != 0 else { throw error }
         deleted[lease] = error
       }
@@ -129,16 +129,16 @@ extension JSON {
     if case .array(let list)? = self[name] { list } else { [] }
   }
 
-  fileprivate func revision() throws -> Int64 {
-    let revision = try self["header"]?.number("revision") ?? 0
+  fileprivate func revision() throws -> Revision {
+    let revision = Revision(try self["header"]?.number("revision") ?? 0)
     if (1...HistoryLimits.revision).contains(revision) { return revision }
     throw KVError.unexpected("the revision \(revision)")
   }
 
   fileprivate func record() throws -> RevisionedRecord {
     let stamp = try RevisionStamp(
-      created: number("create_revision"), modified: number("mod_revision"),
-      writes: number("version"), lease: number("lease"))
+      created: Revision(number("create_revision")), modified: Revision(number("mod_revision")),
+      writes: number("version"), lease: HistoryLeaseID(number("lease")))
     return try RevisionedRecord(key: bytes("key"), value: bytes("value"), stamp: stamp)
   }
 }

@@ -49,7 +49,7 @@ import Testing
 
   @Test func aHistoryStartsAboveEveryEarlierOneOfItsName() {
     var map = Self.map()
-    func create(_ name: String, seconds: UInt64) -> Int64? {
+    func create(_ name: String, seconds: UInt64) -> Revision? {
       _ = map.apply(.dropKeyspace(name: name))
       // A clock was once ahead, so the log time stands still.
       _ = map.apply(
@@ -66,7 +66,8 @@ import Testing
   @Test func aClockBefore2025GivesLowerRevisionsThanACorrectOne() {
     let early = HistorySettings.revision(atMicroseconds: 1_735_689_599_000_000)
     #expect(
-      early > 1 << 32 && early < HistorySettings.revision(atMicroseconds: 1_767_225_600_000_000))
+      early.rawValue > 1 << 32
+        && early < HistorySettings.revision(atMicroseconds: 1_767_225_600_000_000))
   }
 
   @Test func eachRestoreOfOneCopyGetsOtherKeyspaceIDs() {

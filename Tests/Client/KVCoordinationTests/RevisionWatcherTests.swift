@@ -10,13 +10,13 @@ import Testing
   private var driven = Driven(
     RevisionWatcher(KeyRange(prefix: ""), from: 5, withPrevious: false, options: CallOptions()))
 
-  private func events(_ revisions: Int64...) -> [RevisionEvent] {
+  private func events(_ revisions: Revision...) -> [RevisionEvent] {
     revisions.map {
       RevisionEvent(.put, .init(key: "k", value: "", stamp: .init(modified: $0)), previous: nil)
     }
   }
 
-  private func stored(_ body: HistoryReply.Body, at revision: Int64 = 5, in id: UInt32 = 9)
+  private func stored(_ body: HistoryReply.Body, at revision: Revision = 5, in id: UInt32 = 9)
     -> Outcome
   {
     var receipt = Model.receipt(LogIndex(1))
@@ -25,8 +25,8 @@ import Testing
     return .applied(.history(reply), receipt)
   }
 
-  private func polled(_ events: [RevisionEvent], _ revision: Int64) -> Outcome {
-    var part = WatchProgress(PartitionID(0), .ok, through: LogIndex(UInt64(revision)))
+  private func polled(_ events: [RevisionEvent], _ revision: Revision) -> Outcome {
+    var part = WatchProgress(PartitionID(0), .ok, through: LogIndex(UInt64(revision.rawValue)))
     (part.events, part.revision) = (events, revision)
     return .watch([part])
   }
@@ -48,7 +48,7 @@ import Testing
   }
 
   @Test mutating func theSourcesAlternateWithoutRepeatingAnEvent() {
-    let steps: [(target: Int64, reply: Outcome, expected: String)] = [
+    let steps: [(target: Revision, reply: Outcome, expected: String)] = [
       (0, stored(.events(events(5), next: .init(5, ordinal: 1))), "[5] 4 5.1"),
       (0, stored(.events([], next: .init(6))), "[] 5 poll"),
       (7, polled(events(5, 6), 7), "[6] 7 poll"),
@@ -65,8 +65,8 @@ import Testing
     }
   }
 
-  @Test(arguments: [(4, 9), (5, 10)] as [(Int64, UInt32)])
-  mutating func aLowerRevisionOrAnotherKeyspaceEndsTheWatch(revision: Int64, id: UInt32) {
+  @Test(arguments: [(4, 9), (5, 10)] as [(Revision, UInt32)])
+  mutating func aLowerRevisionOrAnotherKeyspaceEndsTheWatch(revision: Revision, id: UInt32) {
     _ = answer(stored(.events([], next: .init(6))))
     _ = answer(Model.unavailable)
     let found = answer(stored(.done, at: revision, in: id))

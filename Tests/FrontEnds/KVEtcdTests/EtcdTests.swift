@@ -12,7 +12,7 @@ private func nested(_ depth: Int) -> String {
   (1..<depth).reduce("{}") { inner, _ in #"{"success":[{"request_txn":\#(inner)}]}"# }
 }
 
-private func event(_ revision: Int64) -> RevisionEvent {
+private func event(_ revision: Revision) -> RevisionEvent {
   let record = RevisionedRecord(key: "k", value: "v", stamp: RevisionStamp(modified: revision))
   return RevisionEvent(.put, record, previous: nil)
 }
@@ -74,7 +74,7 @@ private func event(_ revision: Int64) -> RevisionEvent {
     var released = [buffer.take(through: 2), buffer.take(through: .max)]
     buffer.add([4, 6].map(event), through: 7)
     released.append(buffer.take(through: 5))
-    let expected: [[Int64]] = [[2], [3, 3], [4, 4]]
+    let expected: [[Revision]] = [[2], [3, 3], [4, 4]]
     #expect(released.map { $0.map(\.revision) } == expected)
     buffer.discard()
     #expect(buffer.delivered == 5)

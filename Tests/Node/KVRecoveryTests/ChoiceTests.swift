@@ -105,8 +105,8 @@ private func replicas(_ nodes: [UInt32]) -> [ReplicaID] {
     #expect(KeyspaceRepair(repair.map, holdings: holdings, dropped: [], mentioned: []).added == [])
   }
 
-  @Test(arguments: [Int64(4), 5, 6])
-  func aHeadMayStartAboveItsDescriptorButNotBelow(_ first: Int64) {
+  @Test(arguments: [Revision(4), 5, 6])
+  func aHeadMayStartAboveItsDescriptorButNotBelow(_ first: Revision) {
     var map = map
     map.keyspaces[0].pinnedPartition = PartitionID(0)
     map.keyspaces[0].history = HistorySettings(retentionSeconds: 0, firstRevision: 5)

@@ -26,7 +26,7 @@ import Testing
     return page
   }
 
-  private func row(_ keyspace: KeyspaceID, deadline: UInt64 = 0, lease: UInt64 = 0)
+  private func row(_ keyspace: KeyspaceID, deadline: ExpiryDeadline = 0, lease: UInt64 = 0)
     -> BackupPage.Row
   {
     var record = Record(version: LogIndex(5), value: "v")
@@ -36,10 +36,11 @@ import Testing
 
   @Test func aDeadlineKeepsItsRemainingTime() throws {
     var converter = converter(elapsed: [7_000])
-    let rows = page(row(old, deadline: 51_000), row(old, deadline: 10), row(old, deadline: .max))
+    let rows = page(
+      row(old, deadline: 51_000), row(old, deadline: 10), row(old, deadline: .distantFuture))
     let deadlines = try [0, 1].map { (source: UInt16) in
       try converter.convert(rows, of: PartitionID(source), .cp)
-        .map { try RecordFormat.decode($0.row.value).deadline }
+        .map { try RecordFormat.decode($0.row.value).deadline.rawValue }
     }
     #expect(deadlines == [[57_000, 6_010, .max], [8_000, 1, .max - 43_000]])
   }

@@ -82,7 +82,7 @@ extension Record? {
     let version = LogIndex(try reader.read(UInt64.self))
     let value = try reader.readSized(limit: Limits.valueBytes, what: "value")
     self = Record(version: version, value: value.detached())
-    if kind == 2 { self?.deadline = try reader.read(UInt64.self) }
+    if kind == 2 { self?.deadline = try reader.readDeadline() }
   }
 }
 

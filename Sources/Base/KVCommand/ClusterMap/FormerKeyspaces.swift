@@ -30,7 +30,7 @@ package struct FormerKeyspaces: Hashable, Sendable {
   }
 
   /// See `HistorySettings.firstRevision`.
-  func firstRevision(of name: String, atMilliseconds time: UInt64) -> Int64 {
+  func firstRevision(of name: String, atMilliseconds time: UInt64) -> Revision {
     guard isIncomplete || entry(named: name) != nil, !HistoryFault.reusedNameRestarts.isPlanted
     else { return 1 }
     return HistorySettings.revision(atMicroseconds: min(time, .max / 1000) * 1000)

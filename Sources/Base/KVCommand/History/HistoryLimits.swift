@@ -36,6 +36,6 @@ package enum HistoryLimits {
   /// The range of a lease's time to live. Others are rejected.
   package static var leaseSeconds: ClosedRange<Int64> { 1...9_000_000_000 }
   /// The highest revision that an import or a backup may contain.
-  package static var revision: Int64 { 1 << 60 }
+  package static var revision: Revision { Revision(1 << 60) }
   package static var defaultRetentionSeconds: UInt32 { 3600 }
 }

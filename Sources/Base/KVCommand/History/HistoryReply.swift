@@ -21,12 +21,12 @@ package struct HistoryReply: Hashable, Sendable {
   /// Revisions of different keyspaces are unrelated, even if one has replaced the other.
   package var keyspace: KeyspaceID
   /// The keyspace's revision after the request. A new keyspace has the revision 1.
-  package var revision: Int64
+  package var revision: Revision
   /// The oldest revision that can be read or watched, or 0 before the first compaction.
-  package var floor: Int64
+  package var floor: Revision
   package var body: Body
 
-  package init(_ body: Body, keyspace: KeyspaceID, revision: Int64, floor: Int64) {
+  package init(_ body: Body, keyspace: KeyspaceID, revision: Revision, floor: Revision) {
     (self.body, self.keyspace, self.revision, self.floor) = (body, keyspace, revision, floor)
   }
 
@@ -74,7 +74,8 @@ package struct HistoryReply: Hashable, Sendable {
 
   package init(from reader: inout ByteReader) throws(WireError) {
     keyspace = KeyspaceID(try reader.read(UInt32.self))
-    (revision, floor) = (try reader.read(), try reader.read())
+    revision = try reader.readRevision()
+    floor = try reader.readRevision()
     switch try reader.read(UInt8.self) {
     case 0: body = .done
     case 1: body = .refused(try reader.readCase(what: "rejection reason"))

@@ -15,25 +15,25 @@ package enum HistoryRequest: Hashable, Sendable {
   /// Replies with `events`: the retained changes of a key up to a revision, newest first, and
   /// without previous records. They include the put that was current at the floor. The next page
   /// is that through `next.revision`, which is 0 if there is none.
-  case versions(key: Bytes, through: Int64, limit: UInt32)
+  case versions(key: Bytes, through: Revision, limit: UInt32)
   /// Raises the floor to this revision. Replies with `done`.
-  case compact(Int64)
+  case compact(Revision)
   /// Replies with `done`.
   case grant(HistoryLease)
   /// Replies with `leases`: those that were renewed. The others have ended.
-  case renew([Int64])
+  case renew([HistoryLeaseID])
   /// Ends a lease and deletes its keys. Replies with `done`. Every key must start with one of the
   /// prefixes, for which the caller needs write permission.
-  case revoke(Int64, prefixes: [Bytes])
+  case revoke(HistoryLeaseID, prefixes: [Bytes])
   /// Replies with `lease`. With prefixes, the reply lists the keys. Every key must then start with
   /// one of the prefixes, for which the caller needs read permission.
-  case lease(Int64, prefixes: [Bytes]?)
+  case lease(HistoryLeaseID, prefixes: [Bytes]?)
   /// Replies with `leases`: at most `HistoryLimits.leases`, in the order of their IDs as unsigned
   /// numbers. The first page is that after 0.
-  case leases(after: Int64)
+  case leases(after: HistoryLeaseID)
   /// Sets the revision and the floor of a keyspace that was never written. Until `finishImport`,
   /// the keyspace refuses everything but `load`. These three requests reply with `done`.
-  case beginImport(revision: Int64)
+  case beginImport(revision: Revision)
   /// Adds records and leases, each only once. A lease starts with its full time to live, so leases
   /// must follow all records.
   case load([RevisionedRecord], [HistoryLease])
@@ -73,7 +73,7 @@ package enum HistoryRequest: Hashable, Sendable {
     case .beginImport(let revision): (1...HistoryLimits.revision).contains(revision)
     case .load(let records, let leases):
       records.allSatisfy { fits(.key($0.key), $0.value) && $0.stamp.isValid }
-        && records.allSatisfy { $0.stamp.writes <= HistoryLimits.revision }
+        && records.allSatisfy { $0.stamp.writes <= HistoryLimits.revision.rawValue }
         && leases.count <= HistoryLimits.leases && leases.allSatisfy(\.isValid)
     case .head, .size, .compact, .lease(_, nil), .leases, .finishImport: true
     }
@@ -142,7 +142,7 @@ package enum HistoryRequest: Hashable, Sendable {
       writer.append(short: key)
       writer.append(through)
       writer.append(limit)
-    case .compact(let revision): append(5, revision)
+    case .compact(let revision): append(5, revision.rawValue)
     case .grant(let lease):
       append(6)
       lease.encode(into: &writer)
@@ -150,14 +150,14 @@ package enum HistoryRequest: Hashable, Sendable {
       append(7)
       writer.append(list: ids) { $1.append($0) }
     case .revoke(let id, let prefixes):
-      append(8, id)
+      append(8, id.rawValue)
       writer.append(list: prefixes) { $1.append(short: $0) }
     case .lease(let id, let prefixes):
-      append(9, id)
+      append(9, id.rawValue)
       writer.append(prefixes != nil)
       if let prefixes { writer.append(list: prefixes) { $1.append(short: $0) } }
-    case .leases(let after): append(10, after)
-    case .beginImport(let revision): append(11, revision)
+    case .leases(let after): append(10, after.rawValue)
+    case .beginImport(let revision): append(11, revision.rawValue)
     case .load(let records, let leases):
       append(12)
       writer.append(list: records) { $0.encode(into: &$1) }
@@ -185,14 +185,18 @@ package enum HistoryRequest: Hashable, Sendable {
         withPrevious: try reader.readBool())
     case 4:
       let key = try reader.readKey()
-      self = .versions(key: key, through: try reader.read(), limit: try reader.read())
-    case 5: self = .compact(try reader.read())
+      self = .versions(key: key, through: try reader.readRevision(), limit: try reader.read())
+    case 5: self = .compact(try reader.readRevision())
     case 6: self = .grant(try HistoryLease(from: &reader))
-    case 7: self = .renew(try reader.readList { (reader) throws(WireError) in try reader.read() })
-    case 8: self = .revoke(try reader.read(), prefixes: try prefixes())
-    case 9: self = .lease(try reader.read(), prefixes: try reader.readBool() ? try prefixes() : nil)
-    case 10: self = .leases(after: try reader.read())
-    case 11: self = .beginImport(revision: try reader.read())
+    case 7:
+      self = .renew(
+        try reader.readList { (reader) throws(WireError) in try reader.readHistoryLeaseID() })
+    case 8: self = .revoke(try reader.readHistoryLeaseID(), prefixes: try prefixes())
+    case 9:
+      let id = try reader.readHistoryLeaseID()
+      self = .lease(id, prefixes: try reader.readBool() ? try prefixes() : nil)
+    case 10: self = .leases(after: try reader.readHistoryLeaseID())
+    case 11: self = .beginImport(revision: try reader.readRevision())
     case 12:
       let records = try reader.readList(RevisionedRecord.init(from:))
       self = .load(records, try reader.readList(HistoryLease.init(from:)))

@@ -70,7 +70,7 @@ package struct RangeQuery: Hashable, Sendable {
 
   package var keys: KeySelector
   /// 0 or less means the current state.
-  package var revision: Int64
+  package var revision: Revision
   /// 0 or less means no limit.
   package var limit: Int64
   package var content = Content.records
@@ -79,12 +79,12 @@ package struct RangeQuery: Hashable, Sendable {
   package var sortField = RecordField.key
   package var descending = false
   /// Inclusive bounds on the revisions of the returned records. 0 means no bound.
-  package var minimumModified: Int64 = 0
-  package var maximumModified: Int64 = 0
-  package var minimumCreated: Int64 = 0
-  package var maximumCreated: Int64 = 0
+  package var minimumModified: Revision = 0
+  package var maximumModified: Revision = 0
+  package var minimumCreated: Revision = 0
+  package var maximumCreated: Revision = 0
 
-  package init(_ keys: KeySelector, revision: Int64 = 0, limit: Int64 = 0) {
+  package init(_ keys: KeySelector, revision: Revision = 0, limit: Int64 = 0) {
     (self.keys, self.revision, self.limit) = (keys, revision, limit)
   }
 
@@ -116,11 +116,14 @@ package struct RangeQuery: Hashable, Sendable {
 
   init(from reader: inout ByteReader) throws(WireError) {
     keys = try KeySelector(from: &reader)
-    (revision, limit) = (try reader.read(), try reader.read())
+    revision = try reader.readRevision()
+    limit = try reader.read()
     (content, counts) = (try reader.readCase(what: "content"), try reader.readBool())
     (sortField, descending) = (try reader.readCase(what: "field"), try reader.readBool())
-    (minimumModified, maximumModified) = (try reader.read(), try reader.read())
-    (minimumCreated, maximumCreated) = (try reader.read(), try reader.read())
+    minimumModified = try reader.readRevision()
+    maximumModified = try reader.readRevision()
+    minimumCreated = try reader.readRevision()
+    maximumCreated = try reader.readRevision()
   }
 }
 

@@ -22,7 +22,9 @@ package struct RevisionComparison: Hashable, Sendable {
 
   package func holds(for record: RevisionedRecord?) -> Bool {
     guard record != nil || field != .value else { return false }
-    let stamp = RevisionStamp(created: number, modified: number, writes: number, lease: number)
+    let stamp = RevisionStamp(
+      created: Revision(number), modified: Revision(number), writes: number,
+      lease: HistoryLeaseID(number))
     let order = field.order(
       record ?? RevisionedRecord(key: Bytes(), value: Bytes(), stamp: RevisionStamp()),
       RevisionedRecord(key: bytes, value: bytes, stamp: stamp))
@@ -57,7 +59,7 @@ package enum RevisionOperation: Hashable, Sendable {
   case range(RangeQuery)
   /// A `nil` value or lease keeps the current one, and requires that the key exists. The lease 0 is
   /// no lease.
-  case put(key: Bytes, value: Bytes?, lease: Int64?, returnsPrevious: Bool)
+  case put(key: Bytes, value: Bytes?, lease: HistoryLeaseID?, returnsPrevious: Bool)
   case delete(KeySelector, returnsPrevious: Bool)
   case transaction([RevisionComparison], then: [RevisionOperation], otherwise: [RevisionOperation])
 
@@ -135,7 +137,7 @@ package enum RevisionOperation: Hashable, Sendable {
       self = .put(
         key: try reader.readKey(),
         value: try reader.readBool() ? try reader.readStoredValue() : nil,
-        lease: try reader.readBool() ? try reader.read(Int64.self) : nil,
+        lease: try reader.readBool() ? try reader.readHistoryLeaseID() : nil,
         returnsPrevious: try reader.readBool())
     case 2: self = .delete(try KeySelector(from: &reader), returnsPrevious: try reader.readBool())
     case 3:

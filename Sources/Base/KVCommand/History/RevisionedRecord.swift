@@ -3,21 +3,23 @@ package import KVBase
 /// The metadata of a record in a history keyspace. All fields are 0 in other keyspaces.
 package struct RevisionStamp: Hashable, Sendable {
   /// The revisions that created the key and that last wrote it.
-  package var created: Int64
-  package var modified: Int64
+  package var created: Revision
+  package var modified: Revision
   /// The number of writes since the key was created, including that one. It is etcd's `version`.
   package var writes: Int64
   /// The ID of the `HistoryLease` whose end deletes the key, or 0.
-  package var lease: Int64
+  package var lease: HistoryLeaseID
 
-  package init(created: Int64 = 0, modified: Int64 = 0, writes: Int64 = 0, lease: Int64 = 0) {
+  package init(
+    created: Revision = 0, modified: Revision = 0, writes: Int64 = 0, lease: HistoryLeaseID = 0
+  ) {
     (self.created, self.modified, self.writes, self.lease) = (created, modified, writes, lease)
   }
 
   package static var encodedSize: Int { 32 }
 
   /// Returns the stamp after a put. An absent key has the empty stamp.
-  package func written(at revision: Int64, lease: Int64) -> RevisionStamp {
+  package func written(at revision: Revision, lease: HistoryLeaseID) -> RevisionStamp {
     RevisionStamp(
       created: writes == 0 ? revision : created, modified: revision, writes: writes + 1,
       lease: lease)
@@ -25,7 +27,7 @@ package struct RevisionStamp: Hashable, Sendable {
 
   /// Whether a stored record can have this stamp.
   package var isValid: Bool {
-    created > 0 && created <= modified && writes > 0 && max(modified, writes) < 1 << 62
+    created > 0 && created <= modified && writes > 0 && max(modified.rawValue, writes) < 1 << 62
   }
 
   /// Encoding: the four fields as i64.
@@ -37,8 +39,10 @@ package struct RevisionStamp: Hashable, Sendable {
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
-    (created, modified) = (try reader.read(), try reader.read())
-    (writes, lease) = (try reader.read(), try reader.read())
+    created = try reader.readRevision()
+    modified = try reader.readRevision()
+    writes = try reader.read()
+    lease = try reader.readHistoryLeaseID()
   }
 }
 
@@ -79,7 +83,7 @@ package struct RevisionEvent: Hashable, Sendable {
     (self.kind, self.record, self.previous) = (kind, record, previous)
   }
 
-  package var revision: Int64 { record.stamp.modified }
+  package var revision: Revision { record.stamp.modified }
   package var encodedSize: Int { 2 + record.encodedSize + (previous?.encodedSize ?? 0) }
 
   /// Encoding: u8 kind, record, u8 whether the previous record follows, previous record.
@@ -99,10 +103,10 @@ package struct RevisionEvent: Hashable, Sendable {
 
 /// A position among a keyspace's changes: before the change `ordinal` of a revision.
 package struct RevisionPosition: Hashable, Sendable {
-  package var revision: Int64
+  package var revision: Revision
   package var ordinal: UInt32
 
-  package init(_ revision: Int64, ordinal: UInt32 = 0) {
+  package init(_ revision: Revision, ordinal: UInt32 = 0) {
     (self.revision, self.ordinal) = (revision, ordinal)
   }
 
@@ -113,18 +117,19 @@ package struct RevisionPosition: Hashable, Sendable {
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
-    (revision, ordinal) = (try reader.read(), try reader.read())
+    revision = try reader.readRevision()
+    ordinal = try reader.read()
   }
 }
 
 /// A lease of a history keyspace. Unlike a `LeaseID`, it has no anchor and any number of keys.
 package struct HistoryLease: Hashable, Sendable {
   /// Chosen by the client, and never 0.
-  package var id: Int64
+  package var id: HistoryLeaseID
   /// The granted time to live.
   package var seconds: Int64
 
-  package init(id: Int64, seconds: Int64) { (self.id, self.seconds) = (id, seconds) }
+  package init(id: HistoryLeaseID, seconds: Int64) { (self.id, self.seconds) = (id, seconds) }
 
   var isValid: Bool { id != 0 && HistoryLimits.leaseSeconds.contains(seconds) }
 
@@ -135,7 +140,8 @@ package struct HistoryLease: Hashable, Sendable {
   }
 
   init(from reader: inout ByteReader) throws(WireError) {
-    (id, seconds) = (try reader.read(), try reader.read())
+    id = try reader.readHistoryLeaseID()
+    seconds = try reader.read()
   }
 }
 

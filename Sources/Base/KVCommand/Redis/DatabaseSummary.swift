@@ -17,14 +17,18 @@ package struct DatabaseSummary: Hashable, Sendable {
   package var hasOnlyStrings: Bool { nextCollection == RedisRow.firstCollection }
 
   /// Counts a change of `key`. Each deadline is `nil` for an absent key, and 0 for a permanent one.
-  package mutating func replace(_ key: Bytes, deadline old: UInt64?, by new: UInt64?) {
+  package mutating func replace(
+    _ key: Bytes, deadline old: ExpiryDeadline?, by new: ExpiryDeadline?
+  ) {
     if let uncounted, key >= uncounted { return }
     if let old {
-      (keys, deadlineSum) = (keys &- 1, deadlineSum &- UInt128(old))
+      keys &-= 1
+      deadlineSum &-= UInt128(old.rawValue)
       if old != 0 { expiringKeys &-= 1 }
     }
     if let new {
-      (keys, deadlineSum) = (keys &+ 1, deadlineSum &+ UInt128(new))
+      keys &+= 1
+      deadlineSum &+= UInt128(new.rawValue)
       if new != 0 { expiringKeys &+= 1 }
     }
   }

@@ -70,7 +70,7 @@ package struct RedisWrites: Hashable, Sendable {
       if write.isAddition { flags.insert(.addition) }
       if let record = write.record {
         flags.insert(record.isCollection ? [.put, .collection] : .put)
-        if record.deadline | record.lease != 0 { flags.insert(.lifetime) }
+        if record.deadline != 0 || record.lease != 0 { flags.insert(.lifetime) }
       }
       writer.append(flags.rawValue)
       writer.append(short: write.name)
@@ -94,7 +94,8 @@ package struct RedisWrites: Hashable, Sendable {
       guard flags.contains(.put) else { return write }
       var record = Record(version: .zero, value: Bytes())
       if flags.contains(.lifetime) {
-        (record.deadline, record.lease) = (try reader.read(), try reader.read())
+        record.deadline = try reader.readDeadline()
+        record.lease = try reader.read()
       }
       record.value = try reader.readSized(limit: Limits.valueBytes, what: "value")
       record.isCollection = flags.contains(.collection)

@@ -5,9 +5,9 @@ package struct LeaseState: Hashable, Sendable {
   /// The time to live that the grant and each renewal give it.
   package var milliseconds: UInt64
   /// The group's elapsed time at which it ends.
-  package var deadline: UInt64
+  package var deadline: ExpiryDeadline
 
-  package init(milliseconds: UInt64, deadline: UInt64) {
+  package init(milliseconds: UInt64, deadline: ExpiryDeadline) {
     self.milliseconds = milliseconds
     self.deadline = deadline
   }
@@ -76,7 +76,7 @@ package enum OperationResult: Hashable, Sendable {
       var state: LeaseState?
       if try reader.readBool() {
         let milliseconds = try reader.read(UInt64.self)
-        state = LeaseState(milliseconds: milliseconds, deadline: try reader.read(UInt64.self))
+        state = LeaseState(milliseconds: milliseconds, deadline: try reader.readDeadline())
       }
       self = .lease(state)
     case let kind: throw .unknownValue(what: "operation result", value: UInt64(kind))
@@ -85,14 +85,16 @@ package enum OperationResult: Hashable, Sendable {
 
   private static func encode(_ record: Record, into writer: inout ByteWriter) {
     // A record has at most one kind of lease.
-    let lease = record.lease | UInt64(bitPattern: record.stamp.lease)
-    for number in [record.version.rawValue, record.deadline, lease] { writer.append(number) }
+    let lease = record.lease | UInt64(bitPattern: record.stamp.lease.rawValue)
+    writer.append(record.version.rawValue)
+    writer.append(record.deadline)
+    writer.append(lease)
     writer.append(sized: record.value)
   }
 
   private static func record(from reader: inout ByteReader) throws(WireError) -> Record {
     var record = Record(version: LogIndex(try reader.read(UInt64.self)), value: Bytes())
-    record.deadline = try reader.read(UInt64.self)
+    record.deadline = try reader.readDeadline()
     record.lease = try reader.read(UInt64.self)
     record.value = try reader.readStoredValue()
     return record

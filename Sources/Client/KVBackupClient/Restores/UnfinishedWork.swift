@@ -25,7 +25,7 @@ struct UnfinishedWork: Sendable {
   /// `elapsed` is the time of the row's partition.
   mutating func note(_ row: BackupPage.Row, _ record: Record, elapsed: UInt64) throws(WireError) {
     let name: String
-    if row.keyspace == .leases, record.deadline > elapsed {
+    if row.keyspace == .leases, !record.deadline.isDue(at: elapsed) {
       name = "lease \(row.key.load(UInt64.self, at: 4)) of key \(try row.anchor(ofLease: record))"
     } else if row.keyspace == .redis,
       row.key == row.owner.redisRow(RedisRow.page(0, of: RedisRow.heldElements))

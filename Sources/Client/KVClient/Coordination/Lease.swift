@@ -123,6 +123,8 @@ extension Client {
     guard case .lease(let state)? = result.results?.first else {
       throw KVError(.unknown, .internal, "the response lacks the state of the lease")
     }
-    return state.map { .milliseconds($0.deadline - min($0.deadline, result.elapsedMilliseconds)) }
+    return state.map {
+      .milliseconds($0.deadline.remainingMilliseconds(at: result.elapsedMilliseconds))
+    }
   }
 }

@@ -47,16 +47,16 @@ package struct HistoryCalls: Sendable {
 
   package func compact(to revision: Int64) async throws(KVError) -> Revisions {
     try Self.check(revision, atLeast: 1)
-    return try await revisions(after: .compact(revision))
+    return try await revisions(after: .compact(Revision(revision)))
   }
 
   private func revisions(after request: HistoryRequest) async throws(KVError) -> Revisions {
     let reply = try await perform(request).reply
-    return Revisions(current: reply.revision, floor: reply.floor)
+    return Revisions(current: reply.revision.rawValue, floor: reply.floor.rawValue)
   }
 
   package func get(_ key: Bytes, at revision: Int64) async throws(KVError) -> Page {
-    try await read(RangeQuery(.key(key), revision: revision), in: nil)
+    try await read(RangeQuery(.key(key), revision: Revision(revision)), in: nil)
   }
 
   /// Reads the page after the scan's token. With `counts`, it only counts the remaining keys.
@@ -82,14 +82,14 @@ package struct HistoryCalls: Sendable {
         range.from = next
       }
     }
-    var query = RangeQuery(.range(range), revision: revision, limit: Int64(scan.limit))
+    var query = RangeQuery(.range(range), revision: Revision(revision), limit: Int64(scan.limit))
     query.descending = scan.descending
     query.content = counts ? .countOnly : scan.keysOnly ? .keysOnly : .records
     return try await read(query, in: keyspace)
   }
 
   private func read(_ query: RangeQuery, in keyspace: UInt32?) async throws(KVError) -> Page {
-    try Self.check(query.revision)
+    try Self.check(query.revision.rawValue)
     var query = query
     query.counts = query.content == .countOnly
     let (reply, receipt) = try await perform(.operation(.range(query)))
@@ -105,7 +105,8 @@ package struct HistoryCalls: Sendable {
       next = writer.take()
     }
     return Page(
-      records: page.records.map { HistoryRecord($0) }, count: page.count, revision: revision,
+      records: page.records.map { HistoryRecord($0) }, count: page.count,
+      revision: revision.rawValue,
       next: next, receipt: receipt)
   }
 
@@ -115,11 +116,11 @@ package struct HistoryCalls: Sendable {
   ) async throws(KVError) -> (changes: [HistoryChange], next: Int64?) {
     try Self.check(revision)
     let request = HistoryRequest.versions(
-      key: key, through: revision == 0 ? .max : revision, limit: UInt32(clamping: limit))
+      key: key, through: revision == 0 ? .max : Revision(revision), limit: UInt32(clamping: limit))
     guard case .events(let events, let next) = try await perform(request).reply.body else {
       throw Self.mismatch
     }
-    return (events.map { HistoryChange($0) }, next.revision > 0 ? next.revision : nil)
+    return (events.map { HistoryChange($0) }, next.revision > 0 ? next.revision.rawValue : nil)
   }
 
   static func check(_ revision: Int64, atLeast lowest: Int64 = 0) throws(KVError) {
@@ -137,10 +138,10 @@ package struct HistoryCalls: Sendable {
 }
 
 extension KVError {
-  init(compactedAt floor: Int64) {
+  init(compactedAt floor: Revision) {
     self.init(
       .rejected, .outOfRange,
       "the revision has been compacted: the floor is \(floor); use a later revision")
-    revisionFloor = floor
+    revisionFloor = floor.rawValue
   }
 }

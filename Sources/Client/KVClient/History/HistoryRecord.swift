@@ -28,9 +28,11 @@ public struct HistoryRecord: Hashable, Sendable {
   }
 
   init(_ record: RevisionedRecord) {
-    self.init(key: record.key.array, value: record.value.array, revision: record.stamp.modified)
-    (createRevision, writes) = (record.stamp.created, record.stamp.writes)
-    etcdLease = record.stamp.lease == 0 ? nil : record.stamp.lease
+    let stamp = record.stamp
+    self.init(key: record.key.array, value: record.value.array, revision: stamp.modified.rawValue)
+    createRevision = stamp.created.rawValue
+    writes = stamp.writes
+    etcdLease = stamp.lease == 0 ? nil : stamp.lease.rawValue
   }
 }
 
@@ -64,7 +66,7 @@ public struct HistoryChange: Hashable, Sendable {
 
   package init(_ event: RevisionEvent) {
     let kind: Kind = event.kind == .put ? .put : event.kind == .delete ? .delete : .expire
-    self.init(kind: kind, key: event.record.key.array, revision: event.revision)
+    self.init(kind: kind, key: event.record.key.array, revision: event.revision.rawValue)
     record = kind == .put ? HistoryRecord(event.record) : nil
     previous = event.previous.map { HistoryRecord($0) }
   }

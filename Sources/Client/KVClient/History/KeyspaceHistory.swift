@@ -82,7 +82,7 @@ public struct KeyspaceHistory: Sendable {
     case .now: first = .revision(0)
     case .revision(let revision):
       try HistoryCalls.check(revision)
-      first = .revision(revision)
+      first = .revision(Revision(revision))
     case .after(let token): first = .resume(token.cursor)
     }
     let watcher = HistoryWatcher(

@@ -79,7 +79,7 @@ extension Client {
       } else if record.deadline == 0 {
         self = .permanent
       } else {
-        self.init(deadline: record.deadline, now: elapsedMilliseconds)
+        self.init(deadline: record.deadline.rawValue, now: elapsedMilliseconds)
       }
     }
 

@@ -8,7 +8,7 @@ internal import KVWire
 package struct HistoryWatcher: CoordinationMachine {
   package enum Start: Sendable {
     /// 0 means the revision after the current one.
-    case revision(Int64)
+    case revision(Revision)
     case resume(HistoryCursor)
   }
 
@@ -29,7 +29,7 @@ package struct HistoryWatcher: CoordinationMachine {
 
   package init(_ range: KeyRange, start: Start, withPrevious: Bool, options: CallOptions) {
     (self.range, self.start) = (range, start)
-    let first: Int64
+    let first: Revision
     switch start {
     case .revision(let revision): first = revision
     case .resume(let cursor): (first, skipped) = (cursor.revision, cursor.delivered)
@@ -56,7 +56,7 @@ package struct HistoryWatcher: CoordinationMachine {
     let scope = WatchCursor.scope(cluster: 0, keyspace: origin.keyspace, range: range)
     switch start {
     case .revision(let revision):
-      let first = revision > 0 ? revision : origin.revision + 1
+      let first = revision > 0 ? revision : origin.revision.next
       cursor = HistoryCursor(scope: scope, revision: first, reached: origin.revision)
     case .resume(let earlier) where earlier.scope == scope: cursor = earlier
     case .resume:
@@ -84,7 +84,7 @@ package struct HistoryWatcher: CoordinationMachine {
       items.append(Item(event: event, cursor: position))
     }
     guard page.revision >= position.revision else { return items }
-    (position.revision, position.delivered, skipped) = (page.revision + 1, 0, 0)
+    (position.revision, position.delivered, skipped) = (page.revision.next, 0, 0)
     let last = items.popLast()?.event
     return items + [Item(event: last, cursor: position)]
   }

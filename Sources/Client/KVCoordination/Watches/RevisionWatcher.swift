@@ -13,7 +13,7 @@ package struct RevisionWatcher: CoordinationMachine {
   /// The state of the keyspace at the start of a watch.
   package struct Origin: Sendable {
     package let keyspace: KeyspaceID
-    package let revision: Int64
+    package let revision: Revision
   }
 
   /// Set by the first reply, even if that ends the watch as `compacted`.
@@ -29,14 +29,15 @@ package struct RevisionWatcher: CoordinationMachine {
   private var queue: RevisionQueue
   private var source = RevisionSource()
   /// The revision to reach without waiting for an event.
-  private var target: Int64 = 0
+  private var target: Revision = 0
   /// The long poll in flight. It stays parked during other calls.
   private var parked: (id: CallID, node: NodeID)?
   /// The other call in flight, and the highest revision that was known to exist at its start.
-  private var call: (id: CallID, isPoll: Bool, head: Int64)?
+  private var call: (id: CallID, isPoll: Bool, head: Revision)?
 
   /// `revision` is the first one to deliver. If it is 0 or less, the watch starts after `origin`.
-  package init(_ range: KeyRange, from revision: Int64, withPrevious: Bool, options: CallOptions) {
+  package init(_ range: KeyRange, from revision: Revision, withPrevious: Bool, options: CallOptions)
+  {
     (self.range, self.withPrevious, self.options) = (range, withPrevious, options.plain)
     queue = RevisionQueue(from: max(revision, 0))
   }
@@ -45,7 +46,7 @@ package struct RevisionWatcher: CoordinationMachine {
   package mutating func take() -> RevisionPage? { queue.take() }
 
   /// The revision of the last page, or 0 before the first one.
-  package var revision: Int64 { queue.taken }
+  package var revision: Revision { queue.taken }
   /// The approximate size of the events that wait for `take`.
   package var heldBytes: Int {
     queue.events.reduce(0) { $0 + MemoryLayout<RevisionEvent>.stride + $1.encodedSize }
@@ -53,7 +54,7 @@ package struct RevisionWatcher: CoordinationMachine {
 
   /// Makes the pages reach a revision promptly. The keyspace must already have reached it.
   /// Otherwise, an idle watch makes progress only once in `CoordinationLimits.pollWait`.
-  package mutating func catchUp(to revision: Int64) { target = max(target, revision) }
+  package mutating func catchUp(to revision: Revision) { target = max(target, revision) }
 
   package mutating func stop() { error = error ?? .refusal(.cancelled, "the watch was cancelled") }
 
@@ -100,7 +101,7 @@ package struct RevisionWatcher: CoordinationMachine {
     }
   }
 
-  private mutating func readEnded(_ outcome: Outcome, expecting head: Int64, _ now: Instant) {
+  private mutating func readEnded(_ outcome: Outcome, expecting head: Revision, _ now: Instant) {
     guard case .applied(.history(let reply), let receipt) = outcome,
       let partition = receipt.group.partition
     else {
@@ -127,7 +128,7 @@ package struct RevisionWatcher: CoordinationMachine {
     source.read(receipt, in: partition, isCaughtUp: queue.next.revision > reply.revision)
   }
 
-  private mutating func pollEnded(_ outcome: Outcome, expecting head: Int64, _ now: Instant) {
+  private mutating func pollEnded(_ outcome: Outcome, expecting head: Revision, _ now: Instant) {
     // A read of the store may be in flight, or may have stopped within a revision.
     guard let cursor = source.cursor else { return }
     guard case .watch(let parts) = outcome, let part = parts.first, part.status != .unavailable

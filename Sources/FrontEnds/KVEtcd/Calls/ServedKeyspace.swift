@@ -13,7 +13,7 @@ final class ServedKeyspace: Sendable {
     /// The keyspace that has sent the last reply. Another one can take its name.
     var id: KeyspaceID?
     /// The highest revision that a reply has reported as the oldest readable one.
-    var oldestRevision: Int64 = 0
+    var oldestRevision: Revision = 0
     var latest = ResponseHeader()
 
     /// Clients see each keyspace as another etcd cluster, whose revisions and terms start again.
@@ -87,7 +87,7 @@ final class ServedKeyspace: Sendable {
     return header
   }
 
-  func header(at revision: Int64) -> ResponseHeader {
+  func header(at revision: Revision) -> ResponseHeader {
     var header = latest
     header.revision = revision
     return header

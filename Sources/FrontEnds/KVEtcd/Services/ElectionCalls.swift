@@ -27,12 +27,12 @@ struct ElectionCalls {
 
   private func acquire(_ request: ProtoMessage) async throws -> [UInt8] {
     let (name, isLock) = (request.bytes(1), call.method == .lock)
-    var lease = request.integer(2)
+    var lease = HistoryLeaseID(request.integer(2))
     if lease == 0 {
       lease = LeaseCalls.randomID()
       _ = try await store.send(.grant(.init(id: lease, seconds: EtcdLimits.implicitLeaseSeconds)))
     }
-    let key = Bytes(name.array + Array("/\(String(lease, radix: 16))".utf8))
+    let key = Bytes(name.array + Array("/\(String(lease.rawValue, radix: 16))".utf8))
     let own = try await join(name, as: key, lease: lease, value: isLock ? nil : request.bytes(3))
     let header = own.hasWon ? own.header : try await wait(in: name, as: key, created: own.created)
     return header.response { writer in
@@ -40,15 +40,15 @@ struct ElectionCalls {
       writer.message(2) {
         $0.append(1, name)
         $0.append(2, key)
-        $0.append(3, own.created)
-        $0.append(4, lease)
+        $0.append(3, own.created.rawValue)
+        $0.append(4, lease.rawValue)
       }
     }
   }
 
   /// Writes a contender's key. An existing key keeps its place, but takes the `value`.
-  private func join(_ name: Bytes, as key: Bytes, lease: Int64, value: Bytes?) async throws
-    -> (header: ResponseHeader, created: Int64, hasWon: Bool)
+  private func join(_ name: Bytes, as key: Bytes, lease: HistoryLeaseID, value: Bytes?) async throws
+    -> (header: ResponseHeader, created: Revision, hasWon: Bool)
   {
     let put = RevisionOperation.put(
       key: key, value: value ?? Bytes(), lease: lease, returnsPrevious: false)
@@ -68,9 +68,12 @@ struct ElectionCalls {
   }
 
   /// Returns once `key` is the oldest one.
-  private func wait(in name: Bytes, as key: Bytes, created: Int64) async throws -> ResponseHeader {
+  private func wait(in name: Bytes, as key: Bytes, created: Revision) async throws -> ResponseHeader
+  {
     var query = Self.oldest(name)
-    (query.descending, query.maximumCreated, query.content) = (true, created - 1, .keysOnly)
+    query.descending = true
+    query.maximumCreated = created.previous
+    query.content = .keysOnly
     let isQueued = Self.created(key, at: created)
     do {
       while true {
@@ -92,7 +95,8 @@ struct ElectionCalls {
     } catch {
       // A key that has won stays, because a repeated call with its lease may have reported that.
       // If the removal fails, the key ends with its lease.
-      let hasWon = RevisionComparison(query.keys, .created, .greater, number: query.maximumCreated)
+      let hasWon = RevisionComparison(
+        query.keys, .created, .greater, number: query.maximumCreated.rawValue)
       let delete = RevisionOperation.delete(.key(key), returnsPrevious: false)
       _ = try? await transaction(
         if: [isQueued], then: [.transaction([hasWon], then: [], otherwise: [delete])])
@@ -111,13 +115,13 @@ struct ElectionCalls {
     }
     let (key, resigns) = (leader.bytes(2), call.method == .resign)
     let keys = try KeySelector(key)
-    let lease = leader.flag(4) ? leader.integer(4) : nil
+    let lease = leader.flag(4) ? HistoryLeaseID(leader.integer(4)) : nil
     let change: RevisionOperation =
       resigns
       ? .delete(keys, returnsPrevious: false)
       : .put(key: key, value: request.bytes(2), lease: lease, returnsPrevious: false)
     let state = try await transaction(
-      if: [Self.created(key, at: leader.integer(3))], then: [change])
+      if: [Self.created(key, at: Revision(leader.integer(3)))], then: [change])
     guard state.succeeded || resigns else { throw Self.notLeader }
     return state.header.response()
   }
@@ -131,7 +135,7 @@ struct ElectionCalls {
   /// Runs until the call ends.
   func observe(_ request: ProtoMessage) async throws {
     let query = Self.oldest(request.bytes(1))
-    func report(_ leader: RevisionedRecord, at revision: Int64) {
+    func report(_ leader: RevisionedRecord, at revision: Revision) {
       call.transport.send(
         store.keyspace.header(at: revision).response { $0.append(2, record: leader) })
     }
@@ -156,8 +160,8 @@ struct ElectionCalls {
     return query
   }
 
-  private static func created(_ key: Bytes, at revision: Int64) -> RevisionComparison {
-    RevisionComparison(.key(key), .created, .equal, number: revision)
+  private static func created(_ key: Bytes, at revision: Revision) -> RevisionComparison {
+    RevisionComparison(.key(key), .created, .equal, number: revision.rawValue)
   }
 
   /// Returns the records of all ranges in the branch that has run.

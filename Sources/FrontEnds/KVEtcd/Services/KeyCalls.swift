@@ -33,7 +33,7 @@ struct KeyCalls {
   }
 
   func compact(_ request: ProtoMessage) async throws -> [UInt8] {
-    try await store.send(.compact(request.integer(1))).header.response()
+    try await store.send(.compact(Revision(request.integer(1)))).header.response()
   }
 
   /// A write is not retried after its caller's deadline.

@@ -9,11 +9,11 @@ internal import KVWire
 struct LeaseCalls {
   let store: CallerStore
 
-  static func randomID() -> Int64 { .random(in: 1 ... .max) }
+  static func randomID() -> HistoryLeaseID { HistoryLeaseID(.random(in: 1 ... .max)) }
 
   func grant(_ request: ProtoMessage) async throws -> [UInt8] {
     let lease = HistoryLease(
-      id: request.flag(2) ? request.integer(2) : Self.randomID(),
+      id: request.flag(2) ? HistoryLeaseID(request.integer(2)) : Self.randomID(),
       seconds: max(request.integer(1), EtcdLimits.shortestLeaseSeconds))
     guard HistoryLimits.leaseSeconds.contains(lease.seconds) else {
       throw EtcdError(.outOfRange, server: "too large lease TTL")
@@ -23,11 +23,12 @@ struct LeaseCalls {
   }
 
   func revoke(_ request: ProtoMessage) async throws -> [UInt8] {
-    try await store.send(.revoke(request.integer(1), prefixes: prefixes(.write))).header.response()
+    let id = HistoryLeaseID(request.integer(1))
+    return try await store.send(.revoke(id, prefixes: prefixes(.write))).header.response()
   }
 
   func timeToLive(_ request: ProtoMessage) async throws -> [UInt8] {
-    let id = request.integer(1)
+    let id = HistoryLeaseID(request.integer(1))
     do {
       let reply = try await store.send(
         .lease(id, prefixes: request.flag(2) ? prefixes(.read) : nil))
@@ -35,7 +36,7 @@ struct LeaseCalls {
         throw EtcdError.unexpectedReply
       }
       return reply.header.response { writer in
-        writer.append(2, id)
+        writer.append(2, id.rawValue)
         writer.append(3, milliseconds / 1000)
         writer.append(4, lease.seconds)
         for key in keys { writer.append(5, key) }
@@ -47,14 +48,14 @@ struct LeaseCalls {
 
   func list(_ budget: RequestBudget) async throws -> [UInt8] {
     let memory = RequestBudget.Reservation(in: budget)
-    var ids: [Int64] = []
+    var ids: [HistoryLeaseID] = []
     while memory.resize(to: 24 * ids.count) {
       let reply = try await store.send(.leases(after: ids.last ?? 0))
       guard case .leases(let page) = reply.body else { throw EtcdError.unexpectedReply }
       ids += page.map(\.id)
       guard page.isEmpty else { continue }
       return reply.header.response { writer in
-        for id in ids { writer.message(2) { $0.append(1, id) } }
+        for id in ids { writer.message(2) { $0.append(1, id.rawValue) } }
       }
     }
     throw EtcdError.outOfMemory
@@ -68,9 +69,9 @@ struct LeaseCalls {
 }
 
 extension ResponseHeader {
-  func response(lease id: Int64, seconds: Int64) -> [UInt8] {
+  func response(lease id: HistoryLeaseID, seconds: Int64) -> [UInt8] {
     response {
-      $0.append(2, id)
+      $0.append(2, id.rawValue)
       $0.append(3, seconds)
     }
   }

@@ -8,13 +8,13 @@ final class KeepAliveStream: StreamHandler {
   fileprivate let call: EtcdCall
   fileprivate let store: CallerStore
   /// The IDs that have no response yet.
-  fileprivate var ids: [Int64] = [] { didSet { call.backlog = ids.count } }
+  fileprivate var ids: [HistoryLeaseID] = [] { didSet { call.backlog = ids.count } }
   private var hasInputEnded = false
 
   init(_ call: EtcdCall, _ store: CallerStore) { (self.call, self.store) = (call, store) }
 
   func receive(_ request: Bytes) throws(EtcdError) {
-    ids.append(try ProtoMessage(request).integer(1))
+    ids.append(HistoryLeaseID(try ProtoMessage(request).integer(1)))
     if ids.count == 1 { call.service.renewals.add(self) }
   }
 
@@ -24,7 +24,9 @@ final class KeepAliveStream: StreamHandler {
   }
 
   /// A lease that has ended gets the time to live 0.
-  fileprivate func renewed(first count: Int, seconds: [Int64: Int64], _ header: ResponseHeader) {
+  fileprivate func renewed(
+    first count: Int, seconds: [HistoryLeaseID: Int64], _ header: ResponseHeader
+  ) {
     guard call.isOpen else { return }
     for id in ids.prefix(count) {
       call.transport.send(header.response(lease: id, seconds: seconds[id] ?? 0))
@@ -46,7 +48,7 @@ final class LeaseRenewals: @unchecked Sendable {
   }
 
   private func renew(with store: CallerStore) async {
-    var ids: Set<Int64> = []
+    var ids: Set<HistoryLeaseID> = []
     var batch: [(stream: KeepAliveStream, count: Int)] = []
     for stream in waiting.removeValue(forKey: ObjectIdentifier(store.client)) ?? [] {
       let taken = stream.ids.prefix(HistoryLimits.leases - ids.count)

@@ -4,28 +4,28 @@ internal import KVCommand
 struct EventBuffer {
   private var events: [RevisionEvent] = []
   /// All events through this revision have been added.
-  private(set) var complete: Int64 = 0
+  private(set) var complete: Revision = 0
   private(set) var bytes = 0
 
   /// Whether a whole revision waits for `take`.
   var hasRevision: Bool { events.first.map { $0.revision <= complete } ?? false }
 
   /// All events through this revision have been taken.
-  var delivered: Int64 { events.first.map { min($0.revision - 1, complete) } ?? complete }
+  var delivered: Revision { events.first.map { min($0.revision.previous, complete) } ?? complete }
 
   /// The revision of the last events, if it is incomplete and already exceeds `limit` bytes.
-  func unfinishedRevision(above limit: Int) -> Int64? {
+  func unfinishedRevision(above limit: Int) -> Revision? {
     guard let last = events.last?.revision, last > complete else { return nil }
     return Self.bytes(of: events.drop { $0.revision < last }) > limit ? last : nil
   }
 
-  mutating func add(_ added: [RevisionEvent], through revision: Int64) {
+  mutating func add(_ added: [RevisionEvent], through revision: Revision) {
     if events.isEmpty { events = added } else { events += added }
     complete = max(complete, revision)
     bytes += Self.bytes(of: added[...])
   }
 
-  mutating func take(through limit: Int64) -> ArraySlice<RevisionEvent> {
+  mutating func take(through limit: Revision) -> ArraySlice<RevisionEvent> {
     let taken = events.prefix { $0.revision <= min(limit, complete) }
     guard !taken.isEmpty else { return [] }
     events = Array(events[taken.endIndex...])

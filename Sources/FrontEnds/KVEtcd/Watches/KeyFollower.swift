@@ -15,12 +15,12 @@ final class KeyFollower: StreamHandler {
   /// Passes events to `continues` until that returns false, or a compaction has removed some. In
   /// both cases, the caller reads the current state again. It throws if the call ends.
   static func follow(
-    _ range: KeyRange, after revision: Int64, _ call: EtcdCall, _ store: CallerStore,
+    _ range: KeyRange, after revision: Revision, _ call: EtcdCall, _ store: CallerStore,
     while continues: (RevisionEvent) -> Bool
   ) async throws {
     let runner = MachineRunner(store.client)
     var watcher = RevisionWatcher(
-      range, from: revision + 1, withPrevious: false, options: store.options())
+      range, from: revision.next, withPrevious: false, options: store.options())
     call.stream = KeyFollower(runner)
     defer { runner.stop() }
     while call.isOpen {

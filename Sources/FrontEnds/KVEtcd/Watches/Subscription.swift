@@ -13,14 +13,14 @@ final class Subscription {
   /// Whether events were sent in the current progress interval.
   var wasActive = false
   /// The revision at which a progress notification is due.
-  var notifiesAt: Int64?
+  var notifiesAt: Revision?
   /// Whether it is in its stream's queue of stalled watchers.
   var isStalled = false
   /// Whether it has dropped events, and has not read them again yet.
   var isRereading = false
   /// The large revision for which it reads again.
-  var assembles: Int64?
-  private let first: Int64
+  var assembles: Revision?
+  private let first: Revision
   private let keyspace: KeyspaceID
   /// Both are `nil` while it is suspended.
   private var machine: RevisionWatcher?
@@ -28,7 +28,7 @@ final class Subscription {
 
   init(id: Int64, _ request: WatchCommand.Creation, at head: CallerStore.Reply) {
     (self.id, self.request, keyspace) = (id, request, head.keyspace)
-    first = request.start == 0 ? head.header.revision + 1 : request.start
+    first = request.start == 0 ? head.header.revision.next : request.start
   }
 
   var isSuspended: Bool { runner == nil }
@@ -41,7 +41,7 @@ final class Subscription {
 
   func resume(_ store: CallerStore, onWake: @escaping () -> Void) {
     machine = RevisionWatcher(
-      request.range, from: max(first, buffer.delivered + 1), withPrevious: request.withPrevious,
+      request.range, from: max(first, buffer.delivered.next), withPrevious: request.withPrevious,
       options: store.options())
     runner = MachineRunner(store.client)
     runner?.onWake = onWake
@@ -65,7 +65,7 @@ final class Subscription {
   }
 
   /// Requests further events. It reaches the revision `target` without waiting for one.
-  func poll(target: Int64, now: Instant) {
+  func poll(target: Revision, now: Instant) {
     guard var watcher = machine.take() else { return }
     watcher.catchUp(to: max(target, notifiesAt ?? 0))
     runner?.advance(&watcher, now: now)

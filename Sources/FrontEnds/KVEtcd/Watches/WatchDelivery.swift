@@ -16,7 +16,7 @@ final class WatchDelivery: @unchecked Sendable {
   /// A progress response makes the client resume every watcher after its revision. It must
   /// therefore follow all earlier events and precede all later ones, which are held back for it.
   private struct Barrier {
-    let revision: Int64
+    let revision: Revision
     let deadline: Instant
     var lagging: Set<Int64>
     let done: CheckedContinuation<Void, Never>
@@ -29,7 +29,7 @@ final class WatchDelivery: @unchecked Sendable {
   /// The suspended watchers. The first one stays here until it has started.
   private var starting: [Subscription] = []
   private var barrier: Barrier?
-  private var highestSent: Int64 = 0
+  private var highestSent: Revision = 0
   private var heldBytes = 0
   /// The stream's places in `largePages`. After the deadline, the stream counts as stalled, and is
   /// left to the request budget.
@@ -147,14 +147,14 @@ final class WatchDelivery: @unchecked Sendable {
   }
 
   private func end(_ watcher: Subscription, _ error: CoordinationError) {
-    var floor = watcher.buffer.delivered + 1
+    var floor = watcher.buffer.delivered.next
     if case .call(let outcome) = error { return call.finish(EtcdError(outcome)) }
     if case .compacted(let revision) = error { floor = revision }
     call.transport.send(
       store.keyspace.header(at: 0).response {
         $0.append(2, watcher.id)
         $0.append(4, true)
-        $0.append(5, floor)
+        $0.append(5, floor.rawValue)
       })
     remove(watcher)
   }
@@ -186,7 +186,7 @@ final class WatchDelivery: @unchecked Sendable {
   // MARK: Progress
 
   /// Notifies each idle watcher that has asked for it, once it has reached the revision `head`.
-  func notifyIdleWatchers(at head: Int64) {
+  func notifyIdleWatchers(at head: Revision) {
     for watcher in watchers.values where watcher.request.notifiesProgress {
       let isDue = !watcher.wasActive && watcher.request.start <= head
       watcher.wasActive = false
@@ -198,7 +198,7 @@ final class WatchDelivery: @unchecked Sendable {
 
   /// Sends one response for all watchers, with at least the revision `head`. There is none if a
   /// watcher starts in the future, because its client would then resume too early.
-  func reportProgress(at head: Int64) async {
+  func reportProgress(at head: Revision) async {
     let revision = max(head, highestSent)
     guard !watchers.isEmpty, watchers.values.allSatisfy({ $0.request.start <= revision }) else {
       return

@@ -89,7 +89,7 @@ enum WatchRoute {
       HistoryCursor(text: $0)
     }
     let watcher = HistoryWatcher(
-      range, start: cursor.map { .resume($0) } ?? .revision(first),
+      range, start: cursor.map { .resume($0) } ?? .revision(Revision(first)),
       withPrevious: try call.arguments.flag(previous), options: try call.callOptions())
     return HistoryEvents(watcher, duration: length.map { TimeAmount($0) })
   }

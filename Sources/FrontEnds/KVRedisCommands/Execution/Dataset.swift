@@ -251,10 +251,10 @@ package final class Dataset {
 
   /// Hides an overdue record. That is permanent once any entry with the job's time has committed.
   func live(_ key: Bytes, _ record: Record?) -> Record? {
-    guard let record, record.deadline != 0, record.deadline <= context.elapsedMilliseconds,
+    guard let record, record.deadline != 0, record.deadline.isDue(at: context.elapsedMilliseconds),
       reader.claim(on: key) == .none
     else { return record }
-    if record.deadline > context.appliedMilliseconds { needsEntry = true }
+    if !record.deadline.isDue(at: context.appliedMilliseconds) { needsEntry = true }
     return nil
   }
 

@@ -15,6 +15,11 @@ struct HeldElements {
 
   let dataset: Dataset
 
+  /// The deadline of a hold that starts now.
+  private var latestDeadline: ExpiryDeadline {
+    ExpiryDeadline(milliseconds: Self.milliseconds, after: dataset.context.elapsedMilliseconds)
+  }
+
   private func open() throws(CommandError) -> StoredCollection {
     try StoredCollection.system(RedisRow.heldElements, in: dataset)
   }
@@ -23,7 +28,7 @@ struct HeldElements {
   func hold(_ undo: [[Bytes]]) throws(CommandError) -> UInt64 {
     guard !undo.isEmpty, dataset.hasUnitChanged else { return 0 }
     var writer = ByteWriter()
-    writer.append(dataset.context.elapsedMilliseconds + Self.milliseconds)
+    writer.append(latestDeadline)
     writer.append(raw: RedisCall(.pipeline, undo).commands)
     let (encoded, number, holds) = (writer.take(), dataset.newCollectionID(), try open())
     for (part, start) in stride(from: 0, to: encoded.count, by: Limits.valueBytes).enumerated() {
@@ -81,7 +86,7 @@ struct HeldElements {
     var (overdue, bytes) = ([[[Bytes]]](), 0)
     while holds.tree.count > 0, overdue.count < Self.returnsPerJob,
       case let oldest = try holds.tree.element(at: 0), oldest.key.count == 9,
-      oldest.value.count > 8, isOverdue(oldest.value.load(UInt64.self, at: 0))
+      oldest.value.count > 8, isOverdue(ExpiryDeadline(oldest.value.load(UInt64.self, at: 0)))
     {
       bytes += oldest.value.count
       guard overdue.isEmpty || bytes <= Self.returnedBytes else { break }
@@ -91,9 +96,8 @@ struct HeldElements {
   }
 
   /// A deadline that is too late for a hold comes from a backup, which has another elapsed time.
-  private func isOverdue(_ deadline: UInt64) -> Bool {
-    let now = dataset.context.elapsedMilliseconds
-    return deadline <= now || deadline > now + Self.milliseconds
+  private func isOverdue(_ deadline: ExpiryDeadline) -> Bool {
+    deadline.isDue(at: dataset.context.elapsedMilliseconds) || deadline > latestDeadline
   }
 
   func removeAll() throws(CommandError) {

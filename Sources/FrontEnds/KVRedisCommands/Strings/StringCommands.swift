@@ -84,7 +84,9 @@ private struct DatasetKeys: EvaluatedKeys {
     guard let record = try dataset.record(key) else { return nil }
     var entry = KeyView.Entry(value: record.value)
     // A key with a saga's write intent can outlive its deadline.
-    if record.deadline != 0 { entry.remainingMilliseconds = max(record.deadline, now + 1) - now }
+    if record.deadline != 0 {
+      entry.remainingMilliseconds = max(1, record.deadline.remainingMilliseconds(at: now))
+    }
     entry.kind = record.head?.kind
     return entry
   }
@@ -99,7 +101,8 @@ private struct DatasetKeys: EvaluatedKeys {
       try dataset.delete(key)
       return
     case .permanent: break
-    case .after(let milliseconds): record.deadline = now + milliseconds
+    case .after(let milliseconds):
+      record.deadline = ExpiryDeadline(milliseconds: milliseconds, after: now)
     case .keep:
       guard let old = try dataset.current(key) else { break }
       (record.deadline, record.lease) = (old.deadline, old.lease)

@@ -24,8 +24,8 @@ struct ExpiryDriver: Sendable {
   /// entry was stamped before that instant, so counting from there never overestimates.
   private var reference: (elapsed: UInt64, time: Instant)?
   /// The earlier of the two deadlines of an `ApplyResult`.
-  private var earliestExpiry: UInt64?
-  private var historyDeadline: UInt64?
+  private var earliestExpiry: ExpiryDeadline?
+  private var historyDeadline: ExpiryDeadline?
   private var inFlight: (index: LogIndex, since: Instant)?
   private var pausedUntil = Instant.zero
   /// When to propose the next `expireDue` entry.
@@ -43,7 +43,7 @@ struct ExpiryDriver: Sendable {
   /// Whether a read that starts now can meet an overdue record or lease.
   func mayHaveOverdue(at now: Instant) -> Bool {
     guard reference != nil else { return true }
-    return earliestExpiry.map { $0 <= elapsed(at: now) ?? .max } ?? false
+    return earliestExpiry.map { $0.isDue(at: elapsed(at: now) ?? .max) } ?? false
   }
 
   /// Call this on the leader for results that end with an entry of its own term.
@@ -57,7 +57,9 @@ struct ExpiryDriver: Sendable {
       reference = (result.elapsedMilliseconds, now)
     }
     (earliestExpiry, historyDeadline) = (result.nextDeadline, result.nextHistoryDeadline)
-    if let historyDeadline { earliestExpiry = min(historyDeadline, earliestExpiry ?? .max) }
+    if let historyDeadline {
+      earliestExpiry = min(historyDeadline, earliestExpiry ?? .distantFuture)
+    }
     if let batch = inFlight, batch.index <= result.index {
       // Pausing for as long as the batch took leaves half of the time to the clients' entries.
       pausedUntil = now + min(now - batch.since, Self.longestPause)
@@ -73,8 +75,9 @@ struct ExpiryDriver: Sendable {
       nextDeadline = .distantFuture
       return
     }
-    let due = historyMayExpire(raft, in: &turn) ? earliestExpiry : result.nextDeadline ?? .max
-    var remaining = min(due - min(due, elapsed), Self.tickInterval.milliseconds)
+    let due =
+      historyMayExpire(raft, in: &turn) ? earliestExpiry : result.nextDeadline ?? .distantFuture
+    var remaining = min(due.remainingMilliseconds(at: elapsed), Self.tickInterval.milliseconds)
     if CPEngineFault.overdueHiddenLocally.isPlanted { remaining = Self.tickInterval.milliseconds }
     nextDeadline = max(pausedUntil, now + .milliseconds(remaining))
   }
@@ -101,7 +104,7 @@ struct ExpiryDriver: Sendable {
     // The deadline stays due, so the entry follows the job.
     if writes.mustWait(.expireDue) { return replica.raft.lastIndex.next }
     // A full follower declines the larger entry, and must still get the ticks and the trimming.
-    let isDue = historyDeadline ?? .max <= elapsed(at: turn.now.instant) ?? 0
+    let isDue = historyDeadline?.isDue(at: elapsed(at: turn.now.instant) ?? 0) == true
     let includesHistory =
       historyMayExpire(replica.raft, in: &turn) && (isDue || !turn.status.disk.isAnyFull)
     let body: CommandBody =

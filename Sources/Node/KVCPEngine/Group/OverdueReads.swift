@@ -35,7 +35,7 @@ enum OverdueReads {
     read.overdueAt = limit
     let keys = found.overdueKeys(at: limit)
     let hasOverdueLease = results.contains {
-      if case .lease(let state?) = $0 { state.deadline <= limit } else { false }
+      if case .lease(let state?) = $0 { state.deadline.isDue(at: limit) } else { false }
     }
     guard !keys.isEmpty || hasOverdueLease else { return .reply }
     if CPEngineFault.overdueHiddenLocally.isPlanted {
@@ -51,7 +51,7 @@ enum OverdueReads {
   /// Planted fault: removes the overdue records from a result.
   private static func hide(overdueAt limit: UInt64, in result: inout ReadResult) {
     func visible(_ record: Record?) -> Record? {
-      record.flatMap { $0.deadline == 0 || $0.deadline > limit ? $0 : nil }
+      record.flatMap { $0.deadline == 0 || !$0.deadline.isDue(at: limit) ? $0 : nil }
     }
     switch result {
     case .record(let record): result = .record(visible(record))

@@ -123,7 +123,7 @@ struct BatchRecords {
 
   /// Updates the deadline index for a record. A deadline of 0 has no row.
   mutating func reschedule(
-    _ name: KeyName, from old: UInt64, to new: UInt64, of state: inout GroupState
+    _ name: KeyName, from old: ExpiryDeadline, to new: ExpiryDeadline, of state: inout GroupState
   ) {
     guard old != new else { return }
     if old != 0, !StateFault.oldDeadlineObeyed.isPlanted {

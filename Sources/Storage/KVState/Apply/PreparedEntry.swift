@@ -155,7 +155,7 @@ struct PreparedEntry {
       else { return PreparedEntry(obstacle: .records) }
       prepared.record = found
       // A record with a lease has the deadline 0, so its lease is always checked.
-      guard let found, found.canExpire, found.deadline <= now,
+      guard let found, found.canExpire, found.deadline.isDue(at: now),
         state.progress.transactionRefusal == nil
       else { return prepared }
       (work, keyspace) = (.expire(name.keyspace, keys: [name.key]), name.keyspace)

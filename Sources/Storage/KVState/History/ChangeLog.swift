@@ -16,7 +16,7 @@ struct ChangeLog<Store: StateStore> {
   /// Visits at most `limit` changes below a revision, while `visit` accepts them. Returns the
   /// position of the first remaining one.
   private func scan(
-    from first: RevisionPosition, below end: Int64, limit: Int,
+    from first: RevisionPosition, below end: Revision, limit: Int,
     visit: (RevisionPosition, ChangeRow) throws(Interruption) -> Bool
   ) throws(Interruption) -> RevisionPosition {
     guard first.revision < end else { return first }
@@ -36,7 +36,7 @@ struct ChangeLog<Store: StateStore> {
   }
 
   /// Returns the record that a revision has written, which a retained change refers to.
-  private func record(_ key: Bytes, writtenAt revision: Int64) throws(Interruption)
+  private func record(_ key: Bytes, writtenAt revision: Revision) throws(Interruption)
     -> RevisionedRecord
   {
     let past = HistoryRow.past.key(source.keyspace, key: key, revision)
@@ -60,7 +60,7 @@ struct ChangeLog<Store: StateStore> {
       throw head.refusal(.compacted)
     }
     var (events, bytes) = ([RevisionEvent](), 0)
-    let next = try scan(from: first, below: head.revision + 1, limit: Self.readChanges) {
+    let next = try scan(from: first, below: head.revision.next, limit: Self.readChanges) {
       (position, change) throws(Interruption) in
       guard range.contains(change.key) else { return true }
       var event = RevisionEvent(
@@ -79,22 +79,22 @@ struct ChangeLog<Store: StateStore> {
 
   /// Returns the number of keys that a range has gained, or `nil` if the changes are compacted or
   /// exceed the limit.
-  func growth(of range: KeyRange, after first: Int64, through last: Int64, limit: Int)
+  func growth(of range: KeyRange, after first: Revision, through last: Revision, limit: Int)
     throws(Interruption) -> Int64?
   {
-    guard first >= source.head.floor, last - first <= limit else { return nil }
+    guard first >= source.head.floor, first.distance(to: last) <= limit else { return nil }
     var growth: Int64 = 0
-    let rest = try scan(from: RevisionPosition(first + 1), below: last + 1, limit: limit) {
+    let rest = try scan(from: RevisionPosition(first.next), below: last.next, limit: limit) {
       if range.contains($1.key) { growth += $1.kind != .put ? -1 : $1.replaced == 0 ? 1 : 0 }
       return true
     }
     return rest.revision > last ? growth : nil
   }
 
-  func versions(of key: Bytes, through last: Int64, limit: Int) throws(Interruption)
+  func versions(of key: Bytes, through last: Revision, limit: Int) throws(Interruption)
     -> HistoryReply.Body
   {
-    var (events, bytes, next) = ([RevisionEvent](), 0, Int64(0))
+    var (events, bytes, next) = ([RevisionEvent](), 0, Revision(0))
     func add(_ kind: Change.Kind, _ record: RevisionedRecord) {
       guard next == 0, record.stamp.modified <= last else { return }
       bytes += record.encodedSize
@@ -121,11 +121,12 @@ struct ChangeLog<Store: StateStore> {
   /// the changes below the floor, with the rows that only they need.
   func trim() throws(Interruption) -> HistoryEffects {
     var (head, rows) = (source.head, [Bytes]())
-    let (now, keyspace) = (source.context.elapsedMilliseconds, head.keyspace)
+    let now = ExpiryDeadline(source.context.elapsedMilliseconds)
+    let keyspace = head.keyspace
     head.trimAt = 0
     if head.settings.retentionSeconds > 0 {
-      let first = RevisionPosition(head.floor + 1)
-      let rest = try scan(from: first, below: head.revision + 1, limit: Self.trimmedChanges) {
+      let first = RevisionPosition(head.floor.next)
+      let rest = try scan(from: first, below: head.revision.next, limit: Self.trimmedChanges) {
         head.trimAt = max(now, head.retentionEnd(ofChangeAt: $1.elapsedMilliseconds))
         if head.trimAt == now { head.floor = $0.revision }
         return head.trimAt == now
@@ -133,7 +134,7 @@ struct ChangeLog<Store: StateStore> {
       if rest.revision > head.revision { head.trimAt = 0 }
     }
     // A watch from the floor needs the changes of that revision.
-    let end = head.floor + (HistoryFault.floorChangesTrimmed.isPlanted ? 1 : 0)
+    let end = HistoryFault.floorChangesTrimmed.isPlanted ? head.floor.next : head.floor
     head.oldest = try scan(from: head.oldest, below: end, limit: Self.trimmedChanges) {
       (position, change) throws(Interruption) in
       rows.append(row(position))

@@ -6,7 +6,7 @@ internal import KVCommand
 final class CountCache: Sendable {
   struct Entry: Equatable {
     var count: Int64
-    var revision: Int64
+    var revision: Revision
     var keyspace: KeyspaceID
     var range: KeyRange
   }
@@ -15,14 +15,14 @@ final class CountCache: Sendable {
   private static var limit: Int { 512 }
   private let entries = Locked([Entry]())
 
-  func latest(_ range: KeyRange, in keyspace: KeyspaceID, through revision: Int64) -> Entry? {
+  func latest(_ range: KeyRange, in keyspace: KeyspaceID, through revision: Revision) -> Entry? {
     entries.withLock {
       $0.lazy.filter { $0.keyspace == keyspace && $0.revision <= revision && $0.range == range }
         .max { $0.revision < $1.revision }
     }
   }
 
-  func insert(_ count: Int64, of range: KeyRange, in keyspace: KeyspaceID, at revision: Int64) {
+  func insert(_ count: Int64, of range: KeyRange, in keyspace: KeyspaceID, at revision: Revision) {
     let range = KeyRange(from: range.from.detached(), to: range.to?.detached())
     let entry = Entry(count: count, revision: revision, keyspace: keyspace, range: range)
     entries.withLock {

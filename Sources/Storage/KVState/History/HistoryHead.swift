@@ -5,14 +5,14 @@ package import KVCommand
 package struct HistoryHead: Hashable, Sendable {
   package private(set) var keyspace: KeyspaceID
   package let settings: HistorySettings
-  var revision: Int64
-  var floor: Int64
+  var revision: Revision
+  var floor: Revision
   /// No change row precedes this position. Only an import puts it above the floor.
   var oldest = RevisionPosition(0)
   /// The last revision that deleted a key.
-  var lastDelete: Int64 = 0
+  var lastDelete: Revision = 0
   /// The elapsed time at which there are rows to trim, or 0.
-  var trimAt: UInt64 = 0
+  var trimAt: ExpiryDeadline = 0
   /// The wall time in microseconds up to which restores have raised the revision.
   var restoredAt: UInt64 = 0
   var isImporting = false
@@ -30,24 +30,25 @@ package struct HistoryHead: Hashable, Sendable {
 
   /// The elapsed time at which the retention of a change ends. It is rounded up to a second, so
   /// that one entry trims many changes.
-  func retentionEnd(ofChangeAt time: UInt64) -> UInt64 {
-    (min(time, 1 << 62) / 1000 + UInt64(settings.retentionSeconds) + 1) * 1000
+  func retentionEnd(ofChangeAt time: UInt64) -> ExpiryDeadline {
+    let seconds = min(time, 1 << 62) / 1000 + UInt64(settings.retentionSeconds) + 1
+    return ExpiryDeadline(seconds * 1000)
   }
 
-  mutating func compact(to floor: Int64, now: UInt64) {
+  mutating func compact(to floor: Revision, now: UInt64) {
     requireInvariant(
       floor >= self.floor && floor <= revision,
       "cannot compact \(keyspace) to \(floor): it has the revisions \(self.floor) to \(revision)")
     self.floor = floor
-    trimAt = max(1, now)
+    trimAt = ExpiryDeadline(max(1, now))
   }
 
   /// Skips every revision that the discarded history can have used, and makes clients list again.
   mutating func restore(atMicroseconds time: UInt64, now: UInt64) {
     guard !HistoryFault.restoreKeepsRevisions.isPlanted else { return }
-    let (steps, margin) = (HistorySettings.revision(atMicroseconds: time), Int64(1) << 32)
+    let clock = HistorySettings.revision(atMicroseconds: time)
     // A revision that is ahead of the clock comes from an import or from a wrong clock.
-    revision = steps > revision ? steps : revision + max(steps, margin)
+    revision = clock > revision ? clock : revision.advanced(by: max(clock.rawValue, 1 << 32))
     restoredAt = time
     compact(to: revision, now: now)
   }
@@ -70,12 +71,14 @@ package struct HistoryHead: Hashable, Sendable {
   init(from reader: inout ByteReader) throws(WireError) {
     keyspace = KeyspaceID(try reader.read(UInt32.self))
     settings = try HistorySettings(from: &reader)
-    (revision, floor) = (try reader.read(), try reader.read())
-    (oldest, lastDelete) = (try RevisionPosition(from: &reader), try reader.read())
-    (trimAt, restoredAt, isImporting) = (
-      try reader.read(), try reader.read(), try reader.readBool()
-    )
-    guard (1..<1 << 62).contains(revision), (0...revision).contains(floor) else {
+    revision = try reader.readRevision()
+    floor = try reader.readRevision()
+    oldest = try RevisionPosition(from: &reader)
+    lastDelete = try reader.readRevision()
+    trimAt = try reader.readDeadline()
+    restoredAt = try reader.read()
+    isImporting = try reader.readBool()
+    guard (1..<1 << 62).contains(revision.rawValue), (0...revision).contains(floor) else {
       throw .invalid("revision of a history keyspace")
     }
   }

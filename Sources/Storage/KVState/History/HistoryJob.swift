@@ -26,7 +26,7 @@ enum HistoryJob<Store: StateStore> {
       var own = HistoryEffects(head: head)
       let body = try execute(request, on: source, &own)
       if own.head != head || head.isImporting { effects.history = [own] }
-      if source.changed.keys > 0 { own.head.revision += 1 }
+      if source.changed.keys > 0 { own.head.revision = head.revision.next }
       (effects.result, effects.writes) = (own.head.reply(body), source.writes)
     } catch {
       guard case .failed(let result) = error else { throw error }
@@ -54,7 +54,7 @@ enum HistoryJob<Store: StateStore> {
       let isUnwritten = head.revision == head.settings.firstRevision
       guard isUnwritten else { throw head.refusal(.cannotImport) }
       (effects.head.revision, effects.head.floor) = (revision, revision)
-      (effects.head.oldest, effects.head.isImporting) = (RevisionPosition(revision + 1), true)
+      (effects.head.oldest, effects.head.isImporting) = (RevisionPosition(revision.next), true)
     case .operation(let operation): return .result(try OperationExecutor.run(operation, on: source))
     case .head: break
     case .size:
@@ -91,14 +91,16 @@ enum HistoryJob<Store: StateStore> {
     var firsts: [(queue: DeadlineRow.Queue, first: DeadlineRow?)] = []
     var earliest: (at: Int, row: DeadlineRow)?
     for bound in index.bounds where bound.first.queue.kind == .historyLease {
-      guard bound.isLoose || bound.first.deadline <= now else { continue }
+      guard bound.isLoose || bound.first.deadline.isDue(at: now) else { continue }
       var first: DeadlineRow?
       let rows = KeyRange(from: bound.first.encoded, to: bound.first.queue.end)
       _ = try store.scan(.deadlines, in: rows, descending: false) { (key, _) throws(Interruption) in
         first = try store.decode(key, DeadlineRow.init(from:))
         return false
       }
-      if let first, first.deadline <= now, first.deadline < earliest?.row.deadline ?? .max {
+      if let first, first.deadline.isDue(at: now),
+        first.deadline < earliest?.row.deadline ?? .distantFuture
+      {
         earliest = (firsts.count, first)
       }
       firsts.append((bound.first.queue, first))
@@ -110,7 +112,7 @@ enum HistoryJob<Store: StateStore> {
       effects.writes += source.writes
     }
     effects.scannedQueues += firsts
-    guard let head = table.nextToTrim, head.trimAt <= now else { return }
+    guard let head = table.nextToTrim, head.trimAt.isDue(at: now) else { return }
     effects.history = [try ChangeLog(HistorySource(store, head, context)).trim()]
   }
 }
@@ -118,7 +120,7 @@ enum HistoryJob<Store: StateStore> {
 extension HistoryRequest {
   /// The records that the request names, which are worth reading in advance.
   func recordsNamed(in keyspace: KeyspaceID) -> [KeyName] {
-    var (names, leases) = ([KeyName](), [Int64]())
+    var (names, leases) = ([KeyName](), [HistoryLeaseID]())
     func add(_ keys: KeySelector) {
       if case .key(let key) = keys, names.last?.key != key { names.append(KeyName(keyspace, key)) }
     }
@@ -139,6 +141,6 @@ extension HistoryRequest {
     case .renew(let ids): leases = ids
     default: break
     }
-    return names + leases.map { KeyName(.history, HistoryRow.lease.key(keyspace, $0)) }
+    return names + leases.map { KeyName(.history, HistoryRow.lease.key(keyspace, lease: $0)) }
   }
 }

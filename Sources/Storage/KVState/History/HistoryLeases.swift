@@ -14,16 +14,16 @@ struct HistoryLeases<Store: StateStore> {
 
   private var now: UInt64 { source.context.elapsedMilliseconds }
 
-  private func name(_ id: Int64) -> KeyName {
-    KeyName(.history, HistoryRow.lease.key(source.keyspace, id))
+  private func name(_ id: HistoryLeaseID) -> KeyName {
+    KeyName(.history, HistoryRow.lease.key(source.keyspace, lease: id))
   }
 
-  private func lease(_ id: Int64, _ row: Record) throws(Interruption) -> HistoryLease {
+  private func lease(_ id: HistoryLeaseID, _ row: Record) throws(Interruption) -> HistoryLease {
     HistoryLease(id: id, seconds: try source.store.decode(row.value, HistoryRow.seconds(from:)))
   }
 
-  func require(_ id: Int64) throws(Interruption) -> Record {
-    guard let row = try source.stored(name(id)), row.deadline > now else {
+  func require(_ id: HistoryLeaseID) throws(Interruption) -> Record {
+    guard let row = try source.stored(name(id)), !row.deadline.isDue(at: now) else {
       throw source.head.refusal(.leaseNotFound)
     }
     return row
@@ -44,10 +44,10 @@ struct HistoryLeases<Store: StateStore> {
     start(lease, replacing: nil)
   }
 
-  func renew(_ ids: [Int64]) throws(Interruption) -> [HistoryLease] {
+  func renew(_ ids: [HistoryLeaseID]) throws(Interruption) -> [HistoryLease] {
     var renewed: [HistoryLease] = []
     for id in ids {
-      guard let row = try source.stored(name(id)), row.deadline > now else { continue }
+      guard let row = try source.stored(name(id)), !row.deadline.isDue(at: now) else { continue }
       let lease = try lease(id, row)
       start(lease, replacing: row)
       renewed.append(lease)
@@ -55,13 +55,13 @@ struct HistoryLeases<Store: StateStore> {
     return renewed
   }
 
-  func list(after id: Int64) throws(Interruption) -> [HistoryLease] {
+  func list(after id: HistoryLeaseID) throws(Interruption) -> [HistoryLease] {
     var leases: [HistoryLease] = []
     let from = Bytes(name(id).key.array + [0])
     try source.scan(from: from, to: HistoryRow.lease.end(source.keyspace)) {
       (key, row) throws(Interruption) in
-      let id = key.load(Int64.self, at: HistoryRow.prefixSize)
-      if row.deadline > now { leases.append(try lease(id, row)) }
+      let id = HistoryRow.leaseID(in: key)
+      if !row.deadline.isDue(at: now) { leases.append(try lease(id, row)) }
       return leases.count < HistoryLimits.leases
     }
     return leases
@@ -70,9 +70,10 @@ struct HistoryLeases<Store: StateStore> {
   /// Visits a lease's keys in order. Returns false if `visit` has ended the scan.
   @discardableResult
   private func scanKeys(
-    of id: Int64, within prefixes: [Bytes] = [Bytes()], visit: (Bytes) throws(Interruption) -> Bool
+    of id: HistoryLeaseID, within prefixes: [Bytes] = [Bytes()],
+    visit: (Bytes) throws(Interruption) -> Bool
   ) throws(Interruption) -> Bool {
-    let rows = KeyRange(prefix: HistoryRow.attachment.key(source.keyspace, id))
+    let rows = KeyRange(prefix: HistoryRow.attachment.key(source.keyspace, lease: id))
     return try source.scan(from: rows.from, to: rows.to) { (row, _) throws(Interruption) in
       let key = HistoryRow.fields(of: row, after: 8)
       guard prefixes.contains(where: key.hasPrefix) else {
@@ -82,7 +83,8 @@ struct HistoryLeases<Store: StateStore> {
     }
   }
 
-  func describe(_ id: Int64, prefixes: [Bytes]?) throws(Interruption) -> HistoryReply.Body {
+  func describe(_ id: HistoryLeaseID, prefixes: [Bytes]?) throws(Interruption) -> HistoryReply.Body
+  {
     let row = try require(id)
     var (keys, bytes) = ([Bytes](), 0)
     if let prefixes {
@@ -93,14 +95,16 @@ struct HistoryLeases<Store: StateStore> {
       }
       guard fits else { throw source.head.refusal(.tooLarge) }
     }
-    return .lease(try lease(id, row), remainingMilliseconds: row.deadline - now, keys: keys)
+    let remaining = row.deadline.remainingMilliseconds(at: now)
+    return .lease(try lease(id, row), remainingMilliseconds: remaining, keys: keys)
   }
 
   // MARK: Ending
 
   /// Deletes a lease's keys and then the lease. Returns false if the entry has no room for all.
   /// Only an entry's first lease then loses some keys, because another may fit in the next entry.
-  private func end(_ id: Int64, _ row: Record, isExpiry: Bool) throws(Interruption) -> Bool {
+  private func end(_ id: HistoryLeaseID, _ row: Record, isExpiry: Bool) throws(Interruption) -> Bool
+  {
     var (found, bytes) = ([(KeyName, Record)](), 0)
     let isComplete = try scanKeys(of: id) { (key) throws(Interruption) in
       if isExpiry, HistoryFault.leaseLeavesKeys.isPlanted { return true }
@@ -118,12 +122,12 @@ struct HistoryLeases<Store: StateStore> {
   }
 
   /// If the lease has too many keys for one entry, it becomes overdue, and the rest expire.
-  func revoke(_ id: Int64, prefixes: [Bytes]) throws(Interruption) {
+  func revoke(_ id: HistoryLeaseID, prefixes: [Bytes]) throws(Interruption) {
     let row = try require(id)
     if !prefixes.contains(Bytes()) { try scanKeys(of: id, within: prefixes) { _ in true } }
     guard try !end(id, row, isExpiry: false) else { return }
     var overdue = row
-    overdue.deadline = max(1, now)
+    overdue.deadline = ExpiryDeadline(max(1, now))
     source.write(name(id), from: row, to: overdue)
   }
 
@@ -136,8 +140,8 @@ struct HistoryLeases<Store: StateStore> {
       (key, _) throws(Interruption) in
       let due = try source.store.decode(key, DeadlineRow.init(from:))
       next = due
-      guard due.deadline <= now, source.writes.count < Self.dueRows else { return false }
-      let id = due.key.load(Int64.self, at: HistoryRow.prefixSize)
+      guard due.deadline.isDue(at: now), source.writes.count < Self.dueRows else { return false }
+      let id = HistoryRow.leaseID(in: due.key)
       guard let row = try source.stored(name(id)), row.deadline == due.deadline else {
         staleRows.append(due)
         return true

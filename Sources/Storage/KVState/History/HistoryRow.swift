@@ -18,7 +18,8 @@ enum HistoryRow: UInt8 {
   static var prefixSize: Int { 5 }
   static var longestKey: Int { prefixSize + 10 + Limits.keyBytes }
 
-  /// Appends a row's key. Each kind ignores the arguments that its key does not have.
+  /// Appends a row's key. `number` is its revision or its lease. Each kind ignores the arguments
+  /// that its key does not have.
   func appendKey(
     _ keyspace: KeyspaceID, _ key: Bytes, _ number: Int64, ordinal: UInt32,
     to writer: inout ByteWriter
@@ -32,11 +33,22 @@ enum HistoryRow: UInt8 {
   }
 
   func key(
-    _ keyspace: KeyspaceID, key: Bytes = Bytes(), _ number: Int64 = 0, ordinal: UInt32 = 0
+    _ keyspace: KeyspaceID, key: Bytes = Bytes(), _ revision: Revision = 0, ordinal: UInt32 = 0
   ) -> Bytes {
     var writer = ByteWriter(capacity: Self.prefixSize + 12 + key.count)
-    appendKey(keyspace, key, number, ordinal: ordinal, to: &writer)
+    appendKey(keyspace, key, revision.rawValue, ordinal: ordinal, to: &writer)
     return writer.take()
+  }
+
+  /// The key of a lease's row, or the prefix of its attachments.
+  func key(_ keyspace: KeyspaceID, lease: HistoryLeaseID) -> Bytes {
+    var writer = ByteWriter(capacity: Self.prefixSize + 8)
+    appendKey(keyspace, Bytes(), lease.rawValue, ordinal: 0, to: &writer)
+    return writer.take()
+  }
+
+  static func leaseID(in key: Bytes) -> HistoryLeaseID {
+    HistoryLeaseID(key.load(Int64.self, at: prefixSize))
   }
 
   /// A key that sorts after all of the keyspace's rows of this kind.
@@ -80,9 +92,9 @@ enum HistoryRow: UInt8 {
 /// The revisions that last created and deleted a key, as two i64. Counts scan these small rows, and
 /// reads of old revisions find deleted keys through them.
 struct KeySpan {
-  var created: Int64
+  var created: Revision
   /// 0 while the key exists.
-  var deleted: Int64
+  var deleted: Revision
 
   func encode(into writer: inout ByteWriter) {
     writer.append(created)
@@ -92,7 +104,8 @@ struct KeySpan {
 
 extension KeySpan {
   init(from reader: inout ByteReader) throws(WireError) {
-    (created, deleted) = (try reader.read(), try reader.read())
+    created = try reader.readRevision()
+    deleted = try reader.readRevision()
   }
 }
 
@@ -101,7 +114,7 @@ extension KeySpan {
 struct PastRecord {
   static var headerSize: Int { 9 }
 
-  var end: Int64
+  var end: Revision
   var endedBy: Change.Kind
   var value: Bytes
 
@@ -115,7 +128,8 @@ struct PastRecord {
 
 extension PastRecord {
   init(from reader: inout ByteReader) throws(WireError) {
-    (end, endedBy) = (try reader.read(), try reader.readCase(what: "kind of change"))
+    end = try reader.readRevision()
+    endedBy = try reader.readCase(what: "kind of change")
     value = reader.readRest()
   }
 }
@@ -125,7 +139,7 @@ extension PastRecord {
 struct ChangeRow {
   var kind: Change.Kind
   var elapsedMilliseconds: UInt64
-  var replaced: Int64
+  var replaced: Revision
   var key: Bytes
 
   /// Returns the rest of the encoding, which is not copied.
@@ -141,7 +155,8 @@ struct ChangeRow {
 extension ChangeRow {
   init(from reader: inout ByteReader) throws(WireError) {
     (kind, elapsedMilliseconds) = (try reader.readCase(what: "kind of change"), try reader.read())
-    (replaced, key) = (try reader.read(), try reader.readKey())
+    replaced = try reader.readRevision()
+    key = try reader.readKey()
   }
 }
 
@@ -155,7 +170,7 @@ extension Record {
 
 extension RevisionedRecord {
   /// The record of an event that deletes a key.
-  init(deleted key: Bytes, at revision: Int64) {
+  init(deleted key: Bytes, at revision: Revision) {
     self.init(key: key, value: Bytes(), stamp: RevisionStamp(modified: revision))
   }
 }

@@ -57,10 +57,10 @@ final class HistorySource<Store: StateStore> {
 
   /// Visits a key's replaced records that were written up to `revision`, newest first.
   func scanPast(
-    of key: Bytes, through revision: Int64, visit: (Record, PastRecord) -> Bool
+    of key: Bytes, through revision: Revision, visit: (Record, PastRecord) -> Bool
   ) throws(Interruption) {
     let from = HistoryRow.past.key(keyspace, key: key)
-    let to = HistoryRow.past.key(keyspace, key: key, min(revision, head.revision) + 1)
+    let to = HistoryRow.past.key(keyspace, key: key, min(revision, head.revision).next)
     try scan(from: from, to: to, descending: true) { (_, row) throws(Interruption) in
       let past = try store.decode(row.value, PastRecord.init(from:))
       var record = row

@@ -127,7 +127,7 @@ struct HistoryTable {
       entry.last = (progress.index, kind == .expire, 0)
       entry.hasGap = entry.hasGap || isSameEntry
       let isShared = HistoryFault.revisionShared.isPlanted && progress.index.rawValue % 8 == 0
-      if !isShared { entry.head.revision += 1 }
+      if !isShared { entry.head.revision = entry.head.revision.next }
     }
     if kind != .put { entry.head.lastDelete = entry.head.revision }
     if entry.head.trimAt == 0, entry.head.settings.retentionSeconds > 0 {

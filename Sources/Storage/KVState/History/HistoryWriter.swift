@@ -22,12 +22,12 @@ struct HistoryWriter {
     record?.stamp = new
     index(name, from: old, to: new, state.key, &batch)
     if let before {
-      begin(.past, name, old.modified, stamp: old, state.key)
+      begin(.past, name, old.modified.rawValue, stamp: old, state.key)
       let past = PastRecord(end: revision, endedBy: kind, value: before.value)
       let tail = past.encodeHeader(into: &value)
       put(tail, &batch)
     }
-    begin(.change, name, revision, ordinal: position.ordinal, state.key)
+    begin(.change, name, revision.rawValue, ordinal: position.ordinal, state.key)
     let change = ChangeRow(
       kind: kind, elapsedMilliseconds: state.progress.elapsedMilliseconds, replaced: old.modified,
       key: name.key)
@@ -54,11 +54,11 @@ struct HistoryWriter {
     }
     guard old.lease != new.lease else { return }
     if old.lease != 0 {
-      begin(.attachment, name, old.lease, key)
+      begin(.attachment, name, old.lease.rawValue, key)
       batch.delete(key: Bytes(row.bytes))
     }
     if new.lease != 0 {
-      begin(.attachment, name, new.lease, key)
+      begin(.attachment, name, new.lease.rawValue, key)
       put(Bytes(), &batch)
     }
   }

@@ -74,7 +74,7 @@ struct OperationExecutor<Store: StateStore> {
       (record.version, record.value) = (source.context.version, value ?? record.value)
       if lease != nil { (record.deadline, record.lease) = (0, 0) }
       record.stamp = record.stamp.written(
-        at: source.head.revision + 1, lease: lease ?? record.stamp.lease)
+        at: source.head.revision.next, lease: lease ?? record.stamp.lease)
       try write(key, from: stored, to: record)
       result = .put(previous: returnsPrevious ? stored?.revisioned(key) : nil)
     case .delete(let keys, let returnsPrevious):

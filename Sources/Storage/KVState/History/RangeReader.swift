@@ -5,11 +5,11 @@ internal import KVLeaderless
 /// Reads the keys of a history keyspace at one revision.
 struct RangeReader<Store: StateStore> {
   private let source: HistorySource<Store>
-  private let revision: Int64
+  private let revision: Revision
   private let seesWrites: Bool
 
   /// A revision of 0 or less selects the current state, with the request's own writes.
-  init(_ source: HistorySource<Store>, at revision: Int64 = 0) {
+  init(_ source: HistorySource<Store>, at revision: Revision = 0) {
     // Outside this range, rows are missing and the reader would silently skip keys.
     requireInvariant(
       revision <= 0 || revision >= source.head.floor && revision <= source.head.revision,

@@ -41,7 +41,7 @@ struct DatabaseTable {
   }
 
   /// See `DatabaseSummary.replace`.
-  mutating func replace(_ name: KeyName, deadline old: UInt64?, by new: UInt64?) {
+  mutating func replace(_ name: KeyName, deadline old: ExpiryDeadline?, by new: ExpiryDeadline?) {
     guard old != new, let at = position(of: name.keyspace) else { return }
     entries[at].summary.replace(name.key, deadline: old, by: new)
     entries[at].isChanged = true

@@ -49,7 +49,8 @@ enum RedisApplier {
     var writer = ByteWriter(capacity: result.replies.count + 16)
     result.encode(into: &writer)
     let encoded = writer.take()
-    let deadline = state.progress.elapsedMilliseconds + RedisCallLimits.replyMilliseconds
+    let deadline = ExpiryDeadline(
+      milliseconds: RedisCallLimits.replyMilliseconds, after: state.progress.elapsedMilliseconds)
     for (part, start) in stride(from: 0, to: encoded.count, by: Limits.valueBytes).enumerated() {
       let row = keyspace.redisRow(RedisRow.reply(to: reply.stamp, part: UInt64(part)))
       let value = encoded[start..<min(start + Limits.valueBytes, encoded.count)]
@@ -78,12 +79,12 @@ enum RedisApplier {
     _ records: inout BatchRecords
   ) {
     guard !StateFault.orphanKept.isPlanted else { return }
-    let now = max(1, state.progress.elapsedMilliseconds)
+    let now = ExpiryDeadline(max(1, state.progress.elapsedMilliseconds))
     store(Bytes(), at: keyspace.redisRow(RedisRow.orphan(collection)), until: now, &state, &records)
   }
 
   private static func store(
-    _ value: Bytes, at row: Bytes, until deadline: UInt64, _ state: inout GroupState,
+    _ value: Bytes, at row: Bytes, until deadline: ExpiryDeadline, _ state: inout GroupState,
     _ records: inout BatchRecords
   ) {
     var record = Record(version: .zero, value: value)

@@ -56,7 +56,8 @@ package enum RecordFormat {
       throw .unknownValue(what: "record version", value: UInt64(format))
     }
     let version = LogIndex(try reader.read(UInt64.self))
-    var (deadline, lease) = (try reader.read(UInt64.self), UInt64(0))
+    var deadline = ExpiryDeadline(try reader.read(UInt64.self))
+    var lease: UInt64 = 0
     if format == expiringFormat {
       lease = try reader.read(UInt64.self)
       guard (deadline == 0) != (lease == 0) else {
@@ -79,7 +80,10 @@ package enum RecordFormat {
     guard (2...5).contains(flags) else {
       throw .unknownValue(what: "record flags", value: UInt64(flags))
     }
-    if flags & 1 != 0 { (record.deadline, record.lease) = (try reader.read(), try reader.read()) }
+    if flags & 1 != 0 {
+      record.deadline = try reader.readDeadline()
+      record.lease = try reader.read()
+    }
     guard flags & 4 == 0 else {
       (record.isCollection, record.value) = (true, reader.readRest())
       guard record.value.count <= Limits.valueBytes, record.head != nil else {

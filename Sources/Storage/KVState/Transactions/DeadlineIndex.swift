@@ -57,7 +57,7 @@ struct DeadlineRow {
   static var record: Record { Record(version: .zero, value: Bytes()) }
 
   var queue: Queue
-  var deadline: UInt64
+  var deadline: ExpiryDeadline
   var key = Bytes()
 
   /// The record that the row refers to.
@@ -74,7 +74,7 @@ struct DeadlineRow {
 }
 
 extension DeadlineRow {
-  init(_ target: KeyName, deadline: UInt64) {
+  init(_ target: KeyName, deadline: ExpiryDeadline) {
     let queue = Queue(kind: Kind(of: target.keyspace), keyspace: target.owner)
     self.init(queue: queue, deadline: deadline, key: target.key)
   }
@@ -84,7 +84,7 @@ extension DeadlineRow {
       throw .invalid("row of the deadline index")
     }
     queue = Queue(kind: kind, keyspace: KeyspaceID(try reader.read(UInt32.self)))
-    deadline = try reader.read(UInt64.self)
+    deadline = try reader.readDeadline()
     key = reader.readRest()
     guard !queue.keyspace.isInternal, deadline > 0, kind.keyLengths.contains(key.count) else {
       throw .invalid("row of the deadline index")

@@ -25,9 +25,8 @@ struct EntryContext: Sendable {
 
   var leaseKeys: Int { hasHistory ? HistoryLimits.nativeLeaseKeys : TransactionLimits.leaseKeys }
 
-  func deadline(after milliseconds: UInt64) -> UInt64 {
-    let (sum, overflow) = elapsedMilliseconds.addingReportingOverflow(milliseconds)
-    return overflow ? .max : sum
+  func deadline(after milliseconds: UInt64) -> ExpiryDeadline {
+    ExpiryDeadline(milliseconds: milliseconds, after: elapsedMilliseconds)
   }
 }
 
@@ -115,7 +114,7 @@ struct EntryJob: Sendable {
         try effects.redis?.count(in: context.databases ?? DatabaseTable(), from: overlay.source)
         try HistoryJob.expireDue(index, histories, context, on: overlay.source, &effects)
         for bound in index.bounds
-        where bound.isLoose || bound.first.deadline <= context.elapsedMilliseconds {
+        where bound.isLoose || bound.first.deadline.isDue(at: context.elapsedMilliseconds) {
           guard !isExhausted(overlay), bound.first.queue.kind != .historyLease else { break }
           let first = try expire(from: bound.first, &overlay, &effects)
           effects.scannedQueues.append((bound.first.queue, first))
@@ -161,7 +160,7 @@ struct EntryJob: Sendable {
         .deadlines, in: rest, descending: false, limit: chunk)
       for scanned in rows {
         let row = try overlay.source.decode(scanned.key, DeadlineRow.init(from:))
-        guard row.deadline <= context.elapsedMilliseconds, !isExhausted(overlay),
+        guard row.deadline.isDue(at: context.elapsedMilliseconds), !isExhausted(overlay),
           effects.redis?.isExhausted != true
         else { return row }
         let hasExpired = try overlay.remove(row.target, isExpiry: true) {

@@ -67,7 +67,8 @@ struct IdempotencyTable<Store: StateStore> {
       let refuses = isFull && !StateFault.fullKeyTableSkipped.isPlanted
       return refuses ? .transactionRefused(.tooManyIdempotencyKeys) : nil
     }
-    guard stored.deadline > context.elapsedMilliseconds, !StateFault.idempotencyKeyIgnored.isPlanted
+    guard !stored.deadline.isDue(at: context.elapsedMilliseconds),
+      !StateFault.idempotencyKeyIgnored.isPlanted
     else { return nil }
     let row = try source.decode(stored.value, IdempotencyRow.init(from:))
     guard row.fingerprint == id.fingerprint || StateFault.idempotencyReuseIgnored.isPlanted

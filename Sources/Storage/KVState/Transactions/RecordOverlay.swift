@@ -11,7 +11,7 @@ struct OverlaySlot: Sendable {
   var record: Record?
   /// Whether the store has the record, and the deadline that it has there.
   let isStored: Bool
-  let storedDeadline: UInt64
+  let storedDeadline: ExpiryDeadline
   var write = Write.none
   var hasExpired = false
   /// The stored record, only in a history keyspace.
@@ -83,7 +83,7 @@ struct RecordOverlay<Store: StateStore> {
     if stored.lease != 0 {
       let lease = try load(KeyName(.leases, LeaseRow.key(name.keyspace, stored.lease)))
       if slots[lease].record == nil, !slots[at].hasExpired { try remove(at, isExpiry: true) }
-    } else if stored.deadline <= context.elapsedMilliseconds {
+    } else if stored.deadline.isDue(at: context.elapsedMilliseconds) {
       try remove(at, isExpiry: true)
     }
     try checkLimits()

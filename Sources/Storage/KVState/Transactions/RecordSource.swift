@@ -115,8 +115,8 @@ struct RecordSource<Store: StateStore> {
   /// Returns the deadlines that apply to the records of a read. See `AppliedRead.deadlines`.
   mutating func deadlines(
     of records: [ScannedRecord], in keyspace: KeyspaceID, mayHaveIntents: Bool
-  ) throws(Interruption) -> [(key: Bytes, deadline: UInt64)] {
-    var deadlines: [(key: Bytes, deadline: UInt64)] = []
+  ) throws(Interruption) -> [(key: Bytes, deadline: ExpiryDeadline)] {
+    var deadlines: [(key: Bytes, deadline: ExpiryDeadline)] = []
     for met in records where met.record.canExpire {
       if mayHaveIntents, let row = try record(.sagaState, SagaRowName.of(keyspace, met.key)),
         try !decode(row.value, SagaKey.init(from:)).intents.isEmpty
@@ -134,7 +134,7 @@ struct RecordSource<Store: StateStore> {
 }
 
 extension Record {
-  var canExpire: Bool { deadline | lease != 0 }
+  var canExpire: Bool { deadline.rawValue | lease != 0 }
 }
 
 extension KeyRange {

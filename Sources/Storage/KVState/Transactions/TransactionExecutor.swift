@@ -169,7 +169,8 @@ struct TransactionExecutor<Store: StateStore> {
   private func lease(_ id: LeaseID, _ overlay: inout Overlay) throws(Interruption) -> Lease? {
     let at = try overlay.load(name(ofLease: id.number))
     // A read leaves an overdue lease in place, but no later entry can renew it.
-    guard let record = overlay.slots[at].record, record.deadline > context.elapsedMilliseconds
+    guard let record = overlay.slots[at].record,
+      !record.deadline.isDue(at: context.elapsedMilliseconds)
     else { return nil }
     let row = try overlay.source.decode(record.value, LeaseRow.init(from:))
     return row.anchor == id.anchor ? Lease(at: at, record: record, row: row) : nil

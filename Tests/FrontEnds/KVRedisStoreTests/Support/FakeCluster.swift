@@ -146,7 +146,8 @@ extension FakeCluster.State {
         _ = execute(.setLifetime(key, lifetime))
       }
       return .mutated(effect.result)
-    case .setLifetime(let key, .timeToLive(let milliseconds)): records[key]?.deadline = milliseconds
+    case .setLifetime(let key, .timeToLive(let milliseconds)):
+      records[key]?.deadline = ExpiryDeadline(milliseconds)
     case .setLifetime(let key, .permanent): records[key]?.deadline = 0
     case .deleteRange(let range): records = records.filter { !range.contains($0.key) }
     default: break

@@ -57,7 +57,7 @@ import Testing
   private func expectRaisedRevision() throws {
     let reply = try firstPut()
     #expect(reply.floor == HistorySettings.revision(atMicroseconds: restoredAt))
-    #expect(reply.revision == reply.floor + 1)
+    #expect(reply.revision == reply.floor.next)
   }
 
   func restoreCluster() throws {
@@ -118,6 +118,6 @@ import Testing
     let later = try #require(cluster.nodes[0].core.map.keyspace(named: "later"))
     let first = try #require(later.history?.firstRevision)
     try #require(first < HistorySettings.revision(atMicroseconds: restoredAt))
-    #expect(try put(into: later.id).revision == first + 1)
+    #expect(try put(into: later.id).revision == first.next)
   }
 }

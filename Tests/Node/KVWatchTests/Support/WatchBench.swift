@@ -55,7 +55,7 @@ struct WatchBench {
       Change(.put, index: index, version: index + 100, keyspace: keyspace, key: $0, value: value)
     }
     for at in keys.indices where content != .changes {
-      let stamp = RevisionStamp().written(at: Int64(index.rawValue) + 10, lease: 0)
+      let stamp = RevisionStamp().written(at: Revision(Int64(index.rawValue) + 10), lease: 0)
       let record = RevisionedRecord(key: keys[at], value: "", stamp: stamp)
       var writer = ByteWriter()
       RevisionEvent(.put, record, previous: record).encode(into: &writer)

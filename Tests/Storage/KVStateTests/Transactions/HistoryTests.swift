@@ -27,7 +27,7 @@ import Testing
     return reply
   }
 
-  private func put(_ key: Bytes, _ value: Bytes = "v", lease: Int64 = 0) throws {
+  private func put(_ key: Bytes, _ value: Bytes = "v", lease: HistoryLeaseID = 0) throws {
     try ask(.operation(.put(key: key, value: value, lease: lease, returnsPrevious: false)))
   }
 
@@ -38,7 +38,7 @@ import Testing
     return page
   }
 
-  private func events(from revision: Int64) throws -> [String] {
+  private func events(from revision: Revision) throws -> [String] {
     let reply = try ask(.changes(Self.everything, from: .init(revision), withPrevious: true))
     guard case .events(let events, _) = reply.body else { return ["\(reply.body) \(reply.floor)"] }
     return events.map { "\($0.revision) \($0.kind) \($0.previous?.value.text ?? "-")" }
@@ -155,7 +155,7 @@ import Testing
 
   @Test func aLeaseThatFitsExpiresInOneRevision() throws {
     let value = Bytes([UInt8](repeating: 1, count: HistoryLimits.valueBytes))
-    for id: Int64 in [1, 2] {
+    for id: HistoryLeaseID in [1, 2] {
       try ask(.grant(HistoryLease(id: id, seconds: 1)))
       for number in 0..<11 { try put(Bytes("\(id)/\(number)"), value, lease: id) }
     }

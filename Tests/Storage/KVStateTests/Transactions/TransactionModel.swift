@@ -13,7 +13,7 @@ struct TransactionModel {
 
   mutating func apply(_ body: CommandBody, at index: LogIndex, after: UInt32) -> CommandResult {
     (now, version) = (now + UInt64(after), index)
-    leases = leases.filter { $0.value.state.deadline > now }
+    leases = leases.filter { $0.value.state.deadline.rawValue > now }
     removeEnded()
     switch body {
     case .mutate(_, let key, let mutation):
@@ -34,7 +34,7 @@ struct TransactionModel {
   private mutating func removeEnded() {
     records = records.filter { _, record in
       record.lease != 0
-        ? leases[record.lease] != nil : record.deadline == 0 || record.deadline > now
+        ? leases[record.lease] != nil : record.deadline == 0 || record.deadline.rawValue > now
     }
   }
 
@@ -79,11 +79,15 @@ struct TransactionModel {
       return .count(1)
     case .grantLease(let anchor, let milliseconds, let member):
       let id = LeaseID(anchor: anchor, number: version.rawValue)
-      leases[id.number] = (anchor, .init(milliseconds: milliseconds, deadline: now + milliseconds))
+      leases[id.number] = (
+        anchor, .init(milliseconds: milliseconds, deadline: ExpiryDeadline(now + milliseconds))
+      )
       if let member { _ = try mutate(id.memberKey, .put(value: member), .lease(id)) }
       return .lease(state(of: id))
     case .renewLease(let id):
-      if let state = state(of: id) { leases[id.number]?.state.deadline = now + state.milliseconds }
+      if let state = state(of: id) {
+        leases[id.number]?.state.deadline = ExpiryDeadline(now + state.milliseconds)
+      }
       return .lease(state(of: id))
     case .revokeLease(let id):
       guard let state = state(of: id) else { return .lease(nil) }
@@ -112,9 +116,12 @@ struct TransactionModel {
     switch lifetime {
     case .standard, .keep: break
     case .permanent: (record.deadline, record.lease) = (0, 0)
-    case .timeToLive(let milliseconds): (record.deadline, record.lease) = (now + milliseconds, 0)
+    case .timeToLive(let milliseconds):
+      (record.deadline, record.lease) = (ExpiryDeadline(now + milliseconds), 0)
     case .timeToLiveIfNone(let milliseconds):
-      if record.deadline == 0, record.lease == 0 { record.deadline = now + milliseconds }
+      if record.deadline == 0, record.lease == 0 {
+        record.deadline = ExpiryDeadline(now + milliseconds)
+      }
     case .lease(let id):
       guard state(of: id) != nil else { throw Failure(result: .transactionRefused(.noSuchLease)) }
       (record.deadline, record.lease) = (0, id.number)

@@ -113,7 +113,7 @@ import Testing
       let deadlines =
         model.records.values.map(\.deadline) + model.leases.values.map(\.state.deadline)
       if let first = deadlines.filter({ $0 > 0 }).min(),
-        [hot, cold, restarted].contains(where: { $0.nextDeadline ?? .max > first })
+        [hot, cold, restarted].contains(where: { $0.nextDeadline ?? .distantFuture > first })
       {
         return "the next deadline is too late"
       }

@@ -13,7 +13,7 @@ final class TransactionReplica {
   var generation = firstGeneration
   /// The changes of the entries that were applied last.
   var changes: [Change] = []
-  var nextDeadline: UInt64?
+  var nextDeadline: ExpiryDeadline?
   var timesParked = 0
 
   init(limits: ReplicaLimits = ReplicaLimits(), version: ClusterVersion = .second) throws {

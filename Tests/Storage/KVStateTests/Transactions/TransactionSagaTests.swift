@@ -50,10 +50,11 @@ import Testing
   }
 
   @Test(arguments: [
-    (Lifetime.keep, UInt64(10)), (.permanent, 0), (.timeToLive(milliseconds: 50), 50),
+    (Lifetime.keep, ExpiryDeadline(10)), (.permanent, 0), (.timeToLive(milliseconds: 50), 50),
   ])
-  func aCompensationRestoresTheDeadlineUnlessAClientHasSetIt(set: Lifetime, deadline: UInt64) throws
-  {
+  func aCompensationRestoresTheDeadlineUnlessAClientHasSetIt(
+    set: Lifetime, deadline: ExpiryDeadline
+  ) throws {
     try replica.run([.put("k", "1", inTen)])
     try send()
     #expect(try replica.get("k")?.deadline == 0)
