@@ -1,0 +1,145 @@
+import Foundation
+import KVAccess
+import KVBase
+import KVCommand
+import KVEtcdWire
+import KVFrontEnd
+import KVLoop
+import TestSupport
+import Testing
+
+@testable import KVEtcd
+
+private let polling = Polling(for: .seconds(60), every: .milliseconds(2))
+
+/// Returns the JSON string of a key or value, which the gateway's format encodes in base64.
+func base64(_ text: String) -> String { "\"\(Data(text.utf8).base64EncodedString())\"" }
+
+/// The etcd services of one event loop, which forward their requests to a real single node.
+final class EtcdFixture: @unchecked Sendable {
+  let frontEnd: FrontEnd
+  private let directory: TemporaryDirectory
+  private let node: TestProcess
+  private let service: EtcdService
+  private let loop: EventLoop
+
+  init() async throws {
+    directory = try TemporaryDirectory()
+    let address = "127.0.0.1:\(try LoopbackSocket.freePort())"
+    let flags = ["--id", "1", "--peers", address, "--partitions", "1"]
+    node = try TestProgram(
+      TestProgram.path(of: "kvnode"), flags + ["--data-dir", "data"], in: directory.path
+    )
+    .start(log: directory.path + "/log")
+    let health = try await TestProgram(
+      TestProgram.path(of: "kvctl"), ["health", "--wait", "60s", "--endpoints", address]
+    ).runOnOwnThread()
+    try #require(health.code == 0, "\(health.text)")
+    frontEnd = FrontEnd(
+      FrontEnd.Node(endpoints: [address], policy: { AccessPolicy(AccessTable(), .off) }))
+    service = EtcdService.make(1, frontEnd: frontEnd, keyspace: "etcd")[0]
+    loop = try EventLoop()
+    _ = loop.start(name: "etcd-test")
+  }
+
+  deinit {
+    frontEnd.closeClients()
+    node.kill()
+  }
+
+  /// Starts a call with its first request.
+  func start(_ method: EtcdMethod, _ json: String, requiresLeader: Bool = false) throws
+    -> RecordedCall
+  {
+    let recorded = try RecordedCall(method, on: loop)
+    _ = loop.post { [service, loop] in
+      let caller = Caller(
+        token: nil, commonName: nil, isConfidential: true, remote: "test",
+        requiresLeader: requiresLeader, deadline: nil)
+      do throws(EtcdError) {
+        recorded.call = try EtcdCall(
+          method, from: caller, to: service, transport: recorded, on: LoopTaskExecutor(loop: loop))
+      } catch {
+        recorded.end(error)
+      }
+    }
+    try recorded.request(json)
+    return recorded
+  }
+
+  /// Runs a unary call, and throws its error.
+  @discardableResult func call(_ method: EtcdMethod, _ json: String) async throws -> Response {
+    try await start(method, json).next()
+  }
+
+  @discardableResult func put(_ key: String, _ value: String, lease: Int = 0) async throws
+    -> Response
+  {
+    try await call(.put, #"{"key":\#(base64(key)),"value":\#(base64(value)),"lease":\#(lease)}"#)
+  }
+}
+
+/// A response in the JSON form of the gateway.
+struct Response: @unchecked Sendable {
+  let json: Any?
+
+  subscript(name: String) -> Response { Response(json: (json as? [String: Any])?[name]) }
+  var list: [Response] { (json as? [Any] ?? []).map { Response(json: $0) } }
+  var text: String? { json as? String }
+  var number: Int? { text.flatMap { Int($0) } }
+  var isSet: Bool { json as? Bool == true }
+  var revision: Int? { self["header"]["revision"].number }
+  var decoded: String? {
+    text.flatMap { Data(base64Encoded: $0) }.map { String(decoding: $0, as: UTF8.self) }
+  }
+
+  /// A record, as `key=value@revision`.
+  var record: String {
+    "\(self["key"].decoded ?? "")=\(self["value"].decoded ?? "")@\(self["mod_revision"].text ?? "")"
+  }
+}
+
+/// The client's side of a call. It replaces the gRPC stream, and records the responses.
+final class RecordedCall: CallTransport, @unchecked Sendable {
+  /// Only the event loop uses this.
+  fileprivate var call: EtcdCall?
+  private let loop: EventLoop
+  private let requests: JSONTranscoder
+  private let responses: JSONTranscoder
+  private let received = Locked<[Result<[UInt8], EtcdError>]>([])
+
+  fileprivate init(_ method: EtcdMethod, on loop: EventLoop) throws {
+    let schemas = try #require(method.gateway)
+    self.loop = loop
+    requests = JSONTranscoder(schemas.request)
+    responses = JSONTranscoder(schemas.response)
+  }
+
+  func request(_ json: String) throws {
+    let message = try requests.messages(from: Array(json.utf8), limit: 1)[0]
+    _ = loop.post { self.call?.receive(message) }
+  }
+
+  /// Waits for the next response, or throws the error that ended the call.
+  func next() async throws -> Response {
+    try #require(await polling.suspend { received.withLock { !$0.isEmpty } })
+    var json: [UInt8] = []
+    responses.write(Bytes(try received.withLock { $0.removeFirst() }.get()), into: &json)
+    return Response(json: try JSONSerialization.jsonObject(with: Data(json)))
+  }
+
+  // MARK: CallTransport
+
+  let isCongested = false
+
+  func send(_ message: [UInt8]) { received.withLock { $0.append(.success(message)) } }
+
+  func end(_ error: EtcdError?) {
+    if let error { received.withLock { $0.append(.failure(error)) } }
+    call = nil
+  }
+
+  func hold(bytes: Int) {}
+  func pauseReading() {}
+  func resumeReading() {}
+}
