@@ -4,4 +4,8 @@ internal import KVBase
 enum RecoveryFault: String, PlantedFault {
   case lostReleaseNotRepeated =
     "an ending saga does not repeat a release that its participant has lost"
+  case lostCompensationPublished =
+    "a recovery publishes a locked value whose compensation was lost"
+  case survivingCompensationDropped = "a recovery discards the result of a surviving compensation"
+  case resolvedSagaNotListed = "a recovery does not report a resolved saga's lost compensation"
 }

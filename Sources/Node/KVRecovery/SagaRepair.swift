@@ -165,6 +165,7 @@ struct SagaRepair: Sendable {
       case .completed: false
       // A saga without an outcome is about to restart.
       case .compensated, nil: true
+      case .resolved where RecoveryFault.resolvedSagaNotListed.isPlanted: false
       case .resolved: record.events.contains { $0.kind == .undone && $0.step == number }
       }
     }
@@ -227,13 +228,16 @@ struct SagaRepair: Sendable {
 
   /// Whether the value that is pending under a lock lacks a compensation that has been recorded.
   private func lacksCompensation(_ lock: WriteIntent, on key: KeyName) -> Bool {
+    if RecoveryFault.lostCompensationPublished.isPlanted { return false }
     guard let record = records[lock.saga], lock.run <= record.run else { return false }
     let isEarlierRun = lock.run < record.run
     // The first step on a key is the last to be compensated.
     guard let first = record.operations.firstIndex(where: { KeyName($0.keyspace, $0.key) == key })
     else { return isEarlierRun }
     let row = participant(of: record.operations[first]).steps[.init(run: lock.run, number: first)]
-    if case .undone = row?.state.state { return false }
+    if case .undone = row?.state.state {
+      return RecoveryFault.survivingCompensationDropped.isPlanted
+    }
     return isEarlierRun || Self.isCompensated(first, of: record)
   }
 

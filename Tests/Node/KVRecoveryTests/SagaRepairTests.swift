@@ -277,6 +277,18 @@ import Testing
     #expect(SagaRepair(before).changes[1].first { $0.name.key == keys[0] }?.record?.value == "100")
   }
 
+  /// Each test must fail with its fault, because `withKnownIssue` requires a failure.
+  @Test(.enabled(if: FaultPlanting.isAvailable)) func thePlantedFaultsOfCompensationsAreCaught() {
+    let tests: [(fault: RecoveryFault, run: () throws -> Void)] = [
+      (.lostCompensationPublished, aValueWhoseCompensationWasLostIsNotPublished),
+      (.survivingCompensationDropped, aCompensationThatSurvivedIsPublished),
+      (.resolvedSagaNotListed, { aResolvedSagaIsListedIfItLostACompensation(isLost: true) }),
+    ]
+    for test in tests {
+      withKnownIssue("\(test.fault)") { try FaultPlanting.with(fault: test.fault, test.run) }
+    }
+  }
+
   @Test func aParticipantMentionsIndexesThatItsCoordinatorHasLost() {
     #expect(inventories([0, 3, 0])[1].highestMentioned == LogIndex(5))
   }
