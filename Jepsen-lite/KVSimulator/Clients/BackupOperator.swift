@@ -61,7 +61,7 @@ private final class BackupRun {
     }
     let directory = MemoryDirectory()
     var accepted = BackupCut()
-    let taker = BackupTaker(host: process, timeout: .seconds(2))
+    let taker = BackupTaker(host: process, options: CallOptions(timeout: .seconds(2)))
     _ = try await taker.run(into: DirectoryTarget(directory)) { cut, map, reader in
       accepted = cut
       isInspecting = true

@@ -1,5 +1,6 @@
 import KVBackupClient
 import KVBase
+import KVClientCore
 import KVCommand
 import KVLog
 import KVNodeContract
@@ -193,7 +194,7 @@ struct RestoreOperator {
   private mutating func beginBackup(_ world: World) {
     let directory = MemoryDirectory()
     func create(_ process: OperatorProcess) async throws {
-      let taker = BackupTaker(host: process, timeout: .seconds(1))
+      let taker = BackupTaker(host: process, options: CallOptions(timeout: .seconds(1)))
       _ = try await taker.run(into: DirectoryTarget(directory))
     }
     let process = OperatorProcess(

@@ -51,8 +51,8 @@ extension OperatorHost {
   }
 
   /// Fetches the cluster map from any node.
-  func map(timeout: TimeAmount) async throws -> ClusterMap {
-    let outcome = await perform(.map, CallOptions(timeout: timeout))
+  func map(_ options: CallOptions) async throws -> ClusterMap {
+    let outcome = await perform(.map, options)
     guard case .map(let view) = outcome else { throw OperatorError.call(outcome) }
     return view.map
   }

@@ -1,5 +1,6 @@
 package import KVBackup
 package import KVBase
+package import KVClientCore
 package import KVCommand
 internal import KVWire
 
@@ -14,12 +15,12 @@ package struct BackupTaker {
   /// See `BackupCut.apSources`.
   package var allowsGap = false
   private let host: any OperatorHost
-  private let timeout: TimeAmount
+  private let options: CallOptions
 
-  /// `timeout` applies to each request.
-  package init(host: any OperatorHost, timeout: TimeAmount) {
+  /// The timeout of `options` applies to each request. The reads of pages use all of them.
+  package init(host: any OperatorHost, options: CallOptions) {
     self.host = host
-    self.timeout = timeout
+    self.options = options
   }
 
   /// Writes a complete backup. If this throws, the caller must discard the target.
@@ -31,9 +32,10 @@ package struct BackupTaker {
   ) async throws -> BackupManifest {
     var failures = 0
     while true {
-      let map = try await host.map(timeout: timeout)
-      let taker = CutTaker(host: host, timeout: timeout, map: map, attempt: host.randomNumber())
-      let reader = ViewReader(host: host, timeout: timeout, attempt: taker.attempt, rate: rate)
+      let map = try await host.map(options)
+      let taker = CutTaker(
+        host: host, timeout: options.timeout, map: map, attempt: host.randomNumber())
+      let reader = ViewReader(host: host, options: options, attempt: taker.attempt, rate: rate)
       do {
         let manifest = try await taker.keepingViews {
           let (cut, leaders) = try await taker.take(allowsGap: allowsGap)

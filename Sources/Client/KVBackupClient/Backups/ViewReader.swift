@@ -20,7 +20,7 @@ package struct ViewReader {
   }
 
   let host: any OperatorHost
-  let timeout: TimeAmount
+  let options: CallOptions
   let attempt: UInt64
   /// In bytes per second. Zero means no limit.
   let rate: Int
@@ -34,7 +34,7 @@ package struct ViewReader {
     if nextRead > host.now.instant { try await host.sleep(for: nextRead - host.now.instant) }
     let began = host.now.instant
     let request = BackupRequest(attempt: attempt, .read(group, plane, from: start))
-    switch await host.perform(.backup(node, request), CallOptions(timeout: timeout)) {
+    switch await host.perform(.backup(node, request), options) {
     case .backup(.page(let state, let rows, let next)):
       if rate > 0 {
         nextRead = began + TimeAmount(nanoseconds: UInt64(rows.count * 1_000_000_000 / rate))

@@ -33,7 +33,7 @@ struct TargetCluster: Sendable {
   func map() async throws -> ClusterMap {
     let deadline = host.now.instant + timeout
     while true {
-      let map = try await host.map(timeout: timeout)
+      let map = try await host.map(options)
       let outcomes = await host.perform(
         all: map.members.map { .status($0.node) }, timeout: min(timeout, Self.reportTimeout))
       let reports = outcomes.compactMap { if case .status(let report) = $0 { report } else { nil } }

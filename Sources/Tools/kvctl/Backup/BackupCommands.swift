@@ -53,7 +53,7 @@ enum BackupCommands {
     let manifest: BackupManifest
     do {
       manifest = try await context.client.operate { host in
-        var taker = BackupTaker(host: host, timeout: TimeAmount(context.timeout))
+        var taker = BackupTaker(host: host, options: try context.options())
         taker.rate = rate
         taker.allowsGap = context.settings.isOn("allow-missing-replicas")
         return try await taker.run(into: target)
