@@ -132,7 +132,7 @@ def test_the_table_is_complete(cluster, users):
     assert names(HTTP) == {route["operationId"] for path in paths for route in path.values()}
     with cluster.redis(user=users[0]) as redis:
         assert names(REDIS) == {description[0] for description in redis.call("COMMAND")}
-    source = (ROOT / "Sources/Network/KVWire/Request.swift").read_text()
+    source = (ROOT / "Sources/Network/KVWire/Methods.swift").read_text()
     assert names(NATIVE) == set(re.findall(r"case (\w+) = 0x0\w{3}\n", source))
 
 

@@ -237,7 +237,8 @@ package struct NodeCore: Sendable {
       return outputs.usage.append(usage(query, for: caller, now: now.instant))
     case .admin(.repair), .admin(.verify), .admin(.backup), .admin(.restore), .read, .mutate,
       .watch, .redis:
-      preconditionFailure("a \(request.method) request was not routed to a replica")
+      let message = "a \(request.method) request was not routed to a replica"
+      return outputs.fail(caller, Failure(.internal, .none, notStarted: true, message))
     }
     OlderClients.adapt(&reply, to: host.newestVersion(of: caller.connection))
     outputs.reply(caller, reply)

@@ -215,6 +215,15 @@ import Testing
     }
   }
 
+  /// A node that does not know yet whether authentication is on serves these calls to anyone.
+  @Test func onlyCallsWithoutRecordsConcernTheProcessOrTheDirectory() {
+    let unchecked = Self.samples.map(\.request).filter { request in
+      guard case .admin(let call) = request.body else { return false }
+      return [.process, .directory].contains(call.descriptor.target)
+    }
+    #expect(Set(unchecked.map(\.method)) == [.status, .health, .upgrade, .compact])
+  }
+
   @Test func eachUserMaySendExactlyThePermittedRequests() throws {
     let cluster = try TestCluster.secured()
     let admin = try cluster.admin()
