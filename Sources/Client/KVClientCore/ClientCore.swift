@@ -18,8 +18,8 @@ package import KVWire
 /// - `Dispatcher` chooses a node and sends the request.
 /// - `ReplyReader` handles a successful response, and `RetryPolicy` any other end of an attempt.
 ///
-/// A part returns a `CallStep`, which this type performs. After each input, `run` drains the queue
-/// of connection events and the queue of ready calls.
+/// Most parts return a `CallStep`, which this type performs. After each input, `run` drains the
+/// queue of connection events and the queue of ready calls.
 ///
 /// **Call states.** A call moves through the following states (`CallState`). At its deadline it
 /// moves from any state to `finish`.

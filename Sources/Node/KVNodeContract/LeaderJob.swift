@@ -9,7 +9,7 @@ package import KVWire
 /// The cp engine decides when a job runs, and a `JobRunner` interprets its calls.
 package struct LeaderJob: Sendable {
   package struct Call: Sendable {
-    /// Only the runner interprets the request.
+    /// The cp engine and the driver never read the request.
     package var request: Request.Body
     package let keyspace: KeyspaceID
     package let stamp: SessionStamp

@@ -143,7 +143,7 @@ struct RecoveredNode: Sendable {
   ) throws -> [String] {
     // The certificate must be valid for the node's own host, and need not include loopback.
     let host = HostPort(parsing: address)?.host ?? ""
-    let isAddress = host.contains(":") || host.allSatisfy { $0.isNumber || $0 == "." }
+    let isAddress = IPAddress(host) != nil
     let tls = try configuration.tlsFiles.map { try TLSContext($0, serverHost: (host, isAddress)) }
     let users = Locked<[String]>([])
     let failure = Locked<String?>(nil)

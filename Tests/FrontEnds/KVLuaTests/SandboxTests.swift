@@ -1,12 +1,13 @@
 import CLuaSandbox
 import Glibc
 import KVBase
+import TestSupport
 import Testing
 
 @testable import KVLua
 @testable import KVRedisCommands
 
-@Suite struct SandboxTests {
+@Suite(.ownProcess) struct SandboxTests {
   private let database = ScriptedDatabase()
 
   @Test(arguments: [

@@ -2,8 +2,8 @@ internal import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// The next step of a call. The parts of `ClientCore` look at one call and return a step, and
-/// `ClientCore` performs it. A part therefore never finishes a call or calls another part.
+/// The next step of a call. `CallRouter`, `Dispatcher`, `ReplyReader` and `RetryPolicy` look at one
+/// call and return a step, and `ClientCore` performs it. They therefore never finish a call.
 enum CallStep: Sendable {
   /// The call keeps its state and its timer.
   case stay
@@ -25,7 +25,7 @@ enum CallStep: Sendable {
   /// The call is a multi-get or a scan, and is divided among the partitions of the keyspace.
   case split(KeyspaceDescriptor)
   case endSessions
-  /// The call is a part of a multi-get, and its response would be too large.
+  /// The call is a sub-call of a multi-get, and its response would be too large.
   case halve
   /// The call's keyspace was dropped and created again, possibly in other partitions.
   case switchKeyspace

@@ -1,6 +1,6 @@
 /// A cause of failure that callers act on, but that has no `Reason` of its own. A new reason would
 /// be unknown to older clients, and older nodes would not send it. The cause therefore travels as a
-/// fixed phrase in the message, which only this file writes and recognizes.
+/// fixed phrase in the message, which only this file recognizes. A test checks each producer.
 ///
 /// Every release uses these phrases, so they must not change.
 package enum FailureCause: Sendable {

@@ -122,8 +122,6 @@ package struct GroupRoute: Hashable, Sendable {
 
 /// An error response.
 package struct Failure: Error, Hashable, Sendable {
-  package static var diskFullText: String { FailureCause.diskFull.phrase }
-
   package var code: StatusCode
   package var reason: Reason
   /// True if the request has had no effect and never will, so that any kind of request is safe to

@@ -132,7 +132,7 @@ extension Refusals {
     let list = nodes.sorted().map { "\($0.rawValue)" }.joined(separator: ", ")
     return Failure(
       .resourceExhausted, reason, notStarted: true,
-      "\(Failure.diskFullText) on \(nodes.count == 1 ? "node" : "nodes") \(list): "
+      "\(FailureCause.diskFull.phrase) on \(nodes.count == 1 ? "node" : "nodes") \(list): "
         + "\(name(of: group)) refuses writes that add data; \(DiskStatus.remedy)",
       retryAfter: retry == .never ? .zero : .milliseconds(50))
   }
