@@ -35,7 +35,8 @@ struct CheckReport {
   private var processes: Int { Set(recorded.operations.map(\.process)).count }
 
   var size: String {
-    let (keys, processes) = (keys, processes)
+    let keys = keys
+    let processes = processes
     return "\(Measure.grouped(recorded.operations.count)) operations on"
       + " \(Measure.grouped(keys)) \(keys == 1 ? "key" : "keys") by \(Measure.grouped(processes))"
       + " \(processes == 1 ? "process" : "processes")"

@@ -9,7 +9,8 @@ struct ModelFit {
   private let initial: HistoryValue?
 
   init(_ history: [HistoryOperation], initial: HistoryValue?) {
-    (self.history, self.initial) = (history, initial)
+    self.history = history
+    self.initial = initial
     var suggested = Set(Set(history.lazy.map(\.kind)).flatMap(CheckModel.suggested))
     if suggested.isEmpty {
       // There are only reads. A collection that nothing wrote is the initial state of a bank, a
@@ -97,15 +98,16 @@ extension CheckModel {
   /// Returns whether the model has this kind of operation, with this type of value. An operation
   /// that neither changed nor observed anything fits every model.
   func supports(_ operation: HistoryOperation) -> Bool {
-    let (kind, value) = (operation.kind, operation.value)
+    let kind = operation.kind
+    let value = operation.value
     if kind == .read, operation.outcome != .ok { return true }
     if case .refused = operation.outcome { return true }
     let shape = value.map(Shape.init)
-    let readsList = kind == .read && (shape ?? .list) == .list
+    let readsList = kind == .read && (shape == nil || shape == .list)
     return switch self {
     case .register: kind == .read || kind == .write || kind == .cas || kind == .delete
     case .counter:
-      kind == .add ? value?.integer != nil : kind == .read && (shape ?? .scalar) == .scalar
+      kind == .add ? value?.integer != nil : kind == .read && (shape == nil || shape == .scalar)
     case .list: kind == .append || readsList
     case .set: kind == .add || readsList
     case .string:

@@ -19,7 +19,9 @@ enum RecordedSteps {
     return history.map { operation in
       guard let steps = steps(of: operation, isQualified: isQualified) else { return operation }
       var transaction = operation
-      (transaction.kind, transaction.key, transaction.value) = (.txn, "", .list(steps))
+      transaction.kind = .txn
+      transaction.key = ""
+      transaction.value = .list(steps)
       return transaction
     }
   }

@@ -80,8 +80,10 @@ final class BackgroundWriters {
   /// Closes the clients, and adds the writers' statistics and violations to the report.
   func finish(_ report: inout CrashReport) async {
     for client in clients { await client.close() }
-    let (acknowledged, reads) = (total(\.acknowledged), total(\.reads))
-    let (refused, unknown) = (total(\.refused), total(\.unknown))
+    let acknowledged = total(\.acknowledged)
+    let reads = total(\.reads)
+    let refused = total(\.refused)
+    let unknown = total(\.unknown)
     let failures = ledgers.flatMap(\.failures)
     report.addLine(
       "writers: \(acknowledged) writes acknowledged, \(reads) reads, \(refused) refused, "
@@ -126,7 +128,8 @@ private struct Writer: Sendable {
   private mutating func put(bytes: Int) async {
     let key = Int(random.below(UInt64(ledger.keys.count)))
     let sequence = ledger.nextSequence()
-    let (name, value) = (ledger.name(ofKey: key), ledger.value(sequence, bytes: bytes))
+    let name = ledger.name(ofKey: key)
+    let value = ledger.value(sequence, bytes: bytes)
     let known = ledger.keys[key]
     let isConditional = known.unknown.isEmpty && random.chance(1, in: 2)
     let call: Call =

@@ -89,7 +89,8 @@ struct CrashCluster {
   /// and keeps a copy for the next call. All nodes must be stopped.
   func rollBackDataDirectories() async throws {
     for node in Self.nodes {
-      let (now, before) = (layout.directory(of: node), layout.directory(of: node) + ".before")
+      let now = layout.directory(of: node)
+      let before = layout.directory(of: node) + ".before"
       if Scratch.exists(before) {
         Scratch.remove(now)
         guard unsafe rename(before, now) == 0 else {

@@ -42,7 +42,8 @@ struct Outage: Sendable {
       all.append(operation.end.nanoseconds)
       each[operation.target].append(operation.end.nanoseconds)
     }
-    let (first, last) = (from.nanoseconds, until.nanoseconds)
+    let first = from.nanoseconds
+    let last = until.nanoseconds
     overall = Self.longestGap(all, from: first, until: last)
     worstPartition =
       each.map { Self.longestGap($0, from: first, until: last) }.max() ?? last - first

@@ -88,7 +88,8 @@ struct CommitOrderSearch {
         if let deadlock = resolveWaits(of: next) {
           return .refuted(deadlock.filter { $0 < table.writes.count })
         }
-        (path, onPath) = ([], [])
+        path = []
+        onPath = []
       } else {
         place(node)
       }

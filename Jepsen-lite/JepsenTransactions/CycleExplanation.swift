@@ -25,7 +25,8 @@ enum CycleExplanation {
     }
     for edge in cycle { _ = name(edge.source) }
     let steps = cycle.map { edge -> (label: String, sentence: String) in
-      let (source, target) = (name(edge.source), name(edge.target))
+      let source = name(edge.source)
+      let target = name(edge.target)
       let claim = "\(source) precedes \(target), because"
       if edge.kind == .realTime {
         return ("real time", "\(claim) \(source) ended before \(target) started.")
@@ -59,7 +60,8 @@ struct ListReasons: DependencyReasons {
   func usesRealTime(_ edge: DependencyGraph.Edge) -> Bool { false }
 
   func reason(for edge: DependencyGraph.Edge, name: (Int) -> String) -> String {
-    let (source, target) = (name(edge.source), name(edge.target))
+    let source = name(edge.source)
+    let target = name(edge.target)
     let order = orders[edge.order]
     let key = order.list.key.displayed
     let last = edge.length > 0 ? order[edge.length - 1].element.summary : ""

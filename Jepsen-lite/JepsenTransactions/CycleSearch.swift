@@ -44,7 +44,8 @@ struct CycleSearch {
       }
     }
     if level == .snapshotIsolation {
-      let (doubled, count) = (DependencyGraph(separating: graph), graph.transactionCount)
+      let doubled = DependencyGraph(separating: graph)
+      let count = graph.transactionCount
       var search = CycleSearch(doubled, first: .readWrite, rest: flow.union(.readWrite))
       if var cycle = search.shortest(&isExhaustive) {
         for index in cycle.indices {

@@ -117,7 +117,9 @@ struct DependencyGraph {
     }
     var finalReaders: [Int] = []
     for read in order.list.reads {
-      let (reader, length, key) = (read.transaction, read.externalCount, order.list.key)
+      let reader = read.transaction
+      let length = read.externalCount
+      let key = order.list.key
       if level.hasStableReads, let own = firstPositions[reader], own < length {
         anomalies.add(
           .inconsistent, key: key, [reader],
@@ -152,7 +154,9 @@ struct DependencyGraph {
   ) {
     let writers = order.unobserved(isCommitted).map(\.transaction)
     guard !writers.isEmpty else { return }
-    let (count, key, junction) = (order.observed.count, order.list.key, nodeCount)
+    let count = order.observed.count
+    let key = order.list.key
+    let junction = nodeCount
     nodeCount += 1
     for writer in writers {
       if count > 0 { add(order[count - 1].transaction, writer, .writeWrite, number, count) }
@@ -224,12 +228,14 @@ struct DependencyGraph {
     var low = component
     var open: [Int] = []
     var path: [(node: Int, edge: Int)] = []
-    var (visited, finished) = (0, 0)
+    var visited = 0
+    var finished = 0
     for root in 0..<nodeCount where rank[root] < 0 {
       path.append((root, firstEdges[root]))
       while let (node, index) = path.last {
         if rank[node] < 0 {
-          (rank[node], low[node]) = (visited, visited)
+          rank[node] = visited
+          low[node] = visited
           visited += 1
           open.append(node)
         }

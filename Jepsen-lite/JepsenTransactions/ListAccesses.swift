@@ -46,7 +46,8 @@ struct AccessCollector {
   private let level: Isolation
 
   init(_ history: [HistoryOperation], _ level: Isolation = .strictSerializable) throws(Problem) {
-    (self.history, self.level) = (history, level)
+    self.history = history
+    self.level = level
     for (transaction, operation) in history.enumerated() {
       guard let steps = operation.microOperations else {
         throw Problem(
@@ -130,7 +131,8 @@ struct AccessCollector {
   }
 
   private mutating func read(_ elements: [HistoryValue], from list: Int, _ transaction: Int) {
-    let (key, own) = (lists[list].key, locals[list].appended)
+    let key = lists[list].key
+    let own = locals[list].appended
     guard level.hasStableReads else {
       let count = elements.count - elements.reversed().prefix(while: own.contains).count
       return lists[list].reads.append(

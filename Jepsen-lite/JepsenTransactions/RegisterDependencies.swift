@@ -33,7 +33,9 @@ struct RegisterDependencies: DependencyReasons {
   private(set) var anomalies: Anomalies
 
   init(_ history: [HistoryOperation], _ table: RegisterVersions, _ inference: Inference) {
-    (self.history, self.table, anomalies) = (history, table, table.anomalies)
+    self.history = history
+    self.table = table
+    anomalies = table.anomalies
     reasons = table.versions.indices.map { Reason(version: $0) }
     for register in table.registers {
       addInitial(register)
@@ -65,7 +67,8 @@ struct RegisterDependencies: DependencyReasons {
 
   /// Returns the transaction that read `version` and then overwrote it. There can be only one.
   private mutating func updater(of version: Int) -> Int? {
-    let (number, value) = (table.versions[version].key, table.versions[version].value)
+    let number = table.versions[version].key
+    let value = table.versions[version].value
     let updaters = table.versions[version].readers.filter {
       table.version(of: number, by: $0) != nil
     }
@@ -117,7 +120,8 @@ struct RegisterDependencies: DependencyReasons {
     var spans: [(version: Int, writer: Int, ended: Access, started: Access)] = []
     for version in register.installed {
       guard let writer = table.versions[version].writer else { continue }
-      var (ended, started) = (end(of: writer), start(of: writer))
+      var ended = end(of: writer)
+      var started = start(of: writer)
       for reader in table.versions[version].readers {
         if end(of: reader).time < ended.time { ended = end(of: reader) }
         if usesReaders, start(of: reader).time > started.time { started = start(of: reader) }
@@ -161,7 +165,9 @@ struct RegisterDependencies: DependencyReasons {
   func usesRealTime(_ edge: Edge) -> Bool { reasons[edge.order].accesses != nil }
 
   func reason(for edge: Edge, name: (Int) -> String) -> String {
-    let (source, target, key) = (name(edge.source), name(edge.target), key(of: edge).displayed)
+    let source = name(edge.source)
+    let target = name(edge.target)
+    let key = key(of: edge).displayed
     let version = table.versions[reasons[edge.order].version]
     let value = version.value?.summary ?? "nil"
     if edge.kind == .writeRead { return "\(target) read \(source)'s value \(value) of key \(key)." }

@@ -39,7 +39,9 @@ struct RegisterVersions {
   private let initial: HistoryValue?
 
   init(_ history: [HistoryOperation], initial: HistoryValue?, _ level: Isolation) throws(Problem) {
-    (self.history, self.initial, self.level) = (history, initial, level)
+    self.history = history
+    self.initial = initial
+    self.level = level
     writes = Array(repeating: [], count: history.count)
     isCommitted = history.map { $0.outcome == .ok }
     var steps: [[RegisterStep]] = []

@@ -17,7 +17,8 @@ struct SearchVerdict {
   private var order: String { usesSnapshots ? "valid order of snapshots" : "serial order" }
 
   func verdict(_ result: CommitOrderSearch.Result, size: String, search: Search) -> Verdict {
-    let (name, method) = (level.checkName, "search for a \(order)")
+    let name = level.checkName
+    let method = "search for a \(order)"
     switch result {
     case .found: return Verdict(name, .passed, method: method, text: "\(size): a \(order) exists.")
     case .undecided(let reason):

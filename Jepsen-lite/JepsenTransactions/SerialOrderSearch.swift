@@ -43,7 +43,8 @@ enum SerialOrderSearch {
       switch step {
       case .append(let key, let element): lists[key, default: []].append(element)
       case .read(let key, let elements):
-        if hasResults, elements ?? [] != lists[key] ?? [] { return nil }
+        let observed = elements ?? []
+        if hasResults, observed != lists[key, default: []] { return nil }
       }
     }
     return lists

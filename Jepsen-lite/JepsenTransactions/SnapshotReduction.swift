@@ -22,7 +22,8 @@ enum SnapshotReduction {
     }
     for (writer, versions) in table.writes.enumerated() {
       for number in versions {
-        let (key, value) = (table.versions[number].key, HistoryValue.integer(Int64(number)))
+        let key = table.versions[number].key
+        let value = HistoryValue.integer(Int64(number))
         steps[2 * writer].append(RegisterStep(isWrite: true, key: "guard \(key)", value: value))
         steps[2 * writer + 1] += [
           RegisterStep(isWrite: false, key: "guard \(key)", value: value),

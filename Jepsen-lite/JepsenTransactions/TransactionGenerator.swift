@@ -96,12 +96,14 @@ struct TransactionGenerator {
   mutating func corrupt(_ history: inout [HistoryOperation]) {
     let index = below(history.count)
     let list = below(lists.count)
-    let (one, other) = (element(of: list), element(of: list))
+    let one = element(of: list)
+    let other = element(of: list)
     switch below(10) {
     case 0: history[index].outcome = [.ok, .unknown, .refused("aborted")][below(3)]
     case 1, 2:
       let start = UInt64(below((history.count + 8) * Self.interval))
-      (history[index].startNanoseconds, history[index].endNanoseconds) = (start, start + 5)
+      history[index].startNanoseconds = start
+      history[index].endNanoseconds = start + 5
     case 3, 4:
       for index in history.indices {
         Self.changeReads(&history[index]) { $0.map { $0 == one ? other : $0 == other ? one : $0 } }
@@ -115,7 +117,7 @@ struct TransactionGenerator {
         own.insert(element)
       }
       Self.changeReads(&history[index]) { elements in
-        elements.filter { own.contains($0) || $0.integer ?? 0 < one.integer ?? 0 }
+        elements.filter { own.contains($0) || ($0.integer ?? 0) < (one.integer ?? 0) }
       }
     }
   }

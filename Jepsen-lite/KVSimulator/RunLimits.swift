@@ -25,7 +25,9 @@ struct RunLimits {
     hintKeepBytes = profile.hintKeepBytes
     backlogBytes = profile.backlogBytes
     if profile.buffers == .tiny {
-      (raft.tailBytes, raft.appendBytes, raft.inflightBytes) = (1, 1, 1)
+      raft.tailBytes = 1
+      raft.appendBytes = 1
+      raft.inflightBytes = 1
     }
     if profile.reachesMemoryBounds, options.seed % 2 == 1 { tightenMemoryBounds() }
     guard options.drawsLimits else { return }

@@ -103,7 +103,8 @@ extension SimulationProfile {
 
   private func upgrading(as name: String) -> SimulationProfile {
     var profile = self
-    (profile.name, profile.upgrades) = (name, true)
+    profile.name = name
+    profile.upgrades = true
     return profile
   }
 
@@ -111,7 +112,9 @@ extension SimulationProfile {
     from method: RestoreOperator.Method, as name: String
   ) -> SimulationProfile {
     var profile = self
-    (profile.name, profile.restore, profile.workload.clients) = (name, method, 0)
+    profile.name = name
+    profile.restore = method
+    profile.workload.clients = 0
     // With more nodes than replicas, a partition can lack a survivor.
     if method == .survivors { profile.nodes = 5 }
     profile.faults = [(.crash, 4), (.crashAll, 1), (.isolate, 2), (.pause, 1)]
@@ -121,48 +124,61 @@ extension SimulationProfile {
 
   private func keepingHistory(as name: String) -> SimulationProfile {
     var profile = self
-    (profile.name, profile.hasHistory) = (name, true)
-    (profile.partitions, profile.workload.clients) = (2, 1)
+    profile.name = name
+    profile.hasHistory = true
+    profile.partitions = 2
+    profile.workload.clients = 1
     return profile
   }
 
   private func scanning(as name: String) -> SimulationProfile {
     var profile = self
-    (profile.name, profile.partitions, profile.workload.hasScans) = (name, 8, true)
+    profile.name = name
+    profile.partitions = 8
+    profile.workload.hasScans = true
     return profile
   }
 
   private func changingWorkers(as name: String) -> SimulationProfile {
     var profile = self
-    (profile.name, profile.workers) = (name, [1, 2, 3, 4])
+    profile.name = name
+    profile.workers = [1, 2, 3, 4]
     return profile
   }
 
   private func idling(as name: String) -> SimulationProfile {
     var profile = self
-    (profile.name, profile.meanGapNanoseconds) = (name, 1_500_000_000)
-    (profile.workload.clients, profile.workload.lanes) = (2, 1)
-    (profile.workload.meanPause, profile.workload.registers) = (1_000_000_000, 1)
+    profile.name = name
+    profile.meanGapNanoseconds = 1_500_000_000
+    profile.workload.clients = 2
+    profile.workload.lanes = 1
+    profile.workload.meanPause = 1_000_000_000
+    profile.workload.registers = 1
     return profile
   }
 
   private func takingBackups(as name: String) -> SimulationProfile {
     var profile = self
-    (profile.name, profile.takesBackups) = (name, true)
+    profile.name = name
+    profile.takesBackups = true
     return profile
   }
 
   private func controllingAccess(as name: String) -> SimulationProfile {
     var profile = self
-    (profile.name, profile.controlsAccess) = (name, true)
-    (profile.workload.clients, profile.workload.sagasOfTwenty) = (4, 2)
+    profile.name = name
+    profile.controlsAccess = true
+    profile.workload.clients = 4
+    profile.workload.sagasOfTwenty = 2
     return profile
   }
 
   private func runningTransactions(as name: String) -> SimulationProfile {
     var profile = self
-    (profile.name, profile.workload.hasTransactions) = (name, true)
-    (profile.workload.clients, profile.workload.sagasOfTwenty) = (2, 2)
+    profile.name = name
+    profile.workload.hasTransactions = true
+    profile.workload.clients = 2
+    profile.workload.sagasOfTwenty = 2
     return profile
   }
 

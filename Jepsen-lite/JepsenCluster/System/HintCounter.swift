@@ -46,7 +46,8 @@ package struct HintCounter: Sendable {
       one.flatMap { node, targets in targets.map { max(0, $1 - (other[node]?[$0] ?? 0)) } }
         .reduce(0, +)
     }
-    let (rise, fall) = (excess(of: current, over: pending), excess(of: pending, over: current))
+    let rise = excess(of: current, over: pending)
+    let fall = excess(of: pending, over: current)
     pending = current
     guard rise + fall > 0, let last = totals.last else { return }
     totals.append(

@@ -67,7 +67,7 @@ final class KVMembers: MemberControl {
   func map() async -> ClusterMap? {
     let found = try? await admin().map(CallOptions(timeout: HarnessLimits.report)).map
     return state.withLock { state in
-      if let found, found.epoch > state.map?.epoch ?? Epoch(0) { state.map = found }
+      if let found, found.epoch > (state.map?.epoch ?? Epoch(0)) { state.map = found }
       return state.map
     }
   }

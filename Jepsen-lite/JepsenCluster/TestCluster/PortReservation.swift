@@ -23,7 +23,8 @@ struct PortReservation: ~Copyable, Sendable {
   /// Reserves the first free port. The search starts at an offset derived from the PID, so that
   /// concurrent harness processes try different ports. Returns `nil` if no port is free.
   static func make() -> PortReservation? {
-    let (low, high) = (Int(lowest), Int(max(firstEphemeral(), lowest + 1000)))
+    let low = Int(lowest)
+    let high = Int(max(firstEphemeral(), lowest + 1000))
     let first = Int(UInt32(bitPattern: getpid()) &* 2_654_435_761 >> 8)
     for turn in 0..<high - low {
       let port = UInt16(low + (first + turn) % (high - low))

@@ -58,7 +58,7 @@ extension Guarantees {
         let isNumber = operation.value?.integer != nil
         // An absent value may be a counter that is still 0.
         if isNumber || (operation.value == nil && added.allSatisfy { history[$0].isNumberAdded }) {
-          if !canFall, operation.value?.integer ?? 0 < sum {
+          if !canFall, (operation.value?.integer ?? 0) < sum {
             findings.violated(ownWitness(key, added[0], source, "is too low to include"))
           }
           continue

@@ -34,7 +34,7 @@ extension Guarantees {
       guard !isRace else { return .race }
       let hasFault = faults.contains {
         $0.tookEffect && write.startNanoseconds < $0.endNanoseconds
-          && $0.startNanoseconds <= overwrittenNanoseconds ?? .max
+          && $0.startNanoseconds <= (overwrittenNanoseconds ?? .max)
       }
       return hasFault ? .fault : .lag
     }

@@ -51,7 +51,8 @@ package struct Guarantees: Sendable {
     _ key: String, _ sources: [Int], explain: ([Int: String]) -> [String]
   ) -> Witness {
     let positions = Set(sources).filter { $0 >= 0 }.sorted {
-      let (first, second) = (history[$0].startNanoseconds, history[$1].startNanoseconds)
+      let first = history[$0].startNanoseconds
+      let second = history[$1].startNanoseconds
       return first != second ? first < second : $0 < $1
     }
     var names: [Int: String] = [-1: "the initial state"]

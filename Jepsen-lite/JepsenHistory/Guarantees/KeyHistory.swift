@@ -108,7 +108,8 @@ struct KeyHistory {
     }
     return positions.sorted { $0.key < $1.key }.map { key, sources in
       let byStart = sources.sorted {
-        let (first, second) = (history[$0].startNanoseconds, history[$1].startNanoseconds)
+        let first = history[$0].startNanoseconds
+        let second = history[$1].startNanoseconds
         return first != second ? first < second : $0 < $1
       }
       return KeyHistory(key.text, byStart, history, initial: initial)

@@ -74,7 +74,7 @@ private struct Tally {
     case .violated:
       count(decision.method)
       violatedCount += 1
-      if violated == nil || key < violated?.key ?? 0 { violated = (key, name, decision) }
+      if violated == nil || key < (violated?.key ?? 0) { violated = (key, name, decision) }
     case .open, .abandoned: undecided.append((name, decision.reason))
     }
   }

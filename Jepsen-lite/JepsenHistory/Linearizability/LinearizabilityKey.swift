@@ -34,21 +34,30 @@ struct KeyDecision {
       prepared = key
       if isCounter {
         if let found = CounterBounds.violation(key.steps, initial: key.initial) {
-          (state, method) = (.violated, "bounds of the sum")
-          (stuckAt, proof) = (found.step, found.cause)
+          state = .violated
+          method = "bounds of the sum"
+          stuckAt = found.step
+          proof = found.cause
         }
       } else {
         decideByZones(key)
       }
     } catch {
-      (state, method, problem) = (.violated, "reading the history", error)
+      state = .violated
+      method = "reading the history"
+      problem = error
     }
   }
 
   private mutating func decideByZones(_ key: PreparedKey) {
     switch RegisterZones.decide(key.steps, initial: key.initial) {
-    case .linearizable: (state, method) = (.linearizable, "zones")
-    case .violated(let steps): (state, method, proof) = (.violated, "zones", steps)
+    case .linearizable:
+      state = .linearizable
+      method = "zones"
+    case .violated(let steps):
+      state = .violated
+      method = "zones"
+      proof = steps
     case .notApplicable: break
     }
   }

@@ -78,7 +78,7 @@ struct StateUsage {
       for number in classes.indices {
         guard let from = needed[number], let to = produced[number] else { continue }
         let last = max(uses[to]?.last ?? -1, anyUse.last)
-        if last > uses[from]?.last ?? -1 {
+        if last > (uses[from]?.last ?? -1) {
           uses[from] = Self.widen(uses[from], classes[number].first, last)
           changed = true
         }

@@ -23,7 +23,8 @@ extension KeyDecision {
       parts.witness.reduce(stuckAt: stuckAt)
       ?? parts.unreduced(proof, horizon: prepared.steps[stuckAt].end ?? .max)
     let kept = found.positions.sorted {
-      let (one, other) = (prepared.steps[$0], prepared.steps[$1])
+      let one = prepared.steps[$0]
+      let other = prepared.steps[$1]
       return (one.start, one.source) < (other.start, other.source)
     }
     let operations = kept.map { history[prepared.steps[$0].source] }

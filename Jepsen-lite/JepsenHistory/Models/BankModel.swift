@@ -237,14 +237,14 @@ final class BankModel: SearchModel {
     var first: SearchSpace.Input?
     for operation in input {
       guard case .read = actions[Int(operation.action)], let end = operation.end else { continue }
-      if end < first?.end ?? UInt64.max { first = operation }
+      if end < (first?.end ?? UInt64.max) { first = operation }
     }
     if isFree && hasWrites { return nil }
     guard let first, case .read(let seen) = actions[Int(first.action)], !hasWrites else {
       return [state([Int64](repeating: 0, count: names.count))]
     }
     var found: Set<[Int64]> = [states[Int(seen)]]
-    for operation in input where operation.start <= first.end ?? 0 {
+    for operation in input where operation.start <= (first.end ?? 0) {
       guard case .transfer(let from, let to, let amount) = actions[Int(operation.action)] else {
         continue
       }

@@ -90,7 +90,7 @@ enum CounterBounds {
     in part: [SearchSpace.Input], _ model: StepModel, initial: Int64?
   ) -> Bool {
     let sums = part.filter { !$0.isOptional && model.needed(by: Int($0.action)) != nil }
-      .sorted { $0.end ?? .max < $1.end ?? .max }
+      .sorted { ($0.end ?? .max) < ($1.end ?? .max) }
     guard sums.count <= maximumSums else { return false }
     for late in sums {
       guard let end = late.end, let found = model.needed(by: Int(late.action)) else { continue }
@@ -98,7 +98,7 @@ enum CounterBounds {
         let (low, high) = added(in: part, model, after: nil, late, end)
         if found &- initial < low || found &- initial > high { return true }
       }
-      for early in sums where early.end ?? .max < late.start {
+      for early in sums where (early.end ?? .max) < late.start {
         guard let before = model.needed(by: Int(early.action)) else { continue }
         let left = model.actions[Int(early.action)].next(after: before) ?? before
         let (low, high) = added(in: part, model, after: early, late, end)
@@ -126,10 +126,10 @@ enum CounterBounds {
         delta = amount
       default: continue
       }
-      guard input.start <= end, input.end ?? .max >= early?.start ?? 0 else { continue }
+      guard input.start <= end, (input.end ?? .max) >= (early?.start ?? 0) else { continue }
       let isSure =
-        !input.isOptional && input.end ?? .max < late.start
-        && early.map { input.start > $0.end ?? .max } ?? true
+        !input.isOptional && (input.end ?? .max) < late.start
+        && early.map { input.start > ($0.end ?? .max) } ?? true
       if isSure || delta < 0 { low &+= delta }
       if isSure || delta > 0 { high &+= delta }
     }

@@ -101,7 +101,7 @@ struct ListSearch: SearchModel {
       }
     }
     let horizon = input[stuckAt].end ?? .max
-    let returned = input.indices.filter { input[$0].end ?? .max <= horizon }
+    let returned = input.indices.filter { (input[$0].end ?? .max) <= horizon }
     let later = longerReads(input, returned)
     let witness = OwnTimeWitness(
       input: input, model: model, initial: [0], dropped: dropped,
@@ -126,8 +126,8 @@ struct ListSearch: SearchModel {
   /// the element order. Returns the indexes of the shortest and the longest such read.
   private func longerReads(_ input: [SearchSpace.Input], _ returned: [Int]) -> [Int] {
     let most = returned.reduce(0) { max($0, count(input[$1]) ?? 0) }
-    let more = input.indices.filter { count(input[$0]) ?? 0 > most }
-      .sorted { count(input[$0]) ?? 0 < count(input[$1]) ?? 0 }
+    let more = input.indices.filter { (count(input[$0]) ?? 0) > most }
+      .sorted { (count(input[$0]) ?? 0) < (count(input[$1]) ?? 0) }
     guard let first = more.first, let last = more.last else { return [] }
     return first == last ? [first] : [first, last]
   }
@@ -156,11 +156,11 @@ struct ListSearch: SearchModel {
   private func initialStates(_ part: [SearchSpace.Input]) -> [Int64]? {
     var first: SearchSpace.Input?
     for input in part where count(input) != nil {
-      if let end = input.end, end < first?.end ?? .max { first = input }
+      if let end = input.end, end < (first?.end ?? .max) { first = input }
     }
     guard let first, let found = count(first) else { return [Int64(limit) + 1] }
     let appends = part.reduce(0) {
-      count($1) == nil && $1.start <= first.end ?? 0 ? $0 + 1 : $0
+      count($1) == nil && $1.start <= (first.end ?? 0) ? $0 + 1 : $0
     }
     return (max(0, found - appends)...found).map { Int64($0) }
   }

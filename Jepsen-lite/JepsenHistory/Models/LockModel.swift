@@ -118,7 +118,9 @@ enum LockModel {
     var highest: Use?
     for use in started {
       while next < ended.count && ended[next].end < use.start {
-        if ended[next].token ?? Int64.min > highest?.token ?? Int64.min { highest = ended[next] }
+        if (ended[next].token ?? Int64.min) > (highest?.token ?? Int64.min) {
+          highest = ended[next]
+        }
         next += 1
       }
       if let highest, let earlier = highest.token, let later = use.token, earlier > later {

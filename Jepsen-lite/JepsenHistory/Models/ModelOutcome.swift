@@ -123,7 +123,7 @@ struct RankedOrder {
     var operations = operations
     operations.sort { ($0.start, $0.source) < ($1.start, $1.source) }
     var ends = operations.indices.filter { operations[$0].end != nil }
-    ends.sort { operations[$0].end ?? 0 < operations[$1].end ?? 0 }
+    ends.sort { (operations[$0].end ?? 0) < (operations[$1].end ?? 0) }
     var ended = 0
     var highest: (rank: Int, source: Int) = (Int.min, -1)
     for position in operations.indices {

@@ -120,7 +120,7 @@ private struct StringSearch: SearchModel {
     let witness = OwnTimeWitness(
       input: input, model: self, initial: initial, dropped: dropped,
       freeStarts: { initialStates($0) }, bounds: .init(bounds), modelOf: { _ in self })
-    let started = input.indices.filter { input[$0].start <= input[stuckAt].end ?? .max }
+    let started = input.indices.filter { input[$0].start <= (input[stuckAt].end ?? .max) }
     return witness.reduce(stuckAt: stuckAt)
       ?? .init(positions: started, isIrreducible: false, isFromAnyState: false)
   }

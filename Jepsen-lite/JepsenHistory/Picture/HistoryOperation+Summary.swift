@@ -56,7 +56,8 @@ extension HistoryOperation {
   }
 
   private func summary(of step: RegisterStep) -> String {
-    let (key, value) = (Self.truncated(step.key), Self.short(step.value))
+    let key = Self.truncated(step.key)
+    let value = Self.short(step.value)
     return step.isWrite ? "w \(key) \(value)" : outcome == .ok ? "r \(key) -> \(value)" : "r \(key)"
   }
 

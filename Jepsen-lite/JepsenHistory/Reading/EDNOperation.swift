@@ -35,9 +35,13 @@ struct EDNOperation {
       }
       if steps.count == 1 {
         // A single step is a plain operation, so that the models for single keys apply too.
-        (kind, key, form) = (steps[0].kind, steps[0].key, steps[0].value)
+        kind = steps[0].kind
+        key = steps[0].key
+        form = steps[0].value
       } else {
-        (kind, key, value) = (.txn, "", try Self.transaction(steps))
+        kind = .txn
+        key = ""
+        value = try Self.transaction(steps)
       }
     } else {
       kind = try Self.supportedKind(function)

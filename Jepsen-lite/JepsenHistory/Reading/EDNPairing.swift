@@ -280,7 +280,7 @@ struct EDNPairing {
     let isSame =
       meaning.map {
         $0.value == operation.value && $0.expected == operation.expected && $0.warnings.isEmpty
-          && ($0.key ?? operation.key) == operation.key
+          && ($0.key == nil || $0.key == operation.key)
       } ?? false
     if !isSame {
       history.warn(

@@ -13,7 +13,10 @@ package struct FilePosition: Hashable, Sendable {
   /// Equal to `first` if the operation has only one event.
   package var last: Event
 
-  init(_ event: Event) { (first, last) = (event, event) }
+  init(_ event: Event) {
+    first = event
+    last = event
+  }
 
   /// For example, `lines 3 and 5, indexes 2 and 4`.
   package var text: String {

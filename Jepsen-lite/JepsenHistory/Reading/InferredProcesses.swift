@@ -11,7 +11,8 @@ struct InferredProcesses {
     var arguments: [HistoryValue?]
 
     init(_ operation: EDNOperation) {
-      (kind, key) = (operation.kind, operation.key.map(ExactText.init))
+      kind = operation.kind
+      key = operation.key.map(ExactText.init)
       arguments =
         switch kind {
         case .read, .generate: []

@@ -93,11 +93,12 @@ struct JSONOperation {
     try cursor.array { (cursor) throws(JSONError) in
       places.append(try Self.natural(&cursor, "sequence"))
     }
-    guard places.count == 2, let first = places[0], first <= places[1] ?? .max, end == nil else {
+    guard places.count == 2, let first = places[0], first <= (places[1] ?? .max), end == nil else {
       throw JSONError(
         at: at, text: "sequence must be [START, END] in ascending order, and end_ns must be null")
     }
-    (start, end) = (first, places[1])
+    start = first
+    end = places[1]
   }
 
   /// A field that has a value although it has no meaning for this kind of operation.

@@ -133,7 +133,8 @@ struct RegisterExplanation {
   }
 
   private func before(_ one: Int, _ other: Int) -> String {
-    let (first, second) = (operations[one], operations[other])
+    let first = operations[one]
+    let second = operations[other]
     let end = first.lines.map { "on line \($0.last)" } ?? "at \(time(first.endNanoseconds ?? 0))"
     let start = second.lines.map { "on line \($0.first)" } ?? "at \(time(second.startNanoseconds))"
     return "P\(name(one).dropFirst()) ended (\(end)) before \(name(other)) started (\(start))"

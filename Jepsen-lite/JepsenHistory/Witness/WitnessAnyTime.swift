@@ -66,7 +66,7 @@ struct AnyTimeWitness {
     var counts: [HistoryValue: Int] = [:]
     for element in history[position].elements ?? [] {
       counts[element, default: 0] += 1
-      if counts[element] ?? 0 > updates[element]?.count ?? 0 { return false }
+      if (counts[element] ?? 0) > (updates[element]?.count ?? 0) { return false }
     }
     return true
   }
@@ -90,7 +90,7 @@ struct AnyTimeWitness {
         counts[element] = count
         let known = read[element]
         if known == nil { order.append(element) }
-        if known ?? 0 < count { read[element] = count }
+        if (known ?? 0) < count { read[element] = count }
       }
     }
     var part = kept.map { history[$0] }

@@ -62,7 +62,7 @@ struct WitnessSearch {
       if item.step.start > horizon { break }
       guard let state = item.step.next(after: now.state) else { continue }
       // Linearize an optional operation only if it changes the state and has not already ended.
-      if item.isOptional && (state == now.state || latestStart > item.end ?? .max) { continue }
+      if item.isOptional && (state == now.state || latestStart > (item.end ?? .max)) { continue }
       var next = now
       next.insert(position)
       next.state = state

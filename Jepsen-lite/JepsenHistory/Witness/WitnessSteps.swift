@@ -58,12 +58,12 @@ struct StepWitnessBuilder {
   ) -> [[Int]] {
     let start = input[stuckAt].start
     let nearest = input.indices.filter {
-      model.needed(by: Int(input[$0].action)) != nil && input[$0].end ?? .max < start
-    }.sorted { input[$0].end ?? 0 > input[$1].end ?? 0 }.prefix(64)
+      model.needed(by: Int(input[$0].action)) != nil && (input[$0].end ?? .max) < start
+    }.sorted { (input[$0].end ?? 0) > (input[$1].end ?? 0) }.prefix(64)
     return nearest.map { early in
       let from = input[early].end ?? .max
       let between = input.indices.filter {
-        input[$0].start > from && input[$0].end ?? .max < start
+        input[$0].start > from && (input[$0].end ?? .max) < start
           && !model.isObservation(Int(input[$0].action))
       }
       return Array(Set([early, stuckAt] + between)).sorted()
@@ -89,11 +89,11 @@ struct StepWitnessBuilder {
   private static func sums(before part: [SearchSpace.Input], _ model: StepModel) -> [Int64]? {
     var first: SearchSpace.Input?
     for input in part where !input.isOptional && model.needed(by: Int(input.action)) != nil {
-      if let end = input.end, end < first?.end ?? .max { first = input }
+      if let end = input.end, end < (first?.end ?? .max) { first = input }
     }
     guard let first, let found = model.needed(by: Int(first.action)) else { return [0] }
     var sums: Set<Int64> = [found]
-    for input in part where input.start <= first.end ?? 0 {
+    for input in part where input.start <= (first.end ?? 0) {
       switch model.actions[Int(input.action)] {
       case .add(let delta), .addReturning(let delta, _): sums.formUnion(sums.map { $0 &- delta })
       default: continue
@@ -134,7 +134,7 @@ struct StepWitnessBuilder {
     let reads = found.positions.filter {
       witness.model.needed(by: Int(witness.input[$0].action)) != nil
     }
-    .sorted { steps[$0].end ?? .max < steps[$1].end ?? .max }
+    .sorted { (steps[$0].end ?? .max) < (steps[$1].end ?? .max) }
     guard let late = reads.last, let end = steps[late].end, reads.count <= 2 else { return nil }
     let early = reads.count == 2 ? reads[0] : nil
     if early == nil && found.isFromAnyState { return nil }
@@ -147,12 +147,12 @@ struct StepWitnessBuilder {
       case .add(let amount), .addReturning(let amount, _): delta = amount
       default: continue
       }
-      guard step.start <= end, step.end ?? .max >= early.map({ steps[$0].start }) ?? 0 else {
+      guard step.start <= end, (step.end ?? .max) >= (early.map({ steps[$0].start }) ?? 0) else {
         continue
       }
       let isSure =
-        step.end ?? .max < steps[late].start
-        && early.map { step.start > steps[$0].end ?? .max } ?? true
+        (step.end ?? .max) < steps[late].start
+        && early.map { step.start > (steps[$0].end ?? .max) } ?? true
       if isSure || delta < 0 { low &+= delta }
       if isSure || delta > 0 { high &+= delta }
     }

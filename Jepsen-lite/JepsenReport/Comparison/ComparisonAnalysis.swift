@@ -165,7 +165,8 @@ package struct ComparisonAnalysis: Sendable {
       }
     }
     for (second, (reads, writes)) in seconds {
-      let (phase, side) = (second.phase, second.side)
+      let phase = second.phase
+      let side = second.side
       cells[phase][side].reads.add(secondWith: reads.answered, of: reads.tried)
       cells[phase][side].writes.add(secondWith: writes.answered, of: writes.tried)
       cells[phase][side].calls.add(

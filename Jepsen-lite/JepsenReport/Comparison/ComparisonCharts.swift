@@ -127,7 +127,8 @@ struct ComparisonCharts {
 
   /// Draws stacked bars, with the first layer at the bottom.
   private func chart(_ layers: [Layer], upTo high: Double, label: String, unit: String) -> String {
-    let (top, bottom) = (Self.top, Self.bottom)
+    let top = Self.top
+    let bottom = Self.bottom
     var drawing = Drawing(width: Self.width, height: bottom + 20, label: label)
     let values = ValueAxis(upTo: high, steps: 4, top: top, bottom: bottom)
     time.draw(in: &drawing, top: top, bottom: bottom)
@@ -156,12 +157,14 @@ struct ComparisonCharts {
   /// Marks each fault with a band above the chart, because the bars would cover a shaded area.
   private func markFaults(in drawing: inout Drawing) {
     for fault in faults {
-      let (from, to) = (time.x(fault.startNanoseconds), time.x(fault.endNanoseconds))
+      let from = time.x(fault.startNanoseconds)
+      let to = time.x(fault.endNanoseconds)
       drawing.rectangle(from, 0, to - from, Self.top - 3, kind: "band", title: fault.summary)
       for x in [from, to] { drawing.line(x, 0, x, Self.bottom, kind: "edge") }
     }
     for period in FaultPeriods(faults).intervals {
-      let (from, to) = (time.x(period.lowerBound), time.x(period.upperBound))
+      let from = time.x(period.lowerBound)
+      let to = time.x(period.upperBound)
       // Name only the nodes that were isolated for most of the period.
       let isolated = cuts.filter {
         $0.extent == .isolated && $0.nanoseconds.clamped(to: period).count > period.count / 10 * 9

@@ -37,8 +37,8 @@ struct ComparisonSummary {
     let byKey = Dictionary(grouping: candidates, by: \.key)
     return keyspace.additions.lost.map(\.write).count { lost in
       !byKey[lost.key, default: []].contains { other in
-        other.value != lost.value && other.startNanoseconds <= lost.endNanoseconds ?? .max
-          && lost.startNanoseconds <= other.endNanoseconds ?? .max
+        other.value != lost.value && other.startNanoseconds <= (lost.endNanoseconds ?? .max)
+          && lost.startNanoseconds <= (other.endNanoseconds ?? .max)
       }
     }
   }

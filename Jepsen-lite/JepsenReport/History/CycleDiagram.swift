@@ -34,12 +34,15 @@ enum CycleDiagram {
   }
 
   private static func drawArrow(from top: Double, isLast: Bool, in drawing: inout Drawing) {
-    let (x, next, kind) = (left + 24, top + rowHeight, "dependency")
+    let x = left + 24
+    let next = top + rowHeight
+    let kind = "dependency"
     guard isLast else {
       drawing.path([(x, top + boxHeight), (x, next)], kind: kind)
       return drawing.path([(x - 4, next - 7), (x, next), (x + 4, next - 7)], kind: kind)
     }
-    let (side, first) = (left - 36, 8 + boxHeight / 2)
+    let side = left - 36
+    let first = 8 + boxHeight / 2
     drawing.path(
       [(x, top + boxHeight), (x, next), (side, next), (side, first), (left, first)], kind: kind)
     drawing.path([(left - 7, first - 4), (left, first), (left - 7, first + 4)], kind: kind)

@@ -19,7 +19,10 @@ package struct HistoryPage {
 
   /// - Parameter notes: Paragraphs that follow the verdict, such as warnings.
   package init(title: String, _ recorded: RecordedHistory, _ verdict: Verdict, notes: [String]) {
-    (self.title, self.recorded, self.verdict, self.notes) = (title, recorded, verdict, notes)
+    self.title = title
+    self.recorded = recorded
+    self.verdict = verdict
+    self.notes = notes
     witnessIndexes = verdict.witness.map(recorded.indexes(of:)) ?? []
   }
 
@@ -77,7 +80,8 @@ package struct HistoryPage {
 
   /// A transaction without an invocation is drawn at its completion.
   private func start(_ index: Int) -> UInt64 {
-    let (operation, position) = (recorded.operations[index], recorded.positions[index])
+    let operation = recorded.operations[index]
+    let position = recorded.positions[index]
     let isInvoked = !recorded.hasEvents || position.first != position.last
     return isInvoked
       ? operation.startNanoseconds : operation.endNanoseconds ?? operation.startNanoseconds

@@ -17,7 +17,8 @@ struct Charts {
   func shade(_ drawing: inout Drawing, top: Double, bottom: Double, isNamed: Bool) {
     var ends: [Double] = []
     for fault in run.faults {
-      let (from, to) = (axis.x(fault.startNanoseconds), axis.x(fault.endNanoseconds))
+      let from = axis.x(fault.startNanoseconds)
+      let to = axis.x(fault.endNanoseconds)
       drawing.rectangle(
         from, top, to - from, bottom - top,
         kind: "fault" + (fault.changesMembers ? " members" : "")
@@ -39,7 +40,8 @@ struct Charts {
   }
 
   func throughput() -> String {
-    let (top, bottom) = (42.0, 190.0)
+    let top = 42.0
+    let bottom = 190.0
     var drawing = Drawing(height: 212, label: "Operations per second over time")
     let perSecond = 1e9 / Double(analysis.slotNanoseconds)
     let most = analysis.slots.map { $0.ok + $0.refused + $0.unknown }.max() ?? 0
@@ -70,7 +72,8 @@ struct Charts {
 
   /// Draws latency on a logarithmic scale that starts at 0.1 ms.
   func latency() -> String {
-    let (top, bottom) = (10.0, 158.0)
+    let top = 10.0
+    let bottom = 158.0
     var drawing = Drawing(height: 180, label: "Latency over time")
     let longest = max(1e6, Double(analysis.slots.map(\.longest).max() ?? 0))
     let low = 1e5
@@ -138,7 +141,8 @@ struct Charts {
           + "\(Numbers.seconds(state.endNanoseconds, 2))")
     }
     for cut in cuts {
-      let (from, to) = (axis.x(cut.nanoseconds.lowerBound), axis.x(cut.nanoseconds.upperBound))
+      let from = axis.x(cut.nanoseconds.lowerBound)
+      let to = axis.x(cut.nanoseconds.upperBound)
       drawing.rectangle(
         from, 16 + Double(cut.node - 1) * lane, to - from, lane - 14,
         kind: cut.extent == .isolated ? "cut isolated" : "cut partial",

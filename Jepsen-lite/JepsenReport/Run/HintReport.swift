@@ -34,7 +34,8 @@ struct HintReport {
   }
 
   private func chart(_ charts: Charts) -> String {
-    let (top, bottom) = (20.0, 158.0)
+    let top = 20.0
+    let bottom = 158.0
     var charts = charts
     // Delivery may continue after the load has ended.
     let end = max(charts.axis.endNanoseconds, last.nanoseconds + last.nanoseconds / 50)
@@ -49,9 +50,8 @@ struct HintReport {
     for (kind, count) in [("stored", \HintTotals.stored), ("delivered", \HintTotals.delivered)] {
       var points = [(x: time.left, y: bottom)]
       for totals in run.hints {
-        let (x, y) = (
-          time.x(totals.nanoseconds).rounded(), values.y(Double(totals[keyPath: count]))
-        )
+        let x = time.x(totals.nanoseconds).rounded()
+        let y = values.y(Double(totals[keyPath: count]))
         let previous = points[points.count - 1]
         // A long run gets at most one step per unit of width.
         if x == previous.x {

@@ -207,7 +207,8 @@ struct DriftSample: Hashable, Sendable {
 
   init(_ handle: FaultHandle) {
     let reading = handle.clockReading
-    let (boot, monotonic) = (reading.bootOffsetNanoseconds, reading.monotonicOffsetNanoseconds)
+    let boot = reading.bootOffsetNanoseconds
+    let monotonic = reading.monotonicOffsetNanoseconds
     observed = abs(boot) > abs(monotonic) ? boot : monotonic
     expected = handle.monotonicOffsetNanoseconds
   }

@@ -100,7 +100,8 @@ extension FaultInjection {
     switch fault {
     case .failSync:
       let failed = after.syncsFailed - before.syncsFailed
-      (text, tookEffect) = ("\(failed) fsync errors injected", failed > 0)
+      text = "\(failed) fsync errors injected"
+      tookEffect = failed > 0
       if tookEffect, !hasEnded {
         node.addFinding(
           NodeFinding(
@@ -109,17 +110,17 @@ extension FaultInjection {
       }
     case .full:
       let refused = after.spaceRefusals - before.spaceRefusals
-      (text, tookEffect) = ("ENOSPC returned \(refused) times", refused > 0)
+      text = "ENOSPC returned \(refused) times"
+      tookEffect = refused > 0
     case .slow:
       let delays = after.delays - before.delays
       let seconds = Double(after.delayNanoseconds - before.delayNanoseconds) / 1e9
-      (text, tookEffect) = (
-        "\(Measure.grouped(delays)) disk calls delayed by \(Tenths.text(seconds)) s in total",
-        delays > 0
-      )
+      text = "\(Measure.grouped(delays)) disk calls delayed by \(Tenths.text(seconds)) s in total"
+      tookEffect = delays > 0
     case .stalled:
       let stalls = after.stalls - before.stalls
-      (text, tookEffect) = ("\(stalls) disk calls stalled", stalls > 0)
+      text = "\(stalls) disk calls stalled"
+      tookEffect = stalls > 0
     }
     if case .failSync = fault, hasEnded { text += "; " + afterFailedSync(handle) }
     handle.healDisk()

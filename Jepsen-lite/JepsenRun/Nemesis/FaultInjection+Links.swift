@@ -213,9 +213,8 @@ extension FaultInjection {
       _ = await clock.wait(until: min(end, clock.now + UInt64(period) * 1_000_000))
     }
     finish()
-    let (resets, refused) = (
-      traffic.total(\.resetConnections), traffic.total(\.refusedConnections)
-    )
+    let resets = traffic.total(\.resetConnections)
+    let refused = traffic.total(\.refusedConnections)
     return FaultEffect(
       what: "\(times) times, a random node had all its connections reset", nodes: present,
       proof: "\(resets) connections reset, \(refused) refused", tookEffect: resets > 0)

@@ -61,7 +61,8 @@ extension FaultInjection {
     }
     begin()
     let end = startNanoseconds + nanoseconds(1000)
-    var (samples, stopped) = (0, 0)
+    var samples = 0
+    var stopped = 0
     while clock.now < end, !Task.isCancelled {
       for node in nodes {
         samples += 1

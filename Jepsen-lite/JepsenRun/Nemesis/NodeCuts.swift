@@ -29,9 +29,15 @@ enum NodeCuts {
     switch action {
     case .partition(let given): partition = given
     case .slowClocks(let choice, _): partition = .isolate(choice)
-    case .flapping(let given, _): (partition, isSteady) = (given, false)
-    case .rates(_, let choice): (partition, isSteady) = (.isolate(choice), false)
-    case .swizzle(let links, _): (partition, isSteady) = (.links(links), false)
+    case .flapping(let given, _):
+      partition = given
+      isSteady = false
+    case .rates(_, let choice):
+      partition = .isolate(choice)
+      isSteady = false
+    case .swizzle(let links, _):
+      partition = .links(links)
+      isSteady = false
     default: return []
     }
     let cuts = partition.cuts(nodes: nodes.max() ?? 1, leader: nil)

@@ -187,7 +187,8 @@ enum NetworkPartition: Hashable, Sendable, CustomStringConvertible {
       return "traffic blocked on " + links.map(\.description).joined(separator: ", ")
     case .bridge(let order):
       let ends = Array(order.dropLast())
-      let (one, other) = (ends.prefix(ends.count / 2), ends.dropFirst(ends.count / 2))
+      let one = ends.prefix(ends.count / 2)
+      let other = ends.dropFirst(ends.count / 2)
       return "\(nodeList(one.sorted())) cut off from \(nodeList(other.sorted())), "
         + "while n\(order.last ?? 0) reaches both sides"
     case .ring(let order):

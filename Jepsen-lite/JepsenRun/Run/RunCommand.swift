@@ -153,7 +153,8 @@ package enum RunCommand: HarnessCommand {
       var settings = KVSystem.Settings()
       settings.bin = arguments.bin
       settings.reads = arguments.reads
-      (settings.logKeep, settings.workers) = (arguments.logKeep, arguments.workers ?? [])
+      settings.logKeep = arguments.logKeep
+      settings.workers = arguments.workers ?? []
       settings.usesTLS = arguments.usesTLS
       settings.frontEnd = arguments.frontEnd
       settings.redelivers = arguments.redelivers

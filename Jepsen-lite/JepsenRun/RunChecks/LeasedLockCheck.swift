@@ -10,7 +10,8 @@ enum LeasedLockCheck {
   static func verdict(_ history: [HistoryOperation]) -> Verdict {
     Verdict("locks exclude and fence their holders", method: "comparing tokens and times") {
       () throws(Violation) in
-      var (holders, fenced) = (0, 0)
+      var holders = 0
+      var fenced = 0
       let locks = Dictionary(grouping: history, by: \.key).sorted { $0.key < $1.key }
       for (lock, operations) in locks {
         holders += try checkHolders(lock, operations)
@@ -48,15 +49,15 @@ enum LeasedLockCheck {
         throw Violation(
           lock, [holder, latest], "token \(token(latest)) was issued after \(token(holder))")
       }
-      if let longest, holder.endNanoseconds ?? .max < longest.until {
+      if let longest, (holder.endNanoseconds ?? .max) < longest.until {
         throw Violation(
           lock, [longest.holder, holder],
           "token \(token(holder)) got \(lock) while the lease of token \(token(longest.holder)) "
             + "was valid")
       }
-      if holder.startNanoseconds >= latest?.startNanoseconds ?? 0 { latest = holder }
+      if holder.startNanoseconds >= (latest?.startNanoseconds ?? 0) { latest = holder }
       let until = UInt64(clamping: releases[token(holder)]?.first?.result?.integer ?? 0)
-      if until > longest?.until ?? 0 { longest = (holder, until) }
+      if until > (longest?.until ?? 0) { longest = (holder, until) }
     }
     return holders.count
   }
@@ -66,7 +67,7 @@ enum LeasedLockCheck {
     _ lock: String, _ operations: [HistoryOperation]
   ) throws(Violation) -> Int {
     let writes = operations.filter { $0.kind == .write || $0.kind == .cas }
-    let accepted = writes.filter { $0.outcome == .ok }.sorted { $0.index ?? 0 < $1.index ?? 0 }
+    let accepted = writes.filter { $0.outcome == .ok }.sorted { ($0.index ?? 0) < ($1.index ?? 0) }
     for (older, newer) in zip(accepted, accepted.dropFirst())
     where token(newer) < token(older) || newer.precedes(older) {
       throw Violation(

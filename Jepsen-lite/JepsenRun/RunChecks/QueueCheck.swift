@@ -95,9 +95,9 @@ struct QueueCheck {
     var earliest: Proof?
     var lost: [(push: HistoryOperation, proof: Proof)] = []
     // A proof for one job also holds for all older jobs, so one pass from the newest is enough.
-    for push in acknowledged.sorted(by: { $0.endNanoseconds ?? 0 > $1.endNanoseconds ?? 0 }) {
+    for push in acknowledged.sorted(by: { ($0.endNanoseconds ?? 0) > ($1.endNanoseconds ?? 0) }) {
       while let next = remaining.last, push.precedes(next.cause) {
-        if next.end < earliest?.end ?? .max { earliest = next }
+        if next.end < (earliest?.end ?? .max) { earliest = next }
         remaining.removeLast()
       }
       switch (pops[push.value], earliest) {

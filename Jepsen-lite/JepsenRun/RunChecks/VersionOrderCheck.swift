@@ -65,7 +65,7 @@ enum VersionOrderCheck {
     for saga in sagas {
       guard let created = saga.value?.mapFields.first(where: { $0.value.text != nil }),
         let version = versions[created.name],
-        let early = transactions.prefix(while: { $0.index ?? 0 < version })
+        let early = transactions.prefix(while: { ($0.index ?? 0) < version })
           .first(where: saga.precedes)
       else { continue }
       throw Violation(
@@ -81,7 +81,7 @@ enum VersionOrderCheck {
     var state: [String: String] = [:]
     for record in log.listing ?? [] { state[record.key] = record.value }
     let start = (log.listing ?? []).reduce(first.version) { max($0, $1.version) }
-    let covered = transactions.filter { $0.index ?? 0 > start && $0.index ?? 0 <= last.version }
+    let covered = transactions.filter { ($0.index ?? 0) > start && ($0.index ?? 0) <= last.version }
     var events = log.events[...]
     for transaction in covered {
       let version = transaction.index ?? 0

@@ -40,7 +40,7 @@ extension HistoryOperation {
 
   /// Whether the operation had ended when `other` started.
   func precedes(_ other: HistoryOperation) -> Bool {
-    outcome != .unknown && endNanoseconds ?? .max < other.startNanoseconds
+    outcome != .unknown && (endNanoseconds ?? .max) < other.startNanoseconds
   }
 }
 

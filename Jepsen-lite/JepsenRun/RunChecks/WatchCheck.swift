@@ -102,8 +102,8 @@ struct WatchCheck {
     var ofPartition: [Int: UInt64] = [:]
     let listing = log.listing ?? []
     for (position, event) in (listing + log.events).enumerated() {
-      guard event.version > ofKey[event.key] ?? 0,
-        event.version >= ofPartition[event.partition] ?? 0
+      guard event.version > (ofKey[event.key] ?? 0),
+        event.version >= (ofPartition[event.partition] ?? 0)
       else {
         throw Violation(
           event.key, [watcher], "a watcher received \(event.summary) twice or out of order")
@@ -130,7 +130,7 @@ struct WatchCheck {
         // must be a deletion. An unknown deletion may have happened before any watcher saw it.
         let mayBeDeleted =
           unknown[Attempt(key: key), default: 0] > 0
-          && firstUnknownDelete[key] ?? .max < all[first]?.source.endNanoseconds ?? .max
+          && (firstUnknownDelete[key] ?? .max) < (all[first]?.source.endNanoseconds ?? .max)
         let wasAbsent = earlier.flatMap { all[$0]?.value } == nil || mayBeDeleted
         required.removeAll { $0 < first && (listed.contains(key) || wasAbsent || $0 != earlier) }
       }

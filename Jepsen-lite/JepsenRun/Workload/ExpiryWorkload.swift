@@ -79,7 +79,8 @@ struct ExpiryWorkload: Workload {
     var new = ActiveKey(
       key: Self.prefix + caller.uniqueText(),
       milliseconds: Int64(shortest + caller.random.below(1500 - shortest)))
-    let (key, time) = (new.key, Duration.milliseconds(new.milliseconds))
+    let key = new.key
+    let time = Duration.milliseconds(new.milliseconds)
     let operation = caller.begin(.write, key, value: .integer(new.milliseconds))
     let answer = await caller.call { client, options in
       guard isLeased else {

@@ -70,7 +70,8 @@ struct FencingWorkload: Workload {
 
   private func acquire(_ name: String, _ client: Client, _ caller: Caller) async -> Holder? {
     var operation = caller.begin(.acquire, name)
-    let (options, lease) = (caller.options, Duration.milliseconds(Self.leaseMilliseconds))
+    let options = caller.options
+    let lease = Duration.milliseconds(Self.leaseMilliseconds)
     let (granted, grant) = AsyncStream.makeStream(of: Lock.self)
     let task = Task {
       defer { grant.finish() }

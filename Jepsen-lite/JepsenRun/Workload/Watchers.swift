@@ -65,7 +65,8 @@ final class Watchers: Sendable {
   /// with an error is replaced.
   private func run(_ style: Style, _ first: Watch?, _ caller: Caller) {
     guard let client = caller.library?.client else { return }
-    let (options, seed) = (caller.options, caller.random.next())
+    let options = caller.options
+    let seed = caller.random.next()
     let task = Task { [self] in
       var watch = first
       var random = SeededRandom(seed: seed)

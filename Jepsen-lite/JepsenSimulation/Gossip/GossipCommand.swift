@@ -39,7 +39,7 @@ package enum GossipCommand: HarnessCommand {
     options.lossPercent = try settings.number("loss", 0...50)
     options.slowNodes = try settings.number("slow", 0...999)
     options.seed = try settings.number("seed", 0...UInt64.max)
-    guard options.slowNodes < sizes.min() ?? 0 else {
+    guard options.slowNodes < (sizes.min() ?? 0) else {
       throw UsageError("--slow \(options.slowNodes): at least one node must not be slow")
     }
     Terminal.show(GossipMeasurement.heading)

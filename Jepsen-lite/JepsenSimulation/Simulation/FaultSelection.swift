@@ -28,7 +28,7 @@ struct FaultSelection: Hashable, Sendable {
     if text.lowercased() == "none" { return }
     for item in text.split(separator: ",", omittingEmptySubsequences: false) {
       let parts = item.split(separator: ":", omittingEmptySubsequences: false)
-      guard parts.count <= 2, let number = Int(parts[0]), number > kept.last?.number ?? 0 else {
+      guard parts.count <= 2, let number = Int(parts[0]), number > (kept.last?.number ?? 0) else {
         return nil
       }
       var one = Kept(number: number)

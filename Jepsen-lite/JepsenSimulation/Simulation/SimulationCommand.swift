@@ -130,9 +130,9 @@ package enum SimulationCommand: HarnessCommand {
           summary.add(report)
           printReport(report, arguments)
           if let found = report.violations.first?.check, expected?.contains(found) == false {
-            if report.seed < unexpected?.seed ?? .max { unexpected = report }
+            if report.seed < (unexpected?.seed ?? .max) { unexpected = report }
           } else if !report.violations.isEmpty {
-            if report.seed < first?.seed ?? .max { first = report }
+            if report.seed < (first?.seed ?? .max) { first = report }
             if arguments.endsAtFirst { hasMore = false }
           }
         }

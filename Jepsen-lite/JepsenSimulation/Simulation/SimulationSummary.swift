@@ -135,7 +135,8 @@ struct SimulationSummary: Sendable {
   /// Most runs with enough time must lower the replication factor under load. Fewer than four runs
   /// are too small a sample, because one seed in four pauses the moves.
   private var untestedDecreases: [String] {
-    let (done, expected) = (counts.runsWithDecrease, counts.runsWithTimeToDecrease)
+    let done = counts.runsWithDecrease
+    let expected = counts.runsWithTimeToDecrease
     guard expected >= 4, done * 2 <= expected else { return [] }
     return ["too few runs lowered the replication factor under load: \(done) of \(expected)"]
   }

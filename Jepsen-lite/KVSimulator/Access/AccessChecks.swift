@@ -127,8 +127,10 @@ struct AccessChecks {
     let first = firstSenders[session.client] ?? credential
     firstSenders[session.client] = first
     if first != credential { counts.reusedClientIDs += 1 }
-    let (owner, bound) = (owners[logged] ?? session, boundClients[session] ?? logged)
-    (owners[logged], boundClients[session]) = (owner, bound)
+    let owner = owners[logged] ?? session
+    let bound = boundClients[session] ?? logged
+    owners[logged] = owner
+    boundClients[session] = bound
     if owner != session { return "used the client session \(logged) of another credential" }
     return bound == logged ? nil : "changed its client session from \(bound) to \(logged)"
   }

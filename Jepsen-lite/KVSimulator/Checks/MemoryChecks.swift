@@ -27,7 +27,8 @@ struct MemoryChecks {
   private var isLogFull = false
 
   init(_ node: SimulatedNode, _ memory: MemoryLimits, _ worker: WorkerLayout) {
-    (index, self.worker) = (node.index, worker)
+    index = node.index
+    self.worker = worker
     limits = memory.share(for: worker)
     raft = node.configuration.raft
     world = node.world
@@ -41,7 +42,8 @@ struct MemoryChecks {
     let sizes = machines.store.lastBatchRows.filter { Self.isRecord($0.key, of: plane) }
       .filter { !world.options.profile.usesTransactions || !Self.isOfTransaction($0.key) }
       .map(\.bytes)
-    let (total, limit) = (sizes.reduce(0, +), machines.limits.batchBytes)
+    let total = sizes.reduce(0, +)
+    let limit = machines.limits.batchBytes
     guard total - (sizes.max() ?? 0) >= limit else { return }
     violate("writes \(sizes.count) records (\(total) bytes) in one batch; the limit is \(limit)")
   }
@@ -76,7 +78,7 @@ struct MemoryChecks {
     guard isLogFull else { return }
     for case .entries(let group, let entries) in records {
       let leaders = world.observer.raft.groups[Int(group.rawValue)].leaders
-      if entries.contains(where: { leaders[$0.term.rawValue] ?? index != index }) {
+      if entries.contains(where: { leaders[$0.term.rawValue, default: index] != index }) {
         violate("accepts entries of \(group), although its undurable log is at the limit")
       }
     }

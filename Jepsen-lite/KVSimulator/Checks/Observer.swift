@@ -54,9 +54,15 @@ struct Observer {
 
   /// Makes the checks of the replicas forget everything that has happened since `earlier`.
   mutating func rewind(to earlier: Observer) {
-    (raft, votes, effects, states) = (earlier.raft, earlier.votes, earlier.effects, earlier.states)
-    (verification, staleness, elapsed) = (earlier.verification, earlier.staleness, earlier.elapsed)
-    (ap, apLogs) = (earlier.ap, earlier.apLogs)
+    raft = earlier.raft
+    votes = earlier.votes
+    effects = earlier.effects
+    states = earlier.states
+    verification = earlier.verification
+    staleness = earlier.staleness
+    elapsed = earlier.elapsed
+    ap = earlier.ap
+    apLogs = earlier.apLogs
   }
 
   mutating func record(

@@ -134,7 +134,8 @@ struct ResponseChecker {
   private static func checkRepaired(
     _ found: FoundValues?, _ pending: SimulatedClient.Pending, _ world: World
   ) {
-    let (profile, key) = (world.options.profile, pending.operation.key)
+    let profile = world.options.profile
+    let key = pending.operation.key
     guard let settings = profile.apSettings, settings.conflict == .lastWriteWins,
       !settings.isPeriodic, !profile.changesMembers, pending.operation.isStrictQuorumKey,
       !profile.faults.contains(where: { $0.kind == .wipe || $0.kind == .restore }),

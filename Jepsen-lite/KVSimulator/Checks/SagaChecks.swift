@@ -57,7 +57,7 @@ struct SagaChecks {
   ) {
     for record in finished.records where !storedIDs.contains(record.id.name) {
       let first = record.age.first
-      if !isAllowed, first.index > upgrades[first.coordinator] ?? .zero {
+      if !isAllowed, first.index > (upgrades[first.coordinator] ?? .zero) {
         unfinished.append("saga \(record.id) was purged within its retention")
       }
       counts["purged", default: 0] += 1
@@ -91,7 +91,8 @@ struct SagaChecks {
   var problems: [String] {
     unfinished + probes.compactMap { SagaProbe.problem(with: $0, value: records["\($0.id)"]) }
       + Set(balances.keys).union(expected.keys).sorted().compactMap { key in
-        let (found, due) = (balances[key] ?? 0, expected[key] ?? 0)
+        let found = balances[key] ?? 0
+        let due = expected[key] ?? 0
         return found == due
           ? nil : "\(key) has balance \(found), but the completed sagas add up to \(due)"
       }

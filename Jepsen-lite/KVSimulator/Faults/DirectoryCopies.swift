@@ -78,10 +78,11 @@ extension SimulatedNode {
     }
     let all = outputs
     outputs.removeAll()
-    (outputs.frames, outputs.replies, outputs.replyBytes) = (
-      all.frames, all.replies, all.replyBytes
-    )
-    (outputs.connections, outputs.datagrams) = (all.connections, all.datagrams)
+    outputs.frames = all.frames
+    outputs.replies = all.replies
+    outputs.replyBytes = all.replyBytes
+    outputs.connections = all.connections
+    outputs.datagrams = all.datagrams
     outputs.fatal = all.fatal
   }
 

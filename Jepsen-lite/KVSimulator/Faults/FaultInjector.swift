@@ -269,7 +269,8 @@ struct FaultInjector {
       if world.options.profile.slowsIsolatedLeaders {
         let rate = -Int64(world.options.profile.clockBoundPartsPerMillion)
         nodes[leader].machine.clock.setRate(partsPerMillion: rate, at: world.time)
-        (active.nodes, clients) = ([leader], [endpoints - 1])
+        active.nodes = [leader]
+        clients = [endpoints - 1]
       }
       separate([leader] + clients, resets: resets, &active, world)
     case .oneWay(let from, let to): block([(from, to)], &active, world)

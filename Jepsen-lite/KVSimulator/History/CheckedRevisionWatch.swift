@@ -15,7 +15,9 @@ struct CheckedRevisionWatch {
   private var pausedUntil: UInt64 = 0
 
   init(_ workload: inout HistoryWorkload) {
-    (range, withPrevious, acknowledged) = (workload.range(), workload.oneIn(2), workload.head)
+    range = workload.range()
+    withPrevious = workload.oneIn(2)
+    acknowledged = workload.head
     next = workload.oneIn(4) ? 0 : workload.revision()
     let options = HistoryWorkload.options
     watch = .init(RevisionWatcher(range, from: next, withPrevious: withPrevious, options: options))

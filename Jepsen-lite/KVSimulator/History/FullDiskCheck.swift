@@ -12,8 +12,12 @@ struct FullDiskCheck {
   private var lastUnaware: LogIndex?
 
   mutating func check(_ nodes: [SimulatedNode], _ world: World) {
-    let (areFull, ledger) = (nodes.map(\.machine.disk.space.isFull), world.observer.history)
-    if areFull != disks.areFull { (disks, lastUnaware) = ((areFull, world.time), nil) }
+    let areFull = nodes.map(\.machine.disk.space.isFull)
+    let ledger = world.observer.history
+    if areFull != disks.areFull {
+      disks = (areFull, world.time)
+      lastUnaware = nil
+    }
     guard areFull.count(where: { $0 }) > nodes.count / 2, let group = ledger.group,
       world.time >= disks.since + Self.noticeTime
     else { return }

@@ -37,7 +37,8 @@ struct HistoryLedger {
 
   /// Adds the entry at a position of an applied batch. Returns its problem, if any.
   mutating func append(_ at: Int, of entries: [LogEntry], _ batch: ApplyResult) -> String? {
-    let (entry, result) = (entries[at], batch.results[at])
+    let entry = entries[at]
+    let result = batch.results[at]
     let command = entry.kind == .command ? try? Command(decoding: entry.payload) : nil
     if case .openHistory(let id, let settings)? = command?.body {
       keyspace = (id, batch.group, settings.retentionSeconds)
@@ -94,7 +95,8 @@ struct HistoryLedger {
       let isKnown = replies[request]?.contains { Self.isRepetition(.history(reply), of: $0) }
       return isKnown == true ? nil : "no entry has returned \(reply) for \(request)"
     }
-    var (reply, expected) = (reply, [HistoryReply]())
+    var reply = reply
+    var expected = [HistoryReply]()
     if case .events(let events, let next) = reply.body {
       reply.body = .events(events.withSortedExpiries, next: next)
     }

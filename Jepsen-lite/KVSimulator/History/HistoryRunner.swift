@@ -37,7 +37,7 @@ struct HistoryRunner {
   func unfinished(_ world: World) -> (check: Check, what: String)? {
     let model = world.observer.history.latest
     if model.hasDeadlines { return (.expiry, "a lease or a key with history has not expired") }
-    guard watches.contains(where: { $0?.revision ?? .max < model.revision }) else { return nil }
+    guard watches.contains(where: { ($0?.revision ?? .max) < model.revision }) else { return nil }
     return (.watches, "a watch has not reached revision \(model.revision)")
   }
 
@@ -71,7 +71,8 @@ struct HistoryRunner {
 
   private mutating func create(_ world: World) {
     guard let map = nodes.newestMap, map.version >= .third else { return }
-    let (name, seconds) = (HistoryWorkload.options.keyspace, UInt32(workload.below(3)))
+    let name = HistoryWorkload.options.keyspace
+    let seconds = UInt32(workload.below(3))
     isCreated = map.keyspace(named: name) != nil
     guard !isCreated, workload.oneIn(5), let leader = world.leader(of: 0) else { return }
     nodes[leader.node].propose(.createHistoryKeyspace(name: name, retentionSeconds: seconds))

@@ -15,7 +15,8 @@ struct HistoryWorkload {
   init(random: SeededRandom) { self.random = random }
 
   mutating func learn(_ reply: HistoryReply) {
-    (head, floor) = (max(head, reply.revision), max(floor, reply.floor))
+    head = max(head, reply.revision)
+    floor = max(floor, reply.floor)
   }
 
   mutating func below(_ bound: Int64) -> Int64 { Int64(random.below(UInt64(bound))) }
@@ -105,7 +106,8 @@ struct HistoryWorkload {
     var query = RangeQuery(keys(), revision: isOld ? revision() : 0, limit: below(4))
     if oneIn(3) { query.content = oneIn(2) ? .keysOnly : .countOnly }
     if oneIn(3) { query.sortField = anyCase() }
-    (query.counts, query.descending) = (!oneIn(5), oneIn(3))
+    query.counts = !oneIn(5)
+    query.descending = oneIn(3)
     if oneIn(8) { query.minimumModified = revision() }
     if oneIn(8) { query.maximumModified = revision() }
     if oneIn(8) { query.minimumCreated = revision() }

@@ -45,7 +45,8 @@ struct ReferenceHistory {
     let old = record(key)
     var stamp = old?.stamp ?? RevisionStamp(created: revision.next)
     stamp.writes += 1
-    (stamp.modified, stamp.lease) = (revision.next, lease ?? stamp.lease)
+    stamp.modified = revision.next
+    stamp.lease = lease ?? stamp.lease
     let new = RevisionedRecord(key: key, value: value ?? old?.value ?? Bytes(), stamp: stamp)
     next.records = (next.records.filter { $0.key != key } + [new]).sorted { $0.key < $1.key }
     next.events.append(RevisionEvent(.put, new, previous: old))
@@ -92,7 +93,8 @@ struct ReferenceHistory {
   }
 
   mutating func expire() {
-    let (keys, ids) = (overdueKeys, leases.filter { $0.deadline.isDue(at: now) }.map(\.lease.id))
+    let keys = overdueKeys
+    let ids = leases.filter { $0.deadline.isDue(at: now) }.map(\.lease.id)
     leases.removeAll { ids.contains($0.lease.id) }
     remove(.expire) { keys.contains($0.key) || ids.contains($0.stamp.lease) }
     commit()

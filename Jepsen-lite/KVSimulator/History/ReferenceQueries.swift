@@ -26,7 +26,8 @@ enum ReferenceQueries {
         && isWithin($0.stamp.created, query.minimumCreated, query.maximumCreated)
     }
     page.records.sort {
-      let (a, b) = (field(query.sortField, of: $0), field(query.sortField, of: $1))
+      let a = field(query.sortField, of: $0)
+      let b = field(query.sortField, of: $1)
       return query.descending ? b < a : a < b
     }
     page.more = query.limit > 0 && page.records.count > query.limit

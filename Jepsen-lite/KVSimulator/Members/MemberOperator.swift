@@ -206,7 +206,8 @@ struct MemberOperator {
       guard let member else {
         if !node.hasLeft { node.process.holdDown() }
         takeDisk(of: at, world)
-        (node.isLeaving, node.hasLeft) = (false, false)
+        node.isLeaving = false
+        node.hasLeft = false
         states[at] = .outside
         return
       }

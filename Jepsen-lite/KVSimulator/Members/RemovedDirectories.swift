@@ -62,7 +62,8 @@ struct RemovedDirectories {
     visit = Visit(
       index: index, endsAt: world.time + Self.duration, isHeld: isHeld, informed: informed)
     node.stop(losesPower: false)
-    (node.copies.restored, node.copies.acceptedBy) = (old, [])
+    node.copies.restored = old
+    node.copies.acceptedBy = []
     world.record(9, UInt64(index), 3, "\(node.id) has its removed directory")
     if isHeld { node.process.release() }
     node.start()
@@ -80,7 +81,9 @@ struct RemovedDirectories {
     if visit.isHeld { node.process.holdDown() }
     node.stop(losesPower: false)
     if node.copies.isRefused { node.process.release() }
-    (node.copies.restored, node.copies.acceptedBy, node.copies.isRefused) = (nil, nil, false)
+    node.copies.restored = nil
+    node.copies.acceptedBy = nil
+    node.copies.isRefused = false
     node.start()
   }
 }

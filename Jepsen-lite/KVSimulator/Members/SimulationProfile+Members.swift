@@ -56,7 +56,8 @@ extension SimulationProfile {
   /// The factor changes at random during membership changes, lost disks and aborted moves.
   func mixingInReplication(as name: String) -> SimulationProfile {
     var profile = self
-    (profile.name, profile.interferesWithReplication) = (name, true)
+    profile.name = name
+    profile.interferesWithReplication = true
     return profile
   }
 

@@ -107,15 +107,18 @@ final class SimulatedIO: NodeIO {
       snapshotJobs.append((job, nil))
     case .applyLookup, .apLookup:
       world.observer.counts.parkedApplies += 1
-      (start, end) = (world.time, node.disk.lookupEnds(world.time))
+      start = world.time
+      end = node.disk.lookupEnds(world.time)
     case .leaderJob:
       world.observer.redis.counts[.backgroundJob, default: 0] += 1
       // One job in four takes as long as a slow script.
       let work = node.random.chance(1, in: 4) ? node.random.below(30_000_000) : 0
-      (start, end) = (world.time, node.disk.readEnds(world.time) + work)
+      start = world.time
+      end = node.disk.readEnds(world.time) + work
     case .commitMarks, .logRead, .recordRead, .replicaRecordRead, .pageRead, .apScan:
       if job.kind == .logRead { world.observer.counts.logReads += 1 }
-      (start, end) = (world.time, node.disk.readEnds(world.time))
+      start = world.time
+      end = node.disk.readEnds(world.time)
     }
     let unstuck = max(start, node.disk.stuckUntil)
     world.schedule(

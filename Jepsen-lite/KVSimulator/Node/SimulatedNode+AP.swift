@@ -124,7 +124,7 @@ extension SimulatedNode {
     for status in statuses {
       checkPurgePoint(status)
       // The checks have already discarded the replica's state, although the store has not.
-      guard status.sequence >= process.pendingClears[status.partition] ?? 0 else { continue }
+      guard status.sequence >= (process.pendingClears[status.partition] ?? 0) else { continue }
       process.pendingClears[status.partition] = nil
       guard world.observer.ap.reported(status, by: index, "\(id)") else { continue }
       world.observer.ap.compare(

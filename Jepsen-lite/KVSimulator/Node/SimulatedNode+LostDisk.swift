@@ -64,7 +64,8 @@ extension SimulatedNode {
     }
     state = state.emptied
     configuration.directoryID = random.next() | 1
-    (configuration.clusterID, configuration.directoryVersion) = (0, .first)
+    configuration.clusterID = 0
+    configuration.directoryVersion = .first
     configuration.incarnation = 0
     configuration.history = DirectoryHistory()
     world.record(9, UInt64(index), 0, "\(id) has an empty disk")
@@ -81,7 +82,8 @@ extension SimulatedNode {
     }
     state = state.emptied
     configuration.directoryID = random.next() | 1
-    (configuration.clusterID, configuration.directoryVersion) = (0, .first)
+    configuration.clusterID = 0
+    configuration.directoryVersion = .first
     configuration.incarnation = 0
     configuration.history = DirectoryHistory()
     world.observer.raft.forget(id)
@@ -100,7 +102,8 @@ extension SimulatedNode {
     log = lost.log
     state = lost.state
     configuration.directoryID = lost.directoryID
-    (configuration.clusterID, configuration.directoryVersion) = (lost.clusterID, lost.version)
+    configuration.clusterID = lost.clusterID
+    configuration.directoryVersion = lost.version
     configuration.incarnation = lost.incarnation
     configuration.history = lost.history
     do throws(StorageError) {

@@ -187,7 +187,7 @@ extension SimulatedNode {
       case .configuration(let group, _, let configuration):
         guard world.observer.raft.groups[Int(group.rawValue)].replicas[index].isLeader,
           let problem = world.observer.verification.problem(with: configuration, of: group),
-          process.map?.version ?? .first >= .second
+          (process.map?.version ?? .first) >= .second
         else { continue }
         world.violate(.verification, problem)
       default: continue

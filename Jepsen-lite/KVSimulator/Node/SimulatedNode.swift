@@ -153,9 +153,8 @@ final class SimulatedNode {
       }
       if isCopy {
         let time = now(world.time).wallMilliseconds
-        (configuration.versionFloor, isCopy) = (
-          recovery.versionFloor(wallMilliseconds: time), false
-        )
+        configuration.versionFloor = recovery.versionFloor(wallMilliseconds: time)
+        isCopy = false
       }
       recordStart(recovery)
       var current = configurationAtStart(recovery, world.options)

@@ -30,7 +30,8 @@ struct SimulatedProcess {
   mutating func run(
     _ driver: NodeDriver<SimulatedIO>, _ io: SimulatedIO, _ workers: [SimulatedWorker]
   ) {
-    (running, self.workers) = ((driver, io), workers)
+    running = (driver, io)
+    self.workers = workers
     pendingClears = [:]
   }
 
@@ -41,7 +42,8 @@ struct SimulatedProcess {
 
   mutating func end() {
     halt()
-    (running, workers) = (nil, [])
+    running = nil
+    workers = []
     isPaused = false
     turns.removeAll()
   }

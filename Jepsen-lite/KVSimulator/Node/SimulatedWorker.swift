@@ -32,8 +32,10 @@ final class SimulatedWorker: WorkerIO {
     _ node: SimulatedNode, host: SimulatedIO, _ configuration: NodeConfiguration,
     _ recovery: NodeRecovery, _ stores: NodeStores<MemoryState, MemoryLog>
   ) {
-    (self.node, self.host) = (node, host)
-    (index, machines) = (configuration.workers.index, stores.machines)
+    self.node = node
+    self.host = host
+    index = configuration.workers.index
+    machines = stores.machines
     let core = PartitionWorker(
       configuration: configuration, recovery: recovery, random: node.random.fork(), now: host.now)
     driver = WorkerDriver(

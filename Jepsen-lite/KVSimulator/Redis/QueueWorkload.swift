@@ -24,7 +24,8 @@ struct QueueWorkload: RedisWorkload {
     func lost(in queue: String) -> Int {
       pushes.count { $1.queue == queue && $1.end != nil && !processed.contains($0) }
     }
-    let (held, plain) = (lost(in: Self.held), lost(in: Self.plain))
+    let held = lost(in: Self.held)
+    let plain = lost(in: Self.plain)
     guard held > 0 || plain > unknownPops * Self.popCount else { return nil }
     return "\(held) jobs with redelivery were lost, and \(plain) in \(unknownPops) unknown pops"
   }
@@ -78,7 +79,7 @@ struct QueueWorkload: RedisWorkload {
     guard let push = pushes[job], processed.insert(job).inserted else {
       return world.violate(.redis, "job \(job) was popped more often than it was pushed")
     }
-    if push.end ?? .max < received.last(where: { $0.time < start })?.latestPush ?? 0 {
+    if (push.end ?? .max) < (received.last(where: { $0.time < start })?.latestPush ?? 0) {
       world.violate(.redis, "job \(job) was popped after a job that was pushed later")
     }
     received.append((world.time, max(push.start, received.last?.latestPush ?? 0)))

@@ -56,7 +56,8 @@ struct RedisLedger {
     let time = entries[(at + 1)...].reduce(batch.elapsedMilliseconds) {
       $0 - UInt64($1.elapsedDelta)
     }
-    (elapsed[entry.index], latest.version) = (time, entry.index)
+    elapsed[entry.index] = time
+    latest.version = entry.index
     guard entry.kind == .command else { return nil }
     switch try? Command(decoding: entry.payload).body {
     case .redis(let effects)?: return run(effects, of: entry, at: time)

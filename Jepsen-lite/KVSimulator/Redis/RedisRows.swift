@@ -33,7 +33,8 @@ struct RedisRows {
     }
     var unowned = pages
     for case let head? in keys.map(\.head) {
-      let (found, expected) = (unowned.removeValue(forKey: head.id) ?? 0, Self.pages(of: head))
+      let found = unowned.removeValue(forKey: head.id) ?? 0
+      let expected = Self.pages(of: head)
       if orphans.contains(head.id) { return (.redis, "orphan \(head.id) still has a head") }
       guard found != expected else { continue }
       return (.redis, "collection \(head.id) has \(found) pages instead of \(expected)")

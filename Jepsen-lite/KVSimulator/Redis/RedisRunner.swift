@@ -29,7 +29,8 @@ struct RedisRunner {
   private var lanes = [Call?](repeating: nil, count: 7)
 
   init(_ profile: SimulationProfile, nodes: [SimulatedNode], _ random: inout SeededRandom) {
-    (self.nodes, self.random) = (nodes, random.fork())
+    self.nodes = nodes
+    self.random = random.fork()
     workload = profile.redis == .queues ? QueueWorkload() : KeysWorkload()
     clients = (1..<Self.clientCount).map {
       PolledClient(Simulation.makeExtraClient($0, profile, &random))
@@ -144,14 +145,17 @@ extension SimulationProfile {
   static var redisClocks: SimulationProfile {
     var profile = clocks.callingRedis(.keys, as: "redis-clocks")
     profile.faults = [(.isolateLeader, 4), (.clockRate, 2), (.slowDisk, 1)]
-    (profile.clockBoundPartsPerMillion, profile.slowsIsolatedLeaders) = (800_000, true)
+    profile.clockBoundPartsPerMillion = 800_000
+    profile.slowsIsolatedLeaders = true
     return profile
   }
 
   func callingRedis(_ calls: RedisCalls, as name: String) -> SimulationProfile {
     var profile = self
-    (profile.name, profile.redis) = (name, calls)
-    (profile.partitions, profile.workload.clients) = (1, 1)
+    profile.name = name
+    profile.redis = calls
+    profile.partitions = 1
+    profile.workload.clients = 1
     return profile
   }
 }

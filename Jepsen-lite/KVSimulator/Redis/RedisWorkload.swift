@@ -29,7 +29,8 @@ struct RedisCallMaker {
   private var serial = 0
 
   init(_ partition: PartitionID, random: SeededRandom) {
-    (self.partition, self.random) = (partition, random)
+    self.partition = partition
+    self.random = random
   }
 
   mutating func below(_ limit: Int) -> Int { Int(random.below(UInt64(limit))) }
@@ -114,8 +115,10 @@ struct KeysWorkload: RedisWorkload {
 
   /// A padded value does not fit in the head of its collection.
   private static func write(_ calls: inout RedisCallMaker) -> [String] {
-    let (any, lifetime) = (calls.below(6), "\(1 + calls.below(120))")
-    let (field, value) = (fields[calls.below(6)], calls.value(paddedBy: 1024, oneIn: 8))
+    let any = calls.below(6)
+    let lifetime = "\(1 + calls.below(120))"
+    let field = fields[calls.below(6)]
+    let value = calls.value(paddedBy: 1024, oneIn: 8)
     return switch calls.below(20) {
     case 0: ["SET", key(0, &calls), calls.unique()]
     case 1, 2: ["SET", key(0, &calls), calls.unique(), "PX", lifetime]

@@ -64,7 +64,8 @@ struct ReferenceDatabase {
       }
       commands = []
     }
-    if call.watched.contains(where: { self[$0.key.string]?.version ?? .zero != $0.version }) {
+    let versions = call.watched.map { self[$0.key.string]?.version ?? .zero }
+    if versions != call.watched.map(\.version) {
       return result.status == .aborted ? nil : "an abort"
     }
     // A key that was created and deleted since `WATCH` may count as changed.
@@ -111,7 +112,8 @@ struct ReferenceDatabase {
     guard let item = self[key] else { return words[0] == "RENAME" ? "-ERR" : Self.number(0) }
     switch words[0] {
     case "RENAME":
-      (self[key], self[words[2]]) = (nil, item)
+      self[key] = nil
+      self[words[2]] = item
       return "+OK\r\n"
     case "DEL": self[key] = nil
     case "PEXPIRE":
@@ -190,7 +192,8 @@ extension ReferenceDatabase {
 
 extension RedisCall {
   var commandList: [[Bytes]] {
-    var (reader, list) = (ByteReader(commands), [[Bytes]]())
+    var reader = ByteReader(commands)
+    var list = [[Bytes]]()
     while let arguments = try? Self.arguments(from: &reader) { list.append(arguments) }
     return list
   }

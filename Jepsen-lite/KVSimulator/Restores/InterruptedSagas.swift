@@ -40,7 +40,7 @@ struct InterruptedSagas {
   mutating func check(_ client: PolledClient, _ world: World) {
     if let (call, key) = read {
       guard let outcome = client.takeOutcome(of: call) else { return }
-      if case .record(let record?, _) = outcome, DecimalText.parse(record.value) ?? 0 > 1 {
+      if case .record(let record?, _) = outcome, (DecimalText.parse(record.value) ?? 0) > 1 {
         world.violate(.sagas, "a saga's step on key \(key) ran again after a recovery")
       }
     }

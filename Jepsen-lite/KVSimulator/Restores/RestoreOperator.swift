@@ -53,7 +53,9 @@ struct RestoreOperator {
   private var nextChange: UInt64 = 2_000_000_000
 
   init(_ method: Method, nodes: [SimulatedNode], random: SeededRandom, _ world: World) {
-    (self.method, self.nodes, self.random) = (method, nodes, random)
+    self.method = method
+    self.nodes = nodes
+    self.random = random
     blank = (nodes.map(\.configuration), world.observer)
     workload = RestoreWorkload(random: self.random.fork())
     for number in 0..<Self.clientCount { clients.append(makeClient(number, world)) }
@@ -156,8 +158,10 @@ struct RestoreOperator {
   private mutating func restore(_ copy: Copy, _ world: World) throws {
     for (node, disk) in zip(nodes, copy.disks) {
       node.stop(losesPower: false)
-      (node.log, node.state) = (LogThread(try disk.log.copied()), disk.state.crashed(keeping: 0))
-      (node.configuration, node.recordsBeforeStop) = (disk.configuration, [])
+      node.log = LogThread(try disk.log.copied())
+      node.state = disk.state.crashed(keeping: 0)
+      node.configuration = disk.configuration
+      node.recordsBeforeStop = []
       node.isCopy = method == .copies
     }
     world.observer.rewind(to: copy.observer)
@@ -178,8 +182,10 @@ struct RestoreOperator {
   private mutating func replaceCluster(from backup: SimulatedBackup, _ world: World) throws {
     for (node, configuration) in zip(nodes, blank.configurations) {
       node.stop(losesPower: false)
-      (node.log, node.state) = (LogThread(try node.log.store.wiped()), node.state.emptied)
-      (node.configuration, node.recordsBeforeStop) = (configuration, [])
+      node.log = LogThread(try node.log.store.wiped())
+      node.state = node.state.emptied
+      node.configuration = configuration
+      node.recordsBeforeStop = []
       node.configuration.directoryID = random.next() | 1
     }
     world.observer.rewind(to: blank.observer)

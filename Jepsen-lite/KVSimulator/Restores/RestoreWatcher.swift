@@ -45,8 +45,10 @@ struct RestoreWatcher {
   }
 
   mutating func restored(to point: RestoreWorkload.Point?, lastWrite: Int) {
-    if isRunning || token.map({ $0.time >= point?.time ?? 0 }) == true {
-      (lastDiscarded, confirmed, isClusterReplaced) = (lastWrite, [], point == nil)
+    if isRunning || token.map({ $0.time >= (point?.time ?? 0) }) == true {
+      lastDiscarded = lastWrite
+      confirmed = []
+      isClusterReplaced = point == nil
     }
     // This write was in flight when the copy was taken, so the copy may or may not have it.
     guard let first = point?.writes else { return }
@@ -66,14 +68,16 @@ struct RestoreWatcher {
     }
     watch?.advance(client, world)
     if token == nil, let origin = watch?.machine.origin {
-      (token, firstWrite) = ((origin.text, world.time), nextWrite)
+      token = (origin.text, world.time)
+      firstWrite = nextWrite
     }
     for item in watch?.machine.take() ?? [] { check(item, world) }
     if let error = watch?.machine.error {
       if !hasCause(error) { world.violate(.watches, "a watch has ended without cause: \(error)") }
       self = RestoreWatcher(pausesOften: pausesOften)
     } else if pausesOften, token != nil, world.time < world.loadEnds, random.chance(1, in: 50) {
-      (watch, pausedUntil) = (nil, world.time + random.below(5_000_000_000))
+      watch = nil
+      pausedUntil = world.time + random.below(5_000_000_000)
     }
   }
 

@@ -52,11 +52,12 @@ struct RestoreWorkload {
 
   /// `point` is `nil` if a new cluster replaces the old one.
   mutating func restored(to point: Point?, at time: UInt64) {
-    (write, needsNewClient) = (nil, point == nil)
+    write = nil
+    needsNewClient = point == nil
     revisions.restored(keepsClient: !needsNewClient)
     for at in watchers.indices { watchers[at].restored(to: point, lastWrite: writes) }
     for case (let at, let holder?) in contenders.enumerated()
-    where holder.releaseAt != nil && holder.startedAt > point?.time ?? 0 {
+    where holder.releaseAt != nil && holder.startedAt > (point?.time ?? 0) {
       contenders[at]?.leaseEnd = min(holder.leaseEnd, time + Self.timeToLive.nanoseconds)
       // The holder must notice the loss by itself.
       contenders[at]?.releaseAt = time + 2 * Self.timeToLive.nanoseconds
@@ -102,7 +103,7 @@ struct RestoreWorkload {
     _ contender: Contender, _ client: PolledClient, _ world: World
   ) -> Contender? {
     var contender = contender
-    if world.time >= contender.releaseAt ?? .max { contender.lock.machine.release() }
+    if world.time >= (contender.releaseAt ?? .max) { contender.lock.machine.release() }
     contender.lock.advance(client, world)
     if case .ended = contender.lock.machine.status { return nil }
     guard case .held(let token, let until) = contender.lock.machine.status else { return contender }

@@ -25,16 +25,16 @@ struct RestoredRevisions {
   }
 
   mutating func restored(keepsClient: Bool) {
-    (call, writes) = (nil, 0)
+    call = nil
+    writes = 0
     if !keepsClient { watch = nil }
   }
 
   mutating func advance(_ client: PolledClient, startsWrite: Bool, _ world: World) {
     if let outcome = call.flatMap(client.takeOutcome) { ended(outcome, client, world) }
     if call == nil, startsWrite, writes == Self.writesUntilDrop {
-      (call, writes) = (
-        client.call(.dropKeyspace(name: HistoryWorkload.options.keyspace), in: world), 0
-      )
+      call = client.call(.dropKeyspace(name: HistoryWorkload.options.keyspace), in: world)
+      writes = 0
     } else if call == nil, startsWrite {
       let put = RevisionOperation.put(
         key: "h/", value: Bytes(String(world.time)), lease: 0, returnsPrevious: false)
@@ -65,7 +65,8 @@ struct RestoredRevisions {
     if reply.revision <= acknowledged {
       world.violate(.revisions, "a put got revision \(reply.revision) after \(acknowledged)")
     }
-    (acknowledged, writes) = (reply.revision, writes + 1)
+    acknowledged = reply.revision
+    writes += 1
     guard watch == nil else { return }
     let all = KeyRange(prefix: Bytes())
     watch = .init(RevisionWatcher(all, from: acknowledged, withPrevious: true, options: options))

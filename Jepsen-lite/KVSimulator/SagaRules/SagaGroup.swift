@@ -188,7 +188,8 @@ struct SagaGroup {
   /// records. Returns the responses.
   mutating func releaseOwnKeys(of record: SagaRecord?) throws -> [SagaResponse] {
     guard let record, case .ending(let ending) = record.state else { return [] }
-    let (run, isFinal) = (record.run, ending.outcome != nil)
+    let run = record.run
+    let isFinal = ending.outcome != nil
     return try ending.keys.compactMap { number in
       let name = record.operations[number].key
       guard var key = keys[name]?.saga,

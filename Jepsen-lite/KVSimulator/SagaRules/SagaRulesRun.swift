@@ -173,7 +173,9 @@ package struct SagaRulesRun {
   private mutating func execute(
     _ message: SagaMessage, _ watermark: SagaWatermark, _ coordinator: Int
   ) throws -> SagaResponse.Body {
-    let (run, number, operation) = (message.run, message.number, message.operation)
+    let run = message.run
+    let number = message.number
+    let operation = message.operation
     let at = groups.firstIndex { $0.keys[operation.key] != nil } ?? 0
     try groups[at].note(watermark, of: coordinators[coordinator].sagas.group, live: liveRuns)
     switch message.body {

@@ -22,7 +22,10 @@ struct CheckedCalls {
   private var pending: [CallID: Pending] = [:]
 
   init(client: SimulatedClient, world: World, keyspaces: [KeyspaceDescriptor], thread: Int) {
-    (self.client, self.world, self.keyspaces, self.thread) = (client, world, keyspaces, thread)
+    self.client = client
+    self.world = world
+    self.keyspaces = keyspaces
+    self.thread = thread
   }
 
   var isLoadRunning: Bool { world.time < world.loadEnds }

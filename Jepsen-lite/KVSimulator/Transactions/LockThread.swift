@@ -93,7 +93,8 @@ struct LockThread: ClientThread {
     keyspace = calls.keyspaces[Int(world.time >> 32) % calls.keyspaces.count]
     let plan = LockPlan(name, timeToLive: Self.timeToLive, options: options)
     driver = MachineDriver(LockContender(plan, now: Instant(nanoseconds: world.time)))
-    (token, remainingWrites) = (nil, 1 + random.below(2))
+    token = nil
+    remainingWrites = 1 + random.below(2)
   }
 
   private mutating func pause(isLong: Bool) {

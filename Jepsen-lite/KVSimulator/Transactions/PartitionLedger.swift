@@ -56,7 +56,8 @@ struct PartitionLedger {
   ) -> Transaction? {
     let moment = ReferenceState.Moment(version: entry.index, elapsed: elapsed)
     let before = state.withoutOverdue(at: elapsed)
-    var (after, executed) = (before, Transaction?.none)
+    var after = before
+    var executed = Transaction?.none
     let command = entry.kind == .command ? try? Command(decoding: entry.payload) : nil
     switch command?.body {
     case .transaction(let transaction) where runs(command, result):
@@ -170,13 +171,16 @@ struct PartitionLedger {
     guard case .message(let message, _)? = entry, !TransactionKeys.isUnmodeled(change.key) else {
       return
     }
-    let (name, mutation) = (KeyName(change.keyspace, change.key), message.operation.mutation)
+    let name = KeyName(change.keyspace, change.key)
+    let mutation = message.operation.mutation
     let step = Step(run: message.run, number: message.number)
     if message.body == .compensate { compensations += 1 }
     var allowed: KeyMutation?
     switch message.body {
-    case .step: (steps[step], allowed) = (change.index, mutation)
-    case .compensate where clientWrites[name] ?? .zero > steps[step] ?? change.index:
+    case .step:
+      steps[step] = change.index
+      allowed = mutation
+    case .compensate where (clientWrites[name] ?? .zero) > (steps[step] ?? change.index):
       if case .add(let add) = mutation { allowed = .add(delta: 0 - add.delta) }
     default: return
     }
@@ -198,7 +202,8 @@ struct PartitionLedger {
     var next = after
     let byKey = Dictionary(grouping: observed) { KeyName($0.keyspace, $0.key) }
     for name in Set(state.records.keys).union(after.records.keys).union(byKey.keys).sorted() {
-      let (change, record) = (byKey[name]?.first, after.records[name])
+      let change = byKey[name]?.first
+      let record = after.records[name]
       let isValid: Bool
       if let record {
         isValid =
@@ -211,7 +216,7 @@ struct PartitionLedger {
         isValid = state.records[name] != nil && change?.kind != .put
         if change == nil { next.records[name] = state.records[name] }
       }
-      guard !isValid || byKey[name]?.count ?? 0 > 1 else { continue }
+      guard !isValid || (byKey[name]?.count ?? 0) > 1 else { continue }
       findings.append(
         (
           change?.kind == .expire ? .expiry : .transactions,

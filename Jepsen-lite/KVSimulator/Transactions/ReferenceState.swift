@@ -55,7 +55,8 @@ struct ReferenceState {
     let succeeded = transaction.comparisons.allSatisfy {
       Self.holds($0, for: records[KeyName(keyspace, $0.key)])
     }
-    var (copy, results) = (self, [OperationResult]())
+    var copy = self
+    var results = [OperationResult]()
     do throws(Refusal) {
       for operation in succeeded ? transaction.then : transaction.otherwise {
         results.append(try copy.run(operation, in: keyspace, at: moment))
@@ -142,7 +143,8 @@ struct ReferenceState {
     case .delete: records[name] = nil
     case .put(let value):
       var record = records[name] ?? Record(version: .zero, value: value)
-      (record.version, record.value) = (moment.version, value)
+      record.version = moment.version
+      record.value = value
       let isPermanent = lifetime == .standard && mutation.kind == .put
       records[name] = try giving(record, isPermanent ? .permanent : lifetime, at: moment)
     }
@@ -155,13 +157,17 @@ struct ReferenceState {
     var record = record
     switch lifetime {
     case .standard, .keep: break
-    case .permanent: (record.deadline, record.lease) = (0, 0)
+    case .permanent:
+      record.deadline = 0
+      record.lease = 0
     case .timeToLiveIfNone where record.deadline != 0 || record.lease != 0: break
     case .timeToLive(let milliseconds), .timeToLiveIfNone(let milliseconds):
-      (record.deadline, record.lease) = (ExpiryDeadline(moment.elapsed + milliseconds), 0)
+      record.deadline = ExpiryDeadline(moment.elapsed + milliseconds)
+      record.lease = 0
     case .lease(let lease):
       guard leases[lease.number] != nil else { throw .noSuchLease }
-      (record.deadline, record.lease) = (0, lease.number)
+      record.deadline = 0
+      record.lease = lease.number
     }
     return record
   }

@@ -72,13 +72,13 @@ struct TransactionChecks {
     let group = Int(result.group.rawValue)
     let observed = result.changes.filter { TransactionKeys.covers($0.keyspace, $0.key) }
     for at in first {
-      let (entry, outcome) = (entries[at], result.results[at])
+      let entry = entries[at]
+      let outcome = result.results[at]
       let later = entries[(at + 1)...].reduce(0) { $0 + UInt64($1.elapsedDelta) }
       let elapsed = result.elapsedMilliseconds - later
       let changes = observed.filter { $0.index == entry.index }
-      let (deadlines, compensations) = (
-        ledgers[group].state.deadlines, ledgers[group].compensations
-      )
+      let deadlines = ledgers[group].state.deadlines
+      let compensations = ledgers[group].compensations
       if let transaction = ledgers[group].append(entry, outcome, changes, elapsed: elapsed) {
         executed[group][entry.index] = (transaction, outcome)
         close(transaction)
@@ -160,7 +160,8 @@ struct TransactionChecks {
       return close(transaction)
     }
     count(transaction.isReadOnly ? .read : outcome.succeeded ? .firstBranch : .secondBranch)
-    let (at, version) = (Int(group.rawValue), outcome.version)
+    let at = Int(group.rawValue)
+    let version = outcome.version
     var result = result
     if transaction.idempotencyKey != nil, case .transaction(let first)? = executed[at][version]?.1 {
       // A repetition returns the first result with a later time.

@@ -48,7 +48,7 @@ struct TransactionRunner {
     guard keyspaces.contains(where: { $0.pinnedPartition != nil }),
       world.observer.effects.upgrades.count == world.options.profile.groups
     else {
-      if let leader = world.leader(of: 0), nodes.newestMap?.version ?? .first >= .second {
+      if let leader = world.leader(of: 0), (nodes.newestMap?.version ?? .first) >= .second {
         nodes[leader.node].propose(.createPinnedKeyspace(name: TransactionKeys.pinnedKeyspace))
       }
       return world.schedule(.transactionSetup, at: world.time + 50_000_000)

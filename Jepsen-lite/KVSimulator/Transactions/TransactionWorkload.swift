@@ -48,13 +48,16 @@ struct TransactionWorkload {
   private let keyspaces: [KeyspaceDescriptor]
 
   init(thread: Int, keyspaces: [KeyspaceDescriptor], random: SeededRandom) {
-    (self.thread, self.keyspaces, self.random) = (thread, keyspaces, random)
+    self.thread = thread
+    self.keyspaces = keyspaces
+    self.random = random
     keyspace = keyspaces[0]
   }
 
   mutating func next(time: UInt64) -> Call {
     if let call = planned.popLast() { return call }
-    (keyspace, tag) = (pick(keyspaces), pick(TransactionKeys.tags))
+    keyspace = pick(keyspaces)
+    tag = pick(TransactionKeys.tags)
     switch random.below(20) {
     case 0..<2: return saga(time: time)
     case 2: return call(.mutate(key: key(), mutation()))
@@ -121,7 +124,8 @@ struct TransactionWorkload {
 
   /// Writes a record with a short time to live, and reads it several times around its deadline.
   private mutating func readAtDeadline() -> Call {
-    let (key, milliseconds) = (expiringKey(), 10 + random.below(60))
+    let key = expiringKey()
+    let milliseconds = 10 + random.below(60)
     for _ in 0..<3 {
       planned.append(random.chance(1, in: 2) ? call(.get(key: key)) : call(then: [.get(key)]))
       planned[planned.count - 1].pause = random.below(2_000_000)

@@ -25,7 +25,9 @@ struct WatchChecks {
   private(set) var isEstablished = false
 
   init(_ keyspace: KeyspaceID, _ range: KeyRange, hasListing: Bool, floors: [UInt64]) {
-    (self.keyspace, self.range, self.hasListing) = (keyspace, range, hasListing)
+    self.keyspace = keyspace
+    self.range = range
+    self.hasListing = hasListing
     partitions = floors.map { Partition(earliestStart: LogIndex($0)) }
   }
 
@@ -44,7 +46,7 @@ struct WatchChecks {
   private func due(_ ledger: PartitionLedger, _ group: Int, through: LogIndex) -> [Change] {
     let partition = partitions[group]
     return ledger.changes(after: max(partition.index, LogIndex(1)).previous, through: through)
-      .filter { isWatched($0) && $0.index > seen[$0.key] ?? partition.latestStart }
+      .filter { isWatched($0) && $0.index > (seen[$0.key] ?? partition.latestStart) }
       .sorted { ($0.index, $0.key) < ($1.index, $1.key) }
   }
 
@@ -55,10 +57,12 @@ struct WatchChecks {
   mutating func problem(with item: WatchItem, _ ledgers: [PartitionLedger]) -> String? {
     if item.kind == .listed { return problemAtEndOfListing(ledgers) }
     let group = Int(item.partition.rawValue) + 1
-    let (ledger, partition, name) = (ledgers[group], partitions[group], KeyName(keyspace, item.key))
+    let ledger = ledgers[group]
+    let partition = partitions[group]
+    let name = KeyName(keyspace, item.key)
     let isChange = item.kind != .existing && item.kind != .progress
     guard item.index >= max(partition.index, partition.earliestStart),
-      item.index > seen[item.key] ?? .zero || item.kind == .progress
+      item.index > (seen[item.key] ?? .zero) || item.kind == .progress
     else { return "it is a duplicate or out of order, after entry \(partition.index)" }
     // The item itself need not be due, because a change near the watch's start is optional.
     if let missed = due(ledger, group, through: item.index).first,

@@ -41,7 +41,7 @@ struct WatchThread: ClientThread {
 
   mutating func wake() {
     guard world.time >= pausedUntil else { return }
-    if calls.isLoadRunning, world.time >= watch?.endsAt ?? 0 { watch = makeWatch() }
+    if calls.isLoadRunning, world.time >= (watch?.endsAt ?? 0) { watch = makeWatch() }
     guard var current = watch.take() else { return }
     repeat { current.driver.advance(&calls) } while read(&current)
     switch current.driver.machine.error {

@@ -109,7 +109,8 @@ package struct ClockOffsets: Sendable {
   /// in microseconds. Only the part that exceeds the measurement error is counted.
   private func offsetFromMedian(_ now: Now) -> Int64 {
     let all = (peers.map { offset(from: $0, now) } + [0]).sorted()
-    let (low, high) = (all[(all.count - 1) / 2], all[all.count / 2])
+    let low = all[(all.count - 1) / 2]
+    let high = all[all.count / 2]
     return abs(low) < abs(high) ? low : high
   }
 

@@ -150,7 +150,7 @@ package struct HybridClock: Sendable {
   /// is returned, because the first write may never complete.
   package mutating func ceilingDue(physical: UInt64) -> HybridTime? {
     let latest = current(physical: physical)
-    guard pendingCeiling ?? .zero < latest,
+    guard (pendingCeiling ?? .zero) < latest,
       time.adding(milliseconds: Self.idleMilliseconds) >= latest,
       ceiling < latest.adding(milliseconds: Self.leadMilliseconds / 2)
     else { return nil }

@@ -81,7 +81,8 @@ package struct SeenVersions: Hashable, Sendable {
     var mine = 0
     var theirs = 0
     while mine < rows.count, theirs < other.rows.count {
-      let (a, b) = (rows[mine], other.rows[theirs])
+      let a = rows[mine]
+      let b = other.rows[theirs]
       if a.replica < b.replica {
         merged.append(a)
         mine += 1
@@ -101,7 +102,8 @@ package struct SeenVersions: Hashable, Sendable {
     guard a != b else { return a }
     var union: [Interval] = []
     union.reserveCapacity(a.count + b.count)
-    var (mine, theirs) = (0, 0)
+    var mine = 0
+    var theirs = 0
     while mine < a.count || theirs < b.count {
       if theirs == b.count || mine < a.count && a[mine].after <= b[theirs].after {
         union.appendCoalescing(a[mine])
@@ -149,7 +151,8 @@ extension Array {
   /// Binary search for the index of the first element that satisfies `condition`. All later
   /// elements must satisfy it too. Returns `count` if no element does.
   fileprivate func firstIndex(sorted condition: (Element) -> Bool) -> Int {
-    var (low, high) = (0, count)
+    var low = 0
+    var high = count
     while low < high {
       let middle = (low + high) / 2
       if condition(self[middle]) { high = middle } else { low = middle + 1 }

@@ -7,7 +7,8 @@ extension ClusterMap {
   package var balancedLeaders: [LeaderChoice] {
     let groups = replicaSets.indices.dropFirst().map { GroupID(UInt32($0)) }
     let present = zip(groups, replicaSets.dropFirst()).map { group, set in
-      let (nodes, preferred) = (set.voters.map(\.node), preferredLeader(of: group))
+      let nodes = set.voters.map(\.node)
+      let preferred = preferredLeader(of: group)
       return nodes.filter { $0 == preferred } + nodes.filter { $0 != preferred }
     }
     let balanced = Placement(replicas: present).balancingLeaders(over: members.map(\.node))

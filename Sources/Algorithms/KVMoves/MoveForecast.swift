@@ -27,7 +27,8 @@ package struct MoveForecast: Sendable {
     }
     let targets = [map.targetMetaVoters] + map.targetPlacement.replicas
     moves = targets.indices.dropFirst().compactMap { at in
-      let (set, nodes) = (map.replicaSets[at], targets[at])
+      let set = map.replicaSets[at]
+      let nodes = targets[at]
       let kept = map.members.live(of: set.voters).map(\.node).filter { nodes.contains($0) }
       let move = Move(
         group: GroupID(UInt32(at)), from: set.voters.map(\.node).filter { !kept.contains($0) },

@@ -56,7 +56,8 @@ extension RaftCore {
   }
 
   mutating func confirmRounds(into outputs: inout RaftOutputs) {
-    let (round, broadcast) = (majorityRound, rounds.lastBroadcast)
+    let round = majorityRound
+    let broadcast = rounds.lastBroadcast
     if rounds.confirmed < broadcast, round >= broadcast {
       replication.notePromptPeers(round: broadcast)
     }

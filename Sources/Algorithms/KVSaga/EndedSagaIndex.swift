@@ -51,7 +51,7 @@ struct EndedSagaIndex: Sendable {
     while first < sagas.count, forgotten.count < limits.sagasPurgedAtOnce {
       let oldest = sagas[first]
       let end = elapsed == nil ? oldest.milliseconds : endTimes[oldest.id.name] ?? 0
-      let isTooOld = end + limits.keptSagaMilliseconds < elapsed ?? milliseconds
+      let isTooOld = end + limits.keptSagaMilliseconds < (elapsed ?? milliseconds)
       guard isTooOld || sagas.count - first > limits.keptSagas else { break }
       first += 1
       positions[oldest.id.name] = nil

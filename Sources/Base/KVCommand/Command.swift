@@ -32,7 +32,8 @@ package struct SessionStamp: Hashable, Sendable {
 
   init(from reader: inout ByteReader) throws(WireError) {
     client = ClientID(createdMilliseconds: try reader.read(), random: try reader.read())
-    (sequence, lowestUnacknowledged) = (try reader.read(), try reader.read())
+    sequence = try reader.read()
+    lowestUnacknowledged = try reader.read()
   }
 }
 

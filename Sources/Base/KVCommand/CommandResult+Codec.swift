@@ -70,7 +70,8 @@ extension CommandResult {
     switch try reader.read(UInt8.self) {
     case 29: self = .transaction(try TransactionResult(from: &reader))
     case 30:
-      let (succeeded, operation) = (try reader.readBool(), try reader.read(UInt8.self))
+      let succeeded = try reader.readBool()
+      let operation = try reader.read(UInt8.self)
       self = .transactionFailed(
         succeeded: succeeded, operation: operation, try CommandResult(nestedIn: &reader))
     case 32: self = .history(try HistoryReply(from: &reader))

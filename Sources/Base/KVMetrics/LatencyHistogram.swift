@@ -19,14 +19,16 @@
   /// Estimates a quantile in nanoseconds from the counts of the buckets, like `histogram_quantile`
   /// in Prometheus. Returns `nil` if all counts are 0.
   package static func quantile(_ fraction: Double, of counts: [UInt64]) -> UInt64? {
-    var (rank, lower) = (fraction * Double(counts.reduce(0, +)), UInt64(0))
+    var rank = fraction * Double(counts.reduce(0, +))
+    var lower = UInt64(0)
     guard rank > 0 else { return nil }
     for (bucket, count) in counts.enumerated() {
       guard let upper = bound(of: bucket) else { break }
       if rank <= Double(count) {
         return lower + UInt64(Double(upper - lower) * rank / Double(count))
       }
-      (rank, lower) = (rank - Double(count), upper)
+      rank -= Double(count)
+      lower = upper
     }
     return lower
   }

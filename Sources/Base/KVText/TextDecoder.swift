@@ -81,7 +81,8 @@ package struct TextDecoder: Sendable {
 
   private mutating func convert(_ bytes: [UInt8], isBigEndian: Bool, isLast: Bool) -> [UInt8] {
     func unit(_ at: Int) -> UInt32 {
-      let (first, second) = (UInt32(bytes[at]), UInt32(bytes[at + 1]))
+      let first = UInt32(bytes[at])
+      let second = UInt32(bytes[at + 1])
       return isBigEndian ? first << 8 | second : second << 8 | first
     }
     var out: [UInt8] = []

@@ -43,13 +43,16 @@ package struct BulkDeletion: Sendable {
 
   /// If in doubt, set `keepsSiblings`. In other keyspaces, it only costs a read for each key.
   package init(_ client: Client, _ options: CallOptions, keepsSiblings: Bool, keysInFlight: Int) {
-    (self.client, self.options) = (client, options)
-    (self.keepsSiblings, self.keysInFlight) = (keepsSiblings, keysInFlight)
+    self.client = client
+    self.options = options
+    self.keepsSiblings = keepsSiblings
+    self.keysInFlight = keysInFlight
   }
 
   /// Starts no further key after a failure or at the limit, and waits for those in flight.
   package func delete(_ keys: [Bytes], within limit: Limit) async -> Report {
-    var (rest, total) = (keys.dropFirst(keysInFlight), Report())
+    var rest = keys.dropFirst(keysInFlight)
+    var total = Report()
     await withTaskGroup(of: Report.self) { group in
       for key in keys.prefix(keysInFlight) { group.addTask { await delete(key, limit) } }
       for await one in group {
@@ -67,7 +70,9 @@ package struct BulkDeletion: Sendable {
   }
 
   private func delete(_ key: Bytes, _ limit: Limit) async -> Report {
-    var (superseding, report, passes) = (options, Report(), 0)
+    var superseding = options
+    var report = Report()
+    var passes = 0
     func unfinished(_ failure: KVError?) -> Report {
       Report(partlyDeleted: passes > 0 ? [key] : [], isComplete: false, failure: failure)
     }

@@ -24,18 +24,22 @@ extension Client {
   private func joinPages(of query: RangeQuery, _ options: CallOptions, reserve: (Int) -> Bool) async
     -> Outcome
   {
-    var (step, options) = (query, options)
+    var step = query
+    var options = options
     // If the result has all keys of the range, the node need not count them in advance.
     let returnsAll = query.limit <= 0 && query.content != .countOnly && !query.hasRevisionBounds
     if returnsAll { step.counts = false }
     var first: (reply: HistoryReply, receipt: KVWire.Receipt)?
-    var (whole, bytes) = (RangePage(), 0)
+    var whole = RangePage()
+    var bytes = 0
     while true {
       let outcome = await perform(.history(.operation(.range(step))), options)
       guard case .applied(.history(let reply), let receipt) = outcome else { return outcome }
       if reply.body == .refused(.tooLarge), step.sortField != .key {
         // Only pages in key order can be continued, so the sort happens here.
-        (step.sortField, step.descending, step.limit) = (.key, false, 0)
+        step.sortField = .key
+        step.descending = false
+        step.limit = 0
         if query.sortField == .value { step.content = .records }
         continue
       }
@@ -59,10 +63,13 @@ extension Client {
         result.reply.body = .result(.range(whole))
         return .applied(.history(result.reply), result.receipt)
       }
-      (first, step) = (result, rest)
+      first = result
+      step = rest
       // Another replica may not have reached the revision yet.
       if options.consistency == .stale || options.consistency == .session {
-        (options.consistency, options.after, options.afterGroup) = (.session, receipt.index, nil)
+        options.consistency = .session
+        options.after = receipt.index
+        options.afterGroup = nil
       }
     }
   }
@@ -78,7 +85,8 @@ extension RangeQuery {
     guard page.more, page.records.count != limit, let last = page.records.last?.key else {
       return nil
     }
-    var (next, range) = (self, keys.range)
+    var next = self
+    var range = keys.range
     // A key follows `last`, so `last` has a successor.
     if descending { range.to = last } else { range.from = KeyOrder.successor(of: last) ?? last }
     next.keys = .range(range)

@@ -18,7 +18,8 @@ package final class EtcdService: GRPCService, HTTPService, @unchecked Sendable {
 
   /// Returns one service for each loop of a port.
   package static func make(_ count: Int, frontEnd: FrontEnd, keyspace: String) -> [EtcdService] {
-    let (usage, served) = (GRPCUsage(), ServedKeyspace(name: keyspace, frontEnd: frontEnd))
+    let usage = GRPCUsage()
+    let served = ServedKeyspace(name: keyspace, frontEnd: frontEnd)
     let ranges = RequestGate("range reads", limit: EtcdLimits.ranges)
     return (0..<count).map { _ in EtcdService(usage, frontEnd, served, ranges, loops: count) }
   }
@@ -28,7 +29,10 @@ package final class EtcdService: GRPCService, HTTPService, @unchecked Sendable {
     loops: Int
   ) {
     streams = OpenStreams(loops: loops)
-    (self.usage, self.frontEnd, self.keyspace, self.ranges) = (usage, frontEnd, keyspace, ranges)
+    self.usage = usage
+    self.frontEnd = frontEnd
+    self.keyspace = keyspace
+    self.ranges = ranges
   }
 
   var isHealthy: Bool { frontEnd.isReady && frontEnd.hasMajority }

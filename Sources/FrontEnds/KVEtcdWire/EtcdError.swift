@@ -7,7 +7,8 @@ package struct EtcdError: Error, Equatable {
   package let message: String
 
   package init(_ code: StatusCode, _ message: String) {
-    (self.code, self.message) = (code, message)
+    self.code = code
+    self.message = message
   }
 
   package init(_ code: StatusCode, server text: String) { self.init(code, "etcdserver: " + text) }

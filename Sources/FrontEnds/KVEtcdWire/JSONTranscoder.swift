@@ -46,7 +46,9 @@ package struct JSONTranscoder: Sendable {
     _ kind: Schema.Kind, of field: Schema.Field, _ cursor: inout JSONCursor,
     into writer: inout ProtoWriter
   ) throws(JSONError) {
-    let (number, first, start) = (field.number, cursor.peek(), cursor.at)
+    let number = field.number
+    let first = cursor.peek()
+    let start = cursor.at
     func valid<Value>(_ value: Value?) throws(JSONError) -> Value {
       guard let value else { throw JSONError(at: start, text: "invalid value of '\(field.name)'") }
       return value
@@ -100,15 +102,21 @@ package struct JSONTranscoder: Sendable {
   }
 
   private func write(_ message: Bytes, as type: Schema, into json: inout [UInt8]) {
-    var (reader, previous, isInList) = (ProtoReader(message), 0, false)
+    var reader = ProtoReader(message)
+    var previous = 0
+    var isInList = false
     json += "{".utf8
     while let (number, value) = try? reader.next() {
       guard let field = type.fields.first(where: { $0.number == number }) else { continue }
       let continuesList = isInList && number == previous
       if previous != 0 { json += (isInList && !continuesList ? "]," : ",").utf8 }
       var kind = field.kind
-      (previous, isInList) = (number, false)
-      if case .list(let element) = kind { (kind, isInList) = (element, true) }
+      previous = number
+      isInList = false
+      if case .list(let element) = kind {
+        kind = element
+        isInList = true
+      }
       if !continuesList {
         JSON.text(field.name).write(into: &json)
         json += (isInList ? ":[" : ":").utf8

@@ -43,11 +43,13 @@ package struct OperationDecoder {
       try KeySelector(request.bytes(1), end: request.bytes(2)),
       revision: Revision(request.integer(4)),
       limit: request.integer(3))
-    let (order, field) = (request.integer(5), Int(request.integer(6)))
+    let order = request.integer(5)
+    let field = Int(request.integer(6))
     guard (0...2).contains(order), Self.sortFields.indices.contains(field) else {
       throw EtcdError(.invalidArgument, server: "invalid sort option")
     }
-    (query.sortField, query.descending) = (Self.sortFields[field], order == 2)
+    query.sortField = Self.sortFields[field]
+    query.descending = order == 2
     isSerializable = isSerializable != false && request.flag(7)
     query.content = request.flag(9) ? .countOnly : request.flag(8) ? .keysOnly : .records
     query.minimumModified = Revision(request.integer(10))
@@ -61,7 +63,8 @@ package struct OperationDecoder {
     let key = request.bytes(1)
     let value = request.bytes(2)
     let lease = HistoryLeaseID(request.integer(3))
-    let (keepsValue, keepsLease) = (request.flag(5), request.flag(6))
+    let keepsValue = request.flag(5)
+    let keepsLease = request.flag(6)
     if key.isEmpty { throw .emptyKey }
     if keepsValue, !value.isEmpty { throw EtcdError(.invalidArgument, server: "value is provided") }
     if keepsLease, lease != 0 { throw EtcdError(.invalidArgument, server: "lease is provided") }
@@ -78,7 +81,8 @@ package struct OperationDecoder {
     -> RevisionOperation
   {
     let comparisons = request.list(1, limit: room + 1)
-    let (then, otherwise) = (request.list(2, limit: room + 1), request.list(3, limit: room + 1))
+    let then = request.list(2, limit: room + 1)
+    let otherwise = request.list(3, limit: room + 1)
     let rest = room - max(comparisons.count, then.count, otherwise.count)
     operations += comparisons.count + then.count + otherwise.count
     guard rest >= 0, depth < HistoryLimits.depth, operations <= HistoryLimits.totalOperations else {

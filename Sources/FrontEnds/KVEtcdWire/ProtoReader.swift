@@ -107,7 +107,8 @@ package struct ProtoMessage: Sendable {
 
   /// Returns the first `limit` elements of a repeated field of messages.
   func list(_ number: Int, limit: Int) -> [Bytes] {
-    var (reader, found) = (ProtoReader(source), [Bytes]())
+    var reader = ProtoReader(source)
+    var found = [Bytes]()
     while found.count < limit, let field = try? reader.next() {
       if field.number == number, case .bytes(let range) = field.value {
         found.append(source[range])

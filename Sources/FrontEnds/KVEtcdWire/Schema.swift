@@ -24,8 +24,12 @@ package struct Schema: Sendable, ExpressibleByDictionaryLiteral {
   /// Numbers the fields from 1.
   package init(dictionaryLiteral elements: (String, Kind)...) {
     for (name, declared) in elements {
-      var (number, kind) = (fields.count + 1, declared)
-      if case .numbered(let own, let inner) = declared { (number, kind) = (own, inner) }
+      var number = fields.count + 1
+      var kind = declared
+      if case .numbered(let own, let inner) = declared {
+        number = own
+        kind = inner
+      }
       let words = name.split(separator: "_")
       var camelCase = String(words[0])
       for word in words.dropFirst() {

@@ -38,7 +38,8 @@ package enum WatchCommand {
   }
 
   private static func creation(_ request: ProtoMessage) throws(EtcdError) -> Self {
-    let (key, end) = (request.bytes(1).isEmpty ? "\0" : request.bytes(1), request.bytes(2))
+    let key = request.bytes(1).isEmpty ? "\0" : request.bytes(1)
+    let end = request.bytes(2)
     guard request.integer(3) >= 0 else { return .refuse(reason: EtcdError(.compacted).message) }
     guard end.isEmpty || end == "\0" || key < end else {
       return .refuse(reason: "mvcc: watcher range is empty")

@@ -200,7 +200,8 @@ package final class FrontEnd: Sendable {
       }
       var user = FrontEndUser(
         name: owner.name, token: token, isAdmin: owner.isAdmin, mayMonitor: owner.mayMonitor)
-      (user.credential, user.principal) = (credential, owner)
+      user.credential = credential
+      user.principal = owner
       return user
     }
   }

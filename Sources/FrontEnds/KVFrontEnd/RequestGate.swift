@@ -25,7 +25,10 @@ package final class RequestGate: Sendable {
   private let limit: Int
   private let state = Locked(State())
 
-  package init(_ name: String, limit: Int) { (self.name, self.limit) = (name, limit) }
+  package init(_ name: String, limit: Int) {
+    self.name = name
+    self.limit = limit
+  }
 
   /// Returns whether the request may run at once. If so, the caller must call `leave`.
   package func enterIfOpen(places: Int = 1) -> Bool {

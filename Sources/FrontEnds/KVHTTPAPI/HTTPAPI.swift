@@ -43,7 +43,7 @@ package struct HTTPAPI: HTTPService {
       let client = try frontEnd.client(for: user, on: loop)
       let parsed = Result { try Arguments(request, route, segments) }
       let wait = try? parsed.get().duration(.wait, atMost: APILimits.longestWait)
-      let waits = wait ?? .zero > .zero
+      let waits = (wait ?? .zero) > .zero
       // A poll that cannot wait must still renew its place in the queue.
       let hasTicket = waits && (try? parsed.get().bytes(LockRoutes.ticket)) != nil
       let respond = { self.handler(route, client, user: user.name, $0) }

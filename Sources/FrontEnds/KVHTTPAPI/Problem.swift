@@ -104,8 +104,10 @@ struct Problem: Error {
 
   private init(call error: KVError) {
     self.init(Code(error.kind), error.message)
-    (outcome, isPermanent) = (error.outcome, error.isAtFixedLimit || error.isPermanentConflict)
-    (currentVersion, floor) = (error.currentVersion, error.revisionFloor)
+    outcome = error.outcome
+    isPermanent = error.isAtFixedLimit || error.isPermanentConflict
+    currentVersion = error.currentVersion
+    floor = error.revisionFloor
     isNoQuorum = error.isNoQuorum
     if outcome == .unknown {
       // Clients and proxies assume that a request with status 4xx or 503 had no effect.

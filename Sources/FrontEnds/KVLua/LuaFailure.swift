@@ -8,7 +8,8 @@ struct LuaFailure: Error {
 
   /// Explains a status from `waitpid`.
   init(waitStatus: Int32) {
-    let (signal, code) = (waitStatus & 0x7F, UInt32(waitStatus >> 8 & 0xFF))
+    let signal = waitStatus & 0x7F
+    let code = UInt32(waitStatus >> 8 & 0xFF)
     switch kv_lua_exit(code) {
     case KV_LUA_EXIT_UNCONFINED:
       self.init("cannot confine the Lua process: the node must be allowed to use seccomp filters")

@@ -30,7 +30,8 @@ final class LuaProcess: @unchecked Sendable {
     guard error == 0 else {
       throw LuaFailure("cannot start the Lua process: \(unsafe String(cString: strerror(error)))")
     }
-    (self.user, self.child) = (user, child)
+    self.user = user
+    self.child = child
   }
 
   deinit {
@@ -78,7 +79,8 @@ final class LuaProcess: @unchecked Sendable {
   }
 
   func receive() throws(LuaFailure) -> Bytes {
-    var (message, total) = ([UInt8](), Self.headerBytes)
+    var message = [UInt8]()
+    var total = Self.headerBytes
     while message.count < total {
       let capacity = buffer.count
       let count = try transferred(unsafe recv(child.socket, &buffer, capacity, 0))

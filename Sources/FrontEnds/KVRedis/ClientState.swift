@@ -24,7 +24,8 @@ final class ClientState {
 
   init(remote: String, frontEnd: FrontEnd, directory: PortDirectory) {
     listing = .init(id: directory.nextID(), remote: remote, connected: SystemClock.instant())
-    (self.frontEnd, self.directory) = (frontEnd, directory)
+    self.frontEnd = frontEnd
+    self.directory = directory
   }
 
   subscript<Value>(dynamicMember path: WritableKeyPath<PortDirectory.Client, Value>) -> Value {
@@ -51,7 +52,10 @@ final class ClientState {
       user = current
       return current
     } catch {
-      if error.kind != .notReady { (user, token) = (nil, nil) }
+      if error.kind != .notReady {
+        user = nil
+        token = nil
+      }
       throw Self.commandError(error, ifInvalid: "NOAUTH Authentication required: \(error.message)")
     }
   }
@@ -76,7 +80,8 @@ final class ClientState {
           reason: "the token belongs to the user \(owner.name), but AUTH names another user"))
       throw CommandError(invalid)
     }
-    (user, token) = (owner, presented)
+    user = owner
+    token = presented
   }
 
   /// Returns `nil` unless the request is a command on named keys that does not block.
@@ -95,8 +100,11 @@ final class ClientState {
   }
 
   func reset() {
-    (user, token) = (nil, nil)
-    (listing.isRESP3, listing.database, listing.name) = (false, 0, "")
+    user = nil
+    token = nil
+    listing.isRESP3 = false
+    listing.database = 0
+    listing.name = ""
   }
 
   private static func commandError(_ refusal: FrontEndRefusal, ifInvalid: String) -> CommandError {

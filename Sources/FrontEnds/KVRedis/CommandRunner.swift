@@ -35,7 +35,8 @@ final class CommandRunner {
   private var hasRefusedWatch = false
 
   init(client: ClientState, table: SessionTable) {
-    (self.client, self.table) = (client, table)
+    self.client = client
+    self.table = table
     subscriber = Subscriber(table.subscriptions, of: client)
     local = ConnectionCommands(client: client, table: table)
   }
@@ -165,7 +166,11 @@ final class CommandRunner {
     }
   }
 
-  private func discard() { (transaction, watched, hasRefusedWatch) = (nil, WatchedKeys(), false) }
+  private func discard() {
+    transaction = nil
+    watched = WatchedKeys()
+    hasRefusedWatch = false
+  }
 
   func perform(
     _ call: Call, of session: RedisSession, for caller: Caller, on store: isolated RedisStore
@@ -199,7 +204,8 @@ final class CommandRunner {
     guard command.spec.kind == .executed, command.spec.name == "publish", !reply.isError else {
       return reply
     }
-    let (channel, database) = (command.arguments[1], client.database)
+    let channel = command.arguments[1]
+    let database = client.database
     return .count(
       table.directory.subscriptions.withLock { $0.receivers(of: channel, database: database) })
   }

@@ -45,7 +45,8 @@ struct ConnectionCommands {
       try client.authenticate(name: credentials.name, password: credentials.password)
     }
     _ = try client.currentUser()
-    (client.isRESP3, client.name) = (isRESP3, name)
+    client.isRESP3 = isRESP3
+    client.name = name
     return .map([
       (.text("server"), .text(ServerInfo.name)), (.text("version"), .text(ServerInfo.redisVersion)),
       (.text("proto"), .integer(isRESP3 ? 3 : 2)), (.text("id"), .integer(Int64(client.id))),
@@ -116,7 +117,8 @@ struct ConnectionCommands {
       client.name = try Self.label(command.operands[0], of: "Client names")
     case "setinfo":
       try command.require(2...2)
-      let (attribute, value) = (command.operands[0], command.operands[1])
+      let attribute = command.operands[0]
+      let value = command.operands[1]
       switch attribute.keyword {
       case "lib-name": client.library.name = try Self.label(value, of: attribute.excerpt())
       case "lib-ver": client.library.version = try Self.label(value, of: attribute.excerpt())

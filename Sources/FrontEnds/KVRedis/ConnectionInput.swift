@@ -14,7 +14,8 @@ struct ConnectionInput {
   private var timer: LoopTimer?
 
   init(_ connection: Connection, order: PipelineOrder) {
-    (self.connection, self.order) = (connection, order)
+    self.connection = connection
+    self.order = order
   }
 
   mutating func append(_ bytes: Bytes) {

@@ -39,7 +39,9 @@ final class KeyFeed {
     let options = CallOptions(keyspace: keyspace, timeout: TimeAmount(Caller.standardTimeLimit))
     var plan = WatchPlan(range, start: .now, options: options)
     plan.content = content
-    (watcher, runner, self.handle) = (Watcher(plan), MachineRunner(client), handle)
+    watcher = Watcher(plan)
+    runner = MachineRunner(client)
+    self.handle = handle
     runner.onWake = { [weak self] in self?.advance() }
     advance()
   }

@@ -27,5 +27,9 @@ struct QueuedTransaction {
     commands.append((spec, arguments.map { $0.isSmallPart ? $0.detached() : $0 }))
   }
 
-  mutating func abort() { (commands, bytes, isAborted) = ([], 0, true) }
+  mutating func abort() {
+    commands = []
+    bytes = 0
+    isAborted = true
+  }
 }

@@ -25,7 +25,8 @@ package final class RedisServer: Sendable {
     loops count: Int = 1
   ) throws {
     loops = try PortLoops(count: count)
-    let (directory, shared) = (PortDirectory(loops: count), RedisStore.Shared())
+    let directory = PortDirectory(loops: count)
+    let shared = RedisStore.Shared()
     let tables = loops.seats.map { seat in
       let store = RedisStore(
         frontEnd: frontEnd, keyspace: keyspace, loop: seat.loop, shared: shared)
@@ -76,7 +77,9 @@ final class SessionTable: ListenerHandler, @unchecked Sendable {
     _ seat: PortLoops.Seat, _ directory: PortDirectory, frontEnd: FrontEnd, store: RedisStore,
     requiresTLS: Bool, redelivers: Bool, limits: RedisLimits
   ) {
-    (self.seat, self.directory, self.redelivers) = (seat, directory, redelivers)
+    self.seat = seat
+    self.directory = directory
+    self.redelivers = redelivers
     blocked = BlockedClients(frontEnd: frontEnd, store: store)
     deliveries = Deliveries(store: store)
     subscriptions = Subscriptions(frontEnd: frontEnd, store: store, counts: directory.subscriptions)

@@ -49,12 +49,17 @@ package struct CommandSpec: Sendable {
     keys: (Int, Int, Int) = (0, 0, 0), movableKeys: (@Sendable ([Bytes]) -> [Bytes])? = nil,
     blocks: (@Sendable ([Bytes]) -> Wait?)? = nil, body: Body? = nil
   ) {
-    (self.name, self.kind, self.arity, self.keys) = (name, kind, arity, keys)
+    self.name = name
+    self.kind = kind
+    self.arity = arity
+    self.keys = keys
     self.flags = flags.split(separator: " ").map(String.init)
     isWrite = self.flags.contains("write") || self.flags.contains("may_replicate")
     addsData = self.flags.contains("denyoom")
     runsScript = name.hasPrefix("eval")
-    (self.movableKeys, self.blocks, self.body) = (movableKeys, blocks, body)
+    self.movableKeys = movableKeys
+    self.blocks = blocks
+    self.body = body
   }
 
   /// The keys in arguments whose number matches the arity.

@@ -31,7 +31,9 @@ package enum DatabaseCommand: Sendable {
     guard let text = arguments[1].text, let cursor = UInt64(text.drop { $0 == " " }) else {
       throw .invalidCursor
     }
-    var (pattern, count, type) = (Bytes?.none, 10, String?.none)
+    var pattern = Bytes?.none
+    var count = 10
+    var type = String?.none
     var rest = arguments.dropFirst(2)
     while let option = rest.popFirst() {
       switch (option.keyword, rest.popFirst()) {

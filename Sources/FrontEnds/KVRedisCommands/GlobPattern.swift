@@ -76,7 +76,8 @@ package struct GlobPattern: Sendable {
   }
 
   package func matches(_ key: Bytes) -> Bool {
-    var (next, offset) = (0, 0)
+    var next = 0
+    var offset = 0
     // After a mismatch, only the latest star needs to take one more byte.
     var retry: (next: Int, offset: Int)?
     while offset < key.count {
@@ -84,9 +85,12 @@ package struct GlobPattern: Sendable {
       case .star?:
         next += 1
         retry = (next, offset + 1)
-      case .literal(let byte)? where byte == key[offset]: (next, offset) = (next + 1, offset + 1)
+      case .literal(let byte)? where byte == key[offset]:
+        next += 1
+        offset += 1
       case .oneOf(let set, let isNegated)? where set.contains(key[offset]) != isNegated:
-        (next, offset) = (next + 1, offset + 1)
+        next += 1
+        offset += 1
       default:
         guard let point = retry else { return false }
         (next, offset) = point

@@ -50,7 +50,8 @@ struct DatabaseLayout: Sendable {
 
   init?(name: String, in map: ClusterMap) {
     guard let keyspace = map.keyspace(named: name) else { return nil }
-    (self.keyspace, partitions) = (keyspace, map.partitions)
+    self.keyspace = keyspace
+    partitions = map.partitions
     isExecuted = map.version >= .third && keyspace.mode == .cp && !keyspace.hasHistory
     expiry = map.version < .third ? .now + .milliseconds(250) : nil
   }

@@ -126,7 +126,8 @@ struct ExecutedCalls {
 
   /// Waits while the replicas count the keys that a database had before its first entry.
   func size() async throws(StoreError) -> DatabaseSize {
-    var (size, remaining) = (DatabaseSize(), layout.partitionIDs[...])
+    var size = DatabaseSize()
+    var remaining = layout.partitionIDs[...]
     while let partition = remaining.first {
       let result = try await send(RedisCall(.summary, []), to: partition, writes: false)
       guard result.status == .done, case let parts = result.replyList, parts.count == 2 else {
@@ -134,7 +135,8 @@ struct ExecutedCalls {
         try? await Task.sleep(for: .milliseconds(50))
         continue
       }
-      var (summary, time) = (ByteReader(parts[0]), ByteReader(parts[1]))
+      var summary = ByteReader(parts[0])
+      var time = ByteReader(parts[1])
       guard let summary = try? DatabaseSummary(from: &summary),
         let now = try? time.read(UInt64.self)
       else { throw .modeChanged }
@@ -199,9 +201,11 @@ struct ExecutedCalls {
     async throws(StoreError) -> RedisResult
   {
     var options = try database.requests.options(keyspace: layout.keyspace.name)
-    (options.onlyReads, options.timeoutIfUnknown) = (!writes, pops ? Self.popTimeout : nil)
+    options.onlyReads = !writes
+    options.timeoutIfUnknown = pops ? Self.popTimeout : nil
     options.plannedKeyspace = layout.keyspace.id
-    let (cluster, user) = (database.requests.cluster, database.requests.caller.user)
+    let cluster = database.requests.cluster
+    let user = database.requests.caller.user
     let outcome = await cluster.perform(.redis(call, partition), options, as: user)
     switch outcome {
     case .applied(.redis(let result), _):

@@ -38,7 +38,9 @@ struct KeyScanner {
   }
 
   func keys(matching pattern: GlobPattern) async throws(StoreError) -> [Bytes] {
-    var (query, found, bytes) = (Self.query(pattern), [Bytes](), 0)
+    var query = Self.query(pattern)
+    var found = [Bytes]()
+    var bytes = 0
     repeat {
       for key in try await filter(page(&query), by: pattern) {
         // A slice would keep its whole page in memory. Each element also has a fixed cost.
@@ -54,7 +56,8 @@ struct KeyScanner {
   }
 
   func count() async throws(StoreError) -> Int {
-    var (query, count) = (Self.query(nil), 0)
+    var query = Self.query(nil)
+    var count = 0
     repeat { count += try await page(&query).count } while query.token != nil
     return count
   }
@@ -84,7 +87,8 @@ struct KeyScanner {
   private func filter(_ keys: [Bytes], by pattern: GlobPattern?) async throws(StoreError) -> [Bytes]
   {
     guard let pattern else { return keys }
-    var (matches, work) = ([Bytes](), 0)
+    var matches = [Bytes]()
+    var work = 0
     for key in keys {
       if pattern.matches(key) { matches.append(key) }
       // Matching can take quadratic time, and other connections share this thread.

@@ -12,7 +12,8 @@ actor KeyspaceCreator {
   private var creations: [[String]: Creation] = [:]
 
   init(_ cluster: any ClusterAccess, loop: EventLoop) {
-    (self.cluster, self.loop) = (cluster, loop)
+    self.cluster = cluster
+    self.loop = loop
   }
 
   nonisolated var unownedExecutor: UnownedSerialExecutor { unsafe loop.asUnownedSerialExecutor() }

@@ -36,7 +36,8 @@ package actor RedisStore {
   }
 
   init(_ cluster: any ClusterAccess, keyspace: String, loop: EventLoop, shared: Shared = Shared()) {
-    (self.cluster, self.shared) = (cluster, shared)
+    self.cluster = cluster
+    self.shared = shared
     self.keyspace = keyspace
     self.loop = loop
     creator = KeyspaceCreator(cluster, loop: loop)
@@ -177,7 +178,8 @@ package actor RedisStore {
     let scanner = KeyScanner(database: database)
     switch command {
     case .scan(let cursor, let pattern, let count, let type):
-      let (user, id) = (database.requests.caller.user.name, database.layout.keyspace.id)
+      let user = database.requests.caller.user.name
+      let id = database.layout.keyspace.id
       let start: Bytes? =
         cursor == 0 ? Bytes() : shared.cursors.withLock { $0.use(cursor, user: user, keyspace: id) }
       guard let start else { return CommandError.invalidCursor.reply }

@@ -33,9 +33,12 @@ struct ScanCursors {
   /// Cursors are random, so that another node or a restarted one does not take them for its own.
   /// They are below 2^53, because JavaScript clients convert them to floating-point numbers.
   mutating func add(_ position: Position, after predecessor: UInt64) -> UInt64 {
-    if recent.count >= StoreLimits.cursors { (older, recent) = (recent, [:]) }
+    if recent.count >= StoreLimits.cursors {
+      older = recent
+      recent = [:]
+    }
     var cursor: UInt64
-    repeat { cursor = .random(in: 1..<1 << 53) } while (recent[cursor] ?? older[cursor]) != nil
+    repeat { cursor = .random(in: 1..<1 << 53) } while recent[cursor] != nil || older[cursor] != nil
     recent[cursor] = Entry(position: position, predecessor: predecessor)
     return cursor
   }

@@ -19,7 +19,9 @@ struct Snapshot {
         case .delete, .exists, .type: break
         case .timeToLive: lifetimes = true
         case .get, .getMany, .getRange, .length: values = true
-        default: (values, lifetimes) = (true, true)
+        default:
+          values = true
+          lifetimes = true
         }
       }
     }
@@ -95,7 +97,9 @@ struct Snapshot {
   private static func readMany(_ keys: [Bytes], _ needs: Needs, from database: Database)
     async throws(StoreError) -> Snapshot?
   {
-    var (earlier, elapsed, bytes) = ([Bytes: Record](), UInt64(0), 0)
+    var earlier = [Bytes: Record]()
+    var elapsed = UInt64(0)
+    var bytes = 0
     for start in stride(from: 0, to: keys.count, by: TransactionLimits.operations) {
       let part = try await transact(
         keys[start...].prefix(TransactionLimits.operations), keysOnly: false, database)

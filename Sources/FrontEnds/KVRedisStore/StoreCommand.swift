@@ -8,7 +8,8 @@ package struct StoreCommand: Sendable {
 
   /// The leader does not know the selected `database`, so `COPY … DB` is checked here.
   package init(_ spec: CommandSpec, _ arguments: [Bytes], database: Int) throws(CommandError) {
-    (self.spec, self.arguments) = (spec, arguments)
+    self.spec = spec
+    self.arguments = arguments
     guard arguments.count > 3, spec.name == "copy",
       case .copy(_, _, let replaces) = try DataCommand(
         spec.name, arguments: arguments, database: database, wallMilliseconds: 0)

@@ -60,7 +60,7 @@ package struct WatchedKeys: Sendable {
   func versionsIfPossiblyUnchanged(in database: Database) async throws(StoreError)
     -> [RedisCall.Watch]?
   {
-    guard place?.keyspace ?? database.layout.keyspace.id == database.layout.keyspace.id else {
+    if let place, place.keyspace != database.layout.keyspace.id {
       return nil
     }
     if entries.contains(where: { $0.version == .zero }) {

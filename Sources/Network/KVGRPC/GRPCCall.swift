@@ -43,7 +43,9 @@ package final class GRPCCall: @unchecked Sendable {
   private var memory = (service: 0, charged: 0)
 
   init(stream: Int32, _ headers: CallHeaders, on owner: GRPCConnection) {
-    (self.stream, self.headers, self.owner) = (stream, headers, owner)
+    self.stream = stream
+    self.headers = headers
+    self.owner = owner
     deadline = headers.timeout.map { owner.lastHeard + $0 }
     kind = owner.port.service.kind(ofMethod: headers.path)
     owner.port.usage.streamOpened()
@@ -230,7 +232,9 @@ package final class GRPCCall: @unchecked Sendable {
   }
 
   private func end(_ status: GRPCStatus) {
-    (output.status, stallDeadline, memory.service) = (status, nil, 0)
+    output.status = status
+    stallDeadline = nil
+    memory.service = 0
     input.messages = IncomingMessages()
     owner.port.usage.record(status.code, method: kind == nil ? "unknown" : path)
     handler = nil

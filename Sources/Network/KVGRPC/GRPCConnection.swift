@@ -29,7 +29,9 @@ final class GRPCConnection: ConnectionHandler, @unchecked Sendable {
 
   /// Returns `nil` if the process is out of memory.
   init?(_ connection: Connection, port: GRPCPort, onClose: @escaping () -> Void) {
-    (self.connection, self.port, self.onClose) = (connection, port, onClose)
+    self.connection = connection
+    self.port = port
+    self.onClose = onClose
     remote = connection.remoteAddress ?? ""
     http2 = HTTP2Session(owner: self)
     guard http2 != nil else { return nil }

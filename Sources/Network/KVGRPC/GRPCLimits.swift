@@ -43,7 +43,9 @@ package enum GRPCLimits {
   /// The limits of HTTP/1.1 on the same port.
   static var http: HTTPLimits {
     var limits = HTTPLimits()
-    (limits.serviceRequests, limits.extraRequests, limits.streams) = (128, 512, 32)
+    limits.serviceRequests = 128
+    limits.extraRequests = 512
+    limits.streams = 32
     limits.allowsEndlessWaits = true
     return limits
   }

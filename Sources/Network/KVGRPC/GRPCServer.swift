@@ -22,7 +22,8 @@ package final class GRPCServer: Sendable {
     on address: HostPort, tls: TLSContext?, requiresTLS: Bool, budget: RequestBudget,
     makeLoan: () -> Loan, services: [any GRPCService & HTTPService]
   ) throws {
-    (loops, usage) = (try PortLoops(count: services.count), services[0].usage)
+    loops = try PortLoops(count: services.count)
+    usage = services[0].usage
     let acceptors = try zip(loops.seats, services).map { seat, service in
       let port = GRPCPort(
         service: service, executor: LoopTaskExecutor(loop: seat.loop), usage: service.usage,

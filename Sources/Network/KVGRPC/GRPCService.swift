@@ -7,7 +7,8 @@ package struct GRPCStatus: Error, Hashable, Sendable {
   package let message: String
 
   package init(_ code: StatusCode, _ message: String = "") {
-    (self.code, self.message) = (code, message)
+    self.code = code
+    self.message = message
   }
 
   package static var ok: GRPCStatus { GRPCStatus(.ok) }

@@ -13,7 +13,10 @@ struct IncomingMessages {
   var heldBytes: Int { buffer.count }
 
   mutating func append(_ bytes: UnsafeRawBufferPointer) {
-    if start > 0 { (buffer, start) = (Array(buffer[start...]), 0) }
+    if start > 0 {
+      buffer = Array(buffer[start...])
+      start = 0
+    }
     unsafe buffer.append(contentsOf: bytes)
   }
 
@@ -61,12 +64,14 @@ struct OutgoingMessages {
     while filled < target.count, let message = messages.first {
       if offset < 0 {
         unsafe target[filled] = UInt8(truncatingIfNeeded: message.count >> (8 * (-offset - 1)))
-        (filled, offset) = (filled + 1, offset + 1)
+        filled += 1
+        offset += 1
       } else {
         let part = message[offset...].prefix(target.count - filled)
         let free = unsafe UnsafeMutableRawBufferPointer(rebasing: target[filled...])
         unsafe part.withUnsafeBytes { unsafe free.copyMemory(from: $0) }
-        (filled, offset) = (filled + part.count, part.endIndex)
+        filled += part.count
+        offset = part.endIndex
       }
       guard offset == message.count else { continue }
       _ = messages.popFirst()

@@ -24,7 +24,8 @@ final class SharedPortAcceptor: ListenerHandler, ConnectionHandler, @unchecked S
   ) throws {
     let limits = GRPCLimits.http.share(for: seat, borrow: makeLoan())
     borrow = makeLoan()
-    (self.port, self.seat) = (port, seat)
+    self.port = port
+    self.seat = seat
     buffers = PortBuffers(budget, seat: seat)
     http = try HTTPAcceptor(
       httpService, loop: port.executor.loop, requiresTLS: port.requiresTLS, limits: limits,
@@ -67,7 +68,8 @@ final class SharedPortAcceptor: ListenerHandler, ConnectionHandler, @unchecked S
   }
 
   private func forget(_ id: UInt64) {
-    (undecided[id], sessions[id]) = (nil, nil)
+    undecided[id] = nil
+    sessions[id] = nil
     reserve()
   }
 
@@ -83,7 +85,8 @@ final class SharedPortAcceptor: ListenerHandler, ConnectionHandler, @unchecked S
     var idle = undecided.values.map { ($0.connection, $0.since) }
     idle += sessions.values.filter { !$0.isServing }.map { ($0.connection, $0.lastHeard) }
     guard let (oldest, _) = idle.min(by: { $0.1 < $1.1 }) else { return false }
-    (undecided[oldest.id], sessions[oldest.id]) = (nil, nil)
+    undecided[oldest.id] = nil
+    sessions[oldest.id] = nil
     oldest.close()
     return true
   }
@@ -98,7 +101,8 @@ final class SharedPortAcceptor: ListenerHandler, ConnectionHandler, @unchecked S
     let input = Bytes((undecided[id]?.input.array ?? []) + bytes.array)
     undecided[id]?.input = input
     guard input.count >= Self.preface.count else { return }
-    (undecided[id], connection.handler) = (nil, nil)
+    undecided[id] = nil
+    connection.handler = nil
     if input.hasPrefix(Self.preface) {
       sessions[id] = GRPCConnection(connection, port: port) { [weak self] in self?.forget(id) }
       connection.handler = sessions[id]

@@ -54,7 +54,7 @@ package final class HTTPAcceptor: ListenerHandler, @unchecked Sendable {
   }
 
   package var isServing: Bool {
-    router.service?.handlers ?? 0 > 0 || (sessions + streams).contains { $0.hasUnsentResponse }
+    (router.service?.handlers ?? 0) > 0 || (sessions + streams).contains { $0.hasUnsentResponse }
   }
 
   func stop() {
@@ -89,7 +89,7 @@ package final class HTTPAcceptor: ListenerHandler, @unchecked Sendable {
   private func makeRoom() {
     // The listener also counts streams, and a closed connection until the end of the iteration.
     sessions.removeAll { !$0.takesRequests }
-    if sessions.count >= router.service?.connectionLimit ?? connectionLimit {
+    if sessions.count >= (router.service?.connectionLimit ?? connectionLimit) {
       sessions.lazy.filter { !$0.isWithService }.min { $0.lastUsed < $1.lastUsed }?.close()
     }
   }

@@ -48,7 +48,11 @@ struct RequestFramer {
   }
 
   mutating func reset() {
-    (place, previous, length, isChunked, isPastHead) = (.start, 0, 0, false, false)
+    place = .start
+    previous = 0
+    length = 0
+    isChunked = false
+    isPastHead = false
   }
 
   /// Returns how many of the bytes belong to the request.
@@ -80,7 +84,8 @@ struct RequestFramer {
     switch place {
     case .start: place = .requestLine
     case .name where byte == UInt8(ascii: ":") && !name.isEmpty:
-      (place, isLength) = (.value, name == Self.contentLength)
+      place = .value
+      isLength = name == Self.contentLength
     case .name:
       // RFC 9110, section 5.6.2.
       let isLetter = (byte | 0x20) &- UInt8(ascii: "a") < 26

@@ -111,13 +111,15 @@ final class LoadedContext: @unchecked Sendable {
       throw TLSError("can't use \(file.name): \(OpenSSL.takeError().text); issue a new certificate")
     }
     commonName = chain[0].commonName
-    (certificateStart, certificateExpiry) = (chain[0].start, chain[0].expiry)
+    certificateStart = chain[0].start
+    certificateExpiry = chain[0].expiry
   }
 
   /// Verifies the local certificate as a peer with the same CA file would, except for its name and
   /// key usage. Sets `authorityExpiry` and `chainAuthorities` from the resulting chain.
   private func verify(_ chain: [X509Certificate]) throws(TLSError) {
-    let (check, untrusted) = unsafe (X509_STORE_CTX_new(), kv_x509_stack_new())
+    let check = unsafe X509_STORE_CTX_new()
+    let untrusted = unsafe kv_x509_stack_new()
     defer {
       unsafe X509_STORE_CTX_free(check)
       unsafe kv_x509_stack_free(untrusted)

@@ -9,7 +9,9 @@ package final class TLSContext: Sendable {
     package let expiry: UInt64
 
     init(_ certificate: X509Certificate) {
-      (subject, start, expiry) = (certificate.subject, certificate.start, certificate.expiry)
+      subject = certificate.subject
+      start = certificate.start
+      expiry = certificate.expiry
     }
   }
 

@@ -9,7 +9,9 @@ package struct GroupPage: Sendable {
   package var receipt: Receipt
 
   package init(_ records: [ScannedRecord], more: Bool, _ receipt: Receipt) {
-    (self.records, self.more, self.receipt) = (records, more, receipt)
+    self.records = records
+    self.more = more
+    self.receipt = receipt
   }
 
   var approximateSize: Int { records.reduce(64) { $0 + $1.pageBytes } }
@@ -26,7 +28,9 @@ package struct GroupPage: Sendable {
   }
 
   init(from reader: inout ByteReader) throws(WireError) {
-    (receipt, more, records) = (try Receipt(from: &reader), try reader.readBool(), [])
+    receipt = try Receipt(from: &reader)
+    more = try reader.readBool()
+    records = []
     let count = try reader.readCount(limit: Limits.pageRecords, minimumSize: 14, what: "records")
     records.reserveCapacity(count)
     for _ in 0..<count {

@@ -27,7 +27,8 @@ package enum Reply: Sendable {
 
   /// The size of the keys and values in the reply, plus an allowance for its other fields.
   package var approximateSize: Int {
-    let (header, perRecord) = (64, 16)
+    let header = 64
+    let perRecord = 16
     switch self {
     case .read(.record(let record), _): return header + (record?.value.count ?? 0)
     case .read(.records(let records), _):

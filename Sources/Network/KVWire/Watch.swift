@@ -183,7 +183,8 @@ package struct WatchProgress: Hashable, Sendable {
       guard revision >= 0, events.allSatisfy({ $0.revision > 0 && $0.revision <= revision }) else {
         throw .invalid("watch: a revision is out of range")
       }
-      (parts[at].revision, parts[at].events) = (revision, events)
+      parts[at].revision = revision
+      parts[at].events = events
     }
     return parts
   }

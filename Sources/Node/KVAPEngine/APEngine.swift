@@ -33,7 +33,8 @@ package struct APEngine: Sendable {
       bytes: workers.share(of: configuration.hintKeepBytes),
       ageMilliseconds: limits.hintAgeMilliseconds)
     self.recovered = recovered.filter { workers.owns($0.partition) }
-    (self.workers, self.random) = (workers, random)
+    self.workers = workers
+    self.random = random
     // Any partition may have the ceiling for any other, because the workers can have changed.
     let clocks = NodeClocks(recovered: recovered, purgeHold: configuration.purgeHold)
     shared = APSharedState(clocks: clocks, limits: limits, workers: workers, random: &self.random)

@@ -140,7 +140,10 @@ struct APLog: Sendable {
     case .version(let new):
       requireInvariant(new > version, "\(partition): cluster version \(new) follows \(version)")
       version = max(version, new)
-    case .clear: (stable, fence, purge) = (.zero, .zero, PurgePoints())
+    case .clear:
+      stable = .zero
+      fence = .zero
+      purge = PurgePoints()
     default: break
     }
     let end = buffer.writer.count
@@ -260,7 +263,7 @@ struct APLog: Sendable {
   /// applied. Fragments can span several log writes. While a fragmented record is not durable, its
   /// first fragments may lie before `end`, and a restart needs them.
   mutating func releasableEnd(durableTo end: LogPosition) -> LogPosition {
-    if lastFragmented < undurable.first?.entries.sequence ?? .max { releasedEnd = end }
+    if lastFragmented < (undurable.first?.entries.sequence ?? .max) { releasedEnd = end }
     return releasedEnd
   }
 

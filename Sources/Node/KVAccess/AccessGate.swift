@@ -180,7 +180,8 @@ package struct AccessGate: Sendable {
       return failure
     }
     if policy.enforcement != .off, case .redis(var call) = request.body {
-      let (user, keyspace) = (clients.values[at].principal, call.keyspace)
+      let user = clients.values[at].principal
+      let keyspace = call.keyspace
       call.rights = RedisCall.Rights(
         user: user?.name ?? "", readable: user?.prefixes(.read, in: keyspace) ?? [],
         writable: user?.prefixes(.write, in: keyspace) ?? [])
@@ -261,7 +262,8 @@ package struct AccessGate: Sendable {
         return
       }
     }
-    let (summary, client) = (RequestSummary.of(request, map), clients[caller.connection])
+    let summary = RequestSummary.of(request, map)
+    let client = clients[caller.connection]
     guard summary.kind != .ordinary else { return }
     audit.started(
       AuditTrail.Action(summary: summary, user: client?.name ?? "", remote: client?.remote ?? ""),

@@ -25,7 +25,8 @@ package struct Principal: Hashable, Sendable {
   package func prefixes(_ permission: Grant.Permission, in keyspace: KeyspaceID) -> [Bytes] {
     guard !isAdmin else { return [Bytes()] }
     return permissions.grants.compactMap {
-      $0.permission == permission && ($0.keyspace ?? keyspace) == keyspace ? $0.prefix : nil
+      $0.permission == permission && ($0.keyspace == nil || $0.keyspace == keyspace)
+        ? $0.prefix : nil
     }
   }
 }

@@ -38,7 +38,7 @@ struct ClientAccess: Sendable {
 
   mutating func evaluate(_ policy: AccessPolicy, now: Now) {
     identity = policy.authenticate(credential, wallMilliseconds: now.wallMilliseconds)
-    hasRateLimit = principal?.requestsPerSecond ?? 0 > 0
+    hasRateLimit = (principal?.requestsPerSecond ?? 0) > 0
     permissions =
       switch policy.enforcement {
       case .off: .unrestricted

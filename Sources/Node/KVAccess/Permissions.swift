@@ -237,7 +237,7 @@ struct Permissions: Hashable, Sendable {
 extension Grant {
   /// No grant covers an internal keyspace.
   fileprivate func covers(_ wanted: Permission, _ id: KeyspaceID, _ key: Bytes) -> Bool {
-    permission == wanted && (keyspace ?? id) == id && id >= .default && !id.isInternal
+    permission == wanted && (keyspace == nil || keyspace == id) && id >= .default && !id.isInternal
       && key.hasPrefix(prefix)
   }
 

@@ -28,9 +28,11 @@ package struct CPEngine: Sendable {
     random: SeededRandom, now: Instant
   ) {
     self.random = random
-    var (settings, copy) = (configuration.raft.shared(by: partitions + 1), random)
+    var settings = configuration.raft.shared(by: partitions + 1)
+    var copy = random
     settings.stampOffset = copy.next()
-    (raftSettings, idle) = (settings, IdleGroups(settings))
+    raftSettings = settings
+    idle = IdleGroups(settings)
     for orphan in recovery.orphanedStates { table.note(orphan.generation, of: orphan.group) }
     for recovered in recovery.groups where configuration.workers.owns(recovered.group) {
       add(recovered, id: recovered.identity(on: configuration.node), now: now)

@@ -57,7 +57,8 @@ extension HeartbeatMessage {
       count: kind == Self.requestKind ? Self.requestBytes : Self.responseBytes)
     func word(at offset: Int) -> UInt64 { bytes.load(UInt64.self, at: offset) }
     func stamp(_ raw: UInt64) -> FollowerStamp? { raw == 0 ? nil : FollowerStamp(rawValue: raw) }
-    (from, to) = (envelope.from, envelope.to)
+    from = envelope.from
+    to = envelope.to
     group = GroupID(bytes.load(UInt32.self, at: 1))
     term = Term(word(at: 5))
     if kind == Self.requestKind {
@@ -78,7 +79,10 @@ extension HeartbeatMessage {
     case .raft(.heartbeatResponse(let response)): body = .response(response)
     case .raft, .snapshot: return nil
     }
-    (group, from, to, term) = (message.group, message.from, message.to, message.term)
+    group = message.group
+    from = message.from
+    to = message.to
+    term = message.term
   }
 
   var peerMessage: PeerMessage {

@@ -34,7 +34,8 @@ struct IdleGroups: Sendable {
     guard let round = quiescence?.round else { return }
     uncover(&table, &dirty)
     for slot in table.live { table[slot].duties.resumeMonitoring(now: lastTick) }
-    (quiescence, lastRound) = (nil, round)
+    quiescence = nil
+    lastRound = round
   }
 
   private mutating func uncover(_ table: inout ReplicaTable, _ dirty: inout DirtySlots) {
@@ -52,7 +53,10 @@ struct IdleGroups: Sendable {
     let now = turn.now.instant
     lastTick = now
     if !turn.status.allowsQuiescence { wake(&table, &dirty) }
-    if hasInput { (hasInput, lastInput) = (false, now) }
+    if hasInput {
+      hasInput = false
+      lastInput = now
+    }
     if !isQuiescent, now - lastInput >= CPLimits.quiescenceDelay {
       lastInput = now
       guard table.live.allSatisfy({ table[$0].isSettled() }) else { return }

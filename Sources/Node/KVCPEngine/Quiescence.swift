@@ -55,7 +55,9 @@ struct Quiescence: Sendable {
   private(set) var nextRoundAt = Instant.zero
 
   init(own: NodeID, settings: RaftSettings, round: UInt64) {
-    (self.own, self.settings, self.round) = (own, settings, round)
+    self.own = own
+    self.settings = settings
+    self.round = round
   }
 
   mutating func add(_ raft: borrowing RaftCore) {
@@ -126,7 +128,8 @@ struct Quiescence: Sendable {
     guard now >= nextRoundAt else { return }
     let period = settings.heartbeatInterval.nanoseconds
     nextRoundAt = Instant(nanoseconds: (now.nanoseconds / period + 1) * period)
-    (round, startedAt) = (round + 1, now)
+    round += 1
+    startedAt = now
     for at in followers.indices {
       // An older timestamp would let the follower's age exceed its usual bound.
       let last = followers[at].confirmation
@@ -144,7 +147,8 @@ struct Quiescence: Sendable {
     guard let at = leaders.firstIndex(where: { $0.node == request.from }),
       leaders[at].digest == request.digest || QuiescenceFault.sharedDigestIgnored.isPlanted
     else { return false }
-    (leaders[at].heardAt, leaders[at].echo) = (now, request.stamp ?? leaders[at].echo)
+    leaders[at].heardAt = now
+    if let stamp = request.stamp { leaders[at].echo = stamp }
     return true
   }
 

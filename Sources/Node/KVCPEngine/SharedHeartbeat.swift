@@ -37,9 +37,11 @@ package struct SharedHeartbeat: PeerEncodable, Hashable, Sendable {
 
 extension SharedHeartbeat {
   package init(from reader: inout ByteReader, between envelope: PeerEnvelope) throws(WireError) {
-    (from, to) = (envelope.from.node, envelope.to.node)
+    from = envelope.from.node
+    to = envelope.to.node
     kind = try reader.readCase(what: "shared heartbeat")
-    (round, digest) = (try reader.read(UInt64.self), try reader.read(UInt64.self))
+    round = try reader.read(UInt64.self)
+    digest = try reader.read(UInt64.self)
     let raw = try reader.read(UInt64.self)
     stamp = raw == 0 ? nil : FollowerStamp(rawValue: raw)
   }

@@ -22,7 +22,8 @@ struct UncommittedBytes: Sendable {
     mutating func update(_ otherBytes: Int, calls: Int, in all: inout UncommittedBytes) {
       all.bytes += otherBytes + calls - bytes
       all.callBytes += calls - callBytes
-      (bytes, callBytes) = (otherBytes + calls, calls)
+      bytes = otherBytes + calls
+      callBytes = calls
     }
   }
 }

@@ -20,7 +20,10 @@ final class BackupIO<IO: WorkerIO> {
     /// One view for all ap replicas, and their epochs when it was taken.
     var ap: (view: View, epochs: [Epoch?])?
 
-    init(_ id: UInt64, now: Instant) { (self.id, lastUsed) = (id, now) }
+    init(_ id: UInt64, now: Instant) {
+      self.id = id
+      lastUsed = now
+    }
   }
 
   private static var endedLimit: Int { 1024 }
@@ -53,7 +56,8 @@ final class BackupIO<IO: WorkerIO> {
   }
 
   func execute(_ operation: NodeOutputs.Backup) throws(StorageError) {
-    let (id, caller) = (operation.request.attempt, operation.caller)
+    let id = operation.request.attempt
+    let caller = operation.caller
     switch operation.request.action {
     case .open: try gate.run { [self] () throws(StorageError) in try open(operation) }
     case .renew:

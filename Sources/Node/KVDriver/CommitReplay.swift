@@ -50,7 +50,7 @@ struct CommitReplay<Store: StateStore, Log: LogStore> {
   /// be uncommitted, so entries are applied one at a time.
   func replay(_ meta: inout NodeRecovery.Group, throughMap epoch: Epoch) throws(StorageError) {
     guard !DriverFault.joinedMapNotReplayed.isPlanted else { return }
-    while meta.status.meta?.epoch ?? Epoch(0) < epoch,
+    while (meta.status.meta?.epoch ?? Epoch(0)) < epoch,
       meta.status.appliedIndex < meta.log.outline.lastIndex
     {
       try apply(to: &meta, through: meta.status.appliedIndex.next)

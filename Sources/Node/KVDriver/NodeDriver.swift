@@ -112,7 +112,8 @@ package final class NodeDriver<IO: NodeIO> {
   package func tick(_ gauges: NodeGauges) {
     guard !hasStopped else { return }
     var gauges = gauges
-    (gauges.followsSleep, hasSlept) = (hasSlept, false)
+    gauges.followsSleep = hasSlept
+    hasSlept = false
     // A client that reads none of its replies would otherwise hold its reads forever.
     let io = runner.io
     for connection in state.reads.queue.stalled(now: io.now.instant, io.hasProgressed) {

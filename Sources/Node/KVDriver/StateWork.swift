@@ -30,7 +30,8 @@ final class StateWork<IO: WorkerIO> {
     _ runner: CoreRunner<IO>, _ stores: NodeStores<IO.Store, IO.Log>, limits: DriverLimits,
     jobs: some JobRunner
   ) {
-    (self.runner, self.stores) = (runner, stores)
+    self.runner = runner
+    self.stores = stores
     gate = WriteGate(stores.machines.store)
     reads = ReadScheduler(runner, stores.machines, stores.apStates, gate, limits: limits)
     digests = DigestIO(runner, stores.machines)

@@ -26,7 +26,8 @@ final class UsageIO<IO: NodeIO> {
   private var latest: (survey: SizeSurvey, expiry: Instant)?
 
   init(_ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>) {
-    (self.runner, self.machines) = (runner, machines)
+    self.runner = runner
+    self.machines = machines
   }
 
   func execute(_ request: UsageRequest, now: Instant) {
@@ -57,7 +58,8 @@ final class UsageIO<IO: NodeIO> {
     guard let request = loadRequests.first,
       case .load(let sampler, let others, let time, let certificateExpiry) = request.subject
     else { return }
-    let (caller, rights) = (request.caller, request.rights)
+    let caller = request.caller
+    let rights = request.rights
     runner.inBackground(.pageRead) {
       sampler.report(with: others, now: time, rights)
     } then: { [self] (report: UsageReport) in
@@ -74,7 +76,8 @@ final class UsageIO<IO: NodeIO> {
   private func startSurvey(now: Instant) {
     guard let newest = waiting.last, case .sizes(let all, let partitions) = newest.subject
     else { return }
-    (surveyed, waiting) = (waiting, [])
+    surveyed = waiting
+    waiting = []
     advance(SizeSurvey(all, partitions), began: now)
   }
 
@@ -87,7 +90,8 @@ final class UsageIO<IO: NodeIO> {
       latest = (survey, now + min((now - began) * Self.reuseFactor, Self.reuseLimit))
       for request in surveyed { answer(request, from: survey) }
       let later = waiting
-      (surveyed, waiting) = ([], [])
+      surveyed = []
+      waiting = []
       for request in later {
         if case .sizes(let all, let partitions) = request.subject, survey.covers(all, partitions) {
           answer(request, from: survey)

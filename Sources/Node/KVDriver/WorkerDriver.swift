@@ -22,7 +22,8 @@ package final class WorkerDriver<IO: WorkerIO> {
   ) {
     runner = WorkerRunner(core, io: io)
     state = StateWork(runner, stores, limits: limits, jobs: jobs)
-    (self.limits, self.send) = (limits, send)
+    self.limits = limits
+    self.send = send
   }
 
   /// See the methods of `NodeDriver`.

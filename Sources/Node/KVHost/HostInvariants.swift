@@ -59,7 +59,8 @@ enum HostInvariants {
   }
 
   private static func brokenMoves(of transferRate: TransferRate, under map: ClusterMap) -> String? {
-    let (known, listed) = (transferRate.moveNumbers, map.moveNumbers)
+    let known = transferRate.moveNumbers
+    let listed = map.moveNumbers
     return known == listed
       ? nil : "the transfer rate knows moves \(known), but the map has \(listed)"
   }

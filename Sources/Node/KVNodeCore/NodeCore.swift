@@ -404,7 +404,8 @@ package struct NodeCore: Sendable {
   /// Clients derive readiness from `groupsWithLeader` and ignore `waitsFor`, so a node that cannot
   /// serve data reports no leaders.
   package var health: HealthReport {
-    let (isRestoring, counts) = (host.map.restore != nil, replicas.counts)
+    let isRestoring = host.map.restore != nil
+    let counts = replicas.counts
     return HealthReport(
       node: node,
       groupsWithLeader: host.holdsPartitions && !isRestoring && others.areKnown

@@ -28,7 +28,8 @@ package struct APChoice: Sendable {
   /// Returns `nil` if no survivor has a replica. A blank voter counts only if no replica has data:
   /// it shows that the partition may simply be empty.
   init?(among all: [SurvivingAPReplica]) {
-    let (copied, copying) = (all.filter { !$0.isHalfCopied }, all.filter(\.isHalfCopied))
+    let copied = all.filter { !$0.isHalfCopied }
+    let copying = all.filter(\.isHalfCopied)
     let preferred = [
       copied.filter { !$0.status.isBlank }, copying.filter { !$0.status.isBlank }, copied,
     ]

@@ -20,7 +20,7 @@ package struct KeyspaceRepair: Sendable {
         && descriptor.pinnedPartition.map { $0 == partition } ?? !isPinned
         && descriptor.history?.retentionSeconds == history?.retentionSeconds
         // After a start from a copy, the head's first revision can exceed the descriptor's.
-        && descriptor.history?.firstRevision ?? 0 <= history?.firstRevision ?? 0
+        && (descriptor.history?.firstRevision ?? 0) <= (history?.firstRevision ?? 0)
     }
   }
 

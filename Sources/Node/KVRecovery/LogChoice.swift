@@ -44,7 +44,9 @@ package struct LogChoice: Hashable, Sendable {
       ($0.outline.lastTerm, $0.outline.lastIndex) < ($1.outline.lastTerm, $1.outline.lastIndex)
     }
     guard let best else { return nil }
-    (survivor, node, lastIndex) = (best.survivor, best.node, best.outline.lastIndex)
+    survivor = best.survivor
+    node = best.node
+    lastIndex = best.outline.lastIndex
     let committed = logs.filter(best.includesCommitted).map(\.committed).max() ?? .zero
     unconfirmedEntries = lastIndex.rawValue - committed.rawValue
     isComplete = Self.coversEveryMajority(logs, of: best.outline.configuration.configuration)

@@ -12,10 +12,13 @@ struct RecoveredGroup<Store: StateStore> {
   let status: GroupStatus
 
   init(store: Store, key: StateKey, status: GroupStatus) throws(StorageError) {
-    (self.store, self.key, self.status) = (store, key, status)
+    self.store = store
+    self.key = key
+    self.status = status
     // Successive batches store their progress in different rows.
     var latest: GroupProgress?
-    let (from, to) = (key.meta(.progress), key.meta(.configuration))
+    let from = key.meta(.progress)
+    let to = key.meta(.configuration)
     try store.makeView().scan(from: from, to: to, descending: false) { _, row in
       latest = try? GroupMetaFormat.progressRow(row).progress
       return latest?.index != status.appliedIndex
@@ -40,7 +43,8 @@ struct RecoveredGroup<Store: StateStore> {
 
   /// Returns the user keyspaces that have records, with one seek for each.
   func keyspaces() throws(StorageError) -> [KeyspaceID] {
-    let (view, end) = (try store.makeView(), key.records(of: .firstInternal).from)
+    let view = try store.makeView()
+    let end = key.records(of: .firstInternal).from
     var found: [KeyspaceID] = []
     var from = key.start(of: .record)
     while from < end {
@@ -91,7 +95,8 @@ struct RecoveredGroup<Store: StateStore> {
 
   func write(_ changes: [SagaRepair.Change]) throws(StorageError) {
     guard !changes.isEmpty else { return }
-    var (batch, header) = (MemoryBatch(), ByteWriter())
+    var batch = MemoryBatch()
+    var header = ByteWriter()
     for change in changes {
       let row = key.record(change.name.keyspace, change.name.key)
       if let record = change.record {

@@ -59,7 +59,8 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
     let base = groups.compactMap { $0?.progress.versionBase }.max() ?? 0
     let versions = lastIndexes.map { LogIndex($0.rawValue + base) }
     highestVersion = (versions + inventories.map(\.highestMentioned)).max() ?? .zero
-    (self.survivors, self.groups) = (survivors, groups)
+    self.survivors = survivors
+    self.groups = groups
   }
 
   /// Returns `nil` if the group has no survivor.
@@ -102,7 +103,8 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
     var holdings: [KeyspaceRepair.Holding] = []
     var dropped: Set<KeyspaceID> = []
     for case (let at, let group?) in groups.enumerated() {
-      let (partition, heads) = (PartitionID(UInt16(at)), try group.histories())
+      let partition = PartitionID(UInt16(at))
+      let heads = try group.histories()
       holdings += try group.keyspaces().filter { !heads.map(\.keyspace).contains($0) }
         .map { .init(keyspace: $0, partition: partition) }
       holdings += heads.map {
@@ -147,7 +149,8 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
   ) throws(StorageError) {
     var manifest = BackupManifest(
       createdMilliseconds: nowMilliseconds, map: report.keyspaces.map.forBackup)
-    let (map, keyspaces) = (manifest.map, manifest.map.keyspaces)
+    let map = manifest.map
+    let keyspaces = manifest.map.keyspaces
     // A restore rebuilds the deadline index from the records.
     let internals = [KeyspaceID.redis, .history, .idempotencyKeys, .leases, .sagas, .sagaState]
     var rows: UInt64 = 0
@@ -184,11 +187,13 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
       }
       var entry = BackupManifest.Partition()
       // A lost tail may have used any version that another partition mentions.
-      (entry.cp.index, entry.cp.version) = (highestVersion, .second)
+      entry.cp.index = highestVersion
+      entry.cp.version = .second
       entry.cp.logTimeMilliseconds = group?.progress.logTimeMilliseconds ?? 0
       entry.cp.elapsedMilliseconds = group?.progress.elapsedMilliseconds ?? 0
       entry.ap = try apProgress(partition)
-      (entry.cpFile, entry.apFile) = (try cp.finish(), try ap.finish())
+      entry.cpFile = try cp.finish()
+      entry.apFile = try ap.finish()
       manifest.partitions[at] = entry
       rows += entry.cpFile.rows + entry.apFile.rows
       progress(rows)

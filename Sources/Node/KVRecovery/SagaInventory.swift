@@ -36,7 +36,8 @@ struct SagaInventory: Sendable {
     guard row.keyspace == .sagaState else {
       return sagas.append((try SagaRecord(decoding: stored.value), stored.version))
     }
-    var (name, value) = (ByteReader(row.key), ByteReader(stored.value))
+    var name = ByteReader(row.key)
+    var value = ByteReader(stored.value)
     switch Kind(rawValue: try name.read(UInt8.self)) {
     case .key:
       let keyspace = KeyspaceID(try name.read(UInt32.self))

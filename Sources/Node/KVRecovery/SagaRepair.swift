@@ -190,7 +190,8 @@ struct SagaRepair: Sendable {
   private static func resolved(_ record: SagaRecord) -> SagaRecord {
     // An abort followed by a skipped compensation resolves a saga, if its first step allows both.
     var operations = record.operations
-    (operations[0].role, operations[0].isAP) = (.compensatable, false)
+    operations[0].role = .compensatable
+    operations[0].isAP = false
     var resolved = SagaRecord(
       record.id, title: record.title, digest: record.digest, operations, run: record.run,
       milliseconds: record.age.milliseconds)

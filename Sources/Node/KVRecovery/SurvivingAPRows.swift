@@ -17,7 +17,8 @@ struct SurvivingAPRows<Store: StateStore, Log: LogStore> {
   init(
     _ partition: PartitionID, _ keyspace: KeyspaceDescriptor, _ survivors: [Survivor<Store, Log>]
   ) throws(StorageError) {
-    (self.partition, self.keyspace) = (partition, keyspace)
+    self.partition = partition
+    self.keyspace = keyspace
     cursors = survivors.map { ($0, Bytes()) }
     merge = APMerge(
       try survivors.map { survivor throws(StorageError) in try survivor.apProgress(partition) })

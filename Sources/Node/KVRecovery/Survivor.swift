@@ -19,7 +19,9 @@ package final class Survivor<Store: StateStore, Log: LogStore> {
   package init(
     _ stores: NodeStores<Store, Log>, _ configuration: NodeConfiguration
   ) throws(StorageError) {
-    (self.stores, node, directoryID) = (stores, configuration.node, configuration.directoryID)
+    self.stores = stores
+    node = configuration.node
+    directoryID = configuration.directoryID
     recovery = try stores.recover(configuration)
     for status in recovery.partitions {
       let raise = APEntries(sequence: status.sequence + 1, entries: [.version(.second)])
@@ -51,7 +53,8 @@ package final class Survivor<Store: StateStore, Log: LogStore> {
   /// directory of an earlier release yields the formats of a backup.
   func applyWholeLog(of group: GroupID) throws(StorageError) -> RecoveredGroup<Store> {
     guard let replica = replica(of: group) else { throw .misuse("no replica of \(group)") }
-    let (generation, last) = (replica.log.generation, replica.log.lastIndex)
+    let generation = replica.log.generation
+    let last = replica.log.lastIndex
     var applied = replica.status.appliedIndex
     while applied < last {
       let entries = try stores.log.read(

@@ -57,7 +57,8 @@ final class HealthMonitor: Sendable {
 
   func record(_ sample: Sample, now: Instant) {
     state.withLock {
-      ($0.sample, $0.sampledAt) = (sample, now)
+      $0.sample = sample
+      $0.sampledAt = now
       // A node that reaches no majority cannot know how far behind it is.
       if sample.canServe, sample.waitsFor.isEmpty, sample.laggingVoters == 0 { $0.caughtUpAt = now }
     }
@@ -67,7 +68,12 @@ final class HealthMonitor: Sendable {
 
   func shutdownBegan() { state.withLock { $0.isStopping = true } }
 
-  func loopStopped() { state.withLock { ($0.isStopping, $0.sampledAt) = (true, nil) } }
+  func loopStopped() {
+    state.withLock {
+      $0.isStopping = true
+      $0.sampledAt = nil
+    }
+  }
 
   func health(now: Instant = SystemClock.instant()) -> NodeHealth {
     let state = state.withLock { $0 }

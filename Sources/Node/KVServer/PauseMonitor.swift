@@ -42,7 +42,8 @@ struct PauseMonitor {
   ) {
     _ = loop.post {
       var monitor = PauseMonitor()
-      (monitor.port, monitor.tickInterval) = (port, sampleInterval)
+      monitor.port = port
+      monitor.tickInterval = sampleInterval
       let timer = LoopTimer(loop: loop) {
         if let line = monitor.tick(now: SystemClock.instant()) { log(line) }
       }
@@ -62,7 +63,8 @@ struct PauseMonitor {
     // An idle loop adds little to the totals.
     let interval = Self.sampleInterval * (isIdle && pause < Self.threshold ? 10 : 1)
     guard sample.map({ now - $0.at >= interval }) ?? true else { return nil }
-    let (before, after) = (sample?.times, times())
+    let before = sample?.times
+    let after = times()
     sample = (after, now)
     guard pause >= Self.threshold, let suppressed = limit.take(now) else { return nil }
     var line = "warning: the event loop paused for \(pause.milliseconds) ms"

@@ -247,7 +247,7 @@ struct OpenedStores: Sendable {
       let floor = recovery.versionFloor(wallMilliseconds: SystemClock.wallMilliseconds())
       origin.versionFloor = max(origin.versionFloor, floor)
       log(
-        map?.version ?? .first >= .third
+        (map?.version ?? .first) >= .third
           ? "the data directory is a copy: new versions will exceed \(origin.versionFloor)"
           : "warning: the data directory is a copy, so versions and fencing tokens can repeat "
             + "until the cluster version is 3; see 'kvctl upgrade status'")

@@ -134,7 +134,8 @@ actor Worker {
 
   private func startOtherWorkers() {
     guard let logThread = io.logThread else { return }
-    let (loop, reports) = (loop, reports)
+    let loop = loop
+    let reports = reports
     let deliver = Unchecked<([WorkerReport]) -> Void> { [driver] in
       for report in $0 { driver.step(.report(report)) }
     }
@@ -190,7 +191,8 @@ actor Worker {
   }
 
   private func tick() {
-    let (now, isIdle) = (SystemClock.instant(), sleepsUntil != nil)
+    let now = SystemClock.instant()
+    let isIdle = sleepsUntil != nil
     if let line = pauses.tick(now: now, isIdle: isIdle) { report(line) }
     if now >= nextHealthSample {
       nextHealthSample = now + .milliseconds(isIdle ? 300 : 100)
@@ -310,7 +312,8 @@ actor Worker {
   private func measureState() {
     guard !space.isMeasuring else { return }
     space.isMeasuring = true
-    let (machines, path) = (stores.machines, stores.directory.path)
+    let machines = stores.machines
+    let path = stores.directory.path
     let loaded = (0..<map.partitions).map {
       machines.value.loadedBytes(of: GroupID(partition: PartitionID(UInt16($0))))
     }
@@ -394,8 +397,11 @@ actor Worker {
     io.datagrams?.close()
     loop.onTurnEnd = nil
     driver.halt()
-    let (logThread, threads, events) = (io.logThread, io.threads, io.logger.events)
-    let (machines, directory) = (stores.machines, stores.directory)
+    let logThread = io.logThread
+    let threads = io.threads
+    let events = io.logger.events
+    let machines = stores.machines
+    let directory = stores.directory
     let history = driver.withCore { core, _ in core.history }
     let feedFile = FeedFile(directory.path, configuration.node)
     let readFeed = Unchecked { [driver] in driver.withCore { core, _ in feedFile.contents(core) } }

@@ -7,7 +7,8 @@ package struct CollectorURL: Sendable {
   /// Appends the path for traces to a base URL, unless it is already there. Returns `nil` unless
   /// `base` is an http or https URL without a query or a fragment.
   package init?(base: String) {
-    let (path, lowercased) = ("/v1/traces", base.lowercased())
+    let path = "/v1/traces"
+    let lowercased = base.lowercased()
     guard let scheme = ["http://", "https://"].first(where: lowercased.hasPrefix),
       base.dropFirst(scheme.count).first ?? "/" != "/",
       !base.utf8.contains(where: { $0 <= 0x20 || "?#".utf8.contains($0) }),

@@ -41,7 +41,8 @@ struct ExportResult {
   }
 
   private static func varint(_ bytes: inout ArraySlice<UInt8>) -> UInt64? {
-    var (value, shift) = (UInt64(0), 0)
+    var value = UInt64(0)
+    var shift = 0
     while let byte = bytes.popFirst() {
       value |= UInt64(byte & 0x7F) << shift
       if byte < 0x80 { return value }

@@ -76,7 +76,8 @@ package final class SpanExporter: Sendable {
   private func run(_ url: CollectorURL, _ resource: Span.Attributes, _ log: (String) -> Void) {
     let connection = CollectorConnection(url)
     var encoder = OTLPEncoder(resource: resource, seed: .random(in: 0...UInt64.max))
-    var (isFailing, hasProblem) = (false, false)
+    var isFailing = false
+    var hasProblem = false
     while let batch = nextBatch(isFailing: isFailing) {
       guard !batch.isEmpty else { continue }
       let body = encoder.encode(batch, wallOffset: Self.wallOffset())
@@ -93,11 +94,13 @@ package final class SpanExporter: Sendable {
       } else if problem == nil, hasProblem {
         log("exporting spans again")
       }
-      (isFailing, hasProblem) = (result.rejectedSpans == .max, problem != nil)
+      isFailing = result.rejectedSpans == .max
+      hasProblem = problem != nil
       let count = batch.reduce(0) { $0 + $1.count }
       let rejected = min(count, result.rejectedSpans)
       state.withLock {
-        ($0.exported, $0.dropped) = ($0.exported + count - rejected, $0.dropped + rejected)
+        $0.exported = $0.exported + count - rejected
+        $0.dropped += rejected
       }
       if let delay = result.retryAfter { _ = pause(for: delay) }
     }

@@ -109,7 +109,8 @@ struct ChangeFeed: Sendable {
       partitions[partition].open = FeedChunk()
     }
     sealed.append(open)
-    (open, openBytes) = ([], 0)
+    open = []
+    openBytes = 0
     openSegment += 1
   }
 

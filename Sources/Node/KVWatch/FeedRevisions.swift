@@ -31,7 +31,8 @@ struct FeedRevisions: Sendable {
     let at = include(keyspace)
     var reader = ByteReader(event)
     guard index > keyspaces[at].gap, let event = try? RevisionEvent(from: &reader) else { return }
-    (keyspaces[at].revision, keyspaces[at].index) = (event.revision, index)
+    keyspaces[at].revision = event.revision
+    keyspaces[at].index = index
   }
 
   mutating func addGaps(in incomplete: [KeyspaceID], through index: LogIndex) {

@@ -51,7 +51,8 @@ struct FeedChunk: Sendable {
 
   /// Returns the growth of `bytes`, apart from `overhead`.
   mutating func append(_ change: borrowing Change) -> Int {
-    let (offset, event) = (buffer.count, change.event)
+    let offset = buffer.count
+    let event = change.event
     headers.append(
       Header(
         index: change.index, version: change.version, keyspace: change.keyspace,

@@ -61,7 +61,8 @@ struct PollIndex: Sendable {
 
   /// Removes the polls that the change matches, and appends their slots to `slots`.
   mutating func take(matching change: Change, in partition: PartitionID, into slots: inout [Int]) {
-    let (keyspace, key) = (change.keyspace, change.key)
+    let keyspace = change.keyspace
+    let key = change.key
     take(Anchor(keyspace: keyspace, bytes: key, isWholeKey: true), key, partition, &slots)
     for (length, _) in prefixLengths {
       guard length <= key.count else { break }
@@ -106,7 +107,8 @@ struct PollIndex: Sendable {
   }
 
   private static func anchor(of request: WatchRequest) -> Anchor {
-    let (keyspace, from) = (request.keyspace, request.range.from)
+    let keyspace = request.keyspace
+    let from = request.range.from
     if let key = request.range.onlyKey {
       return Anchor(keyspace: keyspace, bytes: key, isWholeKey: true)
     }

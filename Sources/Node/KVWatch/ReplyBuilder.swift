@@ -102,7 +102,8 @@ struct ReplyBuilder {
     var entry: [FeedChunk.Header] = []
     for position in feed.chunkPosition(after: after)..<feed.chunkCount {
       let chunk = feed.chunk(position)
-      let (headers, data) = (chunk.headers, chunk.data)
+      let headers = chunk.headers
+      let data = chunk.data
       var at = chunk.position(after: after)
       while at < headers.count {
         guard work.isBelow(share) else { return false }

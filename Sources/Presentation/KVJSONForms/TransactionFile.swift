@@ -78,7 +78,9 @@ package struct TransactionFile {
     case "value": operand = .value(try bytes("value", &fields))
     case "number": operand = .number(try integer("number", &fields))
     case "version": operand = .version(try version(&fields))
-    default: (relation, operand) = (try fields.flag("exists") ? .notEqual : .equal, .version(.zero))
+    default:
+      relation = try fields.flag("exists") ? .notEqual : .equal
+      operand = .version(.zero)
     }
     try fields.finish()
     return Comparison(key, relation, operand)
@@ -131,7 +133,8 @@ package struct TransactionFile {
   }
 
   private func lifetime(_ fields: inout SagaFields) throws(SagaProblem) -> Lifetime {
-    let (keeps, hasTime) = (try fields.flag("keep_ttl"), fields.offers("ttl"))
+    let keeps = try fields.flag("keep_ttl")
+    let hasTime = fields.offers("ttl")
     if fields.offers("lease") {
       guard !keeps, !hasTime else {
         throw fields.problem("lease", "a lease cannot be used with ttl or keep_ttl")

@@ -43,8 +43,10 @@ package struct BackupConverter: Sendable {
     _ manifest: BackupManifest, keyspaces: [KeyspaceID: KeyspaceDescriptor], elapsed: [UInt64],
     version: LogIndex? = nil
   ) {
-    (self.manifest, self.keyspaces) = (manifest, keyspaces)
-    (self.elapsed, self.version) = (elapsed, version)
+    self.manifest = manifest
+    self.keyspaces = keyspaces
+    self.elapsed = elapsed
+    self.version = version
     sagaFloors = elapsed.map { _ in nil }
   }
 
@@ -53,7 +55,7 @@ package struct BackupConverter: Sendable {
     version == nil
       || manifest.map.keyspaces.contains {
         keyspaces[$0.id] != nil && ($0.mode == .ap) == (plane == .ap)
-          && $0.pinnedPartition ?? partition == partition
+          && ($0.pinnedPartition == nil || $0.pinnedPartition == partition)
       }
   }
 
@@ -62,7 +64,10 @@ package struct BackupConverter: Sendable {
   package mutating func convert(_ page: BackupPage, of partition: PartitionID, _ plane: Plane)
     throws(WireError) -> [Placed]
   {
-    if source != partition.rawValue { (source, collections) = (Int(partition.rawValue), [:]) }
+    if source != partition.rawValue {
+      source = Int(partition.rawValue)
+      collections = [:]
+    }
     defer { converted = [] }
     for var row in page.rows where row.keyspace != .deadlines {
       if row.keyspace == .sagas || row.keyspace == .sagaState {
@@ -107,7 +112,8 @@ package struct BackupConverter: Sendable {
 
   /// The new partitions that take keys from `source`. A partition is a range of hashes.
   private var successors: Range<Int> {
-    let (old, new) = (manifest.partitions.count, elapsed.count)
+    let old = manifest.partitions.count
+    let new = elapsed.count
     return source * new / old..<source * new / old + max(1, new / old)
   }
 
@@ -116,7 +122,8 @@ package struct BackupConverter: Sendable {
 
   /// Moves an elapsed time of `source` to the scale of a new partition.
   private func rebased(_ time: UInt64, for partition: Int) -> UInt64 {
-    let (old, new) = (manifest.partitions[source].cp.elapsedMilliseconds, elapsed[partition])
+    let old = manifest.partitions[source].cp.elapsedMilliseconds
+    let new = elapsed[partition]
     return time >= old ? new + min(time - old, .max - new) : new - min(new, old - time)
   }
 
@@ -201,7 +208,8 @@ package struct BackupConverter: Sendable {
   private mutating func convertSaga(_ keyspace: KeyspaceID, _ key: Bytes, _ record: Record)
     throws(WireError)
   {
-    var (record, value) = (record, ByteReader(record.value))
+    var record = record
+    var value = ByteReader(record.value)
     guard keyspace == .sagaState else {
       var saga = try SagaRecord(decoding: record.value)
       guard saga.outcome != nil else {
@@ -237,9 +245,11 @@ extension BackupPage {
   package func withVersions(after time: HybridTime) throws(WireError) -> (Self, HybridTime) {
     // No replica has this ID, so no coordinator assigns or claims these versions.
     let replica = ReplicaID(rawValue: 0)
-    var (page, latest) = (Self(), time)
+    var page = Self()
+    var latest = time
     for var row in rows {
-      var (record, last) = (try APRecord(decoding: row.value), time)
+      var record = try APRecord(decoding: row.value)
+      var last = time
       for at in record.live.indices {
         last = last.next
         record.live[at].version = Version(time: last, replica: replica)
@@ -249,7 +259,8 @@ extension BackupPage {
       }
       var writer = ByteWriter(capacity: row.value.count + 32)
       record.encode(into: &writer)
-      (row.value, latest) = (writer.take(), max(latest, last))
+      row.value = writer.take()
+      latest = max(latest, last)
       page.append(row)
     }
     return (page, latest)

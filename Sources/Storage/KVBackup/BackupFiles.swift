@@ -131,7 +131,8 @@ package struct BackupFileReader<Directory: SegmentDirectory> {
   /// Returns the next page, or `nil` once the whole file has matched the manifest.
   package mutating func next() throws(StorageError) -> BackupPage? {
     let read = decoder.summary
-    let (offset, remaining) = (Int(read.bytes), Int(expected.bytes - read.bytes))
+    let offset = Int(read.bytes)
+    let remaining = Int(expected.bytes - read.bytes)
     guard remaining > 0 else {
       guard read == expected else { throw .damaged("\(path) does not belong to this backup") }
       return nil

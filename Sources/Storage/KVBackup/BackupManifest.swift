@@ -59,7 +59,8 @@ package struct BackupManifest: Hashable, Sendable {
   }
 
   package var encoded: Bytes {
-    var (writer, row) = (ByteWriter(), ByteWriter())
+    var writer = ByteWriter()
+    var row = ByteWriter()
     writer.append(raw: Self.magic)
     writer.append(Self.formatVersion)
     writer.append(createdMilliseconds)
@@ -84,7 +85,8 @@ package struct BackupManifest: Hashable, Sendable {
       throw .invalid("manifest: it is not from a kvstore backup")
     }
     let end = bytes.count - 8
-    let (expected, found) = (bytes.load(UInt64.self, at: end), XXH3.hash(bytes[0..<end]))
+    let expected = bytes.load(UInt64.self, at: end)
+    let found = XXH3.hash(bytes[0..<end])
     guard expected == found else { throw .checksum(expected: expected, found: found) }
     let format = try reader.read(UInt8.self)
     guard format == Self.formatVersion else {

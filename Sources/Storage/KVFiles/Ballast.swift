@@ -36,7 +36,8 @@ package struct FileSystemSpace: Sendable {
 
   /// Returns `nil` if the file system that contains `path` does not report its size.
   package init?(at path: String) {
-    var (file, system) = (stat(), statvfs())
+    var file = stat()
+    var system = statvfs()
     guard unsafe stat(path, &file) == 0, unsafe statvfs(path, &system) == 0, system.f_blocks > 0
     else { return nil }
     device = UInt64(file.st_dev)

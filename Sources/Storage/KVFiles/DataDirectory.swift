@@ -129,7 +129,8 @@ package struct DataDirectory {
   package mutating func setClusterID(_ id: UInt64, version: ClusterVersion = .first)
     throws(StorageError)
   {
-    (identity.clusterID, identity.version) = (id, version)
+    identity.clusterID = id
+    identity.version = version
     try commit()
   }
 

@@ -39,7 +39,8 @@ package struct LineFile: ~Copyable {
   package mutating func append(_ line: String) throws(StorageError) {
     // Terminate a partially written line, so that this one starts on a new line.
     var text = (isLastLinePartial ? "\n" : "") + line + "\n"
-    let (count, descriptor) = (text.utf8.count, handle.descriptor)
+    let count = text.utf8.count
+    let descriptor = handle.descriptor
     let result = text.withUTF8 {
       unsafe PosixCalls.write(UnsafeRawBufferPointer($0), to: descriptor)
     }

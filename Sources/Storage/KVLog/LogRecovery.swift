@@ -268,7 +268,7 @@ struct LogRecovery<Directory: SegmentDirectory> {
   private func checkNeededFrom(
     _ replica: LogReplica, _ neededFrom: LogPosition?, _ header: SegmentHeader, isLast: Bool
   ) throws(CheckpointMismatch) {
-    if let neededFrom, neededFrom < state.segments.first?.begin ?? header.begin {
+    if let neededFrom, neededFrom < (state.segments.first?.begin ?? header.begin) {
       if isLast { throw .missing(replica, from: neededFrom) }
     } else if state.retention(of: replica)?.neededFrom != neededFrom {
       throw neededFrom.map { .missing(replica, from: $0) } ?? .withSegmentsBefore

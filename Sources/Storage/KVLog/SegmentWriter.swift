@@ -160,7 +160,7 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
   mutating func recycleNow() throws(StorageError) {
     let hasUnneeded = try index.withState { state in
       guard state.segments.count > 1 else { return false }
-      return state.findOldestNeeded() ?? state.end >= state.segments[1].begin
+      return (state.findOldestNeeded() ?? state.end) >= state.segments[1].begin
     }
     if hasUnneeded, try ensureSpare() { try beginSegment(room: 0) }
   }

@@ -88,11 +88,15 @@ struct DeletedSpans: Sendable {
   mutating func add(_ span: DeletedSpan) {
     let area = Self.area(of: span.from)
     guard var known = spans.removeValue(forKey: area) else {
-      if spans.count >= Self.limit { (spans, surveyFrom) = ([:], Bytes()) }
+      if spans.count >= Self.limit {
+        spans = [:]
+        surveyFrom = Bytes()
+      }
       spans[area] = span
       return
     }
-    (known.from, known.to) = (min(known.from, span.from), max(known.to, span.to))
+    known.from = min(known.from, span.from)
+    known.to = max(known.to, span.to)
     if span.kind != .rows { known.kind = span.kind }
     if !span.unsampled.isEmpty, known.unsampled.isEmpty || span.kind != .rows {
       known.sequence = span.sequence

@@ -44,7 +44,8 @@ struct RangeTombstones: Sendable {
     let first = Self.firstIndex(in: known, endingAfter: start)
     let joined = known[first...].prefix { $0.lowerBound < end }.indices
     if let last = joined.last {
-      (start, end) = (min(start, known[first].lowerBound), max(end, known[last].upperBound))
+      start = min(start, known[first].lowerBound)
+      end = max(end, known[last].upperBound)
     }
     known.replaceSubrange(joined, with: [start..<end])
     if known.count <= Self.limit { ranges = known }

@@ -111,7 +111,8 @@ struct RecordCache: Sendable {
   }
 
   private func find(_ key: Bytes, _ hash: UInt64) -> Int? {
-    let (first, tag) = (firstSlot(hash), tag(hash))
+    let first = firstSlot(hash)
+    let tag = tag(hash)
     for at in first..<first + Self.ways where tags[at] == tag {
       if Bytes(slots[at].row)[0..<Int(slots[at].keyCount)] == key { return at }
     }
@@ -149,11 +150,13 @@ struct RecordCache: Sendable {
       }
     }
     freeBytes -= slot.cost
-    (tags[at], slots[at]) = (tag(hash), slot)
+    tags[at] = tag(hash)
+    slots[at] = slot
   }
 
   private mutating func evict(_ at: Int) {
     freeBytes += slots[at].cost
-    (tags[at], slots[at]) = (0, Slot())
+    tags[at] = 0
+    slots[at] = Slot()
   }
 }

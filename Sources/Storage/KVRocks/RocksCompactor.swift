@@ -22,7 +22,9 @@ package struct RocksCompactor: Sendable {
     package var merges: Bool
 
     package init(rows: Bool, replicas: Bool, compresses: Bool, merges: Bool = false) {
-      (self.rows, self.replicas, self.compresses) = (rows, replicas, compresses)
+      self.rows = rows
+      self.replicas = replicas
+      self.compresses = compresses
       self.merges = merges
     }
   }
@@ -78,7 +80,8 @@ package struct RocksCompactor: Sendable {
         try reclaim(span)
       } catch {
         database.deleted.withLock { $0.add(span) }
-        (failure, failedAt) = (failure ?? error, max(failedAt ?? 0, span.sequence))
+        failure = failure ?? error
+        failedAt = max(failedAt ?? 0, span.sequence)
       }
     }
     // The reset comes last, so that the first spans of the next pass benefit from it.
@@ -180,7 +183,9 @@ package struct RocksCompactor: Sendable {
     }
     if let first = retained.first {
       // Views that open later cannot see these rows, so overlapping views cause only one retry.
-      (rest.from, rest.to, rest.sequence) = (span.from, span.to, span.lastSequence)
+      rest.from = span.from
+      rest.to = span.to
+      rest.sequence = span.lastSequence
       rest.priorityKey = first.lowerBound
       for keys in retained { rest.unsampled.insert(keys) }
     }
@@ -225,12 +230,16 @@ package struct RocksCompactor: Sendable {
     // This many deleted rows slow down scans, however small they are.
     let isDense = sample.deletedRows >= GarbageSample.rowLimit / 2
     guard isDense || share >= Self.minimumShare else { return (sample.end, nil) }
-    var (from, to) = (span.from, span.to)
+    var from = span.from
+    var to = span.to
     // A span of rows can join a few distant deletions. A sample therefore represents it only if the
     // garbage continues after the sample.
     if span.kind == .rows {
       let following = sample.end < to ? try measure(from: sample.end, to: to).share : 0
-      if following < Self.minimumShare / 2 { (from, to) = (start, sample.end) }
+      if following < Self.minimumShare / 2 {
+        from = start
+        to = sample.end
+      }
     }
     let bytes = Double(store.approximateBytes(from: from, to: to))
     return (sample.end, isDense || share * bytes >= Double(least) ? from..<to : nil)
@@ -261,7 +270,9 @@ package struct RocksCompactor: Sendable {
   private var levelZero: (files: Int, bytes: Int, key: Bytes?) {
     let files = unsafe rocksdb_livefiles(database.handle.raw)
     defer { unsafe rocksdb_livefiles_destroy(files) }
-    var (count, bytes, key) = (0, 0, Bytes?.none)
+    var count = 0
+    var bytes = 0
+    var key = Bytes?.none
     for at in unsafe 0..<rocksdb_livefiles_count(files) {
       guard unsafe rocksdb_livefiles_level(files, at) == 0 else { continue }
       count += 1

@@ -57,7 +57,8 @@ struct RocksIterator: ~Copyable {
 
   /// The size of the current key and value together.
   var byteCount: Int {
-    var (key, value) = (0, 0)
+    var key = 0
+    var value = 0
     _ = unsafe (rocksdb_iter_key(raw, &key), rocksdb_iter_value(raw, &value))
     return key + value
   }

@@ -23,7 +23,8 @@ package final class RocksStore: StateStore, Sendable {
   package init(path: String, options: RocksOptions = RocksOptions()) throws(StorageError) {
     database = Database(try DatabaseHandle.open(path, options), at: path, options)
     writer = RocksWriter(database)
-    (self.path, self.options) = (path, options)
+    self.path = path
+    self.options = options
     RocksLoader.removeLeftoverFiles(in: path)
     pressure = PressureGauge(waitingMemtables: UInt64(max(1, options.maximumMemtables / 2)))
   }

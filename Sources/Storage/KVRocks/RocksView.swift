@@ -22,7 +22,9 @@ package final class RocksView: StateView, @unchecked Sendable {
   private let idleScanner = Locked<ShortScanner?>(nil)
 
   init(_ database: Database, ticket: UInt64, rowsPerScan: Int? = nil) {
-    (self.database, self.ticket, self.rowsPerScan) = (database, ticket, rowsPerScan)
+    self.database = database
+    self.ticket = ticket
+    self.rowsPerScan = rowsPerScan
     unsafe snapshot = rocksdb_create_snapshot(database.handle.raw)
     unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot)
     unsafe rocksdb_readoptions_set_snapshot(uncached.raw, snapshot)

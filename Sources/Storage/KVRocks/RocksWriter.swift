@@ -131,7 +131,8 @@ final class RocksWriter: @unchecked Sendable {
     }
     state.hasFailed = false
     guard !state.deletions.isEmpty else { return }
-    let (sequence, deletions) = (database.sequence, state.deletions)
+    let sequence = database.sequence
+    let deletions = state.deletions
     database.deleted.withLock { spans in
       for (from, to) in deletions {
         if let to {

@@ -10,7 +10,8 @@ struct ScanGaps: ~Copyable {
   private var skippedRows = 0
 
   init(_ database: Database, _ range: Range<Bytes>, descending: Bool, iterators: Int) {
-    (self.database, self.iterators) = (database, iterators)
+    self.database = database
+    self.iterators = iterators
     previous = descending ? range.upperBound : range.lowerBound
   }
 
@@ -19,9 +20,12 @@ struct ScanGaps: ~Copyable {
 
   mutating func reached(_ key: Bytes) {
     if skippedRows + tombstones.take() / iterators >= GarbageSample.rowLimit {
-      let (from, to, sequence) = (min(previous, key), max(previous, key), database.sequence)
+      let from = min(previous, key)
+      let to = max(previous, key)
+      let sequence = database.sequence
       database.deleted.withLock { $0.note(.rows, from: from, to: to, sequence: sequence) }
     }
-    (previous, skippedRows) = (key, 0)
+    previous = key
+    skippedRows = 0
   }
 }

@@ -32,7 +32,8 @@ final class ShortScanner: @unchecked Sendable {
     unsafe rocksdb_readoptions_set_iterate_upper_bound(options.raw, empty, 0)
     rows = RocksIterator(
       unpositionedIn: database, options, descending: descending, hidesDeletedRanges: false)
-    (self.database, self.descending) = (database, descending)
+    self.database = database
+    self.descending = descending
     self.options = options
   }
 

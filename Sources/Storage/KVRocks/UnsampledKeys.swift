@@ -61,7 +61,8 @@ struct UnsampledKeys: Sendable {
 
   /// Joins the range at this index with the following one.
   private mutating func join(_ at: Int) {
-    let (a, b) = (ranges[at], ranges.remove(at: at + 1))
+    let a = ranges[at]
+    let b = ranges.remove(at: at + 1)
     ranges[at] = min(a.lowerBound, b.lowerBound)..<max(a.upperBound, b.upperBound)
   }
 

@@ -42,7 +42,8 @@ struct WriteBuffer: Sendable {
 
   /// A `nil` value deletes the key. The caller must have checked `hasRoom`.
   mutating func set(_ key: Bytes, hash: UInt64, to value: Bytes?) {
-    let (slot, count) = (slot(of: key, hash), value?.count ?? 0)
+    let slot = slot(of: key, hash)
+    let count = value?.count ?? 0
     let position = Int(index[slot])
     if position >= 0, count <= rows[position].room {
       rows[position].valueCount = value?.count

@@ -18,7 +18,8 @@ struct GroupSlots<Value> {
     // On a node with all groups, a group's number is its position.
     let guess = Int(group.rawValue)
     if guess < index.count, index[guess].group == group { return guess }
-    var (low, high) = (0, index.count)
+    var low = 0
+    var high = index.count
     while low < high {
       let middle = (low + high) / 2
       if index[middle].group < group { low = middle + 1 } else { high = middle }

@@ -131,7 +131,8 @@ struct GroupState {
       droppedKeyspaces: dropped, meta: meta, version: progress.version)
     status.nextDeadline = nextDeadlines.plain
     status.versionBase = progress.versionBase
-    (status.history, status.isLoading) = (progress.history, progress.isLoading)
+    status.history = progress.history
+    status.isLoading = progress.isLoading
     status.stagedKeyspace = progress.stagedKeyspace
     return status
   }

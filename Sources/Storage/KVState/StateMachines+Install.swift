@@ -147,7 +147,8 @@ extension StateMachines {
       limits: limits)
     state.progress = head.progress
     state.dropped = head.dropped
-    (state.deadlines, state.histories) = (install.deadlines, HistoryTable(install.heads))
+    state.deadlines = install.deadlines
+    state.histories = HistoryTable(install.heads)
     state.databases = install.databases
     state.sessions.floorMilliseconds = head.progress.sessionFloorMilliseconds
     state.markAllChanged()
@@ -209,7 +210,9 @@ extension Installation {
   /// Planted fault: makes a chunk of another snapshot look like a chunk of this one.
   fileprivate func disguise(_ chunk: inout SnapshotChunk) {
     guard chunk.sequence > 0 else { return }
-    (chunk.index, chunk.term, chunk.digestBefore) = (index, term, digest)
+    chunk.index = index
+    chunk.term = term
+    chunk.digestBefore = digest
   }
 
   /// Validates a chunk against the earlier chunks and records it. Returns false if the chunk was

@@ -18,7 +18,8 @@ package struct AppliedRead: Sendable {
   /// before it reads again. `elapsedMilliseconds` must not exceed the time of that entry. Keys that
   /// do not fit in one entry are left for the next attempt.
   package func overdueKeys(at elapsedMilliseconds: UInt64) -> [Bytes] {
-    var (keys, bytes) = ([Bytes](), 0)
+    var keys = [Bytes]()
+    var bytes = 0
     for (key, deadline) in deadlines where deadline.isDue(at: elapsedMilliseconds) {
       bytes += key.count
       guard keys.count < Limits.pageRecords, bytes <= Limits.pageBytes else { break }
@@ -73,7 +74,8 @@ package struct PinnedRead<Store: StateStore> {
   /// Finishes the scans of several groups. Once the pages have `Limits.pageBytes` together, the
   /// remaining results are `nil`, so that one reply can hold them all.
   package static func finish(_ scans: [Self?]) throws(StorageError) -> [AppliedRead?] {
-    var (results, bytes) = ([AppliedRead?](), 0)
+    var results = [AppliedRead?]()
+    var bytes = 0
     for scan in scans {
       var found = bytes < Limits.pageBytes ? try scan?.finish() : nil
       found?.isShared = true
@@ -197,7 +199,8 @@ extension StateMachines {
     _ group: GroupID, _ command: ReadCommand
   ) throws(StorageError) -> AppliedRead? {
     guard let slot = groups.slot(of: group) else { return nil }
-    let (stateKey, index) = (groups[slot: slot].key, groups[slot: slot].progress.index)
+    let stateKey = groups[slot: slot].key
+    let index = groups[slot: slot].progress.index
     var result: ReadResult?
     switch command {
     case .get(let keyspace, let key):

@@ -99,7 +99,8 @@ package final class StateMachines<Store: StateStore> {
   package func split(taking isTaken: (GroupID) -> Bool) -> StateMachines {
     let part = StateMachines(store: store, limits: limits, sharing: self)
     part.groups = groups.split(taking: isTaken)
-    (part.groupsAtStart, part.batchedSnapshotBytes) = (groupsAtStart, batchedSnapshotBytes)
+    part.groupsAtStart = groupsAtStart
+    part.batchedSnapshotBytes = batchedSnapshotBytes
     part.applier.commands.replayedThrough = applier.commands.replayedThrough
     return part
   }

@@ -22,8 +22,11 @@ struct ArchiveCursor {
 
   /// `input` must start at the chunk with the number `chunk`.
   init(name: String, seal: ChunkSeal, chunk: Int = 0, input: @escaping Input) {
-    (self.name, self.seal, self.input) = (name, seal, input)
-    (nextChunk, offset) = (chunk, chunk * ChunkSeal.contentBytes)
+    self.name = name
+    self.seal = seal
+    self.input = input
+    nextChunk = chunk
+    offset = chunk * ChunkSeal.contentBytes
   }
 
   /// The error for content that is invalid although its seal is valid.
@@ -57,7 +60,8 @@ struct ArchiveCursor {
 
   /// Reads everything after the end marker, and returns the manifest and each file's offset.
   mutating func end() throws -> (manifest: BackupManifest, offsets: [Int]) {
-    let (start, length) = (offset - 4, Int(try word()))
+    let start = offset - 4
+    let length = Int(try word())
     guard length <= BackupManifest.maximumBytes else { throw malformed }
     let encoded = try read(count: length)
     let manifest: BackupManifest
@@ -77,7 +81,8 @@ struct ArchiveCursor {
     guard !hasLastChunk else { throw malformed }
     if sealed.isAtEnd {
       // Release the old buffer before the new one is allocated.
-      (sealed, content) = (ByteReader(Bytes()), ByteReader(Bytes()))
+      sealed = ByteReader(Bytes())
+      content = ByteReader(Bytes())
       sealed = ByteReader(Bytes(try input(Self.readAheadBytes)))
     }
     let chunk = try sealed.read(count: min(sealed.remaining, ChunkSeal.sealedBytes))

@@ -10,7 +10,8 @@ package final class ArchiveFile: StoredArchive {
   private let descriptor: Int32
 
   private init(_ descriptor: Int32, name: String) {
-    (self.descriptor, self.name) = (descriptor, name)
+    self.descriptor = descriptor
+    self.name = name
   }
 
   /// The path `-` means standard input.

@@ -27,7 +27,8 @@ package struct ArchiveStream {
     var rows = 0
     var word = try cursor.word()
     while word == ArchiveFormat.fileMarker {
-      let (offset, number) = (cursor.offset - 4, Int(try cursor.word()))
+      let offset = cursor.offset - 4
+      let number = Int(try cursor.word())
       guard number < ArchiveFormat.maximumFiles else { throw cursor.malformed }
       var file = DataFileDecoder()
       word = try cursor.word()
@@ -83,7 +84,8 @@ package struct ArchiveReader: Sendable {
 
     /// The cursor reads no further than the chunk that contains `end`.
     func cursor(from start: Int, to end: Int) throws -> ArchiveCursor {
-      let (first, last) = (start / ChunkSeal.contentBytes, end / ChunkSeal.contentBytes)
+      let first = start / ChunkSeal.contentBytes
+      let last = end / ChunkSeal.contentBytes
       let input = archive.input(
         from: ChunkSeal.headerBytes + first * ChunkSeal.sealedBytes,
         to: ChunkSeal.headerBytes + (last + 1) * ChunkSeal.sealedBytes)

@@ -43,13 +43,17 @@ package final class ArchiveWriter {
     self.init(to: output, seal: ChunkSeal(key: key, salt: Crypto.randomBytes(32)))
   }
 
-  init(to output: any ArchiveOutput, seal: ChunkSeal) { (self.output, self.seal) = (output, seal) }
+  init(to output: any ArchiveOutput, seal: ChunkSeal) {
+    self.output = output
+    self.seal = seal
+  }
 
   private var offset: UInt64 { UInt64(chunks * ChunkSeal.contentBytes + pending.count) }
 
   package func startFile(_ partition: PartitionID, _ plane: Plane) throws {
     let number = ArchiveFormat.number(partition, plane)
-    (file, offsets[number]) = (DataFileEncoder(), offset)
+    file = DataFileEncoder()
+    offsets[number] = offset
     var marker = ByteWriter()
     marker.append(ArchiveFormat.fileMarker)
     marker.append(UInt32(number))

@@ -65,7 +65,8 @@ final class S3Client {
     headers.append("x-amz-content-sha256: \(Crypto.sha256(request.body).hexadecimal)")
     if let token = object.sessionToken { headers.append("x-amz-security-token: \(token)") }
     var firstFailure: ContinuousClock.Instant?
-    var (attempts, pause) = (0, UInt32(100))
+    var attempts = 0
+    var pause = UInt32(100)
     while true {
       let (response, failure) = attempt(request, headers: headers)
       if response.status != 0 { hasResponded = true }

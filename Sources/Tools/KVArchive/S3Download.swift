@@ -16,7 +16,9 @@ package final class S3Download: StoredArchive {
         "\(object.name) does not exist or is empty: it is not a backup, or an incomplete one")
     }
     guard let size = response.objectSize else { throw client.refusal("read", response) }
-    (name, self.size, etag) = (object.name, size, response.etag)
+    name = object.name
+    self.size = size
+    etag = response.etag
     self.client = Locked(client)
   }
 

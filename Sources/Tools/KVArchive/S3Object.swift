@@ -39,7 +39,8 @@ package struct S3Object: Sendable {
         "no credentials for \(name): set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Profiles and"
           + " instance roles are not used")
     }
-    (self.keyID, self.secret) = (keyID, secret)
+    self.keyID = keyID
+    self.secret = secret
     sessionToken = try variables.first("AWS_SESSION_TOKEN")
     authorityFile = environment["AWS_CA_BUNDLE"] ?? ""
     let attempts = try variables.first("AWS_MAX_ATTEMPTS") ?? "\(Int.max)"
@@ -70,7 +71,8 @@ package struct S3Object: Sendable {
     let parts = name.utf8.dropFirst(5)
       .split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false)
       .map { String(decoding: $0, as: UTF8.self) }
-    let (bucket, segments) = (parts[0], parts.dropFirst())
+    let bucket = parts[0]
+    let segments = parts.dropFirst()
     guard bucket.contains(where: { $0 != "." }), encoded(bucket) == bucket else {
       throw UsageError("invalid bucket name: expected s3://BUCKET/KEY, without credentials or port")
     }

@@ -31,7 +31,8 @@ package final class S3Upload: ArchiveOutput {
       throw client.refusal("start the upload of", response)
     }
     let query = "uploadId=\(S3Object.encoded(id))"
-    (self.client, self.query) = (client, query)
+    self.client = client
+    self.query = query
     abort = {
       // The process is about to exit, so it does not wait for the store to recover.
       let request = S3Request(
@@ -117,7 +118,8 @@ package final class S3Upload: ArchiveOutput {
     // Whether the store may have executed an attempt without confirming it.
     var isInDoubt = false
     func complete() throws(KVError) -> S3Response {
-      let (wasInDoubt, retries) = (isInDoubt, client.retries)
+      let wasInDoubt = isInDoubt
+      let retries = client.retries
       isInDoubt = true
       client.disconnect()
       let response = try client.send(request)

@@ -64,9 +64,8 @@ struct Overview: Sendable {
     guard case .array(let nodes)? = summary["nodes"] else { return .array([]) }
     return .array(
       zip(nodes, status.rows).map { json, row in
-        let (free, expiry) = (
-          row.report?.replicas.freeBytes ?? 0, certificateExpiries[row.node.node]
-        )
+        let free = row.report?.replicas.freeBytes ?? 0
+        let expiry = certificateExpiries[row.node.node]
         // A node reports 0 until it has measured its disk.
         let isMeasured = free > 0 || row.report?.replicas.partitionBytes.isEmpty == false
         return json.adding(

@@ -79,7 +79,8 @@ struct Verdict: Hashable, Sendable {
 
   /// Names the strongest levels that work in all partitions. Returns `nil` if all levels do.
   private static func limit(of mode: KeyspaceMode, _ availability: Availability) -> String? {
-    let (levels, all) = (availability.levels(of: mode), availability.partitions)
+    let levels = availability.levels(of: mode)
+    let all = availability.partitions
     guard (levels.reads + levels.writes).contains(where: { $0.partitions < all }) else {
       return nil
     }

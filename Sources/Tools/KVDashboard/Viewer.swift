@@ -9,6 +9,7 @@ package struct Viewer: Sendable {
   let readablePrefixes: @Sendable (KeyspaceID) -> [Bytes]
 
   package init(isAdmin: Bool, readablePrefixes: @escaping @Sendable (KeyspaceID) -> [Bytes]) {
-    (self.isAdmin, self.readablePrefixes) = (isAdmin, readablePrefixes)
+    self.isAdmin = isAdmin
+    self.readablePrefixes = readablePrefixes
   }
 }

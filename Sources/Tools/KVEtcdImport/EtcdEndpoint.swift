@@ -21,6 +21,7 @@ package struct EtcdEndpoint {
       !url.utf8.dropFirst(scheme.count).contains(where: { "/?#@".utf8.contains($0) }),
       URLParts(url) != nil
     else { return nil }
-    (self.url, self.timeout) = (url, timeout)
+    self.url = url
+    self.timeout = timeout
   }
 }

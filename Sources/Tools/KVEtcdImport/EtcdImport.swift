@@ -41,7 +41,8 @@ package final class EtcdImport {
   }
 
   private func copyRecords(to target: HistoryCalls) async throws -> Int {
-    var (copied, progress) = (0, Progress("etcd import"))
+    var copied = 0
+    var progress = Progress("etcd import")
     defer { progress.clear() }
     while copied <= source.count, let page = try source.nextPage() {
       try page.forEach(Self.checkSize)
@@ -68,7 +69,8 @@ package final class EtcdImport {
   }
 
   private static func checkSize(_ record: RevisionedRecord) throws {
-    let (key, value) = (record.key.count, record.value.count)
+    let key = record.key.count
+    let value = record.value.count
     guard key > Limits.keyBytes || value > HistoryLimits.valueBytes else { return }
     throw KVError(
       .rejected, .outOfRange,

@@ -23,7 +23,8 @@ final class EtcdSnapshot {
     let response = try gateway.call(
       "kv/range", ["key": Self.zero, "range_end": Self.zero, "count_only": .bool(true)])
     cluster = response["header"]?["cluster_id"]
-    (revision, count) = (try response.revision(), try response.number("count"))
+    revision = try response.revision()
+    count = try response.number("count")
   }
 
   private func call(_ path: String, _ request: KeyValuePairs<String, JSON>) throws -> JSON {

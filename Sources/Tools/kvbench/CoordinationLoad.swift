@@ -110,7 +110,8 @@ private final class CoordinationWorker: Sendable {
 
   private func transact() async throws {
     // The hash tag keeps both keys in one partition of a keyspace that is not pinned.
-    let (first, second) = ("{\(name)}a", "{\(name)}b")
+    let first = "{\(name)}a"
+    let second = "{\(name)}b"
     var version = try await client.put(first, value, options: options).version
     while isRunning {
       let start = Time.now

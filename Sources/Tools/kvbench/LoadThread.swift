@@ -151,7 +151,8 @@ final class LoadThread: @unchecked Sendable {
   }
 
   private func call(_ client: Int, _ operation: ClientOperation) {
-    let (driver, id) = (drivers[client % drivers.count], CallID(UInt64(client)))
+    let driver = drivers[client % drivers.count]
+    let id = CallID(UInt64(client))
     if case .mutate = operation {
       driver.call(id, operation, options: plan.writeOptions, now: now)
     } else {

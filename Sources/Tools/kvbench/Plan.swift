@@ -116,7 +116,7 @@ struct Plan: Sendable {
   func warnings(_ settings: Settings, environment: [String: String]) -> [String] {
     let counts = [("conns", conns, "clients"), ("threads", threads, "conns")]
     let reduced = counts.compactMap { name, used, limit -> String? in
-      guard settings.isExplicit(name), settings.text(name).flatMap({ Int($0) }) ?? 0 > used else {
+      guard settings.isExplicit(name), (settings.text(name).flatMap({ Int($0) }) ?? 0) > used else {
         return nil
       }
       return "warning: using --\(name) \(used), because it can't exceed --\(limit)"

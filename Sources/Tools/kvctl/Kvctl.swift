@@ -171,7 +171,8 @@ enum Kvctl {
 
   private static func dispatch(_ arguments: [String]) async throws -> ExitCode {
     guard let invocation = Invocation(arguments) else { return try showHelp(arguments) }
-    let (command, parsed) = (invocation.command, try invocation.parse())
+    let command = invocation.command
+    let parsed = try invocation.parse()
     if parsed.helpRequested {
       Console.out(command.spec.help(environmentPrefix: environmentPrefix))
       return .ok

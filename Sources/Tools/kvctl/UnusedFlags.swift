@@ -16,7 +16,8 @@ enum UnusedFlags {
   static func warnings(
     _ command: Subcommand, _ context: Context, environment: [String: String]
   ) -> [String] {
-    let (name, settings) = (command.name, context.settings)
+    let name = command.name
+    let settings = context.settings
     var ignored = IgnoredInput(
       settings, flags: command.spec.flags, otherFlags: Kvctl.commands.flatMap(\.spec.flags),
       environmentPrefix: Kvctl.environmentPrefix, environment: environment)

@@ -107,7 +107,8 @@ final class FrontEnds: Sendable {
       policy: { server.accessPolicy }, audit: { server.audit($0) },
       callerTLS: { [callerTLS] hasToken in hasToken || alwaysUsesTLS ? callerTLS : nil })
     let ownURLs = etcd.urls.map { (configuration.node.node, $0) }
-    (node.id, node.ownTLS) = (configuration.node.node, configuration.tls)
+    node.id = configuration.node.node
+    node.ownTLS = configuration.tls
     node.etcdURLs = { ownURLs + server.peerEtcdURLs }
     frontEnd.nodeStarted(node)
     for (port, _) in etcd.all {

@@ -89,7 +89,10 @@ final class HTTPPort: Sendable {
   private let frontEnd: FrontEnd
   private let etcd: EtcdPorts
 
-  init(_ frontEnd: FrontEnd, etcd: EtcdPorts) { (self.frontEnd, self.etcd) = (frontEnd, etcd) }
+  init(_ frontEnd: FrontEnd, etcd: EtcdPorts) {
+    self.frontEnd = frontEnd
+    self.etcd = etcd
+  }
 
   /// Serves the routes until the process exits, and returns the port's address. Does nothing
   /// without `--http`.

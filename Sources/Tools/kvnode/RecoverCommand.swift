@@ -177,9 +177,11 @@ struct RecoverCommand {
     guard !isDryRun, try isConfirmed() else { return nil }
     directory.makePrivate()
     var progress = Progress("recover")
-    var (done, total) = (0.0, 0)
+    var done = 0.0
+    var total = 0
     try recovery.writeBackup(in: directory, nowMilliseconds: UInt64(time(nil)) * 1000) { rows in
-      (done, total) = (done + 1, Int(rows))
+      done += 1
+      total = Int(rows)
       progress.update(count: total, share: done / Double(recovery.report.partitions.count))
     }
     progress.clear()

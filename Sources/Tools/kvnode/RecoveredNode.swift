@@ -147,7 +147,8 @@ struct RecoveredNode: Sendable {
     let tls = try configuration.tlsFiles.map { try TLSContext($0, serverHost: (host, isAddress)) }
     let users = Locked<[String]>([])
     let failure = Locked<String?>(nil)
-    let (restored, stopped) = (DispatchSemaphore(value: 0), DispatchSemaphore(value: 0))
+    let restored = DispatchSemaphore(value: 0)
+    let stopped = DispatchSemaphore(value: 0)
     let server = try Server(configuration, jobs: RedisJobRunner()) { line in
       // The advice for an unintended single-node cluster would discard the recovered directory.
       guard !line.contains(DirectoryAdvice.clusterOfOne.description) else { return }

@@ -115,7 +115,8 @@ final class SourceDirectory {
       if Self.isImmutable(name), unsafe link("\(path)/\(name)", "\(target)/\(name)") == 0 {
         continue
       }
-      let (from, to) = (try source.open(name), try copy.create(name, size: 0))
+      let from = try source.open(name)
+      let to = try copy.create(name, size: 0)
       let size = from.size
       for offset in stride(from: 0, to: size, by: Self.chunkBytes) {
         let chunk = try from.read(at: offset, count: min(Self.chunkBytes, size - offset))

@@ -155,7 +155,7 @@ private func accusation(_ node: UInt32, _ incarnation: UInt64, by: UInt32 = 2) -
     }
     let ping = GossipMessage.Body.ping(sequence: 1, target: NodeID(1), directoryID: 1)
     try stage.receive(from: 2, ping, [up(1, at: "n1:1")])
-    #expect(stage.sent.allSatisfy { (Stage.own($0.message)?.incarnation ?? 1) == 1 })
+    #expect(stage.sent.allSatisfy { [nil, 1].contains(Stage.own($0.message)?.incarnation) })
     try stage.receive(from: 2, ping, [up(50, at: "elsewhere:1")])
     #expect(stage.sent.compactMap { Stage.own($0.message) }.last == up(51, at: "n1:1"))
   }

@@ -26,7 +26,8 @@ import Testing
   }
 
   @Test func fragmentsOfDifferentPayloadsAreNotCombined() throws {
-    let (first, second) = (Self.records(sequence: 1).1, Self.records(sequence: 2).1)
+    let first = Self.records(sequence: 1).1
+    let second = Self.records(sequence: 2).1
     #expect(try Self.decoded([first[0], second[1], second[2]]).isEmpty)
   }
 

@@ -52,7 +52,7 @@ import Testing
         }
         guard let due = nodes[at].clock.ceilingDue(physical: physical) else { continue }
         let latest = max(nodes[at].clock.time, HybridTime(milliseconds: physical))
-        #expect(nodes[at].onItsWay ?? .zero < latest && latest < due, "seed \(seed)")
+        #expect((nodes[at].onItsWay ?? .zero) < latest && latest < due, "seed \(seed)")
         nodes[at].onItsWay = due
       }
       for node in nodes {

@@ -28,7 +28,9 @@ import Testing
         history.snapshots[Int(random.below(UInt64(history.snapshots.count)))]
       }
       for _ in 0..<40 {
-        let (a, b, c) = (any(), any(), any())
+        let a = any()
+        let b = any()
+        let c = any()
         let ab = RecordHistory.merged(a, b)
         #expect(ab.record == RecordHistory.merged(b, a).record, "seed \(seed)")
         expectEqual(
@@ -92,7 +94,8 @@ import Testing
     let later = VersionedValue(version(30, 2), "later")
     let floor = HybridTime(20)
     for policy in ConflictPolicy.allCases {
-      let (whole, nothing) = (APRecord(policy, live: [old]), APRecord(policy))
+      let whole = APRecord(policy, live: [old])
+      let nothing = APRecord(policy)
       #expect(
         whole.lost(by: nothing, floor: floor, otherFloor: floor, purge: .init(impliedBy: floor))
           == [old.version])

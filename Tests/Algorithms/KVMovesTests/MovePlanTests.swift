@@ -93,7 +93,8 @@ import Testing
     var map = Self.formed(nodes, zones: zones, .ap, replication: 1)
     _ = settle(&map)
     for factor in [3, 5, 3, 4, 1] as [UInt8] {
-      let (before, grows) = (map, factor > map.replication)
+      let before = map
+      let grows = factor > map.replication
       _ = map.apply(.setReplication(factor))
       let forecast = MoveForecast(map).moves
       #expect(!MovePlan.isSettled(map) && forecast.count == 64)
@@ -125,7 +126,8 @@ import Testing
   }
 
   @Test func aThirdFactorReplacesTheCachedTarget() {
-    var (map, plan) = (Self.formed(5, zones: 1, .cp), MovePlan())
+    var map = Self.formed(5, zones: 1, .cp)
+    var plan = MovePlan()
     for factor in [5, 2] as [UInt8] {
       _ = map.apply(.setReplication(factor))
       guard case .move(_, let voters, _) = plan.next(map) else {
@@ -242,15 +244,19 @@ import Testing
     var map = Self.formed(4, zones: 2, .cp)
     for change in [MetaCommand.addMember(Self.member(5, zones: 2)), .removeMember(NodeID(2))] {
       _ = map.apply(change)
-      let (before, forecast) = (map, MoveForecast(map))
+      let before = map
+      let forecast = MoveForecast(map)
       #expect(!MovePlan.isSettled(map) && !forecast.moves.isEmpty)
       _ = map.apply(.registerMember(Self.member(5, zones: 2)))
       _ = settle(&map)
       for at in 1...64 {
-        let (old, new) = (before.replicaSets[at].nodes, map.replicaSets[at].nodes)
+        let old = before.replicaSets[at].nodes
+        let new = map.replicaSets[at].nodes
         let move = forecast.moves.first { $0.group == GroupID(UInt32(at)) }
-        #expect(move?.to ?? [] == new.filter { !old.contains($0) })
-        #expect(move?.from ?? [] == old.filter { !new.contains($0) })
+        let added = move?.to ?? []
+        let removed = move?.from ?? []
+        #expect(added == new.filter { !old.contains($0) })
+        #expect(removed == old.filter { !new.contains($0) })
       }
     }
   }
@@ -337,7 +343,8 @@ import Testing
 
   @Test func aMovingGroupKeepsItsLeaderUnlessTheLeaderLeaves() {
     var map = Self.formed(3, zones: 1, .cp)
-    let (group, nodes) = (GroupID(1), map.replicaSets[1].nodes)
+    let group = GroupID(1)
+    let nodes = map.replicaSets[1].nodes
     #expect(map.nextLeader(of: group, after: nodes[1], avoiding: []) == nodes[0])
     join(4, &map)
     _ = map.apply(.move(group, voters: [nodes[0], nodes[1], NodeID(4)], learners: []))

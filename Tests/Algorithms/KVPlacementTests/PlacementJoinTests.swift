@@ -56,11 +56,13 @@ private struct Join {
   /// The joiner's even share within its zone. Bisection finds a load that all nodes share, unless a
   /// zone would then have too few or too many replicas of a partition.
   private func idealShare(_ sizes: [String: Int]) -> Double {
-    let (least, most) = (sizes.count <= 3 ? 1 : 0, max(1, 4 - sizes.count))
+    let least = sizes.count <= 3 ? 1 : 0
+    let most = max(1, 4 - sizes.count)
     func replicas(_ size: Int, _ load: Double) -> Double {
       min(max(Double(size) * load, Double(least)), Double(min(most, size)))
     }
-    var (low, high) = (0.0, 1.0)
+    var low = 0.0
+    var high = 1.0
     for _ in 0..<50 {
       let load = (low + high) / 2
       if sizes.values.reduce(0, { $0 + replicas($1, load) }) < 3 { low = load } else { high = load }

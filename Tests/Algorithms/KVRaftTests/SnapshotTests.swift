@@ -262,10 +262,10 @@ import Testing
       cluster.propose(leader, "p\(number)")
       cluster.run(milliseconds: 5)
     }
-    #expect(cluster.hosts[leader].core?.baseIndex ?? .zero > LogIndex(50))
+    #expect((cluster.hosts[leader].core?.baseIndex ?? .zero) > LogIndex(50))
     cluster.start(lagging)
     #expect(cluster.converges(within: 2000))
-    #expect(cluster.hosts[lagging].core?.baseIndex ?? .zero > LogIndex(50))
+    #expect((cluster.hosts[lagging].core?.baseIndex ?? .zero) > LogIndex(50))
     #expect(cluster.findings == [])
   }
 }

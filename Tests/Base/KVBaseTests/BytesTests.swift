@@ -42,7 +42,8 @@ import Testing
       (0..<random.below(4)).map { _ in [0, 1, 127, 128, 255][Int(random.below(5))] }
     }
     for _ in 0..<3_000 {
-      let (a, b) = (some(), some())
+      let a = some()
+      let b = some()
       // Use slices of a longer buffer, so that a read outside a slice changes the result.
       let left = Bytes([9] + a + [9])[1..<a.count + 1]
       let right = Bytes([8, 8] + b + [0])[2..<b.count + 2]

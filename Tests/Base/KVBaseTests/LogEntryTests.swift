@@ -36,7 +36,8 @@ import Testing
 
   @Test func optionalTimeFieldsFollowTheHeader() throws {
     var timed = entry
-    (timed.elapsedDelta, timed.logTimeLead) = (7, 2)
+    timed.elapsedDelta = 7
+    timed.logTimeLead = 2
     let bytes = encoded(timed)
     #expect(
       bytes.hexadecimal

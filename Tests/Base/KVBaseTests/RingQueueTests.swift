@@ -41,8 +41,10 @@ import Testing
     weak var first: Token?
     weak var last: Token?
     do {
-      let (a, b) = (Token(), Token())
-      (first, last) = (a, b)
+      let a = Token()
+      let b = Token()
+      first = a
+      last = b
       queue.append(a)
       queue.append(b)
     }

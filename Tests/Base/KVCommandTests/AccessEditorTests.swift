@@ -11,7 +11,8 @@ import Testing
   /// Has the users `admin` and `alice`, and the role `app`.
   private var map: ClusterMap {
     var map = Samples.map.state
-    (map.version, map.access) = (.second, .secure)
+    map.version = .second
+    map.access = .secure
     map.access.users.append(User(name: "alice", roles: ["app"], tokens: [Self.token(1)]))
     map.access.roles = [Role(name: "app", grants: [Grant(.read, KeyspaceID(3), prefix: "p")])]
     return map

@@ -167,7 +167,8 @@ import Testing
 
   @Test(arguments: KeyspaceMode.allCases) func aLaggingNodeFailsNoCall(_ mode: KeyspaceMode) {
     let (cluster, options) = connected(mode)
-    let (lagging, until) = (cluster.leader(of: "a"), cluster.now + .seconds(1))
+    let lagging = cluster.leader(of: "a")
+    let until = cluster.now + .seconds(1)
     cluster.script = { [unowned cluster] node, _ in
       node == lagging && cluster.now < until ? .reply(.failed(denied)) : nil
     }
@@ -176,7 +177,8 @@ import Testing
 
   @Test func aSagaRecordThatTheLeaderDeniesFailsAtOnce() {
     let (cluster, _) = connected(.cp)
-    let (leader, began) = (cluster.leader(of: "a"), cluster.now)
+    let leader = cluster.leader(of: "a")
+    let began = cluster.now
     cluster.script = { node, _ in node == leader ? .reply(.failed(denied)) : nil }
     let outcome = cluster.run(.get(key: "a"), CallOptions(keyspace: KeyspaceDescriptor.sagas.name))
     #expect(outcome?.denial == denied && cluster.now - began < .seconds(1))

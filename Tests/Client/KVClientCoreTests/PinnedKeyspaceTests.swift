@@ -60,7 +60,8 @@ import Testing
     guard case .applied = cluster.run(.mutate(key: "k", .delete()), options) else {
       return #expect(Bool(false))
     }
-    let (first, last) = (cluster.sentRequests.first, cluster.sentRequests.last)
+    let first = cluster.sentRequests.first
+    let last = cluster.sentRequests.last
     #expect(last?.node == cluster.leaders[2])
     #expect(last?.command?.session.lowestUnacknowledged == first?.command?.session.sequence)
   }

@@ -118,7 +118,8 @@ import Testing
   }
 
   @Test func onlyAnEvenShareOfSagasIsPlacedInOnePartition() {
-    var (hot, even) = (SagaPlacement(), SagaPlacement())
+    var hot = SagaPlacement()
+    var even = SagaPlacement()
     let placedHot = (0..<32_000).count { _ in hot.admits(PartitionID(3), of: 32) }
     #expect((900...1300).contains(placedHot))
     var random = SeededRandom(seed: 1)

@@ -12,7 +12,10 @@ import Testing
   ) async throws {
     let server = try await LoopbackServer.start()
     defer { server.stop() }
-    server.shared.withLock { ($0.clusterVersion, $0.transaction) = (.second, { _ in result }) }
+    server.shared.withLock {
+      $0.clusterVersion = .second
+      $0.transaction = { _ in result }
+    }
     let client = try Client(endpoints: [server.endpoint])
     try await body(client.keyspace("default"))
     await client.close()

@@ -42,7 +42,8 @@ import Testing
 
   /// Returns a waiter whose predecessor has just been deleted.
   private func woken() throws -> Driven<LockContender> {
-    var (driven, model) = (try contender(), Model())
+    var driven = try contender()
+    var model = Model()
     driven.answer(with: Self.result([.lease(nil), page(5)]))
     driven.answer(with: Self.result([.record(record), page(5)]))
     model.write([("predecessor", "")])

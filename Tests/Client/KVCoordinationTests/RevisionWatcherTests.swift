@@ -27,7 +27,8 @@ import Testing
 
   private func polled(_ events: [RevisionEvent], _ revision: Revision) -> Outcome {
     var part = WatchProgress(PartitionID(0), .ok, through: LogIndex(UInt64(revision.rawValue)))
-    (part.events, part.revision) = (events, revision)
+    part.events = events
+    part.revision = revision
     return .watch([part])
   }
 

@@ -65,7 +65,9 @@ import Testing
     model.map.version = .third
     model.write([("a", "v"), ("b", "v"), ("c", "v"), ("d", "kept")])
     let copy = model
-    var (driven, history, items) = (watcher(.initial), UInt32(1), [WatchItem]())
+    var driven = watcher(.initial)
+    var history = UInt32(1)
+    var items = [WatchItem]()
     func step() {
       driven.answerAll {
         guard case .page(var page) = model.respond(to: $0) else { return model.respond(to: $0) }
@@ -117,7 +119,8 @@ import Testing
     }
     for _ in 0..<12 { write() }
     var driven = watcher(.initial)
-    var (seen, listings) = ([Bytes: LogIndex](), 0)
+    var seen = [Bytes: LogIndex]()
+    var listings = 0
     var last: [Bytes: LogIndex] = [:]
     for round in 0..<200 {
       let earlier = model.applied
@@ -136,7 +139,7 @@ import Testing
             #expect(last[item.key] == nil && listings == 0)
           } else {
             #expect(seen[item.key] == (previous?.kind == .put ? previous?.version : nil), "gap")
-            #expect(item.index > last[item.key] ?? .zero, "duplicate")
+            #expect(item.index > (last[item.key] ?? .zero), "duplicate")
           }
           seen[item.key] = item.kind == .delete ? nil : item.version
           last[item.key] = item.index
@@ -167,7 +170,9 @@ import Testing
 
   @Test func aPartitionMovesWithoutDisturbingTheOthers() {
     var driven = started(Model(partitions: 2))
-    let (first, second, index) = (PartitionID(0), PartitionID(1), LogIndex(1))
+    let first = PartitionID(0)
+    let second = PartitionID(1)
+    let index = LogIndex(1)
     driven.answer(
       with: .watch([
         WatchProgress(first, .ok, through: index, leader: NodeID(2)),

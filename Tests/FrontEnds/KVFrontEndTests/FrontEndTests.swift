@@ -52,7 +52,8 @@ private func token(_ name: String) -> AccessToken? { AccessToken(Bytes("kvt_" + 
 
   @Test func onlyAValidTokenOnAConfidentialConnectionIsAccepted() throws {
     enforce(.on)
-    let (app, root) = (try login("app"), try login("root"))
+    let app = try login("app")
+    let root = try login("root")
     #expect(app.name == "app" && app.token == token("app") && !app.isAdmin && !app.mayMonitor)
     #expect(root.isAdmin && root.mayMonitor)
     #expect(refusal { try login(nil) } == .noCredentials)
@@ -110,7 +111,8 @@ private func token(_ name: String) -> AccessToken? { AccessToken(Bytes("kvt_" + 
   }
 
   @Test func clientsAreSharedPerTokenAndLoopUntilTheyAreEvicted() throws {
-    let (first, second) = (try EventLoop(), try EventLoop())
+    let first = try EventLoop()
+    let second = try EventLoop()
     let threads = [first, second].map { $0.start(name: "front-end") }
     defer {
       for loop in [first, second] { loop.stop() }
@@ -120,7 +122,8 @@ private func token(_ name: String) -> AccessToken? { AccessToken(Bytes("kvt_" + 
       let user = FrontEndUser(name: "app", token: token(name), isAdmin: false, mayMonitor: false)
       return try frontEnd.client(for: user, on: loop)
     }
-    let (busy, watching) = (try client("a", on: first), try client("b", on: first))
+    let busy = try client("a", on: first)
+    let watching = try client("b", on: first)
     weak var idle: Client?
     idle = try client("c", on: first)
     #expect(busy !== watching && idle != nil)

@@ -106,7 +106,8 @@ private func status<Value>(_ body: () throws -> Value) -> UInt32 {
     ("example.", false),
   ])
   func publicNamesNeedTLS(host: String, isAccepted: Bool) {
-    let (line, headers) = ("GET /v1/keyspaces", [(name: "host", value: host)])
+    let line = "GET /v1/keyspaces"
+    let headers = [(name: "host", value: host)]
     #expect(
       status { try BrowserGuard.checkHost(request(line, headers)) } == (isAccepted ? 200 : 403))
     #expect(status { try BrowserGuard.checkHost(request(line, headers, isEncrypted: true)) } == 200)

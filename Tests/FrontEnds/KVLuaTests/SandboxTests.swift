@@ -79,7 +79,8 @@ import Testing
   }
 
   @Test func invalidMessagesAreRejected() {
-    let (result, nested) = ([UInt8(KV_LUA_RESULT.rawValue)], Array("*\0\0\0\u{1}".utf8))
+    let result = [UInt8(KV_LUA_RESULT.rawValue)]
+    let nested = Array("*\0\0\0\u{1}".utf8)
     let tooDeep = Array(repeatElement(nested, count: KV_LUA_DEPTH + 1).joined()) + "_".utf8
     let others = ["", "?", "__", "*\u{7F}\0\0\0", "$\0\0\0\u{2}a", "=\0\0\0\u{1}a"]
     for value in others.map({ Array($0.utf8) }) + [tooDeep] {

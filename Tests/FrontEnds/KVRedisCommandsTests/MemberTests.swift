@@ -33,7 +33,9 @@ struct MemberTests {
 
   @Test func aScanReturnsEachLastingMemberOnceWhileTheSetChanges() throws {
     add(0..<200)
-    var (cursor, seen, calls) = ("0", [Int](), 0)
+    var cursor = "0"
+    var seen = [Int]()
+    var calls = 0
     repeat {
       let reply = strings(database.run("sscan s \(cursor) count 20"))
       cursor = reply[0]
@@ -50,7 +52,8 @@ struct MemberTests {
   @Test func aScanDividesAFewLargeFields() {
     let value = Bytes(String(repeating: "v", count: 32_000))
     for field in 0..<128 { _ = database.run(["hset", "h", Bytes(String(field)), value]) }
-    var (cursor, pages) = ("0", [Int]())
+    var cursor = "0"
+    var pages = [Int]()
     repeat {
       let reply = strings(database.run("hscan h \(cursor)"))
       cursor = reply.first ?? "0"

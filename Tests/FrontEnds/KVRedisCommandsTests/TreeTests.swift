@@ -119,7 +119,8 @@ import Testing
   }
 
   @Test func copyOfLargestElementsIsIndependent() throws {
-    let (key, value) = (filler(Limits.valueBytes + 15), filler(Limits.valueBytes - 1))
+    let key = filler(Limits.valueBytes + 15)
+    let value = filler(Limits.valueBytes - 1)
     try change { tree in
       for number in 0..<30 { try tree.set(filler(200, number), to: "v") }
       try tree.set(key, to: value)
@@ -148,9 +149,11 @@ import Testing
 
   @Test func damageIsAnError() throws {
     try change { for number in 0..<40 { try $0.set(filler(130, number), to: "v") } }
-    let (keys, rows) = (database.keys, database.rows)
+    let keys = database.keys
+    let rows = database.rows
     let nodes = rows.filter { $0.value[0] < 3 }.keys.sorted()
-    var (random, errors) = (SeededRandom(seed: 1), 0)
+    var random = SeededRandom(seed: 1)
+    var errors = 0
     func damaged(_ bytes: Bytes?) -> Bytes {
       var array = bytes?.array ?? []
       // Keys are mostly filler, and damage there leaves the structure intact.
@@ -159,7 +162,8 @@ import Testing
       return Bytes(array)
     }
     for round in 0..<150 {
-      (database.keys, database.rows) = (keys, rows)
+      database.keys = keys
+      database.rows = rows
       let name = nodes[round % nodes.count]
       if round % 3 == 0 {
         database.keys["k"]?.value = damaged(keys["k"]?.value)

@@ -19,7 +19,8 @@ import Testing
 
   @Test func scanReturnsEachMatchOnce() async throws {
     let fixture = try fixture(keys: 100)
-    var (cursor, found) = ("0", [String]())
+    var cursor = "0"
+    var found = [String]()
     repeat {
       let command = "SCAN \(cursor) MATCH k*7 COUNT 9"
       guard case .array(let reply) = await fixture.onDatabase(command),

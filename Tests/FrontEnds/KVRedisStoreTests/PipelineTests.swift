@@ -19,7 +19,8 @@ import Testing
 
   @Test(arguments: [1, 2, 3] as [UInt64])
   func batchesGiveTheRepliesOfSingleCommands(seed: UInt64) async throws {
-    var (fixture, random) = (try Fixture(), SeededRandom(seed: seed))
+    var fixture = try Fixture()
+    var random = SeededRandom(seed: seed)
     var model = KeyView(wallMilliseconds: 0)
     for round in 0..<120 {
       // The first 14 templates are native writes, which form long batches.

@@ -86,7 +86,8 @@ import Testing
 
   @Test func anOpenConnectionFollowsChangesOfTheUsers() async throws {
     let fixture = try RedisFixture()
-    let (prepared, anonymous) = (try fixture.connect(), try fixture.connect())
+    let prepared = try fixture.connect()
+    let anonymous = try fixture.connect()
     #expect(try await prepared.call("AUTH ann-token") == ["+OK"])
     #expect(try await anonymous.call("PING") == ["+PONG"])
     fixture.setUsers(["ann"], .pending)
@@ -101,7 +102,8 @@ import Testing
   @Test func aUserListsOnlyItsOwnConnections() async throws {
     let fixture = try RedisFixture()
     fixture.setUsers(["ann", "bob"])
-    let (ann, bob) = (try fixture.connect(), try fixture.connect())
+    let ann = try fixture.connect()
+    let bob = try fixture.connect()
     _ = try await bob.call("AUTH bob-token")
     try await ann.write("AUTH ann-token\r\nCLIENT LIST\r\nQUIT\r\n")
     let list = try await ann.readToEnd()

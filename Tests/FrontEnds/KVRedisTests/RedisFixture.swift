@@ -69,7 +69,7 @@ final class RedisSocket {
   func call(_ commands: String..., lines count: Int? = nil) async throws -> [String] {
     try await write(commands.map { $0 + "\r\n" }.joined())
     var lines: [String] = []
-    while lines.count < count ?? commands.count {
+    while lines.count < (count ?? commands.count) {
       try await poll { receive() || received.contains(10) }
       guard let end = received.firstIndex(of: 10) else { break }
       lines.append(String(decoding: received[..<end].filter { $0 != 13 }, as: UTF8.self))

@@ -13,7 +13,8 @@ import Testing
   @Test func onlyAnAuthenticatedClientMaySendALargeRequest() async throws {
     let fixture = try RedisFixture()
     fixture.setUsers(["ann"])
-    let (stranger, ann) = (try fixture.connect(), try fixture.connect())
+    let stranger = try fixture.connect()
+    let ann = try fixture.connect()
     try await stranger.write("*2\r\n$4\r\nECHO\r\n$20000\r\n")
     #expect(try await stranger.readToEnd().hasPrefix("-ERR Protocol error: invalid bulk length"))
     try await ann.write("AUTH ann-token\r\n" + echo(20_000))
@@ -22,7 +23,8 @@ import Testing
 
   @Test func anIncompleteRequestTimesOutAndAnIdleConnectionDoesNot() async throws {
     let fixture = try RedisFixture { $0.requestTimeout = .milliseconds(50) }
-    let (idle, slow) = (try fixture.connect(), try fixture.connect())
+    let idle = try fixture.connect()
+    let slow = try fixture.connect()
     _ = try await idle.call("PING")
     try await slow.write("*1\r\n$4\r\nPI")
     #expect(try await slow.readToEnd().hasPrefix("-ERR Protocol error: request incomplete"))
@@ -30,7 +32,10 @@ import Testing
   }
 
   @Test func onlyUnauthenticatedConnectionsMakeRoom() async throws {
-    let fixture = try RedisFixture { ($0.connections, $0.authenticationGrace) = (1, .zero) }
+    let fixture = try RedisFixture {
+      $0.connections = 1
+      $0.authenticationGrace = .zero
+    }
     fixture.setUsers(["ann"])
     let stranger = try fixture.connect()
     _ = try await stranger.call("PING")
@@ -43,7 +48,8 @@ import Testing
 
   @Test func theConnectionThatBuffersTheMostIsClosed() async throws {
     let fixture = try RedisFixture(budget: RequestBudget(bufferLimit: 100_000))
-    let (small, large) = (try fixture.connect(), try fixture.connect())
+    let small = try fixture.connect()
+    let large = try fixture.connect()
     try await small.write("PI")
     try await large.write("*1\r\n$900000\r\n" + String(repeating: "x", count: 200_000))
     #expect(try await large.readToEnd() == "")
@@ -70,7 +76,8 @@ import Testing
     let endpoint = try RedisFixture()
     defer { withExtendedLifetime(endpoint) {} }
     let fixture = try RedisFixture(endpoints: ["\(endpoint.address)"])
-    let (observer, client) = (try fixture.connect(), try fixture.connect())
+    let observer = try fixture.connect()
+    let client = try fixture.connect()
     _ = try await client.call("PING")
     try await client.write("GET a\r\n\(last)\r\n")
     client.endInput()

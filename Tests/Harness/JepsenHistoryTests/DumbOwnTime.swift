@@ -17,7 +17,7 @@ struct DumbOwnTime {
         items.append(.init(step: step, end: step.end, isOptional: step.end == nil))
         continue
       }
-      if isFromAnyState && step.end ?? .max < from || step.start > last { continue }
+      if isFromAnyState && (step.end ?? .max) < from || step.start > last { continue }
       var optional = step
       switch step.action {
       case .read, .differs: continue

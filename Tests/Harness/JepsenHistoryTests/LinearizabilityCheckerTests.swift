@@ -17,8 +17,9 @@ private func bruteForce(
       var after = state
       switch (operation.kind, model) {
       case (.read, .counter):
-        if operation.outcome != .unknown && (operation.value?.integer ?? 0) != (state?.integer ?? 0)
-        {
+        let read = operation.value?.integer ?? 0
+        let sum = state?.integer ?? 0
+        if operation.outcome != .unknown && read != sum {
           continue
         }
       case (.read, .register):

@@ -13,7 +13,8 @@ import Testing
   private let decomposed = "e\u{301}"
 
   @Test func textsAreComparedByTheirBytes() throws {
-    let (one, other) = (HistoryValue.text(composed), HistoryValue.text(decomposed))
+    let one = HistoryValue.text(composed)
+    let other = HistoryValue.text(decomposed)
     #expect(composed == decomposed && one != other)
     #expect(HistoryValue.list([one]) != .list([other]))
     #expect(HistoryValue.map([.init(composed, 1)]) != .map([.init(decomposed, 1)]))

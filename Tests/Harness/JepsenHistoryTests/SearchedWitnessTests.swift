@@ -46,7 +46,10 @@ import Testing
   /// Every hard history with a violation has a witness. An independent search confirms that the
   /// witness is a violation and irreducible.
   @Test(.fullOnly) func hardHistoriesHaveIrreducibleWitnesses() throws {
-    var (violated, flagged, undecided, most) = (0, 0, 0, 0)
+    var violated = 0
+    var flagged = 0
+    var undecided = 0
+    var most = 0
     for seed in 0..<(Self.isTimed ? 2_000 : 200) {
       let history = HistoryBench.hard(seed: UInt64(seed))
       let checker = LinearizabilityChecker()
@@ -67,13 +70,13 @@ import Testing
       for position in steps.indices {
         // An operation that was pending when the search got stuck may have taken effect.
         guard case .compareAndSet = steps[position].action else { continue }
-        if steps[position].end ?? .max > horizon { steps[position].end = nil }
+        if (steps[position].end ?? .max) > horizon { steps[position].end = nil }
       }
       let dumb = DumbOwnTime(steps: steps, starts: (-1...Int64(min(values, 8))).map { $0 })
       func judge(_ kept: [Int], _ expected: Bool) {
         let answer = dumb.isViolated(keeping: kept, isFromAnyState: found.isFromAnyState)
         if answer == nil { undecided += 1 }
-        #expect(answer ?? expected == expected, "seed \(seed): \(kept) of \(found)")
+        #expect(answer == nil || answer == expected, "seed \(seed): \(kept) of \(found)")
       }
       judge(found.positions, true)
       for position in found.positions where found.isIrreducible {
@@ -106,7 +109,8 @@ import Testing
       if !random.chance(1, in: read) {
         (new.kind, new.value) = update(&random, number)
         if random.chance(1, in: UInt64(max(200, count / 25))) {
-          (new.outcome, new.endNanoseconds) = (.unknown, nil)
+          new.outcome = .unknown
+          new.endNanoseconds = nil
         }
       }
       let seen = state(new)

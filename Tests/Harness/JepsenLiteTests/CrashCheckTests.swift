@@ -90,7 +90,8 @@ import Testing
   }
 
   @Test func theRemedyForALostQuorumDependsOnTheOutcome() {
-    let (retry, read) = ("no quorum; retry", "no quorum; read the key before repeating the write")
+    let retry = "no quorum; retry"
+    let read = "no quorum; read the key before repeating the write"
     #expect(TwoDown.problem(withMessageOf: KVError(.rejected, .unavailable, retry)) == nil)
     #expect(TwoDown.problem(withMessageOf: KVError(.unknown, .unavailable, read)) == nil)
     #expect(TwoDown.problem(withMessageOf: KVError(.rejected, .unavailable, read)) != nil)

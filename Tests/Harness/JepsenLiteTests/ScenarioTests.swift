@@ -53,7 +53,8 @@ import Testing
   }
 
   @Test func runTakesAPartitionAsCompareDoes() throws {
-    let (parsed, other) = (try run("--partition n2 --seconds 5"), try compare("--partition n2"))
+    let parsed = try run("--partition n2 --seconds 5")
+    let other = try compare("--partition n2")
     #expect(parsed.faults.map(\.action) == other.load.faults.map(\.action) && parsed.seconds == 25)
     #expect(parsed.hasLocalClients && parsed.out == "runs/partition-now")
     #expect(try !run("--partition n2 --via http").hasLocalClients)
@@ -98,7 +99,8 @@ import Testing
   }
 
   @Test func eachSideIsPrintedWhenAFaultEnds() throws {
-    let (recorder, lines) = (try Recorder(clock: RunClock(), file: nil), Locked([String]()))
+    let recorder = try Recorder(clock: RunClock(), file: nil)
+    let lines = Locked([String]())
     let live = LiveReport(try run("bridge"), [("cp", recorder)]) { line in
       lines.withLock { $0.append(line) }
     }

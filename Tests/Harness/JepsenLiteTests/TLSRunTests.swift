@@ -17,7 +17,8 @@ import Testing
     defer { Scratch.remove(folder) }
     try #require(Scratch.makeDirectory(folder + "/kvnode"))
     var settings = KVSystem.Settings()
-    (settings.bin, settings.usesTLS) = (folder, true)
+    settings.bin = folder
+    settings.usesTLS = true
     try await body(try KVSystem(nodes: 3, settings: settings), folder)
   }
 
@@ -36,7 +37,8 @@ import Testing
       }
       #expect(try problem(["--nemesis", "flip-bytes,clock-jump,mix"]) == nil)
       #expect(try problem(["--nemesis", "reorder"])?.contains("--tls") == true)
-      let (flags, fault) = (["--schedule", "file"], "at 1 s: clock n1 by ")
+      let flags = ["--schedule", "file"]
+      let fault = "at 1 s: clock n1 by "
       #expect(try problem(flags, fault + "-3600000 ms for 2 s") == nil)
       #expect(try problem(flags, fault + "-3600001 ms for 2 s")?.contains("certificates") == true)
     }

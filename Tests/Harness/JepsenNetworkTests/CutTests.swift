@@ -124,7 +124,8 @@ import Testing
     let target: TestSocket
     do {
       let pair = try link.connect()
-      (opener, target) = (pair.opener, pair.target)
+      opener = pair.opener
+      target = pair.target
     }
     link.set { $0.isCut = true }
     _ = opener

@@ -157,10 +157,8 @@ import Testing
     record.run.faults[0].proof = text
     record.keyspaces[0].name = text
     record.keyspaces[0].verdicts = [verdict]
-    let (pages, reports) = (
-      [Report.html(record), Report.html(record.run)],
-      [Report.text(record), Report.text(record.run)]
-    )
+    let pages = [Report.html(record), Report.html(record.run)]
+    let reports = [Report.text(record), Report.text(record.run)]
     for page in pages { #expect(!page.contains("<script") && page.contains("&lt;script&gt;")) }
     for report in reports {
       #expect(!report.contains("\nPASSED") && report.contains(#"<script>\nPASSED\x1b[2J\u{202e}"#))

@@ -117,9 +117,8 @@ import Testing
   @Test func theNarrativeStatesEachModesTradeOff() {
     let record = Self.record
     let words = ComparisonNarrative(record: record, analysis: ComparisonAnalysis(record))
-    let (cp, one) = (
-      words.sentences(0).joined(separator: " "), words.sentences(1).joined(separator: " ")
-    )
+    let cp = words.sentences(0).joined(separator: " ")
+    let one = words.sentences(1).joined(separator: " ")
     #expect(cp.contains("Clients at n3 were not served: 333 of 333 calls failed."))
     #expect(cp.contains("None of 1,400 acknowledged updates was lost"))
     #expect(one.contains("Clients at n3 completed 333 of 333 calls."))

@@ -22,7 +22,8 @@ import Testing
   @Test func recoveryIsLateIfServiceStaysUnavailable() throws {
     var run = SampleRun.make()
     // No call succeeds until 2.3 s after the end of the first fault.
-    let (from, to) = (12 * SampleRun.second, 20_300_000_000 as UInt64)
+    let from = 12 * SampleRun.second
+    let to = 20_300_000_000 as UInt64
     run.history.removeAll { $0.startNanoseconds >= from && $0.startNanoseconds < to }
     let recovery = try #require(RunAnalysis(run).effects[0].recoveryNanoseconds)
     #expect(recovery >= 2_200_000_000 && recovery <= 2_500_000_000)

@@ -26,7 +26,8 @@ private func snapshotHistory(
   var element: Int64 = 0
   return (0..<count).map { number in
     func recent() -> Int { states.count - 1 - Int(random.below(UInt64(min(states.count, 4)))) }
-    var (view, latest) = (states[recent()], states[states.count - 1])
+    var view = states[recent()]
+    var latest = states[states.count - 1]
     if !isIsolated, random.below(3) == 0 { view["k0"] = states[recent()]["k0"] }
     var conflicts = false
     let steps = (0...1 + random.below(2)).map { _ -> MicroOperation in
@@ -160,7 +161,8 @@ private func snapshotHistory(
     model: TransactionBench.Model, write: String
   ) throws {
     var history = try concurrent([write, "ok [:r x nil]"])
-    (history[1].startNanoseconds, history[1].endNanoseconds) = (10, 11)
+    history[1].startNanoseconds = 10
+    history[1].endNanoseconds = 11
     let violated = Self.levels.filter { check(history, model, $0).status != .passed }
     #expect(violated == [.strictSerializable])
   }

@@ -157,14 +157,16 @@ private func graph(_ history: [HistoryOperation]) throws -> DependencyGraph {
     var run = RunRecord(
       system: "test", workload: "txn", nemeses: [], seed: 1, seconds: 1, rate: 0, clients: 2,
       nodes: 3, command: "", startedAt: "")
-    let (key, element) = ("<script>\u{1B}", HistoryValue.text("<img>"))
+    let key = "<script>\u{1B}"
+    let element = HistoryValue.text("<img>")
     run.history = [
       timed([.append(key: key, element: element), .append(key: "y", element: 1)], 1000, 9000),
       timed([.read(key: key, elements: []), .read(key: "y", elements: [1])], 4000, 12_000),
     ]
     run.history[1].process = 1
     run.verdicts = [ListAppendChecker.check(run.history)]
-    let (page, text) = (Report.html(run), Report.text(run))
+    let page = Report.html(run)
+    let text = Report.text(run)
     #expect(page.contains("Dependency cycle") && page.contains("&lt;img&gt;"))
     #expect(!page.contains("<script") && !page.contains("<img"))
     #expect(text.contains("+-> T1") && !text.contains("\u{1B}"))

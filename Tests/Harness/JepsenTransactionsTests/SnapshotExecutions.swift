@@ -24,7 +24,8 @@ struct SnapshotExecutions {
   }
 
   private init(history: [HistoryOperation], hasLists: Bool) {
-    (self.history, self.hasLists) = (history, hasLists)
+    self.history = history
+    self.hasLists = hasLists
   }
 
   private mutating func completes(_ progress: Progress) -> Bool {
@@ -57,7 +58,8 @@ struct SnapshotExecutions {
       switch step {
       case .append(let key, let element): writes[key] = current(key) + [element]
       case .read(let key, let elements):
-        if hasResults, elements ?? [] != current(key) { return nil }
+        let observed = elements ?? []
+        if hasResults, observed != current(key) { return nil }
       }
     }
     for step in hasLists ? [] : operation.registerSteps ?? [] {

@@ -127,7 +127,8 @@ private final class Fixture {
 
   @Test func aNewConnectionReplacesTheLeastRecentlyUsedOne() async throws {
     let fixture = try Fixture { $0.connections = 2 }
-    let (first, second) = (try fixture.connect(), try fixture.connect())
+    let first = try fixture.connect()
+    let second = try fixture.connect()
     for client in [second, first] {
       client.write(get("/a"))
       _ = try await client.read(until: "<a>\n")
@@ -176,7 +177,10 @@ private final class Fixture {
   }
 
   @Test func aDisconnectCancelsTheHandlerWhichCountsUntilItReturns() async throws {
-    let fixture = try Fixture { ($0.handlersPerRoute, $0.requestTimeout) = (1, .seconds(3600)) }
+    let fixture = try Fixture {
+      $0.handlersPerRoute = 1
+      $0.requestTimeout = .seconds(3600)
+    }
     let client = try fixture.connect(sending: get("/held") + get("/held"))
     try await fixture.wait { $0.started == 1 }
     client.disconnect()

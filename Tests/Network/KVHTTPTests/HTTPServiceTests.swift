@@ -195,7 +195,10 @@ private let chunked = "PUT /s/echo HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\
   }
 
   @Test func waitingRequestsLeaveRoomForOthers() async throws {
-    try start { ($0.serviceRequests, $0.borrow) = (3, { $0 <= 3 }) }
+    try start {
+      $0.serviceRequests = 3
+      $0.borrow = { $0 <= 3 }
+    }
     var waiters: [RawClient] = []
     for _ in 0..<3 { waiters.append(try await connect(sending: get("/s/held?wait"))) }
     try await wait { $0.started == 3 }
@@ -227,7 +230,11 @@ private let chunked = "PUT /s/echo HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\
   }
 
   @Test func requestsAndStreamsNeitherLockOutProbesNorAreReplaced() async throws {
-    try start { ($0.connections, $0.serviceRequests, $0.streams) = (1, 2, 1) }
+    try start {
+      $0.connections = 1
+      $0.serviceRequests = 2
+      $0.streams = 1
+    }
     let stream = try await connect(sending: get("/s/open"))
     try await wait { $0.started == 1 }
     #expect(try await exchange(get("/s/open")).contains("too many streams"))

@@ -7,7 +7,8 @@ import Testing
   /// Returns the length of the first request, reading `step` bytes at a time.
   private func length(of text: String, step: Int) throws -> Int {
     let bytes = Bytes(text)
-    var (framer, at) = (RequestFramer(), 0)
+    var framer = RequestFramer()
+    var at = 0
     while case let count = try framer.scan(bytes[at..<min(at + step, bytes.count)]), count > 0 {
       at += count
     }

@@ -11,7 +11,9 @@ import Testing
 
   private static var user: User {
     var user = User(name: "alice", roles: ["app"], tokens: [token])
-    (user.grants, user.requestsPerSecond, user.tokens[0].isDisabled) = (grants, 100, true)
+    user.grants = grants
+    user.requestsPerSecond = 100
+    user.tokens[0].isDisabled = true
     return user
   }
 
@@ -43,7 +45,8 @@ import Testing
     var hello = Hello(
       role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), directoryID: 0,
       isEmptyNode: false, software: "kvctl 1")
-    (hello.highestVersion, hello.token) = (8, AccessToken("kvt_00"))
+    hello.highestVersion = 8
+    hello.token = AccessToken("kvt_00")
     #expect(try Hello(decoding: sample("hello-with-a-token", hello.encode)) == hello)
     #expect(!"\(hello)".contains("kvt_"))
     var writer = ByteWriter()
@@ -57,7 +60,8 @@ import Testing
       #expect(try Command(decoding: sample(name, command.encode)) == command)
     }
     var map = ClusterMap.empty
-    (map.version, map.access) = (.second, Self.table)
+    map.version = .second
+    map.access = Self.table
     var reader = ByteReader(sample("map-with-a-table", map.encode))
     #expect(try ClusterMap(from: &reader) == map)
     for refusal in AccessRefusal.allCases {

@@ -64,7 +64,9 @@ import Testing
     var blank = Hello(
       role: .node, clusterID: 0, creationDigest: 9, node: NodeID(3), directoryID: 10,
       isEmptyNode: true, software: "kvnode 1", address: "127.0.0.1:7403")
-    (client.highestVersion, node.highestVersion, blank.highestVersion) = (7, 7, 7)
+    client.highestVersion = 7
+    node.highestVersion = 7
+    blank.highestVersion = 7
     let goaway = Goaway(.failedPrecondition, "this node belongs to another cluster")
     let samples = [
       ("hello-of-a-client", Self.bytes { client.encode(into: &$0) }),
@@ -210,7 +212,10 @@ import Testing
 
   private static var step: RepairStep {
     var step = RepairStep(next: "next")
-    (step.compared, step.differing, step.repaired, step.bytes) = (1000, 3, 2, 4096)
+    step.compared = 1000
+    step.differing = 3
+    step.repaired = 2
+    step.bytes = 4096
     step.clock = version.time
     step.replicas = [NodeID(1), NodeID(2)]
     step.absent = [NodeID(3)]
@@ -243,10 +248,17 @@ import Testing
   }
 
   private static var usage: UsageReport {
-    var (report, load) = (UsageReport(), UsageReport.Load(.default, PartitionID(3)))
-    (load.key, load.keyHash, load.reads, load.writes) = ("key", 5, 6, 7)
-    (report.windowMilliseconds, report.load, report.certificateExpiry) = (10_000, [load], 8)
-    (report.partitions, report.sizes) = ([PartitionID(3)], [.init(.default, keys: 2, bytes: 9)])
+    var report = UsageReport()
+    var load = UsageReport.Load(.default, PartitionID(3))
+    load.key = "key"
+    load.keyHash = 5
+    load.reads = 6
+    load.writes = 7
+    report.windowMilliseconds = 10_000
+    report.load = [load]
+    report.certificateExpiry = 8
+    report.partitions = [PartitionID(3)]
+    report.sizes = [.init(.default, keys: 2, bytes: 9)]
     return report
   }
 

@@ -54,12 +54,15 @@ import Testing
     var poll = WatchRequest(
       keyspace: .default, range: KeyRange(key: "k"),
       cursors: [.init(PartitionID(0), after: LogIndex(7))], waitMilliseconds: 1)
-    (poll.hasMarks, poll.content) = (true, .eventsWithPrevious)
+    poll.hasMarks = true
+    poll.content = .eventsWithPrevious
     let old = RevisionedRecord(key: "k", value: "a", stamp: .init().written(at: 2, lease: 0))
     let new = RevisionedRecord(key: "k", value: "b", stamp: old.stamp.written(at: 3, lease: 5))
     var part = WatchProgress(PartitionID(0), .ok, through: LogIndex(9))
-    (part.events, part.revision) = ([RevisionEvent(.put, new, previous: old)], 4)
-    let (request, reply) = (bytes(Request(.watch(poll)).encode), bytes(Reply.watch([part]).encode))
+    part.events = [RevisionEvent(.put, new, previous: old)]
+    part.revision = 4
+    let request = bytes(Request(.watch(poll)).encode)
+    let reply = bytes(Reply.watch([part]).encode)
     guard case .watch(poll) = try Request(decoding: request).body,
       case .watch([part]) = try Reply(decoding: reply)
     else { throw WireError.invalid("a sample does not decode to its value") }

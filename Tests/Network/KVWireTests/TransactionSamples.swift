@@ -38,7 +38,8 @@ enum TransactionSamples {
     }
     let creation = MetaCommand.createHistoryKeyspace(name: "etcd", retentionSeconds: 60)
     var call = RedisCall(.transaction, [["set", "k", "v"], ["get", "k"]], isRESP3: true)
-    (call.isRetry, call.watched) = (true, [.init("k", version: LogIndex(7))])
+    call.isRetry = true
+    call.watched = [.init("k", version: LogIndex(7))]
     history.append(("redis", Request(.redis(call), group: GroupID(1))))
     history.append(("create-history-keyspace", mutate(.meta(creation))))
     return [
@@ -53,7 +54,8 @@ enum TransactionSamples {
 
   static var replies: [(name: String, reply: Reply)] {
     var record = Record(version: LogIndex(31), value: "v")
-    (record.deadline, record.lease) = (900, 258)
+    record.deadline = 900
+    record.lease = 258
     let results: [OperationResult] = [
       .record(record), .record(nil), .page([ScannedRecord(key: "k", record: record)], more: true),
       .mutated(.written(version: LogIndex(40))), .count(3),
@@ -74,7 +76,8 @@ enum TransactionSamples {
     }
     all += HistorySamples.results.enumerated().map { ("history-\($0)", $1) }
     var redis = RedisResult(.done, replies: Bytes([0, 0, 0, 4] + ":1\r\n".utf8))
-    (redis.isRecorded, redis.hold) = (true, 9)
+    redis.isRecorded = true
+    redis.hold = 9
     all.append(("redis", .redis(redis)))
     let receipt = Receipt(
       served: .commit, node: NodeID(2), group: GroupID(4), term: Term(3), index: LogIndex(40),

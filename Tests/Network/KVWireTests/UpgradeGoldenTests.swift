@@ -56,7 +56,8 @@ import Testing
     var hello = Hello(
       role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), directoryID: 0,
       isEmptyNode: false, software: "")
-    (hello.lowestVersion, hello.highestVersion) = (lowest, highest)
+    hello.lowestVersion = lowest
+    hello.highestVersion = highest
     #expect(hello.negotiated == expected)
   }
 }

@@ -66,7 +66,10 @@ struct AdviceScript {
     // The last node is free for a script that lets a node join.
     let nodes = try RealNodes(1...4)
     nodes.prelude = "cd '\(nodes.folder)'"
-    var (founders, provoking, message, advice) = (1...1, "", "", [String]())
+    var founders = 1...1
+    var provoking = ""
+    var message = ""
+    var advice = [String]()
     func shell(_ command: String) throws -> (code: Int32, text: String) {
       let environment = [
         "KVCTL_ENDPOINTS": founders.map(nodes.address).joined(separator: ","),

@@ -167,7 +167,8 @@ import Testing
     try nodes.startAll()
     try nodes.put("a")
     try nodes.stop(3)
-    let (directory, file) = (nodes.directory(3), nodes.directory(3) + "/identity")
+    let directory = nodes.directory(3)
+    let file = nodes.directory(3) + "/identity"
     let identity = try Data(contentsOf: URL(filePath: file))
     try files.removeItem(atPath: file)
     try expect(nodes.refusal(of: 3), .lostIdentity)

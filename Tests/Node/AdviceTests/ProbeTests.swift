@@ -60,7 +60,8 @@ import Testing
     try nodes.awaitReady()
     #expect(try nodes.ask("keyspace", "create", "carts", "--mode", "ap").code == 0)
     // At the lowest rate, the copy outlasts the checks.
-    let (file, value) = (nodes.folder + "/carts.jsonl", String(repeating: "v", count: 100_000))
+    let file = nodes.folder + "/carts.jsonl"
+    let value = String(repeating: "v", count: 100_000)
     try (0..<400).map { #"{"key":"\#($0)","value":"\#(value)"}"# }.joined(separator: "\n")
       .write(toFile: file, atomically: false, encoding: .utf8)
     try #require(try nodes.ask("import", file, "--keyspace", "carts").code == 0)

@@ -205,7 +205,8 @@ import Testing
 
   @Test func aSurvivorInTheScratchFolderOrWithAnOutputInItsLogIsRefused() throws {
     let nodes = try RealNodes(1...1)
-    let (inScratch, linked) = (nodes.folder + "/backup/recovery-scratch/1", nodes.folder + "/old")
+    let inScratch = nodes.folder + "/backup/recovery-scratch/1"
+    let linked = nodes.folder + "/old"
     for path in [inScratch, linked] {
       try files.createDirectory(atPath: path, withIntermediateDirectories: true)
     }

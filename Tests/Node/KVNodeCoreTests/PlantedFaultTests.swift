@@ -42,12 +42,15 @@ import Testing
     try cluster.run(milliseconds: 4_000)
     let leader = try #require(cluster.leader(of: "k"))
     let at = (leader + 1) % 3
-    let (from, follower) = (cluster.nodes[leader].configuration.node, cluster.nodes[at])
+    let from = cluster.nodes[leader].configuration.node
+    let follower = cluster.nodes[at]
     let link = try #require(
       cluster.transports.others.first {
         $0.key.node == leader && $0.key.connection.rawValue >= 1 << 63 && $0.value.node == at
       })
-    var (writer, written, read) = (ByteWriter(), PeerEnvelope?.none, PeerEnvelope?.none)
+    var writer = ByteWriter()
+    var written = PeerEnvelope?.none
+    var read = PeerEnvelope?.none
     SharedHeartbeat(
       from: from, to: follower.configuration.node, kind: .request, round: 1, digest: 1
     )
@@ -82,7 +85,8 @@ import Testing
   @Test(arguments: [nil, WorkerFault.workerQueueUnbounded])
   func aStalledWorkerCollectsRequests(fault: WorkerFault?) throws {
     let cluster = try TestCluster.withWorkers(2, nodes: 1) { $0.memory.queuedBytes = 128 << 10 }
-    let (stalled, served) = (try cluster.key(ofWorker: 1), try cluster.key(ofWorker: 0))
+    let stalled = try cluster.key(ofWorker: 1)
+    let served = try cluster.key(ofWorker: 0)
     cluster.nodes[0].workers[0].isStalled = true
     let streams = try FaultPlanting.with(fault: fault) {
       try QuorumTests.send(cluster, (0..<100).map { _ in cluster.get(stalled) }, at: 0)

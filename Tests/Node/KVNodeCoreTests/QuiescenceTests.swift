@@ -36,9 +36,11 @@ import Testing
   func anIdleClusterSendsNoHeartbeatOfAGroup(nodes: Int) throws {
     let cluster = try idleCluster(nodes: nodes)
     let before = terms(cluster)
-    var (shared, others) = (0, 0)
+    var shared = 0
+    var others = 0
     cluster.loses = { _, _, frame in
-      var (reader, last) = (ByteReader(frame.payload), PeerEnvelope?.none)
+      var reader = ByteReader(frame.payload)
+      var last = PeerEnvelope?.none
       while frame.type == .peer, let payload = try? PeerPayload(from: &reader, after: &last) {
         if case .heartbeat = payload { shared += 1 }
         if case .group = payload { others += 1 }
@@ -91,7 +93,8 @@ import Testing
   @Test(.fullOnly) func aWriteAfterALongIdlePeriodCausesNoElection() throws {
     let cluster = try idleCluster()
     try cluster.run(milliseconds: 12_000)
-    let (before, leader) = (terms(cluster), try #require(cluster.leader(of: key)))
+    let before = terms(cluster)
+    let leader = try #require(cluster.leader(of: key))
     // The entry waits for one progress check.
     for node in cluster.nodes { node.isDiskStuck = true }
     #expect(try cluster.ask(leader, cluster.put(key, "v"), timeout: 120) == nil)
@@ -124,7 +127,9 @@ import Testing
         SharedHeartbeat(
           from: NodeID(1), to: NodeID(2), kind: kind, round: 7, digest: 0xABCD,
           stamp: kind == .refusal ? nil : FollowerStamp(rawValue: 9)))
-      var (writer, written, read) = (ByteWriter(), PeerEnvelope?.none, PeerEnvelope?.none)
+      var writer = ByteWriter()
+      var written = PeerEnvelope?.none
+      var read = PeerEnvelope?.none
       payload.encode(after: &written, into: &writer)
       let bytes = writer.take()
       var reader = ByteReader(bytes)

@@ -39,7 +39,8 @@ import Testing
     let first = Caller(connection: ConnectionID(500), stream: 1)
     let second = Caller(connection: ConnectionID(501), stream: 1)
     for caller in [first, second] { try cluster.greet(leader, from: caller.connection) }
-    var (core, outputs) = (cluster.nodes[leader].core, NodeOutputs())
+    var core = cluster.nodes[leader].core
+    var outputs = NodeOutputs()
     core.step(.request(cluster.get("a"), from: first), now: cluster.now, into: &outputs)
     core.step(.request(Request(.health), from: second), now: cluster.now, into: &outputs)
     // The same stream number on another connection is another request.
@@ -56,7 +57,8 @@ import Testing
     let (cluster, leader) = try cpCluster()
     let caller = Caller(connection: ConnectionID(500), stream: 1)
     try cluster.greet(leader, from: caller.connection)
-    var (core, outputs) = (cluster.nodes[leader].core, NodeOutputs())
+    var core = cluster.nodes[leader].core
+    var outputs = NodeOutputs()
     core.step(cancellation(of: caller), now: cluster.now, into: &outputs)
     core.step(.request(cluster.get("a"), from: caller), now: cluster.now, into: &outputs)
     core.finishTurn(now: cluster.now, into: &outputs)

@@ -52,7 +52,8 @@ import Testing
 
   @Test func redirectsAndMissingKeysAreNotErrors() throws {
     let (cluster, at) = try cpCluster()
-    let (leader, follower) = (cluster.nodes[at], cluster.nodes[(at + 1) % 3])
+    let leader = cluster.nodes[at]
+    let follower = cluster.nodes[(at + 1) % 3]
     let conditional = cluster.mutation(
       .mutate(keyspace: .default, key: "a", .put(value: "2", condition: .ifAbsent)))
     for request in [
@@ -146,7 +147,8 @@ import Testing
   }
 
   @Test func theTableAgreesWithADictionaryAndKeepsItsLimit() {
-    var (table, model) = (InFlightRequests(limit: 600, seed: 1), [Caller: Int]())
+    var table = InFlightRequests(limit: 600, seed: 1)
+    var model = [Caller: Int]()
     var random = SeededRandom(seed: 1)
     for step in 0..<20_000 {
       let caller = Caller(
@@ -182,7 +184,8 @@ import Testing
       let reporting = RequestReporting(slowThreshold: nil, sampleRatio: ratio, seed: 1) {
         _, _, isSampled, _ in sampled += isSampled ? 1 : 0
       }
-      var (tracker, outputs) = (RequestTracker(limit: 1000, reporting), NodeOutputs())
+      var tracker = RequestTracker(limit: 1000, reporting)
+      var outputs = NodeOutputs()
       for stream in 0..<UInt32(1000) {
         outputs.reject(
           Caller(connection: Self.client, stream: stream), Refusals.cancelled, now: .zero)

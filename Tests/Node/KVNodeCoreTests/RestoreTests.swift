@@ -62,7 +62,8 @@ import Testing
   private func page(_ keyspace: KeyspaceID, _ key: Bytes, _ encode: (inout ByteWriter) -> Void)
     -> Bytes
   {
-    var (page, writer) = (BackupPage(), ByteWriter())
+    var page = BackupPage()
+    var writer = ByteWriter()
     encode(&writer)
     page.append(.init(keyspace: keyspace, key: key, value: writer.take()))
     return page.encoded
@@ -241,7 +242,8 @@ import Testing
     let barrier = Request(.restore(.apWrites(attempt: attempt, Bytes())), group: group)
     let leader = try #require(cluster.leader(of: .meta))
     // The write needs the clocks of all replicas, and one of them does not receive the query.
-    let (writer, deaf) = ((leader + 1) % 3, (leader + 2) % 3)
+    let writer = (leader + 1) % 3
+    let deaf = (leader + 2) % 3
     cluster.loses = { from, to, _ in from == writer && to == deaf }
     var put = cluster.put("k", "v")
     put.consistency = .all

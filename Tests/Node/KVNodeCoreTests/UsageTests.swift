@@ -84,7 +84,8 @@ import Testing
   @Test func grantsDecideWhatACallerSees() throws {
     let cluster = try TestCluster.secured()
     let admin = try cluster.admin()
-    let (part, whole) = (Grant(.read, .default, prefix: "a/"), Grant(.read, .default))
+    let part = Grant(.read, .default, prefix: "a/")
+    let whole = Grant(.read, .default)
     try admin.addUser("part", part, Grant(.write, nil), Grant(.read, nil, prefix: "b/longer"))
     try admin.addUser("whole", whole)
     try admin.addUser("watcher", roles: [Role.monitor])

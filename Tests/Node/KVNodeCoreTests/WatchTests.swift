@@ -16,7 +16,10 @@ import Testing
   private var follower: Int { (leader + 1) % 3 }
 
   init() throws {
-    cluster = try TestCluster(partitions: 1) { ($0.flushBytes, $0.logKeepBytes) = (1, 1) }
+    cluster = try TestCluster(partitions: 1) {
+      $0.flushBytes = 1
+      $0.logKeepBytes = 1
+    }
     try cluster.run(milliseconds: 1_500)
     leader = try #require(cluster.leader(of: GroupID(1)))
   }
@@ -108,7 +111,8 @@ import Testing
   }
 
   @Test func aCongestedClientIsServedAfterItDrains() throws {
-    let (node, stream) = (cluster.nodes[leader], try poll(leader))
+    let node = cluster.nodes[leader]
+    let stream = try poll(leader)
     node.congested = [ConnectionID(1)]
     try put("other")
     try put("k")
@@ -120,7 +124,8 @@ import Testing
   }
 
   @Test func cancellationAndDisconnectionReleasePolls() throws {
-    let (node, stream) = (cluster.nodes[leader], try poll(leader))
+    let node = cluster.nodes[leader]
+    let stream = try poll(leader)
     _ = try poll(leader)
     let cancel = Frame(type: .cancel, stream: stream, payload: Bytes())
     try node.give(.frame(ConnectionID(1), cancel), cluster.now)

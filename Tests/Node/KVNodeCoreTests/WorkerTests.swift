@@ -80,7 +80,8 @@ import Testing
 
   @Test func aWorkerReadsNoMoreThanItsShareAheadOfTheHost() throws {
     let cluster = try TestCluster.withWorkers(2, nodes: 1)
-    let (key, worker) = (try cluster.key(ofWorker: 1), cluster.nodes[0].workers[0])
+    let key = try cluster.key(ofWorker: 1)
+    let worker = cluster.nodes[0].workers[0]
     try cluster.store(key, Bytes([UInt8](repeating: 1, count: 1 << 20)))
     worker.holdsReports = true
     let streams = try QuorumTests.send(cluster, (0..<20).map { _ in cluster.get(key) }, at: 0)
@@ -93,7 +94,8 @@ import Testing
 
   @Test func aCongestedClientGetsNoReadsFromAnotherWorker() throws {
     let cluster = try TestCluster.withWorkers(2, nodes: 1)
-    let (key, node) = (try cluster.key(ofWorker: 1), cluster.nodes[0])
+    let key = try cluster.key(ofWorker: 1)
+    let node = cluster.nodes[0]
     node.congested = [ConnectionID(1)]
     try cluster.store(key)
     #expect(try cluster.ask(0, cluster.get(key), timeout: 100) == nil)
@@ -110,7 +112,8 @@ import Testing
     let cluster = try TestCluster.withWorkers(3)
     let key = try cluster.key(ofWorker: 1)
     let old = try #require(cluster.leader(of: key))
-    let (node, other) = (cluster.nodes[old], (old + 1) % 3)
+    let node = cluster.nodes[old]
+    let other = (old + 1) % 3
     let unaffected = groups.filter { node.configuration.workers.owner(of: $0) != 1 }
     let terms = unaffected.map { node.report($0, cluster.now)?.term }
     node.workers[0].isStalled = true
@@ -158,7 +161,8 @@ import Testing
   @Test(arguments: [1, 2]) func aPinnedKeyspaceWaitsOnlyForItsOwnWorker(stalled: Int) throws {
     let cluster = try TestCluster.withWorkers(3, nodes: 1)
     _ = try cluster.ask(0, cluster.mutation(.meta(.createPinnedKeyspace(name: "p"))), timeout: 100)
-    let (node, keys) = (cluster.nodes[0], try groups.map(cluster.key(in:)))
+    let node = cluster.nodes[0]
+    let keys = try groups.map(cluster.key(in:))
     let pinned = try #require(node.core.map.keyspace(named: "p"))
     let owner = node.configuration.workers.owner(
       of: GroupID(partition: try #require(pinned.pinnedPartition)))
@@ -204,7 +208,8 @@ import Testing
   /// The scan's pages become one reply in the same iteration in which the saga's record is read.
   @Test func aSagaRecordBesideASharedScanIsAuthorized() throws {
     let cluster = try TestCluster.secured(workers: 2, partitions: 8)
-    let (node, admin) = (cluster.nodes[0], try cluster.admin())
+    let node = cluster.nodes[0]
+    let admin = try cluster.admin()
     let id = try cluster.key(ofWorker: 1)
     try admin.addUser("part", Grant(.read, nil, prefix: "a/"))
     _ = try admin.ask(cluster.mutation(AuthorizationTests.saga(id, ["c/1"])))
@@ -242,7 +247,8 @@ import Testing
       }
       try cluster.nodes[0].flushState(cluster.now)
       try cluster.run(milliseconds: 200)
-      #expect(groups.allSatisfy { cluster.nodes[0].report($0, cluster.now)?.base ?? .zero > .zero })
+      #expect(
+        groups.allSatisfy { (cluster.nodes[0].report($0, cluster.now)?.base ?? .zero) > .zero })
       try cluster.restart(0, losingPower: true) { $0.workers = WorkerLayout(count: count) }
       try cluster.run(milliseconds: 2_000)
       for key in keys {
@@ -268,7 +274,8 @@ import Testing
 
   /// An ap replica releases the log up to the end of the write that has its completion.
   @Test func aMergedBatchKeepsEachCompletionWithItsRecord() throws {
-    var (merged, batch) = (LogBatch(), LogBatch())
+    var merged = LogBatch()
+    var batch = LogBatch()
     for partition in [PartitionID(0), PartitionID(1)] {
       batch.append(.data(.ap, partition, Bytes([UInt8](repeating: 0, count: 100))))
       batch.append(LogBatch.Completion(replica: .none, kind: .partition(partition, sequence: 1)))

@@ -92,7 +92,7 @@ import Testing
     script.step("n1 fails. The new leader resends the debit, which takes effect only once.")
     script.loses = { _ in false }
     try cluster.setDown(0)
-    try script.run { (cluster.leader(of: saga, seenBy: 1) ?? 0) != 0 }
+    try script.run { ![nil, 0].contains(cluster.leader(of: saga, seenBy: 1)) }
     try cluster.run(milliseconds: 500)
     try expect(.completed, balances: ["70", "30"], "saga-failover")
   }

@@ -22,7 +22,8 @@ private func replicas(_ nodes: [UInt32]) -> [ReplicaID] {
   }
 
   @Test func theLastTermDecidesBeforeTheLength() {
-    let (long, later) = (log(1, terms: [1, 1, 1, 1]), log(2, terms: [1, 2]))
+    let long = log(1, terms: [1, 1, 1, 1])
+    let later = log(2, terms: [1, 2])
     #expect(LogChoice(among: [long, later])?.node == NodeID(2))
     #expect(LogChoice(among: [log(3, terms: [1, 2, 2]), later])?.node == NodeID(3))
   }
@@ -44,7 +45,8 @@ private func replicas(_ nodes: [UInt32]) -> [ReplicaID] {
   @Test func anEmptyLogIsNotASurvivor() { #expect(LogChoice(among: [log(1, terms: [])]) == nil) }
 
   @Test func aLogIsCompleteOnlyIfEveryMajorityHasASurvivor() {
-    let (first, second) = (log(1, terms: [1]), log(2, terms: [1]))
+    let first = log(1, terms: [1])
+    let second = log(2, terms: [1])
     var replaced = second
     replaced.isMember = false
     #expect(LogChoice(among: [first, second])?.isComplete == true)
@@ -63,7 +65,8 @@ private func replicas(_ nodes: [UInt32]) -> [ReplicaID] {
     -> SurvivingAPReplica
   {
     var status = APStatus(partition: PartitionID(0))
-    (status.stable, status.fence) = (HybridTime(stable), HybridTime(stable))
+    status.stable = HybridTime(stable)
+    status.fence = HybridTime(stable)
     status.latest = HybridTime(latest)
     return SurvivingAPReplica(
       survivor: Int(node), node: NodeID(node), status: status,
@@ -71,7 +74,9 @@ private func replicas(_ nodes: [UInt32]) -> [ReplicaID] {
   }
 
   @Test func blankAndHalfCopiedReplicasCountOnlyAsALastResort() {
-    let (full, blank, copying) = (replica(1, latest: 9), replica(2), replica(4, latest: 9))
+    let full = replica(1, latest: 9)
+    let blank = replica(2)
+    let copying = replica(4, latest: 9)
     #expect(APChoice(among: [full, blank, copying])?.nodes == [NodeID(1)])
     #expect(APChoice(among: [blank, copying])?.isPartial == true)
     #expect(APChoice(among: [blank])?.isPartial == false)

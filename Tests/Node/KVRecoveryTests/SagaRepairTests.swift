@@ -116,12 +116,14 @@ import Testing
   /// Recovers a node that has the given log of each partition. Returns the backup's rows of the
   /// coordinator partition.
   private func recoveredRows(_ entries: [[LogEntry]]) throws -> BackupPage? {
-    let (log, store) = (try MemoryLog.create(node: NodeID(1)), MemoryState())
+    let log = try MemoryLog.create(node: NodeID(1))
+    let store = MemoryState()
     let set = ReplicaSet(epoch: Epoch(1), voters: [ReplicaID(node: NodeID(1))])
     let map = ClusterMap(
       forming: 1, members: [MemberRecord(node: NodeID(1), directoryID: 1, address: "a:1")],
       replicaSets: Array(repeating: set, count: partitions.count + 1), defaultMode: .cp)
-    let (first, voters) = (Generation(1), GroupConfiguration(voters: []))
+    let first = Generation(1)
+    let voters = GroupConfiguration(voters: [])
     for (at, entries) in ([[Self.noOp]] + entries).enumerated() {
       let group = GroupID(UInt32(at))
       _ = try StateMachines(store: store).create(
@@ -263,7 +265,8 @@ import Testing
   /// The addition is visible, because only the next step locks its key. Its compensation is pending
   /// under that lock, and the participant has lost only the release.
   @Test func aCompensationThatSurvivedIsPublished() throws {
-    let (coordinator, participant) = (try Partition(0), try Partition(1))
+    let coordinator = try Partition(0)
+    let participant = try Partition(1)
     try participant.apply(.mutate(keyspace: .default, key: keys[0], .put(value: "100")))
     let mutations: [KeyMutation] = [.add(delta: -10), .put(value: "text"), .add(delta: 1)]
     let steps = mutations.enumerated().map {

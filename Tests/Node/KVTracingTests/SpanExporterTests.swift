@@ -30,7 +30,8 @@ private final class Collector: Sendable {
   func stop() { shutdown(listener.descriptor, Int32(SHUT_RDWR)) }
 
   private func serve(_ connection: Int32) {
-    var (received, buffer) = ([UInt8](), [UInt8](repeating: 0, count: 65_536))
+    var received = [UInt8]()
+    var buffer = [UInt8](repeating: 0, count: 65_536)
     while case let count = unsafe read(connection, &buffer, 65_536), count > 0 {
       received += buffer[..<count]
       let text = String(decoding: received, as: UTF8.self)
@@ -86,7 +87,8 @@ private final class Collector: Sendable {
     let collector = try Collector()
     defer { collector.stop() }
     let exporter = try exporter(to: collector) {
-      ($0.batch, $0.shutdownTimeout) = (2, .seconds(20))
+      $0.batch = 2
+      $0.shutdownTimeout = .seconds(20)
     }
     for name in ["first", "second", "third"] { exporter.add(span(name)) }
     #expect(eventually { counts(exporter, exported: 4, dropped: 0) })
@@ -104,7 +106,8 @@ private final class Collector: Sendable {
     defer { collector.stop() }
     collector.status.withLock { $0 = status }
     let exporter = try exporter(to: collector) {
-      ($0.batch, $0.interval) = (1, .milliseconds(5))
+      $0.batch = 1
+      $0.interval = .milliseconds(5)
       if status == nil { $0.postTimeout = .seconds(1) }
     }
     defer { exporter.stop() }
@@ -122,7 +125,10 @@ private final class Collector: Sendable {
     defer { collector.stop() }
     collector.status.withLock { $0 = nil }
     let exporter = try exporter(to: collector) {
-      ($0.queue, $0.batch, $0.postTimeout, $0.shutdownTimeout) = (3, 1, .seconds(60), .zero)
+      $0.queue = 3
+      $0.batch = 1
+      $0.postTimeout = .seconds(60)
+      $0.shutdownTimeout = .zero
     }
     exporter.add(span())
     #expect(eventually { collector.requests.withLock { $0.count == 1 } })

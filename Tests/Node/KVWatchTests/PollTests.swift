@@ -51,7 +51,10 @@ import Testing
   }
 
   @Test func anEntryIsSentWholeUnlessItCannotFitInAFrame() throws {
-    var bench = WatchBench { ($0.reply.bytes, $0.entryBytes) = (100, 1000) }
+    var bench = WatchBench {
+      $0.reply.bytes = 100
+      $0.entryBytes = 1000
+    }
     bench.put("a", "b", bytes: 200)
     bench.put("a", "b", bytes: 500)
     let first = try bench.read()[0]
@@ -77,7 +80,10 @@ import Testing
   }
 
   @Test func limitsApplyUntilPollsAreReleased() throws {
-    var bench = WatchBench { ($0.node.polls, $0.connection.polls) = (3, 2) }
+    var bench = WatchBench {
+      $0.node.polls = 3
+      $0.connection.polls = 2
+    }
     let first = try bench.poll()
     try bench.poll()
     #expect(throws: Failure.self) { try bench.poll() }
@@ -113,7 +119,8 @@ import Testing
       Bytes((0..<count + draw(3)).map { _ in [0, 97, 255][draw(3)] })
     }
     var bench = WatchBench(partitions: 2, history: 64 << 10) {
-      ($0.reply, $0.iteration) = (.init(bytes: 300, visits: 12), .init(bytes: 600, visits: 400))
+      $0.reply = .init(bytes: 300, visits: 12)
+      $0.iteration = .init(bytes: 600, visits: 400)
     }
     let ranges = (0..<12).map {
       switch $0 % 3 {

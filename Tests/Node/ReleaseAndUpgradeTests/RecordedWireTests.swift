@@ -37,7 +37,8 @@ import Testing
           // A client repeats a request that is unavailable and was not started.
           return !response.dropFirst(Self.headerBytes).starts(with: [14, 1])
         }
-        let (recorded, place) = (frames[at + 1], "\(command), frame \(at)")
+        let recorded = frames[at + 1]
+        let place = "\(command), frame \(at)"
         #expect(Self.layout(response) == Self.layout(recorded), "\(place)")
         let isReport = recorded.dropFirst(Self.headerBytes + 2).first == 6
         let difference = abs(response.count - recorded.count)

@@ -198,7 +198,10 @@ import Testing
   @Test func aRepairReportsItsFindingsAndTheRecordsThatNeedAnOperator() {
     var summary = RepairSummary(isDryRun: false)
     var step = RepairStep()
-    (step.compared, step.differing, step.repaired, step.bytes) = (600, 5, 4, 1 << 20)
+    step.compared = 600
+    step.differing = 5
+    step.repaired = 4
+    step.bytes = 1 << 20
     step.absent = [NodeID(3)]
     summary.add(step)
     step.add(
@@ -222,7 +225,8 @@ import Testing
     func ending(absent: [NodeID], undecided: UInt64) -> ExitCode {
       var summary = RepairSummary(isDryRun: false)
       var step = RepairStep()
-      (step.absent, step.undecided) = (absent, undecided)
+      step.absent = absent
+      step.undecided = undecided
       summary.add(step)
       summary.add(RepairStep())
       return summary.exitCode

@@ -63,7 +63,8 @@ import Testing
   }
 
   @Test func concurrentSiblingsAreKept() throws {
-    let (first, second) = (record(1, "x", .siblings), record(2, "y", .siblings))
+    let first = record(1, "x", .siblings)
+    let second = record(2, "y", .siblings)
     let merged = try merge([(0, ["a": first]), (0, ["a": second])])
     #expect(merged["a"]?.live == first.live + second.live)
   }
@@ -75,10 +76,15 @@ import Testing
   }
 
   @Test func theStateHasTheHighestTimesAndAllPurgePoints() {
-    var (first, second) = (APProgress(), APProgress())
-    (first.version, second.version) = (.second, .second)
-    (first.stable, first.latest, first.ceiling) = (HybridTime(9), HybridTime(10), HybridTime(30))
-    (second.stable, second.latest) = (HybridTime(4), HybridTime(20))
+    var first = APProgress()
+    var second = APProgress()
+    first.version = .second
+    second.version = .second
+    first.stable = HybridTime(9)
+    first.latest = HybridTime(10)
+    first.ceiling = HybridTime(30)
+    second.stable = HybridTime(4)
+    second.latest = HybridTime(20)
     first.add(PurgePoints(stable: HybridTime(9), wallTime: HybridTime(2)))
     second.add(PurgePoints(stable: HybridTime(4), wallTime: HybridTime(7)))
     let merged = APMerge([first, second]).progress

@@ -30,7 +30,8 @@ import Testing
     -> BackupPage.Row
   {
     var record = Record(version: LogIndex(5), value: "v")
-    (record.deadline, record.lease) = (deadline, lease)
+    record.deadline = deadline
+    record.lease = lease
     return BackupPage.Row(keyspace, "key", record)
   }
 

@@ -84,7 +84,8 @@ final class OldCluster {
   /// Migrates until the names in the log directory satisfy `condition`. Leaves that directory as a
   /// kill would, without the cleanup that follows an error.
   func interrupt(_ node: UInt32, when condition: @escaping ([String]) -> Bool) throws {
-    let (log, saved) = (path(node) + "/log", folder + "/saved")
+    let log = path(node) + "/log"
+    let saved = folder + "/saved"
     #expect(throws: StorageError.self) {
       try migrate(node) { [self] () throws(StorageError) in
         guard condition(logNames(node)) else { return }

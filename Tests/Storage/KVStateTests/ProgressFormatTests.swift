@@ -5,10 +5,16 @@ import Testing
 @Suite struct ProgressFormatTests {
   @Test func theThirdClusterVersionAppendsTheMarkAndFlags() throws {
     var progress = GroupProgress()
-    (progress.index, progress.term, progress.logTimeMilliseconds) = (LogIndex(1), Term(2), 3)
-    (progress.digest, progress.sessionFloorMilliseconds, progress.version) = (4, 5, .third)
-    (progress.elapsedMilliseconds, progress.versionBase) = (6, 7)
-    (progress.history, progress.isLoading) = (0xBEEF, true)
+    progress.index = LogIndex(1)
+    progress.term = Term(2)
+    progress.logTimeMilliseconds = 3
+    progress.digest = 4
+    progress.sessionFloorMilliseconds = 5
+    progress.version = .third
+    progress.elapsedMilliseconds = 6
+    progress.versionBase = 7
+    progress.history = 0xBEEF
+    progress.isLoading = true
     let expected = """
       04 0000000000000001 0000000000000002 0000000000000003 0000000000000004 0000000000000005
       0003 0000000000000006

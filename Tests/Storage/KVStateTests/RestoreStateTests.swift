@@ -118,7 +118,8 @@ import Testing
   @Test func aStagedKeyspaceExpiresNothingAndTakesRowsOnlyUntilItsSeal() throws {
     let staged = KeyspaceID(5)
     func rows(_ keyspace: KeyspaceID) -> CommandBody {
-      var (page, record) = (BackupPage(), Record(version: LogIndex(1), value: "restored"))
+      var page = BackupPage()
+      var record = Record(version: LogIndex(1), value: "restored")
       record.deadline = 1
       page.append(.init(keyspace, "k", record))
       return Self.entry(.rows(page.encoded))
@@ -192,7 +193,8 @@ import Testing
     func result(_ keyspace: KeyspaceID, _ key: Bytes, _ encode: (inout ByteWriter) -> Void) throws
       -> CommandResult
     {
-      var (page, writer) = (BackupPage(), ByteWriter())
+      var page = BackupPage()
+      var writer = ByteWriter()
       RecordFormat.appendHeader(version: LogIndex(1), to: &writer)
       encode(&writer)
       page.append(.init(keyspace: keyspace, key: key, value: writer.take()))

@@ -71,7 +71,8 @@ import Testing
   @Test(arguments: [false, true]) func thePivotIsReleasedOnlyAfterARestart(_ restarts: Bool) {
     var coordinator = SagaCoordinator(sagaGroup, liveLimit: 1, limits: ReplicaLimits())
     coordinator.time = SagaTime(wallMilliseconds: 1, elapsedMilliseconds: 1)
-    let (id, index) = (SagaID(createdMilliseconds: 1, name: "s"), LogIndex(1))
+    let id = SagaID(createdMilliseconds: 1, name: "s")
+    let index = LogIndex(1)
     _ = coordinator.start(
       id, digest: 1, [Self.credit], at: index, milliseconds: 1, version: .second)
     func apply(_ body: SagaResponse.Body) -> SagaRecord? {

@@ -59,7 +59,8 @@ import Testing
 
   @Test func aMissingChangedOrExtraRecordChangesTheDigest() throws {
     let key = StateKey(group, Generation(1))
-    let (x, z) = (key.record(KeyspaceID(99), "x"), key.record(KeyspaceID(99), "z"))
+    let x = key.record(KeyspaceID(99), "x")
+    let z = key.record(KeyspaceID(99), "z")
     var digests = [try digest(applied())]
     for (row, value) in [(x, nil), (x, "other"), (z, "extra")] as [(Bytes, Bytes?)] {
       let machines = try applied()
@@ -105,9 +106,8 @@ import Testing
 
   @Test func snapshotsAndTheDigestCarryTheElapsedTime() throws {
     let digests = try [5, 6].map { (delta: UInt32) in
-      let (source, target) = (
-        StateMachines(store: MemoryState()), StateMachines(store: MemoryState())
-      )
+      let source = StateMachines(store: MemoryState())
+      let target = StateMachines(store: MemoryState())
       try source.createGroup(group)
       var log = StateTestLog(group)
       log.append(.version(.second))

@@ -125,7 +125,9 @@ import Testing
   /// refused.
   @Test func endedSessionsAreEvictedFirst() throws {
     var (machines, log) = try fresh(limit: 3)
-    let (idle, left, active) = (client(1), client(2), client(3))
+    let idle = client(1)
+    let left = client(2)
+    let active = client(3)
     for one in [idle, left, active] { _ = try machines.apply(put(), stamp(one), to: &log) }
     let end = SessionStamp(client: left, sequence: 0, lowestUnacknowledged: 0)
     #expect(try machines.apply(.endSession, end, to: &log) == .done)

@@ -14,7 +14,8 @@ import Testing
       let store = fixture.store
       try store.put("b", "old")
       try store.write { $0.deleteRange(from: "a", to: "z") }
-      let (loader, dropped) = (store.makeLoader(), store.makeLoader())
+      let loader = store.makeLoader()
+      let dropped = store.makeLoader()
       for key in ["a", "c"] as [Bytes] { try loader.append(key: key, value: key) }
       try dropped.append(key: "d", value: "d")
       dropped.discard()
@@ -63,7 +64,8 @@ import Testing
   }
 
   @Test func aLargeSnapshotIsIngestedAndItsSpaceFreedWithItsReplica() throws {
-    let (group, partition) = (GroupID(1), PartitionID(0))
+    let group = GroupID(1)
+    let partition = PartitionID(0)
     let source = StateMachines(store: MemoryState())
     try source.createGroup(group)
     var log = StateTestLog(group)

@@ -86,7 +86,8 @@ import Testing
     let machines = StateMachines(store: MemoryState())
     try machines.createGroup(group)
     var log = StateTestLog(group)
-    let (all, dropped) = ((1...7).map { KeyspaceID($0) }, [1, 3, 4, 7].map { KeyspaceID($0) })
+    let all = (1...7).map { KeyspaceID($0) }
+    let dropped = [1, 3, 4, 7].map { KeyspaceID($0) }
     for keyspace in all {
       for key: Bytes in ["a", "b"] {
         log.append(.mutate(keyspace: keyspace, key: key, .add(delta: 1, minimum: 0, maximum: 9)))

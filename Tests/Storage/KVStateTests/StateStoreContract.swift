@@ -182,7 +182,8 @@ import Testing
           views.append((try fixture.store.makeView(), model, fixture))
           if views.count > 4 { views.removeFirst() }
         case 3:
-          let (from, to) = (key(), key())
+          let from = key()
+          let to = key()
           let expected = model.filter { $0.key >= from && $0.key < to }
             .map { Pair($0.key, $0.value) }.sorted { $0.key < $1.key }
           let view = try fixture.store.makeView()

@@ -10,8 +10,10 @@ final class Channel {
   private var other: Channel?
 
   static func pair() -> (Channel, Channel) {
-    let (first, second) = (Channel(), Channel())
-    (first.other, second.other) = (second, first)
+    let first = Channel()
+    let second = Channel()
+    first.other = second
+    second.other = first
     return (first, second)
   }
 

@@ -37,7 +37,9 @@ struct ProbeLoad {
   private mutating func run(
     _ count: Int, concurrency: Int, _ operation: (Int, inout SeededRandom) -> ClientOperation
   ) throws {
-    var (started, ended, random) = (0, 0, random)
+    var started = 0
+    var ended = 0
+    var random = random
     let options = options
     func start(on client: ProbeClient) {
       guard started < count else { return }

@@ -20,7 +20,8 @@ RocksStore.disablePerfCounters()
 let cluster = try ProbeCluster(partitions: partitions, clients: 8, folder: words[3])
 try cluster.idle(for: .seconds(3))
 var load = try ProbeLoad(cluster, isAP: words[0].hasPrefix("ap-"))
-let (isIdle, writes) = (words[0].hasSuffix("idle"), words[0].hasSuffix("put"))
+let isIdle = words[0].hasSuffix("idle")
+let writes = words[0].hasSuffix("put")
 try isIdle ? cluster.idle(for: .seconds(3)) : load.run(500, concurrency: 64, writes: writes)
 
 // The costs of an idle cluster are those of one second.

@@ -113,7 +113,9 @@ private let sampleGrants = [Grant(.read, nil), Grant(.write, .default, prefix: "
 private let sampleTable = {
   var table = AccessTable.secure
   var user = User(name: "ann", roles: ["team", Role.monitor], tokens: [token(1), token(2)])
-  (user.grants, user.requestsPerSecond, user.tokens[1].isDisabled) = (sampleGrants, 5, true)
+  user.grants = sampleGrants
+  user.requestsPerSecond = 5
+  user.tokens[1].isDisabled = true
   table.users.append(user)
   table.roles = [Role(name: "team", grants: sampleGrants)]
   return table
@@ -121,13 +123,15 @@ private let sampleTable = {
 
 private let sampleAccessMap = {
   var map = mapSamples()[1]
-  (map.version, map.access) = (.second, sampleTable)
+  map.version = .second
+  map.access = sampleTable
   return map
 }()
 
 private let restoringMap = {
   var map = sampleAccessMap
-  (map.keyspaces, map.dropped) = (Array(map.keyspaces.prefix(1)), [])
+  map.keyspaces = Array(map.keyspaces.prefix(1))
+  map.dropped = []
   _ = map.apply(RestoreEntry(map.epoch, .start(backup: 1, versionBase: 3)))
   precondition(map.restore != nil, "the restore did not start in \(map)")
   return map
@@ -151,7 +155,8 @@ let sampleAccessCommands: [AccessCommand] = [
 
 @Sendable private func restoreSeeds() -> [[UInt8]] {
   var table = sampleTable
-  (table.users[1].name, table.roles[0].name) = ("eve", "crew")
+  table.users[1].name = "eve"
+  table.roles[0].name = "crew"
   return [sampleTable, table].map {
     let step = RestoreEntry.Step.install(
       [sampleKeyspace], dropped: [KeyspaceID(2)], next: KeyspaceID(6), access: $0)

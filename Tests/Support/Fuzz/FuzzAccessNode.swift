@@ -43,7 +43,7 @@ extension FuzzTarget {
       keyspace == .default && key.hasPrefix("k")
     }
     func isGranted(_ keyspace: KeyspaceID, range: KeyRange) -> Bool {
-      isGranted(keyspace, range.from) && range.to ?? "m" <= "l"
+      isGranted(keyspace, range.from) && (range.to ?? "m") <= "l"
     }
     func isWithinGrant(_ transaction: Transaction) -> Bool {
       let (keys, ranges) = transaction.footprint
@@ -60,7 +60,7 @@ extension FuzzTarget {
       case .multiGet(let keyspace, let keys):
         return keys.allSatisfy { user == "reader" && isGranted(keyspace, $0) }
       case .scan(let scan):
-        return user == "reader" && isGranted(scan.keyspace, scan.from) && scan.to ?? "m" <= "l"
+        return user == "reader" && isGranted(scan.keyspace, scan.from) && (scan.to ?? "m") <= "l"
       case .transaction(let transaction): return user == "reader" && isWithinGrant(transaction)
       // The only keyspace with grants has no history.
       case .history: return false
@@ -158,8 +158,10 @@ private final class SecureNode: NodeIO {
   private func bootstrap() throws -> (NodeCore, Now) {
     var configuration = NodeConfiguration(
       node: NodeID(1), members: [.init(node: NodeID(1), address: "n1:1")], directoryID: 1)
-    (configuration.partitions, configuration.replication) = (1, 1)
-    (configuration.security.mode, configuration.security.sha256) = (.require, Self.hash)
+    configuration.partitions = 1
+    configuration.replication = 1
+    configuration.security.mode = .require
+    configuration.security.sha256 = Self.hash
     configuration.recordedDigest = configuration.creationDigest
     let log = try MemoryLog.create(
       node: NodeID(1), creationDigest: configuration.creationDigest,
@@ -190,7 +192,8 @@ private final class SecureNode: NodeIO {
     while !logWork.isEmpty || !jobs.isEmpty {
       var writer = LogWriter(logWork)
       let due = jobs
-      (logWork, jobs) = ([], [])
+      logWork = []
+      jobs = []
       while let written = try writer.writeNext(to: log) {
         try log.sync()
         driver.step(written.persisted)

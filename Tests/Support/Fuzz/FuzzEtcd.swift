@@ -57,9 +57,9 @@ private struct EtcdSample {
   let json: String
 
   private init(_ method: EtcdMethod, _ kind: OperationDecoder.Kind?, _ json: String) {
-    (transcoder, self.kind, self.json) = (
-      JSONTranscoder(method.gateway?.request ?? [:]), kind, json
-    )
+    transcoder = JSONTranscoder(method.gateway?.request ?? [:])
+    self.kind = kind
+    self.json = json
   }
 
   static func seeds(_ body: (Self) -> [UInt8]) -> [[UInt8]] {

@@ -144,7 +144,8 @@ extension FuzzTarget {
   }
   let stamped = RevisionedRecord(key: "k", value: "v", stamp: .init().written(at: 2, lease: 1))
   var events = WatchProgress(PartitionID(0), .ok, through: LogIndex(4))
-  (events.events, events.revision) = ([RevisionEvent(.put, stamped, previous: stamped)], 3)
+  events.events = [RevisionEvent(.put, stamped, previous: stamped)]
+  events.revision = 3
   return resultSamples().map { .applied($0, receipt) } + [
     .read(.record(record), receipt), .read(.record(nil), receipt),
     .read(.records([record, nil]), receipt),
@@ -203,7 +204,8 @@ extension FuzzTarget {
     .snapshot(.chunk(transfer: 8, sequence: 1, isLast: true, bytes: "chunk")),
     .snapshot(.done(transfer: 8, succeeded: false)),
   ]
-  let (from, to) = (ReplicaID(node: NodeID(1)), ReplicaID(node: NodeID(3)))
+  let from = ReplicaID(node: NodeID(1))
+  let to = ReplicaID(node: NodeID(3))
   let purge = PurgePoints(stable: HybridTime(7), wallTime: HybridTime(8))
   let expiry = ExpiryHeader(time: HybridTime(9), isTrusted: true, purge: purge)
   return bodies.map {
@@ -319,9 +321,11 @@ private func redisCallSample() -> RedisCall {
 }
 
 private func usageSample() -> UsageReport {
-  var (report, load) = (UsageReport(), UsageReport.Load(.default, PartitionID(1)))
+  var report = UsageReport()
+  var load = UsageReport.Load(.default, PartitionID(1))
   load.key = "key"
-  (report.load, report.partitions) = ([load], [PartitionID(1)])
+  report.load = [load]
+  report.partitions = [PartitionID(1)]
   report.sizes = [UsageReport.Size(.default, keys: 2, bytes: 9)]
   return report
 }

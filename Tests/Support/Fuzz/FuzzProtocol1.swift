@@ -10,7 +10,8 @@ extension FuzzTarget {
       name: "protocol 1 hello",
       seeds: {
         helloSamples().map { hello in
-          var (current, translated) = (ByteWriter(), ByteWriter())
+          var current = ByteWriter()
+          var translated = ByteWriter()
           hello.encode(into: &current)
           Protocol1Handshake.encode(.hello, current.take(), into: &translated)
           return translated.bytes

@@ -69,7 +69,8 @@ extension FuzzTarget {
     })
 
   private static func apply(_ transaction: Transaction) throws(StorageError) {
-    let (machines, group) = (StateMachines(store: MemoryState()), GroupID(1))
+    let machines = StateMachines(store: MemoryState())
+    let group = GroupID(1)
     _ = try machines.create(
       group, generation: Generation(1),
       configuration: GroupConfiguration(voters: [ReplicaID(rawValue: 1)]), meta: nil)
@@ -98,9 +99,8 @@ extension FuzzTarget {
       let changes = applied.flatMap(\.changes).filter { $0.index == entries[2].index }
       precondition(changes.isEmpty, "\(transaction) returned \(result) and changed \(changes)")
     }
-    let (live, stored) = (
-      try machines.stateSnapshot(of: group), try machines.storedSnapshot(of: group)
-    )
+    let live = try machines.stateSnapshot(of: group)
+    let stored = try machines.storedSnapshot(of: group)
     precondition(live == stored, "the stored state differs after \(transaction)")
   }
 }

@@ -47,7 +47,8 @@ package struct TestProgram: Sendable {
 
   /// Runs the program to its end, and returns its exit code and its output.
   package func run(errors: Errors = .withOutput) throws -> (code: Int32, text: String) {
-    let (process, output) = (makeProcess(), Pipe())
+    let process = makeProcess()
+    let output = Pipe()
     process.standardOutput = output
     switch errors {
     case .withOutput: process.standardError = output
@@ -71,7 +72,8 @@ package struct TestProgram: Sendable {
 
   /// Starts the program in the background. Both of its outputs replace the file `log`.
   package func start(log: String) throws -> TestProcess {
-    let (process, file) = (makeProcess(), URL(filePath: log))
+    let process = makeProcess()
+    let file = URL(filePath: log)
     try Data().write(to: file)
     process.standardOutput = try FileHandle(forWritingTo: file)
     process.standardError = process.standardOutput

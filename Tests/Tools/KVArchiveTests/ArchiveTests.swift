@@ -64,7 +64,8 @@ import Testing
   @Test(arguments: [false, true])
   func anArchiveThatReplacesAnotherIsRefused(isEncrypted: Bool) throws {
     let key = try key(isEncrypted)
-    let (stored, other) = (Memory(try archive(key)), try archive(key, salt: 2))
+    let stored = Memory(try archive(key))
+    let other = try archive(key, salt: 2)
     let reader = try ArchiveReader(stored, key: key)
     #expect(try rows(reader).count == 1)
     stored.bytes.withLock { $0 = other }

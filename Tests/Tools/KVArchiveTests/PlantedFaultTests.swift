@@ -19,7 +19,8 @@ import Testing
     let key = try key(isEncrypted)
     let found = try FaultPlanting.with(fault: fault) {
       var bytes = try archive(key, valueBytes: 300_000)
-      let (size, third) = (ChunkSeal.sealedBytes, ChunkSeal.headerBytes + 2 * ChunkSeal.sealedBytes)
+      let size = ChunkSeal.sealedBytes
+      let third = ChunkSeal.headerBytes + 2 * ChunkSeal.sealedBytes
       bytes.replaceSubrange(third - size..<third, with: Array(bytes[third..<third + size]))
       return verdicts(bytes, key)
     }

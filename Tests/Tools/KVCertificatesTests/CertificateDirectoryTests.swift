@@ -99,7 +99,8 @@ import Testing
 
   @Test func aRenewalKeepsHostsAndPermissionsAndChangesTheKey() throws {
     try manager.setAttributes([.posixPermissions: 0o646], ofItemAtPath: url("node-1.key").path)
-    let (directory, before) = try (CertificateDirectory(path), contents())
+    let directory = try CertificateDirectory(path)
+    let before = try contents()
     try refuses(.notFound, "node-3") { try directory.renew(["node-1", "node-3"]) }
     let renewed = try #require(try directory.renew(["node-1"], validFor: .seconds(60)).first)
     #expect(

@@ -49,9 +49,11 @@ import Testing
   }
 
   @Test func aKeyThatIsTruncatedInsideACharacterIsShownAsText() {
-    var (report, load) = (UsageReport(), UsageReport.Load(.default, PartitionID(1)))
+    var report = UsageReport()
+    var load = UsageReport.Load(.default, PartitionID(1))
     load.key = Bytes(Array("a€€".utf8.dropLast()))
-    (load.keyHash, load.reads) = (1, 1)
+    load.keyHash = 1
+    load.reads = 1
     report.load = [load]
     let summary = ClusterLoad(map, [(NodeID(1), Outcome.usage(report))])
     let text = summary.text(limit: 5) { $0.text ?? "binary" }
@@ -60,9 +62,13 @@ import Testing
 
   @Test func ratesAreSummedOverNodesWithDifferentWindows() {
     func outcome(seconds: UInt32) -> Outcome {
-      var (report, load) = (UsageReport(), UsageReport.Load(.default, PartitionID(1)))
-      (load.key, load.reads, load.writes) = ("a\u{1B}[2J", 100, 10)
-      (report.windowMilliseconds, report.load) = (seconds * 1000, [load])
+      var report = UsageReport()
+      var load = UsageReport.Load(.default, PartitionID(1))
+      load.key = "a\u{1B}[2J"
+      load.reads = 100
+      load.writes = 10
+      report.windowMilliseconds = seconds * 1000
+      report.load = [load]
       return .usage(report)
     }
     let old = Outcome.rejected(Failure(.unimplemented, .none, notStarted: true, "unknown method"))

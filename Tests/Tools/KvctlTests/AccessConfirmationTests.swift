@@ -61,7 +61,8 @@ import Testing
 
 @Suite(.ownProcess) struct RestoredUsersTests {
   @Test func aRestoredUserDoesNotGetAWiderRoleOfTheSameName() throws {
-    var (source, target) = (AccessTable(), AccessTable.secure)
+    var source = AccessTable()
+    var target = AccessTable.secure
     source.users = [User(name: "shop", roles: ["staff", Role.monitor])]
     source.roles = [Role(name: "staff", grants: [Grant(.read, .default)])]
     target.roles = [Role(name: "staff", grants: [Grant(.write, nil)])]

@@ -38,7 +38,10 @@ import Testing
     let rows = (0..<300).map { "k\($0 % 3),\($0)\n" }
     let result = try await run("key,value\n" + rows.joined()) { line in
       let number = line.value.text.flatMap { Int($0) } ?? 0
-      state.withLock { ($0.inFlight, $0.peak) = ($0.inFlight + 1, max($0.peak, $0.inFlight + 1)) }
+      state.withLock {
+        $0.inFlight += 1
+        $0.peak = max($0.peak, $0.inFlight)
+      }
       // Earlier records are slower, so later ones would overtake them.
       for _ in number..<300 { await Task.yield() }
       state.withLock {

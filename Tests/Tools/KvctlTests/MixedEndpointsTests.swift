@@ -17,7 +17,8 @@ import Testing
     let servers = [try await LoopbackServer.start(), try await LoopbackServer.start()]
     defer { for server in servers { server.stop() } }
     servers[1].shared.withLock { $0.clusterID = 0xab }
-    let (first, second) = (servers[0].endpoint, servers[1].endpoint)
+    let first = servers[0].endpoint
+    let second = servers[1].endpoint
     let (status, output) = try await run(words + ["--endpoints", "\(first),\(second)"])
     #expect(status == (words == ["health"] ? 5 : 2))
     #expect(output.contains("cluster 7 (n1 at \(first)) and cluster ab (n1 at \(second))"))

@@ -79,7 +79,10 @@ import Testing
     _ result: @escaping @Sendable (Transaction) -> CommandResult
   ) async throws -> LoopbackServer {
     let server = try await LoopbackServer.start()
-    server.shared.withLock { ($0.clusterVersion, $0.transaction) = (.second, result) }
+    server.shared.withLock {
+      $0.clusterVersion = .second
+      $0.transaction = result
+    }
     return server
   }
 
@@ -119,7 +122,8 @@ import Testing
         return .transactionRefused(.tooLarge)
       }
       var record = Record(version: LogIndex(1), value: "v")
-      (record.deadline, record.lease) = (key == "expiring" ? 60_000 : 0, key == "leased" ? 5 : 0)
+      record.deadline = key == "expiring" ? 60_000 : 0
+      record.lease = key == "leased" ? 5 : 0
       return Self.result([.record(key == "gone" ? nil : record)])
     }
     defer { server.stop() }

@@ -30,12 +30,11 @@ import Testing
     manifest.partitions[0].cp.index = LogIndex(50)
     manifest.partitions[0].cp.versionBase = 1_000
     let directory = try PosixDirectory(path)
-    var (cp, ap) = try (
-      BackupFileWriter(partition, .cp, in: directory),
-      BackupFileWriter(partition, .ap, in: directory)
-    )
+    var cp = try BackupFileWriter(partition, .cp, in: directory)
+    var ap = try BackupFileWriter(partition, .ap, in: directory)
     for row in rows { try cp.append(row) }
-    (manifest.partitions[0].cpFile, manifest.partitions[0].apFile) = try (cp.finish(), ap.finish())
+    manifest.partitions[0].cpFile = try cp.finish()
+    manifest.partitions[0].apFile = try ap.finish()
     try manifest.write(in: directory)
     // Release the directory's lock.
     _ = consume directory

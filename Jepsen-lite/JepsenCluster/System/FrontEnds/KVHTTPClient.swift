@@ -125,8 +125,10 @@ final class KVHTTPClient: SystemClient {
   /// Runs a workflow as a saga whose last step is the pivot.
   private func run(_ workflow: Workflow, _ timeout: Duration) async -> CallResult {
     let steps = workflow.steps.enumerated().map { at, step -> JSON in
-      let (name, isLast) = (JSON.text("step\(at)"), at == workflow.steps.count - 1)
-      let (space, key) = (JSON.text(keyspace.name), JSON.text(step.key))
+      let name = JSON.text("step\(at)")
+      let isLast = at == workflow.steps.count - 1
+      let space = JSON.text(keyspace.name)
+      let key = JSON.text(step.key)
       switch step.change {
       case .add(let delta):
         let add = JSON.object([

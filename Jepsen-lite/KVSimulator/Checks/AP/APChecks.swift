@@ -234,7 +234,8 @@ struct APChecks {
         through: stable, purge: purges[at])
       // Skip keys written after `stable`: the newer write may have superseded older versions.
       guard !Self.isAbove(stable, theirs), !Self.isAbove(stable, mine) else { continue }
-      let (a, b) = (theirs?.live.map(\.version) ?? [], mine?.live.map(\.version) ?? [])
+      let a = theirs?.live.map(\.version) ?? []
+      let b = mine?.live.map(\.version) ?? []
       if a != b {
         let what =
           "replicas that must agree up to time \(stable) differ on key \(key.key): \(first.node) "
@@ -268,7 +269,8 @@ struct APChecks {
     _ operation: PlannedOperation, _ receipt: APReceipt, shown: [Version], known: Known?,
     isPeriodic: Bool
   ) {
-    let (key, version) = (KeyName(operation.key), receipt.version)
+    let key = KeyName(operation.key)
+    let version = receipt.version
     let at = updates[key]?.firstIndex { $0.version == version }
     if let at {
       updates[key]?[at].isAcknowledged = true

@@ -222,7 +222,8 @@ struct APLogChecks {
   private mutating func check(
     coordinatorOf keyed: KeyedRecord, in partition: PartitionID, by node: Int
   ) {
-    let (replica, name) = (nodes[node].replicas[Int(partition.rawValue)], name(node, partition))
+    let replica = nodes[node].replicas[Int(partition.rawValue)]
+    let name = name(node, partition)
     guard let version = keyed.record.assignedVersion,
       let sent = sent[Sent(partition: partition, version: version, to: NodeID(UInt32(node + 1)))],
       sent.epoch < replica.joined, sent.at > replica.joinedAt

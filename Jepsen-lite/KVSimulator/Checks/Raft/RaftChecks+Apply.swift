@@ -113,7 +113,9 @@ extension RaftChecks {
 
   /// Checks that a restarted node has replayed only committed entries. Call it before `recovered`.
   mutating func checkReplay(_ node: NodeID, _ id: GroupID, through applied: LogIndex) {
-    let (at, group, index) = (Int(node.rawValue) - 1, Int(id.rawValue), applied.rawValue)
+    let at = Int(node.rawValue) - 1
+    let group = Int(id.rawValue)
+    let index = applied.rawValue
     guard index > UInt64(groups[group].committed.count) else { return }
     report(
       .stateMachineSafety,

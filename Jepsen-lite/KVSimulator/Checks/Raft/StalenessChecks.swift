@@ -31,7 +31,7 @@ package struct StalenessChecks: Sendable {
   /// Records that `index` was acknowledged to a client at `time`.
   package mutating func acknowledge(_ index: LogIndex, group: GroupID, at time: UInt64) {
     let at = Int(group.rawValue)
-    guard index.rawValue > acknowledged[at].last?.index ?? 0 else { return }
+    guard index.rawValue > (acknowledged[at].last?.index ?? 0) else { return }
     acknowledged[at].append(Acknowledged(time: time, index: index.rawValue))
   }
 

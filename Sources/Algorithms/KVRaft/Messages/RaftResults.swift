@@ -8,9 +8,11 @@ extension RaftCore {
   /// The unapplied commands that this replica proposed as the current leader, and the total size of
   /// the applied entries in its cache. For simulations.
   package var heldEntries: (proposed: [Bytes], cached: Int) {
-    let (applied, tail) = (appliedIndex, persistent.log.tail)
+    let applied = appliedIndex
+    let tail = persistent.log.tail
     let ownTerm = role == .leader ? term : nil
-    var (proposed, cached) = ([Bytes](), 0)
+    var proposed = [Bytes]()
+    var cached = 0
     // A simulation asks after every event loop iteration, so no entry is copied.
     for at in tail.indices {
       if tail[at].index <= applied {

@@ -31,7 +31,10 @@ struct Freshness: Sendable {
   /// slightly would never learn how fresh its state is.
   private var next: (commit: LogIndex, at: Instant)?
 
-  init(offset: UInt64, now: Instant) { (self.offset, startedAt) = (offset, now) }
+  init(offset: UInt64, now: Instant) {
+    self.offset = offset
+    startedAt = now
+  }
 
   func stamp(at now: Instant) -> FollowerStamp { FollowerStamp(now, offset: offset) }
 

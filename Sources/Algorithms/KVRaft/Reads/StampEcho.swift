@@ -32,7 +32,8 @@ struct StampEcho: Sendable {
 
   /// Continues from the timestamps of shared heartbeats, which are at least as new as these.
   mutating func adopt(_ stamp: FollowerStamp, during round: UInt64, confirmed: FollowerStamp?) {
-    (older, newest) = (Received(stamp: stamp, round: round), nil)
+    older = Received(stamp: stamp, round: round)
+    newest = nil
     self.confirmed = confirmed ?? self.confirmed
   }
 

@@ -114,7 +114,8 @@ struct Replication: Sendable {
     let count = peers.count
     // The usual group has three voters, so the result is the median.
     if count == 2, !isJoint, isIncomingVoter, peers[0].isIncomingVoter, peers[1].isIncomingVoter {
-      let (first, second) = (value(peers[0]), value(peers[1]))
+      let first = value(peers[0])
+      let second = value(peers[1])
       return max(min(first, second), min(own, max(first, second)))
     }
     let incoming = Quorum.reached(positions: count + 1) { position in
@@ -149,7 +150,7 @@ struct Replication: Sendable {
     during round: UInt64
   ) {
     for at in peers.indices
-    where peers[at].replica.node == node && peers[at].lastContact ?? .zero <= time {
+    where peers[at].replica.node == node && (peers[at].lastContact ?? .zero) <= time {
       _ = peers[at].recordResponse(round: 0, at: time)
       peers[at].echo.adopt(stamp, during: round, confirmed: confirmed)
     }

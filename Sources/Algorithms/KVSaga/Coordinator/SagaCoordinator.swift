@@ -89,7 +89,8 @@ package struct SagaCoordinator: Sendable {
   }
 
   private func hasRoom(for bytes: Int, _ version: ClusterVersion) -> Bool {
-    let (used, limit) = (live.reduce(0) { $0 + $1.bytes }, SagaLimits.liveSagaBytes)
+    let used = live.reduce(0) { $0 + $1.bytes }
+    let limit = SagaLimits.liveSagaBytes
     return used + bytes <= limit
       || version >= .second && SagaLimits.fitsReserve(bytes, used: used, limit: limit)
   }

@@ -29,7 +29,8 @@ extension SagaDefinition {
   private static func inputs(
     _ fields: inout SagaFields
   ) throws(SagaProblem) -> ([String], [String: ClosedRange<Int64>]) {
-    var (names, seen) = ([String](), Set<String>())
+    var names = [String]()
+    var seen = Set<String>()
     var bounds: [String: ClosedRange<Int64>] = [:]
     let list = fields.has("inputs") ? try fields.list("inputs") : []
     for (at, json) in list.enumerated() {
@@ -112,7 +113,9 @@ struct SagaStepParser {
   private let before: [SagaDefinition.Step]
 
   init(inputs: [String], before: [SagaDefinition.Step]) {
-    (self.inputs, inputSet, self.before) = (inputs, Set(inputs), before)
+    self.inputs = inputs
+    inputSet = Set(inputs)
+    self.before = before
   }
 
   func template(

@@ -7,7 +7,8 @@ extension KeyMutation {
   package func record(_ value: Bytes, replacing current: Record?, at index: LogIndex) -> Record {
     var record = Record(version: index, value: value)
     if kind != .put, let current {
-      (record.deadline, record.lease) = (current.deadline, current.lease)
+      record.deadline = current.deadline
+      record.lease = current.lease
       record.stamp.lease = current.stamp.lease
     }
     return record

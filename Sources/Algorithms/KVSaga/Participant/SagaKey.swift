@@ -177,7 +177,8 @@ package struct SagaKey: Hashable, Sendable {
     }
     if intents.count > 1 { return true }
     guard let row, case .applied = row.state, !row.isClosed else { return false }
-    return origin == row.origin && lifetimeIndex == .zero && row.before?.deadline ?? 0 == 0
+    if let before = row.before, before.deadline != 0 { return false }
+    return origin == row.origin && lifetimeIndex == .zero
   }
 
   // MARK: Compensation

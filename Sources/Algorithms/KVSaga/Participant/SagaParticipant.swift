@@ -61,10 +61,10 @@ package struct SagaParticipant: Sendable {
     } else if !key.admits(step, limits, version) {
       return conflict(step)
     }
-    guard record?.lease ?? 0 == 0, record?.isCollection != true else {
+    if let record, record.lease != 0 || record.isCollection {
       return refuse(step, .sagaRefused(.leased))
     }
-    guard record?.value.count ?? 0 <= Limits.sagaValueBytes else {
+    guard (record?.value.count ?? 0) <= Limits.sagaValueBytes else {
       return refuse(step, .sagaRefused(.recordTooLarge))
     }
     let effect = step.operation.mutation.effect(on: record, at: index)

@@ -51,7 +51,7 @@ package struct HistoryMarks: Hashable, Sendable {
   package func covering(_ range: ClosedRange<LogIndex>) -> HistoryMarks {
     var marks = self
     marks.remove(before: range.lowerBound)
-    while marks.all.last?.index ?? .zero > range.upperBound { marks.all.removeLast() }
+    while (marks.all.last?.index ?? .zero) > range.upperBound { marks.all.removeLast() }
     return marks
   }
 

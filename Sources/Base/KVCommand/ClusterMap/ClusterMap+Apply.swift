@@ -78,7 +78,8 @@ extension ClusterMap {
     guard count < MapLimits.keyspaces, !nextKeyspace.isInternal else { return .tooManyKeyspaces }
     var descriptor = KeyspaceDescriptor(
       id: nextKeyspace, name: name, mode: mode, apSettings: quorum)
-    (descriptor.pinnedPartition, descriptor.history) = (pinnedTo, history)
+    descriptor.pinnedPartition = pinnedTo
+    descriptor.history = history
     // Keyspace IDs are never reused, so that an in-flight entry for a dropped keyspace cannot
     // modify a newer keyspace.
     nextKeyspace = KeyspaceID(nextKeyspace.rawValue + 1)

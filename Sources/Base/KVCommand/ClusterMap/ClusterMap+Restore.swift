@@ -90,7 +90,9 @@ extension ClusterMap {
       access.remove(restoredNames)
       let empty = KeyspaceDescriptor(id: nextKeyspace, name: "default", mode: .cp)
       replaceKeyspaces(by: [empty], next: KeyspaceID(nextKeyspace.rawValue + 1))
-    case (.finish, .resuming), (.finish, .cancelling): (restore, restoredNames) = (nil, [])
+    case (.finish, .resuming), (.finish, .cancelling):
+      restore = nil
+      restoredNames = []
     default: return .restoreRefused(.outdated)
     }
     advanceEpoch()
@@ -109,7 +111,8 @@ extension ClusterMap {
       }
     }
     access.removeGrants(on: dropped.contains)
-    (keyspaces, nextKeyspace) = (installed, next)
+    keyspaces = installed
+    nextKeyspace = next
     if installed.contains(where: { $0.mode == .ap }) { hasHadAPKeyspace = true }
   }
 }

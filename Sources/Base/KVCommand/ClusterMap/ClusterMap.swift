@@ -100,8 +100,10 @@ package struct ClusterMap: Hashable, Sendable {
   package mutating func lower(to older: ClusterVersion) {
     version = min(version, older)
     guard older < .third else { return }
-    (formerKeyspaces, lastBackupMilliseconds) = (FormerKeyspaces(), 0)
-    (staged, restoredNames) = (nil, [])
+    formerKeyspaces = FormerKeyspaces()
+    lastBackupMilliseconds = 0
+    staged = nil
+    restoredNames = []
   }
 
   package var isBootstrapped: Bool { epoch > Epoch(0) }

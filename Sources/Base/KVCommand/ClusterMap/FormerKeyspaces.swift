@@ -67,10 +67,12 @@ package struct FormerKeyspaces: Hashable, Sendable {
   }
 
   init(from reader: inout ByteReader) throws(WireError) {
-    (versionFloor, isIncomplete) = (try reader.read(UInt64.self), try reader.readBool())
+    versionFloor = try reader.read(UInt64.self)
+    isIncomplete = try reader.readBool()
     let limit = MapLimits.formerKeyspaces
     for _ in 0..<(try reader.readCount(limit: limit, minimumSize: 10, what: "former keyspaces")) {
-      let (name, partition) = (try reader.read(UInt64.self), try reader.read(UInt16.self))
+      let name = try reader.read(UInt64.self)
+      let partition = try reader.read(UInt16.self)
       entries.append(
         Entry(name: name, pinnedPartition: partition == .max ? nil : PartitionID(partition)))
     }

@@ -64,7 +64,8 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
     var ahead = reader
     let raw = try ahead.read(UInt8.self)
     if raw == Self.pinnedMode || raw == Self.historyMode {
-      (mode, pinnedPartition) = (.cp, PartitionID(try ahead.read(UInt16.self)))
+      mode = .cp
+      pinnedPartition = PartitionID(try ahead.read(UInt16.self))
       if raw == Self.historyMode { history = try HistorySettings(from: &ahead) }
       reader = ahead
     } else {

@@ -32,7 +32,7 @@ extension ClusterMap {
   /// so that an interrupted restore can be repeated.
   package func obstacle(toStaging new: KeyspaceDescriptor) -> CommandResult? {
     if let existing = keyspace(named: new.name) { return .keyspaceExists(existing) }
-    guard restore == nil, staged?.descriptor.name ?? new.name == new.name else {
+    guard restore == nil, staged == nil || staged?.descriptor.name == new.name else {
       return .restoreRefused(.inProgress)
     }
     if new.mode == .ap, isChangingMembers { return .restoreRefused(.changingMembers) }

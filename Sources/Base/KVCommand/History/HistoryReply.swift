@@ -27,7 +27,10 @@ package struct HistoryReply: Hashable, Sendable {
   package var body: Body
 
   package init(_ body: Body, keyspace: KeyspaceID, revision: Revision, floor: Revision) {
-    (self.body, self.keyspace, self.revision, self.floor) = (body, keyspace, revision, floor)
+    self.body = body
+    self.keyspace = keyspace
+    self.revision = revision
+    self.floor = floor
   }
 
   /// The size of the encoded lists and records.

@@ -50,7 +50,7 @@ package enum HistoryRequest: Hashable, Sendable {
   /// Whether the fields are within their limits. Other requests cannot be encoded or decoded.
   package var isValid: Bool {
     func fits(_ keys: KeySelector, _ value: Bytes?) -> Bool {
-      keys.isValid && value?.count ?? 0 <= HistoryLimits.valueBytes
+      keys.isValid && (value?.count ?? 0) <= HistoryLimits.valueBytes
     }
     return switch self {
     case .operation(let operation):
@@ -99,7 +99,8 @@ package enum HistoryRequest: Hashable, Sendable {
   /// Whether a valid request is within `HistoryLimits.requestBytes`.
   package var isWithinSizeLimit: Bool {
     // Most requests are so small that a rough bound saves their encoding.
-    var (bound, perPart) = (0, 3 * Limits.keyBytes)
+    var bound = 0
+    var perPart = 3 * Limits.keyBytes
     guard case .operation(let operation) = self else {
       return encoded.count <= HistoryLimits.requestBytes
     }
@@ -173,7 +174,8 @@ package enum HistoryRequest: Hashable, Sendable {
       }
     }
     // A request is always the last part of its message.
-    let (size, limit) = (reader.remaining, HistoryLimits.requestBytes)
+    let size = reader.remaining
+    let limit = HistoryLimits.requestBytes
     guard size <= limit else { throw .tooLong(what: "request", length: size, limit: limit) }
     switch try reader.read(UInt8.self) {
     case 0: self = .operation(try RevisionOperation(from: &reader, depth: 0))

@@ -10,7 +10,8 @@ package struct HistorySettings: Hashable, Sendable {
   package let firstRevision: Revision
 
   package init(retentionSeconds: UInt32, firstRevision: Revision = 1) {
-    (self.retentionSeconds, self.firstRevision) = (retentionSeconds, firstRevision)
+    self.retentionSeconds = retentionSeconds
+    self.firstRevision = firstRevision
   }
 
   /// Returns a revision that no keyspace can have reached before a wall time.

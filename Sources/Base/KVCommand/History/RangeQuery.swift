@@ -85,7 +85,9 @@ package struct RangeQuery: Hashable, Sendable {
   package var maximumCreated: Revision = 0
 
   package init(_ keys: KeySelector, revision: Revision = 0, limit: Int64 = 0) {
-    (self.keys, self.revision, self.limit) = (keys, revision, limit)
+    self.keys = keys
+    self.revision = revision
+    self.limit = limit
   }
 
   package func admits(_ stamp: RevisionStamp) -> Bool {
@@ -118,8 +120,10 @@ package struct RangeQuery: Hashable, Sendable {
     keys = try KeySelector(from: &reader)
     revision = try reader.readRevision()
     limit = try reader.read()
-    (content, counts) = (try reader.readCase(what: "content"), try reader.readBool())
-    (sortField, descending) = (try reader.readCase(what: "field"), try reader.readBool())
+    content = try reader.readCase(what: "content")
+    counts = try reader.readBool()
+    sortField = try reader.readCase(what: "field")
+    descending = try reader.readBool()
     minimumModified = try reader.readRevision()
     maximumModified = try reader.readRevision()
     minimumCreated = try reader.readRevision()
@@ -138,6 +142,8 @@ package struct RangePage: Hashable, Sendable {
   package var more: Bool
 
   package init(records: [RevisionedRecord] = [], count: Int64 = 0, more: Bool = false) {
-    (self.records, self.count, self.more) = (records, count, more)
+    self.records = records
+    self.count = count
+    self.more = more
   }
 }

@@ -16,8 +16,11 @@ package struct RevisionComparison: Hashable, Sendable {
     _ keys: KeySelector, _ field: RecordField, _ relation: Relation, number: Int64 = 0,
     bytes: Bytes = Bytes()
   ) {
-    (self.keys, self.field, self.relation) = (keys, field, relation)
-    (self.number, self.bytes) = (number, bytes)
+    self.keys = keys
+    self.field = field
+    self.relation = relation
+    self.number = number
+    self.bytes = bytes
   }
 
   package func holds(for record: RevisionedRecord?) -> Bool {
@@ -47,8 +50,10 @@ package struct RevisionComparison: Hashable, Sendable {
 
   init(from reader: inout ByteReader) throws(WireError) {
     keys = try KeySelector(from: &reader)
-    (field, relation) = (try reader.readCase(what: "field"), try reader.readCase(what: "relation"))
-    (number, bytes) = (try reader.read(), try reader.readStoredValue())
+    field = try reader.readCase(what: "field")
+    relation = try reader.readCase(what: "relation")
+    number = try reader.read()
+    bytes = try reader.readStoredValue()
   }
 }
 

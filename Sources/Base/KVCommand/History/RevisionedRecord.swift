@@ -13,7 +13,10 @@ package struct RevisionStamp: Hashable, Sendable {
   package init(
     created: Revision = 0, modified: Revision = 0, writes: Int64 = 0, lease: HistoryLeaseID = 0
   ) {
-    (self.created, self.modified, self.writes, self.lease) = (created, modified, writes, lease)
+    self.created = created
+    self.modified = modified
+    self.writes = writes
+    self.lease = lease
   }
 
   package static var encodedSize: Int { 32 }
@@ -53,7 +56,9 @@ package struct RevisionedRecord: Hashable, Sendable {
   package var stamp: RevisionStamp
 
   package init(key: Bytes, value: Bytes, stamp: RevisionStamp) {
-    (self.key, self.value, self.stamp) = (key, value, stamp)
+    self.key = key
+    self.value = value
+    self.stamp = stamp
   }
 
   package var encodedSize: Int { 6 + RevisionStamp.encodedSize + key.count + value.count }
@@ -66,7 +71,8 @@ package struct RevisionedRecord: Hashable, Sendable {
   }
 
   init(from reader: inout ByteReader) throws(WireError) {
-    (key, value) = (try reader.readKey(), try reader.readStoredValue())
+    key = try reader.readKey()
+    value = try reader.readStoredValue()
     stamp = try RevisionStamp(from: &reader)
   }
 }
@@ -80,7 +86,9 @@ package struct RevisionEvent: Hashable, Sendable {
   package var previous: RevisionedRecord?
 
   package init(_ kind: Change.Kind, _ record: RevisionedRecord, previous: RevisionedRecord?) {
-    (self.kind, self.record, self.previous) = (kind, record, previous)
+    self.kind = kind
+    self.record = record
+    self.previous = previous
   }
 
   package var revision: Revision { record.stamp.modified }
@@ -107,7 +115,8 @@ package struct RevisionPosition: Hashable, Sendable {
   package var ordinal: UInt32
 
   package init(_ revision: Revision, ordinal: UInt32 = 0) {
-    (self.revision, self.ordinal) = (revision, ordinal)
+    self.revision = revision
+    self.ordinal = ordinal
   }
 
   /// Encoding: i64 revision, u32 ordinal.
@@ -129,7 +138,10 @@ package struct HistoryLease: Hashable, Sendable {
   /// The granted time to live.
   package var seconds: Int64
 
-  package init(id: HistoryLeaseID, seconds: Int64) { (self.id, self.seconds) = (id, seconds) }
+  package init(id: HistoryLeaseID, seconds: Int64) {
+    self.id = id
+    self.seconds = seconds
+  }
 
   var isValid: Bool { id != 0 && HistoryLimits.leaseSeconds.contains(seconds) }
 

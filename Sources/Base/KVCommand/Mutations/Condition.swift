@@ -20,7 +20,8 @@ package enum Condition: Hashable, Sendable {
     case .always: true
     case .ifAbsent: current == nil
     case .ifPresent: current != nil
-    case .ifVersion(let version): (current?.version ?? .zero) == version
+    case .ifVersion(let version):
+      if let current { current.version == version } else { version == .zero }
     case .ifValue(let value): current?.value == value
     }
   }

@@ -21,7 +21,9 @@ package struct CollectionHead: Hashable, Sendable {
   package var body: Bytes
 
   package init(_ kind: Kind, id: UInt64, body: Bytes) {
-    (self.kind, self.id, self.body) = (kind, id, body)
+    self.kind = kind
+    self.id = id
+    self.body = body
   }
 
   /// Returns `nil` unless `value` looks like a head. A string can look like one too.

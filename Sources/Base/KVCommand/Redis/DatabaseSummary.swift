@@ -34,7 +34,10 @@ package struct DatabaseSummary: Hashable, Sendable {
   }
 
   package mutating func removeAllKeys() {
-    (keys, expiringKeys, deadlineSum, uncounted) = (0, 0, 0, nil)
+    keys = 0
+    expiringKeys = 0
+    deadlineSum = 0
+    uncounted = nil
   }
 
   /// The mean time to live of the keys with a deadline, at the elapsed time `now`.
@@ -57,8 +60,10 @@ package struct DatabaseSummary: Hashable, Sendable {
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
-    (keys, expiringKeys) = (try reader.read(), try reader.read())
-    (deadlineSum, nextCollection) = (try reader.read(), try reader.read())
+    keys = try reader.read()
+    expiringKeys = try reader.read()
+    deadlineSum = try reader.read()
+    nextCollection = try reader.read()
     uncounted = try reader.readBool() ? reader.readRest().detached() : nil
     guard (RedisRow.firstCollection..<1 << 63).contains(nextCollection) else {
       throw .invalid("summary of a Redis database")

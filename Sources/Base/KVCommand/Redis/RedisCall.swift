@@ -20,7 +20,10 @@ package struct RedisCall: Hashable, Sendable {
     /// 0 if the key was absent.
     package let version: LogIndex
 
-    package init(_ key: Bytes, version: LogIndex) { (self.key, self.version) = (key, version) }
+    package init(_ key: Bytes, version: LogIndex) {
+      self.key = key
+      self.version = version
+    }
   }
 
   /// The key prefixes that the caller may read and write.
@@ -30,7 +33,9 @@ package struct RedisCall: Hashable, Sendable {
     package let writable: [Bytes]
 
     package init(user: String, readable: [Bytes], writable: [Bytes]) {
-      (self.user, self.readable, self.writable) = (user, readable, writable)
+      self.user = user
+      self.readable = readable
+      self.writable = writable
     }
   }
 
@@ -53,7 +58,9 @@ package struct RedisCall: Hashable, Sendable {
   package init(_ kind: Kind, _ commands: some Sequence<[Bytes]>, isRESP3: Bool = false) {
     var writer = ByteWriter(capacity: 128)
     for arguments in commands { writer.append(list: arguments) { $1.append(sized: $0) } }
-    (self.kind, self.commands, self.isRESP3) = (kind, writer.take(), isRESP3)
+    self.kind = kind
+    self.commands = writer.take()
+    self.isRESP3 = isRESP3
   }
 
   /// An upper bound of the encoded size of the commands and watched keys.
@@ -88,9 +95,11 @@ package struct RedisCall: Hashable, Sendable {
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
-    (stamp, isRetry) = (try SessionStamp(from: &reader), try reader.readBool())
+    stamp = try SessionStamp(from: &reader)
+    isRetry = try reader.readBool()
     keyspace = KeyspaceID(try reader.read(UInt32.self))
-    (kind, isRESP3) = (try reader.readCase(what: "kind of Redis call"), try reader.readBool())
+    kind = try reader.readCase(what: "kind of Redis call")
+    isRESP3 = try reader.readBool()
     watched = try reader.readList(limit: Limits.multiGetKeys) { (reader) throws(WireError) in
       Watch(try reader.readKey(), version: LogIndex(try reader.read(UInt64.self)))
     }

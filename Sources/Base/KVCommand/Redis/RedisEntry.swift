@@ -8,7 +8,8 @@ package struct RedisEntry: Hashable, Sendable {
     package let payload: Bytes
 
     package init(channel: Bytes, payload: Bytes) {
-      (self.channel, self.payload) = (channel, payload)
+      self.channel = channel
+      self.payload = payload
     }
   }
 
@@ -19,7 +20,9 @@ package struct RedisEntry: Hashable, Sendable {
     package let result: RedisResult
 
     package init(stamp: SessionStamp, fingerprint: UInt64, result: RedisResult) {
-      (self.stamp, self.fingerprint, self.result) = (stamp, fingerprint, result)
+      self.stamp = stamp
+      self.fingerprint = fingerprint
+      self.result = result
     }
 
     /// An upper bound of the encoded size, apart from the commands' replies.
@@ -64,8 +67,10 @@ package struct RedisEntry: Hashable, Sendable {
 
   init(from reader: inout ByteReader) throws(WireError) {
     keyspace = KeyspaceID(try reader.read(UInt32.self))
-    (addsData, flushes) = (try reader.readBool(), try reader.readBool())
-    (nextCollection, writes) = (try reader.read(), try RedisWrites(from: &reader))
+    addsData = try reader.readBool()
+    flushes = try reader.readBool()
+    nextCollection = try reader.read()
+    writes = try RedisWrites(from: &reader)
     emptied = try reader.readList { (reader) throws(WireError) in try reader.read() }
     messages = try reader.readList { (reader) throws(WireError) in
       Message(channel: try reader.readKey(), payload: try reader.readStoredValue())

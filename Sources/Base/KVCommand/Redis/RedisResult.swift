@@ -25,12 +25,14 @@ package struct RedisResult: Hashable, Sendable {
   package var replies: Bytes
 
   package init(_ status: Status, replies: Bytes = Bytes()) {
-    (self.status, self.replies) = (status, replies)
+    self.status = status
+    self.replies = replies
   }
 
   /// The RESP encoding of each reply.
   package var replyList: [Bytes] {
-    var (reader, list) = (ByteReader(replies), [Bytes]())
+    var reader = ByteReader(replies)
+    var list = [Bytes]()
     while !reader.isAtEnd, let reply = try? reader.readSized(limit: .max, what: "reply") {
       list.append(reply)
     }
@@ -47,7 +49,8 @@ package struct RedisResult: Hashable, Sendable {
 
   package init(from reader: inout ByteReader) throws(WireError) {
     status = try reader.readCase(what: "status of a Redis call")
-    (isRecorded, hold) = (try reader.readBool(), try reader.read())
+    isRecorded = try reader.readBool()
+    hold = try reader.read()
     replies = try reader.readSized(limit: Limits.frameBytes, what: "Redis replies")
   }
 }

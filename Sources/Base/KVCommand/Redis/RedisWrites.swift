@@ -12,7 +12,9 @@ package struct RedisWrites: Hashable, Sendable {
     package var isAddition = false
 
     package init(_ name: Bytes, isRow: Bool, _ record: Record?) {
-      (self.name, self.isRow, self.record) = (name, isRow, record)
+      self.name = name
+      self.isRow = isRow
+      self.record = record
     }
 
     /// An upper bound of the encoded size.

@@ -42,7 +42,8 @@ package struct Transaction: Hashable, Sendable {
   /// the partition.
   package var footprint: (keys: [Bytes], ranges: [KeyRange]) {
     if isEmpty, let idempotencyKey { return ([idempotencyKey.key], []) }
-    var (keys, ranges) = (comparisons.map(\.key), [KeyRange]())
+    var keys = comparisons.map(\.key)
+    var ranges = [KeyRange]()
     for operation in [then, otherwise].joined() {
       switch operation {
       case .get(let key), .grantLease(let key, _, nil): keys.append(key)
@@ -79,7 +80,8 @@ package struct Transaction: Hashable, Sendable {
     for _ in 0..<count { comparisons.append(try Comparison(from: &reader)) }
     then = try Self.branch(from: &reader)
     otherwise = try Self.branch(from: &reader)
-    let (size, limit) = (before - reader.remaining, TransactionLimits.encodedBytes)
+    let size = before - reader.remaining
+    let limit = TransactionLimits.encodedBytes
     guard size <= limit else { throw .tooLong(what: "transaction", length: size, limit: limit) }
   }
 

@@ -15,7 +15,9 @@ package struct BackupSource: Sendable {
   private let open: Opener
 
   package init(name: String, manifest: BackupManifest, open: @escaping Opener) {
-    (self.name, self.manifest, self.open) = (name, manifest, open)
+    self.name = name
+    self.manifest = manifest
+    self.open = open
   }
 
   /// Opens a data file, and returns a function that reads and checks its next page. That function

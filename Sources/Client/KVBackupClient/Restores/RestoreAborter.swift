@@ -9,13 +9,14 @@ package struct RestoreAborter: Sendable {
 
   /// Returns false if the cluster has no unfinished restore.
   package func run() async throws -> Bool {
-    var (first, isAborted) = (Epoch?.none, false)
+    var first = Epoch?.none
+    var isAborted = false
     return try await cluster.repeatingIfOutdated {
       var map = try await cluster.map()
       guard let attempt = map.restore?.attempt ?? map.staged?.attempt else { return isAborted }
       if map.restore?.isAborted != true, map.restore?.stage != .cancelling {
         // A restore that has started since is not the one that the operator meant.
-        guard first ?? attempt == attempt else { return isAborted }
+        guard first == nil || first == attempt else { return isAborted }
         first = attempt
         try await cluster.awaitVersion(.third, toRestore: nil)
         try await cluster.send(.entry(RestoreEntry(attempt, .abort)), to: .meta)

@@ -99,7 +99,8 @@ struct KeyspaceConversion: Sendable {
     let isNeeded = isForced || !map.isUnused || map.partitions != source.partitions
     guard map.restore.map({ $0.backup == manifest.convertedID }) ?? isNeeded else { return nil }
     if map.restore?.stage == .loading || map.restore?.stage == .resuming {
-      (keyspaces, next) = (map.keyspaces, map.nextKeyspace)
+      keyspaces = map.keyspaces
+      next = map.nextKeyspace
     } else {
       let first = map.nextKeyspace.rawValue
       keyspaces = source.keyspaces.enumerated().map {

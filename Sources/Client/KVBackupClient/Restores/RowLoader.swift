@@ -54,7 +54,8 @@ struct RowLoader: Sendable {
         guard let partition = sources.last else { return nil }
         if file == nil { file = try backup.pages(of: partition, plane) }
         guard let page = try file?.next() else {
-          (file, sources) = (nil, sources.dropLast())
+          file = nil
+          sources = sources.dropLast()
           return buffer.add([], isLast: true)
         }
         meter.add(page)

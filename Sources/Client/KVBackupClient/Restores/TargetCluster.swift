@@ -132,8 +132,10 @@ struct TargetCluster: Sendable {
   /// Whether the cluster has no records. Before the third version, those of sagas count too.
   func isEmpty(_ map: ClusterMap) async throws -> Bool {
     for keyspace in map.keyspaces + (map.version < .third ? [.sagas] : []) {
-      var (options, query) = (options, ScanQuery(keysOnly: true, limit: 1))
-      (options.keyspace, options.consistency) = (keyspace.name, keyspace.mode == .ap ? .all : nil)
+      var options = options
+      var query = ScanQuery(keysOnly: true, limit: 1)
+      options.keyspace = keyspace.name
+      options.consistency = keyspace.mode == .ap ? .all : nil
       repeat {
         let outcome = try await perform(.scan(query), options)
         switch outcome {

@@ -67,7 +67,8 @@ package final class MachineRunner: @unchecked Sendable {
 
   private func start(_ call: CoordinationCalls.Call) {
     work.lastID += 1
-    let (id, callID) = (work.lastID, call.id)
+    let id = work.lastID
+    let callID = call.id
     let started = client.start(call.operation, call.options) { outcome in
       // A call can complete at once, and the owner must not be reentered.
       _ = self.client.loop.post {
@@ -116,7 +117,9 @@ package final class MachineRunner: @unchecked Sendable {
   /// Cancels everything in flight, and releases the timer and `onWake`.
   package func stop() {
     for cancel in work.running.values { cancel() }
-    (work.running, outcomes, onWake) = ([:], [], nil)
+    work.running = [:]
+    outcomes = []
+    onWake = nil
     timer.take()?.close()
   }
 }

@@ -21,7 +21,8 @@ package struct HistoryCalls: Sendable {
   let options: CallOptions
 
   package init(_ client: Client, _ options: CallOptions) {
-    (self.client, self.options) = (client, options)
+    self.client = client
+    self.options = options
   }
 
   /// Sends a request, and turns a refusal into an error.
@@ -66,7 +67,8 @@ package struct HistoryCalls: Sendable {
     guard (1...Limits.pageRecords).contains(scan.limit) else {
       throw Self.invalid("invalid page size \(scan.limit): expected 1 to \(Limits.pageRecords)")
     }
-    var (range, revision) = (KeyRange(from: scan.from, to: scan.to), revision)
+    var range = KeyRange(from: scan.from, to: scan.to)
+    var revision = revision
     var keyspace: UInt32?
     if let token = scan.token {
       var reader = ByteReader(token)

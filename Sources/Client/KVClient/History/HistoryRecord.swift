@@ -23,8 +23,11 @@ public struct HistoryRecord: Hashable, Sendable {
 
   /// Creates a record that was written once, for example in a test double.
   public init(key: some KeyConvertible, value: some KeyConvertible, revision: Int64) {
-    (self.key, self.value) = (key.keyBytes, value.keyBytes)
-    (self.revision, createRevision, writes) = (revision, revision, 1)
+    self.key = key.keyBytes
+    self.value = value.keyBytes
+    self.revision = revision
+    createRevision = revision
+    writes = 1
   }
 
   init(_ record: RevisionedRecord) {
@@ -61,7 +64,9 @@ public struct HistoryChange: Hashable, Sendable {
 
   /// Creates a change without records, for example in a test double.
   public init(kind: Kind, key: some KeyConvertible, revision: Int64) {
-    (self.kind, self.key, self.revision) = (kind, key.keyBytes, revision)
+    self.kind = kind
+    self.key = key.keyBytes
+    self.revision = revision
   }
 
   package init(_ event: RevisionEvent) {
@@ -80,5 +85,8 @@ public struct Revisions: Hashable, Sendable {
   public var floor: Int64
 
   /// Creates a value, for example in a test double.
-  public init(current: Int64, floor: Int64) { (self.current, self.floor) = (current, floor) }
+  public init(current: Int64, floor: Int64) {
+    self.current = current
+    self.floor = floor
+  }
 }

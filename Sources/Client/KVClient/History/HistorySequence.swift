@@ -17,7 +17,8 @@ public struct HistorySequence<Element: Sendable>: AsyncSequence, Sendable {
     public mutating func next() async throws(KVError) -> Element? {
       while page.isEmpty, let sequence = rest {
         let fetched = try await sequence.fetch()
-        (page, rest) = (fetched.elements[...], fetched.rest)
+        page = fetched.elements[...]
+        rest = fetched.rest
       }
       return page.popFirst()
     }

@@ -43,10 +43,12 @@ extension Client {
     _ definition: String, inputs: [String: String], id: String?, options: Options,
     observer: (SagaSubmission) -> Void
   ) async throws(KVError) -> String {
-    let (definition, call) = (try Self.parse(definition), CallDeadline(options))
+    let definition = try Self.parse(definition)
+    let call = CallDeadline(options)
     // The response to a start reveals an earlier one only while versions are log indexes, which
     // ends with a restore. The lookup leaves most of the time to the start.
-    var (lookup, isKnown) = (options, false)
+    var lookup = options
+    var isKnown = false
     lookup.timeout /= 4
     if let id, case .record(_?, _) = await perform(.get(key: Bytes(id)), Self.core(lookup)) {
       isKnown = true

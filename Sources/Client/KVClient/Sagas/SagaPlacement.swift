@@ -16,9 +16,13 @@ struct SagaPlacement: Sendable {
 
   /// Counts a saga, and returns whether it may be placed in `partition`.
   mutating func admits(_ partition: PartitionID, of partitions: Int) -> Bool {
-    if placed.count != partitions { (placed, total) = (Array(repeating: 0, count: partitions), 0) }
+    if placed.count != partitions {
+      placed = Array(repeating: 0, count: partitions)
+      total = 0
+    }
     if total >= Self.longestHistory * partitions {
-      (placed, total) = (placed.map { $0 / 2 }, total / 2)
+      placed = placed.map { $0 / 2 }
+      total /= 2
     }
     total += 1
     let at = Int(partition.rawValue)

@@ -52,7 +52,9 @@ extension KVTransaction {
       case .record(let record):
         value = record.map { Value($0) }
         timeToLive = record.map { Client.TimeToLive($0, elapsedMilliseconds: elapsedMilliseconds) }
-      case .page(let records, let more): (entries, hasMore) = (records.map { Entry($0) }, more)
+      case .page(let records, let more):
+        entries = records.map { Entry($0) }
+        hasMore = more
       case .count(let found): count = Int(found)
       case .mutated(.deleted(let existed, _)): count = existed ? 1 : 0
       case .mutated(.added(let value, _)): sum = value

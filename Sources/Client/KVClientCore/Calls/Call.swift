@@ -270,7 +270,9 @@ struct Call: Sendable {
   /// Marks the call's slot as free, and releases the buffers that the call holds.
   mutating func end() {
     generation &+= 1
-    (state, id, work) = (.free, nil, .map)
+    state = .free
+    id = nil
+    work = .map
     options.session = nil
     options.context = nil
   }

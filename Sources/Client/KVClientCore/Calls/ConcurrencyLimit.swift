@@ -63,7 +63,10 @@ struct ConcurrencyLimit: Sendable {
   /// Counts a new call that `rejects` has let through as in flight, or queues it.
   mutating func admit(_ call: CallRef, _ calls: inout CallTable, now: Instant) {
     if inFlight < limit, queue.count == 0 { return count(&calls[call.slot]) }
-    if queue.isEmpty { (wasQueuedThroughout, nanosecondsPerCall) = (false, 0) }
+    if queue.isEmpty {
+      wasQueuedThroughout = false
+      nanosecondsPerCall = 0
+    }
     _ = queue.append(call)
     let wait = Self.longestWait(timeout: calls[call.slot].options.timeout)
     calls.wait(call.slot, .queued, until: now + wait)
@@ -116,7 +119,8 @@ struct ConcurrencyLimit: Sendable {
       let isExcessive = hasTimedOut && isBusy
       limit = isExcessive ? min(limit, inFlight) / 4 : limit + ClientLimits.callsUnderOverload
     } else {
-      let (mean, target) = (latencies.nanoseconds / latencies.count, Self.targetDelay.nanoseconds)
+      let mean = latencies.nanoseconds / latencies.count
+      let target = Self.targetDelay.nanoseconds
       baseline = isBusy ? min(baseline, mean) : mean
       let delay = mean - min(mean, 2 * baseline)
       if delay > target {
@@ -132,7 +136,10 @@ struct ConcurrencyLimit: Sendable {
       nanosecondsPerCall = isSaturated ? (7 * nanosecondsPerCall + spacing) / 8 : 0
     }
     limit = min(max(limit, ClientLimits.callsUnderOverload), ClientLimits.calls)
-    (latencies, hasTimedOut, adjustedAt) = ((0, 0), false, now)
-    (mostInFlight, wasQueuedThroughout) = (inFlight, !queue.isEmpty)
+    latencies = (0, 0)
+    hasTimedOut = false
+    adjustedAt = now
+    mostInFlight = inFlight
+    wasQueuedThroughout = !queue.isEmpty
   }
 }

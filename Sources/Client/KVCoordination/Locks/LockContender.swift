@@ -83,7 +83,8 @@ package struct LockContender: CoordinationMachine {
     keeper = LeaseKeeper(
       member: LeaseID(anchor: plan.name.anchor, number: number), timeToLive: plan.timeToLive,
       sentAt: renewedAt, options: plan.options)
-    (hasQueued, phase) = (true, .mustCheck(notBefore: .zero))
+    hasQueued = true
+    phase = .mustCheck(notBefore: .zero)
   }
 
   /// The number of the contender's lease, and the time until which it certainly exists.
@@ -103,7 +104,10 @@ package struct LockContender: CoordinationMachine {
   package mutating func release() { end(nil) }
 
   private mutating func end(_ cause: CoordinationError?) {
-    if !isReleasing { (isReleasing, error) = (true, cause) }
+    if !isReleasing {
+      isReleasing = true
+      error = cause
+    }
   }
 
   package var nextDeadline: Instant? {
@@ -167,7 +171,10 @@ package struct LockContender: CoordinationMachine {
     }
   }
 
-  private mutating func queueAgain() { (keeper, phase) = (nil, .mustGrant(notBefore: .zero)) }
+  private mutating func queueAgain() {
+    keeper = nil
+    phase = .mustGrant(notBefore: .zero)
+  }
 
   package mutating func completed(_ id: CallID, _ outcome: Outcome, now: Instant) {
     keeper?.completed(id, outcome, now: now)

@@ -28,11 +28,14 @@ package struct HistoryWatcher: CoordinationMachine {
   package private(set) var cursor: HistoryCursor?
 
   package init(_ range: KeyRange, start: Start, withPrevious: Bool, options: CallOptions) {
-    (self.range, self.start) = (range, start)
+    self.range = range
+    self.start = start
     let first: Revision
     switch start {
     case .revision(let revision): first = revision
-    case .resume(let cursor): (first, skipped) = (cursor.revision, cursor.delivered)
+    case .resume(let cursor):
+      first = cursor.revision
+      skipped = cursor.delivered
     }
     watcher = RevisionWatcher(range, from: first, withPrevious: withPrevious, options: options)
     if case .resume(let cursor) = start { watcher.catchUp(to: cursor.reached) }
@@ -74,7 +77,9 @@ package struct HistoryWatcher: CoordinationMachine {
     var items: [Item] = []
     for event in page.events {
       if event.revision > position.revision {
-        (position.revision, position.delivered, skipped) = (event.revision, 0, 0)
+        position.revision = event.revision
+        position.delivered = 0
+        skipped = 0
       }
       guard skipped == 0 else {
         skipped -= 1
@@ -84,7 +89,9 @@ package struct HistoryWatcher: CoordinationMachine {
       items.append(Item(event: event, cursor: position))
     }
     guard page.revision >= position.revision else { return items }
-    (position.revision, position.delivered, skipped) = (page.revision.next, 0, 0)
+    position.revision = page.revision.next
+    position.delivered = 0
+    skipped = 0
     let last = items.popLast()?.event
     return items + [Item(event: last, cursor: position)]
   }

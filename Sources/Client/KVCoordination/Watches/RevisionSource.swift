@@ -30,7 +30,9 @@ struct RevisionSource: Sendable {
   }
 
   mutating func polled(_ part: WatchProgress) {
-    (failures, isProbing, isDiscarded) = (0, false, part.status == .otherHistory)
+    failures = 0
+    isProbing = false
+    isDiscarded = part.status == .otherHistory
     guard part.status == .ok else { return leaveFeed() }
     node = part.leader ?? node
     guard let cursor, part.through >= cursor.after else { return }
@@ -39,7 +41,8 @@ struct RevisionSource: Sendable {
 
   /// The cursor survives a change of leader, which would otherwise send all watches to the disk.
   mutating func pollFailed(_ now: Instant) {
-    (node, isProbing) = (nil, true)
+    node = nil
+    isProbing = true
     backOff(now)
     if failures > CoordinationLimits.failedPolls { leaveFeed() }
   }

@@ -38,7 +38,9 @@ package struct RevisionWatcher: CoordinationMachine {
   /// `revision` is the first one to deliver. If it is 0 or less, the watch starts after `origin`.
   package init(_ range: KeyRange, from revision: Revision, withPrevious: Bool, options: CallOptions)
   {
-    (self.range, self.withPrevious, self.options) = (range, withPrevious, options.plain)
+    self.range = range
+    self.withPrevious = withPrevious
+    self.options = options.plain
     queue = RevisionQueue(from: max(revision, 0))
   }
 

@@ -57,7 +57,9 @@ struct WatchQueue: Sendable {
 
   /// Adds the changes that follow the position of a partition.
   mutating func add(_ part: WatchProgress, slot: Int, sortsEntries: Bool = true) {
-    let (changes, through, partition) = (part.changes, part.through, part.partition)
+    let changes = part.changes
+    let through = part.through
+    let partition = part.partition
     var position = positions[slot]
     guard through > position.after else {
       guard through == position.after, position.partial == 0, position.history == 0 else { return }
@@ -67,16 +69,16 @@ struct WatchQueue: Sendable {
     // Sorting gives the changes of one entry the same order on every replica.
     var ordered = changes.filter { position.delivers($0.key) }
     if sortsEntries { ordered.sort { ($0.index, $0.key) < ($1.index, $1.key) } }
-    let (started, delivered) = (position.after.next, position.partial)
+    let started = position.after.next
+    let delivered = position.partial
     var count: UInt32 = 0
     for (offset, change) in ordered.enumerated() {
       count += 1
       let isRepeat = change.index == started && count <= delivered
       if offset + 1 == ordered.count || ordered[offset + 1].index != change.index { count = 0 }
       if isRepeat { continue }
-      (position.after, position.partial) = (
-        count == 0 ? change.index : change.index.previous, count
-      )
+      position.after = count == 0 ? change.index : change.index.previous
+      position.partial = count
       position.history = part.marks.value(at: change.index)
       let kind: WatchItem.Kind =
         switch change.kind {
@@ -89,7 +91,8 @@ struct WatchQueue: Sendable {
         key: change.key, value: change.value)
       move(slot, to: position, with: item)
     }
-    (position.after, position.partial) = (through, 0)
+    position.after = through
+    position.partial = 0
     position.history = part.marks.value(at: through)
     move(slot, to: position)
   }

@@ -42,7 +42,8 @@ struct WatchRoute: Sendable {
 
   /// Records a successful request. Returns `true` if the cluster map is outdated.
   mutating func served(leader: NodeID?, now: Instant) -> Bool {
-    (isProbing, refusals) = (false, Refusals())
+    isProbing = false
+    refusals = Refusals()
     guard let leader else { return false }
     guard replicas.contains(leader) else { return true }
     if now >= followsLeaderFrom { node = leader }

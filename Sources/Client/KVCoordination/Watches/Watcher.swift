@@ -113,7 +113,9 @@ package struct Watcher: CoordinationMachine {
       if let last = queue.positions[slot].listedThrough, !last.isEmpty {
         scan.from = KeyOrder.successor(of: last) ?? last
       }
-      (scan.keysOnly, scan.limit, slots) = (false, CoordinationLimits.pageRecords, [slot])
+      scan.keysOnly = false
+      scan.limit = CoordinationLimits.pageRecords
+      slots = [slot]
     } else if origin == nil {
       slots = Array(polls.routes.indices)
     }
@@ -126,7 +128,8 @@ package struct Watcher: CoordinationMachine {
   private mutating func poll(
     _ keyspace: KeyspaceID, _ now: Instant, _ calls: inout CoordinationCalls
   ) {
-    let (positions, page) = (queue.positions, page)
+    let positions = queue.positions
+    let page = page
     // A partition that is being listed is polled only to catch up with a page.
     let due = polls.due(mayWait: !queue.cursor.isListing, now: now) {
       positions[$0].listedThrough == nil || page?.slot == $0 && page?.index != nil
@@ -140,7 +143,8 @@ package struct Watcher: CoordinationMachine {
       var request = WatchRequest(
         keyspace: keyspace, range: plan.range, cursors: cursors,
         waitMilliseconds: UInt32(wait.milliseconds))
-      (request.hasMarks, request.content) = (hasMarks || plan.content != .changes, plan.content)
+      request.hasMarks = hasMarks || plan.content != .changes
+      request.content = plan.content
       var options = plan.options
       options.timeout = options.timeout + wait
       poll.id = calls.start(.watch(poll.node, request), options)
@@ -181,7 +185,8 @@ package struct Watcher: CoordinationMachine {
         return
       }
     }
-    (map.isWanted, map.versionCheck) = (false, now + CoordinationLimits.pollWait)
+    map.isWanted = false
+    map.versionCheck = now + CoordinationLimits.pollWait
     if view.map.version >= .third, !hasMarks {
       hasMarks = true
       for (slot, position) in queue.positions.enumerated() where position.history == 0 {
@@ -245,7 +250,8 @@ package struct Watcher: CoordinationMachine {
       return releasePage(isAfterPoll: false)
     }
     if position.listedThrough?.isEmpty ?? true {
-      (position.after, position.history) = (receipt.index, receipt.history)
+      position.after = receipt.index
+      position.history = receipt.history
       queue.move(slot, to: position)
     }
     if position.listedThrough != nil {

@@ -33,7 +33,8 @@ final class CallerStore: Sendable {
     } catch {
       throw EtcdError(.unavailable, error.message)
     }
-    (self.user, keyspace) = (user, service.keyspace)
+    self.user = user
+    keyspace = service.keyspace
   }
 
   func options(timeout: TimeAmount = EtcdLimits.timeout, isSerializable: Bool = false)

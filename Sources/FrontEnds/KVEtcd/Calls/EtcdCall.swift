@@ -29,8 +29,11 @@ final class EtcdCall: @unchecked Sendable {
   ) throws(EtcdError) {
     if caller.requiresLeader, !service.frontEnd.hasMajority { throw .noLeader }
     store = method.needsCredentials ? try CallerStore(caller, service, on: executor.loop) : nil
-    (self.method, self.caller, self.service) = (method, caller, service)
-    (self.transport, self.executor) = (transport, executor)
+    self.method = method
+    self.caller = caller
+    self.service = service
+    self.transport = transport
+    self.executor = executor
   }
 
   // MARK: Events of the transport

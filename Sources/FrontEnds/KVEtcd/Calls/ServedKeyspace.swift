@@ -41,7 +41,10 @@ final class ServedKeyspace: Sendable {
   /// The port's loops share it, because a client may use several connections.
   private let state = Locked(State())
 
-  init(name: String, frontEnd: FrontEnd) { (self.name, self.frontEnd) = (name, frontEnd) }
+  init(name: String, frontEnd: FrontEnd) {
+    self.name = name
+    self.frontEnd = frontEnd
+  }
 
   /// Has the highest revision and term so far. Patroni distrusts a member whose term falls.
   var latest: ResponseHeader { state.withLock { $0.latest } }

@@ -21,7 +21,8 @@ extension EtcdError {
 
   /// Has the members of both versions of grpc-gateway, because builds of etcd 3.5 use either.
   func json(inStream: Bool) -> JSON {
-    let (number, text) = (JSON.integer(Int64(code.rawValue)), JSON.text(message))
+    let number = JSON.integer(Int64(code.rawValue))
+    let text = JSON.text(message)
     guard inStream else { return .object(["error": text, "code": number, "message": text]) }
     let details = JSON.object([
       "grpc_code": number, "http_code": .integer(Int64(http.status)), "message": text,

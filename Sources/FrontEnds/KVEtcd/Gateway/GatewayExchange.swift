@@ -24,7 +24,8 @@ final class GatewayExchange: CallTransport, @unchecked Sendable {
 
   init(request: Schema, response: Schema, budget: RequestBudget) {
     memory = RequestBudget.Reservation(in: budget)
-    (requests, responses) = (JSONTranscoder(request), JSONTranscoder(response))
+    requests = JSONTranscoder(request)
+    responses = JSONTranscoder(response)
   }
 
   func respond(to body: [UInt8], _ call: EtcdCall) async -> HTTPResponse {
@@ -111,7 +112,10 @@ final class GatewayExchange: CallTransport, @unchecked Sendable {
     signals.continuation.yield()
     guard output == nil, !memory.resize(to: queuedBytes) else { return }
     // Only a read can have such a response, so the error hides no effect.
-    if message.count > 2 * HistoryLimits.returnedBytes { (queue, error) = ([], .outOfMemory) }
+    if message.count > 2 * HistoryLimits.returnedBytes {
+      queue = []
+      error = .outOfMemory
+    }
   }
 
   func end(_ error: EtcdError?) {

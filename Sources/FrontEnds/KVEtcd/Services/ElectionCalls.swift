@@ -26,7 +26,8 @@ struct ElectionCalls {
   }
 
   private func acquire(_ request: ProtoMessage) async throws -> [UInt8] {
-    let (name, isLock) = (request.bytes(1), call.method == .lock)
+    let name = request.bytes(1)
+    let isLock = call.method == .lock
     var lease = HistoryLeaseID(request.integer(2))
     if lease == 0 {
       lease = LeaseCalls.randomID()
@@ -113,7 +114,8 @@ struct ElectionCalls {
     guard let leader = try request.message(1) else {
       throw EtcdError(.unknown, "\"leader\" field must be provided")
     }
-    let (key, resigns) = (leader.bytes(2), call.method == .resign)
+    let key = leader.bytes(2)
+    let resigns = call.method == .resign
     let keys = try KeySelector(key)
     let lease = leader.flag(4) ? HistoryLeaseID(leader.integer(4)) : nil
     let change: RevisionOperation =
@@ -156,7 +158,8 @@ struct ElectionCalls {
   private static func oldest(_ name: Bytes) -> RangeQuery {
     var query = RangeQuery(
       .range(KeyRange(prefix: Bytes(name.array + [UInt8(ascii: "/")]))), limit: 1)
-    (query.sortField, query.counts) = (.created, false)
+    query.sortField = .created
+    query.counts = false
     return query
   }
 

@@ -11,7 +11,10 @@ final class KeepAliveStream: StreamHandler {
   fileprivate var ids: [HistoryLeaseID] = [] { didSet { call.backlog = ids.count } }
   private var hasInputEnded = false
 
-  init(_ call: EtcdCall, _ store: CallerStore) { (self.call, self.store) = (call, store) }
+  init(_ call: EtcdCall, _ store: CallerStore) {
+    self.call = call
+    self.store = store
+  }
 
   func receive(_ request: Bytes) throws(EtcdError) {
     ids.append(HistoryLeaseID(try ProtoMessage(request).integer(1)))
@@ -41,7 +44,8 @@ final class LeaseRenewals: @unchecked Sendable {
   private var waiting: [ObjectIdentifier: [KeepAliveStream]] = [:]
 
   fileprivate func add(_ stream: KeepAliveStream) {
-    let (store, client) = (stream.store, ObjectIdentifier(stream.store.client))
+    let store = stream.store
+    let client = ObjectIdentifier(stream.store.client)
     // The task starts after the iteration's input has been read.
     if waiting[client] == nil { stream.call.run { await self.renew(with: store) } }
     waiting[client, default: []].append(stream)

@@ -34,7 +34,11 @@ struct EventBuffer {
   }
 
   /// Drops the events. They must be read again, from the revision after `delivered`.
-  mutating func discard() { (complete, events, bytes) = (delivered, [], 0) }
+  mutating func discard() {
+    complete = delivered
+    events = []
+    bytes = 0
+  }
 
   /// Removes and returns the events of one response, which has at least one.
   static func fragment(of events: inout ArraySlice<RevisionEvent>, limit: Int) -> ArraySlice<

@@ -27,13 +27,15 @@ final class Subscription {
   private var runner: MachineRunner?
 
   init(id: Int64, _ request: WatchCommand.Creation, at head: CallerStore.Reply) {
-    (self.id, self.request, keyspace) = (id, request, head.keyspace)
+    self.id = id
+    self.request = request
+    keyspace = head.keyspace
     first = request.start == 0 ? head.header.revision.next : request.start
   }
 
   var isSuspended: Bool { runner == nil }
   /// Whether it has read its first page, and all of the revision that it assembles.
-  var hasStarted: Bool { machine?.origin != nil && buffer.complete >= assembles ?? 0 }
+  var hasStarted: Bool { machine?.origin != nil && buffer.complete >= (assembles ?? 0) }
   var isUnavailable: Bool { machine?.isUnavailable ?? false }
   var error: CoordinationError? { machine?.error }
   /// Whether another keyspace has taken the name of the watched one.

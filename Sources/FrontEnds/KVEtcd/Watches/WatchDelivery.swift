@@ -38,7 +38,10 @@ final class WatchDelivery: @unchecked Sendable {
 
   private var largePages: RequestGate { call.service.streams.largePages }
 
-  init(_ call: EtcdCall, _ store: CallerStore) { (self.call, self.store) = (call, store) }
+  init(_ call: EtcdCall, _ store: CallerStore) {
+    self.call = call
+    self.store = store
+  }
 
   func add(_ watcher: Subscription) {
     watchers[watcher.id] = watcher
@@ -59,7 +62,8 @@ final class WatchDelivery: @unchecked Sendable {
   }
 
   func stop() {
-    (stalled, starting) = ([], [])
+    stalled = []
+    starting = []
     releasePermit()
     barrier.take()?.done.resume()
     for watcher in watchers.values { remove(watcher) }
@@ -98,7 +102,8 @@ final class WatchDelivery: @unchecked Sendable {
     if !needsMorePermits, let large { watcher.assembles = large }
     if watcher === starting.first, watcher.hasStarted {
       starting.removeFirst()
-      (watcher.isRereading, watcher.assembles) = (false, nil)
+      watcher.isRereading = false
+      watcher.assembles = nil
     }
     if watcher.isReplaced {
       call.finish(EtcdError(.notFound, "keyspace '\(store.keyspace.name)' was dropped"))
@@ -106,7 +111,8 @@ final class WatchDelivery: @unchecked Sendable {
       call.finish(.noLeader)
     } else if needsMorePermits || maySuspend && !mayKeep(pageBytes: watcher.buffer.bytes) {
       changeBuffer(of: watcher) { watcher.suspend() }
-      (watcher.isRereading, watcher.assembles) = (true, large)
+      watcher.isRereading = true
+      watcher.assembles = large
       starting.append(watcher)
     } else if !call.transport.isCongested {
       deliver(watcher, now)
@@ -128,8 +134,9 @@ final class WatchDelivery: @unchecked Sendable {
   private func deliver(_ watcher: Subscription, _ now: Instant) {
     let revision = min(watcher.buffer.complete, barrier?.revision ?? .max)
     var events = changeBuffer(of: watcher) { watcher.buffer.take(through: revision) }
-    if !events.isEmpty || revision >= watcher.notifiesAt ?? .max {
-      (watcher.wasActive, watcher.notifiesAt) = (!events.isEmpty, nil)
+    if !events.isEmpty || revision >= (watcher.notifiesAt ?? .max) {
+      watcher.wasActive = !events.isEmpty
+      watcher.notifiesAt = nil
       highestSent = max(highestSent, revision)
       let header = store.keyspace.header(at: revision)
       let limit = watcher.request.allowsFragments ? EtcdLimits.fragmentBytes : .max
@@ -214,7 +221,7 @@ final class WatchDelivery: @unchecked Sendable {
 
   func tick(now: Instant) {
     if let permit, now >= permit.deadline { releasePermit() }
-    if now >= barrier?.deadline ?? .distantFuture { barrier.take()?.done.resume() }
+    if now >= (barrier?.deadline ?? .distantFuture) { barrier.take()?.done.resume() }
   }
 
   private func passBarrier(_ watcher: Subscription) {

@@ -24,7 +24,9 @@ final class WatchStream: StreamHandler, @unchecked Sendable {
   private var nextNotification = SystemClock.instant() + EtcdLimits.progressInterval
 
   init(_ call: EtcdCall, _ store: CallerStore) {
-    (self.call, self.store, delivery) = (call, store, WatchDelivery(call, store))
+    self.call = call
+    self.store = store
+    delivery = WatchDelivery(call, store)
   }
 
   func receive(_ request: Bytes) throws(EtcdError) {
@@ -96,7 +98,8 @@ final class WatchStream: StreamHandler, @unchecked Sendable {
     var id = request.id
     if id == 0 {
       while delivery.watchers[nextID] != nil { nextID += 1 }
-      (id, nextID) = (nextID, nextID + 1)
+      id = nextID
+      nextID += 1
     }
     guard delivery.watchers[id] == nil else {
       return refuse("mvcc: duplicate watch ID provided on the WatchStream", head.header)

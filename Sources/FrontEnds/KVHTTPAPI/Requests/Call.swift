@@ -91,7 +91,8 @@ struct Call: Sendable {
   }
 
   func range() throws(Problem) -> KeyRange {
-    let (from, to) = (arguments.bytes(.from), arguments.bytes(.to))
+    let from = arguments.bytes(.from)
+    let to = arguments.bytes(.to)
     guard let prefix = arguments.bytes(.prefix) else {
       if let from, let to, to < from { throw .invalid("the range ends before its start") }
       return KeyRange(from: from ?? Bytes(), to: to)

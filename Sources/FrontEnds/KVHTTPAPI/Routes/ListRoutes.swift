@@ -51,7 +51,8 @@ enum ListRoutes {
     replies: [.init(summary: "The records in the order of the keys.", schema: .named("Batch"))],
     isScan: true
   ) { call in
-    let (keys, options) = (try keys(call.body), try call.callOptions())
+    let keys = try keys(call.body)
+    let options = try call.callOptions()
     var records: [JSON] = []
     var bytes = 0
     while records.count < keys.count, bytes < APILimits.batchBytes {

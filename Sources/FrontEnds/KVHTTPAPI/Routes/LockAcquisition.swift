@@ -21,7 +21,9 @@ struct LockAcquisition: Sendable {
   private var hasQueued = false
 
   init(_ contender: LockContender, keepsPlaceUntil end: Instant?) {
-    (self.contender, self.end, isResumed) = (contender, end, contender.place != nil)
+    self.contender = contender
+    self.end = end
+    isResumed = contender.place != nil
   }
 
   /// If the task is cancelled, a new contender leaves the queue, which takes another call.

@@ -60,9 +60,11 @@ struct LockRoutes: Sendable {
       [.keyspace, subject, .timeToLive, .wait, Self.queue, Self.ticket], body: body,
       replies: [reply, Self.waiting]
     ) { call in
-      let (name, options) = (try name(call), try call.callOptions())
+      let name = try name(call)
+      let options = try call.callOptions()
       let timeToLive = try call.timeToLive() ?? LeaseRoutes.defaultTimeToLive
-      let (wait, now) = (TimeAmount(try call.wait()), SystemClock.instant())
+      let wait = TimeAmount(try call.wait())
+      let now = SystemClock.instant()
       let keepsPlace = try call.arguments.flag(Self.queue)
       let acquisition: LockAcquisition
       if let number = try ticket(call) {
@@ -117,7 +119,8 @@ struct LockRoutes: Sendable {
       "PUT", path, name: routeName, summary, [.keyspace, subject, Self.token, Self.ticket],
       replies: [reply, Self.waiting]
     ) { call in
-      let (name, (number, isTicket)) = (try name(call), try entry(call))
+      let name = try name(call)
+      let (number, isTicket) = try entry(call)
       let (time, isFirst) = try await update(name, number, call, isRelease: false)
       guard isFirst || isTicket else { throw absence(name, number, isTicket: false) }
       return response(name, .init(number: number, remaining: time, isHeld: isFirst))
@@ -129,7 +132,8 @@ struct LockRoutes: Sendable {
       "DELETE", path, name: routeName, summary, [.keyspace, subject, Self.token, Self.ticket],
       replies: [reply, Self.left]
     ) { call in
-      let (name, (number, isTicket)) = (try name(call), try entry(call))
+      let name = try name(call)
+      let (number, isTicket) = try entry(call)
       _ = try await update(name, number, call, isRelease: true)
       if isTicket { return HTTPResponse(status: 204, type: nil, body: []) }
       return response(name, .init(number: number, remaining: .zero, isHeld: true))

@@ -49,7 +49,9 @@ struct PrefixRoute: Sendable {
   let deletion: BulkDeletion
 
   private func run(_ first: ScanQuery, isOnePage: Bool) async throws -> HTTPResponse {
-    var (query, deleted, more) = (first, 0, true)
+    var query = first
+    var deleted = 0
+    var more = true
     var failure: KVError?
     var end: ContinuousClock.Instant?
     while more, end.map({ .now < $0 }) ?? true {

@@ -62,7 +62,9 @@ enum RecordRoutes {
     var headers = call.sessionHeaders(after: outcome, options)
     let (value, version): (Bytes?, LogIndex?)
     switch outcome {
-    case .record(let record, _): (value, version) = (record?.value, record?.version)
+    case .record(let record, _):
+      value = record?.value
+      version = record?.version
     case .values(let found, _):
       if !found.context.isEmpty {
         headers.append((context.name, Encodings.base64(found.context.array)))
@@ -70,7 +72,8 @@ enum RecordRoutes {
       guard found.values.count < 2 else {
         return HTTPResponse(status: 300, headers: headers, json: ListRoutes.json(call.key, found))
       }
-      (value, version) = (found.values.first.map { $0.value ?? Bytes() }, nil)
+      value = found.values.first.map { $0.value ?? Bytes() }
+      version = nil
     default: throw KVError(outcome)
     }
     guard let value else {
@@ -206,7 +209,8 @@ enum RecordRoutes {
   private static func perform(
     _ mutation: KeyMutation, _ call: Call, _ options: CallOptions
   ) async throws -> Outcome {
-    let (lease, fence) = (try call.lease(lease), try call.fence())
+    let lease = try call.lease(lease)
+    let fence = try call.fence()
     let id = try Idempotency.key(of: call, route: "\(mutation.kind.rawValue)")
     guard lease != nil || fence != nil || id != nil else {
       return await call.client.perform(.mutate(key: call.key, mutation), options)

@@ -28,7 +28,8 @@ enum SagaRoutes {
       .init(status: 202, summary: "The saga has started.", schema: .named("SagaID")),
     ]
   ) { call in
-    let (wait, options) = (try call.wait(), try call.options())
+    let wait = try call.wait()
+    let options = try call.options()
     let (id, existed) = try await ParserExecutor.run(bodyBytes: call.body.count) {
       try await begin(call, options)
     }

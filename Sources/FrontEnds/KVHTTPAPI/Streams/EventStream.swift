@@ -30,12 +30,15 @@ final class EventStream<Source: EventSource>: @unchecked Sendable {
   private var permitFailure: KVError?
 
   private init(_ source: Source, _ call: Call) {
-    (self.source, client, quotas) = (source, call.client, call.streams)
+    self.source = source
+    client = call.client
+    quotas = call.streams
     runner = MachineRunner(call.client)
   }
 
   static func response(_ source: Source, to call: Call) async throws -> HTTPResponse {
-    let (stream, frontEnd) = (EventStream(source, call), call.frontEnd)
+    let stream = EventStream(source, call)
+    let frontEnd = call.frontEnd
     try await frontEnd.untilStop(needsMajority: true) { try await stream.run(to: nil) }
     let permit = try call.streams.admit(call.client, partitions: stream.source.partitionCount)
     // Without this header, nginx holds events back until its buffer is full.
@@ -55,7 +58,8 @@ final class EventStream<Source: EventSource>: @unchecked Sendable {
   private func run(to output: ResponseStream?) async throws {
     defer {
       runner.stop()
-      (events, pagePermits) = ([], [])
+      events = []
+      pagePermits = []
     }
     while !Task.isCancelled {
       if let permitFailure { throw permitFailure }
@@ -83,7 +87,8 @@ final class EventStream<Source: EventSource>: @unchecked Sendable {
     if !isWriting, events.isEmpty {
       runner.advance(&source.machine, now: now)
       guard let taken = source.take(now: now) else { return false }
-      (events, eventBytes) = (taken[...], taken.reduce(0) { $0 + $1.bytes })
+      events = taken[...]
+      eventBytes = taken.reduce(0) { $0 + $1.bytes }
       if events.isEmpty {
         if let error = source.error { throw KVError(error) }
         pagePermits = []
@@ -110,12 +115,16 @@ final class EventStream<Source: EventSource>: @unchecked Sendable {
     }
     guard let step, !Task.isCancelled else { return }
     events = events.dropFirst(step.events)
-    if events.isEmpty { (events, eventBytes) = ([], 0) }
+    if events.isEmpty {
+      events = []
+      eventBytes = 0
+    }
     output.send(step.bytes)
   }
 
   private static func encode(_ events: ArraySlice<StreamEvent>) -> (bytes: [UInt8], events: Int) {
-    var (bytes, rest) = ([UInt8](), events)
+    var bytes = [UInt8]()
+    var rest = events
     while !Task.isCancelled, bytes.count < APILimits.streamStepBytes, let event = rest.popFirst() {
       if bytes.isEmpty { bytes = event.encode() } else { bytes += event.encode() }
     }

@@ -14,7 +14,8 @@ struct HistoryEvents: EventSource {
   private var hasEnded = false
 
   init(_ watcher: HistoryWatcher, duration: TimeAmount?) {
-    (machine, self.duration) = (watcher, duration)
+    machine = watcher
+    self.duration = duration
   }
 
   var isEstablished: Bool { machine.cursor != nil }
@@ -42,7 +43,8 @@ struct HistoryEvents: EventSource {
 
   private static func event(_ event: RevisionEvent?, _ cursor: HistoryCursor) -> StreamEvent {
     StreamEvent(bytes: MemoryLayout<HistoryWatcher.Item>.stride + (event?.encodedSize ?? 0)) {
-      let (change, token) = (event.map { HistoryChange($0) }, cursor.text)
+      let change = event.map { HistoryChange($0) }
+      let token = cursor.text
       return StreamEvent.frame(
         change?.kind.rawValue ?? "progress", id: token, Call.form.json(change, token: token))
     }

@@ -29,7 +29,8 @@ struct WatchEvents: EventSource {
       times = (now, now)
       return [.start(token: machine.origin?.text ?? "")]
     }
-    var (events, latest) = ([StreamEvent](), previous)
+    var events = [StreamEvent]()
+    var latest = previous
     for item in machine.take() where !hasEnded {
       hasEnded = duration.map { now >= first + $0 } ?? false
       // Every partition reports progress, but each token covers all of them.

@@ -22,7 +22,8 @@ final class BlockedClients {
     private(set) var isCancelled = false
 
     fileprivate init(_ scopes: [KeyFeed.Scope], onlyReads: Bool) {
-      (self.scopes, self.onlyReads) = (scopes, onlyReads)
+      self.scopes = scopes
+      self.onlyReads = onlyReads
     }
 
     var isSleeping: Bool { continuation != nil }
@@ -55,7 +56,10 @@ final class BlockedClients {
   private var feeds = 0
   private var timer: LoopTimer?
 
-  init(frontEnd: FrontEnd, store: RedisStore) { (self.frontEnd, self.store) = (frontEnd, store) }
+  init(frontEnd: FrontEnd, store: RedisStore) {
+    self.frontEnd = frontEnd
+    self.store = store
+  }
 
   func add(keys: [Bytes], database: Int, user: FrontEndUser, onlyReads: Bool) -> Waiter {
     let scopes = Set(keys).map {

@@ -25,7 +25,10 @@ final class BlockingCommand {
     _ command: StoreCommand, _ wait: CommandSpec.Wait, of client: ClientState, user: FrontEndUser,
     table: SessionTable
   ) {
-    (self.command, self.wait, self.client, self.table) = (command, wait, client, table)
+    self.command = command
+    self.wait = wait
+    self.client = client
+    self.table = table
     waiter = table.blocked.add(
       keys: wait.keys, database: client.database, user: user, onlyReads: !command.spec.isWrite)
     end = wait.milliseconds.map { SystemClock.instant() + .milliseconds(min($0, 1 << 40)) }
@@ -62,7 +65,7 @@ final class BlockingCommand {
       await table.blocked.sleep(
         waiter, as: caller.user, until: mustRetry ? min(retry, end ?? retry) : end)
       // A null reply is true only if an attempt has found nothing.
-      if waiter.isCancelled || SystemClock.instant() >= end ?? .distantFuture {
+      if waiter.isCancelled || SystemClock.instant() >= (end ?? .distantFuture) {
         return (isBlocked ? .nullArray : reply, nil)
       }
     }

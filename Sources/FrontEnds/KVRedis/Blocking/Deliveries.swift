@@ -56,7 +56,8 @@ final class Deliveries: @unchecked Sendable {
     }
     for batch in batches.values {
       confirming += 1
-      let (deliveries, caller) = (batch.map(\.delivery), batch[batch.count - 1].caller)
+      let deliveries = batch.map(\.delivery)
+      let caller = batch[batch.count - 1].caller
       Task(executorPreference: LoopTaskExecutor(loop: store.loop)) { [self] in
         await store.confirm(deliveries, for: caller)
         confirming -= 1

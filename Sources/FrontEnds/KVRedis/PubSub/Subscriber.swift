@@ -11,7 +11,10 @@ final class Subscriber {
   private var patterns: [Bytes: Subscription] = [:] { didSet { client.isSubscribed = count > 0 } }
   private var isClosed = false
 
-  init(_ all: Subscriptions, of client: ClientState) { (self.all, self.client) = (all, client) }
+  init(_ all: Subscriptions, of client: ClientState) {
+    self.all = all
+    self.client = client
+  }
 
   var count: Int { channels.count + patterns.count }
 
@@ -20,7 +23,8 @@ final class Subscriber {
     _ arguments: [Bytes], of session: RedisSession, for caller: Caller,
     on store: isolated RedisStore
   ) async -> [RESPValue] {
-    let (command, names) = (arguments[0].keyword, Array(arguments.dropFirst()))
+    let command = arguments[0].keyword
+    let names = Array(arguments.dropFirst())
     let arePatterns = command == "psubscribe"
     let prepared: [Subscription]
     do {
@@ -56,7 +60,9 @@ final class Subscriber {
 
   func removeAll(isClosing: Bool) {
     for subscription in [channels.values, patterns.values].joined() { all.remove(subscription) }
-    (channels, patterns, isClosed) = ([:], [:], isClosing)
+    channels = [:]
+    patterns = [:]
+    isClosed = isClosing
   }
 
   private func confirmation(_ command: String, _ name: Bytes?) -> RESPValue {

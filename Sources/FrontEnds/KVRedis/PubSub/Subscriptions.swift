@@ -22,7 +22,10 @@ final class Subscription {
     _ name: Bytes, isPattern: Bool, in stream: Subscriptions.Stream, of session: RedisSession,
     start: [PartitionID: LogIndex]
   ) {
-    (self.name, self.stream, self.session, self.start) = (name, stream, session, start)
+    self.name = name
+    self.stream = stream
+    self.session = session
+    self.start = start
     pattern = isPattern ? GlobPattern(name) : nil
   }
 }
@@ -51,7 +54,9 @@ final class Subscriptions {
   private var timer: LoopTimer?
 
   init(frontEnd: FrontEnd, store: RedisStore, counts: Locked<SubscriptionCounts>) {
-    (self.frontEnd, self.store, self.counts) = (frontEnd, store, counts)
+    self.frontEnd = frontEnd
+    self.store = store
+    self.counts = counts
   }
 
   // MARK: Subscribing
@@ -115,7 +120,8 @@ final class Subscriptions {
   }
 
   func remove(_ subscription: Subscription) {
-    let (stream, name) = (subscription.stream, subscription.name)
+    let stream = subscription.stream
+    let name = subscription.name
     count(subscription, by: -1)
     stream.lastUse = SystemClock.instant()
     guard subscription.pattern == nil else {
@@ -126,9 +132,9 @@ final class Subscriptions {
   }
 
   private func count(_ subscription: Subscription, by sign: Int) {
-    let (name, pattern, scope) = (
-      subscription.name, subscription.pattern, subscription.stream.scope
-    )
+    let name = subscription.name
+    let pattern = subscription.pattern
+    let scope = subscription.stream.scope
     counts.withLock { $0.count(name, pattern, in: scope, by: sign) }
   }
 
@@ -147,7 +153,8 @@ final class Subscriptions {
     case .started: break
     case .items(let items): for item in items where item.kind == .put { deliver(item, in: stream) }
     case .failed:
-      (stream.feed, streams[stream.scope]) = (nil, nil)
+      stream.feed = nil
+      streams[stream.scope] = nil
       // Only a closed connection tells a client that it may have missed a message.
       for subscription in stream.patterns + stream.channels.values.joined() {
         subscription.session?.abort()
@@ -158,7 +165,7 @@ final class Subscriptions {
 
   private func deliver(_ item: WatchItem, in stream: Stream) {
     for subscription in matching(item.key, in: stream)
-    where item.index > subscription.start[item.partition] ?? .zero {
+    where item.index > (subscription.start[item.partition] ?? .zero) {
       let head: [Bytes] =
         subscription.pattern == nil ? ["message"] : ["pmessage", subscription.name]
       subscription.session?.push(.push((head + [item.key, item.value]).map(RESPValue.bulk)))

@@ -34,7 +34,8 @@ enum ListCommands {
   private static func range(_ arguments: [Bytes], _ dataset: Dataset) throws(CommandError)
     -> RESPValue
   {
-    let (start, end) = (try arguments[2].integer(), try arguments[3].integer())
+    let start = try arguments[2].integer()
+    let end = try arguments[3].integer()
     guard let list = try StoredCollection.open(arguments[1], .list, in: dataset) else {
       return .array([])
     }
@@ -45,7 +46,9 @@ enum ListCommands {
   private static func positions(_ arguments: [Bytes], _ dataset: Dataset) throws(CommandError)
     -> RESPValue
   {
-    var (first, count, length) = (1, Int?.none, 0)
+    var first = 1
+    var count = Int?.none
+    var length = 0
     var rest = arguments.dropFirst(3)
     while let option = rest.popFirst() {
       switch (option.keyword, rest.popFirst()) {
@@ -124,7 +127,8 @@ enum ListCommands {
   private static func trim(_ arguments: [Bytes], _ dataset: Dataset) throws(CommandError)
     -> RESPValue
   {
-    let (start, end) = (try arguments[2].integer(), try arguments[3].integer())
+    let start = try arguments[2].integer()
+    let end = try arguments[3].integer()
     guard let list = try StoredCollection.open(arguments[1], .list, in: dataset) else { return .ok }
     let kept = rankRange(start: start, end: end, count: list.tree.count)
     if kept.isEmpty {
@@ -158,7 +162,9 @@ enum ListCommands {
   ) throws(CommandError) -> [Int] {
     let length = length == 0 ? tree.count : min(length, tree.count)
     let range = backward ? tree.count - length..<tree.count : 0..<length
-    var (ranks, rank, matches) = ([Int](), backward ? tree.count : -1, 0)
+    var ranks = [Int]()
+    var rank = backward ? tree.count : -1
+    var matches = 0
     try tree.visit(range, descending: backward) { element throws(CommandError) in
       rank += backward ? -1 : 1
       guard element.value == value else { return true }

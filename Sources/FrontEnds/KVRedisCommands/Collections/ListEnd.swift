@@ -49,7 +49,8 @@ enum ListEnd: String {
     ]
 
   private var specs: [CommandSpec] {
-    let (letter, pushFlags) = (rawValue.prefix(1), "write denyoom fast")
+    let letter = rawValue.prefix(1)
+    let pushFlags = "write denyoom fast"
     return [
       CommandSpec(
         "\(letter)push", arity: -3, flags: pushFlags, keys: (1, 1, 1),
@@ -127,7 +128,8 @@ enum ListEnd: String {
     _ arguments: [Bytes], to end: Self, timeout: Bytes?, _ dataset: Dataset
   ) throws(CommandError) -> RESPValue {
     _ = try timeout?.timeoutMilliseconds()
-    let (from, to) = (arguments[1], arguments[2])
+    let from = arguments[1]
+    let to = arguments[2]
     guard let source = try StoredCollection.open(from, .list, in: dataset) else { return .null }
     let target = from == to ? source : try .openOrCreate(to, .list, in: dataset)
     let value = try source.tree.take(at: rank(in: source.tree))

@@ -142,7 +142,7 @@ private struct ScanOptions {
       }
     }
     // `GlobPattern` cuts off a longer pattern, which is correct only for keys.
-    guard pattern?.count ?? 0 <= Limits.keyBytes else {
+    guard (pattern?.count ?? 0) <= Limits.keyBytes else {
       throw CommandError("ERR pattern exceeds maximum allowed size (\(Limits.keyBytes) bytes)")
     }
   }

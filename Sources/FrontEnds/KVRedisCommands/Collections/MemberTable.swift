@@ -110,7 +110,9 @@ struct MemberTable {
     guard cursor >> (8 * Self.hashBytes) == 0 else { return ([], 0) }
     let start = try stored.tree.rank(of: Self.hashed(Bytes(), position: cursor)).rank
     let limit = count <= Self.smallCount ? count : limit
-    var (entries, last, next) = ([Entry](), cursor, UInt64.zero)
+    var entries = [Entry]()
+    var last = cursor
+    var next = UInt64.zero
     var bytes = 0
     try visit(from: start) { entry throws(CommandError) in
       let position = Self.position(of: entry.member)

@@ -52,7 +52,8 @@ struct Score {
     }
     try dataset.charge(1024)
     let decimal = ShortDecimal(magnitude)
-    let (digits, power) = (String(decimal.significand), decimal.exponent)
+    let digits = String(decimal.significand)
+    let power = decimal.exponent
     let exponent = power + digits.count - 1
     if (0...7).contains(power) {
       return Bytes(sign + digits + String(repeating: "0", count: power))

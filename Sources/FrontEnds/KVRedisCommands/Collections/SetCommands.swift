@@ -94,7 +94,8 @@ enum SetCommands {
     guard count <= arguments.count - 2 else {
       throw CommandError("ERR Number of keys can't be greater than number of args")
     }
-    var (rest, limit) = (arguments[(2 + count)...], 0)
+    var rest = arguments[(2 + count)...]
+    var limit = 0
     while let option = rest.popFirst() {
       guard option.keyword == "limit", let value = rest.popFirst() else { throw .syntax }
       limit = try Combination.limit(value)

@@ -26,7 +26,8 @@ struct ShortDecimal {
     let bits = value.significandBitPattern | (value.isNormal ? 1 << 52 : 0)
     let shift = bits.leadingZeroBitCount
     let binary = max(1, Int(value.exponentBitPattern)) - 1075 - shift
-    let (middle, half) = (bits << shift, UInt64(1) << (shift - 1))
+    let middle = bits << shift
+    let half = UInt64(1) << (shift - 1)
 
     var index = (Int(Double(-binary - 87) * 0.30102999566398114) + 348) / 8
     while binary + Self.powers[index].binary + 64 < -60 { index += 1 }
@@ -41,10 +42,16 @@ struct ShortDecimal {
     let one = UInt128(1) << -(binary + power.binary + 64)
     var unit = one * 1_000_000_000
     exponent = 9 - power.decimal
-    while unit > one, upper % unit > width { (unit, exponent) = (unit / 10, exponent - 1) }
+    while unit > one, upper % unit > width {
+      unit /= 10
+      exponent -= 1
+    }
     if upper % unit > width {
       repeat {
-        (upper, width, distance, exponent) = (upper * 10, width * 10, distance * 10, exponent - 1)
+        upper *= 10
+        width *= 10
+        distance *= 10
+        exponent -= 1
       } while upper % unit >= width
     }
 
@@ -52,7 +59,8 @@ struct ShortDecimal {
     significand = UInt64(upper / unit)
     var rest = upper % unit
     while rest + unit <= width, 2 * rest + unit < 2 * distance {
-      (significand, rest) = (significand - 1, rest + unit)
+      significand -= 1
+      rest += unit
     }
   }
 }

@@ -45,7 +45,8 @@ enum SortedRange {
         guard let score else { return count }
         return try table.rank(score: score.stored, member: Bytes())
       }
-      (lower, upper) = (try rank(min), try rank(max))
+      lower = try rank(min)
+      upper = try rank(max)
     case .members(let min, let max):
       // The result is specified only if all members have the same score.
       guard count > 0, let first = try table.entries(ranks: 0..<1).first else { return 0..<0 }
@@ -56,7 +57,8 @@ enum SortedRange {
         case .before(let member): try table.rank(score: first.value, member: member)
         }
       }
-      (lower, upper) = (try rank(min), try rank(max))
+      lower = try rank(min)
+      upper = try rank(max)
     }
     return lower..<Swift.max(lower, upper)
   }

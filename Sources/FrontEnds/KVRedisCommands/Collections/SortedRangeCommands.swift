@@ -77,7 +77,8 @@ enum SortedRangeCommands {
     let name = arguments[0].keyword
     let source = name == "zrangestore" ? 2 : 1
     let options = try RangeOptions(name, arguments[(source + 3)...])
-    var (first, second) = (arguments[source + 1], arguments[source + 2])
+    var first = arguments[source + 1]
+    var second = arguments[source + 2]
     if options.isReversed, options.unit != nil { swap(&first, &second) }
     let range = try SortedRange(options.unit ?? .rank, min: first, max: second)
     let table = try MemberTable.openOrEmpty(arguments[source], .zset, in: dataset)
@@ -129,7 +130,8 @@ enum SortedRangeCommands {
     -> RESPValue
   {
     _ = try arguments[arguments.count - 1].timeoutMilliseconds()
-    let (keys, highest) = (arguments.dropFirst().dropLast(), arguments[0].keyword == "bzpopmax")
+    let keys = arguments.dropFirst().dropLast()
+    let highest = arguments[0].keyword == "bzpopmax"
     guard let (key, entries) = try take(1, from: keys, highest: highest, isBlocking: true, dataset)
     else { return .nullArray }
     let score = try Score(encoded: entries[0].value).text(in: dataset)
@@ -160,7 +162,8 @@ private struct RangeOptions {
   private var (offset, count) = (0, -1)
 
   init(_ name: String, _ arguments: ArraySlice<Bytes>) throws(CommandError) {
-    (unit, isReversed) = (SortedRange.unit(in: name), name.hasPrefix("zrev"))
+    unit = SortedRange.unit(in: name)
+    isReversed = name.hasPrefix("zrev")
     let isGeneral = name == "zrange" || name == "zrangestore"
     var rest = arguments
     while let option = rest.popFirst() {

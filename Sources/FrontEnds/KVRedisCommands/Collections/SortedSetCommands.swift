@@ -40,7 +40,8 @@ enum SortedSetCommands {
     let options = request.options
     let table = try Shared.table(arguments, dataset)
     let before = table.count
-    var (changed, last) = (0, Score?.none)
+    var changed = 0
+    var last = Score?.none
     for (member, given) in request.pairs {
       let old = try table.value(of: member).map { Score(encoded: $0).value }
       guard !options.contains(old == nil ? .xx : .nx) else { continue }
@@ -68,7 +69,8 @@ enum SortedSetCommands {
   private static func rank(_ arguments: [Bytes], _ dataset: Dataset) throws(CommandError)
     -> RESPValue
   {
-    let (name, hasScore) = (arguments[0].keyword, arguments.count == 4)
+    let name = arguments[0].keyword
+    let hasScore = arguments.count == 4
     guard arguments.count <= 4 else { throw .arity(name) }
     guard !hasScore || arguments[3].keyword == "withscore" else { throw .syntax }
     let table = try Shared.table(arguments, dataset)
@@ -84,7 +86,8 @@ enum SortedSetCommands {
     -> RESPValue
   {
     let name = arguments[0].keyword
-    let (stores, counts) = (name.hasSuffix("store"), name == "zintercard")
+    let stores = name.hasSuffix("store")
+    let counts = name == "zintercard"
     var rest = arguments[(stores ? 2 : 1)...]
     let count = Int(try rest.removeFirst().integer())
     guard count > 0 else {
@@ -94,7 +97,8 @@ enum SortedSetCommands {
     var combination = try Combination(name, of: rest.prefix(count), in: dataset)
     rest.removeFirst(count)
     let isWeighted = combination.operation != .diff && !counts
-    var (hasScores, limit) = (false, 0)
+    var hasScores = false
+    var limit = 0
     while let option = rest.popFirst() {
       switch option.keyword {
       case "weights" where isWeighted && rest.count >= count:

@@ -20,7 +20,10 @@ final class StoredCollection {
   var extra = Bytes()
 
   private init(_ key: Bytes?, _ kind: CollectionHead.Kind, rows: TreeRows) {
-    (self.key, self.kind, self.rows, tree) = (key, kind, rows, Tree(rows))
+    self.key = key
+    self.kind = kind
+    self.rows = rows
+    tree = Tree(rows)
   }
 
   /// An empty collection. `save` replaces whatever the key holds, and sets no time to live.
@@ -74,7 +77,8 @@ final class StoredCollection {
   /// Writes the head, or deletes the key if `tree` is empty. An empty stream remains. Call it only
   /// after a change, because it counts as a modification of the key.
   func save() throws(CommandError) {
-    let (dataset, isAbsent) = (rows.dataset, tree.count == 0 && kind != .stream)
+    let dataset = rows.dataset
+    let isAbsent = tree.count == 0 && kind != .stream
     guard let key else { return try dataset.setPage(0, of: rows.id, to: isAbsent ? nil : body) }
     rows.releaseUnusedID()
     if isAbsent {
@@ -100,7 +104,8 @@ final class StoredCollection {
     _ head: CollectionHead, key: Bytes?, in dataset: Dataset
   ) throws(CommandError) -> StoredCollection {
     var offset = 0
-    let (last, count) = (try head.body.varint(at: &offset), try head.body.varint(at: &offset))
+    let last = try head.body.varint(at: &offset)
+    let count = try head.body.varint(at: &offset)
     let rows = TreeRows(in: dataset, id: head.id, last: last, count: count)
     let collection = StoredCollection(key, head.kind, rows: rows)
     collection.extra = try head.body.counted(at: &offset)

@@ -99,7 +99,8 @@ enum StreamCommands {
   ) throws(CommandError) -> RESPValue {
     let start = try bound(arguments[descending ? 3 : 2], isStart: true)
     let end = try bound(arguments[descending ? 2 : 3], isStart: false)
-    var (rest, count) = (arguments.dropFirst(4), Int.max)
+    var rest = arguments.dropFirst(4)
+    var count = Int.max
     while let option = rest.popFirst() {
       guard option.keyword == "count", let value = rest.popFirst() else { throw .syntax }
       count = Int(try value.integer())
@@ -131,7 +132,8 @@ enum StreamCommands {
       guard let stream else { continue }
       // As in Valkey, `+` finds nothing if the entry with the highest ID was deleted.
       if id == "+" { seen = try StreamID(stored: stream.extra).previous ?? .zero }
-      let (tree, first) = (stream.tree, try rank(after: seen, in: stream.tree))
+      let tree = stream.tree
+      let first = try rank(after: seen, in: stream.tree)
       let elements = try tree.elements((first..<tree.count).prefix(options.count))
       if !elements.isEmpty { results.append((.bulk(key), try entries(elements, dataset))) }
     }
@@ -162,7 +164,8 @@ enum StreamCommands {
   {
     var entries: [RESPValue] = []
     for element in elements {
-      var (fields, offset) = ([RESPValue](), 0)
+      var fields = [RESPValue]()
+      var offset = 0
       while offset < element.value.count {
         fields.append(.bulk(try element.value.counted(at: &offset)))
       }

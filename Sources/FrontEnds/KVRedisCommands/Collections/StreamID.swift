@@ -13,7 +13,8 @@ struct StreamID: Comparable {
   let sequence: UInt64
 
   init(_ milliseconds: UInt64, _ sequence: UInt64) {
-    (self.milliseconds, self.sequence) = (milliseconds, sequence)
+    self.milliseconds = milliseconds
+    self.sequence = sequence
   }
 
   /// Parses `milliseconds-sequence`, or `milliseconds` alone, which gets the default `sequence`.

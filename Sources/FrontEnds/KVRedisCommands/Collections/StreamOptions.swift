@@ -34,7 +34,7 @@ struct StreamWriteOptions {
         break options
       }
     }
-    if threshold == nil, limit ?? 0 > 0 {
+    if threshold == nil, (limit ?? 0) > 0 {
       throw Self.error("LIMIT cannot be used without specifying a trimming strategy")
     }
     guard adds || threshold != nil else {
@@ -118,7 +118,8 @@ struct StreamReadOptions {
         "ERR Unbalanced 'xread' list of streams: for each stream key an ID or '$' must be"
           + " specified.")
     }
-    (keys, ids) = (Array(rest.prefix(rest.count / 2)), rest.suffix(rest.count / 2))
+    keys = Array(rest.prefix(rest.count / 2))
+    ids = rest.suffix(rest.count / 2)
     if let timeout { wait = .init(keys: keys, milliseconds: timeout == 0 ? nil : UInt64(timeout)) }
   }
 

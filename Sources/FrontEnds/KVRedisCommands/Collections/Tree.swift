@@ -136,7 +136,8 @@ final class Tree {
       let order = try rows.compare(key, with: entry.key, of: leaf)
       if order == 0 { position.found = entry }
       if order <= 0 { break }
-      (position.offset, position.rank) = (entry.end, position.rank + 1)
+      position.offset = entry.end
+      position.rank += 1
     }
     guard position.rank + (position.found?.count ?? 0) <= count else { throw .damagedCollection }
     return position
@@ -186,11 +187,13 @@ final class Tree {
     _ body: (Element) throws(CommandError) -> Bool
   ) throws(CommandError) -> Bool {
     var selected: [(offset: Int, rank: Int)] = []
-    var (offset, rank) = (TreeNode.start, 0)
+    var offset = TreeNode.start
+    var rank = 0
     while rank < ranks.upperBound {
       let entry = try node.entry(at: offset)
       if rank + entry.count > ranks.lowerBound { selected.append((offset, rank)) }
-      (offset, rank) = (entry.end, rank + entry.count)
+      offset = entry.end
+      rank += entry.count
     }
     if descending { selected.reverse() }
     for (offset, rank) in selected {
@@ -209,7 +212,8 @@ final class Tree {
 
   /// Replaces the value of the element that was found, or inserts an element.
   private func put(_ key: Bytes, _ value: Bytes, at position: Position) throws(CommandError) {
-    let (leaf, old) = (position.node, position.found)
+    let leaf = position.node
+    let old = position.found
     let range = old.map { $0.keyEnd..<$0.end } ?? position.offset..<position.offset
     let size = (old == nil ? key.count : 0) + value.count
     let fitsRoot = root.isLeaf && leaf.end - range.count + size < TreeBalancer.rootLeafBytes
@@ -229,7 +233,8 @@ final class Tree {
     guard let entry = position.found else { return nil }
     let value = try value(at: position)
     try rows.forEach(under: entry, of: position.node, rows.free)
-    let (changed, rank) = (position.node.replacing(entry.start..<entry.end), position.rank)
+    let changed = position.node.replacing(entry.start..<entry.end)
+    let rank = position.rank
     try write(changed, below: position.path, added: -1, at: rank..<rank + 1)
     return value
   }
@@ -241,8 +246,10 @@ final class Tree {
     var position = Position(node: root)
     while true {
       let node = position.node
-      var (offset, rank) = (TreeNode.start, position.rank)
-      var (run, removed) = (0..<0, 0)
+      var offset = TreeNode.start
+      var rank = position.rank
+      var run = 0..<0
+      var removed = 0
       var partial: (entry: TreeNode.Entry, rank: Int)?
       while offset < node.end, rank < ranks.upperBound {
         let entry = try node.entry(at: offset)
@@ -253,7 +260,8 @@ final class Tree {
         } else if partial == nil, rank + entry.count > ranks.lowerBound {
           partial = (entry, rank)
         }
-        (offset, rank) = (entry.end, rank + entry.count)
+        offset = entry.end
+        rank += entry.count
       }
       if removed > 0 {
         try write(node.replacing(run), below: position.path, added: -removed, at: ranks)

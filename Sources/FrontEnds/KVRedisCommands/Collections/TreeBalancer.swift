@@ -54,7 +54,8 @@ struct TreeBalancer {
     requireInvariant(
       changed.height + 1 == parent.height,
       "a node of height \(changed.height) has a parent of height \(parent.height)")
-    var (node, entry) = (changed, step.entry)
+    var node = changed
+    var entry = step.entry
     if node.isEmpty {
       try rows.free(entry.child)
       try rows.free(entry.key.tail)
@@ -105,7 +106,8 @@ struct TreeBalancer {
       if !node.isLeaf { writer.append(raw: parent.bytes[second.start..<second.keyEnd]) }
       writer.append(raw: right.bytes[(node.isLeaf ? unused.start : unused.keyEnd)..<right.end])
     }
-    (first.end, first.count) = (second.end, first.count + second.count)
+    first.end = second.end
+    first.count += second.count
     return (joined, first)
   }
 
@@ -120,7 +122,9 @@ struct TreeBalancer {
     let cut = side == .first ? 1 : side == .last ? entries.count - 1 : entries.count / 2
     requireInvariant(
       cut > 0 && cut < entries.count, "a split at \(cut) of \(entries.count) leaves an empty node")
-    let (middle, leftRow, rightRow) = (entries[cut], row(), rows.allocate())
+    let middle = entries[cut]
+    let leftRow = row()
+    let rightRow = rows.allocate()
     var writer = ByteWriter(capacity: 32)
     writer.append(varint: leftRow)
     writer.append(varint: entries[..<cut].reduce(0) { $0 + $1.count })
@@ -143,9 +147,8 @@ struct TreeBalancer {
   private func separator(
     _ left: TreeNode.Entry, _ right: TreeNode.Entry, of leaf: TreeNode
   ) throws(CommandError) -> TreeRows.NewField {
-    let (low, high) = (
-      try rows.contents(left.key, of: leaf), try rows.contents(right.key, of: leaf)
-    )
+    let low = try rows.contents(left.key, of: leaf)
+    let high = try rows.contents(right.key, of: leaf)
     var common = 0
     while common < min(low.count, high.count), low[common] == high[common] { common += 1 }
     return try rows.field(high[0..<min(common + 1, high.count)], inline: Self.inlineBytes)

@@ -32,14 +32,16 @@ struct TreeNode {
 
   init(_ bytes: Bytes) throws(CommandError) {
     guard !bytes.isEmpty, bytes[0] < Self.heightLimit else { throw .damagedCollection }
-    (self.bytes, height) = (bytes, bytes[0])
+    self.bytes = bytes
+    height = bytes[0]
   }
 
   init(height: UInt8, capacity: Int = 0, entries: (inout ByteWriter) -> Void) {
     var writer = ByteWriter(capacity: Self.start + capacity)
     writer.append(height)
     entries(&writer)
-    (bytes, self.height) = (writer.take(), height)
+    bytes = writer.take()
+    self.height = height
   }
 
   var isLeaf: Bool { height == 0 }
@@ -47,7 +49,8 @@ struct TreeNode {
   var end: Int { bytes.count }
 
   @inline(__always) func entry(at start: Int) throws(CommandError) -> Entry {
-    var (entry, offset) = (Entry(start: start), start)
+    var entry = Entry(start: start)
+    var offset = start
     entry.key = try field(at: &offset)
     entry.keyEnd = offset
     if isLeaf {
@@ -63,7 +66,8 @@ struct TreeNode {
 
   /// Decodes the first `limit` entries.
   func entries(limit: Int = .max) throws(CommandError) -> [Entry] {
-    var (entries, offset) = ([Entry](), Self.start)
+    var entries = [Entry]()
+    var offset = Self.start
     while offset < end, entries.count < limit {
       let entry = try entry(at: offset)
       entries.append(entry)
@@ -101,7 +105,8 @@ extension CommandError {
 extension Bytes {
   /// Reads a varint of up to 56 bits, and advances `offset`.
   @inline(__always) func varint(at offset: inout Int) throws(CommandError) -> Int {
-    var (number, shift) = (0, 0)
+    var number = 0
+    var shift = 0
     while offset < count, shift < 56 {
       let byte = self[offset]
       offset += 1

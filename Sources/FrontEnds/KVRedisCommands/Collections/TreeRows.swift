@@ -12,7 +12,10 @@ final class TreeRows {
   private(set) var count: Int
 
   init(in dataset: Dataset, id: UInt64 = 0, last: Int = 0, count: Int = 0) {
-    (self.dataset, self.id, self.last, self.count) = (dataset, id, last, count)
+    self.dataset = dataset
+    self.id = id
+    self.last = last
+    self.count = count
   }
 
   func read(_ row: Int) throws(CommandError) -> Bytes {
@@ -31,7 +34,8 @@ final class TreeRows {
   /// Returns the number of a row that the caller must write.
   func allocate() -> Int {
     if id == 0 { id = dataset.newCollectionID() }
-    (last, count) = (last + 1, count + 1)
+    last += 1
+    count += 1
     return last
   }
 
@@ -46,7 +50,8 @@ final class TreeRows {
   func releaseUnusedID() {
     guard id != 0, count == 0 else { return }
     dataset.emptied(id)
-    (id, last) = (0, 0)
+    id = 0
+    last = 0
   }
 
   /// The heights must decrease, so damaged references cannot form a cycle.
@@ -104,7 +109,8 @@ final class TreeRows {
     }
     guard field.tail != 0 else { return key.count - length }
     guard key.count > length else { return -1 }
-    let (rest, tail) = (key[length..<key.count], try read(field.tail))
+    let rest = key[length..<key.count]
+    let tail = try read(field.tail)
     return rest < tail ? -1 : rest == tail ? 0 : 1
   }
 }

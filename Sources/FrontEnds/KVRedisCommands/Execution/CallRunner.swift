@@ -56,7 +56,8 @@ struct CallRunner {
       outcome.results.append(result.map(Self.describe))
     }
     guard !isEntryEmpty || dataset.entry.flushes || dataset.needsEntry else { return outcome }
-    var (entry, writer) = (dataset.entry, ByteWriter())
+    var entry = dataset.entry
+    var writer = ByteWriter()
     entry.replies = recorded
     writer.bytes.reserveCapacity(128 + dataset.effectBytes + recordedBytes)
     Command(session: .none, body: .redis(entry)).encode(into: &writer)
@@ -78,7 +79,8 @@ struct CallRunner {
     -> CommandResult
   {
     guard case .redis(let kept) = answer, kept.status == .stored else { return answer }
-    var (writer, part) = (ByteWriter(), UInt64(0))
+    var writer = ByteWriter()
+    var part = UInt64(0)
     while let row = try dataset.reader.row(RedisRow.reply(to: call.stamp, part: part)) {
       writer.append(raw: row)
       part += 1
@@ -90,7 +92,8 @@ struct CallRunner {
 
   /// Returns `nil` if the call must wait for the next job, and `.some(nil)` if the disk is full.
   private mutating func run(_ call: RedisCall) throws(ReadFailure) -> CommandResult?? {
-    (dataset.isRESP3, dataset.rights) = (call.isRESP3, call.rights)
+    dataset.isRESP3 = call.isRESP3
+    dataset.rights = call.rights
     dataset.mayWrite = call.stamp.client != .none
     let isRetry = call.isRetry && dataset.mayWrite
     isRecorded = isRetry && !RedisFault.emptyRetryUnrecorded.isPlanted
@@ -102,7 +105,8 @@ struct CallRunner {
     case .refused(let error)?: result = fail(.refused, error)
     case .tooLarge(let error)?: result = fail(.tooLarge, error)
     }
-    (result.replies, result.isRecorded) = (output.take(), isRecorded || isRetry)
+    result.replies = output.take()
+    result.isRecorded = isRecorded || isRetry
     returnedBytes += result.replies.count
     if isRecorded {
       recorded.append(.init(stamp: call.stamp, fingerprint: call.fingerprint, result: result))
@@ -181,7 +185,7 @@ struct CallRunner {
       try dataset.require(.read, watch.key)
       if dataset.unapplied(watch.key, isRow: false) != nil {
         if !RedisFault.watchMissesUnapplied.isPlanted { return true }
-      } else if try dataset.current(watch.key)?.version ?? .zero != watch.version {
+      } else if try !Condition.ifVersion(watch.version).holds(for: dataset.current(watch.key)) {
         return true
       }
     }

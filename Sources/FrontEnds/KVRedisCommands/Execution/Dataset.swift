@@ -51,7 +51,9 @@ package final class Dataset {
   package init(
     _ reader: any DatabaseReader, _ context: RedisJob.Context, scripts: (any ScriptEngine)?
   ) {
-    (self.reader, self.context, self.scripts) = (reader, context, scripts)
+    self.reader = reader
+    self.context = context
+    self.scripts = scripts
     random = SeededRandom(seed: context.seed)
     entry = RedisEntry(keyspace: context.keyspace)
     entry.nextCollection = max(
@@ -64,8 +66,12 @@ package final class Dataset {
   /// Starts a command, script or transaction.
   func beginUnit() {
     unit.journal.begin(at: entry)
-    (bytesBeforeUnit, undo) = (effectBytes, [])
-    (unit.work, unit.changes, unit.addsData, interruption) = (work, changes, entry.addsData, nil)
+    bytesBeforeUnit = effectBytes
+    undo = []
+    unit.work = work
+    unit.changes = changes
+    unit.addsData = entry.addsData
+    interruption = nil
   }
 
   private(set) var bytesBeforeUnit = 0
@@ -73,7 +79,9 @@ package final class Dataset {
 
   func rollBackUnit() {
     unit.journal.rollBack(&entry)
-    (changes, entry.addsData, entry.flushes) = (unit.changes, unit.addsData, false)
+    changes = unit.changes
+    entry.addsData = unit.addsData
+    entry.flushes = false
   }
 
   /// Runs a command on stored data. Blocking commands return at once, as inside `MULTI`.
@@ -285,7 +293,7 @@ package final class Dataset {
   /// `nil` deletes the page. A page has at most `Limits.valueBytes`. The command must also write
   /// the collection's head, because the pages of a collection without one are reclaimed.
   func setPage(_ number: UInt64, of collection: UInt64, to page: Bytes?) throws(CommandError) {
-    guard page?.count ?? 0 <= Limits.valueBytes else { throw .valueSize }
+    guard (page?.count ?? 0) <= Limits.valueBytes else { throw .valueSize }
     let record = page.map { Record(version: .zero, value: $0) }
     try store(RedisWrites.Write(RedisRow.page(number, of: collection), isRow: true, record))
   }

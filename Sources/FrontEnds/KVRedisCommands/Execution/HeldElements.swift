@@ -30,7 +30,9 @@ struct HeldElements {
     var writer = ByteWriter()
     writer.append(latestDeadline)
     writer.append(raw: RedisCall(.pipeline, undo).commands)
-    let (encoded, number, holds) = (writer.take(), dataset.newCollectionID(), try open())
+    let encoded = writer.take()
+    let number = dataset.newCollectionID()
+    let holds = try open()
     for (part, start) in stride(from: 0, to: encoded.count, by: Limits.valueBytes).enumerated() {
       writer.append(number)
       writer.append(UInt8(clamping: part))
@@ -55,14 +57,16 @@ struct HeldElements {
   private func remove(_ number: Bytes, from holds: StoredCollection) throws(CommandError)
     -> [[Bytes]]
   {
-    var (encoded, part) = (ByteWriter(), UInt8(0))
+    var encoded = ByteWriter()
+    var part = UInt8(0)
     while part < .max, let value = try holds.tree.remove(Bytes(number.array + [part])) {
       encoded.append(raw: value)
       part += 1
     }
     guard encoded.count > 8 else { return [] }
     try holds.save()
-    var (reader, commands) = (ByteReader(encoded.take()), [[Bytes]]())
+    var reader = ByteReader(encoded.take())
+    var commands = [[Bytes]]()
     reader.offset = 8
     while let arguments = try? RedisCall.arguments(from: &reader) { commands.append(arguments) }
     return commands
@@ -83,7 +87,8 @@ struct HeldElements {
   /// Returns the commands of each hold, oldest first.
   private func removeOverdue() throws(CommandError) -> [[[Bytes]]] {
     let holds = try open()
-    var (overdue, bytes) = ([[[Bytes]]](), 0)
+    var overdue = [[[Bytes]]]()
+    var bytes = 0
     while holds.tree.count > 0, overdue.count < Self.returnsPerJob,
       case let oldest = try holds.tree.element(at: 0), oldest.key.count == 9,
       oldest.value.count > 8, isOverdue(ExpiryDeadline(oldest.value.load(UInt64.self, at: 0)))

@@ -19,7 +19,8 @@ struct Script {
 
   init(_ text: Bytes) throws(CommandError) {
     guard text.hasPrefix("#!") else {
-      (source, declaresWrites) = (text, nil)
+      source = text
+      declaresWrites = nil
       return
     }
     guard let end = (0..<text.count).first(where: { text[$0] == UInt8(ascii: "\n") }) else {
@@ -42,7 +43,8 @@ struct Script {
         writes = writes && flag != "no-writes"
       }
     }
-    (source, declaresWrites) = (text[end..<text.count], writes)
+    source = text[end..<text.count]
+    declaresWrites = writes
   }
 
   /// Only compiles the script if `inputs` is `nil`. An error that the script raises is a reply.

@@ -30,7 +30,8 @@ enum ScriptCommands {
   private static func inputs(
     _ arguments: [Bytes]
   ) throws(CommandError) -> (keys: [Bytes], arguments: [Bytes]) {
-    let (count, rest) = (Int(try arguments[2].integer()), arguments.dropFirst(3))
+    let count = Int(try arguments[2].integer())
+    let rest = arguments.dropFirst(3)
     guard count >= 0 else { throw CommandError("ERR Number of keys can't be negative") }
     guard count <= rest.count else {
       throw CommandError("ERR Number of keys can't be greater than number of args")

@@ -158,7 +158,8 @@ private struct BitRange {
 
   /// A negative position counts from the end, and stops at the first unit.
   func bits(in value: Bytes) -> ClosedRange<Int>? {
-    let (units, end) = (8 * value.count / unitBits, end ?? -1)
+    let units = 8 * value.count / unitBits
+    let end = end ?? -1
     let first = start < 0 ? max(0, units + start) : start
     let last = min(units - 1, end < 0 ? max(0, units + end) : end)
     return first <= last ? first * unitBits...(last + 1) * unitBits - 1 : nil

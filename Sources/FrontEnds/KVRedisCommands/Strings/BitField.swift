@@ -37,7 +37,9 @@ struct BitField {
 
   /// Parses the subcommands of `BITFIELD`.
   static func parse(_ arguments: ArraySlice<Bytes>) throws(CommandError) -> [Self] {
-    var (rest, overflow, fields) = (arguments, Overflow.wrap, [Self]())
+    var rest = arguments
+    var overflow = Overflow.wrap
+    var fields = [Self]()
     while let name = rest.popFirst()?.keyword {
       switch name {
       case "overflow" where !rest.isEmpty:

@@ -135,7 +135,8 @@ struct DataCommandParser {
   }
 
   private func parseCopy() throws(CommandError) -> DataCommand {
-    var (replaces, target) = (false, database)
+    var replaces = false
+    var target = database
     var rest = arguments.dropFirst(3)
     while let option = rest.popFirst()?.keyword {
       if option == "replace" {
@@ -176,7 +177,8 @@ struct DataCommandParser {
     from start: Int, allowing allowed: @autoclosure () -> [String]
   ) throws(CommandError) -> Options {
     var result = Options()
-    var (expiryOption, time) = (String?.none, Bytes?.none)
+    var expiryOption = String?.none
+    var time = Bytes?.none
     var rest = arguments.dropFirst(start)
     while let option = rest.popFirst()?.keyword {
       let takesTime = TimeForm(rawValue: option) != nil
@@ -191,7 +193,9 @@ struct DataCommandParser {
         guard result.condition == .always, let value = rest.popFirst() else { throw .syntax }
         result.condition = .ifEqual(value)
       default:
-        guard expiryOption ?? option == option, !takesTime || !rest.isEmpty else { throw .syntax }
+        guard expiryOption == nil || expiryOption == option, !takesTime || !rest.isEmpty else {
+          throw .syntax
+        }
         expiryOption = option
         if takesTime { time = rest.popFirst() }
       }

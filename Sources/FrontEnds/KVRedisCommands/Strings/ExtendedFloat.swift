@@ -53,7 +53,8 @@ struct ExtendedFloat {
   /// Returns `nil` if the sum is not finite.
   func adding(_ other: Self) -> Self? {
     guard !isInfinite, !other.isInfinite else { return nil }
-    var (sum, smaller) = (self, other)
+    var sum = self
+    var smaller = other
     let common = min(exponent, other.exponent)
     sum.rescale(toExponent: common)
     smaller.rescale(toExponent: common)

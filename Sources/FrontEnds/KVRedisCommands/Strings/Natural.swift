@@ -18,7 +18,8 @@ struct Natural: Comparable {
     var carry = addend
     for index in words.indices {
       let product = UInt128(words[index]) * UInt128(factor) + UInt128(carry)
-      (words[index], carry) = (UInt64(truncatingIfNeeded: product), UInt64(product >> 64))
+      words[index] = UInt64(truncatingIfNeeded: product)
+      carry = UInt64(product >> 64)
     }
     if carry != 0 { words.append(carry) }
   }
@@ -75,7 +76,8 @@ struct Natural: Comparable {
 
   /// The decimal digits without leading zeros, so zero has none.
   var digits: String {
-    var (rest, groups) = (self, [String]())
+    var rest = self
+    var groups = [String]()
     while !rest.isZero {
       let group = String(rest.divide(by: Self.powerOfTen(Self.wordDigits)))
       let padding = rest.isZero ? 0 : Self.wordDigits - group.utf8.count

@@ -105,7 +105,8 @@ private struct DatasetKeys: EvaluatedKeys {
       record.deadline = ExpiryDeadline(milliseconds: milliseconds, after: now)
     case .keep:
       guard let old = try dataset.current(key) else { break }
-      (record.deadline, record.lease) = (old.deadline, old.lease)
+      record.deadline = old.deadline
+      record.lease = old.lease
     }
     try dataset.put(key, record, isAddition: isAddition)
   }

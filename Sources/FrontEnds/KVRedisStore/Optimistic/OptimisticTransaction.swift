@@ -20,8 +20,12 @@ struct OptimisticTransaction {
   init(_ commands: [DataCommand], watching watched: WatchedKeys = .init(), in database: Database)
     throws(StoreError)
   {
-    (self.commands, self.watched, self.database) = (commands, watched, database)
-    var (all, read, replaced) = (KeyList(), KeyList(), Set<Bytes>())
+    self.commands = commands
+    self.watched = watched
+    self.database = database
+    var all = KeyList()
+    var read = KeyList()
+    var replaced = Set<Bytes>()
     for key in watched.keys { read.add(key) }
     all = read
     for command in commands {
@@ -44,7 +48,8 @@ struct OptimisticTransaction {
     guard database.layout.keyspace.mode == .cp else {
       throw database.layout.needsConsensus("MULTI")
     }
-    var (valid, slots) = ([DataCommand](), [RESPValue?]())
+    var valid = [DataCommand]()
+    var slots = [RESPValue?]()
     for command in commands {
       do {
         valid.append(try database.parse(command))
@@ -104,7 +109,8 @@ struct OptimisticTransaction {
   private func evaluate(on view: inout KeyView, readBytes: Int)
     async throws(StoreError) -> [RESPValue]
   {
-    var (replies, bytes) = ([RESPValue](), 0)
+    var replies = [RESPValue]()
+    var bytes = 0
     var resumed = ContinuousClock.now
     for command in commands {
       if .now - resumed > StoreLimits.evaluationSlice {

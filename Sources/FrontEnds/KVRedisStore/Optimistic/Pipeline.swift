@@ -43,7 +43,8 @@ struct Pipeline {
   private func leadingCommandsOfOnePartition(_ commands: ArraySlice<DataCommand>)
     throws(StoreError) -> ArraySlice<DataCommand>
   {
-    let (layout, commands) = (database.layout, commands.prefix(TransactionLimits.operations))
+    let layout = database.layout
+    let commands = commands.prefix(TransactionLimits.operations)
     guard layout.keyspace.pinnedPartition == nil, let keys = commands.first?.keys else {
       return commands
     }
@@ -74,7 +75,8 @@ struct Pipeline {
       guard case .record(let record, _) = outcome else { throw StoreError(withoutEffect: outcome) }
       return [record.map { .bulk($0.value) } ?? .null]
     }
-    var (list, count) = (KeyList(), 0)
+    var list = KeyList()
+    var count = 0
     for command in reads {
       let keys = command.keys
       guard count == 0 || list.keys.count + keys.count <= TransactionLimits.operations else {
@@ -87,7 +89,8 @@ struct Pipeline {
     let batch = reads.prefix(count)
     var view = try await Snapshot.read(list.keys, Snapshot.Needs(batch), from: database)
       .view(in: database.layout)
-    var (replies, bytes) = ([RESPValue](), 0)
+    var replies = [RESPValue]()
+    var bytes = 0
     for command in batch {
       let reply = view.evaluate(command)
       bytes += reply.valueBytes

@@ -37,7 +37,8 @@ struct WriteBatch {
     else { return false }
     operations += added
     steps.append((operations.count, reply))
-    (self.needsResults, self.bytes) = (needsResults, bytes)
+    self.needsResults = needsResults
+    self.bytes = bytes
     return true
   }
 

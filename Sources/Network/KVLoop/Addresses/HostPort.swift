@@ -31,7 +31,8 @@ package struct HostPort: Hashable, Sendable, CustomStringConvertible {
           ? "has no port: write HOST:PORT, such as \(text.isEmpty ? "127.0.0.1" : text):7401"
           : "has no host: write HOST:PORT, such as 127.0.0.1:\(text)")
     }
-    let (written, digits) = (text[..<colon], text[colon...].dropFirst())
+    let written = text[..<colon]
+    let digits = text[colon...].dropFirst()
     let isBracketed = written.hasPrefix("[") && written.hasSuffix("]")
     let host = isBracketed ? written.dropFirst().dropLast() : written
     guard !host.isEmpty else {

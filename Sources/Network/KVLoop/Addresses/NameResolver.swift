@@ -33,7 +33,7 @@ final class NameResolver {
   /// Calls `connection.resolved`, either at once or when the lookup has finished.
   func resolve(_ target: HostPort, for connection: Connection) {
     let now = unsafe uv_now(connection.loop.raw)
-    let isFresh = now < known[target]?.refreshAt ?? 0
+    let isFresh = now < (known[target]?.refreshAt ?? 0)
     let status = lookups[target] == nil && !isFresh ? start(Lookup(target, connection.loop)) : 0
     if let known = known[target] { return connection.resolved(known.addresses, status: 0) }
     guard status == 0 else { return connection.resolved([], status: status) }

@@ -245,7 +245,10 @@ final class TLSLayer {
   /// Called once, while the socket is still open. Returns the reason to report to the handler.
   func connectionWillClose(_ reason: CloseReason) -> CloseReason {
     endHandshake()
-    defer { (phase, session) = (.closed, nil) }
+    defer {
+      phase = .closed
+      session = nil
+    }
     switch phase {
     case .failed(let error): return .failed(error)
     case .handshaking where inbound == nil && hasStarted: return interruptedHandshake(reason)

@@ -23,7 +23,8 @@ package final class PortBuffers {
 
     /// `evict` closes the connection. Any write or charge on the same port can call it.
     package init(of port: PortBuffers, evict: @escaping () -> Void) {
-      (self.port, self.evict) = (port, evict)
+      self.port = port
+      self.evict = evict
     }
 
     /// Releases the charge, and ignores later changes.

@@ -47,7 +47,8 @@ package final class RequestBudget: Sendable {
   let evictions = Atomic(0)
 
   package init(bufferLimit: Int = 256 << 20, workingLimit: Int = 128 << 20) {
-    (self.bufferLimit, self.workingLimit) = (bufferLimit, workingLimit)
+    self.bufferLimit = bufferLimit
+    self.workingLimit = workingLimit
   }
 
   package var usedBytes: Int {

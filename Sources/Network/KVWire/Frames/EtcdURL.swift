@@ -9,7 +9,10 @@ package struct EtcdURL: Hashable, Sendable {
   package let keyspace: String
   package let url: String
 
-  package init(keyspace: String, url: String) { (self.keyspace, self.url) = (keyspace, url) }
+  package init(keyspace: String, url: String) {
+    self.keyspace = keyspace
+    self.url = url
+  }
 
   /// Encoding: u32 count; then the keyspace and the URL (each u16 length, bytes).
   static func encode(_ all: [EtcdURL], into writer: inout ByteWriter) {

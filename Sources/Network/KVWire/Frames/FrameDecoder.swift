@@ -126,7 +126,8 @@ package struct FrameDecoder: Sendable {
 
   private func checkedHeader(of bytes: Bytes) throws(WireError) -> (FrameType, FrameFlags) {
     let fields = bytes.load(UInt32.self, at: Frame.lengthSize)
-    let (version, rawType) = (UInt8(fields >> 24), UInt8(truncatingIfNeeded: fields >> 16))
+    let version = UInt8(fields >> 24)
+    let rawType = UInt8(truncatingIfNeeded: fields >> 16)
     guard version == Frame.version else {
       throw .unknownValue(what: "frame version", value: UInt64(version))
     }

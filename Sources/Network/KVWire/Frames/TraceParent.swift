@@ -21,7 +21,10 @@ package struct TraceParent: Hashable, Sendable {
       let high = Self.number(text[3..<19]), let low = Self.number(text[19..<35]), high | low != 0,
       let span = Self.number(text[36..<52]), span != 0, let flags = Self.number(text[53..<55])
     else { return nil }
-    (traceHigh, traceLow, self.span, self.flags) = (high, low, span, UInt8(flags))
+    traceHigh = high
+    traceLow = low
+    self.span = span
+    self.flags = UInt8(flags)
   }
 
   /// Whether the caller records this trace.

@@ -18,7 +18,9 @@ package struct ClusterView: Hashable, Sendable {
 
   private static func stripped(_ map: ClusterMap) -> ClusterMap {
     var map = map
-    (map.access, map.restoredNames, map.formerKeyspaces) = (AccessTable(), [], FormerKeyspaces())
+    map.access = AccessTable()
+    map.restoredNames = []
+    map.formerKeyspaces = FormerKeyspaces()
     return map
   }
 

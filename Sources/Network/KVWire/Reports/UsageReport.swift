@@ -18,7 +18,8 @@ package struct UsageReport: Hashable, Sendable {
     package var writes: UInt64 = 0
 
     package init(_ keyspace: KeyspaceID, _ partition: PartitionID) {
-      (self.keyspace, self.partition) = (keyspace, partition)
+      self.keyspace = keyspace
+      self.partition = partition
     }
   }
 
@@ -28,7 +29,9 @@ package struct UsageReport: Hashable, Sendable {
     package var bytes: UInt64
 
     package init(_ keyspace: KeyspaceID, keys: UInt64, bytes: UInt64) {
-      (self.keyspace, self.keys, self.bytes) = (keyspace, keys, bytes)
+      self.keyspace = keyspace
+      self.keys = keys
+      self.bytes = bytes
     }
   }
 
@@ -76,7 +79,8 @@ package struct UsageReport: Hashable, Sendable {
       var load = Load(KeyspaceID(try reader.read()), PartitionID(try reader.read(UInt16.self)))
       load.key = try reader.readShort(limit: Self.keyPrefixBytes, what: "key")
       load.keyHash = try reader.read()
-      (load.reads, load.writes) = (try reader.read(), try reader.read())
+      load.reads = try reader.read()
+      load.writes = try reader.read()
       return load
     }
     certificateExpiry = try reader.read()

@@ -88,7 +88,8 @@ struct AntiEntropyMember: Sendable {
     given status: NodeStatus, into outputs: inout NodeOutputs
   ) {
     guard case .round(let message) = envelope.body else { return }
-    let (from, stable) = (envelope.from, envelope.stable)
+    let from = envelope.from
+    let stable = envelope.stable
     unconfirmed.received(envelope, local.log)
     if case .fetched(let number, let records, let count) = message,
       case .scrub(let number)? = Transfer(number)

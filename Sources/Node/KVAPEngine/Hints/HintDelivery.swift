@@ -168,7 +168,8 @@ struct HintDelivery: Sendable {
 extension Array {
   /// Binary search in an array that is sorted by `nameOf`.
   fileprivate func element(named name: KeyName, _ nameOf: (Element) -> KeyName) -> Element? {
-    var (low, high) = (0, count)
+    var low = 0
+    var high = count
     while low < high {
       let middle = (low + high) / 2
       if nameOf(self[middle]) < name { low = middle + 1 } else { high = middle }

@@ -43,7 +43,8 @@ struct APReads: Sendable {
     _ request: APRequest, for caller: Requester, on local: inout LocalReplica,
     using shared: inout APSharedState, into outputs: inout NodeOutputs
   ) {
-    let (own, now) = (local.set.own, shared.now.instant)
+    let own = local.set.own
+    let now = shared.now.instant
     let quorum = ReadQuorum(
       needed: local.set.needed(request.level), epoch: quorumEpoch, startedAt: now)
     let client = caller.readingClient(isHeld: quorum.needed > 1)
@@ -100,7 +101,8 @@ struct APReads: Sendable {
     _ answer: ReadOperation.Answer, on local: inout LocalReplica, using shared: inout APSharedState,
     given status: NodeStatus, into outputs: inout NodeOutputs
   ) {
-    let (number, set) = (answer.operation, local.set)
+    let number = answer.operation
+    let set = local.set
     var next = keys[number]?.responded(
       answer, in: set, peers: status.peers, counting: &shared.usage, reportingTo: &losses)
     local.report(&losses, now: shared.now.instant, into: &outputs)

@@ -163,7 +163,8 @@ struct ReadOperation: Sendable {
     counting usage: inout ResourceUsage, reportingTo losses: inout LostRecords
   ) -> Multicast? {
     guard quorum.epoch == set.quorumEpoch, let record = answer.record ?? known else { return nil }
-    let (number, replica) = (answer.operation, answer.replica)
+    let number = answer.operation
+    let replica = answer.replica
     let held = heldBytes
     let lacking = add(
       ReadResponse(

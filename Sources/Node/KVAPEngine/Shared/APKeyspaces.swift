@@ -24,7 +24,8 @@ struct APKeyspaces: Sendable {
     let all = map.keyspaces + (map.staged.map { [$0.descriptor] } ?? [])
     ids = all.filter { $0.mode == .ap }.map(\.id).sorted()
     cpIDs = all.filter { $0.mode == .cp }.map(\.id)
-    areUsed = !ids.isEmpty || map.replicaSets.contains { ($0.move?.stage ?? .ready) != .ready }
+    areUsed =
+      !ids.isEmpty || map.replicaSets.contains { $0.move != nil && $0.move?.stage != .ready }
     areRestoring = map.restore != nil
     return gone
   }

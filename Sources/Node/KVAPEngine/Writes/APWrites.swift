@@ -128,7 +128,8 @@ struct APWrites: Sendable {
     on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus,
     into outputs: inout NodeOutputs
   ) {
-    let (set, fence) = (local.set, local.log.fence)
+    let set = local.set
+    let fence = local.log.fence
     var kept = 0
     for at in awaitingTimestamp.indices {
       let number = awaitingTimestamp[at]
@@ -266,7 +267,8 @@ struct APWrites: Sendable {
     on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus,
     into outputs: inout NodeOutputs
   ) {
-    let (set, now) = (local.set, shared.now.instant)
+    let set = local.set
+    let now = shared.now.instant
     var actions: [ReplicaAction] = []
     for number in open.numbers {
       guard open[number]?.needsTick(now: now) == true, let operation = open[number] else {

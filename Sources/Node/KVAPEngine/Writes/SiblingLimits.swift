@@ -14,7 +14,8 @@ enum SiblingLimits {
     _ put: WriteOperation, against stored: ReadResponse, and siblings: PendingSiblings,
     in set: QuorumSet, using shared: inout APSharedState
   ) throws(Failure) -> SeenVersions {
-    let (record, stable) = (stored.record, stored.stable)
+    let record = stored.record
+    let stable = stored.stable
     var left = record
     var floor = stable
     if let context = put.context {

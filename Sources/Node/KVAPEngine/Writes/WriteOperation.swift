@@ -229,7 +229,8 @@ struct WriteOperation: Sendable {
   mutating func storedLocally(
     _ number: UInt64, own: ReplicaID, updating siblings: inout PendingSiblings
   ) {
-    let (current, wasDurable) = (phase, isDurable)
+    let current = phase
+    let wasDurable = isDurable
     requireInvariant(
       current == .sent && !wasDurable,
       "write \(number) was stored in phase \(current), with isDurable \(wasDurable)")

@@ -147,7 +147,8 @@ struct ApplyProgress: Sendable {
   mutating func replace(by status: GroupStatus) {
     var replaced = ApplyProgress(status, generation: status.generation)
     // A read at an earlier index may still be waiting.
-    (replaced.staged, replaced.mayApply) = (replaced.staged ?? staged, mayApply)
+    replaced.staged = replaced.staged ?? staged
+    replaced.mayApply = mayApply
     self = replaced
   }
 }

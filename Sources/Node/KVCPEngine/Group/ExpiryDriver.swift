@@ -52,11 +52,12 @@ struct ExpiryDriver: Sendable {
     // Keep the highest estimate, so that a slow commit does not extend a time to live. A restore
     // replaces the elapsed time.
     if earliestExpiry == nil || turn.status.isRestoring
-      || result.elapsedMilliseconds > elapsed(at: now) ?? 0
+      || result.elapsedMilliseconds > (elapsed(at: now) ?? 0)
     {
       reference = (result.elapsedMilliseconds, now)
     }
-    (earliestExpiry, historyDeadline) = (result.nextDeadline, result.nextHistoryDeadline)
+    earliestExpiry = result.nextDeadline
+    historyDeadline = result.nextHistoryDeadline
     if let historyDeadline {
       earliestExpiry = min(historyDeadline, earliestExpiry ?? .distantFuture)
     }

@@ -57,7 +57,7 @@ struct GroupReads: Sendable {
       waitForRound(read, on: &replica, in: &turn, &outputs)
     case .stale where isIncomplete(replica.raft, applied: applied),
       .session
-    where constraints.after ?? .zero == .zero
+    where (constraints.after == nil || constraints.after == .zero)
       && isIncomplete(replica.raft, applied: applied):
       fail(read, with: Refusals.incomplete(replica.group, turn.status.node), in: &turn, &outputs)
     case .session:
@@ -100,7 +100,8 @@ struct GroupReads: Sendable {
     let age = replica.raft.age(now: now)
     let isCurrent = replica.isLeader || age.map { $0 <= limit } == true
     let hasQuorum = replica.raft.timeWithoutQuorum(now: now) <= limit
-    let (applied, isRemoved) = (replica.appliedIndex, replica.raft.isRemoved)
+    let applied = replica.appliedIndex
+    let isRemoved = replica.raft.isRemoved
     // While a snapshot is being installed, only the Raft core has reached its index.
     let isInstalling = applied != replica.raft.appliedIndex
     let isComplete = !isIncomplete(replica.raft, applied: applied) && !isInstalling

@@ -21,7 +21,8 @@ enum HeartbeatShortcut {
     guard message.to == replica.raft.id, message.term == replica.raft.term,
       !turn.status.disk.isFull, !backlog.space.needsReset
     else { return .notHandled }
-    let (peer, now) = (message.from, turn.now.instant)
+    let peer = message.from
+    let now = turn.now.instant
     switch message.body {
     case .request(let heartbeat):
       replica.raft.report(as: backlog.condition(of: replica.raft, in: &turn))

@@ -23,7 +23,8 @@ struct HeldMessages: Sendable {
     _ send: RaftOutputs.Send, from own: ReplicaIdentity, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    let (term, to) = (send.message.term, send.to)
+    let term = send.message.term
+    let to = send.to
     if !isReleased(send) {
       queue.append(send)
     } else if case .heartbeat(let heartbeat) = send.message.body {

@@ -33,7 +33,9 @@ struct LeaderDuties: Sendable {
 
   func hasDropped(_ keyspace: KeyspaceID) -> Bool { drops.dropped.contains(keyspace) }
 
-  func prefers(leaderOtherThan node: NodeID) -> Bool { preferredLeader ?? node != node }
+  func prefers(leaderOtherThan node: NodeID) -> Bool {
+    preferredLeader != nil && preferredLeader != node
+  }
 
   /// The time in which progress was not monitored does not count as a stall.
   mutating func resumeMonitoring(now: Instant) { progress.restart(now: now) }

@@ -13,7 +13,8 @@ enum LogRetention {
     _ flushed: FlushedGroup, keepingAfter needed: LogIndex?, on replica: inout RaftReplica,
     in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    let (applied, now) = (replica.appliedIndex, turn.now.instant)
+    let applied = replica.appliedIndex
+    let now = turn.now.instant
     var through = min(flushed.index, applied)
     if CPEngineFault.compactedPastFlush.isPlanted { through = applied }
     // A replica on a full disk needs the space, and will not lead if another one can.
@@ -45,7 +46,7 @@ enum LogRetention {
   private static func isStranded(
     _ flushed: FlushedGroup, _ raft: RaftCore, _ status: NodeStatus, now: Instant
   ) -> Bool {
-    raft.baseIndex.next < flushed.firstForFollowers ?? raft.lastIndex.next
+    raft.baseIndex.next < (flushed.firstForFollowers ?? raft.lastIndex.next)
       && raft.timeWithoutQuorum(now: now) >= status.electionTimeout
   }
 

@@ -134,7 +134,8 @@ struct RaftGroup: Sendable {
     guard !found.lacksHead else {
       return read.fail(Refusals.historyNotOpen, &turn.shared.readBudget, &outputs)
     }
-    var (read, found) = (read, found)
+    var read = read
+    var found = found
     // The read may have seen later entries, whose mark can differ.
     if found.index > replica.appliedIndex || read.receipt.history != replica.applying.history {
       read.receipt.history = 0

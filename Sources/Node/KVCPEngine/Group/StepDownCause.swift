@@ -23,7 +23,11 @@ struct StepDownLog: Sendable {
   private var transfer: (cause: StepDownCause, until: Instant)?
   private var decided: StepDownCause?
 
-  mutating func leadershipBegan(in term: Term) { (self.term, transfer, decided) = (term, nil, nil) }
+  mutating func leadershipBegan(in term: Term) {
+    self.term = term
+    transfer = nil
+    decided = nil
+  }
 
   mutating func stepDown(_ cause: StepDownCause, _ replica: inout RaftReplica, now: Instant) {
     decided = cause

@@ -237,7 +237,8 @@ struct SnapshotTransfers: Sendable {
     _ replica: inout RaftReplica, to snapshot: GroupStatus, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    let (index, term) = (snapshot.appliedIndex, snapshot.appliedTerm)
+    let index = snapshot.appliedIndex
+    let term = snapshot.appliedTerm
     let isNeeded = replica.raft.beginInstall(
       index: index, term: term, now: turn.now.instant, into: &replica.raftOutputs)
     guard isNeeded, let generation = receiver.reset(to: snapshot) else {

@@ -58,7 +58,8 @@ struct InFlightRequests {
   /// Moves later entries into the hole if it is on their probe path (Knuth, §6.4, Algorithm R).
   @inline(never) private mutating func fill(_ position: Int) {
     let mask = slots.count - 1
-    var (hole, at) = (position, (position + 1) & mask)
+    var hole = position
+    var at = (position + 1) & mask
     while slots[at].isUsed {
       if (at - home(of: slots[at].request.arrival.caller)) & mask >= (at - hole) & mask {
         slots.swapAt(hole, at)

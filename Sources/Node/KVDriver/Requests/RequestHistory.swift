@@ -48,7 +48,9 @@ struct RequestHistory {
     }
     let start = start ?? now
     current = (now - start).nanoseconds / Self.second.nanoseconds
-    (earlier, self.start, end) = (totals, start, start + Self.second * (current + 1))
+    earlier = totals
+    self.start = start
+    end = start + Self.second * (current + 1)
   }
 
   /// One object for each closed second, oldest first.

@@ -21,7 +21,10 @@ package struct RequestResult: Sendable {
 
   init(_ kind: Kind) { self.kind = kind }
 
-  private init(error code: StatusCode) { (kind, self.code) = (.error, code) }
+  private init(error code: StatusCode) {
+    kind = .error
+    self.code = code
+  }
 
   /// `reply` is `inout` only for speed, because the caller would otherwise copy it from its array.
   @inline(__always) init(_ reply: inout Reply) {

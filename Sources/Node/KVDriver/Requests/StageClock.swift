@@ -64,7 +64,8 @@ package struct StageClock: Sendable {
 
   /// A stage that had not ended when the request did is the last one.
   private func stageEnds(of finished: FinishedRequest) -> [(RequestStage.Kind, Instant)] {
-    let (request, end) = (finished.request, finished.end)
+    let request = finished.request
+    let end = finished.end
     let queued = (RequestStage.Kind.queued, request.admitted)
     let unattributed = end > request.admitted ? [queued, (.wait, end)] : [queued]
     guard let mode = request.arrival.mode, let group = request.arrival.group,

@@ -118,7 +118,8 @@ struct BootstrapProtocol: Sendable {
     guard configuration.joining == nil else {
       return "this node is new and must contact enough peers before it can participate"
     }
-    let (needed, founders) = (vouchersNeeded + 1, others.count + 1)
+    let needed = vouchersNeeded + 1
+    let founders = others.count + 1
     let among = voters.count == founders ? "the \(founders)" : "the first \(voters.count)"
     return "a new cluster starts only when "
       + (needed == founders ? "all \(founders)" : "\(needed) of \(among)")

@@ -97,7 +97,9 @@ extension NodeConfiguration {
     for count in partitions {
       for replication in MapLimits.replicationFactors {
         for mode in [KeyspaceMode.cp, .ap] {
-          (tried.partitions, tried.replication, tried.defaultMode) = (count, replication, mode)
+          tried.partitions = count
+          tried.replication = replication
+          tried.defaultMode = mode
           let difference = tried.creationDigest ^ digest
           if difference == 1 { tried.security.mode = security.mode == .require ? .off : .require }
           if difference <= 1 { return tried }

@@ -287,7 +287,8 @@ struct Membership: Sendable {
     // The lowest bit stands for the TLS mode, which may change once the cluster exists.
     let isNew = hello.clusterID == 0 && clusterID == 0
     guard difference != 1 || isNew else { return nil }
-    let (own, other) = (configuration.node.rawValue, hello.node.rawValue)
+    let own = configuration.node.rawValue
+    let other = hello.node.rawValue
     let start = "nodes \(other) and \(own) were started with different"
     let remedy = "Use the same values on all nodes" + (isNew ? ". \(DirectoryAdvice.formed)" : "")
     // Once the cluster exists, this node's flags may differ from those that created it.

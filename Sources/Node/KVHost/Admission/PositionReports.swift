@@ -29,7 +29,8 @@ struct PositionReports: Sendable {
     to peers: borrowing PeerDirectory, atOnce: Bool, now: Instant, _ outputs: inout NodeOutputs
   ) {
     guard durable > reported, atOnce || now >= next else { return }
-    (reported, next) = (durable, now + Self.interval)
+    reported = durable
+    next = now + Self.interval
     for connection in peers.positionReportConnections {
       outputs.send(.position, number: durable.rawValue, on: connection)
     }

@@ -185,7 +185,8 @@ struct RollbackDetector: Sendable {
 
   mutating func saveIfDue(now: Instant, _ outputs: inout NodeOutputs) {
     guard !isSaving, let due = saveAt, now >= due else { return }
-    (isSaving, saveAt) = (true, nil)
+    isSaving = true
+    saveAt = nil
     outputs.history = history
   }
 

@@ -107,7 +107,8 @@ struct NodeLinks: Sendable {
     _ membership: inout Membership, _ participation: borrowing Participation, mapAsOf: Instant?,
     now time: Now, _ outputs: inout NodeOutputs
   ) -> Change {
-    let (own, now) = (membership.hello, time.instant)
+    let own = membership.hello
+    let now = time.instant
     // Authenticate first, because the other checks record the HELLO and describe the cluster.
     let (channel, remote) = inbound.origin(of: connection)
     if let refusal = gate.admit(hello, on: connection, channel, remote: remote, now: time, &outputs)

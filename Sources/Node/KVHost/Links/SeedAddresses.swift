@@ -31,8 +31,8 @@ struct SeedAddresses: Sendable {
     let before = active
     active = []
     if nextSwitch != nil, before.isEmpty {
-      for seed in seeds where core.address(of: seed.node) ?? seed.address != seed.address {
-        active.append(seed)
+      for seed in seeds {
+        if let known = core.address(of: seed.node), known != seed.address { active.append(seed) }
       }
     }
     nextSwitch = now + Self.switchInterval

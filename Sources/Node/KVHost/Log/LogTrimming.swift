@@ -28,7 +28,8 @@ struct LogTrimming: Sendable {
 
   /// Returns true if the state store must be flushed.
   mutating func tick(_ gauges: NodeGauges, now: Instant, _ outputs: inout NodeOutputs) -> Bool {
-    let (reclaimed, written) = (gauges.compactions.reclaimedBytes, gauges.logWrittenBytes)
+    let reclaimed = gauges.compactions.reclaimedBytes
+    let written = gauges.logWrittenBytes
     // Dropped data that compresses well frees few bytes, but has its full size in the log.
     let ranges = gauges.compactions.compactedRanges
     switch state {
@@ -38,7 +39,9 @@ struct LogTrimming: Sendable {
     case .waiting(let since, let before):
       guard now - since >= Self.quietTime else { break }
       guard written >= before + Self.quietBytes else {
-        (state, trimmedAtBytes, trimmedAtRanges) = (.awaitingFlush, reclaimed, ranges)
+        state = .awaitingFlush
+        trimmedAtBytes = reclaimed
+        trimmedAtRanges = ranges
         return true
       }
       state = .waiting(since: now, writtenBytes: written)

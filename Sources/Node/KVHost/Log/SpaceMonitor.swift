@@ -63,7 +63,8 @@ struct SpaceMonitor: Sendable {
     guard measured != volumes else { return nil }
     if measured.count != levels.count { levels = measured.map { _ in .ample } }
     volumes = measured
-    var (room, reserveBytes) = (CatchUpRoom.anyPurpose, UInt64(0))
+    var room = CatchUpRoom.anyPurpose
+    var reserveBytes = UInt64(0)
     for (at, volume) in volumes.enumerated() {
       let reserve = reserve(of: volume)
       levels[at] = reserve.level(freeBytes: volume.freeBytes, after: levels[at])

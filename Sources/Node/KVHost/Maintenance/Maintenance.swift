@@ -17,7 +17,8 @@ struct Maintenance: Sendable {
 
   init(_ configuration: NodeConfiguration, random: SeededRandom, now: Instant) {
     self.configuration = configuration
-    (startedAt, nextPass) = (now, now)
+    startedAt = now
+    nextPass = now
     duties = MetaDuties(random: random)
   }
 

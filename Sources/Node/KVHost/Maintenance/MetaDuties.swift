@@ -17,13 +17,17 @@ struct MetaDuties: Sendable {
   init(random: SeededRandom) { self.random = random }
 
   /// Discards the move plan, because another leader may follow a different plan in the meantime.
-  mutating func leadershipEnded() { (plan, idleAt) = (MovePlan(), nil) }
+  mutating func leadershipEnded() {
+    plan = MovePlan()
+    idleAt = nil
+  }
 
   mutating func next(
     _ map: ClusterMap, _ links: borrowing NodeLinks, own: NodeConfiguration, isHeld: Bool,
     now: Instant
   ) -> CommandBody? {
-    let (peers, inbound) = (links.peers, links.inbound)
+    let peers = links.peers
+    let inbound = links.inbound
     /// The version that a member allows, or `nil` if it is not connected.
     func allowed(by node: NodeID) -> ClusterVersion? {
       guard node == own.node else { return inbound.allowedVersion(by: node) }
@@ -40,7 +44,8 @@ struct MetaDuties: Sendable {
       first.version = first.members.compactMap { allowed(by: $0.node) }.min() ?? .first
       if own.security.mode == .require, !map.isBootstrapped {
         // No build of the first version can join a cluster that requires TLS.
-        (first.version, first.access) = (max(first.version, .second), .secure)
+        first.version = max(first.version, .second)
+        first.access = .secure
       }
       return .meta(.bootstrap(first))
     }

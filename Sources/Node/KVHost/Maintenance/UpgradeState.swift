@@ -59,7 +59,8 @@ struct UpgradeState: Sendable {
   mutating func holdSaved(_ isHeld: Bool, _ outputs: inout NodeOutputs) {
     requireInvariant(
       isSavingHold, "the upgrade hold went from \(hasSavedHold) to \(isHeld) without a request")
-    (hasSavedHold, isSavingHold) = (isHeld, false)
+    hasSavedHold = isHeld
+    isSavingHold = false
     perform(.report, &outputs)
   }
 }

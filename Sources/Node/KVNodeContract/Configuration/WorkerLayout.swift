@@ -12,7 +12,8 @@ package struct WorkerLayout: Hashable, Sendable {
     precondition(
       (1...Self.limit).contains(count) && (0..<count).contains(index),
       "there is no worker \(index) of \(count)")
-    (self.count, self.index) = (count, index)
+    self.count = count
+    self.index = index
   }
 
   package var isHost: Bool { index == 0 }
@@ -45,7 +46,10 @@ package struct BulkShare: Sendable {
   private var total = 1
 
   package init() {}
-  package init(_ weight: Int, of total: Int) { (self.weight, self.total) = (weight, total) }
+  package init(_ weight: Int, of total: Int) {
+    self.weight = weight
+    self.total = total
+  }
 
   package func of(_ rate: Int) -> Int { max(rate / total * weight, min(rate, 1)) }
 }

@@ -60,7 +60,8 @@ package struct LogBatch: Sendable {
   /// Merges a worker's batch into this one. Each completion keeps its place among the records,
   /// because an ap replica counts the log up to its completion as applied.
   package mutating func append(_ batch: LogBatch, of worker: Int) {
-    let (earlier, first) = (records.count, completions.count)
+    let earlier = records.count
+    let first = completions.count
     records += batch.records
     bytes += batch.bytes
     completions += batch.completions

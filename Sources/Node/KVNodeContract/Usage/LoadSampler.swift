@@ -20,7 +20,8 @@ package struct LoadSampler: Sendable {
 
     var load: UsageReport.Load {
       var load = UsageReport.Load(keyspace, partition)
-      (load.key, load.keyHash) = (Bytes((0..<prefixCount).map { prefix[$0] }), keyHash)
+      load.key = Bytes((0..<prefixCount).map { prefix[$0] })
+      load.keyHash = keyHash
       return load
     }
   }
@@ -46,7 +47,10 @@ package struct LoadSampler: Sendable {
   private var countdown: UInt64 = 1
   private var random: SeededRandom
 
-  package init(seed: UInt64, now: Instant) { (random, start) = (SeededRandom(seed: seed), now) }
+  package init(seed: UInt64, now: Instant) {
+    random = SeededRandom(seed: seed)
+    start = now
+  }
 
   /// Must be called once per operation. If it returns true, pass the operation to `add`.
   package mutating func selects(now: Instant) -> Bool {
@@ -103,14 +107,16 @@ package struct LoadSampler: Sendable {
         all.add(sample.load, reads: reads, writes: writes, samples: 1)
       }
     }
-    var (shown, keys) = (LoadTable(), 0)
+    var shown = LoadTable()
+    var keys = 0
     for (load, samples) in all.busiestFirst {
       let isReadable = rights.mayRead(load.key, in: load.keyspace)
       guard isReadable || rights.mayMonitor else { continue }
       var name = UsageReport.Load(load.keyspace, load.partition)
       let isCertain = samples >= Self.samplesPerKey || load.reads + load.writes == samples
       if isReadable, isCertain, !load.key.isEmpty, keys < UsageReport.keys {
-        (name.key, name.keyHash) = (load.key, load.keyHash)
+        name.key = load.key
+        name.keyHash = load.keyHash
         keys += 1
       }
       shown.add(name, reads: load.reads, writes: load.writes, samples: samples)

@@ -15,7 +15,9 @@ package struct UsageRequest: Sendable {
   package let subject: Subject
 
   package init(_ subject: Subject, for caller: Caller, _ rights: UsageRights) {
-    (self.subject, self.caller, self.rights) = (subject, caller, rights)
+    self.subject = subject
+    self.caller = caller
+    self.rights = rights
   }
 }
 
@@ -26,7 +28,8 @@ package struct UsageRights: Sendable {
   private let grants: [Grant]
 
   package init(mayMonitor: Bool, grants: [Grant]) {
-    (self.mayMonitor, self.grants) = (mayMonitor, grants.filter { $0.permission == .read })
+    self.mayMonitor = mayMonitor
+    self.grants = grants.filter { $0.permission == .read }
   }
 
   package var maySeeAnything: Bool { mayMonitor || !grants.isEmpty }
@@ -34,7 +37,7 @@ package struct UsageRights: Sendable {
   /// Whether the caller may read all keys that start with `prefix`.
   func mayRead(_ prefix: Bytes, in keyspace: KeyspaceID) -> Bool {
     grants.contains {
-      $0.keyspace ?? keyspace == keyspace
+      ($0.keyspace == nil || $0.keyspace == keyspace)
         && (prefix.hasPrefix($0.prefix) || UsageFault.grantPrefixIgnored.isPlanted)
     }
   }

@@ -47,7 +47,7 @@ struct ComparisonResults: Sendable {
   mutating func record(
     _ new: StateComparison, isOwn: Bool, now: Instant, _ outputs: inout NodeOutputs
   ) {
-    guard new.index > latest(of: new.group)?.index ?? .zero else { return }
+    guard new.index > (latest(of: new.group)?.index ?? .zero) else { return }
     var delay = VerificationLimits.shortestRetryDelay
     if let previous = latest[new.group], previous.comparison.differing == new.differing {
       delay = min(previous.retryDelay * 2, VerificationLimits.longestRetryDelay)

@@ -24,7 +24,8 @@ struct ComparisonRound: Sendable {
     self.term = term
     self.isUrgent = isUrgent
     awaited = comparison.replicas.map { Awaited(id: $0.id, progressedAt: now) }
-    (startedAt, nextPoll) = (now, now)
+    startedAt = now
+    nextPoll = now
   }
 
   var isComplete: Bool { awaited.isEmpty }

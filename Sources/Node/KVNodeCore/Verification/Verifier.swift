@@ -215,7 +215,8 @@ struct Verifier: Sendable {
     now: Instant, _ status: NodeStatus, _ cp: borrowing CPEngine, _ outputs: inout NodeOutputs
   ) {
     guard var current = round.take() else { return }
-    let (group, index) = (current.comparison.group, current.comparison.index)
+    let group = current.comparison.group
+    let index = current.comparison.index
     guard let own = cp.summary(of: group), cp.leads(group), own.report.term == current.term else {
       return
     }

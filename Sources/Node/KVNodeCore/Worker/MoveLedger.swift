@@ -68,7 +68,8 @@ struct MoveLedger: Sendable {
     func haveJoined(_ replicas: [ReplicaID]) -> Bool {
       replicas.allSatisfy { (progress($0)?.joined ?? Epoch(0)) >= move.epoch }
     }
-    let (present, next) = (members.live(of: set.voters), members.live(of: move.voters))
+    let present = members.live(of: set.voters)
+    let next = members.live(of: move.voters)
     let joining = next.filter { !present.contains($0) }
     // If one of the new replicas has been declared lost, another move will replace this one.
     guard next.count == move.voters.count else { return nil }

@@ -36,7 +36,9 @@ struct RequestRouter: Sendable {
     init(_ route: Route, _ arrival: inout RequestArrival) {
       switch route {
       case .engine(let group, let request):
-        (arrival.mode, arrival.group, arrival.level) = (.cp, group, arrival.level ?? .linearizable)
+        arrival.mode = .cp
+        arrival.group = group
+        arrival.level = arrival.level ?? .linearizable
         if case .read(.scan(let scan), let limits) = request, scan.isShared(at: limits.level) {
           self = .several(group)
         } else {
@@ -44,7 +46,9 @@ struct RequestRouter: Sendable {
         }
       case .partition(let partition, let request):
         let group = GroupID(partition: partition)
-        (arrival.mode, arrival.group, arrival.level) = (.ap, group, request.level)
+        arrival.mode = .ap
+        arrival.group = group
+        arrival.level = request.level
         self = .group(group)
       case .verify(let group), .restore(let group, _): self = .group(group)
       case .backup(let backup):
@@ -119,7 +123,7 @@ struct RequestRouter: Sendable {
       guard let group = plainGroup(of: key, in: id) else { break }
       return .engine(group, .read(.get(keyspace: id, key: key), constraints(of: request, now: now)))
     case .mutate(let command, let encoded):
-      guard request.consistency ?? .linearizable == .linearizable,
+      guard request.consistency == nil || request.consistency == .linearizable,
         case .mutate(let id, let key, _) = command.body, let group = plainGroup(of: key, in: id)
       else { break }
       return .engine(group, .mutate(encoded))

@@ -122,7 +122,7 @@ enum RestoreRoute {
     switch step {
     case .install(let keyspaces, let dropped, let next, let access):
       let ids = keyspaces.map(\.id)
-      guard next.rawValue < 1 << 31, dropped.ranges.last?.upperBound ?? 0 < next.rawValue,
+      guard next.rawValue < 1 << 31, (dropped.ranges.last?.upperBound ?? 0) < next.rawValue,
         ids.allSatisfy({ $0 < next && !dropped.contains($0) }), Set(ids).count == ids.count
       else { return "a keyspace ID is repeated or out of range" }
       guard Set(keyspaces.map(\.name)).count == ids.count else {
@@ -145,7 +145,7 @@ enum RestoreRoute {
   }
 
   private static func problem(with keyspace: KeyspaceDescriptor, _ map: ClusterMap) -> String? {
-    guard keyspace.pinnedPartition?.rawValue ?? 0 < map.partitions else {
+    guard (keyspace.pinnedPartition?.rawValue ?? 0) < map.partitions else {
       return "a keyspace is pinned to a partition that does not exist"
     }
     guard map.version >= .third || !keyspace.hasHistory else {

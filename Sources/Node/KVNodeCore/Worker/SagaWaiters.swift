@@ -62,7 +62,8 @@ struct SagaWaiters: Sendable {
 
   /// Executes the reads whose hold has expired, and those that this node can no longer serve.
   mutating func tick(_ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
-    let (now, isShuttingDown) = (turn.now.instant, turn.status.isShuttingDown)
+    let now = turn.now.instant
+    let isShuttingDown = turn.status.isShuttingDown
     let due = take { $0.until <= now || isShuttingDown || !cp.leads($0.group) }
     for waiter in due { Self.execute(waiter, &cp, in: &turn, &outputs) }
   }

@@ -116,7 +116,9 @@ struct WorkerCore: Sendable {
       }
     case .partition(let partition, let apRequest):
       let group = GroupID(partition: partition)
-      (arrival.mode, arrival.group, arrival.level) = (.ap, group, apRequest.level)
+      arrival.mode = .ap
+      arrival.group = group
+      arrival.level = apRequest.level
       if let failure = router.refusal(of: group, request, isShuttingDown: isShuttingDown) {
         outputs.fail(caller, failure)
       } else if !ap.request(
@@ -129,7 +131,9 @@ struct WorkerCore: Sendable {
         noteNativeWatchers(in: &call.request, now: now.instant)
         cpRequest = .call(call)
       }
-      (arrival.mode, arrival.group, arrival.level) = (.cp, group, arrival.level ?? .linearizable)
+      arrival.mode = .cp
+      arrival.group = group
+      arrival.level = arrival.level ?? .linearizable
       var version = ClusterVersion.first
       if arrival.operation == .admin, request.method == .backup { version = .second }
       if arrival.operation == .transaction { version = cpRequest.transactionVersion }
@@ -229,7 +233,7 @@ struct WorkerCore: Sendable {
       let start = reader.offset
       let message = try PeerPayload(from: &reader, between: envelope)
       let owner = workers.count == 1 ? 0 : message.worker(in: workers)
-      if owner ?? 0 == 0 { try receive(message, now: now, &outputs) }
+      if owner == nil || owner == 0 { try receive(message, now: now, &outputs) }
       if owner != 0 {
         outboxes.forward(message, bytes: reader.offset - start, on: connection, workers)
       }
@@ -378,7 +382,8 @@ struct WorkerCore: Sendable {
       turn.status.isDiskStalled = isStalled
       if isStalled { cp.perform(.stepDown, in: &turn, &outputs) }
     case .disk(let level, let room, let bytes):
-      (turn.status.disk.level, turn.status.disk.catchUpRoom) = (level, room)
+      turn.status.disk.level = level
+      turn.status.disk.catchUpRoom = room
       turn.status.disk.reserveBytes = bytes
     case .peersWithoutReserve(let nodes): turn.status.disk.peersWithoutReserve = nodes
     case .pressure(let isUnderPressure): turn.status.isUnderPressure = isUnderPressure
@@ -486,7 +491,10 @@ struct WorkerCore: Sendable {
   /// Removes and returns the messages for other workers.
   mutating func takeMail() -> [PeerPayload] {
     guard !sagas.mail.isEmpty || !moves.mail.isEmpty else { return [] }
-    defer { (sagas.mail, moves.mail) = ([], []) }
+    defer {
+      sagas.mail = []
+      moves.mail = []
+    }
     return sagas.mail.map(PeerPayload.saga) + moves.mail.map(PeerPayload.move)
   }
 

@@ -165,7 +165,8 @@ struct OtherWorkers: Sendable {
     own.outboxes.received(report)
     if !WorkerFault.clockOfOneWorker.isPlanted { own.ap.otherWorkerReached(report.latestTimestamp) }
     statuses[worker].awaitedMessages = max(0, statuses[worker].awaitedMessages - report.messages)
-    (statuses[worker].reportedAt, statuses[worker].isDrained) = (now.instant, report.isDrained)
+    statuses[worker].reportedAt = now.instant
+    statuses[worker].isDrained = report.isDrained
     for batch in report.log { log.append(batch, of: worker) }
     outputs.peerFrames.append(contentsOf: report.peerFrames)
     outputs.events += report.events
@@ -214,7 +215,8 @@ struct OtherWorkers: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     for worker in 0..<layout.count {
-      var (completions, bytes) = ([LogBatch.Completion](), 0)
+      var completions = [LogBatch.Completion]()
+      var bytes = 0
       for completion in all where completion.worker == worker {
         if case .batch(let size) = completion.kind {
           bytes += size

@@ -62,7 +62,8 @@ struct SplitRequests: Sendable {
     scan.otherPartitions.removeAll { layout.owner(of: GroupID(partition: $0)) != worker }
     if worker != first {
       guard !scan.otherPartitions.isEmpty else { return nil }
-      (part.group, part.epoch) = (GroupID(partition: scan.otherPartitions.removeFirst()), nil)
+      part.group = GroupID(partition: scan.otherPartitions.removeFirst())
+      part.epoch = nil
     }
     part.body = .read(.scan(scan))
     return part

@@ -76,7 +76,8 @@ final class RequestReporter {
     func time(_ name: String, _ amount: TimeAmount) -> String {
       "\(name)_ms=\(amount.milliseconds).\(amount.microseconds / 100 % 10)"
     }
-    let (arrival, result) = (finished.request.arrival, finished.result)
+    let arrival = finished.request.arrival
+    let result = finished.result
     var fields = ["operation=\(arrival.operationName)", "level=\(arrival.levelName)"]
     if let keyspace { fields.append("keyspace=\(keyspace)") }
     if let partition = arrival.group?.partition { fields.append("partition=\(partition.rawValue)") }
@@ -91,7 +92,8 @@ final class RequestReporter {
   private func span(
     of finished: FinishedRequest, in trace: (high: UInt64, low: UInt64), _ clock: StageClock
   ) -> Span {
-    let (arrival, result) = (finished.request.arrival, finished.result)
+    let arrival = finished.request.arrival
+    let result = finished.result
     var span = Span(
       name: arrival.operationName, time: arrival.time...max(arrival.time, finished.end),
       trace: trace, parent: arrival.traceparent?.span)

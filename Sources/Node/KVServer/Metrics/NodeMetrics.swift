@@ -115,7 +115,8 @@ struct NodeMetrics: Sendable {
       -> UInt64
     {
       groups.reduce(0) { sum, group in
-        let (low, high) = (group[keyPath: from].rawValue, group[keyPath: to].rawValue)
+        let low = group[keyPath: from].rawValue
+        let high = group[keyPath: to].rawValue
         return sum &+ (high - min(high, low))
       }
     }

@@ -48,7 +48,8 @@ final class CertificateMonitor: Sendable {
 
   func alarms(wallMilliseconds now: UInt64) -> [Alarm] {
     guard let (context, certificate) = loaded else { return [] }
-    let (expiry, chain) = (context.certificateExpiry ?? .max, context.chainAuthorities)
+    let expiry = context.certificateExpiry ?? .max
+    let chain = context.chainAuthorities
     // A short-lived certificate is usually renewed when a third of its lifetime is left. The CAs of
     // such a node may be short-lived too.
     func warning(from start: UInt64, to end: UInt64) -> UInt64 {

@@ -80,7 +80,8 @@ struct CompactionSchedule: Sendable {
     } catch {
       result.problem = error.description
     }
-    (result.bytesAfter, result.reclaimedBytes) = (compactor.fileBytes, compactor.reclaimedBytes)
+    result.bytesAfter = compactor.fileBytes
+    result.reclaimedBytes = compactor.reclaimedBytes
     result.compactedRanges = compactor.compactedRanges
     return result
   }

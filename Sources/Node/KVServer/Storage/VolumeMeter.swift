@@ -44,7 +44,10 @@ struct VolumeMeter: Sendable {
       resized != nil || ticks >= Self.intervalTicks
         || logBytes - measuredAtLogBytes >= Self.intervalBytes
     else { return nil }
-    (isMeasuring, ticks, measuredAtLogBytes, ballastBytes) = (true, 0, logBytes, wanted)
+    isMeasuring = true
+    ticks = 0
+    measuredAtLogBytes = logBytes
+    ballastBytes = wanted
     if resized != nil { ticksSinceResize = 0 }
     return { [directory] in
       if let resized { Ballast(in: directory).resize(to: resized) }

@@ -25,7 +25,8 @@ struct BatchScheduling {
     batches += 1
     guard batches == Self.windowBatches else { return }
     let hasChanged = isLoaded != (items >= Self.loadedItems * batches)
-    (batches, items) = (0, 0)
+    batches = 0
+    items = 0
     if hasChanged, Self.change(toBatch: !isLoaded) { isLoaded.toggle() }
   }
 

@@ -21,7 +21,8 @@ final class LogThread: Sendable {
     log: FileLog, monitor: HealthMonitor = HealthMonitor(),
     done: @escaping @Sendable (Outcome) -> Void
   ) {
-    let (queue, syncs) = (queue, syncs)
+    let queue = queue
+    let syncs = syncs
     // Passing the log to the new thread is safe. The log requires that append, sync and compact are
     // called from a single thread, and only the log thread calls them.
     let log = Unchecked(log)

@@ -41,7 +41,10 @@ final class WorkerThread: Sendable {
     _ configuration: NodeConfiguration, _ recovery: NodeRecovery,
     stores: NodeStores<RocksStore, FileLog>, _ shared: Shared
   ) {
-    let (queue, meter, stores, layout) = (queue, meter, Unchecked(stores), configuration.workers)
+    let queue = queue
+    let meter = meter
+    let stores = Unchecked(stores)
+    let layout = configuration.workers
     thread = NamedThread(name: "kv-worker") {
       RocksStore.disablePerfCounters()
       var seed = SystemRandomNumberGenerator()
@@ -109,7 +112,8 @@ private final class ThreadIO: WorkerIO {
   var reports: [WorkerReport] = []
 
   init(_ queue: BlockingQueue<WorkerThread.Input>, _ shared: WorkerThread.Shared) {
-    (self.queue, self.shared) = (queue, shared)
+    self.queue = queue
+    self.shared = shared
   }
 
   func sendReports() {

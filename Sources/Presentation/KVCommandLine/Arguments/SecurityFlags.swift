@@ -112,7 +112,8 @@ package enum SecurityFlags {
   package static func token(_ settings: Settings, _ environment: [String: String])
     throws(UsageError) -> AccessToken?
   {
-    var (text, source) = (environment[tokenVariable], tokenVariable)
+    var text = environment[tokenVariable]
+    var source = tokenVariable
     let file = settings.setting("token-file")
     if let path = file.values.first, file.origin == .flag || text == nil {
       guard !path.hasPrefix("kvt_") || Console.isFile(path) else {
@@ -120,7 +121,8 @@ package enum SecurityFlags {
           "\(file.source) takes the name of a file, not a token; save the token in a file, or set"
             + " \(tokenVariable)")
       }
-      (text, source) = (try Console.readText(path), path)
+      text = try Console.readText(path)
+      source = path
     }
     do throws(KVError) { return try Client.Security.parse(text.map(content)) } catch {
       throw UsageError("\(source): \(error.message)")

@@ -64,7 +64,8 @@ package struct ClusterLoad: Sendable {
       if report.certificateExpiry != 0 { certificateExpiries[node] = report.certificateExpiry }
       let seconds = Double(max(report.windowMilliseconds, 1000)) / 1000
       for load in report.load where names[load.keyspace] != nil {
-        let (keyspace, partition) = (load.keyspace, load.partition.rawValue)
+        let keyspace = load.keyspace
+        let partition = load.partition.rawValue
         let subjects = [
           Subject(keyspace: keyspace), Subject(partition: partition),
           Subject(keyspace: keyspace, partition: partition, key: load.key, keyHash: load.keyHash),
@@ -78,11 +79,14 @@ package struct ClusterLoad: Sendable {
     }
     let lists: [List] = sums.map { sum in
       sum.sorted { a, b in
-        let (first, second) = (a.value.reads + a.value.writes, b.value.reads + b.value.writes)
+        let first = a.value.reads + a.value.writes
+        let second = b.value.reads + b.value.writes
         return first == second ? a.key < b.key : first > second
       }
     }
-    (keyspaces, partitions, keys) = (lists[0], lists[1], lists[2])
+    keyspaces = lists[0]
+    partitions = lists[1]
+    keys = lists[2]
   }
 
   private static func error(_ outcome: Outcome) -> KVError {

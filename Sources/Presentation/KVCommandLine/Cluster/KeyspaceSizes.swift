@@ -65,7 +65,8 @@ package struct KeyspaceSizes: Sendable {
     var covered: KeyspaceSizes?
     while true {
       let options = CallOptions(timeout: TimeAmount(max(deadline - .now, retryPause)))
-      var (reports, isCovered) = ([UsageReport](), false)
+      var reports = [UsageReport]()
+      var isCovered = false
       await withTaskGroup(of: Outcome.self) { group in
         for member in map.members {
           group.addTask { await client.perform(.usage(member.node, .sizes), options) }

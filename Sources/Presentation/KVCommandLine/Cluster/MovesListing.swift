@@ -43,7 +43,8 @@ package struct MovesListing: ClusterListing {
     map.replicaSets.enumerated().compactMap { at, set in
       guard let stage = Self.stage(of: set) else { return nil }
       let group = GroupID(UInt32(at))
-      let (bytes, to) = (status.bytes(of: group), set.incoming.map(\.node))
+      let bytes = status.bytes(of: group)
+      let to = set.incoming.map(\.node)
       let arrived = to.map { status.report(of: $0)?.replicas.bytes(of: group) ?? 0 }.min() ?? bytes
       // Show no progress before copying starts or during an abort. Any data on the target node is
       // then left over from an earlier replica.

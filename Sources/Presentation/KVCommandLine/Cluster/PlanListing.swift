@@ -101,7 +101,8 @@ package struct PlanListing: ClusterListing {
   }
 
   private func objectionToFactor(from copies: Int) -> String? {
-    let (factor, nodes) = (Int(map.replication), map.members.count { !$0.isLeaving })
+    let factor = Int(map.replication)
+    let nodes = map.members.count { !$0.isLeaving }
     if factor > nodes {
       return "replication factor \(factor) needs \(factor) nodes, but the cluster has \(nodes); add"
         + " nodes first"
@@ -133,7 +134,8 @@ package struct PlanListing: ClusterListing {
   /// The warning that a write to a siblings keyspace gets a lower size limit, if it does.
   private var siblingWarning: String? {
     let copies = status.view.map.replicaSets.dropFirst().map(\.voters.count).min() ?? 0
-    let (old, new) = (MapLimits.siblingBytes(ofReplicas: copies), siblingBytes)
+    let old = MapLimits.siblingBytes(ofReplicas: copies)
+    let new = siblingBytes
     guard new < old else { return nil }
     return "Warning: the sibling limit falls from \(Measure.show(bytes: UInt64(old))) to"
       + " \(Measure.show(bytes: UInt64(new))) per key. In a siblings keyspace, larger records stay"

@@ -44,9 +44,12 @@ package struct StopSafety: ClusterListing {
     // The voters that a leader reports are not those of the partition's ap quorums.
     let known = map.hasHadAPKeyspace ? [:] : status.fixedVoters
     let present = map.redundancy(without: stopped, known: known)
-    let (isSettled, lagging) = (MovePlan.isSettled(map), Self.lagging(status, earlier: earlier))
+    let isSettled = MovePlan.isSettled(map)
+    let lagging = Self.lagging(status, earlier: earlier)
     var remaining: [[NodeID]: [Redundancy]] = [:]
-    var (behind, refilling, small) = (Set<NodeID>(), Set<NodeID>(), 0)
+    var behind = Set<NodeID>()
+    var refilling = Set<NodeID>()
+    var small = 0
     for (at, set) in map.replicaSets.enumerated() {
       let replicas = set.voters + set.incoming + (set.move?.leaving ?? [])
       let live = map.members.live(of: replicas)

@@ -108,7 +108,8 @@ package struct FileWriter: ~Copyable {
     if let temporary, unsafe rename(temporary, target) != 0 {
       throw FileError("replaced", name, errno)
     }
-    (self.target, temporary) = (nil, nil)
+    self.target = nil
+    temporary = nil
   }
 
   /// Gives the unnamed file a name. Returns 0 or the error number.

@@ -56,7 +56,8 @@ package struct LineReader: ~Copyable {
 
   /// Whether `path` names the regular file that is being read.
   package func isSameFile(as path: String) -> Bool {
-    var (own, other) = (stat(), stat())
+    var own = stat()
+    var other = stat()
     guard size != nil, unsafe fstat(descriptor, &own) == 0, unsafe stat(path, &other) == 0 else {
       return false
     }
@@ -93,7 +94,10 @@ package struct LineReader: ~Copyable {
   /// Returns the next bytes regardless of line endings, or `nil` at the end of the input.
   package mutating func nextChunk() throws(FileError) -> [UInt8]? {
     while start == buffer.count, !isAtEnd { try fill() }
-    defer { (buffer, start) = ([], 0) }
+    defer {
+      buffer = []
+      start = 0
+    }
     return start < buffer.count ? Array(buffer[start...]) : nil
   }
 

@@ -218,7 +218,8 @@ struct APApplier<Store: StateStore> {
       write(incoming.record, incoming, at: position, before: due, &state)
       return true
     case .none:
-      let (stable, purge) = (state.progress.stable, state.progress.purge)
+      let stable = state.progress.stable
+      let purge = state.progress.purge
       guard var own = try find(name, incoming.record.policy, state, store) else { return false }
       // If the old record is already due, the background purge removes its purge index entry.
       let due = PurgeTime(own).flatMap { state.isScheduledLater($0) ? $0 : nil }

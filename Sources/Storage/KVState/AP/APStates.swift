@@ -55,7 +55,8 @@ package final class APStates<Store: StateStore> {
     let part = APStates(store: store, limits: limits, sharing: self)
     part.states = states.split(taking: isTaken)
     // `scheduleTasks` skips the partitions of the other object.
-    (part.mayNeedTask, part.areAllOpen) = (mayNeedTask, areAllOpen)
+    part.mayNeedTask = mayNeedTask
+    part.areAllOpen = areAllOpen
     part.applier.maxRecentKeys = applier.maxRecentKeys
     return part
   }
@@ -239,7 +240,8 @@ package final class APStates<Store: StateStore> {
 
   private func needsPublishing(_ state: inout APState) -> Bool {
     guard !state.isDropChanged else { return true }
-    let (stable, purge) = (state.progress.stable, state.progress.purge)
+    let stable = state.progress.stable
+    let purge = state.progress.purge
     let partition = state.partition
     guard let last = published.withLock({ $0[partition] }) else { return true }
     return last.stable != stable || last.purge != purge

@@ -117,7 +117,10 @@ struct ApplyBatch<Row: BatchRow>: StateBatch {
 
   mutating func removeAll() {
     base.removeAll()
-    (writtenBytes, readBytes, replacedBytes, isClosed) = (0, 0, 0, false)
+    writtenBytes = 0
+    readBytes = 0
+    replacedBytes = 0
+    isClosed = false
     guard !rewritten.isEmpty else { return }
     rewritten.empty()
     positions.removeAll(keepingCapacity: positions.count < 4096)

@@ -154,7 +154,8 @@ struct BatchApplier {
     }
     if !state.databases.isEmpty { state.databases.write(to: &commands.records, of: state.key) }
     (result.nextDeadline, result.nextHistoryDeadline) = state.nextDeadlines
-    (result.history, result.isLoading) = (state.progress.history, state.progress.isLoading)
+    result.history = state.progress.history
+    result.isLoading = state.progress.isLoading
     result.stagedKeyspace = state.progress.stagedKeyspace
     swap(&result.marks, &commands.marks)
     swap(&result.hasRestoredRecords, &commands.hasRestoredRecords)

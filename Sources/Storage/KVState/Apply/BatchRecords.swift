@@ -54,7 +54,8 @@ struct BatchRecords {
 
   mutating func removeAll() {
     batch.removeAll()
-    (reader.requests, reader.readBytes) = ([], 0)
+    reader.requests = []
+    reader.readBytes = 0
     reader.writes.removeAll()
     changes = []
   }
@@ -146,7 +147,8 @@ struct BatchRecords {
 
   /// Deletes a keyspace's records, history, leases, idempotency keys, Redis rows and deadlines.
   mutating func drop(_ keyspace: KeyspaceID, of state: inout GroupState) {
-    let (key, range) = (state.key, state.key.records(of: keyspace))
+    let key = state.key
+    let range = state.key.records(of: keyspace)
     batch.deleteRange(from: range.from, to: range.to)
     func deleteRows(in rows: KeyspaceID) {
       batch.deleteRange(
@@ -191,18 +193,20 @@ struct BatchRecords {
     }
     expiries.reverse()
     for var slot in effects.writes where slot.isStored || slot.record != nil {
-      let (keyspace, key) = (slot.name.keyspace, slot.name.key)
+      let keyspace = slot.name.keyspace
+      let key = slot.name.key
       let kind: Change.Kind = slot.record != nil ? .put : slot.hasExpired ? .expire : .delete
       var event = slot.hasExpired && slot.replaced.take() != nil ? expiries.removeLast() : nil
       // A new lifetime is a change only if it ends a lease that the record's stamp shows.
       let isChange = slot.write != .lifetime || slot.replaced?.stamp.lease ?? 0 != 0
       if isChange, kind != .expire, !state.histories.isEmpty {
-        let (name, before) = (slot.name, slot.replaced)
+        let name = slot.name
+        let before = slot.replaced
         event = history.add(kind, name, from: before, to: &slot.record, of: &state, &batch)
       }
       let record = slot.record
       // History rows copy every version anyway.
-      let isCopied = record?.value.count ?? 0 <= Self.copiedBytes || event != nil
+      let isCopied = (record?.value.count ?? 0) <= Self.copiedBytes || event != nil
       store(record, keyspace, key, of: state.key, isBlind: isCopied)
       reader.writes.note(state.group, keyspace, key, record)
       reschedule(slot.name, from: slot.storedDeadline, to: record?.deadline ?? 0, of: &state)
@@ -214,7 +218,8 @@ struct BatchRecords {
         event: event)
     }
     for slot in effects.writes where !StateFault.sagaNotToldOfWrite.isPlanted {
-      let (keyspace, key) = (slot.name.keyspace, slot.name.key)
+      let keyspace = slot.name.keyspace
+      let key = slot.name.key
       if slot.write == .lifetime {
         state.sagas.lifetimeSet(slot.name, at: version)
       } else {

@@ -255,7 +255,7 @@ struct CommandApplier {
     case .none: false
     case .put: StateFault.entrySkippedOnOneReplica.isPlanted && index.rawValue % 8 == 5
     case .delete:
-      StateFault.deleteLostOnRestart.isPlanted && index <= replayedThrough[state.group] ?? .zero
+      StateFault.deleteLostOnRestart.isPlanted && index <= (replayedThrough[state.group] ?? .zero)
     }
   }
 

@@ -38,15 +38,18 @@ enum GroupRestore {
       guard entry.step == .lock ? isUnused : state.sagas.isIdle else {
         return .restoreRefused(.notEmpty)
       }
-      (state.progress.restoreAttempt, state.progress.isRestoring) = (entry.attempt, true)
+      state.progress.restoreAttempt = entry.attempt
+      state.progress.isRestoring = true
     case .lock where isCurrent && isLocked, .lockUsed where isCurrent && isLocked: break
     case .clear where isNew || isCurrent && isLocked:
       guard isNew || !state.progress.isLoading else { break }
-      (state.progress.restoreAttempt, state.progress.isRestoring) = (entry.attempt, true)
+      state.progress.restoreAttempt = entry.attempt
+      state.progress.isRestoring = true
       try clear(&state, &records)
     // The attempt is recorded even if the group is not locked, because its lock may still arrive.
     case .unlock where isNew || isCurrent:
-      (state.progress.restoreAttempt, state.progress.isRestoring) = (entry.attempt, false)
+      state.progress.restoreAttempt = entry.attempt
+      state.progress.isRestoring = false
       // A replica that has restarted under the lock has staged the rows of the ended sagas.
       guard case let rows = state.stagedSagaRows.rows, !rows.isEmpty else { break }
       try state.sagas.replace(by: rows, dropped: [])
@@ -58,7 +61,8 @@ enum GroupRestore {
       guard isNew || isCurrent && state.progress.stagedKeyspace == keyspace else {
         return .restoreRefused(.outdated)
       }
-      (state.progress.restoreAttempt, state.progress.stagedKeyspace) = (entry.attempt, keyspace)
+      state.progress.restoreAttempt = entry.attempt
+      state.progress.stagedKeyspace = keyspace
       // No partition uses more than one version per microsecond.
       let time = LogIndex(min(wallMilliseconds, .max / 8000) * 1000)
       return .transaction(
@@ -81,7 +85,8 @@ enum GroupRestore {
   private static func store(
     _ encoded: Bytes, in state: inout GroupState, _ records: inout BatchRecords
   ) -> CommandResult {
-    let (isLocked, staged) = (state.progress.isRestoring, state.progress.stagedKeyspace)
+    let isLocked = state.progress.isRestoring
+    let staged = state.progress.stagedKeyspace
     let takesAny = isLocked || StateFault.sealedGroupTakesRows.isPlanted && staged == nil
     guard takesAny || staged != nil else { return .restoreRefused(.outdated) }
     guard let page = try? BackupPage(decoding: encoded),
@@ -109,16 +114,20 @@ enum GroupRestore {
     records.batch.deleteRange(from: state.key.start(of: .record), to: state.key.start(of: .hint))
     // Later entries of this batch would still find the deleted records in the store.
     records.batch.close()
-    (state.progress.isLoading, state.progress.stagedKeyspace) = (false, nil)
-    (state.deadlines, state.stagedSagaRows) = (DeadlineBounds(), StagedSagaRows())
-    (state.histories, state.databases) = (HistoryTable(), DatabaseTable())
+    state.progress.isLoading = false
+    state.progress.stagedKeyspace = nil
+    state.deadlines = DeadlineBounds()
+    state.stagedSagaRows = StagedSagaRows()
+    state.histories = HistoryTable()
+    state.databases = DatabaseTable()
     try state.sagas.replace(by: [], dropped: [])
   }
 
   private static func activate(
     _ state: inout GroupState, _ activation: RestoreEntry.Activation
   ) throws(StorageError) {
-    (state.progress.isRestoring, state.progress.isLoading) = (false, false)
+    state.progress.isRestoring = false
+    state.progress.isLoading = false
     state.progress.versionBase = max(state.progress.versionBase, activation.versionBase)
     if StateFault.versionBaseIgnored.isPlanted { state.progress.versionBase = 0 }
     state.progress.logTimeMilliseconds = max(

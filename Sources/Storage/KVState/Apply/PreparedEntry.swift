@@ -131,21 +131,29 @@ struct PreparedEntry {
         prepared.effects = EntryEffects(result: .transactionRefused(.idempotencyKeysUnsupported))
         return prepared
       }
-      (work, keyspace) = (.transaction(transaction), transaction.keyspace)
-    case .expire(let id, let keys): (work, keyspace) = (.expire(id, keys: keys), id)
-    case .redis(let effects): (work, keyspace) = (.redis(effects), effects.keyspace)
+      work = .transaction(transaction)
+      keyspace = transaction.keyspace
+    case .expire(let id, let keys):
+      work = .expire(id, keys: keys)
+      keyspace = id
+    case .redis(let effects):
+      work = .redis(effects)
+      keyspace = effects.keyspace
     case .expireDue:
       let queues = state.activeDeadlines.excluding(state.histories.copiesExpiries)
-      (work, keyspace) = (.expireDue(queues, state.histories), nil)
+      work = .expireDue(queues, state.histories)
+      keyspace = nil
     case .expireDueWithHistory:
-      (work, keyspace) = (.expireDue(state.activeDeadlines, state.histories), nil)
+      work = .expireDue(state.activeDeadlines, state.histories)
+      keyspace = nil
     case .history(let id, let request):
       // The result of a read can differ between replicas.
       guard !request.isReadOnly else { return nil }
       guard let head = state.histories[id] else {
         return PreparedEntry(effects: .init(result: refusal(of: id, by: state) ?? .noSuchKeyspace))
       }
-      (work, keyspace) = (.history(request, head), id)
+      work = .history(request, head)
+      keyspace = id
     default:
       guard let name = decoded.recordNeeded, !state.isDropped(name.keyspace) else { return nil }
       let records = reader.requests[position.request].records
@@ -158,7 +166,8 @@ struct PreparedEntry {
       guard let found, found.canExpire, found.deadline.isDue(at: now),
         state.progress.transactionRefusal == nil
       else { return prepared }
-      (work, keyspace) = (.expire(name.keyspace, keys: [name.key]), name.keyspace)
+      work = .expire(name.keyspace, keys: [name.key])
+      keyspace = name.keyspace
     }
     if let refusal = refusal(of: keyspace, by: state) {
       prepared.effects = EntryEffects(result: refusal)

@@ -20,7 +20,8 @@ struct ChangeLog<Store: StateStore> {
     visit: (RevisionPosition, ChangeRow) throws(Interruption) -> Bool
   ) throws(Interruption) -> RevisionPosition {
     guard first.revision < end else { return first }
-    var (next, count) = (first, 0)
+    var next = first
+    var count = 0
     let isComplete = try source.scan(from: row(first), to: row(RevisionPosition(end))) {
       (key, record) throws(Interruption) in
       next = try source.store.decode(HistoryRow.fields(of: key), RevisionPosition.init(from:))
@@ -59,7 +60,8 @@ struct ChangeLog<Store: StateStore> {
     guard first.revision >= head.floor || HistoryFault.compactedChangesSkipped.isPlanted else {
       throw head.refusal(.compacted)
     }
-    var (events, bytes) = ([RevisionEvent](), 0)
+    var events = [RevisionEvent]()
+    var bytes = 0
     let next = try scan(from: first, below: head.revision.next, limit: Self.readChanges) {
       (position, change) throws(Interruption) in
       guard range.contains(change.key) else { return true }
@@ -94,7 +96,9 @@ struct ChangeLog<Store: StateStore> {
   func versions(of key: Bytes, through last: Revision, limit: Int) throws(Interruption)
     -> HistoryReply.Body
   {
-    var (events, bytes, next) = ([RevisionEvent](), 0, Revision(0))
+    var events = [RevisionEvent]()
+    var bytes = 0
+    var next = Revision(0)
     func add(_ kind: Change.Kind, _ record: RevisionedRecord) {
       guard next == 0, record.stamp.modified <= last else { return }
       bytes += record.encodedSize
@@ -120,7 +124,8 @@ struct ChangeLog<Store: StateStore> {
   /// Raises the floor past the changes whose retention has ended. Then deletes a bounded number of
   /// the changes below the floor, with the rows that only they need.
   func trim() throws(Interruption) -> HistoryEffects {
-    var (head, rows) = (source.head, [Bytes]())
+    var head = source.head
+    var rows = [Bytes]()
     let now = ExpiryDeadline(source.context.elapsedMilliseconds)
     let keyspace = head.keyspace
     head.trimAt = 0

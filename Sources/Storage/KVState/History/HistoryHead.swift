@@ -18,7 +18,9 @@ package struct HistoryHead: Hashable, Sendable {
   var isImporting = false
 
   package init(_ keyspace: KeyspaceID, _ settings: HistorySettings = .init(retentionSeconds: 0)) {
-    (self.keyspace, self.settings, revision) = (keyspace, settings, settings.firstRevision)
+    self.keyspace = keyspace
+    self.settings = settings
+    revision = settings.firstRevision
     floor = revision == 1 ? 0 : revision
   }
 
@@ -91,16 +93,19 @@ package struct HistoryHead: Hashable, Sendable {
   /// The head under another ID. It trims nothing until `restore` has run.
   package func moved(to keyspace: KeyspaceID) -> Self {
     var head = self
-    (head.keyspace, head.trimAt) = (keyspace, 0)
+    head.keyspace = keyspace
+    head.trimAt = 0
     return head
   }
 
   /// Reads the heads of a group, with one seek for each.
   package static func all(of key: StateKey, in view: some StateView) throws(StorageError) -> [Self]
   {
-    var (heads, range) = ([Self](), key.records(of: .history))
+    var heads = [Self]()
+    var range = key.records(of: .history)
     while let found = try view.firstRow(from: range.from, to: range.to) {
-      let (name, stored) = (StateKey.userKey(in: found), try view.get(found) ?? Bytes())
+      let name = StateKey.userKey(in: found)
+      let stored = try view.get(found) ?? Bytes()
       do throws(WireError) {
         // During a restore, other rows can exist before their head does.
         if let head = try HistoryRow.check(name, RecordFormat.decode(stored)) { heads.append(head) }

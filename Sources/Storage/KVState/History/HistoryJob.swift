@@ -27,7 +27,8 @@ enum HistoryJob<Store: StateStore> {
       let body = try execute(request, on: source, &own)
       if own.head != head || head.isImporting { effects.history = [own] }
       if source.changed.keys > 0 { own.head.revision = head.revision.next }
-      (effects.result, effects.writes) = (own.head.reply(body), source.writes)
+      effects.result = own.head.reply(body)
+      effects.writes = source.writes
     } catch {
       guard case .failed(let result) = error else { throw error }
       effects.result = result
@@ -38,7 +39,8 @@ enum HistoryJob<Store: StateStore> {
   private static func execute(
     _ request: HistoryRequest, on source: HistorySource<Store>, _ effects: inout HistoryEffects
   ) throws(Interruption) -> HistoryReply.Body {
-    let (head, leases) = (source.head, HistoryLeases(source))
+    let head = source.head
+    let leases = HistoryLeases(source)
     switch request {
     case .load where !head.isImporting, .finishImport where !head.isImporting:
       throw head.refusal(.cannotImport)
@@ -53,8 +55,10 @@ enum HistoryJob<Store: StateStore> {
     case .beginImport(let revision):
       let isUnwritten = head.revision == head.settings.firstRevision
       guard isUnwritten else { throw head.refusal(.cannotImport) }
-      (effects.head.revision, effects.head.floor) = (revision, revision)
-      (effects.head.oldest, effects.head.isImporting) = (RevisionPosition(revision.next), true)
+      effects.head.revision = revision
+      effects.head.floor = revision
+      effects.head.oldest = RevisionPosition(revision.next)
+      effects.head.isImporting = true
     case .operation(let operation): return .result(try OperationExecutor.run(operation, on: source))
     case .head: break
     case .size:
@@ -99,7 +103,7 @@ enum HistoryJob<Store: StateStore> {
         return false
       }
       if let first, first.deadline.isDue(at: now),
-        first.deadline < earliest?.row.deadline ?? .distantFuture
+        first.deadline < (earliest?.row.deadline ?? .distantFuture)
       {
         earliest = (firsts.count, first)
       }
@@ -120,7 +124,8 @@ enum HistoryJob<Store: StateStore> {
 extension HistoryRequest {
   /// The records that the request names, which are worth reading in advance.
   func recordsNamed(in keyspace: KeyspaceID) -> [KeyName] {
-    var (names, leases) = ([KeyName](), [HistoryLeaseID]())
+    var names = [KeyName]()
+    var leases = [HistoryLeaseID]()
     func add(_ keys: KeySelector) {
       if case .key(let key) = keys, names.last?.key != key { names.append(KeyName(keyspace, key)) }
     }

@@ -86,7 +86,8 @@ struct HistoryLeases<Store: StateStore> {
   func describe(_ id: HistoryLeaseID, prefixes: [Bytes]?) throws(Interruption) -> HistoryReply.Body
   {
     let row = try require(id)
-    var (keys, bytes) = ([Bytes](), 0)
+    var keys = [Bytes]()
+    var bytes = 0
     if let prefixes {
       let fits = try scanKeys(of: id, within: prefixes) { key in
         keys.append(key)
@@ -105,7 +106,8 @@ struct HistoryLeases<Store: StateStore> {
   /// Only an entry's first lease then loses some keys, because another may fit in the next entry.
   private func end(_ id: HistoryLeaseID, _ row: Record, isExpiry: Bool) throws(Interruption) -> Bool
   {
-    var (found, bytes) = ([(KeyName, Record)](), 0)
+    var found = [(KeyName, Record)]()
+    var bytes = 0
     let isComplete = try scanKeys(of: id) { (key) throws(Interruption) in
       if isExpiry, HistoryFault.leaseLeavesKeys.isPlanted { return true }
       let name = KeyName(source.keyspace, key)

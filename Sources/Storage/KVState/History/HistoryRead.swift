@@ -26,7 +26,8 @@ struct HistoryRead<Store: StateStore> {
     _ request: HistoryRequest, in keyspace: KeyspaceID, _ settings: HistorySettings?,
     _ progress: GroupProgress, on source: consuming RecordSource<Store>
   ) throws(Interruption) -> AppliedRead {
-    let (key, first) = (source.stateKey, HistoryRow.head.key(keyspace))
+    let key = source.stateKey
+    let first = HistoryRow.head.key(keyspace)
     let head: HistoryHead
     if let row = try source.record(.history, first) {
       head = try source.decode(row.value, HistoryHead.init(from:))
@@ -41,7 +42,8 @@ struct HistoryRead<Store: StateStore> {
     var context = progress.readContext
     context.counts = counts
     if case .size = request {
-      let (records, end) = (key.records(of: keyspace), HistoryRow.change.end(keyspace))
+      let records = key.records(of: keyspace)
+      let end = HistoryRow.change.end(keyspace)
       context.keyspaceBytes =
         store.approximateBytes(from: records.from, to: records.to)
         + store.approximateBytes(from: key.record(.history, first), to: key.record(.history, end))

@@ -67,7 +67,8 @@ enum HistoryRow: UInt8 {
 
   /// Validates a row from a backup or a snapshot. Returns the head, if the row is one.
   static func check(_ key: Bytes, _ record: Record) throws(WireError) -> HistoryHead? {
-    var (name, value) = (ByteReader(key), ByteReader(record.value))
+    var name = ByteReader(key)
+    var value = ByteReader(record.value)
     let keyspace = KeyspaceID(try name.read(UInt32.self))
     let kind: HistoryRow = try name.readCase(what: "history row")
     var isValid = !keyspace.isInternal && record.lease == 0
@@ -154,7 +155,8 @@ struct ChangeRow {
 
 extension ChangeRow {
   init(from reader: inout ByteReader) throws(WireError) {
-    (kind, elapsedMilliseconds) = (try reader.readCase(what: "kind of change"), try reader.read())
+    kind = try reader.readCase(what: "kind of change")
+    elapsedMilliseconds = try reader.read()
     replaced = try reader.readRevision()
     key = try reader.readKey()
   }

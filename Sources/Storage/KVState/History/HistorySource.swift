@@ -17,7 +17,9 @@ final class HistorySource<Store: StateStore> {
   @safe @exclusivity(unchecked) private(set) var changed = (keys: 0, bytes: 0)
 
   init(_ store: RecordSource<Store>, _ head: HistoryHead, _ context: EntryContext) {
-    (self.store, self.head, self.context) = (store, head, context)
+    self.store = store
+    self.head = head
+    self.context = context
   }
 
   var keyspace: KeyspaceID { head.keyspace }
@@ -101,7 +103,9 @@ final class HistorySource<Store: StateStore> {
     }
     if !writes.isEmpty { positions[name] = writes.count }
     var slot = OverlaySlot(name, stored: stored)
-    (slot.record, slot.write, slot.hasExpired) = (record, .replacement, isExpiry)
+    slot.record = record
+    slot.write = .replacement
+    slot.hasExpired = isExpiry
     writes.append(slot)
   }
 }

@@ -67,7 +67,8 @@ struct HistoryTable {
       return entries.insert(Entry(head: head, isChanged: true), at: rank(of: head.keyspace))
     }
     if head.isImporting || head.revision != entries[at].head.revision { entries[at].hasGap = true }
-    (entries[at].head, entries[at].isChanged) = (head, true)
+    entries[at].head = head
+    entries[at].isChanged = true
   }
 
   /// Stores the head of a job, which must have run on the current one. Only an import lets a job
@@ -146,7 +147,8 @@ struct HistoryTable {
       records.store(
         head.record, .history, HistoryRow.head.key(head.keyspace), of: key, isBlind: true)
       if entries[at].hasGap { gaps.append(head.keyspace) }
-      (entries[at].isChanged, entries[at].hasGap) = (false, false)
+      entries[at].isChanged = false
+      entries[at].hasGap = false
     }
     return gaps
   }

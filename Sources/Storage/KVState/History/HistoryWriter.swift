@@ -16,7 +16,8 @@ struct HistoryWriter {
     guard let position = state.histories.assign(kind, in: name.keyspace, state.progress) else {
       return nil
     }
-    let (revision, old) = (position.revision, before?.stamp ?? RevisionStamp())
+    let revision = position.revision
+    let old = before?.stamp ?? RevisionStamp()
     var new = RevisionStamp(modified: revision)
     if let lease = record?.stamp.lease { new = old.written(at: revision, lease: lease) }
     record?.stamp = new

@@ -71,14 +71,19 @@ struct OperationExecutor<Store: StateStore> {
     case .put(let key, let value, let lease, let returnsPrevious):
       let stored = try source.stored(KeyName(source.keyspace, key))
       var record = stored ?? Record(version: .zero, value: Bytes())
-      (record.version, record.value) = (source.context.version, value ?? record.value)
-      if lease != nil { (record.deadline, record.lease) = (0, 0) }
+      record.version = source.context.version
+      record.value = value ?? record.value
+      if lease != nil {
+        record.deadline = 0
+        record.lease = 0
+      }
       record.stamp = record.stamp.written(
         at: source.head.revision.next, lease: lease ?? record.stamp.lease)
       try write(key, from: stored, to: record)
       result = .put(previous: returnsPrevious ? stored?.revisioned(key) : nil)
     case .delete(let keys, let returnsPrevious):
-      var (count, previous) = (Int64(0), [RevisionedRecord]())
+      var count = Int64(0)
+      var previous = [RevisionedRecord]()
       try RangeReader(source).visit(keys) { (key, record) throws(Interruption) in
         try write(key, from: record, to: nil)
         count += 1

@@ -14,7 +14,8 @@ struct PageBuilder {
   private var visited = (records: Int64(0), bytes: 0)
 
   init(_ query: RangeQuery, mayEndEarly: Bool) {
-    (self.query, self.mayEndEarly) = (query, mayEndEarly)
+    self.query = query
+    self.mayEndEarly = mayEndEarly
     limit = query.limit > 0 ? Int(query.limit) : .max
   }
 

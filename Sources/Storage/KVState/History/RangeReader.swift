@@ -42,7 +42,8 @@ struct RangeReader<Store: StateStore> {
   private func scanSpans(
     in range: KeyRange, descending: Bool, visit: (Bytes, KeySpan) throws(Interruption) -> Bool
   ) throws(Interruption) -> Bool {
-    let (rows, keyspace) = (HistoryRow.span, source.keyspace)
+    let rows = HistoryRow.span
+    let keyspace = source.keyspace
     let to = range.to.map { rows.key(keyspace, key: $0) } ?? rows.end(keyspace)
     return try source.scan(
       from: rows.key(keyspace, key: range.from), to: to, descending: descending
@@ -62,7 +63,8 @@ struct RangeReader<Store: StateStore> {
       if let record = try resolve(key, stored) { _ = try body(key, record) }
       return
     }
-    var (rest, size) = (keys.range, expected)
+    var rest = keys.range
+    var size = expected
     while true {
       let (candidates, last) = try candidates(in: rest, descending: descending, limit: size)
       for (key, stored) in candidates {
@@ -79,7 +81,9 @@ struct RangeReader<Store: StateStore> {
   private func candidates(in range: KeyRange, descending: Bool, limit: Int) throws(Interruption)
     -> (keys: [(key: Bytes, stored: Record?)], last: Bytes?)
   {
-    var (found, bytes, covered) = ([(key: Bytes, stored: Record?)](), 0, range)
+    var found = [(key: Bytes, stored: Record?)]()
+    var bytes = 0
+    var covered = range
     var last: Bytes?
     func stop(at key: Bytes) -> Bool {
       last = key
@@ -155,7 +159,8 @@ struct RangeReader<Store: StateStore> {
       !HistoryFault.countStopsAtLimit.isPlanted
     {
       var rest = query.keys.range
-      let (before, total) = (page.count, try count(rest))
+      let before = page.count
+      let total = try count(rest)
       rest.advance(past: last.key, descending: descending)
       source.context.counts?.insert(total - before, of: rest, in: source.keyspace, at: revision)
       page.count = total

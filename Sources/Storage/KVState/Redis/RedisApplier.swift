@@ -97,7 +97,8 @@ enum RedisApplier {
   private static func flush(
     _ keyspace: KeyspaceID, _ state: inout GroupState, _ records: inout BatchRecords
   ) {
-    let (key, range) = (state.key, state.key.records(of: keyspace))
+    let key = state.key
+    let range = state.key.records(of: keyspace)
     records.batch.deleteRange(from: range.from, to: range.to)
     records.batch.deleteRange(
       from: key.record(.redis, keyspace.redisRow(RedisRow.page(0, of: RedisRow.heldElements))),

@@ -81,11 +81,13 @@ struct RedisEffects: Sendable {
   {
     guard case (let keyspace, var summary)? = databases.nextToCount else { return }
     let range = KeyRange(from: summary.uncounted.take() ?? Bytes(), to: nil)
-    var (keys, bytes) = (0, 0)
+    var keys = 0
+    var bytes = 0
     _ = try source.scan(keyspace, in: range, descending: false) { key, record in
       if keys >= Self.stepRows || bytes >= Self.stepBytes { summary.uncounted = key.detached() }
       summary.replace(key, deadline: nil, by: record.deadline)
-      (keys, bytes) = (keys + 1, bytes + record.value.count)
+      keys += 1
+      bytes += record.value.count
       return summary.uncounted == nil
     }
     counted = (keyspace, summary)

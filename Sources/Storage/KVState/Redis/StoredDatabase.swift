@@ -9,7 +9,9 @@ package final class StoredDatabase<Store: StateStore>: DatabaseReader {
   private let intents: SagaIntents
 
   fileprivate init(_ source: RecordSource<Store>, _ keyspace: KeyspaceID, _ intents: SagaIntents) {
-    (self.source, self.keyspace, self.intents) = (source, keyspace, intents)
+    self.source = source
+    self.keyspace = keyspace
+    self.intents = intents
   }
 
   package func record(_ key: Bytes) throws(ReadFailure) -> Record? {
@@ -70,8 +72,10 @@ extension StateMachines {
   )? {
     guard let slot = groups.slot(of: job.group) else { return nil }
     var context = job.context
-    let (keyspace, progress) = (context.keyspace, groups[slot: slot].progress)
-    (context.summary, context.isInline) = (groups[slot: slot].databases[keyspace], isInline)
+    let keyspace = context.keyspace
+    let progress = groups[slot: slot].progress
+    context.summary = groups[slot: slot].databases[keyspace]
+    context.isInline = isInline
     context.appliedMilliseconds = progress.elapsedMilliseconds
     // The job is discarded if entries of a later term have made the difference negative.
     let applied = min(groups[slot: slot].millisecondsInTerm, job.millisecondsInTerm)

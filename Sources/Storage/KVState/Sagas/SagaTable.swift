@@ -103,7 +103,8 @@ struct SagaTable {
   ) -> Record? {
     advanceWatermark(watermark, of: message.run.coordinator)
     let target = KeyName(message.operation.keyspace, message.operation.key)
-    let (run, number) = (message.run, message.number)
+    let run = message.run
+    let number = message.number
     let hasEnded = watermarks.hasEnded(run)
     var participant = SagaParticipant(
       record: record, key: keys[target], row: steps.row(run, number),
@@ -249,7 +250,8 @@ struct SagaTable {
   /// Releases the keys of an ending saga that are in this group and need no entry of their own.
   private mutating func releaseOwnKeys(of record: SagaRecord) -> [SagaResponse] {
     guard case .ending(let ending) = record.state else { return [] }
-    let (run, isFinal) = (record.run, ending.outcome != nil)
+    let run = record.run
+    let isFinal = ending.outcome != nil
     var responses: [SagaResponse] = []
     for number in ending.keys {
       let target = KeyName(record.operations[number].keyspace, record.operations[number].key)

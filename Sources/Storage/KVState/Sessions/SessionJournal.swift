@@ -61,7 +61,8 @@ struct SessionJournal {
     }
     if isCheckpoint {
       writeRows(&sessions, key, into: &batch, scratch: &scratch)
-      (slot, sessionsThrough) = (0, progress.index)
+      slot = 0
+      sessionsThrough = progress.index
       changes.removeAll()
       changeCount = 0
     }

@@ -133,7 +133,8 @@ struct SessionTable {
     guard stamp.client != .none else { return nil }
     guard stamp.sequence >= stamp.lowestUnacknowledged else { return .sequenceTooLow }
     guard let position = index(of: stamp.client) else {
-      let (created, now) = (stamp.client.createdMilliseconds, max(logTime, wallMilliseconds))
+      let created = stamp.client.createdMilliseconds
+      let now = max(logTime, wallMilliseconds)
       let renewAt = max(floorMilliseconds &+ 1, now)
       if created <= floorMilliseconds { return .sessionExpired(renewAt: renewAt) }
       return created > renewAt ? .createdAhead(renewAt: renewAt) : nil

@@ -6,7 +6,8 @@ package struct DataSize: Hashable, Sendable {
   package var bytes: UInt64 = 0
 
   static func += (sum: inout DataSize, other: DataSize) {
-    (sum.keys, sum.bytes) = (sum.keys + other.keys, sum.bytes + other.bytes)
+    sum.keys += other.keys
+    sum.bytes += other.bytes
   }
 
   fileprivate func scaled(by factor: Double) -> DataSize {
@@ -45,7 +46,10 @@ struct RangeEstimator<Store: StateStore> {
   /// The stored bytes that have been read.
   private(set) var readBytes = 0
 
-  init(_ store: Store) throws(StorageError) { (self.store, view) = (store, try store.makeView()) }
+  init(_ store: Store) throws(StorageError) {
+    self.store = store
+    view = try store.makeView()
+  }
 
   /// Takes up to `samples` samples. Each split separates the first key prefixes that differ,
   /// because rows with different prefixes often differ in size.
@@ -57,7 +61,8 @@ struct RangeEstimator<Store: StateStore> {
     guard let first = try view.firstRow(from: from, to: to) else { return DataSize() }
     guard let last = try view.firstRow(from: first, to: to, descending: true), first < last
     else { return try sample(from: first, to: Self.successor(first), measure) }
-    let (middle, end) = (Self.key(after: first, upTo: last), Self.successor(last))
+    let middle = Self.key(after: first, upTo: last)
+    let end = Self.successor(last)
     let lower = store.approximateBytes(from: first, to: middle)
     let share = samples * lower / max(1, lower + store.approximateBytes(from: middle, to: end))
     let lowerSamples = min(max(share, 1), samples - 1)
@@ -69,8 +74,12 @@ struct RangeEstimator<Store: StateStore> {
   private mutating func sample(from: Bytes, to: Bytes, _ measure: Measure) throws(StorageError)
     -> DataSize
   {
-    var (from, to, total) = (from, to, DataSize())
-    var (sampled, storedBytes, fileBytes) = (DataSize(), 0, 0)
+    var from = from
+    var to = to
+    var total = DataSize()
+    var sampled = DataSize()
+    var storedBytes = 0
+    var fileBytes = 0
     while fileBytes < Self.pieceBytes, storedBytes < Self.sampleBytes {
       let piece = try read(from: from, to: to, descending: false, measure)
       total += piece.size
@@ -79,7 +88,8 @@ struct RangeEstimator<Store: StateStore> {
       let spanned = store.approximateBytes(from: piece.first, to: next)
       guard spanned > 0 else { continue }
       sampled += piece.size
-      (storedBytes, fileBytes) = (storedBytes + piece.storedBytes, fileBytes + spanned)
+      storedBytes += piece.storedBytes
+      fileBytes += spanned
     }
     // If keys are written in order, the end of the range is only in the memtables.
     while true {

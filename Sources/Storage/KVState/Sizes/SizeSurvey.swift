@@ -55,7 +55,8 @@ package struct SizeSurvey: Sendable {
   private var pending: [(area: Area, positions: Range<Int>)] = []
 
   package init(_ keyspaces: [KeyspaceDescriptor], _ partitions: [PartitionID]) {
-    (self.keyspaces, self.partitions) = (keyspaces.sorted { $0.id < $1.id }, partitions)
+    self.keyspaces = keyspaces.sorted { $0.id < $1.id }
+    self.partitions = partitions
     totals = keyspaces.map { _ in DataSize() }
   }
 
@@ -68,7 +69,9 @@ package struct SizeSurvey: Sendable {
 
   /// Returns the survey after one step. It may block, and may be called on any thread.
   package func advanced<Store>(_ machines: StateMachines<Store>) throws(StorageError) -> Self {
-    var (next, estimator, seeks) = (self, try RangeEstimator(machines.store), 0)
+    var next = self
+    var estimator = try RangeEstimator(machines.store)
+    var seeks = 0
     while !next.isFinished, estimator.readBytes + seeks * Self.seekBytes < Self.stepBytes {
       guard let (area, positions) = next.pending.popLast() else {
         next.begunPartitions += 1
@@ -78,7 +81,8 @@ package struct SizeSurvey: Sendable {
       let partition = partitions[next.begunPartitions - 1]
       let group = GroupID(partition: partition)
       guard let generation = machines.published.withLock({ $0[group]?.generation }) else {
-        (next.partitions, next.pending) = ([], [])
+        next.partitions = []
+        next.pending = []
         break
       }
       let first = keyspaces[positions.lowerBound]

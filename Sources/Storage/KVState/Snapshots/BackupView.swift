@@ -17,7 +17,10 @@ package struct BackupView<View: StateView> {
     progress.version = min(progress.version, .second)
     GroupMetaFormat.encode(progress, into: &writer)
     group.meta?.forBackup.encode(into: &writer)
-    (key, self.view, state, dropped) = (group.key, view, writer.take(), group.dropped)
+    key = group.key
+    self.view = view
+    state = writer.take()
+    dropped = group.dropped
   }
 
   /// Opens an ap replica. This may wait for file I/O.
@@ -28,7 +31,10 @@ package struct BackupView<View: StateView> {
     progress.merge(head.progress)
     var writer = ByteWriter()
     APRowFormat.encode(progress, into: &writer)
-    (key, self.view, state, dropped) = (head.key, view, writer.take(), head.dropped)
+    key = head.key
+    self.view = view
+    state = writer.take()
+    dropped = head.dropped
   }
 
   /// Returns the rows from `start` on that fit in a page, and the name of the next row, if any.

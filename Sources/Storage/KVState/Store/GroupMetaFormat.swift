@@ -135,7 +135,8 @@ package enum GroupMetaFormat {
     guard progress.version >= .third else { return progress }
     progress.history = try reader.read(UInt32.self)
     let flags = try reader.read(UInt8.self)
-    (progress.awaitsCommand, progress.isLoading) = (flags & 1 != 0, flags & 2 != 0)
+    progress.awaitsCommand = flags & 1 != 0
+    progress.isLoading = flags & 2 != 0
     if flags & 4 != 0 { progress.stagedKeyspace = KeyspaceID(try reader.read(UInt32.self)) }
     return progress
   }

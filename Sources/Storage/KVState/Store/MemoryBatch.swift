@@ -25,7 +25,8 @@ package struct MemoryBatch: StateBatch, Sendable {
 
   /// The operations in the order in which they were added. They share the batch's buffer.
   package subscript(position: Int) -> Operation {
-    let (change, bytes) = (changes[position], Bytes(buffer.bytes))
+    let change = changes[position]
+    let bytes = Bytes(buffer.bytes)
     let key = bytes[change.start..<change.keyEnd]
     return switch change.kind {
     case .put: .put(key: key, value: bytes[change.keyEnd..<change.end])

@@ -70,7 +70,8 @@ package enum RecordFormat {
       throw .tooLong(what: "record value", length: reader.remaining, limit: Limits.valueBytes)
     }
     var record = Record(version: version, value: reader.readRest())
-    (record.deadline, record.lease) = (deadline, lease)
+    record.deadline = deadline
+    record.lease = lease
     return record
   }
 
@@ -85,13 +86,15 @@ package enum RecordFormat {
       record.lease = try reader.read()
     }
     guard flags & 4 == 0 else {
-      (record.isCollection, record.value) = (true, reader.readRest())
+      record.isCollection = true
+      record.value = reader.readRest()
       guard record.value.count <= Limits.valueBytes, record.head != nil else {
         throw .invalid("head of a Redis collection")
       }
       return record
     }
-    (record.stamp, record.value) = (try RevisionStamp(from: &reader), reader.readRest())
+    record.stamp = try RevisionStamp(from: &reader)
+    record.value = reader.readRest()
     guard record.stamp.isValid,
       record.value.count <= HistoryLimits.valueBytes + PastRecord.headerSize
     else { throw .invalid("record: its revisions or its size are out of range") }

@@ -97,7 +97,8 @@ struct EntryJob: Sendable {
   {
     var effects = EntryEffects()
     if context.databases != nil { effects.redis = RedisEffects() }
-    var (hasFailed, entry) = (false, RedisEntry?.none)
+    var hasFailed = false
+    var entry = RedisEntry?.none
     do throws(Interruption) {
       switch work {
       case .transaction(let transaction):
@@ -154,7 +155,8 @@ struct EntryJob: Sendable {
   private func expire<Store>(
     from first: DeadlineRow, _ overlay: inout RecordOverlay<Store>, _ effects: inout EntryEffects
   ) throws(Interruption) -> DeadlineRow? {
-    var (rest, chunk) = (KeyRange(from: first.encoded, to: first.queue.end), 4)
+    var rest = KeyRange(from: first.encoded, to: first.queue.end)
+    var chunk = 4
     while true {
       let (rows, isComplete) = try overlay.source.records(
         .deadlines, in: rest, descending: false, limit: chunk)

@@ -150,7 +150,9 @@ struct RecordOverlay<Store: StateStore> {
   mutating func load(
     _ range: KeyRange, in keyspace: KeyspaceID, descending: Bool, limit: Int
   ) throws(Interruption) -> (slots: [Int], more: Bool) {
-    var (rest, chunk, found) = (range, limit + 1, [Int]())
+    var rest = range
+    var chunk = limit + 1
+    var found = [Int]()
     while true {
       let (stored, isComplete) = try source.records(
         keyspace, in: rest, descending: descending, limit: chunk)

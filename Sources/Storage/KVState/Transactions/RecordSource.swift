@@ -63,7 +63,8 @@ struct RecordSource<Store: StateStore> {
   func records(
     _ keyspace: KeyspaceID, in range: KeyRange, descending: Bool, limit: Int
   ) throws(Interruption) -> (records: [ScannedRecord], isComplete: Bool) {
-    var (records, bytes) = ([ScannedRecord](), 0)
+    var records = [ScannedRecord]()
+    var bytes = 0
     let isComplete = try scan(keyspace, in: range, descending: descending) { key, record in
       records.append(ScannedRecord(key: key, record: record))
       bytes += StateKey.prefixSize + 5 + key.count + record.encodedSize

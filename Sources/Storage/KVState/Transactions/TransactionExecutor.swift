@@ -122,7 +122,8 @@ struct TransactionExecutor<Store: StateStore> {
     case .put(let value):
       var record = mutation.record(value, replacing: current, at: context.version)
       if lifetime != .standard {
-        (record.deadline, record.lease) = (current?.deadline ?? 0, current?.lease ?? 0)
+        record.deadline = current?.deadline ?? 0
+        record.lease = current?.lease ?? 0
         record.stamp.lease = current?.stamp.lease ?? 0
         _ = try set(lifetime, of: &record, key, &overlay)
       }
@@ -138,12 +139,16 @@ struct TransactionExecutor<Store: StateStore> {
     switch lifetime {
     case .standard, .keep: return false
     case .timeToLiveIfNone where record.canExpire || record.stamp.lease != 0: return false
-    case .permanent: (record.deadline, record.lease) = (0, 0)
+    case .permanent:
+      record.deadline = 0
+      record.lease = 0
     case .timeToLive(let milliseconds), .timeToLiveIfNone(let milliseconds):
-      (record.deadline, record.lease) = (context.deadline(after: milliseconds), 0)
+      record.deadline = context.deadline(after: milliseconds)
+      record.lease = 0
     case .lease(let id):
       try attach(key, to: id, &overlay)
-      (record.deadline, record.lease) = (0, id.number)
+      record.deadline = 0
+      record.lease = id.number
     }
     record.stamp.lease = 0
     return true

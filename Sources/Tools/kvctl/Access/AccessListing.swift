@@ -11,7 +11,9 @@ struct AccessListing {
   private let nowMilliseconds = SystemClock.wallMilliseconds()
 
   init(table: AccessTable, keyspaces: [KeyspaceDescriptor], context: Context) {
-    (self.table, self.keyspaces, self.context) = (table, keyspaces, context)
+    self.table = table
+    self.keyspaces = keyspaces
+    self.context = context
   }
 
   /// The built-in roles, followed by the others in order of their names.

@@ -66,7 +66,8 @@ enum GrantCommands {
   }
 
   private static func arguments(_ access: AccessAdministration) async throws -> (String, [Grant]) {
-    let (context, name) = (access.context, try access.name())
+    let context = access.context
+    let name = try access.name()
     let word = context.positional(1) ?? ""
     guard let chosen = permissions.first(where: { $0.name == word.lowercased() })?.value else {
       throw UsageError("invalid permission '\(word)': expected read, write or readwrite")

@@ -44,7 +44,8 @@ struct BackupLocation {
           + " s3://BUCKET/KEY, or - for a pipe to or from another tool")
     }
     object = scheme == nil ? nil : try S3Object(argument, environment: Console.environment)
-    (self.argument, self.context) = (argument, context)
+    self.argument = argument
+    self.context = context
     name = argument != "-" ? argument : isTarget ? "standard output" : "standard input"
     if argument == "-", isTarget ? Console.isOutputTerminal : Console.isInputTerminal {
       throw UsageError("\(name) is a terminal, and a backup is binary; use a pipe or a redirection")

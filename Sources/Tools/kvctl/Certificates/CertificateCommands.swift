@@ -61,7 +61,8 @@ enum CertificateCommands {
     flags: [nodesFlag, lifetimeFlag, replaceFlag],
     notes: ["Exits with 4 if a node already has a certificate, unless --replace is given."]
   ) { context, report in
-    let (nodes, lifetime) = try (nodes(context, needsIDs: true), lifetime(context, lifetimeFlag))
+    let nodes = try nodes(context, needsIDs: true)
+    let lifetime = try lifetime(context, lifetimeFlag)
     let replaces = context.settings.isOn("replace")
     report.addedNodes(
       try CertificateDirectory(report.path).add(
@@ -79,7 +80,8 @@ enum CertificateCommands {
         + " given."
     ]
   ) { context, report in
-    let (name, lifetime) = (context.positional(1) ?? "", try lifetime(context, lifetimeFlag))
+    let name = context.positional(1) ?? ""
+    let lifetime = try lifetime(context, lifetimeFlag)
     let replaces = context.settings.isOn("replace")
     report.addedUser(
       name,

@@ -65,7 +65,8 @@ enum CompactCommand {
   }
 
   private static func show(_ report: CompactionReport, of node: NodeID, _ context: Context) {
-    let (before, after) = (report.bytesBefore, report.bytesAfter)
+    let before = report.bytesBefore
+    let after = report.bytesAfter
     if context.form == .json {
       let members: [JSON.Member] = [
         .init("node", node.json), .init("compacted", .bool(report.problem.isEmpty)),

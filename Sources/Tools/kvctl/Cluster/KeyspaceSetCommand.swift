@@ -36,13 +36,15 @@ enum KeyspaceSetCommand {
     guard let level = try context.settings.choice("level", APFlags.levels) else {
       throw UsageError("nothing to change: pass --level one, quorum or all")
     }
-    let (cluster, wait) = (Administration(context), try context.settings.duration("wait") ?? .zero)
+    let cluster = Administration(context)
+    let wait = try context.settings.duration("wait") ?? .zero
     let wouldLeaveOne = { (status: ClusterStatus) -> Bool in
       let old = status.view.map.keyspace(named: name)
       return old?.mode == .ap && old?.apSettings.level == .one && level != .one
     }
     let status = try await cluster.confirmedStatus(if: wouldLeaveOne)
-    let (old, leavesOne) = (status.view.map.keyspace(named: name), wouldLeaveOne(status))
+    let old = status.view.map.keyspace(named: name)
+    let leavesOne = wouldLeaveOne(status)
     // An earlier attempt may have changed the level and then failed to finish its wait.
     let mayBeRetry = old?.apSettings.level == level && level != .one
     let down = leavesOne ? status.unresponsive : []

@@ -39,7 +39,8 @@ enum LeaderCommands {
     ]
   ) { context in
     let cluster = Administration(context)
-    let (name, node) = (context.positional(0)?.lowercased() ?? "", try cluster.node(at: 1))
+    let name = context.positional(0)?.lowercased() ?? ""
+    let node = try cluster.node(at: 1)
     let wait = try context.settings.duration("wait") ?? .zero
     let status = try await cluster.status()
     let map = status.view.map

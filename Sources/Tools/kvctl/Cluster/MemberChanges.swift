@@ -31,7 +31,8 @@ enum MemberChanges {
     ]
   ) { context in
     let cluster = Administration(context)
-    let (node, typed) = (try cluster.node(), context.positional(1) ?? "")
+    let node = try cluster.node()
+    let typed = context.positional(1) ?? ""
     let address: String
     do { address = try Endpoint.address(typed) } catch {
       throw UsageError("invalid address '\(typed)': it \(error)")
@@ -68,7 +69,8 @@ enum MemberChanges {
     ]
   ) { context in
     let cluster = Administration(context)
-    let (node, status) = (try cluster.node(), try await changeableStatus(cluster))
+    let node = try cluster.node()
+    let status = try await changeableStatus(cluster)
     let commands = cluster.removing(node, status)
     // The plan comes first, because `--force` does not override its errors.
     let plan = try Administration.plan(commands, status)
@@ -101,7 +103,8 @@ enum MemberChanges {
     ]
   ) { context in
     let cluster = Administration(context)
-    let (node, status) = (try cluster.node(), try await changeableStatus(cluster))
+    let node = try cluster.node()
+    let status = try await changeableStatus(cluster)
     let command = Administration.declaringDiskLost(of: node, status)
     let plan = try Administration.plan([command], status)
     try refuse(objectionIfRunning(node, status), context)
@@ -124,7 +127,8 @@ enum MemberChanges {
     ]
   ) { context in
     let cluster = Administration(context)
-    let (node, wait) = (try cluster.node(), try context.settings.duration("wait") ?? .zero)
+    let node = try cluster.node()
+    let wait = try context.settings.duration("wait") ?? .zero
     try refuse(
       PlanListing.objection(toDraining: node, try await changeableStatus(cluster)), context)
     try await cluster.change(.drainMember(node))

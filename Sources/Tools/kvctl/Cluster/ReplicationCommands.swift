@@ -33,7 +33,8 @@ enum ReplicationCommands {
         + " full or stalled. Even with --force, it refuses a decrease to 1 in the last two cases.",
     ]
   ) { context in
-    let (cluster, factor) = (Administration(context), try Self.factor(context))
+    let cluster = Administration(context)
+    let factor = try Self.factor(context)
     let status = try await MemberChanges.changeableStatus(cluster)
     let plan = try Administration.plan([.setReplication(factor)], status)
     if let refusal = plan.factorRefusal { throw KVError(.rejected, .conditionFailed, refusal) }

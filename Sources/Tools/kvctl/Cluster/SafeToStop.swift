@@ -14,7 +14,10 @@ struct SafeToStop {
   private let node: NodeID
   private var previous: ClusterStatus?
 
-  private init(_ context: Context, _ node: NodeID) { (self.context, self.node) = (context, node) }
+  private init(_ context: Context, _ node: NodeID) {
+    self.context = context
+    self.node = node
+  }
 
   static func run(_ context: Context, _ node: NodeID, wait: Duration) async throws -> ExitCode {
     let end = ContinuousClock.now + wait

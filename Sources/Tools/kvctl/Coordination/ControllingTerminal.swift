@@ -27,7 +27,8 @@ struct ControllingTerminal {
     guard owner > 1, groups.contains(owner) || (kill(-owner, 0) != 0 && errno == ESRCH) else {
       return
     }
-    var (blocked, previous) = (sigset_t(), sigset_t())
+    var blocked = sigset_t()
+    var previous = sigset_t()
     unsafe sigaddset(&blocked, SIGTTOU)
     unsafe pthread_sigmask(SIG_BLOCK, &blocked, &previous)
     tcsetpgrp(descriptor, getpgrp())

@@ -49,7 +49,8 @@ enum LeaseCommands {
       Kvctl.keyspaceFlag,
     ], notes: [endedNote]
   ) { context in
-    let (lease, options) = (try lease(context.positional(0)), context.keyspaceOptions)
+    let lease = try lease(context.positional(0))
+    let options = context.keyspaceOptions
     let time = try await context.client.renew(lease, options: options)
     let code = try report(lease, time, as: "OK", context)
     guard context.settings.isOn("keep-alive") else { return code }
@@ -125,12 +126,14 @@ enum GuardedWrite {
     }
     guard case .mutate(let key, let mutation) = operation, (flag("lease") ?? flag("fence")) != nil
     else { return await context.client.perform(operation, options) }
-    var (options, lifetime) = (options, Lifetime.standard)
+    var options = options
+    var lifetime = Lifetime.standard
     if let text = flag("lease") {
       if options.timeToLive != nil { throw UsageError("--lease and --ttl cannot be used together") }
       lifetime = .lease(try LeaseCommands.lease(text).core)
     } else if let time = options.timeToLive {
-      (lifetime, options.timeToLive) = (.timeToLive(milliseconds: time.milliseconds), nil)
+      lifetime = .timeToLive(milliseconds: time.milliseconds)
+      options.timeToLive = nil
     }
     let given = try flag("fence").map { try fence($0) }
     return try await context.client.performGuarded(

@@ -43,7 +43,7 @@ enum LockCommands {
     let isInterrupted: @Sendable () -> Bool = {
       interruption.withLock { number in
         number = number ?? Signals.take().first
-        return number ?? 0 > 0
+        return (number ?? 0) > 0
       }
     }
     let ending = try await Signals.run(until: isInterrupted) {
@@ -113,7 +113,8 @@ enum LockCommands {
         + " interrupted. The exit code is 6 if it loses its lease."
     ]
   ) { context in
-    let (name, options) = (context.positional(0) ?? "", context.keyspaceOptions)
+    let name = context.positional(0) ?? ""
+    let options = context.keyspaceOptions
     guard context.settings.isOn("observe") == (context.positional(1) == nil) else {
       throw UsageError("usage: kvctl elect NAME VALUE, or kvctl elect NAME --observe")
     }
@@ -143,7 +144,8 @@ enum LockCommands {
   }
 
   private static func show(_ leader: (value: [UInt8], token: UInt64)?, _ context: Context) {
-    var (line, members) = ("none", [JSON.Member("leader", .null)])
+    var line = "none"
+    var members = [JSON.Member("leader", .null)]
     if let (value, token) = leader {
       line = "leader\t\(context.cell(Bytes(value)))\t\(token)"
       members = context.members("leader", Bytes(value)) + [.init("token", .unsigned(token))]

@@ -23,7 +23,8 @@ enum LockWatchdog {
       let period = UInt64(arguments[1]), var end = UInt64(arguments[2])
     else { return }
     let grace = TimeAmount(nanoseconds: period)
-    var (command, message) = (pid_t?.none, UInt64(0))
+    var command = pid_t?.none
+    var message = UInt64(0)
     var interrupt: Int32 = 0
     while let timeout = milliseconds(until: Instant(nanoseconds: end).earlier(by: grace)) {
       var input = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
@@ -52,7 +53,8 @@ enum LockWatchdog {
   private static func relaySignals(to command: pid_t) -> Int32? {
     var interrupt: Int32?
     for number in [SIGHUP, SIGWINCH, SIGQUIT, SIGINT] {
-      var (set, noWait) = (sigset_t(), timespec())
+      var set = sigset_t()
+      var noWait = timespec()
       var origin = unsafe siginfo_t()
       unsafe sigaddset(&set, number)
       guard unsafe sigtimedwait(&set, &origin, &noWait) == number,

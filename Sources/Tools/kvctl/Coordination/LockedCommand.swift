@@ -83,7 +83,10 @@ struct LockedCommand {
       let cause = unsafe String(cString: strerror(problem))
       throw KVError(.rejected, .internal, "cannot start the watchdog of the command: \(cause)")
     }
-    (self.grace, self.end, group, watchdogInput) = (grace, end, watchdog, ends[1])
+    self.grace = grace
+    self.end = end
+    group = watchdog
+    watchdogInput = ends[1]
   }
 
   /// Waits for the command, while it forwards signals and passes renewals to the watchdog.
@@ -104,7 +107,8 @@ struct LockedCommand {
       }
       if found < 0, errno == ECHILD { return Ending(status: ExitCode.other.rawValue) }
       if found == child {
-        let (low, high) = (status & 0x7F, (status >> 8) & 0xFF)
+        let low = status & 0x7F
+        let high = (status >> 8) & 0xFF
         guard low == 0x7F else {
           guard low != 0 else { return Ending(status: high) }
           return Ending(status: 128 + low, signal: low, isShared: forwarded.contains(low))
@@ -194,7 +198,8 @@ struct LockedCommand {
     var actions = unsafe posix_spawn_file_actions_t()
     unsafe posix_spawnattr_init(&attributes)
     unsafe posix_spawn_file_actions_init(&actions)
-    var (blocked, restored) = (sigset_t(), sigset_t())
+    var blocked = sigset_t()
+    var restored = sigset_t()
     // The event loop ignores SIGPIPE. If SIGCHLD were ignored, the exit status would be lost.
     unsafe sigaddset(&restored, SIGPIPE)
     signal(SIGCHLD, SIG_DFL)

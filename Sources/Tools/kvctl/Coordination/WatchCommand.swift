@@ -41,7 +41,8 @@ enum WatchCommand {
     let key = try context.bytes(context.positional(0) ?? "", "the key").array
     if let start = try historyStart(context) { return try await watchHistory(key, start, context) }
     let start = try start(context.settings)
-    let (client, options) = (context.client, context.keyspaceOptions)
+    let client = context.client
+    let options = context.keyspaceOptions
     // Progress marks keep the last token of an idle watch fresh.
     let interval = Duration.seconds(5)
     let watch =
@@ -55,7 +56,8 @@ enum WatchCommand {
 
   /// Returns `nil` unless the flags ask for a watch with revisions.
   private static func historyStart(_ context: Context) throws(UsageError) -> HistoryWatch.Start? {
-    let (settings, revision) = (context.settings, try context.revision())
+    let settings = context.settings
+    let revision = try context.revision()
     let token = settings.text("from").flatMap { HistoryWatch.Token($0) }
     guard token != nil || revision != nil || settings.isOn("previous") else { return nil }
     if settings.isOn("initial") {
@@ -96,7 +98,8 @@ enum WatchCommand {
     _ show: @escaping @Sendable (Events.Element) -> (line: String, isProgress: Bool, token: Token)
   ) async throws -> ExitCode where Events.AsyncIterator: SendableMetatype {
     try await Signals.runUntilInterrupted {
-      var (token, canContinue) = (start, true)
+      var token = start
+      var canContinue = true
       defer {
         if canContinue, !Signals.isOutputClosed { Console.err("to continue, use --from \(token)") }
       }

@@ -32,7 +32,8 @@ enum EtcdImportCommand {
       "Each request to etcd can take 60 s, or --timeout if that is longer.",
     ]
   ) { context in
-    let (options, retention) = (try context.options(), try context.retentionSeconds())
+    let options = try context.options()
+    let retention = try context.retentionSeconds()
     let transfer = try EtcdImport(from: try source(context))
     let creation = ClientOperation.createHistoryKeyspace(
       name: options.keyspace, retentionSeconds: retention)

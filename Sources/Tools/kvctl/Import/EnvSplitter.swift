@@ -47,7 +47,9 @@ struct EnvSplitter {
 
   /// A row such as `YQ==,1` does not count, because its `=` is probably base64 padding.
   private static func hasOnlyAssignments(_ sample: [UInt8], isCut: Bool) -> Bool {
-    var (splitter, input, hasAssignment) = (Self(), ImportInput(sample), false)
+    var splitter = Self()
+    var input = ImportInput(sample)
+    var hasAssignment = false
     do {
       while let found = try splitter.next(&input) {
         let first = found.text.bytes.drop { $0 != equals }.dropFirst().first ?? .space

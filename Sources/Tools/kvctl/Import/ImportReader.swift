@@ -58,7 +58,9 @@ struct ImportReader {
       if format == .object || format == nil && !Self.isPipe(name) && !Self.isForRecords(name) {
         format = .object
       } else {
-        (layout, format, alternative) = (.values, format ?? .json, .object)
+        layout = .values
+        format = format ?? .json
+        alternative = .object
       }
     } else if format == nil, let layout {
       format = layout == .lines ? .jsonl : layout == .values ? .json : .etcd

@@ -147,7 +147,9 @@ struct Importer {
     switch completion.result {
     case .failed(let text, let isPermanent, _): problem = .init(text, isPermanent: isPermanent)
     case .unknown(let text, _): problem = .init(text, isPermanent: false)
-    case .denied(let text, _): (problem, wasDenied) = (.init(text, isPermanent: false), true)
+    case .denied(let text, _):
+      problem = .init(text, isPermanent: false)
+      wasDenied = true
     case .expired: tally.expired += 1
     case .imported:
       if completion.before != .clean, isSiblingKeyspace == nil {

@@ -76,7 +76,8 @@ struct JSONSplitter {
 
   /// Rewrites a member as a record, so that it is decoded and saved for a retry like any other.
   private static func recordOfMember(_ input: inout ImportInput) throws -> (RecordText, Int) {
-    var (text, line) = (RecordText(), input.line)
+    var text = RecordText()
+    var line = input.line
     text.append(ArraySlice(#"{"key":"#.utf8))
     text.append(try name(&input))
     text.append(ArraySlice(#","value":"#.utf8))
@@ -138,7 +139,10 @@ private struct ValueExtent {
   mutating func includes(_ byte: UInt8) -> Bool {
     if isComplete { return false }
     if isInString {
-      if byte == .quote, !isEscaped { (isInString, isComplete) = (false, depth == 0) }
+      if byte == .quote, !isEscaped {
+        isInString = false
+        isComplete = depth == 0
+      }
       isEscaped = !isEscaped && byte == UInt8(ascii: "\\")
       return byte != .lineFeed
     }

@@ -36,7 +36,9 @@ final class OutageDetector: Sendable {
         let since = state.outageStart ?? max(start, state.lastResponse)
         state.outageStart = since
         if .now - since >= limit { state.hasStopped = true }
-      default: (state.lastResponse, state.outageStart) = (.now, nil)
+      default:
+        state.lastResponse = .now
+        state.outageStart = nil
       }
     }
     return result

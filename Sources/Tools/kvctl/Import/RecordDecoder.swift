@@ -77,11 +77,13 @@ struct RecordDecoder {
     var cursor = JSONCursor(record, from: start, to: record.count, maximumDepth: 64)
     var ranges: [String: Range<Int>] = [:]
     try? cursor.object { (cursor) throws(JSONError) in
-      let (name, from) = (try cursor.name(), cursor.at)
+      let name = try cursor.name()
+      let from = cursor.at
       try cursor.skipValue()
       ranges[name] = from..<cursor.at
     }
-    var (isInString, isEscaped) = (false, false)
+    var isInString = false
+    var isEscaped = false
     let text = record[ranges["value"] ?? ranges["Value"] ?? 0..<0].filter { byte in
       if byte == .quote, !isEscaped { isInString.toggle() }
       isEscaped = !isEscaped && byte == UInt8(ascii: "\\")

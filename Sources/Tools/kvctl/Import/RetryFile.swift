@@ -38,7 +38,8 @@ final class RetryFile {
       let name = replacesFile ? path : ImportFailures.unusedPath(path, exists: Console.isFile)
       output = try FileWriter(path: name)
       output?.makePrivate()
-      (target, epilogue) = (name, framing.epilogue)
+      target = name
+      epilogue = framing.epilogue
       for line in framing.prologue + [record] { try write(line) }
     } catch {
       failure = error

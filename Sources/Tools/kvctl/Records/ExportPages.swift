@@ -18,7 +18,8 @@ struct ExportPages {
   private var skippedCollections = 0
 
   init(prefix: Bytes, _ client: Client, _ options: CallOptions) async throws {
-    (self.client, self.options) = (client, options)
+    self.client = client
+    self.options = options
     lifetimes = try await LifetimeReader(client, options)
     query = ScanQuery(prefix: prefix, limit: Limits.pageRecords)
   }

@@ -31,7 +31,9 @@ struct LifetimeReader: Sendable {
       map.version >= .second
     else { return nil }
     keyspace = found
-    (self.client, self.options, partitions) = (client, options, map.partitions)
+    self.client = client
+    self.options = options
+    partitions = map.partitions
   }
 
   func read(_ keys: [Bytes]) async throws -> Found {

@@ -42,21 +42,26 @@ enum ReplicaRecords {
     var error: KVError?
 
     init(_ node: NodeID, _ key: Bytes, _ outcome: Outcome) {
-      (self.node, state) = (node, .absent)
+      self.node = node
+      state = .absent
       switch outcome {
       case .record(let record, _): records = record.map { [ShownRecord(key, $0)] } ?? []
       case .values(let found, let receipt):
         records = ShownRecord.all(key, found)
         // Without any version of the key, the receipt has a version that no replica assigned.
         if records.isEmpty, receipt.version.replica.rawValue != 0 {
-          (state, deletedVersion) = (.deleted, "\(receipt.version)")
+          state = .deleted
+          deletedVersion = "\(receipt.version)"
         }
       case .rejected(let failure), .unknown(let failure):
         let isSilent =
           failure.reason == .noQuorum
           || failure.reason == .none && [.unavailable, .deadlineExceeded].contains(failure.code)
-        (state, error) = (isSilent ? .down : .refused, KVError(outcome))
-      default: (state, error) = (.refused, KVError(outcome))
+        state = isSilent ? .down : .refused
+        error = KVError(outcome)
+      default:
+        state = .refused
+        error = KVError(outcome)
       }
       if !records.isEmpty { state = .present }
     }

@@ -44,7 +44,8 @@ enum ScanCommandLine {
       let records: [ShownRecord]
       if let revision {
         let page = try await HistoryCalls(context.client, options).page(query, at: revision)
-        (records, query.token) = (page.records.map { ShownRecord($0) }, page.next)
+        records = page.records.map { ShownRecord($0) }
+        query.token = page.next
       } else {
         let outcome = await context.client.perform(.scan(query), options)
         guard let page = ShownRecord.page(outcome) else { throw KVError(outcome) }

@@ -21,7 +21,9 @@ struct ShownRecord: Sendable {
   private var revisionMembers: [JSON.Member]?
 
   init(_ record: HistoryRecord) {
-    (key, value, version) = (Bytes(record.key), Bytes(record.value), .integer(record.revision))
+    key = Bytes(record.key)
+    value = Bytes(record.value)
+    version = .integer(record.revision)
     revisionMembers = record.revisionMembers
   }
 

@@ -27,7 +27,9 @@ struct CollectionPages {
   private(set) var isAtEnd = false
 
   init(_ key: Bytes, _ kind: CollectionHead.Kind, from source: RedisConnection) {
-    (self.key, self.kind, self.source) = (key, kind, source)
+    self.key = key
+    self.kind = kind
+    self.source = source
   }
 
   mutating func next() throws -> Page {

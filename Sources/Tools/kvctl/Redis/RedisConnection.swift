@@ -88,12 +88,14 @@ final class RedisConnection {
   }
 
   private func readString(_ count: Int) throws(KVError) -> Bytes {
-    var (bytes, missing) = ([UInt8](), count)
+    var bytes = [UInt8]()
+    var missing = count
     while missing > 0 {
       try fill()
       let part = unread.prefix(missing)
       bytes += input[part.prefix(Self.stringBytes - bytes.count)]
-      (unread, missing) = (unread.dropFirst(part.count), missing - part.count)
+      unread = unread.dropFirst(part.count)
+      missing -= part.count
     }
     guard try readLine().isEmpty else { throw .unexpectedReply }
     return Bytes(bytes)

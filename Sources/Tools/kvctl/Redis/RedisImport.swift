@@ -28,7 +28,8 @@ struct RedisImport {
   private(set) var incomplete = 0
 
   init(from source: RedisConnection, to target: RedisKeyspace) {
-    (self.source, writer) = (source, RedisWriter(to: target))
+    self.source = source
+    writer = RedisWriter(to: target)
   }
 
   /// The number of copied keys that may have expired by now.
@@ -85,7 +86,8 @@ struct RedisImport {
     try source.send(
       keys.flatMap { key -> [[Bytes]] in [["GETRANGE", key, "0", end], ["PTTL", key]] })
     for key in keys {
-      let (value, timeToLive) = (try source.next().bytes, try source.next().number)
+      let value = try source.next().bytes
+      let timeToLive = try source.next().number
       guard timeToLive != -2 else { continue }
       guard value.count <= Limits.valueBytes else {
         skip(key, "its value exceeds \(Limits.valueBytes) bytes")
@@ -143,7 +145,8 @@ struct RedisImport {
     func fact(_ name: Bytes) -> RESPValue {
       facts.drop { $0 != .bulk(name) }.dropFirst().first ?? .null
     }
-    let (last, groups) = (try fact("last-generated-id").bytes, try fact("groups").number)
+    let last = try fact("last-generated-id").bytes
+    let groups = try fact("groups").number
     if groups > 0 { omit(Measure.counted(groups, "consumer group"), of: key) }
     guard last != lastEntry else { return }
     let id = last == "0-0" ? "0-1" : last

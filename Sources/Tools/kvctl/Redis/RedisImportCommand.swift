@@ -62,9 +62,8 @@ enum RedisImportCommand {
     }
     do {
       try await transfer.run()
-      let (found, stored) = (
-        try source.call(["DBSIZE"]).number, try await countKeys(context.client, options)
-      )
+      let found = try source.call(["DBSIZE"]).number
+      let stored = try await countKeys(context.client, options)
       try compare(transfer, source: found, target: wasEmpty ? stored : min(stored, transfer.copied))
       for warning in warnings(before, try information(of: source), database: url.database) {
         Console.err("kvctl: warning: \(warning)")
@@ -131,15 +130,16 @@ enum RedisImportCommand {
   private static func countKeys(
     _ client: Client, _ options: CallOptions, atLeast enough: Int = .max
   ) async throws -> Int {
-    var (pages, count) = (
-      KeyPages(ScanQuery(prefix: Bytes(), limit: Limits.pageRecords), options, client), 0
-    )
+    var pages = KeyPages(ScanQuery(prefix: Bytes(), limit: Limits.pageRecords), options, client)
+    var count = 0
     while count < enough, let keys = try await pages.next() { count += keys.count }
     return count
   }
 
   private static func compare(_ transfer: RedisImport, source: Int, target: Int) throws(KVError) {
-    let (copied, skipped, expired) = (transfer.copied, transfer.skipped, transfer.expired)
+    let copied = transfer.copied
+    let skipped = transfer.skipped
+    let expired = transfer.expired
     guard abs(source - copied - skipped) > expired || abs(target - copied) > expired else { return }
     throw KVError(
       .rejected, .aborted,
@@ -185,7 +185,8 @@ enum RedisImportCommand {
   private static func summary(
     of transfer: RedisImport, _ keyspace: String, _ context: Context
   ) -> String {
-    let (skipped, incomplete) = (transfer.skipped, transfer.incomplete)
+    let skipped = transfer.skipped
+    let incomplete = transfer.incomplete
     let json = JSON.object([
       "keyspace": .text(keyspace), "keys": .integer(Int64(transfer.copied)),
       "skipped": .integer(Int64(skipped)), "incomplete": .integer(Int64(incomplete)),

@@ -22,8 +22,13 @@ struct RedisKeyspace {
       map.version >= .third
     else { return nil }
     var options = options
-    (options.consistency, options.after, options.maximumAge) = (nil, nil, nil)
-    (self.client, self.options, keyspace, partitions) = (client, options, found, map.partitions)
+    options.consistency = nil
+    options.after = nil
+    options.maximumAge = nil
+    self.client = client
+    self.options = options
+    keyspace = found
+    partitions = map.partitions
   }
 
   func partition(of key: Bytes) -> PartitionID {

@@ -73,7 +73,8 @@ struct RedisWriter {
 
   private mutating func flush() async throws {
     for (partition, writes) in batch { try await send(writes, to: partition) }
-    (batch, size) = ([:], (0, 0))
+    batch = [:]
+    size = (0, 0)
   }
 
   private mutating func send(_ writes: [Write], to partition: PartitionID) async throws {

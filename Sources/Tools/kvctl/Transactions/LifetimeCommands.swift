@@ -38,10 +38,12 @@ enum LifetimeCommands {
       let left = Expiry(ofKey: values).map { $0.timeToLive(at: now).milliseconds }
       found = left.map { .remaining(.milliseconds($0)) } ?? .permanent
     }
-    var (line, milliseconds) = (found == .leased ? "leased" : "permanent", JSON.null)
+    var line = found == .leased ? "leased" : "permanent"
+    var milliseconds = JSON.null
     if case .remaining(let duration) = found {
       let remaining = TimeAmount(duration).milliseconds
-      (line, milliseconds) = ("\((remaining + 999) / 1000)", .unsigned(remaining))
+      line = "\((remaining + 999) / 1000)"
+      milliseconds = .unsigned(remaining)
     }
     let more: [JSON.Member] = [
       .init("ttl_ms", milliseconds), .init("leased", .bool(found == .leased)),

@@ -38,7 +38,8 @@ final class MemoryDatabase: DatabaseReader {
   func job<Value>(_ body: (Dataset) throws -> Value) rethrows -> Value {
     context.seed += 1
     let dataset = Dataset(self, context, scripts: scripts)
-    (dataset.isRESP3, dataset.rights) = (isRESP3, rights)
+    dataset.isRESP3 = isRESP3
+    dataset.rights = rights
     dataset.beginUnit()
     let value = try body(dataset)
     if dataset.interruption != nil { dataset.rollBackUnit() }

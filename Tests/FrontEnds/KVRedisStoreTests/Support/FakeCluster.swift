@@ -74,7 +74,8 @@ extension FakeCluster.State {
       return .applied(result, receipt)
     case .scan(let query):
       let range = KeyRange(from: query.from, to: query.to)
-      var keys = records.keys.filter { range.contains($0) && $0 > query.token ?? Bytes() }.sorted()
+      var keys = records.keys.filter { range.contains($0) && $0 > (query.token ?? Bytes()) }
+        .sorted()
       if query.descending { keys.reverse() }
       let page = keys.prefix(query.limit).compactMap { key in
         records[key].map { ScannedRecord(key: key, record: $0) }
@@ -106,7 +107,8 @@ extension FakeCluster.State {
   @discardableResult
   mutating func apply(_ transaction: Transaction) -> CommandResult {
     if !transaction.isReadOnly { index += 1 }
-    let (before, version) = (records, LogIndex(index))
+    let before = records
+    let version = LogIndex(index)
     let holds = transaction.comparisons.allSatisfy { $0.holds(for: records[$0.key]) }
     var results: [OperationResult] = []
     for operation in holds ? transaction.then : transaction.otherwise {

@@ -45,7 +45,8 @@ struct Fixture {
   /// Runs commands that have arrived together.
   @discardableResult
   func pipeline(_ lines: [String], age: Duration = .zero) async throws -> [String] {
-    let (commands, caller) = (try lines.map(Self.parse), caller(age: age))
+    let commands = try lines.map(Self.parse)
+    let caller = caller(age: age)
     var replies: [RESPValue] = []
     while replies.count < commands.count {
       replies += await store.run(commands[replies.count...], for: caller)

@@ -48,14 +48,16 @@ import Testing
 
   @Test(arguments: [(10, 30, false), (80, 110, true), (190, 250, true), (210, 250, false)])
   func aFaultCountsFromTheAdditionUntilItIsOverwritten(lost: Int, next: Int, isFault: Bool) {
-    let (lost, next) = (UInt64(lost), UInt64(next))
+    let lost = UInt64(lost)
+    let next = UInt64(next)
     let history = [add("a", lost, lost + 5), add("b", next, next + 5), add("c", 500, 505)]
     #expect(causes(history, kept: ["b", "c"]) == [isFault ? .fault : .lag])
   }
 
   @Test func aSurvivorWithAnUnknownOutcomeRacesUntilItIsRead() {
     var open = add("a", 0, 0)
-    (open.outcome, open.endNanoseconds) = (.unknown, nil)
+    open.outcome = .unknown
+    open.endNanoseconds = nil
     let history = [open, add("b", 10, 20), read(["a"], 50), add("c", 110, 120)]
     #expect(causes(history, kept: ["a"]) == [.race, .fault])
   }

@@ -36,7 +36,8 @@ import Testing
   }
 
   @Test func theKeyFieldSeparatesRegisters() throws {
-    let (left, right) = (":process 0 :key :left", ":process 0 :key :right")
+    let left = ":process 0 :key :left"
+    let right = ":process 0 :key :right"
     let writes = pair("write", "5", left) + pair("write", "6", right)
     #expect(try check(writes + pair("read", "5", left)).verdict.status == .passed)
     #expect(try check(writes + pair("read", "6", left)).verdict.status == .violated)
@@ -119,7 +120,8 @@ import Testing
 
   @Test func thePageKeepsTextAndTheHistoryIntact() async throws {
     let history = operation("read", "1", at: 0, key: "</script><img>")
-    let (path, page) = (try write(history), try write(""))
+    let path = try write(history)
+    let page = try write("")
     #expect(await CheckCommand.run([path, "--html", page]) == .violated)
     let html = try String(contentsOfFile: page, encoding: .utf8)
     #expect(

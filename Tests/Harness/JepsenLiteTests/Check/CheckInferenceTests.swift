@@ -123,7 +123,8 @@ import Testing
   ])
   func aFileWithoutTimesIsCitedByLines(_ operations: String, _ model: String) async throws {
     let file = try write(operations)
-    let (witness, page) = (path("witness"), path("page"))
+    let witness = path("witness")
+    let page = path("page")
     let flags = ["--model", model, "--witness", witness, "--html", page]
     #expect(await CheckCommand.run([file] + flags) == .violated)
     let html = try String(contentsOfFile: page, encoding: .utf8)

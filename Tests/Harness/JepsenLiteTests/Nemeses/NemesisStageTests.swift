@@ -268,7 +268,8 @@ private struct IdleControl: MemberControl {
     let rules = Locked<[Link: LinkRule]>([:])
     let board = LinkRuleStack(
       apply: { rule, link in rules.withLock { $0[link] = rule } }, count: { _ in LinkCounters() })
-    let (one, other) = (Link(NodeLink(from: 1, to: 2)), Link(NodeLink(from: 2, to: 1)))
+    let one = Link(NodeLink(from: 1, to: 2))
+    let other = Link(NodeLink(from: 2, to: 1))
     var slow = LinkRule()
     slow.delayNanoseconds = 5
     let cut = board.addLayer([one: .cut, other: .cut])

@@ -17,7 +17,8 @@ import Testing
       MoveLeftovers.find(on: node, map, simulation.world.observer.raft)
     }
     let held: UInt16 = map.replicaSets[1].replica(on: node.id) == nil ? 1 : 0
-    let (own, other) = (PartitionID(held), PartitionID(1 - held))
+    let own = PartitionID(held)
+    let other = PartitionID(1 - held)
     for row in [
       StateKey(GroupID(partition: other), Generation(1)).record(.default, "k"),
       StateKey(GroupID(partition: own), Generation(99)).record(.default, "k"),

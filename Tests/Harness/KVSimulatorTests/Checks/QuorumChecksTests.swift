@@ -235,7 +235,8 @@ import Testing
     write(update(20), by: [0], &checks)
     acknowledge(version(20), of: "o1", at: .one, &checks)
     var status = APStatus(partition: Self.partition)
-    (status.stable, status.fence) = (time(stable), time(stable))
+    status.stable = time(stable)
+    status.fence = time(stable)
     _ = checks.reported(status, by: 1, "n2")
     checks.forget(0, isLost: true)
     checks.checkEnd([], holds: { _ in true }, "n3")
@@ -309,7 +310,9 @@ import Testing
 
   @Test func onlySiblingsThatAClientReadAreSuperseded() {
     let key = KeyName("o1")
-    let (first, second, third) = (version(20), version(30), version(40))
+    let first = version(20)
+    let second = version(30)
+    let third = version(40)
     var checks = SiblingChecks()
     func judge(_ live: [Version]) -> Int {
       checks.check(live, of: key, after: checks.known(of: key)).count

@@ -48,7 +48,8 @@ import Testing
     _ bodies: [CommandBody], client: ClientID = .none, breaking: (Machines) throws -> Void
   ) throws -> [String] {
     let entries = bodies.enumerated().map { entry(UInt64($0 + 1), $1, client: client) }
-    let (first, second) = (try machines(), try machines())
+    let first = try machines()
+    let second = try machines()
     let results = [try apply(entries, to: first), try apply(entries, to: second)]
     var effects = EffectChecks(groups: 2)
     for (entry, result) in zip(entries, results[0].results) {
@@ -124,7 +125,8 @@ import Testing
 
   @Test func aSessionThatOneReplicaLostIsReported() throws {
     let other = ClientID(createdMilliseconds: 5, random: 8)
-    let (first, second) = (try machines(), try machines())
+    let first = try machines()
+    let second = try machines()
     _ = try apply([entry(1, put("a", "1"), client: client)], to: first)
     _ = try apply([entry(1, put("a", "1"), client: other)], to: second)
     var checks = StateChecks()

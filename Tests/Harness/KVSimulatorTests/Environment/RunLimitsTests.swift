@@ -33,8 +33,11 @@ import Testing
 
   @Test func drawsAreIndependentAndNeverRaiseALimit() {
     for seed: UInt64 in 1...20 {
-      var (alone, after) = (LimitDraws(seed: seed), LimitDraws(seed: seed))
-      var (first, second, low) = (1000, 1000, 0)
+      var alone = LimitDraws(seed: seed)
+      var after = LimitDraws(seed: seed)
+      var first = 1000
+      var second = 1000
+      var low = 0
       alone.lower("a", &first, to: 1...500, oneIn: 1)
       after.lower("b", &low, to: 1...500, oneIn: 1)
       after.lower("a", &second, to: 1...500, oneIn: 1)

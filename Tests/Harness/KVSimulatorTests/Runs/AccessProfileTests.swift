@@ -15,7 +15,8 @@ import Testing
     options.drawsLimits = false
     let report = try Simulation(options).run()
     #expect(report.violations == [])
-    let (counts, access) = (report.counts, report.counts.access)
+    let counts = report.counts
+    let access = report.counts.access
     #expect(counts.definite * 10 > counts.operations * 8 && counts.sagas["completed"] != nil)
     #expect(min(access.changes, access.denials, access.reusedClientIDs) >= 3)
   }

@@ -13,7 +13,8 @@ import Testing
     options.plan = FaultPlan.none
     let report = try Simulation(options).run()
     #expect(report.violations == [])
-    #expect(TransactionFeature.allCases.filter { report.counts.transactions[$0] ?? 0 == 0 } == [])
+    #expect(
+      TransactionFeature.allCases.filter { report.counts.transactions[$0, default: 0] == 0 } == [])
   }
 
   /// The watch lists `b` at entry 1. Entry 2 puts `a` and `b` before the listing ends, so the
@@ -36,7 +37,8 @@ import Testing
     let ledgers = [PartitionLedger(), ledger]
     var checks = WatchChecks(
       .default, KeyRange(from: "a", to: "z"), hasListing: true, floors: [0, 0])
-    let (first, second) = (LogIndex(1), LogIndex(2))
+    let first = LogIndex(1)
+    let second = LogIndex(2)
     let listed = WatchItem(kind: .existing, index: first, version: first, key: "b")
     #expect(checks.problem(with: listed, ledgers) == nil)
     checks.establish(ledgers)

@@ -102,7 +102,8 @@ import Testing
     ("localhost\0x", false, false),
   ])
   func hostVerification(host: String, isAddress: Bool, isAccepted: Bool) throws {
-    let (client, server) = (try pki.context(nil), try pki.context("node"))
+    let client = try pki.context(nil)
+    let server = try pki.context("node")
     let result = tlsError {
       try TLSSession.pair(client: client, server: server, host: host, isAddress: isAddress)
     }

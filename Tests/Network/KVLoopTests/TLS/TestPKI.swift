@@ -121,7 +121,9 @@ final class Program {
     process.executableURL = URL(fileURLWithPath: "/usr/bin/env")
     process.arguments = arguments
     process.currentDirectoryURL = directory
-    (process.standardInput, process.standardOutput, process.standardError) = (input, output, output)
+    process.standardInput = input
+    process.standardOutput = output
+    process.standardError = output
     try process.run()
   }
 

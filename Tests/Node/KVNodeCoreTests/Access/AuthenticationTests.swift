@@ -177,7 +177,8 @@ import Testing
 
   @Test(arguments: 0..<4) func aRevocationEndsAWaitingReadOnAnotherNode(kind: Int) throws {
     let cluster = try TestCluster.secured(nodes: 3)
-    let (admin, grant) = (try cluster.admin(), Grant(.read, .default))
+    let admin = try cluster.admin()
+    let grant = Grant(.read, .default)
     try admin.addUser("alice", grant)
     let expires = cluster.now.wallMilliseconds + (kind == 3 ? 400 : 100_000)
     let token = TestConnection.record("brief", expires: expires)

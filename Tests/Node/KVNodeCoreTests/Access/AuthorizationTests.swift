@@ -38,8 +38,10 @@ import Testing
   }
 
   private static var operations: [(Need, TransactionOperation)] {
-    let (own, other) = (LeaseID(anchor: "a/l", number: 1), LeaseID(anchor: "c/l", number: 1))
-    let (inside, beyond) = (KeyRange(prefix: "a/"), KeyRange(from: "a/", to: nil))
+    let own = LeaseID(anchor: "a/l", number: 1)
+    let other = LeaseID(anchor: "c/l", number: 1)
+    let inside = KeyRange(prefix: "a/")
+    let beyond = KeyRange(from: "a/", to: nil)
     return [
       (.read, .get("a/k")), (.admin, .get("c/k")), (.read, .readLease(own)),
       (.read, .range(inside, limit: 1, descending: false, keysOnly: true)),
@@ -57,7 +59,8 @@ import Testing
   }
 
   private static var history: [(Need, HistoryRequest)] {
-    let (inside, beyond) = (KeyRange(prefix: "a/"), KeyRange(from: "a/", to: nil))
+    let inside = KeyRange(prefix: "a/")
+    let beyond = KeyRange(from: "a/", to: nil)
     func put(_ key: Bytes, _ reads: Bool) -> RevisionOperation {
       .put(key: key, value: "", lease: 0, returnsPrevious: reads)
     }
@@ -113,9 +116,8 @@ import Testing
   }
 
   private static var commands: [(Need, CommandBody)] {
-    let (absent, member) = (
-      NodeID(9), MemberRecord(node: NodeID(1), directoryID: 0, address: "a:1")
-    )
+    let absent = NodeID(9)
+    let member = MemberRecord(node: NodeID(1), directoryID: 0, address: "a:1")
     let mutations: [(Need, KeyMutation)] = [
       (.write, .put(value: "1")), (.write, .delete()),
       (.readAndWrite, .put(value: "1", condition: .ifValue("guess"))),
@@ -227,7 +229,8 @@ import Testing
   @Test func eachUserMaySendExactlyThePermittedRequests() throws {
     let cluster = try TestCluster.secured()
     let admin = try cluster.admin()
-    let (read, write) = (Grant(.read, .default, prefix: "a/"), Grant(.write, nil, prefix: "a/"))
+    let read = Grant(.read, .default, prefix: "a/")
+    let write = Grant(.write, nil, prefix: "a/")
     try admin.addUser("reader", read)
     try admin.addUser("writer", write)
     try admin.change(.addRole("app"), .grant("app", [Grant(.read, nil, prefix: "a/"), write]))
@@ -312,10 +315,8 @@ import Testing
     try admin.addUser("all", Grant(.read, nil))
     try admin.addUser("part", Grant(.read, nil, prefix: "a/"), Grant(.write, nil, prefix: "a/"))
     _ = try admin.ask(cluster.mutation(Self.saga("s", ["a/1", "c/1"])))
-    let (all, part) = (
-      try TestConnection(cluster, token: "token-all"),
-      try TestConnection(cluster, token: "token-part")
-    )
+    let all = try TestConnection(cluster, token: "token-all")
+    let part = try TestConnection(cluster, token: "token-part")
     // Repeating the start under the same ID does not replace the saga.
     let repeated = try part.result(cluster.mutation(Self.saga("s", ["a/1"])))
     if case .sagaRefused? = repeated {} else { Issue.record("the saga's ID was taken over") }

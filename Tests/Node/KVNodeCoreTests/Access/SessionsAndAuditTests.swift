@@ -126,7 +126,8 @@ import Testing
   }
 
   @Test func anActionWithoutAReplyIsRecordedAsUnknown() throws {
-    var (trail, outputs) = (AuditTrail(), NodeOutputs())
+    var trail = AuditTrail()
+    var outputs = NodeOutputs()
     let summary = RequestSummary.of(cluster.mutation(.meta(.dropKeyspace(name: "x"))), .empty)
     let action = AuditTrail.Action(summary: summary, user: "admin", remote: "")
     let caller = Caller(connection: ConnectionID(1), stream: 1)

@@ -256,7 +256,8 @@ import Testing
   @Test(arguments: [false, true])
   func aDiskNoticeHasAFixedEncoding(isFull: Bool) throws {
     let notice = DiskNotice(from: NodeID(1), to: NodeID(2), isFull: isFull)
-    var (writer, last) = (ByteWriter(), PeerEnvelope?.none)
+    var writer = ByteWriter()
+    var last = PeerEnvelope?.none
     notice.encode(after: &last, into: &writer)
     let bytes = writer.take()
     #expect(bytes.count == 19 && bytes.array[1] == 7 && bytes.array[18] == (isFull ? 1 : 2))

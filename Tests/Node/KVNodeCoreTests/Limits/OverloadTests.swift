@@ -75,7 +75,8 @@ import Testing
 
   @Test func aWriteIsResentOnlyToTheOverloadedReplicaAndAtALimitedRate() throws {
     let (cluster, carts) = try QuorumTests.cluster()
-    (cluster.nodes[1].isUnderPressure, cluster.nodes[2].isDiskStuck) = (true, true)
+    cluster.nodes[1].isUnderPressure = true
+    cluster.nodes[2].isDiskStuck = true
     try cluster.run(milliseconds: 10)
     var updates = [0, 0, 0]
     cluster.loses = { _, to, frame in
@@ -93,7 +94,8 @@ import Testing
     for at in [1, 2] { cluster.nodes[at].isUnderPressure = true }
     try cluster.run(milliseconds: 10)
     var put = cluster.mutation(.mutate(keyspace: carts, key: "a", .put(value: "milk")))
-    (put.consistency, put.deadline) = (level, .seconds(5))
+    put.consistency = level
+    put.deadline = .seconds(5)
     let sent = try QuorumTests.send(cluster, [put], at: 0)
     try cluster.run(milliseconds: 2_300)
     #expect(QuorumTests.replies(cluster, sent, at: 0).isEmpty)

@@ -27,7 +27,8 @@ import Testing
   }
 
   @Test func levelsRiseAtOnceAndFallWithHysteresis() {
-    var (monitor, outputs) = (Self.monitor(), NodeOutputs())
+    var monitor = Self.monitor()
+    var outputs = NodeOutputs()
     let steps: [(free: UInt64, level: DiskLevel)] = [
       (150, .ample), (149, .low), (99, .full), (124, .full), (49, .critical), (74, .critical),
       (75, .full), (125, .low), (174, .low), (175, .ample), (0, .critical), (400, .ample),
@@ -42,7 +43,8 @@ import Testing
   }
 
   @Test func theFullerFileSystemCounts() {
-    var (monitor, outputs) = (Self.monitor(), NodeOutputs())
+    var monitor = Self.monitor()
+    var outputs = NodeOutputs()
     _ = monitor.measured([Self.volume(free: 140), Self.volume(.log, free: 80)], &outputs)
     #expect(monitor.level == .full)
     #expect(monitor.alarm?.message.contains("80 MiB free for the log") == true)
@@ -50,13 +52,15 @@ import Testing
 
   @Test(arguments: [(0, 0, DiskLevel.ample), (10, 99, .ample), (300, 299, .full)])
   func theReserveCanBeSet(reserve: Int, free: UInt64, level: DiskLevel) {
-    var (monitor, outputs) = (Self.monitor(reserve: reserve << 20), NodeOutputs())
+    var monitor = Self.monitor(reserve: reserve << 20)
+    var outputs = NodeOutputs()
     _ = monitor.measured([Self.volume(free: free)], &outputs)
     #expect(monitor.level == level)
   }
 
   @Test func theBallastIsReleasedAtTheCriticalLevelAndRestoredOnceWritesResume() {
-    var (monitor, outputs) = (Self.monitor(), NodeOutputs())
+    var monitor = Self.monitor()
+    var outputs = NodeOutputs()
     let steps: [(free: UInt64, ballast: UInt64?)] = [
       (90, nil), (300, 25 << 20), (60, 25 << 20), (25, 0), (110, 0), (130, 25 << 20),
     ]

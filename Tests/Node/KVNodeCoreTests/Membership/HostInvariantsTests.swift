@@ -50,9 +50,8 @@ import Testing
     client.role = .client
     var writer = ByteWriter()
     client.encode(into: &writer)
-    let (connection, frame) = (
-      ConnectionID(1), Frame(type: .hello, stream: 0, payload: writer.take())
-    )
+    let connection = ConnectionID(1)
+    let frame = Frame(type: .hello, stream: 0, payload: writer.take())
     var outputs = NodeOutputs()
     parts.links.inbound.accepted(connection, from: "test", now: .zero)
     _ = parts.links.inbound.receive(frame, on: connection, now: .zero, &outputs)

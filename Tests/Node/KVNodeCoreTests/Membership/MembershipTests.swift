@@ -101,7 +101,8 @@ import Testing
     var membership = membership(clusterID: 7) { $0.members.removeLast() }
     var joined = hello(clusterID: 7, node: 3, directoryID: 3000)
     joined.bootstrapState = .active
-    let (came, later) = (Instant(nanoseconds: 5), Instant(nanoseconds: 9))
+    let came = Instant(nanoseconds: 5)
+    let later = Instant(nanoseconds: 9)
     #expect(membership.problem(withDialed: joined, expected: NodeID(3))?.reason == .notAMember)
     #expect(membership.problem(withDialing: joined, mapAsOf: nil, now: came) == nil)
     #expect(membership.problem(withDialed: joined, expected: NodeID(3)) == nil)

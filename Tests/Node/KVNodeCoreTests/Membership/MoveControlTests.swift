@@ -28,7 +28,8 @@ import Testing
   ) {
     let cluster = try TestCluster(nodes: 4, partitions: 1) {
       $0.defaultMode = mode
-      ($0.flushBytes, $0.logKeepBytes) = (flushBytes, 0)
+      $0.flushBytes = flushBytes
+      $0.logKeepBytes = 0
     }
     try cluster.run(milliseconds: 3000)
     let nodes = cluster.nodes[0].core.map.replicaSets[1].nodes

@@ -112,7 +112,8 @@ import Testing
     map.members[2].declareDiskLost(firstMove: 1)
     map.members[2].directoryID = 3000
     let membership = Membership(cluster.nodes[0].configuration, isBlank: false, map: map)
-    let (lost, current) = (hello(of: 3, directoryID: 77), hello(of: 3, directoryID: 3000))
+    let lost = hello(of: 3, directoryID: 77)
+    let current = hello(of: 3, directoryID: 3000)
     #expect(!stops(membership, for: reason, from: lost))
     #expect(stops(membership, for: reason, from: current))
   }
@@ -131,7 +132,8 @@ import Testing
   @Test(.fullOnly) func theSenderFollowsAnUnchangedRefusal() throws {
     var refusal = Goaway(.rolledBack, "x")
     refusal.unconfirmedSender = hello(of: 3, directoryID: 3000)
-    var (whole, sender) = (ByteWriter(), ByteWriter())
+    var whole = ByteWriter()
+    var sender = ByteWriter()
     refusal.encode(into: &whole)
     refusal.unconfirmedSender?.encode(into: &sender)
     #expect(whole.bytes == [9, 12, 0, 1, UInt8(ascii: "x")] + sender.bytes)

@@ -163,7 +163,8 @@ import Testing
     try cluster.run(milliseconds: 1_000)
     #expect(lagging() == [0, 0, 0])
     let leader = try #require(cluster.leader(of: "a"))
-    let (slow, other) = ((leader + 1) % 3, (leader + 2) % 3)
+    let slow = (leader + 1) % 3
+    let other = (leader + 2) % 3
     try cluster.setDown(slow)
     try cluster.run(milliseconds: 1_000)
     _ = try cluster.ask(leader, cluster.put("a", "1"), timeout: 200)

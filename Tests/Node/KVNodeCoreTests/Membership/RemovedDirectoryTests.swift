@@ -70,7 +70,8 @@ import Testing
 
   @Test func aMapFromBeforeItsAdmissionDoesNotRefuseASuccessor() {
     var membership = membership(successor: 3000)
-    let (early, late) = (Instant(nanoseconds: 5), Instant(nanoseconds: 9))
+    let early = Instant(nanoseconds: 5)
+    let late = Instant(nanoseconds: 9)
     let first = membership.problem(
       withDialing: hello(3001, isEmpty: true), mapAsOf: early, now: early)
     #expect(first?.reason == .wipedDisk)
@@ -82,8 +83,10 @@ import Testing
     var before = membership(successor: 3000)
     let after = membership(successor: 3001)
     var links = NodeLinks(Self.own, random: SeededRandom(seed: 1))
-    var (inputs, outputs) = ([WorkerInput](), NodeOutputs())
-    let (connection, old) = (ConnectionID(1), hello(3000))
+    var inputs = [WorkerInput]()
+    var outputs = NodeOutputs()
+    let connection = ConnectionID(1)
+    let old = hello(3000)
     var writer = ByteWriter()
     old.encode(into: &writer)
     _ = links.setPeers(before.others, hello: before.hello, now: .zero, &inputs, &outputs)

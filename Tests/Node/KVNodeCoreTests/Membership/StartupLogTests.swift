@@ -49,7 +49,13 @@ import Testing
       ("--mode: node 2 has --mode ap, but node 1 has --mode cp.", { $0.defaultMode = .ap }),
       ("--tls-mode: node 2 has --tls-mode require,", { $0.security.mode = .require }),
       ("--peers ids: node 2 has the --peers ids 1, 2, but", { $0.members.removeLast() }),
-      ("--partitions and --mode: ", { ($0.partitions, $0.defaultMode) = (1, .ap) }),
+      (
+        "--partitions and --mode: ",
+        {
+          $0.partitions = 1
+          $0.defaultMode = .ap
+        }
+      ),
     ]
     for (expected, change) in changes {
       let message = try refusal(change)
@@ -69,7 +75,8 @@ import Testing
     restarted.recordedDigest = Self.founder.creationDigest
     let map = Bootstrap.map(Self.founder, clusterID: 7) { _ in 0 }
     let message = try refusal(by: Membership(restarted, isBlank: false, map: map)) {
-      ($0.partitions, $0.security.mode) = (count, mode)
+      $0.partitions = count
+      $0.security.mode = mode
     }
     #expect(
       message.hasSuffix(
@@ -91,7 +98,8 @@ import Testing
   }
 
   @Test func aFlappingMemberIsSummarizedWithoutHidingOthers() {
-    var (log, events) = (LivenessLog(), [NodeEvent]())
+    var log = LivenessLog()
+    var events = [NodeEvent]()
     for count in 0..<100 {
       log.changed(NodeID(2), to: count.isMultiple(of: 2) ? .suspect : .up, now: .zero, &events)
     }

@@ -129,7 +129,8 @@ import Testing
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 2000)
     #expect(try greet(cluster, as: .client, on: ConnectionID(77), highest: 8)?.type == .hello)
-    var (core, outputs) = (cluster.nodes[0].core, NodeOutputs())
+    var core = cluster.nodes[0].core
+    var outputs = NodeOutputs()
     let caller = Caller(connection: ConnectionID(77), stream: 1)
     core.step(.request(Request(.map), from: caller), now: cluster.now, into: &outputs)
     guard case .map(let view)? = outputs.replies.first?.reply else {

@@ -26,7 +26,8 @@ import Testing
 
   @Test(.fullOnly) func marksAreSavedTwicePerSecondUnderLoadAndNeverWhenIdle() throws {
     let survivor = try Survivor()
-    let (cluster, idle) = (survivor.cluster, survivor.node.commitMarks.count)
+    let cluster = survivor.cluster
+    let idle = survivor.node.commitMarks.count
     try cluster.run(milliseconds: 1000)
     #expect(survivor.node.commitMarks.count == idle)
     for number in 0..<40 {

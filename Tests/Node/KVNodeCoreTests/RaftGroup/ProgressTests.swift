@@ -138,7 +138,8 @@ import Testing
     }
     try cluster.run(milliseconds: 1_000)
     let leader = try #require(cluster.leader(of: group))
-    let (behind, gone) = ((leader + 1) % 3, (leader + 2) % 3)
+    let behind = (leader + 1) % 3
+    let gone = (leader + 2) % 3
     try cluster.setDown(behind)
     for _ in 0..<100 {
       guard case .applied? = try cluster.ask(leader, cluster.put(key, "1"), timeout: 200) else {

@@ -192,7 +192,8 @@ struct RetentionTests {
   /// An entry that cannot be committed must be kept, while ap keyspaces continue to write.
   @Test(.fullOnly) func aGroupWithoutQuorumDoesNotHoldBackTheLog() throws {
     let (cluster, carts) = try QuorumTests.cluster {
-      ($0.flushBytes, $0.logKeepBytes) = (1 << 20, 1 << 20)
+      $0.flushBytes = 1 << 20
+      $0.logKeepBytes = 1 << 20
     }
     let alone = try #require(cluster.leader(of: "a"))
     let others = cluster.nodes.indices.filter { $0 != alone }

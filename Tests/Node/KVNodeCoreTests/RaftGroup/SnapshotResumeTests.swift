@@ -47,7 +47,8 @@ import Testing
     }
     try cluster.run(milliseconds: 1_000)
     let leader = try #require(cluster.leader(of: group))
-    let (behind, other) = ((leader + 1) % 3, (leader + 2) % 3)
+    let behind = (leader + 1) % 3
+    let other = (leader + 2) % 3
     try cluster.setDown(behind)
     for number in 0..<40 {
       let value = Bytes(Array(repeating: UInt8(number), count: 200 << 10))

@@ -65,7 +65,8 @@ import Testing
       keyspace: .default, range: KeyRange(prefix: "k"),
       cursors: [.init(PartitionID(0), after: after)],
       waitMilliseconds: 0)
-    (poll.hasMarks, poll.content) = (true, content)
+    poll.hasMarks = true
+    poll.content = content
     guard case .watch(let parts)? = try cluster.askLeader(Request(.watch(poll))) else { return nil }
     return parts.first
   }

@@ -133,7 +133,8 @@ import Testing
     try put("k", for: 500)
     _ = try cluster.askLeader(cluster.put("text", "x"))
     var refused = SagaOperation(.default, "text", .add(delta: 1), role: .pivot)
-    (refused.retries, refused.retryMilliseconds) = (1, 8000)
+    refused.retries = 1
+    refused.retryMilliseconds = 8000
     let steps = [SagaOperation(.default, "k", .add(delta: 1), role: .compensatable), refused]
     let start = SagaRequest.start(SagaPlan(createdMilliseconds: 1, title: "", steps: steps))
     _ = try cluster.askLeader(
@@ -198,7 +199,8 @@ import Testing
 
   @Test(.fullOnly, arguments: [true, false]) func aFullFollowerCopiesNoValue(isExpiry: Bool) throws
   {
-    let (history, follower) = (try createHistory(), (leader + 1) % 3)
+    let history = try createHistory()
+    let follower = (leader + 1) % 3
     try cluster.fill([follower], to: .full)
     try cluster.run(milliseconds: 1500)
     #expect(cluster.nodes[follower].report(group, cluster.now)?.applied == applied)
@@ -208,7 +210,7 @@ import Testing
     }
     try cluster.run(milliseconds: isExpiry ? 1500 : 200)
     #expect(try count(in: history, on: leader) == 0)
-    #expect(cluster.nodes[follower].report(group, cluster.now)?.applied ?? .zero < applied)
+    #expect((cluster.nodes[follower].report(group, cluster.now)?.applied ?? .zero) < applied)
   }
 
   private var applied: LogIndex {

@@ -45,7 +45,8 @@ import Testing
 
   private func askAsProtocol7(_ request: Request) throws -> Reply? {
     cluster.nextStream += 1
-    let (connection, stream) = (ConnectionID(UInt64(cluster.nextStream) + 500), cluster.nextStream)
+    let connection = ConnectionID(UInt64(cluster.nextStream) + 500)
+    let stream = cluster.nextStream
     cluster.nextStream += 1
     var hello = Hello(
       role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), directoryID: 0,
@@ -90,7 +91,8 @@ import Testing
 
   @Test func aSagaEndsAlthoughItsPinnedKeyspaceIsDropped() throws {
     var refused = SagaOperation(pinned, "z", .delete(condition: .ifPresent), role: .pivot)
-    (refused.retries, refused.retryMilliseconds) = (1, 200)
+    refused.retries = 1
+    refused.retryMilliseconds = 200
     _ = try ask(saga(pinned, keys, last: refused))
     _ = try ask(cluster.mutation(.meta(.dropKeyspace(name: "locks"))))
     try cluster.run(milliseconds: 4000)
@@ -103,8 +105,10 @@ import Testing
   @Test func invalidTransactionsAreRefusedBeforeTheyAreProposed() throws {
     _ = try ask(cluster.mutation(.meta(.createKeyspace(name: "carts", mode: .ap))))
     let spread = Transaction(then: keys.map { .get($0) })
-    var (stale, one) = (cluster.write(.get("a")), cluster.read(.get("a")))
-    (stale.consistency, one.consistency) = (.stale, .one)
+    var stale = cluster.write(.get("a"))
+    var one = cluster.read(.get("a"))
+    stale.consistency = .stale
+    one.consistency = .one
     let cases: [(Request, String)] = [
       (cluster.mutation(.transaction(spread)), Transaction.severalPartitionsMessage),
       (Request(.read(.transaction(spread))), Transaction.severalPartitionsMessage),

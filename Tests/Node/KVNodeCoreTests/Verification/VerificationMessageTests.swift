@@ -9,8 +9,10 @@ import Testing
 
 @Suite struct VerificationGoldenBytesTests {
   @Test func everyMessageHasItsGoldenBytesAndIsReadBack() throws {
-    let (group, index) = (GroupID(5), LogIndex(77))
-    let (from, to) = (ReplicaID(node: NodeID(1)), ReplicaID(node: NodeID(2), ordinal: 3))
+    let group = GroupID(5)
+    let index = LogIndex(77)
+    let from = ReplicaID(node: NodeID(1))
+    let to = ReplicaID(node: NodeID(2), ordinal: 3)
     let comparison = StateComparison(
       group: group, index: index,
       replicas: [.init(from, isVoter: true, digest: 0xABCD), .init(to, isVoter: false)])

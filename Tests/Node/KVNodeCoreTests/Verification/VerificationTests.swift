@@ -147,7 +147,8 @@ import Testing
 
   @Test(.fullOnly) func theNextLeaderRepeatsAnInterruptedBackgroundCheck() throws {
     let cluster = try cluster(interval: .seconds(20))
-    let (first, damaged) = (try leader(cluster), try followers(cluster)[0])
+    let first = try leader(cluster)
+    let damaged = try followers(cluster)[0]
     func entries() throws -> Int {
       try cluster.nodes[first].commands(of: group).count { $0.body == .digestState }
     }

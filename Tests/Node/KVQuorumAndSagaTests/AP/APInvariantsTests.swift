@@ -90,7 +90,8 @@ import Testing
     var stored = APStatus(partition: PartitionID(0))
     stored.latest = HybridTime(5)
     var replica = APReplica(stored, in: QuorumSet(left: NodeID(1)), since: .zero, random: &random)
-    var (batch, outputs) = (LogBatch(), NodeOutputs())
+    var batch = LogBatch()
+    var outputs = NodeOutputs()
     replica.leave()
     // The second check of the map comes while the first record is durable but not yet applied.
     for sequence: UInt64 in 1...2 {

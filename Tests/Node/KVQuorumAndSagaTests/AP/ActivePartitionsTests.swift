@@ -10,7 +10,8 @@ import Testing
 
   @Test func aPartitionSetAgreesWithASet() {
     var random = SeededRandom(seed: 1)
-    var (set, model) = (PartitionSet(), Set<Int>())
+    var set = PartitionSet()
+    var model = Set<Int>()
     for _ in 0..<1000 {
       let at = Int(random.below(200))
       if random.below(3) == 0 {
@@ -58,7 +59,8 @@ import Testing
 
   @Test func aReplicaListAgreesWithAnArrayBeyondItsInlineElements() {
     let replicas = (0...6).map { ReplicaID(rawValue: $0) }
-    var (list, model) = (ReplicaList(), [ReplicaID]())
+    var list = ReplicaList()
+    var model = [ReplicaID]()
     for (step, replica) in replicas.reversed().enumerated() {
       if step.isMultiple(of: 2) {
         list.prepend(replica)

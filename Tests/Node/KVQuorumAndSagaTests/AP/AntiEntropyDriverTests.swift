@@ -31,7 +31,8 @@ import Testing
     #expect(!driver.defersScrub(lastHintBatchAt: nil, now: now))
     #expect(driver.defersScrub(lastHintBatchAt: now, now: now + .milliseconds(100)))
     #expect(!driver.defersScrub(lastHintBatchAt: now, now: now + .seconds(1)))
-    let (within, beyond) = (now + .seconds(59), now + .seconds(61))
+    let within = now + .seconds(59)
+    let beyond = now + .seconds(61)
     #expect(driver.defersScrub(lastHintBatchAt: within, now: within))
     #expect(!driver.defersScrub(lastHintBatchAt: beyond, now: beyond))
   }

@@ -13,7 +13,8 @@ import Testing
   @Test func aResponseCountsForItsRoundAndEarlierOnes() throws {
     var random = SeededRandom(seed: 1)
     var rounds = ClockRounds(&random)
-    let (first, second) = (try begin(&rounds), try begin(&rounds))
+    let first = try begin(&rounds)
+    let second = try begin(&rounds)
     let isNews = rounds.recordResponse(second, by: NodeID(2))
     #expect(isNews)
     #expect(rounds.hasResponded(first, NodeID(2)) && !rounds.hasResponded(first, NodeID(3)))
@@ -27,9 +28,8 @@ import Testing
   /// carries a clock reading that predates the waiting writes.
   @Test func responsesToRoundsFromBeforeARestartDoNotCount() throws {
     for seed in 0..<100 {
-      var (before, after) = (
-        SeededRandom(seed: UInt64(seed)), SeededRandom(seed: UInt64(seed) + 1000)
-      )
+      var before = SeededRandom(seed: UInt64(seed))
+      var after = SeededRandom(seed: UInt64(seed) + 1000)
       var earlier = ClockRounds(&before)
       var rounds = ClockRounds(&after)
       let old = try begin(&earlier)

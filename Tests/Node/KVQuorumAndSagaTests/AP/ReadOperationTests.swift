@@ -43,7 +43,8 @@ import Testing
       QuorumSet(ReplicaSet(epoch: Epoch(1), voters: replicas), own: replicas[0].node))
     let own = answer(0, "new", version: 3000, stable: 1000)
     var other = own
-    (other.replica, other.stable) = (replicas[1], time(2000))
+    other.replica = replicas[1]
+    other.stable = time(2000)
     other.purge = PurgePoints(impliedBy: other.stable)
     var read = read()
     #expect(read.add(own, set).isEmpty)

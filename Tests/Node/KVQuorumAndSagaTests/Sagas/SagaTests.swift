@@ -111,7 +111,8 @@ import Testing
     var updates = Self.updates(record)
     driver.applied(updates, of: Self.home, through: LogIndex(1), now: .zero, &outbox)
     record.handleEndResponse(0, isFinal: true)
-    (updates.isFullState, updates.records) = (false, [record])
+    updates.isFullState = false
+    updates.records = [record]
     driver.applied(updates, of: Self.home, through: LogIndex(2), now: .zero, &outbox)
     #expect(outbox.count == 2)
     driver.send(of: Self.home, applied: LogIndex(2), now: .zero + .milliseconds(300), &outbox)
@@ -268,7 +269,8 @@ import Testing
       level: .one, node: NodeID(1), partition: PartitionID(0), version: Self.version(9),
       clock: HybridTime(9), responders: [])
     let reply = Reply.values(FoundValues(values: values, context: Bytes()), receipt)
-    let (answer, late) = (writes.finish(step, reply), writes.finish(step, reply))
+    let answer = writes.finish(step, reply)
+    let late = writes.finish(step, reply)
     #expect(answer?.body == expected && late == nil)
   }
 

@@ -15,7 +15,8 @@ import Testing
     try cluster.run(milliseconds: 1500)
     leader = try #require(cluster.leader(of: "s"))
     var step = SagaOperation(.default, "a", .add(delta: -1, minimum: 0), role: .compensatable)
-    (step.retries, step.retryMilliseconds) = (100, 20)
+    step.retries = 100
+    step.retryMilliseconds = 20
     let start = SagaRequest.start(SagaPlan(createdMilliseconds: 1, title: "t", steps: [step]))
     let put = CommandBody.mutate(keyspace: .sagas, key: "s", .put(value: start.encoded))
     _ = try cluster.ask(leader, cluster.mutation(put), timeout: 300)

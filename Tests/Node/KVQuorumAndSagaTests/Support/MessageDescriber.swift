@@ -37,7 +37,8 @@ struct MessageDescriber {
   func describe(_ entry: SagaEntry) -> String {
     switch entry {
     case .message(let message, _):
-      let (step, name) = ("step \(message.number + 1)", message.operation.name)
+      let step = "step \(message.number + 1)"
+      let name = message.operation.name
       switch message.body {
       case .step: return "execute \(step) (\(name))"
       case .compensate: return "compensate \(step) (\(name))"

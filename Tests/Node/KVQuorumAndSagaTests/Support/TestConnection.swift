@@ -28,19 +28,22 @@ struct TestConnection {
     _ cluster: TestCluster, at node: Int = 0, token: String? = nil, certificate: String? = nil,
     channel: ChannelSecurity = ChannelSecurity(isEncrypted: true), asPeer peer: Int? = nil
   ) throws {
-    (self.cluster, self.node) = (cluster, node)
+    self.cluster = cluster
+    self.node = node
     id = ConnectionID(1_000_000 + UInt64(cluster.nextStream))
     cluster.nextStream += 1
     var hello = Hello(
       role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), directoryID: 0,
       isEmptyNode: false, software: "test")
     if let configuration = peer.map({ cluster.nodes[$0].configuration }) {
-      (hello.role, hello.node) = (.node, configuration.node)
+      hello.role = .node
+      hello.node = configuration.node
       hello.directoryID = configuration.directoryID
       hello.creationDigest = configuration.creationDigest
     }
     hello.token = token.flatMap { AccessToken(Bytes($0)) }
-    var (channel, writer) = (channel, ByteWriter())
+    var channel = channel
+    var writer = ByteWriter()
     channel.subject = certificate.map(CertificateSubject.init(commonName:))
     hello.encode(into: &writer)
     cluster.nodes[node].step(.accepted(id, from: "10.0.0.9:1"), cluster.now)

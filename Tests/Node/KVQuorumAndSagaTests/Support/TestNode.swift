@@ -357,7 +357,8 @@ extension TestNode: DriverObserver {
     }
     guard quorumHolds.reads else { return }
     for read in outputs.apReads {
-      guard case .record(let name, _) = read.query, quorumHolds.readsOf ?? name.key == name.key,
+      guard case .record(let name, _) = read.query,
+        quorumHolds.readsOf == nil || quorumHolds.readsOf == name.key,
         let answer = try quorums.read(read.partition, read.query, tier: .all)
       else { continue }
       quorumHolds.answers.append(.apRead(read.number, answer))
@@ -384,7 +385,8 @@ struct TestFiles: DirectoryFiles {
   unowned let node: TestNode
 
   func save(_ identity: DirectoryIdentity) {
-    (node.clusterID, node.directoryVersion) = (identity.clusterID, identity.version)
+    node.clusterID = identity.clusterID
+    node.directoryVersion = identity.version
   }
   func save(upgradeHold: Bool) { node.savedHold = upgradeHold }
   func save(incarnation _: UInt64) {}

@@ -111,7 +111,8 @@ import Testing
   }
 
   @Test func denialsCannotFillTheQueueOfABlockedReader() throws {
-    let (blocked, gate) = (DispatchSemaphore(value: 0), DispatchSemaphore(value: 0))
+    let blocked = DispatchSemaphore(value: 0)
+    let gate = DispatchSemaphore(value: 0)
     let last = Locked("")
     let log = try open(nil) { line in
       last.withLock { $0 = line }

@@ -44,7 +44,8 @@ import Testing
   }
 
   @Test func aBlockedLoopOfAPortIsLogged() async throws {
-    let (loop, lines) = (try EventLoop(), Locked<[String]>([]))
+    let loop = try EventLoop()
+    let lines = Locked<[String]>([])
     let thread = loop.start(name: "test")
     defer {
       loop.stop()

@@ -60,7 +60,8 @@ import Testing
   }
 
   @Test func thePageDoesNotGrowWithThePartitions() async throws {
-    let (few, many) = (try await page(partitions: 1), try await page(partitions: 8))
+    let few = try await page(partitions: 1)
+    let many = try await page(partitions: 8)
     #expect(few.split(separator: "\n").count == many.split(separator: "\n").count)
   }
 

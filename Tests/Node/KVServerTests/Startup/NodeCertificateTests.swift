@@ -60,7 +60,8 @@ import Testing
   }
 
   @Test func aReadableKeyAndAMissingHostAreWarnings() throws {
-    var (configuration, warnings) = (configuration(), [String]())
+    var configuration = configuration()
+    var warnings = [String]()
     try configuration.loadCertificates { warnings.append($0) }
     #expect(warnings == [])
     try FileManager.default.setAttributes(
@@ -117,7 +118,8 @@ import Testing
     }
     func start(at address: String) throws -> CertificateMonitor {
       var configuration = configuration()
-      (configuration.listen, configuration.node.address) = (address, "")
+      configuration.listen = address
+      configuration.node.address = ""
       try configuration.loadCertificates { _ in }
       return CertificateMonitor(configuration)
     }
@@ -125,7 +127,8 @@ import Testing
       monitor.alarms(wallMilliseconds: 0).map(\.kind)
     }
     try issue("db0.example")
-    let (usable, unusable) = (try start(at: "db0.example:1"), try start(at: "db1.example:1"))
+    let usable = try start(at: "db0.example:1")
+    let unusable = try start(at: "db1.example:1")
     #expect(alarms(usable) == [] && alarms(unusable) == [.certificateUnusable])
     for wildcard in ["0.0.0.0:1", "[::]:1"] { #expect(alarms(try start(at: wildcard)) == []) }
 

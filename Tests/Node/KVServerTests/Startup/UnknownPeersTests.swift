@@ -24,7 +24,8 @@ import Testing
       forming: 7, members: members.map { .init(node: NodeID($0), directoryID: 1, address: "h:1") },
       replicaSets: Array(repeating: ReplicaSet(epoch: Epoch(1), voters: []), count: 33),
       defaultMode: .cp)
-    (map.version, map.lastMove) = (version, founders == members && removed == 0 ? 0 : 1)
+    map.version = version
+    map.lastMove = founders == members && removed == 0 ? 0 : 1
     map.removedDirectoryIDs = Array(repeating: 9, count: removed)
     var peers = UnknownPeers(configuration)
     peers.update(map)

@@ -11,7 +11,10 @@ import Testing
   private var usage = DiskUsage()
   private var now = Instant.zero + .seconds(1)
 
-  init() { (usage.stateBytes, usage.freeBytes) = (2 << 30, 9 << 30) }
+  init() {
+    usage.stateBytes = 2 << 30
+    usage.freeBytes = 9 << 30
+  }
 
   /// Runs the next job, which takes one second, and returns its scope if it is a pass.
   private mutating func run(

@@ -25,7 +25,8 @@ import Testing
     var keyspace: LiveKeyspace?
 
     func put(_ number: Int) {
-      let (key, value) = (LogRetentionTests.key(number), LogRetentionTests.value(number))
+      let key = LogRetentionTests.key(number)
+      let value = LogRetentionTests.value(number)
       if let keyspace { node.put(key, value, in: keyspace) } else { node.put(key, value) }
     }
 

@@ -59,7 +59,8 @@ import Testing
     try LogThread.execute((1...6).map { persist($0, kibibytes: 1000) }, log) { _ in }
     let data = Bytes([UInt8](repeating: 1, count: Limits.logDataBytes))
     for _ in 0..<3 { try log.append([.data(.ap, PartitionID(0), data)]) }
-    let (end, batches) = (log.end, log.statistics.batches)
+    let end = log.end
+    let batches = log.statistics.batches
     try LogThread.execute([.rewrite(GroupID(1))], log) { _ in }
     #expect(log.statistics.batches == batches + 1)
     #expect(try #require(log.retention(of: .cp(GroupID(1)))?.neededFrom) > end)

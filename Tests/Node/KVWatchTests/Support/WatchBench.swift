@@ -78,7 +78,8 @@ struct WatchBench {
     }
     var request = WatchRequest(
       keyspace: .default, range: range, cursors: cursors, waitMilliseconds: wait)
-    (request.hasMarks, request.content) = (content != .changes, content)
+    request.hasMarks = content != .changes
+    request.content = content
     let caller = Caller(connection: ConnectionID(connection), stream: nextStream)
     nextStream += 1
     if let failure = watches.poll(request, deadline: deadline, caller: caller, now: now, status) {

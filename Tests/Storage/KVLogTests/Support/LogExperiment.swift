@@ -211,7 +211,7 @@ struct LogExperiment {
     try log.log.release(.ap, partition, before: position)
     released[partition] = max(released[partition] ?? .zero, position)
     replayable[partition] = max(replayable[partition] ?? .zero, position)
-    let first = known.first { $0 >= replayable[partition] ?? .zero }
+    let first = known.first { $0 >= (replayable[partition] ?? .zero) }
     let found = log.log.retention(of: .ap(partition))
     if found?.neededFrom == first { return nil }
     return

@@ -218,7 +218,8 @@ extension [UInt8] {
     let digits: [Int] = text.compactMap { $0.hexDigitValue }
     guard digits.count == text.count, digits.count % 2 == 0 else { return nil }
     self = stride(from: 0, to: digits.count, by: 2).map { (at: Int) -> UInt8 in
-      let (high, low) = (digits[at], digits[at + 1])
+      let high = digits[at]
+      let low = digits[at + 1]
       return UInt8(high * 16 + low)
     }
   }

@@ -42,7 +42,12 @@ struct DumbQuorum {
       records = records.filter { $0.key.keyspace != keyspace }
       hints = hints.mapValues { $0.filter { $0.keyspace != keyspace } }
     case .join: break
-    case .clear: (stable, fence, records, hints, purge) = (.zero, .zero, [:], [:], PurgePoints())
+    case .clear:
+      stable = .zero
+      fence = .zero
+      records = [:]
+      hints = [:]
+      purge = PurgePoints()
     }
     hints = hints.filter { !$0.value.isEmpty }
   }

@@ -11,7 +11,8 @@ import Testing
     func key() -> Bytes {
       Bytes((0..<random.below(20)).map { _ in [0, 0, 0, 1, 4, 255][Int(random.below(6))] })
     }
-    var (tombstones, deleted) = (RangeTombstones(), [Range<Bytes>]())
+    var tombstones = RangeTombstones()
+    var deleted = [Range<Bytes>]()
     for _ in 0..<30 {
       let from = key()
       let to = random.chance(1, in: 8) ? key() : Bytes(from.array + [9])

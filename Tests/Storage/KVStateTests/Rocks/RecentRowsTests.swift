@@ -31,7 +31,8 @@ import Testing
 
   @Test func aReadOfAViewFillsTheCacheAndHitsShareItsMemory() throws {
     let fixture = try RocksFixture()
-    let (store, large) = (fixture.store, filled(RecordCache.rowByteLimit))
+    let store = fixture.store
+    let large = filled(RecordCache.rowByteLimit)
     try store.put("small", "old")
     try store.put("large", large)
     func cached(_ key: Bytes) -> StateLookup? {
@@ -66,7 +67,9 @@ import Testing
   /// One thread counts up in two keys. The others read, drain and fill the cache.
   @Test func concurrentReadersNeverSeeAnOlderValue() throws {
     let fixture = try RocksFixture()
-    let (store, written, last) = (fixture.store, Locked(0), 4_000)
+    let store = fixture.store
+    let written = Locked(0)
+    let last = 4_000
     @Sendable func write() throws {
       for number in 1...last {
         try store.write {

@@ -260,7 +260,8 @@ import Testing
       3, of: [[0, 1], [1, 0], [2, 0, 3, 1], (0..<24).map { $0 * 7 % 24 }]))
   func everyRunOfDeletionsInAnAreaIsRemoved(runs: [Int]) throws {
     var options = RocksOptions()
-    (options.levelZeroCompactionTrigger, options.levelZeroSlowdown) = (30, 30)
+    options.levelZeroCompactionTrigger = 30
+    options.levelZeroSlowdown = 30
     let store = try RocksStore(path: directory.path, options: options)
     var compactor = RocksCompactor(store)
     try compactor.runPass(Self.everything)
@@ -383,7 +384,8 @@ import Testing
       let line = try #require(text.split(separator: "\n").first { $0.hasPrefix("syscr") })
       return try #require(Int(line.dropFirst("syscr: ".count)))
     }
-    let (first, second) = (try readCalls(), try readCalls())
+    let first = try readCalls()
+    let second = try readCalls()
     for row in stride(from: 0, to: 2_000, by: 7) {
       #expect(try store.get(key(row), tier: .memory) == .incomplete)
       #expect(try store.mayContain(from: key(row), to: key(row + 1), tier: .memory))
@@ -394,7 +396,8 @@ import Testing
   }
 
   @Test func anIngestionWaitsForTheWritesOfEveryWorker() throws {
-    let (gate, hasBegun) = (IngestionGate(), Locked(false))
+    let gate = IngestionGate()
+    let hasBegun = Locked(false)
     #expect(gate.beginWrites() && gate.beginWrites())
     gate.endWrites()
     Thread.detachNewThread {

@@ -11,7 +11,8 @@ import Testing
   func aReusedIteratorReturnsTheRowsOfItsSnapshot(seed: UInt64) throws {
     let directory = try TemporaryDirectory()
     let store = try RocksStore(path: directory.url.path)
-    var (random, model) = (SeededRandom(seed: seed), [Bytes: Bytes]())
+    var random = SeededRandom(seed: seed)
+    var model = [Bytes: Bytes]()
     func key() -> Bytes { Bytes("k\(1000 + random.below(400))") }
     // The last level gets eight files, and the rounds fill level 0 and the memtable.
     for file in 0..<8 {
@@ -24,7 +25,8 @@ import Testing
     }
     for round in 0..<4 {
       for _ in 0..<100 {
-        let (name, size) = (key(), [0, 40, 300, 300, 3000, 9000][Int(random.below(6))])
+        let name = key()
+        let size = [0, 40, 300, 300, 3000, 9000][Int(random.below(6))]
         if random.chance(1, in: 4) {
           model[name] = nil
           try store.write { $0.delete(key: name) }
@@ -44,7 +46,9 @@ import Testing
     try store.put("k1200", "later")
     let sorted = model.sorted { $0.key < $1.key }.map { [$0.key, $0.value] }
     for scan in 0..<300 {
-      let (from, descending, limit) = (key(), scan / 40 % 2 == 1, 1 + Int(random.below(20)))
+      let from = key()
+      let descending = scan / 40 % 2 == 1
+      let limit = 1 + Int(random.below(20))
       let to = random.chance(1, in: 2) ? key() : Bytes(from.array.dropLast() + [UInt8(ascii: "9")])
       var found: [[Bytes]] = []
       try view.scan(from: from, to: to, descending: descending) { key, value in

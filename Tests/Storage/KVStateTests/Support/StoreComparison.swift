@@ -22,7 +22,8 @@ struct StoreComparison {
   }
 
   private mutating func agreeOnStep() throws -> Bool {
-    let (store, key) = (fixture.store, key())
+    let store = fixture.store
+    let key = key()
     switch random.below(1000) {
     case 0..<3:
       try store.flush()

@@ -53,7 +53,8 @@ import Testing
       for number in numbers { writer.append(number) }
       return writer.take().hexadecimal
     }
-    let (plain, own) = ("01" + words(0, 0), "00000001")
+    let plain = "01" + words(0, 0)
+    let own = "00000001"
     let expected: [[String]] = [
       ["6b 03", words(5), "02", words(2, 3, 2, 7), "62"],
       [
@@ -79,9 +80,8 @@ import Testing
     for key in keys { try put(key) }
     try ask(.operation(.delete(.range(Self.everything), returnsPrevious: false)))
     try put("2000")
-    var (query, listed) = (
-      RangeQuery(.range(Self.everything), revision: 2501, limit: 1100), [Bytes]()
-    )
+    var query = RangeQuery(.range(Self.everything), revision: 2501, limit: 1100)
+    var listed = [Bytes]()
     for count: Int64 in [2500, 1400, 300] {
       let page = try page(query)
       #expect(page.count == count && page.more == (count > 300))

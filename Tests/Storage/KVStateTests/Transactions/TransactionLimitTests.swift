@@ -183,7 +183,8 @@ import Testing
   @Test func aRestoreRefusesMalformedInternalRows() throws {
     _ = try replica.grant(20)
     for row in try replica.rows() {
-      var (shortKey, shortValue) = (row, row)
+      var shortKey = row
+      var shortValue = row
       shortKey.key = row.key[0..<row.key.count - 1]
       shortValue.value = row.value[0..<row.value.count - 1]
       for bad in [shortKey, shortValue] {

@@ -12,7 +12,8 @@ struct TransactionModel {
   private var version = LogIndex.zero
 
   mutating func apply(_ body: CommandBody, at index: LogIndex, after: UInt32) -> CommandResult {
-    (now, version) = (now + UInt64(after), index)
+    now += UInt64(after)
+    version = index
     leases = leases.filter { $0.value.state.deadline.rawValue > now }
     removeEnded()
     switch body {
@@ -105,7 +106,8 @@ struct TransactionModel {
     if effect.change == .delete { records[key] = nil }
     guard case .put(let value) = effect.change else { return effect.result }
     var record = records[key] ?? Record(version: version, value: value)
-    (record.version, record.value) = (version, value)
+    record.version = version
+    record.value = value
     records[key] = record
     try set(lifetime == .standard && mutation.kind == .put ? .permanent : lifetime, of: key)
     return effect.result
@@ -115,16 +117,20 @@ struct TransactionModel {
     guard var record = records[key] else { return }
     switch lifetime {
     case .standard, .keep: break
-    case .permanent: (record.deadline, record.lease) = (0, 0)
+    case .permanent:
+      record.deadline = 0
+      record.lease = 0
     case .timeToLive(let milliseconds):
-      (record.deadline, record.lease) = (ExpiryDeadline(now + milliseconds), 0)
+      record.deadline = ExpiryDeadline(now + milliseconds)
+      record.lease = 0
     case .timeToLiveIfNone(let milliseconds):
       if record.deadline == 0, record.lease == 0 {
         record.deadline = ExpiryDeadline(now + milliseconds)
       }
     case .lease(let id):
       guard state(of: id) != nil else { throw Failure(result: .transactionRefused(.noSuchLease)) }
-      (record.deadline, record.lease) = (0, id.number)
+      record.deadline = 0
+      record.lease = id.number
     }
     records[key] = record
   }

@@ -80,14 +80,18 @@ import Testing
 
   /// Returns a description of the first disagreement, if any.
   private func disagreement(seed: UInt64) throws -> String? {
-    var (generator, model) = (Generator(random: SeededRandom(seed: seed)), TransactionModel())
-    let (hot, restarted) = (try TransactionReplica(), try TransactionReplica())
+    var generator = Generator(random: SeededRandom(seed: seed))
+    var model = TransactionModel()
+    let hot = try TransactionReplica()
+    let restarted = try TransactionReplica()
     let cold = try TransactionReplica(
       limits: ReplicaLimits { if seed % 2 == 0 { $0.batchBytes = 200 } })
     cold.store.missesMemory = true
     var watched: [Bytes: Bytes] = [:]
     for round in 0..<30 {
-      var (entries, expected, changes) = ([LogEntry](), [CommandResult](), [Change]())
+      var entries = [LogEntry]()
+      var expected = [CommandResult]()
+      var changes = [Change]()
       for _ in 0...generator.random.below(16) {
         generator.leases = model.leases.keys.sorted()
         let body = generator.body()
@@ -97,7 +101,9 @@ import Testing
         let found = try hot.apply([entry])
         guard found == [result] else { return "\(body): \(found), not \(result)" }
         guard Set(hot.changes.map(\.key)).count == hot.changes.count else { return "changed twice" }
-        (entries, expected, changes) = (entries + [entry], expected + found, changes + hot.changes)
+        entries = entries + [entry]
+        expected += found
+        changes += hot.changes
       }
       for other in [cold, restarted] {
         guard try other.apply(entries) == expected, other.changes == changes,
@@ -113,7 +119,7 @@ import Testing
       let deadlines =
         model.records.values.map(\.deadline) + model.leases.values.map(\.state.deadline)
       if let first = deadlines.filter({ $0 > 0 }).min(),
-        [hot, cold, restarted].contains(where: { $0.nextDeadline ?? .distantFuture > first })
+        [hot, cold, restarted].contains(where: { ($0.nextDeadline ?? .distantFuture) > first })
       {
         return "the next deadline is too late"
       }

@@ -28,7 +28,8 @@ final class TransactionReplica {
     var next: ApplyRequest? = ApplyRequest(
       group: Self.group, generation: generation, entries: entries)
     var results: [CommandResult] = []
-    (changes, timesParked) = ([], 0)
+    changes = []
+    timesParked = 0
     while let request = next.take() {
       let outcome = try machines.applyInMemory([request])
       for result in outcome.results {

@@ -74,7 +74,8 @@ import Testing
       APSettings(conflict: .siblings), partitions: 1)
     let set = try #require(cluster.nodes[0].map.replicaSet(of: GroupID(partition: PartitionID(0))))
     let ahead = Int(set.voters[0].node.rawValue) - 1
-    let (writer, third) = ((ahead + 1) % 3, (ahead + 2) % 3)
+    let writer = (ahead + 1) % 3
+    let third = (ahead + 2) % 3
     let written = try QuorumTests.receipt(
       try QuorumTests.put(cluster, carts, "first", at: ahead, .all))
     // From the commit onwards, only the links in `open` deliver frames.

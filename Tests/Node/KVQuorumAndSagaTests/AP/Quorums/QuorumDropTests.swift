@@ -126,7 +126,8 @@ import Testing
   /// must continue with the next keyspace.
   @Test func aScrubContinuesAfterAKeyspaceThatSomeReplicasHaveDropped() throws {
     let partition = PartitionID(0)
-    let (dropped, next) = (KeyspaceID(3), KeyspaceID(5))
+    let dropped = KeyspaceID(3)
+    let next = KeyspaceID(5)
     let replicas = (1...3).map { ReplicaID(node: NodeID(UInt32($0))) }
     let keys = (0..<5).map { KeyName(dropped, Bytes("\($0)")) } + [KeyName(next, "key")]
     let states = APStates(store: MemoryState())

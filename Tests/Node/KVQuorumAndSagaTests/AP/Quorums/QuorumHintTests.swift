@@ -214,7 +214,8 @@ import Testing
     let positions = Dictionary(uniqueKeysWithValues: zip(rows, 0...))
     var pending = Set(rows)
     var delivery = makeDelivery()
-    var (visited, lookups) = (0, 0)
+    var visited = 0
+    var lookups = 0
     while !pending.isEmpty, lookups < count {
       let start = try #require(delivery.begin([backlog], { _ in true }, now: time(0)).first)
       var next = start.after.flatMap { positions[$0] }.map { $0 + 1 } ?? 0

@@ -56,7 +56,8 @@ import Testing
   }
 
   @Test func newReplicasCountFromTheJointPhaseOn() throws {
-    let (old, new) = (Self.replicas(1, 2, 3), Self.replicas(1, 2, 4))
+    let old = Self.replicas(1, 2, 3)
+    let new = Self.replicas(1, 2, 4)
     for stage in [MoveStage.announced, .copying] {
       let set = try #require(QuorumSet(Self.set(old, to: new, stage), own: NodeID(1)))
       #expect(set.replicas == old && !set.canAdvanceStable, "\(stage)")

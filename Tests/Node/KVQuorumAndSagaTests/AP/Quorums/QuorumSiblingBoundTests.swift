@@ -186,7 +186,8 @@ import Testing
       request: request, range: range, keysOnly: false,
       quorum: ReadQuorum(needed: 2, epoch: Epoch(1), startedAt: .zero),
       caller: Requester.client(Caller(connection: ConnectionID(1), stream: 1)))
-    let (first, second) = (ReplicaID(node: NodeID(1)), ReplicaID(node: NodeID(2)))
+    let first = ReplicaID(node: NodeID(1))
+    let second = ReplicaID(node: NodeID(2))
     let set = try #require(
       QuorumSet(ReplicaSet(epoch: Epoch(1), voters: [first, second]), own: NodeID(1)))
     let long = record("z", MapLimits.mergedSiblingBytes, by: 1)
