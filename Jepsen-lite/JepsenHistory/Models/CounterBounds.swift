@@ -116,7 +116,8 @@ enum CounterBounds {
     in part: [SearchSpace.Input], _ model: StepModel, after early: SearchSpace.Input?,
     _ late: SearchSpace.Input, _ end: UInt64
   ) -> (low: Int64, high: Int64) {
-    var (low, high): (Int64, Int64) = (0, 0)
+    var low: Int64 = 0
+    var high: Int64 = 0
     for input in part {
       let delta: Int64
       switch model.actions[Int(input.action)] {

@@ -40,7 +40,7 @@ enum StoredCommand {
     var value = ""
     while let scalar = scalars.popFirst() {
       if scalar == "\"" {
-        guard scalars.first ?? " " == " " else { return nil }
+        guard scalars.isEmpty || scalars.first == " " else { return nil }
         rest = Substring(scalars)
         return value
       }

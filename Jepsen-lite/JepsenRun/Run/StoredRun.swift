@@ -44,7 +44,7 @@ struct StoredRun {
     }
     // `TextLine` does not apply, because a verdict or an unquoted path may contain ` #`.
     let lines = text.split(separator: "\n", omittingEmptySubsequences: false).enumerated()
-      .filter { $1.trimmed.first ?? "#" != "#" }
+      .filter { ![nil, "#"].contains($1.trimmed.first) }
     let words = lines.first?.element.trimmed.split(separator: " ", maxSplits: 2) ?? []
     guard words.prefix(2) != ["jepsen-lite", "compare"] else {
       throw SystemProblem(

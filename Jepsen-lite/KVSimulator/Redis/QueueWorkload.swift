@@ -7,7 +7,8 @@ import KVCommand
 /// The consumers of `held` confirm each job, unless they die first. No job may be lost there. In
 /// `plain`, no job may be doubled or reordered, and only an unknown outcome may lose one.
 struct QueueWorkload: RedisWorkload {
-  private static let (held, plain) = ("queue/held", "queue/plain")
+  private static let held = "queue/held"
+  private static let plain = "queue/plain"
   private static let popCount = 2
 
   /// The true times of each job's push. `end` is `nil` unless the push was acknowledged.

@@ -38,7 +38,9 @@ struct RestoreOperator {
   }
 
   static let clientCount = 3
-  private static let (application, restorer, reader) = (0, 1, 2)
+  private static let application = 0
+  private static let restorer = 1
+  private static let reader = 2
   private static let stepInterval: UInt64 = 20_000_000
 
   private let method: Method

@@ -34,7 +34,8 @@ struct ProtoReader {
   }
 
   mutating func varint() throws(WireError) -> UInt64 {
-    var (value, shift): (UInt64, UInt64) = (0, 0)
+    var value: UInt64 = 0
+    var shift: UInt64 = 0
     while shift < 64, !isAtEnd {
       let byte = source[at]
       at += 1

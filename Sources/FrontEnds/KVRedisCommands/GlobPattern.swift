@@ -6,7 +6,8 @@ package import KVBase
 /// Matching needs no recursion, and its time is at most quadratic in the length of the key.
 package struct GlobPattern: Sendable {
   private struct ByteSet {
-    private var (low, high) = (UInt128.zero, UInt128.zero)
+    private var low = UInt128.zero
+    private var high = UInt128.zero
 
     func contains(_ byte: UInt8) -> Bool { (byte < 128 ? low : high) >> (byte & 127) & 1 == 1 }
 

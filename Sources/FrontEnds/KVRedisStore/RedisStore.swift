@@ -186,7 +186,7 @@ package actor RedisStore {
       var page = try await scanner.scan(from: start, matching: pattern, count: count)
       if let type, database.layout.isExecuted {
         page.keys = try await ExecutedCalls(database: database).filter(page.keys, type: type)
-      } else if type ?? "string" != "string" {
+      } else if let type, type != "string" {
         page = ([], nil)
       }
       let next = page.next.map { key in

@@ -11,7 +11,8 @@ final class HTTP2Session {
   /// Returns `nil` if the process is out of memory. The owner must outlive the session.
   init?(owner: GRPCConnection) {
     unsafe raw = nil
-    var (callbacks, options): (OpaquePointer?, OpaquePointer?) = (nil, nil)
+    var callbacks: OpaquePointer? = nil
+    var options: OpaquePointer? = nil
     defer {
       unsafe nghttp2_session_callbacks_del(callbacks)
       unsafe nghttp2_option_del(options)

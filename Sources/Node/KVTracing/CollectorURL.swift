@@ -10,7 +10,7 @@ package struct CollectorURL: Sendable {
     let path = "/v1/traces"
     let lowercased = base.lowercased()
     guard let scheme = ["http://", "https://"].first(where: lowercased.hasPrefix),
-      base.dropFirst(scheme.count).first ?? "/" != "/",
+      let hostStart = base.dropFirst(scheme.count).first, hostStart != "/",
       !base.utf8.contains(where: { $0 <= 0x20 || "?#".utf8.contains($0) }),
       URLParts(base) != nil
     else { return nil }

@@ -53,7 +53,8 @@ package struct OriginFile {
   }
 
   private static func identity(of path: String) -> (inode: UInt64, birth: UInt64) {
-    var (inode, birth): (UInt, UInt) = (0, 0)
+    var inode: UInt = 0
+    var birth: UInt = 0
     if unsafe statx_origin(path, &inode, &birth) == 0 { return (UInt64(inode), UInt64(birth)) }
     var status = stat()
     return (unsafe stat(path, &status) == 0 ? UInt64(status.st_ino) : 0, 0)

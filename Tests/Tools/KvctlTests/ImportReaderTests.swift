@@ -60,7 +60,8 @@ import Testing
     #expect(surrogate.records[0].contains("surrogate") && surrogate.warnings.isEmpty)
   }
 
-  private static let (a, b) = (#"{"key":"a","value":"1"}"#, #"{"key":"b","value":"2"}"#)
+  private static let a = #"{"key":"a","value":"1"}"#
+  private static let b = #"{"key":"b","value":"2"}"#
   private static let pem = "-----BEGIN KEY-----\r\nYWJj\r\nYQ==\r\n-----END KEY-----"
   private static let etcd = #"{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1"#
 

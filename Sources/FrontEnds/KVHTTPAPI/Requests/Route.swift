@@ -105,7 +105,7 @@ struct Route: Sendable {
     guard request.header("content-range") == nil else {
       throw Problem(.malformedRequest, "Content-Range is not supported: send the whole body")
     }
-    guard request.header("content-encoding")?.lowercased() ?? "identity" == "identity" else {
+    if let encoding = request.header("content-encoding"), encoding.lowercased() != "identity" {
       throw Problem(
         .malformedRequest, "Content-Encoding is not supported: omit the header", status: 415)
     }

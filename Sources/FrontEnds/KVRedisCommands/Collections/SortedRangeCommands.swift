@@ -159,7 +159,8 @@ private struct RangeOptions {
   var unit: SortedRange.Unit?
   var isReversed: Bool
   var hasScores = false
-  private var (offset, count) = (0, -1)
+  private var offset = 0
+  private var count = -1
 
   init(_ name: String, _ arguments: ArraySlice<Bytes>) throws(CommandError) {
     unit = SortedRange.unit(in: name)

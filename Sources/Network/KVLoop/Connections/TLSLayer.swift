@@ -20,7 +20,8 @@ final class TLSLayer {
   }
 
   /// The first byte of a TLS record that carries a handshake message, and of one with an alert.
-  private static let (handshakeRecord, alertRecord): (UInt8, UInt8) = (22, 21)
+  private static let handshakeRecord: UInt8 = 22
+  private static let alertRecord: UInt8 = 21
 
   private unowned let connection: Connection
   private let context: TLSContext

@@ -198,7 +198,8 @@ struct BatchRecords {
       let kind: Change.Kind = slot.record != nil ? .put : slot.hasExpired ? .expire : .delete
       var event = slot.hasExpired && slot.replaced.take() != nil ? expiries.removeLast() : nil
       // A new lifetime is a change only if it ends a lease that the record's stamp shows.
-      let isChange = slot.write != .lifetime || slot.replaced?.stamp.lease ?? 0 != 0
+      let lease = slot.replaced?.stamp.lease
+      let isChange = slot.write != .lifetime || (lease != nil && lease != 0)
       if isChange, kind != .expire, !state.histories.isEmpty {
         let name = slot.name
         let before = slot.replaced

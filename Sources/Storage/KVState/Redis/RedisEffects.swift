@@ -35,7 +35,7 @@ struct RedisEffects: Sendable {
       var record = write.record
       record?.version = overlay.context.version
       // The key's lease has ended since the command ran.
-      if record?.lease ?? 0 != 0, overlay.slots[at].hasExpired { record = nil }
+      if let lease = record?.lease, lease != 0, overlay.slots[at].hasExpired { record = nil }
       overlay.set(at, to: record, write.isAddition ? .addition : .replacement)
     }
   }

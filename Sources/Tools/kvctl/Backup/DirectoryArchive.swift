@@ -13,7 +13,8 @@ final class DirectoryArchive: ArchiveOutput {
 
   private let directory: PosixDirectory
   private let file: PosixFile
-  private var (size, syncedSize) = (0, 0)
+  private var size = 0
+  private var syncedSize = 0
 
   init(_ directory: PosixDirectory) throws {
     self.directory = directory

@@ -13,10 +13,11 @@ struct EnvSplitter {
   /// The number of values in which a shell would have expanded a variable or a command.
   private(set) var unexpandedCount = 0
 
-  private static let (apostrophe, backslash) = (UInt8(ascii: "'"), UInt8(ascii: "\\"))
-  private static let (equals, hash, dollar) = (
-    UInt8(ascii: "="), UInt8(ascii: "#"), UInt8(ascii: "$")
-  )
+  private static let apostrophe = UInt8(ascii: "'")
+  private static let backslash = UInt8(ascii: "\\")
+  private static let equals = UInt8(ascii: "=")
+  private static let hash = UInt8(ascii: "#")
+  private static let dollar = UInt8(ascii: "$")
   /// The bytes after `$` that start a variable or a command.
   private static let expansionStarts = Set(
     "{(_ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz".utf8)

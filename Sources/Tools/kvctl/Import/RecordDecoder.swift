@@ -31,7 +31,8 @@ struct RecordDecoder {
   private(set) var hasValues = false
 
   /// Limits the number of names in the warning, and the bytes of each.
-  private static let (maximumNames, maximumNameBytes) = (10, 40)
+  private static let maximumNames = 10
+  private static let maximumNameBytes = 40
 
   init(format: ImportFormat) { self.format = format }
 

@@ -41,7 +41,8 @@ struct RedisImport {
   mutating func run() async throws {
     defer { progress.clear() }
     let total = try source.call(["DBSIZE"]).number
-    var (cursor, keys): (Bytes, [Bytes]) = ("0", [])
+    var cursor: Bytes = "0"
+    var keys: [Bytes] = []
     repeat {
       let scan: [Bytes] = ["SCAN", cursor, "COUNT", Bytes(Self.pageKeys.description)]
       (cursor, keys) = try source.call(scan).labeledStrings

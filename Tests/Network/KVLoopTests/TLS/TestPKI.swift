@@ -114,7 +114,8 @@ final class TestPKI: Sendable {
 /// A child process whose standard input stays open until `finish`.
 final class Program {
   private let process = Process()
-  private let (input, output) = (Pipe(), Pipe())
+  private let input = Pipe()
+  private let output = Pipe()
   private var seen = ""
 
   init(_ arguments: [String], in directory: URL) throws {

@@ -10,7 +10,8 @@ import Testing
   private static let everything = RocksCompactor.Scope(
     rows: true, replicas: true, compresses: false)
   private static let replica = StateKey(GroupID(1), Generation(1))
-  private static let (kept, junk) = (KeyspaceID(1), KeyspaceID(2))
+  private static let kept = KeyspaceID(1)
+  private static let junk = KeyspaceID(2)
 
   private let temporary: TemporaryDirectory
   private var directory: URL { temporary.url }
