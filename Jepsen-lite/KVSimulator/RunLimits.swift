@@ -13,7 +13,7 @@ struct RunLimits {
   private(set) var raft = RaftSettings()
   private(set) var hintKeepBytes: Int
   private(set) var backlogBytes: Int
-  private(set) var watchHistoryBytes = 1 << 20
+  private(set) var watchFeedBytes = 1 << 20
   private(set) var draws: LimitDraws
   /// Whether the run checks the memory bounds after every event loop iteration.
   private(set) var checksMemory = false
@@ -39,7 +39,7 @@ struct RunLimits {
     }
     if profile.workload.hasSagas { drawSagaLimits() }
     if profile.workload.hasTransactions || profile.hasHistory {
-      draws.lower("watchHistoryBytes", &watchHistoryBytes, to: 1024...16384)
+      draws.lower("watchHistoryBytes", &watchFeedBytes, to: 1024...16384)
     }
     if profile.workload.hasTransactions {
       draws.lower("idempotencyKeys", &replica.idempotencyKeys, to: 1...3, oneIn: 3)

@@ -80,7 +80,7 @@ extension Simulation {
     configuration.memory = limits.memory
     configuration.raft = limits.raft
     configuration.hintKeepBytes = limits.hintKeepBytes
-    configuration.watchHistoryBytes = limits.watchHistoryBytes
+    configuration.watchFeedBytes = limits.watchFeedBytes
     configuration.backlogBytes = limits.backlogBytes
   }
 

@@ -94,20 +94,20 @@ struct ZoneCertificate {
     var gaps = [Int32](repeating: 0, count: mismatches.count)
     var ended = 0
     // Two lower bounds on the insertion index, because a failed cas must follow everything that
-    // ended before it started. `floor` accounts for the other failed compare-and-sets, and `low`
+    // ended before it started. `lowest` accounts for the other failed compare-and-sets, and `low`
     // for the operations already in `order`.
-    var floor = 0
+    var lowest = 0
     var low = 0
     for (index, position) in mismatches.enumerated() {
       let operation = history.operations[Int(position)]
       while ended < byEnd.count,
         history.operations[Int(mismatches[Int(byEnd[ended])])].end < operation.start
       {
-        floor = max(floor, Int(gaps[Int(byEnd[ended])]))
+        lowest = max(lowest, Int(gaps[Int(byEnd[ended])]))
         ended += 1
       }
       while low < order.count && earliestEnd[low] < operation.start { low += 1 }
-      var gap = max(low, floor)
+      var gap = max(low, lowest)
       if value[gap] == operation.value {
         let replaced = Int(replacedAt[Int(operation.value)])
         guard replaced >= gap else { return false }

@@ -86,16 +86,16 @@ package struct EffectChecks: Sendable {
     checkIdentity(of: command, entry, result, group: group)
     if case .version = command.body, upgrades[group] == nil { upgrades[group] = entry.index }
     let own = LogIndex(entry.index.rawValue + versionBases[group, default: 0])
-    if case .raiseVersions(let floor) = command.body, own.rawValue < floor {
-      versionBases[group] = floor - entry.index.rawValue
+    if case .raiseVersions(let threshold) = command.body, own.rawValue < threshold {
+      versionBases[group] = threshold - entry.index.rawValue
     }
     if case .restore(let restore) = command.body, case .activate(let activation) = restore.step {
       versionBases[group] = activation.versionBase
     }
-    if case .restore(let restore) = command.body, case .seal(_, let floor) = restore.step,
-      result == .done, own.rawValue < floor
+    if case .restore(let restore) = command.body, case .seal(_, let threshold) = restore.step,
+      result == .done, own.rawValue < threshold
     {
-      versionBases[group] = floor - entry.index.rawValue
+      versionBases[group] = threshold - entry.index.rawValue
     }
     guard case .mutate(let keyspace, let key, let change) = command.body, keyspace != .sagas,
       case .effective(let version) = result.conclusion
@@ -209,9 +209,9 @@ package struct EffectChecks: Sendable {
   // MARK: Responses
 
   /// Returns the lowest index of `group` that a linearizable operation starting now may observe.
-  package func floor(of group: GroupID) -> UInt64 { acknowledged[Int(group.rawValue)] }
+  package func minimumIndex(of group: GroupID) -> UInt64 { acknowledged[Int(group.rawValue)] }
 
-  package var floors: [UInt64] { acknowledged }
+  package var minimumIndexes: [UInt64] { acknowledged }
 
   /// Records that `index` was acknowledged to a client, so later operations must observe it.
   package mutating func acknowledge(_ index: LogIndex, group: GroupID) {
@@ -220,15 +220,16 @@ package struct EffectChecks: Sendable {
   }
 
   /// Checks that a linearizable response reflects everything that was acknowledged before the
-  /// request started. `floors` holds each group's highest acknowledged index at that moment.
+  /// request started. `minimumIndexes` holds each group's highest acknowledged index at that
+  /// moment.
   package mutating func checkRealTime(
-    _ index: LogIndex, group: GroupID, floors: [UInt64], what: @autoclosure () -> String
+    _ index: LogIndex, group: GroupID, minimumIndexes: [UInt64], what: @autoclosure () -> String
   ) {
-    let floor = floors[Int(group.rawValue)]
-    if index.rawValue < floor {
+    let minimumIndex = minimumIndexes[Int(group.rawValue)]
+    if index.rawValue < minimumIndex {
       report(
         .realTime,
-        "\(what()) was served at entry \(index) of \(group), but entry \(floor) had been "
+        "\(what()) was served at entry \(index) of \(group), but entry \(minimumIndex) had been "
           + "acknowledged before the request started")
     }
   }

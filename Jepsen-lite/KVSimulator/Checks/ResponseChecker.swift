@@ -27,7 +27,7 @@ struct ResponseChecker {
     case .applied(let result, let receipt):
       add(receipt, pending, client)
       world.observer.effects.checkRealTime(
-        receipt.index, group: receipt.group, floors: pending.floors,
+        receipt.index, group: receipt.group, minimumIndexes: pending.minimumIndexes,
         what: "c\(client.index + 1)'s \(operation.kind.rawValue) of \(operation.key)")
       world.observer.effects.acknowledge(receipt.index, group: receipt.group)
       world.observer.staleness.acknowledge(receipt.index, group: receipt.group, at: world.time)
@@ -182,7 +182,7 @@ struct ResponseChecker {
     switch level {
     case .linearizable, .quorum:
       effects.checkRealTime(
-        receipt.index, group: receipt.group, floors: pending.floors, what: what)
+        receipt.index, group: receipt.group, minimumIndexes: pending.minimumIndexes, what: what)
       // Once a read has returned, every later linearizable operation must see at least this index.
       effects.acknowledge(receipt.index, group: receipt.group)
     case .session:

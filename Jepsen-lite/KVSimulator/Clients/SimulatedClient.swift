@@ -14,7 +14,7 @@ final class SimulatedClient {
     var operation: PlannedOperation
     var start: UInt64
     /// For each group, the highest index acknowledged to any client when the operation started.
-    var floors: [UInt64]
+    var minimumIndexes: [UInt64]
     /// For a cp session read, the highest log index that this client had seen in the key's Raft
     /// group when the read started. Zero if the client did not know the key's group yet.
     var after: LogIndex
@@ -122,7 +122,8 @@ final class SimulatedClient {
       }
     }
     lanes[lane].pending = Pending(
-      call: call, operation: operation, start: world.time, floors: world.observer.effects.floors,
+      call: call, operation: operation, start: world.time,
+      minimumIndexes: world.observer.effects.minimumIndexes,
       after: after, maximumAge: maximumAge)
     lanes[lane].pending?.shown = shown
     // A membership change can lose a disk, and with it the only copy of a write.

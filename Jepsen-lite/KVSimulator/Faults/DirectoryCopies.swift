@@ -33,7 +33,7 @@ extension SimulatedNode {
   func recordStart(_ recovery: NodeRecovery) {
     guard NodeFaults.comparesStarts else { return }
     copies.add(.init(recovery: recovery, configuration: configuration, logEnd: log.endPosition))
-    configuration.history.starts.recordStart(nonce: UInt64(process.life), logEnd: log.endPosition)
+    configuration.lineage.starts.recordStart(nonce: UInt64(process.life), logEnd: log.endPosition)
     copies.add(.init(recovery: recovery, configuration: configuration, logEnd: log.endPosition))
   }
 
@@ -46,8 +46,8 @@ extension SimulatedNode {
     let older = copies.taken.filter { copy in
       nodes.allSatisfy { other in
         other === self
-          || other.configuration.history.peers.first { $0.node == id && $0.position > .zero }.map {
-            $0.position > copy.logEnd || $0.start > copy.configuration.history.starts.count
+          || other.configuration.lineage.peers.first { $0.node == id && $0.position > .zero }.map {
+            $0.position > copy.logEnd || $0.start > copy.configuration.lineage.starts.count
           } ?? false
       }
     }
@@ -62,7 +62,7 @@ extension SimulatedNode {
   /// false otherwise.
   func startCopy() -> Bool {
     guard var copy = copies.restored else { return false }
-    copy.configuration.history.starts.recordStart(nonce: UInt64(process.life), logEnd: copy.logEnd)
+    copy.configuration.lineage.starts.recordStart(nonce: UInt64(process.life), logEnd: copy.logEnd)
     copies.restored = copy
     run(copy.configuration, copy.recovery, on: state.emptied)
     world.schedule(.tick(life), at: world.time)
@@ -91,10 +91,10 @@ extension SimulatedNode {
   func removeCopy(among nodes: [SimulatedNode]) -> Bool {
     // Each process start is identified by a nonce, which the simulator counts upward. A nonce above
     // the last one in the real directory therefore belongs to a start on the copy.
-    let own = configuration.history.starts.latest.last?.nonce ?? 0
+    let own = configuration.lineage.starts.latest.last?.nonce ?? 0
     for other in nodes {
-      let history = other.process.withCore { $0.history } ?? other.configuration.history
-      guard history.peers.contains(where: { $0.node == id && $0.nonce > own }) else { continue }
+      let lineage = other.process.withCore { $0.lineage } ?? other.configuration.lineage
+      guard lineage.peers.contains(where: { $0.node == id && $0.nonce > own }) else { continue }
       world.violate(
         .admission, "\(other.id) accepted \(id), which was running on a rolled-back data directory")
     }

@@ -50,7 +50,7 @@ struct ForeignNode {
     if let number = outputs.incarnation {
       core.step(.gossipNumberSaved(number), now: now, into: &outputs)
     }
-    if outputs.history != nil { core.step(.historySaved, now: now, into: &outputs) }
+    if outputs.lineage != nil { core.step(.lineageSaved, now: now, into: &outputs) }
     core.finishTurn(now: now, into: &outputs)
     if !outputs.peerFrames.isEmpty {
       report("a node of another cluster sent replica messages", world)

@@ -198,7 +198,7 @@ struct SimulatedFiles: DirectoryFiles {
   }
   func save(upgradeHold: Bool) { node.configuration.holdsUpgrade = upgradeHold }
   func save(incarnation: UInt64) { node.configuration.incarnation = incarnation }
-  func save(_ history: DirectoryHistory) { node.configuration.history = history }
+  func save(_ lineage: DirectoryLineage) { node.configuration.lineage = lineage }
 
   /// A process on an old copy of the directory leaves the current directory unchanged.
   func save(_ marks: CommitMarks) -> Bool {

@@ -12,7 +12,7 @@ struct LostDisk {
   var clusterID: UInt64
   var version: ClusterVersion
   var incarnation: UInt64
-  var history: DirectoryHistory
+  var lineage: DirectoryLineage
   /// Whether the cluster has refused the node since it lost this disk.
   var isRefused = false
 }
@@ -56,7 +56,7 @@ extension SimulatedNode {
         log: log, state: state, directoryID: configuration.directoryID,
         clusterID: configuration.clusterID, version: configuration.directoryVersion,
         incarnation: configuration.incarnation,
-        history: configuration.history)
+        lineage: configuration.lineage)
       log = empty
     } catch {
       world.violate(.nodeStopped, "\(id) cannot create a new log: \(error)")
@@ -67,7 +67,7 @@ extension SimulatedNode {
     configuration.clusterID = 0
     configuration.directoryVersion = .first
     configuration.incarnation = 0
-    configuration.history = DirectoryHistory()
+    configuration.lineage = DirectoryLineage()
     world.record(9, UInt64(index), 0, "\(id) has an empty disk")
     return true
   }
@@ -85,7 +85,7 @@ extension SimulatedNode {
     configuration.clusterID = 0
     configuration.directoryVersion = .first
     configuration.incarnation = 0
-    configuration.history = DirectoryHistory()
+    configuration.lineage = DirectoryLineage()
     world.observer.raft.forget(id)
     world.observer.ap.forget(index, isLost: !isLeaving)
     world.observer.apLogs.forget(index)
@@ -105,7 +105,7 @@ extension SimulatedNode {
     configuration.clusterID = lost.clusterID
     configuration.directoryVersion = lost.version
     configuration.incarnation = lost.incarnation
-    configuration.history = lost.history
+    configuration.lineage = lost.lineage
     do throws(StorageError) {
       try log.end(losesPower: false, &random, &machine.disk.counts)
     } catch {

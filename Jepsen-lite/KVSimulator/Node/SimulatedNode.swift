@@ -153,7 +153,7 @@ final class SimulatedNode {
       }
       if isCopy {
         let time = now(world.time).wallMilliseconds
-        configuration.versionFloor = recovery.versionFloor(wallMilliseconds: time)
+        configuration.versionThreshold = recovery.versionThreshold(wallMilliseconds: time)
         isCopy = false
       }
       recordStart(recovery)

@@ -100,7 +100,7 @@ struct RestoreOperator {
       Simulation.makeExtraClient(number, pinnedNode: pinnedNode, world.options.profile, &random))
   }
 
-  /// A short history after a copy is soon overtaken by the new one, and a long one is not.
+  /// A short lineage after a copy is soon overtaken by the new one, and a long one is not.
   private mutating func rest(_ world: World) {
     nextChange = world.time + 300_000_000 + random.below(3_000_000_000)
   }

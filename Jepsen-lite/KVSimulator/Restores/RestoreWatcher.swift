@@ -83,9 +83,9 @@ struct RestoreWatcher {
 
   private func hasCause(_ error: CoordinationError) -> Bool {
     switch error {
-    // Crashes and a lowered history limit raise the floors.
+    // Crashes and a lowered feed limit raise the horizons.
     case .tooOld: return true
-    case .otherHistory(let partition):
+    case .otherLineage(let partition):
       return lastDiscarded > 0 && !confirmed.contains(GroupID(partition: partition))
     case .call(.rejected(let failure)), .call(.unknown(let failure)):
       if failure.reason == .otherCluster || failure.code == .invalidArgument {

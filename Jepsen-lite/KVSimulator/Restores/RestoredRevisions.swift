@@ -7,7 +7,7 @@ import KVWire
 /// Writes and watches one key of a history keyspace while its cluster is restored, and while the
 /// keyspace is dropped and created again.
 ///
-/// Revisions must keep rising. A watch must end instead of continuing in another history, so each
+/// Revisions must keep rising. A watch must end instead of continuing in another lineage, so each
 /// event must replace the record of the event before it, in the next revision.
 struct RestoredRevisions {
   /// The keyspace is dropped after this number of writes without a restore.

@@ -11,7 +11,7 @@ struct CheckedCalls {
     var operation: ClientOperation
     var keyspace: KeyspaceID
     /// For each group, the highest index that was acknowledged before the call started.
-    var floors: [UInt64]
+    var minimumIndexes: [UInt64]
   }
 
   let client: SimulatedClient
@@ -47,7 +47,8 @@ struct CheckedCalls {
     }
     let call = client.call(operation, options: options, world)
     pending[call] = Pending(
-      operation: operation, keyspace: keyspace, floors: world.observer.effects.floors)
+      operation: operation, keyspace: keyspace,
+      minimumIndexes: world.observer.effects.minimumIndexes)
     world.record(
       12, UInt64(thread), call.rawValue,
       "thread \(thread) starts call \(call.rawValue) in \(options.keyspace): \(operation)")
@@ -62,13 +63,14 @@ struct CheckedCalls {
     switch (call.operation, outcome) {
     case (.transaction(let transaction), .applied(let result, let receipt)):
       world.observer.transactions.responded(
-        result, to: transaction, in: receipt.group, floor: call.floors[Int(receipt.group.rawValue)])
+        result, to: transaction, in: receipt.group,
+        minimumIndex: call.minimumIndexes[Int(receipt.group.rawValue)])
       checkOrder(of: call, receipt)
     case (.transaction(let transaction), .rejected): world.observer.transactions.close(transaction)
     case (.get(let key), .record(let record, let receipt)):
       world.observer.transactions.read(
         record, KeyName(call.keyspace, key), receipt,
-        floor: call.floors[Int(receipt.group.rawValue)])
+        minimumIndex: call.minimumIndexes[Int(receipt.group.rawValue)])
       checkOrder(of: call, receipt)
     case (.mutate, .applied(_, let receipt)): checkOrder(of: call, receipt)
     default: break
@@ -78,7 +80,8 @@ struct CheckedCalls {
 
   private func checkOrder(of call: Pending, _ receipt: Receipt) {
     world.observer.effects.checkRealTime(
-      receipt.index, group: receipt.group, floors: call.floors, what: "\(call.operation)")
+      receipt.index, group: receipt.group, minimumIndexes: call.minimumIndexes,
+      what: "\(call.operation)")
     world.observer.effects.acknowledge(receipt.index, group: receipt.group)
   }
 }

@@ -24,7 +24,7 @@ struct PartitionLedger {
   private(set) var changes: [Change] = []
   private(set) var state = ReferenceState()
   /// The state and the elapsed time after each entry, starting with index 0.
-  private var history = [(state: ReferenceState(), elapsed: UInt64(0))]
+  private var states = [(state: ReferenceState(), elapsed: UInt64(0))]
   /// The latest result of each client command, which a retry may return again.
   private var results: [Attempt: CommandResult] = [:]
   /// The first use of each idempotency key, by keyspace, user and key.
@@ -38,11 +38,11 @@ struct PartitionLedger {
   private(set) var compensations = 0
   var findings: [Finding] = []
 
-  var lastIndex: LogIndex { LogIndex(UInt64(history.count - 1)) }
+  var lastIndex: LogIndex { LogIndex(UInt64(states.count - 1)) }
 
   /// Returns `nil` if no replica has applied the entry.
   subscript(index: LogIndex) -> (state: ReferenceState, elapsed: UInt64)? {
-    index.rawValue < UInt64(history.count) ? history[Int(index.rawValue)] : nil
+    index.rawValue < UInt64(states.count) ? states[Int(index.rawValue)] : nil
   }
 
   func changes(after: LogIndex, through: LogIndex) -> ArraySlice<Change> {
@@ -87,7 +87,7 @@ struct PartitionLedger {
     }
     reconcile(observed, before: before, after: after, at: entry.index)
     changes += observed
-    history.append((state, elapsed))
+    states.append((state, elapsed))
     return executed
   }
 

@@ -149,10 +149,10 @@ struct TransactionChecks {
       (.transactions, "a transaction ran twice, or although it had failed: \(transaction)"))
   }
 
-  /// Checks a client's result. `floor` is the group's highest index that was acknowledged before
-  /// the invocation.
+  /// Checks a client's result. `minimumIndex` is the group's highest index that was acknowledged
+  /// before the invocation.
   mutating func responded(
-    _ result: CommandResult, to transaction: Transaction, in group: GroupID, floor: UInt64
+    _ result: CommandResult, to transaction: Transaction, in group: GroupID, minimumIndex: UInt64
   ) {
     guard case .transaction(var outcome) = result else {
       guard result.conclusion != .sessionRefused else { return }
@@ -165,14 +165,14 @@ struct TransactionChecks {
     var result = result
     if transaction.idempotencyKey != nil, case .transaction(let first)? = executed[at][version]?.1 {
       // A repetition returns the first result with a later time.
-      count(.repeated, version.rawValue <= floor ? 1 : 0)
+      count(.repeated, version.rawValue <= minimumIndex ? 1 : 0)
       outcome.elapsedMilliseconds = first.elapsedMilliseconds
       result = .transaction(outcome)
-    } else if version.rawValue < floor {
+    } else if version.rawValue < minimumIndex {
       findings.append(
         (
           .realTime,
-          "a transaction has version \(version) of \(group), but entry \(floor) had been "
+          "a transaction has version \(version) of \(group), but entry \(minimumIndex) had been "
             + "acknowledged before it started: \(transaction)"
         ))
     }
@@ -193,8 +193,8 @@ struct TransactionChecks {
   }
 
   /// Checks a plain linearizable read. It misses a record only after the record's expiry entry, and
-  /// returns none that was already overdue at `floor`.
-  mutating func read(_ record: Record?, _ name: KeyName, _ receipt: Receipt, floor: UInt64) {
+  /// returns none that was already overdue at `minimumIndex`.
+  mutating func read(_ record: Record?, _ name: KeyName, _ receipt: Receipt, minimumIndex: UInt64) {
     count(.read)
     let ledger = ledgers[Int(receipt.group.rawValue)]
     let state = ledger[receipt.index]?.state
@@ -207,7 +207,7 @@ struct TransactionChecks {
           "\(what) returned \(record as Any) instead of \(expected as Any)"
         ))
     } else if let deadline = expected?.deadline, deadline != 0,
-      deadline.isDue(at: ledger[LogIndex(floor)]?.elapsed ?? 0)
+      deadline.isDue(at: ledger[LogIndex(minimumIndex)]?.elapsed ?? 0)
     {
       findings.append((.expiry, "\(what) returned a record that was overdue before it started"))
     }

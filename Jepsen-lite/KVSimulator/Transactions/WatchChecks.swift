@@ -24,11 +24,11 @@ struct WatchChecks {
   private var seen: [Bytes: LogIndex] = [:]
   private(set) var isEstablished = false
 
-  init(_ keyspace: KeyspaceID, _ range: KeyRange, hasListing: Bool, floors: [UInt64]) {
+  init(_ keyspace: KeyspaceID, _ range: KeyRange, hasListing: Bool, minimumIndexes: [UInt64]) {
     self.keyspace = keyspace
     self.range = range
     self.hasListing = hasListing
-    partitions = floors.map { Partition(earliestStart: LogIndex($0)) }
+    partitions = minimumIndexes.map { Partition(earliestStart: LogIndex($0)) }
   }
 
   /// From now on, the watch must deliver every new change.

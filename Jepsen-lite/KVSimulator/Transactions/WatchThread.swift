@@ -104,7 +104,8 @@ struct WatchThread: ClientThread {
     return Watch(
       driver: MachineDriver(Watcher(plan)),
       checks: WatchChecks(
-        keyspace.id, range, hasListing: hasListing, floors: world.observer.effects.floors),
+        keyspace.id, range, hasListing: hasListing,
+        minimumIndexes: world.observer.effects.minimumIndexes),
       options: options, endsAt: world.time + random.below(8_000_000_000))
   }
 

@@ -7,14 +7,14 @@ package import KVBase
 package enum APEntry: Hashable, Sendable {
   /// A write that a coordinator sent to the replicas.
   ///
-  /// - `floor`: The stable time in the client's causal context. The client counts as having seen
-  ///   all versions at or below this time.
+  /// - `stableTime`: The stable time in the client's causal context. The client counts as having
+  ///   seen all versions at or below this time.
   /// - `hints`: The replicas that were unreachable or busy and need a hint. Empty except in the
   ///   coordinator's own log.
-  case update(KeyedRecord, floor: HybridTime, hints: [ReplicaID])
-  /// Records received through hinted handoff, read repair, anti-entropy or a replica move. `floor`
-  /// is the sender's stable time: the sender counts every version at or below it as seen.
-  case merge([KeyedRecord], floor: HybridTime)
+  case update(KeyedRecord, stableTime: HybridTime, hints: [ReplicaID])
+  /// Records received through hinted handoff, read repair, anti-entropy or a replica move. The
+  /// sender counts every version at or below its `stableTime` as seen.
+  case merge([KeyedRecord], stableTime: HybridTime)
   /// A write fence (a barrier for old writes). From this entry on, the replica rejects updates from
   /// coordinators with a timestamp at or below this time.
   case fence(HybridTime)
@@ -103,13 +103,13 @@ extension APEntries {
       for name in names { name.encode(into: &writer) }
     }
     switch entry {
-    case .update(let record, let floor, let hints):
-      time(.update, floor)
+    case .update(let record, let stableTime, let hints):
+      time(.update, stableTime)
       writer.append(UInt8(hints.count))
       for hint in hints { writer.append(hint.rawValue) }
       record.encode(into: &writer)
-    case .merge(let records, let floor):
-      time(.merge, floor)
+    case .merge(let records, let stableTime):
+      time(.merge, stableTime)
       writer.append(UInt32(records.count))
       for record in records { record.encode(into: &writer) }
     case .fence(let through): time(.fence, through)
@@ -151,20 +151,20 @@ extension APEntries {
     let kind: Kind = try reader.readCase(what: "kind of ap entry")
     switch kind {
     case .update:
-      let floor = HybridTime(try reader.read(UInt64.self))
+      let stableTime = HybridTime(try reader.read(UInt64.self))
       var hints: [ReplicaID] = []
       for _ in 0..<(try reader.read(UInt8.self)) {
         hints.append(ReplicaID(rawValue: try reader.read(UInt64.self)))
       }
-      return .update(try KeyedRecord(from: &reader), floor: floor, hints: hints)
+      return .update(try KeyedRecord(from: &reader), stableTime: stableTime, hints: hints)
     case .merge:
-      let floor = HybridTime(try reader.read(UInt64.self))
+      let stableTime = HybridTime(try reader.read(UInt64.self))
       let count = try reader.readCount(
         limit: Limits.logDataBytes, minimumSize: 12, what: "records")
       var records: [KeyedRecord] = []
       records.reserveCapacity(count)
       for _ in 0..<count { records.append(try KeyedRecord(from: &reader)) }
-      return .merge(records, floor: floor)
+      return .merge(records, stableTime: stableTime)
     case .fence: return .fence(HybridTime(try reader.read(UInt64.self)))
     case .commit: return .commit(HybridTime(try reader.read(UInt64.self)))
     case .purge: return .purge(try PurgePoints(from: &reader))

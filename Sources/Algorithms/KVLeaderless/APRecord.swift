@@ -29,14 +29,14 @@ package struct VersionedValue: Hashable, Sendable {
 /// - `siblings`: `live` has the values that no write has superseded. A version that is in `seen`
 ///   but not in `live` is superseded.
 ///
-/// **Floors.** A record is interpreted together with a *floor*: the stable time of the replica that
-/// holds it. All replicas agree up to that time, so a version at or below the floor that is not
-/// live now will never become live. The replica therefore counts all versions at or below the floor
-/// as seen. It needs no tombstones for them, and `trim` removes such tombstones.
+/// **Stable times.** A record is interpreted together with the stable time of the replica that
+/// holds it. All replicas agree up to that time, so a version at or below it that is not live now
+/// will never become live. The replica therefore counts all versions up to that time as seen. It
+/// needs no tombstones for them, and `trim` removes such tombstones.
 ///
-/// **Merging.** `merged` is a pure function of two records and their floors. It is commutative,
-/// associative and idempotent, so replicas that merge the same updates converge regardless of
-/// order.
+/// **Merging.** `merged` is a pure function of two records and their stable times. It is
+/// commutative, associative and idempotent, so replicas that merge the same updates converge
+/// regardless of order.
 package struct APRecord: Hashable, Sendable {
   package var policy: ConflictPolicy
   /// The current values, sorted by version.
@@ -69,12 +69,12 @@ package struct APRecord: Hashable, Sendable {
 
   /// Returns the merge of this record and `other`, without trimming it.
   ///
-  /// `floor` is the stable time of this record's replica, and `otherFloor` is that of the other
-  /// replica. The higher one applies to the result. If a replica lacks a version at or below its
-  /// stable time, the version normally counts as superseded and is dropped. The version is kept if
-  /// only data loss can explain its absence (see `lost`).
+  /// `stableTime` is the stable time of this record's replica, and `otherStableTime` is that of the
+  /// other replica. The higher one applies to the result. If a replica lacks a version at or below
+  /// its stable time, the version normally counts as superseded and is dropped. The version is kept
+  /// if only data loss can explain its absence (see `lost`).
   package func merged(
-    with other: APRecord, floor: HybridTime, otherFloor: HybridTime
+    with other: APRecord, stableTime: HybridTime, otherStableTime: HybridTime
   ) -> APRecord {
     precondition(
       policy == other.policy,
@@ -82,10 +82,12 @@ package struct APRecord: Hashable, Sendable {
     var result = APRecord(policy)
     result.live = Self.union(live, other.live) {
       !other.seen.contains($0)
-        && ($0.time > otherFloor || other.hasLost(self, floor: otherFloor, otherFloor: floor))
+        && ($0.time > otherStableTime
+          || other.hasLost(self, stableTime: otherStableTime, otherStableTime: stableTime))
     } keepOther: {
       !seen.contains($0)
-        && ($0.time > floor || hasLost(other, floor: floor, otherFloor: otherFloor))
+        && ($0.time > stableTime
+          || hasLost(other, stableTime: stableTime, otherStableTime: otherStableTime))
     }
     switch policy {
     case .lastWriteWins: if result.live.count > 1 { result.live = result.live.suffix(1) }
@@ -99,7 +101,8 @@ package struct APRecord: Hashable, Sendable {
   // MARK: Detecting lost values
 
   /// Detects data loss: returns the versions that are live in this record and that the replica
-  /// holding `other` must have lost. `floor` and `otherFloor` are the two replicas' stable times.
+  /// holding `other` must have lost. `stableTime` and `otherStableTime` are the two replicas'
+  /// stable times.
   ///
   /// Replicas with stable time T have merged the same updates up to T. Suppose that a value from
   /// before T is live on replica A but not on B. Then B must know a later write that superseded the
@@ -110,37 +113,38 @@ package struct APRecord: Hashable, Sendable {
   /// No conclusion is possible from a replica whose stable time is behind the other's. That replica
   /// must adopt the higher stable time first. `purge` must include both replicas' purge points.
   package func lost(
-    by other: APRecord, floor: HybridTime, otherFloor: HybridTime, purge: PurgePoints
+    by other: APRecord, stableTime: HybridTime, otherStableTime: HybridTime, purge: PurgePoints
   ) -> [Version] {
     let missing = live.filter { value in
-      value.version.time <= otherFloor && !value.isPurgeable(purge)
+      value.version.time <= otherStableTime && !value.isPurgeable(purge)
         && !other.seen.contains(value.version)
         && !other.live.contains { $0.version == value.version }
     }
-    guard !missing.isEmpty, other.hasLost(self, floor: otherFloor, otherFloor: floor) else {
+    guard !missing.isEmpty,
+      other.hasLost(self, stableTime: otherStableTime, otherStableTime: stableTime)
+    else {
       return []
     }
     return missing.map(\.version)
   }
 
   /// Whether this record's replica must have lost the old values that are live in `other` but
-  /// missing from this record. "Old" means at or below `floor`, the stable time of this record's
-  /// replica.
+  /// missing from this record. "Old" means at or below the `stableTime` of this record's replica.
   ///
   /// Returns false if the other replica's stable time is lower. Also returns false if this record
   /// knows a write that `other` has not seen, because that write may have superseded the values.
   private func hasLost(
-    _ other: APRecord, floor: HybridTime, otherFloor: HybridTime
+    _ other: APRecord, stableTime: HybridTime, otherStableTime: HybridTime
   ) -> Bool {
-    guard otherFloor >= floor else { return false }
+    guard otherStableTime >= stableTime else { return false }
     let isAnyNews = live.contains { value in
-      value.version.time > otherFloor && !other.seen.contains(value.version)
+      value.version.time > otherStableTime && !other.seen.contains(value.version)
         && !other.live.contains { $0.version == value.version }
     }
     guard !isAnyNews else { return false }
     var known = other.seen
     known.formUnion(seen)
-    return known.trimmed(through: otherFloor) == other.seen.trimmed(through: otherFloor)
+    return known.trimmed(through: otherStableTime) == other.seen.trimmed(through: otherStableTime)
   }
 
   /// Merges two lists that are sorted by version. Values in both lists are always kept. A value in
@@ -166,45 +170,49 @@ package struct APRecord: Hashable, Sendable {
     return union + rest.filter { keepOther($0.version) }
   }
 
-  /// Purges data that is no longer needed once all replicas agree up to `floor`:
+  /// Purges data that is no longer needed once all replicas agree up to `stableTime`:
   ///
-  /// - tombstones at or below `floor`,
-  /// - expired values at or below `floor` that `purge` covers,
-  /// - the part of `seen` up to `floor`.
-  package mutating func trim(through floor: HybridTime, purge: PurgePoints = PurgePoints()) {
-    if live.contains(where: { $0.version.time <= floor && $0.isPurgeable(purge) }) {
-      live.removeAll { $0.version.time <= floor && $0.isPurgeable(purge) }
+  /// - tombstones at or below `stableTime`,
+  /// - expired values at or below `stableTime` that `purge` covers,
+  /// - the part of `seen` up to `stableTime`.
+  package mutating func trim(through stableTime: HybridTime, purge: PurgePoints = PurgePoints()) {
+    if live.contains(where: { $0.version.time <= stableTime && $0.isPurgeable(purge) }) {
+      live.removeAll { $0.version.time <= stableTime && $0.isPurgeable(purge) }
     }
-    seen.trim(through: floor)
+    seen.trim(through: stableTime)
   }
 
-  package func trimmed(through floor: HybridTime, purge: PurgePoints = PurgePoints()) -> APRecord {
+  package func trimmed(through stableTime: HybridTime, purge: PurgePoints = PurgePoints())
+    -> APRecord
+  {
     var copy = self
-    copy.trim(through: floor, purge: purge)
+    copy.trim(through: stableTime, purge: purge)
     return copy
   }
 
   /// Whether two replicas' records are equal, ignoring data that either may already have purged.
-  /// `floor` and `otherFloor` are the replicas' stable times, up to which they purge.
-  package func isEqual(to other: APRecord, floor: HybridTime, otherFloor: HybridTime) -> Bool {
-    let higher = max(floor, otherFloor)
+  /// `stableTime` and `otherStableTime` are the replicas' stable times, up to which they purge.
+  package func isEqual(to other: APRecord, stableTime: HybridTime, otherStableTime: HybridTime)
+    -> Bool
+  {
+    let higher = max(stableTime, otherStableTime)
     return trimmed(through: higher) == other.trimmed(through: higher)
   }
 
   /// Filters a record from hinted handoff, read repair or anti-entropy before it is merged into
-  /// `self`, so that deleted values cannot reappear. `floor` is the local stable time, up to which
-  /// all replicas agree.
+  /// `self`, so that deleted values cannot reappear. `stableTime` is the local stable time, up to
+  /// which all replicas agree.
   ///
-  /// Incoming versions at or below `floor` are removed unless they are live in `self`. They were
-  /// superseded, and the superseding write may already have been purged.
+  /// Incoming versions at or below `stableTime` are removed unless they are live in `self`. They
+  /// were superseded, and the superseding write may already have been purged.
   ///
   /// `incoming.seen` is left unchanged. If the sender's stable time is lower, nothing else shows
   /// which local versions the sender has superseded.
-  package func admitted(of incoming: APRecord, floor: HybridTime) -> APRecord {
-    guard let first = incoming.live.first, first.version.time <= floor else { return incoming }
+  package func admitted(of incoming: APRecord, stableTime: HybridTime) -> APRecord {
+    guard let first = incoming.live.first, first.version.time <= stableTime else { return incoming }
     var admitted = incoming
     let own = Set(live.map(\.version))
-    admitted.live.removeAll { $0.version.time <= floor && !own.contains($0.version) }
+    admitted.live.removeAll { $0.version.time <= stableTime && !own.contains($0.version) }
     return admitted
   }
 }

@@ -116,22 +116,22 @@ package struct SeenVersions: Hashable, Sendable {
     return union
   }
 
-  /// Removes the versions at or below `floor`, the replica's stable time. The replica treats all
+  /// Removes the versions at or below the replica's `stableTime`. The replica treats all
   /// such versions as seen, so they need not be stored.
-  package mutating func trim(through floor: HybridTime) {
-    guard !isEmpty, let earliest, earliest < floor else { return }
+  package mutating func trim(through stableTime: HybridTime) {
+    guard !isEmpty, let earliest, earliest < stableTime else { return }
     rows = rows.compactMap { row in
       let left = row.intervals.compactMap { interval -> Interval? in
-        guard interval.through > floor else { return nil }
-        return Interval(after: max(interval.after, floor), through: interval.through)
+        guard interval.through > stableTime else { return nil }
+        return Interval(after: max(interval.after, stableTime), through: interval.through)
       }
       return left.isEmpty ? nil : Row(replica: row.replica, intervals: left)
     }
   }
 
-  package func trimmed(through floor: HybridTime) -> SeenVersions {
+  package func trimmed(through stableTime: HybridTime) -> SeenVersions {
     var copy = self
-    copy.trim(through: floor)
+    copy.trim(through: stableTime)
     return copy
   }
 }

@@ -5,40 +5,40 @@ package import KVBase
 /// store it.
 ///
 /// The encoding includes a hash of the key, so that the context cannot be used with another key. On
-/// another key, `floor` would mark all older versions as seen, and the write would supersede values
-/// that the client never read.
+/// another key, `stableTime` would mark all older versions as seen, and the write would supersede
+/// values that the client never read.
 package struct VersionContext: Hashable, Sendable {
   package var live: [Version]
   package var seen: SeenVersions
   /// Every version at or below this time counts as seen. It is the stable time of the replicas that
   /// served the read, or zero if the reply had room for only some of the siblings.
-  package var floor: HybridTime
+  package var stableTime: HybridTime
 
-  package init(live: [Version], seen: SeenVersions, floor: HybridTime) {
+  package init(live: [Version], seen: SeenVersions, stableTime: HybridTime) {
     self.live = live
     self.seen = seen
-    self.floor = floor
+    self.stableTime = stableTime
   }
 
-  package init(_ record: APRecord, floor: HybridTime) {
-    self.init(live: record.live.map(\.version), seen: record.seen, floor: floor)
+  package init(_ record: APRecord, stableTime: HybridTime) {
+    self.init(live: record.live.map(\.version), seen: record.seen, stableTime: stableTime)
   }
 
   /// The latest timestamp in the context. A context that is ahead of the coordinator's clock is
   /// invalid, because no read can have returned it.
   package var latest: HybridTime {
-    max(floor, seen.latest, live.map(\.time).max() ?? .zero)
+    max(stableTime, seen.latest, live.map(\.time).max() ?? .zero)
   }
 
   /// The versions that the context lists explicitly, in `live` or `seen`. Older versions that count
-  /// as seen only because of `floor` are not included.
+  /// as seen only because of `stableTime` are not included.
   package var claims: SeenVersions {
     var claims = SeenVersions(live)
     claims.formUnion(seen)
     return claims
   }
 
-  /// Encoding: u8 format version (2), u64 key hash, u64 floor, u32 version count, the live
+  /// Encoding: u8 format version (2), u64 key hash, u64 stable time, u32 version count, the live
   /// versions, then `seen`.
   ///
   /// If the result would exceed `LeaderlessLimits.contextBytes`, `seen` is omitted, and then the
@@ -62,7 +62,7 @@ package struct VersionContext: Hashable, Sendable {
     var writer = ByteWriter()
     writer.append(UInt8(2))
     writer.append(name.stableHash)
-    writer.append(floor.rawValue)
+    writer.append(stableTime.rawValue)
     writer.append(UInt32(live.count))
     for version in live { version.encode(into: &writer) }
     seen.encode(into: &writer)
@@ -80,7 +80,7 @@ package struct VersionContext: Hashable, Sendable {
     guard try reader.read(UInt64.self) == name.stableHash else {
       throw .invalid("context: belongs to a different key")
     }
-    floor = HybridTime(try reader.read(UInt64.self))
+    stableTime = HybridTime(try reader.read(UInt64.self))
     let count = try reader.readCount(
       limit: LeaderlessLimits.contextBytes, minimumSize: Version.encodedSize, what: "versions")
     live = []

@@ -54,8 +54,8 @@ struct EntryClock: Sendable {
     if version >= .second {
       entry.elapsedDelta = UInt32(clamping: delta)
       stampedInTerm += UInt64(entry.elapsedDelta)
-      // Log time that is ahead of the wall clock must keep moving, or the session floor and the
-      // saga floor would reach it and leave no creation time for new IDs. It moves at half speed,
+      // Log time that is ahead of the wall clock must keep moving, or the session cutoff and the
+      // saga cutoff would reach it and leave no creation time for new IDs. It moves at half speed,
       // so that the wall clock catches up.
       let half = countedThrough.nanoseconds / 2_000_000 - before / 2_000_000
       logTime += min(half, .max - logTime)

@@ -21,7 +21,7 @@ struct EndedSagaIndex: Sendable {
   private var dropped = 0
   /// The latest creation time of any purged saga ID; `nil` if none was purged. Unknown IDs created
   /// at or before this time are rejected, because they may already have been used.
-  private(set) var floorMilliseconds: UInt64?
+  private(set) var cutoffMilliseconds: UInt64?
 
   init(_ limits: ReplicaLimits) { self.limits = limits }
 
@@ -29,8 +29,8 @@ struct EndedSagaIndex: Sendable {
 
   /// Returns whether `id` is so old that a saga with this ID may have run and been purged.
   func isExpired(_ id: SagaID) -> Bool {
-    guard let floorMilliseconds, !SagaFault.idStartsAnew.isPlanted else { return false }
-    return id.createdMilliseconds <= floorMilliseconds
+    guard let cutoffMilliseconds, !SagaFault.idStartsAnew.isPlanted else { return false }
+    return id.createdMilliseconds <= cutoffMilliseconds
   }
 
   mutating func add(_ saga: EndedSaga) {
@@ -40,7 +40,7 @@ struct EndedSagaIndex: Sendable {
 
   mutating func noteEnd(of name: Bytes, at elapsed: UInt64) { endTimes[name] = elapsed }
 
-  mutating func restore(floorMilliseconds floor: UInt64?) { floorMilliseconds = floor }
+  mutating func restore(cutoffMilliseconds cutoff: UInt64?) { cutoffMilliseconds = cutoff }
 
   /// Purges the ended sagas that are too old or exceed the count limit, and returns their IDs.
   /// Age is measured in `elapsed` time or, before the version entry, in the log time
@@ -57,7 +57,7 @@ struct EndedSagaIndex: Sendable {
       positions[oldest.id.name] = nil
       endTimes[oldest.id.name] = nil
       forgotten.append(oldest.id)
-      floorMilliseconds = max(floorMilliseconds ?? 0, oldest.id.createdMilliseconds)
+      cutoffMilliseconds = max(cutoffMilliseconds ?? 0, oldest.id.createdMilliseconds)
     }
     if first > 64, first * 2 > sagas.count {
       sagas.removeFirst(first)

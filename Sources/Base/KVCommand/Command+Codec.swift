@@ -75,9 +75,9 @@ extension Command {
       writer.append(keyspace.rawValue)
       writer.append(UInt32(keys.count))
       for key in keys { writer.append(short: key) }
-    case .raiseVersions(let floor):
+    case .raiseVersions(let threshold):
       encodeHeader(Kind.raiseVersions.rawValue, into: &writer)
-      writer.append(floor)
+      writer.append(threshold)
     case .history(let keyspace, let request):
       encodeHeader(Kind.history.rawValue, into: &writer)
       writer.append(keyspace.rawValue)
@@ -155,7 +155,7 @@ extension Command {
         throw .invalid("size of an expiry")
       }
       body = .expireDueWithHistory(mebibytes: size)
-    case .raiseVersions: body = .raiseVersions(floor: try reader.read(UInt64.self))
+    case .raiseVersions: body = .raiseVersions(above: try reader.read(UInt64.self))
     case .history:
       body = .history(KeyspaceID(try reader.read(UInt32.self)), try HistoryRequest(from: &reader))
     case .openHistory:

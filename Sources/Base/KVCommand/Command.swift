@@ -78,9 +78,9 @@ package enum CommandBody: Hashable, Sendable {
   /// Expires those of these records whose deadlines have passed, because a read waits for them.
   /// Requires `ClusterVersion.second`.
   indirect case expire(KeyspaceID, keys: [Bytes])
-  /// Makes the versions of later entries higher than `floor`, because clients may hold lower ones
-  /// from a discarded history. Idempotent. Requires `ClusterVersion.third`.
-  case raiseVersions(floor: UInt64)
+  /// Makes the versions of later entries higher than the given number, because clients may hold
+  /// lower ones from a discarded lineage. Idempotent. Requires `ClusterVersion.third`.
+  case raiseVersions(above: UInt64)
   /// This case and the next two require `ClusterVersion.third`.
   indirect case history(KeyspaceID, HistoryRequest)
   /// Starts a keyspace's history, and precedes its first write. Idempotent.

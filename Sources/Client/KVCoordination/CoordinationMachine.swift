@@ -49,8 +49,8 @@ package enum CoordinationError: Error, Sendable {
   case call(Outcome)
   /// No replica has the changes that follow the watch's cursor.
   case tooOld(PartitionID)
-  /// The watch's cursor belongs to a history that a restore has discarded.
-  case otherHistory(PartitionID)
+  /// The watch's cursor belongs to a lineage that a restore has discarded.
+  case otherLineage(PartitionID)
   /// The watch's next revision is below the floor of its history keyspace.
   case compacted(floor: Revision)
   /// The lock was still held by another client when the wait ended.

@@ -59,9 +59,9 @@ package struct Receipt: Hashable, Sendable {
   /// The node that served the request.
   package var node: NodeID
   package var group: GroupID
-  /// For a read, the value of the `HistoryMark` at `index`, or 0 if it is unknown. It is sent only
+  /// For a read, the value of the `LineageMark` at `index`, or 0 if it is unknown. It is sent only
   /// after a page of a scan.
-  package var history: UInt32 = 0
+  package var lineage: UInt32 = 0
   package var term: Term
   /// For a write, its log index. For a read, the applied index at the time it was served.
   package var index: LogIndex

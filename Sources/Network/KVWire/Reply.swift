@@ -60,7 +60,7 @@ extension Reply {
       Self.encodeHeader(.applied, into: &writer)
       receipt.encode(into: &writer)
       result.encode(into: &writer)
-      if case .history = result { writer.append(receipt.history) }
+      if case .history = result { writer.append(receipt.lineage) }
     case .read(let result, let receipt):
       Self.encode(result, receipt, into: &writer)
     case .pages(let pages):
@@ -123,7 +123,7 @@ extension Reply {
     case .page(let records, let more):
       encodeHeader(.page, into: &writer)
       GroupPage(records, more: more, receipt).encode(into: &writer)
-      if receipt.history != 0 { writer.append(receipt.history) }
+      if receipt.lineage != 0 { writer.append(receipt.lineage) }
     case .tooLarge:
       Reply.failed(
         Failure(
@@ -167,7 +167,7 @@ extension Reply {
       self = .read(.records(records), receipt)
     case .page:
       var page = try GroupPage(from: &reader)
-      if !reader.isAtEnd { page.receipt.history = try reader.read(UInt32.self) }
+      if !reader.isAtEnd { page.receipt.lineage = try reader.read(UInt32.self) }
       self = .read(.page(page.records, more: page.more), page.receipt)
     case .pages: self = .pages(try GroupPage.list(from: &reader))
     case .stored: self = .stored(try APReceipt(from: &reader))
@@ -200,7 +200,7 @@ extension Reply {
   private static func applied(from reader: inout ByteReader) throws(WireError) -> Reply {
     var receipt = try Receipt(from: &reader)
     let result = try CommandResult(from: &reader)
-    if case .history = result { receipt.history = try reader.read(UInt32.self) }
+    if case .history = result { receipt.lineage = try reader.read(UInt32.self) }
     return .applied(result, receipt)
   }
 

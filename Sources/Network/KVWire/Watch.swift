@@ -9,10 +9,10 @@ package struct WatchRequest: Hashable, Sendable {
     package var partition: PartitionID
     /// The client has all changes up to and including this log index.
     package var after: LogIndex
-    /// The mark that the group's history must have, at `after` or at the entry that follows it.
-    package var mark: HistoryMark?
+    /// The mark that the group's lineage must have, at `after` or at the entry that follows it.
+    package var mark: LineageMark?
 
-    package init(_ partition: PartitionID, after: LogIndex, mark: HistoryMark? = nil) {
+    package init(_ partition: PartitionID, after: LogIndex, mark: LineageMark? = nil) {
       self.mark = mark
       self.partition = partition
       self.after = after
@@ -36,7 +36,7 @@ package struct WatchRequest: Hashable, Sendable {
   /// In ascending order of partition.
   package var cursors: [Cursor]
   package var waitMilliseconds: UInt32
-  /// Whether the request and its reply carry history marks. Requires `ClusterVersion.third`.
+  /// Whether the request and its reply carry lineage marks. Requires `ClusterVersion.third`.
   package var hasMarks = false
   package var content = Content.changes
 
@@ -48,7 +48,7 @@ package struct WatchRequest: Hashable, Sendable {
   }
 
   /// Encoding: u32 keyspace, `KeyRange`, u32 wait, u32 count; then u16 partition and u64 index.
-  /// With `hasMarks`, a `HistoryMark` for each cursor follows, whose value is 0 if it has none.
+  /// With `hasMarks`, a `LineageMark` for each cursor follows, whose value is 0 if it has none.
   /// Then the u8 content follows, unless it is `changes`.
   func encode(into writer: inout ByteWriter) {
     writer.append(keyspace.rawValue)
@@ -60,7 +60,7 @@ package struct WatchRequest: Hashable, Sendable {
       writer.append(cursor.after.rawValue)
     }
     guard hasMarks else { return }
-    for cursor in cursors { (cursor.mark ?? HistoryMark(0, at: .zero)).encode(into: &writer) }
+    for cursor in cursors { (cursor.mark ?? LineageMark(0, at: .zero)).encode(into: &writer) }
     if content != .changes { writer.append(content.rawValue) }
   }
 
@@ -80,7 +80,7 @@ package struct WatchRequest: Hashable, Sendable {
     guard count > 0 else { throw .invalid("watch: it has no cursor") }
     hasMarks = !reader.isAtEnd
     for at in cursors.indices where hasMarks {
-      let mark = try HistoryMark(from: &reader)
+      let mark = try LineageMark(from: &reader)
       guard mark.value != 0 else { continue }
       guard mark.index == cursors[at].after || mark.index.previous == cursors[at].after else {
         throw .invalid("watch: a history mark must be at its cursor or at the next entry")
@@ -101,8 +101,8 @@ package struct WatchProgress: Hashable, Sendable {
     case unavailable = 1
     /// The node no longer has the changes after the cursor. Another node may still have them.
     case tooOld = 2
-    /// The cursor's mark is not that of the group's history.
-    case otherHistory = 3
+    /// The cursor's mark is not that of the group's lineage.
+    case otherLineage = 3
   }
 
   package var partition: PartitionID
@@ -115,7 +115,7 @@ package struct WatchProgress: Hashable, Sendable {
   package var changes: [Change]
   /// The marks of `changes` and of `through`, if the request has asked for them and the node has
   /// applied that far.
-  package var marks = HistoryMarks()
+  package var marks = LineageMarks()
   /// Replaces `changes` if the request has asked for events.
   package var events: [RevisionEvent] = []
   /// If the request has asked for events, a lower bound of the keyspace's revision at `through`.
@@ -139,7 +139,7 @@ package struct WatchProgress: Hashable, Sendable {
   }
 
   /// Encoding: u32 count; then for each partition u16 partition, u8 status, u64 index, u32 leader
-  /// (0: unknown), u32 count, changes. If any part has marks, the `HistoryMarks` of all follow.
+  /// (0: unknown), u32 count, changes. If any part has marks, the `LineageMarks` of all follow.
   /// If any has a revision, the marks are followed by each part's i64 revision, u32 count and
   /// events.
   static func encode(_ parts: [WatchProgress], into writer: inout ByteWriter) {
@@ -175,7 +175,7 @@ package struct WatchProgress: Hashable, Sendable {
       parts.append(part)
     }
     guard !reader.isAtEnd else { return parts }
-    for at in parts.indices { parts[at].marks = try HistoryMarks(from: &reader) }
+    for at in parts.indices { parts[at].marks = try LineageMarks(from: &reader) }
     guard !reader.isAtEnd else { return parts }
     for at in parts.indices {
       let revision = try reader.readRevision()

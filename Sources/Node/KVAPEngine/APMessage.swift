@@ -9,10 +9,10 @@ package import KVNodeContract
 /// has an `ExpiryHeader`, the byte 27 and that header come before the kind.
 package struct APMessage: PeerEncodable, Hashable, Sendable {
   package enum Body: Hashable, Sendable {
-    /// A write from a coordinator. `floor` is the stable time in the client's causal context: the
-    /// client counts as having seen all versions at or below it. If `isPeriodic` is set, the
+    /// A write from a coordinator. `stableTime` is the stable time in the client's causal context:
+    /// the client counts as having seen all versions at or below it. If `isPeriodic` is set, the
     /// replica acknowledges the write before syncing it.
-    case update(operation: UInt64, KeyedRecord, floor: HybridTime, isPeriodic: Bool)
+    case update(operation: UInt64, KeyedRecord, stableTime: HybridTime, isPeriodic: Bool)
     case updateAnswer(operation: UInt64, UpdateResult)
     /// Requests the record of a key. `known` is the version that the coordinator already has, so
     /// that the replica can omit an identical record. `known` is zero if the replica must always
@@ -168,10 +168,10 @@ extension APMessage {
     writer.append(stable.rawValue)
     writer.append(clock.rawValue)
     switch body {
-    case .update(let operation, let record, let floor, let isPeriodic):
+    case .update(let operation, let record, let stableTime, let isPeriodic):
       writer.append(operation)
       writer.append(isPeriodic)
-      writer.append(floor.rawValue)
+      writer.append(stableTime.rawValue)
       record.encode(into: &writer)
     case .updateAnswer(let operation, let answer):
       writer.append(operation)
@@ -234,9 +234,10 @@ extension APMessage {
     switch kind {
     case .update:
       let isPeriodic = try reader.readBool()
-      let floor = HybridTime(try reader.read(UInt64.self))
+      let stableTime = HybridTime(try reader.read(UInt64.self))
       return .update(
-        operation: number, try KeyedRecord(from: &reader), floor: floor, isPeriodic: isPeriodic)
+        operation: number, try KeyedRecord(from: &reader), stableTime: stableTime,
+        isPeriodic: isPeriodic)
     case .updateAnswer:
       let raw = try reader.read(UInt8.self)
       guard let answer = UpdateResult(rawValue: raw) else {

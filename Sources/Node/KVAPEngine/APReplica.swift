@@ -171,9 +171,9 @@ struct APReplica: Sendable {
     guard local.accept(message, using: &shared, into: &outputs) else { return }
     let from = message.from
     switch message.body {
-    case .update(let operation, let record, let floor, let isPeriodic):
+    case .update(let operation, let record, let stableTime, let isPeriodic):
       let update = ReplicaUpdate(
-        operation: operation, record: record, floor: floor, isPeriodic: isPeriodic)
+        operation: operation, record: record, stableTime: stableTime, isPeriodic: isPeriodic)
       guard let result = local.store(update, from: from, using: &shared, given: status) else {
         return
       }

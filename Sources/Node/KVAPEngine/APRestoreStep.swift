@@ -35,7 +35,7 @@ package enum APRestoreStep: Sendable {
     case .barrier: return []
     case .rows(let records), .writes(let records):
       latest = records.map(\.record.latest).max() ?? .zero
-      entries = records.isEmpty ? [] : [.merge(records, floor: .zero)]
+      entries = records.isEmpty ? [] : [.merge(records, stableTime: .zero)]
     case .end(let stable, let clock, let purge):
       latest = max(stable, clock)
       // A higher fence would reject the versions that running sagas have reserved.

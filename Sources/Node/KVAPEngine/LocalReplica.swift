@@ -231,7 +231,7 @@ struct LocalReplica: Sendable {
     hints.changed(update.record)
     let answer = APMessage.Body.updateAnswer(operation: update.operation, .stored)
     log.append(
-      .update(update.record, floor: update.floor, hints: []),
+      .update(update.record, stableTime: update.stableTime, hints: []),
       then: update.isPeriodic ? nil : .send(answer, to: coordinator), isEarly: update.isPeriodic)
     return update.isPeriodic ? .stored : nil
   }
@@ -240,7 +240,7 @@ struct LocalReplica: Sendable {
   mutating func store(own update: ReplicaUpdate, hinting skipped: [ReplicaID]) {
     hints.changed(update.record)
     log.append(
-      .update(update.record, floor: update.floor, hints: skipped),
+      .update(update.record, stableTime: update.stableTime, hints: skipped),
       then: .stored(operation: update.operation), isEarly: update.isPeriodic)
   }
 
@@ -269,9 +269,9 @@ struct LocalReplica: Sendable {
     let records =
       APEngineFault.pieceMergedAsWhole.isPlanted ? records.map(Self.lastSibling) : records
     // The sender counts every version up to its stable time as seen.
-    let floor = APEngineFault.floorNotSeen.isPlanted ? .zero : message.stable
+    let stableTime = APEngineFault.floorNotSeen.isPlanted ? .zero : message.stable
     let answer = APMessage.Body.mergeAnswer(transfer: transfer)
-    log.append(.merge(records, floor: floor), then: .send(answer, to: message.from))
+    log.append(.merge(records, stableTime: stableTime), then: .send(answer, to: message.from))
   }
 
   /// Planted fault: drops all siblings of a record except the last.

@@ -19,7 +19,7 @@ extension NodeRecovery.Group {
       status: GroupStatus(
         generation: generation, appliedIndex: .zero, appliedTerm: .zero,
         configuration: configuration, digest: 0, logTimeMilliseconds: 0,
-        sessionFloorMilliseconds: 0, sessionCount: 0, droppedKeyspaces: [], meta: map))
+        sessionCutoffMilliseconds: 0, sessionCount: 0, droppedKeyspaces: [], meta: map))
   }
 
   /// Returns the ID of this node's replica: the highest ID for `node` in any configuration in the

@@ -27,7 +27,7 @@ final class CommitMarker<IO: NodeIO> {
     self.files = files
     interval = limits.commitMarkInterval
     empty = CommitMarks(
-      directoryID: configuration.directoryID, start: configuration.history.starts.count)
+      directoryID: configuration.directoryID, start: configuration.lineage.starts.count)
     for replica in recovery.groups { tails[replica.group] = replica.unconfirmedTail }
   }
 

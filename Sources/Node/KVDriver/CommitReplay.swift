@@ -14,11 +14,11 @@ struct CommitReplay<Store: StateStore, Log: LogStore> {
   /// without saving marks, as release 1ddabd9 does.
   private var areRecent = false
 
-  /// The history in `configuration` must not include the start of this process yet.
+  /// The lineage in `configuration` must not include the start of this process yet.
   init(_ stores: NodeStores<Store, Log>, _ configuration: NodeConfiguration) {
     self.stores = stores
-    let lastStart = configuration.history.starts.count
-    // Indexes and terms identify entries only within one history of one cluster. Ignore a file from
+    let lastStart = configuration.lineage.starts.count
+    // Indexes and terms identify entries only within one lineage of one cluster. Ignore a file from
     // another directory, or one that was left in place when an older backup was restored.
     guard let saved = configuration.commitMarks, saved.directoryID == configuration.directoryID,
       saved.start <= lastStart

@@ -52,11 +52,11 @@ struct DiskWork<IO: NodeIO> {
     }
   }
 
-  func save(_ history: DirectoryHistory) {
+  func save(_ lineage: DirectoryLineage) {
     runner.inBackground(.file) { [files] () throws(StorageError) in
-      try files.save(history)
+      try files.save(lineage)
     } then: { [runner] in
-      runner.step(.historySaved)
+      runner.step(.lineageSaved)
     }
   }
 }

@@ -208,7 +208,7 @@ package final class NodeDriver<IO: NodeIO> {
     if let identity = outputs.identity { disk.save(identity) }
     if let isHeld = outputs.upgradeHold { disk.save(upgradeHold: isHeld) }
     if let number = outputs.incarnation { disk.save(incarnation: number) }
-    if let history = outputs.history { disk.save(history) }
+    if let lineage = outputs.lineage { disk.save(lineage) }
     if let reason = outputs.fatal { stop(.requestedByCore(reason)) }
   }
 

@@ -10,7 +10,7 @@ package protocol DirectoryFiles {
   func save(_ identity: DirectoryIdentity) throws(StorageError)
   func save(upgradeHold: Bool) throws(StorageError)
   func save(incarnation: UInt64) throws(StorageError)
-  func save(_ history: DirectoryHistory) throws(StorageError)
+  func save(_ lineage: DirectoryLineage) throws(StorageError)
   /// Returns false and keeps the previous marks if the disk is full.
   func save(_ marks: CommitMarks) throws(StorageError) -> Bool
 }
@@ -39,7 +39,7 @@ package struct NodeStores<Store: StateStore, Log: LogStore> {
 
   /// Opens the state of every replica that the log knows, deletes all other state, and replays the
   /// log: all of it into the ap replicas, and up to the commit marks into the cp replicas. The
-  /// history in `configuration` must not include the start of this process yet.
+  /// lineage in `configuration` must not include the start of this process yet.
   package func recover(_ configuration: NodeConfiguration) throws(StorageError) -> NodeRecovery {
     var recovery = try NodeRecovery(log.recovered) { (group, log) throws(StorageError) in
       try machines.recover(

@@ -66,7 +66,7 @@ package struct Host: Sendable {
 
   package var map: ClusterMap { membership.map }
   package var clusterID: UInt64 { membership.clusterID }
-  package var history: DirectoryHistory { links.rollbacks.history }
+  package var lineage: DirectoryLineage { links.rollbacks.lineage }
   package var clientCount: Int { links.inbound.clientCount }
 
   package var gauges: NodeGauges { resources.gauges }
@@ -227,7 +227,7 @@ package struct Host: Sendable {
     links.reportPosition(end, atOnce: isShuttingDown, now: now, &outputs)
   }
 
-  package mutating func historySaved() { links.rollbacks.saved() }
+  package mutating func lineageSaved() { links.rollbacks.saved() }
 
   package mutating func stateFlushed(
     _ groups: [FlushedGroup], _ workerInputs: inout [WorkerInput]

@@ -10,7 +10,7 @@ internal import KVNodeContract
 /// - The driver reports only started log writes as durable. Otherwise the node could vote or
 ///   acknowledge without a durable record.
 /// - The driver reports only requested saves of the identity, the upgrade hold and the directory
-///   history. Otherwise the node would rely on a file that it has not written.
+///   lineage. Otherwise the node would rely on a file that it has not written.
 /// - An outbound link opens a connection only after its previous one has ended.
 /// - The number of clients stays between zero and its limit, and that of unverified peers within
 ///   its limit.
@@ -34,7 +34,7 @@ enum HostInvariants {
     of links: NodeLinks, and transferRate: TransferRate, on node: NodeID, under map: ClusterMap
   ) -> String? {
     links.inbound.brokenAccounting ?? links.peers.brokenAccounting
-      ?? brokenPeers(links.peers.nodes, on: node, under: map) ?? brokenHistory(of: links.rollbacks)
+      ?? brokenPeers(links.peers.nodes, on: node, under: map) ?? brokenLineage(of: links.rollbacks)
       ?? brokenMoves(of: transferRate, under: map)
   }
 
@@ -49,8 +49,8 @@ enum HostInvariants {
     return nil
   }
 
-  private static func brokenHistory(of rollbacks: RollbackDetector) -> String? {
-    let records = rollbacks.history.peers
+  private static func brokenLineage(of rollbacks: RollbackDetector) -> String? {
+    let records = rollbacks.lineage.peers
     for record in records {
       let count = records.count { $0.node == record.node && $0.directoryID == record.directoryID }
       if count > 2 { return "a data directory of \(record.node) has \(count) records, not 1 or 2" }

@@ -249,9 +249,9 @@ package struct NodeOutputs: Sendable {
   /// Make this gossip incarnation number durable, then report `gossipNumberSaved`. It becomes
   /// `NodeConfiguration.incarnation` at the next start.
   package var incarnation: UInt64?
-  /// Save this rollback detection data durably, then report `historySaved`. It becomes
-  /// `NodeConfiguration.history` when the node next starts.
-  package var history: DirectoryHistory?
+  /// Save this rollback detection data durably, then report `lineageSaved`. It becomes
+  /// `NodeConfiguration.lineage` when the node next starts.
+  package var lineage: DirectoryLineage?
   package var events: [NodeEvent] = []
   /// Append these records to the audit log. No response.
   package var audits: [AuditRecord] = []
@@ -292,7 +292,7 @@ package struct NodeOutputs: Sendable {
       logReads.isEmpty, snapshots.isEmpty, compactions.isEmpty, rewrites.isEmpty,
       digests.isEmpty, backups.isEmpty, !sealsLog, !recyclesLog, !flushState,
       incarnation == nil, identity == nil, events.isEmpty,
-      upgradeHold == nil, history == nil, fatal == nil, audits.isEmpty,
+      upgradeHold == nil, lineage == nil, fatal == nil, audits.isEmpty,
       jobs.isEmpty, usage.isEmpty, sharedScans.isEmpty
     else { return false }
     return true
@@ -327,7 +327,7 @@ package struct NodeOutputs: Sendable {
     identity = nil
     upgradeHold = nil
     incarnation = nil
-    history = nil
+    lineage = nil
     events.empty()
     audits.empty()
     fatal = nil

@@ -18,10 +18,10 @@ package struct NodeStatus: Sendable {
   package var peers = PeerTable()
   /// The version in the cluster map.
   package var clusterVersion = ClusterVersion.first
-  /// New versions must exceed this: the node's own floor or that of the cluster map. It is 0 before
-  /// the third cluster version.
-  package var versionFloor: UInt64 = 0
-  /// The node's own floor, which is the time at which it found its directory to be a copy.
+  /// New versions must exceed this: the node's own threshold or that of the cluster map. It is 0
+  /// before the third cluster version.
+  package var versionThreshold: UInt64 = 0
+  /// The node's own threshold, which is the time at which it found its directory to be a copy.
   package var copiedAt: UInt64 = 0
   package var historyKeyspaces: [KeyspaceID] = []
   package var isUnderPressure = false

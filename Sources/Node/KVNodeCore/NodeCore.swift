@@ -97,7 +97,7 @@ package struct NodeCore: Sendable {
     case .datagram where !gate.acceptsDatagrams: break
     case .datagram(let payload): host.receive(datagram: payload, now: now, &workerInputs, &outputs)
     case .gossipNumberSaved(let number): host.gossipNumberSaved(number)
-    case .historySaved: host.historySaved()
+    case .lineageSaved: host.lineageSaved()
     case .identitySaved(let version): host.identitySaved(version)
     case .upgradeHoldSaved(let isHeld): host.upgradeHoldSaved(isHeld, &outputs)
     case .shutdown: host.beginShutdown(now: now.instant, &workerInputs, &outputs)
@@ -389,7 +389,7 @@ package struct NodeCore: Sendable {
   package var ballastBytes: UInt64? { host.ballastBytes }
 
   /// The rollback detection data, which the driver must save when the process exits.
-  package var history: DirectoryHistory { host.history }
+  package var lineage: DirectoryLineage { host.lineage }
 
   /// Whether the node has left the cluster after its data moved to other nodes. If so,
   /// `NodeOutputs.fatal` is a normal exit and not an error.
@@ -448,7 +448,7 @@ package struct NodeCore: Sendable {
       report: report(now: now, statistics: statistics), health: health, gauges: host.gauges,
       map: host.map,
       cp: statistics, isDiskStalled: worker.turn.status.isDiskStalled,
-      watchPolls: watches.pollCount, watchHistoryBytes: watches.feedBytes)
+      watchPolls: watches.pollCount, watchFeedBytes: watches.feedBytes)
   }
 
   /// Bytes of values that ap reads hold while they wait for other replicas. At

@@ -57,8 +57,8 @@ package enum NodeInput: Sendable {
   case datagram(Bytes)
   /// Response to `NodeOutputs.incarnation`: the gossip incarnation number is durable.
   case gossipNumberSaved(UInt64)
-  /// Response to `NodeOutputs.history`: the rollback detection data is durable.
-  case historySaved
+  /// Response to `NodeOutputs.lineage`: the rollback detection data is durable.
+  case lineageSaved
   /// Response to `NodeOutputs.identity`.
   case identitySaved(ClusterVersion)
   /// Response to `NodeOutputs.upgradeHold`.

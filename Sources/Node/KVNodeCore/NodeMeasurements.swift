@@ -12,5 +12,5 @@ package struct NodeMeasurements: Sendable {
   package let cp: CPStatistics
   package let isDiskStalled: Bool
   package let watchPolls: Int
-  package let watchHistoryBytes: Int
+  package let watchFeedBytes: Int
 }

@@ -41,7 +41,7 @@ enum OlderClients {
       view.map.keyspaces = view.map.keyspaces.map { adapted($0, to: version) }
       reply = .map(view)
     case .read(let result, var receipt):
-      receipt.history = 0
+      receipt.lineage = 0
       reply = .read(result, receipt)
     case .admin(.status(var report)):
       report.stuckSagas = 0

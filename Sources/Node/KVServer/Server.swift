@@ -226,8 +226,8 @@ struct OpenedStores: Sendable {
     configuration.node.incarnation = try directory.incarnation()
     configuration.node.recordedDigest = digest
     configuration.node.commitMarks = try directory.commitMarks()
-    // `recordStart` reports a damaged history, which must not prevent an export.
-    configuration.node.history = (try? directory.history()) ?? DirectoryHistory()
+    // `recordStart` reports a damaged lineage, which must not prevent an export.
+    configuration.node.lineage = (try? directory.lineage()) ?? DirectoryLineage()
     apStates = Unchecked(APStates(store: machines.value.store))
     recovery = try NodeStores(log: log, machines: machines.value, apStates: apStates.value)
       .recover(configuration.node)
@@ -237,39 +237,39 @@ struct OpenedStores: Sendable {
     self.directory = directory
   }
 
-  /// Raises the node's version floor if the directory is a copy. The floor must be durable before
-  /// the node assigns a version.
+  /// Raises the node's version threshold if the directory is a copy. The threshold must be durable
+  /// before the node assigns a version.
   func recordOrigin(_ configuration: inout ServerConfiguration, log: (String) -> Void)
     throws(StorageError)
   {
     var origin = try OriginFile(in: directory.path)
     if origin.isCopy {
-      let floor = recovery.versionFloor(wallMilliseconds: SystemClock.wallMilliseconds())
-      origin.versionFloor = max(origin.versionFloor, floor)
+      let threshold = recovery.versionThreshold(wallMilliseconds: SystemClock.wallMilliseconds())
+      origin.versionThreshold = max(origin.versionThreshold, threshold)
       log(
         (map?.version ?? .first) >= .third
-          ? "the data directory is a copy: new versions will exceed \(origin.versionFloor)"
+          ? "the data directory is a copy: new versions will exceed \(origin.versionThreshold)"
           : "warning: the data directory is a copy, so versions and fencing tokens can repeat "
             + "until the cluster version is 3; see 'kvctl upgrade status'")
     }
     try origin.save()
-    configuration.node.versionFloor = origin.versionFloor
+    configuration.node.versionThreshold = origin.versionThreshold
   }
 
   /// Saves a record of this process start in the data directory, for rollback detection. The record
   /// must be durable before any other node can learn of it.
   func recordStart(_ configuration: inout ServerConfiguration) throws(StorageError) {
-    var history = try directory.history()
-    if let reason = history.fencedBecause {
+    var lineage = try directory.lineage()
+    if let reason = lineage.fencedBecause {
       throw .foreign(
         "the data directory \(directory.path) was fenced during an earlier run and is permanently "
           + "banned from the cluster: \(reason)")
     }
     guard NodeFaults.comparesStarts else { return }
     var random = SystemRandomNumberGenerator()
-    history.starts.recordStart(nonce: random.next(), logEnd: log.end)
-    try directory.save(history)
-    configuration.node.history = history
+    lineage.starts.recordStart(nonce: random.next(), logEnd: log.end)
+    try directory.save(lineage)
+    configuration.node.lineage = lineage
   }
 }
 

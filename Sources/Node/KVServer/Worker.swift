@@ -402,7 +402,7 @@ actor Worker {
     let events = io.logger.events
     let machines = stores.machines
     let directory = stores.directory
-    let history = driver.withCore { core, _ in core.history }
+    let lineage = driver.withCore { core, _ in core.lineage }
     let feedFile = FeedFile(directory.path, configuration.node)
     let readFeed = Unchecked { [driver] in driver.withCore { core, _ in feedFile.contents(core) } }
     // Use a separate thread, because joining threads blocks and the event loop must keep running to
@@ -417,8 +417,8 @@ actor Worker {
       threads.stop()
       events?.stop()
       auditLog.stop()
-      if problem == nil || history.fencedBecause != nil {
-        try? directory.save(history)
+      if problem == nil || lineage.fencedBecause != nil {
+        try? directory.save(lineage)
         _ = try? machines.value.flush()
       }
       if let feed, let notice = feedFile.save(feed) { reports.append(notice) }

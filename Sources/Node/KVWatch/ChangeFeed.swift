@@ -32,21 +32,21 @@ struct ChangeFeed: Sendable {
   }
 
   /// Discards the partition's changes, and continues after `index`.
-  mutating func restart(_ partition: Int, at index: LogIndex, term: Term = .zero, history: UInt32) {
+  mutating func restart(_ partition: Int, at index: LogIndex, term: Term = .zero, lineage: UInt32) {
     while let chunk = partitions[partition].sealed.popFirst() { bytes -= chunk.bytes }
     bytes -= partitions[partition].open.bytes
-    partitions[partition] = PartitionFeed(floor: index, applied: index, term: term)
-    partitions[partition].marks.append(HistoryMark(history, at: index))
+    partitions[partition] = PartitionFeed(horizon: index, applied: index, term: term)
+    partitions[partition].marks.append(LineageMark(lineage, at: index))
   }
 
   /// Adds the marks after the partition's applied index. It must precede `append`.
-  mutating func add(_ marks: HistoryMarks, to partition: Int) {
+  mutating func add(_ marks: LineageMarks, to partition: Int) {
     for mark in marks.all where mark.index > partitions[partition].applied {
       partitions[partition].marks.append(mark)
     }
   }
 
-  mutating func replaceMarks(of partition: Int, by marks: HistoryMarks) {
+  mutating func replaceMarks(of partition: Int, by marks: LineageMarks) {
     partitions[partition].marks = marks
   }
 
@@ -55,17 +55,17 @@ struct ChangeFeed: Sendable {
     _modify { yield &partitions[partition].revisions }
   }
 
-  /// Raises the floor if the partition has too many marks.
+  /// Raises the horizon if the partition has too many marks.
   mutating func limitMarks(of partition: Int) {
     let all = partitions[partition].marks.all
-    guard all.count > HistoryMarks.limit else { return }
-    raiseFloor(of: partition, to: all[all.count - HistoryMarks.limit].index)
+    guard all.count > LineageMarks.limit else { return }
+    raiseHorizon(of: partition, to: all[all.count - LineageMarks.limit].index)
   }
 
-  private mutating func raiseFloor(of partition: Int, to index: LogIndex) {
-    let floor = max(partitions[partition].floor, index)
-    partitions[partition].floor = floor
-    partitions[partition].marks.remove(before: floor)
+  private mutating func raiseHorizon(of partition: Int, to index: LogIndex) {
+    let horizon = max(partitions[partition].horizon, index)
+    partitions[partition].horizon = horizon
+    partitions[partition].marks.remove(before: horizon)
   }
 
   /// Adds all changes after the partition's applied index, up to and including `index`. Earlier
@@ -125,7 +125,7 @@ struct ChangeFeed: Sendable {
           continue
         }
         _ = partitions[partition].sealed.popFirst()
-        raiseFloor(of: partition, to: chunk.lastIndex)
+        raiseHorizon(of: partition, to: chunk.lastIndex)
         bytes -= chunk.bytes
       }
     }

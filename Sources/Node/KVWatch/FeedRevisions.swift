@@ -13,11 +13,11 @@ struct FeedRevisions: Sendable {
   }
 
   /// The feed has no events through this index.
-  var floor = LogIndex.zero
+  var horizon = LogIndex.zero
   private var keyspaces: [Keyspace] = []
 
   func hasGap(in keyspace: KeyspaceID, after index: LogIndex) -> Bool {
-    index < floor || keyspaces.contains { $0.id == keyspace && index < $0.gap }
+    index < horizon || keyspaces.contains { $0.id == keyspace && index < $0.gap }
   }
 
   /// Returns a lower bound of the keyspace's revision after the entry at `index`.

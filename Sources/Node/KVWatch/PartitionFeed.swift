@@ -81,14 +81,15 @@ struct FeedChunk: Sendable {
   }
 }
 
-/// The recent changes of one partition: all those after `floor`, up to and including `applied`.
+/// The recent changes of one partition: all those after `horizon`, up to and including `applied`.
 struct PartitionFeed: Sendable {
-  var floor = LogIndex.zero
+  var horizon = LogIndex.zero
   var applied = LogIndex.zero
-  /// The term of the entry at `applied`. It is meaningful only if `floor < applied`, or at startup.
+  /// The term of the entry at `applied`. It is meaningful only if `horizon < applied`, or at
+  /// startup.
   var term = Term.zero
-  /// The marks from `floor` to `applied`.
-  var marks = HistoryMarks()
+  /// The marks from `horizon` to `applied`.
+  var marks = LineageMarks()
   /// The chunks of sealed segments, oldest first. The feed's byte budget bounds the queue.
   var sealed = RingQueue<FeedChunk>(limit: .max)
   var open = FeedChunk()

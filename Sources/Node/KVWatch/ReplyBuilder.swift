@@ -33,16 +33,16 @@ struct ReplyBuilder {
         cursor.partition, .ok, through: cursor.after, leader: replicas[at]?.leader)
       let mark = WatchFault.watchIgnoresHistory.isPlanted ? nil : cursor.mark
       // The client finds out whether the replica is behind, or the cursor belongs to a longer
-      // history. Older clients cannot, so their cursors may be ahead.
+      // lineage. Older clients cannot, so their cursors may be ahead.
       let needed = mark?.index ?? (request.hasMarks ? cursor.after : .zero)
       if replicas[at]?.isAvailable != true || needed > feed.partitions[at].applied {
         part.status = .unavailable
-      } else if cursor.after < feed.partitions[at].floor, !skipsGaps {
+      } else if cursor.after < feed.partitions[at].horizon, !skipsGaps {
         part.status = .tooOld
-      } else if let mark, mark.index >= feed.partitions[at].floor,
+      } else if let mark, mark.index >= feed.partitions[at].horizon,
         feed.partitions[at].marks.value(at: mark.index) != mark.value
       {
-        part.status = .otherHistory
+        part.status = .otherLineage
       } else if request.content.isEvents, !skipsGaps,
         feed.partitions[at].revisions.hasGap(in: request.keyspace, after: cursor.after)
       {
@@ -152,7 +152,7 @@ struct ReplyBuilder {
     }
     let bytes = found.contentSize
     guard work.bytes == 0 || work.bytes + bytes <= limits.reply.bytes else { return false }
-    let markBytes = (request.cursors.count + HistoryMarks.limit) * (4 + HistoryMark.encodedSize)
+    let markBytes = (request.cursors.count + LineageMarks.limit) * (4 + LineageMark.encodedSize)
     guard bytes + (request.hasMarks ? markBytes : 0) <= limits.entryBytes else {
       parts[part].status = .tooOld
       if let first = found.events.first { parts[part].revision = first.revision.previous }

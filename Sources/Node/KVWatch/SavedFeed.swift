@@ -6,9 +6,9 @@ internal import KVCommand
 ///
 /// Encoding:
 /// - u32 format, u64 cluster ID, u64 data directory ID.
-/// - u32 count; then for each partition, starting at 0, u64 floor, u64 applied index, u64 term.
+/// - u32 count; then for each partition, starting at 0, u64 horizon, u64 applied index, u64 term.
 /// - u32 count; then for each chunk, oldest first, u16 partition, u32 count, changes.
-/// - In format 2, which only a feed with history marks has: each partition's `HistoryMarks`.
+/// - In format 2, which only a feed with lineage marks has: each partition's `LineageMarks`.
 /// - u64 XXH3-64 of the preceding bytes.
 package struct SavedFeed: Sendable {
   /// Identifies the data directory to which a saved feed belongs.
@@ -24,7 +24,7 @@ package struct SavedFeed: Sendable {
 
   /// An upper bound on the amount by which the encoding can exceed the feed's budget.
   package static var overhead: Int {
-    64 + (28 + HistoryMarks.limit * HistoryMark.encodedSize) * Limits.partitions
+    64 + (28 + LineageMarks.limit * LineageMark.encodedSize) * Limits.partitions
   }
 
   let feed: ChangeFeed
@@ -40,7 +40,7 @@ package struct SavedFeed: Sendable {
     writer.append(UInt32(feed.partitions.count))
     var chunks: [(partition: Int, chunk: FeedChunk)] = []
     for (number, partition) in feed.partitions.enumerated() {
-      writer.append(partition.floor.rawValue)
+      writer.append(partition.horizon.rawValue)
       writer.append(partition.applied.rawValue)
       writer.append(partition.term.rawValue)
       chunks += (0..<partition.chunkCount).map { (number, partition.chunk($0)) }
@@ -76,13 +76,13 @@ package struct SavedFeed: Sendable {
     let count = try reader.readCount(limit: Limits.partitions, minimumSize: 24, what: "partitions")
     var matches: [Bool] = []
     for at in 0..<count {
-      let floor = LogIndex(try reader.read(UInt64.self))
+      let horizon = LogIndex(try reader.read(UInt64.self))
       let applied = LogIndex(try reader.read(UInt64.self))
       let term = Term(try reader.read(UInt64.self))
       matches.append(
-        at < empty.partitions.count && floor < applied && empty.partitions[at].applied == applied
+        at < empty.partitions.count && horizon < applied && empty.partitions[at].applied == applied
           && empty.partitions[at].term == term)
-      if matches[at] { feed.restart(at, at: floor, history: 0) }
+      if matches[at] { feed.restart(at, at: horizon, lineage: 0) }
     }
     for _ in 0..<(try reader.readCount(limit: file.count, minimumSize: 6, what: "chunks")) {
       let at = Int(try reader.read(UInt16.self))
@@ -95,14 +95,14 @@ package struct SavedFeed: Sendable {
       feed.append(changes, to: at, through: last.index, term: empty.partitions[at].term)
     }
     for at in 0..<count where format == 2 {
-      let marks = try HistoryMarks(from: &reader)
+      let marks = try LineageMarks(from: &reader)
       if matches[at] { feed.replaceMarks(of: at, by: marks) }
     }
     try reader.finish()
     for at in matches.indices where matches[at] {
       feed.append(
         [], to: at, through: empty.partitions[at].applied, term: empty.partitions[at].term)
-      feed[revisionsOf: at].floor = empty.partitions[at].applied
+      feed[revisionsOf: at].horizon = empty.partitions[at].applied
     }
     feed.evict()
     return feed

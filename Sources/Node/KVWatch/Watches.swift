@@ -22,25 +22,25 @@ package struct Watches: Sendable {
   /// The last reported state of each partition's replica, or `nil` if the node has none.
   private var replicas: [WatchedReplica?] = []
 
-  package init(historyBytes: Int, recovery: NodeRecovery) {
-    self.init(historyBytes: historyBytes, limits: WatchLimits())
+  package init(feedBytes: Int, recovery: NodeRecovery) {
+    self.init(feedBytes: feedBytes, limits: WatchLimits())
     for group in recovery.groups {
       guard let partition = group.group.partition else { continue }
       let status = group.status
-      start(partition, at: status.appliedIndex, term: status.appliedTerm, history: status.history)
+      start(partition, at: status.appliedIndex, term: status.appliedTerm, lineage: status.lineage)
     }
   }
 
-  init(historyBytes: Int, limits: WatchLimits) {
+  init(feedBytes: Int, limits: WatchLimits) {
     self.limits = limits
-    feed = ChangeFeed(budget: historyBytes)
+    feed = ChangeFeed(budget: feedBytes)
     polls = PollTable(limits)
   }
 
   mutating func start(
-    _ partition: PartitionID, at applied: LogIndex, term: Term, history: UInt32 = 0
+    _ partition: PartitionID, at applied: LogIndex, term: Term, lineage: UInt32 = 0
   ) {
-    feed.restart(include(partition), at: applied, term: term, history: history)
+    feed.restart(include(partition), at: applied, term: term, lineage: lineage)
   }
 
   /// Must precede a poll of the partition, unless `update` does.
@@ -71,10 +71,10 @@ package struct Watches: Sendable {
     let at = include(partition)
     // A watcher would miss restored records, so they count as a gap.
     guard !result.hasRestoredRecords else {
-      return skip(partition, to: result.index, history: result.history)
+      return skip(partition, to: result.index, lineage: result.lineage)
     }
     let before = LogIndex(result.index.rawValue - UInt64(result.results.count))
-    skip(partition, to: before, history: result.marks.all.first?.value ?? result.history)
+    skip(partition, to: before, lineage: result.marks.all.first?.value ?? result.lineage)
     if !result.historyGaps.isEmpty {
       wakePolls(of: partition)
       feed[revisionsOf: at].addGaps(in: result.historyGaps, through: result.index)
@@ -92,15 +92,15 @@ package struct Watches: Sendable {
     let at = include(partition)
     if replicas[at]?.isAvailable == true, replica?.isAvailable != true { wakePolls(of: partition) }
     replicas[at] = replica
-    if let replica { skip(partition, to: replica.applied, history: replica.history) }
+    if let replica { skip(partition, to: replica.applied, lineage: replica.lineage) }
   }
 
-  /// Raises the floor if the replica has reached `applied` by installing a snapshot.
-  private mutating func skip(_ partition: PartitionID, to applied: LogIndex, history: UInt32) {
+  /// Raises the horizon if the replica has reached `applied` by installing a snapshot.
+  private mutating func skip(_ partition: PartitionID, to applied: LogIndex, lineage: UInt32) {
     let at = Int(partition.rawValue)
     guard applied > feed.partitions[at].applied else { return }
     wakePolls(of: partition)
-    feed.restart(at, at: applied, history: history)
+    feed.restart(at, at: applied, lineage: lineage)
   }
 
   package func saved(by owner: SavedFeed.Owner) -> SavedFeed { SavedFeed(feed: feed, owner: owner) }

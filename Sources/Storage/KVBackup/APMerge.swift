@@ -53,12 +53,12 @@ package struct APMerge: Sendable {
       throw .invalid("ap record: its replicas have different conflict policies")
     }
     var merged = APRecord(policy)
-    var floor = HybridTime.zero
+    var stableTime = HybridTime.zero
     for (record, source) in zip(records, sources) {
       let stable = source.progress.stable
       let own = (record ?? APRecord(policy)).trimmed(through: stable, purge: source.progress.purge)
-      merged = merged.merged(with: own, floor: floor, otherFloor: stable)
-      floor = max(floor, stable)
+      merged = merged.merged(with: own, stableTime: stableTime, otherStableTime: stable)
+      stableTime = max(stableTime, stable)
     }
     merged.trim(through: progress.stable, purge: progress.purge)
     guard !merged.isEmpty else { return nil }

@@ -37,7 +37,7 @@ package struct BackupConverter: Sendable {
   private var collections: [Collection: Int] = [:]
   private var nextCollections: [Place: UInt64] = [:]
   private var idempotencyKeys: [Place: UInt64] = [:]
-  private var sagaFloors: [UInt64?]
+  private var sagaCutoffs: [UInt64?]
 
   package init(
     _ manifest: BackupManifest, keyspaces: [KeyspaceID: KeyspaceDescriptor], elapsed: [UInt64],
@@ -47,7 +47,7 @@ package struct BackupConverter: Sendable {
     self.keyspaces = keyspaces
     self.elapsed = elapsed
     self.version = version
-    sagaFloors = elapsed.map { _ in nil }
+    sagaCutoffs = elapsed.map { _ in nil }
   }
 
   /// Whether a data file can have rows that `convert` keeps.
@@ -97,9 +97,9 @@ package struct BackupConverter: Sendable {
     for (place, count) in idempotencyKeys.sorted(by: { $0.key < $1.key }) {
       add(.idempotencyKeys, place.keyspace.rowPrefix, Self.record(of: count), to: place.partition)
     }
-    for case (let partition, let floor?) in sagaFloors.enumerated() {
-      let name = Bytes([SagaRowName.Kind.floor.rawValue])
-      add(.sagaState, name, Self.record(of: floor), to: partition)
+    for case (let partition, let cutoff?) in sagaCutoffs.enumerated() {
+      let name = Bytes([SagaRowName.Kind.cutoff.rawValue])
+      add(.sagaState, name, Self.record(of: cutoff), to: partition)
     }
     return converted
   }
@@ -213,7 +213,7 @@ package struct BackupConverter: Sendable {
     guard keyspace == .sagaState else {
       var saga = try SagaRecord(decoding: record.value)
       guard saga.outcome != nil else {
-        return raiseFloor(of: home(of: key), to: saga.id.createdMilliseconds)
+        return raiseCutoff(of: home(of: key), to: saga.id.createdMilliseconds)
       }
       // No converted keyspace gets the first ID, so it stands for the dropped ones.
       saga.moveSteps { keyspaces[$0]?.id ?? .default }
@@ -227,15 +227,15 @@ package struct BackupConverter: Sendable {
       let target = home(of: key[1..<key.count])
       record.value = Self.record(of: rebased(try value.read(), for: target)).value
       add(.sagaState, key, record, to: target)
-    case .floor:
-      let floor = try value.read(UInt64.self)
-      for at in successors { raiseFloor(of: at, to: floor) }
+    case .cutoff:
+      let cutoff = try value.read(UInt64.self)
+      for at in successors { raiseCutoff(of: at, to: cutoff) }
     case .key, .step, .watermark, nil: break
     }
   }
 
-  private mutating func raiseFloor(of partition: Int, to milliseconds: UInt64) {
-    sagaFloors[partition] = max(sagaFloors[partition] ?? 0, milliseconds)
+  private mutating func raiseCutoff(of partition: Int, to milliseconds: UInt64) {
+    sagaCutoffs[partition] = max(sagaCutoffs[partition] ?? 0, milliseconds)
   }
 }
 

@@ -12,7 +12,8 @@ extension BackupManifest {
   package func startStep(highestVersion: UInt64, wallMilliseconds: UInt64, converts: Bool = false)
     -> RestoreEntry.Step
   {
-    let base = GroupProgress.versionFloor(after: highestVersion, wallMilliseconds: wallMilliseconds)
+    let base = GroupProgress.versionThreshold(
+      after: highestVersion, wallMilliseconds: wallMilliseconds)
     return .start(backup: converts ? convertedID : id, versionBase: base)
   }
 

@@ -7,15 +7,15 @@ package import KVBase
 /// The file records its own inode number and birth time, which no copy preserves. A node replaces
 /// it at each start, so that an old version also stands out if it was copied over the current file.
 ///
-/// Encoding: u8 1, u64 inode, u64 birth time, u64 version floor, u64 XXH3-64 of these bytes.
+/// Encoding: u8 1, u64 inode, u64 birth time, u64 version threshold, u64 XXH3-64 of these bytes.
 package struct OriginFile {
   private static let name = "origin"
   private let directory: String
   /// Whether the directory was copied or marked as restored since the last start. A damaged file
   /// counts as a copy.
   package private(set) var isCopy = false
-  /// See `NodeConfiguration.versionFloor`.
-  package var versionFloor: UInt64 = 0
+  /// See `NodeConfiguration.versionThreshold`.
+  package var versionThreshold: UInt64 = 0
 
   /// A directory without the file is new or from an earlier release, and does not count as a copy.
   package init(in directory: String) throws(StorageError) {
@@ -27,7 +27,7 @@ package struct OriginFile {
       return
     }
     let recorded = (found.load(UInt64.self, at: 1), found.load(UInt64.self, at: 9))
-    versionFloor = found.load(UInt64.self, at: 17)
+    versionThreshold = found.load(UInt64.self, at: 17)
     isCopy = recorded != Self.identity(of: path)
   }
 
@@ -47,7 +47,7 @@ package struct OriginFile {
     let (inode, birth) = asRestored ? (0, .max) : Self.identity(of: temporary)
     var writer = ByteWriter()
     writer.append(UInt8(1))
-    for number in [inode, birth, versionFloor] { writer.append(number) }
+    for number in [inode, birth, versionThreshold] { writer.append(number) }
     writer.append(writer.checksum(from: 0))
     try Files.replace(Self.name, in: directory, with: writer.bytes)
   }

@@ -111,7 +111,7 @@ struct LegacyState {
     } else if row.key.hasPrefix(key.meta(.progress)) {
       try reader.readLegacyVersion()
       writer.append(Self.rowVersion)
-      // Index, term, log time, digest, session floor and the index of the last session checkpoint.
+      // Index, term, log time, digest, session cutoff and the index of the last session checkpoint.
       writer.append(raw: try reader.read(count: 48))
       let changes = try reader.read(UInt32.self)
       writer.append(changes)

@@ -75,18 +75,18 @@ struct GroupState {
 
   /// Applies a version entry.
   mutating func raise(to version: ClusterVersion) {
-    if progress.version < .third, version >= .third { progress.markHistory(awaitsCommand: false) }
+    if progress.version < .third, version >= .third { progress.markLineage(awaitsCommand: false) }
     progress.version = max(progress.version, version)
     meta?.raise(to: version)
     if meta != nil { changed.insert(.map) }
   }
 
   /// Applies `CommandBody.raiseVersions`, which may precede the group's version entry.
-  mutating func raiseVersions(to floor: UInt64) {
+  mutating func raiseVersions(to threshold: UInt64) {
     raise(to: .third)
-    guard progress.recordVersion.rawValue < floor else { return }
-    progress.versionBase = floor - progress.index.rawValue
-    meta?.skipDiscardedHistory(floor: floor)
+    guard progress.recordVersion.rawValue < threshold else { return }
+    progress.versionBase = threshold - progress.index.rawValue
+    meta?.skipDiscardedLineage(upTo: threshold)
   }
 
   /// Applies `CommandBody.openHistory` or `CommandBody.raiseRevisions`.
@@ -127,11 +127,11 @@ struct GroupState {
       generation: generation, appliedIndex: progress.index, appliedTerm: progress.term,
       configuration: configuration, digest: progress.digest,
       logTimeMilliseconds: progress.logTimeMilliseconds,
-      sessionFloorMilliseconds: sessions.floorMilliseconds, sessionCount: sessions.count,
+      sessionCutoffMilliseconds: sessions.cutoffMilliseconds, sessionCount: sessions.count,
       droppedKeyspaces: dropped, meta: meta, version: progress.version)
     status.nextDeadline = nextDeadlines.plain
     status.versionBase = progress.versionBase
-    status.history = progress.history
+    status.lineage = progress.lineage
     status.isLoading = progress.isLoading
     status.stagedKeyspace = progress.stagedKeyspace
     return status
@@ -159,7 +159,7 @@ struct GroupState {
   ) {
     if !changed.isEmpty { writeMetaRows(into: &batch, scratch: &scratch.value) }
     isTouched = false
-    progress.sessionFloorMilliseconds = sessions.floorMilliseconds
+    progress.sessionCutoffMilliseconds = sessions.cutoffMilliseconds
     journal.write(progress, &sessions, key: key, into: &batch, scratch: &scratch)
   }
 

@@ -45,10 +45,10 @@ package struct ApplyResult: Sendable {
   package var sagas: SagaUpdates?
   /// See `GroupProgress.version`.
   package var version = ClusterVersion.first
-  /// The value of the `HistoryMark` at `index`.
-  package var history: UInt32 = 0
+  /// The value of the `LineageMark` at `index`.
+  package var lineage: UInt32 = 0
   /// If these entries have changed the mark, the mark before them and each new one.
-  package var marks = HistoryMarks()
+  package var marks = LineageMarks()
   /// See the properties of `GroupProgress`.
   package var isLoading = false
   package var stagedKeyspace: KeyspaceID?
@@ -105,7 +105,7 @@ package struct GroupStatus: Sendable, Hashable {
   package var logTimeMilliseconds: UInt64
   /// A client without a session that was created at or before this time is rejected as expired,
   /// because its session may have been evicted.
-  package var sessionFloorMilliseconds: UInt64
+  package var sessionCutoffMilliseconds: UInt64
   package var sessionCount: Int
   package var droppedKeyspaces: KeyspaceIDSet
   package var meta: ClusterMap?
@@ -113,7 +113,7 @@ package struct GroupStatus: Sendable, Hashable {
   package var version: ClusterVersion
   /// See the properties of `GroupProgress`.
   package var versionBase: UInt64 = 0
-  package var history: UInt32 = 0
+  package var lineage: UInt32 = 0
   package var isLoading = false
   package var stagedKeyspace: KeyspaceID?
   /// See `ApplyResult.nextDeadline`.
@@ -122,7 +122,7 @@ package struct GroupStatus: Sendable, Hashable {
   package init(
     generation: Generation, appliedIndex: LogIndex, appliedTerm: Term,
     configuration: GroupConfiguration, digest: UInt64, logTimeMilliseconds: UInt64,
-    sessionFloorMilliseconds: UInt64, sessionCount: Int, droppedKeyspaces: KeyspaceIDSet,
+    sessionCutoffMilliseconds: UInt64, sessionCount: Int, droppedKeyspaces: KeyspaceIDSet,
     meta: ClusterMap?, version: ClusterVersion = .first
   ) {
     self.version = version
@@ -132,7 +132,7 @@ package struct GroupStatus: Sendable, Hashable {
     self.configuration = configuration
     self.digest = digest
     self.logTimeMilliseconds = logTimeMilliseconds
-    self.sessionFloorMilliseconds = sessionFloorMilliseconds
+    self.sessionCutoffMilliseconds = sessionCutoffMilliseconds
     self.sessionCount = sessionCount
     self.droppedKeyspaces = droppedKeyspaces
     self.meta = meta

@@ -150,7 +150,7 @@ extension StateMachines {
     state.deadlines = install.deadlines
     state.histories = HistoryTable(install.heads)
     state.databases = install.databases
-    state.sessions.floorMilliseconds = head.progress.sessionFloorMilliseconds
+    state.sessions.cutoffMilliseconds = head.progress.sessionCutoffMilliseconds
     state.markAllChanged()
     var batch = Store.Batch()
     // The applied index is written only now, after the snapshot's data. Its presence marks the new

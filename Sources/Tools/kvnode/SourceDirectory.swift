@@ -101,9 +101,9 @@ final class SourceDirectory {
     // Without these files, more entries count as unconfirmed, but the same entries are applied.
     configuration.commitMarks = try Files.read(path + "/committed", limit: 1 << 20)
       .flatMap { try? CommitMarks(decoding: Bytes($0)) }
-    configuration.history =
+    configuration.lineage =
       try Files.read(path + "/history", limit: 1 << 20)
-      .flatMap { try? DirectoryHistory(decoding: Bytes($0)) } ?? DirectoryHistory()
+      .flatMap { try? DirectoryLineage(decoding: Bytes($0)) } ?? DirectoryLineage()
     return try Survivor(stores, configuration)
   }
 

@@ -45,8 +45,8 @@ import Testing
     let replica = ReplicaID(rawValue: 7)
     let keyed = records.map { KeyedRecord(names[0], $0.record) }
     return [
-      ("update", .update(keyed[1], floor: HybridTime(0x11), hints: [replica])),
-      ("merge", .merge([keyed[2], keyed[4]], floor: HybridTime(0x12))),
+      ("update", .update(keyed[1], stableTime: HybridTime(0x11), hints: [replica])),
+      ("merge", .merge([keyed[2], keyed[4]], stableTime: HybridTime(0x12))),
       ("fence", .fence(HybridTime(0x13))), ("commit", .commit(HybridTime(0x14))),
       ("purge", .purge(PurgePoints(stable: HybridTime(0x14), wallTime: HybridTime(0x17)))),
       ("ceiling", .ceiling(HybridTime(0x15))), ("hint", .hint(replica, names)),
@@ -57,7 +57,7 @@ import Testing
   }()
 
   private static let context = VersionContext(
-    live: [version(0x20, 1), version(0x31, 2)], seen: seen, floor: HybridTime(0x10))
+    live: [version(0x20, 1), version(0x31, 2)], seen: seen, stableTime: HybridTime(0x10))
 
   private static let name = KeyName(KeyspaceID(5), "a")
 
@@ -204,10 +204,12 @@ import Testing
   @Test func aLongContextIsShortenedWithoutLosingData() throws {
     let many = (1...3000).map { Self.version($0 * 2, 1) }
     let narrow = VersionContext(
-      live: Array(many.suffix(100)), seen: SeenVersions(many), floor: HybridTime(1))
+      live: Array(many.suffix(100)), seen: SeenVersions(many), stableTime: HybridTime(1))
     let withoutSeen = try VersionContext(decoding: narrow.encoded(for: Self.name), for: Self.name)
-    #expect(withoutSeen == VersionContext(live: narrow.live, seen: .init(), floor: narrow.floor))
-    let wide = VersionContext(live: many, seen: SeenVersions(many), floor: HybridTime(1))
+    #expect(
+      withoutSeen == VersionContext(live: narrow.live, seen: .init(), stableTime: narrow.stableTime)
+    )
+    let wide = VersionContext(live: many, seen: SeenVersions(many), stableTime: HybridTime(1))
     let latest = try VersionContext(decoding: wide.encoded(for: Self.name), for: Self.name)
     #expect(latest.live.count > 1000 && latest.live == Array(many.suffix(latest.live.count)))
     let long = Bytes([UInt8](repeating: 0, count: LeaderlessLimits.contextBytes + 1))

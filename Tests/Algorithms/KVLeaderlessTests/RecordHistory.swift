@@ -12,7 +12,7 @@ struct RecordHistory {
   struct Update {
     var version: Version
     var record: APRecord
-    var floor: HybridTime
+    var stableTime: HybridTime
     var isDeletion: Bool
     /// The updates that the client's context had seen.
     var context: Set<Int>
@@ -22,7 +22,7 @@ struct RecordHistory {
 
   struct Holding {
     var record: APRecord
-    var floor = HybridTime.zero
+    var stableTime = HybridTime.zero
     var known: Set<Int> = []
   }
 
@@ -34,7 +34,7 @@ struct RecordHistory {
 
   let policy: ConflictPolicy
   private(set) var updates: [Update] = []
-  /// Earlier states of the records, with their floors. Any of them may still be in flight.
+  /// Earlier states of the records, with their stable times. Any of them may still be in flight.
   private(set) var snapshots: [Holding] = []
   private(set) var problems: [String] = []
   private(set) var rounds = 0
@@ -82,17 +82,17 @@ struct RecordHistory {
     let value = VersionedValue(
       version, isDeletion ? nil : Bytes("v\(updates.count)"), expiry: expiry)
     var update = Update(
-      version: version, record: APRecord(policy, live: [value]), floor: .zero,
+      version: version, record: APRecord(policy, live: [value]), stableTime: .zero,
       isDeletion: isDeletion, context: [])
     if policy == .siblings {
       let start = replicas[at].given.recordAssignment(
-        name, clock, stable: replicas[at].holding.floor)
+        name, clock, stable: replicas[at].holding.stableTime)
       var seen = SeenVersions(version.replica, after: start, through: clock)
       if random.chance(3, in: 5) {
         let read = snapshots[Int(random.below(UInt64(snapshots.count)))]
-        let context = VersionContext(read.record, floor: read.floor)
+        let context = VersionContext(read.record, stableTime: read.stableTime)
         seen.formUnion(context.claims)
-        update.floor = context.floor
+        update.stableTime = context.stableTime
         update.context = read.known
       }
       update.record = APRecord(policy, live: isDeletion ? [] : [value], seen: seen)
@@ -100,7 +100,7 @@ struct RecordHistory {
     update.supersedes = Set(
       updates.indices.filter {
         let earlier = updates[$0].version
-        return update.record.seen.contains(earlier) || earlier.time <= update.floor
+        return update.record.seen.contains(earlier) || earlier.time <= update.stableTime
       })
     updates.append(update)
     // Otherwise the coordinator crashed before the update was durable in its own log.
@@ -111,7 +111,7 @@ struct RecordHistory {
     let update = updates[number]
     guard update.version.time > replicas[at].fence else { return }
     let incoming = Holding(
-      record: update.record, floor: update.floor, known: update.context.union([number]))
+      record: update.record, stableTime: update.stableTime, known: update.context.union([number]))
     merge(incoming, directly: true, into: at)
   }
 
@@ -119,7 +119,7 @@ struct RecordHistory {
 
   /// Merges a forwarded record. A replica that learns of a higher stable time adopts it first.
   private mutating func merge(_ incoming: Holding, into at: Int) {
-    commit(incoming.floor, at)
+    commit(incoming.stableTime, at)
     merge(incoming, directly: false, into: at)
   }
 
@@ -127,10 +127,10 @@ struct RecordHistory {
     var mine = replicas[at].holding
     let admitted =
       directly
-      ? incoming.record : mine.record.admitted(of: incoming.record, floor: mine.floor)
+      ? incoming.record : mine.record.admitted(of: incoming.record, stableTime: mine.stableTime)
     mine.record = mine.record.merged(
-      with: admitted, floor: mine.floor, otherFloor: incoming.floor)
-    mine.record.trim(through: mine.floor)
+      with: admitted, stableTime: mine.stableTime, otherStableTime: incoming.stableTime)
+    mine.record.trim(through: mine.stableTime)
     mine.known.formUnion(incoming.known)
     replicas[at].holding = mine
     check(mine, "replica \(at + 1)")
@@ -139,13 +139,14 @@ struct RecordHistory {
   /// Merges the records of two replicas, as a coordinator does.
   static func merged(_ a: Holding, _ b: Holding) -> Holding {
     Holding(
-      record: a.record.merged(with: b.record, floor: a.floor, otherFloor: b.floor),
-      floor: max(a.floor, b.floor), known: a.known.union(b.known))
+      record: a.record.merged(
+        with: b.record, stableTime: a.stableTime, otherStableTime: b.stableTime),
+      stableTime: max(a.stableTime, b.stableTime), known: a.known.union(b.known))
   }
 
   private mutating func read() {
     var read = Self.merged(replicas[0].holding, replicas[Int(1 + random.below(2))].holding)
-    if random.chance(1, in: 2) { read.record.trim(through: read.floor) }
+    if random.chance(1, in: 2) { read.record.trim(through: read.stableTime) }
     check(read, "a read")
     snapshots.append(read)
   }
@@ -165,8 +166,8 @@ struct RecordHistory {
   }
 
   private mutating func commit(_ through: HybridTime, _ at: Int) {
-    guard through > replicas[at].holding.floor else { return }
-    replicas[at].holding.floor = through
+    guard through > replicas[at].holding.stableTime else { return }
+    replicas[at].holding.stableTime = through
     replicas[at].holding.record.trim(through: through)
   }
 

@@ -41,7 +41,8 @@ import Testing
         // record is.
         #expect(
           a.record.lost(
-            by: b.record, floor: a.floor, otherFloor: b.floor, purge: .init(impliedBy: a.floor)
+            by: b.record, stableTime: a.stableTime, otherStableTime: b.stableTime,
+            purge: .init(impliedBy: a.stableTime)
           ).isEmpty, "seed \(seed)")
       }
     }
@@ -51,7 +52,7 @@ import Testing
     _ a: RecordHistory.Holding, _ b: RecordHistory.Holding, _ seed: UInt64
   ) {
     #expect(
-      a.record.isEqual(to: b.record, floor: a.floor, otherFloor: b.floor),
+      a.record.isEqual(to: b.record, stableTime: a.stableTime, otherStableTime: b.stableTime),
       "seed \(seed): \(a) and \(b)")
   }
 
@@ -70,88 +71,119 @@ import Testing
     var seen = SeenVersions([old.version])
     seen.formUnion(SeenVersions(new.version.replica, after: HybridTime(5), through: HybridTime(30)))
     let theirs = APRecord(.siblings, live: [new], seen: seen)
-    let admitted = mine.admitted(of: theirs, floor: HybridTime(20))
-    let merged = mine.merged(with: admitted, floor: HybridTime(20), otherFloor: HybridTime(5))
+    let admitted = mine.admitted(of: theirs, stableTime: HybridTime(20))
+    let merged = mine.merged(
+      with: admitted, stableTime: HybridTime(20), otherStableTime: HybridTime(5))
     #expect(merged.live == [new])
   }
 
-  @Test func aValueDeletedBelowTheFloorIsNotAdmitted() {
+  @Test func aValueDeletedBelowTheStableTimeIsNotAdmitted() {
     let deleted = VersionedValue(version(10), "deleted")
     for policy in ConflictPolicy.allCases {
       let mine = APRecord(policy)
       let theirs = APRecord(policy, live: [deleted])
-      let floor = HybridTime(20)
-      #expect(mine.admitted(of: theirs, floor: floor).live.isEmpty)
-      #expect(mine.merged(with: theirs, floor: floor, otherFloor: .zero).live.isEmpty)
-      #expect(theirs.merged(with: mine, floor: .zero, otherFloor: floor).live.isEmpty)
+      let stableTime = HybridTime(20)
+      #expect(mine.admitted(of: theirs, stableTime: stableTime).live.isEmpty)
+      #expect(
+        mine.merged(with: theirs, stableTime: stableTime, otherStableTime: .zero).live.isEmpty)
+      #expect(
+        theirs.merged(with: mine, stableTime: .zero, otherStableTime: stableTime).live.isEmpty)
     }
   }
 
   /// Replicas with the same stable time agree up to that time. A replica that lacks such a value
-  /// has lost it, and its floor must not delete the value everywhere.
+  /// has lost it, and its stable time must not delete the value everywhere.
   @Test func aLostValueIsNotMistakenForADeletion() {
     let old = VersionedValue(version(10), "old")
     let later = VersionedValue(version(30, 2), "later")
-    let floor = HybridTime(20)
+    let stableTime = HybridTime(20)
     for policy in ConflictPolicy.allCases {
       let whole = APRecord(policy, live: [old])
       let nothing = APRecord(policy)
       #expect(
-        whole.lost(by: nothing, floor: floor, otherFloor: floor, purge: .init(impliedBy: floor))
+        whole.lost(
+          by: nothing, stableTime: stableTime, otherStableTime: stableTime,
+          purge: .init(impliedBy: stableTime))
           == [old.version])
       #expect(
-        nothing.lost(by: whole, floor: floor, otherFloor: floor, purge: .init(impliedBy: floor))
-          .isEmpty)
-      #expect(whole.merged(with: nothing, floor: floor, otherFloor: floor) == whole)
-      #expect(nothing.merged(with: whole, floor: floor, otherFloor: floor) == whole)
-      // A replica with a lower floor may not have learned of the deletion yet.
+        nothing.lost(
+          by: whole, stableTime: stableTime, otherStableTime: stableTime,
+          purge: .init(impliedBy: stableTime)
+        )
+        .isEmpty)
+      #expect(
+        whole.merged(with: nothing, stableTime: stableTime, otherStableTime: stableTime) == whole)
+      #expect(
+        nothing.merged(with: whole, stableTime: stableTime, otherStableTime: stableTime) == whole)
+      // A replica with a lower stable time may not have learned of the deletion yet.
       let behind = HybridTime(15)
       #expect(
-        whole.lost(by: nothing, floor: behind, otherFloor: floor, purge: .init(impliedBy: behind))
-          .isEmpty)
-      #expect(whole.merged(with: nothing, floor: behind, otherFloor: floor).live.isEmpty)
+        whole.lost(
+          by: nothing, stableTime: behind, otherStableTime: stableTime,
+          purge: .init(impliedBy: behind)
+        )
+        .isEmpty)
+      #expect(
+        whole.merged(with: nothing, stableTime: behind, otherStableTime: stableTime).live.isEmpty)
       // The later write may have superseded the value.
       var replaced = APRecord(policy, live: [later])
       if policy == .siblings { replaced.seen = SeenVersions([later.version]) }
       #expect(
-        whole.lost(by: replaced, floor: floor, otherFloor: floor, purge: .init(impliedBy: floor))
-          .isEmpty)
-      #expect(whole.merged(with: replaced, floor: floor, otherFloor: floor) == replaced)
+        whole.lost(
+          by: replaced, stableTime: stableTime, otherStableTime: stableTime,
+          purge: .init(impliedBy: stableTime)
+        )
+        .isEmpty)
+      #expect(
+        whole.merged(with: replaced, stableTime: stableTime, otherStableTime: stableTime)
+          == replaced)
     }
     // The replica that lost the value knows no write that the other replica lacks.
     let seen = SeenVersions([later.version])
     let whole = APRecord(.siblings, live: [old, later], seen: seen)
     for other in [APRecord(.siblings), APRecord(.siblings, live: [later], seen: seen)] {
       #expect(
-        whole.lost(by: other, floor: floor, otherFloor: floor, purge: .init(impliedBy: floor)) == [
-          old.version
-        ])
-      #expect(other.merged(with: whole, floor: floor, otherFloor: floor) == whole)
+        whole.lost(
+          by: other, stableTime: stableTime, otherStableTime: stableTime,
+          purge: .init(impliedBy: stableTime)) == [
+            old.version
+          ])
+      #expect(
+        other.merged(with: whole, stableTime: stableTime, otherStableTime: stableTime) == whole)
     }
     // The write that deleted `later` on that replica may have superseded `old` too.
     let deleted = APRecord(.siblings, seen: SeenVersions([later.version, version(31, 2)]))
     #expect(
-      whole.lost(by: deleted, floor: floor, otherFloor: floor, purge: .init(impliedBy: floor))
-        .isEmpty)
+      whole.lost(
+        by: deleted, stableTime: stableTime, otherStableTime: stableTime,
+        purge: .init(impliedBy: stableTime)
+      )
+      .isEmpty)
   }
 
-  /// Each side's floor would delete the other's value, and nothing would be left.
-  @Test func recordsWhoseFloorsCoverEachOthersValuesLoseNothing() {
+  /// Each side's stable time would delete the other's value, and nothing would be left.
+  @Test func recordsWhoseStableTimesCoverEachOthersValuesLoseNothing() {
     let first = VersionedValue(version(10), "first")
     let second = VersionedValue(version(15, 2), "second")
-    let floor = HybridTime(20)
+    let stableTime = HybridTime(20)
     for policy in ConflictPolicy.allCases {
       let one = APRecord(policy, live: [first])
       let other = APRecord(policy, live: [second])
       #expect(
-        one.lost(by: other, floor: floor, otherFloor: floor, purge: .init(impliedBy: floor)) == [
-          first.version
-        ])
+        one.lost(
+          by: other, stableTime: stableTime, otherStableTime: stableTime,
+          purge: .init(impliedBy: stableTime)) == [
+            first.version
+          ])
       #expect(
-        one.lost(by: one, floor: floor, otherFloor: floor, purge: .init(impliedBy: floor)).isEmpty)
-      let merged = one.merged(with: other, floor: floor, otherFloor: floor)
+        one.lost(
+          by: one, stableTime: stableTime, otherStableTime: stableTime,
+          purge: .init(impliedBy: stableTime)
+        ).isEmpty)
+      let merged = one.merged(with: other, stableTime: stableTime, otherStableTime: stableTime)
       #expect(merged.live == (policy == .siblings ? [first, second] : [second]))
-      #expect(merged == other.merged(with: one, floor: floor, otherFloor: floor))
+      #expect(
+        merged == other.merged(with: one, stableTime: stableTime, otherStableTime: stableTime))
     }
   }
 }

@@ -59,9 +59,9 @@ import Testing
       one.plain.formUnion(other.plain)
       #expect(one.seen == swapped)
       check(one, seed: seed)
-      let floor = HybridTime(random.below(42))
-      one.seen.trim(through: floor)
-      one.plain = one.plain.filter { $0.time > floor }
+      let stableTime = HybridTime(random.below(42))
+      one.seen.trim(through: stableTime)
+      one.plain = one.plain.filter { $0.time > stableTime }
       check(one, seed: seed)
     }
   }

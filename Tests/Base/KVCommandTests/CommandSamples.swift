@@ -63,7 +63,7 @@ enum Samples {
       head("19") + "00000001" + "00000000" + "00000001" + "01" + "0001" + "6b" + "00000000"
     ),
     (.expireDue, head("1a")),
-    (.raiseVersions(floor: 0x0102), head("1c") + "0000000000000102"),
+    (.raiseVersions(above: 0x0102), head("1c") + "0000000000000102"),
     (.expireDueWithHistory(mebibytes: 3), head("82") + "03"),
     (
       .openHistory(KeyspaceID(2), HistorySettings(retentionSeconds: 60, firstRevision: 7)),

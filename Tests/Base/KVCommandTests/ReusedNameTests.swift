@@ -2,7 +2,7 @@ import KVBase
 import KVCommand
 import Testing
 
-/// Versions and keyspace IDs after a name is used again, or a history is discarded.
+/// Versions and keyspace IDs after a name is used again, or a lineage is discarded.
 @Suite struct ReusedNameTests {
   private static func map() -> ClusterMap {
     let set = ReplicaSet(epoch: Epoch(1), voters: [ReplicaID(node: NodeID(1))])
@@ -24,7 +24,7 @@ import Testing
     for name in ["a", "b"] { _ = map.apply(.dropKeyspace(name: name)) }
     _ = map.apply(.createPinnedKeyspace(name: "b"), logTimeMilliseconds: 7)
     #expect(map.keyspace(named: "b")?.pinnedPartition == before)
-    #expect(map.formerKeyspaces.versionFloor == 0)
+    #expect(map.formerKeyspaces.versionThreshold == 0)
   }
 
   @Test func onlyAnotherPlacementRaisesTheVersions() throws {
@@ -32,13 +32,13 @@ import Testing
     for command in [Self.create("a"), .dropKeyspace(name: "a"), Self.create("a")] {
       _ = map.apply(command, logTimeMilliseconds: 7)
     }
-    #expect(map.formerKeyspaces.versionFloor == 0)
+    #expect(map.formerKeyspaces.versionThreshold == 0)
     for command in [.dropKeyspace(name: "a"), MetaCommand.createPinnedKeyspace(name: "a")] {
       _ = map.apply(command, logTimeMilliseconds: 8)
     }
-    #expect(map.formerKeyspaces.versionFloor == 8000)
+    #expect(map.formerKeyspaces.versionThreshold == 8000)
     let before = map
-    map.skipDiscardedHistory(floor: 8000)
+    map.skipDiscardedLineage(upTo: 8000)
     #expect(map == before)
     _ = map.apply(.dropKeyspace(name: "a"))
     var writer = ByteWriter()
@@ -59,7 +59,7 @@ import Testing
     }
     #expect([1, 2, 3].map { create("a", seconds: $0) } == [1, 125_000, 187_500])
     #expect(create("b", seconds: 4) == 1)
-    map.skipDiscardedHistory(floor: 1)
+    map.skipDiscardedLineage(upTo: 1)
     #expect(create("c", seconds: 4) == 250_000)
   }
 
@@ -73,7 +73,7 @@ import Testing
   @Test func eachRestoreOfOneCopyGetsOtherKeyspaceIDs() {
     let ids = [1_800_000_000, 1_800_000_060].map { (seconds: UInt64) in
       var map = Self.map()
-      map.skipDiscardedHistory(floor: seconds * 1_000_000)
+      map.skipDiscardedLineage(upTo: seconds * 1_000_000)
       return map.nextKeyspace
     }
     #expect(Self.map().nextKeyspace < ids[0] && ids[0] < ids[1] && !ids[1].isInternal)

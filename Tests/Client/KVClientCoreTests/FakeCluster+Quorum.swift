@@ -64,7 +64,7 @@ extension FakeCluster {
   private func found(_ key: Bytes) -> FoundValues {
     let values = quorum.values[key] ?? []
     let context = VersionContext(
-      live: values.map(\.version), seen: SeenVersions(), floor: .zero)
+      live: values.map(\.version), seen: SeenVersions(), stableTime: .zero)
     return FoundValues(values: values, context: context.encoded(for: KeyName(.default, key)))
   }
 

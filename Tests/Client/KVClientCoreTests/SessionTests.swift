@@ -87,13 +87,13 @@ import Testing
     #expect(isWritten(cluster.completions[later]))
   }
 
-  /// The partition's session floor is far ahead of the client's clock.
+  /// The partition's session cutoff is far ahead of the client's clock.
   @Test func aClientWhoseClockIsSlowIsNotLockedOut() {
     let cluster = FakeCluster()
-    let floor = cluster.wall + 3_600_000
+    let cutoff = cluster.wall + 3_600_000
     script(cluster) { command, receipt in
-      command.session.client.createdMilliseconds > floor
-        ? nil : .reply(.applied(.sessionExpired(renewAt: floor + 1), receipt))
+      command.session.client.createdMilliseconds > cutoff
+        ? nil : .reply(.applied(.sessionExpired(renewAt: cutoff + 1), receipt))
     }
     let outcome = cluster.run(put("a"))
     #expect(isWritten(outcome), "\(String(describing: outcome))")

@@ -20,7 +20,7 @@ import Testing
     -> Outcome
   {
     var receipt = Model.receipt(LogIndex(1))
-    receipt.history = 1
+    receipt.lineage = 1
     let reply = HistoryReply(body, keyspace: KeyspaceID(id), revision: revision, floor: 0)
     return .applied(.history(reply), receipt)
   }

@@ -66,12 +66,12 @@ import Testing
     model.write([("a", "v"), ("b", "v"), ("c", "v"), ("d", "kept")])
     let copy = model
     var driven = watcher(.initial)
-    var history = UInt32(1)
+    var lineage = UInt32(1)
     var items = [WatchItem]()
     func step() {
       driven.answerAll {
         guard case .page(var page) = model.respond(to: $0) else { return model.respond(to: $0) }
-        page.receipt?.history = history
+        page.receipt?.lineage = lineage
         return .page(page)
       }
       items += driven.machine.take()
@@ -82,9 +82,9 @@ import Testing
     model.write([("d", "discarded")])
     step()
     model = copy
-    history = 2
+    lineage = 2
     step()
-    history = 0
+    lineage = 0
     for _ in 0..<8 { step() }
     #expect(items.filter { $0.key == "d" }.map(\.value) == ["kept"])
   }
@@ -96,15 +96,15 @@ import Testing
     var driven = watcher(.initial)
     for round in 0..<10 {
       driven.answerAll {
-        let outcome = refusing(.otherHistory, model)($0)
+        let outcome = refusing(.otherLineage, model)($0)
         guard case .page(var page) = outcome else { return outcome }
-        page.receipt?.history = round < 3 ? 1 : 2
+        page.receipt?.lineage = round < 3 ? 1 : 2
         return .page(page)
       }
       _ = driven.machine.take()
       driven.advance(by: .seconds(1))
     }
-    if case .otherHistory? = driven.machine.error {} else { Issue.record("the watch continues") }
+    if case .otherLineage? = driven.machine.error {} else { Issue.record("the watch continues") }
   }
 
   /// Writes race with the pages, calls fail, and the consumer restarts from random tokens.

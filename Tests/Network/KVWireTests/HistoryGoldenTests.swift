@@ -13,18 +13,18 @@ import Testing
   }
 
   @Test func theAdditionsHaveTheirGoldenBytes() throws {
-    let mark = HistoryMark(0xBEEF, at: LogIndex(8))
+    let mark = LineageMark(0xBEEF, at: LogIndex(8))
     var poll = WatchRequest(
       keyspace: .default, range: KeyRange(key: "k"),
       cursors: [.init(PartitionID(0), after: LogIndex(7), mark: mark)], waitMilliseconds: 1)
     poll.hasMarks = true
     var part = WatchProgress(PartitionID(0), .ok, through: LogIndex(9))
     part.marks.append(mark)
-    let parts = [part, WatchProgress(PartitionID(1), .otherHistory, through: .zero)]
+    let parts = [part, WatchProgress(PartitionID(1), .otherLineage, through: .zero)]
     var receipt = Receipt(
       served: .readIndex, node: NodeID(1), group: GroupID(1), term: Term(2), index: LogIndex(3),
       replicas: 2)
-    receipt.history = mark.value
+    receipt.lineage = mark.value
     var map = ClusterMap.empty
     map.version = .third
     _ = map.apply(.createKeyspace(name: "a", mode: .cp))

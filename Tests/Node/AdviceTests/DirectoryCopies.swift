@@ -111,7 +111,7 @@ struct DirectoryCopies {
     try nodes.expect(["old"])
     try expect(nodes.ask("get", "old", "--keyspace", "carts").text, "v-old")
     try putOnAll("new")
-    // As a last resort, deleting the history files lets all directories start, even a fenced one.
+    // As a last resort, deleting the `history` files lets all directories start, even a fenced one.
     try nodes.stop(3)
     try expect(nodes.refusal(of: 3), "older copy")
     try nodes.stopAll()

@@ -9,7 +9,7 @@ import Testing
   private let owner = SavedFeed.Owner(cluster: 1, directory: 2)
 
   @Test func evictionKeepsTheBudgetAndWholeEntries() throws {
-    var bench = WatchBench(partitions: 2, history: 16 << 10)
+    var bench = WatchBench(partitions: 2, feedBytes: 16 << 10)
     for _ in 0..<200 {
       bench.put("a", "b", "c", bytes: 100)
       bench.turn()
@@ -17,15 +17,15 @@ import Testing
     }
     #expect(bench.watches.feedBytes > 14 << 10)
     let replies = try (0...200).map { try bench.read(after: [$0, 0]) }
-    let floor = try #require(replies.firstIndex { $0[0].status == .ok })
-    #expect((150..<180).contains(floor))
-    #expect(replies[floor][0].changes == Array(bench.logs[0][(floor * 3)...]))
-    #expect(replies[floor - 1][0].through == LogIndex(UInt64(floor - 1)))
+    let horizon = try #require(replies.firstIndex { $0[0].status == .ok })
+    #expect((150..<180).contains(horizon))
+    #expect(replies[horizon][0].changes == Array(bench.logs[0][(horizon * 3)...]))
+    #expect(replies[horizon - 1][0].through == LogIndex(UInt64(horizon - 1)))
     #expect(replies[0][1].status == .ok)
   }
 
   @Test func aParkedPollGetsAnEntryThatExceedsTheBudget() throws {
-    var bench = WatchBench(history: 0)
+    var bench = WatchBench(feedBytes: 0)
     try bench.poll()
     bench.turn()
     bench.put("a")
@@ -33,7 +33,7 @@ import Testing
     #expect(bench.watches.feedBytes == 0)
   }
 
-  @Test(arguments: [false, true]) func aSnapshotRaisesTheFloor(isFollowedByEntry: Bool) throws {
+  @Test(arguments: [false, true]) func aSnapshotRaisesTheHorizon(isFollowedByEntry: Bool) throws {
     var bench = WatchBench()
     bench.put("a")
     try bench.poll(KeyRange(key: "z"), after: [0])
@@ -64,7 +64,7 @@ import Testing
       bench.put(in: partition)
     }
     let file = bench.watches.saved(by: owner).encoded()
-    bench.watches = Watches(historyBytes: 1 << 20, limits: WatchLimits())
+    bench.watches = Watches(feedBytes: 1 << 20, limits: WatchLimits())
     for (at, state) in states.enumerated() {
       bench.watches.start(
         PartitionID(UInt16(at)), at: LogIndex(state.applied), term: Term(state.term))
@@ -112,7 +112,7 @@ import Testing
   @Test func aFeedWithMarksHasFormat2() {
     var feed = ChangeFeed(budget: 1024)
     feed.include(0)
-    feed.restart(0, at: LogIndex(4), term: Term(5), history: 0xBEEF)
+    feed.restart(0, at: LogIndex(4), term: Term(5), lineage: 0xBEEF)
     let expected = """
       00000002 0000000000000001 0000000000000002
       00000001 0000000000000004 0000000000000004 0000000000000005

@@ -21,7 +21,7 @@ import Testing
   }
 
   @Test func unrelatedChangesNeitherWakeNorOvertakeAParkedPoll() throws {
-    var bench = WatchBench(partitions: 3, history: 1024)
+    var bench = WatchBench(partitions: 3, feedBytes: 1024)
     try bench.poll(KeyRange(prefix: "a/"), after: [0, 0, nil])
     bench.turn()
     for number in 0..<100 {
@@ -100,7 +100,7 @@ import Testing
   }
 
   @Test func aCongestedConnectionHoldsOnlyCursors() throws {
-    var bench = WatchBench(history: 1024)
+    var bench = WatchBench(feedBytes: 1024)
     try bench.poll(connection: 1)
     let other = try bench.poll(connection: 2)
     bench.turn()
@@ -118,7 +118,7 @@ import Testing
     func key(atLeast count: Int) -> Bytes {
       Bytes((0..<count + draw(3)).map { _ in [0, 97, 255][draw(3)] })
     }
-    var bench = WatchBench(partitions: 2, history: 64 << 10) {
+    var bench = WatchBench(partitions: 2, feedBytes: 64 << 10) {
       $0.reply = .init(bytes: 300, visits: 12)
       $0.iteration = .init(bytes: 600, visits: 400)
     }

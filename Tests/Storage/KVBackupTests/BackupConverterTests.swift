@@ -65,7 +65,7 @@ import Testing
     let (first, latest) = try rows.withVersions(after: HybridTime(100))
     let second = try rows.withVersions(after: latest).0
     let records = try [first, second].map { try APRecord(decoding: $0.rows[0].value) }
-    let merged = records[0].merged(with: records[1], floor: .zero, otherFloor: .zero)
+    let merged = records[0].merged(with: records[1], stableTime: .zero, otherStableTime: .zero)
     #expect(merged.live.map(\.value) == ["v1", "v2"])
     #expect(merged.live.map(\.version.time.rawValue) == [103, 104])
   }

@@ -37,11 +37,12 @@ import Testing
   @Test(arguments: [3, 60], [false, true]) func smallSiblings(_ keys: Int, _ isMerge: Bool) throws {
     let states = APStates(store: store, limits: limits)
     let first = (0..<keys).map { sibling($0, 1, large) }
-    try states.run([APEntries(sequence: 1, entries: [.merge(first, floor: .zero)])])
+    try states.run([APEntries(sequence: 1, entries: [.merge(first, stableTime: .zero)])])
     _ = checkBatch()
     let small = (0..<60).map { sibling($0 % keys, $0 + 2, "ab") }
     let entries: [APEntry] =
-      isMerge ? [.merge(small, floor: .zero)] : small.map { .update($0, floor: .zero, hints: []) }
+      isMerge
+      ? [.merge(small, stableTime: .zero)] : small.map { .update($0, stableTime: .zero, hints: []) }
     let batches = [APEntries(sequence: 2, entries: entries)]
     var requests = [APApplyRequest(partition: partition, batches: batches, end: .zero)]
     var written = 0
@@ -52,7 +53,7 @@ import Testing
     }
     #expect(written == keys)
     var expected = DumbQuorum()
-    for entry in [.merge(first, floor: .zero)] + entries { expected.apply(entry) }
+    for entry in [.merge(first, stableTime: .zero)] + entries { expected.apply(entry) }
     try states.expect(expected, sequence: 2)
   }
 

@@ -133,8 +133,8 @@ import Testing
         == added(Int64(limit) + 1, index))
   }
 
-  /// Evicting the oldest session raises the floor to its creation time. That client's retry is then
-  /// refused as expired, and does not count a second time.
+  /// Evicting the oldest session raises the cutoff to its creation time. That client's retry is
+  /// then refused as expired, and does not count a second time.
   @Test func anEvictedClientIsExpiredAndNotNew() throws {
     var (machines, log) = try fresh()
     log.time = 10_000
@@ -143,7 +143,7 @@ import Testing
     for i in 0..<count { log.append(increment, stamp(1, of: id(i))) }
     _ = try machines.apply([log.request(after: .zero)])
     #expect(machines.status(of: group)?.sessionCount == Int(count))
-    #expect(machines.status(of: group)?.sessionFloorMilliseconds == 0)
+    #expect(machines.status(of: group)?.sessionCutoffMilliseconds == 0)
 
     // Another client, created between the others, is admitted and evicts the oldest session.
     let late = ClientID(createdMilliseconds: 1_001, random: 99)
@@ -152,7 +152,7 @@ import Testing
       try machines.apply(increment, stamp(1, of: late), to: &log)
         == added(Int64(count) + 1, index))
     #expect(machines.status(of: group)?.sessionCount == Int(count))
-    #expect(machines.status(of: group)?.sessionFloorMilliseconds == 1_000)
+    #expect(machines.status(of: group)?.sessionCutoffMilliseconds == 1_000)
     let expired = CommandResult.sessionExpired(renewAt: 10_000)
     #expect(try machines.apply(increment, stamp(1, of: id(0)), to: &log) == expired)
     #expect(try machines.apply(increment, stamp(2, of: id(0)), to: &log) == expired)
@@ -219,7 +219,7 @@ import Testing
         added(1, 1), added(2, 2), .done, .sessionExpired(renewAt: 1_000), added(2, 2),
         .sessionExpired(renewAt: 1_000), .done, .sessionExpired(renewAt: 1_000),
       ])
-    #expect(machines.status(of: group)?.sessionFloorMilliseconds == 10)
+    #expect(machines.status(of: group)?.sessionCutoffMilliseconds == 10)
     let again = StateMachines(store: machines.store)
     #expect(try again.open(group, generation: firstGeneration)?.sessionCount == 1)
   }

@@ -26,7 +26,7 @@ import Testing
     }
   }
 
-  @Test func anEvictionWithoutAFloorExecutesARetry() throws {
+  @Test func anEvictionWithoutACutoffExecutesARetry() throws {
     let puts: [(UInt64, Bytes)] = [(900, "k"), (901, "k"), (902, "k"), (900, "k")]
     #expect(try results(nil, puts)[3] == .sessionExpired(renewAt: 1_000))
     #expect(try results(.evictedWithoutFloor, puts)[3] == .written(version: LogIndex(4)))

@@ -9,11 +9,11 @@ import Testing
     progress.term = Term(2)
     progress.logTimeMilliseconds = 3
     progress.digest = 4
-    progress.sessionFloorMilliseconds = 5
+    progress.sessionCutoffMilliseconds = 5
     progress.version = .third
     progress.elapsedMilliseconds = 6
     progress.versionBase = 7
-    progress.history = 0xBEEF
+    progress.lineage = 0xBEEF
     progress.isLoading = true
     let expected = """
       04 0000000000000001 0000000000000002 0000000000000003 0000000000000004 0000000000000005

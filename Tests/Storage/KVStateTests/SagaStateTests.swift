@@ -234,7 +234,7 @@ import Testing
     let text = "half and all of \(count) sagas: \(sizes)"
     print(text)
     #expect(sizes[1][.sagas, default: 0] < sizes[0][.sagas, default: 0] * 21 / 20, "\(text)")
-    // Only the watermarks, the floor and the step rows of the last saga remain.
+    // Only the watermarks, the cutoff and the step rows of the last saga remain.
     #expect(sizes[1][.sagaState, default: 0] < 2000, "\(text)")
     let left = try stage.value("account/a")
     #expect(left == "0")

@@ -69,6 +69,6 @@ import Testing
     carryOut(use(9, 1, at: 11), &loaded)
     #expect(table.count == 3)
     #expect(loaded.clients == table.clients)
-    #expect(loaded.floorMilliseconds == table.floorMilliseconds)
+    #expect(loaded.cutoffMilliseconds == table.cutoffMilliseconds)
   }
 }

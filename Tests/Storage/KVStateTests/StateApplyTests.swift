@@ -344,7 +344,7 @@ import Testing
       for at in 0...1 {
         let status = try #require(machines.status(logs[at].group))
         #expect(status.sessionCount == models[at].sessions.count)
-        #expect(status.sessionFloorMilliseconds == models[at].floor)
+        #expect(status.sessionCutoffMilliseconds == models[at].cutoff)
         #expect(Set(status.droppedKeyspaces) == models[at].dropped)
         for id in 1...4 as ClosedRange<UInt32> {
           let keyspace = KeyspaceID(id)

@@ -54,18 +54,18 @@ import Testing
           // Some clients are created slightly ahead of log time.
           clients.time = log.time - 10
           let command = clients.next(&random)
-          let floor = model.floor
+          let cutoff = model.cutoff
           let entry = log.append(.command, encoded(command))
           expected.append(model.apply(command, at: entry.index))
-          if model.floor > floor { evictions += 1 }
+          if model.cutoff > cutoff { evictions += 1 }
           if case .createdAhead = expected[expected.count - 1] { refusals += 1 }
         }
         let results = try machines.apply([log.request(after: before, generation: generation)])
         #expect(results[0].results == expected, "\(kind), seed \(seed), batch \(batch)")
         let status = try #require(machines.status(of: group))
         #expect(status.sessionCount == model.sessions.count)
-        #expect(status.sessionFloorMilliseconds == model.floor)
-        #expect(status.sessionFloorMilliseconds <= status.logTimeMilliseconds)
+        #expect(status.sessionCutoffMilliseconds == model.cutoff)
+        #expect(status.sessionCutoffMilliseconds <= status.logTimeMilliseconds)
         if random.chance(1, in: 12) {
           machines = StateMachines(
             store: fixture.store, limits: ReplicaLimits { $0.sessionsPerGroup = 4 })
@@ -81,7 +81,7 @@ import Testing
     try body(kind.make())
   }
 
-  /// The session floor stays at or below log time. A client that adopts the time in a refusal is
+  /// The session cutoff stays at or below log time. A client that adopts the time in a refusal is
   /// therefore admitted, however many sessions have future creation times.
   @Test(.fullOnly) func aClientThatAdoptsTheTimeOfARefusalIsAdmitted() throws {
     var (machines, log) = try fresh(limit: 8)
@@ -100,7 +100,7 @@ import Testing
       }
       #expect(result == .written(version: log.lastIndex), "round \(round)")
       let status = try #require(machines.status(of: group))
-      #expect(status.sessionFloorMilliseconds <= status.logTimeMilliseconds)
+      #expect(status.sessionCutoffMilliseconds <= status.logTimeMilliseconds)
     }
   }
 
@@ -136,8 +136,8 @@ import Testing
     for sequence in [1, 2] as [UInt64] {
       #expect(try machines.apply(put(), stamp(left, sequence), to: &log) == .sequenceTooLow)
     }
-    let floor = machines.status(of: group)?.sessionFloorMilliseconds
-    #expect(floor == 0)
+    let cutoff = machines.status(of: group)?.sessionCutoffMilliseconds
+    #expect(cutoff == 0)
     _ = try machines.apply(put(), stamp(client(4)), to: &log)
     for one in [idle, active] {
       let result = try machines.apply(put(), stamp(one, 2), to: &log)
@@ -156,14 +156,14 @@ import Testing
     #expect(result == .written(version: LogIndex(2)))
   }
 
-  /// The session floor never rises above log time.
+  /// The session cutoff never rises above log time.
   @Test func expiryNeverPassesLogTime() throws {
     var (machines, log) = try fresh(limit: 3)
     _ = try machines.apply(put(), stamp(client(1_500)), to: &log)
     let body = CommandBody.expireSessions(createdThroughMilliseconds: .max)
     #expect(try machines.apply(body, to: &log) == .done)
     let status = try #require(machines.status(of: group))
-    #expect(status.sessionFloorMilliseconds == 1_000 && status.sessionCount == 1)
+    #expect(status.sessionCutoffMilliseconds == 1_000 && status.sessionCount == 1)
   }
 
 }

@@ -128,6 +128,6 @@ struct DiscardedFiles: DirectoryFiles {
   func save(_: DirectoryIdentity) {}
   func save(upgradeHold _: Bool) {}
   func save(incarnation _: UInt64) {}
-  func save(_: DirectoryHistory) {}
+  func save(_: DirectoryLineage) {}
   func save(_: CommitMarks) -> Bool { true }
 }

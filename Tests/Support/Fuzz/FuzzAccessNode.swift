@@ -122,7 +122,7 @@ private final class SecureNode: NodeIO {
     func save(_: DirectoryIdentity) {}
     func save(upgradeHold _: Bool) {}
     func save(incarnation _: UInt64) {}
-    func save(_: DirectoryHistory) {}
+    func save(_: DirectoryLineage) {}
     func save(_: CommitMarks) -> Bool { true }
   }
 

@@ -227,7 +227,7 @@ private func quorumBodies() -> [APMessage.Body] {
   let last = APRecord(.lastWriteWins, live: [VersionedValue(version, "value")])
   let siblings = APRecord(.siblings, live: [VersionedValue(version, "value")], seen: seen)
   return [
-    .update(operation: 1, KeyedRecord(name, siblings), floor: .zero, isPeriodic: false),
+    .update(operation: 1, KeyedRecord(name, siblings), stableTime: .zero, isPeriodic: false),
     .updateAnswer(operation: 1, .stored),
     .read(operation: 2, name, .lastWriteWins, known: version),
     .readAnswer(operation: 2, last), .merge(transfer: 3, [KeyedRecord(name, last)]),

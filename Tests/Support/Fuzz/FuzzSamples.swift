@@ -77,7 +77,7 @@ let sampleKeyspace = KeyspaceDescriptor(id: KeyspaceID(5), name: "carts", mode: 
     .meta(.createKeyspace(name: "carts", mode: .ap)), .meta(.dropKeyspace(name: "carts")),
     .meta(.registerMember(sampleMember)), .meta(.bootstrap(mapSamples()[1])),
     .meta(.createPinnedKeyspace(name: "locks")), .expireDue, .expire(.default, keys: ["a", "b"]),
-    .raiseVersions(floor: 1 << 50), .raiseRevisions(copiedAt: 1 << 50),
+    .raiseVersions(above: 1 << 50), .raiseRevisions(copiedAt: 1 << 50),
     .openHistory(.default, HistorySettings(retentionSeconds: 9)),
     .expireDueWithHistory(mebibytes: 2),
   ]

@@ -25,7 +25,7 @@ struct LoopbackQuorum {
   private func found(_ key: Bytes) -> FoundValues {
     let live = values[key] ?? []
     guard key != Self.crowded else { return FoundValues(values: live, context: Bytes()) }
-    let context = VersionContext(live: live.map(\.version), seen: SeenVersions(), floor: .zero)
+    let context = VersionContext(live: live.map(\.version), seen: SeenVersions(), stableTime: .zero)
     return FoundValues(values: live, context: context.encoded(for: KeyName(Self.keyspace.id, key)))
   }
 

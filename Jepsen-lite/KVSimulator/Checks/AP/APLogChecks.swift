@@ -175,13 +175,13 @@ struct APLogChecks {
       }
       check(latest, keyed.name, limit: limit, name)
       check(coordinatorOf: keyed, in: partition, by: node)
-    case .merge(let records, let floor):
-      if floor > replica.stable, !replica.isFilling {
+    case .merge(let records, let stableTime):
+      if stableTime > replica.stable, !replica.isFilling {
         findings.append(
           (
             .stableTime,
             "\(name) merged records too early: their sender assumed convergence up to time "
-              + "\(floor), but this replica had recorded convergence only up to time "
+              + "\(stableTime), but this replica had recorded convergence only up to time "
               + "\(replica.stable)"
           ))
       }

@@ -48,8 +48,8 @@ package struct StalenessChecks: Sendable {
     // Allow an extra millisecond, because some code reads clocks at millisecond resolution.
     let allowed = age + 1_000_000
     guard start > allowed else { return }
-    let history = acknowledged[Int(group.rawValue)]
-    guard let missing = history.last(where: { $0.time < start - allowed }),
+    let writes = acknowledged[Int(group.rawValue)]
+    guard let missing = writes.last(where: { $0.time < start - allowed }),
       missing.index > index.rawValue
     else { return }
     guard found.count < 32 else { return }

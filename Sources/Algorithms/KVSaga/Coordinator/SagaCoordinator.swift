@@ -134,7 +134,7 @@ package struct SagaCoordinator: Sendable {
 
   /// The latest creation time of any purged saga ID; `nil` if none was purged. Unknown IDs created
   /// at or before this time are rejected, because they may already have been used.
-  package var floorMilliseconds: UInt64? { ended.floorMilliseconds }
+  package var cutoffMilliseconds: UInt64? { ended.cutoffMilliseconds }
 
   /// Restores the elapsed time at which a saga ended.
   package mutating func restoreEnd(of name: Bytes, at elapsedMilliseconds: UInt64) {
@@ -143,10 +143,10 @@ package struct SagaCoordinator: Sendable {
 
   /// Restores the stored state. `ended` must be in the order in which the sagas ended.
   package mutating func restore(
-    _ records: [SagaRecord], ended sagas: [EndedSaga], floorMilliseconds: UInt64?
+    _ records: [SagaRecord], ended sagas: [EndedSaga], cutoffMilliseconds: UInt64?
   ) {
     live = records.sorted { $0.id < $1.id }
     for saga in sagas { ended.add(saga) }
-    ended.restore(floorMilliseconds: floorMilliseconds)
+    ended.restore(cutoffMilliseconds: cutoffMilliseconds)
   }
 }

@@ -6,7 +6,7 @@
   case first = 1
   /// Protocol 8, version entries and state comparison.
   case second = 2
-  /// Protocol 9, history marks, version floors and idempotency keys.
+  /// Protocol 9, lineage marks, version thresholds and idempotency keys.
   case third = 3
 
   /// The newest version that this build supports.

@@ -52,15 +52,15 @@ extension ClusterMap {
     advanceEpoch()
   }
 
-  /// Skips the epochs and keyspace IDs that a discarded history may have used, and that a running
-  /// client may still have in its map. `floor` is the time of the restore in microseconds.
-  package mutating func skipDiscardedHistory(floor: UInt64) {
+  /// Skips the epochs and keyspace IDs that a discarded lineage may have used, and that a running
+  /// client may still have in its map. `threshold` is the time of the restore in microseconds.
+  package mutating func skipDiscardedLineage(upTo threshold: UInt64) {
     // A name that returns discards nothing, and each skip adds a range to `dropped`.
-    guard isBootstrapped, floor != formerKeyspaces.versionFloor else { return }
+    guard isBootstrapped, threshold != formerKeyspaces.versionThreshold else { return }
     formerKeyspaces.isIncomplete = true
-    epoch = Epoch(max(epoch.rawValue + 1, floor / 1000))
+    epoch = Epoch(max(epoch.rawValue + 1, threshold / 1000))
     // The seconds since 2020 stay below the limit of keyspace IDs until 2088.
-    let seconds = max(floor / 1_000_000, 1_577_836_800) - 1_577_836_800
+    let seconds = max(threshold / 1_000_000, 1_577_836_800) - 1_577_836_800
     nextKeyspace = max(nextKeyspace, KeyspaceID(UInt32(min(seconds, (1 << 31) - (1 << 24)))))
   }
 

@@ -15,14 +15,14 @@ package struct FormerKeyspaces: Hashable, Sendable {
   /// Oldest first.
   private var entries: [Entry] = []
   /// All new versions must exceed this. It rises when a name returns with another placement.
-  package private(set) var versionFloor: UInt64 = 0
+  package private(set) var versionThreshold: UInt64 = 0
   /// Whether a name without an entry may have been used, because a restore has discarded its
   /// keyspace or the entry did not fit.
   var isIncomplete = false
 
   package init() {}
 
-  var isEmpty: Bool { entries.isEmpty && versionFloor == 0 && !isIncomplete }
+  var isEmpty: Bool { entries.isEmpty && versionThreshold == 0 && !isIncomplete }
 
   func entry(named name: String) -> Entry? {
     let hash = XXH3.hash(Bytes(name))
@@ -51,13 +51,13 @@ package struct FormerKeyspaces: Hashable, Sendable {
     entries.removeAll { $0 == former }
     guard former.pinnedPartition != keyspace.pinnedPartition else { return }
     // No partition uses more than one version per microsecond.
-    versionFloor = max(versionFloor, min(time, .max / 2000) * 1000)
+    versionThreshold = max(versionThreshold, min(time, .max / 2000) * 1000)
   }
 
-  /// Encoding: u64 version floor, u8 whether it is incomplete, u32 count; then u64 name and u16
+  /// Encoding: u64 version threshold, u8 whether it is incomplete, u32 count; then u64 name and u16
   /// partition (65535: not pinned).
   func encode(into writer: inout ByteWriter) {
-    writer.append(versionFloor)
+    writer.append(versionThreshold)
     writer.append(isIncomplete)
     writer.append(UInt32(entries.count))
     for entry in entries {
@@ -67,7 +67,7 @@ package struct FormerKeyspaces: Hashable, Sendable {
   }
 
   init(from reader: inout ByteReader) throws(WireError) {
-    versionFloor = try reader.read(UInt64.self)
+    versionThreshold = try reader.read(UInt64.self)
     isIncomplete = try reader.readBool()
     let limit = MapLimits.formerKeyspaces
     for _ in 0..<(try reader.readCount(limit: limit, minimumSize: 10, what: "former keyspaces")) {

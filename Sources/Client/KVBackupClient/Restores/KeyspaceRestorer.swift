@@ -66,7 +66,7 @@ package struct KeyspaceRestorer: Sendable {
   ) async throws {
     let groups = new.mode == .ap ? [] : new.pinnedPartition.map { [$0] } ?? target.partitions
     var elapsed = target.partitions.map { _ in UInt64(0) }
-    // A client may hold a version of the backup's history, or of an earlier keyspace of this name.
+    // A client may hold a version of the backup's lineage, or of an earlier keyspace of this name.
     // The nodes' clocks decide, because the other keyspaces keep these versions forever.
     var version = backup.highestVersion + 1
     let opened = try await RestoreAttempt.each(groups) {

@@ -10,7 +10,7 @@ extension KVError {
         .rejected, .outOfRange,
         "watch position too old: no replica of partition \(partition.rawValue) still has the"
           + " changes that follow it; start a new watch with the initial records")
-    case .otherHistory(let partition):
+    case .otherLineage(let partition):
       self.init(
         .rejected, .outOfRange,
         "watch position discarded: partition \(partition.rawValue) was restored to an earlier"

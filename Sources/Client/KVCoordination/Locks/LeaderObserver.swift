@@ -92,7 +92,7 @@ package struct LeaderObserver: CoordinationMachine {
 }
 
 extension Watcher {
-  /// Creates a watch that only triggers a read. The receipt of a transaction has no history mark,
+  /// Creates a watch that only triggers a read. The receipt of a transaction has no lineage mark,
   /// so the watch can miss a change after a restore. Its progress events then trigger the read.
   init(trigger range: KeyRange, after receipt: Receipt, _ options: CallOptions) {
     let interval = CoordinationLimits.pollWait

@@ -4,7 +4,7 @@ internal import KVCommand
 internal import KVWire
 
 /// Finds out why no replica serves a cursor. A replica cannot tell whether it is behind, or the
-/// cursor belongs to a discarded history. A linearizable read can, because its index is at least
+/// cursor belongs to a discarded lineage. A linearizable read can, because its index is at least
 /// that of every entry that the client has seen.
 struct LogLengthChecks: Sendable {
   /// At most one for each partition.

@@ -10,7 +10,7 @@ struct RevisionSource: Sendable {
   private(set) var node: NodeID?
   /// Whether the next poll must not wait, because the last one failed or the cursor needs its mark.
   private(set) var isProbing = false
-  /// Whether a replica has reported that a restore has discarded the cursor's history.
+  /// Whether a replica has reported that a restore has discarded the cursor's lineage.
   private(set) var isDiscarded = false
   private(set) var notBefore: Instant?
   /// The failed calls since the last answered poll.
@@ -25,18 +25,18 @@ struct RevisionSource: Sendable {
   mutating func read(_ receipt: Receipt, in partition: PartitionID, isCaughtUp: Bool) {
     node = receipt.node
     guard cursor == nil, isCaughtUp else { return }
-    move(partition, to: receipt.index, history: receipt.history)
-    if receipt.history == 0 { isProbing = true }
+    move(partition, to: receipt.index, lineage: receipt.lineage)
+    if receipt.lineage == 0 { isProbing = true }
   }
 
   mutating func polled(_ part: WatchProgress) {
     failures = 0
     isProbing = false
-    isDiscarded = part.status == .otherHistory
+    isDiscarded = part.status == .otherLineage
     guard part.status == .ok else { return leaveFeed() }
     node = part.leader ?? node
     guard let cursor, part.through >= cursor.after else { return }
-    move(part.partition, to: part.through, history: part.marks.value(at: part.through))
+    move(part.partition, to: part.through, lineage: part.marks.value(at: part.through))
   }
 
   /// The cursor survives a change of leader, which would otherwise send all watches to the disk.
@@ -56,8 +56,8 @@ struct RevisionSource: Sendable {
     failures += 1
   }
 
-  private mutating func move(_ partition: PartitionID, to index: LogIndex, history: UInt32) {
-    let mark = history == 0 ? nil : HistoryMark(history, at: index)
+  private mutating func move(_ partition: PartitionID, to index: LogIndex, lineage: UInt32) {
+    let mark = lineage == 0 ? nil : LineageMark(lineage, at: index)
     cursor = WatchRequest.Cursor(partition, after: index, mark: mark)
   }
 }

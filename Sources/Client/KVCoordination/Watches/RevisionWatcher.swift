@@ -121,7 +121,7 @@ package struct RevisionWatcher: CoordinationMachine {
     switch reply.body {
     case .refused(.compacted): error = .compacted(floor: reply.floor)
     case .refused(let refusal): error = .refusal(.failedPrecondition, refusal.text)
-    case _ where source.isDiscarded || reply.revision < head: error = .otherHistory(partition)
+    case _ where source.isDiscarded || reply.revision < head: error = .otherLineage(partition)
     case .events(let events, let next): queue.add(stored: events, upTo: next)
     default: if queue.next.revision == 0 { queue.add(polled: [], through: reply.revision) }
     }

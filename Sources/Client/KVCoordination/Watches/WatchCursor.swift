@@ -7,15 +7,15 @@ struct WatchPosition: Hashable, Sendable {
   var after = LogIndex.zero
   /// The number of delivered changes of the next log entry, in key order.
   var partial: UInt32 = 0
-  /// The value of the history mark at the last entry of which anything was delivered, or 0 if it is
+  /// The value of the lineage mark at the last entry of which anything was delivered, or 0 if it is
   /// unknown.
-  var history: UInt32 = 0
+  var lineage: UInt32 = 0
   /// The initial listing has reached this key, which is empty before the first record. Changes of
   /// later keys are not delivered. `nil` if nothing remains to be listed.
   var listedThrough: Bytes?
 
-  var mark: HistoryMark? {
-    history == 0 ? nil : HistoryMark(history, at: partial > 0 ? after.next : after)
+  var mark: LineageMark? {
+    lineage == 0 ? nil : LineageMark(lineage, at: partial > 0 ? after.next : after)
   }
 
   func delivers(_ key: Bytes) -> Bool { listedThrough.map { key <= $0 } ?? true }
@@ -74,7 +74,7 @@ package struct WatchCursor: Hashable, Sendable {
     for position in positions {
       text += "." + String(position.after.rawValue, radix: 16)
       if position.partial > 0 { text += "-" + String(position.partial, radix: 16) }
-      if position.history != 0 { text += "x" + String(position.history, radix: 36) }
+      if position.lineage != 0 { text += "x" + String(position.lineage, radix: 36) }
       if let key = position.listedThrough { text += "_" + key.hexadecimal }
     }
     return text + "." + Self.checksum(text)
@@ -96,7 +96,7 @@ package struct WatchCursor: Hashable, Sendable {
       guard let after = numbers.first, after < .max else { return nil }
       var position = WatchPosition(after: LogIndex(after))
       if numbers.count > 1 { position.partial = UInt32(clamping: numbers[1]) }
-      if halves.count > 1 { position.history = UInt32(halves[1], radix: 36) ?? 0 }
+      if halves.count > 1 { position.lineage = UInt32(halves[1], radix: 36) ?? 0 }
       if parts.count > 1 {
         let digits = parts[1].compactMap(\.hexDigitValue)
         let key = stride(from: 1, to: digits.count, by: 2).map { (low: Int) -> UInt8 in

@@ -62,8 +62,8 @@ struct WatchQueue: Sendable {
     let partition = part.partition
     var position = positions[slot]
     guard through > position.after else {
-      guard through == position.after, position.partial == 0, position.history == 0 else { return }
-      position.history = part.marks.value(at: through)
+      guard through == position.after, position.partial == 0, position.lineage == 0 else { return }
+      position.lineage = part.marks.value(at: through)
       return move(slot, to: position)
     }
     // Sorting gives the changes of one entry the same order on every replica.
@@ -79,7 +79,7 @@ struct WatchQueue: Sendable {
       if isRepeat { continue }
       position.after = count == 0 ? change.index : change.index.previous
       position.partial = count
-      position.history = part.marks.value(at: change.index)
+      position.lineage = part.marks.value(at: change.index)
       let kind: WatchItem.Kind =
         switch change.kind {
         case .put, .message: .put
@@ -93,7 +93,7 @@ struct WatchQueue: Sendable {
     }
     position.after = through
     position.partial = 0
-    position.history = part.marks.value(at: through)
+    position.lineage = part.marks.value(at: through)
     move(slot, to: position)
   }
 
@@ -128,8 +128,8 @@ struct ListingPage: Sendable {
   private(set) var records: [ScannedRecord]
   /// The end of the page's key range, or `nil` for the last page.
   let lastKey: Bytes?
-  /// The history mark under which the records were read, or 0 if it is unknown.
-  let history: UInt32
+  /// The lineage mark under which the records were read, or 0 if it is unknown.
+  let lineage: UInt32
   var index: LogIndex?
 
   var bytes: Int {
@@ -139,7 +139,7 @@ struct ListingPage: Sendable {
   }
 
   /// Another mark may mean that a restore has discarded the records, so they must be read again.
-  func conflicts(with mark: UInt32) -> Bool { history != 0 && mark != 0 && mark != history }
+  func conflicts(with mark: UInt32) -> Bool { lineage != 0 && mark != 0 && mark != lineage }
 
   /// Applies a change, unless its key is beyond the page.
   mutating func apply(_ change: Change) {

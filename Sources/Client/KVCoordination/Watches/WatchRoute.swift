@@ -13,7 +13,7 @@ struct WatchRoute: Sendable {
   let partition: PartitionID
   private(set) var node = NodeID(0)
   /// Whether the next poll must not wait at the node, because the last one was refused or the
-  /// position needs its history mark.
+  /// position needs its lineage mark.
   var isProbing = false
   var notBefore = Instant.zero
   private var replicas: [NodeID] = []

@@ -53,7 +53,7 @@ package struct Watcher: CoordinationMachine {
   private var reads: [(id: CallID, slot: Int)] = []
   private var readsNotBefore: Instant?
   private var page: ListingPage?
-  /// Whether the cluster has history marks.
+  /// Whether the cluster has lineage marks.
   private var hasMarks = false
   private var lengthChecks = LogLengthChecks()
 
@@ -62,7 +62,7 @@ package struct Watcher: CoordinationMachine {
     var call: CallID?
     var notBefore = Instant.zero
     var misses = 0
-    /// When a watch without history marks next looks for a higher cluster version.
+    /// When a watch without lineage marks next looks for a higher cluster version.
     var versionCheck = Instant.zero
     /// Since when the maps have lacked the keyspace without having dropped it.
     var lacksKeyspaceSince: Instant?
@@ -163,7 +163,7 @@ package struct Watcher: CoordinationMachine {
     } else if let poll = polls.finish(id) {
       pollEnded(poll, outcome, now)
     } else if let partition = lengthChecks.partitionWithShorterLog(id, outcome) {
-      error = .otherHistory(partition)
+      error = .otherLineage(partition)
     }
   }
 
@@ -189,7 +189,7 @@ package struct Watcher: CoordinationMachine {
     map.versionCheck = now + CoordinationLimits.pollWait
     if view.map.version >= .third, !hasMarks {
       hasMarks = true
-      for (slot, position) in queue.positions.enumerated() where position.history == 0 {
+      for (slot, position) in queue.positions.enumerated() where position.lineage == 0 {
         polls.routes[slot].isProbing = origin != nil
       }
     }
@@ -197,7 +197,7 @@ package struct Watcher: CoordinationMachine {
     if let keyspace, view.map.dropped.contains(keyspace) {
       error = .refusal(.notFound, "keyspace '\(plan.options.keyspace)' was dropped")
     } else if isKeyspaceDiscarded(in: view.map, now), let route = polls.routes.first {
-      error = .otherHistory(route.partition)
+      error = .otherLineage(route.partition)
     } else if let route = polls.routes.first(where: { $0.isTooOld(now: now) }) {
       error = .tooOld(route.partition)
     }
@@ -228,8 +228,8 @@ package struct Watcher: CoordinationMachine {
     switch plan.start {
     case .resume, .after:
       // Only a cluster that was restored to an earlier version lacks the marks that it once had.
-      if map.version < .third, let slot = queue.positions.firstIndex(where: { $0.history != 0 }) {
-        throw .otherHistory(partitions[slot])
+      if map.version < .third, let slot = queue.positions.firstIndex(where: { $0.lineage != 0 }) {
+        throw .otherLineage(partitions[slot])
       }
       origin = queue.cursor
     case .now, .initial: break
@@ -246,18 +246,18 @@ package struct Watcher: CoordinationMachine {
     var position = queue.positions[slot]
     if page != nil {
       page?.index = receipt.index
-      if page?.conflicts(with: receipt.history) == true { page = nil }
+      if page?.conflicts(with: receipt.lineage) == true { page = nil }
       return releasePage(isAfterPoll: false)
     }
     if position.listedThrough?.isEmpty ?? true {
       position.after = receipt.index
-      position.history = receipt.history
+      position.lineage = receipt.lineage
       queue.move(slot, to: position)
     }
     if position.listedThrough != nil {
       let records = found.records.filter { !position.delivers($0.key) }
       page = ListingPage(
-        slot: slot, records: records, lastKey: found.next, history: receipt.history)
+        slot: slot, records: records, lastKey: found.next, lineage: receipt.lineage)
     }
     if origin == nil, reads.isEmpty { origin = queue.cursor }
   }
@@ -266,7 +266,7 @@ package struct Watcher: CoordinationMachine {
   private mutating func releasePage(isAfterPoll: Bool) {
     guard let ready = page, let index = ready.index, queue.positions[ready.slot].after >= index
     else { return }
-    guard !ready.conflicts(with: queue.positions[ready.slot].history) else {
+    guard !ready.conflicts(with: queue.positions[ready.slot].lineage) else {
       // Only a poll reveals whether a restore has discarded the position itself.
       if isAfterPoll { page = nil }
       return
@@ -299,7 +299,7 @@ package struct Watcher: CoordinationMachine {
           lengthChecks.request(part.partition, reaches: position.mark?.index ?? position.after)
         }
       case .tooOld: refused(slot, .tooOld, poll.node, now)
-      case .otherHistory: error = .otherHistory(part.partition)
+      case .otherLineage: error = .otherLineage(part.partition)
       }
     }
   }
@@ -320,8 +320,8 @@ package struct Watcher: CoordinationMachine {
     queue.add(part, slot: slot, sortsEntries: plan.content != .messages)
     if page?.slot == slot {
       for change in part.changes where !before.delivers(change.key) { page?.apply(change) }
-      let history = queue.positions[slot].history
-      if history != before.history, history != page?.history { page = nil }
+      let lineage = queue.positions[slot].lineage
+      if lineage != before.lineage, lineage != page?.lineage { page = nil }
       releasePage(isAfterPoll: true)
     }
     let position = queue.positions[slot]

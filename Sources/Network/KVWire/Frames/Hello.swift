@@ -55,7 +55,7 @@ package struct Hello: Hashable, Sendable {
   package var address: String
   /// The recent process starts on the sender's data directory, which let peers detect a rollback.
   /// Sent only with the feature `comparesStarts`.
-  package var starts = StartHistory()
+  package var starts = RecentStarts()
   /// The token with which a client authenticates.
   package var token: AccessToken?
   package var etcdURLs: [EtcdURL] = []
@@ -123,7 +123,7 @@ package struct Hello: Hashable, Sendable {
     frameBytes = try reader.read(UInt32.self)
     software = try reader.readText(limit: Limits.addressBytes, what: "software")
     address = try reader.readText(limit: Limits.addressBytes, what: "address")
-    if features & Self.comparesStarts != 0 { starts = try StartHistory(from: &reader) }
+    if features & Self.comparesStarts != 0 { starts = try RecentStarts(from: &reader) }
     if features & Self.hasToken != 0 {
       token = AccessToken(try reader.readShort(limit: AccessLimits.tokenBytes, what: "token"))
       guard token != nil else { throw .invalid("token: must consist of visible ASCII characters") }

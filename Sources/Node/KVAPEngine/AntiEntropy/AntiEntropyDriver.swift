@@ -168,10 +168,10 @@ struct AntiEntropyDriver: Sendable {
 
   /// Handles a replica's response in the current round.
   ///
-  /// - Parameter floor: This replica's stable time. The round is abandoned if its target time is
-  ///   not later than `floor`.
+  /// - Parameter stableTime: This replica's stable time. The round is abandoned if its target time
+  ///   is not later than `stableTime`.
   mutating func receive(
-    _ message: AntiEntropyMessage, from sender: Sender, floor: HybridTime, now: Instant
+    _ message: AntiEntropyMessage, from sender: Sender, stableTime: HybridTime, now: Instant
   ) -> [Action] {
     let replica = sender.replica
     guard message.round == round, replicas.contains(replica) else { return [] }
@@ -182,7 +182,7 @@ struct AntiEntropyDriver: Sendable {
       purgeTime = min(purgeTime, sender.trustedTime)
       phase = .preparing(marks)
       guard marks.values.count == replicas.count else { return [] }
-      return fence(marks.values.map(\.value).min() ?? .zero, floor: floor)
+      return fence(marks.values.map(\.value).min() ?? .zero, stableTime: stableTime)
     case (.fencing(let through, var sums), .fenced(_, let sum)):
       sums.add(sum, of: replica)
       cost.bytes += sum?.encodedSize ?? 0
@@ -209,9 +209,9 @@ struct AntiEntropyDriver: Sendable {
     }
   }
 
-  private mutating func fence(_ least: HybridTime, floor: HybridTime) -> [Action] {
+  private mutating func fence(_ least: HybridTime, stableTime: HybridTime) -> [Action] {
     let through = least.wholeSecond
-    guard through > floor else {
+    guard through > stableTime else {
       phase = .idle
       return []
     }

@@ -108,7 +108,7 @@ struct AntiEntropyMember: Sendable {
       let trustedTime = envelope.expiry?.isTrusted == true ? envelope.expiryTime : .zero
       let sender = AntiEntropyDriver.Sender(replica: from, stable: stable, trustedTime: trustedTime)
       let actions = driver.receive(
-        message, from: sender, floor: local.log.stable, now: shared.now.instant)
+        message, from: sender, stableTime: local.log.stable, now: shared.now.instant)
       execute(actions, on: &local, using: &shared, given: status, into: &outputs)
     }
   }

@@ -30,7 +30,7 @@ struct RecordComparison: Sendable {
     !isMergeable
       || records.contains { record in
         records.contains {
-          !record.lost(by: $0, floor: stable, otherFloor: stable, purge: purge).isEmpty
+          !record.lost(by: $0, stableTime: stable, otherStableTime: stable, purge: purge).isEmpty
         }
       }
   }

@@ -123,7 +123,7 @@ struct ReplicaCopy: Sendable {
       source.range.limit = min(max(1, fitting), Self.maxPageRecords)
     }
     self.source = source
-    return [.append(.merge(records, floor: stable), then: .copied)]
+    return [.append(.merge(records, stableTime: stable), then: .copied)]
   }
 
   /// Continues the copy after the last received page has become durable.

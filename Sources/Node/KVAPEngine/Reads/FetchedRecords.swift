@@ -24,7 +24,7 @@ struct FetchedRecords: Sendable {
 
   func holds(_ wanted: KeyedRecord, stable: HybridTime) -> Bool {
     let own = record(of: wanted.name) ?? APRecord(wanted.record.policy)
-    return own.isEqual(to: wanted.record, floor: self.stable, otherFloor: stable)
+    return own.isEqual(to: wanted.record, stableTime: self.stable, otherStableTime: stable)
   }
 
   /// A merged record, and the highest stable time among the replicas that it was merged from.
@@ -56,7 +56,8 @@ struct FetchedRecords: Sendable {
     for held in held {
       let record = held.record(of: name) ?? APRecord(policy)
       merged =
-        stable.map { merged.merged(with: record, floor: $0, otherFloor: held.stable) } ?? record
+        stable.map { merged.merged(with: record, stableTime: $0, otherStableTime: held.stable) }
+        ?? record
       stable = max(stable ?? .zero, held.stable)
     }
     return (KeyedRecord(name, merged), stable ?? .zero)

@@ -15,7 +15,7 @@ struct ReadResponse: Sendable {
   var purge = PurgePoints()
 
   mutating func merge(_ other: ReadResponse) {
-    record = record.merged(with: other.record, floor: stable, otherFloor: other.stable)
+    record = record.merged(with: other.record, stableTime: stable, otherStableTime: other.stable)
     mergeTimes(stable: other.stable, purge: other.purge)
   }
 
@@ -36,7 +36,8 @@ struct ReadResponse: Sendable {
   /// Returns the versions in this response that are missing from `other` because of data loss.
   func lost(by other: ReadResponse) -> [Version] {
     record.lost(
-      by: other.record, floor: stable, otherFloor: other.stable, purge: purge.union(other.purge))
+      by: other.record, stableTime: stable, otherStableTime: other.stable,
+      purge: purge.union(other.purge))
   }
 
   /// Whether the replica needs no read repair with `merged`. If its response has newer data, that
@@ -49,8 +50,8 @@ struct ReadResponse: Sendable {
       both.record.live.removeAll { lost.contains($0.version) }
     }
     return both.record.isEqual(
-      to: record.trimmed(through: both.stable, purge: both.purge), floor: both.stable,
-      otherFloor: stable)
+      to: record.trimmed(through: both.stable, purge: both.purge), stableTime: both.stable,
+      otherStableTime: stable)
   }
 
   /// Whether this response is too outdated to use. That is the case if its stable time is lower
@@ -104,7 +105,8 @@ struct ReadResponse: Sendable {
       bytes += value.value?.count ?? 0
       return bytes <= MapLimits.mergedSiblingBytes
     }
-    let context = VersionContext(live: first.map(\.version), seen: SeenVersions(), floor: .zero)
+    let context = VersionContext(
+      live: first.map(\.version), seen: SeenVersions(), stableTime: .zero)
     return FoundValues(values: Array(first), context: context.encoded(for: name))
   }
 
@@ -112,6 +114,6 @@ struct ReadResponse: Sendable {
     FoundValues(
       values: record.visibleValues(at: time),
       context: record.policy == .siblings
-        ? VersionContext(record, floor: stable).encoded(for: name) : Bytes())
+        ? VersionContext(record, stableTime: stable).encoded(for: name) : Bytes())
   }
 }

@@ -30,7 +30,7 @@ struct ScanOperation: Sendable {
     var more: Bool
     /// The merged record of every key that the reply covers, in scan order.
     var records: [KeyedRecord] = []
-    /// The highest stable time of the merged pages, which is the floor of `records`.
+    /// The highest stable time of the merged pages, which applies to `records`.
     var stable: HybridTime
     /// The union of the pages' purge points.
     var purge = PurgePoints()

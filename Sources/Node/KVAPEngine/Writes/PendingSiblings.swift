@@ -33,15 +33,15 @@ struct PendingSiblings: Sendable {
   }
 
   /// Returns the count and size of the key's pending values that `record`, read from the local
-  /// state, does not include. Versions at or below `floor` are skipped, because they are already in
-  /// the record or superseded.
+  /// state, does not include. Versions at or below `stableTime` are skipped, because they are
+  /// already in the record or superseded.
   func missing(
-    from record: APRecord, floor: HybridTime, of name: KeyName
+    from record: APRecord, stableTime: HybridTime, of name: KeyName
   ) -> (count: Int, bytes: Int) {
     var missing = (count: 0, bytes: 0)
     for value in keys[name]?.values ?? []
     where value.version == .zero
-      || value.version.time > floor && !record.seen.contains(value.version)
+      || value.version.time > stableTime && !record.seen.contains(value.version)
     {
       missing.count += 1
       missing.bytes += value.bytes

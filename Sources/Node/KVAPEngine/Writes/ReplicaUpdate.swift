@@ -8,7 +8,7 @@ struct ReplicaUpdate: Sendable {
   let operation: UInt64
   let record: KeyedRecord
   /// The stable time in the client's causal context.
-  let floor: HybridTime
+  let stableTime: HybridTime
   /// Whether replicas acknowledge the update before it is durable.
   let isPeriodic: Bool
 }

@@ -17,13 +17,14 @@ enum SiblingLimits {
     let record = stored.record
     let stable = stored.stable
     var left = record
-    var floor = stable
+    var seenThrough = stable
     if let context = put.context {
       left = left.merged(
-        with: APRecord(.siblings, seen: context.claims), floor: stable, otherFloor: context.floor)
-      floor = max(floor, context.floor)
+        with: APRecord(.siblings, seen: context.claims), stableTime: stable,
+        otherStableTime: context.stableTime)
+      stableTime = max(stableTime, context.stableTime)
     }
-    let pending = siblings.missing(from: left, floor: floor, of: put.name)
+    let pending = siblings.missing(from: left, stableTime: stableTime, of: put.name)
     let time = shared.clocks.expiryTime()
     let expired = left.live.filter { $0.isGone(at: time) }
     left.live.removeAll { $0.isGone(at: time) }

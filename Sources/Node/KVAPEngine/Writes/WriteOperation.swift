@@ -150,7 +150,7 @@ struct WriteOperation: Sendable {
     return ReplicaUpdate(
       operation: number,
       record: KeyedRecord(name, makeRecord(&assigned, stable: stable, from: start)),
-      floor: context?.floor ?? .zero, isPeriodic: request.settings.isPeriodic)
+      stableTime: context?.stableTime ?? .zero, isPeriodic: request.settings.isPeriodic)
   }
 
   /// Sends the write to the available replicas, and appends it to the local log.
@@ -164,7 +164,7 @@ struct WriteOperation: Sendable {
     retransmitAt = sentAt + Self.acknowledgementTimeout
     bytes = 64 + (value?.count ?? 0)
     let update = APMessage.Body.update(
-      operation: own.operation, own.record, floor: own.floor, isPeriodic: own.isPeriodic)
+      operation: own.operation, own.record, stableTime: own.stableTime, isPeriodic: own.isPeriodic)
     let skipped =
       status.disk.isAnyFull && value != nil
       ? WriteReadiness.skippedReplicas(at: request.level, in: set, using: &shared, given: status)

@@ -132,6 +132,7 @@ enum WriteReadiness {
     }
     // A write must supersede only the versions that its client has seen.
     guard APEngineFault.contextCoversUnseen.isPlanted else { return decoded }
-    return VersionContext(live: decoded.live, seen: decoded.seen, floor: shared.clocks.hybrid.time)
+    return VersionContext(
+      live: decoded.live, seen: decoded.seen, stableTime: shared.clocks.hybrid.time)
   }
 }

@@ -19,7 +19,7 @@ struct ApplyProgress: Sendable {
   /// The version of the last applied version entry.
   private(set) var version: ClusterVersion
   /// See the properties of `GroupProgress`.
-  private(set) var history: UInt32
+  private(set) var lineage: UInt32
   private var isLoadingAll: Bool
   /// The last staged keyspace, and the last index at which it was incomplete.
   private var staged: (keyspace: KeyspaceID, through: LogIndex)?
@@ -38,7 +38,7 @@ struct ApplyProgress: Sendable {
     self.generation = generation
     digest = status.digest
     version = status.version
-    history = status.history
+    lineage = status.lineage
     isLoadingAll = status.isLoading
     if let keyspace = status.stagedKeyspace { staged = (keyspace, status.appliedIndex) }
   }
@@ -137,7 +137,7 @@ struct ApplyProgress: Sendable {
     index = result.index
     digest = result.digest
     version = result.version
-    history = result.history
+    lineage = result.lineage
     isLoadingAll = result.isLoading
     if let keyspace = result.stagedKeyspace { staged = (keyspace, result.index) }
     return first

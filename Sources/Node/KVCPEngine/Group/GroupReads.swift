@@ -108,7 +108,7 @@ struct GroupReads: Sendable {
     var status = WatchedReplica(
       applied: applied, leader: replica.raft.leader?.node,
       isAvailable: isCurrent && hasQuorum && isComplete && !isRemoved)
-    status.history = replica.applying.history
+    status.lineage = replica.applying.lineage
     return status
   }
 
@@ -188,7 +188,7 @@ struct GroupReads: Sendable {
     var receipt = Receipt(
       served: read.served, node: turn.status.node, group: replica.group, term: replica.raft.term,
       index: replica.appliedIndex, replicas: read.served == .readIndex ? replica.raft.majority : 1)
-    receipt.history = replica.applying.history
+    receipt.lineage = replica.applying.lineage
     var repeatable: PendingRead?
     if read.checksExpiry {
       repeatable = read

@@ -137,8 +137,8 @@ struct RaftGroup: Sendable {
     var read = read
     var found = found
     // The read may have seen later entries, whose mark can differ.
-    if found.index > replica.appliedIndex || read.receipt.history != replica.applying.history {
-      read.receipt.history = 0
+    if found.index > replica.appliedIndex || read.receipt.lineage != replica.applying.lineage {
+      read.receipt.lineage = 0
     }
     let elapsed = duties.expiry.elapsed(at: turn.now.instant)
     switch OverdueReads.decide(&found, of: read.repeatable, elapsed: elapsed, in: &turn) {
@@ -350,7 +350,7 @@ struct RaftGroup: Sendable {
     if version < turn.status.clusterVersion {
       duties.raiseVersion(to: turn.status.clusterVersion, through: &writes, on: &replica, now: now)
     }
-    if turn.status.versionFloor > 0, !writes.isHeld {
+    if turn.status.versionThreshold > 0, !writes.isHeld {
       _ = writes.raiseVersions(on: &replica, in: &turn)
     }
     if now.instant >= duties.expiry.nextDeadline {

@@ -15,8 +15,8 @@ struct GroupWrites: Sendable {
   private var order = WriteOrder()
   private var jobs = JobQueue()
   private var uncommitted = UncommittedBytes.Share()
-  /// The last version floor that this replica has proposed, and the term in which it did.
-  private var raised = (floor: UInt64(0), term: Term.zero)
+  /// The last version threshold that this replica has proposed, and the term in which it did.
+  private var raised = (threshold: UInt64(0), term: Term.zero)
   /// The history keyspaces for which this replica has proposed `openHistory` in that term.
   private var opened = (keyspaces: KeyspaceIDSet(), term: Term.zero)
 
@@ -102,19 +102,21 @@ struct GroupWrites: Sendable {
     return true
   }
 
-  /// Makes a leader propose the node's version floor, which must precede every command of its term
-  /// that can assign a version. Returns false if that is not possible now.
+  /// Makes a leader propose the node's version threshold, which must precede every command of its
+  /// term that can assign a version. Returns false if that is not possible now.
   mutating func raiseVersions(on replica: inout RaftReplica, in turn: inout CPTurn) -> Bool {
-    let floor = turn.status.versionFloor
-    guard floor > 0, replica.isLeader, raised != (floor, replica.raft.term) else { return true }
-    var bodies = [CommandBody.raiseVersions(floor: floor)]
+    let threshold = turn.status.versionThreshold
+    guard threshold > 0, replica.isLeader, raised != (threshold, replica.raft.term) else {
+      return true
+    }
+    var bodies = [CommandBody.raiseVersions(above: threshold)]
     if CPEngineFault.restoreKeepsVersions.isPlanted { bodies = [] }
     if turn.status.copiedAt > 0 { bodies.append(.raiseRevisions(copiedAt: turn.status.copiedAt)) }
     for body in bodies {
       guard proposals.proposeInternal(body, usesReserve: true, to: &replica, now: turn.now) != nil
       else { return false }
     }
-    raised = (floor, replica.raft.term)
+    raised = (threshold, replica.raft.term)
     return true
   }
 

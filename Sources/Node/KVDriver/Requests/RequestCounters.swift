@@ -46,12 +46,12 @@ struct RequestCounters {
       Series(operation: operation, labels: [("operation", names.0), ("level", names.1)]))
   }
 
-  var totals: RequestHistory.Totals {
-    var totals = RequestHistory.Totals()
+  var totals: RecentRequests.Totals {
+    var totals = RecentRequests.Totals()
     for one in series {
-      guard let position = RequestHistory.Totals.position(of: one.operation) else { continue }
+      guard let position = RecentRequests.Totals.position(of: one.operation) else { continue }
       totals.requests[position] += one.results.reduce(0, +)
-      totals.requests[RequestHistory.Totals.errors] += one.errors.reduce(0, +)
+      totals.requests[RecentRequests.Totals.errors] += one.errors.reduce(0, +)
       for (bucket, count) in one.latency.counts.enumerated() { totals.latencies[bucket] += count }
     }
     return totals

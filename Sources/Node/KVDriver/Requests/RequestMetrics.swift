@@ -4,15 +4,15 @@ package import KVMetrics
 /// A copy of the request counters, which another thread can render.
 package struct RequestMetrics: Sendable {
   let counters: RequestCounters
-  let history: RequestHistory
+  let recent: RecentRequests
   let inFlight: Int
   let slowCount: UInt64
 
   /// The requests of each recent second. docs/operating/dashboard.md describes the JSON.
   package func recentSeconds(now: Instant) -> JSON {
-    var history = history
-    if now >= history.end { history.close(counters.totals, now: now) }
-    return .object(["seconds": history.json])
+    var recent = recent
+    if now >= recent.end { recent.close(counters.totals, now: now) }
+    return .object(["seconds": recent.json])
   }
 
   package func write(to writer: inout MetricsWriter) {

@@ -32,7 +32,7 @@ package struct RequestReporting {
 struct RequestTracker {
   private var inFlight: InFlightRequests
   private var counters = RequestCounters()
-  private var history = RequestHistory()
+  private var recent = RecentRequests()
   private var clock = StageClock()
   private let reporting: RequestReporting?
   private let slowThreshold: TimeAmount
@@ -52,7 +52,7 @@ struct RequestTracker {
   /// Called before the driver executes `outputs`. Takes their arrivals and ended clients. The loops
   /// use indices, because iterating would copy and retain each element.
   mutating func observe(_ outputs: inout NodeOutputs, now: Instant) {
-    if now >= history.end { history.close(counters.totals, now: now) }
+    if now >= recent.end { recent.close(counters.totals, now: now) }
     for at in outputs.arrivals.indices {
       let request = TrackedRequest(
         arrival: outputs.arrivals[at], admitted: now, firstWrite: clock.submitted)
@@ -132,6 +132,6 @@ struct RequestTracker {
 
   var metrics: RequestMetrics {
     RequestMetrics(
-      counters: counters, history: history, inFlight: inFlight.count, slowCount: slowCount)
+      counters: counters, recent: recent, inFlight: inFlight.count, slowCount: slowCount)
   }
 }

@@ -23,9 +23,9 @@ package struct StageClock: Sendable {
   }
 
   /// The number of recent log writes whose times are kept. A power of two.
-  private static var history: Int { 8192 }
+  private static var retainedWrites: Int { 8192 }
 
-  private var writes = [Write](repeating: Write(), count: history)
+  private var writes = [Write](repeating: Write(), count: retainedWrites)
   /// The number of log writes that this clock has seen submitted, and durable.
   private(set) var submitted = 0
   private var durable = 0
@@ -34,14 +34,14 @@ package struct StageClock: Sendable {
   private var applyStarts = [Instant](repeating: .zero, count: Limits.partitions + 1)
 
   mutating func writeSubmitted(_ number: UInt64, at now: Instant) {
-    writes[submitted & (Self.history - 1)] = Write(submitted: now)
+    writes[submitted & (Self.retainedWrites - 1)] = Write(submitted: now)
     submitted += 1
     lastNumber = number
   }
 
   mutating func writesDurable(through number: UInt64, at now: Instant) {
     while durable < submitted, UInt64(submitted - durable) + number > lastNumber {
-      writes[durable & (Self.history - 1)].durable = now
+      writes[durable & (Self.retainedWrites - 1)].durable = now
       durable += 1
     }
   }
@@ -75,8 +75,8 @@ package struct StageClock: Sendable {
     if request.arrival.isWrite || finished.result.wasApplied {
       // The leader's entry is in the first log write after the request's arrival.
       guard request.firstWrite < submitted else { return [(.queued, end)] }
-      guard request.firstWrite >= submitted - Self.history else { return unattributed }
-      let write = writes[request.firstWrite & (Self.history - 1)]
+      guard request.firstWrite >= submitted - Self.retainedWrites else { return unattributed }
+      let write = writes[request.firstWrite & (Self.retainedWrites - 1)]
       let logged: [(RequestStage.Kind, Instant)] = [
         (.queued, write.submitted), (.logSync, write.durable),
       ]
@@ -94,8 +94,8 @@ package struct StageClock: Sendable {
   /// The longest of the recent log writes that this node submitted during the request, or `nil` if
   /// there was none. A write that is not durable yet counts until the end of the request.
   package func longestSync(during finished: FinishedRequest) -> TimeAmount? {
-    (max(finished.request.firstWrite, submitted - Self.history)..<submitted).lazy.map {
-      let write = writes[$0 & (Self.history - 1)]
+    (max(finished.request.firstWrite, submitted - Self.retainedWrites)..<submitted).lazy.map {
+      let write = writes[$0 & (Self.retainedWrites - 1)]
       return min(write.durable, finished.end) - write.submitted
     }.max()
   }

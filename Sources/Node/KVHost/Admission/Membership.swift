@@ -87,7 +87,7 @@ struct Membership: Sendable {
     if upgrade.isHeld { hello.features |= Hello.holdsUpgrade }
     if configuration.security.mode != .off { hello.features |= Hello.lacksDatagrams }
     hello.etcdURLs = configuration.etcdURLs
-    hello.starts = configuration.history.starts
+    hello.starts = configuration.lineage.starts
     if hello.starts.count > 0 { hello.features |= Hello.comparesStarts }
     return hello
   }

@@ -18,7 +18,7 @@ struct Readiness: Sendable {
   init(_ configuration: NodeConfiguration, recovery: NodeRecovery) {
     bootstrap = BootstrapProtocol(configuration, holds: recovery.groups.map(\.group))
     participation = Participation(
-      waitsForPeers: !recovery.isBlank && configuration.history.starts.count > 0)
+      waitsForPeers: !recovery.isBlank && configuration.lineage.starts.count > 0)
   }
 
   var waitsFor: String { startup.text }

@@ -11,7 +11,7 @@ internal import KVWire
 ///
 /// **Older copies.** A directory is an older copy if it lacks a start record that this node has
 /// seen, or if a later process started on it with a shorter log than had been reported
-/// (`StartHistory.lacks`). Start records and log data are durable before they are reported, so the
+/// (`RecentStarts.lacks`). Start records and log data are durable before they are reported, so the
 /// running process of an intact directory is never rejected. A delayed HELLO from an earlier
 /// process can be rejected, but that is harmless because the process has exited.
 ///
@@ -43,17 +43,17 @@ struct RollbackDetector: Sendable {
   private static let probeTimeout = TimeAmount.milliseconds(500)
   private static let saveInterval = TimeAmount.seconds(2)
 
-  private(set) var history: DirectoryHistory
+  private(set) var lineage: DirectoryLineage
   /// Pending checks of whether a restarted peer's old process is still running. There is at most
   /// one per peer, and at most `Limits.nodes` in total.
   private var probes: [Probe] = []
-  /// When `history` must next be written to disk, or `nil` if it has no unsaved changes.
+  /// When `lineage` must next be written to disk, or `nil` if it has no unsaved changes.
   private var saveAt: Instant?
   private var isSaving = false
 
-  init(_ history: DirectoryHistory) {
-    self.history = history
-    if HostFault.positionsForgotten.isPlanted { self.history.peers = [] }
+  init(_ lineage: DirectoryLineage) {
+    self.lineage = lineage
+    if HostFault.positionsForgotten.isPlanted { self.lineage.peers = [] }
   }
 
   /// Checks whether the member that sent `hello` runs on a rolled-back or duplicated data
@@ -63,29 +63,29 @@ struct RollbackDetector: Sendable {
     _ hello: Hello, open: [ConnectionID], now: Instant, _ outputs: inout NodeOutputs
   ) -> Verdict {
     guard let nonce = hello.starts.latest.last?.nonce else { return .known }
-    var new = DirectoryHistory.Peer(
+    var new = DirectoryLineage.Peer(
       node: hello.node, directoryID: hello.directoryID, start: hello.starts.count, nonce: nonce,
       position: .zero)
     var verdict = Verdict.known
     let known = indices(hello.node, hello.directoryID)
     if let first = known.first, let last = known.last {
-      let written = history.peers[first]
+      let written = lineage.peers[first]
       if isRolledBack(hello) { return .refused(Self.older(than: written)) }
-      guard nonce != history.peers[last].nonce else {
+      guard nonce != lineage.peers[last].nonce else {
         // Move this directory's records to the end of the list, because the least recently seen
         // directories are evicted from the front.
         for (moved, at) in known.enumerated() {
-          history.peers.append(history.peers.remove(at: at - moved))
+          lineage.peers.append(lineage.peers.remove(at: at - moved))
         }
         return .known
       }
       if let problem = probe(new, open, now: now, &outputs) { return .refused(problem) }
       verdict = .restarted
       new.position = written.position
-      if last != first { history.peers.remove(at: last) }
+      if last != first { lineage.peers.remove(at: last) }
     }
-    if history.peers.count >= HostLimits.rememberedDirectories { history.peers.removeFirst() }
-    history.peers.append(new)
+    if lineage.peers.count >= HostLimits.rememberedDirectories { lineage.peers.removeFirst() }
+    lineage.peers.append(new)
     saveAt = now
     return verdict
   }
@@ -96,28 +96,28 @@ struct RollbackDetector: Sendable {
     guard hello.starts.count > 0, let first = indices(hello.node, hello.directoryID).first else {
       return false
     }
-    let written = history.peers[first]
+    let written = lineage.peers[first]
     // If the recorded process never reported a log write, it may itself have run on a copy. It is
     // then no evidence against the sender.
     return written.position > .zero && isOlder(hello.starts, than: written)
   }
 
-  /// Returns the indexes in `history.peers` of the records for one data directory. There are at
+  /// Returns the indexes in `lineage.peers` of the records for one data directory. There are at
   /// most two. The first describes the last process that reported a log write, or the first process
   /// seen if none has. The second, if any, describes a process that was accepted later. The second
   /// replaces the first once its process reports a log write.
   private func indices(_ node: NodeID, _ directoryID: UInt64) -> [Int] {
-    history.peers.indices.filter {
-      history.peers[$0].node == node && history.peers[$0].directoryID == directoryID
+    lineage.peers.indices.filter {
+      lineage.peers[$0].node == node && lineage.peers[$0].directoryID == directoryID
     }
   }
 
-  private func isOlder(_ starts: StartHistory, than seen: DirectoryHistory.Peer) -> Bool {
+  private func isOlder(_ starts: RecentStarts, than seen: DirectoryLineage.Peer) -> Bool {
     if HostFault.copyJudgedByStartCount.isPlanted { return starts.count < seen.start }
     return starts.lacks(start: seen.start, nonce: seen.nonce, position: seen.position)
   }
 
-  private static func older(than seen: DirectoryHistory.Peer) -> Goaway {
+  private static func older(than seen: DirectoryLineage.Peer) -> Goaway {
     Goaway(
       .rolledBack,
       "the data directory of node \(seen.node.rawValue) was rolled back to an older copy or is in "
@@ -129,7 +129,7 @@ struct RollbackDetector: Sendable {
   /// accept the new process. Otherwise returns a GOAWAY, which is final if the old process has
   /// answered and temporary while the answer is pending.
   private mutating func probe(
-    _ new: DirectoryHistory.Peer, _ open: [ConnectionID], now: Instant,
+    _ new: DirectoryLineage.Peer, _ open: [ConnectionID], now: Instant,
     _ outputs: inout NodeOutputs
   ) -> Goaway? {
     let probe =
@@ -163,14 +163,14 @@ struct RollbackDetector: Sendable {
       return
     }
     let known = indices(node, directoryID)
-    guard let last = known.last, number > history.peers[last].position.rawValue else { return }
+    guard let last = known.last, number > lineage.peers[last].position.rawValue else { return }
     // Save the peer's first report immediately, so that a crash cannot lose it. Until a log length
     // is recorded for a peer, a rollback of that peer cannot be detected.
-    if history.peers[last].position == .zero { saveAt = now }
-    history.peers[last].position = LogPosition(number)
+    if lineage.peers[last].position == .zero { saveAt = now }
+    lineage.peers[last].position = LogPosition(number)
     saveAt = saveAt ?? now + Self.saveInterval
     if known[0] != last {
-      history.peers.remove(at: known[0])
+      lineage.peers.remove(at: known[0])
       saveAt = now
     }
   }
@@ -179,7 +179,7 @@ struct RollbackDetector: Sendable {
 
   /// Records that this node's own data directory is permanently banned from the cluster.
   mutating func fence(because reason: String, now: Instant) {
-    history.fencedBecause = reason
+    lineage.fencedBecause = reason
     saveAt = now
   }
 
@@ -187,7 +187,7 @@ struct RollbackDetector: Sendable {
     guard !isSaving, let due = saveAt, now >= due else { return }
     isSaving = true
     saveAt = nil
-    outputs.history = history
+    outputs.lineage = lineage
   }
 
   mutating func saved() {

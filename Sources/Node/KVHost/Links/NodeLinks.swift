@@ -19,7 +19,7 @@ struct NodeLinks: Sendable {
   init(_ configuration: NodeConfiguration, random: SeededRandom) {
     peers = PeerDirectory(random: random)
     inbound = InboundLinks(node: configuration.node, clientLimit: configuration.clientLimit)
-    rollbacks = RollbackDetector(configuration.history)
+    rollbacks = RollbackDetector(configuration.lineage)
     tlsMode = configuration.security.mode
   }
 

@@ -59,13 +59,13 @@ package struct NodeConfiguration: Sendable {
   /// Whether the node keeps the cluster version from rising.
   package var holdsUpgrade = false
   /// The versions that this node assigns must exceed this, because its directory is a copy.
-  package var versionFloor: UInt64 = 0
+  package var versionThreshold: UInt64 = 0
   /// The highest gossip incarnation number that the node may have used. See
   /// `NodeOutputs.incarnation`.
   package var incarnation: UInt64 = 0
   /// The data that rollback detection keeps in the data directory. It already includes the start of
   /// this process, and has been saved durably.
-  package var history = DirectoryHistory()
+  package var lineage = DirectoryLineage()
   /// The commit marks that an earlier process saved, or `nil` if they are missing or unreadable.
   package var commitMarks: CommitMarks?
   /// The address that this node advertises to other nodes.
@@ -90,7 +90,7 @@ package struct NodeConfiguration: Sendable {
   /// anti-entropy.
   package var hintKeepBytes: Int = NodeLimits.hintBytes
   /// Maximum bytes of recent changes that are kept in memory for watches.
-  package var watchHistoryBytes: Int = 64 << 20
+  package var watchFeedBytes: Int = 64 << 20
   /// How long expired values are kept after a step of the wall clock or a restart.
   package var purgeHold = TimeAmount.seconds(600)
   /// The free space below which the node refuses writes that add data. If it is `nil`, it depends

@@ -24,7 +24,7 @@ package struct CommitMarks: Hashable, Sendable {
   private static let format: UInt8 = 1
 
   package var directoryID: UInt64
-  /// The number of the process start that wrote the file (`StartHistory.count`).
+  /// The number of the process start that wrote the file (`RecentStarts.count`).
   package var start: UInt64
   package var marks: [Mark]
 

@@ -48,9 +48,9 @@ package struct NodeRecovery: Sendable {
 
   /// Returns a number above every version that the cluster can have assigned since this directory
   /// was copied.
-  package func versionFloor(wallMilliseconds: UInt64) -> UInt64 {
+  package func versionThreshold(wallMilliseconds: UInt64) -> UInt64 {
     let highest = groups.map { $0.log.lastIndex.rawValue + $0.status.versionBase }.max() ?? 0
-    return GroupProgress.versionFloor(after: highest, wallMilliseconds: wallMilliseconds)
+    return GroupProgress.versionThreshold(after: highest, wallMilliseconds: wallMilliseconds)
   }
 
   package var meta: Group? { groups.first { $0.group == .meta } }

@@ -39,7 +39,7 @@ struct ComparisonResults: Sendable {
   }
 
   /// Returns the comparisons from which another replica derives the same alarm, oldest first.
-  func history(of group: GroupID) -> [StateComparison] {
+  func comparisons(of group: GroupID) -> [StateComparison] {
     guard let last = latest(of: group) else { return [] }
     return divergences.filter { $0.group == group && $0.index < last.index } + [last]
   }

@@ -188,7 +188,7 @@ struct Verifier: Sendable {
   ) {
     guard let own = cp.summary(of: group) else { return }
     let members = status.peers.members.live(of: own.configuration.members)
-    for comparison in results.history(of: group) {
+    for comparison in results.comparisons(of: group) {
       for to in members where to.node != status.node {
         let message = VerificationMessage(from: own.id, to: to, body: .concluded(comparison))
         send(message, now: now, status, cp, &outputs)

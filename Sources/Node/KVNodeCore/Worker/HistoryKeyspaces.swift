@@ -4,12 +4,12 @@ internal import KVCommand
 /// The history keyspaces of the cluster map, with the settings that apply until they have a head.
 ///
 /// A copied data directory can have a keyspace in its map but no head for it, although the
-/// discarded history has written to it. Such a keyspace starts at a raised revision.
+/// discarded lineage has written to it. Such a keyspace starts at a raised revision.
 struct HistoryKeyspaces: Sendable {
   private(set) var all: [KeyspaceDescriptor] = []
   /// The keyspaces whose first revision this node has not raised.
   private var unraised: [KeyspaceDescriptor] = []
-  /// See `NodeConfiguration.versionFloor`.
+  /// See `NodeConfiguration.versionThreshold`.
   private let copiedAt: UInt64
   /// No copy has this keyspace or a later one. It is `nil` until the node has a current map.
   private var firstNew: KeyspaceID?

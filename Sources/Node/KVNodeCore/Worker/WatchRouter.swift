@@ -17,7 +17,7 @@ struct WatchRouter: Sendable {
   private var reported: [Int: [PartitionID]] = [:]
 
   init(_ configuration: NodeConfiguration, recovery: NodeRecovery) {
-    watches = Watches(historyBytes: configuration.watchHistoryBytes, recovery: recovery)
+    watches = Watches(feedBytes: configuration.watchFeedBytes, recovery: recovery)
   }
 
   /// Admits a poll, or returns the error for it.

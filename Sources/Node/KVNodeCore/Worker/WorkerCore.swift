@@ -31,8 +31,8 @@ struct WorkerCore: Sendable {
   var load: LoadSampler
   private var diskNotifier = DiskNotifier()
   private(set) var turn: CPTurn
-  /// See `NodeConfiguration.versionFloor`.
-  private let versionFloor: UInt64
+  /// See `NodeConfiguration.versionThreshold`.
+  private let versionThreshold: UInt64
   /// Bytes submitted to the log but not yet durable. This excludes the records in `turn.log`.
   private var inFlightLogBytes = 0
   /// The cluster map that the meta group's replica last applied, until the host has taken it.
@@ -52,7 +52,7 @@ struct WorkerCore: Sendable {
     random: SeededRandom, now: Instant
   ) {
     var random = random
-    versionFloor = configuration.versionFloor
+    versionThreshold = configuration.versionThreshold
     load = LoadSampler(
       seed: configuration.directoryID &+ UInt64(configuration.workers.index), now: now)
     turn = CPTurn(
@@ -68,7 +68,7 @@ struct WorkerCore: Sendable {
       now: now)
     router = RequestRouter(
       node: configuration.node, readTimeout: configuration.raft.electionTimeout * 4, map: map,
-      copiedAt: versionFloor)
+      copiedAt: versionThreshold)
     update(map)
   }
 
@@ -432,8 +432,8 @@ struct WorkerCore: Sendable {
     turn.status.peers.members = map.members
     turn.status.clusterVersion = map.version
     if map.version >= .third {
-      turn.status.versionFloor = max(versionFloor, map.formerKeyspaces.versionFloor)
-      turn.status.copiedAt = versionFloor
+      turn.status.versionThreshold = max(versionThreshold, map.formerKeyspaces.versionThreshold)
+      turn.status.copiedAt = versionThreshold
     }
     turn.status.historyKeyspaces = router.histories.all.map(\.id)
     turn.status.isRestoring = map.restore != nil

@@ -54,7 +54,7 @@ struct FeedFile: Sendable {
         try? Files.remove(name, in: directory)
       }
     }
-    let limit = configuration.watchHistoryBytes + SavedFeed.overhead
+    let limit = configuration.watchFeedBytes + SavedFeed.overhead
     do {
       guard let bytes = try Files.read(directory + "/" + Self.name, limit: limit) else {
         return nil

@@ -71,7 +71,7 @@ struct NodeMetrics: Sendable {
     writer.single("watch_polls", .gauge, "Watch requests that wait for changes.", core.watchPolls)
     writer.single(
       "watch_history_bytes", .gauge, "Memory of the changes that are kept for watches.",
-      core.watchHistoryBytes)
+      core.watchFeedBytes)
     writer.single("cluster_version", .gauge, "The cluster version.", core.map.version.rawValue)
     writer.single("cluster_members", .gauge, "Nodes in the cluster map.", core.map.members.count)
     writer.single(

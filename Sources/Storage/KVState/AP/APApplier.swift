@@ -40,19 +40,20 @@ struct APApplier<Store: StateStore> {
     guard !batch.isFull else { return false }
     if StateFault.deletionForgottenByAge.isPlanted { forgetByAge(&state) }
     switch entry {
-    case .update(let record, let floor, let hints):
+    case .update(let record, let stableTime, let hints):
       guard !state.isDropped(record.name.keyspace) else { return true }
-      let incoming = Incoming(record, floor: floor, isFromCoordinator: true, &digests)
+      let incoming = Incoming(record, stableTime: stableTime, isFromCoordinator: true, &digests)
       guard try merge(incoming, into: &state, store) else { return false }
       for replica in hints {
         let bytes = record.record.hintedBytes(record.name)
         addHint(replica, record.name, hash: incoming.hash, bytes: bytes, &state)
       }
       forgetTooManyRecentKeys(&state)
-    case .merge(let records, let floor):
+    case .merge(let records, let stableTime):
       for record in records.dropFirst(state.mergedRecords) {
         if !state.isDropped(record.name.keyspace) {
-          let incoming = Incoming(record, floor: floor, isFromCoordinator: false, &digests)
+          let incoming = Incoming(
+            record, stableTime: stableTime, isFromCoordinator: false, &digests)
           guard !batch.isFull, try merge(incoming, into: &state, store) else { return false }
         }
         state.mergedRecords += 1
@@ -202,7 +203,7 @@ struct APApplier<Store: StateStore> {
     }
     let known = state.recent.version(at: position)
     if version > known { return .replace }
-    return version == known || known.time > incoming.floor ? .keep : .none
+    return version == known || known.time > incoming.stableTime ? .keep : .none
   }
 
   /// Merges a record into the state. Returns false if the stored record is outside `tier`.
@@ -226,8 +227,9 @@ struct APApplier<Store: StateStore> {
       own.trim(through: stable, purge: purge)
       let admitted =
         incoming.isFromCoordinator
-        ? incoming.record : own.admitted(of: incoming.record, floor: stable)
-      var merged = own.merged(with: admitted, floor: stable, otherFloor: incoming.floor)
+        ? incoming.record : own.admitted(of: incoming.record, stableTime: stable)
+      var merged = own.merged(
+        with: admitted, stableTime: stable, otherStableTime: incoming.stableTime)
       merged.trim(through: stable, purge: purge)
       if merged != own { write(merged, incoming, at: position, before: due, &state) }
       return true
@@ -255,12 +257,12 @@ struct APApplier<Store: StateStore> {
 
   /// Returns the store keys that must be read to merge `records` and are not cached yet.
   private mutating func missing(
-    of records: ArraySlice<KeyedRecord>, floor: HybridTime, _ state: inout APState
+    of records: ArraySlice<KeyedRecord>, stableTime: HybridTime, _ state: inout APState
   ) -> [Bytes] {
     var keys: [Bytes] = []
     guard !writes.isCleared(state.partition) else { return keys }
     for record in records where !state.isDropped(record.name.keyspace) {
-      let incoming = Incoming(record, floor: floor, isFromCoordinator: false, &digests)
+      let incoming = Incoming(record, stableTime: stableTime, isFromCoordinator: false, &digests)
       let position = state.recent.position(of: record.name, hash: incoming.hash)
       guard case .none = shortcut(incoming, at: position, state) else { continue }
       let key = state.key.record(record.name.keyspace, record.name.key)
@@ -281,10 +283,10 @@ struct APApplier<Store: StateStore> {
       let applied = entries.sequence == state.progress.sequence + 1 ? state.progress.entries : 0
       for entry in entries.entries.dropFirst(Int(applied)) {
         switch entry {
-        case .update(let record, let floor, _):
-          keys += missing(of: [record], floor: floor, &state)
-        case .merge(let records, let floor):
-          keys += missing(of: records.dropFirst(merged), floor: floor, &state)
+        case .update(let record, let stableTime, _):
+          keys += missing(of: [record], stableTime: stableTime, &state)
+        case .merge(let records, let stableTime):
+          keys += missing(of: records.dropFirst(merged), stableTime: stableTime, &state)
           merged = 0
         default: continue
         }
@@ -341,16 +343,17 @@ struct APApplier<Store: StateStore> {
 private struct Incoming {
   let name: KeyName
   let record: APRecord
-  let floor: HybridTime
+  let stableTime: HybridTime
   let isFromCoordinator: Bool
   let hash: UInt64
 
   init(
-    _ record: KeyedRecord, floor: HybridTime, isFromCoordinator: Bool, _ digests: inout APDigests
+    _ record: KeyedRecord, stableTime: HybridTime, isFromCoordinator: Bool,
+    _ digests: inout APDigests
   ) {
     name = record.name
     self.record = record.record
-    self.floor = floor
+    self.stableTime = stableTime
     self.isFromCoordinator = isFromCoordinator
     hash = digests.hash(of: name)
   }

@@ -12,14 +12,14 @@ struct APDigests {
     return writer.checksum(from: 0)
   }
 
-  /// Hashes a key and those versions of its record that are later than `floor`. Values are omitted,
-  /// because a version uniquely identifies its value.
-  mutating func digest(of name: KeyName, _ record: APRecord, after floor: HybridTime)
+  /// Hashes a key and those versions of its record that are later than `stableTime`. Values are
+  /// omitted, because a version uniquely identifies its value.
+  mutating func digest(of name: KeyName, _ record: APRecord, after stableTime: HybridTime)
     -> RecordDigest
   {
     writer.removeAll()
     name.encode(into: &writer)
-    for value in record.live where value.version.time > floor {
+    for value in record.live where value.version.time > stableTime {
       value.version.encode(into: &writer)
       writer.append(value.value == nil)
       writer.append(value.expiry.rawValue)
@@ -44,35 +44,35 @@ struct RecentRecord {
   /// values. Used to recompute `slot` and `digest` when the stable time advances.
   var outline: APRecord?
 
-  /// Summarizes the versions later than `floor`, the replica's stable time. Returns `nil` if there
-  /// are none. `record` must already be trimmed at `floor`.
+  /// Summarizes the versions later than the replica's `stableTime`. Returns `nil` if there
+  /// are none. `record` must already be trimmed at `stableTime`.
   init?(
-    _ name: KeyName, hash: UInt64, _ record: APRecord, after floor: HybridTime,
+    _ name: KeyName, hash: UInt64, _ record: APRecord, after stableTime: HybridTime,
     _ digests: inout APDigests
   ) {
-    guard let earliest = record.earliest(after: floor) else { return nil }
+    guard let earliest = record.earliest(after: stableTime) else { return nil }
     slot = RecentSlot(
       second: earliest.seconds, bucket: UInt8(hash % RecentSlot.bucketsPerSecond))
-    digest = digests.digest(of: name, record, after: floor)
+    digest = digests.digest(of: name, record, after: stableTime)
     version = record.live.last?.version ?? .zero
     due = PurgeTime(record)
     bytes = record.hintedBytes(name)
     guard record.policy == .siblings else { return }
     outline = APRecord(
       .siblings,
-      live: record.live.filter { $0.version.time > floor }.map {
+      live: record.live.filter { $0.version.time > stableTime }.map {
         VersionedValue($0.version, Bytes(), expiry: $0.expiry)
       }, seen: record.seen)
   }
 
-  /// Returns this summary without the versions at or below `floor`, the replica's new stable time.
+  /// Returns this summary without the versions at or below the replica's new `stableTime`.
   /// Returns `nil` if no version remains.
   func raised(
-    to floor: HybridTime, _ name: KeyName, hash: UInt64, _ digests: inout APDigests
+    to stableTime: HybridTime, _ name: KeyName, hash: UInt64, _ digests: inout APDigests
   ) -> RecentRecord? {
-    guard let outline else { return version.time > floor ? self : nil }
+    guard let outline else { return version.time > stableTime ? self : nil }
     var raised = RecentRecord(
-      name, hash: hash, outline.trimmed(through: floor), after: floor, &digests)
+      name, hash: hash, outline.trimmed(through: stableTime), after: stableTime, &digests)
     // These fields describe the whole record. They cannot be recomputed from `outline`, which has
     // only the recent versions.
     raised?.version = version
@@ -119,10 +119,10 @@ extension APRecord {
     return UInt32(name.key.count + values)
   }
 
-  /// The earliest timestamp after `floor` in `live` or `seen`, or `nil` if there is none.
-  fileprivate func earliest(after floor: HybridTime) -> HybridTime? {
-    var earliest = live.first { $0.version.time > floor }?.version.time
-    // `seen` is already trimmed, so it starts at or after `floor`.
+  /// The earliest timestamp after `stableTime` in `live` or `seen`, or `nil` if there is none.
+  fileprivate func earliest(after stableTime: HybridTime) -> HybridTime? {
+    var earliest = live.first { $0.version.time > stableTime }?.version.time
+    // `seen` is already trimmed, so it starts at or after `stableTime`.
     if let after = seen.earliest { earliest = min(earliest ?? after.next, after.next) }
     return earliest
   }

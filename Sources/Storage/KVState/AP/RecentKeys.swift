@@ -178,11 +178,11 @@ struct RecentKeys {
     return at
   }
 
-  /// Called when anti-entropy has confirmed all writes up to `floor`. Removes the keys that have no
-  /// later version. For the other keys with versions up to `floor`, recomputes the bucket and
-  /// digest.
-  mutating func raise(to floor: HybridTime, _ digests: inout APDigests) {
-    let after = RecentSlot(second: floor.seconds + 1, bucket: 0)
+  /// Called when anti-entropy has confirmed all writes up to `stableTime`. Removes the keys that
+  /// have no later version. For the other keys with versions up to `stableTime`, recomputes the
+  /// bucket and digest.
+  mutating func raise(to stableTime: HybridTime, _ digests: inout APDigests) {
+    let after = RecentSlot(second: stableTime.seconds + 1, bucket: 0)
     var changed: [Int] = []
     for slot in slots[..<firstSlot(from: after)] {
       var next = slot.first
@@ -194,7 +194,7 @@ struct RecentKeys {
     for position in changed {
       let element = elements[position]
       let raised = element.record.raised(
-        to: floor, element.name, hash: element.hash, &digests)
+        to: stableTime, element.name, hash: element.hash, &digests)
       set(element.name, hash: element.hash, at: position, to: raised)
     }
     let end = firstSlot(from: after)

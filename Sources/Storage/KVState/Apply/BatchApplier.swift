@@ -154,7 +154,7 @@ struct BatchApplier {
     }
     if !state.databases.isEmpty { state.databases.write(to: &commands.records, of: state.key) }
     (result.nextDeadline, result.nextHistoryDeadline) = state.nextDeadlines
-    result.history = state.progress.history
+    result.lineage = state.progress.lineage
     result.isLoading = state.progress.isLoading
     result.stagedKeyspace = state.progress.stagedKeyspace
     swap(&result.marks, &commands.marks)
@@ -194,8 +194,8 @@ struct BatchApplier {
     guard beginsTerm || state.progress.awaitsCommand, state.progress.version >= .third else {
       return
     }
-    let old = state.progress.history
-    state.progress.markHistory(awaitsCommand: entry.kind != .command)
+    let old = state.progress.lineage
+    state.progress.markLineage(awaitsCommand: entry.kind != .command)
     commands.noteMark(replacing: old, state.progress)
   }
 

@@ -10,7 +10,7 @@ struct CommandApplier {
   /// The reads of the current entry, if it has any.
   private var prepared: PreparedEntry?
   /// See the properties of `ApplyResult`. They describe the current request.
-  var marks = HistoryMarks()
+  var marks = LineageMarks()
   var hasRestoredRecords = false
   /// Planted fault: each group's last log index at startup. Empty unless `deleteLostOnRestart` is
   /// active.
@@ -111,15 +111,15 @@ struct CommandApplier {
 
   /// Records that the current entry has replaced the mark `old`.
   mutating func noteMark(replacing old: UInt32, _ progress: GroupProgress) {
-    guard progress.history != old else { return }
-    if marks.all.isEmpty { marks.append(HistoryMark(old, at: .zero)) }
-    marks.append(HistoryMark(progress.history, at: progress.index))
+    guard progress.lineage != old else { return }
+    if marks.all.isEmpty { marks.append(LineageMark(old, at: .zero)) }
+    marks.append(LineageMark(progress.lineage, at: progress.index))
   }
 
   private mutating func raise(_ state: inout GroupState, by command: CommandBody) -> CommandResult {
-    let old = state.progress.history
+    let old = state.progress.lineage
     if case .version(let version) = command { state.raise(to: version) }
-    if case .raiseVersions(let floor) = command { state.raiseVersions(to: floor) }
+    if case .raiseVersions(let threshold) = command { state.raiseVersions(to: threshold) }
     noteMark(replacing: old, state.progress)
     return .done
   }

@@ -45,7 +45,7 @@ package struct HistoryHead: Hashable, Sendable {
     trimAt = ExpiryDeadline(max(1, now))
   }
 
-  /// Skips every revision that the discarded history can have used, and makes clients list again.
+  /// Skips every revision that the discarded lineage can have used, and makes clients list again.
   mutating func restore(atMicroseconds time: UInt64, now: UInt64) {
     guard !HistoryFault.restoreKeepsRevisions.isPlanted else { return }
     let clock = HistorySettings.revision(atMicroseconds: time)

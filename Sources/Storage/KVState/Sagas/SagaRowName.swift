@@ -15,7 +15,7 @@ package enum SagaRowName {
     case key = 1
     case step = 2
     case watermark = 3
-    case floor = 4
+    case cutoff = 4
     case endTime = 8
   }
 

@@ -28,7 +28,7 @@ struct SagaTable {
   private var changes: [Change] = []
   private var updates = SagaUpdates()
   /// Whether the store has a saga row of this group. The last row is never deleted, because a
-  /// coordinator keeps its floor and a participant keeps its watermarks.
+  /// coordinator keeps its cutoff and a participant keeps its watermarks.
   private(set) var hasRows = false
 
   init(_ group: GroupID, _ limits: ReplicaLimits) {
@@ -278,12 +278,12 @@ struct SagaTable {
 
   private mutating func purgeEnded(at milliseconds: UInt64) {
     let purged = coordinator.purge(at: milliseconds)
-    guard !purged.isEmpty, let floor = coordinator.floorMilliseconds else { return }
+    guard !purged.isEmpty, let cutoff = coordinator.cutoffMilliseconds else { return }
     for id in purged {
       changes.append(Change(keyspace: .sagas, key: id.name, value: nil))
       changes.append(Change(keyspace: .sagaState, key: SagaRowName.ofEndTime(id), value: nil))
     }
-    change(Bytes([SagaRowName.Kind.floor.rawValue])) { $0.append(floor) }
+    change(Bytes([SagaRowName.Kind.cutoff.rawValue])) { $0.append(cutoff) }
   }
 
   // MARK: Outputs
@@ -340,7 +340,7 @@ extension SagaTable {
     hasRows = !rows.isEmpty
     var live: [SagaRecord] = []
     var ended: [(at: LogIndex, saga: EndedSaga)] = []
-    var floor: UInt64?
+    var cutoff: UInt64?
     for row in rows where row.keyspace == .sagas {
       do throws(WireError) {
         let stored = try RecordFormat.decode(row.value)
@@ -356,7 +356,7 @@ extension SagaTable {
     for row in rows where row.keyspace == .sagaState {
       do throws(WireError) {
         let stored = try RecordFormat.decode(row.value)
-        try restore(row.key, stored.value.detached(), floor: &floor)
+        try restore(row.key, stored.value.detached(), cutoff: &cutoff)
       } catch {
         throw .damaged("cannot decode the saga state of \(group): \(error)")
       }
@@ -364,11 +364,11 @@ extension SagaTable {
     steps.haveCoordinatorsChanged = false
     // A saga's record is last written when the saga ends, so version order is completion order.
     coordinator.restore(
-      live, ended: ended.sorted { $0.at < $1.at }.map(\.saga), floorMilliseconds: floor)
+      live, ended: ended.sorted { $0.at < $1.at }.map(\.saga), cutoffMilliseconds: cutoff)
   }
 
   private mutating func restore(
-    _ name: Bytes, _ value: Bytes, floor: inout UInt64?
+    _ name: Bytes, _ value: Bytes, cutoff: inout UInt64?
   ) throws(WireError) {
     var name = ByteReader(name)
     var reader = ByteReader(value)
@@ -389,7 +389,7 @@ extension SagaTable {
       let coordinator = GroupID(try name.read(UInt32.self))
       _ = watermarks.note(try SagaWatermark(from: &reader), of: coordinator)
     case .endTime: coordinator.restoreEnd(of: name.readRest(), at: try reader.read(UInt64.self))
-    case .floor: floor = try reader.read(UInt64.self)
+    case .cutoff: cutoff = try reader.read(UInt64.self)
     case nil: throw .unknownValue(what: "saga state", value: UInt64(raw))
     }
     try reader.finish()

@@ -115,7 +115,7 @@ struct SessionJournal {
     }
     let progress = journal[latest].progress
     sessionsThrough = journal[latest].sessionsThrough
-    sessions.floorMilliseconds = progress.sessionFloorMilliseconds
+    sessions.cutoffMilliseconds = progress.sessionCutoffMilliseconds
     journal.removeAll { $0.progress.index <= sessionsThrough }
     journal.sort { $0.progress.index < $1.progress.index }
     guard slot < Self.slots, journal.count == Int(slot) else {

@@ -41,18 +41,19 @@ enum Admission {
 ///
 /// **A retry never takes effect twice.** A client in the table gets its cached result, or a
 /// rejection if it has acknowledged that result. A client that is not in the table is either new or
-/// was evicted. To tell the two apart, the table keeps a *floor* that is at least the creation time
-/// of every evicted client. A client created after the floor was never evicted and must be new.
+/// was evicted. To tell the two apart, the table keeps a *cutoff* that is at least the creation
+/// time of every evicted client. A client created after the cutoff was never evicted and must be
+/// new.
 ///
-/// **No client is locked out.** The floor never passes log time, because a session whose creation
+/// **No client is locked out.** The cutoff never passes log time, because a session whose creation
 /// time is ahead of log time is not evicted. Such sessions may fill only part of the table
 /// (`StateLimits.sessionsAhead`), so there is always another session to evict. A new client ID
-/// created after the floor and not after log time is therefore admitted. A client whose ID is
+/// created after the cutoff and not after log time is therefore admitted. A client whose ID is
 /// rejected gets a creation time for its next ID (`renewAt`).
 struct SessionTable {
   /// A client is rejected as expired if it has no session and its ID was created at or before this
   /// time, because its session may have been evicted.
-  var floorMilliseconds: UInt64 = 0
+  var cutoffMilliseconds: UInt64 = 0
   /// The sorted client IDs, parallel to `sessions`. They are a separate array so that a binary
   /// search reads only the IDs.
   private(set) var clients: [ClientID] = []
@@ -135,8 +136,8 @@ struct SessionTable {
     guard let position = index(of: stamp.client) else {
       let created = stamp.client.createdMilliseconds
       let now = max(logTime, wallMilliseconds)
-      let renewAt = max(floorMilliseconds &+ 1, now)
-      if created <= floorMilliseconds { return .sessionExpired(renewAt: renewAt) }
+      let renewAt = max(cutoffMilliseconds &+ 1, now)
+      if created <= cutoffMilliseconds { return .sessionExpired(renewAt: renewAt) }
       return created > renewAt ? .createdAhead(renewAt: renewAt) : nil
     }
     guard stamp.sequence >= sessions[position].lowestUnacknowledged else { return .sequenceTooLow }
@@ -155,10 +156,10 @@ struct SessionTable {
     let created = stamp.client.createdMilliseconds
     let logTime = use.logTimeMilliseconds
     // The creation time that a rejected client should use for a new ID. It is above
-    // `floorMilliseconds`, so that the new ID does not count as expired. If possible, it is not
+    // `cutoffMilliseconds`, so that the new ID does not count as expired. If possible, it is not
     // ahead of the entry's log time.
-    let renewAt = max(floorMilliseconds &+ 1, logTime)
-    guard created > floorMilliseconds else { return .respond(.sessionExpired(renewAt: renewAt)) }
+    let renewAt = max(cutoffMilliseconds &+ 1, logTime)
+    guard created > cutoffMilliseconds else { return .respond(.sessionExpired(renewAt: renewAt)) }
     guard stamp.sequence >= stamp.lowestUnacknowledged else { return .respond(.sequenceTooLow) }
     if created > logTime, !use.isVetted,
       count - countCreated(through: logTime) >= StateLimits.sessionsAhead(of: limit)
@@ -205,7 +206,7 @@ struct SessionTable {
   /// is capped at `logTimeMilliseconds`, the latest timestamp in the group's log.
   mutating func expire(throughMilliseconds time: UInt64, logTimeMilliseconds: UInt64) {
     let time = min(time, logTimeMilliseconds)
-    floorMilliseconds = max(floorMilliseconds, time)
+    cutoffMilliseconds = max(cutoffMilliseconds, time)
     for position in (0..<countCreated(through: time)).reversed() { evict(position) }
   }
 
@@ -222,7 +223,7 @@ struct SessionTable {
     return true
   }
 
-  /// Removes a session. Raises `floorMilliseconds` to the client's creation time, so that the
+  /// Removes a session. Raises `cutoffMilliseconds` to the client's creation time, so that the
   /// client is rejected as expired instead of being mistaken for a new one.
   private mutating func evict(_ position: Int) {
     let client = clients.remove(at: position)
@@ -230,7 +231,7 @@ struct SessionTable {
     ranks.remove(at: position)
     evicted.append(client)
     if StateFault.evictedWithoutFloor.isPlanted { return }
-    floorMilliseconds = max(floorMilliseconds, client.createdMilliseconds)
+    cutoffMilliseconds = max(cutoffMilliseconds, client.createdMilliseconds)
   }
 
   private mutating func noteUse(

@@ -10,7 +10,7 @@ internal import KVCommand
 /// the steps or on how the replica stores its state. Replicas compare it, so it may change only
 /// with the cluster version.
 ///
-/// Three values are left out because they describe the history of the state, which migrated data
+/// Three values are left out because they describe the lineage of the state, which migrated data
 /// lacks in part: the digest of the log entries, a session's last use, and command fingerprints.
 package final class StateDigester<View: StateView> {
   package let index: LogIndex
@@ -65,7 +65,7 @@ package final class StateDigester<View: StateView> {
     state.configuration.encode(into: &writer)
     state.dropped.encode(into: &writer)
     state.meta?.encode(into: &writer)
-    writer.append(state.sessions.floorMilliseconds)
+    writer.append(state.sessions.cutoffMilliseconds)
     add(writer.take())
     for session in state.sessions.sessions {
       writer.append(session.client.createdMilliseconds)
@@ -81,7 +81,7 @@ package final class StateDigester<View: StateView> {
     writer.append(state.progress.logTimeMilliseconds)
     if state.progress.version >= .second { writer.append(state.progress.elapsedMilliseconds) }
     if state.progress.versionBase > 0 { writer.append(state.progress.versionBase) }
-    if state.progress.version >= .third { writer.append(state.progress.history) }
+    if state.progress.version >= .third { writer.append(state.progress.lineage) }
     trailer = writer.take()
     let new = SnapshotReader(state, view: view)
     reader = new

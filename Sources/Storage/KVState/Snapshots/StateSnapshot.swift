@@ -26,7 +26,7 @@ package struct StateSnapshot: Hashable, Sendable {
     }
     let key = state.key
     var progress = state.progress
-    progress.sessionFloorMilliseconds = state.sessions.floorMilliseconds
+    progress.sessionCutoffMilliseconds = state.sessions.cutoffMilliseconds
     GroupMetaFormat.encode(progress, into: &writer)
     add(key.meta(.progress))
     state.configuration.encode(into: &writer)

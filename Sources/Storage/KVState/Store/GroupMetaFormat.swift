@@ -11,7 +11,7 @@ package struct GroupProgress: Hashable, Sendable {
   /// rules measure durations with it, because log time jumps with the leaders' wall clocks.
   package var elapsedMilliseconds: UInt64 = 0
   package var digest: UInt64 = 0
-  package var sessionFloorMilliseconds: UInt64 = 0
+  package var sessionCutoffMilliseconds: UInt64 = 0
   /// The version of the last applied version entry. Apply rules may depend on it, but never on the
   /// cluster map, which replicas receive at different points of the group's log.
   package var version = ClusterVersion.first
@@ -23,11 +23,11 @@ package struct GroupProgress: Hashable, Sendable {
   package var isLoading = false
   /// The keyspace whose rows the group accepts from that restore, if it restores only one.
   package var stagedKeyspace: KeyspaceID?
-  /// Keeps new versions above those of an earlier history. It is 0 if there was none.
+  /// Keeps new versions above those of an earlier lineage. It is 0 if there was none.
   package var versionBase: UInt64 = 0
-  /// The value of the `HistoryMark` at `index`.
-  package var history: UInt32 = 0
-  /// Whether the term has had no command yet, so that its first one changes `history`.
+  /// The value of the `LineageMark` at `index`.
+  package var lineage: UInt32 = 0
+  /// Whether the term has had no command yet, so that its first one changes `lineage`.
   var awaitsCommand = false
 
   /// The version of the records that the entry at `index` writes. Saga runs are numbered alike.
@@ -35,16 +35,16 @@ package struct GroupProgress: Hashable, Sendable {
 
   package init() {}
 
-  /// Takes a new history mark from `digest`.
-  mutating func markHistory(awaitsCommand: Bool) {
-    history = max(1, UInt32(truncatingIfNeeded: digest))
+  /// Takes a new lineage mark from `digest`.
+  mutating func markLineage(awaitsCommand: Bool) {
+    lineage = max(1, UInt32(truncatingIfNeeded: digest))
     self.awaitsCommand = awaitsCommand
   }
 
   /// Returns a number above every version that can have followed `highest`. No partition uses more
   /// than one version per microsecond, so the time is such a number, unless a clock was wrong and
   /// the versions are already ahead of it.
-  package static func versionFloor(after highest: UInt64, wallMilliseconds: UInt64) -> UInt64 {
+  package static func versionThreshold(after highest: UInt64, wallMilliseconds: UInt64) -> UInt64 {
     let time = wallMilliseconds * 1000
     return time > highest ? time : highest + min(time, .max - highest)
   }
@@ -67,13 +67,13 @@ package struct ProgressRow: Hashable, Sendable {
 
 /// The encodings of a group's metadata in the state store. Each starts with a version byte.
 ///
-/// - progress: u8 2, u64 index, u64 term, u64 log time, u64 digest, u64 session floor (all from
+/// - progress: u8 2, u64 index, u64 term, u64 log time, u64 digest, u64 session cutoff (all from
 ///   `GroupProgress`); then u64 index at which the sessions were last stored in full, u32 count,
 ///   and the session changes, oldest first (`SessionFormat`). Above the first cluster
 ///   version, the first byte is 3 and the `ClusterVersion` and the u64 elapsed time follow the
-///   session floor. After a restore, the first byte is 4, and the u64 attempt, the u8 lock flag and
-///   the u64 version base follow the elapsed time. From the third cluster version on, the u32
-///   history mark and a u8 (bit 0: no command in the term, bit 1: loading, bit 2: a u32 staged
+///   session cutoff. After a restore, the first byte is 4, and the u64 attempt, the u8 lock flag
+///   and the u64 version base follow the elapsed time. From the third cluster version on, the u32
+///   lineage mark and a u8 (bit 0: no command in the term, bit 1: loading, bit 2: a u32 staged
 ///   keyspace follows) come last.
 /// - configuration: see `GroupConfiguration`
 /// - dropped keyspaces: u8 2, `KeyspaceIDSet`
@@ -96,7 +96,7 @@ package enum GroupMetaFormat {
         of: progress.logTimeMilliseconds.bigEndian, toByteOffset: 17, as: UInt64.self)
       unsafe row.storeBytes(of: progress.digest.bigEndian, toByteOffset: 25, as: UInt64.self)
       unsafe row.storeBytes(
-        of: progress.sessionFloorMilliseconds.bigEndian, toByteOffset: 33, as: UInt64.self)
+        of: progress.sessionCutoffMilliseconds.bigEndian, toByteOffset: 33, as: UInt64.self)
     }
     guard isVersioned else { return }
     writer.append(progress.version.rawValue)
@@ -107,7 +107,7 @@ package enum GroupMetaFormat {
       writer.append(progress.versionBase)
     }
     guard progress.version >= .third else { return }
-    writer.append(progress.history)
+    writer.append(progress.lineage)
     let flags: UInt8 = (progress.awaitsCommand ? 1 : 0) | (progress.isLoading ? 2 : 0)
     writer.append(flags | (progress.stagedKeyspace == nil ? 0 : 4))
     if let staged = progress.stagedKeyspace { writer.append(staged.rawValue) }
@@ -123,7 +123,7 @@ package enum GroupMetaFormat {
     progress.term = Term(try reader.read(UInt64.self))
     progress.logTimeMilliseconds = try reader.read(UInt64.self)
     progress.digest = try reader.read(UInt64.self)
-    progress.sessionFloorMilliseconds = try reader.read(UInt64.self)
+    progress.sessionCutoffMilliseconds = try reader.read(UInt64.self)
     guard format != formatVersion else { return progress }
     progress.version = try ClusterVersion(from: &reader)
     progress.elapsedMilliseconds = try reader.read(UInt64.self)
@@ -133,7 +133,7 @@ package enum GroupMetaFormat {
       progress.versionBase = try reader.read(UInt64.self)
     }
     guard progress.version >= .third else { return progress }
-    progress.history = try reader.read(UInt32.self)
+    progress.lineage = try reader.read(UInt32.self)
     let flags = try reader.read(UInt8.self)
     progress.awaitsCommand = flags & 1 != 0
     progress.isLoading = flags & 2 != 0

@@ -81,16 +81,16 @@ extension Cluster {
   // MARK: Reads
 
   func askToRead(_ host: Int) {
-    let floor = highestCommit
+    let minimumIndex = highestCommit
     input(host) { core, _ in
       if let ticket = core.requestRead() {
-        self.hosts[host].openReads.append((ticket, floor))
+        self.hosts[host].openReads.append((ticket, minimumIndex))
       }
     }
     guard let core = hosts[host].core, let index = core.leaseRead(now: now) else { return }
     leaseReadsServed += 1
-    if index < floor {
-      findings.append("stale lease read: \(core.id) at \(index), \(floor) was committed")
+    if index < minimumIndex {
+      findings.append("stale lease read: \(core.id) at \(index), \(minimumIndex) was committed")
     }
   }
 
@@ -99,9 +99,9 @@ extension Cluster {
       while let first = hosts[host].openReads.first, first.ticket <= ready.through {
         hosts[host].openReads.removeFirst()
         readsServed += 1
-        if ready.index < first.floor {
+        if ready.index < first.minimumIndex {
           findings.append(
-            "stale read: \(hosts[host].id) at \(ready.index), \(first.floor) was committed")
+            "stale read: \(hosts[host].id) at \(ready.index), \(first.minimumIndex) was committed")
         }
       }
     }

@@ -102,7 +102,7 @@ struct Host {
   var pausedUntil = Instant.zero
   var isDiskStalled = false
   /// The pending reads, each with the highest index that any replica had committed when it started.
-  var openReads: [(ticket: ReadTicket, floor: LogIndex)] = []
+  var openReads: [(ticket: ReadTicket, minimumIndex: LogIndex)] = []
   var isReceivingSnapshot = false
 
   init(id: ReplicaID, configuration: GroupConfiguration) {

@@ -51,7 +51,7 @@ import Testing
       status: GroupStatus(
         generation: Generation(rawValue: 1), appliedIndex: .zero, appliedTerm: .zero,
         configuration: GroupConfiguration(voters: [own, leader]), digest: 0,
-        logTimeMilliseconds: 0, sessionFloorMilliseconds: 0, sessionCount: 0,
+        logTimeMilliseconds: 0, sessionCutoffMilliseconds: 0, sessionCount: 0,
         droppedKeyspaces: [], meta: nil))
   }
 

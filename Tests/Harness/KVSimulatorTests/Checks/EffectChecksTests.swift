@@ -81,13 +81,13 @@ import Testing
 
   @Test func aStaleLinearizableReadIsReported() {
     var checks = filled()
-    let before = checks.floors
+    let before = checks.minimumIndexes
     checks.acknowledge(LogIndex(5), group: group)
-    let after = checks.floors
+    let after = checks.minimumIndexes
     // The read started before the acknowledgement, so either result is valid.
-    checks.checkRealTime(LogIndex(3), group: group, floors: before, what: "a read")
+    checks.checkRealTime(LogIndex(3), group: group, minimumIndexes: before, what: "a read")
     #expect(!checks.hasFound)
-    checks.checkRealTime(LogIndex(3), group: group, floors: after, what: "a read")
+    checks.checkRealTime(LogIndex(3), group: group, minimumIndexes: after, what: "a read")
     let found = checks.removeFindings().map(\.check)
     #expect(found == [.realTime])
   }

@@ -25,7 +25,7 @@ import Testing
   ) -> APEntry {
     let live = VersionedValue(version(milliseconds, node), value.map { Bytes($0) })
     return .update(
-      KeyedRecord(KeyName(key), APRecord(policy, live: [live])), floor: .zero, hints: []
+      KeyedRecord(KeyName(key), APRecord(policy, live: [live])), stableTime: .zero, hints: []
     )
   }
 
@@ -53,9 +53,9 @@ import Testing
       wallMilliseconds: 50, by: 0)
   }
 
-  private func merge(_ milliseconds: UInt64, floor: UInt64) -> APEntry {
+  private func merge(_ milliseconds: UInt64, stableTime: UInt64) -> APEntry {
     guard case .update(let record, _, _) = update(milliseconds) else { return .ceiling(.zero) }
-    return .merge([record], floor: time(floor))
+    return .merge([record], stableTime: time(stableTime))
   }
 
   @Test(arguments: [false, true])
@@ -65,7 +65,7 @@ import Testing
     let message = APMessage(
       partition: Self.partition, from: ReplicaID(node: NodeID(2)), to: ReplicaID(node: NodeID(1)),
       epoch: Epoch(1), stable: .zero, clock: .zero,
-      body: .update(operation: 1, record, floor: .zero, isPeriodic: false))
+      body: .update(operation: 1, record, stableTime: .zero, isPeriodic: false))
     var status = APStatus(partition: Self.partition)
     status.joined = Epoch(isApplied ? 2 : 1)
     let found = findings([]) { checks in
@@ -95,7 +95,7 @@ import Testing
     let latest = 50 + APLogChecks.leadMilliseconds
     #expect(findings([update(latest, of: 2)]) == [])
     #expect(findings([update(latest + 1, of: 2)]) == [.versions])
-    #expect(findings([merge(latest + 1, floor: 0)]) == [.versions])
+    #expect(findings([merge(latest + 1, stableTime: 0)]) == [.versions])
     // The highest clock reading counts, even after the clock is set back.
     let found = findings([]) { checks in
       checks.observeClock(wallMilliseconds: 51)
@@ -110,8 +110,8 @@ import Testing
     #expect(findings([.fence(time(20)), update(21, of: 2), .commit(time(20))]) == [])
     #expect(findings([.fence(time(20)), update(20, of: 2)]) == [.stableTime])
     #expect(findings([.fence(time(20)), .commit(time(21))]) == [.stableTime])
-    #expect(findings([merge(15, floor: 1)]) == [.stableTime])
-    #expect(findings([.fence(time(20)), .commit(time(20)), merge(15, floor: 20)]) == [])
+    #expect(findings([merge(15, stableTime: 1)]) == [.stableTime])
+    #expect(findings([.fence(time(20)), .commit(time(20)), merge(15, stableTime: 20)]) == [])
   }
 
   private func message(
@@ -147,11 +147,12 @@ import Testing
     guard case .update(let record, _, _) = update(20, of: 2) else { return }
     let cases: [(APMessage.Body, APEntry, APMessage.Body)] = [
       (
-        .update(operation: 7, record, floor: .zero, isPeriodic: false), update(20, of: 2),
+        .update(operation: 7, record, stableTime: .zero, isPeriodic: false), update(20, of: 2),
         .updateAnswer(operation: 7, .stored)
       ),
       (
-        .merge(transfer: 7, [record]), .merge([record], floor: .zero), .mergeAnswer(transfer: 7)
+        .merge(transfer: 7, [record]), .merge([record], stableTime: .zero),
+        .mergeAnswer(transfer: 7)
       ),
       (
         .round(.fence(round: 7, through: time(30))), .fence(time(30)),

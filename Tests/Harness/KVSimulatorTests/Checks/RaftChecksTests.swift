@@ -242,7 +242,7 @@ import Testing
         status: GroupStatus(
           generation: Generation(rawValue: 1), appliedIndex: .zero, appliedTerm: .zero,
           configuration: configuration, digest: 0, logTimeMilliseconds: 0,
-          sessionFloorMilliseconds: 0, sessionCount: 0, droppedKeyspaces: [], meta: nil))
+          sessionCutoffMilliseconds: 0, sessionCount: 0, droppedKeyspaces: [], meta: nil))
     }
     // The last entry was not durable, so it may be lost.
     recover([entry(1, 1), entry(2, 1)])
@@ -289,7 +289,7 @@ import Testing
       entries: entries,
       status: GroupStatus(
         generation: generation, appliedIndex: LogIndex(applied), appliedTerm: .zero,
-        configuration: inState, digest: 0, logTimeMilliseconds: 0, sessionFloorMilliseconds: 0,
+        configuration: inState, digest: 0, logTimeMilliseconds: 0, sessionCutoffMilliseconds: 0,
         sessionCount: 0, droppedKeyspaces: [], meta: nil))
   }
 

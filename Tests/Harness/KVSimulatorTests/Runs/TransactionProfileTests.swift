@@ -36,7 +36,7 @@ import Testing
     }
     let ledgers = [PartitionLedger(), ledger]
     var checks = WatchChecks(
-      .default, KeyRange(from: "a", to: "z"), hasListing: true, floors: [0, 0])
+      .default, KeyRange(from: "a", to: "z"), hasListing: true, minimumIndexes: [0, 0])
     let first = LogIndex(1)
     let second = LogIndex(2)
     let listed = WatchItem(kind: .existing, index: first, version: first, key: "b")

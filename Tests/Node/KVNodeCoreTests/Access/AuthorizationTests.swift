@@ -142,7 +142,7 @@ import Testing
       .dropKeyspaceRecords(.default), .expireSessions(createdThroughMilliseconds: 1), .saga("x"),
       .version(.second), .digestState, .backupHold(attempt: 1), .backupRelease(attempt: 1),
       .restore(RestoreEntry(Epoch(1), .lock)), .expireDue, .expire(.default, keys: ["a/k"]),
-      .raiseVersions(floor: 1), .raiseRevisions(copiedAt: 1),
+      .raiseVersions(above: 1), .raiseRevisions(copiedAt: 1),
       .openHistory(.default, HistorySettings(retentionSeconds: 0)),
       .expireDueWithHistory(mebibytes: 2), .redis(RedisEntry(keyspace: .default)),
     ]

@@ -63,13 +63,13 @@ import Testing
 
   @Test func aThirdRecordOfADataDirectoryIsReported() {
     var parts = Parts()
-    var history = parts.links.rollbacks.history
+    var lineage = parts.links.rollbacks.lineage
     for start: UInt64 in 1...3 {
       #expect(parts.broken == nil)
-      history.peers.append(
-        DirectoryHistory.Peer(
+      lineage.peers.append(
+        DirectoryLineage.Peer(
           node: NodeID(2), directoryID: 1, start: start, nonce: start, position: .zero))
-      parts.links.rollbacks = RollbackDetector(history)
+      parts.links.rollbacks = RollbackDetector(lineage)
     }
     #expect(parts.broken?.contains("has 3 records") == true)
   }

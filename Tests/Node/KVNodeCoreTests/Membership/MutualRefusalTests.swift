@@ -15,35 +15,35 @@ import Testing
 /// before the restore. Node 3 and the other nodes consider each other rolled back.
 @Suite struct MutualRefusalTests {
   private let cluster: TestCluster
-  private let abandoned: DirectoryHistory
+  private let abandoned: DirectoryLineage
 
   init() throws {
     let cluster = try TestCluster(
-      partitions: 1, adjust: { $0.history.starts.recordStart(nonce: 1, logEnd: .zero) })
+      partitions: 1, adjust: { $0.lineage.starts.recordStart(nonce: 1, logEnd: .zero) })
     try cluster.run(milliseconds: 1_000)
-    let copies = cluster.nodes.map(\.core.history)
+    let copies = cluster.nodes.map(\.core.lineage)
     func runFromCopies(nonce: UInt64) throws {
       for at in 0..<3 { try cluster.setDown(at) }
       for at in 0..<3 { try Self.start(cluster, at, copies[at], nonce: nonce) }
       try cluster.run(milliseconds: 2_000)
     }
     try runFromCopies(nonce: 2)
-    abandoned = cluster.nodes[2].core.history
+    abandoned = cluster.nodes[2].core.lineage
     try runFromCopies(nonce: 3)
     self.cluster = cluster
   }
 
   private static func start(
-    _ cluster: TestCluster, _ at: Int, _ history: DirectoryHistory, nonce: UInt64
+    _ cluster: TestCluster, _ at: Int, _ lineage: DirectoryLineage, nonce: UInt64
   ) throws {
     let end = cluster.nodes[at].log.end
     try cluster.restart(at) {
-      $0.history = history
-      $0.history.starts.recordStart(nonce: nonce, logEnd: end)
+      $0.lineage = lineage
+      $0.lineage.starts.recordStart(nonce: nonce, logEnd: end)
     }
   }
 
-  private var fenced: [Bool] { cluster.nodes.map { $0.core.history.fencedBecause != nil } }
+  private var fenced: [Bool] { cluster.nodes.map { $0.core.lineage.fencedBecause != nil } }
 
   /// Node 3 receives no refusal at first, so it runs long enough to refuse both other nodes.
   @Test(.fullOnly, arguments: [FrameType.goaway, .hello])
@@ -67,7 +67,7 @@ import Testing
   }
 
   @Test(.fullOnly) func withoutAMajorityBothWaitForTheNodeThatDecides() throws {
-    let second = cluster.nodes[1].core.history
+    let second = cluster.nodes[1].core.lineage
     try cluster.setDown(1)
     try Self.start(cluster, 2, abandoned, nonce: 4)
     try cluster.run(milliseconds: 5_000)
@@ -79,7 +79,7 @@ import Testing
 
   /// One witness is enough against a plain copy, even if that witness is alone.
   @Test func aRefusalThatIsNotMutualNeedsNoMajority() throws {
-    var copy = DirectoryHistory()
+    var copy = DirectoryLineage()
     copy.starts.recordStart(nonce: 1, logEnd: .zero)
     try cluster.setDown(1)
     try Self.start(cluster, 2, copy, nonce: 4)
@@ -102,7 +102,7 @@ import Testing
     return end
       == MutualRefusal.resolve(
         end, from: sender.node, membership,
-        RollbackDetector(DirectoryHistory()))
+        RollbackDetector(DirectoryLineage()))
   }
 
   @Test(.fullOnly, arguments: [Goaway.Reason.rolledBack, .notAMember, .wipedDisk])

@@ -12,15 +12,15 @@ import Testing
 
 /// Tests data directories that are older copies, run twice, or are declared lost while they run.
 @Suite struct RestoredDirectoryTests {
-  private static func starts(_ all: [(nonce: UInt64, logEnd: UInt64)]) -> StartHistory {
-    var starts = StartHistory()
+  private static func starts(_ all: [(nonce: UInt64, logEnd: UInt64)]) -> RecentStarts {
+    var starts = RecentStarts()
     for start in all { starts.recordStart(nonce: start.nonce, logEnd: LogPosition(start.logEnd)) }
     return starts
   }
 
   /// A peer that has seen node 3 in its second start, at position 500.
   private struct Peer {
-    var watch = RollbackDetector(DirectoryHistory())
+    var watch = RollbackDetector(DirectoryLineage())
     var outputs = NodeOutputs()
 
     init() {
@@ -63,7 +63,7 @@ import Testing
     var peer = Peer()
     _ = peer.refusal([(1, 0)])
     peer.receive(.position, 200)
-    #expect(peer.watch.history.peers.map(\.position) == [LogPosition(500)])
+    #expect(peer.watch.lineage.peers.map(\.position) == [LogPosition(500)])
     #expect(peer.refusal([(1, 0), (2, 100)], isOpen: true) == nil)
     #expect(peer.refusal([(1, 0), (2, 100)] + (3...200).map { ($0, 500) }) == nil)
   }
@@ -86,7 +86,7 @@ import Testing
     var peer = Peer()
     let copy: [(UInt64, UInt64)] = [(1, 0), (2, 100), (8, 500)]
     #expect(peer.refusal(copy) == nil)
-    peer.watch = RollbackDetector(try DirectoryHistory(decoding: Bytes(peer.watch.history.encoded)))
+    peer.watch = RollbackDetector(try DirectoryLineage(decoding: Bytes(peer.watch.lineage.encoded)))
     #expect(peer.refusal([(1, 0), (2, 100), (9, 700)]) == nil)
     peer.receive(.position, 800)
     #expect(peer.refusal(copy) == .rolledBack)
@@ -95,7 +95,7 @@ import Testing
   /// This peer joined while the node was down, so it sees the copy before the original.
   @Test func aCopyThatIsSeenFirstDoesNotDisplaceTheOriginal() {
     var peer = Peer()
-    peer.watch = RollbackDetector(DirectoryHistory())
+    peer.watch = RollbackDetector(DirectoryLineage())
     let copy: [(UInt64, UInt64)] = [(1, 0), (8, 100)]
     #expect(peer.refusal(copy) == nil)
     #expect(peer.refusal([(1, 0), (2, 100), (9, 700)]) == nil)
@@ -106,13 +106,13 @@ import Testing
   /// Without a saved position, a peer that restarts could not refuse a copy.
   @Test func theFirstPositionIsSavedAtOnce() {
     var peer = Peer()
-    peer.watch = RollbackDetector(DirectoryHistory())
+    peer.watch = RollbackDetector(DirectoryLineage())
     _ = peer.refusal([(1, 0)])
     peer.watch.saveIfDue(now: .zero, &peer.outputs)
     peer.watch.saved()
     peer.receive(.position, 800)
     peer.watch.saveIfDue(now: .zero, &peer.outputs)
-    #expect(peer.outputs.history?.peers.map(\.position) == [LogPosition(800)])
+    #expect(peer.outputs.lineage?.peers.map(\.position) == [LogPosition(800)])
   }
 
   @Test func aCopyFinishesNoRequest() {
@@ -122,21 +122,21 @@ import Testing
   }
 
   @Test func theFileHasAFixedFormatAndDamageIsDetected() throws {
-    var history = Peer().watch.history
-    history.starts = Self.starts([(5, 6)])
-    history.fencedBecause = "x"
-    let bytes = history.encoded
+    var lineage = Peer().watch.lineage
+    lineage.starts = Self.starts([(5, 6)])
+    lineage.fencedBecause = "x"
+    let bytes = lineage.encoded
     let expected = """
       01 0000000000000001 0000000000000005 0000000000000006 0001 00000003 0000000000000007
       0000000000000002 0000000000000002 00000000000001f4 0001 78
       """
     let written = bytes.dropLast(8).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
     #expect(written == expected.filter(\.isHexDigit))
-    #expect(try DirectoryHistory(decoding: Bytes(bytes)) == history)
+    #expect(try DirectoryLineage(decoding: Bytes(bytes)) == lineage)
     for at in bytes.indices {
       var damaged = bytes
       damaged[at] ^= 1
-      #expect(throws: WireError.self) { try DirectoryHistory(decoding: Bytes(damaged)) }
+      #expect(throws: WireError.self) { try DirectoryLineage(decoding: Bytes(damaged)) }
     }
   }
 
@@ -144,7 +144,7 @@ import Testing
 
   private func formed() throws -> TestCluster {
     let cluster = try TestCluster(
-      partitions: 1, adjust: { $0.history.starts = Self.starts([(1, 0)]) })
+      partitions: 1, adjust: { $0.lineage.starts = Self.starts([(1, 0)]) })
     try cluster.run(milliseconds: 1_000)
     return cluster
   }
@@ -159,19 +159,19 @@ import Testing
     try cluster.setDown(2)
     // Node 2 loses its record of node 3, and node 1 is slow to respond.
     let end = cluster.nodes[1].log.end
-    try cluster.restart(1) { $0.history.starts.recordStart(nonce: 2, logEnd: end) }
+    try cluster.restart(1) { $0.lineage.starts.recordStart(nonce: 2, logEnd: end) }
     var sent = 0
     cluster.loses = { from, to, frame in
       if from == 2, frame.type == .peer { sent += 1 }
       return from == 2 && to == 0
     }
-    try cluster.restart(2) { $0.history.starts.recordStart(nonce: 2, logEnd: .zero) }
+    try cluster.restart(2) { $0.lineage.starts.recordStart(nonce: 2, logEnd: .zero) }
     try cluster.run(milliseconds: 900)
     #expect(try sent == 0 && !serves(cluster, 2))
     cluster.loses = { _, _, _ in false }
     try cluster.run(milliseconds: 3_000)
     #expect(cluster.nodes[2].fatal?.contains("older copy") == true)
-    #expect(cluster.nodes[2].core.history.fencedBecause != nil)
+    #expect(cluster.nodes[2].core.lineage.fencedBecause != nil)
   }
 
   /// Otherwise the peer could count the node's vote, and later accept a directory that lacks it.
@@ -188,7 +188,7 @@ import Testing
       return false
     }
     let end = cluster.nodes[peer].log.end
-    try cluster.restart(peer) { $0.history.starts.recordStart(nonce: 2, logEnd: end) }
+    try cluster.restart(peer) { $0.lineage.starts.recordStart(nonce: 2, logEnd: end) }
     try cluster.run(milliseconds: 200)
     #expect(sent.first { $0 == .position || $0 == .peer } == .position)
   }
@@ -197,7 +197,7 @@ import Testing
     let cluster = try formed()
     cluster.loses = { from, to, _ in from == 2 || to == 2 }
     let end = cluster.nodes[2].log.end
-    try cluster.restart(2) { $0.history.starts.recordStart(nonce: 2, logEnd: end) }
+    try cluster.restart(2) { $0.lineage.starts.recordStart(nonce: 2, logEnd: end) }
     #expect(try !serves(cluster, 2))
     try cluster.run(milliseconds: 1_020)
     #expect(try serves(cluster, 2))

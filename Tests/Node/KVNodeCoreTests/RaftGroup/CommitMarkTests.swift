@@ -83,7 +83,7 @@ import Testing
     let survivor = try Survivor()
     let applied = survivor.node.report(survivor.group, survivor.cluster.now)?.applied
     try survivor.loseMajority()
-    try survivor.crash { $0.history.starts.recordStart(nonce: 1, logEnd: .zero) }
+    try survivor.crash { $0.lineage.starts.recordStart(nonce: 1, logEnd: .zero) }
     #expect(survivor.node.report(survivor.group, survivor.cluster.now)?.applied == applied)
     #expect(survivor.node.map.keyspace(named: "carts") != nil)
     #expect(try survivor.read("a") == .incomplete)

@@ -122,13 +122,13 @@ import Testing
     #expect(try saga("second") != nil)
   }
 
-  /// The floors can rise to log time. New IDs need a creation time between the two.
+  /// The cutoffs can rise to log time. New IDs need a creation time between the two.
   @Test func logTimeAdvancesWhileItIsAheadOfTheWallClock() throws {
     try putWithClockAhead()
-    let floor = try progress()[0].logTimeMilliseconds
+    let cutoff = try progress()[0].logTimeMilliseconds
     try cluster.run(milliseconds: 900)
-    #expect(try start("new", created: .max) == .sagaAhead(milliseconds: floor + 500))
-    #expect(try start("new", created: floor + 500) != nil)
+    #expect(try start("new", created: .max) == .sagaAhead(milliseconds: cutoff + 500))
+    #expect(try start("new", created: cutoff + 500) != nil)
     #expect(try saga("new")?.outcome == .completed)
   }
 }

@@ -9,7 +9,7 @@ import Testing
 @testable import KVQuorumAndSagaTests
 
 /// A backup or a copy may have a history keyspace in its cluster map, but not yet in its partition.
-/// The discarded history has then used the revisions that follow the keyspace's first one.
+/// The discarded lineage has then used the revisions that follow the keyspace's first one.
 @Suite struct UnwrittenHistoryTests {
   private let cluster: TestCluster
   private let attempt: Epoch
@@ -78,7 +78,7 @@ import Testing
   private func restartFromCopy() throws {
     try create("h")
     try #require(try !hasHead())
-    try cluster.restart(0) { $0.versionFloor = restoredAt }
+    try cluster.restart(0) { $0.versionThreshold = restoredAt }
   }
 
   func startFromCopy() throws {

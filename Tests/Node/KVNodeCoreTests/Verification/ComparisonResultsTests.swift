@@ -64,6 +64,6 @@ import Testing
   @Test mutating func theHistoryKeepsAnUnresolvedDivergence() {
     let divergence = record(voters: [7, 7, 7], learner: 8)
     let partial = record(voters: [7, 7, 7], learner: nil)
-    #expect(results.history(of: group) == [divergence, partial])
+    #expect(results.comparisons(of: group) == [divergence, partial])
   }
 }

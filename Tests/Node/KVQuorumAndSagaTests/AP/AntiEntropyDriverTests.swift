@@ -16,11 +16,11 @@ import Testing
     let mark = HybridTime(milliseconds: 9000)
     for replica in replicas {
       _ = driver.receive(
-        .mark(round: round, mark), from: .init(replica: replica), floor: .zero, now: now)
+        .mark(round: round, mark), from: .init(replica: replica), stableTime: .zero, now: now)
     }
     for replica in replicas {
       _ = driver.receive(
-        .fenced(round: round, nil), from: .init(replica: replica), floor: .zero, now: now)
+        .fenced(round: round, nil), from: .init(replica: replica), stableTime: .zero, now: now)
     }
     #expect(driver.roundAwaitingScrub == round)
   }
@@ -65,11 +65,12 @@ import Testing
         _ = driver.receive(
           .mark(round: prepare.round, HybridTime(milliseconds: second * 1000)),
           from: .init(replica: replica),
-          floor: .zero, now: now)
+          stableTime: .zero, now: now)
       }
       for replica in answering {
         _ = driver.receive(
-          .fenced(round: prepare.round, []), from: .init(replica: replica), floor: .zero, now: now)
+          .fenced(round: prepare.round, []), from: .init(replica: replica), stableTime: .zero,
+          now: now)
       }
       return prepare.round
     }
@@ -78,7 +79,7 @@ import Testing
     let second = round(through: 9, answeredBy: replicas.prefix(2))
     for (number, isCommitted) in [(first, false), (second, true)] {
       let orders = driver.receive(
-        .fenced(round: number, []), from: .init(replica: replicas[2]), floor: .zero, now: now)
+        .fenced(round: number, []), from: .init(replica: replicas[2]), stableTime: .zero, now: now)
       #expect(orders.isEmpty != isCommitted)
     }
   }
@@ -123,7 +124,8 @@ import Testing
                 round: round, own.filter { names.contains($0.name) }, of: names.count)
             default: continue
             }
-            next += driver.receive(answer, from: .init(replica: replica), floor: .zero, now: now)
+            next += driver.receive(
+              answer, from: .init(replica: replica), stableTime: .zero, now: now)
           }
         case .transfer(let number, let records, let replica):
           let bytes = records.reduce(0) { $0 + $1.record.encoded.count }
@@ -153,7 +155,7 @@ import Testing
     var last: AntiEntropyMessage?
     var given: [KeyName] = []
     func receive(_ answer: AntiEntropyMessage, _ replica: ReplicaID) -> [AntiEntropyDriver.Action] {
-      driver.receive(answer, from: .init(replica: replica), floor: .zero, now: now)
+      driver.receive(answer, from: .init(replica: replica), stableTime: .zero, now: now)
     }
     while !waiting.isEmpty {
       var next: [AntiEntropyDriver.Action] = []

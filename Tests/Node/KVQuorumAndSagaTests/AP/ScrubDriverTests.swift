@@ -71,13 +71,13 @@ import Testing
         count: names.count, stable: stables[at])
     }
 
-    private func give(_ at: Int, _ given: [KeyedRecord], floor: HybridTime) {
+    private func give(_ at: Int, _ given: [KeyedRecord], stableTime: HybridTime) {
       largestGift = max(largestGift, given.reduce(0) { $0 + $1.record.encoded.count })
       for given in given {
         let own = records[at][given.name.key] ?? APRecord(given.record.policy)
         let merged = own.merged(
-          with: own.admitted(of: given.record, floor: stables[at]), floor: stables[at],
-          otherFloor: floor)
+          with: own.admitted(of: given.record, stableTime: stables[at]), stableTime: stables[at],
+          otherStableTime: stableTime)
         records[at][given.name.key] = merged.isEmpty ? nil : merged
       }
     }
@@ -101,7 +101,7 @@ import Testing
               next += driver.fetched(number, fetch(index(replica), names), by: replica, now: now)
             }
           case .transfer(let number, let records, let replica, let stable):
-            give(index(replica), records, floor: stable)
+            give(index(replica), records, stableTime: stable)
             next += driver.acknowledged(number, to: replica, now: now)
           case .done(let step): return step
           case .failed(let replicas):

@@ -390,7 +390,7 @@ struct TestFiles: DirectoryFiles {
   }
   func save(upgradeHold: Bool) { node.savedHold = upgradeHold }
   func save(incarnation _: UInt64) {}
-  func save(_: DirectoryHistory) {}
+  func save(_: DirectoryLineage) {}
 
   func save(_ marks: CommitMarks) -> Bool {
     if node.hasSpaceForMarks { node.commitMarks.append(marks) }

@@ -20,11 +20,11 @@ struct WatchBench {
   private let status = NodeStatus(NodeConfiguration(node: NodeID(1), members: [], directoryID: 1))
 
   init(
-    partitions: Int = 1, history: Int = 1 << 20, _ adjust: (inout WatchLimits) -> Void = { _ in }
+    partitions: Int = 1, feedBytes: Int = 1 << 20, _ adjust: (inout WatchLimits) -> Void = { _ in }
   ) {
     var limits = WatchLimits()
     adjust(&limits)
-    watches = Watches(historyBytes: history, limits: limits)
+    watches = Watches(feedBytes: feedBytes, limits: limits)
     logs = Array(repeating: [], count: partitions)
     applied = Array(repeating: .zero, count: partitions)
     for partition in 0..<partitions { report(partition) }

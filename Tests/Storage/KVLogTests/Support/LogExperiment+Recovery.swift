@@ -92,8 +92,8 @@ extension LogExperiment {
     }
     for found in recovered {
       let data = candidate.partitions[found.partition] ?? []
-      let floor = released[found.partition] ?? .zero
-      let needed = data.filter { $0.position.map { $0 >= floor } ?? true }
+      let lowest = released[found.partition] ?? .zero
+      let needed = data.filter { $0.position.map { $0 >= lowest } ?? true }
       let replayed: [PositionedRecord]
       do {
         replayed = try replayAll(.ap(found.partition), from: found.releasedBefore)

@@ -120,11 +120,11 @@ struct LogExperiment {
   }
 
   private mutating func makeEntries(_ state: LogModel.Group) -> [LogEntry] {
-    let floor = max(compacted[state.life] ?? 0, state.resetIndex)
+    let lowest = max(compacted[state.life] ?? 0, state.resetIndex)
     var first = state.lastIndex + 1
     var term = lastTerm(state)
-    if first - 1 > floor, random.chance(1, in: 6) {
-      first -= random.below(min(first - 1 - floor, 8)) + 1
+    if first - 1 > lowest, random.chance(1, in: 6) {
+      first -= random.below(min(first - 1 - lowest, 8)) + 1
       term = term.next
     } else if random.chance(1, in: 10) {
       term = term + random.below(3)
@@ -239,17 +239,17 @@ struct LogExperiment {
       return nil
     }
     let from = data[Int(random.below(UInt64(data.count)))].position ?? first
-    let floor = max(replayable[partition] ?? .zero, first)
+    let lowest = max(replayable[partition] ?? .zero, first)
     do {
       let found = try replayAll(.ap(partition), from: from)
-      if from < floor { return "\(partition): \(from) was replayed, before \(floor)" }
+      if from < lowest { return "\(partition): \(from) was replayed, before \(lowest)" }
       let expected = data.compactMap { data in data.position.map { ($0, data.payload) } }
         .filter { $0.0 >= from }
         .map { PositionedRecord(position: $0.0, record: .data(.ap, partition, $0.1)) }
       return found == expected ? nil : "\(partition) from \(from): \(found) where \(expected)"
     } catch {
       guard error == .compacted else { throw error }
-      return from < floor ? nil : "\(partition): \(from) is not there, only \(floor)"
+      return from < lowest ? nil : "\(partition): \(from) is not there, only \(lowest)"
     }
   }
 

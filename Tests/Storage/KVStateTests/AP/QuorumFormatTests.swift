@@ -20,19 +20,19 @@ import Testing
       .dropKeyspace(KeyspaceID(6)),
       .update(
         KeyedRecord(KeyName(KeyspaceID(5), "k"), APRecord(.lastWriteWins, live: [value])),
-        floor: .zero, hints: [ReplicaID(rawValue: 0x23)]),
+        stableTime: .zero, hints: [ReplicaID(rawValue: 0x23)]),
       .update(
         KeyedRecord(
           KeyName(KeyspaceID(5), "d"),
           APRecord(.lastWriteWins, live: [VersionedValue(version(0x32), nil)])),
-        floor: .zero, hints: []),
+        stableTime: .zero, hints: []),
       .update(
         KeyedRecord(
           KeyName(KeyspaceID(8), "s"),
           APRecord(
             .siblings, live: [sibling],
             seen: SeenVersions(replica, after: HybridTime(0x30), through: HybridTime(0x33)))),
-        floor: .zero, hints: []),
+        stableTime: .zero, hints: []),
     ]
     let batch = APEntries(sequence: 1, entries: entries)
     let request = APApplyRequest(partition: Self.partition, batches: [batch], end: .zero)

@@ -79,7 +79,7 @@ extension APStates {
     let other = APStates<MemoryState>(store: MemoryState())
     let given = APEntries(
       sequence: 1,
-      entries: [.version(dumb.version), .merge(dumb.all, floor: .zero), .commit(dumb.stable)])
+      entries: [.version(dumb.version), .merge(dumb.all, stableTime: .zero), .commit(dumb.stable)])
     try other.run([given])
     #expect(try other.read(partition, all, tier: .memory)?.result == result)
     let slots = APQuery.outlines(sums.map(\.slot))

@@ -102,7 +102,7 @@ import Testing
     cluster.run(60)
     for from in [0, 1, 0] {
       let held = cluster.holds[from]
-      cluster.append(.merge(held.all, floor: held.stable), 1 - from)
+      cluster.append(.merge(held.all, stableTime: held.stable), 1 - from)
       cluster.append(.commit(max(cluster.holds[0].stable, cluster.holds[1].stable)), 1 - from)
     }
     for at in 0..<2 { cluster.endTurn(at) }
@@ -141,7 +141,7 @@ import Testing
           let name = KeyName(KeyspaceID(2), Bytes("key \(number)"))
           return APEntries(
             sequence: number,
-            entries: [.update(KeyedRecord(name, record), floor: .zero, hints: [])])
+            entries: [.update(KeyedRecord(name, record), stableTime: .zero, hints: [])])
         })
     }
     func ask(_ query: APQuery) throws -> APQueryResult? {
@@ -178,10 +178,10 @@ import Testing
     store.missesMemory = true
     let first = [deletion("a", 10), deletion("b", 20), deletion("c", 30)]
     let second = [deletion("n", 15), deletion("x", 50), deletion("y", 60), deletion("z", 40)]
-    let entries = first.map { APEntry.update($0, floor: .zero, hints: []) }
+    let entries = first.map { APEntry.update($0, stableTime: .zero, hints: []) }
     try states.run([APEntries(sequence: 1, entries: entries)], tier: .memory)
     try states.run(
-      [APEntries(sequence: 2, entries: [.merge(second, floor: .zero)])], tier: .memory)
+      [APEntries(sequence: 2, entries: [.merge(second, stableTime: .zero)])], tier: .memory)
     let nothing = APApplyRequest(partition: Self.partition, batches: [], end: .zero)
     let status = try #require(try states.apply([nothing], tier: .all).results.last)
     #expect(status.sequence == 2 && status.tombstones == 7)
@@ -201,7 +201,8 @@ import Testing
         seen: SeenVersions(version.replica, after: HybridTime(number - 1), through: version.time))
       let name = KeyName(KeyspaceID(2), Bytes("key \(number)"))
       return APEntries(
-        sequence: number, entries: [.update(KeyedRecord(name, record), floor: .zero, hints: [])])
+        sequence: number,
+        entries: [.update(KeyedRecord(name, record), stableTime: .zero, hints: [])])
     }
     var requests = [
       APApplyRequest(partition: Self.partition, batches: batches, end: LogPosition(7))

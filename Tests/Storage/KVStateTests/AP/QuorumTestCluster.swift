@@ -15,13 +15,13 @@ struct DumbQuorum {
 
   mutating func apply(_ entry: APEntry) {
     switch entry {
-    case .update(let keyed, let floor, let targets):
+    case .update(let keyed, let stableTime, let targets):
       guard !dropped.contains(keyed.name.keyspace) else { return }
-      merge(keyed, floor: floor, isFromCoordinator: true)
+      merge(keyed, stableTime: stableTime, isFromCoordinator: true)
       for target in targets { hints[target, default: []].insert(keyed.name) }
-    case .merge(let all, let floor):
+    case .merge(let all, let stableTime):
       for keyed in all where !dropped.contains(keyed.name.keyspace) {
-        merge(keyed, floor: floor, isFromCoordinator: false)
+        merge(keyed, stableTime: stableTime, isFromCoordinator: false)
       }
     case .fence(let through): fence = max(fence, through)
     case .commit(let through):
@@ -52,10 +52,12 @@ struct DumbQuorum {
     hints = hints.filter { !$0.value.isEmpty }
   }
 
-  private mutating func merge(_ keyed: KeyedRecord, floor: HybridTime, isFromCoordinator: Bool) {
+  private mutating func merge(_ keyed: KeyedRecord, stableTime: HybridTime, isFromCoordinator: Bool)
+  {
     let own = records[keyed.name] ?? APRecord(keyed.record.policy)
-    let incoming = isFromCoordinator ? keyed.record : own.admitted(of: keyed.record, floor: stable)
-    let merged = own.merged(with: incoming, floor: stable, otherFloor: floor)
+    let incoming =
+      isFromCoordinator ? keyed.record : own.admitted(of: keyed.record, stableTime: stable)
+    let merged = own.merged(with: incoming, stableTime: stable, otherStableTime: stableTime)
     set(keyed.name, merged.trimmed(through: stable, purge: purge))
   }
 
@@ -132,7 +134,7 @@ struct QuorumTestCluster {
     let other = holds[1 - at]
     append(.clear, at)
     for record in other.all {
-      append(.merge([record], floor: other.stable), at)
+      append(.merge([record], stableTime: other.stable), at)
       if random.chance(1, in: 8) { endTurn(at) }
     }
     append(.fence(other.fence), at)
@@ -165,22 +167,22 @@ struct QuorumTestCluster {
       version, isDeletion ? nil : Bytes("value \(clock.rawValue)"),
       expiry: isDeletion ? .zero : expiry)
     var record = APRecord(policy, live: [value])
-    var floor = HybridTime.zero
+    var stableTime = HybridTime.zero
     if policy == .siblings {
       record.live = isDeletion ? [] : [value]
       record.seen = SeenVersions(
         version.replica, after: HybridTime(clock.rawValue - 1), through: clock)
       if isDeletion || random.chance(1, in: 2) {
         let context = VersionContext(
-          holds[at].records[name] ?? APRecord(policy), floor: holds[at].stable)
+          holds[at].records[name] ?? APRecord(policy), stableTime: holds[at].stable)
         record.seen.formUnion(context.claims)
-        floor = context.floor
+        stableTime = context.stableTime
       }
     }
     let hints = random.chance(1, in: 5) ? [ReplicaID(rawValue: 8 + random.below(2))] : []
     let keyed = KeyedRecord(name, record)
-    append(.update(keyed, floor: floor, hints: hints), at)
-    let entry = APEntry.update(keyed, floor: floor, hints: [])
+    append(.update(keyed, stableTime: stableTime, hints: hints), at)
+    let entry = APEntry.update(keyed, stableTime: stableTime, hints: [])
     late.append((entry, version, 1 - at))
   }
 
@@ -202,7 +204,7 @@ struct QuorumTestCluster {
     if holds[from].stable > holds[1 - from].stable {
       append(.commit(holds[from].stable), 1 - from)
     }
-    append(.merge(records, floor: holds[from].stable), 1 - from)
+    append(.merge(records, stableTime: holds[from].stable), 1 - from)
   }
 
   /// Runs a complete anti-entropy round. One replica may learn of its end later.

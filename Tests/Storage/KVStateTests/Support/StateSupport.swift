@@ -123,7 +123,7 @@ struct DumbGroup {
   var records: [KeyspaceID: [Bytes: Record]] = [:]
   var dropped: Set<KeyspaceID> = []
   var sessions: [ClientID: Known] = [:]
-  var floor: UInt64 = 0
+  var cutoff: UInt64 = 0
   var limit = ReplicaLimits().sessionsPerGroup
   /// The log time, which the caller advances with the entries.
   var time: UInt64
@@ -160,8 +160,8 @@ struct DumbGroup {
 
   private mutating func admit(_ stamp: SessionStamp) -> CommandResult? {
     let created = stamp.client.createdMilliseconds
-    let renewAt = max(floor + 1, time)
-    if created <= floor { return .sessionExpired(renewAt: renewAt) }
+    let renewAt = max(cutoff + 1, time)
+    if created <= cutoff { return .sessionExpired(renewAt: renewAt) }
     if stamp.sequence < stamp.lowestUnacknowledged { return .sequenceTooLow }
     let ahead = sessions.keys.filter { $0.createdMilliseconds > time }.count
     if created > time, ahead >= max(1, limit / 4) { return .createdAhead(renewAt: renewAt) }
@@ -173,7 +173,7 @@ struct DumbGroup {
       }
     guard let first else { return .createdAhead(renewAt: renewAt) }
     sessions[first.key] = nil
-    floor = max(floor, first.key.createdMilliseconds)
+    cutoff = max(cutoff, first.key.createdMilliseconds)
     return nil
   }
 
@@ -185,7 +185,7 @@ struct DumbGroup {
     }
     if case .expireSessions(let wanted) = body {
       let time = min(wanted, time)
-      floor = max(floor, time)
+      cutoff = max(cutoff, time)
       sessions = sessions.filter { $0.key.createdMilliseconds > time }
       return .done
     }

@@ -135,7 +135,7 @@ import Testing
       .lastWriteWins,
       live: [VersionedValue(Version(time: HybridTime(5), replica: replicas[2]), "value")])
     let entries = APEntries(
-      sequence: 1, entries: [.merge(keys.map { KeyedRecord($0, record) }, floor: .zero)])
+      sequence: 1, entries: [.merge(keys.map { KeyedRecord($0, record) }, stableTime: .zero)])
     _ = try states.apply(
       [APApplyRequest(partition: partition, batches: [entries], end: .zero)], tier: .all)
     let answer = try states.read(

@@ -4,18 +4,18 @@ package import KVFiles
 package import KVNodeContract
 
 extension DataDirectory: DirectoryFiles {
-  /// Maximum size of the `history` file, in bytes. A valid `DirectoryHistory` is always smaller.
-  private static let historyBytes = 64 << 10
+  /// Maximum size of the `history` file, in bytes. A valid `DirectoryLineage` is always smaller.
+  private static let lineageBytes = 64 << 10
   /// Maximum size of the `committed` file, in bytes. Valid `CommitMarks` are always smaller.
   private static let commitMarkBytes = 256 << 10
 
-  /// Reads the `history` file. Returns an empty history if the file does not exist yet.
-  func history() throws(StorageError) -> DirectoryHistory {
-    guard let bytes = try Files.read(path + "/history", limit: Self.historyBytes) else {
-      return DirectoryHistory()
+  /// Reads the `history` file. Returns an empty lineage if the file does not exist yet.
+  func lineage() throws(StorageError) -> DirectoryLineage {
+    guard let bytes = try Files.read(path + "/history", limit: Self.lineageBytes) else {
+      return DirectoryLineage()
     }
     do throws(WireError) {
-      return try DirectoryHistory(decoding: Bytes(bytes))
+      return try DirectoryLineage(decoding: Bytes(bytes))
     } catch {
       throw .damaged("\(path)/history can't be read (\(error)): \(DirectoryAdvice.lostData)")
     }
@@ -47,7 +47,7 @@ extension DataDirectory: DirectoryFiles {
     try directory.setClusterID(learned.clusterID, version: learned.version)
   }
 
-  package func save(_ history: DirectoryHistory) throws(StorageError) {
-    try Files.replace("history", in: path, with: history.encoded)
+  package func save(_ lineage: DirectoryLineage) throws(StorageError) {
+    try Files.replace("history", in: path, with: lineage.encoded)
   }
 }

@@ -4,7 +4,7 @@ package import KVWire
 /// The contents of the file `history`, which is used to detect data directories that were restored
 /// from an older copy or duplicated. It records the latest process starts on this directory, and
 /// how far the logs of other nodes are known to have grown.
-package struct DirectoryHistory: Hashable, Sendable {
+package struct DirectoryLineage: Hashable, Sendable {
   /// The last known state of another node's data directory.
   package struct Peer: Hashable, Sendable {
     package var node: NodeID
@@ -28,7 +28,7 @@ package struct DirectoryHistory: Hashable, Sendable {
 
   private static let format: UInt8 = 1
 
-  package var starts = StartHistory()
+  package var starts = RecentStarts()
   package var peers: [Peer] = []
   /// The reason why this directory is permanently banned from the cluster, or `nil` if it is not.
   package var fencedBecause: String?
@@ -62,7 +62,7 @@ package struct DirectoryHistory: Hashable, Sendable {
     var reader = ByteReader(bytes[0..<end])
     let format = try reader.read(UInt8.self)
     guard format == Self.format else { throw .unknownValue(what: "format", value: UInt64(format)) }
-    starts = try StartHistory(from: &reader)
+    starts = try RecentStarts(from: &reader)
     for _ in 0..<(try reader.read(UInt16.self)) {
       peers.append(
         Peer(

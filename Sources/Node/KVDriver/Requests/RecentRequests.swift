@@ -4,7 +4,7 @@ internal import KVNodeContract
 
 /// The requests of each recent second, for the charts of the dashboard. The first event loop
 /// iteration after a second closes it, so no timer is needed.
-struct RequestHistory {
+struct RecentRequests {
   /// Counts of requests, by the names in `series` and by the buckets of `LatencyHistogram`.
   struct Totals: Equatable {
     var requests = SIMD8<UInt64>()

@@ -3,7 +3,7 @@ package import KVBase
 /// A record of the most recent times that a node process was started on a data directory. Peers use
 /// it to detect a directory that was restored from an old copy. Two copies of a directory share the
 /// entries from before the copy was made, but no later ones.
-package struct StartHistory: Hashable, Sendable {
+package struct RecentStarts: Hashable, Sendable {
   package struct Start: Hashable, Sendable {
     /// A random number that identifies this process start.
     package var nonce: UInt64
@@ -29,7 +29,7 @@ package struct StartHistory: Hashable, Sendable {
   /// Whether the directory has lost data that a peer knows it once had. The peer saw the process
   /// with this start number and nonce report its log as durable up to `position`.
   ///
-  /// That process must be in the history, unless it is too old to be remembered. Every later
+  /// That process must be in the list, unless it is too old to be remembered. Every later
   /// process must have found the log at least that long at startup, so a rolled-back copy cannot
   /// hide the loss by writing more.
   package func lacks(start number: UInt64, nonce: UInt64, position: LogPosition) -> Bool {
