@@ -69,8 +69,8 @@ package struct APRecord: Hashable, Sendable {
 
   /// Returns the merge of this record and `other`, without trimming it.
   ///
-  /// `stableTime` is the stable time of this record's replica, and `otherStableTime` is that of the
-  /// other replica. The higher one applies to the result. If a replica lacks a version at or below
+  /// `stableTime` belongs to this record's replica, and `otherStableTime` belongs to the replica of
+  /// `other`. The higher one applies to the result. If a replica lacks a version at or below
   /// its stable time, the version normally counts as superseded and is dropped. The version is kept
   /// if only data loss can explain its absence (see `lost`).
   package func merged(

@@ -8,7 +8,7 @@ import Testing
   private struct Node {
     var clock = HybridClock(ceiling: .zero, latest: .zero)
     var durable = HybridTime.zero
-    var onItsWay: HybridTime?
+    var inFlight: HybridTime?
     var offset: Int64 = 0
     var given: [HybridTime] = []
     var marked = HybridTime.zero
@@ -16,14 +16,14 @@ import Testing
     func physical(_ now: UInt64) -> UInt64 { UInt64(max(0, Int64(now) + offset)) }
 
     mutating func sync() {
-      guard let ceiling = onItsWay else { return }
+      guard let ceiling = inFlight else { return }
       durable = max(durable, ceiling)
-      onItsWay = nil
+      inFlight = nil
       clock.ceilingDurable(ceiling)
     }
 
     mutating func restart() {
-      onItsWay = nil
+      inFlight = nil
       clock = HybridClock(ceiling: durable, latest: .zero)
     }
   }
@@ -52,8 +52,8 @@ import Testing
         }
         guard let due = nodes[at].clock.ceilingDue(physical: physical) else { continue }
         let latest = max(nodes[at].clock.time, HybridTime(milliseconds: physical))
-        #expect((nodes[at].onItsWay ?? .zero) < latest && latest < due, "seed \(seed)")
-        nodes[at].onItsWay = due
+        #expect((nodes[at].inFlight ?? .zero) < latest && latest < due, "seed \(seed)")
+        nodes[at].inFlight = due
       }
       for node in nodes {
         #expect(zip(node.given, node.given.dropFirst()).allSatisfy { $0 < $1 }, "seed \(seed)")

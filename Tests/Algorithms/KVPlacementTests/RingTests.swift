@@ -15,7 +15,7 @@ import Testing
   }
 
   /// A naive implementation on strings.
-  private static func dumbRoutingPart(_ key: String) -> String {
+  private static func naiveRoutingPart(_ key: String) -> String {
     let pieces = key.split(separator: "{", maxSplits: 1, omittingEmptySubsequences: false)
     guard pieces.count == 2, let closing = pieces[1].firstIndex(of: "}") else { return key }
     let tag = pieces[1][..<closing]
@@ -28,7 +28,7 @@ import Testing
       let key = String(
         (0..<random.below(9)).map { _ in Array("ab{}")[Int(random.below(4))] } as [Character])
       let bytes = Bytes(key)
-      #expect(bytes[Ring.routingRange(of: bytes)] == Bytes(Self.dumbRoutingPart(key)), "\(key)")
+      #expect(bytes[Ring.routingRange(of: bytes)] == Bytes(Self.naiveRoutingPart(key)), "\(key)")
     }
   }
 

@@ -6,7 +6,7 @@ import Testing
 /// Compares the arithmetic of quorums and logs with naive implementations.
 @Suite struct MathTests {
   /// Sorts the values and returns that of the median voter.
-  private func dumbMajority(_ values: [UInt64]) -> UInt64 {
+  private func naiveMajority(_ values: [UInt64]) -> UInt64 {
     values.sorted(by: >)[values.count / 2]
   }
 
@@ -16,7 +16,7 @@ import Testing
       let count = 1 + Int(random.below(9))
       let values = (0..<count).map { _ in random.below(6) }
       let reached = Quorum.reached(positions: count) { values[$0] }
-      #expect(reached == dumbMajority(values), "\(values)")
+      #expect(reached == naiveMajority(values), "\(values)")
     }
     #expect(Quorum.reached(positions: 3) { _ in nil } == nil)
   }
@@ -27,7 +27,7 @@ import Testing
       let values = (0..<8).map { _ in random.chance(1, in: 3) ? nil : random.below(6) }
       let voting = values.compactMap { $0 }
       let reached = Quorum.reached(positions: 8) { values[$0] }
-      #expect(reached == (voting.isEmpty ? nil : dumbMajority(voting)))
+      #expect(reached == (voting.isEmpty ? nil : naiveMajority(voting)))
     }
   }
 
@@ -93,8 +93,8 @@ import Testing
         held[peer] = max(held[peer] ?? .zero, match)
         // The leader leaves the joint configuration once it is committed, which this test avoids.
         let joint = min(
-          dumbMajority(new.map { held[$0]?.rawValue ?? 0 }),
-          dumbMajority(old.map { held[$0]?.rawValue ?? 0 }))
+          naiveMajority(new.map { held[$0]?.rawValue ?? 0 }),
+          naiveMajority(old.map { held[$0]?.rawValue ?? 0 }))
         solo.acknowledge(match, from: peer.node.rawValue)
         #expect(solo.core.commitIndex.rawValue == max(1, joint), "round \(round)")
         if joint >= 2 { break }

@@ -19,7 +19,7 @@ import Testing
     }
 
     /// Makes a random share of the requests fail.
-    func meddle(_ trouble: UInt64) {
+    func injectTrouble(_ trouble: UInt64) {
       var random = SeededRandom(seed: trouble)
       cluster.script = { _, request in
         switch random.below(24) {
@@ -71,7 +71,7 @@ import Testing
 
   @Test(arguments: Effort.sample(8, of: 0..<60)) func reportedOutcomesAreTrue(seed: Int) {
     var trial = Trial(seed: UInt64(seed))
-    trial.meddle(UInt64(seed) &* 77 &+ 1)
+    trial.injectTrouble(UInt64(seed) &* 77 &+ 1)
     for _ in 0..<400 { trial.step() }
     let cluster = trial.cluster
     cluster.advance(milliseconds: 10_000)
@@ -105,7 +105,7 @@ import Testing
     for seed in 0..<10 {
       var trial = Trial(seed: UInt64(seed))
       trial.cluster.forgetsSessions = true
-      trial.meddle(UInt64(seed) &* 77 &+ 1)
+      trial.injectTrouble(UInt64(seed) &* 77 &+ 1)
       for _ in 0..<400 { trial.step() }
       trial.cluster.advance(milliseconds: 10_000)
       for (_, key) in trial.calls where trial.cluster.data[key]?.value.text == "2" { doubled += 1 }
@@ -116,7 +116,7 @@ import Testing
   @Test func theSameSeedGivesTheSameRun() {
     func run() -> [String] {
       var trial = Trial(seed: 4)
-      trial.meddle(9)
+      trial.injectTrouble(9)
       for _ in 0..<400 { trial.step() }
       return trial.cluster.received.map {
         "\($0.node) \($0.request.method) \($0.command?.session.sequence ?? 0)"

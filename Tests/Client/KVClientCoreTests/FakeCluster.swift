@@ -193,7 +193,7 @@ final class FakeCluster {
         case .connect(let peer): connect(peer)
         case .send(let send):
           if connections[send.peer] == connection[send.peer] {
-            carryOut(send, bytes[send.start..<send.end])
+            execute(send, bytes[send.start..<send.end])
           }
         }
       }
@@ -258,7 +258,7 @@ final class FakeCluster {
     return hello
   }
 
-  private func carryOut(_ send: ClientOutputs.Send, _ payload: Bytes) {
+  private func execute(_ send: ClientOutputs.Send, _ payload: Bytes) {
     guard let node = open[send.peer] else { return }
     guard send.type == .request else { return control(send, payload, node) }
     guard let request = try? Request(decoding: payload) else {

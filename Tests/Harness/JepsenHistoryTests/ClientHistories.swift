@@ -28,7 +28,7 @@ struct ClientHistories {
     number == 0 ? nil : .integer(number)
   }
 
-  private static func carryOut(_ operation: inout HistoryOperation, _ state: inout Int64) {
+  private static func execute(_ operation: inout HistoryOperation, _ state: inout Int64) {
     switch operation.kind {
     case .read: operation.value = value(state)
     case .write: state = operation.value?.integer ?? 0
@@ -93,7 +93,7 @@ struct ClientHistories {
       calls.swapAt(first, calls.count - 1)
       calls.removeLast()
       var operation = call.operation
-      if call.effect != .max { Self.carryOut(&operation, &state) }
+      if call.effect != .max { Self.execute(&operation, &state) }
       if operation.outcome != .unknown {
         let slow = random.chance(1, in: 100) ? slowness : 1
         operation.endNanoseconds = call.effect + 10_000 + random.below(300_000 * slow)

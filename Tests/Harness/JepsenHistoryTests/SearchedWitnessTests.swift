@@ -24,14 +24,14 @@ import Testing
     for _ in 0..<runs {
       let steps = histories.next(isCounter: isCounter)
       let witness = try parts(steps, isCounter: isCounter).witness
-      let dumb = DumbOwnTime(steps: steps, starts: Array(isCounter ? -30...30 : -1...4))
+      let naive = NaiveOwnTime(steps: steps, starts: Array(isCounter ? -30...30 : -1...4))
       let kept = steps.indices.filter { _ in random.chance(3, in: 4) }
       guard !kept.isEmpty else { continue }
       for isFromAnyState in [false, true] {
         var work = 0
         let found = witness.isViolated(
           kept, Array(steps.indices), isFromAnyState: isFromAnyState, &work)
-        let expected = dumb.isViolated(keeping: kept, isFromAnyState: isFromAnyState)
+        let expected = naive.isViolated(keeping: kept, isFromAnyState: isFromAnyState)
         if expected == true { violated[isFromAnyState ? 1 : 0] += 1 }
         if found != expected {
           let answers = "\(found as Any), not \(expected as Any)"
@@ -72,9 +72,9 @@ import Testing
         guard case .compareAndSet = steps[position].action else { continue }
         if (steps[position].end ?? .max) > horizon { steps[position].end = nil }
       }
-      let dumb = DumbOwnTime(steps: steps, starts: (-1...Int64(min(values, 8))).map { $0 })
+      let naive = NaiveOwnTime(steps: steps, starts: (-1...Int64(min(values, 8))).map { $0 })
       func judge(_ kept: [Int], _ expected: Bool) {
-        let answer = dumb.isViolated(keeping: kept, isFromAnyState: found.isFromAnyState)
+        let answer = naive.isViolated(keeping: kept, isFromAnyState: found.isFromAnyState)
         if answer == nil { undecided += 1 }
         #expect(answer == nil || answer == expected, "seed \(seed): \(kept) of \(found)")
       }

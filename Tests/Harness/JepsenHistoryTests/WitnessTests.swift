@@ -72,11 +72,11 @@ import Testing
         Witness.Reduced(steps, suspects: suspects, initial: 0), "history \(index): \(steps)")
       #expect(reduced.isIrreducible, "history \(index): \(steps)")
       if reduced.dropped == .ownTime { atTheirTime += 1 }
-      let dumb = DumbParts(steps, reduced.dropped)
-      #expect(dumb.isViolated(keeping: reduced.positions), "history \(index): \(steps)")
+      let naive = NaiveParts(steps, reduced.dropped)
+      #expect(naive.isViolated(keeping: reduced.positions), "history \(index): \(steps)")
       for position in reduced.positions {
         #expect(
-          !dumb.isViolated(keeping: reduced.positions.filter { $0 != position }),
+          !naive.isViolated(keeping: reduced.positions.filter { $0 != position }),
           "history \(index): \(position) of \(reduced.positions) can be dropped from \(steps)")
       }
     }
@@ -129,7 +129,7 @@ import Testing
 
 /// A naive implementation of `WitnessRegister` for parts of a history. It tries every dropped write
 /// both as omitted and as applied.
-private struct DumbParts {
+private struct NaiveParts {
   let steps: [LinearizabilityStep]
   let dropped: WitnessRegister.DroppedWrites
 

@@ -66,10 +66,10 @@ final class FakeStore: Sendable {
     await pause()
     let answer = state.withLock { state in
       if unknownPerThousand > 0, state.random.chance(unknownPerThousand, in: 1000) {
-        if state.random.chance(1, in: 2) { _ = carryOut(call, &state) }
+        if state.random.chance(1, in: 2) { _ = execute(call, &state) }
         return CallResult(.unknown("planned"))
       }
-      return carryOut(call, &state)
+      return execute(call, &state)
     }
     await pause()
     return answer
@@ -85,7 +85,7 @@ final class FakeStore: Sendable {
     self.fault == fault && state.random.chance(1, in: 20)
   }
 
-  private func carryOut(_ call: Call, _ state: inout State) -> CallResult {
+  private func execute(_ call: Call, _ state: inout State) -> CallResult {
     switch call {
     case .read(let key, _):
       var found = state.records[key]

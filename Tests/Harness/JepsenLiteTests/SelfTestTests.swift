@@ -16,7 +16,7 @@ import Testing
   private let fault = SelfTestFault(
     "aFaultWithALongName", "something is wrong | here", [.simulation(profile: "cp")])
 
-  @Test func theCatalogueNamesWhatThereIs() throws {
+  @Test func theCatalogueNamesOnlyExistingProfilesAndChecks() throws {
     let names = SelfTestCatalogue.all.map(\.name)
     #expect(Set(names).count == names.count)
     #expect(names == Planting.table.map(\.name))
@@ -74,7 +74,7 @@ import Testing
     }
   }
 
-  @Test func whatChildrenSayIsUnderstood() {
+  @Test func theOutputOfChildProcessesIsParsed() {
     let simulation = SelfTestBackend.simulation(profile: "lease")
     let seed = """
       progress: 100 of 400 runs finished, 0 with a violation
@@ -99,7 +99,7 @@ import Testing
     #expect(invalid.finding(.signal(9)).outcome == .inconclusive("killed by signal 9"))
   }
 
-  /// That something fails is not enough: it must be what is there to catch the fault.
+  /// It is not enough that some check fails. It must be a check that is meant to catch the fault.
   @Test func onlyAFaultsOwnChecksCatchIt() throws {
     let simulation = SelfTestBackend.simulation(profile: "lease")
     let other = """
@@ -150,7 +150,7 @@ import Testing
     }
   }
 
-  @Test func theTableFits() {
+  @Test func theTableFitsTheScreen() {
     let long = String(repeating: "a long reason ", count: 20)
     for row in [
       row(fault, .violated, long), row(nil, .inconclusive(long)), row(fault, .passed, ""),

@@ -36,13 +36,13 @@ import Testing
       let action = event.apply(to: &link, at: now)
       if let broken = link.brokenInvariant(now: now) { problems.append("\(event): \(broken)") }
       if link.isReady, !wasReady { silentSince = now }
-      carryOut(action, after: event)
+      execute(action, after: event)
       if link.hasTransport != (transport != .none) {
         problems.append("\(event): the link is \(link.state), its transport \(transport)")
       }
     }
 
-    private mutating func carryOut(_ action: LinkAction, after event: LinkEvent) {
+    private mutating func execute(_ action: LinkAction, after event: LinkEvent) {
       switch action {
       case .none, .deliver, .sendPong: break
       case .open: open()

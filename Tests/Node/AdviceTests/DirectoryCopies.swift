@@ -48,9 +48,9 @@ struct DirectoryCopies {
     try nodes.awaitReady()
     let after = try nodes.copyDirectory(of: 3, as: "after")
     // A second process at another address is refused, and the first keeps running.
-    let twin = try nodes.copyDirectory(of: 3, as: "twin")
+    let duplicate = try nodes.copyDirectory(of: 3, as: "twin")
     try putOnAll("linked")
-    try expect(RealNodes(3...3).refusal(of: 3, in: twin), advice)
+    try expect(RealNodes(3...3).refusal(of: 3, in: duplicate), advice)
     try deleteOld()
     try putOnAll("new")
     // Wait until the tombstones are purged, so that nothing would hide a resurrected value.

@@ -60,10 +60,10 @@ import Testing
   /// An envelope names the sending and the receiving replica. A recreated replica has a different
   /// ID.
   @Test func consecutiveMessagesOfAFrameShareAnEqualEnvelope() throws {
-    let anew = ReplicaID(node: NodeID(3), ordinal: 2)
+    let replacement = ReplicaID(node: NodeID(3), ordinal: 2)
     var messages = Self.bodies.map { Self.message($0) }
-    messages[3].to = anew
-    messages[4].to = anew
+    messages[3].to = replacement
+    messages[4].to = replacement
     let payload = try #require(Self.payloads(messages).first)
     var reader = ByteReader(payload)
     var envelope: PeerEnvelope?

@@ -52,7 +52,7 @@ import Testing
       requests = outcome.parked.map { $0.resumed(with: LookedUpRecords()) }
     }
     #expect(written == keys)
-    var expected = DumbQuorum()
+    var expected = NaiveQuorum()
     for entry in [.merge(first, stableTime: .zero)] + entries { expected.apply(entry) }
     try states.expect(expected, sequence: 2)
   }

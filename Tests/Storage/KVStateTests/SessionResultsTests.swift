@@ -38,7 +38,7 @@ import Testing
       logTimeMilliseconds: 100)
   }
 
-  private func carryOut(_ use: SessionUse, _ table: inout SessionTable) {
+  private func execute(_ use: SessionUse, _ table: inout SessionTable) {
     guard case .execute(let position) = table.admit(use) else {
       Issue.record("\(use) was refused")
       return
@@ -48,9 +48,9 @@ import Testing
 
   @Test func acknowledgementsFreeSpace() {
     var table = SessionTable(limit: 100, resultLimit: 10)
-    carryOut(use(1, 1, at: 1), &table)
+    execute(use(1, 1, at: 1), &table)
     for sequence in 1...100 as ClosedRange<UInt64> {
-      carryOut(use(2, sequence, acknowledgingBelow: sequence, at: 1 + sequence), &table)
+      execute(use(2, sequence, acknowledgingBelow: sequence, at: 1 + sequence), &table)
     }
     #expect(table.clients.map(\.random) == [1, 2])
   }
@@ -60,13 +60,13 @@ import Testing
   @Test func aReloadedTableEvictsTheSameSessions() {
     var table = SessionTable(limit: 100, resultLimit: 10)
     for number in 1...10 as ClosedRange<UInt64> {
-      carryOut(use(1 + number / 4, number, at: number), &table)
+      execute(use(1 + number / 4, number, at: number), &table)
     }
     var loaded = SessionTable(limit: 100, resultLimit: 10)
     for session in table.sessions { _ = loaded.insert(session) }
     #expect(loaded.clients == table.clients && table.count == 3)
-    carryOut(use(9, 1, at: 11), &table)
-    carryOut(use(9, 1, at: 11), &loaded)
+    execute(use(9, 1, at: 11), &table)
+    execute(use(9, 1, at: 11), &loaded)
     #expect(table.count == 3)
     #expect(loaded.clients == table.clients)
     #expect(loaded.cutoffMilliseconds == table.cutoffMilliseconds)

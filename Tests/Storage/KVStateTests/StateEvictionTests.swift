@@ -37,7 +37,7 @@ import Testing
       var clients = RandomClients(5, &random)
       clients.lifetime = 8
       var log = StateTestLog(group, time: 100_000)
-      var model = DumbGroup(time: log.time)
+      var model = NaiveGroup(time: log.time)
       model.limit = 4
       var machines = StateMachines(
         store: fixture.store, limits: ReplicaLimits { $0.sessionsPerGroup = 4 })

@@ -235,11 +235,11 @@ import Testing
     #expect(try after.store.get("cold", tier: .memory) == .incomplete)
     #expect(try after.store.get("cold", tier: .all) == .value("value"))
     #expect(try after.store.get("cold", tier: .memory) == .value("value"))
-    let twin = MemoryState()
-    try twin.put("cold", "value")
-    twin.missesMemory = true
-    #expect(try twin.get("cold", tier: .memory) == .incomplete)
-    #expect(try twin.get("cold", tier: .all) == .value("value"))
+    let duplicate = MemoryState()
+    try duplicate.put("cold", "value")
+    duplicate.missesMemory = true
+    #expect(try duplicate.get("cold", tier: .memory) == .incomplete)
+    #expect(try duplicate.get("cold", tier: .all) == .value("value"))
   }
 
   @Test func aStoreThatCannotBeOpenedReportsTheCause() throws {

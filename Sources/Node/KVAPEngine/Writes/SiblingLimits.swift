@@ -22,9 +22,9 @@ enum SiblingLimits {
       left = left.merged(
         with: APRecord(.siblings, seen: context.claims), stableTime: stable,
         otherStableTime: context.stableTime)
-      stableTime = max(stableTime, context.stableTime)
+      seenThrough = max(seenThrough, context.stableTime)
     }
-    let pending = siblings.missing(from: left, stableTime: stableTime, of: put.name)
+    let pending = siblings.missing(from: left, stableTime: seenThrough, of: put.name)
     let time = shared.clocks.expiryTime()
     let expired = left.live.filter { $0.isGone(at: time) }
     left.live.removeAll { $0.isGone(at: time) }

@@ -158,10 +158,10 @@ final class Cluster {
     guard let next = popNext() else { return }
     now = max(now, next.at)
     stepCount += 1
-    carryOut(next.event)
+    execute(next.event)
   }
 
-  private func carryOut(_ event: Event) {
+  private func execute(_ event: Event) {
     switch event {
     case .action(let number): actions[number]()
     case .deliver(let message, let from, let to):
@@ -220,14 +220,14 @@ final class Cluster {
           + (core.leader.map { "\($0)" } ?? "unknown"))
       if !outputs.roleChanged { findings.append("\(hosts[host].id): a silent change of role") }
     }
-    carryOut(outputs, of: host)
+    execute(outputs, of: host)
     apply(host)
     if stepCount % options.checkEvery == 0 { hosts[host].core?.checkInvariants() }
     check(host, after: outputs)
     arm(host)
   }
 
-  private func carryOut(_ outputs: RaftOutputs, of host: Int) {
+  private func execute(_ outputs: RaftOutputs, of host: Int) {
     for persist in outputs.persists { write(.persist(persist), on: host) }
     for send in outputs.sends {
       if let after = send.after, after > hosts[host].completed {

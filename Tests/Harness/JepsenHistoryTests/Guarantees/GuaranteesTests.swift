@@ -285,7 +285,7 @@ private func op(
 }
 
 /// A naive implementation that examines all pairs of operations.
-private struct DumbPromises {
+private struct NaivePromises {
   var history: [HistoryOperation]
 
   struct Write { var start: UInt64, end: UInt64 }
@@ -352,15 +352,15 @@ private struct DumbPromises {
     var violated = [0, 0, 0]
     for round in 0..<Effort.runs(5000) {
       let history = random(&source)
-      let dumb = DumbPromises(history: history)
+      let naive = NaivePromises(history: history)
       let promises = Guarantees(history)
-      let newer = dumb.reads.map { dumb.newer($0) }
+      let newer = naive.reads.map { naive.newer($0) }
       let known = newer.compactMap(\.self)
 
       let staleness = promises.staleness()
       #expect(staleness.versions == known.map(\.count).sorted(), "round \(round)")
       #expect(staleness.unwritten == newer.count - known.count)
-      let times = zip(dumb.reads, newer).compactMap { read, newer in
+      let times = zip(naive.reads, newer).compactMap { read, newer in
         newer.map { newer in
           newer.compactMap(\.endNanoseconds).min().map { read.startNanoseconds - $0 } ?? 0
         }
@@ -371,11 +371,11 @@ private struct DumbPromises {
       violated[0] += lost > 0 ? 1 : 0
       #expect(
         promises.noLostWrites(finalFrom: 0).status
-          == (dumb.reads.isEmpty
+          == (naive.reads.isEmpty
             ? .invalid : lost > 0 ? .violated : .passed),
         "round \(round)")
 
-      let risen = zip(dumb.reads, newer).contains { read, newer in
+      let risen = zip(naive.reads, newer).contains { read, newer in
         read.value != nil && (newer?.contains { $0.kind == .delete } ?? false)
       }
       violated[1] += risen ? 1 : 0
@@ -385,10 +385,10 @@ private struct DumbPromises {
         #expect(risen, "round \(round)")
       }
 
-      let back = dumb.reads.contains { read in
-        dumb.reads.contains {
+      let back = naive.reads.contains { read in
+        naive.reads.contains {
           $0.process == read.process && $0.startNanoseconds < read.startNanoseconds
-            && dumb.isBack(read, after: $0)
+            && naive.isBack(read, after: $0)
         }
       }
       let isBack = promises.monotonicReads().status == .violated

@@ -28,10 +28,10 @@ import Testing
     #expect(!first.restore(), "the bit is already restored")
 
     let second = try flip(2)
-    let anew = String(repeating: "something else altogether\n", count: 200)
+    let replacement = String(repeating: "something else altogether\n", count: 200)
     Scratch.remove(path)
-    Scratch.append(anew, to: path)
+    Scratch.append(replacement, to: path)
     #expect(!second.restore())
-    #expect(Scratch.read(path) == anew)
+    #expect(Scratch.read(path) == replacement)
   }
 }

@@ -98,7 +98,7 @@ import Testing
     }
 
     /// Returns the milliseconds until the leader must step down, or 60,000 if it never must.
-    mutating func patience() -> UInt64 {
+    mutating func timeout() -> UInt64 {
       let begin = now
       while now - begin < .seconds(60), !isToStepDown(hasHealthySuccessor: true) {}
       return (now - begin).nanoseconds / 1_000_000
@@ -112,8 +112,8 @@ import Testing
     while timesAsked < 200, !leader.isToStepDown(hasHealthySuccessor: false) { timesAsked += 1 }
     #expect(timesAsked == 200)
     // The timeout has passed, so the leader steps down as soon as there is a successor.
-    let patience = leader.patience()
-    #expect(patience <= 100)
+    let timeout = leader.timeout()
+    #expect(timeout <= 100)
   }
 
   @Test func theTimeoutDoublesEachTimeAndResetsAfterProgress() throws {
@@ -121,13 +121,13 @@ import Testing
     try leader.work(for: .seconds(1))
     try leader.commit()
     var times: [UInt64] = []
-    for _ in 0..<6 { times.append(leader.patience()) }
+    for _ in 0..<6 { times.append(leader.timeout()) }
     #expect(zip(times, [1_000, 2_000, 4_000, 8_000, 10_000, 10_000]).allSatisfy { $0 >= $1 })
     #expect(zip(times, [1_200, 2_200, 4_200, 8_200, 10_200, 10_200]).allSatisfy { $0 <= $1 })
     try leader.work(for: .seconds(5))
     try leader.commit()
-    let patience = leader.patience()
-    #expect(patience <= 1_200)
+    let timeout = leader.timeout()
+    #expect(timeout <= 1_200)
   }
 
   /// Otherwise a cluster of slow nodes would do nothing but elect a new leader every 2 s.
@@ -135,7 +135,7 @@ import Testing
     var leader = try Leader()
     try leader.work(for: .seconds(1))
     try leader.propose()
-    let times = (0..<5).map { _ in leader.patience() }
+    let times = (0..<5).map { _ in leader.timeout() }
     #expect(
       zip(times, [2_000, 4_000, 8_000, 10_000, 10_000]).allSatisfy { $0 >= $1 && $0 <= $1 + 200 },
       "\(times)")

@@ -166,7 +166,7 @@ final class TestCluster {
         nodes[from].connections = []
         for order in orders {
           isBusy = true
-          try carryOut(order, of: from)
+          try execute(order, of: from)
         }
       }
     }
@@ -197,7 +197,7 @@ final class TestCluster {
       isEncrypted: true, subject: certificates[at] ?? .node(nodes[at].configuration.node))
   }
 
-  private func carryOut(_ order: NodeOutputs.ConnectionAction, of from: Int) throws {
+  private func execute(_ order: NodeOutputs.ConnectionAction, of from: Int) throws {
     switch order {
     case .open(let connection, let address):
       dialed.append((from, address))

@@ -33,26 +33,26 @@ extension APStates {
   }
 
   /// Checks that the replica's records and status match the model.
-  func expect(_ dumb: DumbQuorum, sequence: UInt64) throws {
+  func expect(_ naive: NaiveQuorum, sequence: UInt64) throws {
     let partition = QuorumTestCluster.partition
     let nothing = APApplyRequest(partition: partition, batches: [], end: .zero)
     let status = try #require(try apply([nothing], tier: .all).results.last)
     #expect(status.sequence == sequence)
-    #expect(status.stable == dumb.stable)
-    #expect(status.purge == dumb.purge)
-    #expect(status.fence == dumb.fence)
-    #expect(status.ceiling == dumb.ceiling)
-    #expect(status.hints.map(\.replica) == dumb.hints.keys.sorted())
-    #expect(status.hints.map(\.keys) == dumb.hints.keys.sorted().map { dumb.hints[$0]?.count })
+    #expect(status.stable == naive.stable)
+    #expect(status.purge == naive.purge)
+    #expect(status.fence == naive.fence)
+    #expect(status.ceiling == naive.ceiling)
+    #expect(status.hints.map(\.replica) == naive.hints.keys.sorted())
+    #expect(status.hints.map(\.keys) == naive.hints.keys.sorted().map { naive.hints[$0]?.count })
     // Further tombstones may be waiting to be purged.
-    let tombstones = dumb.records.values.count { $0.live.last.map { $0.value == nil } ?? false }
+    let tombstones = naive.records.values.count { $0.live.last.map { $0.value == nil } ?? false }
     #expect(status.tombstones >= tombstones)
-    for (target, names) in dumb.hints {
+    for (target, names) in naive.hints {
       let all = APQuery.hints(target, after: nil, limit: 1000)
       #expect(try read(partition, all, tier: .all)?.result == .hints(names.sorted(), more: false))
     }
     var pages: [KeyedRecord] = []
-    for keyspace in [1, 2, 7].map({ KeyspaceID($0) }) where !dumb.dropped.contains(keyspace) {
+    for keyspace in [1, 2, 7].map({ KeyspaceID($0) }) where !naive.dropped.contains(keyspace) {
       let range = RecordRange(keyspace, from: Bytes(), to: nil, limit: 1000)
       guard case .page(let page, false)? = try read(partition, .page(range), tier: .all)?.result
       else {
@@ -61,17 +61,17 @@ extension APStates {
       }
       pages += page
     }
-    #expect(pages == dumb.all)
-    for keyed in dumb.all {
+    #expect(pages == naive.all)
+    for keyed in naive.all {
       let query = APQuery.record(keyed.name, keyed.record.policy)
       let answer = try read(partition, query, tier: .memory) ?? read(partition, query, tier: .all)
-      #expect(answer == APQueryResponse(.record(keyed.record), stable: dumb.stable))
+      #expect(answer == APQueryResponse(.record(keyed.record), stable: naive.stable))
     }
-    try expectSums(dumb)
+    try expectSums(naive)
   }
 
   /// The maintained sums must equal those of a fresh state that received only the same records.
-  private func expectSums(_ dumb: DumbQuorum) throws {
+  private func expectSums(_ naive: NaiveQuorum) throws {
     let partition = QuorumTestCluster.partition
     let all = APQuery.sums(through: HybridTime(.max))
     let result = try read(partition, all, tier: .memory)?.result
@@ -79,7 +79,9 @@ extension APStates {
     let other = APStates<MemoryState>(store: MemoryState())
     let given = APEntries(
       sequence: 1,
-      entries: [.version(dumb.version), .merge(dumb.all, stableTime: .zero), .commit(dumb.stable)])
+      entries: [
+        .version(naive.version), .merge(naive.all, stableTime: .zero), .commit(naive.stable),
+      ])
     try other.run([given])
     #expect(try other.read(partition, all, tier: .memory)?.result == result)
     let slots = APQuery.outlines(sums.map(\.slot))

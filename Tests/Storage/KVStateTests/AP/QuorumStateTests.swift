@@ -22,16 +22,16 @@ import Testing
         if seed % 4 == 1 { $0.batchBytes = 100 }
       }
       let states = APStates(store: fixture.store, limits: limits)
-      var dumb = DumbQuorum()
+      var naive = NaiveQuorum()
       var rest = cluster.logs[0][...]
       while !rest.isEmpty {
         let batches = Array(rest.prefix(1 + Int(random.below(3))))
         rest = rest.dropFirst(batches.count)
-        let shown = dumb.records.mapValues { $0.visibleValues(at: cluster.clock) }
-        for entry in batches.flatMap(\.entries) { dumb.apply(entry) }
+        let shown = naive.records.mapValues { $0.visibleValues(at: cluster.clock) }
+        for entry in batches.flatMap(\.entries) { naive.apply(entry) }
         if batches.flatMap(\.entries).allSatisfy(\.isCommit) {
           // A higher stable time changes no visible value.
-          let after = dumb.records.mapValues { $0.visibleValues(at: cluster.clock) }
+          let after = naive.records.mapValues { $0.visibleValues(at: cluster.clock) }
           #expect(after.filter { !$0.value.isEmpty } == shown.filter { !$0.value.isEmpty })
         }
         (fixture.store as? MemoryState)?.missesMemory = random.chance(1, in: 3)
@@ -40,7 +40,7 @@ import Testing
           return random.chance(1, in: 2)
         }
         (fixture.store as? MemoryState)?.missesMemory = false
-        try states.expect(dumb, sequence: batches[batches.count - 1].sequence)
+        try states.expect(naive, sequence: batches[batches.count - 1].sequence)
       }
     }
     try body(kind.make())

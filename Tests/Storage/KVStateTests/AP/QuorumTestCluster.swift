@@ -3,7 +3,7 @@ import KVLeaderless
 import KVState
 
 /// A naive model of an ap replica, in which every entry takes effect at once on every record.
-struct DumbQuorum {
+struct NaiveQuorum {
   var stable = HybridTime.zero
   var fence = HybridTime.zero
   var ceiling = HybridTime.zero
@@ -81,7 +81,7 @@ struct QuorumTestCluster {
   /// Each element holds the entries of one event loop iteration.
   private(set) var logs: [[APEntries]] = [[], []]
   /// The state of each replica after all of its appended entries.
-  private(set) var holds = [DumbQuorum(), DumbQuorum()]
+  private(set) var holds = [NaiveQuorum(), NaiveQuorum()]
   private(set) var clock = HybridTime(milliseconds: 1_000_000)
   private var late: [(entry: APEntry, version: Version, to: Int)] = []
   private var gathered: [[APEntry]] = [[], []]

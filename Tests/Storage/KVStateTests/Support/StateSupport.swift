@@ -113,7 +113,7 @@ extension StateMachines {
 }
 
 /// A naive model of a group, which applies one command at a time to dictionaries.
-struct DumbGroup {
+struct NaiveGroup {
   struct Known {
     var low: UInt64
     var lastUse: LogIndex

@@ -13,7 +13,7 @@ import Testing
 /// Tests hinted handoff. Another replica is down when the hinted one returns, so no anti-entropy
 /// round can run and only hints deliver the missed writes.
 @Suite struct QuorumHintTests {
-  private static func owed(_ cluster: TestCluster) -> UInt64 {
+  private static func pendingHints(_ cluster: TestCluster) -> UInt64 {
     cluster.nodes[0].core.report(now: cluster.now).apReport.hints.reduce(0) { $0 + $1.keys }
   }
 
@@ -31,7 +31,7 @@ import Testing
     #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["new"])
     // Hints that the node could not acknowledge before it had dialed back are resent.
     try cluster.run(milliseconds: 5000)
-    #expect(Self.owed(cluster) == 0)
+    #expect(Self.pendingHints(cluster) == 0)
   }
 
   /// The keys are so long that they need several batches.
@@ -47,7 +47,7 @@ import Testing
     try cluster.setUp(2)
     var counts: Set<UInt64> = []
     for _ in 0..<600 {
-      counts.insert(Self.owed(cluster))
+      counts.insert(Self.pendingHints(cluster))
       try cluster.run(milliseconds: 10)
     }
     #expect(counts.subtracting([300]) == [0], "\(counts)")

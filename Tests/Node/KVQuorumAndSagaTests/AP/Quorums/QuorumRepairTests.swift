@@ -272,7 +272,7 @@ import Testing
   }
 
   @Test func hintsAboveTheLimitAreDroppedForTheLargestPartitions() {
-    func owed(
+    func pendingHints(
       _ partition: UInt16, _ node: UInt32, _ bytes: Int, keys: Int = 0, since: UInt64 = 900
     ) -> HintBounds.Excess {
       HintBounds.Excess(
@@ -283,13 +283,17 @@ import Testing
     }
     let bounds = HintBounds(bytes: 100, ageMilliseconds: 500)
     let now = HybridTime(milliseconds: 1000)
-    #expect(bounds.excess([owed(1, 2, 50), owed(2, 2, 50), owed(1, 3, 60)], now: now).isEmpty)
+    #expect(
+      bounds.excess(
+        [pendingHints(1, 2, 50), pendingHints(2, 2, 50), pendingHints(1, 3, 60)], now: now
+      ).isEmpty)
     let all = [
-      owed(1, 2, 30), owed(2, 2, 60), owed(3, 2, 20), owed(1, 3, 100), owed(4, 3, 1, since: 400),
+      pendingHints(1, 2, 30), pendingHints(2, 2, 60), pendingHints(3, 2, 20),
+      pendingHints(1, 3, 100), pendingHints(4, 3, 1, since: 400),
     ]
     #expect(bounds.excess(all, now: now) == [all[4], all[1]])
     // Each key counts towards the limit, even if it has no bytes.
-    #expect(bounds.excess([owed(1, 2, 0, keys: 1)], now: now).count == 1)
+    #expect(bounds.excess([pendingHints(1, 2, 0, keys: 1)], now: now).count == 1)
   }
 
   // MARK: Log messages

@@ -2,7 +2,7 @@
 
 /// An independent implementation of `OwnTimeWitness` for parts of a register's or a counter's
 /// history, which uses another search.
-struct DumbOwnTime {
+struct NaiveOwnTime {
   var steps: [LinearizabilityStep]
   var starts: [Int64]
 
