@@ -55,7 +55,7 @@ def fencing_token(cluster: Cluster, keyspace: str = "default") -> int:
 @pytest.mark.parametrize("way", ["replaced", "overwritten", "snapshot"])
 def test_tokens_rise(cluster, way):
     copy = copy_directory(cluster)
-    # The second restore discards the history that the first one began.
+    # The second restore discards the lineage that the first one began.
     for _ in range(2):
         before = max(fencing_token(cluster) for _ in range(5))
         restore(cluster, copy, way)
@@ -124,8 +124,8 @@ def test_tokens_rise_when_a_name_returns(cluster):
 
 
 @pytest.mark.parametrize("later_writes", [0, 60])
-def test_cursor_of_discarded_history(cluster, later_writes):
-    """The new history is shorter or longer than the old one, and no copy is detected."""
+def test_cursor_of_discarded_lineage(cluster, later_writes):
+    """The new lineage is shorter or longer than the old one, and no copy is detected."""
 
     def watch(headers):
         return cluster.http().send("GET /v1/watch/default?prefix=w&duration=3s", None, headers).text
@@ -145,7 +145,7 @@ def test_cursor_of_discarded_history(cluster, later_writes):
 
 
 def test_cursor_from_before_the_upgrade(programs, port):
-    """Such a cursor has no history mark, but it is beyond the restored log."""
+    """Such a cursor has no lineage mark, but it is beyond the restored log."""
     with Cluster(programs, port, size=1, partitions=1, has_http=True, flags=["--http-api"]) as one:
         start = one.start_all().http().get("/v1/watch/default?duration=1ms").text.split()[1]
         text = f"{start.split('.')[0]}.ffff".encode()

@@ -53,7 +53,7 @@ struct DialChecks: Sendable {
     return "\(Self.limit + 1) times within \((time - earliest) / 1_000_000) ms"
   }
 
-  /// Clears an endpoint's dial history, because a new process starts without back-off state.
+  /// Clears an endpoint's recorded dials, because a new process starts without back-off state.
   mutating func restarted(_ endpoint: Int) {
     for acceptor in 0..<endpoints { dials[endpoint * endpoints + acceptor] = ([], 0) }
   }

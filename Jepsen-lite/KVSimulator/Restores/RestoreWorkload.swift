@@ -9,7 +9,7 @@ import KVWire
 /// Fencing tokens must keep rising, and a lease that a restore has discarded must not be renewed.
 /// Neither holds after an unmarked disk snapshot. `RestoreWatcher` checks the watches.
 struct RestoreWorkload {
-  /// The point in the application's history to which a restore returns.
+  /// The point in the application's past to which a restore returns.
   struct Point {
     let time: UInt64
     /// The number of writes that had begun.

@@ -4,8 +4,8 @@ package import KVBase
 package struct AdminDescriptor: Sendable {
   /// The part of the node that the call concerns, which determines when the node serves it.
   ///
-  /// A node that does not know yet whether authentication is on serves the first two without
-  /// checking their permission, so that an operator can find out why it is not starting.
+  /// A node without TLS that does not know yet whether authentication is on serves the first two
+  /// without checking their permission, so that an operator can find out why it is not starting.
   package enum Target: Sendable {
     /// The call is always served.
     case process

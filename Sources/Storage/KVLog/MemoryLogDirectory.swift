@@ -216,7 +216,7 @@ package final class MemoryFile: SegmentFile {
 /// An in-memory directory that can lose unsynced data and unsynced directory entries.
 package final class MemoryDirectory: SegmentDirectory {
   private struct State: Sendable {
-    /// The history of the directory's entries: one element for the state at the last sync, and one
+    /// The versions of the directory's entries: one element for the state at the last sync, and one
     /// more for each change since. The last element is the current state.
     var steps: [[String: MemoryFile]] = [[:]]
     var now: [String: MemoryFile] { steps[steps.count - 1] }

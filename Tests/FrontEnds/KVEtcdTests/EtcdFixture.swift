@@ -44,6 +44,7 @@ final class EtcdFixture: @unchecked Sendable {
 
   deinit {
     frontEnd.closeClients()
+    _ = loop.post { [loop] in loop.stop() }
     node.kill()
   }
 

@@ -80,7 +80,9 @@ import Testing
     let first = try await etcd.call(.lock, #"{"name":\#(base64("l")),"lease":1}"#)
     #expect(first["key"].decoded == "l/1")
     let waiter = try etcd.start(.lock, #"{"name":\#(base64("l")),"lease":2}"#)
-    while try await records(allKeys).count < 2 {}
+    let queue = try etcd.start(.watch, #"{"create_request":{\#(allKeys),"start_revision":3}}"#)
+    #expect(try await queue.next()["created"].isSet)
+    #expect(try await queue.next()["events"].list.map(\.["kv"].record) == ["l/2=@3"])
     let release = try await etcd.call(.unlock, #"{"key":\#(base64("l/1"))}"#)
     let second = try await waiter.next()
     #expect(second["key"].decoded == "l/2")

@@ -100,7 +100,7 @@ package enum HistoryRequest: Hashable, Sendable {
   package var isWithinSizeLimit: Bool {
     // Most requests are so small that a rough bound saves their encoding.
     var bound = 0
-    var perPart = 3 * Limits.keyBytes
+    let perPart = 3 * Limits.keyBytes
     guard case .operation(let operation) = self else {
       return encoded.count <= HistoryLimits.requestBytes
     }

@@ -1,5 +1,5 @@
 package import KVBackup
-package import KVBase
+internal import KVBase
 package import KVClientCore
 package import KVCommand
 internal import KVWire

@@ -8,7 +8,7 @@ internal import KVBase
 /// get random IDs.
 struct SagaPlacement: Sendable {
   /// The counts are halved when they reach this mean, so that they reflect recent sagas.
-  private static let longestHistory = 128
+  private static let countedSagas = 128
 
   /// The number of recent sagas that asked for each partition and were placed there.
   private var placed: [Int] = []
@@ -20,7 +20,7 @@ struct SagaPlacement: Sendable {
       placed = Array(repeating: 0, count: partitions)
       total = 0
     }
-    if total >= Self.longestHistory * partitions {
+    if total >= Self.countedSagas * partitions {
       placed = placed.map { $0 / 2 }
       total /= 2
     }

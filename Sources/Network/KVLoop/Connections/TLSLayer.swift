@@ -19,8 +19,9 @@ final class TLSLayer {
     case closed
   }
 
-  /// The first byte of a TLS record that carries a handshake message, and of one with an alert.
+  /// The first byte of a TLS record that carries a handshake message.
   private static let handshakeRecord: UInt8 = 22
+  /// The first byte of a TLS record that carries an alert.
   private static let alertRecord: UInt8 = 21
 
   private unowned let connection: Connection

@@ -10,7 +10,7 @@ internal import KVCommand
 /// the steps or on how the replica stores its state. Replicas compare it, so it may change only
 /// with the cluster version.
 ///
-/// Three values are left out because they describe the lineage of the state, which migrated data
+/// Three values are left out because they describe how the state was reached, which migrated data
 /// lacks in part: the digest of the log entries, a session's last use, and command fingerprints.
 package final class StateDigester<View: StateView> {
   package let index: LogIndex

@@ -77,7 +77,7 @@ struct JSONSplitter {
   /// Rewrites a member as a record, so that it is decoded and saved for a retry like any other.
   private static func recordOfMember(_ input: inout ImportInput) throws -> (RecordText, Int) {
     var text = RecordText()
-    var line = input.line
+    let line = input.line
     text.append(ArraySlice(#"{"key":"#.utf8))
     text.append(try name(&input))
     text.append(ArraySlice(#","value":"#.utf8))

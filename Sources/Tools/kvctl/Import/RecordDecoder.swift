@@ -30,8 +30,9 @@ struct RecordDecoder {
   private var hasRecords = false
   private(set) var hasValues = false
 
-  /// Limits the number of names in the warning, and the bytes of each.
+  /// Limits the number of names in the warning.
   private static let maximumNames = 10
+  /// A longer name is cut off in the warning.
   private static let maximumNameBytes = 40
 
   init(format: ImportFormat) { self.format = format }

@@ -217,7 +217,7 @@ import Testing
     }
   }
 
-  /// A node that does not know yet whether authentication is on serves these calls to anyone.
+  /// A node without TLS serves these calls to anyone until it knows whether authentication is on.
   @Test func onlyCallsWithoutRecordsConcernTheProcessOrTheDirectory() {
     let unchecked = Self.samples.map(\.request).filter { request in
       guard case .admin(let call) = request.body else { return false }
