@@ -44,7 +44,7 @@ final class EtcdFixture: @unchecked Sendable {
 
   deinit {
     frontEnd.closeClients()
-    _ = loop.post { [loop] in loop.stop() }
+    loop.stop()
     node.kill()
   }
 

@@ -10,6 +10,10 @@ package struct Restorer: Sendable {
   private struct Run {
     var attempt: Epoch?
     var forcesConversion = false
+    /// Whether an earlier command has left the attempt cancelling. This command then completes the
+    /// cancellation and starts again, because it has no evidence that the cluster has data. It does
+    /// not start again after an abort of its own attempt.
+    var startsAgain = false
   }
 
   /// Whether to omit the sagas and leases that cannot continue, instead of refusing the backup.
@@ -103,11 +107,10 @@ package struct Restorer: Sendable {
         cluster.host.warn("the restore discards the history of keyspace '\(keyspace.name)'")
       }
     }
+    if run.attempt == nil, !BackupFault.abortTakenForData.isPlanted {
+      run.startsAgain = map.restore?.stage == .cancelling
+    }
     run.attempt = map.restore?.attempt
-    // An earlier command may have cancelled for any reason, such as an abort. This one completes
-    // the cancellation and starts again, because it has no evidence that the cluster has data.
-    let startsAgain =
-      map.restore?.stage == .cancelling && !BackupFault.abortTakenForData.isPlanted
     var cancellation = OperatorError.restoreRefused(.notEmpty)
     while let state = map.restore {
       let stages = RestoreStages(
@@ -130,7 +133,7 @@ package struct Restorer: Sendable {
       }
       _ = map.apply(next)
       guard state.stage == .cancelling else { continue }
-      guard startsAgain || run.forcesConversion && conversion == nil else { throw cancellation }
+      guard run.startsAgain || run.forcesConversion && conversion == nil else { throw cancellation }
       run.attempt = nil
       throw TargetCluster.Outdated()
     }
