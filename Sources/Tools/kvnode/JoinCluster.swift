@@ -93,7 +93,9 @@ struct JoinCluster: Sendable {
       // The existing member may be this node, if its first start was interrupted. Continuing is
       // safe because the other nodes check its data directory.
       break
-    case .rejected(let failure) where failure.has(.lostMajority):
+    // The outcome is unknown if the contact still led the meta group when it got the request.
+    case .rejected(let failure) where failure.has(.lostMajority),
+      .unknown(let failure) where failure.has(.lostMajority):
       return .failure(Problem(description: "\(failure.message). \(DirectoryAdvice.lostMajority)"))
     default: return .failure(Self.problem(KVError(outcome)))
     }
