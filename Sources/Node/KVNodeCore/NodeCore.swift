@@ -200,7 +200,7 @@ package struct NodeCore: Sendable {
     _ request: Request, bytes: Int, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) {
     if worker.hasPinnedKeyspaces, case let version = host.newestVersion(of: caller.connection),
-      version < .newest, let failure = OlderClients.refusal(of: request, from: version, host.map)
+      version < .third, let failure = OlderClients.refusal(of: request, from: version, host.map)
     {
       outputs.arrivals.append(RequestArrival(request, from: caller, at: now.instant))
       return outputs.fail(caller, failure)

@@ -40,10 +40,10 @@ enum OlderClients {
       view.map.lower(to: version)
       view.map.keyspaces = view.map.keyspaces.map { adapted($0, to: version) }
       reply = .map(view)
-    case .read(let result, var receipt):
+    case .read(let result, var receipt) where version < .third:
       receipt.lineage = 0
       reply = .read(result, receipt)
-    case .admin(.status(var report)):
+    case .admin(.status(var report)) where version < .third:
       report.stuckSagas = 0
       for at in report.groups.indices where version == .first { report.groups[at].voters = [] }
       reply = .admin(.status(report))

@@ -8,9 +8,11 @@
   case second = 2
   /// Protocol 9, lineage marks, version thresholds and idempotency keys.
   case third = 3
+  /// Protocol 10, and the formats and rules of release 0.5.0.
+  case fourth = 4
 
   /// The newest version that this build supports.
-  package static var newest: ClusterVersion { .third }
+  package static var newest: ClusterVersion { .fourth }
 
   /// The newest version that a build supports whose highest protocol version is `protocol`. Each
   /// cluster version comes with one protocol version.
