@@ -18,11 +18,11 @@ package final class TLSContext: Sendable {
   private let files: TLSFiles
   private let loaded: Locked<LoadedContext>
   /// The host that a server's certificate must contain, in place of the host that was dialed.
-  let serverHost: (name: String, isAddress: Bool)?
+  let serverHost: String?
 
   /// Loads the files. The certificate must match the key, be valid now and chain to the CA file.
   package init(
-    _ files: TLSFiles, serverHost: (name: String, isAddress: Bool)? = nil
+    _ files: TLSFiles, serverHost: String? = nil
   ) throws(TLSError) {
     self.files = files
     self.serverHost = serverHost

@@ -9,8 +9,8 @@ package import KVBase
 @safe
 package final class TLSSession {
   package enum Role: Sendable {
-    /// The server's certificate must contain `host`, which is an IP address if `isAddress` is true.
-    case client(host: String, isAddress: Bool)
+    /// The server's certificate must contain `host`, which is a name or an IP address.
+    case client(host: String)
     /// A client may always omit its certificate. One that it presents must be valid.
     /// `protocols` are the names for ALPN, with the preferred one first.
     case server(asksForCertificate: Bool, protocols: [String] = [])
@@ -47,8 +47,9 @@ package final class TLSSession {
     unsafe SSL_set_bio(ssl, bio, bio)
     unsafe SSL_set_verify(ssl, SSL_VERIFY_PEER) { unsafe SessionIO.verified($0, $1) }
     switch role {
-    case .client(let dialed, let isDialedAddress):
-      let (host, isAddress) = context.serverHost ?? (dialed, isDialedAddress)
+    case .client(let dialed):
+      let host = context.serverHost ?? dialed
+      let isAddress = IPAddress(host) != nil
       unsafe SSL_set_connect_state(ssl)
       self.host = host
       guard !host.utf8.contains(0), isAddress ? expect(address: host) : expect(name: host) else {

@@ -143,8 +143,7 @@ struct RecoveredNode: Sendable {
   ) throws -> [String] {
     // The certificate must be valid for the node's own host, and need not include loopback.
     let host = HostPort(parsing: address)?.host ?? ""
-    let isAddress = IPAddress(host) != nil
-    let tls = try configuration.tlsFiles.map { try TLSContext($0, serverHost: (host, isAddress)) }
+    let tls = try configuration.tlsFiles.map { try TLSContext($0, serverHost: host) }
     let users = Locked<[String]>([])
     let failure = Locked<String?>(nil)
     let restored = DispatchSemaphore(value: 0)

@@ -53,8 +53,7 @@ final class TLSLayer {
     self.connection = connection
     self.context = context
     inbound = nil
-    role = .client(
-      host: target.host, isAddress: SocketAddress(numeric: target.host, port: 0) != nil)
+    role = .client(host: target.host)
     peer = target.description
     phase = .handshaking
   }

@@ -77,8 +77,7 @@ struct NodeCertificate: Sendable {
 
   /// Applies the checks of other nodes, such as the host name and the key usage, in memory.
   private static func handshakeWithItself(_ context: TLSContext, host: String) throws(TLSError) {
-    let isAddress = IPAddress(host) != nil
-    let client = try TLSSession(context, as: .client(host: host, isAddress: isAddress))
+    let client = try TLSSession(context, as: .client(host: host))
     let server = try TLSSession(context, as: .server(asksForCertificate: true))
     var records = Bytes()
     // After two round trips, each side has verified the other's certificate.

@@ -145,7 +145,7 @@ import Testing
     try await withLoop { loop in
       let server = try await TestServer(loop, tls: pki.context("node"))
       let session = try TLSSession(
-        pki.context(nil), as: .client(host: "localhost", isAddress: false))
+        pki.context(nil), as: .client(host: "localhost"))
       _ = try session.handshake("")
       let raw = try LoopbackSocket(connectingTo: server.address.port)
       try raw.send(session.takeOutput().array)
@@ -208,7 +208,7 @@ import Testing
       let tls = try pki.context(nil)
       let established = await Endpoint.connect(loop, server.address, tls: tls, first: "a")
       try #require(await established.receives("a"))
-      let session = try TLSSession(tls, as: .client(host: "localhost", isAddress: false))
+      let session = try TLSSession(tls, as: .client(host: "localhost"))
       _ = try session.handshake("")
       let hello = session.takeOutput()
       let flood = (0..<150).map { _ in Endpoint() }

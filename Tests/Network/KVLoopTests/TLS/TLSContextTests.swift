@@ -95,17 +95,17 @@ import Testing
   }
 
   @Test(arguments: [
-    ("localhost", false, true), ("LOCALHOST.", false, true), ("a.db.test", false, true),
-    ("127.0.0.1", true, true), ("0:0::1", true, true), ("::1%lo", true, true),
-    ("a.b.db.test", false, false), ("kvnode-1", false, false), ("127.0.0.2", true, false),
-    ("::2", true, false), ("", false, false), (".", false, false), (".db.test", false, false),
-    ("localhost\0x", false, false),
+    ("localhost", true), ("LOCALHOST.", true), ("a.db.test", true),
+    ("127.0.0.1", true), ("0:0::1", true), ("::1%lo", true),
+    ("a.b.db.test", false), ("kvnode-1", false), ("127.0.0.2", false),
+    ("::2", false), ("", false), (".", false), (".db.test", false),
+    ("localhost\0x", false),
   ])
-  func hostVerification(host: String, isAddress: Bool, isAccepted: Bool) throws {
+  func hostVerification(host: String, isAccepted: Bool) throws {
     let client = try pki.context(nil)
     let server = try pki.context("node")
     let result = tlsError {
-      try TLSSession.pair(client: client, server: server, host: host, isAddress: isAddress)
+      try TLSSession.pair(client: client, server: server, host: host)
     }
     #expect(result.contains(isAccepted ? "no error" : "host name"))
   }

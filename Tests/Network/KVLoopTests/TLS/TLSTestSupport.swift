@@ -135,11 +135,11 @@ extension TLSSession {
 
   /// Returns two sessions that have completed a handshake in memory.
   static func pair(
-    client: TLSContext, server: TLSContext, host: String = "localhost", isAddress: Bool = false,
+    client: TLSContext, server: TLSContext, host: String = "localhost",
     bytesPerKey: Int = TLSLimits.bytesPerKey
   ) throws -> (client: TLSSession, server: TLSSession) {
     let client = try TLSSession(
-      client, as: .client(host: host, isAddress: isAddress), bytesPerKey: bytesPerKey)
+      client, as: .client(host: host), bytesPerKey: bytesPerKey)
     let server = try TLSSession(server, as: .server(asksForCertificate: true))
     for _ in 0..<2 {
       _ = try client.handshake(server.takeOutput())
