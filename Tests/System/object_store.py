@@ -110,8 +110,9 @@ class ObjectStore(Nodes):
 CUT_REQUEST, CUT_RESPONSE = "cut request", "cut response"
 # This fault closes the connection before the response, so libcurl may repeat the request itself.
 NO_RESPONSE = "no response"
-# A tuple is a status and a body, which the server returns without asking the store.
-Fault = str | tuple[int, str] | None
+# A tuple is a status, a body and headers, which the server returns without asking the store.
+Fault = str | tuple[int, str, dict[str, str]] | None
+RELAYED_HEADERS = ("etag", "content-range", "location", "retry-after", "x-amz-bucket-region")
 Response = tuple[int, bytes, list[tuple[str, str]]]
 
 
@@ -153,6 +154,8 @@ class Mock(Front):
 
     part = b""
     content: bytes | None = None
+    # The `x-amz-` headers of the request that started the upload.
+    settings: Mapping[str, str] | None = None
 
     def respond(self, request: "Relay", body: bytes) -> Response:
         if request.command == "GET":
@@ -167,7 +170,9 @@ class Mock(Front):
         if request.command == "DELETE":
             return 204, b"", []
         if request.path.endswith("?uploads="):
-            return 200, b"<UploadId>1</UploadId>", []
+            self.settings = {k: v for k, v in request.headers.items() if k.startswith("x-amz-")}
+            # Some stores use base64, whose characters must be encoded in a query.
+            return 200, b"<UploadId>a+b/c=</UploadId>", []
         if self.content is not None and "if-none-match" in request.headers:
             return 412, b"<Code>PreconditionFailed</Code>", []
         self.content = self.part
@@ -209,11 +214,12 @@ class Relay(BaseHTTPRequestHandler):
         if isinstance(fault, tuple):
             status, content = fault[0], fault[1].encode()
             headers = [("Location", f"http://{HOST}:{self.server.server_port}/elsewhere")]
+            headers += fault[2].items()
         else:
             status, content, headers = self.server.respond(self, body)
         self.send_response_only(status)
         for name, value in headers:
-            if name.lower() in ("etag", "content-range", "location"):
+            if name.lower() in RELAYED_HEADERS:
                 self.send_header(name, value)
         self.send_header("Content-Length", str(len(content)))
         if fault == NO_RESPONSE or (fault == CUT_RESPONSE and not content):

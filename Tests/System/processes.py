@@ -152,7 +152,8 @@ class Nodes(ExitStack):
         return process
 
     def log_tail(self) -> str:
-        lines = self.log.read_text(errors="replace").splitlines()
+        # A check can fail in its teardown, after the folder has been removed.
+        lines = self.log.read_text(errors="replace").splitlines() if self.log.exists() else []
         return "\n".join(["the nodes' log ends with:", *lines[-30:]])
 
     def check(self) -> None:

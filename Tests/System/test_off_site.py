@@ -86,8 +86,8 @@ def expect(code: int, text: str, command: list[object], line: str = "{}") -> str
     return output + errors
 
 
-def error(status: int, code: str, more: str = "") -> Fault:
-    return status, f"<Error><Code>{code}</Code>{more}</Error>"
+def error(status: int, code: str, more: str = "", headers=None) -> Fault:
+    return status, f"<Error><Code>{code}</Code>{more}</Error>", headers or {}
 
 
 def is_completion(method: str, target: str) -> bool:
@@ -208,6 +208,7 @@ def test_pipe_is_kept_if_the_cluster_is_unreachable(source):
 
 DENIED, BUSY = error(403, "AccessDenied"), error(503, "SlowDown")
 UNSUPPORTED, GONE = error(501, "NotImplemented"), error(404, "NoSuchUpload")
+CONFLICT = error(409, "ConditionalRequestConflict")
 
 
 @pytest.mark.parametrize(
@@ -223,6 +224,8 @@ UNSUPPORTED, GONE = error(501, "NotImplemented"), error(404, "NoSuchUpload")
         pytest.param([NO_RESPONSE], True, False, 0, id="repeated"),
         pytest.param([UNSUPPORTED], True, True, 4, id="no-conditions-contested"),
         pytest.param([BUSY], True, True, 4, id="repeated-contested"),
+        pytest.param([CONFLICT], True, False, 0, id="conflict"),
+        pytest.param([CONFLICT], True, True, 4, id="conflict-contested"),
         pytest.param([CUT_REQUEST, CUT_REQUEST], True, False, 6, id="unanswered"),
         pytest.param([CUT_REQUEST, GONE], True, False, 6, id="still-assembling"),
     ],
@@ -242,6 +245,46 @@ def test_outcome_of_the_completion(source, mock, faults, is_readable, is_contest
     expect(code, MOCK_URL, backup(source, mock, "create", MOCK_URL), "AWS_MAX_ATTEMPTS=2 {}")
     assert not pending
     assert (mock.content == mock.part) == (code == 0 or NO_RESPONSE in faults)
+
+
+def test_retry_after(source, mock):
+    times: list[float] = []
+
+    def choose(*_: str) -> Fault:
+        times.append(time.monotonic())
+        return error(503, "SlowDown", headers={"Retry-After": "1"}) if len(times) == 1 else None
+
+    mock.choose = choose
+    expect(0, "created", backup(source, mock, "create", MOCK_URL))
+    assert times[1] - times[0] >= 1
+    mock.choose = lambda *_: error(503, "SlowDown", headers={"Retry-After": "86400"})
+    report = expect(5, "retry after", backup(source, mock, "verify", MOCK_URL))
+    assert "after 1 attempt" in report
+
+
+@pytest.mark.parametrize(
+    "refusal",
+    [
+        error(301, "PermanentRedirect", headers={"x-amz-bucket-region": "eu-other-2"}),
+        error(400, "AuthorizationHeaderMalformed", "<Region>eu-other-2</Region>"),
+    ],
+    ids=["301", "400"],
+)
+def test_bucket_in_another_region(source, mock, refusal):
+    mock.choose = lambda *_: refusal
+    for verb in ("create", "verify"):
+        expect(1, "set AWS_REGION=eu-other-2", backup(source, mock, verb, MOCK_URL))
+
+
+def test_storage_class_and_server_side_encryption(source, mock):
+    expect(2, "--s3-sse", backup(source, mock, "create", MOCK_URL, "--s3-sse", "a\r\nHost: b"))
+    flags = ["--s3-storage-class", "STANDARD_IA", "--s3-sse", "aws:kms", "--s3-sse-kms-key-id", "k"]
+    expect(0, "created", backup(source, mock, "create", MOCK_URL, *flags))
+    assert mock.settings.items() >= {
+        ("x-amz-storage-class", "STANDARD_IA"),
+        ("x-amz-server-side-encryption", "aws:kms"),
+        ("x-amz-server-side-encryption-aws-kms-key-id", "k"),
+    }
 
 
 @pytest.mark.full

@@ -19,6 +19,4 @@ package enum CurlOption {
   /// Sends an https request through the proxy that the environment names. Plain http never uses a
   /// proxy, which would see its headers.
   case proxyForTLS
-  /// Signs the request with AWS Signature Version 4.
-  case signature(scope: String, keyID: String, secret: String)
 }

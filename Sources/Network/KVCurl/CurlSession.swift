@@ -156,11 +156,6 @@ package import KVBase
       if !certificate.isEmpty { try set(CURLOPT_SSLCERT, certificate) }
       if !key.isEmpty { try set(CURLOPT_SSLKEY, key) }
     case .proxyForTLS: if usesTLS { unsafe kv_curl_set_pointer(handle, CURLOPT_PROXY, nil) }
-    case .signature(let scope, let keyID, let secret):
-      // If this option failed unnoticed, libcurl would send the secret in a Basic authorization.
-      try set(CURLOPT_AWS_SIGV4, scope)
-      try set(CURLOPT_USERNAME, keyID)
-      try set(CURLOPT_PASSWORD, secret)
     }
   }
 

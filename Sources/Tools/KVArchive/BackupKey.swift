@@ -65,7 +65,7 @@ package struct BackupKey: Sendable {
     Self.hmac(Array(purpose.utf8) + [1], key: Self.hmac(secret, key: salt.array))
   }
 
-  private static func hmac(_ message: [UInt8], key: [UInt8]) -> [UInt8] {
+  static func hmac(_ message: [UInt8], key: [UInt8]) -> [UInt8] {
     var code = [UInt8](repeating: 0, count: 32)
     let result = unsafe HMAC(
       EVP_sha256(), key, Int32(key.count), message, message.count, &code, nil)

@@ -7,15 +7,18 @@ internal import KVTLS
 
 struct S3Request {
   var method: String
-  /// libcurl 7.88 signs the query as it is written, so the parameters must be sorted, and each
+  /// The query is signed as it is written, so its parameters must be sorted and encoded, and each
   /// needs its `=`.
   var query = ""
-  var headers: [String] = []
+  /// The names are in lowercase.
+  var headers: [String: String] = [:]
   var body = Bytes()
   /// A longer response is cut off.
   var responseBytes = 64 << 10
   /// The XML element that a successful response must have.
   var result: String?
+  /// Whether to retry the status 409, which reports a concurrent operation on the object.
+  var retriesConflicts = false
   /// An attempt fails after this time below 1 KiB per second.
   var stallSeconds = 30
   /// How long failures are retried. The default outlasts a restart of the store.
@@ -27,6 +30,9 @@ struct S3Response {
   var body: [UInt8] = []
   var etag = ""
   var contentRange = ""
+  /// The region of the bucket, if the store has named it in a header.
+  var bucketRegion = ""
+  var retryAfter = Duration.zero
 
   /// Returns the text of the first XML element with this name.
   func element(_ name: String) -> String? {
@@ -60,14 +66,13 @@ final class S3Client {
 
   /// Returns the first response that a retry would not change, which can be a refusal.
   func send(_ request: S3Request) throws(KVError) -> S3Response {
-    var headers = request.headers
-    // S3 requires this header, which libcurl 7.88 does not add. It also lets S3 check the body.
-    headers.append("x-amz-content-sha256: \(Crypto.sha256(request.body).hexadecimal)")
-    if let token = object.sessionToken { headers.append("x-amz-security-token: \(token)") }
+    let bodyHash = Crypto.sha256(request.body).hexadecimal
     var firstFailure: ContinuousClock.Instant?
     var attempts = 0
     var pause = UInt32(100)
     while true {
+      let headers = S3Signature.headers(
+        of: request, for: object, bodyHash: bodyHash, time: Console.time("%Y%m%dT%H%M%SZ"))
       let (response, failure) = attempt(request, headers: headers)
       if response.status != 0 { hasResponded = true }
       if failure == nil, !Self.isTransient(response, to: request) { return response }
@@ -75,7 +80,8 @@ final class S3Client {
       let reason = failure?.detail ?? describe(response)
       let began = firstFailure ?? .now
       let limit = hasResponded ? request.retryTime : Self.firstRetryTime
-      guard attempts < object.maximumAttempts, .now < began + limit, failure?.isPermanent != true
+      guard attempts < object.maximumAttempts, .now + response.retryAfter < began + limit,
+        failure?.isPermanent != true
       else {
         throw KVError(
           .rejected, .unavailable,
@@ -87,7 +93,8 @@ final class S3Client {
       }
       firstFailure = began
       retries += 1
-      usleep(1000 * UInt32.random(in: pause / 2...pause))
+      let requested = UInt32(response.retryAfter.components.seconds) * 1000
+      usleep(1000 * (requested + UInt32.random(in: pause / 2...pause)))
       pause = min(2 * pause, Self.longestPauseMilliseconds)
     }
   }
@@ -100,6 +107,7 @@ final class S3Client {
       return ["InternalError", "SlowDown", "ServiceUnavailable", nil]
         .contains(response.element("Code"))
     case 400: return ["RequestTimeout", "IncompleteBody"].contains(response.element("Code"))
+    case 409: return request.retriesConflicts
     case 408, 429, 500, 502...599: return true
     default: return false
     }
@@ -107,18 +115,27 @@ final class S3Client {
 
   /// Returns the error for an unexpected response.
   func refusal(_ action: String, _ response: S3Response) -> KVError {
-    let remedy =
-      (300..<400).contains(response.status)
-      ? "; redirects are not followed, so check AWS_REGION and AWS_ENDPOINT_URL" : ""
-    return KVError(
+    KVError(
       .rejected, [401, 403].contains(response.status) ? .permissionDenied : .internal,
-      "cannot \(action) \(object.name): \(describe(response))\(remedy)")
+      "cannot \(action) \(object.name): \(describe(response))\(remedy(for: response))")
+  }
+
+  /// S3 refuses a request for the wrong region with the status 301 or 400.
+  private func remedy(for response: S3Response) -> String {
+    let region = response.element("Region") ?? response.bucketRegion
+    let isName = (1...64).contains(region.utf8.count) && S3Object.encoded(region) == region
+    if isName, region != object.region, (300...400).contains(response.status) {
+      return "; the bucket is in another region, so set AWS_REGION=\(region)"
+    }
+    return (300..<400).contains(response.status)
+      ? "; redirects are not followed, so check AWS_REGION and AWS_ENDPOINT_URL" : ""
   }
 
   /// Omits the rest of the body, in which S3 repeats the request with its session token.
   private func describe(_ response: S3Response) -> String {
     let parts = [
       "status \(response.status)", response.element("Code"), response.element("Message"),
+      response.retryAfter > .zero ? "retry after \(response.retryAfter.components.seconds) s" : nil,
     ]
     var text = parts.compactMap { $0 }.joined(separator: ", ")
     for case let secret? in [object.sessionToken, object.secret] {
@@ -132,7 +149,6 @@ final class S3Client {
       .method(request.method), .http1, .userAgent("kvctl"), .proxyForTLS,
       .authority(object.authorityFile), .connectTimeout(.seconds(10)),
       .stallTimeout(seconds: request.stallSeconds),
-      .signature(scope: "aws:amz:\(object.region):s3", keyID: object.keyID, secret: object.secret),
     ]
     var body: [UInt8] = []
     body.reserveCapacity(request.responseBytes)
@@ -151,7 +167,9 @@ final class S3Client {
     }
     let response = S3Response(
       status: session.status, body: body, etag: session.header("ETag"),
-      contentRange: session.header("Content-Range"))
+      contentRange: session.header("Content-Range"),
+      bucketRegion: session.header("x-amz-bucket-region"),
+      retryAfter: .seconds(max(0, Int32(clamping: session.retryAfterSeconds))))
     return (response, failure)
   }
 }

@@ -42,7 +42,8 @@ extension S3Request {
   static var header: S3Request { S3Request(reading: 0..<ChunkSeal.headerBytes) }
 
   fileprivate init(reading range: Range<Int>) {
-    self.init(method: "GET", headers: ["Range: bytes=\(range.lowerBound)-\(range.upperBound - 1)"])
+    self.init(
+      method: "GET", headers: ["range": "bytes=\(range.lowerBound)-\(range.upperBound - 1)"])
     responseBytes = max(responseBytes, range.count)
   }
 }

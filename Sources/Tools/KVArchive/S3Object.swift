@@ -10,8 +10,10 @@ package struct S3Object: Sendable {
 
   /// The `s3://` URL.
   package let name: String
-  /// The HTTP URL, encoded as the signature requires.
+  /// The HTTP URL, encoded as the signature requires, and two of its parts.
   let url: String
+  let host: String
+  let path: String
   let region: String
   let keyID: String
   let secret: String
@@ -32,6 +34,10 @@ package struct S3Object: Sendable {
     self.region = region
     let endpoint = try variables.first("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL")
     url = try Self.url(ofBucket: bucket, endpoint: endpoint, region: region) + "/" + key
+    let parts = url.split(separator: "/", maxSplits: 3, omittingEmptySubsequences: false)
+    let defaultPort = parts[0] == "https:" ? ":443" : ":80"
+    host = String(parts[2].dropLast(parts[2].hasSuffix(defaultPort) ? defaultPort.count : 0))
+    path = "/" + parts[3]
     guard let keyID = try variables.first("AWS_ACCESS_KEY_ID"),
       let secret = try variables.first("AWS_SECRET_ACCESS_KEY")
     else {
@@ -109,8 +115,8 @@ package struct S3Object: Sendable {
     return "\(endpoint)/\(bucket)"
   }
 
-  /// Percent-encodes all but the unreserved characters. libcurl 7.88 signs the path and the query
-  /// as they are written, so they must already have the canonical form of Signature Version 4.
+  /// Percent-encodes all but the unreserved characters, which is the canonical form of Signature
+  /// Version 4.
   static func encoded(_ text: String) -> String {
     text.utf8.map { byte in
       let character = Character(Unicode.Scalar(byte))

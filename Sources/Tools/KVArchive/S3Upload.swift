@@ -22,11 +22,12 @@ package final class S3Upload: ArchiveOutput {
   /// The archive's header, whose random salt identifies it.
   private var header: [UInt8] = []
 
-  package init(_ object: S3Object) throws {
+  package init(_ object: S3Object, _ storage: S3Storage) throws {
     let client = S3Client(object)
     try Self.requireAbsence(client, mayBeUnreadable: true)
+    let headers = Self.contentType.merging(storage.headers) { $1 }
     let response = try client.send(
-      S3Request(method: "POST", query: "uploads=", headers: [Self.contentType], result: "UploadId"))
+      S3Request(method: "POST", query: "uploads=", headers: headers, result: "UploadId"))
     guard response.status == 200, let id = response.element("UploadId") else {
       throw client.refusal("start the upload of", response)
     }
@@ -48,7 +49,7 @@ package final class S3Upload: ArchiveOutput {
   }
 
   /// libcurl would otherwise declare a form.
-  private static let contentType = "Content-Type: application/octet-stream"
+  private static let contentType = ["content-type": "application/octet-stream"]
 
   /// Credentials may allow only writing. The condition in `commit` then protects an older backup.
   private static func requireAbsence(_ client: S3Client, mayBeUnreadable: Bool) throws(KVError) {
@@ -84,10 +85,12 @@ package final class S3Upload: ArchiveOutput {
       throw StorageError.io("backup too large: an upload has at most \(Self.maximumParts) parts")
     }
     let body = part.take()
+    var headers = Self.contentType
+    headers["content-md5"] = Self.checksum(body)
     let response = try client.send(
       S3Request(
         method: "PUT", query: "partNumber=\(etags.count + 1)&\(query)",
-        headers: [Self.contentType] + Self.checksumHeaders(body), body: body))
+        headers: headers, body: body))
     guard response.status == 200, (1...256).contains(response.etag.utf8.count) else {
       throw client.refusal("upload part \(etags.count + 1) of", response)
     }
@@ -96,12 +99,12 @@ package final class S3Upload: ArchiveOutput {
 
   /// A bucket with Object Lock retention refuses a part without `Content-MD5`. OpenSSL has no MD5
   /// in FIPS mode, and other buckets accept the part without it.
-  private static func checksumHeaders(_ body: Bytes) -> [String] {
+  private static func checksum(_ body: Bytes) -> String? {
     var digest = [UInt8](repeating: 0, count: 16)
     let status = unsafe body.withUnsafeBytes {
       unsafe EVP_Digest($0.baseAddress, $0.count, &digest, nil, EVP_md5(), nil)
     }
-    return status == 1 ? ["Content-MD5: \(Encodings.base64(digest))"] : []
+    return status == 1 ? Encodings.base64(digest) : nil
   }
 
   package func commit() throws {
@@ -112,9 +115,10 @@ package final class S3Upload: ArchiveOutput {
     let result = "CompleteMultipartUploadResult"
     // A store can take minutes to assemble a large object.
     var request = S3Request(
-      method: "POST", query: query, headers: ["Content-Type: application/xml", "If-None-Match: *"],
+      method: "POST", query: query,
+      headers: ["content-type": "application/xml", "if-none-match": "*"],
       body: Bytes("<CompleteMultipartUpload>\(parts.joined())</CompleteMultipartUpload>"),
-      result: result, stallSeconds: 600)
+      result: result, retriesConflicts: true, stallSeconds: 600)
     // Whether the store may have executed an attempt without confirming it.
     var isInDoubt = false
     func complete() throws(KVError) -> S3Response {
@@ -131,7 +135,7 @@ package final class S3Upload: ArchiveOutput {
       if response.status == 501 {
         // The store has no conditional writes, so only another check protects an older backup.
         try Self.requireAbsence(client, mayBeUnreadable: false)
-        request.headers.removeLast()
+        request.headers["if-none-match"] = nil
         response = try complete()
       }
       if response.status == 200, response.element(result) != nil { return }

@@ -1,3 +1,4 @@
+internal import KVArchive
 internal import KVCommandLine
 
 /// Finds the flags and variables that a `kvctl` command accepts but does not use.
@@ -47,6 +48,8 @@ enum UnusedFlags {
       ignored.add(flags: ["ttl", "wait"], "--observe does not campaign")
     case "grant" where !settings.has("prefix"), "revoke" where !settings.has("prefix"):
       ignored.add(flags: ["hex"], "it applies only to --prefix")
+    case "backup create" where context.positional(0)?.hasPrefix("s3://") != true:
+      ignored.add(flags: S3Storage.flags.map(\.name), "it applies only to an object store")
     default: break
     }
     return ignored.warnings

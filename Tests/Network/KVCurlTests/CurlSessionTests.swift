@@ -37,10 +37,9 @@ private final class Server: Sendable {
   @Test func requestsShareTheConnectionButNoOptions() throws {
     let server = try Server()
     let session = CurlSession()
-    let signature = CurlOption.signature(scope: "aws:amz:r:s3", keyID: "id", secret: "hush")
     try session.send(
       to: server.url, headers: ["A: b"], body: Bytes(),
-      [.method("PUT"), signature, .timeout(limit)]
+      [.method("PUT"), .userAgent("first"), .timeout(limit)]
     ) { _ in true }
     var body: [UInt8] = []
     try session.send(to: server.url, headers: [], body: nil, [.timeout(limit)]) { part in
@@ -52,10 +51,10 @@ private final class Server: Sendable {
     #expect(body == Array("no".utf8))
     let requests = server.requests.withLock { $0 }
     try #require(requests.count == 2)
-    for part in ["PUT / ", "A: b", "Content-Length: 0", "AWS4-HMAC-SHA256 Credential=id/"] {
+    for part in ["PUT / ", "A: b", "Content-Length: 0", "User-Agent: first"] {
       #expect(requests[0].contains(part) && !requests[1].contains(part), "\(part)")
     }
-    #expect(requests[1].hasPrefix("GET / ") && !requests[1].contains("Authorization"))
+    #expect(requests[1].hasPrefix("GET / "))
   }
 
   @Test func aReceiverCanEndTheTransfer() throws {

@@ -45,6 +45,15 @@ import Testing
     #expect(error?.description.contains("hush") == false)
   }
 
+  @Test(arguments: [
+    ("https://store:443/base/", "store", "/base/b/k"), ("http://store:443", "store:443", "/b/k"),
+    ("http://[::1]:80", "[::1]", "/b/k"), ("http://store:8080", "store:8080", "/b/k"),
+  ])
+  func theSignedHostOmitsOnlyTheDefaultPort(endpoint: String, host: String, path: String) throws {
+    let parsed = try object("s3://b/k", ["AWS_ENDPOINT_URL": endpoint])
+    #expect(parsed.host == host && parsed.path == path)
+  }
+
   @Test func thePartsHoldTerabytesWithinTheLimitsOfS3() {
     let sizes = (1...S3Upload.maximumParts).map(S3Upload.bytes(ofPart:))
     #expect(Set(sizes.prefix(5000)) == [16 << 20])
@@ -57,6 +66,7 @@ import Testing
     (200, "<Error><Code>InternalError</Code></Error>", true),
     (200, "<Error><Code>InvalidPart</Code></Error>", false),
     (400, "<Error><Code>RequestTimeout</Code></Error>", true), (403, "", false), (307, "", false),
+    (409, "", false),
   ])
   func onlyTransientFailuresAreRetried(status: Int, body: String, isRetried: Bool) {
     let response = S3Response(status: status, body: Array(body.utf8))

@@ -1,3 +1,4 @@
+internal import KVArchive
 internal import KVBackup
 internal import KVBackupClient
 internal import KVBase
@@ -31,7 +32,7 @@ enum BackupCommands {
         "continue if a replica of an ap keyspace with the default level 'one' is unavailable. The"
           + " backup may then lack acknowledged writes and saga steps in that keyspace"),
       BackupLocation.keyFlag,
-    ],
+    ] + S3Storage.flags,
     notes: [
       "The backup holds the cp keyspaces and sagas at one point in time, and every ap write that"
         + " was acknowledged at quorum before that point. Writes to cp keyspaces pause briefly at"

@@ -62,7 +62,7 @@ struct BackupLocation {
   func create() throws -> any BackupTarget {
     if isStandardStream { return ArchiveWriter(to: ArchiveFile.standardOutput, key: key) }
     if let object {
-      let upload = try S3Upload(object)
+      let upload = try S3Upload(object, try S3Storage(context.settings))
       Self.beforeTermination(upload.abort)
       return ArchiveWriter(to: upload, key: key)
     }
