@@ -31,10 +31,10 @@ import Testing
   }
 
   @Test func aSizeIsKnownOnlyIfEachPartitionIsCountedOnce() {
-    #expect(keys([0], [1], []) == ["20", "5"])
-    #expect(keys([1]) == ["unknown", "5"])
+    #expect(keys([0], [1], []) == ["~20", "~5"])
+    #expect(keys([1]) == ["unknown", "~5"])
     #expect(keys([0]) == ["unknown", "unknown"])
-    #expect(keys([0, 1], [1]) == ["unknown", "5"])
+    #expect(keys([0, 1], [1]) == ["unknown", "~5"])
     #expect(keys() == ["unknown", "unknown"])
   }
 

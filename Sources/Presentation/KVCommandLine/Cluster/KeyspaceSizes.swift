@@ -106,9 +106,10 @@ package struct KeyspaceSizes: Sendable {
     ]
   }
 
-  /// The table cells for the keys and the bytes.
+  /// The table cells for the keys and the bytes. Each is marked as an estimate, because a leader
+  /// samples a large keyspace, and reuses its count of a small one.
   package func cells(of keyspace: KeyspaceID) -> [String] {
     guard let size = known[keyspace] else { return ["unknown", "unknown"] }
-    return [Measure.grouped(size.keys), Measure.short(bytes: size.bytes)]
+    return [Measure.grouped(size.keys), Measure.short(bytes: size.bytes)].map { "~" + $0 }
   }
 }
