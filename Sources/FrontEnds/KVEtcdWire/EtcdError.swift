@@ -24,6 +24,10 @@ package struct EtcdError: Error, Equatable {
   package static let noCredentials = Self(.invalidArgument, server: "user name is empty")
   package static let invalidToken = Self(.unauthenticated, server: "invalid auth token")
 
+  static func malformed(_ problem: some CustomStringConvertible) -> Self {
+    Self(.internal, "grpc: error unmarshalling request: \(problem)")
+  }
+
   package init(_ refusal: HistoryRefusal) {
     self =
       switch refusal {

@@ -140,6 +140,7 @@ package struct JSONTranscoder: Sendable {
     case (.named(let names), .integer(let at)) where at < names.count: .text(names[Int(at)])
     case (.signed, .integer(let integer)): .text(String(Int64(bitPattern: integer)))
     case (_, .integer(let integer)): .text(String(integer))
+    case (_, .skipped): .null
     }
   }
 }

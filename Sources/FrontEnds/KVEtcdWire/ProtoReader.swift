@@ -8,7 +8,20 @@ struct ProtoReader {
     case integer(UInt64)
     /// The position of a string, a nested message or a packed list.
     case bytes(Range<Int>)
+    /// A field of a fixed width or a group, neither of which etcd's API uses.
+    case skipped(wireType: UInt64)
+
+    var wireType: UInt64 {
+      switch self {
+      case .integer: 0
+      case .bytes: 2
+      case .skipped(let wireType): wireType
+      }
+    }
   }
+
+  private static var groupStart: UInt64 { 3 }
+  private static var groupEnd: UInt64 { 4 }
 
   private let source: Bytes
   private var at = 0
@@ -17,20 +30,31 @@ struct ProtoReader {
 
   var isAtEnd: Bool { at == source.count }
 
-  /// Skips fields of a fixed width, which etcd's API does not use.
   mutating func next() throws(WireError) -> (number: Int, value: Value)? {
-    while !isAtEnd {
-      let tag = try varint()
-      guard tag >= 8, tag <= UInt32.max else { throw .invalid("field number") }
-      switch tag & 7 {
-      case 0: return (Int(tag >> 3), .integer(try varint()))
-      case 1: _ = try advance(by: 8)
-      case 2: return (Int(tag >> 3), .bytes(try advance(by: Int(clamping: try varint()))))
-      case 5: _ = try advance(by: 4)
-      default: throw .unknownValue(what: "wire type", value: tag & 7)
+    guard !isAtEnd else { return nil }
+    let tag = try varint()
+    guard tag >= 8, tag <= UInt32.max else { throw .invalid("field number") }
+    guard tag & 7 == Self.groupStart else { return (Int(tag >> 3), try value(ofType: tag & 7)) }
+    var depth = 1
+    while depth > 0 {
+      switch try varint() & 7 {
+      case Self.groupStart: depth += 1
+      case Self.groupEnd: depth -= 1
+      case let wireType: _ = try value(ofType: wireType)
       }
     }
-    return nil
+    return (Int(tag >> 3), .skipped(wireType: Self.groupStart))
+  }
+
+  private mutating func value(ofType wireType: UInt64) throws(WireError) -> Value {
+    switch wireType {
+    case 0: return .integer(try varint())
+    case 1: _ = try advance(by: 8)
+    case 2: return .bytes(try advance(by: Int(clamping: try varint())))
+    case 5: _ = try advance(by: 4)
+    default: throw .unknownValue(what: "wire type", value: wireType)
+    }
+    return .skipped(wireType: wireType)
   }
 
   mutating func varint() throws(WireError) -> UInt64 {
@@ -56,8 +80,8 @@ struct ProtoReader {
 
 /// A well-formed protobuf message, with an index of its fields. It copies and allocates nothing.
 ///
-/// The last occurrence of a field counts. An absent field, or one of another wire type, has its
-/// default value.
+/// The last occurrence of a field counts, and an absent field has its default value. `WireTypes`
+/// has refused the fields of another wire type.
 package struct ProtoMessage: Sendable {
   private let source: Bytes
   /// An integer, or the two 32-bit bounds of a field's bytes.
@@ -79,10 +103,11 @@ package struct ProtoMessage: Sendable {
         case .bytes(let range):
           values[slot] = UInt64(range.lowerBound) << 32 | UInt64(range.upperBound)
           delimited |= 1 << slot
+        case .skipped: break
         }
       }
     } catch {
-      throw EtcdError(.internal, "grpc: error unmarshalling request: \(error)")
+      throw .malformed(error)
     }
   }
 
@@ -128,6 +153,7 @@ package struct ProtoMessage: Sendable {
       case .bytes(let range):
         var packed = ProtoReader(source[range])
         while let value = try? packed.varint() { if value == element { return true } }
+      case .skipped: break
       }
     }
     return false

@@ -52,12 +52,14 @@ private struct EtcdSample {
     Self(.authenticate, nil, #"{"name":"\u00e9\ud83d\ude00","password":"a\n"}"#),
   ]
 
+  let method: EtcdMethod
   let transcoder: JSONTranscoder
   let kind: OperationDecoder.Kind?
   let json: String
 
   private init(_ method: EtcdMethod, _ kind: OperationDecoder.Kind?, _ json: String) {
     transcoder = JSONTranscoder(method.gateway?.request ?? [:])
+    self.method = method
     self.kind = kind
     self.json = json
   }
@@ -74,6 +76,7 @@ private struct EtcdSample {
 
   /// A node must accept every operation that the port has accepted.
   func decode(_ message: Bytes) throws {
+    try WireTypes.check(message, of: method)
     guard let kind else { return _ = try WatchCommand(message) }
     let request = HistoryRequest.operation(
       try OperationDecoder.decode(kind, from: message).operation)

@@ -41,6 +41,7 @@ final class EtcdCall: @unchecked Sendable {
   func receive(_ request: Bytes) {
     guard isOpen else { return }
     do {
+      try WireTypes.check(request, of: method)
       if stream == nil { try route(request) }
       try stream?.receive(request)
     } catch {
