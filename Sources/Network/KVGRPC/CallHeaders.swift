@@ -18,7 +18,7 @@ struct CallHeaders {
     switch unsafe String(decoding: name.prefix(15), as: UTF8.self) {
     case ":path": path = unsafe String(decoding: value, as: UTF8.self)
     case ":method": isPost = unsafe value.elementsEqual("POST".utf8)
-    case "content-type": isGRPC = unsafe value.starts(with: "application/grpc".utf8)
+    case "content-type": isGRPC = unsafe Self.isProtobufOverGRPC(value)
     case "hasleader": requiresLeader = unsafe value.elementsEqual("true".utf8)
     case "token": token = Bytes(unsafe Array(value))
     case "authorization" where token == nil:
@@ -29,6 +29,13 @@ struct CallHeaders {
       hasMalformedTimeout = timeout == nil
     default: break
     }
+  }
+
+  /// gRPC-Web and other codecs, such as `+json`, have types with the same beginning.
+  private static func isProtobufOverGRPC(_ value: UnsafeRawBufferPointer) -> Bool {
+    if unsafe value.elementsEqual("application/grpc".utf8) { return true }
+    let type = unsafe String(decoding: value, as: UTF8.self).prefix { $0 != ";" && $0 != " " }
+    return ["application/grpc", "application/grpc+proto"].contains(type.lowercased())
   }
 
   /// Parses up to eight digits and a unit.

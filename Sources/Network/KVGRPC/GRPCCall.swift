@@ -27,6 +27,8 @@ package final class GRPCCall: @unchecked Sendable {
     var status: GRPCStatus?
   }
 
+  private static let expired = GRPCStatus(.deadlineExceeded, "context deadline exceeded")
+
   /// The service may lower this in `accept`.
   package var messageLimit = GRPCLimits.messageBytes
   /// The server cancels the call at this time.
@@ -80,9 +82,11 @@ package final class GRPCCall: @unchecked Sendable {
     owner.schedule()
   }
 
-  /// Sends the status after the queued messages, unless the call has ended.
-  package func finish(_ status: GRPCStatus = .ok) {
+  /// Sends the status after the queued messages, unless the call has ended. A failure after the
+  /// deadline is reported as the deadline's, because the service's timeouts derive from it.
+  package func finish(_ result: GRPCStatus = .ok) {
     guard isOpen else { return }
+    let status = result.code != .ok && hasExpired ? Self.expired : result
     end(status)
     if output.hasStarted {
       owner.http2?.resumeResponse(on: stream)
@@ -169,7 +173,7 @@ package final class GRPCCall: @unchecked Sendable {
       if isStalled { owner.http2?.reset(stream) }
       if isStalled || stallDeadline == nil { stallDeadline = now + GRPCLimits.sendTimeout }
     } else if let deadline, deadline <= now {
-      cancel(GRPCStatus(.deadlineExceeded, "context deadline exceeded"))
+      cancel(Self.expired)
     } else if isStalled, isReading {
       let limit = GRPCLimits.receiveTimeout
       cancel(GRPCStatus(.deadlineExceeded, "the request message was incomplete after \(limit)"))
@@ -182,6 +186,7 @@ package final class GRPCCall: @unchecked Sendable {
   // MARK: Delivery
 
   private var isReading: Bool { isOpen && !input.isPaused && !isCongested }
+  private var hasExpired: Bool { deadline.map { $0 <= SystemClock.instant() } ?? false }
   private var hasDrained: Bool {
     output.awaitsDrain && output.messages.heldBytes <= GRPCLimits.congestedBytes / 2
   }
@@ -194,6 +199,7 @@ package final class GRPCCall: @unchecked Sendable {
     }
     do throws(GRPCStatus) {
       while isReading, let message = try input.messages.next(limit: messageLimit) {
+        guard !hasExpired else { throw Self.expired }
         stallDeadline = nil
         try admitRequest(bytes: message.count)
         recount()

@@ -24,6 +24,8 @@ final class GRPCConnection: ConnectionHandler, @unchecked Sendable {
   private var ready: [GRPCCall] = []
   private var isScheduled = false
   private var isStopping = false
+  /// Set between the two GOAWAY frames of a shutdown, to the latest time of the second.
+  private var noticeDeadline: Instant?
   private var sweep: (timer: LoopTimer?, last: Instant, next: Instant) = (nil, .zero, .zero)
   private let onClose: () -> Void
 
@@ -39,15 +41,21 @@ final class GRPCConnection: ConnectionHandler, @unchecked Sendable {
     checkTimeouts()
   }
 
-  var isServing: Bool { isScheduled || !calls.isEmpty || connection.pendingBytes > 0 }
+  var isServing: Bool {
+    isScheduled || !calls.isEmpty || connection.pendingBytes > 0 || noticeDeadline != nil
+  }
 
   /// Accepts no further calls, and ends all but the unary ones.
   func beginShutdown() {
     isStopping = true
-    http2?.goAway()
+    noticeDeadline = SystemClock.instant() + GRPCLimits.shutdownNoticeTimeout
+    http2?.announceShutdown()
     for call in calls.values where call.kind != .unary { call.cancel(Self.stopping) }
-    schedule()
+    checkTimeouts()
   }
+
+  /// Sends the second GOAWAY, after which the connection closes when its calls have ended.
+  func completeShutdown() { if noticeDeadline.take() != nil { http2?.goAway() } }
 
   // MARK: Events of the socket
 
@@ -77,10 +85,12 @@ final class GRPCConnection: ConnectionHandler, @unchecked Sendable {
 
   func headersEnded(_ stream: Int32) {
     guard let opened = opening.take(), opened.stream == stream else { return }
+    guard !isStopping else {
+      http2?.refuse(stream)
+      return
+    }
     let call = GRPCCall(stream: stream, opened.headers, on: self)
     calls[stream] = call
-    // The client repeats a call that the GOAWAY excludes, so it must have no effect here.
-    guard !isStopping else { return call.finish(Self.stopping) }
     call.start()
     if let deadline = call.deadline, deadline < sweep.next { sweep(at: deadline, now: lastHeard) }
   }
@@ -132,7 +142,9 @@ final class GRPCConnection: ConnectionHandler, @unchecked Sendable {
       return connection.close()
     }
     if now >= lastHeard + GRPCLimits.silenceTimeout { http2?.ping() }
-    var next = min(headersDeadline, now + GRPCLimits.sweepInterval.upperBound)
+    if let noticeDeadline, now >= noticeDeadline { completeShutdown() }
+    var next = min(
+      headersDeadline, noticeDeadline ?? .distantFuture, now + GRPCLimits.sweepInterval.upperBound)
     for call in calls.values { next = min(next, call.checkTimeouts(now: now)) }
     sweep.last = now
     sweep(at: next, now: now)

@@ -37,6 +37,8 @@ package enum GRPCLimits {
   static var sendTimeout: TimeAmount { .seconds(30) }
   /// A client that is silent for this long gets a ping, and is disconnected after twice the time.
   static var silenceTimeout: TimeAmount { .seconds(30) }
+  /// Maximum time for which a stopping node waits until a client has seen its first GOAWAY.
+  static var shutdownNoticeTimeout: TimeAmount { .milliseconds(500) }
   /// The range of times between two checks of a connection's timeouts.
   static var sweepInterval: ClosedRange<TimeAmount> { .milliseconds(20)...(.seconds(5)) }
 

@@ -14,7 +14,8 @@ struct GRPCPort: Sendable {
         .failedPrecondition, "plaintext request to a port that requires TLS: use https://")
     }
     guard headers.isGRPC, headers.isPost else {
-      throw GRPCStatus(.invalidArgument, "not a gRPC request: use HTTP/1.1 for other requests")
+      throw GRPCStatus(
+        .invalidArgument, "not a gRPC request with protobuf: use HTTP/1.1 for other requests")
     }
     guard headers.bytes <= GRPCLimits.headerBytes else {
       throw GRPCStatus(

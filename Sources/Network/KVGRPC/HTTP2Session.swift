@@ -6,6 +6,9 @@ internal import KVWire
 /// `receive` and `nextOutput`, which must not be nested. The other methods queue frames.
 @safe
 final class HTTP2Session {
+  /// The payload of the ping that follows a shutdown notice.
+  private static let noticePing = Array("shutdown".utf8)
+
   private var raw: OpaquePointer?
 
   /// Returns `nil` if the process is out of memory. The owner must outlive the session.
@@ -68,6 +71,12 @@ final class HTTP2Session {
       else { return 0 }
       if head.type == NGHTTP2_HEADERS.rawValue { owner.headersEnded(head.stream_id) }
       if head.endsStream { owner.calls[head.stream_id]?.inputEnded() }
+      if head.type == NGHTTP2_PING.rawValue, UInt32(head.flags) & NGHTTP2_FLAG_ACK.rawValue != 0,
+        let payload = unsafe frame?.pointee.ping.opaque_data,
+        unsafe withUnsafeBytes(of: payload, { unsafe $0.elementsEqual(HTTP2Session.noticePing) })
+      {
+        owner.completeShutdown()
+      }
       return 0
     }
     unsafe nghttp2_session_callbacks_set_on_data_chunk_recv_callback(all) {
@@ -81,6 +90,10 @@ final class HTTP2Session {
       guard let head = unsafe frame?.pointee.hd else { return 0 }
       if head.type == NGHTTP2_GOAWAY.rawValue, unsafe frame?.pointee.goaway.error_code != 0 {
         unsafe HTTP2Session.owner(context)?.hasFailed = true
+      }
+      // The library sends pings first, so this one cannot be queued together with the notice.
+      if head.type == NGHTTP2_GOAWAY.rawValue, unsafe frame?.pointee.goaway.last_stream_id == .max {
+        return unsafe nghttp2_submit_ping(session, 0, HTTP2Session.noticePing)
       }
       // A response can end before its request (RFC 9113, section 8.1).
       guard head.endsStream,
@@ -153,7 +166,16 @@ final class HTTP2Session {
     unsafe nghttp2_submit_rst_stream(raw, 0, stream, NGHTTP2_CANCEL.rawValue)
   }
 
+  /// Tells the client that the call has had no effect, so that it repeats even a write.
+  func refuse(_ stream: Int32) {
+    unsafe nghttp2_submit_rst_stream(raw, 0, stream, NGHTTP2_REFUSED_STREAM.rawValue)
+  }
+
   func ping() { unsafe nghttp2_submit_ping(raw, 0, nil) }
+
+  /// Sends a GOAWAY that excludes no stream, and then a ping (RFC 9113, section 6.8). The client
+  /// has stopped opening streams by the time it acknowledges the ping.
+  func announceShutdown() { unsafe nghttp2_submit_shutdown_notice(raw) }
 
   /// Tells the client that later streams are not processed, so that it can retry them elsewhere.
   func goAway() {

@@ -11,9 +11,10 @@ static inline nghttp2_nv kv_h2_header(const char *name, const char *value) {
 static inline int kv_h2_respond(nghttp2_session *session, int32_t stream,
                                 nghttp2_data_source_read_callback read) {
   nghttp2_nv headers[] = {kv_h2_header(":status", "200"),
-                          kv_h2_header("content-type", "application/grpc")};
+                          kv_h2_header("content-type", "application/grpc"),
+                          kv_h2_header("grpc-accept-encoding", "identity")};
   nghttp2_data_provider body = {.read_callback = read};
-  return nghttp2_submit_response(session, stream, headers, 2, &body);
+  return nghttp2_submit_response(session, stream, headers, 3, &body);
 }
 
 // Queues a call's status: as a whole response with `http_status`, and as trailers if that is NULL.
@@ -21,8 +22,9 @@ static inline int kv_h2_finish(nghttp2_session *session, int32_t stream, const c
                                const char *code, const char *message) {
   nghttp2_nv headers[] = {kv_h2_header(":status", http_status ? http_status : ""),
                           kv_h2_header("content-type", "application/grpc"),
+                          kv_h2_header("grpc-accept-encoding", "identity"),
                           kv_h2_header("grpc-status", code), kv_h2_header("grpc-message", message)};
-  size_t count = *message ? 4 : 3;
+  size_t count = *message ? 5 : 4;
   return http_status ? nghttp2_submit_response(session, stream, headers, count, NULL)
-                     : nghttp2_submit_trailer(session, stream, headers + 2, count - 2);
+                     : nghttp2_submit_trailer(session, stream, headers + 3, count - 3);
 }

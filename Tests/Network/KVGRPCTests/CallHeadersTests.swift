@@ -26,6 +26,15 @@ import Testing
     }
   }
 
+  @Test func onlyGRPCWithProtobufIsAccepted() {
+    for suffix in ["", "+proto", "+Proto; a=b", ";a=b"] {
+      #expect(headers([("content-type", "application/grpc" + suffix)]).isGRPC, "\(suffix)")
+    }
+    for suffix in ["-web", "-web+proto", "-web-text", "+json", "+protobuf2", "x"] {
+      #expect(!headers([("content-type", "application/grpc" + suffix)]).isGRPC, "\(suffix)")
+    }
+  }
+
   @Test func theTokenFieldOverridesTheAuthorizationField() {
     let fields = [("token", "first"), ("authorization", "bEaReR second")]
     #expect(headers(fields).token == "first")
