@@ -2,13 +2,14 @@
 
 import ssl
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from dataclasses import replace
 
 import pytest
 
 from System import http2
-from System.cluster import ETCD, Cluster
+from System.cluster import ETCD, HTTP, Cluster
 from System.credentials import PLAINTEXT, Credentials
 from System.etcd_clients import EtcdClient, EtcdError
 from System.http2 import HTTP2Client, frame, headers, message, reset
@@ -77,6 +78,10 @@ REFUSALS = {
     "two requests": (RANGE, [], message(1, GET) * 2, "internal"),
     "bad timeout": (RANGE, [("grpc-timeout", "9" * 19 + "H")], b"", "internal"),
     "timeout": (WATCH, [("grpc-timeout", "50m")], b"", "deadline_exceeded"),
+    "expired": (RANGE, [("grpc-timeout", "1n")], message(1, GET), "deadline_exceeded"),
+    "grpc-web": (RANGE, [("content-type", "application/grpc-web")], b"", "invalid_argument"),
+    "json": (RANGE, [("content-type", "application/grpc+json")], b"", "invalid_argument"),
+    "wire type": (RANGE, [], message(1, GET + b"\x22\x01\x07"), "internal"),
     "unknown": ("/no/Method", [("grpc-timeout", "99999999H")], b"", "unimplemented"),
 }
 
@@ -91,6 +96,27 @@ def test_a_refusal_ends_only_its_stream(node, connect, case):
     assert ended(node, method, code) == before + 1
     client.send(headers(3, RANGE), message(3, GET))
     assert client.wait_for(http2.DATA).stream == 3
+
+
+def test_responses_name_the_accepted_encoding(node):
+    for path in (RANGE, "/no/Method"):
+        command = ["curl", "-si", "--noproxy", "*", "--http2-prior-knowledge", "-X", "POST"]
+        command += ["-H", "content-type: application/grpc", f"{node.address(1, ETCD)}{path}"]
+        assert "grpc-accept-encoding: identity" in run(*command)
+
+
+def test_a_call_that_waits_for_a_leader_reports_its_deadline(programs):
+    with Cluster(programs, has_http=True, has_etcd=True) as cluster:
+        cluster.start_all().etcd().call("Put", key=b"k")
+        client = cluster.enter_context(closing(HTTP2Client(cluster.port(1, ETCD))))
+        for node in (2, 3):
+            cluster.stop_node(node)
+        # The deadlines are closer together than the checks of a connection's timeouts.
+        for n in range(1, 40, 2):
+            client.send(headers(n, RANGE, ("grpc-timeout", f"{200 + n}m")), message(n, GET))
+        for _ in range(20):
+            client.wait_for(http2.HEADERS)
+        assert ended(cluster, RANGE, "deadline_exceeded") == 20
 
 
 def test_the_authority_may_be_a_list_of_urls(connect):
@@ -253,6 +279,27 @@ def test_each_keyspace_lists_its_own_ports(programs):
             seconds_until(lambda c=client, urls=urls: member_urls(c) == urls, f"the URLs {urls}")
 
 
+def test_operators_name_their_hosts(programs):
+    with Cluster(programs, size=2, has_http=True, has_etcd=True) as cluster:
+        urls = ["http://db1.example.test:2379", "https://[::1]:2379"]
+        names = ["--etcd-advertise-url", ",".join(urls), "--allow-host", "LB.example.test"]
+        cluster.start_node(1, "--http-api", *names)
+        cluster.start_node(2)
+        cluster.wait_ready()
+        expected = {1: urls, 2: [f"http://{cluster.address(2, ETCD)}"]}
+        seconds_until(lambda: member_urls(cluster.etcd(2)) == expected, "the advertised URLs")
+        post = ["curl", "-s", "--noproxy", "*", "-o", "/dev/null", "-w", "%{http_code}"]
+        gateway = ["-d", '{"key":"YQ=="}', f"{cluster.address(1, ETCD)}/v3/kv/put"]
+        for request in (gateway, [f"{cluster.address(1, HTTP)}/v1/keyspaces"]):
+            for header, status in (
+                ("Host: db1.example.test:2379", "200"),
+                ("Host: lb.example.test", "200"),
+                ("Host: page.example.test", "403"),
+                ("Origin: http://lb.example.test", "403"),
+            ):
+                assert run(*post, "-H", header, *request) == status, f"{header} {request}"
+
+
 def test_a_stopping_node_sends_goaway_and_ends_its_watches(programs):
     with Cluster(programs, size=1, has_etcd=True) as cluster:
         watch = cluster.enter_context(closing(cluster.start_all().etcd().stream("Watch")))
@@ -262,6 +309,20 @@ def test_a_stopping_node_sends_goaway_and_ends_its_watches(programs):
         client.send(headers(5, RANGE), message(5, GET))
         assert client.wait_for(http2.DATA)
         cluster.stop_node(1)
-        assert client.wait_for(http2.GOAWAY).payload == (5).to_bytes(4) + bytes(4)
+        last_streams = [f.payload for f in client.frames() if f.kind == http2.GOAWAY]
+        assert last_streams == [n.to_bytes(4) + bytes(4) for n in (2**31 - 1, 5)]
         error = refusal(watch.receive)
         assert error.args == (UNAVAILABLE, "the node is shutting down; use another node")
+
+
+def test_a_call_that_crosses_the_first_goaway_is_refused(programs):
+    with Cluster(programs, size=1, has_etcd=True) as cluster, ThreadPoolExecutor() as pool:
+        client = cluster.enter_context(closing(HTTP2Client(cluster.start_all().port(1, ETCD))))
+        pool.submit(cluster.stop_node, 1)
+        assert client.wait_for(http2.GOAWAY)
+        client.send(headers(1, RANGE), message(1, GET))
+        client.send(frame(http2.PING, 1, 0, client.wait_for(http2.PING).payload))
+        rest = {received.kind: received.payload for received in client.frames()}
+        # If the node stopped waiting before the call arrived, its GOAWAY excludes the call.
+        assert rest.get(http2.RESET) == (7).to_bytes(4) or rest[http2.GOAWAY] == bytes(8)
+        assert http2.GOAWAY in rest and http2.HEADERS not in rest

@@ -50,6 +50,8 @@ package final class FrontEnd: Sendable {
   package static var clients: Int { ClientPool.capacity }
 
   package let budget: RequestBudget
+  /// The names in public DNS by which anonymous callers may reach the node without TLS.
+  package let hostNames: Set<String>
   private let node: Locked<Node?>
   private let isStopping = Atomic(false)
   private let isCutOff = Atomic(false)
@@ -59,7 +61,11 @@ package final class FrontEnd: Sendable {
   private let refusals = Locked((trail: AuditTrail(), isSummaryScheduled: false))
 
   /// Without a node, every caller is refused with `notReady` until `nodeStarted` is called.
-  package init(_ node: Node? = nil, budget: RequestBudget = RequestBudget(), loops: Int = 1) {
+  package init(
+    _ node: Node? = nil, budget: RequestBudget = RequestBudget(), loops: Int = 1,
+    hostNames: Set<String> = []
+  ) {
+    self.hostNames = hostNames
     pool = Locked(ClientPool(loops: loops))
     self.node = Locked(node)
     self.budget = budget

@@ -38,7 +38,7 @@ package struct HTTPAPI: HTTPService {
       }
       let (route, segments) = try Route.select(request, from: Self.routes)
       let user = try authenticate(request)
-      if user.token == nil { try BrowserGuard.checkHost(request) }
+      if user.token == nil { try BrowserGuard.checkHost(request, names: frontEnd.hostNames) }
       try route.checkContent(request)
       let client = try frontEnd.client(for: user, on: loop)
       let parsed = Result { try Arguments(request, route, segments) }

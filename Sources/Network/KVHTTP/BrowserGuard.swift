@@ -27,20 +27,29 @@ package enum BrowserGuard {
 
   /// A page whose DNS name is rebound to the node's address has the API's origin, but its requests
   /// still carry that name. With TLS, the browser rejects the node's certificate for that name.
-  package static func checkHost(_ request: HTTPRequest) throws(Refusal) {
-    guard !request.isEncrypted, let host = request.header("host"), !isPrivate(host) else { return }
+  /// `names` are the node's own and those that its operator allows, in their `canonical` form.
+  package static func checkHost(_ request: HTTPRequest, names: Set<String>) throws(Refusal) {
+    guard !request.isEncrypted, let host = request.header("host"),
+      host.utf8.first != UInt8(ascii: "[")
+    else { return }
+    let name = Substring(host.utf8.prefix { $0 != UInt8(ascii: ":") })
+    guard !isPrivate(name), !names.contains(canonical(name)) else { return }
     throw Refusal(
       message:
-        "host '\(host)' refused to prevent DNS rebinding: use the node's IP address, or enable TLS")
+        "host '\(host)' refused to prevent DNS rebinding: use the node's IP address, enable TLS, or"
+        + " start the node with --allow-host")
   }
 
-  private static func isPrivate(_ host: String) -> Bool {
-    if host.utf8.first == UInt8(ascii: "[") { return true }
-    let name = host.utf8.prefix { $0 != UInt8(ascii: ":") }
-    let labels = name.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
+  /// DNS ignores case, and the dot that ends an absolute name.
+  package static func canonical(_ name: Substring) -> String {
+    name.dropLast(name.hasSuffix(".") ? 1 : 0).lowercased()
+  }
+
+  private static func isPrivate(_ name: Substring) -> Bool {
+    let labels = name.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
     let isAddress = labels.count == 4 && labels.allSatisfy { UInt8(Substring($0)) != nil }
     if isAddress || labels.count == 1 { return true }
-    let lowercased = Substring(name).lowercased()
+    let lowercased = name.lowercased()
     return privateSuffixes.contains { lowercased.hasSuffix($0) }
   }
 }

@@ -12,12 +12,14 @@ import KVWire
 /// The open ports of `--etcd`.
 struct EtcdPorts: Sendable {
   private(set) var all: [(server: GRPCServer, url: EtcdURL)] = []
+  private let advertised: [EtcdURL]
 
   init(
-    _ settings: [FrontEndSettings.Etcd], _ frontEnd: FrontEnd, _ configuration: ServerConfiguration
+    _ settings: FrontEndSettings, _ frontEnd: FrontEnd, _ configuration: ServerConfiguration
   ) throws(FrontEnds.StartError) {
     let mode = configuration.node.security.mode
-    for (address, keyspace) in settings {
+    advertised = settings.hostNames.advertised
+    for (address, keyspace) in settings.etcd {
       do {
         let server = try GRPCServer(
           on: Listener.numericAddress(of: address), tls: configuration.tls,
@@ -31,6 +33,10 @@ struct EtcdPorts: Sendable {
         throw .init(description: "\(error); choose another address with --etcd")
       }
     }
+    guard urls.count <= EtcdURL.limits.count else {
+      throw .init(
+        description: "the etcd ports have \(urls.count) URLs; the limit is \(EtcdURL.limits.count)")
+    }
     let bytes = urls.map { ($0.keyspace + $0.url).utf8.count }.reduce(0, +)
     guard bytes <= EtcdURL.limits.bytes else {
       throw .init(
@@ -39,7 +45,11 @@ struct EtcdPorts: Sendable {
     }
   }
 
-  var urls: [EtcdURL] { all.map(\.url) }
+  /// The operator's URLs for a keyspace replace those of its ports.
+  var urls: [EtcdURL] {
+    advertised
+      + all.map(\.url).filter { url in !advertised.contains { $0.keyspace == url.keyspace } }
+  }
 
   /// A port on all interfaces is announced with the host at which the other nodes reach this one.
   private static func url(_ address: HostPort, _ configuration: ServerConfiguration) -> String {

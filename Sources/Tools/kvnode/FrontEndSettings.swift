@@ -12,26 +12,27 @@ import KVWire
 struct FrontEndSettings {
   typealias Etcd = (address: HostPort, keyspace: String)
 
-  static let flags = [
-    Flag("http-api", "also serve the HTTP/JSON API for keys and values on the --http port"),
-    Flag(
-      "redis", value: "HOST:PORT",
-      "address for Redis clients, by convention the node's port plus 2000 (default: no Redis"
-        + " port)"),
-    Flag(
-      "redis-keyspace", value: "NAME", default: "redis",
-      "keyspace of Redis database 0; database N uses NAME-N. A missing one is created at its first"
-        + " use, as a pinned cp keyspace"),
-    Flag(
-      "redis-redeliver",
-      "return the element of a blocking pop to its key after 30 s if this node has not confirmed"
-        + " its delivery. No job is lost if the node dies, but one can run twice"),
-    Flag(
-      "etcd", value: "HOST:PORT[=KEYSPACE]", repeats: true,
-      "address for etcd clients, and the history keyspace that it serves, which is 'etcd' if"
-        + " omitted. A missing keyspace is created at its first use. Repeat the flag for more"
-        + " ports (default: no etcd port)"),
-  ]
+  static let flags =
+    [
+      Flag("http-api", "also serve the HTTP/JSON API for keys and values on the --http port"),
+      Flag(
+        "redis", value: "HOST:PORT",
+        "address for Redis clients, by convention the node's port plus 2000 (default: no Redis"
+          + " port)"),
+      Flag(
+        "redis-keyspace", value: "NAME", default: "redis",
+        "keyspace of Redis database 0; database N uses NAME-N. A missing one is created at its first"
+          + " use, as a pinned cp keyspace"),
+      Flag(
+        "redis-redeliver",
+        "return the element of a blocking pop to its key after 30 s if this node has not confirmed"
+          + " its delivery. No job is lost if the node dies, but one can run twice"),
+      Flag(
+        "etcd", value: "HOST:PORT[=KEYSPACE]", repeats: true,
+        "address for etcd clients, and the history keyspace that it serves, which is 'etcd' if"
+          + " omitted. A missing keyspace is created at its first use. Repeat the flag for more"
+          + " ports (default: no etcd port)"),
+    ] + HostNames.flags
 
   let servesHTTPAPI: Bool
   /// The address of the Redis port as `host:port`, or `nil` if there is none.
@@ -39,6 +40,7 @@ struct FrontEndSettings {
   let redisKeyspace: String
   let redisRedelivers: Bool
   let etcd: [Etcd]
+  let hostNames: HostNames
 
   init(_ settings: Settings) throws(UsageError) {
     servesHTTPAPI = settings.isOn("http-api")
@@ -55,6 +57,7 @@ struct FrontEndSettings {
     guard etcd.count <= EtcdURL.limits.count else {
       throw UsageError("--etcd has \(etcd.count) addresses; the limit is \(EtcdURL.limits.count)")
     }
+    hostNames = try HostNames(settings, keyspaces: etcd.map(\.keyspace))
   }
 
   private static func etcdPort(_ text: String) throws(UsageError) -> Etcd {

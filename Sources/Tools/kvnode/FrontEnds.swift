@@ -46,8 +46,11 @@ final class FrontEnds: Sendable {
     servesHTTPAPI = settings.servesHTTPAPI
     let files = settings.isEnabled ? configuration.tlsFiles : nil
     callerTLS = try files.map { try TLSContext(TLSFiles(authority: $0.authority)) }
-    frontEnd = FrontEnd(budget: configuration.budget, loops: configuration.node.workers.count)
-    etcd = try EtcdPorts(settings.etcd, frontEnd, configuration)
+    let addresses = [configuration.node.address, configuration.listen, configuration.http ?? ""]
+    frontEnd = FrontEnd(
+      budget: configuration.budget, loops: configuration.node.workers.count,
+      hostNames: settings.hostNames.accepted(by: addresses + settings.etcd.map { "\($0.address)" }))
+    etcd = try EtcdPorts(settings, frontEnd, configuration)
     http = HTTPPort(frontEnd, etcd: etcd)
     for (server, url) in etcd.all {
       log("serving the keyspace '\(url.keyspace)' to etcd clients at \(url.url)")

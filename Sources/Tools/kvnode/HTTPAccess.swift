@@ -19,10 +19,10 @@ enum HTTPAccess {
     ("WWW-Authenticate", #"Bearer realm="kvstore""#),
   ]
 
-  /// `servesAPI` is whether the port also serves keys and values.
+  /// `servesAPI` is whether the port also serves keys and values. See `FrontEnd.hostNames`.
   init(
     _ request: HTTPRequest, path: String, _ policy: AccessPolicy, servesAPI: Bool,
-    wallMilliseconds: UInt64
+    hostNames: Set<String>, wallMilliseconds: UInt64
   ) {
     func refusal(_ status: UInt32, _ reason: String, user: String = "") -> HTTPAccess {
       .refused(
@@ -36,7 +36,8 @@ enum HTTPAccess {
     case .off, .provisional:
       // An anonymous caller sees keys only if the API would let the same request read them.
       let showsKeys =
-        servesAPI && policy.enforcement == .off && (try? BrowserGuard.checkHost(request)) != nil
+        servesAPI && policy.enforcement == .off
+        && (try? BrowserGuard.checkHost(request, names: hostNames)) != nil
       self = .granted(Viewer(isAdmin: true) { _ in showsKeys ? [Bytes()] : [] }, token: nil)
     case .pending:
       self = .refused(

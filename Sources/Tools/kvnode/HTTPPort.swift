@@ -145,7 +145,7 @@ final class HTTPPort: Sendable {
     }
     let access = HTTPAccess(
       request, path: route.rawValue, node.server.accessPolicy, servesAPI: servesAPI,
-      wallMilliseconds: SystemClock.wallMilliseconds())
+      hostNames: frontEnd.hostNames, wallMilliseconds: SystemClock.wallMilliseconds())
     switch (route.rule, access) {
     case (.monitor(let content), .granted(let viewer, let token)):
       return await content(node, viewer, token)

@@ -103,14 +103,16 @@ private func status<Value>(_ body: () throws -> Value) -> UInt32 {
   @Test(arguments: [
     ("127.0.0.1:8", true), ("[::1]:8", true), ("localhost", true), ("kv-0.kv.data.svc:8", true),
     ("page.example:8", false), ("127.0.0.1.example", false), ("localhost.example", false),
-    ("example.", false),
+    ("example.", false), ("db.example:8", true), ("DB.Example.:8", true), ("a.db.example", false),
   ])
   func publicNamesNeedTLS(host: String, isAccepted: Bool) {
     let line = "GET /v1/keyspaces"
     let headers = [(name: "host", value: host)]
-    #expect(
-      status { try BrowserGuard.checkHost(request(line, headers)) } == (isAccepted ? 200 : 403))
-    #expect(status { try BrowserGuard.checkHost(request(line, headers, isEncrypted: true)) } == 200)
+    for isEncrypted in [false, true] {
+      let sent = request(line, headers, isEncrypted: isEncrypted)
+      let found = status { try BrowserGuard.checkHost(sent, names: ["db.example"]) }
+      #expect(found == (isAccepted || isEncrypted ? 200 : 403))
+    }
   }
 
   @Test func jsonIsBoundedBeforeItIsParsed() {

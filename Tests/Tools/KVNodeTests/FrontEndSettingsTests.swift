@@ -26,6 +26,12 @@ import Testing
     (["--redis", "127.0.0.1:8401", "--http", "127.0.0.1:8401"], "HTTP address"),
     (["--etcd", "2379=a"], "has no host"), (["--etcd", "127.0.0.1:2379="], "invalid keyspace"),
     (["--etcd", "127.0.0.1:2379=a", "--etcd", "127.0.0.1:2379=b"], "etcd address"),
+    (["--allow-host", "db.example:80"], "not a DNS name"),
+    (["--allow-host", "*"], "not a DNS name"),
+    (["--etcd-advertise-url", "http://db.example:1"], "needs an etcd port"),
+    (["--etcd", "127.0.0.1:1", "--etcd-advertise-url", "http://a:1=b"], "needs an etcd port"),
+    (["--etcd", "127.0.0.1:1", "--etcd-advertise-url", "a:1"], "write http://HOST:PORT"),
+    (["--etcd", "127.0.0.1:1", "--etcd-advertise-url", "http://u@a:1"], "write http://HOST:PORT"),
     (["--redis-keyspace", "a b"], "--redis-keyspace"),
     (["--redis-keyspace", String(repeating: "k", count: 62)], "1 to 61"),
   ])

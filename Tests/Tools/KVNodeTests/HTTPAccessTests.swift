@@ -32,7 +32,8 @@ private func basic(_ pair: String) -> String { "Basic " + Encodings.base64(Array
       headers: header.map { [("authorization", $0)] } ?? [], isEncrypted: isEncrypted,
       isLoopback: isLoopback, remote: "client:1")
     return HTTPAccess(
-      request, path: "/", AccessPolicy(table, enforcement), servesAPI: false, wallMilliseconds: 1000
+      request, path: "/", AccessPolicy(table, enforcement), servesAPI: false, hostNames: [],
+      wallMilliseconds: 1000
     )
   }
 

@@ -34,7 +34,9 @@ enum Gateway {
       let call = try EtcdCall(
         route.method, from: Caller(request), to: service, transport: exchange,
         on: LoopTaskExecutor(loop: loop))
-      if call.store?.user.isAnonymous == true { try BrowserGuard.checkHost(request) }
+      if call.store?.user.isAnonymous == true {
+        try BrowserGuard.checkHost(request, names: service.frontEnd.hostNames)
+      }
       return .accept(
         bodyLimit: route.method.needsCredentials ? EtcdLimits.jsonBytes : EtcdLimits.anonymousBytes,
         waits: route.method.waitsForOthers, handler: { await exchange.respond(to: $0, call) })
