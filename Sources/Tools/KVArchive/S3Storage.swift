@@ -10,7 +10,7 @@ package struct S3Storage {
     ),
     (
       Flag(
-        "s3-sse", value: "METHOD", "the object's server-side encryption, such as AES256 or aws:kms"),
+        "s3-sse", value: "METHOD", "the server-side encryption, such as AES256 or aws:kms"),
       "x-amz-server-side-encryption"
     ),
     (

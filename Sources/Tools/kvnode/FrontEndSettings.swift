@@ -21,8 +21,8 @@ struct FrontEndSettings {
           + " port)"),
       Flag(
         "redis-keyspace", value: "NAME", default: "redis",
-        "keyspace of Redis database 0; database N uses NAME-N. A missing one is created at its first"
-          + " use, as a pinned cp keyspace"),
+        "keyspace of Redis database 0; database N uses NAME-N. A missing one is created at its"
+          + " first use, as a pinned cp keyspace"),
       Flag(
         "redis-redeliver",
         "return the element of a blocking pop to its key after 30 s if this node has not confirmed"
