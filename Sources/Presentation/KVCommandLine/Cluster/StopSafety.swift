@@ -15,6 +15,8 @@ package struct StopSafety: ClusterListing {
   private let node: NodeID
   private var groups: [GroupID] = []
   private var reasons: [String] = []
+  /// The ap keyspaces whose default level needs the node. They do not make a stop unsafe.
+  private var keyspacesAtAll: [String] = []
   /// Whether one of the groups has a majority now, and may later keep it without the node.
   package private(set) var isWorthWaiting = false
   /// Whether every one of the groups has too few replicas to ever spare one.
@@ -35,6 +37,13 @@ package struct StopSafety: ClusterListing {
   package init(_ node: NodeID, _ status: ClusterStatus, earlier: ClusterStatus, unfit: [NodeID]) {
     self.node = node
     let map = status.view.map
+    let holdsPartitions = map.replicaSets.dropFirst().contains {
+      ($0.voters + $0.incoming).contains { $0.node == node }
+    }
+    if holdsPartitions {
+      let affected = map.keyspaces.filter { $0.mode == .ap && $0.apSettings.level == .all }
+      keyspacesAtAll = affected.map(\.name).sorted()
+    }
     let peers = status.rows.flatMap { $0.report?.peers ?? [] }.filter { $0.link == .connected }
     // A node that seems stopped may be running across a network partition, so it is checked too.
     let stopped = status.unresponsive.filter { silent in !peers.contains { $0.node == silent } }
@@ -117,6 +126,13 @@ package struct StopSafety: ClusterListing {
     return (["\(node) is not safe to stop\(loss)"] + reasons).joined(separator: ". ") + "."
   }
 
+  package var warnings: [String] {
+    keyspacesAtAll.map {
+      "keyspace '\($0)' has the default level all, so requests at that level fail in the "
+        + "partitions of \(node) while it is stopped"
+    }
+  }
+
   package func text(width: Int) -> String { TextLayout.sentences([summary], width: width) }
 
   package func json() -> JSON {
@@ -124,7 +140,7 @@ package struct StopSafety: ClusterListing {
       "node": .text("\(node)"), "safe": .bool(isSafe), "worth_waiting": .bool(isWorthWaiting),
       "meta": .bool(groups.contains(.meta)),
       "partitions": .array(groups.filter { $0 != .meta }.map(\.partitionJSON)),
-      "detail": .text(summary),
+      "detail": .text(summary), "warnings": .array(warnings.map { .text($0) }),
     ])
   }
 }

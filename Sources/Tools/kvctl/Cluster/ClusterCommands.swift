@@ -132,6 +132,8 @@ enum ClusterCommands {
         + " and no node that is down, drained, shutting down or out of disk space. A group with"
         + " one or two replicas needs all of them, so --wait does not wait for it. With -o json,"
         + " worth_waiting is false if each named group is that small or has no majority already.",
+      "--safe-to-stop also warns of each ap keyspace whose default level is all, because that level"
+        + " needs every replica. A warning does not change the exit code.",
     ]
   ) { context in
     let wait = try context.settings.duration("wait") ?? .zero

@@ -35,6 +35,7 @@ struct SafeToStop {
       }
     }
     Administration(context).show(safety)
+    for warning in safety.warnings { Console.err("warning: \(warning)") }
     return safety.isSafe ? .ok : .unavailable
   }
 
