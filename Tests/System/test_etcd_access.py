@@ -142,6 +142,15 @@ def test_permissions(cluster, users, clients, call):
                 assert admin.call("Range", **INSIDE).header.revision == revision, name
 
 
+@pytest.mark.parametrize("method", ["Lock", "Campaign"])
+@pytest.mark.parametrize("name", ["writer", "editor"])
+def test_a_denied_contender_leaves_no_lease(clients, method, name):
+    leases = clients["admin"].call("LeaseLeases").leases
+    with pytest.raises(EtcdError, match=DENIED):
+        clients[name].call(method, name=b"other")
+    assert clients["admin"].call("LeaseLeases").leases == leases
+
+
 def test_methods_outside_the_table_are_unimplemented(clients):
     for method in methods().keys() - {call[0] for call in CALLS} - {"Authenticate"}:
         with pytest.raises(EtcdError, match="does not implement this call: use 'kvctl "):

@@ -6,6 +6,18 @@ enum EtcdLimits {
   static var timeout: TimeAmount { .seconds(7) }
   /// How long a call that also works without a leader waits for one.
   static var probeTimeout: TimeAmount { .seconds(2) }
+  /// How long the result of a probe is reused.
+  static var probeReuse: TimeAmount { .milliseconds(100) }
+  /// How long a probe waits for the alarms of another node. It then assumes that there are none.
+  static var alarmTimeout: TimeAmount { .milliseconds(500) }
+  /// The interval at which a port checks its leader while a stream requires one.
+  static var leaderInterval: TimeAmount { .seconds(1) }
+  /// The time without a leader after which the calls that require one end, which is etcd's.
+  static var leaderWait: TimeAmount { .seconds(3) }
+  /// How long a serializable read waits for the leader, and how often it then asks any replica
+  /// before it tries the leader again.
+  static var leaderAttempt: TimeAmount { .seconds(1) }
+  static var replicaAttempts: Int { 7 }
   /// The interval at which streams and lock waiters are authenticated again.
   static var tick: TimeAmount { .milliseconds(500) }
   /// Maximum size of a request that needs no credentials, and of a gateway request's JSON. A larger

@@ -7,11 +7,12 @@ package import KVLoop
 internal import KVWire
 
 /// Serves one history keyspace as an etcd cluster, over gRPC and as JSON. All state in this module
-/// but `ServedKeyspace` is confined to one event loop. See docs/internals/etcd.md.
+/// that is not `Locked` is confined to one event loop. See docs/internals/etcd.md.
 package final class EtcdService: GRPCService, HTTPService, @unchecked Sendable {
   package let usage: GRPCUsage
   let frontEnd: FrontEnd
   let keyspace: ServedKeyspace
+  let health: PortHealth
   let ranges: RequestGate
   let streams: OpenStreams
   let renewals = LeaseRenewals()
@@ -21,21 +22,23 @@ package final class EtcdService: GRPCService, HTTPService, @unchecked Sendable {
     let usage = GRPCUsage()
     let served = ServedKeyspace(name: keyspace, frontEnd: frontEnd)
     let ranges = RequestGate("range reads", limit: EtcdLimits.ranges)
-    return (0..<count).map { _ in EtcdService(usage, frontEnd, served, ranges, loops: count) }
+    let health = PortHealth(frontEnd: frontEnd, keyspace: keyspace)
+    return (0..<count).map { _ in
+      EtcdService(usage, frontEnd, served, health, ranges, loops: count)
+    }
   }
 
   private init(
-    _ usage: GRPCUsage, _ frontEnd: FrontEnd, _ keyspace: ServedKeyspace, _ ranges: RequestGate,
-    loops: Int
+    _ usage: GRPCUsage, _ frontEnd: FrontEnd, _ keyspace: ServedKeyspace, _ health: PortHealth,
+    _ ranges: RequestGate, loops: Int
   ) {
     streams = OpenStreams(loops: loops)
     self.usage = usage
     self.frontEnd = frontEnd
     self.keyspace = keyspace
+    self.health = health
     self.ranges = ranges
   }
-
-  var isHealthy: Bool { frontEnd.isReady && frontEnd.hasMajority }
 
   package func kind(ofMethod path: String) -> GRPCMethodKind? {
     EtcdMethod(rawValue: path).map {
@@ -52,7 +55,10 @@ package final class EtcdService: GRPCService, HTTPService, @unchecked Sendable {
         token: call.token, commonName: call.peerCommonName, isConfidential: call.isConfidential,
         remote: call.remote, requiresLeader: call.requiresLeader, deadline: call.deadline)
       if !method.needsCredentials { call.messageLimit = EtcdLimits.anonymousBytes }
-      return try EtcdCall(method, from: caller, to: self, transport: call, on: call.executor)
+      let accepted = try EtcdCall(
+        method, from: caller, to: self, transport: call, on: call.executor)
+      try accepted.begin()
+      return accepted
     } catch {
       throw GRPCStatus(error.code, error.message)
     }

@@ -22,6 +22,7 @@ package final class FrontEnd: Sendable {
     package var ownTLS: TLSContext?
     /// Returns the known etcd ports of all nodes.
     package var etcdURLs: @Sendable () -> [(NodeID, EtcdURL)] = { [] }
+    package var local = LocalNode()
 
     /// - Parameters:
     ///   - endpoints: The endpoints of the clients, starting with this node.
@@ -82,6 +83,8 @@ package final class FrontEnd: Sendable {
 
   /// Zero until the node has started.
   package var nodeID: NodeID { node.withLock { $0?.id } ?? NodeID(0) }
+
+  package var localNode: LocalNode { node.withLock { $0?.local } ?? LocalNode() }
 
   /// The URLs at which nodes serve `keyspace` to etcd clients. A node is missing if it has been
   /// unreachable since this one started.

@@ -1,7 +1,7 @@
 internal import Glibc
 package import KVAccess
 package import KVBase
-internal import KVCommand
+package import KVCommand
 internal import KVDriver
 internal import KVFiles
 internal import KVHost
@@ -16,9 +16,12 @@ package import KVWire
 
 /// A running node with its event loop, threads and stores.
 package final class Server: Sendable {
+  package typealias State = (map: ClusterMap, report: NodeReport, health: HealthReport)
+
   private let loop: EventLoop
   private let worker: Worker
   private let collector: MetricsCollector
+  private let stateReading: SharedReading<State>
   /// Reads the certificate files, which may block. `nil` on a node without certificates.
   private let reloader: WriterThread<Void>?
   /// The numeric address that the node listens on.
@@ -75,6 +78,7 @@ package final class Server: Sendable {
       onStop($0)
     }
     collector = MetricsCollector(worker, configuration.node, store: opened.machines.value.store)
+    stateReading = Self.makeStateReading(of: worker)
     reloader = configuration.tls.map { [certificates = worker.certificates, worker] _ in
       WriterThread(name: "kv-reload", limit: 1) { [weak worker] _ in
         for line in certificates.reload() { worker?.report(line) }
@@ -106,6 +110,18 @@ package final class Server: Sendable {
 
   deinit { reloader?.stop() }
 
+  private static func makeStateReading(of worker: Worker) -> SharedReading<State> {
+    SharedReading(timeout: ServerLimits.metricsTimeout) { finish in
+      worker.loop.post {
+        let measured = worker.assumeIsolated { worker in
+          let now = worker.io.now
+          return worker.driver.withCore { core, _ in core.measurements(now: now) }
+        }
+        finish((measured.map, measured.report, measured.health))
+      }
+    }
+  }
+
   /// Checks that a new node could use the listen address, the data directory and the audit log,
   /// and can open enough files. Call it before adding the node to a cluster.
   package static func checkStart(_ configuration: ServerConfiguration, log: (String) -> Void) throws
@@ -128,6 +144,9 @@ package final class Server: Sendable {
 
   /// The node's liveness and readiness. Does not wait for the event loop or the disk.
   package var health: NodeHealth { worker.healthMonitor.health() }
+
+  /// Returns the node's map and reports, or `nil` if the event loop is blocked.
+  package func state() async -> State? { await stateReading.read() }
 
   /// The node's copy of the users and roles. Does not wait for the event loop.
   package var accessPolicy: AccessPolicy { worker.accessPolicy.withLock { $0 } }

@@ -113,6 +113,9 @@ final class FrontEnds: Sendable {
     node.id = configuration.node.node
     node.ownTLS = configuration.tls
     node.etcdURLs = { ownURLs + server.peerEtcdURLs }
+    node.local.hasCertificate = configuration.tls != nil
+    node.local.livenessProblem = { server.health.notLive.first?.message }
+    node.local.state = { await server.state() }
     frontEnd.nodeStarted(node)
     for (port, _) in etcd.all {
       server.monitorPauses(of: port.loops, port: "the etcd port \(port.address.port)")

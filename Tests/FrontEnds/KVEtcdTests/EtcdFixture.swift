@@ -4,6 +4,7 @@ import KVBase
 import KVCommand
 import KVEtcdWire
 import KVFrontEnd
+import KVHTTP
 import KVLoop
 import TestSupport
 import Testing
@@ -52,20 +53,50 @@ final class EtcdFixture: @unchecked Sendable {
   func start(_ method: EtcdMethod, _ json: String, requiresLeader: Bool = false) throws
     -> RecordedCall
   {
+    let recorded = try open(method, requiresLeader: requiresLeader)
+    try recorded.request(json)
+    return recorded
+  }
+
+  /// Starts a call without a request. The planted fault applies only to `EtcdCall.begin`.
+  func open(_ method: EtcdMethod, requiresLeader: Bool, fault: EtcdFault? = nil) throws
+    -> RecordedCall
+  {
     let recorded = try RecordedCall(method, on: loop)
     _ = loop.post { [service, loop] in
       let caller = Caller(
         token: nil, commonName: nil, isConfidential: true, remote: "test",
         requiresLeader: requiresLeader, deadline: nil)
-      do throws(EtcdError) {
+      do {
         recorded.call = try EtcdCall(
           method, from: caller, to: service, transport: recorded, on: LoopTaskExecutor(loop: loop))
+        try FaultPlanting.with(fault: fault) { try recorded.call?.begin() }
       } catch {
-        recorded.end(error)
+        recorded.end(EtcdError(any: error))
       }
     }
-    try recorded.request(json)
     return recorded
+  }
+
+  /// Returns once the event loop has finished its earlier work.
+  func synchronize() async {
+    await withCheckedContinuation { done in _ = loop.post { done.resume() } }
+  }
+
+  /// Leaves the services without any replica, although their node still reports a majority.
+  func killNode() { node.kill() }
+
+  /// Returns the status and the body of the response to a probe.
+  func probe(_ path: String, _ query: String = "", method: String = "GET") async -> String {
+    let request = HTTPRequest(
+      method: method, path: path, query: query, isEncrypted: false, isLoopback: true, remote: "test"
+    )
+    let response =
+      switch service.admit(request, on: loop) {
+      case .respond(let response): response
+      case .accept(_, _, _, let handler): await handler([])
+      }
+    return "\(response.status) \(String(decoding: response.body, as: UTF8.self))"
   }
 
   /// Runs a unary call, and throws its error.
@@ -120,6 +151,10 @@ final class RecordedCall: CallTransport, @unchecked Sendable {
     let message = try requests.messages(from: Array(json.utf8), limit: 1)[0]
     _ = loop.post { self.call?.receive(message) }
   }
+
+  var isSilent: Bool { received.withLock { $0.isEmpty } }
+
+  func cancel() { _ = loop.post { self.call?.close() } }
 
   /// Waits for the next response, or throws the error that ended the call.
   func next() async throws -> Response {

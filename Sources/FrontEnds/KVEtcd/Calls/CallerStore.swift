@@ -51,7 +51,21 @@ final class CallerStore: Sendable {
   }
 
   func send(_ request: HistoryRequest, _ custom: CallOptions? = nil) async throws -> Reply {
-    try await perform { await client.perform(.history(request), custom ?? options()) }
+    try await perform { await attempt(request, custom ?? options()) }
+  }
+
+  /// Returns `nil` instead of creating the keyspace.
+  func sendIfExists(_ request: HistoryRequest, _ options: CallOptions) async throws -> Reply? {
+    let outcome = await attempt(request, options)
+    if outcome.lacksKeyspace { return nil }
+    guard case .applied = outcome, !keyspace.isOpen else { return try reply(from: outcome) }
+    return try await send(request, options)
+  }
+
+  private func attempt(_ request: HistoryRequest, _ options: CallOptions) async -> Outcome {
+    await SerializableRead.run(options, after: keyspace.returned) {
+      await client.perform(.history(request), $0)
+    }
   }
 
   /// Repeats the attempt once if the keyspace has to be created first.

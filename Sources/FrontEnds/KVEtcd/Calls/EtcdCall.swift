@@ -27,7 +27,7 @@ final class EtcdCall: @unchecked Sendable {
     _ method: EtcdMethod, from caller: Caller, to service: EtcdService,
     transport: any CallTransport, on executor: LoopTaskExecutor
   ) throws(EtcdError) {
-    if caller.requiresLeader, !service.frontEnd.hasMajority { throw .noLeader }
+    if caller.requiresLeader, service.health.isLeaderLost { throw .noLeader }
     store = method.needsCredentials ? try CallerStore(caller, service, on: executor.loop) : nil
     self.method = method
     self.caller = caller
@@ -37,6 +37,15 @@ final class EtcdCall: @unchecked Sendable {
   }
 
   // MARK: Events of the transport
+
+  /// A stream can stay silent for ever, so it is monitored before its first request. Unless this
+  /// throws, the transport must later call `close`.
+  func begin() throws(EtcdError) {
+    guard method.streamsRequests, let store, !EtcdFault.silentStreamUnmonitored.isPlanted else {
+      return
+    }
+    try service.streams.add(self, client: store.client)
+  }
 
   func receive(_ request: Bytes) {
     guard isOpen else { return }
@@ -91,9 +100,8 @@ final class EtcdCall: @unchecked Sendable {
   private func route(_ bytes: Bytes) throws(EtcdError) {
     guard let store else {
       let request = try ProtoMessage(bytes)
-      return respond(
-        method == .authenticate
-          ? try AuthCalls.authenticate(request, self) : try HealthStream.check(request, service))
+      guard method == .authenticate else { return try HealthStream.check(request, self) }
+      return respond(try AuthCalls.authenticate(request, self))
     }
     if method.isLongLived { try service.streams.add(self, client: store.client) }
     func reply(_ serve: @escaping @Sendable (ProtoMessage) async throws -> [UInt8]) {
@@ -119,7 +127,9 @@ final class EtcdCall: @unchecked Sendable {
       run { try await ElectionCalls(call: self, store: store).observe(ProtoMessage(bytes)) }
     case .members:
       reply { _ in try await ClusterCalls(store: store).members(self.service.frontEnd) }
-    case .status: reply { _ in try await ClusterCalls(store: store).status() }
+    case .status:
+      let alarms = service.health.alarms(on: executor)
+      reply { _ in try await ClusterCalls(store: store).status(alarms) }
     case .alarm: reply(ClusterCalls(store: store).alarms)
     case .defragment: respond(try ClusterCalls(store: store).defragment())
     case .authStatus: respond(AuthCalls.status(store))

@@ -5,7 +5,7 @@ internal import KVFrontEnd
 internal import KVLoop
 
 /// The streams and lock waiters of a port. It ends those whose credentials have become invalid, or
-/// that require a leader on a node without a majority.
+/// that require a leader while the port has none.
 final class OpenStreams {
   private var calls: [ObjectIdentifier: (call: EtcdCall, client: ObjectIdentifier)] = [:]
   private var callsByClient: [ObjectIdentifier: Int] = [:]
@@ -23,7 +23,9 @@ final class OpenStreams {
     largePages = RequestGate("large pages of watches", limit: EtcdLimits.largePages / loops)
   }
 
+  /// Does nothing if the call has been added before.
   func add(_ call: EtcdCall, client: Client) throws(EtcdError) {
+    guard calls[ObjectIdentifier(call)] == nil else { return }
     let id = ObjectIdentifier(client)
     guard callsByClient[id] != nil || callsByClient.count < clientLimit else {
       throw .tooManyRequests
@@ -52,7 +54,10 @@ final class OpenStreams {
       } catch {
         call.finish(call.caller.error(for: error))
       }
-      if call.caller.requiresLeader, !frontEnd.hasMajority { call.finish(.noLeader) }
+      if call.caller.requiresLeader {
+        call.service.health.monitorLeader(on: call.executor)
+        if call.service.health.isLeaderLost { call.finish(.noLeader) }
+      }
       call.stream?.tick(now: now)
     }
   }

@@ -37,6 +37,7 @@ final class ServedKeyspace: Sendable {
   }
 
   let name: String
+  let returned = ReturnedRevisions()
   private let frontEnd: FrontEnd
   /// The port's loops share it, because a client may use several connections.
   private let state = Locked(State())
@@ -81,6 +82,7 @@ final class ServedKeyspace: Sendable {
 
   /// Returns the header for the response to `reply`, and updates `latest`.
   func header(for reply: HistoryReply, _ receipt: KVWire.Receipt) -> ResponseHeader {
+    returned.record(reply.revision, floor: reply.floor)
     var header = state.withLock { state in
       if reply.keyspace != state.id { state.serve(reply.keyspace, as: frontEnd.nodeID) }
       state.record(reply, term: receipt.term)
@@ -91,6 +93,7 @@ final class ServedKeyspace: Sendable {
   }
 
   func header(at revision: Revision) -> ResponseHeader {
+    if !EtcdFault.watchedRevisionForgotten.isPlanted { returned.record(revision) }
     var header = latest
     header.revision = revision
     return header

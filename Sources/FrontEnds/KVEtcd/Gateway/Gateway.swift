@@ -8,14 +8,18 @@ internal import KVWire
 
 /// The HTTP routes of an etcd port.
 enum Gateway {
-  private static let probes: Set = ["/version", "/health", "/livez", "/readyz"]
+  private static let version = response(
+    .object([
+      "etcdserver": .text(ClusterCalls.version), "etcdcluster": .text(ClusterCalls.clusterVersion),
+    ]))
   private static let routes = Dictionary(
     uniqueKeysWithValues: EtcdMethod.allCases.compactMap { method in
       method.gateway.map { ($0.path, (method: method, request: $0.request, response: $0.response)) }
     })
 
   static func serves(_ path: String) -> Bool {
-    path.hasPrefix("/v3/") || path.hasPrefix("/v3beta/") || probes.contains(path)
+    path.hasPrefix("/v3/") || path.hasPrefix("/v3beta/") || path == "/version"
+      || HTTPProbe.serves(path)
   }
 
   static func admit(_ request: HTTPRequest, to service: EtcdService, on loop: EventLoop)
@@ -26,7 +30,8 @@ enum Gateway {
     let route = routes[path]
     do {
       try BrowserGuard.checkOrigin(request)
-      if probes.contains(request.path) { return .respond(probe(request.path, service)) }
+      if request.path == "/version" { return .respond(version) }
+      if let probe = HTTPProbe.admit(request, to: service, on: loop) { return probe }
       guard let route else { throw EtcdMethod.unimplemented(path) }
       guard request.method == "POST" else { throw EtcdError(.unimplemented, "Method Not Allowed") }
       let exchange = GatewayExchange(
@@ -46,23 +51,6 @@ enum Gateway {
       service.usage.record(refusal.code, method: route?.method.rawValue ?? "unknown")
       return .respond(response(refusal, to: route?.method))
     }
-  }
-
-  private static func probe(_ path: String, _ service: EtcdService) -> HTTPResponse {
-    guard path != "/version" else {
-      return response(
-        .object([
-          "etcdserver": .text(ClusterCalls.version),
-          "etcdcluster": .text(ClusterCalls.clusterVersion),
-        ]))
-    }
-    let isHealthy = path == "/livez" || service.isHealthy
-    let (status, reason): (UInt32, String) = isHealthy ? (200, "") : (503, "RAFT NO LEADER")
-    guard path == "/health" else {
-      return HTTPResponse(status: status, text: isHealthy ? "ok" : reason)
-    }
-    return response(
-      .object(["health": .text("\(isHealthy)"), "reason": .text(reason)]), status: status)
   }
 
   static func response(_ error: EtcdError, to method: EtcdMethod?) -> HTTPResponse {

@@ -6,8 +6,16 @@ internal import KVEtcdWire
 internal import KVFrontEnd
 internal import KVWire
 
-/// The Cluster and Maintenance services. A member's ID is its node's ID.
+/// The Cluster and Maintenance services. A member's ID is its node's ID. Monitors make these calls,
+/// so they do not create the keyspace.
 struct ClusterCalls {
+  private struct MemberState {
+    let header: ResponseHeader
+    var leader: NodeID?
+    var index = LogIndex.zero
+    var bytes: Int64 = 0
+  }
+
   /// The release of etcd whose behavior the port follows. Clients enable features by it.
   static var version: String { "3.5.30" }
   static var clusterVersion: String { "3.5.0" }
@@ -18,7 +26,7 @@ struct ClusterCalls {
 
   func members(_ frontEnd: FrontEnd) async throws -> [UInt8] {
     // The read supplies the cluster's ID and a current term. The list is valid without them.
-    var header = (try? await store.send(.head, probe).header) ?? store.keyspace.identity
+    var header = (try? await store.sendIfExists(.head, probe)?.header) ?? store.keyspace.identity
     header.revision = 0
     let members = try await store.map().members
     let urls = frontEnd.etcdURLs(keyspace: store.keyspace.name)
@@ -35,27 +43,47 @@ struct ClusterCalls {
     }
   }
 
-  func status() async throws -> [UInt8] {
-    var reply: CallerStore.Reply
-    do {
-      reply = try await store.send(.size, probe)
-    } catch let error as EtcdError where error.code == .unavailable {
-      reply = try await store.send(.size, store.options(isSerializable: true))
-    }
-    guard case .size(let bytes) = reply.body else { throw EtcdError.unexpectedReply }
-    let hasLeader = reply.receipt.served != .stale
+  func status(_ alarms: Task<[EtcdAlarm], Never>) async throws -> [UInt8] {
+    let member = try await memberState()
+    var errors = member.leader == nil ? [EtcdError.noLeader.message] : []
+    errors += await alarms.value.map(\.text)
     // Tools divide by the size.
-    let size = max(bytes, 1)
-    return reply.header.response {
-      $0.append(2, Bytes(Self.version))
-      $0.append(3, size)
-      if hasLeader { $0.append(4, UInt64(reply.receipt.node.rawValue)) }
-      $0.append(5, reply.receipt.index.rawValue)
-      $0.append(6, reply.header.term)
-      $0.append(7, reply.receipt.index.rawValue)
-      if !hasLeader { $0.append(8, Bytes(EtcdError.noLeader.message)) }
-      $0.append(9, size)
+    let size = max(member.bytes, 1)
+    return member.header.response { writer in
+      writer.append(2, Bytes(Self.version))
+      writer.append(3, size)
+      if let leader = member.leader { writer.append(4, UInt64(leader.rawValue)) }
+      writer.append(5, member.index.rawValue)
+      writer.append(6, member.header.term)
+      writer.append(7, member.index.rawValue)
+      for error in errors { writer.append(8, Bytes(error)) }
+      writer.append(9, size)
     }
+  }
+
+  /// An etcd member reports its status by itself, so this succeeds even if no replica responds.
+  private func memberState() async throws -> MemberState {
+    var unread = MemberState(header: store.keyspace.identity)
+    for isSerializable in [false, true] {
+      let options = store.options(timeout: EtcdLimits.probeTimeout, isSerializable: isSerializable)
+      do {
+        guard let reply = try await store.sendIfExists(.size, options) else {
+          unread.leader = await metaLeader()
+          break
+        }
+        guard case .size(let bytes) = reply.body else { throw EtcdError.unexpectedReply }
+        return MemberState(
+          header: reply.header, leader: reply.receipt.served == .stale ? nil : reply.receipt.node,
+          index: reply.receipt.index, bytes: bytes)
+      } catch let error as EtcdError where error.code == .unavailable {}
+    }
+    return unread
+  }
+
+  /// The leader that would create the keyspace.
+  private func metaLeader() async -> NodeID? {
+    guard case .map(let view) = await store.client.perform(.map, probe) else { return nil }
+    return view.leaders.first.flatMap { $0.rawValue == 0 ? nil : $0 }
   }
 
   /// Lists the alarms of the nodes that respond.
@@ -79,15 +107,12 @@ struct ClusterCalls {
       }
     }
     guard !reports.isEmpty else { throw EtcdError.timedOut }
-    let types: [(Int64, Alarm.Kind)] = [(1, .diskFull), (2, .divergence)]
     return store.keyspace.identity.response { writer in
-      for (type, kind) in types where !request.flag(3) || request.integer(3) == type {
-        let affected = reports.filter { $0.alarms.contains { $0.kind == kind } }
-        for node in affected.map(\.node).sorted() {
-          writer.message(2) {
-            $0.append(1, UInt64(node.rawValue))
-            $0.append(2, type)
-          }
+      for alarm in EtcdAlarm.all(in: reports)
+      where !request.flag(3) || request.integer(3) == alarm.kind.rawValue {
+        writer.message(2) {
+          $0.append(1, UInt64(alarm.node.rawValue))
+          $0.append(2, alarm.kind.rawValue)
         }
       }
     }

@@ -6,6 +6,14 @@ internal import KVWire
 /// The Lock and Election services. Each contender has the key `NAME/LEASE`, and the oldest key
 /// wins. etcd's client libraries use the same keys, so both kinds of contenders exclude each other.
 struct ElectionCalls {
+  private struct Contender {
+    let header: ResponseHeader
+    let created: Revision
+    /// The revision at which a waiting call has written its key.
+    var written: Revision
+    let hasWon: Bool
+  }
+
   private static let notLeader = EtcdError(.unknown, "election: not leader")
 
   let call: EtcdCall
@@ -26,16 +34,24 @@ struct ElectionCalls {
   }
 
   private func acquire(_ request: ProtoMessage) async throws -> [UInt8] {
+    if request.flag(2) { return try await acquire(request, HistoryLeaseID(request.integer(2))) }
+    let lease = LeaseCalls.randomID()
+    _ = try await store.send(.grant(.init(id: lease, seconds: EtcdLimits.implicitLeaseSeconds)))
+    do {
+      return try await acquire(request, lease)
+    } catch {
+      // The caller never learns this lease's ID. If the revocation fails, the lease expires.
+      _ = try? await LeaseCalls(store: store).end(lease)
+      throw error
+    }
+  }
+
+  private func acquire(_ request: ProtoMessage, _ lease: HistoryLeaseID) async throws -> [UInt8] {
     let name = request.bytes(1)
     let isLock = call.method == .lock
-    var lease = HistoryLeaseID(request.integer(2))
-    if lease == 0 {
-      lease = LeaseCalls.randomID()
-      _ = try await store.send(.grant(.init(id: lease, seconds: EtcdLimits.implicitLeaseSeconds)))
-    }
     let key = Bytes(name.array + Array("/\(String(lease.rawValue, radix: 16))".utf8))
     let own = try await join(name, as: key, lease: lease, value: isLock ? nil : request.bytes(3))
-    let header = own.hasWon ? own.header : try await wait(in: name, as: key, created: own.created)
+    let header = own.hasWon ? own.header : try await wait(in: name, as: key, own)
     return header.response { writer in
       guard !isLock else { return writer.append(2, key) }
       writer.message(2) {
@@ -47,35 +63,44 @@ struct ElectionCalls {
     }
   }
 
-  /// Writes a contender's key. An existing key keeps its place, but takes the `value`.
+  /// Writes a contender's key. An existing key keeps its place, but takes the `value`. If it has to
+  /// wait, it is written in any case, so that an earlier call with the same key cannot remove it.
   private func join(_ name: Bytes, as key: Bytes, lease: HistoryLeaseID, value: Bytes?) async throws
-    -> (header: ResponseHeader, created: Revision, hasWon: Bool)
+    -> Contender
   {
     let put = RevisionOperation.put(
       key: key, value: value ?? Bytes(), lease: lease, returnsPrevious: false)
     var leader = Self.oldest(name)
     leader.content = .keysOnly
-    // Reading the leader also checks the permission for the wait before the key is written.
-    let state = try await transaction(
-      if: [Self.created(key, at: 0)], then: [put, .range(leader)],
-      else: [.range(RangeQuery(.key(key))), .range(leader)])
-    let existing = state.succeeded ? nil : state.records.first
-    let created = existing?.stamp.created ?? state.header.revision
-    if let value, let existing, existing.value != value {
-      let update = try await transaction(if: [Self.created(key, at: created)], then: [put])
-      guard update.succeeded else { throw Self.notLeader }
+    while call.isOpen {
+      // Reading the leader also checks the permission for the wait before the key is written.
+      let state = try await transaction(
+        if: [Self.created(key, at: 0)], then: [put, .range(leader)],
+        else: [.range(RangeQuery(.key(key))), .range(leader)])
+      let existing = state.succeeded ? nil : state.records.first
+      var own = Contender(
+        header: state.header, created: existing?.stamp.created ?? state.header.revision,
+        written: state.header.revision, hasWon: state.records.last?.key == key)
+      guard let existing else { return own }
+      if own.hasWon, value == nil || value == existing.value { return own }
+      let update = try await transaction(
+        if: [Self.created(key, at: own.created)],
+        then: [.put(key: key, value: value, lease: lease, returnsPrevious: false)])
+      own.written = update.header.revision
+      // Otherwise, the earlier call has just removed the key.
+      if update.succeeded { return own }
     }
-    return (state.header, created, state.records.last?.key == key)
+    throw EtcdError(.cancelled, server: "request canceled")
   }
 
   /// Returns once `key` is the oldest one.
-  private func wait(in name: Bytes, as key: Bytes, created: Revision) async throws -> ResponseHeader
+  private func wait(in name: Bytes, as key: Bytes, _ own: Contender) async throws -> ResponseHeader
   {
     var query = Self.oldest(name)
     query.descending = true
-    query.maximumCreated = created.previous
+    query.maximumCreated = own.created.previous
     query.content = .keysOnly
-    let isQueued = Self.created(key, at: created)
+    let isQueued = Self.created(key, at: own.created)
     do {
       while true {
         do {
@@ -95,12 +120,14 @@ struct ElectionCalls {
       }
     } catch {
       // A key that has won stays, because a repeated call with its lease may have reported that.
-      // If the removal fails, the key ends with its lease.
+      // So does a key that such a call has written again. If the removal fails, the key ends with
+      // its lease.
+      let isOwn = RevisionComparison(.key(key), .modified, .equal, number: own.written.rawValue)
       let hasWon = RevisionComparison(
         query.keys, .created, .greater, number: query.maximumCreated.rawValue)
       let delete = RevisionOperation.delete(.key(key), returnsPrevious: false)
       _ = try? await transaction(
-        if: [isQueued], then: [.transaction([hasWon], then: [], otherwise: [delete])])
+        if: [isOwn], then: [.transaction([hasWon], then: [], otherwise: [delete])])
       throw error
     }
   }

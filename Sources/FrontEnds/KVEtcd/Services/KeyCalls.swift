@@ -11,7 +11,8 @@ struct KeyCalls {
   let call: EtcdCall
   let store: CallerStore
 
-  /// Needs a task only for a read of several keys, and for the first use of the keyspace.
+  /// Needs a task only for a read of several keys, for the first use of the keyspace, and to repeat
+  /// a serializable read.
   func start(_ kind: OperationDecoder.Kind, _ bytes: Bytes) throws(EtcdError) {
     let (operation, isSerializable) = try OperationDecoder.decode(kind, from: bytes)
     let options = store.options(timeout: timeout, isSerializable: isSerializable)
@@ -22,8 +23,11 @@ struct KeyCalls {
       call.run { try respond(await store.send(.operation(operation), options)) }
     }
     guard store.keyspace.isOpen else { return startWithKeyspace() }
+    let mark = isSerializable ? store.keyspace.returned.mark : nil
+    guard mark?.revision != 0 else { return startWithKeyspace() }
     store.client.start(.history(.operation(operation)), options) { outcome in
       guard !outcome.lacksKeyspace else { return startWithKeyspace() }
+      if let mark, mark.isAhead(of: outcome) { return startWithKeyspace() }
       do throws(EtcdError) {
         try respond(store.reply(from: outcome))
       } catch {
@@ -53,9 +57,11 @@ struct KeyCalls {
     let memory = RequestBudget.Reservation(in: call.service.frontEnd.budget)
     defer { memory.release() }
     let reply = try await store.perform {
-      await store.client.range(query, options) { bytes in
-        if !memory.resize(to: bytes) { call.finish(.outOfMemory) }
-        return call.isOpen
+      await SerializableRead.run(options, after: store.keyspace.returned) { options in
+        await store.client.range(query, options) { bytes in
+          if !memory.resize(to: bytes) { call.finish(.outOfMemory) }
+          return call.isOpen
+        }
       }
     }
     memory.release()

@@ -23,8 +23,11 @@ struct LeaseCalls {
   }
 
   func revoke(_ request: ProtoMessage) async throws -> [UInt8] {
-    let id = HistoryLeaseID(request.integer(1))
-    return try await store.send(.revoke(id, prefixes: prefixes(.write))).header.response()
+    try await end(HistoryLeaseID(request.integer(1))).response()
+  }
+
+  func end(_ id: HistoryLeaseID) async throws -> ResponseHeader {
+    try await store.send(.revoke(id, prefixes: prefixes(.write))).header
   }
 
   func timeToLive(_ request: ProtoMessage) async throws -> [UInt8] {

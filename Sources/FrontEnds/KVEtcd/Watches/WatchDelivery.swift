@@ -156,7 +156,10 @@ final class WatchDelivery: @unchecked Sendable {
   private func end(_ watcher: Subscription, _ error: CoordinationError) {
     var floor = watcher.buffer.delivered.next
     if case .call(let outcome) = error { return call.finish(EtcdError(outcome)) }
-    if case .compacted(let revision) = error { floor = revision }
+    if case .compacted(let revision) = error {
+      floor = revision
+      store.keyspace.returned.record(revision, floor: revision)
+    }
     call.transport.send(
       store.keyspace.header(at: 0).response {
         $0.append(2, watcher.id)

@@ -1,0 +1,58 @@
+internal import KVBase
+internal import KVClientCore
+internal import KVCommand
+internal import KVEtcdWire
+internal import KVLoop
+internal import KVWire
+
+/// Repeats a stale read until a replica responds that has reached the port's `ReturnedRevisions`.
+///
+/// The leader has always reached them, so the second attempt is linearizable. The attempts then
+/// alternate between the replicas and the leader, so that the read also succeeds without a leader.
+enum SerializableRead {
+  /// Makes a single attempt if `options` are not those of a stale read.
+  static func run(
+    _ options: CallOptions, after returned: ReturnedRevisions,
+    attempt: (CallOptions) async -> Outcome
+  ) async -> Outcome {
+    guard options.consistency == .stale else { return await attempt(options) }
+    let mark = returned.mark
+    let deadline = SystemClock.instant() + options.timeout
+    var options = options
+    // A port that has just started does not know the revisions that it returned before.
+    var attemptsUntilLeader = mark.revision == 0 ? 0 : 1
+    while true {
+      if attemptsUntilLeader == 0 {
+        if let outcome = await askLeader(options, returned, attempt) { return outcome }
+        attemptsUntilLeader = EtcdLimits.replicaAttempts
+      } else {
+        let outcome = await attempt(options)
+        guard mark.isAhead(of: outcome) else { return outcome }
+        attemptsUntilLeader -= 1
+      }
+      let now = SystemClock.instant()
+      guard now < deadline else { return .rejected(timeout) }
+      options.timeout = deadline - now
+    }
+  }
+
+  private static let timeout = Failure(
+    .deadlineExceeded, .expired, notStarted: true, "no reachable replica is recent enough")
+
+  /// Returns `nil` if no leader has served the read.
+  private static func askLeader(
+    _ options: CallOptions, _ returned: ReturnedRevisions, _ attempt: (CallOptions) async -> Outcome
+  ) async -> Outcome? {
+    var options = options
+    options.consistency = nil
+    let half = TimeAmount(nanoseconds: options.timeout.nanoseconds / 2 + 1)
+    options.timeout = min(EtcdLimits.leaderAttempt, half)
+    let mark = returned.mark
+    let outcome = await attempt(options)
+    guard case .applied(.history(let reply), _) = outcome else {
+      return EtcdError(outcome).code == .unavailable ? nil : outcome
+    }
+    if mark.isAhead(of: outcome) { returned.lower(to: reply, since: mark) }
+    return outcome
+  }
+}
