@@ -136,7 +136,8 @@ class Sets(Members):
 class SortedSets(Members):
     KIND = "zset"
     WEIGHT = 4
-    # Ranges of members are specified only for equal scores, which the key `lex` has.
+    # Ranges of members are defined only if the members are in order. The key `lex` has equal
+    # scores, and those of the key `ranked` rise with the members.
     TEMPLATES = """
         zadd KEY SCORED+ | zadd KEY SCORED+ | zadd KEY MANY_SCORED | zadd KEY MANY_SCORED
         zadd KEY ADD_OPTION+ SCORED | zadd KEY ADD_OPTION SCORED+ | zincrby KEY SCORED
@@ -224,12 +225,15 @@ class SortedSets(Members):
         return [self.random.choice([b"[", b"("]) + self.member()[0]]
 
     def lex_key(self) -> Request:
-        return [b"lex"]
+        return self.pick(["lex", "ranked"])
 
     def lex(self) -> Request:
         if self.chance(0.3):
             members = self.expand("MEMBER+", "MANY")
-            return words("zadd", "lex", *(word for member in members for word in (7, member)))
+            (key,) = self.lex_key()
+            rising = [int.from_bytes(member[:2].ljust(2, b"\0")) for member in members]
+            scores = rising if key == b"ranked" else [7] * len(members)
+            return words("zadd", key, *(word for pair in zip(scores, members) for word in pair))
         return self.expand(
             "zrangebylex LEX_KEY EDGE EDGE RANGE_OPTION?",
             "zrevrangebylex LEX_KEY EDGE EDGE LIMIT?",

@@ -31,6 +31,20 @@ struct MemberTests {
     #expect(database.run("zscore z a") == .double(Bytes(expected)))
   }
 
+  @Test(arguments: [5, 300])
+  func aRangeOfMembersIgnoresScoresThatRiseWithThem(count: Int) {
+    database.run("zadd z " + (0..<count).map { "\($0 / 2) \(1000 + $0)" }.joined(separator: " "))
+    let names = (count - 3..<count).map { String(1000 + $0) }
+    let low = names[0]
+    let high = names[2]
+    #expect(strings(database.run("zrange z [\(low) [\(high) bylex")) == names)
+    #expect(strings(database.run("zrevrangebylex z (\(high) (\(low)")) == [names[1]])
+    #expect(database.run("zlexcount z - (\(low)") == .count(count - 3))
+    #expect(database.run("zrangestore copy z (\(low) + bylex") == .integer(2))
+    #expect(database.run("zremrangebylex z [1001 [\(names[1])") == .count(count - 2))
+    #expect(strings(database.run("zrangebylex z - +")) == ["1000", high])
+  }
+
   @Test func aScanReturnsEachLastingMemberOnceWhileTheSetChanges() throws {
     add(0..<200)
     var cursor = "0"

@@ -103,7 +103,9 @@ struct MemberTable {
     }
   }
 
-  func all() throws(CommandError) -> [Entry] { try stored.tree.elements(0..<count).map(Self.entry) }
+  func all() throws(CommandError) -> [Entry] {
+    try stored.tree.elements(0..<count).map(Self.entry(_:))
+  }
 
   /// Returns about `limit` members, and the next cursor, which is 0 at the end.
   func scan(from cursor: UInt64, limit: Int) throws(CommandError) -> ([Entry], next: UInt64) {
@@ -170,10 +172,28 @@ struct MemberTable {
     try stored.order.rank(of: Self.orderKey(score, member)).rank
   }
 
-  func entries(ranks: Range<Int>, descending: Bool = false) throws(CommandError) -> [Entry] {
-    try stored.order.elements(ranks, descending: descending).map {
-      Entry(member: $0.key[Score.bytes..<$0.key.count], value: $0.key[0..<Score.bytes])
+  /// The number of members that are smaller than this one, provided that the order of the scores is
+  /// also that of the members.
+  func rank(ignoringScores member: Bytes) throws(CommandError) -> Int {
+    guard count > 0 else { return 0 }
+    let score = try entry(at: 0).value
+    if try entry(at: count - 1).value == score { return try rank(score: score, member: member) }
+    // The keys of inner nodes may be those of removed members, so only the leaves are compared.
+    var candidates = 0..<count
+    while !candidates.isEmpty {
+      let middle = candidates.lowerBound + candidates.count / 2
+      let isSmaller = try entry(at: middle).member < member
+      candidates = isSmaller ? middle + 1..<candidates.upperBound : candidates.lowerBound..<middle
     }
+    return candidates.lowerBound
+  }
+
+  private func entry(at rank: Int) throws(CommandError) -> Entry {
+    try Self.entry(inScoreOrder: stored.order.element(at: rank))
+  }
+
+  func entries(ranks: Range<Int>, descending: Bool = false) throws(CommandError) -> [Entry] {
+    try stored.order.elements(ranks, descending: descending).map(Self.entry(inScoreOrder:))
   }
 
   /// Removes the members, and saves the table.
@@ -200,6 +220,11 @@ struct MemberTable {
 
   private static func entry(_ element: Tree.Element) -> Entry {
     Entry(member: element.key[hashBytes..<element.key.count], value: element.value)
+  }
+
+  private static func entry(inScoreOrder element: Tree.Element) -> Entry {
+    let key = element.key
+    return Entry(member: key[Score.bytes..<key.count], value: key[0..<Score.bytes])
   }
 
   private static func position(of member: Bytes) -> UInt64 {

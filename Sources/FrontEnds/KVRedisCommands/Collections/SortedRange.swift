@@ -48,13 +48,11 @@ enum SortedRange {
       lower = try rank(min)
       upper = try rank(max)
     case .members(let min, let max):
-      // The result is specified only if all members have the same score.
-      guard count > 0, let first = try table.entries(ranks: 0..<1).first else { return 0..<0 }
       func rank(_ boundary: Boundary) throws(CommandError) -> Int {
         switch boundary {
         case .start: 0
         case .end: count
-        case .before(let member): try table.rank(score: first.value, member: member)
+        case .before(let member): try table.rank(ignoringScores: member)
         }
       }
       lower = try rank(min)
