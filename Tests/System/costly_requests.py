@@ -208,7 +208,7 @@ COLLECTION_COMMANDS = f"""
     zrevrangebylex OWN + -; zrevrangebyscore OWN 1 0; zrevrank OWN m; zscan OWN 0; zscore OWN m;
     zunion 1 OWN; zunionstore OWN 1 OWN; eval {SCRIPT} 1 KEY;
     eval_ro {SCRIPT} 1 KEY; evalsha {DIGEST} 1 KEY; evalsha_ro {DIGEST} 1 KEY; publish c VALUE;
-    subscribe OWN; psubscribe OWN
+    subscribe OWN; psubscribe OWN; xinfo stream OWN
 """
 WITHOUT_LARGE_INPUT = """
     dbsize, flushall, flushdb, randomkey, auth, client setinfo, command info, config get, discard,

@@ -46,7 +46,7 @@ KEY_COMMANDS = {
         zrangebylex app/c - +, zrangebyscore app/c 0 1, zrank app/c m, zrevrange app/c 0 1,
         zrevrangebylex app/c + -, zrevrangebyscore app/c 1 0, zrevrank app/c m, zscan app/c 0,
         zscore app/c m, zunion 1 app/c, eval_ro {READ_SCRIPT} 1 app/a,
-        evalsha_ro {READ_DIGEST} 1 app/a""",
+        evalsha_ro {READ_DIGEST} 1 app/a, xinfo stream app/stream""",
     WRITE: """
         del app/a app/b, mset app/a 1 app/b 2, psetex app/a 90000 1, set app/a 1,
         set app/a 1 ex 90, setex app/a 90 1, unlink app/a, publish app/c m""",
@@ -131,6 +131,7 @@ class AccessTable(ExitStack):
         for script in (READ_SCRIPT, WRITE_SCRIPT):
             self.owner.call("script", "load", script)
         self.owner.call("rpush", "app/list", "e")
+        self.owner.call("xadd", "app/stream", "*", "f", "v")
         for commands, allowed in key_rows:
             self.check_row(commands, allowed)
             # A transaction reads the keys that it writes, so a writer may be denied.

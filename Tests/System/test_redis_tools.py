@@ -8,7 +8,7 @@ from hashlib import sha1
 import pytest
 
 from System import processes
-from System.cluster import Cluster
+from System.cluster import REDIS, Cluster
 from System.processes import HOST, Nodes, expect, seconds_until
 from System.resp import ErrorReply, RESPClient, decode
 from System.tools import skip_outside_ci, valkey_server
@@ -142,6 +142,29 @@ def test_import(running, client, valkey, size):
     assert contents(client) == expected | {b"own": ("string", "1", 0)}
 
 
+def test_import_from_kvstore(running, client, size):
+    """The long elements exceed the port's limit on a reply unless they are read in small pages."""
+    url = f"redis://{running.address(2, REDIS)}"
+    fill(client, size)
+    send(client, ("XADD", "emptied", "7-7", "a", "b"), ("XDEL", "emptied", "7-7"))
+    expected = contents(client)
+    long = [b"%d" % n + bytes(700_000) for n in range(6)]
+    for n, element in enumerate(long):
+        send(client, ("RPUSH", "list", element), ("XADD", "stream", f"1-{n}", "f", element))
+    code, _, errors = running.kvctl.attempt("redis", "import", url, "--replace")
+    assert code == 4 and "is the source of the import" in errors
+    [result] = running.kvctl.json("redis", "import", url, "--keyspace", "redis-3")
+    assert (result["keys"], result["incomplete"]) == (len(expected) + 2, 0)
+
+    send(client, ("SELECT", 3))
+    for n, text in enumerate(element.decode() for element in long):
+        assert client.call("LPOP", "list") == text
+        assert client.call("XRANGE", "stream", f"1-{n}", f"1-{n}") == [[f"1-{n}", ["f", text]]]
+    send(client, ("DEL", "stream"))
+    assert contents(client) == expected
+    assert client.call("XADD", "emptied", "7-*", "a", "b") == "7-8"
+
+
 @pytest.mark.valkey
 def test_import_names_every_omission(running, client, valkey):
     source = valkey.start_server()
@@ -217,6 +240,9 @@ def test_import_credentials_and_targets(running, valkey, monkeypatch):
     identity = (f"--redis-cert={certs}/user-admin.crt", f"--redis-key={certs}/user-admin.key")
     for flags, code in ((trust, 5), (identity, 5), (trust + identity, 0)):
         assert attempt(valkey.secure_url, *user, *flags) == code
+    for flags, has_hint in ((trust, True), (identity, False), ((), False)):
+        errors = running.kvctl.attempt("redis", "import", valkey.secure_url, *user, *flags)[2]
+        assert ("pass --redis-cert and --redis-key" in errors) == has_hint, errors
     assert attempt(valkey.url, *user, *trust) == 2
     monkeypatch.setitem(processes.ENVIRONMENT, "REDISCLI_AUTH", "other")
     assert attempt(valkey.url) == 0

@@ -84,7 +84,7 @@ package enum CommandTable {
     ),
     (
       "kvstore has no consumer groups",
-      "xack xautoclaim xclaim xgroup xinfo xpending xreadgroup xsetid"
+      "xack xautoclaim xclaim xgroup xpending xreadgroup xsetid"
     ),
     (
       "kvstore has no geospatial indexes or HyperLogLog",

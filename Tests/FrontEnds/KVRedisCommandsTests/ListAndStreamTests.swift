@@ -13,6 +13,18 @@ import Testing
     line.split(separator: " ").map { Bytes(String($0)) }
   }
 
+  @Test func aStreamReportsTheIDOfItsDeletedLastEntry() {
+    for command in ["xadd s 1-1 a b", "xadd s 2-5 c d", "xdel s 2-5"] { database.run(command) }
+    let entry = RESPValue.array([.bulk("1-1"), .array([.bulk("a"), .bulk("b")])])
+    let expected = RESPValue.map([
+      (.bulk("length"), .integer(1)), (.bulk("last-generated-id"), .bulk("2-5")),
+      (.bulk("groups"), .integer(0)), (.bulk("first-entry"), entry), (.bulk("last-entry"), entry),
+    ])
+    #expect(database.run("xinfo stream s") == expected)
+    #expect(database.run("xinfo stream absent") == .error("ERR no such key"))
+    #expect(database.run("xinfo groups s").errorMessage?.hasPrefix("ERR unsupported") == true)
+  }
+
   @Test(arguments: [
     "blpop none a 0", "brpop a 0", "blmpop 0 2 none a left count 2", "blmpop 0 1 a right count 9",
     "blmove a b left right 0", "blmove a a left right 0", "brpoplpush a b 0",

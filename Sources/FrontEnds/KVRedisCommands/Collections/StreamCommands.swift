@@ -13,6 +13,9 @@ enum StreamCommands {
     CommandSpec("xtrim", arity: -4, flags: "write", keys: (1, 1, 1), body: trim),
     CommandSpec("xlen", arity: 2, flags: "readonly fast", keys: (1, 1, 1), body: length),
     CommandSpec(
+      "xinfo", arity: -2, flags: "readonly movablekeys",
+      movableKeys: { Array($0.dropFirst(2).prefix(1)) }, body: describe),
+    CommandSpec(
       "xrange", arity: -4, flags: "readonly", keys: (1, 1, 1),
       body: { arguments, dataset throws(CommandError) in
         try range(arguments, descending: false, dataset)
@@ -94,6 +97,31 @@ enum StreamCommands {
     .count(try StoredCollection.open(arguments[1], .stream, in: dataset)?.tree.count ?? 0)
   }
 
+  /// Answers `XINFO STREAM` with those of Valkey's fields that a stream stores.
+  private static func describe(_ arguments: [Bytes], _ dataset: Dataset) throws(CommandError)
+    -> RESPValue
+  {
+    guard arguments.count == 3, arguments[1].keyword == "stream" else {
+      throw CommandError(
+        "ERR unsupported command 'xinfo': kvstore has no consumer groups, and supports only XINFO"
+          + " STREAM without FULL")
+    }
+    guard let stream = try StoredCollection.open(arguments[2], .stream, in: dataset) else {
+      throw CommandError("ERR no such key")
+    }
+    let all = 0..<stream.tree.count
+    func entry(_ ranks: Range<Int>) throws(CommandError) -> RESPValue {
+      guard let element = try stream.tree.elements(ranks).first else { return .null }
+      return try Self.entry(element, dataset)
+    }
+    let last = try StreamID(stored: stream.extra)
+    return .map([
+      (.bulk("length"), .count(all.count)), (.bulk("last-generated-id"), .bulk(last.text)),
+      (.bulk("groups"), .count(0)), (.bulk("first-entry"), try entry(all.prefix(1))),
+      (.bulk("last-entry"), try entry(all.suffix(1))),
+    ])
+  }
+
   private static func range(
     _ arguments: [Bytes], descending: Bool, _ dataset: Dataset
   ) throws(CommandError) -> RESPValue {
@@ -163,15 +191,19 @@ enum StreamCommands {
     -> RESPValue
   {
     var entries: [RESPValue] = []
-    for element in elements {
-      var fields = [RESPValue]()
-      var offset = 0
-      while offset < element.value.count {
-        fields.append(.bulk(try element.value.counted(at: &offset)))
-      }
-      try dataset.hold((fields.count + 8) * MemoryLayout<RESPValue>.stride)
-      entries.append(.array([.bulk(try StreamID(stored: element.key).text), .array(fields)]))
-    }
+    for element in elements { entries.append(try entry(element, dataset)) }
     return .array(entries)
+  }
+
+  private static func entry(_ element: Tree.Element, _ dataset: Dataset) throws(CommandError)
+    -> RESPValue
+  {
+    var fields = [RESPValue]()
+    var offset = 0
+    while offset < element.value.count {
+      fields.append(.bulk(try element.value.counted(at: &offset)))
+    }
+    try dataset.hold((fields.count + 8) * MemoryLayout<RESPValue>.stride)
+    return .array([.bulk(try StreamID(stored: element.key).text), .array(fields)])
   }
 }

@@ -15,7 +15,11 @@ struct CollectionPages {
 
   /// Redis limits a page only by its number of elements, so that number follows their size.
   private static let pageElements = 500
-  private static let pageBytes = 4 << 20
+  private static let pageBytes = 2 << 20
+  /// The errors with which the Redis port of kvstore refuses a page that is too large.
+  private static let oversized = [
+    "ERR reply too large", "ERR the command or script needs too much",
+  ]
 
   private let key: Bytes
   private let kind: CollectionHead.Kind
@@ -34,7 +38,13 @@ struct CollectionPages {
 
   mutating func next() throws -> Page {
     try source.send([request, [kind.lengthCommand, key], ["PTTL", key]])
-    let elements = try decode(try source.next())
+    let reply = try source.next(tolerating: limit > 1 ? Self.oversized : [])
+    if reply.isError {
+      for _ in 0..<2 { _ = try source.next() }
+      limit /= 2
+      return try next()
+    }
+    let elements = try decode(reply)
     let page = Page(
       elements: elements, length: try source.next().number, timeToLive: try source.next().number)
     offset += elements.count

@@ -16,15 +16,21 @@ final class RedisConnection {
   private let timeout: TimeAmount
   private var input = [UInt8](repeating: 0, count: 64 << 10)
   private var unread = 0..<0
+  /// With TLS 1.3, a server that demands a client certificate fails only the first command.
+  private var mayLackCertificate: Bool
 
   /// Connects, authenticates and selects the database. `timeout` limits each wait for the server.
-  init(_ url: RedisURL, _ files: [CurlOption], timeout: TimeAmount) throws(KVError) {
+  init(_ url: RedisURL, _ files: [CurlOption], hasCertificate: Bool, timeout: TimeAmount)
+    throws(KVError)
+  {
+    mayLackCertificate = url.usesTLS && !hasCertificate
     address = url.address
     self.timeout = timeout
     let scheme = url.usesTLS ? "https" : "http"
     do {
       try session.connect(to: "\(scheme)://\(address)", files + [.connectTimeout(timeout)])
     } catch {
+      if !error.detail.contains("alert") { mayLackCertificate = false }
       throw unavailable(error.detail)
     }
     if let password = url.password {
@@ -109,10 +115,14 @@ final class RedisConnection {
       throw unavailable(error.summary)
     }
     if unread.isEmpty { throw unavailable("the server has closed the connection") }
+    mayLackCertificate = false
   }
 
   private func unavailable(_ detail: String) -> KVError {
-    KVError(.rejected, .unavailable, "cannot read from Redis at \(address): \(detail)")
+    let hint = "; if the server requires a client certificate, pass --redis-cert and --redis-key"
+    return KVError(
+      .rejected, .unavailable,
+      "cannot read from Redis at \(address): \(detail)\(mayLackCertificate ? hint : "")")
   }
 }
 

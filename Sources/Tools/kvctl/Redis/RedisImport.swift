@@ -142,15 +142,29 @@ struct RedisImport {
   /// A stream outlives its entries, and never uses the ID of a deleted entry again.
   private mutating func finishStream(_ key: Bytes, lastEntry: Bytes) async throws {
     try source.send([["XINFO", "STREAM", key]])
-    guard case .array(let facts) = try source.next(tolerating: ["ERR no such key"]) else { return }
+    let reply = try source.next(tolerating: ["ERR no such key", "ERR unsupported command"])
+    if reply.errorMessage?.hasPrefix("ERR unsupported") == true {
+      return try await finishStreamWithoutInfo(key, lastEntry: lastEntry)
+    }
+    guard case .array(let facts) = reply else { return }
     func fact(_ name: Bytes) -> RESPValue {
       facts.drop { $0 != .bulk(name) }.dropFirst().first ?? .null
     }
     let last = try fact("last-generated-id").bytes
     let groups = try fact("groups").number
     if groups > 0 { omit(Measure.counted(groups, "consumer group"), of: key) }
-    guard last != lastEntry else { return }
-    let id = last == "0-0" ? "0-1" : last
+    if last != lastEntry { try await reserve(id: last == "0-0" ? "0-1" : last, in: key) }
+  }
+
+  /// Release 0.4.0 of kvstore has no `XINFO`. Its `XREAD` finds nothing at `+` if the entry with
+  /// the highest ID was deleted.
+  private mutating func finishStreamWithoutInfo(_ key: Bytes, lastEntry: Bytes) async throws {
+    guard try source.call(["XREAD", "STREAMS", key, "+"]).isNull else { return }
+    omit("the ID of its deleted last entry", of: key)
+    if lastEntry == "0" { try await reserve(id: "0-1", in: key) }
+  }
+
+  private mutating func reserve(id: Bytes, in key: Bytes) async throws {
     try await writer.add("XADD", key, [id, "", ""])
     try await writer.add("XDEL", key, [id])
   }

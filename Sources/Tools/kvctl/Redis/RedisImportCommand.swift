@@ -17,7 +17,8 @@ enum RedisImportCommand {
     ],
     positionals: [
       Positional(
-        "URL", "Redis or Valkey server, as redis[s]://[USER:PASSWORD@]HOST[:PORT][/DATABASE]")
+        "URL",
+        "Redis, Valkey or kvstore server, as redis[s]://[USER:PASSWORD@]HOST[:PORT][/DATABASE]")
     ],
     flags: [
       Flag(
@@ -50,15 +51,23 @@ enum RedisImportCommand {
     var options = try context.options()
     if url.database != 0 { options.keyspace += "-\(url.database)" }
     let timeout = TimeAmount(max(context.timeout, .seconds(60)))
-    let source = try RedisConnection(url, files, timeout: timeout)
+    let source = try RedisConnection(
+      url, files, hasCertificate: context.settings.has("redis-cert"), timeout: timeout)
     let before = try information(of: source)
-    var transfer = RedisImport(from: source, to: try await target(context.client, options))
+    let target = try await target(context.client, options)
+    var transfer = RedisImport(from: source, to: target)
     let wasEmpty = try await countKeys(context.client, options, atLeast: 1) == 0
     guard wasEmpty || context.settings.isOn("replace") else {
       throw KVError(
         .rejected, .alreadyExists,
         "keyspace '\(options.keyspace)' is not empty; use --replace, or choose another with"
           + " --keyspace")
+    }
+    if !wasEmpty, before["server_name"] == "kvstore", try await serves(source, target) {
+      throw KVError(
+        .rejected, .alreadyExists,
+        "keyspace '\(options.keyspace)' is the source of the import; choose another with --keyspace"
+      )
     }
     do {
       try await transfer.run()
@@ -124,6 +133,19 @@ enum RedisImportCommand {
       .rejected, .alreadyExists,
       "keyspace '\(options.keyspace)' is an ap or history keyspace, which cannot hold Redis's data"
         + " types; choose another with --keyspace")
+  }
+
+  /// Whether the source is a port of the target keyspace. The import would then delete collections
+  /// before it has read them. A port does not name its cluster, so a temporary key finds that out.
+  private static func serves(_ source: RedisConnection, _ target: RedisKeyspace) async throws
+    -> Bool
+  {
+    let key = Bytes("kvctl-import-\(UInt64.random(in: .min ... .max))")
+    let partition = target.partition(of: key)
+    _ = try await target.run([["SET", key, "", "EX", "600"]], in: partition)
+    let isSeen = Result { try source.call(["EXISTS", key]).number > 0 }
+    _ = try await target.run([["DEL", key]], in: partition)
+    return try isSeen.get()
   }
 
   /// Stops after the page that reaches `enough`.
