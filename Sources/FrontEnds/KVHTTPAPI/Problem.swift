@@ -78,7 +78,8 @@ struct Problem: Error {
   private var status: UInt32
   private var outcome = KVError.Outcome.rejected
   private var isPermanent = false
-  private var isNoQuorum = false
+  /// The consistency levels that the request could have chosen.
+  private var levels: [String] = []
   private var floor: Int64?
   var currentVersion: UInt64?
   /// The saga that the request tried to start.
@@ -108,7 +109,6 @@ struct Problem: Error {
     isPermanent = error.isAtFixedLimit || error.isPermanentConflict
     currentVersion = error.currentVersion
     floor = error.revisionFloor
-    isNoQuorum = error.isNoQuorum
     if outcome == .unknown {
       // Clients and proxies assume that a request with status 4xx or 503 had no effect.
       if code != .internal { status = 504 }
@@ -126,10 +126,28 @@ struct Problem: Error {
     return problem
   }
 
-  /// Only the error for a missing quorum recommends another level.
   mutating func fitAdvice(to route: Route) {
-    if isNoQuorum { detail = FailureCause.fitting(detail, toLevels: route.accepts) }
+    levels = Consistency.allCases.map(\.name).filter(route.accepts)
   }
+
+  /// The client and the nodes word their advice for kvctl.
+  private var fittedDetail: String {
+    guard detail.utf8.contains(UInt8(ascii: "-")) else { return detail }
+    return Self.wordings.reduce(FailureCause.fitting(detail, toLevels: levels.contains)) {
+      $0.replacing($1.kvctl, with: $1.http)
+    }
+  }
+
+  private static let wordings = [
+    (kvctl: "(kvctl: --consistency ", http: "(consistency="),
+    (kvctl: " --consistency stale", http: " consistency=stale"),
+    (kvctl: " --max-age", http: " max_age"),
+    (
+      kvctl: "--after to an index from a receipt that this cluster issued, or start a new session",
+      http: "KV-Session to 'new'"
+    ),
+    (kvctl: "(in kvctl, the token from 'kvctl get --context')", http: "in the header KV-Context"),
+  ]
 
   /// Whether the same request may succeed later. `outcome` tells whether repeating it is safe.
   private var isRetryable: Bool {
@@ -144,7 +162,7 @@ struct Problem: Error {
     var members: [JSON.Member] = [
       .init("title", .text(Self.titles[status] ?? "Error")),
       .init("status", .unsigned(UInt64(status))), .init("code", .text(code.rawValue)),
-      .init("outcome", .text(outcome.rawValue)), .init("detail", .text(detail)),
+      .init("outcome", .text(outcome.rawValue)), .init("detail", .text(fittedDetail)),
       .init("retryable", .bool(isRetryable)),
     ]
     if let currentVersion { members.append(.init("current_version", .unsigned(currentVersion))) }

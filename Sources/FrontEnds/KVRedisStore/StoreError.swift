@@ -27,7 +27,8 @@ struct StoreError: Error {
 
   init(_ cause: Cause, _ message: String) {
     self.cause = cause
-    self.message = message
+    // A Redis client cannot choose a consistency level.
+    self.message = FailureCause.fitting(message) { _ in false }
   }
 
   /// The error for a read that has failed, or for a write that is known to have had no effect.

@@ -184,8 +184,24 @@ private func status<Value>(_ body: () throws -> Value) -> UInt32 {
   ])
   func aLevelIsRecommendedOnlyOnRoutesThatAcceptIt(line: String, isKept: Bool) throws {
     let advice = "retry" + FailureCause.needsWeakerLevel(.stale).phrase
+    let kept = "retry, or use level stale (consistency=stale)"
     var problem = Problem(KVError(.rejected, .unavailable, advice, isNoQuorum: true))
     problem.fitAdvice(to: try Route.select(request(line), from: HTTPAPI.routes).0)
-    #expect(problem.json["detail"] == .text(isKept ? advice : "retry"))
+    #expect(problem.json["detail"] == .text(isKept ? kept : "retry"))
+  }
+
+  @Test(arguments: [
+    ("raise --max-age, or use --consistency stale", "raise max_age, or use consistency=stale"),
+    (
+      "set --after to an index from a receipt that this cluster issued, or start a new session",
+      "set KV-Session to 'new'"
+    ),
+    (
+      "pass it (in kvctl, the token from 'kvctl get --context')",
+      "pass it in the header KV-Context"
+    ),
+  ])
+  func adviceNamesParametersInsteadOfFlags(given: String, expected: String) {
+    #expect(Problem(KVError(.rejected, .unavailable, given)).json["detail"] == .text(expected))
   }
 }
