@@ -46,7 +46,13 @@ extension EventLoop {
       items.append(.post(body))
       return true
     }
-    return inbox.withLock { box in
+    return postAfterPoll(body)
+  }
+
+  /// Like `post` from another thread. If a posted closure calls this, the loop polls its sockets
+  /// before it runs `body`.
+  func postAfterPoll(_ body: @escaping @Sendable () -> Void) -> Bool {
+    inbox.withLock { box in
       guard !box.closed, box.posts < LoopLimits.loopPosts else { return false }
       box.posts += 1
       box.items.append(.post(body))

@@ -11,6 +11,10 @@ package enum LoopLimits {
   package static var flushBytes: Int { 256 << 10 }
   /// Maximum bytes of output buffer that an idle connection keeps. A larger buffer is released.
   package static var idleOutputBytes: Int { 64 << 10 }
+  /// Unsent bytes up to which a connection copies shared bytes instead of referring to them.
+  package static var copiedSharedBytes: Int { 16 << 10 }
+  /// Maximum bytes of one write of shared bytes. The connection copies only that many at a time.
+  package static var sharedWriteBytes: Int { 32 << 10 }
   /// Maximum unsent bytes before a connection counts as congested. The node stops reading from a
   /// congested inbound connection until half of these bytes have been sent.
   package static var congestedBytes: Int { 1 << 20 }

@@ -23,6 +23,22 @@ extension Connection {
     setNeedsFlush()
   }
 
+  /// Appends `head` and `body` to the output of an open connection, and schedules a flush. A large
+  /// `body` is copied in parts as the socket accepts them.
+  package func write(_ head: Bytes, shared body: PortBuffers.SharedBytes) {
+    guard isOpen else { return }
+    let isSmall = pendingBytes + head.count + body.bytes.count <= LoopLimits.copiedSharedBytes
+    guard !isSmall, tls?.isBeforeData != true else {
+      output.append(raw: head)
+      return write(body.bytes)
+    }
+    backlog = backlog ?? OutputBacklog()
+    if output.count > 0 { backlog?.append(output.take()) }
+    backlog?.append(head, body)
+    if pendingBytes >= LoopLimits.flushBytes { flush() }
+    setNeedsFlush()
+  }
+
   /// Sends the pending output and then closes the connection. Used for a final frame such as
   /// GOAWAY. Incoming data is discarded. The connection is closed after `limit` at the latest, or
   /// immediately if it is not in state `open`.
@@ -54,15 +70,24 @@ extension Connection {
       output.removeAll()
       return
     }
-    if inFlightWriteBytes == 0 { writeOutput() }
+    if inFlightWriteBytes == 0 { backlog == nil ? writeOutput() : writeBacklog() }
     updateCongestion()
     if pendingBytes == 0, case .finishing = state { shutDownSending() }
+  }
+
+  private func writeBacklog() {
+    if output.count > 0 { backlog?.append(output.take()) }
+    while inFlightWriteBytes == 0, let waiting = backlog {
+      waiting.move(to: &output, limit: LoopLimits.sharedWriteBytes)
+      if waiting.count == 0 { backlog = nil }
+      writeOutput()
+    }
   }
 
   private func writeOutput() {
     let status: Int32
     if let tls {
-      let isLast = if case .finishing = state { true } else { false }
+      let isLast = if case .finishing = state { backlog == nil } else { false }
       if tls.encryptOutput(isLast: isLast) { clearOutput() }
       status = sendRecords()
     } else {

@@ -69,6 +69,8 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   var tls: TLSLayer?
   /// Bytes in the write that libuv is performing, or 0. At most one write is in flight.
   @safe @exclusivity(unchecked) var inFlightWriteBytes = 0
+  /// `nil` unless shared bytes are waiting to be sent.
+  @safe @exclusivity(unchecked) var backlog: OutputBacklog?
   @safe @exclusivity(unchecked) var flushScheduled = false
   /// Whether the write side has been shut down.
   var sendingShutDown = false
@@ -269,16 +271,20 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     return last.waiting >= LoopLimits.idleOutputBytes && drain.taken > last.taken
   }
 
-  /// The bytes in `output` plus those of the write in flight and of unsent TLS records.
+  /// The bytes in `output` and the backlog, of the write in flight, and of unsent TLS records.
   package var pendingBytes: Int {
-    inFlightWriteBytes + output.count + (tls?.session?.outputCount ?? 0)
+    inFlightWriteBytes + output.count + (backlog?.count ?? 0) + (tls?.session?.outputCount ?? 0)
   }
 
   /// Checks the pending bytes against the congestion and output limits.
   func updateCongestion() {
     let pending = pendingBytes
     if pending > outputLimit { return close(reason: .outputLimit(bytes: pending)) }
-    share?.unsentBytes = pending
+    if let backlog {
+      share?.setUnsent(own: pending - backlog.count + backlog.ownBytes, shared: backlog.sharedCount)
+    } else {
+      share?.setUnsent(own: pending, shared: 0)
+    }
     if !isCongested && pending > LoopLimits.congestedBytes {
       isCongested = true
       updateReading()
@@ -312,7 +318,8 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     if let tls { state = .closing(tls.connectionWillClose(reason)) }
     reading = false
     output = ByteWriter()
-    share?.unsentBytes = 0
+    backlog = nil
+    share?.setUnsent(own: 0, shared: 0)
     if unsafe raw != nil {
       releaseRaw()
     } else if !loop.post({ self.didRelease() }) {

@@ -1,4 +1,4 @@
-internal import KVBase
+package import KVBase
 internal import Synchronization
 
 /// Charges the buffers of one port's connections to a `RequestBudget`, and closes connections while
@@ -8,12 +8,32 @@ internal import Synchronization
 /// that sends and reads promptly outlasts a stalled one. A port cannot close the connections of
 /// another port. It may therefore always use a third of the limit, which its loops share equally.
 package final class PortBuffers {
+  /// Bytes that several connections send. They are charged once, until the last one has sent them.
+  package final class SharedBytes {
+    /// An estimate of the memory of this object and of its buffer's header.
+    private static var overhead: Int { 96 }
+
+    let bytes: Bytes
+    private let port: PortBuffers
+
+    /// The charge can close connections.
+    package init(_ bytes: Bytes, of port: PortBuffers) {
+      self.bytes = bytes
+      self.port = port
+      port.charge(bytes.count + Self.overhead)
+    }
+
+    deinit { port.charge(-bytes.count - Self.overhead) }
+  }
+
   /// The buffers of one connection. Its owner must call `end`.
   package final class Share {
     /// The bytes that the owner holds, such as an incomplete request.
     package var heldBytes = 0 { didSet { recount() } }
-    /// The connection's pending output.
-    var unsentBytes = 0 { didSet { recount() } }
+    /// The connection's pending output, apart from `SharedBytes`.
+    private var unsentBytes = 0
+    /// The `SharedBytes` that the connection keeps in memory. They count only towards its cost.
+    private var sharedBytes = 0
 
     private var port: PortBuffers?
     fileprivate let evict: () -> Void
@@ -30,25 +50,37 @@ package final class PortBuffers {
     /// Releases the charge, and ignores later changes.
     package func end() { port.take()?.charge(-chargedBytes, to: self, isEmpty: true) }
 
+    func setUnsent(own: Int, shared: Int) {
+      unsentBytes = own
+      if shared != sharedBytes, let port {
+        if shared < sharedBytes || isEmpty { lastProgress = SystemClock.instant() }
+        sharedBytes = shared
+        port.charge(0, to: self, isEmpty: isEmpty)
+      }
+      recount()
+    }
+
+    private var isEmpty: Bool { chargedBytes == 0 && sharedBytes == 0 }
+
     private func recount() {
       // Only whole pages count, so small requests never touch the shared counter.
       let change = ((heldBytes + unsentBytes) & ~4095) - chargedBytes
       guard change != 0, let port else { return }
-      if change < 0 || chargedBytes == 0 { lastProgress = SystemClock.instant() }
+      if change < 0 || isEmpty { lastProgress = SystemClock.instant() }
       chargedBytes += change
-      port.charge(change, to: self, isEmpty: chargedBytes == 0)
+      port.charge(change, to: self, isEmpty: isEmpty)
     }
 
     /// The age is capped, so that the few bytes of a long-lived stream never outweigh a burst.
     fileprivate func cost(at now: Instant) -> Double {
-      Double(chargedBytes) * Double(min((now - lastProgress).milliseconds, 5000) + 10)
+      Double(chargedBytes + sharedBytes) * Double(min((now - lastProgress).milliseconds, 5000) + 10)
     }
   }
 
   private let budget: RequestBudget
   private let reservedBytes: Int
   private var bytes = 0
-  /// The shares that have a charge.
+  /// The shares that have a charge, or keep shared bytes in memory.
   private var shares: [ObjectIdentifier: Share] = [:]
 
   package init(_ budget: RequestBudget, seat: PortLoops.Seat? = nil) {
@@ -64,6 +96,10 @@ package final class PortBuffers {
 
   private func charge(_ change: Int, to share: Share, isEmpty: Bool) {
     shares[ObjectIdentifier(share)] = isEmpty ? nil : share
+    charge(change)
+  }
+
+  private func charge(_ change: Int) {
     bytes += change
     budget.buffered.add(change, ordering: .relaxed)
     guard change > 0, excessBytes > 0 else { return }

@@ -65,6 +65,28 @@ package final class PortLoops: Sendable {
     return false
   }
 
+  /// Returns when every other loop has polled its sockets, and so has read the requests that
+  /// reached them before this call.
+  package func awaitReads() async {
+    guard all.count > 1 else { return }
+    let others = all.filter { !$0.isCurrent }
+    let remaining = Locked(others.count)
+    await withCheckedContinuation { (all: CheckedContinuation<Void, Never>) in
+      let finish: @Sendable () -> Void = {
+        let isLast = remaining.withLock { count in
+          count -= 1
+          return count == 0
+        }
+        if isLast { all.resume() }
+      }
+      // The first closure can run after a poll that preceded this call.
+      for loop in others {
+        let isPosted = loop.post { if !loop.postAfterPoll(finish) { finish() } }
+        if !isPosted { finish() }
+      }
+    }
+  }
+
   // MARK: For listeners
 
   var first: Listener? { members.withLock { $0[0].listener } }
