@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from System.cluster import Cluster
-from System.processes import seconds_until
+from System.processes import expect, seconds_until
 from System.resp import RESPClient, decode, encode
 
 protocols = pytest.mark.parametrize("protocol", [2, 3])
@@ -159,6 +159,29 @@ def test_subscription_starts_at_its_confirmation(connect, is_short):
         publisher.call("publish", "a", number)
         assert subscriber.read() == ["message", "a", str(number)]
         assert subscriber.call("unsubscribe") == ["unsubscribe", "a", 0]
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+def test_publish_without_awaiting_the_confirmation(programs, port, is_short, workers):
+    """With two workers, consecutive connections are on different event loops."""
+    ways = [
+        [["publish", "a", 1]],
+        [["multi"], ["publish", "a", 1], ["exec"]],
+        [["eval", "return redis.call('publish', 'a', 1)", 0]],
+    ]
+    with Cluster(programs, port + 50, 1, has_redis=True, flags=["--workers", workers]) as node:
+        node.start_all()
+        subscriber, publisher = (node.enter_context(node.redis()) for _ in range(2))
+        node.wait_until(lambda: expect(publisher.call("set", "key", 1), "OK", "SET"))
+        assert subscriber.call("ping") == "PONG"
+        for number in range(30 if is_short else 600):
+            send(subscriber, "subscribe b", "psubscribe a*")
+            publisher.exchange(ways[number % 3])
+            assert [subscriber.read()[0] for _ in range(2)] == ["subscribe", "psubscribe"]
+            publisher.call("publish", "a", 2)
+            assert subscriber.read()[3] == "1"
+            assert subscriber.read()[3] == "2"
+            assert subscriber.call("reset") == "RESET"
 
 
 def test_slow_subscriber(connect):

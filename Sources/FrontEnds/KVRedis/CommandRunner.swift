@@ -14,6 +14,7 @@ final class CommandRunner {
     case block(StoreCommand, CommandSpec.Wait, FrontEndUser)
     /// Pass the call to `perform`, and handle no other request until it returns.
     case call(Call, FrontEndUser)
+    case subscribe([Bytes], FrontEndUser)
     case quit
   }
 
@@ -21,7 +22,7 @@ final class CommandRunner {
     case database([Bytes])
     case watch([Bytes])
     case exec(QueuedTransaction)
-    case subscribe([Bytes])
+    case pubsub([Bytes])
     case info([Bytes])
   }
 
@@ -29,6 +30,7 @@ final class CommandRunner {
   private let local: ConnectionCommands
   private let table: SessionTable
   let subscriber: Subscriber
+  private let pacer = Pacer()
   private var transaction: QueuedTransaction?
   private var watched = WatchedKeys()
   /// Whether a WATCH was refused while the node was starting, so that the next EXEC must fail.
@@ -89,7 +91,8 @@ final class CommandRunner {
     case "select" where subscriber.count > 0:
       throw CommandError("ERR channels belong to a database, so a subscribed client cannot SELECT")
     case "watch": return .call(.watch(Array(arguments.dropFirst())), user)
-    case "subscribe", "psubscribe": return .call(.subscribe(arguments), user)
+    case "subscribe", "psubscribe": return .subscribe(arguments, user)
+    case "pubsub": return .call(.pubsub(arguments), user)
     case "unsubscribe", "punsubscribe": return .replies(subscriber.unsubscribe(arguments))
     case "info" where ServerInfo.includes("keyspace", in: arguments.dropFirst()):
       return .call(.info(arguments), user)
@@ -172,13 +175,15 @@ final class CommandRunner {
     hasRefusedWatch = false
   }
 
-  func perform(
-    _ call: Call, of session: RedisSession, for caller: Caller, on store: isolated RedisStore
-  ) async -> [RESPValue] {
+  func perform(_ call: Call, for caller: Caller, on store: isolated RedisStore) async -> [RESPValue]
+  {
     switch call {
     case .database(let arguments): return [await store.runOnKeyspace(arguments, for: caller)]
-    case .subscribe(let arguments):
-      return await subscriber.subscribe(arguments, of: session, for: caller, on: store)
+    case .pubsub(let arguments):
+      let counts = table.directory.subscriptions.withLock { $0.visible(to: caller) }
+      do { return [try await counts.reply(to: Subcommand(arguments), pacer)] } catch {
+        return [error.reply]
+      }
     case .info(let arguments):
       // Health checks use INFO, so it must answer soon during an outage too.
       var caller = caller
@@ -192,22 +197,32 @@ final class CommandRunner {
     case .exec(let queued):
       defer { discard() }
       let (commands, slots) = prepare(queued, for: caller.user)
+      if commands.contains(where: \.mayPublish) {
+        await table.directory.pendingSubscriptions.wait(for: caller)
+      }
       let reply = await store.exec(commands, watching: watched, for: caller)
       guard case .array(let stored) = reply else { return [reply] }
-      var rest = zip(commands, stored).map { complete($1, to: $0) }[...]
+      var rest = await countingReceivers(in: stored, of: commands[...])[...]
       return [.array(slots.compactMap { $0 ?? rest.popFirst() })]
     }
   }
 
-  /// Only this node knows the number of its subscribers.
-  func complete(_ reply: RESPValue, to command: StoreCommand) -> RESPValue {
-    guard command.spec.kind == .executed, command.spec.name == "publish", !reply.isError else {
-      return reply
-    }
-    let channel = command.arguments[1]
+  /// Replaces the replies to `PUBLISH`, because only this node knows the number of its subscribers.
+  func countingReceivers(in replies: [RESPValue], of commands: ArraySlice<StoreCommand>) async
+    -> [RESPValue]
+  {
+    var replies = replies
     let database = client.database
-    return .count(
-      table.directory.subscriptions.withLock { $0.receivers(of: channel, database: database) })
+    let counts = table.directory.subscriptions
+    for (at, command) in zip(replies.indices, commands)
+    where command.isPublish && !replies[at].isError {
+      let receivers = try? await pacer.run {
+        counts.withLock { $0.receivers(of: command.arguments[1], database: database) }
+      }
+      guard let receivers else { break }
+      replies[at] = .count(receivers)
+    }
+    return replies
   }
 
   /// Returns the commands for the store, and a slot for the reply to each queued command. The
@@ -231,4 +246,9 @@ final class CommandRunner {
     }
     return (commands, slots)
   }
+}
+
+extension StoreCommand {
+  fileprivate var isPublish: Bool { spec.kind == .executed && spec.name == "publish" }
+  var mayPublish: Bool { spec.runsScript || isPublish }
 }

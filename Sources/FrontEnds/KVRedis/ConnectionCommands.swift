@@ -71,9 +71,6 @@ struct ConnectionCommands {
       case "command": return try CommandDescriptions.reply(to: arguments)
       case "config": return try ServerInfo(table: table).config(Subcommand(arguments))
       case "info": return ServerInfo(table: table).info(arguments.dropFirst(), for: user)
-      case "pubsub":
-        return try table.directory.subscriptions.withLock { $0 }.describe(
-          Subcommand(arguments), database: client.database, for: user)
       default: throw CommandError("ERR unsupported command '\(spec.name)'")
       }
     } catch {

@@ -21,7 +21,7 @@ final class KeyFeed {
   enum Event {
     /// The feed will report everything that commits from now on.
     case started
-    case items([WatchItem])
+    case items(ArraySlice<WatchItem>)
     /// The feed has stopped, and may have missed something.
     case failed
   }
@@ -30,6 +30,9 @@ final class KeyFeed {
   private let runner: MachineRunner
   private var handle: ((Event) -> Void)?
   private(set) var hasStarted = false
+  /// The items that have not been reported. No poll starts while there are any.
+  private var items: ArraySlice<WatchItem> = []
+  private let itemsPerEvent: Int
 
   /// `handle` runs only after this initializer has returned.
   init(
@@ -40,6 +43,8 @@ final class KeyFeed {
     var plan = WatchPlan(range, start: .now, options: options)
     plan.content = content
     watcher = Watcher(plan)
+    // One message can have many receivers.
+    itemsPerEvent = content == .messages ? 1 : .max
     runner = MachineRunner(client)
     self.handle = handle
     runner.onWake = { [weak self] in self?.advance() }
@@ -55,7 +60,7 @@ final class KeyFeed {
       hasStarted = true
       handle?(.started)
     }
-    if case let items = watcher.take(), !items.isEmpty { handle?(.items(items)) }
+    guard reportItems() else { return runner.start(wakingAt: [now], now: now) }
     guard watcher.error == nil else {
       runner.stop()
       handle.take()?(.failed)
@@ -63,5 +68,18 @@ final class KeyFeed {
     }
     runner.advance(&watcher, now: now)
     runner.start(wakingAt: [watcher.nextDeadline], now: now)
+  }
+
+  /// Returns false if the time slice has ended before the last item.
+  private func reportItems() -> Bool {
+    let end = ContinuousClock.now + RedisLimits.timeSlice
+    while true {
+      if items.isEmpty { items = watcher.take()[...] }
+      guard !items.isEmpty else { return true }
+      guard ContinuousClock.now < end else { return false }
+      let next = items.prefix(itemsPerEvent)
+      items = items.dropFirst(next.count)
+      handle?(.items(next))
+    }
   }
 }

@@ -30,11 +30,15 @@ final class PortDirectory: Sendable {
 
   let started = SystemClock.instant()
   let subscriptions = Locked(SubscriptionCounts())
+  let pendingSubscriptions: PendingSubscriptions
   let commands: [Counter]
   let port = Atomic<UInt16>(0)
   private let state = Locked(State())
 
-  init(loops: Int) { commands = (0..<loops).map { _ in Counter() } }
+  init(_ loops: PortLoops, limits: RedisLimits) {
+    commands = loops.all.map { _ in Counter() }
+    pendingSubscriptions = PendingSubscriptions(on: loops, limits: limits)
+  }
 
   func nextID() -> UInt64 {
     state.withLock {

@@ -9,6 +9,10 @@ package struct RedisLimits: Sendable {
   package var authenticationGrace = TimeAmount.seconds(1)
   /// Maximum time that the server waits for the rest of a request. The connection is then closed.
   package var requestTimeout = TimeAmount.seconds(10)
+  /// Maximum time that a command that can publish waits for an earlier subscription of its own
+  /// user, and for one of another user. The subscription can then miss its messages.
+  package var ownSubscriptionWait = Duration.seconds(1)
+  package var otherSubscriptionWait = Duration.milliseconds(250)
 
   /// Connections above the limit that stay open briefly to receive an error. Further ones are
   /// closed without a reply.
@@ -34,12 +38,14 @@ package struct RedisLimits: Sendable {
   /// notice a new element within a second.
   static var watchedKeys: Int { 4096 }
   /// Maximum number of a port's subscriptions, the size of their patterns, and that of all their
-  /// names. A further subscription is an error. Every message is matched against every pattern.
+  /// names. A further subscription is an error.
   static var subscriptions: Int { 262_144 }
   static var patternBytes: Int { 32 << 10 }
   static var subscriptionBytes: Int { 32 << 20 }
   /// Maximum unsent bytes of a connection that gets a message. The connection is then closed.
   static var subscriberOutputBytes: Int { 32 << 20 }
+  /// Time after which a feed of messages, or a connection that matches names, lets other work run.
+  static var timeSlice: Duration { .milliseconds(5) }
   /// Maximum number of names in `COMMAND INFO`, and of patterns in `CONFIG GET`. More is an error.
   static var queriedNames: Int { 1024 }
 

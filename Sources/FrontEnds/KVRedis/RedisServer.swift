@@ -25,7 +25,7 @@ package final class RedisServer: Sendable {
     loops count: Int = 1
   ) throws {
     loops = try PortLoops(count: count)
-    let directory = PortDirectory(loops: count)
+    let directory = PortDirectory(loops, limits: limits)
     let shared = RedisStore.Shared()
     let tables = loops.seats.map { seat in
       let store = RedisStore(
@@ -50,7 +50,10 @@ package final class RedisServer: Sendable {
 
   /// For tests: closes all connections without waiting for their commands, and joins the threads.
   /// A node serves until its process exits.
-  package func stop() { loops.stop() }
+  package func stop() {
+    for (loop, table) in zip(loops.all, tables) { _ = loop.post { table.subscriptions.endFeeds() } }
+    loops.stop()
+  }
 }
 
 /// Accepts one loop's connections and enforces their limits. After its creation, it is confined to
@@ -82,10 +85,11 @@ final class SessionTable: ListenerHandler, @unchecked Sendable {
     self.redelivers = redelivers
     blocked = BlockedClients(frontEnd: frontEnd, store: store)
     deliveries = Deliveries(store: store)
-    subscriptions = Subscriptions(frontEnd: frontEnd, store: store, counts: directory.subscriptions)
     self.frontEnd = frontEnd
     self.store = store
     buffers = PortBuffers(frontEnd.budget, seat: seat)
+    subscriptions = Subscriptions(
+      frontEnd: frontEnd, store: store, buffers: buffers, counts: directory.subscriptions)
     executor = LoopTaskExecutor(loop: store.loop)
     self.requiresTLS = requiresTLS
     self.limits = limits

@@ -225,6 +225,9 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       let bytes = request.arguments.memoryBytes + runner.bufferedBytes
       let caller = caller(user, received: request.received, bytes: bytes)
       table.store.assumeIsolated { perform(call, for: caller, on: $0) }
+    case .subscribe(let arguments, let user):
+      let caller = caller(user, received: request.received, bytes: arguments.memoryBytes)
+      table.store.assumeIsolated { subscribe(arguments, request.received, for: caller, on: $0) }
     }
   }
 
@@ -265,15 +268,16 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     isBusy = true
     let caller = caller(current.user, received: current.received, bytes: current.bytes)
     task = Task(executorPreference: table.executor) { [self] in
-      let replies = await store.run(current.commands, for: caller)
+      let mayPublish = current.commands.contains { $0.mayPublish }
+      if mayPublish { await table.directory.pendingSubscriptions.wait(for: caller) }
+      var replies = await store.run(current.commands, for: caller)
+      if mayPublish { replies = await runner.countingReceivers(in: replies, of: current.commands) }
       if replies.count < current.commands.count {
         batch?.commands.removeFirst(replies.count)
       } else {
         batch = nil
       }
-      for (command, reply) in zip(current.commands, replies) {
-        send(runner.complete(reply, to: command))
-      }
+      for reply in replies { send(reply) }
       callEnded(replies)
     }
   }
@@ -308,9 +312,27 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   ) {
     isBusy = true
     task = Task(executorPreference: table.executor) { [self] in
-      let replies = await runner.perform(call, of: self, for: caller, on: store)
+      let replies = await runner.perform(call, for: caller, on: store)
       for reply in replies { send(reply) }
       callEnded(replies)
+    }
+  }
+
+  private func subscribe(
+    _ arguments: [Bytes], _ received: ContinuousClock.Instant, for caller: Caller,
+    on store: isolated RedisStore
+  ) {
+    isBusy = true
+    let ticket = table.directory.pendingSubscriptions.add(for: caller, received: received)
+    let known = runner.subscriber.reusableStart(forCommandReceived: received)
+    task = Task(executorPreference: table.executor) { [self] in
+      let error = await runner.subscriber.subscribe(
+        arguments, from: known, of: self, for: caller, on: store)
+      if let error { send(error) }
+      // This starts the next request. If that subscribes too, no message can slip in between.
+      callEnded(error.map { [$0] } ?? [])
+      runner.subscriber.forgetStart()
+      table.directory.pendingSubscriptions.remove(ticket)
     }
   }
 
@@ -337,13 +359,13 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   // MARK: Buffers
 
   /// Sends a message of pub/sub. A client that does not keep up is disconnected.
-  func push(_ message: RESPValue) {
+  func push(_ head: Subscriptions.Head, _ body: PortBuffers.SharedBytes) {
     guard !isFinished else { return }
     guard connection.pendingBytes <= RedisLimits.subscriberOutputBytes else { return abort() }
-    send(message)
+    connection.write(client.isRESP3 ? head.resp3 : head.resp2, shared: body)
   }
 
-  private func send(_ reply: RESPValue) {
+  func send(_ reply: RESPValue) {
     guard connection.isOpen else { return }
     reply.encode(into: &connection.output.bytes, isRESP3: client.isRESP3)
     connection.setNeedsFlush()

@@ -5,7 +5,7 @@ package import KVBase
 /// Every pattern is valid: a class may lack its closing bracket, and a final backslash is literal.
 /// Matching needs no recursion, and its time is at most quadratic in the length of the key.
 package struct GlobPattern: Sendable {
-  private struct ByteSet {
+  struct ByteSet {
     private var low = UInt128.zero
     private var high = UInt128.zero
 
@@ -22,13 +22,13 @@ package struct GlobPattern: Sendable {
     }
   }
 
-  private enum Element {
+  enum Element {
     case star
     case literal(UInt8)
     case oneOf(ByteSet, isNegated: Bool)
   }
 
-  private var elements: [Element] = []
+  private(set) var elements: [Element] = []
 
   package init(_ pattern: Bytes) {
     var rest = pattern.array[...]

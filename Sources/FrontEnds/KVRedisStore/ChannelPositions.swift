@@ -7,15 +7,17 @@ internal import KVWire
 struct ChannelPositions {
   let database: Database
 
-  func read(_ channels: [Bytes], arePrefixes: Bool) async throws(StoreError)
-    -> [PartitionID: LogIndex]
+  /// Adds the partitions that `known` lacks.
+  func read(_ channels: [Bytes], arePrefixes: Bool, known: [PartitionID: LogIndex])
+    async throws(StoreError) -> [PartitionID: LogIndex]
   {
     let layout = database.layout
-    var positions: [PartitionID: LogIndex] = [:]
+    let all = layout.partitionIDs
+    var positions = known
     for channel in channels {
       let key = channel.isEmpty ? "*" : channel
       let own = layout.partition(of: key)
-      for partition in arePrefixes ? layout.partitionIDs : [own] where positions[partition] == nil {
+      for partition in arePrefixes ? all : [own] where positions[partition] == nil {
         let scan = ScanCommand(
           keyspace: layout.keyspace.id, from: key, to: KeyRange(key: key).to, descending: false,
           keysOnly: true, limit: 1)

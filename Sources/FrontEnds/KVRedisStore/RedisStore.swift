@@ -263,12 +263,14 @@ package actor RedisStore {
   }
 
   /// A log index for each partition of these channels, which no acknowledged message follows.
-  package func positions(of channels: [Bytes], arePrefixes: Bool, for caller: Caller)
-    async throws(CommandError) -> [PartitionID: LogIndex]
-  {
+  /// The partitions in `known` are not read again.
+  package func positions(
+    of channels: [Bytes], arePrefixes: Bool, known: [PartitionID: LogIndex], for caller: Caller
+  ) async throws(CommandError) -> [PartitionID: LogIndex] {
     do {
       return try await withDatabase(of: caller) { database throws(StoreError) in
-        try await ChannelPositions(database: database).read(channels, arePrefixes: arePrefixes)
+        try await ChannelPositions(database: database)
+          .read(channels, arePrefixes: arePrefixes, known: known)
       }
     } catch {
       throw CommandError(error.message)

@@ -21,6 +21,31 @@ import Testing
     #expect((UInt8.min...UInt8.max).filter { glob.matches(Bytes([$0])) } == Array(range))
   }
 
+  @Test func aSetAgreesWithItsPatternsWhileItChanges() {
+    var random = SeededRandom(seed: 1)
+    func text(of parts: [String], upTo count: UInt64) -> Bytes {
+      Bytes(
+        (0...random.below(count)).map { _ in parts[Int(random.below(UInt64(parts.count)))] }
+          .joined())
+    }
+    var set = GlobSet()
+    var patterns: [Bytes] = []
+    var matches = 0
+    for round in 0..<400 {
+      let pattern = text(of: ["a", "b", "*", "*", "?", "[^a]", "\\*"], upTo: 8)
+      if !patterns.contains(pattern) { patterns.append(pattern) }
+      set.insert(pattern)
+      while round % 100 == 99, patterns.count > 10 {
+        set.remove(patterns.remove(at: Int(random.below(UInt64(patterns.count)))))
+      }
+      let key = text(of: ["a", "b", "*"], upTo: 6)
+      let expected = patterns.filter { GlobPattern($0).matches(key) }
+      #expect(set.patterns(matching: key) == expected)
+      matches += expected.count
+    }
+    #expect(matches > 400)
+  }
+
   @Test func thePrefixEndsAtTheFirstWildcard() {
     #expect(GlobPattern("user\\*:?x").literalPrefix == "user*:")
   }

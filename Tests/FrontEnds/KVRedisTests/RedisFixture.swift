@@ -18,23 +18,27 @@ final class RedisFixture {
 
   init(
     requiresTLS: Bool = false, endpoints: [String] = [], budget: RequestBudget = RequestBudget(),
+    loops: Int = 1,
     _ adjust: (inout RedisLimits) -> Void = { _ in }
   ) throws {
     var limits = RedisLimits()
     adjust(&limits)
     let node = FrontEnd.Node(endpoints: endpoints, policy: { [policy] in policy.withLock { $0 } })
     server = try RedisServer(
-      on: HostPort(host: "127.0.0.1", port: 0), frontEnd: FrontEnd(node, budget: budget),
-      keyspace: "redis", requiresTLS: requiresTLS, limits: limits)
+      on: HostPort(host: "127.0.0.1", port: 0),
+      frontEnd: FrontEnd(node, budget: budget, loops: loops),
+      keyspace: "redis", requiresTLS: requiresTLS, limits: limits, loops: loops)
   }
 
   deinit { server.stop() }
 
   /// The token of the user `NAME` is `NAME-token`.
-  func setUsers(_ names: [String], _ enforcement: AccessPolicy.Enforcement = .on) {
+  func setUsers(
+    _ names: [String], _ enforcement: AccessPolicy.Enforcement = .on, roles: [String] = []
+  ) {
     var table = AccessTable()
     table.users = names.map {
-      User(name: $0, tokens: [TokenRecord(hash: Crypto.sha256(Bytes("\($0)-token")))])
+      User(name: $0, roles: roles, tokens: [TokenRecord(hash: Crypto.sha256(Bytes("\($0)-token")))])
     }
     policy.withLock { [table] in $0 = AccessPolicy(table, enforcement) }
   }

@@ -10,6 +10,7 @@ final class Subscriber {
   private var channels: [Bytes: Subscription] = [:] { didSet { client.isSubscribed = count > 0 } }
   private var patterns: [Bytes: Subscription] = [:] { didSet { client.isSubscribed = count > 0 } }
   private var isClosed = false
+  private var lastStart: Subscription.Start?
 
   init(_ all: Subscriptions, of client: ClientState) {
     self.all = all
@@ -18,29 +19,44 @@ final class Subscriber {
 
   var count: Int { channels.count + patterns.count }
 
-  /// Runs `SUBSCRIBE` or `PSUBSCRIBE`, and returns its replies. No message may precede them.
+  /// The start of the preceding subscribe command, if its reads started after this one arrived.
+  /// A pipeline of subscribe commands thus needs only one read per partition.
+  func reusableStart(forCommandReceived received: ContinuousClock.Instant) -> Subscription.Start? {
+    guard let lastStart, received <= lastStart.readTime else { return nil }
+    return lastStart
+  }
+
+  /// Call this before any other command reaches the store, because that command may publish.
+  func forgetStart() { lastStart = nil }
+
+  /// Runs `SUBSCRIBE` or `PSUBSCRIBE`. Sends the confirmations, or returns an error.
   func subscribe(
-    _ arguments: [Bytes], of session: RedisSession, for caller: Caller,
-    on store: isolated RedisStore
-  ) async -> [RESPValue] {
+    _ arguments: [Bytes], from known: Subscription.Start?, of session: RedisSession,
+    for caller: Caller, on store: isolated RedisStore
+  ) async -> RESPValue? {
     let command = arguments[0].keyword
     let names = Array(arguments.dropFirst())
     let arePatterns = command == "psubscribe"
     let prepared: [Subscription]
     do {
       prepared = try await all.prepare(
-        names, arePatterns: arePatterns, of: session, for: caller, on: store)
+        names, arePatterns: arePatterns, from: known, of: session, for: caller, on: store)
+      // Nothing suspends from here on, so no message can precede a confirmation.
+      try all.admit(prepared)
     } catch {
-      return [error.reply]
+      return error.reply
     }
-    guard !isClosed else { return [] }
-    return prepared.map { new in
+    lastStart = prepared.first?.start
+    // Sending can close the connection.
+    for new in prepared where !isClosed {
       if (arePatterns ? patterns[new.name] : channels[new.name]) == nil {
         if arePatterns { patterns[new.name] = new } else { channels[new.name] = new }
         all.activate(new)
       }
-      return confirmation(command, new.name)
+      if all.confirmsLate { try? await Task.sleep(for: .milliseconds(10)) }
+      session.send(confirmation(command, new.name))
     }
+    return nil
   }
 
   /// Runs `UNSUBSCRIBE` or `PUNSUBSCRIBE`, and returns its replies.

@@ -2,6 +2,7 @@ internal import KVBase
 internal import KVFrontEnd
 internal import KVRESP
 internal import KVRedisCommands
+internal import KVRedisStore
 internal import KVWire
 
 /// Counts the subscriptions on all loops of a port, for their limits, `PUBLISH` and `PUBSUB`.
@@ -13,7 +14,8 @@ struct SubscriptionCounts: Sendable {
 
   private struct Names {
     var channels: [Bytes: Int] = [:]
-    var patterns: [Bytes: (pattern: GlobPattern, count: Int)] = [:]
+    var patterns: [Bytes: Int] = [:]
+    var matcher = GlobSet()
   }
 
   private var owners: [Owner: Names] = [:]
@@ -26,16 +28,16 @@ struct SubscriptionCounts: Sendable {
       && totals.bytes + bytes <= RedisLimits.subscriptionBytes
   }
 
-  mutating func count(_ name: Bytes, _ pattern: GlobPattern?, in scope: KeyFeed.Scope, by sign: Int)
-  {
+  mutating func count(_ name: Bytes, isPattern: Bool, in scope: KeyFeed.Scope, by sign: Int) {
     totals.count += sign
     totals.bytes += sign * name.count
     let owner = Owner(token: scope.token, database: scope.database)
     var names = owners.removeValue(forKey: owner) ?? Names()
-    if let pattern {
+    if isPattern {
       totals.patternBytes += sign * name.count
-      let count = (names.patterns[name]?.count ?? 0) + sign
-      names.patterns[name] = count > 0 ? (pattern, count) : nil
+      let count = names.patterns[name, default: 0] + sign
+      names.patterns[name] = count > 0 ? count : nil
+      count > 0 ? names.matcher.insert(name) : names.matcher.remove(name)
     } else {
       let count = names.channels[name, default: 0] + sign
       names.channels[name] = count > 0 ? count : nil
@@ -48,35 +50,52 @@ struct SubscriptionCounts: Sendable {
     var total = 0
     for (owner, names) in owners where owner.database == database {
       total += names.channels[channel] ?? 0
-      for (pattern, count) in names.patterns.values where pattern.matches(channel) {
-        total += count
+      for pattern in names.matcher.patterns(matching: channel) {
+        total += names.patterns[pattern] ?? 0
       }
     }
     return total
   }
 
-  /// Answers `PUBSUB` for this node. A user sees only its own subscriptions, unless it may monitor.
-  func describe(_ command: Subcommand, database: Int, for user: FrontEndUser) throws(CommandError)
-    -> RESPValue
-  {
-    let visible = owners.filter {
-      $0.key.database == database && (user.mayMonitor || $0.key.token == user.token)
+  /// A user sees only its own subscriptions, unless it may monitor.
+  func visible(to caller: Caller) -> VisibleSubscriptions {
+    let user = caller.user
+    let names = owners.filter {
+      $0.key.database == caller.database && (user.mayMonitor || $0.key.token == user.token)
     }.values
+    return VisibleSubscriptions(channels: names.map(\.channels), patterns: names.map(\.patterns))
+  }
+}
+
+/// A snapshot of the counts of some users' subscriptions, which answers `PUBSUB` for this node.
+struct VisibleSubscriptions: Sendable {
+  fileprivate let channels: [[Bytes: Int]]
+  fileprivate let patterns: [[Bytes: Int]]
+
+  func reply(to command: Subcommand, _ pacer: Pacer) async throws(CommandError) -> RESPValue {
+    var replies: [RESPValue] = []
     switch command.name {
     case "channels":
       try command.require(0...1)
-      let pattern = command.operands.first.map(GlobPattern.init)
-      let names = Set(visible.flatMap(\.channels.keys)).filter { pattern?.matches($0) != false }
-      return .array(names.sorted().map(RESPValue.bulk))
+      var matcher = GlobSet()
+      try await pacer.run { matcher.insert(command.operands.first ?? "*") }
+      var seen: Set<Bytes> = []
+      for name in channels.lazy.flatMap({ $0.keys }) {
+        let isListed = try await pacer.run {
+          seen.insert(name).inserted && !matcher.patterns(matching: name).isEmpty
+        }
+        if isListed { replies.append(.bulk(name)) }
+      }
     case "numsub":
-      return .array(
-        command.operands.flatMap { name in
-          [.bulk(name), .count(visible.reduce(0) { $0 + ($1.channels[name] ?? 0) })]
-        })
+      for name in command.operands {
+        let count = try await pacer.run { channels.reduce(0) { $0 + ($1[name] ?? 0) } }
+        replies += [.bulk(name), .count(count)]
+      }
     case "numpat":
       try command.require(0...0)
-      return .count(Set(visible.flatMap(\.patterns.keys)).count)
+      return .count(try await pacer.run { Set(patterns.flatMap(\.keys)).count })
     default: return try command.help(["CHANNELS", "NUMSUB", "NUMPAT"])
     }
+    return .array(replies)
   }
 }

@@ -10,34 +10,54 @@ internal import KVWire
 
 /// One channel or pattern of one connection.
 final class Subscription {
+  /// Earlier messages were published before the subscription, but the feed may still have them.
+  struct Start: Sendable {
+    /// When the first read started.
+    let readTime = ContinuousClock.now
+    fileprivate var indexes: [PartitionID: LogIndex] = [:]
+  }
+
   let name: Bytes
-  /// `nil` for a channel.
-  let pattern: GlobPattern?
+  fileprivate let isPattern: Bool
   fileprivate let stream: Subscriptions.Stream
   fileprivate weak var session: RedisSession?
-  /// Earlier messages were published before the subscription, but the feed may still have them.
-  fileprivate let start: [PartitionID: LogIndex]
+  let start: Start
 
   fileprivate init(
     _ name: Bytes, isPattern: Bool, in stream: Subscriptions.Stream, of session: RedisSession,
-    start: [PartitionID: LogIndex]
+    start: Start
   ) {
     self.name = name
+    self.isPattern = isPattern
     self.stream = stream
     self.session = session
     self.start = start
-    pattern = isPattern ? GlobPattern(name) : nil
   }
 }
 
 /// The subscriptions of a loop. Those of one user in one database share a feed of all messages that
 /// the user's grant covers, so a subscription costs one read and no watch of its own.
 final class Subscriptions {
+  /// The encoding of a message up to its channel. The rest is the same for all receivers.
+  struct Head {
+    let resp2: Bytes
+    let resp3: Bytes
+
+    fileprivate init(_ words: [Bytes]) {
+      let rest = Array("\(words.count + 2)\r\n".utf8) + Subscriptions.encode(words)
+      resp2 = Bytes([UInt8(ascii: "*")] + rest)
+      resp3 = Bytes([UInt8(ascii: ">")] + rest)
+    }
+  }
+
+  fileprivate typealias Receivers = [ObjectIdentifier: Subscription]
+
   final class Stream {
     fileprivate let scope: KeyFeed.Scope
     fileprivate var feed: KeyFeed?
-    fileprivate var channels: [Bytes: [Subscription]] = [:]
-    fileprivate var patterns: [Subscription] = []
+    fileprivate var channels: [Bytes: Receivers] = [:]
+    fileprivate var patterns: [Bytes: Receivers] = [:]
+    fileprivate var matcher = GlobSet()
     fileprivate var awaitingStart: [CheckedContinuation<Void, Never>] = []
     fileprivate var lastUse = SystemClock.instant()
 
@@ -51,9 +71,16 @@ final class Subscriptions {
   private let store: RedisStore
   private var streams: [KeyFeed.Scope: Stream] = [:]
   private let counts: Locked<SubscriptionCounts>
+  private let buffers: PortBuffers
+  private let channelHead = Head(["message"])
   private var timer: LoopTimer?
+  let confirmsLate = PubSubFault.messageBeforeConfirmation.isPlanted
+  private let keepsRemoved = PubSubFault.messageAfterUnsubscribe.isPlanted
 
-  init(frontEnd: FrontEnd, store: RedisStore, counts: Locked<SubscriptionCounts>) {
+  init(
+    frontEnd: FrontEnd, store: RedisStore, buffers: PortBuffers, counts: Locked<SubscriptionCounts>
+  ) {
+    self.buffers = buffers
     self.frontEnd = frontEnd
     self.store = store
     self.counts = counts
@@ -63,8 +90,8 @@ final class Subscriptions {
 
   /// Returns subscriptions that get every message that is published after they are activated.
   func prepare(
-    _ names: [Bytes], arePatterns: Bool, of session: RedisSession, for caller: Caller,
-    on store: isolated RedisStore
+    _ names: [Bytes], arePatterns: Bool, from known: Subscription.Start?,
+    of session: RedisSession, for caller: Caller, on store: isolated RedisStore
   ) async throws(CommandError) -> [Subscription] {
     guard names.allSatisfy({ (1...Limits.keyBytes).contains($0.count) }) else {
       throw CommandError("ERR a channel or pattern must have 1 to \(Limits.keyBytes) bytes")
@@ -80,15 +107,23 @@ final class Subscriptions {
       }
       streams.append(await started(prefix, for: caller))
     }
-    let start = try await store.positions(of: covered, arePrefixes: arePatterns, for: caller)
-    guard streams.allSatisfy({ $0.feed?.hasStarted == true }) else {
-      throw CommandError("TRYAGAIN the cluster cannot serve the subscription now")
-    }
-    guard counts.withLock({ $0.hasRoom(for: names, arePatterns: arePatterns) }) else {
-      throw CommandError("ERR too many subscriptions on this node")
-    }
+    var start = known ?? Subscription.Start()
+    start.indexes = try await store.positions(
+      of: covered, arePrefixes: arePatterns, known: start.indexes, for: caller)
     return zip(names, streams).map {
       Subscription($0.detached(), isPattern: arePatterns, in: $1, of: session, start: start)
+    }
+  }
+
+  /// Throws unless the subscriptions of one command can be activated now.
+  func admit(_ prepared: [Subscription]) throws(CommandError) {
+    guard prepared.allSatisfy({ $0.stream.feed?.hasStarted == true }) else {
+      throw CommandError("TRYAGAIN the cluster cannot serve the subscription now")
+    }
+    let names = prepared.map(\.name)
+    let arePatterns = prepared.contains { $0.isPattern }
+    guard counts.withLock({ $0.hasRoom(for: names, arePatterns: arePatterns) }) else {
+      throw CommandError("ERR too many subscriptions on this node")
     }
   }
 
@@ -112,31 +147,45 @@ final class Subscriptions {
   }
 
   func activate(_ subscription: Subscription) {
+    let stream = subscription.stream
+    let name = subscription.name
+    let id = ObjectIdentifier(subscription)
     count(subscription, by: 1)
-    guard subscription.pattern == nil else {
-      return subscription.stream.patterns.append(subscription)
+    if subscription.isPattern {
+      stream.patterns[name, default: [:]][id] = subscription
+      stream.matcher.insert(name)
+    } else {
+      stream.channels[name, default: [:]][id] = subscription
     }
-    subscription.stream.channels[subscription.name, default: []].append(subscription)
   }
 
   func remove(_ subscription: Subscription) {
     let stream = subscription.stream
     let name = subscription.name
+    let id = ObjectIdentifier(subscription)
     count(subscription, by: -1)
     stream.lastUse = SystemClock.instant()
-    guard subscription.pattern == nil else {
-      return stream.patterns.removeAll { $0 === subscription }
+    if keepsRemoved { return }
+    if subscription.isPattern {
+      stream.patterns[name]?[id] = nil
+      guard stream.patterns[name]?.isEmpty == true else { return }
+      stream.patterns[name] = nil
+      stream.matcher.remove(name)
+    } else {
+      stream.channels[name]?[id] = nil
+      if stream.channels[name]?.isEmpty == true { stream.channels[name] = nil }
     }
-    stream.channels[name]?.removeAll { $0 === subscription }
-    if stream.channels[name]?.isEmpty == true { stream.channels[name] = nil }
   }
 
   private func count(_ subscription: Subscription, by sign: Int) {
     let name = subscription.name
-    let pattern = subscription.pattern
+    let isPattern = subscription.isPattern
     let scope = subscription.stream.scope
-    counts.withLock { $0.count(name, pattern, in: scope, by: sign) }
+    counts.withLock { $0.count(name, isPattern: isPattern, in: scope, by: sign) }
   }
+
+  /// A feed must end on its loop, so call this before the loop stops.
+  func endFeeds() { for stream in streams.values { handle(.failed, of: stream) } }
 
   private func sweep() {
     let idle = SystemClock.instant().earlier(by: Self.linger)
@@ -156,24 +205,31 @@ final class Subscriptions {
       stream.feed = nil
       streams[stream.scope] = nil
       // Only a closed connection tells a client that it may have missed a message.
-      for subscription in stream.patterns + stream.channels.values.joined() {
-        subscription.session?.abort()
-      }
+      let all = [stream.patterns.values, stream.channels.values].joined().flatMap(\.values)
+      for subscription in all { subscription.session?.abort() }
     }
     while let waiting = stream.awaitingStart.popLast() { waiting.resume() }
   }
 
   private func deliver(_ item: WatchItem, in stream: Stream) {
-    for subscription in matching(item.key, in: stream)
-    where item.index > (subscription.start[item.partition] ?? .zero) {
-      let head: [Bytes] =
-        subscription.pattern == nil ? ["message"] : ["pmessage", subscription.name]
-      subscription.session?.push(.push((head + [item.key, item.value]).map(RESPValue.bulk)))
+    let patterns = stream.matcher.patterns(matching: item.key)
+    guard stream.channels[item.key] != nil || !patterns.isEmpty else { return }
+    let body = PortBuffers.SharedBytes(Bytes(Self.encode([item.key, item.value])), of: buffers)
+    func send(_ head: Head, to receivers: Receivers?) {
+      for subscription in (receivers ?? [:]).values {
+        let start = subscription.start.indexes[item.partition] ?? .zero
+        if item.index > start { subscription.session?.push(head, body) }
+      }
     }
+    send(channelHead, to: stream.channels[item.key])
+    for pattern in patterns { send(Head(["pmessage", pattern]), to: stream.patterns[pattern]) }
   }
 
-  private func matching(_ channel: Bytes, in stream: Stream) -> [Subscription] {
-    (stream.channels[channel] ?? [])
-      + stream.patterns.filter { $0.pattern?.matches(channel) == true }
+  private static func encode(_ strings: [Bytes]) -> [UInt8] {
+    let values = strings.map(RESPValue.bulk)
+    var bytes: [UInt8] = []
+    bytes.reserveCapacity(values.reduce(0) { $0 + $1.encodedSize })
+    for value in values { value.encode(into: &bytes, isRESP3: false) }
+    return bytes
   }
 }
