@@ -12,10 +12,14 @@ extension Client {
     -> Outcome
   {
     var outcome = await joinPages(of: query, options, reserve: reserve)
-    // A compaction between two pages must not fail a read of the current revision.
+    // A compaction or a restore between two pages must not fail a read of the current revision.
     for _ in 0..<3 where query.revision <= 0 {
-      guard case .applied(.history(let reply), _) = outcome, case .refused(.compacted) = reply.body
-      else { break }
+      switch outcome {
+      case .applied(.keyspaceDropped, _): break
+      case .applied(.history(let reply), _):
+        guard case .refused(.compacted) = reply.body else { return outcome }
+      default: return outcome
+      }
       outcome = await joinPages(of: query, options, reserve: reserve)
     }
     return outcome

@@ -53,7 +53,8 @@ package import KVWire
 /// **Waiting.** A mutation with a sequence number needs an entry in its group's `SessionWindow`
 /// before it is sent. Entries are released in any order, and each such mutation also carries the
 /// group's lowest unacknowledged sequence number. If the cluster map lacks a call's keyspace, the
-/// call waits for a new map up to three times.
+/// call waits for a new map up to three times. If the keyspace does not suit the call, the call
+/// waits once, because another keyspace may have taken the name.
 package struct ClientCore: Sendable {
   private var calls = CallTable()
   private var cluster: KnownCluster
@@ -418,6 +419,7 @@ package struct ClientCore: Sendable {
     case .endRound:
       perform(retries.roundEnded(calls[slot], in: &cluster, now.instant), slot, now, &outputs)
     case .awaitMap:
+      calls[slot].hasAwaitedMap = true
       calls.wait(slot, .waitingForMap)
       mapFetch.wait(calls.ref(slot))
       mapFetch.start(&calls, now.instant)
@@ -454,7 +456,8 @@ package struct ClientCore: Sendable {
   {
     let parent = calls[slot].parent
     if let parent, calls.isLive(parent), splitter.startOver(parent.slot, &calls) { return .stay }
-    guard parent == nil, calls[slot].attempts.uncertain == 0 else {
+    let isCertain = calls[slot].attempts.uncertain == 0
+    guard parent == nil, isCertain || ClientFault.unknownWriteFollowsName.isPlanted else {
       return .fail(calls[slot].keyspaceDropped)
     }
     // A sequence number is valid only in the group for which it was assigned.

@@ -211,6 +211,7 @@ package final class FrontEnd: Sendable {
         name: owner.name, token: token, isAdmin: owner.isAdmin, mayMonitor: owner.mayMonitor)
       user.credential = credential
       user.principal = owner
+      user.keyspaces = policy.keyspaces
       return user
     }
   }

@@ -16,6 +16,8 @@ package struct FrontEndUser: Sendable {
   var credential: Credential?
   /// `nil` while authentication is off.
   package internal(set) var principal: Principal?
+  /// See `AccessPolicy.keyspaces`.
+  var keyspaces: [KeyspaceDescriptor] = []
 
   package init(name: String, token: AccessToken?, isAdmin: Bool, mayMonitor: Bool) {
     self.name = name
@@ -29,6 +31,12 @@ package struct FrontEndUser: Sendable {
   /// The key prefixes for which the user has a permission.
   package func prefixes(_ permission: Grant.Permission, in keyspace: KeyspaceID) -> [Bytes] {
     principal?.prefixes(permission, in: keyspace) ?? (isAdmin ? [Bytes()] : [])
+  }
+
+  /// Prefer a name to an ID from another cluster map than the user's grants. If the keyspace was
+  /// replaced between the two maps, no grant has that ID.
+  package func prefixes(_ permission: Grant.Permission, inKeyspaceNamed name: String) -> [Bytes] {
+    prefixes(permission, in: keyspaces.first { $0.name == name }?.id ?? .system)
   }
 
   /// Every caller while authentication is off.

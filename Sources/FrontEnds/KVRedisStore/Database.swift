@@ -17,17 +17,21 @@ struct Requests: Sendable {
     guard remainingTime >= StoreLimits.shortestTimeout else { throw .timedOut }
   }
 
-  func options(keyspace: String) throws(StoreError) -> CallOptions {
+  /// A command can have several requests, so none of them may follow the name to a new keyspace.
+  func options(in keyspace: KeyspaceDescriptor?) throws(StoreError) -> CallOptions {
     let timeout = remainingTime
     guard timeout >= StoreLimits.shortestTimeout else { throw .timedOut }
-    return CallOptions(keyspace: keyspace, timeout: TimeAmount(timeout))
+    var options = CallOptions(keyspace: keyspace?.name ?? "default", timeout: TimeAmount(timeout))
+    options.plannedKeyspace = keyspace?.id
+    return options
   }
 
   /// Throws only if the request was not sent.
   func send(
-    _ operation: ClientOperation, keyspace: String = "default", timeToLive: TimeAmount? = nil
+    _ operation: ClientOperation, in keyspace: KeyspaceDescriptor? = nil,
+    timeToLive: TimeAmount? = nil
   ) async throws(StoreError) -> Outcome {
-    var options = try options(keyspace: keyspace)
+    var options = try options(in: keyspace)
     options.timeToLive = timeToLive
     return await cluster.perform(operation, options, as: caller.user)
   }
@@ -133,7 +137,7 @@ struct Database: Sendable {
 
   /// The caller passes an outcome that it does not expect to `StoreError(withoutEffect:)`.
   func read(_ operation: ClientOperation) async throws(StoreError) -> Outcome {
-    try await requests.send(operation, keyspace: layout.keyspace.name)
+    try await requests.send(operation, in: layout.keyspace)
   }
 
   /// Sends a write once. Only the client repeats it, under the same sequence number.
@@ -144,7 +148,7 @@ struct Database: Sendable {
     _ operation: ClientOperation, timeToLive: TimeAmount? = nil
   ) async throws(StoreError) -> CommandResult {
     let outcome = try await requests.send(
-      operation, keyspace: layout.keyspace.name, timeToLive: timeToLive)
+      operation, in: layout.keyspace, timeToLive: timeToLive)
     switch outcome {
     case .stored where layout.keyspace.mode == .ap: return .done
     case .rejected: throw StoreError(withoutEffect: outcome)

@@ -200,10 +200,9 @@ struct ExecutedCalls {
   private func send(_ call: RedisCall, to partition: PartitionID, writes: Bool, pops: Bool = false)
     async throws(StoreError) -> RedisResult
   {
-    var options = try database.requests.options(keyspace: layout.keyspace.name)
+    var options = try database.requests.options(in: layout.keyspace)
     options.onlyReads = !writes
     options.timeoutIfUnknown = pops ? Self.popTimeout : nil
-    options.plannedKeyspace = layout.keyspace.id
     let cluster = database.requests.cluster
     let user = database.requests.caller.user
     let outcome = await cluster.perform(.redis(call, partition), options, as: user)

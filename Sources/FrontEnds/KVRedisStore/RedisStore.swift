@@ -226,7 +226,8 @@ package actor RedisStore {
     var sizes: [(number: Int, size: DatabaseSize)] = []
     for (number, database) in (try? await existingDatabases(for: caller)) ?? [] {
       guard database.layout.isExecuted,
-        caller.user.prefixes(.read, in: database.layout.keyspace.id).contains(Bytes()),
+        caller.user.prefixes(.read, inKeyspaceNamed: database.layout.keyspace.name).contains(
+          Bytes()),
         let size = try? await ExecutedCalls(database: database).size()
       else { continue }
       sizes.append((number, size))
@@ -255,7 +256,7 @@ package actor RedisStore {
     do {
       return try await withDatabase(of: caller) { database throws(StoreError) in
         try database.layout.requireExecution(of: "subscribe")
-        return caller.user.prefixes(.read, in: database.layout.keyspace.id)
+        return caller.user.prefixes(.read, inKeyspaceNamed: database.layout.keyspace.name)
       }
     } catch {
       throw CommandError(error.message)
@@ -290,7 +291,7 @@ package actor RedisStore {
   }
 
   /// An operator can drop or replace a keyspace at any time. If `body` had no effect because of the
-  /// cached layout, it runs once more with the current one.
+  /// cached layout, it runs again with the current one.
   private func withDatabase<Result>(
     of caller: Caller, _ body: (Database) async throws(StoreError) -> Result
   ) async throws(StoreError) -> Result {
@@ -300,12 +301,20 @@ package actor RedisStore {
         try cached.requireSingleValues()
         return try await body(Database(layout: cached, requests: requests))
       } catch {
-        guard error.cause == .keyspace else { throw error }
+        guard error.cause == .keyspace || error.cause == .dropped else { throw error }
       }
     }
-    let layout = try await creator.findOrCreate(name(of: caller.database), requests)
-    layouts[caller.database] = layout
-    try layout.requireSingleValues()
-    return try await body(Database(layout: layout, requests: requests))
+    while true {
+      let layout = try await creator.findOrCreate(name(of: caller.database), requests)
+      layouts[caller.database] = layout
+      try layout.requireSingleValues()
+      do {
+        return try await body(Database(layout: layout, requests: requests))
+      } catch {
+        guard error.cause == .dropped else { throw error }
+      }
+      // The map came from a node that lags. After the deadline or a cancellation, the lookup fails.
+      try? await Task.sleep(for: .milliseconds(10))
+    }
   }
 }

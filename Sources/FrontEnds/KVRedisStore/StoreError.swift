@@ -13,6 +13,8 @@ struct StoreError: Error {
     case unknownOutcome
     /// The request does not suit the keyspace, whose cached descriptor may be outdated.
     case keyspace
+    /// The keyspace for which the request was planned has been dropped or replaced.
+    case dropped
     case tooLarge
     /// The request was refused because of one of its keys.
     case refused
@@ -36,6 +38,8 @@ struct StoreError: Error {
     switch outcome {
     case .applied(.transactionRefused(.tooLarge), _): self = .valuesTooLarge
     case .values, .valuesOfKeys, .record: self = .modeChanged
+    case .rejected(let failure) where failure.reason == .unknownKeyspace:
+      self.init(.dropped, "TRYAGAIN \(failure.message)")
     default: self.init(withoutEffect: KVError(outcome))
     }
   }

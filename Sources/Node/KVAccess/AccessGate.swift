@@ -10,6 +10,7 @@ package import KVWire
 /// `authorize`, and then `started` once the request is routed. It passes every new cluster map to
 /// `update`, and closes the connections that `nextDismissal` returns.
 package struct AccessGate: Sendable {
+  private let node: NodeID
   private let settings: SecuritySettings
   private var trust: MapTrust
   private var map: ClusterMap
@@ -25,10 +26,12 @@ package struct AccessGate: Sendable {
   private var audit = AuditTrail()
 
   package init(_ configuration: NodeConfiguration, map: ClusterMap, holdsPartitions: Bool) {
+    node = configuration.node
     settings = configuration.security
     self.map = map
     trust = MapTrust(configuration, holdsPartitions: holdsPartitions)
     policy = AccessPolicy(map.access, trust.enforcement(of: map))
+    policy.keyspaces = map.keyspaces
   }
 
   /// The epoch of the map from which `policy` was derived.
@@ -97,6 +100,7 @@ package struct AccessGate: Sendable {
 
   package mutating func update(_ map: ClusterMap, now: Now, _ outputs: inout NodeOutputs) {
     self.map = map
+    defer { policy.keyspaces = map.keyspaces }
     let enforcement = trust.enforcement(of: map)
     guard enforcement != policy.enforcement || map.access != policy.table else { return }
     policy = AccessPolicy(map.access, enforcement)
@@ -110,13 +114,15 @@ package struct AccessGate: Sendable {
   }
 
   /// A client that has only lost some permissions is dismissed too. Its waiting reads were
-  /// authorized earlier, and the client can delay them by not consuming its replies.
+  /// authorized earlier, and the client can delay them by not consuming its replies. The grants on
+  /// a dropped keyspace do not count, because a dismissal would also interrupt unrelated writes.
   private mutating func evaluateClients(now: Now, _ outputs: inout NodeOutputs) {
     nextExpiry = .max
     for connection in clients.keys.sorted() {
-      guard var client = clients[connection], let before = client.permissions,
+      guard var client = clients[connection], var before = client.permissions,
         client.principal == nil || !AccessFault.revocationIgnored.isPlanted
       else { continue }
+      before.grants.removeAll { $0.keyspace.map(map.dropped.contains) ?? false }
       client.evaluate(policy, now: now)
       clients[connection] = client
       nextExpiry = min(nextExpiry, client.expiresMilliseconds)
@@ -222,6 +228,11 @@ package struct AccessGate: Sendable {
       return failure
     }
     guard !permissions.permits(request) else { return nil }
+    // No grant names a keyspace that the map lacks. A denial would hide that the client's map or
+    // this node's is outdated, and the client would keep using the ID.
+    if let id = request.keyspace, id >= .default, !id.isInternal, map.keyspace(id) == nil {
+      return Refusals.unlisted(id, in: map, on: node)
+    }
     return deny(.of(request, map), to: client, now: now, &outputs)
   }
 

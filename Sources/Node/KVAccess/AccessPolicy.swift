@@ -46,6 +46,8 @@ package struct AccessPolicy: Sendable {
 
   package let enforcement: Enforcement
   let table: AccessTable
+  /// The keyspaces of the same cluster map as `table`, whose grants have their IDs.
+  package internal(set) var keyspaces: [KeyspaceDescriptor] = []
   /// Positions in `table.users`.
   private var usersByName: [String: Int] = [:]
   private var tokensByHash: [Bytes: (user: Int, record: TokenRecord)] = [:]

@@ -1,5 +1,5 @@
 package import KVBase
-internal import KVCommand
+package import KVCommand
 package import KVWire
 
 /// The errors that several parts of a node return when they cannot serve a request.
@@ -23,6 +23,31 @@ package enum Refusals {
   package static func dropped(_ keyspace: KeyspaceID) -> Failure {
     Failure(
       .notFound, .unknownKeyspace, notStarted: true, "keyspace \(keyspace.rawValue) was dropped")
+  }
+
+  /// Returns the error for a request that names a keyspace which the node's `map` does not list.
+  package static func unlisted(_ id: KeyspaceID, in map: ClusterMap, on node: NodeID) -> Failure {
+    if map.dropped.contains(id) { return dropped(id) }
+    // Keyspace IDs increase, so an ID that is not assigned yet comes from a newer cluster map.
+    if id >= map.nextKeyspace && !id.isInternal || id == map.staged?.descriptor.id {
+      return mapBehind(node, epoch: map.epoch)
+    }
+    return Failure(
+      .notFound, .unknownKeyspace, notStarted: true,
+      "no keyspace has ID \(id.rawValue); fetch the cluster map again")
+  }
+
+  package static func mapBehind(_ node: NodeID, epoch: Epoch) -> Failure {
+    Failure(
+      .unavailable, .mapBehind, notStarted: true,
+      "node \(node.rawValue) has an older cluster map (epoch \(epoch)) than the client; retry",
+      retryAfter: .milliseconds(20))
+  }
+
+  package static func removed(_ group: GroupID, _ node: NodeID, leader: NodeID? = nil) -> Failure {
+    Failure(
+      .unavailable, .notReplica, notStarted: true,
+      "node \(node.rawValue) no longer holds a replica of \(name(of: group))", leader: leader)
   }
 
   package static func malformed(_ text: String) -> Failure {

@@ -44,9 +44,9 @@ package struct RequestArrival: Sendable {
     (operation, keyspace, isWrite) = Self.classify(request.body)
   }
 
-  private typealias Class = (operation: Operation, keyspace: KeyspaceID?, isWrite: Bool)
+  fileprivate typealias Class = (operation: Operation, keyspace: KeyspaceID?, isWrite: Bool)
 
-  @inline(__always) private static func classify(_ body: Request.Body) -> Class {
+  @inline(__always) fileprivate static func classify(_ body: Request.Body) -> Class {
     switch body {
     case .mutate(let command, _):
       guard case .mutate(let keyspace, _, let mutation) = command.body else { break }
@@ -93,4 +93,9 @@ package struct RequestArrival: Sendable {
     case .transaction, .history: .transaction
     }
   }
+}
+
+extension Request {
+  /// The keyspace whose records the request reads or writes, if any.
+  package var keyspace: KeyspaceID? { RequestArrival.classify(body).keyspace }
 }

@@ -59,7 +59,7 @@ struct ReplyReader: Sendable {
       (.page, .read(.keyspaceDropped, _)), (.get, .applied(.keyspaceDropped, _)),
       (.gets, .applied(.keyspaceDropped, _)), (.page, .applied(.keyspaceDropped, _)),
       (.watch, .applied(.keyspaceDropped, _)):
-      return Self.keyspaceDropped(call, &routes)
+      return Self.keyspaceDropped(&call, &routes)
     // A restore has made `default` an ap keyspace. Resending a write would store it again.
     case (.mutate, .stored) where call.keyspace == .default,
       (.get, .values) where call.keyspace == .default:
@@ -147,7 +147,7 @@ struct ReplyReader: Sendable {
         "too many unacknowledged writes: the Raft group keeps each result until this client "
           + "acknowledges it, and the limit per client is reached")
       return .backOffBriefly
-    case .keyspaceDropped: return keyspaceDropped(call, &routes)
+    case .keyspaceDropped: return keyspaceDropped(&call, &routes)
     case .keyspace(let descriptor):
       // The response to a drop contains the descriptor of the keyspace that was removed.
       if case .meta(.dropKeyspace) = call.work {
@@ -171,9 +171,22 @@ struct ReplyReader: Sendable {
     return .finish(.applied(result, receipt))
   }
 
-  private static func keyspaceDropped(_ call: Call, _ routes: inout RouteTable) -> CallStep {
+  /// The group has dropped the keyspace while the request was in flight. If the call has certainly
+  /// had no effect, it looks the name up again, because a restore may have replaced the keyspace.
+  private static func keyspaceDropped(_ call: inout Call, _ routes: inout RouteTable) -> CallStep {
     routes.forget(call.options.keyspace, call.keyspace)
     routes.needsMap = true
-    return .finish(.rejected(call.keyspaceDropped))
+    let failure = call.keyspaceDropped
+    guard call.attempts.uncertain > 0 || call.work.isWatch else {
+      call.lastFailure = failure
+      call.route = .unresolved
+      return .backOff(atLeast: .zero)
+    }
+    // A leader refuses a routed write without consulting the session, which may have the result of
+    // an earlier attempt. For any other write, this reply is the session's result.
+    if case .routed(_, writes: true) = call.work, !ClientFault.dropHidesEarlierAttempt.isPlanted {
+      return .fail(failure)
+    }
+    return .finish(.rejected(failure))
   }
 }

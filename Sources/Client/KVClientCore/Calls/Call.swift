@@ -251,6 +251,8 @@ struct Call: Sendable {
   var mode = KeyspaceMode.cp
   /// The number of cluster maps that lacked the call's keyspace or cluster version.
   var mapMisses: UInt8 = 0
+  /// Whether a cluster map has arrived for the call since it began.
+  var hasAwaitedMap = false
   var route: Route = .unresolved
   var round = RetryRound()
   var attempts = Attempts()

@@ -65,10 +65,12 @@ enum CallRouter {
     call.keyspace = keyspace.id
     call.mode = keyspace.mode
     if let problem = call.problem(in: keyspace) {
-      return wrongMode(problem, in: keyspace, &cluster.routes)
+      return unsuitable(call, .wrongMode, problem + advice(for: keyspace))
     }
     if let step = checkVersion(&call, cluster.routes.clusterVersion) { return step }
-    if let planned = call.options.plannedKeyspace, planned != keyspace.id {
+    if let planned = call.options.plannedKeyspace, planned != keyspace.id,
+      !ClientFault.plannedCallFollowsName.isPlanted
+    {
       cluster.routes.needsMap = true
       return .refuse(.notFound, .unknownKeyspace, "keyspace '\(keyspace.name)' was replaced; retry")
     }
@@ -85,12 +87,17 @@ enum CallRouter {
       if let node = call.options.onlyNode { return resolve(&call, to: .node(node), in: &cluster) }
       group = cluster.routes.group(of: key, in: keyspace)
     case .gets(let keys, _): group = cluster.routes.group(of: keys[0], in: keyspace)
-    case .page(_, let partition): group = partition + 1
+    case .page(let scan, let partition):
+      // The request has the caller's keyspace ID, so it cannot follow the name.
+      if scan.keyspace != keyspace.id, cluster.routes.hasDropped(scan.keyspace) {
+        return .fail(call.keyspaceDropped)
+      }
+      group = partition + 1
     case .routed: return nil  // Its destination names the group.
     case .transaction(let transaction), .readTransaction(let transaction):
       let partitions = cluster.routes.partitions
       guard let partition = keyspace.partition(of: transaction, partitions: partitions) else {
-        return .refuse(.invalidArgument, .none, Transaction.severalPartitionsMessage)
+        return unsuitable(call, .none, Transaction.severalPartitionsMessage)
       }
       guard call.options.onlyClaims, let id = transaction.idempotencyKey else {
         group = Int(GroupID(partition: partition).rawValue)
@@ -102,13 +109,16 @@ enum CallRouter {
       group = cluster.routes.group(of: id.key, in: keyspace)
     case .history:
       guard keyspace.hasHistory else {
-        // The keyspace may have been replaced by one with history.
-        cluster.routes.needsMap = true
-        return .refuse(.invalidArgument, .wrongMode, keyspace.noHistoryMessage)
+        return unsuitable(call, .wrongMode, keyspace.noHistoryMessage)
       }
       group = cluster.routes.group(of: Bytes(), in: keyspace)
     case .watch(let node, _): return resolve(&call, to: .node(node), in: &cluster)
-    case .multiGet, .scan: return .split(keyspace)
+    case .multiGet: return .split(keyspace)
+    case .scan(let query):
+      // The token may come from a client that already knows a new keyspace of this name.
+      let token = query.token.flatMap { try? PageToken(decoding: $0) }
+      if let token, token.keyspace > keyspace.id, !call.hasAwaitedMap { return .awaitMap }
+      return .split(keyspace)
     default: preconditionFailure("a \(call.work.name) has no keyspace")
     }
     call.route = .group(group)
@@ -124,16 +134,16 @@ enum CallRouter {
     return .refuse(.unimplemented, .none, TransactionRefusal.needs(call.requiredVersion).text)
   }
 
-  private static func wrongMode(
-    _ problem: String, in keyspace: KeyspaceDescriptor, _ routes: inout RouteTable
-  ) -> CallStep {
-    guard keyspace.name == "default" else { return .refuse(.invalidArgument, .wrongMode, problem) }
-    // A restore may have changed its mode since the map was fetched.
-    if keyspace.mode == .cp, routes.view?.map.hasHadAPKeyspace == false { routes.needsMap = true }
-    // The caller may have forgotten to name a keyspace, so explain how to select one.
-    return .refuse(
-      .invalidArgument, .wrongMode,
-      "\(problem); 'default' is \(keyspace.mode == .cp ? "a cp" : "an ap") keyspace (in kvctl,"
-        + " select another with -k NAME)")
+  /// Refuses a call that does not suit its keyspace. No node sees such a call, so only a new map
+  /// can reveal that another keyspace has taken the name.
+  private static func unsuitable(_ call: Call, _ reason: Reason, _ problem: String) -> CallStep {
+    call.hasAwaitedMap ? .refuse(.invalidArgument, reason, problem) : .awaitMap
+  }
+
+  /// The caller may have forgotten to name a keyspace, so this explains how to select one.
+  private static func advice(for keyspace: KeyspaceDescriptor) -> String {
+    guard keyspace.name == "default" else { return "" }
+    return "; 'default' is \(keyspace.mode == .cp ? "a cp" : "an ap") keyspace (in kvctl, select"
+      + " another with -k NAME)"
   }
 }

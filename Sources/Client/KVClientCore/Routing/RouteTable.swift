@@ -74,6 +74,8 @@ struct RouteTable: Sendable {
     return recentKeyspace
   }
 
+  func hasDropped(_ id: KeyspaceID) -> Bool { view?.map.dropped.contains(id) ?? false }
+
   mutating func define(_ keyspace: KeyspaceDescriptor) { keyspaces[keyspace.name] = keyspace }
 
   mutating func forget(_ name: String) { keyspaces[name] = nil }

@@ -84,6 +84,8 @@ final class ServedKeyspace: Sendable {
   func header(for reply: HistoryReply, _ receipt: KVWire.Receipt) -> ResponseHeader {
     returned.record(reply.revision, floor: reply.floor)
     var header = state.withLock { state in
+      // Keyspace IDs rise, and a late reply from a dropped keyspace must not bring it back.
+      if let current = state.id, reply.keyspace < current { return state.latest }
       if reply.keyspace != state.id { state.serve(reply.keyspace, as: frontEnd.nodeID) }
       state.record(reply, term: receipt.term)
       return state.latest

@@ -65,9 +65,8 @@ struct LeaseCalls {
   }
 
   /// The node checks that the caller has the permission for these prefixes.
-  private func prefixes(_ permission: Grant.Permission) async throws -> [Bytes] {
-    guard !store.user.isAdmin else { return [Bytes()] }
-    return store.user.prefixes(permission, in: try await store.send(.head).keyspace)
+  private func prefixes(_ permission: Grant.Permission) -> [Bytes] {
+    store.user.prefixes(permission, inKeyspaceNamed: store.keyspace.name)
   }
 }
 

@@ -151,10 +151,4 @@ extension Refusals {
         + "node \(node.rawValue) ends at entry \(last); set --after to an index from a receipt "
         + "that this cluster issued, or start a new session")
   }
-
-  static func removed(_ group: GroupID, _ node: NodeID, leader: NodeID? = nil) -> Failure {
-    Failure(
-      .unavailable, .notReplica, notStarted: true,
-      "node \(node.rawValue) no longer holds a replica of \(name(of: group))", leader: leader)
-  }
 }

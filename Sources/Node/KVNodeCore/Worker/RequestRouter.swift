@@ -207,17 +207,7 @@ struct RequestRouter: Sendable {
   }
 
   private func problem(withKeyspace id: KeyspaceID) -> Failure? {
-    if id == .sagas { return nil }
-    guard map.keyspace(id) != nil else {
-      if map.dropped.contains(id) { return Refusals.dropped(id) }
-      // Keyspace IDs increase, so an ID that is not assigned yet comes from a newer cluster map.
-      if id >= map.nextKeyspace, !id.isInternal { return mapBehind }
-      if id == map.staged?.descriptor.id { return mapBehind }
-      return Failure(
-        .notFound, .unknownKeyspace, notStarted: true,
-        "no keyspace has ID \(id.rawValue); fetch the cluster map again")
-    }
-    return nil
+    id == .sagas || map.keyspace(id) != nil ? nil : Refusals.unlisted(id, in: map, on: node)
   }
 
   // MARK: Transactions and watches
@@ -427,12 +417,7 @@ struct RequestRouter: Sendable {
       "clients may not send this command: it is for the cluster's internal use")
   }
 
-  private var mapBehind: Failure {
-    Failure(
-      .unavailable, .mapBehind, notStarted: true,
-      "node \(node.rawValue) has an older cluster map (epoch \(map.epoch)) than the client; retry",
-      retryAfter: .milliseconds(20))
-  }
+  private var mapBehind: Failure { Refusals.mapBehind(node, epoch: map.epoch) }
 
   /// Returns the error for a client that routed with a different cluster map or with none. If the
   /// group exists, the error includes its replicas, so that the client can reroute the request.

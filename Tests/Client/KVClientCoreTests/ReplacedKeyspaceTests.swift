@@ -1,0 +1,100 @@
+import KVBase
+import KVCommand
+import KVWire
+import Testing
+
+@testable import KVClientCore
+
+extension FakeCluster {
+  /// The client knows `config` as keyspace 7, which keyspace 8 has replaced. The nodes lag, so the
+  /// groups report the drop. `first` is the response to the first request.
+  static func withReplacedKeyspace(first: Scripted? = nil) -> FakeCluster {
+    let cluster = withPinnedKeyspace()
+    cluster.view.map.version = .third
+    _ = cluster.run(.map)
+    cluster.recreateConfig(id: 8, pinnedTo: 5)
+    cluster.view.map.dropped.insert(KeyspaceID(7))
+    cluster.answerAll { [unowned cluster] _ in
+      if let first, cluster.sentRequests.count == 1 { return first }
+      return cluster.applied(cluster.sentKeyspaces.last == 8 ? .done : .keyspaceDropped)
+    }
+    return cluster
+  }
+
+  var sentKeyspaces: [UInt32] {
+    sentRequests.compactMap {
+      switch $0.request.body {
+      case .read(let read): read.keyspace.rawValue
+      case .redis(let call): call.keyspace.rawValue
+      default: $0.command?.target?.keyspace.rawValue
+      }
+    }
+  }
+}
+
+/// Nothing that the client knows about a keyspace applies to the next one of the same name.
+@Suite struct ReplacedKeyspaceTests {
+  private let options = CallOptions(keyspace: "config")
+  private let add = ClientOperation.mutate(key: "k", .add(delta: 1))
+
+  @Test func aWriteThatMeetsTheDropRunsInTheNewKeyspace() {
+    let cluster = FakeCluster.withReplacedKeyspace()
+    guard case .applied(.done, _) = cluster.run(add, options) else { return #expect(Bool(false)) }
+    #expect(cluster.sentKeyspaces == [7, 8])
+  }
+
+  @Test func aWriteThatMeetsTheDropFailsWithoutANewKeyspace() {
+    let cluster = FakeCluster.withReplacedKeyspace()
+    cluster.view.map.keyspaces.removeLast()
+    #expect(cluster.rejection(add, options)?.reason == .unknownKeyspace)
+    #expect(cluster.sentKeyspaces == [7])
+  }
+
+  @Test func aRetryThatMeetsTheDropIsNotRepeated() {
+    let cluster = FakeCluster.withReplacedKeyspace(first: .disconnect)
+    #expect(cluster.rejection(add, options)?.reason == .unknownKeyspace)
+    #expect(cluster.sentKeyspaces == [7, 7])
+  }
+
+  @Test func aRedisCallWhoseRetryMeetsTheDropIsUnknown() {
+    let cluster = FakeCluster.withReplacedKeyspace(first: .disconnect)
+    let increment = ClientOperation.redis(RedisCall(.pipeline, [["incr", "k"]]), PartitionID(5))
+    guard case .unknown = cluster.run(increment, options) else { return #expect(Bool(false)) }
+    #expect(cluster.sentKeyspaces == [7, 7])
+  }
+
+  @Test func aPageOfTheOldKeyspaceIsNotRequestedUntilTheDeadline() {
+    let cluster = FakeCluster.withReplacedKeyspace()
+    let scan = ScanCommand(
+      keyspace: KeyspaceID(7), from: "", to: nil, descending: false, keysOnly: true, limit: 1)
+    let failure = cluster.rejection(.partitionPage(PartitionID(5), scan), options)
+    #expect(failure?.message == "keyspace 'config' was dropped" && cluster.sentKeyspaces == [7])
+  }
+
+  @Test func aPageTokenOfTheNewKeyspaceIsAccepted() {
+    let cluster = FakeCluster.withReplacedKeyspace()
+    cluster.script = nil
+    var query = ScanQuery()
+    query.token = PageToken(keyspace: KeyspaceID(8), query: query, lastKey: "k").encoded()
+    guard case .page = cluster.run(.scan(query), options) else { return #expect(Bool(false)) }
+    #expect(cluster.sentKeyspaces == [8])
+  }
+
+  /// The old keyspace is ap, hashed and without history, so it supports none of these operations.
+  @Test(arguments: [KeyspaceMode.ap, .cp], 0..<3)
+  func anOperationThatOnlyTheNewKeyspaceSupportsIsSent(mode: KeyspaceMode, kind: Int) {
+    let cluster = FakeCluster()
+    cluster.view.map.version = .third
+    cluster.recreateConfig(id: 7, pinnedTo: nil)
+    cluster.view.map.keyspaces[1].mode = mode
+    _ = cluster.run(.map)
+    cluster.recreateConfig(id: 8, pinnedTo: 5)
+    cluster.view.map.keyspaces[1].history = HistorySettings(retentionSeconds: 60)
+    cluster.answerAll { [unowned cluster] _ in cluster.applied(.done) }
+    let wide = Transaction(then: (0..<20).map { .mutate(Bytes("k\($0)"), .delete(), .standard) })
+    let operations: [ClientOperation] = [add, .transaction(wide), .history(.head)]
+    guard case .applied = cluster.run(operations[kind], options) else {
+      return #expect(Bool(false))
+    }
+  }
+}
