@@ -67,10 +67,10 @@ package struct APEngine: Sendable {
   /// Opens, updates or leaves the partition's local replica, as the cluster map requires.
   private mutating func place(_ partition: PartitionID, by map: ClusterMap, own: NodeID) {
     let at = Int(partition.rawValue)
-    let set = map.replicaSet(of: GroupID(partition: partition))
-      .flatMap { QuorumSet($0, members: map.members, own: own) }
-    guard let set else {
-      replicas[at]?.leave()
+    guard let placed = map.replicaSet(of: GroupID(partition: partition)) else { return }
+    guard let set = QuorumSet(placed, members: map.members, own: own) else {
+      guard let last = replicas[at]?.set else { return }
+      replicas[at]?.leave(to: QuorumSet(placed, members: map.members, succeeding: last))
       return
     }
     guard replicas[at] == nil else {

@@ -56,13 +56,16 @@ struct APReplica: Sendable {
   // MARK: Replica set
 
   mutating func update(_ set: QuorumSet, random: inout SeededRandom) {
-    // An anti-entropy round is valid only for the replica set that it started with.
-    if local.update(set, &random) { antiEntropy.abandonRound() }
+    if local.update(set, &random) {
+      // An anti-entropy round is valid only for the replica set that it started with.
+      antiEntropy.abandonRound()
+      writes.epochChanged()
+    }
     reads.quorumEpoch = set.quorumEpoch
   }
 
-  mutating func leave() {
-    local.leave()
+  mutating func leave(to successors: QuorumSet? = nil) {
+    if local.leave(to: successors) { writes.epochChanged() }
     antiEntropy.abandonRound()
   }
 

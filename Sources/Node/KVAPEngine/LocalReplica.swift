@@ -32,8 +32,17 @@ struct LocalReplica: Sendable {
   }
 
   var set: QuorumSet { membership.set }
+  /// The replicas whose acknowledgements count for the writes that this replica has sent.
+  var writeSet: QuorumSet { membership.successors ?? membership.set }
   /// Whether the replica accepts requests.
   @inline(__always) var serves: Bool { membership.serves(appliedStatus) }
+
+  /// Returns an error if a request that has had no effect can no longer finish here. The replicas
+  /// do not respond to a coordinator that has left, or to queries of a dropped keyspace.
+  func obstacle(in keyspace: KeyspaceID, _ keyspaces: borrowing APKeyspaces) -> Failure? {
+    guard serves else { return Refusals.removed(GroupID(partition: partition), set.own.node) }
+    return keyspaces.isDropped(keyspace) ? Refusals.dropped(keyspace) : nil
+  }
 
   // MARK: Actions
 
@@ -62,6 +71,8 @@ struct LocalReplica: Sendable {
       partition: partition, from: set.own, to: replica, epoch: set.epoch,
       stable: recipient.stable ?? appliedStatus.stable, clock: shared.clocks.read(),
       body: body)
+    // The successors ignore the epoch in which this replica has left.
+    if membership.hasLeft, case .update = body { message.epoch = writeSet.epoch }
     if log.version > .first {
       message.expiry = ExpiryHeader(
         time: shared.clocks.expiryTime(), isTrusted: shared.clocks.trustsExpiryTime,
@@ -331,7 +342,8 @@ struct LocalReplica: Sendable {
     membership.update(set, &random)
   }
 
-  mutating func leave() { membership.leave() }
+  /// See `ReplicaMembership.leave`.
+  mutating func leave(to successors: QuorumSet?) -> Bool { membership.leave(to: successors) }
 
   mutating func tickMove(
     using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs

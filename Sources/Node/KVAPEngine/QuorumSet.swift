@@ -65,6 +65,24 @@ final class QuorumSet: Sendable {
     sides = [Side(live: replicas, size: 1)]
   }
 
+  /// Creates the set in which a replica that has left finishes the writes that it has sent.
+  ///
+  /// Those writes have read the clocks of a quorum on each side of `joint`. Their versions are
+  /// valid only for these sides, so this returns `nil` unless `set` is one of them.
+  init?(_ set: ReplicaSet, members: [MemberRecord], succeeding joint: QuorumSet) {
+    let present = Side(live: members.live(of: set.voters), size: set.voters.count)
+    guard joint.isJoint, set.move?.stage.isJoint != true, !present.live.contains(joint.own),
+      joint.sides.contains(where: { $0.size == present.size && Set($0.live) == Set(present.live) })
+    else { return nil }
+    own = joint.own
+    replicas = present.live
+    others = present.live
+    epoch = set.apEpoch
+    quorumEpoch = set.epoch
+    stage = set.move?.stage
+    sides = [present]
+  }
+
   var count: Int { replicas.count }
   /// Whether a quorum must be reached among both the old and the new replicas.
   var isJoint: Bool { sides.count > 1 }

@@ -12,6 +12,8 @@ struct ReplicaMembership: Sendable {
   /// Whether the partition has moved off this node. Operations in progress finish, and then the
   /// local data is deleted.
   private(set) var hasLeft = false
+  /// The replicas that have taken over, if this one has left and may finish its writes with them.
+  private(set) var successors: QuorumSet?
   private var member = MoveMember()
   private var copy: ReplicaCopy
   /// Rate limiting of the initial copy. `ticket` determines when `ReceiveBudget` allows the request
@@ -31,13 +33,19 @@ struct ReplicaMembership: Sendable {
     defer {
       self.set = set
       hasLeft = false
+      successors = nil
     }
     guard set.epoch != self.set.epoch || hasLeft else { return false }
     copy = ReplicaCopy(for: set.epoch, &random)
     return true
   }
 
-  mutating func leave() { hasLeft = true }
+  /// Returns true if the successors or their epoch have changed.
+  mutating func leave(to successors: QuorumSet?) -> Bool {
+    defer { self.successors = successors }
+    hasLeft = true
+    return successors?.epoch != self.successors?.epoch
+  }
 
   // MARK: Accepting requests
 

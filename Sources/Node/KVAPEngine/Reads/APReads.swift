@@ -256,25 +256,28 @@ struct APReads: Sendable {
     on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus,
     into outputs: inout NodeOutputs
   ) {
+    let keyspaces = shared.keyspaces
     let (actions, failures) = handleTimeouts(
-      of: local.partition, in: local.set, peers: status.peers, now: shared.now.instant,
-      counting: &shared.usage)
+      on: local, keyspaces, peers: status.peers, now: shared.now.instant, counting: &shared.usage)
     local.execute(actions, using: &shared, given: status, into: &outputs)
     for (caller, failure) in failures { shared.fail(caller, with: failure, into: &outputs) }
   }
 
   /// Returns further requests, retransmissions, and the errors for reads that have passed their
-  /// deadline or belong to an earlier epoch.
+  /// deadline, belong to an earlier epoch or have met a `LocalReplica.obstacle`.
   private mutating func handleTimeouts(
-    of partition: PartitionID, in set: QuorumSet, peers: PeerTable, now: Instant,
+    on local: LocalReplica, _ keyspaces: APKeyspaces, peers: PeerTable, now: Instant,
     counting usage: inout ResourceUsage
   ) -> (actions: [ReplicaAction], failures: [(Requester, Failure)]) {
     let currentEpoch = quorumEpoch
-    func failure(of quorum: ReadQuorum, _ level: Consistency) -> Failure {
-      guard quorum.epoch == currentEpoch else { return APRefusals.notStarted(partition) }
+    let set = local.set
+    func failure(of request: APRequest, in keyspace: KeyspaceID, _ quorum: ReadQuorum) -> Failure? {
+      if let obstacle = local.obstacle(in: keyspace, keyspaces) { return obstacle }
+      guard quorum.epoch == currentEpoch else { return APRefusals.notStarted(local.partition) }
+      guard now >= request.deadline else { return nil }
       let state = peers.describe(set.replicas, own: set.own.node, now: now)
       return APRefusals.tooFewReplicas(
-        partition, state, level, hasQuorum: set.isReachable(.quorum, peers))
+        local.partition, state, request.level, hasQuorum: set.isReachable(.quorum, peers))
     }
     var questions: [(APMessage.Body, ReplicaID)] = []
     var actions: [ReplicaAction] = []
@@ -285,10 +288,9 @@ struct APReads: Sendable {
     for number in keys.numbers {
       guard keys[number]?.needsTick(in: quorumEpoch, now: now) == true, var read = keys[number]
       else { continue }
-      if now >= read.request.deadline || read.quorum.epoch != quorumEpoch {
+      if let error = failure(of: read.request, in: read.name.keyspace, read.quorum) {
         keys.remove(number)
         usage.heldReadBytes.release(read.heldBytes)
-        let error = failure(of: read.quorum, read.request.level)
         switch read.caller {
         case .client(let caller): failures.append((caller, error))
         case .part(let group, _):
@@ -310,10 +312,10 @@ struct APReads: Sendable {
     }
     for number in scans.numbers {
       guard var scan = scans[number] else { continue }
-      if now >= scan.request.deadline || scan.quorum.epoch != quorumEpoch {
+      if let error = failure(of: scan.request, in: scan.range.keyspace, scan.quorum) {
         scans.remove(number)
         usage.heldReadBytes.release(scan.heldBytes)
-        failures.append((scan.caller, failure(of: scan.quorum, scan.request.level)))
+        failures.append((scan.caller, error))
       } else if scan.responders.contains(set.own),
         now - scan.quorum.startedAt > ReadOperation.hedgeDelay
       {

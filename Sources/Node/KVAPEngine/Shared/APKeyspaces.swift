@@ -12,6 +12,8 @@ struct APKeyspaces: Sendable {
   /// `nil` until the first map arrives.
   private var dropped: KeyspaceIDSet?
 
+  func isDropped(_ id: KeyspaceID) -> Bool { dropped?.contains(id) ?? false }
+
   /// Adopts `map`, and returns the newly dropped keyspaces whose records the replicas must delete.
   mutating func update(from map: ClusterMap) -> [KeyspaceID] {
     // Also drop keyspaces that this node never saw in a cluster map, because other coordinators may

@@ -15,6 +15,9 @@ struct APWrites: Sendable {
   /// written when the limit is reached, so the client can safely retry on another node.
   private static let clockQueryTimeout = TimeAmount.milliseconds(500)
 
+  /// Minimum time between two retransmissions of an update.
+  private static let retransmissionDelay = TimeAmount.milliseconds(100)
+
   private let partition: PartitionID
   private(set) var open: PendingTable<WriteOperation>
   /// The unsent writes in order of arrival. A removed write stays until `sendReadyWrites` runs.
@@ -128,6 +131,11 @@ struct APWrites: Sendable {
     on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus,
     into outputs: inout NodeOutputs
   ) {
+    guard local.serves else {
+      // `tick` refuses these writes.
+      awaitingTimestamp = awaitingTimestamp.filter { open[$0] != nil }
+      return
+    }
     let set = local.set
     let fence = local.log.fence
     var kept = 0
@@ -216,7 +224,7 @@ struct APWrites: Sendable {
     _ number: UInt64, on local: inout LocalReplica, using shared: inout APSharedState,
     into outputs: inout NodeOutputs
   ) {
-    let set = local.set
+    let set = local.writeSet
     open[number]?.replyIfDecided(for: partition, in: set, using: &shared, into: &outputs)
     if open[number]?.isComplete(in: set) == true { close(number, on: &local, using: &shared) }
   }
@@ -229,6 +237,14 @@ struct APWrites: Sendable {
   }
 
   // MARK: Retries and timeouts
+
+  /// Makes the next tick check and resend the sent writes. A smaller set may have acknowledged them
+  /// already, a larger one has yet to get them, and replicas ignore the updates of an older epoch.
+  mutating func epochChanged() {
+    for number in open.numbers where open[number]?.wasSent == true {
+      open[number]?.retransmitAt = .zero
+    }
+  }
 
   /// Resends the update only to overloaded replicas, because the others would log it twice.
   private mutating func retryOverloaded(_ number: UInt64, into actions: inout [ReplicaAction]) {
@@ -250,7 +266,7 @@ struct APWrites: Sendable {
     guard let operation = open[number], operation.caller != nil, let update = operation.update
     else { return }
     let now = shared.now.instant
-    open[number]?.retransmitAt = now + (now - operation.sentAt)
+    open[number]?.retransmitAt = now + max(now - operation.sentAt, Self.retransmissionDelay)
     // Resend even to a node at its limit of in-flight bytes, because they include this update.
     for replica in set.others where !operation.hasResponded(replica) {
       if !operation.sentTo.contains(replica) {
@@ -261,27 +277,42 @@ struct APWrites: Sendable {
     }
   }
 
-  /// Fails writes that passed their deadline. An unsent write also fails if too few replicas are
-  /// reachable or its clock query times out. Resends updates and stores hints for silent replicas.
+  /// Returns the error for a write that must not wait any longer.
+  private func failure(
+    of operation: WriteOperation, on local: borrowing LocalReplica,
+    using shared: borrowing APSharedState, given status: NodeStatus
+  ) -> Failure? {
+    let now = shared.now.instant
+    let isOverdue = now >= operation.request.deadline
+    guard !operation.wasSent else {
+      guard isOverdue || !local.serves && local.membership.successors == nil else { return nil }
+      return APRefusals.levelNotMet(partition, operation.stored.count, operation.needed)
+    }
+    if let obstacle = local.obstacle(in: operation.name.keyspace, shared.keyspaces) {
+      return obstacle
+    }
+    let failsEarly =
+      !local.set.isReachable(operation.request.level, status.peers)
+      || operation.awaitsClocks && now - operation.startedAt > Self.clockQueryTimeout
+    return isOverdue || failsEarly ? APRefusals.notStarted(partition) : nil
+  }
+
+  /// Fails the writes that cannot finish, resends updates, and stores hints for silent replicas.
   mutating func tick(
     on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus,
     into outputs: inout NodeOutputs
   ) {
-    let set = local.set
     let now = shared.now.instant
+    let serves = local.serves
     var actions: [ReplicaAction] = []
-    for number in open.numbers {
-      guard open[number]?.needsTick(now: now) == true, let operation = open[number] else {
-        continue
+    for number in open.numbers where !serves || open[number]?.needsTick(now: now) == true {
+      if open[number]?.wasSent == true {
+        finishIfDone(number, on: &local, using: &shared, into: &outputs)
       }
-      let failsEarly =
-        !operation.wasSent && !set.isReachable(operation.request.level, status.peers)
-        || operation.awaitsClocks && now - operation.startedAt > Self.clockQueryTimeout
-      if let caller = operation.caller, failsEarly || now >= operation.request.deadline {
-        let failure =
-          operation.wasSent
-          ? APRefusals.levelNotMet(partition, operation.stored.count, operation.needed)
-          : APRefusals.notStarted(partition)
+      guard let operation = open[number] else { continue }
+      if let caller = operation.caller,
+        let failure = failure(of: operation, on: local, using: shared, given: status)
+      {
         actions.append(.reply(caller, .failed(failure)))
         open[number]?.caller = nil
         if !operation.wasSent {
@@ -291,7 +322,7 @@ struct APWrites: Sendable {
       }
       if now >= operation.retryAt { retryOverloaded(number, into: &actions) }
       if now >= operation.retransmitAt {
-        retransmit(number, in: set, using: &shared, into: &actions)
+        retransmit(number, in: local.writeSet, using: &shared, into: &actions)
       }
       guard operation.wasSent, open[number]?.caller == nil, operation.isDurable,
         now - operation.sentAt > WriteOperation.acknowledgementTimeout

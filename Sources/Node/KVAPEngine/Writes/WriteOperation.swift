@@ -252,7 +252,7 @@ struct WriteOperation: Sendable {
       let clock = shared.clocks.read()
       shared.reply(to: caller, with: .stored(receipt(partition, set, clock: clock)), into: &outputs)
       self.caller = nil
-    } else if !set.canBeMetWithout(missing, at: request.level) {
+    } else if !set.canBeMetWithout(missing, at: request.level) || isComplete(in: set) {
       shared.fail(
         caller, with: APRefusals.levelNotMet(partition, stored.count, needed), into: &outputs)
       self.caller = nil

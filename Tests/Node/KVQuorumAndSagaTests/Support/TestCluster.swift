@@ -169,8 +169,12 @@ final class TestCluster {
           try execute(order, of: from)
         }
       }
+      if hasLatency { return }
     }
   }
+
+  /// Makes `deliver` stop after one pass over the nodes, so that a round trip takes a tick.
+  var hasLatency = false
 
   /// Selects the frames that are lost, given their sender and receiver. The connections stay open.
   var loses: (Int, Int, Frame) -> Bool = { _, _, _ in false }

@@ -95,7 +95,7 @@ import Testing
     for node in 0..<3 { #expect(try !Self.holdsAny(cluster, short, at: node), "n\(node + 1)") }
   }
 
-  /// The requests time out as usual.
+  /// The read is refused promptly. The write was sent, and times out because its updates are lost.
   @Test func requestsToTheLastKeyspaceGetAReplyAfterItIsDropped() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     cluster.loses = { _, _, frame in
@@ -115,7 +115,8 @@ import Testing
     put.deadline = .seconds(1)
     let sent = try QuorumTests.send(cluster, [get, put], at: 0)
     try Self.drop(cluster)
-    #expect(QuorumTests.replies(cluster, sent, at: 0).isEmpty)
+    try cluster.run(milliseconds: 200)
+    #expect(QuorumTests.replies(cluster, sent, at: 0).map(\.refusal?.reason) == [.unknownKeyspace])
     try cluster.run(milliseconds: 2000)
     let replies = QuorumTests.replies(cluster, sent, at: 0)
     #expect(replies.count == 2)

@@ -1,0 +1,123 @@
+import KVBase
+import KVCommand
+import KVLeaderless
+import KVNodeContract
+import KVWire
+import Testing
+
+@testable import KVAPEngine
+@testable import KVNodeCore
+
+/// Without a fault, no change of the cluster makes a request wait for its deadline.
+@Suite struct ChangesUnderLoadTests {
+  /// Keeps requests of every kind in flight on every node, and checks their replies.
+  private struct Load {
+    let cluster: TestCluster
+    let carts: KeyspaceID
+    private(set) var pending: [(node: Int, stream: UInt32, kind: Int, sentAt: UInt64)] = []
+    private(set) var acknowledged = 0
+
+    private func request(_ kind: Int) -> Request {
+      let keyspace = kind.isMultiple(of: 2) ? carts : .default
+      let key = Bytes("key-\(cluster.nextStream)")
+      let scan = ScanCommand(
+        keyspace: keyspace, from: "", to: nil, descending: false, keysOnly: true, limit: 1)
+      var request =
+        switch kind / 2 {
+        case 0: cluster.mutation(.mutate(keyspace: keyspace, key: key, .put(value: "v")))
+        case 1: Request(.read(.get(keyspace: keyspace, key: key)))
+        default: Request(.read(.scan(scan)), group: GroupID(1))
+        }
+      request.deadline = .seconds(30)
+      return request
+    }
+
+    /// Replaces each finished request with another one, and advances the clock by one tick.
+    mutating func step(sends: Bool = true) throws {
+      for node in cluster.nodes.indices where sends {
+        let busy = pending.filter { $0.node == node }.map(\.kind)
+        let kinds = (0..<6).filter { !busy.contains($0) }
+        let streams = try QuorumTests.send(cluster, kinds.map(request), at: node)
+        pending += zip(kinds, streams).map { (node, $1, $0, cluster.milliseconds) }
+      }
+      try cluster.run(milliseconds: 10)
+      for node in cluster.nodes.indices {
+        for answer in cluster.nodes[node].replies {
+          guard let at = pending.firstIndex(where: { $0.stream == answer.stream }) else { continue }
+          guard pending.remove(at: at).kind == 0 else { continue }
+          if case .stored = answer.reply { acknowledged += 1 }
+          // A client cannot repeat an ap write whose outcome is unknown.
+          #expect(answer.reply.refusal?.notStarted != false)
+        }
+        cluster.nodes[node].replies = []
+      }
+      // A new replica ignores updates until it has the map, which costs one retransmission.
+      let hanging = pending.filter { cluster.milliseconds - $0.sentAt > 1500 }
+      try #require(hanging.isEmpty)
+    }
+  }
+
+  @Test(
+    arguments: [
+      (3, MetaCommand.setReplication(1)), (1, .setReplication(3)), (2, .drainMember(NodeID(1))),
+      (3, .dropKeyspace(name: "carts")), (3, .setDefaultLevel(name: "carts", .all)),
+    ], ConflictPolicy.allCases)
+  func everyRequestGetsAPromptReply(
+    _ test: (factor: Int, change: MetaCommand), _ conflict: ConflictPolicy
+  ) throws {
+    let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: conflict), partitions: 1) {
+      $0.replication = test.factor
+    }
+    cluster.hasLatency = true
+    var load = Load(cluster: cluster, carts: carts)
+    for _ in 0..<10 { try load.step() }
+    let meta = try #require(cluster.leader(of: .meta))
+    let before = cluster.nodes[meta].map.epoch
+    _ = try QuorumTests.send(cluster, [cluster.mutation(.meta(test.change))], at: meta)
+    var quietSteps = 0
+    for _ in 0..<2000 where quietSteps < 30 {
+      try load.step()
+      let isQuiet = cluster.nodes.allSatisfy { $0.map.epoch > before && !$0.map.isChangingMembers }
+      quietSteps = isQuiet ? quietSteps + 1 : 0
+    }
+    while !load.pending.isEmpty { try load.step(sends: false) }
+    #expect(quietSteps == 30 && load.acknowledged > 0)
+    if case .setReplication(let factor) = test.change {
+      #expect(cluster.nodes[0].map.replicaSets[1].voters.count == factor)
+    }
+    #expect(cluster.nodes.allSatisfy { $0.errors.isEmpty && $0.fatal == nil })
+  }
+
+  /// The updates of the old epoch are lost, so only the last replica's acknowledgement can count.
+  @Test func aCoordinatorThatHasLeftFinishesItsWritesOnTheNewReplicas() throws {
+    let (cluster, carts) = try QuorumTests.cluster(partitions: 1)
+    let meta = try #require(cluster.leader(of: .meta))
+    _ = try cluster.ask(meta, cluster.mutation(.meta(.setReplication(1))), timeout: 100)
+    func move(at node: Int) -> ReplicaMove? { cluster.nodes[node].map.replicaSets[1].move }
+    cluster.hasLatency = true
+    for _ in 0..<1000 where move(at: meta)?.stage != .ready { try cluster.run(milliseconds: 10) }
+    let last = Int(try #require(move(at: meta)).voters[0].node.rawValue) - 1
+    let leaving = (last + 1) % 3
+    cluster.loses = { _, _, frame in
+      cluster.nodes[leaving].map.replicaSets[1].move != nil
+        && frame.quorumMessages.contains { if case .update = $0 { true } else { false } }
+    }
+    defer { cluster.loses = { _, _, _ in false } }
+    let reply = try QuorumTests.put(cluster, carts, "tea", at: leaving, .one, timeout: 900)
+    #expect(move(at: leaving) == nil)
+    #expect(try QuorumTests.receipt(reply).responders.contains(NodeID(UInt32(last + 1))))
+    #expect(try QuorumTests.values(QuorumTests.get(cluster, carts, at: last, .one)) == ["tea"])
+  }
+
+  /// The writes have not read the clocks of any other set, so their versions could be too low.
+  @Test func onlyASideOfTheJointSetCanFinishItsWrites() throws {
+    func replicas(_ nodes: [UInt32]) -> [ReplicaID] { nodes.map { ReplicaID(node: NodeID($0)) } }
+    var moving = ReplicaSet(epoch: Epoch(3), voters: replicas([1, 2, 3]))
+    moving.move = ReplicaMove(number: 7, voters: replicas([2, 3]), learners: [])
+    let joint = try #require(QuorumSet(moving, own: NodeID(1)))
+    for nodes in [[3, 2], [2], [2, 4], [2, 3, 4]] as [[UInt32]] {
+      let next = ReplicaSet(epoch: Epoch(9), voters: replicas(nodes))
+      #expect((QuorumSet(next, members: [], succeeding: joint) != nil) == (nodes == [3, 2]))
+    }
+  }
+}
