@@ -10,26 +10,44 @@ enum { CACHE = 1, CHUNK_NAME, ERROR_HANDLER, REQUEST };
 enum { SOURCE = 1, KEYS, ARGV, SEED, SHOULD_RUN };
 // The cache is emptied if it has more scripts, or if it occupies more memory.
 enum { CACHED_SCRIPTS = 512, CACHED_BYTES = 8 << 20 };
+// The hook runs after this many instructions.
+enum { HOOK_INSTRUCTIONS = 10 * 1000 };
 
 static size_t allocated_bytes;
 static int cached_scripts;
+static int remaining_instructions;
+// The Lua state while a script runs.
+static lua_State *running;
 
+// Runs between two instructions, where a collection is safe.
+static void check_limits(lua_State *lua, lua_Debug *frame) {
+  remaining_instructions -= lua_gethookcount(lua);
+  if (remaining_instructions <= 0) _exit(KV_LUA_EXIT_INSTRUCTIONS);
+  if (allocated_bytes > KV_LUA_MEMORY_BYTES) lua_gc(lua, LUA_GCCOLLECT, 0);
+  if (allocated_bytes > KV_LUA_MEMORY_BYTES) _exit(KV_LUA_EXIT_MEMORY);
+  lua_sethook(lua, check_limits, LUA_MASKCOUNT, HOOK_INSTRUCTIONS);
+}
+
+// The limit is on live data, but Lua 5.1 cannot collect garbage during an allocation. One
+// instruction may therefore reach twice the limit, and the hook collects before the next one.
 static void *allocate(void *context, void *block, size_t old_size, size_t new_size) {
   allocated_bytes -= old_size;
   if (new_size == 0) {
     free(block);
     return NULL;
   }
-  if (new_size > KV_LUA_MEMORY_BYTES - allocated_bytes) _exit(KV_LUA_EXIT_MEMORY);
+  if (new_size > KV_LUA_MEMORY_BYTES) _exit(KV_LUA_EXIT_MEMORY);
   allocated_bytes += new_size;
+  if (allocated_bytes > 2 * KV_LUA_MEMORY_BYTES) _exit(KV_LUA_EXIT_MEMORY);
+  if (allocated_bytes > KV_LUA_MEMORY_BYTES && running != NULL) {
+    lua_sethook(running, check_limits, LUA_MASKCOUNT, 1);
+  }
   block = realloc(block, new_size);
   if (block == NULL) _exit(KV_LUA_EXIT_MEMORY);
   return block;
 }
 
 static int panic(lua_State *lua) { _exit(EXIT_FAILURE); }
-
-static void exhaust_budget(lua_State *lua, lua_Debug *frame) { _exit(KV_LUA_EXIT_INSTRUCTIONS); }
 
 // Turns a raised value into the text of an error reply, which names the script's line.
 static int describe_error(lua_State *lua) {
@@ -87,8 +105,11 @@ static void run(lua_State *lua) {
   kv_lua_set_arguments(lua);
   srand(request_number(lua, SEED));
   kv_lua_is_resp3 = false;
-  lua_sethook(lua, exhaust_budget, LUA_MASKCOUNT, KV_LUA_INSTRUCTIONS);
+  remaining_instructions = KV_LUA_INSTRUCTIONS;
+  lua_sethook(lua, check_limits, LUA_MASKCOUNT, HOOK_INSTRUCTIONS);
+  running = lua;
   int status = lua_pcall(lua, 0, 1, ERROR_HANDLER);
+  running = NULL;
   if (status == LUA_ERRERR) lua_pushliteral(lua, "ERR error in error handling");
   if (status != 0) kv_lua_wrap(lua, "err");
   lua_pushnil(lua);
@@ -96,7 +117,7 @@ static void run(lua_State *lua) {
   kv_lua_set_arguments(lua);
 }
 
-// Lua 5.1 does not collect garbage when an allocation fails, so the next script must find little.
+// The next script must not lose much of its memory to the cache, or of its time to garbage.
 static void clean_up(lua_State *lua) {
   lua_settop(lua, ERROR_HANDLER);
   kv_lua_restore_settings(lua);
