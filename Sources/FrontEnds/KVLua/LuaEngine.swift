@@ -62,7 +62,7 @@ package final class LuaEngine: ScriptEngine {
     with process: LuaProcess, _ request: ScriptRequest, _ call: Call
   ) throws(LuaFailure) -> ScriptOutcome {
     let (keys, arguments) = request.inputs ?? ([], [])
-    process.resetLimits()
+    process.resetLimits(spent: request.spentMicroseconds)
     try process.send(
       .array([
         .bulk(request.source), .array(keys.map { .bulk($0) }), .array(arguments.map { .bulk($0) }),

@@ -7,7 +7,8 @@ internal import KVRESP
 ///
 /// Only the thread that has taken it from the engine's pool may use it.
 final class LuaProcess: @unchecked Sendable {
-  /// The limit is on CPU time, so that a busy machine does not fail a short script.
+  /// The limit is on CPU time, so that a busy machine does not fail a short script. It covers
+  /// the process and the thread that serves it, which runs the commands and `sha1hex`.
   private static var cpuMicroseconds: Int { 1_000_000 }
   /// A read or write waits this long before the CPU time is checked again.
   private static var timeoutMilliseconds: Int32 { 50 }
@@ -20,8 +21,10 @@ final class LuaProcess: @unchecked Sendable {
   /// Set once the process is reaped, after which its ID may belong to another process.
   private var waitStatus: Int32?
   private var buffer = [UInt8](repeating: 0, count: 64 << 10)
-  /// The process's CPU time at the start of the script and at the latest reading.
-  private var microseconds = (start: 0, latest: 0)
+  /// The process's CPU time at the latest reading.
+  private var processMicroseconds = 0
+  /// The sum of both CPU times at the start of the script, and the script's limit.
+  private var microseconds = (start: 0, limit: 0)
   private var timeouts: Int32 = 0
 
   init(user: String) throws(LuaFailure) {
@@ -50,15 +53,21 @@ final class LuaProcess: @unchecked Sendable {
 
   /// The CPU time since `resetLimits`.
   var usedMicroseconds: Int {
-    var time = timespec()
-    if waitStatus == nil, unsafe clock_gettime(child.clock, &time) == 0 {
-      microseconds.latest = time.tv_sec * 1_000_000 + time.tv_nsec / 1000
-    }
-    return microseconds.latest - microseconds.start
+    if waitStatus == nil, let time = Self.read(child.clock) { processMicroseconds = time }
+    return processMicroseconds + (Self.read(CLOCK_THREAD_CPUTIME_ID) ?? 0) - microseconds.start
   }
 
-  func resetLimits() {
+  /// Returns microseconds.
+  private static func read(_ clock: clockid_t) -> Int? {
+    var time = timespec()
+    guard unsafe clock_gettime(clock, &time) == 0 else { return nil }
+    return time.tv_sec * 1_000_000 + time.tv_nsec / 1000
+  }
+
+  /// Must be called on the thread that runs the script.
+  func resetLimits(spent: Int) {
     microseconds.start += usedMicroseconds
+    microseconds.limit = Self.cpuMicroseconds - spent
     timeouts = 0
   }
 
@@ -100,7 +109,7 @@ final class LuaProcess: @unchecked Sendable {
       throw LuaFailure(waitStatus: end())
     }
     if error == EAGAIN { timeouts += 1 }
-    guard usedMicroseconds <= Self.cpuMicroseconds else {
+    guard usedMicroseconds <= microseconds.limit else {
       throw LuaFailure("the script exceeded its time limit of \(Self.cpuMicroseconds / 1000) ms")
     }
     guard timeouts < Self.timeouts else {

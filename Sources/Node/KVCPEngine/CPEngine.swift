@@ -89,6 +89,7 @@ package struct CPEngine: Sendable {
   package mutating func cancel(
     _ callers: Set<Caller>, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
+    abandonCalls(in: &turn, where: callers.contains)
     let hasReads = callers.contains { turn.shared.readBudget.isHeld(by: $0.connection) }
     guard hasReads else { return }
     for slot in table.live { table[slot].reads.cancel(callers, in: &turn, &outputs) }
@@ -111,6 +112,7 @@ package struct CPEngine: Sendable {
 
   /// Discards the waiting reads of a closed client connection.
   package mutating func clientDisconnected(_ connection: ConnectionID, in turn: inout CPTurn) {
+    abandonCalls(in: &turn) { $0.connection == connection }
     guard turn.shared.readBudget.isHeld(by: connection) else { return }
     for slot in table.live { table[slot].reads.remove(of: connection, in: &turn) }
   }
@@ -228,6 +230,11 @@ package struct CPEngine: Sendable {
   ) {
     guard let slot = touch(table.slot(of: group)) else { return }
     table[slot].executed(job, outcome, in: &turn, &outputs)
+  }
+
+  private mutating func abandonCalls(in turn: inout CPTurn, where hasLeft: (Caller) -> Bool) {
+    guard turn.shared.uncommitted.hasCalls else { return }
+    for slot in table.live { table[slot].abandonCalls(where: hasLeft) }
   }
 
   package mutating func logRead(

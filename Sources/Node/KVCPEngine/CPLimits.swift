@@ -30,6 +30,9 @@ package enum CPLimits {
   /// RESOURCE_EXHAUSTED. No job starts while this size of replies waits either.
   package static var jobCalls: Int { 8192 }
   package static var jobBytes: Int { 32 << 20 }
+  /// The number and size of calls that each user may have in a full queue, until it has doubled.
+  package static var reservedCalls: Int { 256 }
+  package static var reservedCallBytes: Int { 2 << 20 }
   /// Maximum number of a group's jobs whose replies wait, and of those with an entry. The
   /// next job waits.
   package static var jobBatches: Int { 64 }

@@ -12,6 +12,8 @@ struct UncommittedBytes: Sendable {
   var isFull: Bool { bytes >= limit }
   /// If calls counted against their own entries, a full queue of calls would make every job fail.
   var isFullWithoutCalls: Bool { bytes - callBytes >= limit }
+  var hasCalls: Bool { callBytes > 0 }
+  var isHalfFullOfCalls: Bool { callBytes >= limit / 2 }
   var isReserveFull: Bool { bytes - CPLimits.reservedBytes(above: limit) >= limit }
 
   /// One group's contribution to the total.

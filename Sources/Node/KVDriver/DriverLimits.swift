@@ -7,6 +7,8 @@ internal import KVState
 package struct DriverLimits: Sendable {
   /// The time without requests or background work after which a node may omit ticks.
   static var sleepDelay: TimeAmount { .milliseconds(500) }
+  /// Maximum time for which a leader job waits for a thread. It is then started again.
+  static var jobWait: TimeAmount { .milliseconds(100) }
 
   /// Bytes of replies in one event loop iteration after which further reads wait for the next.
   package var turnReplyBytes = 4 << 20
@@ -37,6 +39,9 @@ package struct DriverLimits: Sendable {
   /// The time after its last request at which a backup attempt's views are released.
   package var backupLease = TimeAmount.seconds(30)
 
+  /// Maximum number of leader jobs in the background. See `JobThreads`.
+  package var jobThreads = 4
+
   package init() {}
 
   package func share(for workers: WorkerLayout) -> DriverLimits {
@@ -45,6 +50,7 @@ package struct DriverLimits: Sendable {
     share.recordReads = workers.share(of: recordReads)
     share.pageReads = workers.share(of: pageReads)
     share.apReadBytes = workers.share(of: apReadBytes)
+    share.jobThreads = max(2, workers.share(of: jobThreads))
     // A group's lookup needs a part for each read thread.
     let oneGroup = StateLimits.readThreads * ApplyLookups.partBytes
     share.lookupBytes = max(workers.share(of: lookupBytes), min(lookupBytes, oneGroup))

@@ -21,6 +21,7 @@ final class StateWork<IO: WorkerIO> {
   private let runner: CoreRunner<IO>
   private let stores: NodeStores<IO.Store, IO.Log>
   private let runJob: (LeaderJob) throws(StorageError) -> Void
+  private let jobThreads: JobThreads<IO>
   private let snapshots: SnapshotIO<IO>
   private let digests: DigestIO<IO>
   private let backups: BackupIO<IO>
@@ -38,7 +39,9 @@ final class StateWork<IO: WorkerIO> {
     backups = BackupIO(runner, stores.machines, gate, limits: limits)
     applies = ApplyScheduler(
       runner, stores.machines, stores.apStates, gate, digests, backups, limits: limits)
-    runJob = JobScheduler(runner: runner, machines: stores.machines, jobs: jobs).run
+    jobThreads = JobThreads(runner, limits: limits)
+    runJob =
+      JobScheduler(runner: runner, machines: stores.machines, threads: jobThreads, jobs: jobs).run
     snapshots = SnapshotIO(runner, stores.machines, gate)
   }
 
@@ -46,6 +49,7 @@ final class StateWork<IO: WorkerIO> {
     snapshots.closeAll()
     digests.closeAll()
     backups.closeAll()
+    jobThreads.discard()
     gate.discard()
   }
 
@@ -54,6 +58,7 @@ final class StateWork<IO: WorkerIO> {
     try gate.resume()
     try resumeReads()
     backups.expire(now: now)
+    jobThreads.expire(now: now)
   }
 
   /// During an ingestion the reads stay deferred, and a later tick retries them.

@@ -14,6 +14,10 @@ package struct LeaderJob: Sendable {
     package let keyspace: KeyspaceID
     package let stamp: SessionStamp
     package let bytes: Int
+    /// The users of a group take turns. The name is empty while authentication is off.
+    package var user = ""
+    /// Whether an earlier job has found that the call cannot run on the event loop.
+    package var needsThread = false
     /// The partition and the number of partitions, unless this partition has all the keys.
     package var shard: (partition: PartitionID, count: Int)?
     /// The call fails if no job has taken it by this time.
@@ -38,11 +42,14 @@ package struct LeaderJob: Sendable {
   }
 
   package struct Outcome: Sendable {
-    /// The results of one or more of the first calls. `nil` means that the disk is full.
+    /// The results of the first calls. `nil` means that the disk is full. An outcome without
+    /// results and without an entry means that the job has waited too long for a thread.
     package var results: [Result?] = []
     /// The command that must commit before any result is sent. Later jobs get its `effects` until
     /// it is applied. If they cannot work from those, `isBarrier` makes them wait instead.
     package var entry: (command: Bytes, effects: CommandBody, isBarrier: Bool)?
+    /// The earliest time that a later script may see, or 0 if no script has read the time.
+    package var nextMicroseconds: UInt64 = 0
 
     package init() {}
   }
@@ -50,11 +57,14 @@ package struct LeaderJob: Sendable {
   /// Unique on the node.
   package let number: UInt64
   package let group: GroupID
-  /// A job has at least one call.
+  /// A job has at least one call, and the calls of one user are adjacent. Only the first user's
+  /// calls may run outside the event loop.
   package let calls: [Call]
   package let now: Now
   /// The time since the start of the leader's term.
   package var millisecondsInTerm: UInt64 = 0
+  /// The earliest time that the job's scripts may see, in microseconds since 1970.
+  package var microseconds: UInt64 = 0
   /// The effects of earlier jobs in the keyspace that may not be applied yet, oldest first.
   package var unapplied: [CommandBody] = []
   package var isDiskFull = false
@@ -70,13 +80,22 @@ package struct LeaderJob: Sendable {
 /// Executes jobs for a driver. A job only reads the state, so it can be repeated or discarded.
 package protocol JobRunner: Sendable {
   typealias Work = () throws(StorageError) -> LeaderJob.Outcome?
+  /// A job in the runner's own terms.
+  associatedtype Job
 
+  func unwrap(_ job: LeaderJob) -> Job
   /// Binds a job to the group's current state, or returns `nil` if the group is not open. Inline
   /// work runs at once, and returns `nil` instead of blocking. Other work may run later on
   /// any thread.
-  func prepare(_ job: LeaderJob, on machines: StateMachines<some StateStore>, isInline: Bool)
+  func prepare(_ job: Job, on machines: StateMachines<some StateStore>, isInline: Bool)
     throws(StorageError) -> Work?
   /// Counts the operations that a job has executed.
-  func sample(
-    _ job: LeaderJob, _ outcome: LeaderJob.Outcome, into load: inout LoadSampler, now: Instant)
+  func sample(_ job: Job, _ outcome: LeaderJob.Outcome, into load: inout LoadSampler, now: Instant)
+}
+
+/// The planted faults of the time that scripts see. Only unit tests catch them.
+package enum ScriptTimeFault: String, PlantedFault {
+  case timeRepeatsInJob = "the scripts of one job see the same time"
+  case timeRepeatsAcrossJobs = "a script sees a time that a script of an earlier job has seen"
+  case timeFallsAtElection = "scripts see an earlier time under a leader whose clock is behind"
 }

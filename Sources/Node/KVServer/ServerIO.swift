@@ -18,12 +18,15 @@ final class ServerIO: NodeIO {
   weak var worker: Worker?
   var logger: NodeLogger
   var logThread: LogThread?
-  let threads = FileThreads()
+  let threads: FileThreads
   var transports: [ConnectionID: Transport] = [:]
   var datagrams: DatagramSocket?
   private(set) var eventCounts = EventCounts()
 
-  init(logger: NodeLogger) { self.logger = logger }
+  init(logger: NodeLogger, workers: WorkerLayout) {
+    self.logger = logger
+    threads = FileThreads(workers: workers)
+  }
 
   var now: Now { SystemClock.now() }
   func enqueue(_ work: LogWriter.Work) { logThread?.append(work) }

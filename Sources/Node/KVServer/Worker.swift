@@ -77,7 +77,8 @@ actor Worker {
     compactor = RocksCompactor(stores.machines.value.store)
     volumeMeter = VolumeMeter(directory: stores.directory.path)
     sampler = StoreSampler(log: stores.log.statistics)
-    let io = ServerIO(logger: try NodeLogger(configuration, write: write))
+    let io = ServerIO(
+      logger: try NodeLogger(configuration, write: write), workers: configuration.node.workers)
     reports = io.logger.lines
     auditLog = io.logger.audits
     certificates = CertificateMonitor(configuration)

@@ -16,7 +16,7 @@ import Testing
       ("return {map = {a = {double = 1e-7}}}", "*2 $1 a $4 1e-7", "%1 $1 a ,1e-7"),
       ("return {set = {[{big_number = '1\\n2'}] = 1}}", "*1 $3 1 2", "~1 (1 2"),
       ("return {verbatim_string = {format = 'md', string = 'a'}}", "$1 a", "=5 md :a"),
-      ("return redis.call('time')", "*2 $4 1234 $6 567000", "*2 $4 1234 $6 567000"),
+      ("return redis.call('time')", "*2 $4 1234 $6 567000", "*2 $4 1234 $6 567001"),
     ]
     for (source, resp2, resp3) in cases {
       for isRESP3 in [false, true] {

@@ -20,6 +20,12 @@ import Testing
     #expect(report.load.map(\.key) == (fault == nil ? ["a/1"] : ["b/1", "a/1"]))
   }
 
+  @Test(arguments: ScriptTimeFault.allCases)
+  func aScriptSeesNoLaterTime(fault: ScriptTimeFault) throws {
+    let times = try FaultPlanting.with(fault: fault) { try ScriptTimeTests().timesOfAllStages() }
+    #expect(times != Set(times).sorted())
+  }
+
   /// The leader reaches one of its four followers, so its data may be out of date.
   @Test(arguments: [nil, QuiescenceFault.sharedRoundUnconfirmed])
   func aLeaderWithoutAMajorityCountsAsFresh(fault: QuiescenceFault?) throws {

@@ -26,11 +26,14 @@ package struct RedisCall: Hashable, Sendable {
     }
   }
 
-  /// The key prefixes that the caller may read and write.
+  /// The key prefixes that the caller may read and write, and the caller's restrictions.
   package struct Rights: Hashable, Sendable {
     package let user: String
     package let readable: [Bytes]
     package let writable: [Bytes]
+    package var mayUseScripts = true
+    /// The number of a pipeline's commands that the user's rate limit admits. The call ends there.
+    package var commandLimit = Int.max
 
     package init(user: String, readable: [Bytes], writable: [Bytes]) {
       self.user = user

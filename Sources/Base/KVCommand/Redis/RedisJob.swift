@@ -9,6 +9,8 @@ package struct RedisJob: Sendable {
     package var elapsedMilliseconds: UInt64 = 1
     package var appliedMilliseconds: UInt64 = 0
     package var wallMilliseconds: UInt64 = 0
+    /// The earliest time that a script may see, in microseconds since 1970.
+    package var scriptMicroseconds: UInt64 = 0
     package var seed: UInt64 = 0
     /// The partition and the number of partitions, unless the keyspace is pinned.
     package var shard: (partition: PartitionID, count: Int)?

@@ -7,6 +7,9 @@ internal import KVRESP
 ///
 /// A *unit* is a command, a script or a transaction. A unit that does not fit in the entry is
 /// rolled back. It fails if the entry was empty, and otherwise waits for the next job.
+///
+/// It is the turn of the first call's user. The calls of other users share the job only while it
+/// runs on the event loop, so that no reply waits for another user's slow command in the same job.
 struct CallRunner {
   /// A job starts no further unit beyond this size of its entry, its replies or its work.
   private static var entryBytes: Int { 1 << 20 }
@@ -29,6 +32,7 @@ struct CallRunner {
   /// The replies of the current call, and whether its result must be recorded.
   private var output = ByteWriter()
   private var isRecorded = false
+  private var isTurnOfCaller = true
 
   init(_ dataset: Dataset) { self.dataset = dataset }
 
@@ -47,7 +51,10 @@ struct CallRunner {
     // A group that refuses all calls would also refuse the entry.
     if answers.contains(nil) { try HeldElements(dataset: dataset).returnOverdue() }
     for (call, answer) in zip(calls, answers) {
-      guard outcome.results.isEmpty || !isFull else { break }
+      isTurnOfCaller = call.rights?.user == calls[0].rights?.user
+      guard outcome.results.isEmpty || !isFull, isTurnOfCaller || dataset.context.isInline else {
+        break
+      }
       if let answer {
         outcome.results.append(Self.describe(try restore(answer, of: call)))
         continue
@@ -55,6 +62,7 @@ struct CallRunner {
       guard let result = try run(call) else { break }
       outcome.results.append(result.map(Self.describe))
     }
+    outcome.nextMicroseconds = dataset.nextScriptMicroseconds
     guard !isEntryEmpty || dataset.entry.flushes || dataset.needsEntry else { return outcome }
     var entry = dataset.entry
     var writer = ByteWriter()
@@ -123,7 +131,9 @@ struct CallRunner {
   /// Returns a failure only if no command has run.
   private mutating func runPipeline(_ call: RedisCall) throws(ReadFailure) -> Failure? {
     var commands = ByteReader(call.commands)
+    var allowed = call.rights?.commandLimit ?? .max
     repeat {
+      allowed -= 1
       let start = output.count
       dataset.beginUnit()
       append(runNext(&commands, flush: call.isWatchedNatively ? .byKeys : .byRange))
@@ -138,7 +148,7 @@ struct CallRunner {
       output.truncate(to: start)
       guard case .refused(let error) = failure else { return start > 0 ? nil : failure }
       append(error.reply)
-    } while !commands.isAtEnd && !isFull
+    } while !commands.isAtEnd && !isFull && allowed > 0
     return nil
   }
 
@@ -226,6 +236,7 @@ struct CallRunner {
   /// Returns the reason why the current unit must be rolled back, if there is one.
   private func check() throws(ReadFailure) -> Failure? {
     switch dataset.interruption {
+    case .read(.wouldBlock)? where !isTurnOfCaller: return .needsEmptyEntry
     case .read(let failure)?: throw failure
     case .refused(let error)?: return .refused(error)
     case .diskFull?: return .diskFull

@@ -1,5 +1,6 @@
 internal import KVBase
 package import KVCommand
+internal import KVNodeContract
 internal import KVPlacement
 internal import KVRESP
 
@@ -42,6 +43,8 @@ package final class Dataset {
   /// Whether a command has relied on an expiry that no entry has made permanent yet.
   var needsEntry = false
   private(set) var work = 0
+  /// The earliest time that the next script may see.
+  private(set) var nextScriptMicroseconds: UInt64
   private var unit = (journal: WriteJournal(), work: 0, changes: 0, addsData: false)
   private var command = (journal: WriteJournal(), memory: 0)
   /// Counts the writes and messages that have not been rolled back.
@@ -54,6 +57,7 @@ package final class Dataset {
     self.reader = reader
     self.context = context
     self.scripts = scripts
+    nextScriptMicroseconds = max(context.scriptMicroseconds, context.wallMilliseconds &* 1000)
     random = SeededRandom(seed: context.seed)
     entry = RedisEntry(keyspace: context.keyspace)
     entry.nextCollection = max(
@@ -147,11 +151,28 @@ package final class Dataset {
     if context.isInline { throw interrupt(.read(.wouldBlock)) }
   }
 
-  /// Counts a script's CPU time. The script has its own limit, so only later commands can fail.
-  func count(microseconds: Int) { work += microseconds << 10 }
+  /// The CPU time that corresponds to the work of the current command, script or transaction.
+  var unitMicroseconds: Int { (work - unit.work) >> 10 }
+
+  /// Counts a script's CPU time, which includes the work of its commands since `start`. The script
+  /// has its own limit, so only later commands can fail.
+  func count(microseconds: Int, since start: Int) { work = max(work, start + microseconds << 10) }
+
+  /// Returns a later time than any earlier script has seen, in microseconds since 1970.
+  func takeScriptTime() -> UInt64 {
+    defer { if !ScriptTimeFault.timeRepeatsInJob.isPlanted { nextScriptMicroseconds += 1 } }
+    return nextScriptMicroseconds
+  }
+
+  func requireScripts() throws(CommandError) {
+    guard let rights, !rights.mayUseScripts else { return }
+    let message = "NOPERM permission denied: the user '\(rights.user)' may not use scripts"
+    throw interrupt(.refused(CommandError(message)))
+  }
 
   /// Leaves the event loop, because the engine blocks.
   func scriptEngine() throws(CommandError) -> any ScriptEngine {
+    try requireScripts()
     try requireBlockingThread()
     guard let scripts else { throw CommandError("ERR this node has no Lua interpreter") }
     return scripts

@@ -11,10 +11,11 @@ package struct RedisJobRunner: JobRunner {
   /// Without an engine, scripts fail.
   package init(scripts: (any ScriptEngine)? = nil) { self.scripts = scripts }
 
+  package func unwrap(_ job: LeaderJob) -> RedisJob { RedisJob(job) }
+
   package func prepare(
-    _ job: LeaderJob, on machines: StateMachines<some StateStore>, isInline: Bool
+    _ job: RedisJob, on machines: StateMachines<some StateStore>, isInline: Bool
   ) throws(StorageError) -> Work? {
-    let job = RedisJob(job)
     guard let (reader, context, answers) = try machines.begin(job, isInline: isInline) else {
       return nil
     }
@@ -31,11 +32,11 @@ package struct RedisJobRunner: JobRunner {
 
   /// A command counts once, for its first key. Only a selected command is parsed.
   package func sample(
-    _ job: LeaderJob, _ outcome: LeaderJob.Outcome, into load: inout LoadSampler, now: Instant
+    _ job: RedisJob, _ outcome: LeaderJob.Outcome, into load: inout LoadSampler, now: Instant
   ) {
     guard let partition = job.group.partition else { return }
     for at in outcome.results.indices {
-      let call = RedisCall(job.calls[at])
+      let call = job.calls[at]
       guard call.kind != .confirmation, call.kind != .summary,
         case .redis(let result)? = outcome.results[at]?.value, result.status == .done
       else { continue }
@@ -70,6 +71,7 @@ extension RedisJob {
     context.keyspace = job.calls[0].keyspace
     context.shard = job.calls[0].shard
     context.wallMilliseconds = job.now.wallMilliseconds
+    context.scriptMicroseconds = job.microseconds
     context.seed = job.now.instant.nanoseconds &+ job.number << 40
     context.isDiskFull = job.isDiskFull
     for case .redis(let entry) in job.unapplied { context.unapplied.append(entry) }

@@ -9,7 +9,7 @@ struct Script {
     "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys",
   ]
 
-  /// The node's work for the two messages of a call, which the script's CPU time does not include.
+  /// The node's work for the two messages of a call.
   private static var callWork: Int { 16 << 10 }
 
   /// It keeps the line break after a shebang, so that errors have the right line numbers.
@@ -58,16 +58,19 @@ struct Script {
     }
     let request = ScriptRequest(
       source: source, user: dataset.rights?.user ?? "", inputs: inputs,
-      seed: UInt32(truncatingIfNeeded: dataset.random.next()), isRESP3: dataset.isRESP3)
+      seed: UInt32(truncatingIfNeeded: dataset.random.next()), isRESP3: dataset.isRESP3,
+      spentMicroseconds: dataset.unitMicroseconds)
     let mayWrite = !isReadOnly && declaresWrites != false
+    let start = dataset.work
+    var time: UInt64?
     let (outcome, microseconds) = try dataset.scriptEngine().run(request) { arguments, isRESP3 in
       dataset.isRESP3 = isRESP3
       try? dataset.charge(Self.callWork)
-      let reply = Self.call(arguments, mayWrite: mayWrite, in: dataset)
+      let reply = Self.call(arguments, mayWrite: mayWrite, time: &time, in: dataset)
       return dataset.interruption == nil ? reply : nil
     }
     dataset.isRESP3 = request.isRESP3
-    dataset.count(microseconds: microseconds)
+    dataset.count(microseconds: microseconds, since: start)
     switch outcome {
     case .reply(let reply): return reply
     case .invalidSource(let message):
@@ -77,7 +80,10 @@ struct Script {
     }
   }
 
-  private static func call(_ arguments: [Bytes], mayWrite: Bool, in dataset: Dataset) -> RESPValue {
+  /// `time` is the script's time, which is constant once it has been read.
+  private static func call(
+    _ arguments: [Bytes], mayWrite: Bool, time: inout UInt64?, in dataset: Dataset
+  ) -> RESPValue {
     let spec: CommandSpec
     do {
       spec = try CommandTable.resolve(arguments)
@@ -92,8 +98,9 @@ struct Script {
     case ("ping", 2), ("echo", _): return .bulk(arguments[1])
     case ("ping", _): return CommandError.arity("ping").reply
     case ("time", _):
-      let now = dataset.context.wallMilliseconds
-      return .array([now / 1000, now % 1000 * 1000].map { .bulk(Bytes(String($0))) })
+      let now = time ?? dataset.takeScriptTime()
+      time = now
+      return .array([now / 1_000_000, now % 1_000_000].map { .bulk(Bytes(String($0))) })
     default: break
     }
     guard spec.body != nil, !spec.flags.contains("noscript") else {

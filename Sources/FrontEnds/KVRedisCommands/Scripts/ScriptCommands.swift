@@ -63,6 +63,7 @@ enum ScriptCommands {
   private static func script(
     _ arguments: [Bytes], dataset: Dataset
   ) throws(CommandError) -> RESPValue {
+    try dataset.requireScripts()
     switch arguments[1].keyword {
     case "load": return .bulk(try load(arguments[2], in: dataset))
     case "exists":

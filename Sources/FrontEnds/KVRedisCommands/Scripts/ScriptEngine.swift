@@ -8,7 +8,7 @@ package protocol ScriptEngine: Sendable {
 
   /// The SHA-1 digest in lower-case hexadecimal.
   func digest(of bytes: Bytes) -> Bytes
-  /// Also returns the script's CPU time, without that of its commands.
+  /// Also returns the script's CPU time, including that of its commands and helper functions.
   func run(_ request: ScriptRequest, call: Call) -> (ScriptOutcome, microseconds: Int)
 }
 
@@ -23,6 +23,8 @@ package struct ScriptRequest {
   package let seed: UInt32
   /// The client's protocol.
   package let isRESP3: Bool
+  /// The part of the time limit that the earlier commands of a transaction have used.
+  package let spentMicroseconds: Int
 }
 
 package enum ScriptOutcome {

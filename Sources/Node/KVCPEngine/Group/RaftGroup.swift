@@ -124,6 +124,10 @@ struct RaftGroup: Sendable {
     writes.executed(job, outcome, on: &replica, in: &turn, &outputs)
   }
 
+  mutating func abandonCalls(where hasLeft: (Caller) -> Bool) {
+    writes.abandonCalls(where: hasLeft)
+  }
+
   mutating func readDone(
     _ read: OpenReads.Read, _ found: AppliedRead, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs

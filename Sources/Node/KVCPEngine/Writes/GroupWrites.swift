@@ -162,8 +162,11 @@ struct GroupWrites: Sendable {
       outputs.fail(caller, failure)
     } else {
       order.claim(call.keyspace, lastIndex: replica.raft.lastIndex)
+      countUncommitted(replica.raft.unappliedBytes, in: &turn)
     }
   }
+
+  mutating func abandonCalls(where hasLeft: (Caller) -> Bool) { jobs.abandon(where: hasLeft) }
 
   mutating func startJob(
     on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs

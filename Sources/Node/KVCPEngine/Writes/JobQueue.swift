@@ -18,7 +18,7 @@ struct JobQueue: Sendable {
     var isRunning: Bool { if case .running = self { true } else { false } }
   }
 
-  private typealias OpenCall = (call: LeaderJob.Call, caller: Caller)
+  private typealias OpenCall = WaitingCalls.OpenCall
 
   private struct Identity: Hashable {
     let client: ClientID
@@ -33,7 +33,7 @@ struct JobQueue: Sendable {
   private struct Running: Sendable {
     let number: UInt64
     let keyspace: KeyspaceID
-    let calls: [OpenCall]
+    var calls: [OpenCall]
     /// The error for the calls that need disk space.
     let lackOfSpace: Failure?
   }
@@ -49,13 +49,14 @@ struct JobQueue: Sendable {
     var bytes = 0
   }
 
-  private var waiting: [OpenCall] = []
+  private var waiting = WaitingCalls()
   private var running: Running?
   private var batches: [Batch] = []
   /// The stamps of all these calls. The session table knows only those that are applied.
   private var stamps: Set<Identity> = []
   /// The size of the waiting and running calls.
   private(set) var bytes = 0
+  private var isFirstJobOfTerm = true
 
   var isEmpty: Bool { running == nil && waiting.isEmpty && batches.isEmpty }
   var activity: Activity {
@@ -72,8 +73,7 @@ struct JobQueue: Sendable {
 
   /// Returns a failure if there is no room, or if another attempt of the call is in progress.
   mutating func add(_ call: LeaderJob.Call, of caller: Caller, in turn: inout CPTurn) -> Failure? {
-    guard !turn.shared.uncommitted.isFull, waiting.count < CPLimits.jobCalls,
-      bytes < CPLimits.jobBytes,
+    guard hasRoom(for: call, turn.shared.uncommitted),
       call.stamp.client == .none || stamps.insert(Identity(call.stamp)).inserted
         || CPEngineFault.redisAttemptsOverlap.isPlanted
     else { return turn.status.overloaded("Redis calls") }
@@ -82,29 +82,50 @@ struct JobQueue: Sendable {
     return nil
   }
 
+  /// A full queue still admits the calls of a user who has few, so that no user can shut the others
+  /// out. The same applies if calls take half of the node's memory for writes.
+  private func hasRoom(for call: LeaderJob.Call, _ memory: UncommittedBytes) -> Bool {
+    guard !memory.isFull else { return false }
+    if waiting.count < CPLimits.jobCalls, bytes < CPLimits.jobBytes, !memory.isHalfFullOfCalls {
+      return true
+    }
+    let own = waiting.calls(of: call.user)
+    guard waiting.count < 2 * CPLimits.jobCalls, bytes < 2 * CPLimits.jobBytes,
+      own.count < CPLimits.reservedCalls
+    else { return false }
+    let started = running?.calls.filter { $0.call.user == call.user } ?? []
+    return (own + started).reduce(call.bytes) { $0 + $1.call.bytes } <= CPLimits.reservedCallBytes
+  }
+
+  /// Keeps the calls of these callers from any further job. They fail like late calls.
+  mutating func abandon(where hasLeft: (Caller) -> Bool) {
+    waiting.expire(where: hasLeft)
+    guard var job = running.take() else { return }
+    for at in job.calls.indices where hasLeft(job.calls[at].caller) {
+      job.calls[at].call.deadline = .zero
+    }
+    running = job
+  }
+
   // MARK: Jobs
 
-  /// Starts a job with the waiting calls in the oldest call's keyspace, and fails the late calls.
+  /// Starts a job with the calls whose turn it is, and fails the late calls.
   mutating func startJob(
     on replica: borrowing RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     guard running == nil, !waiting.isEmpty, hasRoomForBatch else { return }
-    var next: [OpenCall] = []
-    for open in exchange(&waiting, with: []) {
-      if open.call.deadline <= turn.now.instant {
-        fail(open, Refusals.callExpired, &outputs)
-      } else if next.isEmpty || next[0].call.keyspace == open.call.keyspace {
-        next.append(open)
-      } else {
-        waiting.append(open)
-      }
-    }
+    let (next, late) = waiting.take(now: turn.now.instant)
+    for open in late { fail(open, Refusals.callExpired, &outputs) }
     guard let keyspace = next.first?.call.keyspace else { return }
     turn.shared.lastJob += 1
     let lackOfSpace = LeaderSpace.refusalOfAnyData(by: replica.raft, in: &turn)
     var job = LeaderJob(
       number: turn.shared.lastJob, group: replica.group, calls: next.map(\.call), now: turn.now)
     job.millisecondsInTerm = replica.raft.millisecondsInTerm(at: turn.now.instant)
+    if exchange(&isFirstJobOfTerm, with: false) {
+      turn.shared.jobClock.advance(pastLogTime: replica.raft.logTimeMilliseconds, now: turn.now)
+    }
+    job.microseconds = turn.shared.jobClock.read(at: turn.now)
     job.unapplied = batches.compactMap { $0.keyspace == keyspace ? $0.effects : nil }
     job.isDiskFull = lackOfSpace != nil
     running = Running(number: job.number, keyspace: keyspace, calls: next, lackOfSpace: lackOfSpace)
@@ -114,7 +135,8 @@ struct JobQueue: Sendable {
   /// Ends the running job without an effect. Its calls fail, or run again if there is no failure.
   mutating func discardJob(_ failure: Failure?, _ outputs: inout NodeOutputs) {
     guard let job = running.take() else { return }
-    guard let failure else { return putBack(job.calls[...]) }
+    waiting.endTurn(returning: failure == nil ? job.calls[...] : [])
+    guard let failure else { return }
     for open in job.calls { fail(open, failure, &outputs) }
   }
 
@@ -123,7 +145,12 @@ struct JobQueue: Sendable {
     _ outcome: LeaderJob.Outcome, on replica: inout RaftReplica, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    guard let job = running.take() else { return }
+    guard var job = running.take() else { return }
+    guard !outcome.results.isEmpty || outcome.entry != nil else {
+      job.calls[0].call.needsThread = true
+      return waiting.endTurn(returning: job.calls[...])
+    }
+    turn.shared.jobClock.advance(to: outcome.nextMicroseconds)
     var batch = Batch(
       keyspace: job.keyspace, effects: outcome.entry?.effects, index: batches.last?.index ?? .zero)
     if batch.effects != nil {
@@ -149,17 +176,9 @@ struct JobQueue: Sendable {
       batch.results.append((open.caller, open.call.stamp, result))
       batch.bytes += result.bytes
     }
-    putBack(job.calls.dropFirst(outcome.results.count))
+    waiting.endTurn(returning: job.calls.dropFirst(outcome.results.count))
     batches.append(batch)
     if batch.effects == nil { reply(on: replica, &outputs) }
-  }
-
-  /// Queues unexecuted calls again, after the calls in other keyspaces.
-  private mutating func putBack(_ calls: ArraySlice<OpenCall>) {
-    guard let keyspace = calls.first?.call.keyspace else { return }
-    let own = waiting.filter { $0.call.keyspace == keyspace }
-    waiting.removeAll { $0.call.keyspace == keyspace }
-    waiting += calls + own
   }
 
   // MARK: Replies
@@ -199,7 +218,7 @@ struct JobQueue: Sendable {
   /// Ends the term. Only a recorded result can still take effect, and the outcome of a running job
   /// will be ignored.
   mutating func failAll(unknown: Failure, notStarted: Failure, _ outputs: inout NodeOutputs) {
-    for open in (running?.calls ?? []) + waiting { outputs.fail(open.caller, notStarted) }
+    for open in (running?.calls ?? []) + waiting.all { outputs.fail(open.caller, notStarted) }
     for (caller, _, result) in batches.flatMap(\.results) {
       outputs.fail(caller, result.isRecorded ? unknown : notStarted)
     }

@@ -259,6 +259,7 @@ struct RequestRouter: Sendable {
     else { return .refused(Refusals.malformed("a Redis call must specify its keys' partition")) }
     var queued = LeaderJob.Call(
       request.body, in: call.keyspace, stamp: call.stamp, bytes: call.bytes)
+    queued.user = call.rights?.user ?? ""
     if keyspace.pinnedPartition == nil, partitions > 1 { queued.shard = (partition, partitions) }
     queued.deadline = now + (request.deadline ?? readTimeout)
     return .engine(GroupID(partition: partition), .call(queued))

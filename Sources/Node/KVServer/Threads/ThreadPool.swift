@@ -2,6 +2,7 @@ internal import Dispatch
 internal import KVBase
 internal import KVDriver
 internal import KVLoop
+internal import KVNodeContract
 internal import KVState
 
 /// A pool of threads for work that may block on file I/O. Jobs start in submission order on any
@@ -69,7 +70,13 @@ struct FileThreads: Sendable {
   let lookups = ThreadPool(name: "kv-lookup", threads: StateLimits.readThreads)
   let reads = ThreadPool(name: "kv-read", threads: StateLimits.readThreads)
   let scans = ThreadPool(name: "kv-scan", threads: ServerLimits.scanThreads)
-  let jobs = ThreadPool(name: "kv-execute", threads: 2)
+  let jobs: ThreadPool
+
+  /// Each worker limits its own leader jobs, so none of them waits in the pool.
+  init(workers: WorkerLayout) {
+    let threads = workers.count * DriverLimits().share(for: workers).jobThreads
+    jobs = ThreadPool(name: "kv-execute", threads: threads)
+  }
 
   /// A kind whose jobs must run in order gets a pool with a single thread.
   func pool(for kind: JobKind) -> ThreadPool {

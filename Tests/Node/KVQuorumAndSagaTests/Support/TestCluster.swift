@@ -45,6 +45,8 @@ final class TestCluster {
   var isDown: [Bool]
   private(set) var transports = TestTransports()
   var milliseconds: UInt64 = 1_000
+  /// Changing it steps the wall clocks of all nodes.
+  var wallOrigin: UInt64 = 1_700_000_000_000
   var nextStream: UInt32 = 1
   /// The size in bytes of the largest frame sent between nodes.
   var largestFrame = 0
@@ -54,7 +56,7 @@ final class TestCluster {
   var now: Now {
     Now(
       instant: Instant(nanoseconds: milliseconds * 1_000_000),
-      wallMilliseconds: 1_700_000_000_000 + milliseconds)
+      wallMilliseconds: wallOrigin + milliseconds)
   }
 
   static func configuration(

@@ -69,7 +69,9 @@ final class TestNode {
   /// While set, no record is in memory, and leader jobs wait for `releaseLeaderJobs` once they have
   /// read their records.
   var holdsLeaderJobs = false
-  private var heldLeaderJobs: [BackgroundJob] = []
+  /// Like `holdsLeaderJobs`, but the records stay in memory, so cheap jobs do not wait.
+  var holdsSlowJobs = false
+  var heldLeaderJobs: [BackgroundJob] = []
   var startedLeaderJobs: [LeaderJob] = []
   var frames: [(connection: ConnectionID, frame: Frame)] = []
   var connections: [NodeOutputs.ConnectionAction] = []
@@ -118,7 +120,7 @@ final class TestNode {
     let recovery = try stores.recover(configuration)
     started = NodeDriver(
       configuration: configuration, recovery: recovery, stores: stores,
-      files: TestFiles(node: self), io: self, jobs: RedisJobRunner(),
+      files: TestFiles(node: self), io: self, jobs: RedisJobRunner(scripts: OneCommandEngine()),
       random: SeededRandom(seed: UInt64(configuration.node.rawValue)),
       reporting: RequestReporting(slowThreshold: .milliseconds(10), sampleRatio: nil, seed: 0) {
         [unowned self] finished, _, _, clock in onSlowRequest?(finished, clock)
@@ -205,7 +207,9 @@ final class TestNode {
     job.run()
     if job.kind == .applyLookup { lookupCount += 1 }
     if job.kind == .applyLookup, holdsLookups { return lookedUp.append(job) }
-    if job.kind == .leaderJob, holdsLeaderJobs { return heldLeaderJobs.append(job) }
+    if job.kind == .leaderJob, holdsLeaderJobs || holdsSlowJobs {
+      return heldLeaderJobs.append(job)
+    }
     driver.complete(job)
   }
 
