@@ -84,7 +84,10 @@ package struct AccessGate: Sendable {
     return channel.isEncrypted ? channel.subject.map(Credential.certificate) : nil
   }
 
-  package mutating func remove(_ connection: ConnectionID) { clients[connection] = nil }
+  package mutating func remove(_ connection: ConnectionID) {
+    clients[connection] = nil
+    rates.remove(connection)
+  }
 
   /// Whether the connection may learn about the cluster.
   package func isAdmitted(_ connection: ConnectionID) -> Bool {
@@ -178,10 +181,10 @@ package struct AccessGate: Sendable {
     if now.wallMilliseconds >= nextExpiry { evaluateClients(now: now, &outputs) }
     guard let at = clients.index(forKey: caller.connection) else {
       let anonymous = ClientAccess(nil, remote: "", policy, now: now)
-      return refusal(of: request, by: anonymous, now: now, &outputs)
+      return refusal(of: request, from: caller, by: anonymous, now: now, &outputs)
     }
     if policy.enforcement != .on || !clients.values[at].permitsWithoutLimit(request),
-      let failure = refusal(of: request, by: clients.values[at], now: now, &outputs)
+      let failure = refusal(of: request, from: caller, by: clients.values[at], now: now, &outputs)
     {
       return failure
     }
@@ -191,6 +194,8 @@ package struct AccessGate: Sendable {
       call.rights = RedisCall.Rights(
         user: user?.name ?? "", readable: user?.prefixes(.read, in: keyspace) ?? [],
         writable: user?.prefixes(.write, in: keyspace) ?? [])
+      call.rights?.mayUseScripts = user?.mayUseScripts == true
+      call.rights?.commandLimit = rates.admittedCommands(of: caller)
       request.body = .redis(call)
     }
     if let sha256 = settings.sha256 { clients.values[at].bindSession(of: &request, sha256: sha256) }
@@ -203,7 +208,7 @@ package struct AccessGate: Sendable {
   }
 
   private mutating func refusal(
-    of request: Request, by client: ClientAccess, now: Now,
+    of request: Request, from caller: Caller, by client: ClientAccess, now: Now,
     _ outputs: inout NodeOutputs
   ) -> Failure? {
     guard let permissions = client.permissions else {
@@ -223,7 +228,7 @@ package struct AccessGate: Sendable {
       return deny(.of(request, map), to: client, message, now: now, &outputs)
     }
     if case .success(let user) = client.identity,
-      let failure = rates.refusal(of: request, by: user, now: now.instant)
+      let failure = rates.refusal(of: request, from: caller, by: user, now: now.instant)
     {
       return failure
     }
@@ -282,7 +287,10 @@ package struct AccessGate: Sendable {
   }
 
   /// Must be called after the last reply of an event loop iteration was added to `outputs`.
-  package mutating func finishTurn(_ outputs: inout NodeOutputs) { audit.finishTurn(&outputs) }
+  package mutating func finishTurn(_ outputs: inout NodeOutputs) {
+    audit.finishTurn(&outputs)
+    rates.finishTurn(&outputs)
+  }
 
   private mutating func deny(
     _ summary: RequestSummary, to client: ClientAccess, _ message: String? = nil, now: Now,

@@ -14,6 +14,7 @@ package struct Principal: Hashable, Sendable {
   package let name: String
   let permissions: Permissions
   var requestsPerSecond: UInt32 = 0
+  var mayUseScripts = true
   /// The wall-clock time from which the credential is invalid.
   var expiresMilliseconds = UInt64.max
 
@@ -96,7 +97,8 @@ package struct AccessPolicy: Sendable {
       isAdmin: user.isAdmin, mayMonitor: user.isAdmin || user.roles.contains(Role.monitor),
       grants: table.grants(of: user), user: Bytes(user.name))
     return Principal(
-      name: user.name, permissions: permissions, requestsPerSecond: user.requestsPerSecond)
+      name: user.name, permissions: permissions, requestsPerSecond: user.requestsPerSecond,
+      mayUseScripts: user.mayUseScripts)
   }
 
   /// The part of the table that describes a principal: its user and that user's roles.

@@ -139,6 +139,8 @@ struct RequestSummary: Hashable, Sendable {
     case .grant(let name, let grants): Self("grant", target(name, describe(grants, map)))
     case .revoke(let name, let grants): Self("revoke", target(name, describe(grants, map)))
     case .limitRate(let name, let rate): Self("rate_limit", "\(name): \(rate)")
+    case .allowScripts(let name, let isAllowed):
+      Self(isAllowed ? "scripts_allow" : "scripts_deny", name)
     }
   }
 

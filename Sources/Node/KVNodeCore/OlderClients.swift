@@ -50,6 +50,9 @@ enum OlderClients {
     case .admin(.health(var report)) where version == .first:
       report.alarms = []
       reply = .admin(.health(report))
+    case .admin(.access(var report)) where version < .fourth:
+      for at in report.table.users.indices { report.table.users[at].mayUseScripts = true }
+      reply = .admin(.access(report))
     case .applied(.keyspace(let keyspace), let receipt):
       reply = .applied(.keyspace(adapted(keyspace, to: version)), receipt)
     case .applied(.keyspaceExists(let keyspace), let receipt):

@@ -33,6 +33,24 @@ import Testing
     ("revoke", .revoke("app", grants)), ("limit-rate", .limitRate(user: "alice", 100)),
   ]
 
+  @Test func aDenialOfScriptsHasItsGoldenBytes() throws {
+    var user = User(name: "alice", roles: ["app"])
+    user.mayUseScripts = false
+    let changes: [(String, AccessCommand)] = [
+      ("deny-scripts", .allowScripts(user: "alice", false)), ("add-denied-user", .addUser(user)),
+    ]
+    let samples = try changes.map { (name, change) throws in
+      let command = Command(session: .none, body: .meta(.access(change)))
+      var writer = ByteWriter()
+      command.encode(into: &writer)
+      let bytes = writer.take()
+      #expect(try Command(decoding: bytes) == command)
+      return (name: name, bytes: bytes.hexadecimal)
+    }
+    let problems = try GoldenBytes.problems("script-denial", version: 10, samples)
+    #expect(problems.isEmpty, "\(problems.joined(separator: "\n"))")
+  }
+
   @Test func theAdditionsHaveTheirGoldenBytes() throws {
     var samples: [(name: String, bytes: String)] = []
     func sample(_ name: String, _ write: (inout ByteWriter) -> Void) -> Bytes {

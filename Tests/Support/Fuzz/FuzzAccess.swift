@@ -142,7 +142,8 @@ let sampleAccessCommands: [AccessCommand] = [
   .addToken(user: "ann", token(4)), .revokeToken(user: "ann", id: token(1).id), .addRole("crew"),
   .assignRole(user: "ann", role: Role.admin), .unassignRole(user: "admin", role: Role.admin),
   .revoke("ann", sampleGrants), .grant("team", [Grant(.write, sampleKeyspace.id)]),
-  .limitRate(user: "ann", 9), .removeRole("team"), .removeUser("ann"), .setEnabled(true),
+  .limitRate(user: "ann", 9), .allowScripts(user: "ann", false), .removeRole("team"),
+  .removeUser("ann"), .setEnabled(true),
 ]
 
 @Sendable private func commandSeeds() -> [[UInt8]] {

@@ -61,6 +61,12 @@ import Testing
       exits 7 with $shop put $'\xff\e1' v
       with $root user limit shop 500
       has '500/s' with $root user list
+      exits 2 with $root user restrict shop
+      with $root user restrict shop --scripts deny
+      has denied with $root user list
+      has 'scripts: denied' with $shop whoami
+      with $root user restrict shop --scripts allow
+      has '"scripts_allowed":true' with $root user show shop -o json
       exits 4 with $root user remove root
       exits 4 with $root role remove monitor
 
@@ -126,6 +132,7 @@ import Testing
       old=$(kvctl user add admin --role admin); shop=$(kvctl user add shop)
       kvctl keyspace create carts; kvctl put a tea -k carts
       kvctl role add readers; kvctl grant readers read carts; kvctl role assign readers shop
+      kvctl user restrict shop --scripts deny
       with $old auth enable
       mkdir -m 755 backup; with $old backup create backup
       [ -z "$(find backup -perm /077)" ]
@@ -139,7 +146,7 @@ import Testing
       start secure --certs-dir certs
       has '"users":["shop"],"roles":["readers"],"kept":["admin"],"disabled_tokens":1' \
         kvctl backup restore backup -o json
-      has disabled kvctl user show shop
+      has disabled kvctl user show shop; saw 'scripts: denied'
       exits 7 with $shop whoami
       has tea with "$(kvctl user token shop)" get a -k carts
       """#)

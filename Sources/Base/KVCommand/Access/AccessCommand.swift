@@ -1,6 +1,6 @@
-internal import KVBase
+package import KVBase
 
-/// A change of the access table. Requires `ClusterVersion.second`.
+/// A change of the access table.
 package enum AccessCommand: Hashable, Sendable {
   case setEnabled(Bool)
   case addUser(User)
@@ -18,11 +18,21 @@ package enum AccessCommand: Hashable, Sendable {
   case revoke(String, [Grant])
   /// Sets `User.requestsPerSecond`.
   case limitRate(user: String, UInt32)
+  /// Sets `User.mayUseScripts`.
+  case allowScripts(user: String, Bool)
+
+  package var requiredVersion: ClusterVersion {
+    switch self {
+    case .allowScripts: .fourth
+    case .addUser(let user) where !user.mayUseScripts: .fourth
+    default: .second
+    }
+  }
 
   private enum Kind: UInt8 {
     case setEnabled = 1
     case addUser, removeUser, addToken, revokeToken, addRole, removeRole, assignRole, unassignRole
-    case grant, revoke, limitRate
+    case grant, revoke, limitRate, allowScripts
   }
 
   /// Encoding: u8 kind, then the associated values in order.
@@ -58,6 +68,9 @@ package enum AccessCommand: Hashable, Sendable {
     case .limitRate(let name, let rate):
       begin(.limitRate, name)
       writer.append(rate)
+    case .allowScripts(let name, let isAllowed):
+      begin(.allowScripts, name)
+      writer.append(isAllowed)
     }
   }
 
@@ -78,6 +91,7 @@ package enum AccessCommand: Hashable, Sendable {
     case .grant: self = .grant(try name(), try Grant.list(from: &reader))
     case .revoke: self = .revoke(try name(), try Grant.list(from: &reader))
     case .limitRate: self = .limitRate(user: try name(), try reader.read(UInt32.self))
+    case .allowScripts: self = .allowScripts(user: try name(), try reader.readBool())
     }
   }
 }

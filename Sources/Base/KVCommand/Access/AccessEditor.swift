@@ -8,11 +8,14 @@ struct AccessEditor {
   static func table(after command: AccessCommand, in map: ClusterMap) throws(AccessRefusal)
     -> AccessTable
   {
-    guard map.version >= .second else { throw .oldVersion }
+    guard map.version >= command.requiredVersion else { throw .oldVersion }
     var editor = AccessEditor(table: map.access, keyspaces: map.keyspaces)
     try editor.apply(command)
     let table = editor.table
     guard !table.isEnabled || table.users.contains(where: \.isAdmin) else { throw .lastAdmin }
+    guard table.users.allSatisfy({ $0.encodedRoles.count <= AccessLimits.rolesPerUser }) else {
+      throw .tooLarge
+    }
     // A restored table can exceed the limit, and must still be able to shrink.
     guard table.encodedSize <= max(AccessLimits.tableBytes, map.access.encodedSize) else {
       throw .tooLarge
@@ -66,6 +69,8 @@ struct AccessEditor {
       }
     case .limitRate(let name, let rate):
       table.users[try index(ofUser: name)].requestsPerSecond = rate
+    case .allowScripts(let name, let isAllowed):
+      table.users[try index(ofUser: name)].mayUseScripts = isAllowed
     }
   }
 
@@ -77,6 +82,7 @@ struct AccessEditor {
     for token in user.tokens { try apply(.addToken(user: user.name, token)) }
     try apply(.grant(user.name, user.grants))
     try apply(.limitRate(user: user.name, user.requestsPerSecond))
+    try apply(.allowScripts(user: user.name, user.mayUseScripts))
   }
 
   private mutating func editGrants(

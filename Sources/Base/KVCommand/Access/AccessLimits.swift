@@ -7,7 +7,7 @@ package enum AccessLimits {
   package static var tableBytes: Int { 256 << 10 }
   /// Maximum number of grants of one user or role. Further grants are rejected.
   package static var grants: Int { 256 }
-  /// Maximum number of roles of one user. Further roles are rejected.
+  /// Maximum number of roles of one user. A denial of scripts counts as one. More are rejected.
   package static var rolesPerUser: Int { 16 }
   /// Maximum number of tokens of one user, expired ones included. Further tokens are rejected.
   package static var tokensPerUser: Int { 16 }

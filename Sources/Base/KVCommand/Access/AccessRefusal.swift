@@ -6,6 +6,11 @@ package enum AccessRefusal: UInt8, Error, Sendable, CaseIterable {
   case exists, noSuchUser, noSuchRole, noSuchName, noSuchToken, noSuchGrant, noSuchKeyspace
   case builtIn, lastAdmin, tooLarge, tokenInUse, oldVersion
 
+  /// Replaces the text of `oldVersion` if the change or the table has a denial of scripts.
+  package static var scriptVersionText: String {
+    "denying scripts needs cluster version 4: finish the upgrade, and see 'kvctl upgrade status'"
+  }
+
   package var text: String {
     switch self {
     case .invalidName: "invalid name for a user or role"

@@ -21,6 +21,11 @@ package struct AccessTable: Hashable, Sendable {
 
   package var isEmpty: Bool { !isEnabled && users.isEmpty && roles.isEmpty }
 
+  /// The lowest version of a cluster that can enforce a table with users.
+  package var requiredVersion: ClusterVersion {
+    users.allSatisfy(\.mayUseScripts) ? .second : .fourth
+  }
+
   package var names: [String] { users.map(\.name) + roles.map(\.name) }
 
   package func user(_ name: String) -> User? { users.first { $0.name == name } }

@@ -39,6 +39,10 @@ package struct Restorer: Sendable {
   /// - Parameter versionWait: How long to wait for a new cluster to raise its version.
   package func run(versionWait: TimeAmount = .seconds(5)) async throws -> RestoredUsers {
     try await cluster.awaitVersion(.second, for: versionWait, BackupRequest.versionMessage)
+    if case let needed = source.manifest.map.access.requiredVersion, needed > .second {
+      let message = "cannot restore this backup's users: \(AccessRefusal.scriptVersionText)"
+      try await cluster.awaitVersion(needed, for: versionWait, message)
+    }
     if try await cluster.map().restore?.isAborted == true {
       _ = try await RestoreAborter(cluster: cluster).run()
     }

@@ -32,6 +32,8 @@ enum MetaValidation {
     case .access where map.version < .second:
       // A build of the first version could not decode the log entry.
       return Failure(.failedPrecondition, .none, notStarted: true, AccessRefusal.oldVersion.text)
+    case .access(let change) where map.version < change.requiredVersion:
+      return Failure(.failedPrecondition, .none, notStarted: true, AccessRefusal.scriptVersionText)
     default: return command.isInternal ? RequestRouter.internalCommand : nil
     }
   }

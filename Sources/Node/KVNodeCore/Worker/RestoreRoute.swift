@@ -128,6 +128,9 @@ enum RestoreRoute {
       guard Set(keyspaces.map(\.name)).count == ids.count else {
         return "a keyspace name is repeated"
       }
+      if access.requiredVersion > max(map.version, .second) {
+        return AccessRefusal.scriptVersionText
+      }
       return keyspaces.compactMap { problem(with: $0, map) }.first
         ?? problem(with: access, keyspaces: Set(ids), target: map.access)
     case .stage(let keyspace): return problem(with: keyspace, map)

@@ -103,7 +103,10 @@ struct AccessAdministration {
   {
     // The change can end the caller's access, so the members are fetched first.
     let map = try await context.client.map(try context.options()).map
-    guard map.version >= .second else { throw Self.error(.oldVersion, about: nil) }
+    guard map.version >= command.requiredVersion else {
+      guard command.requiredVersion > .second else { throw Self.error(.oldVersion, about: nil) }
+      throw KVError(.rejected, .conditionFailed, AccessRefusal.scriptVersionText)
+    }
     let outcome = await context.client.perform(
       .changeMembers(.access(command)), try context.options())
     switch outcome {
@@ -166,7 +169,7 @@ struct AccessAdministration {
       switch command {
       case .addToken:
         "Expired and disabled tokens count too: revoke them with 'kvctl user revoke-token', or"
-      case .assignRole: "Take a role from the user with 'kvctl role unassign', or"
+      case .assignRole, .allowScripts: "Take a role from the user with 'kvctl role unassign', or"
       case .grant: "Remove grants with 'kvctl revoke', use a shorter common prefix, or"
       case .addUser(let user) where !user.roles.isEmpty: "Give the user fewer roles, or"
       default: "To make room,"

@@ -29,12 +29,16 @@ struct AccessListing {
     let users = table.users.sorted { $0.name < $1.name }
     guard !isJSON else { return users.map { JSON.object(members($0)).line + "\n" }.joined() }
     return Self.text(
-      [.left("NAME"), .elastic("ROLES"), .right("GRANTS"), .right("TOKENS"), .right("LIMIT")],
+      [
+        .left("NAME"), .elastic("ROLES"), .right("GRANTS"), .right("TOKENS"), .right("LIMIT"),
+        .left("SCRIPTS"),
+      ],
       users.map { user in
         let valid = user.tokens.count { state(of: $0) == "valid" }
         return [
           user.name, Self.joined(user.roles), "\(table.grants(of: user).count)", "\(valid)",
           user.requestsPerSecond == 0 ? "-" : "\(user.requestsPerSecond)/s",
+          user.mayUseScripts ? "allowed" : "denied",
         ]
       })
   }
@@ -45,6 +49,7 @@ struct AccessListing {
     let rate = user.requestsPerSecond
     var text = "user: \(user.name)\nroles: \(Self.joined(user.roles))\n"
     text += "limit: \(rate == 0 ? "-" : "\(rate) requests per second on each node")\n"
+    text += "scripts: \(user.mayUseScripts ? "allowed" : "denied")\n"
     text += Self.section(
       Self.grantColumns + [.left("ROLE")],
       grants(of: user).map { cells($0.grant) + [$0.role ?? "-"] })
@@ -83,6 +88,7 @@ struct AccessListing {
       .init("name", .text(user.name)), .init("roles", .array(user.roles.map { .text($0) })),
       .init("grants", .array(grants)), .init("tokens", .array(tokens)),
       .init("requests_per_second", rate == 0 ? .null : .unsigned(rate)),
+      .init("scripts_allowed", .bool(user.mayUseScripts)),
     ]
   }
 

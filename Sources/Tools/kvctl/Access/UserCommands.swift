@@ -8,7 +8,7 @@ internal import KVWire
 
 /// The `kvctl user` commands.
 enum UserCommands {
-  static let all: [Subcommand] = [add, list, show, remove, token, revokeToken, limit]
+  static let all: [Subcommand] = [add, list, show, remove, token, revokeToken, limit, restrict]
 
   private static let nameArgument = Positional("NAME", "user name")
   private static let expiresFlag = Flag(
@@ -127,7 +127,8 @@ enum UserCommands {
     ],
     positionals: [
       nameArgument, Positional("RATE", "requests per second on each node, or 0 for no limit"),
-    ]
+    ],
+    notes: ["Each command, operation or key of a batch counts as one request."]
   ) { context in
     let access = AccessAdministration(context)
     let text = context.positional(1) ?? ""
@@ -137,6 +138,28 @@ enum UserCommands {
       )
     }
     return try await access.run(.limitRate(user: try access.name(), rate))
+  }
+
+  static let restrict = Kvctl.command(
+    "user restrict", "deny or allow a user's Lua scripts",
+    examples: [
+      ("kvctl user restrict shop --scripts deny", "refuse EVAL, EVALSHA and SCRIPT"),
+      ("kvctl user restrict shop --scripts allow", "remove the restriction"),
+    ],
+    positionals: [nameArgument],
+    flags: [
+      Flag(
+        "scripts", value: "deny|allow", isSetting: false,
+        "whether the user may run and manage scripts on the Redis port"
+      ).offering(["deny", "allow"])
+    ],
+    notes: ["It applies while authentication is on. Exits with 4 below cluster version 4."]
+  ) { context in
+    let access = AccessAdministration(context)
+    guard let choice = context.settings.text("scripts"), ["deny", "allow"].contains(choice) else {
+      throw UsageError("expected --scripts deny or --scripts allow")
+    }
+    return try await access.run(.allowScripts(user: try access.name(), choice == "allow"))
   }
 
   /// Generates a token, sends its hash in `command`, and prints the token.
