@@ -78,6 +78,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   }
 
   func connection(_ connection: Connection, didClose reason: CloseReason) {
+    order.clientLeft()
     // As in Redis, the requests that a client sent before it disconnected still run, up to one that
     // blocks.
     guard reason == .endOfStream, !isFinished, !connection.isCongested, blocking == nil else {
@@ -112,8 +113,11 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     batch = nil
     memoryTimer.take()?.close()
     runner.subscriber.removeAll(isClosing: true)
-    blocking?.cancel()
-    if blocking == nil { limitCurrentCall() } else { task?.cancel() }
+    order.clientLeft()
+    guard let blocking else { return limitCurrentCall() }
+    blocking.cancel()
+    // A running pop waits for its reply, in order to put the element back.
+    if blocking.onlyReads { task?.cancel() }
   }
 
   /// A pop with an unknown outcome is retried only while a client can receive its element.

@@ -37,6 +37,7 @@ package struct CommandSpec: Sendable {
   package let isWrite: Bool
   let addsData: Bool
   package let runsScript: Bool
+  package let removal: Removal?
   let body: Body?
   private let movableKeys: (@Sendable ([Bytes]) -> [Bytes])?
   private let blocks: (@Sendable ([Bytes]) -> Wait?)?
@@ -57,6 +58,7 @@ package struct CommandSpec: Sendable {
     isWrite = self.flags.contains("write") || self.flags.contains("may_replicate")
     addsData = self.flags.contains("denyoom")
     runsScript = name.hasPrefix("eval")
+    removal = Removal(command: name)
     self.movableKeys = movableKeys
     self.blocks = blocks
     self.body = body

@@ -9,6 +9,8 @@ package struct Caller: Sendable {
 
   package var timeLimit = Self.standardTimeLimit
   package var isRESP3 = false
+  /// See `RedisCall.isBlocked`.
+  package var isBlocked = false
   package let user: FrontEndUser
   package let database: Int
   var received: ContinuousClock.Instant
@@ -50,8 +52,15 @@ package final class PipelineOrder: Sendable {
 
   /// Commands that arrive until this time are rejected. The first later one clears it.
   private let barrier = Locked<ContinuousClock.Instant?>(nil)
+  /// A pop must likewise not overtake the end of its connection.
+  let popClock = Locked(PopClock())
 
   package init() {}
+
+  /// Call this when the connection has closed.
+  package func clientLeft() {
+    popClock.withLock { $0.clientLeft(at: SystemClock.wallMilliseconds()) }
+  }
 
   /// Call this when the connection resumes reading after a pause. The next commands arrived earlier
   /// than the server can tell.

@@ -49,7 +49,9 @@ struct DatabaseLayout: Sendable {
   let partitions: Int
   /// Whether the leaders execute this database's commands.
   let isExecuted: Bool
-  /// During an upgrade, the layout expires, because the leaders will soon execute commands.
+  /// Whether calls may have `RedisCall.popWindow` and `RedisCall.isBlocked`.
+  let hasPopRules: Bool
+  /// During an upgrade, the layout expires, because the two flags above will soon change.
   private let expiry: ContinuousClock.Instant?
 
   init?(name: String, in map: ClusterMap) {
@@ -57,7 +59,8 @@ struct DatabaseLayout: Sendable {
     self.keyspace = keyspace
     partitions = map.partitions
     isExecuted = map.version >= .third && keyspace.mode == .cp && !keyspace.hasHistory
-    expiry = map.version < .third ? .now + .milliseconds(250) : nil
+    hasPopRules = map.version >= .fourth
+    expiry = map.version < .fourth ? .now + .milliseconds(250) : nil
   }
 
   var hasExpired: Bool { expiry.map { .now > $0 } ?? false }

@@ -9,8 +9,10 @@ internal import KVWire
 
 /// Sends commands to the leader that executes them. See docs/internals/redis.md.
 struct ExecutedCalls {
-  /// A pop with an unknown outcome is retried for this long, unless its connection closes.
-  private static var popTimeout: TimeAmount { .seconds(3600) }
+  /// A pop with an unknown outcome is retried without a practical limit: for over a century.
+  private static var popTimeout: TimeAmount { .seconds(1 << 32) }
+  /// Maximum number of calls for a pop that keeps missing its window. It then gets `TRYAGAIN`.
+  private static var popCalls: Int { 4 }
 
   let database: Database
 
@@ -72,7 +74,7 @@ struct ExecutedCalls {
     switch result.status {
     case .aborted: return nil
     case .tooLarge: return try await runOptimistically(commands, watched, instead: result)
-    case .refused, .stored: throw StoreError(result)
+    case .refused, .stored, .late: throw StoreError(result)
     case .done: return result.replyList.map(RESPValue.encoded)
     }
   }
@@ -192,9 +194,35 @@ struct ExecutedCalls {
     var call = RedisCall(kind, commands.lazy.map(\.arguments), isRESP3: isRESP3)
     call.watched = watched
     guard call.bytes <= RedisCallLimits.requestBytes else { return RedisResult(.tooLarge) }
-    return try await send(
-      call, to: partition, writes: commands.contains { $0.spec.isWrite },
-      pops: commands.contains { $0.spec.kind == .executed && $0.mayPop })
+    call.isBlocked = database.requests.caller.isBlocked && layout.hasPopRules
+    guard !commands.mayPop(isAtomic: kind == .transaction) else {
+      return try await sendPop(call, to: partition)
+    }
+    return try await send(call, to: partition, writes: commands.contains { $0.spec.isWrite })
+  }
+
+  /// All attempts of a call share its window, so a delayed one can only fetch the reply of an
+  /// earlier one. If none has popped, a new call follows while the client is connected.
+  private func sendPop(_ call: RedisCall, to partition: PartitionID) async throws(StoreError)
+    -> RedisResult
+  {
+    let order = database.requests.caller.order
+    var call = call
+    var margin = PopClock.marginMilliseconds
+    for number in 0..<Self.popCalls {
+      let clock = order.popClock.withLock { $0 }
+      guard number == 0 || !clock.hasClientLeft else { break }
+      let start = SystemClock.wallMilliseconds()
+      if layout.hasPopRules { call.popWindow = clock.window(at: start, margin: margin) }
+      let result = try await ExecutedCalls(database: number == 0 ? database : database.renewed)
+        .send(call, to: partition, writes: true, pops: !clock.hasClientLeft)
+      guard result.status == .late else { return result }
+      var reader = ByteReader(result.replyList.first ?? Bytes())
+      guard let arrival = try? reader.read(UInt64.self) else { break }
+      let end = SystemClock.wallMilliseconds()
+      margin = order.popClock.withLock { $0.correct(arrival: arrival, start: start, end: end) }
+    }
+    throw .popDelayed
   }
 
   private func send(_ call: RedisCall, to partition: PartitionID, writes: Bool, pops: Bool = false)

@@ -91,6 +91,15 @@ package actor RedisStore {
     }
   }
 
+  /// Returns the elements of a blocking pop to their key, because the client has left. They are
+  /// lost if this write fails.
+  package func putBack(_ reply: RESPValue, of command: StoreCommand, for caller: Caller) async {
+    var caller = caller
+    caller.received = .now
+    caller.isBlocked = false
+    _ = await exec(UnreceivedPop(command, reply: reply).undo, watching: WatchedKeys(), for: caller)
+  }
+
   /// After a failure, the elements are delivered again.
   package func confirm(_ deliveries: [Delivery], for caller: Caller) async {
     guard let layout = layouts[caller.database] else { return }

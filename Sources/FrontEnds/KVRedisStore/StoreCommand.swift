@@ -18,13 +18,12 @@ package struct StoreCommand: Sendable {
   }
 
   var keys: [Bytes] { spec.keys(in: arguments) }
+}
 
-  /// Whether the reply may be the only copy of data that the command removes.
-  var mayPop: Bool { Self.pops.contains(spec.name) }
-
-  private static let pops: Set = [
-    "blmove", "blmpop", "blpop", "brpop", "brpoplpush", "bzmpop", "bzpopmax", "bzpopmin", "eval",
-    "evalsha", "hgetdel", "lmove", "lmpop", "lpop", "rpop", "rpoplpush", "spop", "zmpop", "zpopmax",
-    "zpopmin",
-  ]
+extension ArraySlice<StoreCommand> {
+  /// Whether the replies may be the only copy of data that the commands remove.
+  func mayPop(isAtomic: Bool) -> Bool {
+    contains { $0.spec.removal == .pop || $0.spec.runsScript && $0.spec.isWrite }
+      || isAtomic && contains { $0.spec.removal != nil } && contains { !$0.spec.isWrite }
+  }
 }

@@ -69,6 +69,8 @@ struct StoreError: Error {
     .unavailable,
     "TRYAGAIN the command was not run, because the outcome of an earlier command in the pipeline"
       + " is unknown")
+  static let popDelayed = Self(
+    .unavailable, "TRYAGAIN the pop took too long to reach the leader; nothing was changed")
   static let outOfMemory = Self(
     .unavailable, "TRYAGAIN overloaded: too many large commands are running; nothing was changed")
   static let modeChanged = Self(.keyspace, "TRYAGAIN the keyspace was replaced; retry")

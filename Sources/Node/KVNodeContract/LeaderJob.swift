@@ -20,6 +20,7 @@ package struct LeaderJob: Sendable {
     package var needsThread = false
     /// The partition and the number of partitions, unless this partition has all the keys.
     package var shard: (partition: PartitionID, count: Int)?
+    package var arrival = Instant.zero
     /// The call fails if no job has taken it by this time.
     package var deadline = Instant.distantFuture
 

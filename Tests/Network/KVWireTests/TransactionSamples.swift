@@ -41,6 +41,10 @@ enum TransactionSamples {
     call.isRetry = true
     call.watched = [.init("k", version: LogIndex(7))]
     history.append(("redis", Request(.redis(call), group: GroupID(1))))
+    var pop = RedisCall(.pipeline, [["blpop", "q", "0"]])
+    pop.isBlocked = true
+    pop.popWindow = 258...458
+    history.append(("redis-pop", Request(.redis(pop), group: GroupID(1))))
     history.append(("create-history-keyspace", mutate(.meta(creation))))
     return [
       ("read-transaction", Request(.read(.transaction(read)))),
@@ -79,6 +83,10 @@ enum TransactionSamples {
     redis.isRecorded = true
     redis.hold = 9
     all.append(("redis", .redis(redis)))
+    redis.keptSince = 258
+    all.append(("redis-kept", .redis(redis)))
+    let arrival = Bytes([0, 0, 0, 8, 0, 0, 0, 0, 0, 0, 1, 2])
+    all.append(("redis-late", .redis(RedisResult(.late, replies: arrival))))
     let receipt = Receipt(
       served: .commit, node: NodeID(2), group: GroupID(4), term: Term(3), index: LogIndex(40),
       replicas: 2)

@@ -47,12 +47,20 @@ package struct RedisCall: Hashable, Sendable {
   /// Whether an earlier attempt may still arrive. The result is then recorded even without an
   /// effect, because that attempt could otherwise pop an element that nobody receives.
   package var isRetry = false
+  /// Whether the client already waits in this blocking command. A key of another type then counts
+  /// as absent. It needs cluster version 4.
+  package var isBlocked = false
+  /// The wall times, on the leader's clock, at which an attempt must arrive to pop an element. The
+  /// session keeps the reply to such a pop until it is acknowledged. It needs cluster version 4.
+  package var popWindow: ClosedRange<UInt64>?
   package var keyspace = KeyspaceID.default
   package let kind: Kind
   package let isRESP3: Bool
   package var watched: [Watch] = []
   /// Each command is a u32 count of arguments, and each argument a u32 length and its bytes.
   package private(set) var commands: Bytes
+  /// The wall time at which the attempt reached the leader. It is not encoded.
+  package var arrivalMilliseconds: UInt64 = 0
   /// The serving node sets these two, and they are not encoded. `nil` permits everything.
   package var rights: Rights?
   /// Whether a native client has recently watched the keyspace.
@@ -82,11 +90,26 @@ package struct RedisCall: Hashable, Sendable {
     return arguments
   }
 
-  /// Encoding: `SessionStamp`, u8 is retry, u32 keyspace, u8 kind, u8 is RESP3, u32 count of
-  /// watched keys, each key (u16 length, bytes) with its u64 version, and the commands.
+  private struct Flags: OptionSet {
+    let rawValue: UInt8
+    static var retry: Flags { Flags(rawValue: 1) }
+    static var blocked: Flags { Flags(rawValue: 2) }
+    static var popWindow: Flags { Flags(rawValue: 4) }
+  }
+
+  /// Encoding: `SessionStamp`, u8 flags, the two u64 bounds of the pop window if there is one, u32
+  /// keyspace, u8 kind, u8 is RESP3, u32 count of watched keys, each key (u16 length, bytes) with
+  /// its u64 version, and the commands.
   package func encode(into writer: inout ByteWriter) {
     stamp.encode(into: &writer)
-    writer.append(isRetry)
+    var flags: Flags = isRetry ? .retry : []
+    if isBlocked { flags.insert(.blocked) }
+    if popWindow != nil { flags.insert(.popWindow) }
+    writer.append(flags.rawValue)
+    if let popWindow {
+      writer.append(popWindow.lowerBound)
+      writer.append(popWindow.upperBound)
+    }
     writer.append(keyspace.rawValue)
     writer.append(kind.rawValue)
     writer.append(isRESP3)
@@ -99,7 +122,16 @@ package struct RedisCall: Hashable, Sendable {
 
   package init(from reader: inout ByteReader) throws(WireError) {
     stamp = try SessionStamp(from: &reader)
-    isRetry = try reader.readBool()
+    let flags = Flags(rawValue: try reader.read())
+    guard flags.rawValue < 8 else { throw .invalid("flags of a Redis call") }
+    isRetry = flags.contains(.retry)
+    isBlocked = flags.contains(.blocked)
+    if flags.contains(.popWindow) {
+      let start = try reader.read(UInt64.self)
+      let end = try reader.read(UInt64.self)
+      guard start <= end else { throw .invalid("Redis call: its pop window is empty") }
+      popWindow = start...end
+    }
     keyspace = KeyspaceID(try reader.read(UInt32.self))
     kind = try reader.readCase(what: "kind of Redis call")
     isRESP3 = try reader.readBool()

@@ -13,6 +13,12 @@ package enum RedisCallLimits {
   package static var writtenBytes: Int { 13 << 18 }
   /// Maximum size of the replies that a client session keeps. Larger ones are stored in a row.
   package static var sessionBytes: Int { 512 }
-  /// The lifetime of such a row. A later retry has an unknown outcome.
+  /// The lifetime of such a row, unless it is a kept reply. A later retry has an unknown outcome.
   package static var replyMilliseconds: UInt64 { 60_000 }
+  /// The size of the kept replies (`RedisResult.keptSince`) of one client session, and of a whole
+  /// group, from which pops are refused. The entries in flight can add to either.
+  package static var keptBytesPerSession: Int { 64 << 20 }
+  package static var keptBytesPerGroup: Int { 1 << 30 }
+  /// A group at its limit evicts a session whose newest kept reply is this old.
+  package static var abandonedMilliseconds: UInt64 { 3_600_000 }
 }

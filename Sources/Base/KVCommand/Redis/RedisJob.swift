@@ -2,6 +2,16 @@ package import KVBase
 
 /// The calls of a leader job in a Redis database, as the commands and the state see them.
 package struct RedisJob: Sendable {
+  /// The room that a call's session has for the reply to a pop.
+  package struct ReplySpace: Hashable, Sendable {
+    package var isFull = false
+    /// Whether the call needs an entry even without an effect, so that the group deletes the
+    /// replies that the call acknowledges.
+    package var needsEntry = false
+
+    package init() {}
+  }
+
   /// The circumstances of the calls.
   package struct Context: Sendable {
     package var keyspace = KeyspaceID.default
@@ -18,6 +28,8 @@ package struct RedisJob: Sendable {
     package var summary: DatabaseSummary?
     /// The entries that are proposed and may not be applied yet, oldest first.
     package var unapplied: [RedisEntry] = []
+    /// Has the calls with a `popWindow`, from the group's version 4 on. It is never iterated.
+    package var replySpace: [SessionStamp: ReplySpace] = [:]
     package var isDiskFull = false
     /// Whether the job runs on the event loop, where it must not block or work for long.
     package var isInline = false

@@ -14,11 +14,17 @@ package struct RedisResult: Hashable, Sendable {
     case tooLarge
     /// The result is in a `RedisRow.reply`. A client gets this status if that row has expired.
     case stored
+    /// The first command or the transaction would have popped an element outside of the call's
+    /// `popWindow`, and has had no effect. The only reply is the call's u64 time of arrival.
+    case late
   }
 
   package var status: Status
   /// Whether the client's session has the result. If not, another attempt can still have an effect.
   package var isRecorded = false
+  /// Only set in the recorded result of a pop: the group's elapsed time at which it ran. Such a
+  /// *kept reply* does not expire, and protects its session from eviction.
+  package var keptSince: UInt64?
   /// The number with which to confirm the delivery of a popped element, or 0.
   package var hold: UInt64 = 0
   /// Each reply is a u32 length and its RESP encoding.
@@ -39,17 +45,26 @@ package struct RedisResult: Hashable, Sendable {
     return list
   }
 
-  /// Encoding: u8 status, u8 is recorded, u64 hold, replies (u32 length, bytes).
+  /// Encoding: u8 status, u8 0 (unrecorded), 1 (recorded) or 2 (kept, followed by the u64 time),
+  /// u64 hold, replies (u32 length, bytes).
   package func encode(into writer: inout ByteWriter) {
     writer.append(status.rawValue)
-    writer.append(isRecorded)
+    if let keptSince {
+      writer.append(UInt8(2))
+      writer.append(keptSince)
+    } else {
+      writer.append(isRecorded)
+    }
     writer.append(hold)
     writer.append(sized: replies)
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
     status = try reader.readCase(what: "status of a Redis call")
-    isRecorded = try reader.readBool()
+    let recording = try reader.read(UInt8.self)
+    guard recording <= 2 else { throw .invalid("result of a Redis call") }
+    isRecorded = recording > 0
+    if recording == 2 { keptSince = try reader.read(UInt64.self) }
     hold = try reader.read()
     replies = try reader.readSized(limit: Limits.frameBytes, what: "Redis replies")
   }

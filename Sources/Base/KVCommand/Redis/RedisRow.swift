@@ -8,7 +8,8 @@ package enum RedisRow {
   package enum Kind: UInt8, Sendable {
     /// The value is a `DatabaseSummary`.
     case summary
-    /// A part of an encoded `RedisResult` that is too large for a session. It has a deadline.
+    /// A part of an encoded `RedisResult` that is too large for a session. It has a deadline,
+    /// unless the session keeps the reply.
     case reply
     /// Marks a collection that has lost its head. Its pages are deleted when this row expires.
     case orphan

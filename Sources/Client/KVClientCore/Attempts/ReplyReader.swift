@@ -123,8 +123,8 @@ struct ReplyReader: Sendable {
     case .createdAhead(let time):
       let failure = Failure(
         .aborted, .none, notStarted: true,
-        "client session refused: the Raft group has too many sessions with a creation time in the"
-          + " future; check that the clients' clocks are correct",
+        "client session refused: its creation time is ahead of the Raft group's time; check that"
+          + " the clocks of the clients and nodes are correct",
         renewAt: time)
       return call.sessionRefused(failure, isCurrent: isCurrent)
     case .sequenceTooLow:

@@ -2,6 +2,11 @@ internal import KVBase
 internal import KVCommand
 internal import KVWire
 
+/// The planted faults of calls with `CallOptions.timeoutIfUnknown`. Only unit tests catch them.
+package enum OutcomeFault: String, PlantedFault {
+  case uncertainPopGivesUp = "a pop with an unknown outcome ends at a temporary refusal"
+}
+
 /// Decides what a call does after an attempt has failed: try the next node, back off, or give up.
 struct RetryPolicy: Sendable {
   let shortestBackoff: TimeAmount
@@ -45,7 +50,8 @@ struct RetryPolicy: Sendable {
     _ call: Call, _ candidates: [Int32], _ peers: PeerTable, _ now: Instant
   ) -> Bool {
     if case .peer = call.route { return true }
-    if call.round.denials > 0 { return true }
+    // One node's denial may be outdated, and the others may be unreachable.
+    if call.round.denials > 0 { return !call.awaitsOutcome || candidates.count == 1 }
     // An ap keyspace has no leader, so there is no election to wait for.
     let timeout = call.mode == .ap ? connectionWait : noQuorumTimeout
     return hasWaited(call, timeout, for: candidates, peers, now)
@@ -174,7 +180,9 @@ struct RetryPolicy: Sendable {
   {
     call.lastFailure = failure
     let remaining = max(call.deadline, now) - now
-    guard failure.retryAfter < remaining else { return .fail(failure) }
+    guard failure.retryAfter < remaining else {
+      return call.awaitsOutcome ? .backOff(atLeast: failure.retryAfter) : .fail(failure)
+    }
     // Jitter separates the calls that were limited together.
     let wait = failure.retryAfter.nanoseconds
     let slack = min(wait, remaining.nanoseconds - wait) / 2

@@ -310,12 +310,19 @@ struct Call: Sendable {
     }
   }
 
+  /// Whether the call must outlast temporary failures, because an attempt may have had an effect
+  /// whose result cannot be read again.
+  var awaitsOutcome: Bool {
+    options.timeoutIfUnknown != nil && attempts.uncertain > 0
+      && !OutcomeFault.uncertainPopGivesUp.isPlanted
+  }
+
   /// Whether the call has waited long enough to fail before its deadline when no node can serve it.
   /// The required wait is the `timeout` argument or 1/20 of `options.timeout`, whichever is longer.
   /// A node may only be stalled, and a caller that set a long `options.timeout` is willing to wait
   /// for that node.
   func mayFailEarly(after timeout: TimeAmount, _ now: Instant) -> Bool {
-    guard options.timeoutIfUnknown == nil || attempts.uncertain == 0 else { return false }
+    guard !awaitsOutcome else { return false }
     return now - began >= max(timeout, TimeAmount(nanoseconds: options.timeout.nanoseconds / 20))
   }
 

@@ -12,36 +12,15 @@ internal import KVWire
 /// leaves elements behind, its own pop wakes the next. A waiter joins its queues before its first
 /// attempt, and the start of a feed counts as a write, so no write after an attempt is missed.
 final class BlockedClients {
-  final class Waiter {
-    fileprivate let scopes: [KeyFeed.Scope]
-    /// Whether the command leaves the elements for other waiters, as `XREAD` does.
-    fileprivate let onlyReads: Bool
-    /// The keys that were written since the start of the waiter's last attempt, or before it.
-    fileprivate var signals: (new: [KeyFeed.Scope], attempted: [KeyFeed.Scope]) = ([], [])
-    fileprivate var continuation: CheckedContinuation<Void, Never>?
-    private(set) var isCancelled = false
-
-    fileprivate init(_ scopes: [KeyFeed.Scope], onlyReads: Bool) {
-      self.scopes = scopes
-      self.onlyReads = onlyReads
-    }
-
-    var isSleeping: Bool { continuation != nil }
-
-    func beginAttempt() { signals = ([], signals.new) }
-
-    func cancel() {
-      isCancelled = true
-      wake()
-    }
-
-    fileprivate func wake() { continuation.take()?.resume() }
-  }
-
   private final class Queue {
-    var waiters: [Waiter] = []
+    /// In the order of `Waiter.Kind`.
+    let lines: [WaitLine]
     var feed: KeyFeed?
     var lastSleep = SystemClock.instant()
+
+    init(_ scope: KeyFeed.Scope) { lines = Waiter.Kind.allCases.map { WaitLine(scope, $0) } }
+
+    var isUnused: Bool { feed == nil && lines.allSatisfy { $0.count == 0 } }
   }
 
   /// The oldest waiter of each key tries again at this interval. That covers a feed that has failed
@@ -61,36 +40,30 @@ final class BlockedClients {
     self.store = store
   }
 
-  func add(keys: [Bytes], database: Int, user: FrontEndUser, onlyReads: Bool) -> Waiter {
-    let scopes = Set(keys).map {
-      KeyFeed.Scope(token: user.token, database: database, name: $0.detached())
+  func add(keys: [Bytes], database: Int, user: FrontEndUser, kind: Waiter.Kind) -> Waiter {
+    let lines = Set(keys).map { key in
+      let scope = KeyFeed.Scope(token: user.token, database: database, name: key.detached())
+      let queue = queues[scope] ?? Queue(scope)
+      queues[scope] = queue
+      return queue.lines[kind.rawValue]
     }
-    let waiter = Waiter(scopes, onlyReads: onlyReads)
-    for scope in scopes {
-      if queues[scope] == nil { queues[scope] = Queue() }
-      queues[scope]?.waiters.append(waiter)
-    }
-    return waiter
+    return Waiter(in: lines)
   }
 
-  /// Passes on the signals that the waiter may not have used.
   func remove(_ waiter: Waiter, hasPopped: Bool) {
-    for scope in waiter.scopes {
-      queues[scope]?.waiters.removeAll { $0 === waiter }
-      if let queue = queues[scope], queue.waiters.isEmpty, queue.feed == nil { queues[scope] = nil }
-    }
-    let isUsed = hasPopped && waiter.scopes.count == 1
-    for scope in waiter.signals.new + (isUsed ? [] : waiter.signals.attempted) { signal(scope) }
+    let lines = waiter.lines
+    waiter.leave(hasPopped: hasPopped)
+    for line in lines where queues[line.scope]?.isUnused == true { queues[line.scope] = nil }
   }
 
   /// Returns when the waiter should try again, was cancelled or has reached `end`.
   func sleep(_ waiter: Waiter, as user: FrontEndUser, until end: Instant?) async {
-    waiter.signals.attempted = []
-    guard waiter.signals.new.isEmpty, !waiter.isCancelled else { return }
+    guard waiter.maySleep() else { return }
     let now = SystemClock.instant()
-    for scope in waiter.scopes {
-      queues[scope]?.lastSleep = now
-      if queues[scope]?.feed == nil { startFeed(of: scope, as: user) }
+    for line in waiter.lines {
+      guard let queue = queues[line.scope] else { continue }
+      queue.lastSleep = now
+      if queue.feed == nil { startFeed(of: line.scope, as: user) }
     }
     if timer == nil {
       timer = LoopTimer(loop: store.loop) { [weak self] in self?.renew() }
@@ -98,7 +71,7 @@ final class BlockedClients {
     }
     let alarm = end == nil ? nil : LoopTimer(loop: store.loop) { waiter.wake() }
     if let end { alarm?.start(after: max(end, now) - now + .milliseconds(1)) }
-    await withCheckedContinuation { waiter.continuation = $0 }
+    await withCheckedContinuation { continuation in waiter.sleep { continuation.resume() } }
     alarm?.close()
   }
 
@@ -117,25 +90,19 @@ final class BlockedClients {
 
   private func endFeed(of scope: KeyFeed.Scope) {
     if queues[scope]?.feed.take() != nil { feeds -= 1 }
-    if queues[scope]?.waiters.isEmpty == true { queues[scope] = nil }
+    if queues[scope]?.isUnused == true { queues[scope] = nil }
   }
 
-  /// Wakes all readers and the oldest sleeping pop. Without one, the running pops try once more.
-  private func signal(_ scope: KeyFeed.Scope, isRenewal: Bool = false) {
-    guard let waiters = queues[scope]?.waiters else { return }
-    let oldest = waiters.first { $0.isSleeping && !$0.onlyReads }
-    for waiter in waiters where waiter.onlyReads || waiter === oldest || oldest == nil {
-      guard waiter.isSleeping || !isRenewal else { continue }
-      if !waiter.signals.new.contains(scope) { waiter.signals.new.append(scope) }
-      waiter.wake()
-    }
+  private func signal(_ scope: KeyFeed.Scope) {
+    for line in queues[scope]?.lines ?? [] { line.signal() }
   }
 
   private func renew() {
     let idle = SystemClock.instant().earlier(by: Self.linger)
     for (scope, queue) in queues {
-      if queue.lastSleep < idle, !queue.waiters.contains(where: \.isSleeping) { endFeed(of: scope) }
-      signal(scope, isRenewal: true)
+      let hasSleeper = queue.lines.contains { $0.oldestSleeper != nil }
+      if queue.lastSleep < idle, !hasSleeper { endFeed(of: scope) }
+      for line in queue.lines { line.wake() }
     }
     if queues.isEmpty { timer.take()?.close() } else { timer?.start(after: Self.renewal) }
   }

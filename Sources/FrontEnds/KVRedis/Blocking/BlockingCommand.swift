@@ -13,7 +13,7 @@ final class BlockingCommand {
   private var command: StoreCommand
   private let wait: CommandSpec.Wait
   private let table: SessionTable
-  private let waiter: BlockedClients.Waiter
+  private let waiter: Waiter
   private let end: Instant?
   private let client: ClientState
   /// Whether an attempt has found nothing, so that the client counts as blocked.
@@ -29,15 +29,21 @@ final class BlockingCommand {
     self.wait = wait
     self.client = client
     self.table = table
+    let isSorted = command.spec.name.hasPrefix("bz")
     waiter = table.blocked.add(
-      keys: wait.keys, database: client.database, user: user, onlyReads: !command.spec.isWrite)
+      keys: wait.keys, database: client.database, user: user,
+      kind: command.spec.isWrite ? (isSorted ? .sortedSet : .list) : .reader)
     end = wait.milliseconds.map { SystemClock.instant() + .milliseconds(min($0, 1 << 40)) }
   }
 
   var isSleeping: Bool { waiter.isSleeping }
+  var onlyReads: Bool { !command.spec.isWrite }
 
-  /// No attempt starts after this call.
-  func cancel() { waiter.cancel() }
+  /// No attempt starts after this call, and the element of a running one returns to its key.
+  func cancel() {
+    isBlocked = false
+    waiter.cancel()
+  }
 
   /// `nextCaller` checks the user again for each attempt. `willSleep` runs before each pause.
   func run(
@@ -50,10 +56,17 @@ final class BlockingCommand {
       if isBlocked { client.isBlocked = false }
     }
     while true {
-      let caller: Caller
+      var caller: Caller
       do { caller = try nextCaller() } catch { return (error.reply, nil) }
+      guard !waiter.isCancelled else { return (.nullArray, nil) }
+      caller.isBlocked = isBlocked
       waiter.beginAttempt()
       let (reply, delivery) = await attempt(for: caller, on: store)
+      guard !waiter.isCancelled else {
+        // A held element returns by itself.
+        if delivery == nil { await store.putBack(reply, of: command, for: caller) }
+        return (.nullArray, nil)
+      }
       let mustRetry = reply.errorMessage?.hasPrefix("TRYAGAIN") == true && !caller.order.isRejecting
       guard reply.isNull || mustRetry else {
         hasPopped = !reply.isError

@@ -31,11 +31,19 @@ final class StoredCollection {
     self.init(key, kind, rows: TreeRows(in: dataset))
   }
 
-  /// Returns `nil` if the key is absent, and throws `wrongType` if it has another type.
+  /// Returns `nil` if the key is absent, and throws `wrongType` if it has another type. For a
+  /// client that is already blocked, such a key counts as absent.
   static func open(
     _ key: Bytes, _ kind: CollectionHead.Kind, in dataset: Dataset
   ) throws(CommandError) -> StoredCollection? {
-    guard let record = try dataset.record(key) else { return nil }
+    guard let record = try dataset.record(key), !dataset.isBlocked || record.head?.kind == kind
+    else { return nil }
+    return try open(key, record, kind, in: dataset)
+  }
+
+  private static func open(
+    _ key: Bytes, _ record: Record, _ kind: CollectionHead.Kind, in dataset: Dataset
+  ) throws(CommandError) -> StoredCollection {
     guard record.isCollection else { throw .wrongType }
     guard let head = record.head else { throw .damagedCollection }
     guard head.kind == kind else { throw .wrongType }
@@ -47,7 +55,10 @@ final class StoredCollection {
   static func openOrCreate(
     _ key: Bytes, _ kind: CollectionHead.Kind, in dataset: Dataset
   ) throws(CommandError) -> StoredCollection {
-    try open(key, kind, in: dataset) ?? StoredCollection(key, kind, in: dataset)
+    guard let record = try dataset.record(key) else {
+      return StoredCollection(key, kind, in: dataset)
+    }
+    return try open(key, record, kind, in: dataset)
   }
 
   /// A collection with a fixed ID and no key or grants. Its row 0 holds the body of its head.

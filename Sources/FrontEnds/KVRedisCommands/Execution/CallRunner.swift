@@ -23,6 +23,7 @@ struct CallRunner {
     case tooLarge(CommandError)
     case diskFull
     case needsEmptyEntry
+    case late
   }
 
   private let dataset: Dataset
@@ -33,6 +34,8 @@ struct CallRunner {
   private var output = ByteWriter()
   private var isRecorded = false
   private var isTurnOfCaller = true
+  private var admission: PopAdmission?
+  private var hasPopped = false
 
   init(_ dataset: Dataset) { self.dataset = dataset }
 
@@ -105,6 +108,10 @@ struct CallRunner {
     dataset.mayWrite = call.stamp.client != .none
     let isRetry = call.isRetry && dataset.mayWrite
     isRecorded = isRetry && !RedisFault.emptyRetryUnrecorded.isPlanted
+    dataset.isBlocked = call.isBlocked
+    admission = PopAdmission(call, dataset.context)
+    hasPopped = false
+    if admission?.space.needsEntry == true { isRecorded = true }
     var result = RedisResult(.done)
     switch try call.kind == .pipeline ? runPipeline(call) : runUnit(call, into: &result) {
     case nil: break
@@ -112,7 +119,12 @@ struct CallRunner {
     case .diskFull?: return .some(nil)
     case .refused(let error)?: result = fail(.refused, error)
     case .tooLarge(let error)?: result = fail(.tooLarge, error)
+    case .late?:
+      result = RedisResult(.late)
+      output.append(UInt32(8))
+      output.append(call.arrivalMilliseconds)
     }
+    if hasPopped, result.status == .done { result.keptSince = dataset.context.elapsedMilliseconds }
     result.replies = output.take()
     result.isRecorded = isRecorded || isRetry
     returnedBytes += result.replies.count
@@ -139,7 +151,8 @@ struct CallRunner {
       append(runNext(&commands, flush: call.isWatchedNatively ? .byKeys : .byRange))
       let isChanged = dataset.hasUnitChanged
       let logged = isRecorded ? (isChanged ? 0 : output.count - start) : (isChanged ? start : 0)
-      let failure = start > 0 && logged > Self.loggedReadBytes ? .needsEmptyEntry : try check()
+      let endsCall = start > 0 && logged > Self.loggedReadBytes
+      let failure = endsCall ? .needsEmptyEntry : try check() ?? admitPop(repliesFrom: start)
       guard let failure else {
         isRecorded = isRecorded || isChanged
         continue
@@ -180,7 +193,8 @@ struct CallRunner {
     } catch {
       problem = error
     }
-    guard let failure = try check() ?? problem.map(Failure.refused) else {
+    guard let failure = try check() ?? problem.map(Failure.refused) ?? admitPop(repliesFrom: 0)
+    else {
       isRecorded = isRecorded || dataset.hasUnitChanged
       return nil
     }
@@ -250,6 +264,17 @@ struct CallRunner {
       && dataset.effectBytes <= RedisCallLimits.writtenBytes
       && dataset.effectBytes + recordedBytes + replies + 4096 <= Limits.entryBytes
     return fits ? nil : tooLarge(.writesTooLarge)
+  }
+
+  /// Returns a failure if the current unit has popped although it must not.
+  private mutating func admitPop(repliesFrom start: Int) -> Failure? {
+    guard let admission, PopAdmission.isPop(dataset.removal, replies: output.bytes[start...]) else {
+      return nil
+    }
+    if admission.isLate { return .late }
+    if admission.space.isFull { return .refused(PopAdmission.refusal) }
+    hasPopped = true
+    return nil
   }
 
   private func tooLarge(_ error: CommandError) -> Failure {

@@ -36,10 +36,13 @@ package final class Dataset {
   var isRESP3 = false
   var rights: RedisCall.Rights?
   var mayWrite = true
+  var isBlocked = false
   var random: SeededRandom
   var interruption: Interruption?
   /// The commands that put back the elements that blocking pops have taken.
   var undo: [[Bytes]] = []
+  /// The strongest removal among the current unit's commands that have changed data.
+  private(set) var removal: Removal?
   /// Whether a command has relied on an expiry that no entry has made permanent yet.
   var needsEntry = false
   private(set) var work = 0
@@ -72,6 +75,7 @@ package final class Dataset {
     unit.journal.begin(at: entry)
     bytesBeforeUnit = effectBytes
     undo = []
+    removal = nil
     unit.work = work
     unit.changes = changes
     unit.addsData = entry.addsData
@@ -105,6 +109,7 @@ package final class Dataset {
       let reply = try body(arguments, self)
       if changes > before {
         entry.addsData = entry.addsData || spec.addsData
+        if let own = spec.removal { removal = max(own, removal ?? own) }
       } else if spec.isWrite, !spec.runsScript, rights != nil,
         case let keys = spec.keys(in: arguments),
         let last = keys.last, !keys.contains(where: { permits(.write, $0) })

@@ -66,7 +66,7 @@ package struct RedisJobRunner: JobRunner {
 extension RedisJob {
   package init(_ job: LeaderJob) {
     self.init(
-      group: job.group, calls: job.calls.map { RedisCall($0) },
+      group: job.group, calls: job.calls.map { RedisCall($0, at: job.now) },
       millisecondsInTerm: job.millisecondsInTerm)
     context.keyspace = job.calls[0].keyspace
     context.shard = job.calls[0].shard
@@ -79,10 +79,12 @@ extension RedisJob {
 }
 
 extension RedisCall {
-  fileprivate init(_ call: LeaderJob.Call) {
+  fileprivate init(_ call: LeaderJob.Call, at now: Now) {
     guard case .redis(let own) = call.request else {
       preconditionFailure("a job has a call that is not a Redis call: \(call.request)")
     }
     self = own
+    let waited = (max(now.instant, call.arrival) - call.arrival).nanoseconds / 1_000_000
+    arrivalMilliseconds = now.wallMilliseconds - min(waited, now.wallMilliseconds)
   }
 }

@@ -261,6 +261,7 @@ struct RequestRouter: Sendable {
       request.body, in: call.keyspace, stamp: call.stamp, bytes: call.bytes)
     queued.user = call.rights?.user ?? ""
     if keyspace.pinnedPartition == nil, partitions > 1 { queued.shard = (partition, partitions) }
+    queued.arrival = now
     queued.deadline = now + (request.deadline ?? readTimeout)
     return .engine(GroupID(partition: partition), .call(queued))
   }

@@ -153,6 +153,9 @@ struct BatchApplier {
       result.historyGaps = state.histories.write(to: &commands.records, of: state.key)
     }
     if !state.databases.isEmpty { state.databases.write(to: &commands.records, of: state.key) }
+    if !state.sessions.released.isEmpty {
+      RedisApplier.deleteReleasedReplies(of: &state, &commands.records)
+    }
     (result.nextDeadline, result.nextHistoryDeadline) = state.nextDeadlines
     result.lineage = state.progress.lineage
     result.isLoading = state.progress.isLoading

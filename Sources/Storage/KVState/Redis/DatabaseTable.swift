@@ -130,7 +130,7 @@ extension BackupPage.Row {
   /// Throws if the apply rules could not process this row of the keyspace `redis`.
   func checkRedisRow(_ record: Record) throws(WireError) {
     guard key.count > 4, !owner.isInternal, let kind = RedisRow.kind(of: key[4..<key.count]),
-      record.lease == 0, (record.deadline != 0) == (kind == .reply || kind == .orphan)
+      record.lease == 0, kind == .reply || (record.deadline != 0) == (kind == .orphan)
     else { throw .invalid("row of a Redis database") }
     if kind == .summary { _ = try GroupState.decode(record.value, DatabaseSummary.init(from:)) }
   }

@@ -34,6 +34,20 @@ enum RedisApplier {
       let result = keep(reply, of: keyspace, &state, &records)
       state.sessions.cache(.redis(result), of: use, admittedAt: position)
     }
+    guard entry.replies.contains(where: { $0.result.keptSince != nil }) else { return }
+    state.sessions.evictAbandoned(
+      at: state.progress.elapsedMilliseconds,
+      logTimeMilliseconds: state.progress.logTimeMilliseconds)
+  }
+
+  /// Deletes the rows of the kept replies that the sessions have discarded.
+  static func deleteReleasedReplies(of state: inout GroupState, _ records: inout BatchRecords) {
+    for (stamp, rows) in exchange(&state.sessions.released, with: []) {
+      for part in 0..<(rows.bytes + Limits.valueBytes - 1) / Limits.valueBytes {
+        let row = rows.keyspace.redisRow(RedisRow.reply(to: stamp, part: UInt64(part)))
+        records.store(nil, .redis, row, of: state.key)
+      }
+    }
   }
 
   /// Returns the result for the session. A large one goes into rows.
@@ -49,15 +63,19 @@ enum RedisApplier {
     var writer = ByteWriter(capacity: result.replies.count + 16)
     result.encode(into: &writer)
     let encoded = writer.take()
-    let deadline = ExpiryDeadline(
+    let keptSince = KeptReplyFault.keptReplyExpires.isPlanted ? nil : result.keptSince
+    let expiry = ExpiryDeadline(
       milliseconds: RedisCallLimits.replyMilliseconds, after: state.progress.elapsedMilliseconds)
     for (part, start) in stride(from: 0, to: encoded.count, by: Limits.valueBytes).enumerated() {
       let row = keyspace.redisRow(RedisRow.reply(to: reply.stamp, part: UInt64(part)))
       let value = encoded[start..<min(start + Limits.valueBytes, encoded.count)]
-      store(value, at: row, until: deadline, &state, &records)
+      store(value, at: row, until: keptSince == nil ? expiry : 0, &state, &records)
     }
     result = RedisResult(.stored)
     result.isRecorded = true
+    guard keptSince != nil else { return result }
+    result.keptSince = keptSince
+    result.replies = KeptReply.Rows(keyspace: keyspace, bytes: encoded.count).encoded
     return result
   }
 

@@ -88,6 +88,15 @@ extension StateMachines {
           to: call, logTimeMilliseconds: progress.logTimeMilliseconds,
           wallMilliseconds: context.wallMilliseconds)
     }
+    if progress.version >= .fourth, job.calls.contains(where: { $0.popWindow != nil }) {
+      let sessions = groups[slot: slot].sessions
+      let load = sessions.keptReplyLoad(
+        at: context.elapsedMilliseconds, logTimeMilliseconds: progress.logTimeMilliseconds)
+      for call in job.calls where call.popWindow != nil {
+        let session = sessions.index(of: call.stamp.client).map { sessions.sessions[$0] }
+        context.replySpace[call.stamp] = load.space(for: call.stamp, in: session)
+      }
+    }
     let origin: RecordSource<Store>.Origin =
       isInline ? .batch(LookedUpRecords(), store, .memory) : .view(try store.makeView())
     let source = RecordSource(groups[slot: slot].key, origin)

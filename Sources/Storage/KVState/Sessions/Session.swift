@@ -22,6 +22,8 @@ package struct Session: Sendable {
   package private(set) var lastUse: LogIndex
   /// Sorted by sequence number. All are at or above `lowestUnacknowledged`.
   package private(set) var results: [CachedResult]
+  /// The total `KeptReply.bytes` of `results`.
+  private(set) var keptBytes = 0
   /// The results added by the current batch, in entry order.
   private(set) var batchResults: [CachedResult] = []
   /// Whether the current batch changed this session.
@@ -37,16 +39,34 @@ package struct Session: Sendable {
     self.lowestUnacknowledged = lowestUnacknowledged
     self.lastUse = lastUse
     self.results = results
+    for cached in results { keptBytes += KeptReply(cached.result)?.bytes ?? 0 }
   }
 
   /// The value of `lowestUnacknowledged` for a session that has ended.
   static let ended = UInt64.max
 
-  /// Eviction priority; the lowest rank is evicted first. Ended sessions come first, then the least
-  /// recently used. Recency is measured by log index, which gives the same order as the entries'
-  /// timestamps but has no ties.
+  /// Eviction priority; the lowest rank is evicted first. Ended sessions come first, and those
+  /// with a `KeptReply` last. Within each class, the least recently used comes first. Recency is
+  /// measured by log index, which gives the same order as the entries' timestamps but has no ties.
   var evictionRank: UInt64 {
-    lastUse.rawValue | (lowestUnacknowledged == Self.ended ? 0 : 1 << 63)
+    guard lowestUnacknowledged != Self.ended else { return lastUse.rawValue }
+    let isKeeping = keptBytes > 0 && !KeptReplyFault.keepingSessionEvicted.isPlanted
+    return lastUse.rawValue | (isKeeping ? Self.keepingRank : 1 << 63)
+  }
+
+  /// The lowest `evictionRank` of a session with a `KeptReply`.
+  static var keepingRank: UInt64 { 3 << 62 }
+
+  func keptBytes(below watermark: UInt64) -> Int {
+    guard keptBytes > 0 else { return 0 }
+    return results[..<position(of: watermark)].reduce(0) { $0 + (KeptReply($1.result)?.bytes ?? 0) }
+  }
+
+  /// Whether the client is presumed dead at the elapsed time `now`, by the age of its kept replies.
+  func isAbandoned(at now: UInt64) -> Bool {
+    if KeptReplyFault.partitionedSessionAbandoned.isPlanted { return true }
+    let newest = results.compactMap { KeptReply($0.result)?.since }.max() ?? 0
+    return now - min(now, newest) >= RedisCallLimits.abandonedMilliseconds
   }
 
   /// Records that the client's entry at `index` was applied.
@@ -56,6 +76,7 @@ package struct Session: Sendable {
   mutating func acknowledge(below watermark: UInt64) {
     guard watermark > lowestUnacknowledged else { return }
     lowestUnacknowledged = watermark
+    if keptBytes > 0 { keptBytes -= keptBytes(below: watermark) }
     let acknowledged = position(of: watermark)
     if acknowledged > 0 { results.removeFirst(acknowledged) }
   }
@@ -73,6 +94,7 @@ package struct Session: Sendable {
       results.insert(kept, at: position)
     }
     batchResults.append(kept)
+    if case .redis = kept.result { keptBytes += KeptReply(kept.result)?.bytes ?? 0 }
   }
 
   mutating func batchEnded() {

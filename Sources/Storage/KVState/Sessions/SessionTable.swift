@@ -71,6 +71,8 @@ struct SessionTable {
   private(set) var changed: [ClientID] = []
   /// Clients that the current batch evicted.
   private(set) var evicted: [ClientID] = []
+  /// The kept replies that the current batch discarded. The applier must delete their rows.
+  var released: [(stamp: SessionStamp, rows: KeptReply.Rows)] = []
 
   init(
     limit: Int = ReplicaLimits().sessionsPerGroup, resultLimit: Int = StateLimits.resultsPerGroup
@@ -187,6 +189,7 @@ struct SessionTable {
       CachedResult(
         sequence: use.stamp.sequence, fingerprint: use.fingerprint, result: result))
     resultCount += 1
+    ranks[position] = sessions[position].evictionRank
     noteChange(position)
     // Evict sessions if too many results are cached in total. Clients that were killed never
     // acknowledge theirs.
@@ -226,6 +229,7 @@ struct SessionTable {
   /// Removes a session. Raises `cutoffMilliseconds` to the client's creation time, so that the
   /// client is rejected as expired instead of being mistaken for a new one.
   private mutating func evict(_ position: Int) {
+    release(position, below: Session.ended)
     let client = clients.remove(at: position)
     resultCount -= sessions.remove(at: position).results.count
     ranks.remove(at: position)
@@ -238,6 +242,7 @@ struct SessionTable {
     _ position: Int, at index: LogIndex, acknowledgingBelow watermark: UInt64
   ) {
     sessions[position].use(at: index)
+    if sessions[position].keptBytes > 0 { release(position, below: watermark) }
     acknowledge(position, below: watermark)
     ranks[position] = sessions[position].evictionRank
     noteChange(position)
@@ -253,6 +258,38 @@ struct SessionTable {
     guard !sessions[position].isChanged else { return }
     sessions[position].isChanged = true
     changed.append(clients[position])
+  }
+
+  // MARK: Kept replies
+
+  /// `now` is the group's elapsed time. As in `evictFirst`, a linear search is acceptable.
+  func keptReplyLoad(at now: UInt64, logTimeMilliseconds logTime: UInt64) -> KeptReplyLoad {
+    var load = KeptReplyLoad(sessionLimit: limit, resultLimit: resultLimit)
+    let evictable = countCreated(through: logTime)
+    var oldest: Int?
+    for position in ranks.indices where ranks[position] >= Session.keepingRank {
+      load.add(sessions[position])
+      if position < evictable, ranks[position] <= ranks[oldest ?? position] { oldest = position }
+    }
+    if load.isFull, let oldest, sessions[oldest].isAbandoned(at: now) { load.abandoned = oldest }
+    return load
+  }
+
+  /// Makes room for kept replies, so that those of dead clients do not block pops for ever.
+  mutating func evictAbandoned(at now: UInt64, logTimeMilliseconds logTime: UInt64) {
+    while let position = keptReplyLoad(at: now, logTimeMilliseconds: logTime).abandoned {
+      evict(position)
+    }
+  }
+
+  private mutating func release(_ position: Int, below watermark: UInt64) {
+    for cached in sessions[position].results {
+      guard cached.sequence < watermark else { break }
+      guard let rows = KeptReply(cached.result)?.rows else { continue }
+      let stamp = SessionStamp(
+        client: clients[position], sequence: cached.sequence, lowestUnacknowledged: 0)
+      released.append((stamp, rows))
+    }
   }
 
   // MARK: Persistence
@@ -298,7 +335,6 @@ struct SessionTable {
           lastUse: change.lastUse))
     sessions[position].use(at: change.lastUse)
     acknowledge(position, below: change.lowestUnacknowledged)
-    ranks[position] = sessions[position].evictionRank
     for kept in change.results {
       guard kept.sequence >= sessions[position].lowestUnacknowledged,
         sessions[position].cachedResult(kept.sequence) == nil,
@@ -307,6 +343,7 @@ struct SessionTable {
       sessions[position].cache(kept)
       resultCount += 1
     }
+    ranks[position] = sessions[position].evictionRank
     sessions[position].batchEnded()
     return position
   }

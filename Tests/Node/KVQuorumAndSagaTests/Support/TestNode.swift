@@ -113,7 +113,7 @@ final class TestNode {
     self.configuration = configuration
     clusterID = configuration.clusterID
     self.log = log
-    machines = StateMachines(store: state)
+    machines = StateMachines(store: state, limits: configuration.replicaLimits)
     quorums = APStates(store: state, limits: ReplicaLimits { $0.recentKeys = recentKeys })
     self.now = now
     let stores = NodeStores(log: log, machines: machines, apStates: quorums)

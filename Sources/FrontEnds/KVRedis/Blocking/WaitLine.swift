@@ -1,0 +1,123 @@
+/// A connection that runs a blocking command. It has a place in one `WaitLine` for each key.
+final class Waiter {
+  /// The elements that a command takes. A key of one type must not wake the waiters for another.
+  enum Kind: Int, CaseIterable {
+    case list, sortedSet
+    /// The command leaves the elements for other waiters, as `XREAD` does.
+    case reader
+  }
+
+  fileprivate var places: [WaitLine.Place] = []
+  /// The line that has woken this waiter instead of its other ones.
+  fileprivate var claim: WaitLine?
+  private var resume: (() -> Void)?
+  private(set) var isCancelled = false
+
+  init(in lines: [WaitLine]) { places = lines.map { $0.append(self) } }
+
+  var isSleeping: Bool { resume != nil }
+  var lines: [WaitLine] { places.map(\.line) }
+
+  func beginAttempt() { for place in places { place.writes = place.line.writes } }
+
+  /// Ends an attempt that has found nothing. Returns false if a key may have changed since.
+  func maySleep() -> Bool {
+    claim = nil
+    return !isCancelled && places.allSatisfy { $0.writes == $0.line.writes }
+  }
+
+  func sleep(until resume: @escaping () -> Void) {
+    self.resume = resume
+    for place in places { place.line.fellAsleep(place) }
+  }
+
+  func wake() { resume.take()?() }
+
+  func cancel() {
+    isCancelled = true
+    wake()
+  }
+
+  /// Leaves all lines, and passes on a signal that the waiter may not have used.
+  func leave(hasPopped: Bool) {
+    let isUsed = hasPopped && places.count == 1
+    for place in places { place.line.remove(place) }
+    places = []
+    if let line = claim.take(), !isUsed { line.signal() }
+  }
+}
+
+/// The waiters of one kind on one key, oldest first. Joining and leaving take amortized constant
+/// time, and so does a series of signals for each waiter that it wakes.
+final class WaitLine {
+  fileprivate final class Place {
+    let waiter: Waiter
+    let line: WaitLine
+    var position: Int
+    /// The line's `writes` at the start of the waiter's last attempt.
+    var writes: UInt64 = 0
+
+    init(_ waiter: Waiter, in line: WaitLine, at position: Int) {
+      self.waiter = waiter
+      self.line = line
+      self.position = position
+    }
+  }
+
+  let scope: KeyFeed.Scope
+  private let wakesAll: Bool
+  /// A waiter that leaves becomes `nil`, until those are the majority.
+  private var places: [Place?] = []
+  private(set) var count = 0
+  /// No waiter before this position sleeps.
+  private var firstSleeper = 0
+  /// Counts the signals after which the running waiters must try once more.
+  fileprivate private(set) var writes: UInt64 = 0
+
+  init(_ scope: KeyFeed.Scope, _ kind: Waiter.Kind) {
+    self.scope = scope
+    wakesAll = kind == .reader
+  }
+
+  var oldestSleeper: Waiter? {
+    while firstSleeper < places.count {
+      if let waiter = places[firstSleeper]?.waiter, waiter.isSleeping { return waiter }
+      firstSleeper += 1
+    }
+    return nil
+  }
+
+  /// Reports a write. It wakes all readers, or the oldest sleeping pop. Without one, the running
+  /// waiters try once more.
+  func signal() {
+    if wakesAll || oldestSleeper == nil { writes += 1 }
+    wake()
+  }
+
+  /// Wakes the sleepers that `signal` would wake.
+  func wake() {
+    while let waiter = oldestSleeper {
+      if !wakesAll { waiter.claim = self }
+      waiter.wake()
+      if !wakesAll { return }
+    }
+  }
+
+  fileprivate func append(_ waiter: Waiter) -> Place {
+    let place = Place(waiter, in: self, at: places.count)
+    places.append(place)
+    count += 1
+    return place
+  }
+
+  fileprivate func fellAsleep(_ place: Place) { firstSleeper = min(firstSleeper, place.position) }
+
+  fileprivate func remove(_ place: Place) {
+    places[place.position] = nil
+    count -= 1
+    guard places.count > 2 * count else { return }
+    places.removeAll { $0 == nil }
+    for (position, place) in places.enumerated() { place?.position = position }
+    firstSleeper = 0
+  }
+}
