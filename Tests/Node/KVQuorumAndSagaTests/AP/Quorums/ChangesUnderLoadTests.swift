@@ -34,7 +34,7 @@ import Testing
 
     /// Replaces each finished request with another one, and advances the clock by one tick.
     mutating func step(sends: Bool = true) throws {
-      for node in cluster.nodes.indices where sends {
+      for node in cluster.nodes.indices where sends && cluster.nodes[node].fatal == nil {
         let busy = pending.filter { $0.node == node }.map(\.kind)
         let kinds = (0..<6).filter { !busy.contains($0) }
         let streams = try QuorumTests.send(cluster, kinds.map(request), at: node)
@@ -60,6 +60,7 @@ import Testing
   @Test(
     arguments: [
       (3, MetaCommand.setReplication(1)), (1, .setReplication(3)), (2, .drainMember(NodeID(1))),
+      (3, .removeMember(NodeID(1))),
       (3, .dropKeyspace(name: "carts")), (3, .setDefaultLevel(name: "carts", .all)),
     ], ConflictPolicy.allCases)
   func everyRequestGetsAPromptReply(
@@ -77,7 +78,9 @@ import Testing
     var quietSteps = 0
     for _ in 0..<2000 where quietSteps < 30 {
       try load.step()
-      let isQuiet = cluster.nodes.allSatisfy { $0.map.epoch > before && !$0.map.isChangingMembers }
+      let isQuiet = cluster.nodes.dropFirst().allSatisfy {
+        $0.map.epoch > before && !$0.map.isChangingMembers
+      }
       quietSteps = isQuiet ? quietSteps + 1 : 0
     }
     while !load.pending.isEmpty { try load.step(sends: false) }
@@ -85,11 +88,11 @@ import Testing
     if case .setReplication(let factor) = test.change {
       #expect(cluster.nodes[0].map.replicaSets[1].voters.count == factor)
     }
-    #expect(cluster.nodes.allSatisfy { $0.errors.isEmpty && $0.fatal == nil })
+    #expect(cluster.nodes.dropFirst().allSatisfy { $0.errors.isEmpty && $0.fatal == nil })
   }
 
-  /// The updates of the old epoch are lost, so only the last replica's acknowledgement can count.
-  @Test func aCoordinatorThatHasLeftFinishesItsWritesOnTheNewReplicas() throws {
+  /// The factor falls from 3 to 1, and the messages of the old epoch are lost.
+  @Test(arguments: [true, false]) func aWriteFinishesOnTheLastReplica(isLeaving: Bool) throws {
     let (cluster, carts) = try QuorumTests.cluster(partitions: 1)
     let meta = try #require(cluster.leader(of: .meta))
     _ = try cluster.ask(meta, cluster.mutation(.meta(.setReplication(1))), timeout: 100)
@@ -97,15 +100,24 @@ import Testing
     cluster.hasLatency = true
     for _ in 0..<1000 where move(at: meta)?.stage != .ready { try cluster.run(milliseconds: 10) }
     let last = Int(try #require(move(at: meta)).voters[0].node.rawValue) - 1
-    let leaving = (last + 1) % 3
+    let coordinator = isLeaving ? (last + 1) % 3 : last
     cluster.loses = { _, _, frame in
-      cluster.nodes[leaving].map.replicaSets[1].move != nil
-        && frame.quorumMessages.contains { if case .update = $0 { true } else { false } }
+      frame.quorumMessages.contains {
+        switch $0 {
+        case .update: move(at: coordinator) != nil
+        case .read: true
+        default: false
+        }
+      }
     }
     defer { cluster.loses = { _, _, _ in false } }
-    let reply = try QuorumTests.put(cluster, carts, "tea", at: leaving, .one, timeout: 900)
-    #expect(move(at: leaving) == nil)
+    let get = Request(.read(.get(keyspace: carts, key: QuorumTests.key)))
+    let read = try QuorumTests.send(cluster, [get], at: coordinator)
+    let reply = try QuorumTests.put(cluster, carts, "tea", at: coordinator, .quorum, timeout: 900)
+    #expect(move(at: coordinator) == nil)
     #expect(try QuorumTests.receipt(reply).responders.contains(NodeID(UInt32(last + 1))))
+    let reasons = QuorumTests.replies(cluster, read, at: coordinator).map(\.refusal?.reason)
+    #expect(reasons == [isLeaving ? .notReplica : .noQuorum])
     #expect(try QuorumTests.values(QuorumTests.get(cluster, carts, at: last, .one)) == ["tea"])
   }
 
