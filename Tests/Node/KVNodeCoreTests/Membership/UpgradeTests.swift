@@ -59,7 +59,7 @@ import Testing
   @Test func aNewClusterStartsAtTheNewestVersion() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 2000)
-    #expect(try versions(cluster) == [3, 3, 3])
+    #expect(try versions(cluster) == [4, 4, 4])
     #expect(cluster.nodes.allSatisfy { $0.directoryVersion == .newest })
   }
 
@@ -72,7 +72,7 @@ import Testing
     #expect(try versions(cluster) == [1, 1, 1])
     _ = try report(cluster, 2, .release)
     try cluster.run(milliseconds: 1000)
-    #expect(try versions(cluster) == [3, 3, 3])
+    #expect(try versions(cluster) == [4, 4, 4])
   }
 
   @Test(.fullOnly) func aHoldThatIsSetLaterReachesConnectedNodes() throws {
@@ -84,7 +84,7 @@ import Testing
     #expect(try versions(cluster) == [1, 1, 1])
   }
 
-  @Test(.fullOnly, arguments: [(7, 1), (8, 2), (9, 3)] as [(UInt16, UInt16)])
+  @Test(.fullOnly, arguments: [(7, 1), (8, 2), (9, 3), (10, 4)] as [(UInt16, UInt16)])
   func theVersionWaitsForAMemberThatIsDownOrOlder(highest: UInt16, expected: UInt16) throws {
     let cluster = try held()
     try cluster.setDown(2)
@@ -125,10 +125,24 @@ import Testing
     #expect(formats == [5, 6])
   }
 
-  @Test func aClientOfProtocol8SeesTheSecondVersion() throws {
+  @Test(arguments: [(ClusterVersion.second, 0), (.third, 9)])
+  func aClientKeepsTheFieldsOfItsVersion(version: ClusterVersion, expected: Int) {
+    var report = NodeReport(
+      node: NodeID(1), directoryID: 2, clusterID: 3, epoch: Epoch(4), version: "v",
+      uptimeMilliseconds: 5, logBytes: 6, stateBytes: 7, clientConnections: 8, groups: [], peers: []
+    )
+    report.stuckSagas = 9
+    var reply = Reply.admin(.status(report))
+    OlderClients.adapt(&reply, to: version)
+    report.stuckSagas = numericCast(expected)
+    #expect(reply == .admin(.status(report)))
+  }
+
+  @Test(arguments: [(8, .second), (9, .third)] as [(UInt16, ClusterVersion)])
+  func anOlderClientSeesItsOwnVersion(highest: UInt16, expected: ClusterVersion) throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 2000)
-    #expect(try greet(cluster, as: .client, on: ConnectionID(77), highest: 8)?.type == .hello)
+    #expect(try greet(cluster, as: .client, on: ConnectionID(77), highest: highest)?.type == .hello)
     var core = cluster.nodes[0].core
     var outputs = NodeOutputs()
     let caller = Caller(connection: ConnectionID(77), stream: 1)
@@ -136,7 +150,7 @@ import Testing
     guard case .map(let view)? = outputs.replies.first?.reply else {
       throw WireError.invalid("map")
     }
-    #expect(view.map.version == .second)
+    #expect(view.map.version == expected)
   }
 
   @Test func onlyANewerClientGetsTheVotersOfTheGroups() throws {
@@ -169,6 +183,6 @@ import Testing
     _ = try report(cluster, 2, .release)
     try cluster.run(milliseconds: 1000)
     try cluster.restart(1, losingPower: true)
-    #expect(try stored() == [.third, .third, .third])
+    #expect(try stored() == [.fourth, .fourth, .fourth])
   }
 }
