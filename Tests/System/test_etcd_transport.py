@@ -318,7 +318,7 @@ def test_a_stopping_node_sends_goaway_and_ends_its_watches(programs):
 def test_a_call_that_crosses_the_first_goaway_is_refused(programs):
     with Cluster(programs, size=1, has_etcd=True) as cluster, ThreadPoolExecutor() as pool:
         client = cluster.enter_context(closing(HTTP2Client(cluster.start_all().port(1, ETCD))))
-        pool.submit(cluster.stop_node, 1)
+        stopped = pool.submit(cluster.stop_node, 1)
         assert client.wait_for(http2.GOAWAY)
         client.send(headers(1, RANGE), message(1, GET))
         client.send(frame(http2.PING, 1, 0, client.wait_for(http2.PING).payload))
@@ -326,3 +326,4 @@ def test_a_call_that_crosses_the_first_goaway_is_refused(programs):
         # If the node stopped waiting before the call arrived, its GOAWAY excludes the call.
         assert rest.get(http2.RESET) == (7).to_bytes(4) or rest[http2.GOAWAY] == bytes(8)
         assert http2.GOAWAY in rest and http2.HEADERS not in rest
+        stopped.result()

@@ -226,6 +226,9 @@ CONFLICT = error(409, "ConditionalRequestConflict")
         pytest.param([BUSY], True, True, 4, id="repeated-contested"),
         pytest.param([CONFLICT], True, False, 0, id="conflict"),
         pytest.param([CONFLICT], True, True, 4, id="conflict-contested"),
+        pytest.param([CONFLICT, CONFLICT], True, False, 5, id="lasting-conflict"),
+        pytest.param([CONFLICT, GONE], True, False, 5, id="conflict-ends-upload"),
+        pytest.param([CONFLICT, GONE], True, True, 4, id="conflict-ends-upload-contested"),
         pytest.param([CUT_REQUEST, CUT_REQUEST], True, False, 6, id="unanswered"),
         pytest.param([CUT_REQUEST, GONE], True, False, 6, id="still-assembling"),
     ],
@@ -274,6 +277,11 @@ def test_bucket_in_another_region(source, mock, refusal):
     mock.choose = lambda *_: refusal
     for verb in ("create", "verify"):
         expect(1, "set AWS_REGION=eu-other-2", backup(source, mock, verb, MOCK_URL))
+
+
+def test_an_archived_object_is_not_replaced(source, mock):
+    mock.choose = lambda method, _: error(403, "InvalidObjectState") if method == "GET" else None
+    expect(4, "already exists", backup(source, mock, "create", MOCK_URL))
 
 
 def test_storage_class_and_server_side_encryption(source, mock):

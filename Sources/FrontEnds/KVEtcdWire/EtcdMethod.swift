@@ -52,7 +52,7 @@ package enum EtcdMethod: String, CaseIterable, Sendable {
     case .resign: ("election/resign", .proclamation, .done)
     case .authenticate: ("auth/authenticate", ["name": .text, "password": .text], .token)
     case .authStatus: ("auth/status", [:], .authStatus)
-    case .members: ("cluster/member/list", [:], .members)
+    case .members: ("cluster/member/list", ["linearizable": .flag], .members)
     case .status: ("maintenance/status", [:], .status)
     case .alarm: ("maintenance/alarm", .alarm, .alarms)
     case .defragment: ("maintenance/defragment", [:], .done)

@@ -41,7 +41,9 @@ package struct WireTypes {
       try check(message[range], as: nested, depth: depth + 1)
     case (.outermost, .bytes(let range)): try check(message[range], as: outermost, depth: depth + 1)
     // A list of enum values may be packed.
-    case (.list(.named), .bytes): break
+    case (.list(.named), .bytes(let range)):
+      var packed = ProtoReader(message[range])
+      do { while !packed.isAtEnd { _ = try packed.varint() } } catch { throw .malformed(error) }
     case (.list(let element), _): return try fits(value, element, in: message, depth: depth)
     default: return false
     }

@@ -17,8 +17,6 @@ struct S3Request {
   var responseBytes = 64 << 10
   /// The XML element that a successful response must have.
   var result: String?
-  /// Whether to retry the status 409, which reports a concurrent operation on the object.
-  var retriesConflicts = false
   /// An attempt fails after this time below 1 KiB per second.
   var stallSeconds = 30
   /// How long failures are retried. The default outlasts a restart of the store.
@@ -107,7 +105,6 @@ final class S3Client {
       return ["InternalError", "SlowDown", "ServiceUnavailable", nil]
         .contains(response.element("Code"))
     case 400: return ["RequestTimeout", "IncompleteBody"].contains(response.element("Code"))
-    case 409: return request.retriesConflicts
     case 408, 429, 500, 502...599: return true
     default: return false
     }
@@ -125,7 +122,8 @@ final class S3Client {
     let region = response.element("Region") ?? response.bucketRegion
     let isName = (1...64).contains(region.utf8.count) && S3Object.encoded(region) == region
     if isName, region != object.region, (300...400).contains(response.status) {
-      return "; the bucket is in another region, so set AWS_REGION=\(region)"
+      return "; the bucket is in another region, so set AWS_REGION=\(region) and check any"
+        + " AWS_ENDPOINT_URL"
     }
     return (300..<400).contains(response.status)
       ? "; redirects are not followed, so check AWS_REGION and AWS_ENDPOINT_URL" : ""

@@ -1,4 +1,5 @@
 internal import COpenSSL
+internal import Glibc
 internal import KVBase
 internal import KVClient
 internal import KVCommandLine
@@ -6,6 +7,9 @@ internal import KVCommandLine
 /// Writes an archive as a multipart upload. The object exists only after `commit`.
 package final class S3Upload: ArchiveOutput {
   static let maximumParts = 10_000
+  /// The attempts to complete an upload while another request changes the object. They are few,
+  /// because AWS can demand a new upload after such a conflict.
+  private static let conflictAttempts = 5
 
   /// The size of an archive is not known in advance, and a part is kept in memory for retries. The
   /// first 5,000 parts therefore have 16 MiB, and later ones grow to 2 GiB. Stores that
@@ -56,6 +60,8 @@ package final class S3Upload: ArchiveOutput {
     let response = try client.send(.header)
     switch response.status {
     case 200, 206, 416: throw exists(client.object)
+    // An object in an archive class cannot be read.
+    case 403 where response.element("Code") == "InvalidObjectState": throw exists(client.object)
     case 404 where response.element("Code") != "NoSuchBucket": return
     case 403 where mayBeUnreadable: return
     default: throw client.refusal("create", response)
@@ -118,7 +124,7 @@ package final class S3Upload: ArchiveOutput {
       method: "POST", query: query,
       headers: ["content-type": "application/xml", "if-none-match": "*"],
       body: Bytes("<CompleteMultipartUpload>\(parts.joined())</CompleteMultipartUpload>"),
-      result: result, retriesConflicts: true, stallSeconds: 600)
+      result: result, stallSeconds: 600)
     // Whether the store may have executed an attempt without confirming it.
     var isInDoubt = false
     func complete() throws(KVError) -> S3Response {
@@ -138,7 +144,22 @@ package final class S3Upload: ArchiveOutput {
         request.headers["if-none-match"] = nil
         response = try complete()
       }
+      var attempts = 1
+      while response.status == 409,
+        attempts < min(Self.conflictAttempts, client.object.maximumAttempts)
+      {
+        usleep(100_000 << attempts)
+        attempts += 1
+        response = try complete()
+      }
       if response.status == 200, response.element(result) != nil { return }
+      if response.status == 409 || attempts > 1 && response.status == 404 {
+        try Self.requireAbsence(client, mayBeUnreadable: true)
+        throw KVError(
+          .rejected, .unavailable,
+          "cannot complete the upload of \(client.object.name): another request has changed the"
+            + " object at the same time; repeat the backup")
+      }
       throw response.status == 412
         ? Self.exists(client.object) : client.refusal("complete the upload of", response)
     } catch {

@@ -40,7 +40,8 @@ struct EtcdPorts: Sendable {
     let bytes = urls.map { ($0.keyspace + $0.url).utf8.count }.reduce(0, +)
     guard bytes <= EtcdURL.limits.bytes else {
       throw .init(
-        description: "the URLs and keyspace names of --etcd are too long (\(bytes) bytes, limit "
+        description:
+          "the URLs and keyspace names of the etcd ports are too long (\(bytes) bytes, limit "
           + "\(EtcdURL.limits.bytes)): use fewer ports or shorter names")
     }
   }

@@ -36,6 +36,11 @@ import Testing
     #expect(throws: EtcdError.self) { try WireTypes.check(request, of: .put) }
   }
 
+  @Test func anIncompletePackedListIsRefused() throws {
+    let request = try bytes("0a032a0180")
+    #expect(throws: EtcdError.self) { try WireTypes.check(request, of: .watch) }
+  }
+
   @Test(arguments: ["0a022801", "0a042a020001"])
   func filtersMayBePacked(digits: String) throws {
     let request = try bytes(digits)
