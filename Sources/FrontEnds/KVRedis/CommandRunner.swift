@@ -1,5 +1,7 @@
 internal import KVBase
+internal import KVClient
 internal import KVFrontEnd
+internal import KVLoop
 internal import KVRESP
 internal import KVRedisCommands
 internal import KVRedisStore
@@ -30,13 +32,14 @@ final class CommandRunner {
   private let local: ConnectionCommands
   private let table: SessionTable
   let subscriber: Subscriber
-  private let pacer = Pacer()
+  private let connection: Connection
   private var transaction: QueuedTransaction?
   private var watched = WatchedKeys()
   /// Whether a WATCH was refused while the node was starting, so that the next EXEC must fail.
   private var hasRefusedWatch = false
 
-  init(client: ClientState, table: SessionTable) {
+  init(client: ClientState, on connection: Connection, table: SessionTable) {
+    self.connection = connection
     self.client = client
     self.table = table
     subscriber = Subscriber(table.subscriptions, of: client)
@@ -44,6 +47,7 @@ final class CommandRunner {
   }
 
   var bufferedBytes: Int { transaction?.bytes ?? 0 }
+  private var pacer: Pacer { table.subscriptions.pacer }
 
   func action(for arguments: [Bytes]) -> Action {
     do {
@@ -93,7 +97,9 @@ final class CommandRunner {
     case "watch": return .call(.watch(Array(arguments.dropFirst())), user)
     case "subscribe", "psubscribe": return .subscribe(arguments, user)
     case "pubsub": return .call(.pubsub(arguments), user)
-    case "unsubscribe", "punsubscribe": return .replies(subscriber.unsubscribe(arguments))
+    case "unsubscribe", "punsubscribe":
+      // A pause here would let a message overtake a subscribe command that follows.
+      return .replies(pacer.charge(user.name) { subscriber.unsubscribe(arguments) })
     case "info" where ServerInfo.includes("keyspace", in: arguments.dropFirst()):
       return .call(.info(arguments), user)
     case "exec", "discard": return .reply(.error("ERR \(spec.name.uppercased()) without MULTI"))
@@ -179,11 +185,7 @@ final class CommandRunner {
   {
     switch call {
     case .database(let arguments): return [await store.runOnKeyspace(arguments, for: caller)]
-    case .pubsub(let arguments):
-      let counts = table.directory.subscriptions.withLock { $0.visible(to: caller) }
-      do { return [try await counts.reply(to: Subcommand(arguments), pacer)] } catch {
-        return [error.reply]
-      }
+    case .pubsub(let arguments): return [await reply(toPubSub: Subcommand(arguments), for: caller)]
     case .info(let arguments):
       // Health checks use INFO, so it must answer soon during an outage too.
       var caller = caller
@@ -198,28 +200,40 @@ final class CommandRunner {
       defer { discard() }
       let (commands, slots) = prepare(queued, for: caller.user)
       if commands.contains(where: \.mayPublish) {
-        await table.directory.pendingSubscriptions.wait(for: caller)
+        await table.directory.pendingSubscriptions.wait(before: commands[...], of: caller)
       }
       let reply = await store.exec(commands, watching: watched, for: caller)
       guard case .array(let stored) = reply else { return [reply] }
-      var rest = await countingReceivers(in: stored, of: commands[...])[...]
+      var rest = await countingReceivers(in: stored, of: commands[...], for: caller)[...]
       return [.array(slots.compactMap { $0 ?? rest.popFirst() })]
     }
   }
 
+  private func reply(toPubSub command: Subcommand, for caller: Caller) async -> RESPValue {
+    let gate = table.directory.subscriptionQueries
+    do { try await gate.enter(within: caller.timeLimit) } catch {
+      return .error("TRYAGAIN \(error.message)")
+    }
+    defer { gate.leave() }
+    let counts = table.directory.subscriptions.withLock { $0.visible(to: caller) }
+    do {
+      return try await counts.reply(to: command, of: caller.user.name, on: connection, pacer)
+    } catch {
+      return error.reply
+    }
+  }
+
   /// Replaces the replies to `PUBLISH`, because only this node knows the number of its subscribers.
-  func countingReceivers(in replies: [RESPValue], of commands: ArraySlice<StoreCommand>) async
-    -> [RESPValue]
-  {
+  func countingReceivers(
+    in replies: [RESPValue], of commands: ArraySlice<StoreCommand>, for caller: Caller
+  ) async -> [RESPValue] {
     var replies = replies
-    let database = client.database
     let counts = table.directory.subscriptions
     for (at, command) in zip(replies.indices, commands)
-    where command.isPublish && !replies[at].isError {
-      let receivers = try? await pacer.run {
-        counts.withLock { $0.receivers(of: command.arguments[1], database: database) }
+    where command.isPublish && !replies[at].isError && connection.isOpen {
+      let receivers = await pacer.run(for: caller.user.name) {
+        counts.withLock { $0.receivers(of: command.arguments[1], database: caller.database) }
       }
-      guard let receivers else { break }
       replies[at] = .count(receivers)
     }
     return replies
@@ -249,6 +263,6 @@ final class CommandRunner {
 }
 
 extension StoreCommand {
-  fileprivate var isPublish: Bool { spec.kind == .executed && spec.name == "publish" }
-  var mayPublish: Bool { spec.runsScript || isPublish }
+  var isPublish: Bool { spec.kind == .executed && spec.name == "publish" }
+  var mayPublish: Bool { spec.runsScript && spec.isWrite || isPublish }
 }

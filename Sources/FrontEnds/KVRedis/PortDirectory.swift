@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVFrontEnd
 internal import KVLoop
 internal import Synchronization
 
@@ -31,6 +32,7 @@ final class PortDirectory: Sendable {
   let started = SystemClock.instant()
   let subscriptions = Locked(SubscriptionCounts())
   let pendingSubscriptions: PendingSubscriptions
+  let subscriptionQueries: RequestGate
   let commands: [Counter]
   let port = Atomic<UInt16>(0)
   private let state = Locked(State())
@@ -38,6 +40,7 @@ final class PortDirectory: Sendable {
   init(_ loops: PortLoops, limits: RedisLimits) {
     commands = loops.all.map { _ in Counter() }
     pendingSubscriptions = PendingSubscriptions(on: loops, limits: limits)
+    subscriptionQueries = RequestGate("PUBSUB commands", limit: limits.subscriptionQueries)
   }
 
   func nextID() -> UInt64 {

@@ -9,10 +9,13 @@ package struct RedisLimits: Sendable {
   package var authenticationGrace = TimeAmount.seconds(1)
   /// Maximum time that the server waits for the rest of a request. The connection is then closed.
   package var requestTimeout = TimeAmount.seconds(10)
-  /// Maximum time that a command that can publish waits for an earlier subscription of its own
-  /// user, and for one of another user. The subscription can then miss its messages.
+  /// Maximum time after its arrival for which a subscription delays the commands that can publish,
+  /// if they have the same user or another one. The subscription can then miss their messages.
   package var ownSubscriptionWait = Duration.seconds(1)
   package var otherSubscriptionWait = Duration.milliseconds(250)
+  /// Maximum number of running `PUBSUB` commands, each of which has a copy of the port's names.
+  /// Further ones wait.
+  package var subscriptionQueries = 6
 
   /// Connections above the limit that stay open briefly to receive an error. Further ones are
   /// closed without a reply.
@@ -44,7 +47,7 @@ package struct RedisLimits: Sendable {
   static var subscriptionBytes: Int { 32 << 20 }
   /// Maximum unsent bytes of a connection that gets a message. The connection is then closed.
   static var subscriberOutputBytes: Int { 32 << 20 }
-  /// Time after which a feed of messages, or a connection that matches names, lets other work run.
+  /// Time after which a feed of messages, or a user of channels and patterns, lets other work run.
   static var timeSlice: Duration { .milliseconds(5) }
   /// Maximum number of names in `COMMAND INFO`, and of patterns in `CONFIG GET`. More is an error.
   static var queriedNames: Int { 1024 }

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVFrontEnd
 internal import KVLoop
 internal import KVRESP
@@ -16,6 +17,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     var bytes: Int
     let user: FrontEndUser
     let received: ContinuousClock.Instant
+    var hasAwaitedSubscriptions = false
   }
 
   let client: ClientState
@@ -27,6 +29,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private var batch: Batch?
   /// Whether a call to the store or a deferred step is pending.
   private var isBusy = false
+  private var isSubscribing = false
   /// Whether no further request may run.
   private var isFinished = false
   /// When the store last completed a command of this connection without an error, or the client
@@ -45,7 +48,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     input = ConnectionInput(connection, order: order)
     client = ClientState(
       remote: connection.remoteAddress ?? "", frontEnd: table.frontEnd, directory: table.directory)
-    runner = CommandRunner(client: client, table: table)
+    runner = CommandRunner(client: client, on: connection, table: table)
     memory = RequestBudget.Reservation(in: table.frontEnd.budget)
     connection.pausesWhenCongested = false
     connection.share = PortBuffers.Share(of: table.buffers) { [weak self] in self?.abort() }
@@ -153,7 +156,9 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       }
     }
     guard !isFinished else { return }
-    input.updatePause(isAuthenticated: client.user != nil, awaitsReply: isBusy && !isBlocked)
+    // A message could overtake a further subscribe command that stays in the socket.
+    let awaitsReply = isBusy && !isBlocked && !isSubscribing
+    input.updatePause(isAuthenticated: client.user != nil, awaitsReply: awaitsReply)
     connection.share?.heldBytes =
       input.requests.bufferedBytes + (batch?.bytes ?? 0) + runner.bufferedBytes
   }
@@ -273,9 +278,14 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     let caller = caller(current.user, received: current.received, bytes: current.bytes)
     task = Task(executorPreference: table.executor) { [self] in
       let mayPublish = current.commands.contains { $0.mayPublish }
-      if mayPublish { await table.directory.pendingSubscriptions.wait(for: caller) }
+      if mayPublish, !current.hasAwaitedSubscriptions {
+        batch?.hasAwaitedSubscriptions = true
+        await table.directory.pendingSubscriptions.wait(before: current.commands, of: caller)
+      }
       var replies = await store.run(current.commands, for: caller)
-      if mayPublish { replies = await runner.countingReceivers(in: replies, of: current.commands) }
+      if mayPublish {
+        replies = await runner.countingReceivers(in: replies, of: current.commands, for: caller)
+      }
       if replies.count < current.commands.count {
         batch?.commands.removeFirst(replies.count)
       } else {
@@ -327,16 +337,20 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     on store: isolated RedisStore
   ) {
     isBusy = true
-    let ticket = table.directory.pendingSubscriptions.add(for: caller, received: received)
+    isSubscribing = true
+    let pending = table.directory.pendingSubscriptions
+    let readable = caller.user.prefixes(.read, inKeyspaceNamed: store.name(of: caller.database))
+    let ticket = readable.isEmpty ? nil : pending.add(for: caller, received: received)
     let known = runner.subscriber.reusableStart(forCommandReceived: received)
     task = Task(executorPreference: table.executor) { [self] in
       let error = await runner.subscriber.subscribe(
         arguments, from: known, of: self, for: caller, on: store)
       if let error { send(error) }
+      isSubscribing = false
       // This starts the next request. If that subscribes too, no message can slip in between.
       callEnded(error.map { [$0] } ?? [])
       runner.subscriber.forgetStart()
-      table.directory.pendingSubscriptions.remove(ticket)
+      if let ticket { pending.remove(ticket) }
     }
   }
 

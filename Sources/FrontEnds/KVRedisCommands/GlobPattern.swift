@@ -11,6 +11,13 @@ package struct GlobPattern: Sendable {
 
     func contains(_ byte: UInt8) -> Bool { (byte < 128 ? low : high) >> (byte & 127) & 1 == 1 }
 
+    mutating func popFirst() -> UInt8? {
+      guard low != 0 || high != 0 else { return nil }
+      let first = low != 0 ? low.trailingZeroBitCount : 128 + high.trailingZeroBitCount
+      if low != 0 { low &= low - 1 } else { high &= high - 1 }
+      return UInt8(first)
+    }
+
     mutating func insert(_ byte: UInt8) {
       if byte < 128 { low |= 1 << byte } else { high |= 1 << (byte & 127) }
     }

@@ -12,11 +12,13 @@ package struct GlobSet: Sendable {
     /// The bits that a star follows, which any byte leaves set.
     var stars: UInt64 = 0
     var ends: UInt64 = 0
+    /// The bits whose element accepts the bytes that it does not list, such as `?`.
+    var negated: UInt64 = 0
   }
 
   private var words: [Word] = []
-  /// For each value of a byte, the bits whose element accepts it.
-  private var accepted: [[UInt64]] = []
+  /// For each value of a byte, the bits whose element lists it.
+  private var listed: [[UInt64]] = []
   private var bits: [Bytes: ClosedRange<Int>] = [:]
   private var patternsByEnd: [Int: Bytes] = [:]
   /// The number of assigned bits, and how many of them belong to removed patterns.
@@ -35,12 +37,11 @@ package struct GlobSet: Sendable {
       case .star: words[last / 64].stars |= Self.mask(last)
       case .literal(let byte):
         last = addBit()
-        accepted[Int(byte)][last / 64] |= Self.mask(last)
-      case .oneOf(let set, let isNegated):
+        listed[Int(byte)][last / 64] |= Self.mask(last)
+      case .oneOf(var set, let isNegated):
         last = addBit()
-        for byte in UInt8.min...UInt8.max where set.contains(byte) != isNegated {
-          accepted[Int(byte)][last / 64] |= Self.mask(last)
-        }
+        if isNegated { words[last / 64].negated |= Self.mask(last) }
+        while let byte = set.popFirst() { listed[Int(byte)][last / 64] |= Self.mask(last) }
       }
     }
     words[last / 64].ends |= Self.mask(last)
@@ -83,12 +84,13 @@ package struct GlobSet: Sendable {
   /// Returns whether any pattern can still match. No element accepts a byte at a pattern's start,
   /// so the shift carries nothing from one pattern into the next.
   private func read(_ byte: UInt8, into state: inout [UInt64]) -> Bool {
-    let accepting = accepted[Int(byte)]
+    let listing = listed[Int(byte)]
     var carry: UInt64 = 0
     var union: UInt64 = 0
     for at in words.indices {
       let old = state[at]
-      state[at] = ((old << 1 | carry) & accepting[at]) | (old & words[at].stars)
+      let accepting = listing[at] ^ words[at].negated
+      state[at] = ((old << 1 | carry) & accepting) | (old & words[at].stars)
       carry = old >> 63
       union |= state[at]
     }
@@ -97,9 +99,9 @@ package struct GlobSet: Sendable {
 
   private mutating func addBit() -> Int {
     if bitCount == 64 * words.count {
-      if words.isEmpty { accepted = Array(repeating: [], count: 256) }
+      if words.isEmpty { listed = Array(repeating: [], count: 256) }
       words.append(Word())
-      for byte in accepted.indices { accepted[byte].append(0) }
+      for byte in listed.indices { listed[byte].append(0) }
     }
     bitCount += 1
     return bitCount - 1

@@ -1,5 +1,6 @@
 import KVBase
 import KVRedisCommands
+import TestSupport
 import Testing
 
 @Suite struct GlobPatternTests {
@@ -19,6 +20,13 @@ import Testing
   func aRangeContainsExactlyItsBytes(range: ClosedRange<UInt8>) {
     let glob = GlobPattern(Bytes([UInt8(ascii: "["), range.lowerBound, 45, range.upperBound]))
     #expect((UInt8.min...UInt8.max).filter { glob.matches(Bytes([$0])) } == Array(range))
+    var set = GlobSet()
+    let inside = Bytes([UInt8(ascii: "["), range.lowerBound, 45, range.upperBound])
+    let outside = Bytes(Array("[^".utf8) + inside.array.dropFirst())
+    for pattern in [inside, outside] { set.insert(pattern) }
+    for byte in UInt8.min...UInt8.max {
+      #expect(set.patterns(matching: Bytes([byte])) == [range.contains(byte) ? inside : outside])
+    }
   }
 
   @Test func aSetAgreesWithItsPatternsWhileItChanges() {
@@ -44,6 +52,17 @@ import Testing
       matches += expected.count
     }
     #expect(matches > 400)
+  }
+
+  @Test func aWildcardCostsASetNoMoreThanALiteral() {
+    let times = ["a", "?"].map { element in
+      let pattern = Bytes(String(repeating: element, count: 4096))
+      var set = GlobSet()
+      let start = threadSeconds()
+      set.insert(pattern)
+      return threadSeconds() - start
+    }
+    #expect(times[1] < 4 * times[0])
   }
 
   @Test func thePrefixEndsAtTheFirstWildcard() {

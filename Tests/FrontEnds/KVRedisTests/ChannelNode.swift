@@ -50,6 +50,15 @@ final class ChannelNode: ListenerHandler, ConnectionHandler, @unchecked Sendable
     }
   }
 
+  /// Later reads are withheld again.
+  func answerWithheldReads() async {
+    _ = await loop.result { [self] in
+      withholdsReads = false
+      respond()
+      withholdsReads = true
+    }
+  }
+
   /// Publishes as a client of another node would.
   func publish(_ payload: Bytes, to channel: Bytes) async {
     _ = await loop.result { [self] in

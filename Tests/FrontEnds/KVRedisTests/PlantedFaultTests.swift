@@ -15,6 +15,11 @@ import Testing
     #expect(try await !fixture.deliversLaterMessage("subscribe", publishing: ["publish a first"]))
   }
 
+  @Test func aMessageOvertakesASubscriptionOnABusyLoop() async throws {
+    let fixture = try PubSubFixture(fault: .publishOvertakesUnreadSubscribe, loops: 2)
+    #expect(try await !fixture.deliversToBusyLoop(publishing: "publish a first"))
+  }
+
   @Test func aMessageFollowsTheEndOfItsSubscription() async throws {
     let fixture = try PubSubFixture(fault: .messageAfterUnsubscribe)
     #expect(try await !fixture.isSilentAfterUnsubscribing(""))

@@ -1,3 +1,4 @@
+import Dispatch
 import KVBase
 import KVLoop
 import KVRedis
@@ -9,12 +10,19 @@ final class PubSubFixture {
   let node: ChannelNode
   let port: RedisFixture
   let budget = RequestBudget(bufferLimit: 24 << 20)
+  private let hasFault: Bool
 
-  init(fault: PubSubFault? = nil, loops: Int = 1, wait: Duration = .seconds(60)) throws {
+  init(
+    fault: PubSubFault? = nil, loops: Int = 1, adjust: (inout RedisLimits) -> Void = { _ in }
+  ) throws {
+    hasFault = fault != nil
     node = try ChannelNode()
     port = try FaultPlanting.with(fault: fault) { [node, budget] in
       try RedisFixture(endpoints: [node.endpoint], budget: budget, loops: loops) {
-        $0.ownSubscriptionWait = wait
+        // These exceed the time after which a test gives up.
+        $0.ownSubscriptionWait = .seconds(600)
+        $0.otherSubscriptionWait = .seconds(600)
+        adjust(&$0)
       }
     }
   }
@@ -53,16 +61,58 @@ final class PubSubFixture {
     let publisher = try await connect()
     await node.withholdReads(true)
     try await subscriber.write("subscribe other\r\n\(command) a\r\n")
-    try await publisher.write(publishing.map { $0 + "\r\n" }.joined())
-    // This gives the message time to overtake.
-    _ = try await Polling(for: .milliseconds(200), every: .milliseconds(5)).suspend {
-      await self.node.counts.messages > 0
-    }
+    try await awaitRead()
+    try await letOvertake(publishing, on: publisher)
     await node.withholdReads(false)
     _ = try await subscriber.call(lines: 12)
+    return try await getsFirstMessage(
+      subscriber, from: publisher, isPattern: command != "subscribe")
+  }
+
+  /// The subscribe command is still in its socket when another loop gets the message.
+  func deliversToBusyLoop(publishing: String) async throws -> Bool {
+    let subscriber = try await connect()
+    let publisher = try await connect()
+    _ = try await subscriber.call("subscribe other", lines: 6)
+    try await whileFirstLoopIsBlocked {
+      try await subscriber.write("subscribe a\r\n")
+      try await letOvertake([publishing], on: publisher)
+    }
+    _ = try await subscriber.call(lines: 6)
+    return try await getsFirstMessage(subscriber, from: publisher)
+  }
+
+  func whileFirstLoopIsBlocked(_ body: () async throws -> Void) async throws {
+    let release = DispatchSemaphore(value: 0)
+    defer { release.signal() }
+    await withCheckedContinuation { (blocked: CheckedContinuation<Void, Never>) in
+      _ = port.firstLoop.post {
+        blocked.resume()
+        release.wait()
+      }
+    }
+    try await body()
+  }
+
+  func awaitRead(after earlier: Int = 0) async throws {
+    let polling = Polling(for: .seconds(60), every: .milliseconds(1))
+    try #require(await polling.suspend { await self.node.counts.reads > earlier })
+  }
+
+  /// Sends the commands, and gives their message time to overtake a subscription.
+  func letOvertake(_ commands: [String], on publisher: RedisSocket) async throws {
+    try await publisher.write(commands.map { $0 + "\r\n" }.joined())
+    let polling = Polling(
+      for: hasFault ? .seconds(60) : .milliseconds(200), every: .milliseconds(5))
+    _ = try await polling.suspend { await self.node.counts.messages > 0 }
+  }
+
+  func getsFirstMessage(
+    _ subscriber: RedisSocket, from publisher: RedisSocket, isPattern: Bool = false
+  ) async throws -> Bool {
     _ = try await publisher.linesBeforeEcho()
     await node.publish("last", to: "a")
-    return try await subscriber.call(lines: command == "subscribe" ? 7 : 9).last == "first"
+    return try await subscriber.call(lines: isPattern ? 9 : 7).last == "first"
   }
 
   func isSilentAfterUnsubscribing(_ prefix: String) async throws -> Bool {
@@ -76,7 +126,7 @@ final class PubSubFixture {
 }
 
 extension RedisSocket {
-  fileprivate func linesBeforeEcho() async throws -> [String] {
+  func linesBeforeEcho() async throws -> [String] {
     try await write("ECHO end\r\n")
     var lines: [String] = []
     while let line = try await call(lines: 1).first, line != "end" { lines.append(line) }
@@ -100,13 +150,40 @@ extension RedisSocket {
     }
   }
 
+  @Test(arguments: ["publish a first", "eval a first"])
+  func aMessageWaitsForABusyLoop(publishing: String) async throws {
+    #expect(try await PubSubFixture(loops: 2).deliversToBusyLoop(publishing: publishing))
+  }
+
+  @Test func aConnectionWithoutAHandshakeSubscribesInTwoPackets() async throws {
+    let fixture = try PubSubFixture()
+    let subscriber = try fixture.port.connect()
+    let publisher = try await fixture.connect()
+    // The start of the feed needs a read of its own.
+    _ = try await publisher.call("subscribe other", "unsubscribe", lines: 12)
+    let reads = await fixture.node.counts.reads
+    await fixture.node.withholdReads(true)
+    try await subscriber.write("subscribe other\r\n")
+    try await fixture.awaitRead(after: reads)
+    try await subscriber.write("subscribe a\r\n")
+    // The reply shows that the loop has polled the subscriber's socket too.
+    _ = try await publisher.call("ping")
+    try await publisher.write("publish a first\r\n")
+    _ = try await fixture.connect()
+    await fixture.node.answerWithheldReads()
+    try await fixture.letOvertake([], on: publisher)
+    await fixture.node.withholdReads(false)
+    #expect(try await subscriber.call(lines: 12).last == ":2")
+    #expect(try await fixture.getsFirstMessage(subscriber, from: publisher))
+  }
+
   @Test(arguments: ["", "p"])
   func noMessageFollowsTheEndOfItsSubscription(prefix: String) async throws {
     #expect(try await PubSubFixture().isSilentAfterUnsubscribing(prefix))
   }
 
   @Test func aStuckSubscriptionDelaysAMessageOnlyBriefly() async throws {
-    let fixture = try PubSubFixture(wait: .milliseconds(20))
+    let fixture = try PubSubFixture { $0.ownSubscriptionWait = .milliseconds(20) }
     let subscriber = try await fixture.connect()
     await fixture.node.withholdReads(true)
     try await subscriber.write(String(repeating: "subscribe a\r\n", count: 3))
@@ -115,7 +192,7 @@ extension RedisSocket {
   }
 
   @Test func anotherUserWaitsOnlyForTheShorterLimit() async throws {
-    let fixture = try PubSubFixture()
+    let fixture = try PubSubFixture { $0.otherSubscriptionWait = .milliseconds(20) }
     let subscriber = try await fixture.connect()
     let publisher = try await fixture.connect()
     fixture.port.setUsers(["ann", "bob"], roles: ["admin"])

@@ -15,6 +15,8 @@ final class RedisFixture {
   private let server: RedisServer
 
   var address: HostPort { server.address }
+  /// It gets the first connection.
+  var firstLoop: EventLoop { server.loops.all[0] }
 
   init(
     requiresTLS: Bool = false, endpoints: [String] = [], budget: RequestBudget = RequestBudget(),

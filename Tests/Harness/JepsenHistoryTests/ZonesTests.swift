@@ -159,19 +159,12 @@ import Testing
       let steps = shape.steps(1_000_000)
       var decision = RegisterZones.Decision.linearizable
       for _ in 0..<3 {
-        let before = Self.processorSeconds()
+        let before = threadSeconds()
         let time = ContinuousClock().measure { decision = RegisterZones.decide(steps) }
-        let worked = Self.processorSeconds() - before
+        let worked = threadSeconds() - before
         print("zones: \(steps.count) operations, \(decision), \(time), \(worked) s of work")
       }
       #expect(decision == .linearizable)
     }
-  }
-
-  /// The CPU time of this thread, which does not depend on other load.
-  private static func processorSeconds() -> Double {
-    var time = timespec()
-    unsafe clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
-    return Double(time.tv_sec) + Double(time.tv_nsec) / 1e9
   }
 }

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVClient
 internal import KVFrontEnd
 internal import KVLoop
 internal import KVRedisStore
@@ -7,8 +8,8 @@ internal import KVRedisStore
 ///
 /// Many clients publish on another connection without waiting for the confirmation. A subscription
 /// starts after a read, which such a message could overtake. A command that can publish therefore
-/// waits for the earlier subscriptions in its database. The wait is limited, so that a subscription
-/// that is stuck or throttled cannot make other commands fail.
+/// waits for the earlier subscriptions in its database. The wait is limited from the arrival of the
+/// subscription, so that one that is stuck or throttled delays other commands only at first.
 final class PendingSubscriptions: Sendable {
   private struct Command {
     let user: String
@@ -23,6 +24,7 @@ final class PendingSubscriptions: Sendable {
   /// A connection has one command here, except while it passes from one to the next.
   private let state = Locked((lastTicket: 0, commands: [Int: Command]()))
   private let isIgnored = PubSubFault.publishOvertakesSubscribe.isPlanted
+  private let ignoresUnread = PubSubFault.publishOvertakesUnreadSubscribe.isPlanted
 
   init(on loops: PortLoops, limits: RedisLimits) {
     self.loops = loops
@@ -41,24 +43,33 @@ final class PendingSubscriptions: Sendable {
 
   func remove(_ ticket: Int) { state.withLock { $0.commands[ticket] = nil } }
 
-  /// Returns when the caller's messages cannot overtake a subscription.
-  func wait(for caller: Caller) async {
+  /// Returns when the messages of these commands cannot overtake a subscription.
+  func wait(before commands: ArraySlice<StoreCommand>, of caller: Caller) async {
     guard !isIgnored else { return }
-    // A command that reached another loop's socket first may not have been read yet.
-    await loops.awaitReads()
     let start = ContinuousClock.now
+    // A command that reached another loop's socket first may not have been read yet. Most scripts
+    // publish nothing, so they do not pay for that on a port that has never had a subscription.
+    let mayBeUnread = commands.contains(where: \.isPublish) || state.withLock { $0.lastTicket > 0 }
+    if mayBeUnread, !ignoresUnread {
+      await loops.awaitReads(within: TimeAmount(limits.otherSubscriptionWait))
+    }
+    let cutoff = ContinuousClock.now
     var pause = Duration.milliseconds(1)
-    while !Task.isCancelled, mustWait(caller, since: start) {
+    while !Task.isCancelled, mustWait(caller, since: start, forCommandsUpTo: cutoff) {
       try? await Task.sleep(for: pause)
       pause = min(pause * 2, Self.longestPause)
     }
   }
 
-  private func mustWait(_ caller: Caller, since start: ContinuousClock.Instant) -> Bool {
-    let waited = ContinuousClock.now - start
+  func mustWait(
+    _ caller: Caller, since start: ContinuousClock.Instant,
+    forCommandsUpTo cutoff: ContinuousClock.Instant
+  ) -> Bool {
+    let now = ContinuousClock.now
     return state.withLock {
       $0.commands.values.contains { command in
-        guard command.database == caller.database, command.received <= start else { return false }
+        guard command.database == caller.database, command.received <= cutoff else { return false }
+        let waited = now - min(command.received, start)
         let isOwn = command.user == caller.user.name
         return waited < (isOwn ? limits.ownSubscriptionWait : limits.otherSubscriptionWait)
       }

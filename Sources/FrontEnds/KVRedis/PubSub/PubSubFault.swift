@@ -5,5 +5,6 @@ internal import KVBase
 package enum PubSubFault: String, PlantedFault {
   case messageBeforeConfirmation = "a subscription gets messages before it is confirmed"
   case publishOvertakesSubscribe = "a message overtakes a subscription that its node has accepted"
+  case publishOvertakesUnreadSubscribe = "a message overtakes a subscription on a busy event loop"
   case messageAfterUnsubscribe = "a subscription gets messages after its end is confirmed"
 }

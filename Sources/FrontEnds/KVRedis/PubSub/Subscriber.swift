@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVFrontEnd
 internal import KVRESP
 internal import KVRedisCommands
 internal import KVRedisStore
@@ -37,26 +38,33 @@ final class Subscriber {
     let command = arguments[0].keyword
     let names = Array(arguments.dropFirst())
     let arePatterns = command == "psubscribe"
-    let prepared: [Subscription]
-    do {
-      prepared = try await all.prepare(
+    do throws(CommandError) {
+      let prepared = try await all.prepare(
         names, arePatterns: arePatterns, from: known, of: session, for: caller, on: store)
-      // Nothing suspends from here on, so no message can precede a confirmation.
-      try all.admit(prepared)
+      if all.confirmsLate {
+        for new in prepared where !isClosed { activate(new, isPattern: arePatterns) }
+        try? await Task.sleep(for: .milliseconds(10))
+      }
+      // This closure cannot suspend, so no message can precede a confirmation.
+      try await all.pacer.run(for: caller.user.name) { () throws(CommandError) in
+        try all.admit(prepared)
+        lastStart = prepared.first?.start
+        // Sending can close the connection.
+        for new in prepared where !isClosed {
+          activate(new, isPattern: arePatterns)
+          session.send(confirmation(command, new.name))
+        }
+      }
+      return nil
     } catch {
       return error.reply
     }
-    lastStart = prepared.first?.start
-    // Sending can close the connection.
-    for new in prepared where !isClosed {
-      if (arePatterns ? patterns[new.name] : channels[new.name]) == nil {
-        if arePatterns { patterns[new.name] = new } else { channels[new.name] = new }
-        all.activate(new)
-      }
-      if all.confirmsLate { try? await Task.sleep(for: .milliseconds(10)) }
-      session.send(confirmation(command, new.name))
-    }
-    return nil
+  }
+
+  private func activate(_ new: Subscription, isPattern: Bool) {
+    guard (isPattern ? patterns[new.name] : channels[new.name]) == nil else { return }
+    if isPattern { patterns[new.name] = new } else { channels[new.name] = new }
+    all.activate(new)
   }
 
   /// Runs `UNSUBSCRIBE` or `PUNSUBSCRIBE`, and returns its replies.

@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVFrontEnd
+internal import KVLoop
 internal import KVRESP
 internal import KVRedisCommands
 internal import KVRedisStore
@@ -72,28 +73,35 @@ struct VisibleSubscriptions: Sendable {
   fileprivate let channels: [[Bytes: Int]]
   fileprivate let patterns: [[Bytes: Int]]
 
-  func reply(to command: Subcommand, _ pacer: Pacer) async throws(CommandError) -> RESPValue {
+  /// Stops when the connection has closed.
+  func reply(to command: Subcommand, of user: String, on connection: Connection, _ pacer: Pacer)
+    async throws(CommandError) -> RESPValue
+  {
+    func step<Result>(_ work: () -> Result) async throws(CommandError) -> Result {
+      guard connection.isOpen else { throw CommandError("ERR the connection has closed") }
+      return await pacer.run(for: user, work)
+    }
     var replies: [RESPValue] = []
     switch command.name {
     case "channels":
       try command.require(0...1)
       var matcher = GlobSet()
-      try await pacer.run { matcher.insert(command.operands.first ?? "*") }
+      try await step { matcher.insert(command.operands.first ?? "*") }
       var seen: Set<Bytes> = []
       for name in channels.lazy.flatMap({ $0.keys }) {
-        let isListed = try await pacer.run {
+        let isListed = try await step {
           seen.insert(name).inserted && !matcher.patterns(matching: name).isEmpty
         }
         if isListed { replies.append(.bulk(name)) }
       }
     case "numsub":
       for name in command.operands {
-        let count = try await pacer.run { channels.reduce(0) { $0 + ($1[name] ?? 0) } }
+        let count = try await step { channels.reduce(0) { $0 + ($1[name] ?? 0) } }
         replies += [.bulk(name), .count(count)]
       }
     case "numpat":
       try command.require(0...0)
-      return .count(try await pacer.run { Set(patterns.flatMap(\.keys)).count })
+      return .count(try await step { Set(patterns.flatMap(\.keys)).count })
     default: return try command.help(["CHANNELS", "NUMSUB", "NUMPAT"])
     }
     return .array(replies)

@@ -74,6 +74,7 @@ final class Subscriptions {
   private let buffers: PortBuffers
   private let channelHead = Head(["message"])
   private var timer: LoopTimer?
+  let pacer: Pacer
   let confirmsLate = PubSubFault.messageBeforeConfirmation.isPlanted
   private let keepsRemoved = PubSubFault.messageAfterUnsubscribe.isPlanted
 
@@ -84,6 +85,7 @@ final class Subscriptions {
     self.frontEnd = frontEnd
     self.store = store
     self.counts = counts
+    pacer = Pacer(on: store.loop)
   }
 
   // MARK: Subscribing
@@ -96,7 +98,9 @@ final class Subscriptions {
     guard names.allSatisfy({ (1...Limits.keyBytes).contains($0.count) }) else {
       throw CommandError("ERR a channel or pattern must have 1 to \(Limits.keyBytes) bytes")
     }
-    let covered = arePatterns ? names.map { GlobPattern($0).literalPrefix } : names
+    let covered = await pacer.run(for: caller.user.name) {
+      arePatterns ? names.map { GlobPattern($0).literalPrefix } : names
+    }
     let readable = try await store.readablePrefixes(for: caller)
     var streams: [Stream] = []
     for (name, given) in zip(covered, names) {

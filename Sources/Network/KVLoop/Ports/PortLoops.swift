@@ -1,4 +1,4 @@
-internal import KVBase
+package import KVBase
 
 /// The event loops of one port, each on a thread of its own. The first loop accepts connections,
 /// and passes each to the loop that has the fewest.
@@ -66,25 +66,20 @@ package final class PortLoops: Sendable {
   }
 
   /// Returns when every other loop has polled its sockets, and so has read the requests that
-  /// reached them before this call.
-  package func awaitReads() async {
-    guard all.count > 1 else { return }
-    let others = all.filter { !$0.isCurrent }
-    let remaining = Locked(others.count)
-    await withCheckedContinuation { (all: CheckedContinuation<Void, Never>) in
-      let finish: @Sendable () -> Void = {
-        let isLast = remaining.withLock { count in
-          count -= 1
-          return count == 0
-        }
-        if isLast { all.resume() }
-      }
-      // The first closure can run after a poll that preceded this call.
-      for loop in others {
-        let isPosted = loop.post { if !loop.postAfterPoll(finish) { finish() } }
-        if !isPosted { finish() }
-      }
+  /// reached them before this call, or after `limit`. Call this on one of the loops.
+  package func awaitReads(within limit: TimeAmount) async {
+    guard all.count > 1, let own = all.first(where: \.isCurrent) else { return }
+    let (polls, polled) = AsyncStream.makeStream(of: Void.self)
+    let timer = LoopTimer(loop: own) { polled.finish() }
+    defer { timer.close() }
+    timer.start(after: limit)
+    let report: @Sendable () -> Void = { polled.yield() }
+    // The first closure can run after a poll that preceded this call.
+    for loop in all where loop !== own {
+      let isPosted = loop.post { if !loop.postAfterPoll(report) { report() } }
+      if !isPosted { report() }
     }
+    for await _ in polls.prefix(all.count - 1) {}
   }
 
   // MARK: For listeners
