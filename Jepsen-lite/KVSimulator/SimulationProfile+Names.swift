@@ -6,8 +6,9 @@ extension SimulationProfile {
     "sagas", "restored", "ap-restored", "upgrade", "ap-upgrade", "full", "ap-full", "saga-full",
     "members", "replaced", "saga-members", "aborts", "ap-aborts", "addresses", "backup",
     "ap-backup", "access", "transactions", "transactions-members", "cluster-restored",
-    "cluster-snapshot", "cluster-backup", "cluster-recovered", "keyspace-restored", "history",
-    "history-full", "redis", "redis-queue", "redis-clocks", "redis-members", "redis-full",
+    "cluster-snapshot", "cluster-backup", "cluster-recovered", "keyspace-restored",
+    "keyspace-replaced", "history", "history-full", "redis", "redis-queue", "redis-clocks",
+    "redis-members", "redis-full",
     "scans", "idle", "workers", "ap-workers", "replication",
     "ap-replication", "replication-members", "ap-replication-members", SagaRulesRun.profile,
   ]
@@ -29,6 +30,7 @@ extension SimulationProfile {
     case "cluster-backup": cp.restoringCluster(from: .backup, as: name)
     case "cluster-recovered": cp.restoringCluster(from: .survivors, as: name)
     case "keyspace-restored": cp.restoringCluster(from: .keyspace, as: name)
+    case "keyspace-replaced": cp.restoringCluster(from: .replacement, as: name)
     case "upgrade": sagas.upgrading(as: name)
     case "ap-upgrade": ap.upgrading(as: name)
     case "backup": sagas.takingBackups(as: name)
@@ -200,6 +202,7 @@ extension SimulationProfile {
     case "cluster-backup": "a backup is restored into a new cluster under watches and locks"
     case "cluster-recovered": "a new cluster is recovered from survivors under watches and locks"
     case "keyspace-restored": "single keyspaces are restored under running watches and locks"
+    case "keyspace-replaced": "restores replace keyspaces under running watches and locks"
     case "upgrade": "the cluster version rises during saga transfers, under all faults"
     case "ap-upgrade": "the cluster version rises under an ap keyspace, under all faults"
     case "backup": "backups are taken during saga transfers, under all faults"

@@ -271,6 +271,13 @@ package enum Planting {
       [StateFault.sealedGroupTakesRows, CPEngineFault.stagedKeyspaceServed],
       "keyspace-restored", [.readContent]
     ),
+    (
+      [
+        SwapFault.replacedKeyspaceWritten, SwapFault.replacedKeyspaceRead,
+        SwapFault.takeoverDiscardsWrite, CPEngineFault.replacedDatabaseServed,
+      ], "keyspace-replaced", [.readContent]
+    ),
+    ([SwapFault.swapNeverAborted], "keyspace-replaced", [.liveness]),
     ([BackupFault.lostSagaRunsAgain], "cluster-recovered", [.sagas]),
     // A watch can deliver a wrong revision before any other reply shows it.
     (

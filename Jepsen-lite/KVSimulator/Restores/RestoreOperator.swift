@@ -1,3 +1,4 @@
+import KVBackup
 import KVBackupClient
 import KVBase
 import KVClientCore
@@ -19,6 +20,8 @@ struct RestoreOperator {
     case survivors
     /// Only one keyspace at a time, into the running cluster.
     case keyspace
+    /// Like `keyspace`, but in place of a keyspace that is in use.
+    case replacement
   }
 
   private struct Copy {
@@ -35,6 +38,7 @@ struct RestoreOperator {
     /// All nodes but these are lost in the next step.
     case failing(survivors: [SimulatedNode])
     case restoring(RestoreRun)
+    case replacing(ReplacementRun)
   }
 
   static let clientCount = 3
@@ -68,6 +72,9 @@ struct RestoreOperator {
     if case .restoring(let run) = phase, !run.isDone {
       return (.liveness, "the restore of a \(run.isFull ? "backup" : "keyspace") has not finished")
     }
+    if case .replacing(let run) = phase, !run.isDone {
+      return (.liveness, "a keyspace neither serves nor has been replaced")
+    }
     return workload.unfinished
   }
 
@@ -75,6 +82,11 @@ struct RestoreOperator {
     do {
       switch phase {
       case .restoring(let run): advance(run, world)
+      case .replacing(let run):
+        run.advance(clients[Self.restorer], reader: clients[Self.reader], plant: nodes[0].plant)
+        guard run.isDone else { break }
+        phase = .running
+        world.observer.counts.restores += 1
       case .failing(let survivors): try recover(from: survivors, world)
       case .backingUp(let directory) where clients[Self.restorer].isIdle:
         // A backup without a manifest has failed, and is repeated.
@@ -115,14 +127,20 @@ struct RestoreOperator {
     case (.backedUp(let backup), .keyspace):
       if workload.holdsLock { world.observer.counts.restoresUnderLock += 1 }
       try beginRestore(of: backup, as: "restored-\(world.time)", world)
+    case (.backedUp(let backup), .replacement):
+      if workload.holdsLock { world.observer.counts.restoresUnderLock += 1 }
+      // Only a partition's leader can serve it with an outdated map.
+      let leaders = (0...backup.manifest.map.partitions).compactMap { world.leader(of: $0)?.node }
+      let readNode = pinReader(to: leaders.last { $0 != leaders.first }, world)
+      phase = .replacing(ReplacementRun(backup, nodes: nodes, readNode: readNode, &random, world))
     case (.backedUp(let backup), _): try replaceCluster(from: backup, world)
     case (_, .copies), (_, .snapshots):
       guard ready.count == nodes.count else { return }
       phase = .copied(try takeCopy(world))
-    case (_, .backup), (_, .keyspace):
+    case (_, .backup), (_, .keyspace), (_, .replacement):
       guard let map = ready.newestMap, map.restore == nil else { return }
       beginBackup(world)
-      if method == .keyspace { return }
+      if method != .backup { return }
     case (_, .survivors):
       let survivors = ready.filter { _ in random.chance(1, in: 4) }.prefix(nodes.count / 2)
       // A recovery refuses a map with an unfinished restore.
@@ -215,9 +233,15 @@ struct RestoreOperator {
   private mutating func beginRestore(of backup: SimulatedBackup, as name: String?, _ world: World)
     throws
   {
-    let readNode = Int(random.below(UInt64(nodes.count)))
-    clients[Self.reader] = makeClient(Self.reader, pinnedNode: readNode, world)
+    let readNode = pinReader(world)
     phase = .restoring(try RestoreRun(backup, as: name, readNode: readNode, world))
+  }
+
+  /// Gives the reader a new client for one node, by default a random one, and returns that node.
+  private mutating func pinReader(to chosen: Int? = nil, _ world: World) -> Int {
+    let node = chosen ?? Int(random.below(UInt64(nodes.count)))
+    clients[Self.reader] = makeClient(Self.reader, pinnedNode: node, world)
+    return node
   }
 
   /// The application gets a new client only after its watches and locks have ended by themselves.

@@ -21,7 +21,6 @@ final class RestoreRun {
   private let source: BackupSource
   /// `nil` in a full restore.
   private let newName: String?
-  private let readNode: Int
   /// The keys with `prefix` that each partition must get.
   private var keys: [[Bytes]] = []
   /// The ID of the keyspace that gets the rows, as the latest attempt has chosen it.
@@ -30,12 +29,12 @@ final class RestoreRun {
   private var isComplete = false
   private var isAborting = false
   private var lastPage: (group: GroupID, time: UInt64)?
-  private var blocked: (leader: Int, until: UInt64)?
+  private var cut: CutLink
 
   init(_ backup: SimulatedBackup, as newName: String?, readNode: Int, _ world: World) throws {
     self.world = world
     self.newName = newName
-    self.readNode = readNode
+    cut = CutLink(to: readNode)
     source = backup.source
     let keyspace = backup.manifest.map.keyspace(named: "default")?.id
     for partition in backup.manifest.map.partitionIDs {
@@ -46,15 +45,11 @@ final class RestoreRun {
   }
 
   var isFull: Bool { newName == nil }
-  var isDone: Bool { isComplete && blocked == nil }
+  var isDone: Bool { isComplete && !cut.isBlocked }
 
   /// `reader` must be pinned to the node that is read.
   func advance(_ client: PolledClient, reader: PolledClient, plant: FaultPlanting.Plant?) {
-    if let (leader, until) = blocked, world.time >= until {
-      world.transports.network.unblock(from: leader, to: readNode, time: world.time)
-      world.drainNetwork()
-      blocked = nil
-    }
+    cut.healIfDue(world)
     read(reader)
     guard client.isIdle, !isComplete else { return }
     // A user whose abort was interrupted may repeat it, or leave its completion to the restore.
@@ -93,19 +88,19 @@ final class RestoreRun {
     switch entry.step {
     case .install(let keyspaces, _, _, _):
       target = keyspaces.first { $0.name == "default" }?.id
-      block(leaderOf: .meta, for: .milliseconds(300))
+      cut.block(leaderOf: .meta, for: .milliseconds(300), world)
     case .stage(let keyspace): target = keyspace.id
     case .rows:
       let isFurtherPage = lastPage?.group == group
       let time = max(world.time, lastPage?.time ?? 0) + Self.pageInterval
       lastPage = (group, time)
       try await process.sleep(for: TimeAmount(nanoseconds: time - world.time))
-      if isFurtherPage, !isFull { block(leaderOf: group, for: .milliseconds(800)) }
+      if isFurtherPage, !isFull { cut.block(leaderOf: group, for: .milliseconds(800), world) }
     case .publish(let keyspace): try await sendLatePage(entry.attempt, keyspace, process)
     default: break
     }
     let command = isAborting ? "abort" : isFull ? "restore" : "keyspace"
-    return "\(command) \(Mirror(reflecting: entry.step).children.first?.label ?? "\(entry.step)")"
+    return "\(command) \(entry.step.label)"
   }
 
   /// Sends a page after the seal, like a delayed one. It has an extra key, so that it would show.
@@ -117,14 +112,6 @@ final class RestoreRun {
     let entry = RestoreEntry(attempt, .rows(page.encoded))
     _ = await process.perform(.restore(.entry(entry), GroupID(1), nil), PolledClient.options)
     try Task.checkCancellation()
-  }
-
-  private func block(leaderOf group: GroupID, for time: TimeAmount) {
-    guard blocked == nil, let leader = world.leader(of: Int(group.rawValue))?.node,
-      leader != readNode
-    else { return }
-    world.transports.network.block(from: leader, to: readNode)
-    blocked = (leader, world.time + time.nanoseconds)
   }
 
   // MARK: Checks
@@ -163,4 +150,9 @@ final class RestoreRun {
         .readContent, "a scan found \(found) of the \(keys[at].count) restored rows of p\(at)")
     }
   }
+}
+
+extension RestoreEntry.Step {
+  /// The name of the case.
+  var label: String { Mirror(reflecting: self).children.first?.label ?? "\(self)" }
 }

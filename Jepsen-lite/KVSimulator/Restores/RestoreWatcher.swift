@@ -73,12 +73,21 @@ struct RestoreWatcher {
     }
     for item in watch?.machine.take() ?? [] { check(item, world) }
     if let error = watch?.machine.error {
-      if !hasCause(error) { world.violate(.watches, "a watch has ended without cause: \(error)") }
+      let isExpected = world.options.profile.restore == .replacement && Self.lacksKeyspace(error)
+      if !isExpected, !hasCause(error) {
+        world.violate(.watches, "a watch has ended without cause: \(error)")
+      }
       self = RestoreWatcher(pausesOften: pausesOften)
     } else if pausesOften, token != nil, world.time < world.loadEnds, random.chance(1, in: 50) {
       watch = nil
       pausedUntil = world.time + random.below(5_000_000_000)
     }
+  }
+
+  /// Whether the keyspace of the watch or of its token no longer exists.
+  private static func lacksKeyspace(_ error: CoordinationError) -> Bool {
+    guard case .call(.rejected(let failure)) = error else { return false }
+    return failure.code == .notFound || failure.code == .invalidArgument
   }
 
   private func hasCause(_ error: CoordinationError) -> Bool {

@@ -1,7 +1,8 @@
 package import KVBase
 
 /// A log entry of a restore. Every entry is idempotent, so none needs a client session. Requires
-/// `ClusterVersion.second`, or `.third` from `lockUsed` on. See docs/internals/restore.md.
+/// `ClusterVersion.second`, `.third` from `lockUsed` on, and `.fourth` from `stageReplacement` on.
+/// See docs/internals/restore.md.
 package struct RestoreEntry: Hashable, Sendable {
   package enum Step: Hashable, Sendable {
     /// Records the restore in the cluster map, if the map's epoch is still `attempt`.
@@ -39,6 +40,15 @@ package struct RestoreEntry: Hashable, Sendable {
     case seal(KeyspaceID, version: UInt64)
     /// Adds the staged keyspace to the cluster map's keyspaces.
     case publish(KeyspaceID)
+    /// Like `stage`, for a keyspace that is to replace the one that has its name.
+    case stageReplacement(KeyspaceDescriptor, replaced: KeyspaceID)
+    /// Changes nothing. The result is a `TransactionResult` with the group's current version, which
+    /// has succeeded unless the group's memory shows a write to the replaced keyspace.
+    case inspect(KeyspaceID)
+    /// Records in the cluster map that the groups may be fenced, which starts the swap's timeout.
+    case beginSwap
+    /// Fences the replaced keyspace in a group. The result is that of `inspect`.
+    case fence(KeyspaceFence)
   }
 
   /// The state that a group adopts in addition to its rows.
@@ -71,9 +81,11 @@ package struct RestoreEntry: Hashable, Sendable {
   /// The stage in which a partition's group accepts the entry, or `nil` for a meta group entry.
   package var partitionStage: RestoreState.Stage? {
     switch step {
-    case .start, .install, .resume, .cancel, .finish, .abort, .stage, .publish: nil
+    case .start, .install, .resume, .cancel, .finish, .abort, .stage, .publish, .stageReplacement,
+      .beginSwap:
+      nil
     case .lock, .lockUsed: .checking
-    case .rows, .clear, .open, .seal: .loading
+    case .rows, .clear, .open, .seal, .inspect, .fence: .loading
     case .activate: .resuming
     case .unlock: .cancelling
     }
@@ -83,6 +95,7 @@ package struct RestoreEntry: Hashable, Sendable {
     switch step {
     case .start, .install, .resume, .cancel, .finish, .lock, .rows, .activate, .unlock: .second
     case .lockUsed, .clear, .abort, .stage, .open, .seal, .publish: .third
+    case .stageReplacement, .inspect, .beginSwap, .fence: .fourth
     }
   }
 }
@@ -106,6 +119,10 @@ extension RestoreEntry {
     case open = 14
     case seal = 15
     case publish = 16
+    case stageReplacement = 17
+    case inspect = 18
+    case beginSwap = 19
+    case fence = 20
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -152,6 +169,17 @@ extension RestoreEntry {
     case .publish(let keyspace):
       writer.append(Kind.publish.rawValue)
       writer.append(keyspace.rawValue)
+    case .stageReplacement(let keyspace, let replaced):
+      writer.append(Kind.stageReplacement.rawValue)
+      keyspace.encode(into: &writer)
+      writer.append(replaced.rawValue)
+    case .inspect(let keyspace):
+      writer.append(Kind.inspect.rawValue)
+      writer.append(keyspace.rawValue)
+    case .beginSwap: writer.append(Kind.beginSwap.rawValue)
+    case .fence(let fence):
+      writer.append(Kind.fence.rawValue)
+      fence.encode(into: &writer)
     }
   }
 
@@ -191,6 +219,12 @@ extension RestoreEntry {
       let keyspace = KeyspaceID(try reader.read(UInt32.self))
       step = .seal(keyspace, version: try Self.counter(&reader))
     case .publish: step = .publish(KeyspaceID(try reader.read(UInt32.self)))
+    case .stageReplacement:
+      let keyspace = try KeyspaceDescriptor(from: &reader)
+      step = .stageReplacement(keyspace, replaced: KeyspaceID(try reader.read(UInt32.self)))
+    case .inspect: step = .inspect(KeyspaceID(try reader.read(UInt32.self)))
+    case .beginSwap: step = .beginSwap
+    case .fence: step = .fence(try KeyspaceFence(from: &reader))
     case nil: throw .unknownValue(what: "restore step", value: UInt64(raw))
     }
   }
@@ -211,6 +245,8 @@ package enum RestoreRefusal: UInt8, Sendable {
   case changingMembers = 4
   case outdated = 5
   case invalidRows = 6
+  /// A `KeyspaceFence` has refused the entry. The leader replies with a failure that clients retry.
+  case fenced = 7
 
   init(from reader: inout ByteReader) throws(WireError) {
     self = try reader.readCase(what: "restore rejection reason")
@@ -231,6 +267,7 @@ package enum RestoreRefusal: UInt8, Sendable {
       "cannot restore while replicas are moving: retry when 'kvctl moves' shows no moves"
     case .outdated: "the request does not match the current stage of the restore; retry"
     case .invalidRows: "the backup contains a row that this release cannot decode"
+    case .fenced: "a restore is swapping the contents of a keyspace; retry"
     }
   }
 }

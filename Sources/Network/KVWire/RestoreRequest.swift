@@ -31,7 +31,7 @@ package enum RestoreRequest: Hashable, Sendable {
     case .finish, .publish: "restore_finish"
     case .cancel, .abort: "restore_cancel"
     case .start, .install, .resume, .lock, .rows, .activate, .unlock, .lockUsed, .clear, .stage,
-      .open, .seal:
+      .open, .seal, .stageReplacement, .inspect, .beginSwap, .fence:
       "restore"
     }
   }

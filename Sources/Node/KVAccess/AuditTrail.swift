@@ -111,7 +111,7 @@ package struct AuditTrail: Sendable {
     }
     guard case .applied(let result, _) = reply else { return action.record(.succeeded, "") }
     switch result {
-    case .done, .keyspace, .written: return action.record(.succeeded, "")
+    case .done, .keyspace, .written, .transaction: return action.record(.succeeded, "")
     case .keyspaceExists: return action.record(.failed, "the keyspace already exists")
     case .noSuchKeyspace: return action.record(.failed, "no such keyspace")
     default:

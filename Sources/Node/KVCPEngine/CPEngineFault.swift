@@ -5,6 +5,7 @@ package enum CPEngineFault: String, PlantedFault {
   case acknowledgeBeforeCommit = "a write is acknowledged to the client before it is committed"
   case restoreKeepsVersions = "versions and fencing tokens repeat after a restore from copies"
   case stagedKeyspaceServed = "a lagging replica serves a part of a restored keyspace"
+  case replacedDatabaseServed = "a leader with an outdated map runs commands in a replaced database"
   case backlogUnbounded = "a follower keeps accepting entries although its apply backlog is full"
   case fullDiskPausesForever = "a follower keeps refusing entries after its disk has space again"
   case historyExpiresOnFullDisk = "expiry copies values into a history while the disks are full"

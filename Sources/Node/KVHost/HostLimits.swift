@@ -5,6 +5,9 @@ package enum HostLimits {
   /// A partition move is aborted if its target node is unreachable for this long, unless a current
   /// voter is lost. The move starts again when the node returns.
   package static var moveTargetTimeout: TimeAmount { .seconds(30) }
+  /// The meta group's leader aborts a restore that has been swapping a keyspace for this long,
+  /// because the keyspace is unavailable meanwhile.
+  static var swapTimeout: TimeAmount { .seconds(10) }
   /// When the connection limit is reached, the oldest connection that has not sent HELLO is closed
   /// to make room for a new one, provided that it has been open for at least this long.
   package static var helloTimeoutWhenFull: TimeAmount { .milliseconds(200) }

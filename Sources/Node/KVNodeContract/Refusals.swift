@@ -65,6 +65,10 @@ package enum Refusals {
     .unavailable, .starting, notStarted: true, RestoreRefusal.inProgress.text,
     retryAfter: .milliseconds(200))
 
+  package static let keyspaceFenced = Failure(
+    .unavailable, .starting, notStarted: true, RestoreRefusal.fenced.text,
+    retryAfter: .milliseconds(20))
+
   package static let historyNotOpen = Failure(
     .unavailable, .starting, notStarted: true,
     "the leader has not opened the history keyspace yet; retry", retryAfter: .milliseconds(20))

@@ -34,6 +34,13 @@ package struct KeyspaceRepair: Sendable {
   init(_ surviving: ClusterMap, holdings: [Holding], dropped: [KeyspaceID], mentioned: [KeyspaceID])
   {
     map = surviving
+    // A partition that has dropped only the replaced keyspace has seen the end of the swap.
+    if let staged = map.staged, staged.isSwapping,
+      dropped.contains(where: { $0 == staged.replaced }),
+      !dropped.contains(staged.descriptor.id)
+    {
+      map.publishStaged()
+    }
     // The entry that published a staged keyspace may be lost, so its records are recovered too.
     map.staged = nil
     for id in dropped { map.dropped.insert(id) }

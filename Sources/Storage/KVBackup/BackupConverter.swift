@@ -31,6 +31,9 @@ package struct BackupConverter: Sendable {
   private let elapsed: [UInt64]
   /// The version that all records get if one keyspace is restored. `nil` in a full restore.
   private let version: LogIndex?
+  /// Whether only the keyspace IDs change, so that sagas and ap versions stay valid. The partitions
+  /// and their elapsed times must be the backup's.
+  package let keepsSagas: Bool
   private var source = 0
   private var converted: [Placed] = []
   /// The new partition of each collection of `source`, if its keyspace is partitioned again.
@@ -41,8 +44,9 @@ package struct BackupConverter: Sendable {
 
   package init(
     _ manifest: BackupManifest, keyspaces: [KeyspaceID: KeyspaceDescriptor], elapsed: [UInt64],
-    version: LogIndex? = nil
+    version: LogIndex? = nil, keepsSagas: Bool = false
   ) {
+    self.keepsSagas = keepsSagas
     self.manifest = manifest
     self.keyspaces = keyspaces
     self.elapsed = elapsed
@@ -77,9 +81,8 @@ package struct BackupConverter: Sendable {
           try convert(row, in: keyspace)
           continue
         }
-        guard try APRecord(decoding: row.value).live.contains(where: { $0.value != nil }) else {
-          continue
-        }
+        let isLive = try APRecord(decoding: row.value).live.contains { $0.value != nil }
+        guard isLive || keepsSagas else { continue }
         row.keyspace = keyspace.id
         converted.append((PartitionID(UInt16(home(of: row.key))), row))
       }
@@ -204,7 +207,7 @@ package struct BackupConverter: Sendable {
 
   // MARK: Sagas
 
-  /// Keeps the rows that prevent the ID of a saga from running again.
+  /// Keeps the rows that prevent the ID of a saga from running again, or all with `keepsSagas`.
   private mutating func convertSaga(_ keyspace: KeyspaceID, _ key: Bytes, _ record: Record)
     throws(WireError)
   {
@@ -212,7 +215,7 @@ package struct BackupConverter: Sendable {
     var value = ByteReader(record.value)
     guard keyspace == .sagaState else {
       var saga = try SagaRecord(decoding: record.value)
-      guard saga.outcome != nil else {
+      guard saga.outcome != nil || keepsSagas else {
         return raiseCutoff(of: home(of: key), to: saga.id.createdMilliseconds)
       }
       // No converted keyspace gets the first ID, so it stands for the dropped ones.
@@ -230,6 +233,12 @@ package struct BackupConverter: Sendable {
     case .cutoff:
       let cutoff = try value.read(UInt64.self)
       for at in successors { raiseCutoff(of: at, to: cutoff) }
+    case .key where keepsSagas:
+      var name = ByteReader(key[1..<key.count])
+      guard let keyspace = keyspaces[KeyspaceID(try name.read(UInt32.self))] else { return }
+      add(.sagaState, SagaRowName.of(keyspace.id, name.readRest()), record, to: source)
+    case .step where keepsSagas, .watermark where keepsSagas:
+      add(.sagaState, key, record, to: source)
     case .key, .step, .watermark, nil: break
     }
   }

@@ -7,14 +7,16 @@ extension BackupManifest {
   /// The ID under which the map records a restore that converts the backup. Release 0.3.0 takes it
   /// for another backup's, and so does not continue that restore with unconverted rows.
   package var convertedID: UInt64 { ~id }
+  /// Likewise for a conversion that keeps the sagas, which release 0.4.0 cannot continue.
+  package var renumberedID: UInt64 { ~id ^ 1 }
 
   /// The time keeps new versions above those that the source cluster issued after the backup.
-  package func startStep(highestVersion: UInt64, wallMilliseconds: UInt64, converts: Bool = false)
+  package func startStep(highestVersion: UInt64, wallMilliseconds: UInt64, as id: UInt64? = nil)
     -> RestoreEntry.Step
   {
     let base = GroupProgress.versionThreshold(
       after: highestVersion, wallMilliseconds: wallMilliseconds)
-    return .start(backup: converts ? convertedID : id, versionBase: base)
+    return .start(backup: id ?? self.id, versionBase: base)
   }
 
   package func installStep(access: AccessTable) -> RestoreEntry.Step {

@@ -69,6 +69,9 @@ struct GroupState {
     else { return false }
     dropped.insert(keyspace)
     if progress.stagedKeyspace == keyspace { progress.stagedKeyspace = nil }
+    if progress.fence?.keyspace == keyspace || progress.fence?.successor == keyspace {
+      progress.fence = nil
+    }
     changed.insert(.dropped)
     return true
   }
@@ -100,10 +103,13 @@ struct GroupState {
     }
   }
 
-  /// The queues that may expire rows. A staged keyspace must wait until its rows are complete.
+  /// The queues that may expire rows. A staged keyspace must wait until its rows are complete, and
+  /// a fenced one must get no further revision.
   var activeDeadlines: DeadlineBounds {
-    guard let staged = progress.stagedKeyspace else { return deadlines }
-    return deadlines.excluding { $0.keyspace == staged }
+    let staged = progress.stagedKeyspace
+    let fenced = progress.fence?.keyspace
+    guard staged != nil || fenced != nil else { return deadlines }
+    return deadlines.excluding { $0.keyspace == staged || $0.keyspace == fenced }
   }
 
   /// See `ApplyResult.nextDeadline`. Nothing expires during a restore.
@@ -134,6 +140,7 @@ struct GroupState {
     status.lineage = progress.lineage
     status.isLoading = progress.isLoading
     status.stagedKeyspace = progress.stagedKeyspace
+    status.fence = progress.fence
     return status
   }
 

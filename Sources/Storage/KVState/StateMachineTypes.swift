@@ -52,6 +52,7 @@ package struct ApplyResult: Sendable {
   /// See the properties of `GroupProgress`.
   package var isLoading = false
   package var stagedKeyspace: KeyspaceID?
+  package var fence: KeyspaceFence?
   /// Whether a restore has written records, which `changes` does not list.
   package var hasRestoredRecords = false
   /// Whether `applyInMemory` has stopped at a digest entry, so that the caller can take a view of
@@ -116,6 +117,7 @@ package struct GroupStatus: Sendable, Hashable {
   package var lineage: UInt32 = 0
   package var isLoading = false
   package var stagedKeyspace: KeyspaceID?
+  package var fence: KeyspaceFence?
   /// See `ApplyResult.nextDeadline`.
   package var nextDeadline: ExpiryDeadline?
 

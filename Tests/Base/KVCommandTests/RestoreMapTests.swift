@@ -48,6 +48,47 @@ import Testing
     #expect(map.dropped == [KeyspaceID(2)] && map.staged == nil)
   }
 
+  private mutating func stageReplacement(of replaced: KeyspaceID = .default) -> CommandResult {
+    map.version = .fourth
+    let keyspace = KeyspaceDescriptor(id: map.nextKeyspace, name: "default", mode: .cp)
+    return map.apply(RestoreEntry(map.epoch, .stageReplacement(keyspace, replaced: replaced)))
+  }
+
+  @Test(arguments: FaultPlanting.isAvailable ? [nil, SuccessorFault.successorLosesGrants] : [nil])
+  mutating func aReplacementTakesTheNameAndTheGrants(fault: SuccessorFault?) throws {
+    let new = KeyspaceID(2)
+    map.access.users = [User(name: "ann", roles: [])]
+    map.access.users[0].grants = [Grant(.read, .default, prefix: "a/")]
+    map.access.roles = [Role(name: "writers")]
+    map.access.roles[0].grants = [Grant(.write, .default)]
+    let results = [stageReplacement(), apply(.publish(new)), apply(.beginSwap)]
+    #expect(results == [.done, .restoreRefused(.outdated), .done])
+    try expectRoundTrip()
+    #expect(map.forBackup.keyspaces.map(\.id) == [.default] && map.forBackup.dropped == [new])
+    var older = map
+    older.lower(to: .third)
+    var writer = ByteWriter()
+    older.encode(into: &writer)
+    let known = writer.take().hexadecimal
+    map.encode(into: &writer)
+    #expect(known.hasPrefix("0b0003"))
+    #expect(writer.take().hexadecimal == "0c0004" + known.dropFirst(6) + "00000001" + "01")
+
+    let result = FaultPlanting.with(fault: fault) { apply(.publish(new)) }
+    #expect(result == .done && map.keyspaces.map(\.id) == [new] && map.dropped == [.default])
+    let grants = map.access.users[0].grants + map.access.roles[0].grants
+    #expect((grants == [Grant(.read, new, prefix: "a/"), Grant(.write, new)]) == (fault == nil))
+  }
+
+  @Test mutating func aDropEndsAReplacement() throws {
+    var results = [stageReplacement(), apply(.beginSwap)]
+    let late = RestoreEntry(try #require(map.staged).attempt, .publish(KeyspaceID(2)))
+    _ = map.apply(.dropKeyspace(name: "default"))
+    results += [map.apply(late), stageReplacement()]
+    #expect(results == [.done, .done, .restoreRefused(.outdated), .restoreRefused(.outdated)])
+    #expect(map.keyspaces.isEmpty && map.dropped == [.default, KeyspaceID(2)])
+  }
+
   @Test(arguments: KeyspaceMode.allCases)
   mutating func changedReplicasKeepAnAPKeyspaceFromAppearing(mode: KeyspaceMode) {
     _ = stage("a", mode)

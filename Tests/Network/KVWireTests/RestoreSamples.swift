@@ -19,6 +19,10 @@ enum RestoreSamples {
     ("restore-open", restore(.open(KeyspaceID(3)))),
     ("restore-seal", restore(.seal(KeyspaceID(3), version: 258))),
     ("restore-publish", restore(.publish(KeyspaceID(3)))),
+    ("restore-stage-replacement", restore(.stageReplacement(.sagas, replaced: KeyspaceID(2)))),
+    ("restore-inspect", restore(.inspect(KeyspaceID(2)))),
+    ("restore-begin-swap", restore(.beginSwap)),
+    ("restore-fence", restore(.fence(.init(.default, successor: .sagas, refusesReads: true)))),
     ("restore-ap-writes", Request(.restore(.apWrites(attempt: Epoch(2), "p")), group: GroupID(1))),
     ("restore-ap-rows", Request(.restore(.apRows(attempt: Epoch(2), "page")), group: GroupID(1))),
     (

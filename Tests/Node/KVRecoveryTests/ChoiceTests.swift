@@ -130,6 +130,18 @@ private func replicas(_ nodes: [UInt32]) -> [ReplicaID] {
     #expect(repair.map.nextKeyspace == KeyspaceID(3))
   }
 
+  @Test(arguments: [false, true]) func aSwapIsCompletedIfAPartitionHasSeenItsEnd(hasSeen: Bool) {
+    var map = map
+    let new = KeyspaceDescriptor(id: map.nextKeyspace, name: "default", mode: .cp)
+    let steps: [RestoreEntry.Step] = [.stageReplacement(new, replaced: .default), .beginSwap]
+    for step in steps { _ = map.apply(RestoreEntry(Epoch(1), step)) }
+    let repair = KeyspaceRepair(
+      map, holdings: [.init(keyspace: .default), .init(keyspace: new.id)],
+      dropped: hasSeen ? [.default] : [], mentioned: [])
+    #expect(repair.map.keyspace(named: "default")?.id == (hasSeen ? new.id : .default))
+    #expect(repair.added.map(\.id) == (hasSeen ? [] : [new.id]))
+  }
+
   @Test func aDescriptorThatContradictsTheRecordsIsReplaced() {
     var map = map
     map.access.roles = [Role(name: "r", grants: [Grant(.read, .default), Grant(.read, nil)])]

@@ -14,6 +14,9 @@ private final class EmptyCluster: OperatorHost {
   let now = Now(instant: .zero, wallMilliseconds: 1)
   /// The number of attempts that another operator aborts when they lock their first partition.
   private let aborts: Locked<Int>
+  /// The version of the partition, which rises by a million during each load.
+  let version = Locked<UInt64>(0)
+  let sealedVersion = Locked<UInt64>(0)
 
   init(_ map: ClusterMap, aborts: Int) {
     self.map = Locked(map)
@@ -46,7 +49,17 @@ private final class EmptyCluster: OperatorHost {
 
   private func apply(_ entry: RestoreEntry, to group: GroupID) -> CommandResult {
     if group == .meta { return map.withLock { $0.apply(entry) } }
-    guard case .lock = entry.step else { return .done }
+    switch entry.step {
+    case .lock: break
+    case .inspect, .fence:
+      let current = LogIndex(version.withLock { $0 })
+      return .transaction(
+        TransactionResult(version: current, succeeded: true, elapsedMilliseconds: 0, results: []))
+    default:
+      if case .open = entry.step { version.withLock { $0 += 1_000_000 } }
+      if case .seal(_, let sealed) = entry.step { sealedVersion.withLock { $0 = sealed } }
+      return .done
+    }
     let remaining = aborts.withLock {
       $0 -= 1
       return $0
@@ -61,22 +74,38 @@ private final class EmptyCluster: OperatorHost {
 }
 
 @Suite struct RestorerTests {
-  private func restore(aborts: Int) async throws {
+  private func prepare(_ version: ClusterVersion, aborts: Int = 0) -> (EmptyCluster, BackupSource) {
     let set = ReplicaSet(epoch: Epoch(1), voters: [ReplicaID(node: NodeID(1))])
     var map = ClusterMap(
       forming: 1, members: [MemberRecord(node: NodeID(1), directoryID: 1, address: "a:1")],
       replicaSets: [set, set], defaultMode: .cp)
-    map.version = .third
+    map.version = version
     var manifest = BackupManifest(createdMilliseconds: 1, map: map)
     manifest.partitions[0].cp.version = .third
     let source = BackupSource(name: "backup", manifest: manifest) { _, _ in { nil } }
-    let cluster = EmptyCluster(map, aborts: aborts)
+    return (EmptyCluster(map, aborts: aborts), source)
+  }
+
+  private func restore(aborts: Int) async throws {
+    let (cluster, source) = prepare(.third, aborts: aborts)
     defer { #expect(cluster.map.withLock { $0.restore } == nil) }
     _ = try await Restorer(host: cluster, source: source, timeout: .seconds(1), keepsTokens: false)
       .run()
   }
 
   @Test func anUndisturbedRestoreCompletes() async throws { try await restore(aborts: 0) }
+
+  @Test(arguments: FaultPlanting.isAvailable ? [nil, SuccessorFault.successorVersionsFall] : [nil])
+  func aReplacementIsLoadedAgainIfTheOldVersionsOvertakeIt(fault: SuccessorFault?) async throws {
+    let (cluster, source) = prepare(.fourth)
+    var restorer = KeyspaceRestorer(host: cluster, source: source, timeout: .seconds(1))
+    restorer.replaces = true
+    try await FaultPlanting.with(fault: fault) { [restorer] in
+      Task { try await restorer.run("default", as: "default") }
+    }.value
+    let haveRisen = cluster.sealedVersion.withLock { $0 } > cluster.version.withLock { $0 }
+    #expect(haveRisen == (fault == nil))
+  }
 
   /// The abort keeps the attempt's number at this stage, so it looks like an earlier cancellation.
   @Test func aRunningRestoreDoesNotStartAgainAfterAnAbort() async {

@@ -67,7 +67,9 @@ package struct SagaCoordinator: Sendable {
   ) -> Start {
     advance(to: index)
     if let known = record(of: id) {
-      return known.digest == digest ? .known(known.age.first.index) : .differentPlan
+      let isSame =
+        known.digest == digest || known.digest == SagaRecord.movedDigest(title: title, operations)
+      return isSame ? .known(known.age.first.index) : .differentPlan
     }
     if let known = ended.saga(id) {
       let isSame =

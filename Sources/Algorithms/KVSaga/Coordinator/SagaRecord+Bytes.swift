@@ -53,7 +53,7 @@ extension SagaRecord {
     return writer.take()
   }
 
-  /// Gives the steps of an ended saga other keyspace IDs. A repeated request still matches.
+  /// Gives the steps of a saga other keyspace IDs. A repeated request still matches.
   package mutating func moveSteps(to successor: (KeyspaceID) -> KeyspaceID) {
     for at in operations.indices { operations[at].keyspace = successor(operations[at].keyspace) }
     digest = Self.movedDigest(title: title, operations)

@@ -111,12 +111,20 @@ extension ClusterMap {
     guard let index = keyspaces.firstIndex(where: { $0.name == name }) else {
       return .noSuchKeyspace
     }
+    let descriptor = removeKeyspace(at: index)
+    // The drop is more recent than the restore that was to replace the keyspace.
+    if staged?.replaced == descriptor.id { discardStaged() }
+    advanceEpoch()
+    return .keyspace(descriptor)
+  }
+
+  @discardableResult
+  mutating func removeKeyspace(at index: Int) -> KeyspaceDescriptor {
     let descriptor = keyspaces.remove(at: index)
     dropped.insert(descriptor.id)
     if version >= .third { formerKeyspaces.dropped(descriptor) }
     access.removeGrants { $0 == descriptor.id }
-    advanceEpoch()
-    return .keyspace(descriptor)
+    return descriptor
   }
 
   private mutating func setDefaultLevel(of name: String, to level: QuorumLevel) -> CommandResult {

@@ -99,6 +99,9 @@ package struct ClusterMap: Hashable, Sendable {
   /// Removes the fields that a build of `older` cannot decode. The keyspaces stay as they are.
   package mutating func lower(to older: ClusterVersion) {
     version = min(version, older)
+    guard older < .fourth else { return }
+    staged?.replaced = nil
+    staged?.isSwapping = false
     guard older < .third else { return }
     formerKeyspaces = FormerKeyspaces()
     lastBackupMilliseconds = 0
@@ -136,7 +139,8 @@ package struct ClusterMap: Hashable, Sendable {
   /// `RestoreState` follows, that state, and the `AccessTable`. Format 10 appends the
   /// `FormerKeyspaces` to format 9. Format 11 appends the u64 time of the last backup, a u8 whether
   /// the `StagedKeyspace` follows, that keyspace, and the restored names (u32 count; u16 length and
-  /// bytes).
+  /// bytes). Format 12 appends the u32 keyspace that the staged one replaces, and a u8 whether the
+  /// swap has begun.
   package func encode(into writer: inout ByteWriter) {
     let format = format
     writer.append(format)
@@ -169,17 +173,21 @@ package struct ClusterMap: Hashable, Sendable {
     staged?.encode(into: &writer)
     writer.append(UInt32(restoredNames.count))
     for name in restoredNames { writer.append(short: name) }
+    guard let staged, let replaced = staged.replaced else { return }
+    writer.append(replaced.rawValue)
+    writer.append(staged.isSwapping)
   }
 
   /// The oldest format that can hold the map.
   private var format: UInt8 {
+    if staged?.replaced != nil { return 12 }
     if lastBackupMilliseconds != 0 || staged != nil || !restoredNames.isEmpty { return 11 }
     if !formerKeyspaces.isEmpty { return 10 }
     if !access.isEmpty { return 9 }
     return version == .first ? 5 : restore != nil ? 8 : removedDirectoryIDs.isEmpty ? 6 : 7
   }
 
-  private static let formatVersion: UInt8 = 11
+  private static let formatVersion: UInt8 = 12
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
@@ -226,5 +234,9 @@ package struct ClusterMap: Hashable, Sendable {
     if try reader.readBool() { staged = try StagedKeyspace(from: &reader) }
     let names = try reader.readCount(limit: AccessLimits.tableBytes, minimumSize: 3, what: "names")
     for _ in 0..<names { restoredNames.append(try AccessTable.name(from: &reader)) }
+    guard format >= 12 else { return }
+    guard staged != nil else { throw .invalid("cluster map: no staged keyspace has a predecessor") }
+    staged?.replaced = KeyspaceID(try reader.read(UInt32.self))
+    staged?.isSwapping = try reader.readBool()
   }
 }

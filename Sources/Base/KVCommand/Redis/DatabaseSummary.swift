@@ -10,6 +10,9 @@ package struct DatabaseSummary: Hashable, Sendable {
   package var nextCollection = RedisRow.firstCollection
   /// The counters leave out the keys from this one on. It is `nil` once they cover all keys.
   package var uncounted: Bytes? = Bytes()
+  /// Whether no key has changed since the database's first entry, so that a restore may take it
+  /// over. Always false if that entry preceded `ClusterVersion.fourth`.
+  package var isUnwritten = false
 
   package init() {}
 
@@ -20,6 +23,7 @@ package struct DatabaseSummary: Hashable, Sendable {
   package mutating func replace(
     _ key: Bytes, deadline old: ExpiryDeadline?, by new: ExpiryDeadline?
   ) {
+    if !SuccessorFault.emptiedTakenForUnwritten.isPlanted { isUnwritten = false }
     if let uncounted, key >= uncounted { return }
     if let old {
       keys &-= 1
@@ -38,6 +42,7 @@ package struct DatabaseSummary: Hashable, Sendable {
     expiringKeys = 0
     deadlineSum = 0
     uncounted = nil
+    isUnwritten = false
   }
 
   /// The mean time to live of the keys with a deadline, at the elapsed time `now`.
@@ -46,15 +51,15 @@ package struct DatabaseSummary: Hashable, Sendable {
     return deadline - min(deadline, now)
   }
 
-  /// Encoding: u64 keys, u64 expiring keys, u128 sum, u64 next collection, u8 whether keys are
-  /// uncounted, and the first of them.
+  /// Encoding: u64 keys, u64 expiring keys, u128 sum, u64 next collection, u8 (bit 0: keys are
+  /// uncounted, bit 1: unwritten), and the first uncounted key.
   package var encoded: Bytes {
     var writer = ByteWriter(capacity: 41)
     writer.append(keys)
     writer.append(expiringKeys)
     writer.append(deadlineSum)
     writer.append(nextCollection)
-    writer.append(uncounted != nil)
+    writer.append(UInt8(uncounted == nil ? 0 : 1) | UInt8(isUnwritten ? 2 : 0))
     writer.append(raw: uncounted ?? Bytes())
     return writer.take()
   }
@@ -64,8 +69,10 @@ package struct DatabaseSummary: Hashable, Sendable {
     expiringKeys = try reader.read()
     deadlineSum = try reader.read()
     nextCollection = try reader.read()
-    uncounted = try reader.readBool() ? reader.readRest().detached() : nil
-    guard (RedisRow.firstCollection..<1 << 63).contains(nextCollection) else {
+    let flags = try reader.read(UInt8.self)
+    isUnwritten = flags & 2 != 0
+    uncounted = flags & 1 != 0 ? reader.readRest().detached() : nil
+    guard flags < 4, (RedisRow.firstCollection..<1 << 63).contains(nextCollection) else {
       throw .invalid("summary of a Redis database")
     }
   }

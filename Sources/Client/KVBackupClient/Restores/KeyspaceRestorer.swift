@@ -5,10 +5,18 @@ internal import KVWire
 
 /// Restores one keyspace into a running cluster. See docs/internals/restore.md.
 package struct KeyspaceRestorer: Sendable {
+  /// The number of versions that a replaced keyspace may use during the first load, if its versions
+  /// are not behind the clock anyway. It is small, because versions should stay behind the clock.
+  private static let versionHeadroom: UInt64 = 1 << 16
+  /// How often the rows are loaded, each time with more headroom.
+  private static let loadAttempts = 3
+
   private let cluster: TargetCluster
   private let source: BackupSource
   /// See `Restorer.discardsUnfinished`.
   package var discardsUnfinished = false
+  /// Whether to replace a keyspace of the same name even if it has been written.
+  package var replaces = false
 
   package init(host: any OperatorHost, source: BackupSource, timeout: TimeAmount) {
     cluster = TargetCluster(host: host, timeout: timeout, waitsForSpace: false)
@@ -22,54 +30,93 @@ package struct KeyspaceRestorer: Sendable {
         .notFound,
         "the backup has no keyspace '\(name)'; 'kvctl backup verify -o json' lists its keyspaces")
     }
-    try await cluster.awaitVersion(.third, toRestore: "one keyspace")
+    try await cluster.awaitVersion(
+      replaces ? .fourth : .third, toRestore: replaces ? "with --replace" : "one keyspace")
     // Refuse an unsuitable cluster early, because verifying a large backup takes long.
-    let partitions = try await suitableMap(for: old, as: newName).map.partitions
+    let partitions = try await plan(for: old, as: newName).map.partitions
     let backup = try VerifiedBackup(source, progress: cluster.host.makeProgress("verify"))
     try backup.checkConversion(
       of: old, toPartitions: partitions, discardsUnfinished: discardsUnfinished, host: cluster.host)
-    let (target, new) = try await cluster.repeatingIfOutdated {
-      let (map, new) = try await suitableMap(for: old, as: newName)
-      try await cluster.send(.entry(RestoreEntry(map.epoch, .stage(new))), to: .meta)
-      return (RestoreAttempt(cluster: cluster, map: map, id: map.epoch), new)
+    var headroom = Self.versionHeadroom
+    for _ in 0..<Self.loadAttempts {
+      do {
+        return try await restore(old, of: backup, as: newName, headroom: headroom)
+      } catch let overtaken as KeyspaceSwap.VersionsOvertaken {
+        headroom = 4 * max(headroom, overtaken.used)
+      }
+    }
+    throw OperatorError(interruptedBy: "the versions of keyspace '\(newName)' rise too fast")
+  }
+
+  private func restore(
+    _ old: KeyspaceDescriptor, of backup: VerifiedBackup, as name: String, headroom: UInt64
+  ) async throws {
+    let (map, new, replaced) = try await cluster.repeatingIfOutdated {
+      let plan = try await plan(for: old, as: name)
+      let step = plan.replaced.map { RestoreEntry.Step.stageReplacement(plan.new, replaced: $0.id) }
+      try await cluster.send(
+        .entry(RestoreEntry(plan.map.epoch, step ?? .stage(plan.new))), to: .meta)
+      return plan
+    }
+    let target = RestoreAttempt(cluster: cluster, map: map, id: map.epoch)
+    let swap = replaced.map {
+      KeyspaceSwap(target: target, old: $0, successor: new.id, isTakeover: !replaces)
     }
     do {
-      try await load(backup, old.id, as: new, target)
+      let before = try await swap?.inspect() ?? 0
+      let least = max(backup.highestVersion, swap == nil ? 0 : before + headroom) + 1
+      let version = try await load(backup, old.id, as: new, leastVersion: least, target)
+      if let last = try await swap?.fence(), last >= version, new.mode == .cp,
+        !SuccessorFault.successorVersionsFall.isPlanted
+      {
+        throw KeyspaceSwap.VersionsOvertaken(used: last - before)
+      }
+      try await RestoreAttempt.each(target.groups(of: new)) {
+        try await target.send(.seal(new.id, version: version), to: $0)
+      }
       try await cluster.send(.entry(RestoreEntry(target.id, .publish(new.id))), to: .meta)
     } catch {
-      // If this fails too, a repeated restore discards the rows.
+      // If this fails too, a repeated restore discards the rows, and a swap times out.
       await cluster.sendOnce(RestoreEntry(target.id, .abort))
       throw error is TargetCluster.Outdated ? OperatorError.restoreSuperseded : error
     }
   }
 
-  private func suitableMap(for old: KeyspaceDescriptor, as name: String) async throws
-    -> (map: ClusterMap, keyspace: KeyspaceDescriptor)
+  /// Returns the keyspace to stage and the one that it replaces, unless the cluster is unsuitable.
+  private func plan(for old: KeyspaceDescriptor, as name: String) async throws
+    -> (map: ClusterMap, new: KeyspaceDescriptor, replaced: KeyspaceDescriptor?)
   {
     let map = try await cluster.map()
     var new = old.moved(to: map.nextKeyspace, from: source.manifest.map, to: map)
     new.name = name
-    switch map.obstacle(toStaging: new) {
-    case nil: return (map, new)
-    case .tooManyKeyspaces: throw OperatorError.result(.tooManyKeyspaces)
+    let existing = map.keyspace(named: name)
+    if let existing, !replaces {
+      // A port creates a pinned keyspace at its first request, even if that only reads.
+      guard map.version >= .fourth, existing.pinnedPartition != nil,
+        try await cluster.isEmpty(existing)
+      else { throw OperatorError(nameTaken: name) }
+    }
+    // A group can only continue the revisions of a keyspace that it holds.
+    if new.pinnedPartition != nil, let home = existing?.pinnedPartition {
+      new.pinnedPartition = home
+    }
+    switch map.obstacle(toStaging: new, replacing: existing?.id) {
+    case nil: return (map, new, existing)
     case .restoreRefused(let refusal): throw OperatorError(refusal, in: map)
-    case .some:
-      throw OperatorError.failed(
-        .alreadyExists,
-        "keyspace '\(name)' already exists: give a free name with --as, or drop the keyspace first")
+    case let result?: throw OperatorError.result(result)
     }
   }
 
+  /// Returns the version of the restored records.
   private func load(
-    _ backup: VerifiedBackup, _ old: KeyspaceID, as new: KeyspaceDescriptor,
+    _ backup: VerifiedBackup, _ old: KeyspaceID, as new: KeyspaceDescriptor, leastVersion: UInt64,
     _ target: RestoreAttempt
-  ) async throws {
-    let groups = new.mode == .ap ? [] : new.pinnedPartition.map { [$0] } ?? target.partitions
+  ) async throws -> UInt64 {
     var elapsed = target.partitions.map { _ in UInt64(0) }
     // A client may hold a version of the backup's lineage, or of an earlier keyspace of this name.
     // The nodes' clocks decide, because the other keyspaces keep these versions forever.
-    var version = backup.highestVersion + 1
-    let opened = try await RestoreAttempt.each(groups) {
+    var version = leastVersion
+    let opened = try await RestoreAttempt.each(target.groups(of: new)) {
       ($0, try await target.send(.open(new.id), to: $0))
     }
     for case (let partition, .transaction(let state)) in opened {
@@ -79,8 +126,6 @@ package struct KeyspaceRestorer: Sendable {
     let converter = BackupConverter(
       backup.manifest, keyspaces: [old: new], elapsed: elapsed, version: LogIndex(version))
     try await RowLoader(backup: backup, target: target).load(convertedBy: converter)
-    try await RestoreAttempt.each(groups) { [version] in
-      try await target.send(.seal(new.id, version: version), to: $0)
-    }
+    return version
   }
 }

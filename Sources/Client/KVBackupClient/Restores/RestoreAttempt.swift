@@ -13,6 +13,11 @@ struct RestoreAttempt: Sendable {
 
   var partitions: [PartitionID] { map.partitionIDs }
 
+  /// The partitions whose Raft groups hold the keyspace's records.
+  func groups(of keyspace: KeyspaceDescriptor) -> [PartitionID] {
+    keyspace.mode == .ap ? [] : keyspace.pinnedPartition.map { [$0] } ?? partitions
+  }
+
   @discardableResult
   func send(_ step: RestoreEntry.Step, to partition: PartitionID) async throws -> CommandResult {
     let entry = RestoreEntry(id, step)

@@ -17,6 +17,7 @@ struct RestoreStages: Sendable {
   let access: AccessTable
 
   private var manifest: BackupManifest { backup.manifest }
+  private var keepsSagas: Bool { conversion?.keepsSagas ?? true }
   private var hasAPKeyspace: Bool { target.map.keyspaces.contains { $0.mode == .ap } }
 
   /// Does the work of the current stage, and returns the meta group's step that ends the stage.
@@ -34,27 +35,24 @@ struct RestoreStages: Sendable {
       // No replica accepts a write any more, so this result is final.
       guard try await target.cluster.isEmpty(target.map) else { return .cancel }
       guard let conversion else { return manifest.installStep(access: access) }
+      if keepsSagas, try await !target.cluster.isEmpty(.sagas) { return .cancel }
       return .install(conversion.keyspaces, dropped: [], next: conversion.next, access: access)
     case .loading:
-      let loader = RowLoader(backup: backup, target: target)
-      guard let conversion else {
-        try await loader.load(convertedBy: nil)
-        if hasAPKeyspace { try await target.forEachPartition { try await endAPRows(of: $0) } }
-        return .resume
+      if conversion != nil {
+        try await target.forEachPartition { try await target.send(.clear, to: $0) }
       }
-      try await target.forEachPartition { try await target.send(.clear, to: $0) }
-      let latest = manifest.partitions.map(\.cp.elapsedMilliseconds).max() ?? 0
-      let elapsed = Array(repeating: latest, count: target.map.partitions)
-      try await loader.load(
-        convertedBy: BackupConverter(manifest, keyspaces: conversion.byOldID, elapsed: elapsed))
+      try await RowLoader(backup: backup, target: target).load(convertedBy: converter)
+      if keepsSagas, hasAPKeyspace {
+        try await target.forEachPartition { try await endAPRows(of: $0) }
+      }
       return .resume
     case .resuming:
       try await target.forEachPartition {
         let step = manifest.activationStep(
-          of: conversion == nil ? $0 : nil, state, dropped: target.map.dropped)
+          of: keepsSagas ? $0 : nil, state, dropped: target.map.dropped)
         try await target.send(step, to: $0)
       }
-      for (saga, version) in backup.reservations where conversion == nil {
+      for (saga, version) in backup.reservations where keepsSagas {
         try await awaitStep(of: saga, version)
       }
       return .finish
@@ -62,6 +60,15 @@ struct RestoreStages: Sendable {
       try await target.forEachPartition { try await target.send(.unlock, to: $0) }
       return .finish
     }
+  }
+
+  private var converter: BackupConverter? {
+    guard let conversion else { return nil }
+    let own = manifest.partitions.map(\.cp.elapsedMilliseconds)
+    let latest = Array(repeating: own.max() ?? 0, count: target.map.partitions)
+    return BackupConverter(
+      manifest, keyspaces: conversion.byOldID, elapsed: keepsSagas ? own : latest,
+      keepsSagas: keepsSagas)
   }
 
   private func endAPRows(of partition: PartitionID) async throws {
@@ -92,12 +99,18 @@ struct KeyspaceConversion: Sendable {
   let keyspaces: [KeyspaceDescriptor]
   let next: KeyspaceID
   let byOldID: [KeyspaceID: KeyspaceDescriptor]
+  /// See `BackupConverter.keepsSagas`.
+  let keepsSagas: Bool
+  /// See `RestoreState.backup`.
+  let backupID: UInt64
 
   /// Returns `nil` if the rows can stay as they are, or an interrupted run has chosen that.
-  init?(of manifest: BackupManifest, to map: ClusterMap, isForced: Bool) {
+  init?(of manifest: BackupManifest, to map: ClusterMap, isForced: Bool, keepsSagas: Bool) {
     let source = manifest.map
     let isNeeded = isForced || !map.isUnused || map.partitions != source.partitions
-    guard map.restore.map({ $0.backup == manifest.convertedID }) ?? isNeeded else { return nil }
+    guard map.restore.map({ $0.backup != manifest.id }) ?? isNeeded else { return nil }
+    backupID = map.restore?.backup ?? (keepsSagas ? manifest.renumberedID : manifest.convertedID)
+    self.keepsSagas = backupID == manifest.renumberedID
     if map.restore?.stage == .loading || map.restore?.stage == .resuming {
       keyspaces = map.keyspaces
       next = map.nextKeyspace

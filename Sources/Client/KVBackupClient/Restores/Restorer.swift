@@ -68,7 +68,8 @@ package struct Restorer: Sendable {
       throw OperatorError.restoreSuperseded
     }
     if let restore = map.restore {
-      if [source.manifest.id, source.manifest.convertedID].contains(restore.backup) { return map }
+      let own = [source.manifest.id, source.manifest.convertedID, source.manifest.renumberedID]
+      if own.contains(restore.backup) { return map }
       throw OperatorError.failed(
         .failedPrecondition,
         "the cluster has an unfinished restore of another backup: run that restore again, or "
@@ -84,16 +85,27 @@ package struct Restorer: Sendable {
     return map
   }
 
+  /// Whether the backup has unfinished sagas, and only keyspaces such as those that ports create
+  /// for their readers keep the cluster from being unused.
+  private func canKeepSagas(of backup: VerifiedBackup, in map: ClusterMap) async throws -> Bool {
+    guard backup.unfinished.hasSagas, map.restore == nil, map.version >= .fourth,
+      map.partitions == backup.partitions.count, !map.hasHadAPKeyspace, map.dropped.isEmpty,
+      map.keyspaces.allSatisfy({ $0.id == .default || $0.pinnedPartition != nil })
+    else { return false }
+    return try await cluster.isEmpty(.sagas)
+  }
+
   private func restore(_ backup: VerifiedBackup, _ run: inout Run) async throws -> RestoredUsers {
     // This copy of the map only tracks the stages. It lacks the cluster's users and roles.
     var map = try await suitableMap(after: run.attempt)
     let target = try await cluster.accessReport()
     guard target.epoch == map.epoch else { throw TargetCluster.Outdated() }
     let conversion = KeyspaceConversion(
-      of: backup.manifest, to: map, isForced: run.forcesConversion)
+      of: backup.manifest, to: map, isForced: run.forcesConversion,
+      keepsSagas: try await canKeepSagas(of: backup, in: map))
     var access = RestoredUsers.table(from: backup.manifest.map.access, keepsTokens: keepsTokens)
-    if let conversion {
-      access.moveGrants { conversion.byOldID[$0]?.id }
+    if let conversion { access.moveGrants { conversion.byOldID[$0]?.id } }
+    if conversion?.keepsSagas == false {
       try backup.checkConversion(
         of: nil, toPartitions: map.partitions, discardsUnfinished: discardsUnfinished,
         host: cluster.host)
@@ -103,7 +115,7 @@ package struct Restorer: Sendable {
     if map.restore == nil {
       let step = backup.manifest.startStep(
         highestVersion: backup.highestVersion, wallMilliseconds: cluster.host.now.wallMilliseconds,
-        converts: conversion != nil)
+        as: conversion?.backupID)
       let start = RestoreEntry(map.epoch, step)
       try await cluster.send(.entry(start), to: .meta)
       _ = map.apply(start)

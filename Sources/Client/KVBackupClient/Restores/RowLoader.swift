@@ -50,7 +50,7 @@ struct RowLoader: Sendable {
     for plane in [Plane.cp, .ap] {
       var sources = backup.partitions.filter { converter?.needs($0, plane) ?? true }
       var file: VerifiedBackup.Pages?
-      try await send(plane, isConverted: converter != nil) {
+      try await send(plane, isConverted: converter?.keepsSagas == false) {
         guard let partition = sources.last else { return nil }
         if file == nil { file = try backup.pages(of: partition, plane) }
         guard let page = try file?.next() else {

@@ -58,6 +58,24 @@ struct TargetCluster: Sendable {
     }
   }
 
+  /// Waits until no node that responds has an older map than the meta group's leader has now.
+  func awaitMapOnReachableNodes() async throws {
+    let current = try await map()
+    let deadline = host.now.instant + timeout
+    while true {
+      let outcomes = await host.perform(
+        all: current.members.map { .status($0.node) }, timeout: min(timeout, Self.reportTimeout))
+      let epochs = outcomes.compactMap {
+        if case .status(let node) = $0 { node.epoch } else { nil }
+      }
+      if epochs.allSatisfy({ $0 >= current.epoch }) { return }
+      guard host.now.instant < deadline else {
+        throw OperatorError(interruptedBy: "a node does not receive the cluster map")
+      }
+      try await host.sleep(for: .milliseconds(20))
+    }
+  }
+
   func awaitVersion(_ version: ClusterVersion, for wait: TimeAmount, _ message: String) async throws
   {
     let deadline = host.now.instant + wait
@@ -74,8 +92,10 @@ struct TargetCluster: Sendable {
     _ version: ClusterVersion, toRestore subject: String?, for wait: TimeAmount = .seconds(5)
   ) async throws {
     let action = subject.map { "restore \($0)" } ?? "abort the restore"
-    try await awaitVersion(
-      version, for: wait, "cannot \(action): \(TransactionRefusal.needs(version).text)")
+    let reason =
+      "this feature needs cluster version \(version): finish the upgrade, and see "
+      + "'kvctl upgrade status'"
+    try await awaitVersion(version, for: wait, "cannot \(action): \(reason)")
   }
 
   /// Repeats `body` if its map was stale, or has changed since it was fetched.
@@ -132,20 +152,25 @@ struct TargetCluster: Sendable {
   /// Whether the cluster has no records. Before the third version, those of sagas count too.
   func isEmpty(_ map: ClusterMap) async throws -> Bool {
     for keyspace in map.keyspaces + (map.version < .third ? [.sagas] : []) {
-      var options = options
-      var query = ScanQuery(keysOnly: true, limit: 1)
-      options.keyspace = keyspace.name
-      options.consistency = keyspace.mode == .ap ? .all : nil
-      repeat {
-        let outcome = try await perform(.scan(query), options)
-        switch outcome {
-        case .page(let page): if !page.records.isEmpty { return false }
-        case .keyPage(let page): if !page.records.isEmpty { return false }
-        default: throw OperatorError.call(outcome)
-        }
-        query.advance(past: outcome)
-      } while query.token != nil
+      guard try await isEmpty(keyspace) else { return false }
     }
+    return true
+  }
+
+  func isEmpty(_ keyspace: KeyspaceDescriptor) async throws -> Bool {
+    var options = options
+    var query = ScanQuery(keysOnly: true, limit: 1)
+    options.keyspace = keyspace.name
+    options.consistency = keyspace.mode == .ap ? .all : nil
+    repeat {
+      let outcome = try await perform(.scan(query), options)
+      switch outcome {
+      case .page(let page): if !page.records.isEmpty { return false }
+      case .keyPage(let page): if !page.records.isEmpty { return false }
+      default: throw OperatorError.call(outcome)
+      }
+      query.advance(past: outcome)
+    } while query.token != nil
     return true
   }
 

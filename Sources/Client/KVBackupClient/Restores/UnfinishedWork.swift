@@ -18,6 +18,8 @@ struct UnfinishedWork: Sendable {
   /// The leases of each keyspace, and its Redis pops that wait for a confirmation.
   private var leases: [KeyspaceID: Names] = [:]
 
+  var hasSagas: Bool { !sagas.isEmpty }
+
   mutating func note(_ saga: SagaRecord) {
     sagas.append((saga.id.name.detached(), saga.operations.map(\.keyspace)))
   }

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVNodeContract
 internal import KVRaft
 internal import KVState
@@ -20,6 +21,7 @@ struct ApplyProgress: Sendable {
   private(set) var version: ClusterVersion
   /// See the properties of `GroupProgress`.
   private(set) var lineage: UInt32
+  private(set) var fence: KeyspaceFence?
   private var isLoadingAll: Bool
   /// The last staged keyspace, and the last index at which it was incomplete.
   private var staged: (keyspace: KeyspaceID, through: LogIndex)?
@@ -39,6 +41,7 @@ struct ApplyProgress: Sendable {
     digest = status.digest
     version = status.version
     lineage = status.lineage
+    fence = status.fence
     isLoadingAll = status.isLoading
     if let keyspace = status.stagedKeyspace { staged = (keyspace, status.appliedIndex) }
   }
@@ -138,6 +141,7 @@ struct ApplyProgress: Sendable {
     digest = result.digest
     version = result.version
     lineage = result.lineage
+    fence = result.fence
     isLoadingAll = result.isLoading
     if let keyspace = result.stagedKeyspace { staged = (keyspace, result.index) }
     return first

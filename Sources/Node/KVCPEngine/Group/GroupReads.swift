@@ -185,6 +185,11 @@ struct GroupReads: Sendable {
     guard !replica.applying.isLoading(read.command.keyspace, at: replica.appliedIndex) else {
       return fail(read, with: Refusals.restoreInProgress, in: &turn, &outputs)
     }
+    if let fence = replica.applying.fence, fence.refusesReads,
+      fence.keyspace == read.command.keyspace, !SwapFault.replacedKeyspaceRead.isPlanted
+    {
+      return fail(read, with: Refusals.keyspaceFenced, in: &turn, &outputs)
+    }
     var receipt = Receipt(
       served: read.served, node: turn.status.node, group: replica.group, term: replica.raft.term,
       index: replica.appliedIndex, replicas: read.served == .readIndex ? replica.raft.majority : 1)

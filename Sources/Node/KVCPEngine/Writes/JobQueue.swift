@@ -129,6 +129,10 @@ struct JobQueue: Sendable {
     job.unapplied = batches.compactMap { $0.keyspace == keyspace ? $0.effects : nil }
     job.isDiskFull = lackOfSpace != nil
     running = Running(number: job.number, keyspace: keyspace, calls: next, lackOfSpace: lackOfSpace)
+    let isFenced = replica.applying.fence?.keyspace == keyspace
+    guard !isFenced || CPEngineFault.replacedDatabaseServed.isPlanted else {
+      return discardJob(Refusals.keyspaceFenced, &outputs)
+    }
     outputs.jobs.append(job)
   }
 

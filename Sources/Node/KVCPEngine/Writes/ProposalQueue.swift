@@ -103,6 +103,10 @@ struct ProposalQueue: Sendable {
         "a pending proposal was skipped: its index \(first.index) is before the applied batch, "
           + "which starts at index \(firstIndex)")
       receipt.index = first.index
+      if case .restoreRefused(.fenced) = result.results[first.index - firstIndex] {
+        outputs.fail(caller, Refusals.keyspaceFenced)
+        continue
+      }
       outputs.reply(caller, .applied(result.results[first.index - firstIndex], receipt))
     }
   }

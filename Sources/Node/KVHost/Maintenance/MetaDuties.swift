@@ -6,13 +6,15 @@ internal import KVWire
 
 /// Generates the commands that the meta group's leader proposes on its own initiative, one at a
 /// time: the first version of the cluster map, the data directory ID and address of each contacted
-/// member, a higher cluster version, and replica moves.
+/// member, a higher cluster version, the abort of an abandoned swap, and replica moves.
 struct MetaDuties: Sendable {
   private var random: SeededRandom
   private var plan = MovePlan()
   /// The cluster map version and the unreachable nodes at the last time that no replica move was
   /// needed. Planning is skipped until one of the two changes.
   private var idleAt: (epoch: Epoch, unreachable: [NodeID])?
+  /// The restore that is swapping a keyspace, and when this leader first noticed that.
+  private var swap: (attempt: Epoch, since: Instant)?
 
   init(random: SeededRandom) { self.random = random }
 
@@ -20,6 +22,16 @@ struct MetaDuties: Sendable {
   mutating func leadershipEnded() {
     plan = MovePlan()
     idleAt = nil
+    swap = nil
+  }
+
+  private mutating func abortOfOverdueSwap(in map: ClusterMap, now: Instant) -> CommandBody? {
+    guard let staged = map.staged, staged.isSwapping, !SwapFault.swapNeverAborted.isPlanted else {
+      return nil
+    }
+    if swap?.attempt != staged.attempt { swap = (staged.attempt, now) }
+    guard let swap, now >= swap.since + HostLimits.swapTimeout else { return nil }
+    return .restore(RestoreEntry(staged.attempt, .abort))
   }
 
   mutating func next(
@@ -49,6 +61,7 @@ struct MetaDuties: Sendable {
       }
       return .meta(.bootstrap(first))
     }
+    if let abort = abortOfOverdueSwap(in: map, now: now) { return abort }
     for member in map.members {
       let met = met(member.node)
       let isNew = member.directoryID == 0 && met.directoryID != 0

@@ -72,6 +72,8 @@ struct RequestRouter: Sendable {
   private var partitions = 0
   /// The cp keyspaces whose gets and mutations need no further checks against the cluster map.
   private var plainKeyspaces: [KeyspaceID] = []
+  /// An ap keyspace that a restore is swapping. It has no log in which a fence could be set.
+  private var fencedKeyspace: KeyspaceID?
   private(set) var hasPinnedKeyspaces = false
   private(set) var histories: HistoryKeyspaces
   /// Whether the node has been admitted to participate in the cluster.
@@ -93,6 +95,8 @@ struct RequestRouter: Sendable {
     partitions = map.partitions
     hasPinnedKeyspaces = map.keyspaces.contains { $0.pinnedPartition != nil }
     histories.update(map)
+    let swapped = map.staged?.isSwapping == true ? map.staged?.replaced : nil
+    fencedKeyspace = map.keyspaces.first { $0.id == swapped && $0.mode == .ap }?.id
     let candidates = map.isBootstrapped && map.restore == nil ? map.keyspaces : []
     plainKeyspaces = candidates.filter { $0.mode == .cp && $0.pinnedPartition == nil }.map(\.id)
   }
@@ -159,7 +163,7 @@ struct RequestRouter: Sendable {
     _ command: Command, _ encoded: Bytes, _ request: Request, now: Instant
   ) -> Route {
     if case .mutate(let id, let key, let mutation) = command.body,
-      let keyspace = map.keyspace(id), keyspace.mode == .ap
+      let keyspace = map.keyspace(id), keyspace.mode == .ap, id != fencedKeyspace
     {
       return apRoute.write(
         keyspace, key, mutation, request, partition: partition(of: key), now: now)
@@ -207,7 +211,8 @@ struct RequestRouter: Sendable {
   }
 
   private func problem(withKeyspace id: KeyspaceID) -> Failure? {
-    id == .sagas || map.keyspace(id) != nil ? nil : Refusals.unlisted(id, in: map, on: node)
+    if id == fencedKeyspace { return Refusals.keyspaceFenced }
+    return id == .sagas || map.keyspace(id) != nil ? nil : Refusals.unlisted(id, in: map, on: node)
   }
 
   // MARK: Transactions and watches

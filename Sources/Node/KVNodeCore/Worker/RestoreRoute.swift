@@ -50,7 +50,10 @@ enum RestoreRoute {
       return .refused(isBehind ? behind : outdated)
     }
     switch request {
-    case .entry(let entry): return route(entry, of: group, map)
+    case .entry(let entry):
+      // A fence that precedes the swap would have no timeout.
+      if case .fence = entry.step, map.staged?.isSwapping != true { return .refused(behind) }
+      return route(entry, of: group, map)
     case .apWrites where stage != .loading: return .restore(group, .ap(.barrier))
     case .apRows(_, let page), .apWrites(_, let page):
       do throws(WireError) {
@@ -84,7 +87,7 @@ enum RestoreRoute {
     case .apRows, .apEnd: return false
     case .entry(let entry):
       switch entry.step {
-      case .open, .seal: return true
+      case .open, .seal, .inspect, .fence: return true
       case .rows: return map.restore == nil
       default: return false
       }
@@ -133,16 +136,23 @@ enum RestoreRoute {
       }
       return keyspaces.compactMap { problem(with: $0, map) }.first
         ?? problem(with: access, keyspaces: Set(ids), target: map.access)
-    case .stage(let keyspace): return problem(with: keyspace, map)
+    case .stage(let keyspace), .stageReplacement(let keyspace, _):
+      return problem(with: keyspace, map)
     case .open(let id), .seal(let id, _):
       return id == map.staged?.descriptor.id ? nil : "the keyspace is not the staged one"
+    case .inspect(let id):
+      return id == map.staged?.replaced ? nil : "the keyspace is not the replaced one"
+    case .fence(let fence):
+      let matches =
+        fence.keyspace == map.staged?.replaced && fence.successor == map.staged?.descriptor.id
+      return matches ? nil : "the keyspaces are not those of the swap"
     case .activate(let activation):
       let matches =
         activation.dropped == map.dropped && activation.versionBase == map.restore?.versionBase
       return matches ? nil : "the version base or the dropped keyspaces differ from the cluster map"
     case .start(0, _): return "the backup's ID is 0"
     case .start, .resume, .cancel, .finish, .lock, .rows, .unlock, .lockUsed, .clear, .abort,
-      .publish:
+      .publish, .beginSwap:
       return nil
     }
   }

@@ -103,6 +103,12 @@ struct BatchApplier {
         results.append(.done)
         continue
       }
+      // No session records this refusal, so that a retry can succeed if the swap is aborted.
+      if let fence = state.progress.fence, GroupFence.refuses(decoded, fence) {
+        advance(&state, to: entry, isOfSaga: false, isImported: decoded.isImported)
+        results.append(.restoreRefused(.fenced))
+        continue
+      }
       let at = BatchWrites.Position(request: request, entry: position)
       if !state.histories.isEmpty || !state.databases.isEmpty {
         decoded.check(against: state.histories, state.databases)
@@ -160,6 +166,7 @@ struct BatchApplier {
     result.lineage = state.progress.lineage
     result.isLoading = state.progress.isLoading
     result.stagedKeyspace = state.progress.stagedKeyspace
+    result.fence = state.progress.fence
     swap(&result.marks, &commands.marks)
     swap(&result.hasRestoredRecords, &commands.hasRestoredRecords)
   }

@@ -71,14 +71,30 @@ enum GroupRestore {
           elapsedMilliseconds: state.progress.elapsedMilliseconds, results: []))
     case .seal(let keyspace, let version) where isCurrent && !state.isDropped(keyspace):
       guard state.progress.stagedKeyspace == keyspace else { break }
-      state.progress.stagedKeyspace = nil
-      state.raiseVersions(to: version)
-      guard var head = state.histories[keyspace] else { break }
-      head.restore(atMicroseconds: version, now: state.progress.elapsedMilliseconds)
-      state.histories.set(head)
+      seal(keyspace, at: version, in: &state)
+    case .inspect(let keyspace): return GroupFence.inspect(keyspace, in: state)
+    case .fence(let fence): return GroupFence.set(fence, in: &state)
     default: return .restoreRefused(.outdated)
     }
     return .done
+  }
+
+  private static func seal(_ keyspace: KeyspaceID, at version: UInt64, in state: inout GroupState) {
+    state.progress.stagedKeyspace = nil
+    state.raiseVersions(to: version)
+    guard var head = state.histories[keyspace] else { return }
+    let now = state.progress.elapsedMilliseconds
+    head.restore(atMicroseconds: version, now: now)
+    // The revision of the replaced keyspace can be ahead of the clock. Its watchers resume at the
+    // next one, which must be below the floor.
+    if let fence = state.progress.fence, fence.successor == keyspace,
+      let resumed = state.histories[fence.keyspace]?.revision.next, head.revision <= resumed,
+      !SuccessorFault.successorRevisionsFall.isPlanted
+    {
+      head.revision = resumed.next
+      head.compact(to: head.revision, now: now)
+    }
+    state.histories.set(head)
   }
 
   /// A locked group takes any rows, and another group only those of its staged keyspace.
@@ -116,6 +132,7 @@ enum GroupRestore {
     records.batch.close()
     state.progress.isLoading = false
     state.progress.stagedKeyspace = nil
+    state.progress.fence = nil
     state.deadlines = DeadlineBounds()
     state.stagedSagaRows = StagedSagaRows()
     state.histories = HistoryTable()

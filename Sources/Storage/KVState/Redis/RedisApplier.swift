@@ -7,6 +7,9 @@ enum RedisApplier {
   /// Must precede the commit of the entry's keys.
   static func open(_ entry: RedisEntry, in state: inout GroupState) {
     var summary = state.databases[entry.keyspace] ?? DatabaseSummary()
+    if !state.databases.contains(entry.keyspace) {
+      summary.isUnwritten = state.progress.version >= .fourth
+    }
     summary.nextCollection = max(summary.nextCollection, entry.nextCollection)
     state.databases[entry.keyspace] = summary
   }

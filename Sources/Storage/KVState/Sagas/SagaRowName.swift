@@ -1,4 +1,4 @@
-internal import KVBase
+package import KVBase
 internal import KVSaga
 
 /// Builds the record keys of the internal keyspace `sagaState`, which holds a group's saga
@@ -20,7 +20,7 @@ package enum SagaRowName {
   }
 
   /// The key under which the sagas' write intents on a user key are stored.
-  static func of(_ keyspace: KeyspaceID, _ key: Bytes) -> Bytes {
+  package static func of(_ keyspace: KeyspaceID, _ key: Bytes) -> Bytes {
     var writer = ByteWriter()
     writer.append(Kind.key.rawValue)
     writer.append(keyspace.rawValue)

@@ -43,10 +43,12 @@ package struct BackupView<View: StateView> {
     var next: KeyName?
     let suffix = start.map { StateKey.suffix(of: key.record($0.keyspace, $0.key)) } ?? Bytes()
     try view.scanRecords(of: key, from: suffix, skipping: dropped) { suffix, value in
-      let row = BackupPage.Row(
+      var row = BackupPage.Row(
         keyspace: KeyspaceID(suffix.load(UInt32.self, at: 1)), key: suffix[5..<suffix.count],
         value: value)
       if row.isOmittedFromBackups { return true }
+      // Release 0.4.0 cannot decode this flag.
+      if row.summary?.isUnwritten == true { row = row.withoutCounts }
       if page.hasRoom(for: row) { page.append(row) } else { next = KeyName(row.keyspace, row.key) }
       return next == nil
     }

@@ -1,5 +1,5 @@
 package import KVBase
-internal import KVCommand
+package import KVCommand
 
 /// How far a group's log has been applied. Every apply batch stores this atomically with the data
 /// that it describes.
@@ -23,6 +23,8 @@ package struct GroupProgress: Hashable, Sendable {
   package var isLoading = false
   /// The keyspace whose rows the group accepts from that restore, if it restores only one.
   package var stagedKeyspace: KeyspaceID?
+  /// Always `nil` before `ClusterVersion.fourth`.
+  package var fence: KeyspaceFence?
   /// Keeps new versions above those of an earlier lineage. It is 0 if there was none.
   package var versionBase: UInt64 = 0
   /// The value of the `LineageMark` at `index`.
@@ -74,7 +76,7 @@ package struct ProgressRow: Hashable, Sendable {
 ///   session cutoff. After a restore, the first byte is 4, and the u64 attempt, the u8 lock flag
 ///   and the u64 version base follow the elapsed time. From the third cluster version on, the u32
 ///   lineage mark and a u8 (bit 0: no command in the term, bit 1: loading, bit 2: a u32 staged
-///   keyspace follows) come last.
+///   keyspace follows, bit 3: a `KeyspaceFence` follows) come last.
 /// - configuration: see `GroupConfiguration`
 /// - dropped keyspaces: u8 2, `KeyspaceIDSet`
 /// - cluster map: see `ClusterMap`
@@ -109,8 +111,10 @@ package enum GroupMetaFormat {
     guard progress.version >= .third else { return }
     writer.append(progress.lineage)
     let flags: UInt8 = (progress.awaitsCommand ? 1 : 0) | (progress.isLoading ? 2 : 0)
-    writer.append(flags | (progress.stagedKeyspace == nil ? 0 : 4))
+    let fields: UInt8 = (progress.stagedKeyspace == nil ? 0 : 4) | (progress.fence == nil ? 0 : 8)
+    writer.append(flags | fields)
     if let staged = progress.stagedKeyspace { writer.append(staged.rawValue) }
+    progress.fence?.encode(into: &writer)
   }
 
   package static func progress(from reader: inout ByteReader) throws(WireError) -> GroupProgress {
@@ -138,6 +142,7 @@ package enum GroupMetaFormat {
     progress.awaitsCommand = flags & 1 != 0
     progress.isLoading = flags & 2 != 0
     if flags & 4 != 0 { progress.stagedKeyspace = KeyspaceID(try reader.read(UInt32.self)) }
+    if flags & 8 != 0 { progress.fence = try KeyspaceFence(from: &reader) }
     return progress
   }
 

@@ -15,6 +15,9 @@ enum RestoreCommand {
       "restore only this keyspace, into a running cluster"),
     Flag("as", value: "NAME", isSetting: false, "with --keyspace, the name of the new keyspace"),
     Flag(
+      "replace", isSetting: false,
+      "with --keyspace, swap the contents of an existing keyspace and keep its grants"),
+    Flag(
       "discard-unfinished", isSetting: false,
       "omit the unfinished sagas and leases that cannot continue, and the keys of those leases"),
     Flag("abort", isSetting: false, "discard an unfinished restore instead of continuing it"),
@@ -26,6 +29,7 @@ enum RestoreCommand {
     examples: [
       ("kvctl backup restore /backups/monday", "restore all keyspaces, sagas and users"),
       ("kvctl backup restore nightly --keyspace carts --as old-carts", "restore one keyspace"),
+      ("kvctl backup restore nightly --keyspace carts --replace", "undo a bad write"),
       ("kvctl backup restore --abort", "discard an interrupted restore"),
     ],
     positionals: [Positional(location.name, optional: true, location.help)],
@@ -37,8 +41,12 @@ enum RestoreCommand {
         + " keyspaces. The cluster serves no data until the restore is complete. It keeps its own"
         + " users and roles, and whether it requires authentication. It gains the backup's users"
         + " and roles that have other names.",
-      "With --keyspace, the cluster keeps serving. The keyspace appears when it is complete, and"
-        + " its name must be free. Its grants are not restored.",
+      "With --keyspace, the cluster keeps serving. The keyspace appears when it is complete."
+        + " The backup's grants are not restored. The name must be free, or belong to a pinned"
+        + " keyspace that was never written, such as one that a port has created for a reader.",
+      "With --replace, an existing keyspace serves until the restored one takes its place and its"
+        + " grants. Its contents are then lost. If the command is interrupted, the keyspace has"
+        + " either its old or its new contents. This needs cluster version 4.",
       "Exits with 1 if the backup is incomplete or damaged, and with 3 if it lacks the keyspace."
         + " Exits with 4 if the cluster is not empty, the name is taken, the cluster version is too"
         + " low, or unfinished sagas or leases cannot continue. Exits with 5 if a node stays"
@@ -61,9 +69,10 @@ enum RestoreCommand {
       try await context.client.operate { host in
         var restorer = KeyspaceRestorer(host: host, source: source, timeout: timeout)
         restorer.discardsUnfinished = settings.isOn("discard-unfinished")
+        restorer.replaces = settings.isOn("replace")
         try await restorer.run(name, as: new)
       }
-      let text = "Keyspace '\(new)' was restored, without its grants."
+      let text = "Keyspace '\(new)' was restored. The backup's grants were not."
       return show(.object(["done": .bool(true), "keyspace": .text(new)]), [text], context)
     }
     let restored = try await context.client.operate { host in
@@ -83,7 +92,9 @@ enum RestoreCommand {
   private static func checkFlags(_ context: Context) throws(UsageError) {
     let settings = context.settings
     guard !settings.isOn("abort") else {
-      guard settings.has("keyspace") || settings.has("as") else { return }
+      guard settings.has("keyspace") || settings.has("as") || settings.isOn("replace") else {
+        return
+      }
       throw UsageError("--abort takes no keyspace: a cluster has at most one unfinished restore")
     }
     guard context.positional(0) != nil else {
@@ -91,6 +102,9 @@ enum RestoreCommand {
     }
     guard settings.has("keyspace") || !settings.has("as") else {
       throw UsageError("--as needs --keyspace")
+    }
+    guard settings.has("keyspace") || !settings.isOn("replace") else {
+      throw UsageError("--replace needs --keyspace")
     }
     guard !settings.has("keyspace") || !settings.isOn("keep-tokens") else {
       throw UsageError("--keep-tokens does not apply to --keyspace, which restores no users")

@@ -15,6 +15,11 @@ import Testing
       "abort": ["abort", "clear", "cancel", "unlock", "finish"],
     ],
     "keyspace-restored": ["keyspace": ["stage", "open", "rows", "seal", "publish"]],
+    "keyspace-replaced": [
+      "replace": [
+        "stageReplacement", "inspect", "open", "rows", "beginSwap", "fence", "seal", "publish",
+      ]
+    ],
   ]
 
   @Test(.fullOnly, arguments: steps.keys.sorted())

@@ -9,7 +9,7 @@ import Testing
     .fullOnly,
     arguments: [
       "cluster-restored", "cluster-snapshot", "cluster-backup", "cluster-recovered",
-      "keyspace-restored",
+      "keyspace-restored", "keyspace-replaced",
     ])
   func aClusterIsRestoredWhileClientsRun(name: String) throws {
     var seed: UInt64 = 1
