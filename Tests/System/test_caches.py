@@ -155,6 +155,12 @@ def drop_and_restore(app: Application) -> None:
     app.permit()
 
 
+def restore_and_replace(app: Application) -> None:
+    backup = app.cluster.folder / "backup"
+    for keyspace in KEYSPACES:
+        app.kvctl.run("backup", "restore", backup, "--keyspace", keyspace, "--replace")
+
+
 def revoke_and_grant(app: Application) -> None:
     app.permit("revoke")
     assert not app.served("revoked")
@@ -177,6 +183,7 @@ def remove_and_add_user(app: Application) -> None:
 CHANGES = [
     (drop_and_create, False, False),
     (drop_and_restore, True, False),
+    (restore_and_replace, True, False),
     (revoke_and_grant, True, True),
     (remove_and_add_user, True, True),
 ]
