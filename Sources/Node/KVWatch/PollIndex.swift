@@ -15,15 +15,28 @@ struct PollIndex: Sendable {
     let isWholeKey: Bool
   }
 
-  private struct Bucket: Sendable {
+  private struct Selection: Hashable, Sendable {
+    let keyspace: KeyspaceID
     let range: KeyRange
     /// In ascending order.
     let partitions: [PartitionID]
+
+    init(_ request: WatchRequest) {
+      keyspace = request.keyspace
+      range = request.range
+      partitions = request.cursors.map(\.partition)
+    }
+  }
+
+  private struct Bucket: Sendable {
+    let selection: Selection
     /// The slots of the polls.
     var polls: [Int] = []
   }
 
   private var buckets: [Anchor: [Bucket]] = [:]
+  /// The position of each bucket in its anchor's list, because many ranges can share an anchor.
+  private var places: [Selection: Int] = [:]
   /// The lengths of the prefix anchors in ascending order, each with its number of anchors.
   private var prefixLengths: [(length: Int, anchors: Int)] = []
   /// The position of each parked poll in its bucket, by slot.
@@ -35,9 +48,11 @@ struct PollIndex: Sendable {
     let anchor = Self.anchor(of: request)
     var list = buckets.removeValue(forKey: anchor) ?? []
     if list.isEmpty { count(anchor, by: 1) }
-    let at = Self.position(of: request, in: list) ?? list.count
+    let selection = Selection(request)
+    let at = places[selection] ?? list.count
     if at == list.count {
-      list.append(Bucket(range: request.range, partitions: request.cursors.map(\.partition)))
+      places[selection] = at
+      list.append(Bucket(selection: selection))
     }
     while positions.count <= slot { positions.append(0) }
     positions[slot] = list[at].polls.count
@@ -47,16 +62,21 @@ struct PollIndex: Sendable {
 
   mutating func remove(_ slot: Int, _ request: WatchRequest) {
     let anchor = Self.anchor(of: request)
-    guard var list = buckets.removeValue(forKey: anchor),
-      let at = Self.position(of: request, in: list)
+    guard var list = buckets.removeValue(forKey: anchor), let at = places[Selection(request)]
     else { preconditionFailure("the poll in slot \(slot) is not parked") }
     let last = list[at].polls.removeLast()
     if last != slot {
       list[at].polls[positions[slot]] = last
       positions[last] = positions[slot]
     }
-    if list[at].polls.isEmpty { list.remove(at: at) }
+    if list[at].polls.isEmpty { removeBucket(at: at, from: &list) }
     store(list, at: anchor)
+  }
+
+  private mutating func removeBucket(at place: Int, from list: inout [Bucket]) {
+    list.swapAt(place, list.count - 1)
+    places[list[place].selection] = place
+    places[list.removeLast().selection] = nil
   }
 
   /// Removes the polls that the change matches, and appends their slots to `slots`.
@@ -75,12 +95,15 @@ struct PollIndex: Sendable {
     _ anchor: Anchor, _ key: Bytes, _ partition: PartitionID, _ slots: inout [Int]
   ) {
     func matches(_ bucket: Bucket) -> Bool {
-      bucket.range.contains(key) && bucket.partitions.contains(partition)
+      bucket.selection.range.contains(key) && bucket.selection.partitions.contains(partition)
     }
-    guard let list = buckets[anchor], list.contains(where: matches) else { return }
+    guard var list = buckets[anchor], list.contains(where: matches) else { return }
     for bucket in list where matches(bucket) { slots += bucket.polls }
+    for at in (0..<list.count).reversed() where matches(list[at]) {
+      removeBucket(at: at, from: &list)
+    }
     // An update keeps the stored anchor, so the table does not retain the change's buffer.
-    store(list.filter { !matches($0) }, at: anchor)
+    store(list, at: anchor)
   }
 
   private mutating func store(_ list: [Bucket], at anchor: Anchor) {
@@ -97,13 +120,6 @@ struct PollIndex: Sendable {
     }
     prefixLengths[at].anchors += difference
     if prefixLengths[at].anchors == 0 { prefixLengths.remove(at: at) }
-  }
-
-  private static func position(of request: WatchRequest, in list: [Bucket]) -> Int? {
-    list.firstIndex {
-      $0.range == request.range
-        && $0.partitions.elementsEqual(request.cursors) { $0 == $1.partition }
-    }
   }
 
   private static func anchor(of request: WatchRequest) -> Anchor {

@@ -35,6 +35,20 @@ import Testing
     #expect(parts?.map(\.status) == [.ok, .ok] && parts?[0].changes.map(\.key) == ["a/1"])
   }
 
+  @Test func rangesThatShareAnAnchorAreRemovedAndWokenSeparately() throws {
+    var bench = WatchBench()
+    let callers = try (10..<40).map { try bench.poll(KeyRange(from: Bytes("\($0)"), to: nil)) }
+    bench.turn()
+    var outputs = NodeOutputs()
+    for at in [0, 29, 7, 8] { bench.watches.cancel(callers[at], &outputs) }
+    for (key, woken): (Bytes, [Int]) in [("13", [1, 2, 3]), ("20", [4, 5, 6, 9, 10])] {
+      bench.put(key)
+      #expect(Set(bench.turn().map(\.caller)) == Set(woken.map { callers[$0] }))
+    }
+    bench.put("99")
+    #expect(bench.turn().count == 18 && bench.watches.pollCount == 0)
+  }
+
   @Test func anUnavailableReplicaEndsTheWait() throws {
     var bench = WatchBench(partitions: 2)
     try bench.poll(after: [0, 0])

@@ -70,17 +70,17 @@ struct ElectionCalls {
   {
     let put = RevisionOperation.put(
       key: key, value: value ?? Bytes(), lease: lease, returnsPrevious: false)
-    var leader = Self.oldest(name)
-    leader.content = .keysOnly
+    let contenders = RevisionOperation.range(Self.firstKeys(2, in: Self.keys(of: name)))
     while call.isOpen {
-      // Reading the leader also checks the permission for the wait before the key is written.
+      // Two keys show whether there is another contender. Reading them also checks the permission
+      // for the wait before the key is written.
       let state = try await transaction(
-        if: [Self.created(key, at: 0)], then: [put, .range(leader)],
-        else: [.range(RangeQuery(.key(key))), .range(leader)])
+        if: [Self.created(key, at: 0)], then: [put, contenders],
+        else: [.range(RangeQuery(.key(key))), contenders])
       let existing = state.succeeded ? nil : state.records.first
       var own = Contender(
         header: state.header, created: existing?.stamp.created ?? state.header.revision,
-        written: state.header.revision, hasWon: state.records.last?.key == key)
+        written: state.header.revision, hasWon: state.records.allSatisfy { $0.key == key })
       guard let existing else { return own }
       if own.hasWon, value == nil || value == existing.value { return own }
       let update = try await transaction(
@@ -94,20 +94,27 @@ struct ElectionCalls {
   }
 
   /// Returns once `key` is the oldest one.
+  ///
+  /// Finding the key that was created just before it would read all contenders. Any older key must
+  /// go first, so it waits for the younger one of the nearest older keys on both sides. With
+  /// sequential lease IDs that is its predecessor, and with random ones it waits O(log n) times.
   private func wait(in name: Bytes, as key: Bytes, _ own: Contender) async throws -> ResponseHeader
   {
-    var query = Self.oldest(name)
-    query.descending = true
-    query.maximumCreated = own.created.previous
-    query.content = .keysOnly
+    let all = Self.keys(of: name)
+    var before = Self.firstKeys(1, in: KeyRange(from: all.from, to: key))
+    var after = Self.firstKeys(1, in: KeyRange(from: key, to: all.to))
+    before.descending = true
+    before.maximumCreated = own.created.previous
+    after.maximumCreated = own.created.previous
     let isQueued = Self.created(key, at: own.created)
     do {
       while true {
         do {
-          let state = try await transaction(if: [isQueued], then: [.range(query)])
+          let state = try await transaction(if: [isQueued], then: [.range(before), .range(after)])
           guard state.succeeded else { throw EtcdError(.unknown, "mutex: session is expired") }
-          guard let predecessor = state.records.first else { return state.header }
-          let range = KeyRange(key: predecessor.key)
+          let older = state.records.max { $0.stamp.created < $1.stamp.created }
+          guard let older else { return state.header }
+          let range = KeyRange(key: older.key)
           try await KeyFollower.follow(range, after: state.header.revision, call, store) {
             $0.kind == .put
           }
@@ -124,7 +131,7 @@ struct ElectionCalls {
       // its lease.
       let isOwn = RevisionComparison(.key(key), .modified, .equal, number: own.written.rawValue)
       let hasWon = RevisionComparison(
-        query.keys, .created, .greater, number: query.maximumCreated.rawValue)
+        .range(all), .created, .greater, number: own.created.previous.rawValue)
       let delete = RevisionOperation.delete(.key(key), returnsPrevious: false)
       _ = try? await transaction(
         if: [isOwn], then: [.transaction([hasWon], then: [], otherwise: [delete])])
@@ -182,9 +189,19 @@ struct ElectionCalls {
     }
   }
 
+  private static func keys(of name: Bytes) -> KeyRange {
+    KeyRange(prefix: Bytes(name.array + [UInt8(ascii: "/")]))
+  }
+
+  private static func firstKeys(_ limit: Int64, in range: KeyRange) -> RangeQuery {
+    var query = RangeQuery(.range(range), limit: limit)
+    query.content = .keysOnly
+    query.counts = false
+    return query
+  }
+
   private static func oldest(_ name: Bytes) -> RangeQuery {
-    var query = RangeQuery(
-      .range(KeyRange(prefix: Bytes(name.array + [UInt8(ascii: "/")]))), limit: 1)
+    var query = RangeQuery(.range(keys(of: name)), limit: 1)
     query.sortField = .created
     query.counts = false
     return query

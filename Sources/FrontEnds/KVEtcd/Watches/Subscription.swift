@@ -14,8 +14,6 @@ final class Subscription {
   var wasActive = false
   /// The revision at which a progress notification is due.
   var notifiesAt: Revision?
-  /// Whether it is in its stream's queue of stalled watchers.
-  var isStalled = false
   /// Whether it has dropped events, and has not read them again yet.
   var isRereading = false
   /// The large revision for which it reads again.

@@ -25,9 +25,10 @@ final class WatchDelivery: @unchecked Sendable {
   private let call: EtcdCall
   private let store: CallerStore
   private(set) var watchers: [Int64: Subscription] = [:]
-  private var stalled: [Subscription] = []
-  /// The suspended watchers. The first one stays here until it has started.
-  private var starting: [Subscription] = []
+  /// The IDs of the watchers that wait for the stream to drain.
+  private var stalled = LinkedQueue<Int64>()
+  /// The IDs of the suspended watchers. The first one stays here until it has started.
+  private var starting = LinkedQueue<Int64>()
   private var barrier: Barrier?
   private var highestSent: Revision = 0
   private var heldBytes = 0
@@ -37,6 +38,7 @@ final class WatchDelivery: @unchecked Sendable {
   private var awaitsPermit = false
 
   private var largePages: RequestGate { call.service.streams.largePages }
+  private var firstStarting: Subscription? { starting.first.flatMap { watchers[$0] } }
 
   init(_ call: EtcdCall, _ store: CallerStore) {
     self.call = call
@@ -46,7 +48,7 @@ final class WatchDelivery: @unchecked Sendable {
   func add(_ watcher: Subscription) {
     watchers[watcher.id] = watcher
     call.service.streams.watchers += 1
-    starting.append(watcher)
+    starting.append(watcher.id)
     startNext()
   }
 
@@ -54,16 +56,16 @@ final class WatchDelivery: @unchecked Sendable {
     guard watchers.removeValue(forKey: watcher.id) != nil else { return }
     call.service.streams.watchers -= 1
     changeBuffer(of: watcher) { watcher.suspend() }
-    if watcher.isStalled { stalled.removeAll { $0 === watcher } }
-    starting.removeAll { $0 === watcher }
+    stalled.remove(watcher.id)
+    starting.remove(watcher.id)
     passBarrier(watcher)
     call.transport.hold(bytes: heldBytes)
     startNext()
   }
 
   func stop() {
-    stalled = []
-    starting = []
+    stalled = LinkedQueue()
+    starting = LinkedQueue()
     releasePermit()
     barrier.take()?.done.resume()
     for watcher in watchers.values { remove(watcher) }
@@ -71,19 +73,18 @@ final class WatchDelivery: @unchecked Sendable {
 
   func drained() {
     startNext()
-    while !call.transport.isCongested, !stalled.isEmpty {
-      let watcher = stalled.removeFirst()
-      watcher.isStalled = false
-      step(watcher)
+    while !call.transport.isCongested, let id = stalled.first {
+      stalled.remove(id)
+      if let watcher = watchers[id] { step(watcher) }
     }
   }
 
   // MARK: Events
 
   private func startNext() {
-    guard !call.transport.isCongested, starting.first?.isSuspended ?? true else { return }
+    guard !call.transport.isCongested, firstStarting?.isSuspended ?? true else { return }
     releasePermit()
-    guard let next = starting.first, next.isSuspended, !awaitsPermit else { return }
+    guard let next = firstStarting, next.isSuspended, !awaitsPermit else { return }
     let pages = next.assembles == nil ? 1 : EtcdLimits.largeRevisionPages
     awaitsPermit = next.isRereading && !acquirePermit(pages: pages)
     guard !awaitsPermit else { return largePages.whenOpen { [weak self] in self?.permitIsFree() } }
@@ -100,8 +101,8 @@ final class WatchDelivery: @unchecked Sendable {
     let large = watcher.buffer.unfinishedRevision(above: EtcdLimits.smallPageBytes)
     let needsMorePermits = large != nil && watcher.assembles == nil
     if !needsMorePermits, let large { watcher.assembles = large }
-    if watcher === starting.first, watcher.hasStarted {
-      starting.removeFirst()
+    if watcher.id == starting.first, watcher.hasStarted {
+      starting.remove(watcher.id)
       watcher.isRereading = false
       watcher.assembles = nil
     }
@@ -113,12 +114,11 @@ final class WatchDelivery: @unchecked Sendable {
       changeBuffer(of: watcher) { watcher.suspend() }
       watcher.isRereading = true
       watcher.assembles = large
-      starting.append(watcher)
+      starting.append(watcher.id)
     } else if !call.transport.isCongested {
       deliver(watcher, now)
-    } else if !watcher.isStalled {
-      watcher.isStalled = true
-      stalled.append(watcher)
+    } else {
+      stalled.append(watcher.id)
     }
     call.transport.hold(bytes: heldBytes)
     startNext()

@@ -18,8 +18,8 @@ final class WatchStream: StreamHandler, @unchecked Sendable {
   private let call: EtcdCall
   private let store: CallerStore
   private let delivery: WatchDelivery
-  /// The first element is running.
-  private var queue: [Work] = [] { didSet { call.backlog = queue.count } }
+  /// The first element is running. `EtcdCall.backlog` limits the length.
+  private var queue = RingQueue<Work>(limit: .max) { didSet { call.backlog = queue.count } }
   private var nextID: Int64 = 0
   private var nextNotification = SystemClock.instant() + EtcdLimits.progressInterval
 
@@ -54,7 +54,7 @@ final class WatchStream: StreamHandler, @unchecked Sendable {
     call.run { [self] in
       while call.isOpen, let next = queue.first {
         try await run(next)
-        queue.removeFirst()
+        _ = queue.popFirst()
       }
     }
   }
