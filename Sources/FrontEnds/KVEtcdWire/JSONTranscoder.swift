@@ -101,7 +101,17 @@ package struct JSONTranscoder: Sendable {
     write(message, as: schema, into: &json)
   }
 
-  private func write(_ message: Bytes, as type: Schema, into json: inout [UInt8]) {
+  /// Returns the JSON of a field with this content and name, if necessary by calling `encode`.
+  package typealias Cache = (_ content: Bytes, _ name: String, _ encode: () -> [UInt8]) -> [UInt8]
+
+  /// Writes a response, and takes the JSON of the messages that follow its header from `cache`.
+  package func write(_ response: Bytes, into json: inout [UInt8], cache: @escaping Cache) {
+    write(response, as: schema, into: &json, cache: cache)
+  }
+
+  private func write(
+    _ message: Bytes, as type: Schema, into json: inout [UInt8], cache: Cache? = nil
+  ) {
     var reader = ProtoReader(message)
     var previous = 0
     var isInList = false
@@ -122,7 +132,16 @@ package struct JSONTranscoder: Sendable {
         json += (isInList ? ":[" : ":").utf8
       }
       switch (kind, value) {
-      case (.message(let nested), .bytes(let range)): write(message[range], as: nested, into: &json)
+      case (.message(let nested), .bytes(let range)):
+        guard let cache, number > 1 else {
+          write(message[range], as: nested, into: &json)
+          break
+        }
+        json += cache(message[range], field.name) {
+          var encoded = [UInt8]()
+          write(message[range], as: nested, into: &encoded)
+          return encoded
+        }
       case (.outermost, .bytes(let range)): write(message[range], into: &json)
       default: Self.scalar(kind, value, in: message).write(into: &json)
       }

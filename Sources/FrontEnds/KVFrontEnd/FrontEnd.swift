@@ -58,6 +58,7 @@ package final class FrontEnd: Sendable {
   private let isCutOff = Atomic(false)
   /// The calls of `untilStop` in progress.
   private let waits = Locked((lastID: UInt64(0), all: [UInt64: Wait]()))
+  package let events = EncodedEvents()
   private let pool: Locked<ClientPool>
   private let refusals = Locked((trail: AuditTrail(), isSummaryScheduled: false))
 

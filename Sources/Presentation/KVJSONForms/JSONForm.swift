@@ -38,6 +38,11 @@ package struct JSONForm: Sendable {
   }
 
   package func json(_ event: WatchEvent) -> JSON {
+    .object(members(of: event) + [.init("token", .text(event.token.description))])
+  }
+
+  /// The members that are the same for all receivers of the event.
+  package func members(of event: WatchEvent) -> [JSON.Member] {
     var members = [JSON.Member("event", .text(event.kind.rawValue))]
     if !event.key.isEmpty {
       members += self.members("key", Bytes(event.key))
@@ -47,8 +52,7 @@ package struct JSONForm: Sendable {
     if event.kind != .listed {
       members.append(.init("partition", .integer(Int64(event.partition))))
     }
-    members.append(.init("token", .text(event.token.description)))
-    return .object(members)
+    return members
   }
 }
 

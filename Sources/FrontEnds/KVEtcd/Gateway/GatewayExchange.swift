@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVCommand
 internal import KVEtcdWire
+internal import KVFrontEnd
 internal import KVGRPC
 internal import KVHTTP
 internal import KVLoop
@@ -82,13 +83,21 @@ final class GatewayExchange: CallTransport, @unchecked Sendable {
     for message in messages { call.receive(message) }
     if call.method.streamsRequests { call.endInput() }
     let isLine = call.method.streamsResponses
+    let events = call.service.frontEnd.events
     for await _ in signals.stream {
       while !queue.isEmpty, !Task.isCancelled {
         let message = queue.removeFirst()
         let json = try await ParserExecutor.run(bodyBytes: message.count) { [responses] in
-          var json = Array((isLine ? "{\"result\":" : "").utf8)
-          responses.write(Bytes(message), into: &json)
-          if isLine { json += "}\n".utf8 }
+          var json = [UInt8]()
+          guard isLine else {
+            responses.write(Bytes(message), into: &json)
+            return json
+          }
+          json += "{\"result\":".utf8
+          responses.write(Bytes(message), into: &json) { content, name, encode in
+            events.encoding(of: content, as: "etcd \(name)", encode)
+          }
+          json += "}\n".utf8
           return json
         }
         await write(json)

@@ -1,27 +1,51 @@
 internal import KVBase
 internal import KVCoordination
+internal import KVFrontEnd
 
 /// A server-sent event that has not been encoded yet.
 struct StreamEvent: Sendable {
   /// The approximate memory that the event holds.
   var bytes = 0
-  let encode: @Sendable () -> [UInt8]
+  let encode: @Sendable (EncodedEvents) -> [UInt8]
+
+  private static func head(_ name: String, id: String?) -> [UInt8] {
+    Array(((id.map { "id: \($0)\n" } ?? "") + "event: \(name)\ndata: ").utf8)
+  }
 
   static func frame(_ name: String, id: String? = nil, _ data: JSON) -> [UInt8] {
-    var frame = Array(((id.map { "id: \($0)\n" } ?? "") + "event: \(name)\ndata: ").utf8)
+    var frame = head(name, id: id)
     data.write(into: &frame)
     frame += "\n\n".utf8
     return frame
   }
 
+  /// Returns a frame with the receiver's own token as its ID and as the last member of its data.
+  /// `object` is the JSON of the other members, of which there must be one.
+  static func frame(_ name: String, token: String, object: [UInt8]) -> [UInt8] {
+    var frame = head(name, id: token)
+    let end = Array(",\"token\":\(JSON.quoted(token))}\n\n".utf8)
+    frame.reserveCapacity(frame.count + object.count + end.count)
+    frame += object.dropLast()
+    frame += end
+    return frame
+  }
+
   /// The first event of a watch.
   static func start(token: String) -> StreamEvent {
-    StreamEvent { frame("start", id: token, fields: [.init("token", .text(token))]) }
+    StreamEvent { _ in frame("start", id: token, fields: [.init("token", .text(token))]) }
   }
 
   /// Returns a frame whose data repeats the name in the field `event`.
   static func frame(_ name: String, id: String? = nil, fields: [JSON.Member]) -> [UInt8] {
     frame(name, id: id, .object([JSON.Member("event", .text(name))] + fields))
+  }
+}
+
+extension JSON {
+  var encoded: [UInt8] {
+    var bytes = [UInt8]()
+    write(into: &bytes)
+    return bytes
   }
 }
 

@@ -20,6 +20,7 @@ final class EventStream<Source: EventSource>: @unchecked Sendable {
   private var source: Source
   private let client: Client
   private let quotas: StreamQuotas
+  private let shared: EncodedEvents
   private let runner: MachineRunner
   private var events: ArraySlice<StreamEvent> = []
   /// The memory of `events`, which includes the sent ones until all are sent.
@@ -33,6 +34,7 @@ final class EventStream<Source: EventSource>: @unchecked Sendable {
     self.source = source
     client = call.client
     quotas = call.streams
+    shared = call.frontEnd.events
     runner = MachineRunner(call.client)
   }
 
@@ -110,8 +112,8 @@ final class EventStream<Source: EventSource>: @unchecked Sendable {
   }
 
   private func sendNextEvents(to output: ResponseStream) async {
-    let step = try? await ParserExecutor.run(bodyBytes: eventBytes) { [events] in
-      Self.encode(events)
+    let step = try? await ParserExecutor.run(bodyBytes: eventBytes) { [events, shared] in
+      Self.encode(events, shared)
     }
     guard let step, !Task.isCancelled else { return }
     events = events.dropFirst(step.events)
@@ -122,11 +124,13 @@ final class EventStream<Source: EventSource>: @unchecked Sendable {
     output.send(step.bytes)
   }
 
-  private static func encode(_ events: ArraySlice<StreamEvent>) -> (bytes: [UInt8], events: Int) {
+  private static func encode(_ events: ArraySlice<StreamEvent>, _ shared: EncodedEvents)
+    -> (bytes: [UInt8], events: Int)
+  {
     var bytes = [UInt8]()
     var rest = events
     while !Task.isCancelled, bytes.count < APILimits.streamStepBytes, let event = rest.popFirst() {
-      if bytes.isEmpty { bytes = event.encode() } else { bytes += event.encode() }
+      if bytes.isEmpty { bytes = event.encode(shared) } else { bytes += event.encode(shared) }
     }
     return (bytes, events.count - rest.count)
   }

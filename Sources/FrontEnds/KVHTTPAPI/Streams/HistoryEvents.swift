@@ -2,6 +2,7 @@ internal import KVBase
 internal import KVClient
 internal import KVCommand
 internal import KVCoordination
+internal import KVFrontEnd
 internal import KVJSONForms
 
 /// The events of a watch with revisions, with the fields of `kvctl watch --revision -o json`.
@@ -43,10 +44,15 @@ struct HistoryEvents: EventSource {
 
   private static func event(_ event: RevisionEvent?, _ cursor: HistoryCursor) -> StreamEvent {
     StreamEvent(bytes: MemoryLayout<HistoryWatcher.Item>.stride + (event?.encodedSize ?? 0)) {
+      shared in
       let change = event.map { HistoryChange($0) }
-      let token = cursor.text
+      var content = ByteWriter(capacity: event?.encodedSize ?? 0)
+      event?.encode(into: &content)
+      let object = shared.encoding(of: content.take(), as: "history") {
+        Call.form.json(change, token: nil).encoded
+      }
       return StreamEvent.frame(
-        change?.kind.rawValue ?? "progress", id: token, Call.form.json(change, token: token))
+        change?.kind.rawValue ?? "progress", token: cursor.text, object: object)
     }
   }
 }

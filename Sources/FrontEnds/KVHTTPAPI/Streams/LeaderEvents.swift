@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVCommand
 internal import KVCoordination
+internal import KVFrontEnd
 internal import KVJSONForms
 
 /// The current leader of an election, followed by its changes.
@@ -27,15 +28,17 @@ struct LeaderEvents: EventSource {
     let event: StreamEvent
     switch machine.take() {
     case let record??:
-      event = StreamEvent(bytes: record.value.count) {
-        let token = JSON.Member("token", .unsigned(record.version.rawValue))
-        return StreamEvent.frame(
-          "leader", fields: [token] + Call.form.members("value", record.value))
+      event = StreamEvent(bytes: record.value.count) { shared in
+        shared.encoding(of: record.value, as: "leader \(record.version.rawValue)") {
+          let token = JSON.Member("token", .unsigned(record.version.rawValue))
+          return StreamEvent.frame(
+            "leader", fields: [token] + Call.form.members("value", record.value))
+        }
       }
-    case .some(nil): event = StreamEvent { StreamEvent.frame("vacant", fields: []) }
+    case .some(nil): event = StreamEvent { _ in StreamEvent.frame("vacant", fields: []) }
     case nil:
       guard hasReadAgain, let latest, now >= latest + APILimits.quietTime else { return [] }
-      event = StreamEvent { StreamEvent.frame("progress", fields: []) }
+      event = StreamEvent { _ in StreamEvent.frame("progress", fields: []) }
     }
     latest = now
     return [event]

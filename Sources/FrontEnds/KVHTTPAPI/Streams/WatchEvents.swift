@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVClient
 internal import KVCoordination
+internal import KVFrontEnd
 internal import KVJSONForms
 
 /// The events of a watch, with the fields of `kvctl watch -o json`.
@@ -36,15 +37,22 @@ struct WatchEvents: EventSource {
       // Every partition reports progress, but each token covers all of them.
       if item.kind == .progress, !hasEnded, now < latest + APILimits.quietTime { continue }
       latest = now
-      events.append(StreamEvent(bytes: item.bytes) { Self.frame(item) })
+      events.append(StreamEvent(bytes: item.bytes) { Self.frame(item, $0) })
     }
     times = (first, latest)
     return events
   }
 
-  private static func frame(_ item: WatchItem) -> [UInt8] {
+  private static func frame(_ item: WatchItem, _ shared: EncodedEvents) -> [UInt8] {
     let event = WatchEvent(item)
-    return StreamEvent.frame(
-      event.kind.rawValue, id: event.token.description, Call.form.json(event))
+    var content = ByteWriter(capacity: item.bytes)
+    content.append(item.partition.rawValue)
+    content.append(item.version.rawValue)
+    content.append(short: item.key)
+    content.append(raw: item.value)
+    let object = shared.encoding(of: content.take(), as: "watch \(event.kind.rawValue)") {
+      JSON.object(Call.form.members(of: event)).encoded
+    }
+    return StreamEvent.frame(event.kind.rawValue, token: event.token.description, object: object)
   }
 }
