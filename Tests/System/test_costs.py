@@ -81,7 +81,8 @@ def read_verdict(client, request: bytes) -> tuple[str, object]:
         reply = client.receive()[1].data
         # A transaction that reads too much has the result 31.
         is_refused = reply[0] in (3, 8) or (reply[2], reply[30:31]) == (1, b"\x1f")
-        return "refused" if is_refused else {0: "ran", 7: "denied"}[reply[0]], reply[:200]
+        verdict = {0: "ran", 7: "denied"}.get(reply[0], "failed")
+        return "refused" if is_refused else verdict, reply[:200]
     if isinstance(client, RESPClient):
         reply = [client.read() for _ in re.findall(rb"\*\d+\r\n", request)][-1]
         if not isinstance(reply, ErrorReply) or re.search(VALUE_ERRORS, reply):

@@ -131,21 +131,13 @@ package struct ClientCore: Sendable {
     let deadline = now.instant + options.timeout
     let inserted = calls.insert(
       Call(id: id, work: work, options: options, began: now.instant, deadline: deadline))
-    if isLimited {
-      concurrency.admit(inserted, &calls, now: now.instant)
-    } else if calls[inserted.slot].work.servesWatch {
-      calls.addToWatches(id, inserted.slot)
-    }
+    if isLimited { concurrency.admit(inserted, &calls, now: now.instant) }
     run(now, &outputs)
   }
 
   /// Completes a call as cancelled. Does nothing if the call has already completed.
   package mutating func cancel(_ id: CallID, now: Now, into outputs: inout ClientOutputs) {
     if let slot = calls.slot(of: id) {
-      // A parked poll counts against the node's limit on watches.
-      if calls[slot].work.isWatch, case .sent(let peer, let stream) = calls[slot].state {
-        outputs.send(.cancel, to: peer, stream: stream, from: outputs.sendBytes.count)
-      }
       perform(.refuse(.cancelled, .none, "the call was cancelled"), slot, now, &outputs)
     }
     run(now, &outputs)
@@ -370,6 +362,8 @@ package struct ClientCore: Sendable {
         continue
       } else if let verdict = cluster.comparison.conclude(&cluster.peers, now.instant, &outputs) {
         handle(verdict, now, &outputs)
+      } else if let request = calls.abandoned.popLast() {
+        cluster.peers.cancel(request.stream, of: request.call, at: request.peer, &outputs)
       } else {
         return
       }

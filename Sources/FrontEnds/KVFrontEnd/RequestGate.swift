@@ -1,40 +1,68 @@
 internal import KVBase
 package import KVClient
+package import KVNodeContract
 
 /// Limits how many requests of one kind run at once, because each can need much memory. The others
-/// wait in order of arrival.
+/// wait in order of arrival, and users take turns.
 ///
 /// The gate is open while fewer than `limit` places are taken. A large request can take several
-/// places, even if that exceeds the limit, so that small requests cannot starve it.
+/// places, even if that exceeds the limit, so that small requests cannot starve it. An
+/// authenticated user gets only the share of the places that `UserShares` describes.
 package final class RequestGate: Sendable {
   private struct Waiter {
-    let id: UInt64
+    let user: UserID
     /// The number of places that the waiter gets with its admission.
     let places: Int
     let admit: @Sendable () -> Void
   }
 
   private struct State {
+    let limit: Int
     var taken = 0
-    /// Each port limits its requests, and thus this queue.
-    var waiters: [Waiter] = []
+    var shares = UserShares()
+    /// Each port limits its requests, and thus the waiters.
+    var waiters: [UInt64: Waiter] = [:]
+    /// The ID of a waiter that has left stays until its turn.
+    var order = FairQueue<UInt64>()
     var lastID: UInt64 = 0
+
+    func admits(_ user: UserID) -> Bool {
+      user == .anonymous ? taken < limit : shares.admits(user, free: limit - taken)
+    }
+
+    /// Negative places are returned.
+    mutating func take(_ places: Int, for user: UserID) {
+      taken += places
+      shares.add(places, for: user)
+    }
+
+    mutating func admitNext() -> Waiter? {
+      var order = exchange(&self.order, with: FairQueue())
+      defer { self.order = order }
+      while let id = order.popFirst(where: { admits($0) }) {
+        guard let waiter = waiters.removeValue(forKey: id) else { continue }
+        take(waiter.places, for: waiter.user)
+        return waiter
+      }
+      return nil
+    }
   }
 
   private let name: String
   private let limit: Int
-  private let state = Locked(State())
+  private let state: Locked<State>
 
   package init(_ name: String, limit: Int) {
     self.name = name
     self.limit = limit
+    state = Locked(State(limit: limit))
   }
 
   /// Returns whether the request may run at once. If so, the caller must call `leave`.
-  package func enterIfOpen(places: Int = 1) -> Bool {
+  package func enterIfOpen(places: Int = 1, for user: UserID = .anonymous) -> Bool {
     state.withLock { state in
-      guard state.taken < limit else { return false }
-      state.taken += places
+      guard state.admits(user) else { return false }
+      state.take(places, for: user)
       return true
     }
   }
@@ -42,27 +70,30 @@ package final class RequestGate: Sendable {
   /// Calls `retry` when the gate is open and the earlier waiters have had their turn. It reserves
   /// no place, so it suits a gate that only one thread uses.
   package func whenOpen(_ retry: @escaping @Sendable () -> Void) {
-    if enterOrQueue(places: 0, admit: retry) == nil { retry() }
+    if enterOrQueue(Waiter(user: .anonymous, places: 0, admit: retry)) == nil { retry() }
   }
 
   /// Returns the ID of the waiter, or `nil` if the gate is open and the places were taken.
-  private func enterOrQueue(places: Int, admit: @escaping @Sendable () -> Void) -> UInt64? {
+  private func enterOrQueue(_ waiter: Waiter) -> UInt64? {
     state.withLock { state in
-      guard state.taken >= limit else {
-        state.taken += places
+      guard !state.admits(waiter.user) else {
+        state.take(waiter.places, for: waiter.user)
         return nil
       }
       state.lastID += 1
-      state.waiters.append(Waiter(id: state.lastID, places: places, admit: admit))
+      state.waiters[state.lastID] = waiter
+      state.order.append(state.lastID, for: waiter.user)
       return state.lastID
     }
   }
 
   /// Returns when the request may run. Unless this throws, the caller must call `leave`.
-  package func enter(within timeout: Duration) async throws(KVError) {
-    if enterIfOpen() { return }
+  package func enter(for user: UserID = .anonymous, within timeout: Duration) async throws(KVError)
+  {
+    if enterIfOpen(for: user) { return }
     let (admission, admit) = AsyncStream.makeStream(of: Void.self)
-    guard let id = enterOrQueue(places: 1, admit: { admit.finish() }) else { return }
+    let waiter = Waiter(user: user, places: 1, admit: { admit.finish() })
+    guard let id = enterOrQueue(waiter) else { return }
     // The wait ends with the admission, the timeout or the cancellation of the task.
     await withTaskGroup(of: Void.self) { group in
       group.addTask { for await _ in admission {} }
@@ -70,32 +101,21 @@ package final class RequestGate: Sendable {
       await group.next()
       group.cancelAll()
     }
-    let isAdmitted = state.withLock { state in
-      guard let at = state.waiters.firstIndex(where: { $0.id >= id }), state.waiters[at].id == id
-      else { return true }
-      state.waiters.remove(at: at)
-      return false
-    }
+    let isAdmitted = state.withLock { $0.waiters.removeValue(forKey: id) == nil }
     guard !isAdmitted else { return }
     throw KVError(
       .rejected, .unavailable, "overloaded: too many \(name) are running (\(limit)); retry later")
   }
 
   /// Returns a request's places, and admits waiters while the gate is open.
-  package func leave(places: Int = 1) {
-    var next = nextWaiter(afterFreeing: places)
+  package func leave(places: Int = 1, for user: UserID = .anonymous) {
+    var next = state.withLock { state in
+      state.take(-places, for: user)
+      return state.admitNext()
+    }
     while let waiter = next {
       waiter.admit()
-      next = nextWaiter(afterFreeing: 0)
-    }
-  }
-
-  private func nextWaiter(afterFreeing places: Int) -> Waiter? {
-    state.withLock { state in
-      state.taken -= places
-      guard state.taken < limit, !state.waiters.isEmpty else { return nil }
-      state.taken += state.waiters[0].places
-      return state.waiters.removeFirst()
+      next = state.withLock { $0.admitNext() }
     }
   }
 }

@@ -3,6 +3,7 @@ internal import KVClient
 package import KVFrontEnd
 package import KVHTTP
 package import KVLoop
+internal import KVNodeContract
 internal import KVWire
 
 /// The routes of `--http-api`. It translates each request into calls of a client that has the
@@ -68,8 +69,8 @@ package struct HTTPAPI: HTTPService {
           client: client, arguments: arguments, body: try route.decode(body), frontEnd: frontEnd,
           user: user, streams: streams)
         let gate = try route.isScan || WatchRoute.startsWithPage(route, arguments) ? scans : nil
-        try await gate?.enter(within: try call.options().timeout)
-        defer { gate?.leave() }
+        try await gate?.enter(for: UserID(name: user), within: try call.options().timeout)
+        defer { gate?.leave(for: UserID(name: user)) }
         return try await route.handler(call)
       } catch {
         var problem = Problem(error)

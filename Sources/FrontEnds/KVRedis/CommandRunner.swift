@@ -26,6 +26,11 @@ final class CommandRunner {
     case exec(QueuedTransaction)
     case pubsub([Bytes])
     case info([Bytes])
+
+    var onlyScans: Bool {
+      guard case .database(let arguments) = self else { return false }
+      return ["scan", "keys", "dbsize", "randomkey"].contains(arguments[0].keyword)
+    }
   }
 
   private let client: ClientState

@@ -58,6 +58,9 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     isBusy && blocking?.isSleeping != true || connection.pendingBytes > 0
   }
   var hasSentAllReplies: Bool { !connection.mayHaveLostOutput && connection.pendingBytes == 0 }
+  /// Whether `task` only scans a database, so that it can end with the connection.
+  private var isScanning = false
+
   private var isBlocked: Bool { blocking?.isBlocked == true }
 
   // MARK: Events of the connection
@@ -117,6 +120,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     memoryTimer.take()?.close()
     runner.subscriber.removeAll(isClosing: true)
     order.clientLeft()
+    if isScanning { task?.cancel() }
     guard let blocking else { return limitCurrentCall() }
     blocking.cancel()
     // A running pop waits for its reply, in order to put the element back.
@@ -325,8 +329,10 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     _ call: CommandRunner.Call, for caller: Caller, on store: isolated RedisStore
   ) {
     isBusy = true
+    isScanning = call.onlyScans
     task = Task(executorPreference: table.executor) { [self] in
       let replies = await runner.perform(call, for: caller, on: store)
+      isScanning = false
       for reply in replies { send(reply) }
       callEnded(replies)
     }

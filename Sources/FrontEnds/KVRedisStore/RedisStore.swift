@@ -4,6 +4,7 @@ internal import KVClientCore
 internal import KVCommand
 package import KVFrontEnd
 package import KVLoop
+internal import KVNodeContract
 package import KVRESP
 package import KVRedisCommands
 internal import KVWire
@@ -164,7 +165,7 @@ package actor RedisStore {
     }
     do {
       try await awaitTurnToScan(for: caller)
-      defer { shared.scans.leave() }
+      defer { shared.scans.leave(for: UserID(name: caller.user.name)) }
       if case .flushAll = command { return try await flushAll(for: caller) }
       return try await withDatabase(of: caller) { database throws(StoreError) in
         try await run(command, in: database)
@@ -176,7 +177,8 @@ package actor RedisStore {
 
   private func awaitTurnToScan(for caller: Caller) async throws(StoreError) {
     let timeout = try admit(caller).remainingTime
-    do { try await shared.scans.enter(within: timeout) } catch {
+    do { try await shared.scans.enter(for: UserID(name: caller.user.name), within: timeout) } catch
+    {
       throw StoreError(withoutEffect: error)
     }
   }

@@ -159,7 +159,7 @@ package struct APEngine: Sendable {
   }
 
   /// Fails the callers' reads that are still in progress.
-  package mutating func cancel(_ callers: Set<Caller>, _ outputs: inout NodeOutputs) {
+  package mutating func cancel(_ callers: AbandonedRequests, _ outputs: inout NodeOutputs) {
     for at in replicas.indices {
       let found = replicas[at]?.cancelReads(of: callers, using: &shared) ?? []
       for caller in found { outputs.fail(caller, Refusals.cancelled) }
@@ -246,6 +246,9 @@ package struct APEngine: Sendable {
     replicas[at]?.queryCompleted(
       for: query.purpose, with: response, using: &shared, given: status, into: &outputs)
   }
+
+  /// The query's read has been cancelled, or fails at its deadline.
+  package mutating func queryStopped(_ number: UInt64) { _ = shared.queries.finish(number) }
 
   // MARK: Moves
 

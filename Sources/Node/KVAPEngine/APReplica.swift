@@ -100,7 +100,7 @@ struct APReplica: Sendable {
       let actions = antiEntropy.repair(command, for: caller, in: set, using: &shared, given: status)
       local.execute(actions, using: &shared, given: status, into: &outputs)
     case .read, .multiGet, .scan:
-      if reads.isFull || !shared.hasRoomForReads {
+      if reads.isFull || !shared.hasRoomForReads(of: caller.user) {
         shared.fail(caller, with: status.overloaded("reads"), into: &outputs)
       } else {
         reads.begin(request, for: caller, on: &local, using: &shared, into: &outputs)
@@ -129,7 +129,7 @@ struct APReplica: Sendable {
 
   /// Drops the callers' reads on this replica, and returns the callers that had one.
   mutating func cancelReads(
-    of callers: Set<Caller>, using shared: inout APSharedState
+    of callers: AbandonedRequests, using shared: inout APSharedState
   ) -> [Caller] {
     reads.isEmpty ? [] : reads.cancel(callers, counting: &shared.usage)
   }

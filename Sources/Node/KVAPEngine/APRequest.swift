@@ -10,11 +10,13 @@ enum Requester: Equatable, Sendable {
   /// A saga step, by its number in `SagaWrites`.
   case sagaStep(UInt32)
 
-  /// Describes the client to the driver, which schedules state queries by connection.
-  func readingClient(isHeld: Bool) -> NodeOutputs.ReadingClient? {
+  /// Describes the client to the driver, which schedules state queries by connection and user.
+  func readingClient(until deadline: Instant, isHeld: Bool) -> NodeOutputs.ReadingClient? {
     guard case .client(let caller) = self else { return nil }
-    return NodeOutputs.ReadingClient(connection: caller.connection, isHeld: isHeld)
+    return NodeOutputs.ReadingClient(caller: caller, deadline: deadline, isHeld: isHeld)
   }
+
+  var user: UserID { if case .client(let caller) = self { caller.user } else { .anonymous } }
 }
 
 /// A client's call to one partition.

@@ -95,6 +95,14 @@ package struct AccessGate: Sendable {
       || policy.enforcement != .provisional && clients[connection]?.permissions != nil
   }
 
+  /// It is `mutating` only so that a caller in another module does not copy the gate first.
+  package mutating func user(of connection: ConnectionID) -> UserID {
+    guard policy.enforcement != .off, let at = clients.index(forKey: connection) else {
+      return .anonymous
+    }
+    return clients.values[at].user
+  }
+
   /// Removes and returns a client that has lost permissions, with the GOAWAY to send to it.
   package mutating func nextDismissal() -> (ConnectionID, Goaway)? { dismissals.popLast() }
   package var hasDismissals: Bool { mutating get { !dismissals.isEmpty } }

@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVCommand
+internal import KVNodeContract
 internal import KVWire
 
 /// The identity and the permissions of one client connection.
@@ -10,6 +11,7 @@ struct ClientAccess: Sendable {
   private(set) var identity: Result<Principal, AuthenticationFailure> = .failure(.noCredentials)
   /// `nil` if the client may send no request. Unrestricted while authentication is off.
   private(set) var permissions: Permissions?
+  private(set) var user = UserID.anonymous
   private var hasRateLimit = false
   /// The last client ID on this connection, and its replacement.
   private var session = (sent: ClientID.none, bound: ClientID.none)
@@ -38,6 +40,7 @@ struct ClientAccess: Sendable {
 
   mutating func evaluate(_ policy: AccessPolicy, now: Now) {
     identity = policy.authenticate(credential, wallMilliseconds: now.wallMilliseconds)
+    user = UserID(name: name)
     hasRateLimit = (principal?.requestsPerSecond ?? 0) > 0
     permissions =
       switch policy.enforcement {

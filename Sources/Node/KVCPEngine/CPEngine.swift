@@ -85,14 +85,16 @@ package struct CPEngine: Sendable {
     return true
   }
 
-  /// Fails the callers' reads that are waiting for a heartbeat round or an index.
+  /// Fails the reads that wait for a heartbeat round or an index, and the waiting `ScanningWrites`.
   package mutating func cancel(
-    _ callers: Set<Caller>, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    _ abandoned: AbandonedRequests, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    abandonCalls(in: &turn, where: callers.contains)
-    let hasReads = callers.contains { turn.shared.readBudget.isHeld(by: $0.connection) }
+    abandonCalls(in: &turn, where: abandoned.cancelled.contains)
+    let hasReads =
+      abandoned.cancelled.contains { turn.shared.readBudget.isHeld(by: $0.connection) }
+      || abandoned.disconnected.contains { turn.shared.readBudget.isHeld(by: $0) }
     guard hasReads else { return }
-    for slot in table.live { table[slot].reads.cancel(callers, in: &turn, &outputs) }
+    for slot in table.live { table[slot].cancel(abandoned, in: &turn, &outputs) }
   }
 
   /// Returns a replica's status for watches, and briefly makes it apply entries without delay.
@@ -214,14 +216,18 @@ package struct CPEngine: Sendable {
     // If the replica was removed during the read, the result may be empty or come from the state of
     // a newer replica of the group. Fail the read in that case.
     guard let found, let slot = table.slot(of: read.replica) else {
-      let failure =
-        turn.now.instant > read.deadline
-        ? turn.status.overloaded("read thread pool")
-        : Refusals.removed(read.receipt.group, turn.status.node)
+      let failure = Refusals.removed(read.receipt.group, turn.status.node)
       return read.fail(failure, &turn.shared.readBudget, &outputs)
     }
     if read.repeatable != nil { _ = touch(slot) }
     table[slot].readDone(read, found, in: &turn, &outputs)
+  }
+
+  package func readStopped(_ number: UInt64, in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
+    guard let read = turn.shared.reads.finish(number) else { return }
+    let isLate = turn.now.instant > read.deadline
+    let failure = isLate ? turn.status.overloaded("read thread pool") : Refusals.cancelled
+    read.fail(failure, &turn.shared.readBudget, &outputs)
   }
 
   package mutating func executed(

@@ -37,6 +37,10 @@ package enum CPLimits {
   /// next job waits.
   package static var jobBatches: Int { 64 }
   package static var jobEntries: Int { 4 }
+  /// Maximum number of a user's unapplied `ScanningWrites` per group. Further ones wait. After one
+  /// that was not applied within `quickScanningWrite`, the user may have only one.
+  static var scanningWrites: Int { 8 }
+  static var quickScanningWrite: TimeAmount { .milliseconds(100) }
   /// Maximum number of waiting reads per group. Further reads get RESOURCE_EXHAUSTED.
   package static var waitingReads: Int { 16_384 }
 }

@@ -7,6 +7,8 @@ package import KVWire
 package enum CPRequest: Sendable {
   /// An encoded command, exactly as the client sent it.
   case mutate(Bytes)
+  /// An encoded history operation that both writes and reads ranges. See `ScanningWrites`.
+  indirect case scanningWrite(Bytes, deadline: Instant)
   case read(ReadCommand, ReadConstraints)
   /// A request that the leader executes in a job.
   indirect case call(LeaderJob.Call)
@@ -17,6 +19,8 @@ package struct ReadConstraints: Sendable {
   package var level: Consistency
   /// The read fails if it is still waiting for a heartbeat round or an index at this time.
   package var deadline: Instant
+  /// Whether the client has set the deadline. It then also ends the reading of the state.
+  package var hasClientDeadline = true
   /// For session reads: the index that must be applied first.
   var after: LogIndex?
   /// For stale reads: the maximum acceptable age of the state.

@@ -19,7 +19,7 @@ struct OpenReads: Sendable {
     var repeatable: PendingRead?
 
     func reply(_ found: AppliedRead, _ budget: inout ReadBudget, _ outputs: inout NodeOutputs) {
-      budget.release(bytes, of: caller.connection)
+      budget.release(bytes, of: caller)
       // Report the index that was actually read, which may have advanced since the read was issued.
       // A session that has seen those entries must not later read older state on another replica.
       var receipt = receipt
@@ -28,7 +28,7 @@ struct OpenReads: Sendable {
     }
 
     func fail(_ failure: Failure, _ budget: inout ReadBudget, _ outputs: inout NodeOutputs) {
-      budget.release(bytes, of: caller.connection)
+      budget.release(bytes, of: caller)
       outputs.fail(caller, failure)
     }
   }

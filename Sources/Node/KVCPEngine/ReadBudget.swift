@@ -2,9 +2,9 @@ internal import KVBase
 internal import KVCommand
 internal import KVNodeContract
 
-/// Limits the memory that pending cp reads hold, per node and per connection. A read is charged
-/// from its request until its reply, whether it waits for a heartbeat round, an index or a read
-/// thread.
+/// Limits the memory that pending cp reads hold, per node, per connection and per user. A read is
+/// charged from its request until its reply, whether it waits for a heartbeat round, an index or a
+/// read thread.
 ///
 /// A waiting read stops retaining its connection's receive buffer after about
 /// `WaitingReads.longestAttachment`, so the charged bytes approximate the memory actually held.
@@ -20,6 +20,9 @@ struct ReadBudget: Sendable {
   private var bytes = 0
   /// Bytes held per connection. Never iterated, because dictionary order is not deterministic.
   private var connections: [ConnectionID: Int] = [:]
+  /// The reads of authenticated users: their number, and each user's bytes and number.
+  private var userReads = 0
+  private var users = (bytes: UserShares(), reads: UserShares())
 
   init(_ limits: MemoryLimits = MemoryLimits()) { self.limits = limits }
 
@@ -53,23 +56,45 @@ struct ReadBudget: Sendable {
     return bytes
   }
 
-  /// Charges a read. Returns false if that would exceed the node's or the connection's limit. A
-  /// limit does not apply if no other read counts against it.
-  mutating func reserve(_ cost: Int, for connection: ConnectionID) -> Bool {
-    guard bytes + cost <= limits.heldReadBytes || bytes == 0 else { return false }
+  /// Returns the bytes to charge for a write that waits in `ScanningWrites`.
+  static func cost(ofWrite command: Bytes) -> Int { overhead + command.count }
+
+  /// Charges a read. Returns false if that would exceed the node's limit, the connection's limit or
+  /// the user's share. A limit does not apply if no other read counts against it.
+  mutating func reserve(_ cost: Int, for caller: Caller) -> Bool {
+    guard bytes + cost <= limits.heldReadBytes || bytes == 0, hasShare(caller.user) else {
+      return false
+    }
     let limit = limits.connectionReadBytes
     func charge(_ held: inout Int) -> Bool {
       let fits = held == 0 || held + cost <= limit || CPEngineFault.heldReadsUnbounded.isPlanted
       if fits { held += cost }
       return fits
     }
-    guard charge(&connections[connection, default: 0]) else { return false }
+    guard charge(&connections[caller.connection, default: 0]) else { return false }
     bytes += cost
+    count(1, bytes: cost, for: caller.user)
     return true
   }
 
-  mutating func release(_ cost: Int, of connection: ConnectionID) {
+  /// Without authentication, there is no other user to leave room for.
+  private func hasShare(_ user: UserID) -> Bool {
+    user == .anonymous
+      || users.bytes.admits(user, free: limits.heldReadBytes - bytes)
+        && users.reads.admits(user, free: NodeLimits.openReads - userReads)
+  }
+
+  private mutating func count(_ reads: Int, bytes: Int, for user: UserID) {
+    guard user != .anonymous else { return }
+    userReads += reads
+    users.reads.add(reads, for: user)
+    users.bytes.add(bytes, for: user)
+  }
+
+  mutating func release(_ cost: Int, of caller: Caller) {
+    let connection = caller.connection
     bytes -= cost
+    count(-1, bytes: -cost, for: caller.user)
     func subtract(from held: inout Int) -> Int {
       held -= cost
       return held

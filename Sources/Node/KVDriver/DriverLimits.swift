@@ -14,6 +14,7 @@ package struct DriverLimits: Sendable {
   package var turnReplyBytes = 4 << 20
   /// Maximum number of concurrent client reads from disk; others wait. The first limit is for
   /// single records. The second is for scans and multi-gets, whose replies can be megabytes each.
+  /// One user gets at most half of each.
   package var recordReads = 32
   package var pageReads = 8
   /// Maximum bytes of values that a node's ap reads hold while they wait for other replicas.
@@ -48,7 +49,8 @@ package struct DriverLimits: Sendable {
     var share = self
     share.turnReplyBytes = workers.share(of: turnReplyBytes)
     share.recordReads = workers.share(of: recordReads)
-    share.pageReads = workers.share(of: pageReads)
+    // With only one, a user's long read would block all others.
+    share.pageReads = max(workers.share(of: pageReads), min(pageReads, 2))
     share.apReadBytes = workers.share(of: apReadBytes)
     share.jobThreads = max(2, workers.share(of: jobThreads))
     // A group's lookup needs a part for each read thread.

@@ -184,7 +184,9 @@ package final class NodeDriver<IO: NodeIO> {
   /// The timers of requests and of background work are set while outputs show that work.
   /// `outputs` is `inout` only for speed.
   private func noteWork(_ outputs: inout NodeOutputs, now: Instant) {
-    if !outputs.arrivals.isEmpty || !outputs.onlySendsMessages { workedAt = now }
+    if !outputs.arrivals.isEmpty || !outputs.onlySendsMessages || state.reads.needsTicks {
+      workedAt = now
+    }
     sleepsUntil = now - workedAt < DriverLimits.sleepDelay ? nil : runner.core.nextTickIfIdle
     if sleepsUntil != nil { hasSlept = true }
   }

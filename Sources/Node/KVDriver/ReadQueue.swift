@@ -6,7 +6,8 @@ internal import KVNodeCore
 
 /// Reads that are deferred because a resource is exhausted. A read waits if this event loop
 /// iteration has produced too many reply bytes, if its client is not reading replies, if the disk
-/// read threads are busy, or if ap reads hold too much memory.
+/// read threads are busy, or if ap reads hold too much memory. Users take turns in each of these
+/// queues. The core limits the reads in progress, and thus their lengths.
 struct ReadQueue {
   enum Read {
     case group(NodeOutputs.Read)
@@ -14,11 +15,21 @@ struct ReadQueue {
     case groups([NodeOutputs.Read])
     case partition(NodeOutputs.APRead)
 
-    var connection: ConnectionID? {
+    var caller: Caller? {
       switch self {
-      case .group(let read): read.connection
-      case .groups(let scans): scans[0].connection
-      case .partition(let read): read.connection
+      case .group(let read): read.caller
+      case .groups(let scans): scans[0].caller
+      case .partition(let read): read.client?.caller
+      }
+    }
+
+    var user: UserID { caller?.user ?? .anonymous }
+
+    var deadline: Instant {
+      switch self {
+      case .group(let read): read.deadline
+      case .groups(let scans): scans[0].deadline
+      case .partition(let read): read.client?.deadline ?? .distantFuture
       }
     }
 
@@ -37,35 +48,41 @@ struct ReadQueue {
   }
 
   /// Limits the number of concurrent disk reads for clients. Single-record reads have one instance,
-  /// and scans and multi-gets have another, so that neither kind waits for the other.
+  /// and scans and multi-gets have another, so that neither kind waits for the other. Each user
+  /// gets only a share of the limit, because one read can take seconds.
   struct DiskReads {
     private let limit: Int
     private var running = 0
-    /// Reads that wait to start. The queue cannot overflow, because its capacity equals the maximum
-    /// number of cp and ap reads that a node has in progress.
-    private var waiting = RingQueue<Read>(limit: NodeLimits.openReads + NodeLimits.queries)
+    private var shares = UserShares()
+    fileprivate var waiting = FairQueue<Read>()
 
     init(limit: Int) { self.limit = limit }
 
     /// Returns true if the read may start now. Otherwise queues it until another read ends.
     mutating func begin(_ read: Read) -> Bool {
-      guard running < limit || DriverFault.diskReadsUnbounded.isPlanted else {
-        waiting.append(read.detached)
+      let user = read.user
+      guard shares.admits(user, free: limit - running) || DriverFault.diskReadsUnbounded.isPlanted
+      else {
+        waiting.append(read.detached, for: user)
         return false
       }
       running += 1
+      shares.add(1, for: user)
       return true
     }
 
     var isIdle: Bool { running == 0 && waiting.isEmpty }
 
-    mutating func end() { running -= 1 }
+    mutating func end(for user: UserID) {
+      running -= 1
+      shares.add(-1, for: user)
+    }
 
-    /// Returns the next queued read if fewer than `limit` reads are running. Call this repeatedly
-    /// until it returns `nil`, because a returned read may find its data in memory and not use the
-    /// disk.
+    /// Returns the next queued read that may start. Call this repeatedly until it returns `nil`,
+    /// because a returned read may find its data in memory and not use the disk.
     mutating func next() -> Read? {
-      running < limit ? waiting.popFirst() : nil
+      guard !waiting.isEmpty else { return nil }
+      return waiting.popFirst { [shares, free = limit - running] in shares.admits($0, free: free) }
     }
   }
 
@@ -80,9 +97,10 @@ struct ReadQueue {
   private let longestCongestion: TimeAmount
   /// Reads of ap keyspaces that wait for memory. An ap read holds its values until other replicas
   /// respond, and `DriverLimits.apReadBytes` limits the total size of those values.
-  var apReads = RingQueue<Read>(limit: NodeLimits.queries)
+  var apReads = FairQueue<Read>()
   private var lastStallCheck = Instant.zero
-  private var nextTurnReads: [Read] = []
+  /// Reads that wait for an event loop iteration with room for their replies.
+  var nextTurnReads = FairQueue<Read>()
   /// The congested connections. Dictionary order is not deterministic, so sort the keys before
   /// iterating.
   private var congestions: [ConnectionID: Congestion] = [:]
@@ -104,15 +122,25 @@ struct ReadQueue {
       && congestions.isEmpty
   }
 
-  /// Removes and returns the reads that were deferred to this event loop iteration.
-  mutating func takeHeld() -> [Read] {
-    defer { nextTurnReads = [] }
-    return nextTurnReads
+  /// Removes and returns the waiting reads of the requests.
+  mutating func remove(_ abandoned: AbandonedRequests) -> [Read] {
+    func matches(_ read: Read) -> Bool { read.caller.map(abandoned.contains) ?? false }
+    var removed = records.waiting.removeAll(where: matches)
+    removed += pages.waiting.removeAll(where: matches)
+    removed += apReads.removeAll(where: matches)
+    removed += nextTurnReads.removeAll(where: matches)
+    for connection in congestions.keys.sorted() {
+      removed += congestions[connection]?.reads.filter(matches) ?? []
+      congestions[connection]?.reads.removeAll(where: matches)
+    }
+    return removed
   }
 
-  mutating func holdForNextTurn(_ read: Read) { nextTurnReads.append(read.detached) }
+  mutating func holdForNextTurn(_ read: Read) {
+    nextTurnReads.append(read.detached, for: read.user)
+  }
 
-  mutating func holdAPRead(_ read: Read) { apReads.append(read.detached) }
+  mutating func holdAPRead(_ read: Read) { apReads.append(read.detached, for: read.user) }
 
   /// Marks a connection as congested: replies are queued faster than its client reads them. Its
   /// reads are deferred.
@@ -138,7 +166,7 @@ struct ReadQueue {
 
   /// Defers the read if its connection is congested, and returns whether it did.
   mutating func holdIfCongested(_ read: Read) -> Bool {
-    guard !congestions.isEmpty, let connection = read.connection,
+    guard !congestions.isEmpty, let connection = read.caller?.connection,
       congestions[connection] != nil
     else { return false }
     congestions[connection]?.reads.append(read.detached)
@@ -147,6 +175,8 @@ struct ReadQueue {
 
   /// Releases the deferred reads of a connection that is no longer congested or has closed.
   mutating func release(_ connection: ConnectionID) {
-    nextTurnReads += congestions.removeValue(forKey: connection)?.reads ?? []
+    for read in congestions.removeValue(forKey: connection)?.reads ?? [] {
+      nextTurnReads.append(read, for: read.user)
+    }
   }
 }

@@ -9,13 +9,24 @@ internal import KVState
 /// memory, and otherwise by a background job. It waits in a `ReadQueue` while a resource is
 /// exhausted. Call `begin` and `resume` only through the `WriteGate`, because a read can take the
 /// lock that an ingestion holds.
+///
+/// A read whose request is abandoned or past its deadline gets no background job. If it already has
+/// one that can take long, the job is cancelled.
 final class ReadScheduler<IO: WorkerIO> {
+  private struct PageRead {
+    let caller: Caller?
+    let deadline: Instant
+    let cancellation = ReadCancellation()
+  }
+
   private let runner: CoreRunner<IO>
   private let machines: StateMachines<IO.Store>
   private let apStates: APStates<IO.Store>
   private let gate: WriteGate<IO.Store>
   private let limits: DriverLimits
   var queue: ReadQueue
+  /// The running jobs of the kind `pageRead`.
+  private var pageReads: [PageRead] = []
 
   init(
     _ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>, _ apStates: APStates<IO.Store>,
@@ -32,19 +43,22 @@ final class ReadScheduler<IO: WorkerIO> {
   /// Resumes the reads that were deferred to this event loop iteration, until their connection
   /// drained, or by the memory limit for ap reads.
   func resume() throws(StorageError) {
-    for read in queue.takeHeld() { try begin(read) }
+    while !queue.nextTurnReads.isEmpty, hasRoomForReply, let read = queue.nextTurnReads.popFirst() {
+      try begin(read)
+    }
     while !queue.apReads.isEmpty, hasRoomForAPRead, let read = queue.apReads.popFirst() {
       try begin(read)
     }
   }
 
   private var hasRoomForAPRead: Bool { runner.heldReadBytes < limits.apReadBytes }
+  private var hasRoomForReply: Bool {
+    runner.outputs.replyBytes + runner.unsentBytes < limits.turnReplyBytes
+  }
 
   /// Starts a read if there is room for its reply, and defers it otherwise.
   func begin(_ read: ReadQueue.Read) throws(StorageError) {
-    guard runner.outputs.replyBytes + runner.unsentBytes < limits.turnReplyBytes else {
-      return queue.holdForNextTurn(read)
-    }
+    guard hasRoomForReply else { return queue.holdForNextTurn(read) }
     guard !queue.holdIfCongested(read) else { return }
     switch read {
     case .group(let read): try serve(read)
@@ -63,39 +77,43 @@ final class ReadScheduler<IO: WorkerIO> {
     if let found = try machines.readInMemory(read.group, read.command) {
       return runner.step(.readDone(read.number, found))
     }
-    // A count can scan a whole keyspace. Under overload, the threads would otherwise work only for
-    // callers that have already given up.
-    if case .history = read.command, runner.io.now.instant > read.deadline {
-      return runner.step(.readDone(read.number, nil))
-    }
     let kind: JobKind =
       switch read.command {
       case .get: .recordRead
+      // A transaction can read thousands of large values.
+      case .history(_, .operation(.transaction), _): .pageRead
       case .history(_, let request, _) where !request.scans: .recordRead
       default: .pageRead
       }
-    guard queue[kind].begin(.group(read)) else { return }
+    guard admit(.group(read), as: kind) else { return }
+    let cancellation = track(.group(read), as: kind)
     // Copy the command, because a slice would keep the request's whole receive buffer alive.
     let started = try machines.beginRead(read.group, read.command.detached())
-    runner.inBackground(kind) { () throws(StorageError) in
-      try started?.finish()
-    } then: { [self, number = read.number] (found) throws(StorageError) in
-      runner.step(.readDone(number, found))
-      try diskReadEnded(kind)
+    if let cancellation { started?.observe(cancellation) }
+    runner.inBackground(kind) { () throws(StorageError) -> AppliedRead?? in
+      try ReadCancellation.attempt { () throws(StorageError) -> AppliedRead? in
+        try started?.finish()
+      }
+    } then: { [self, number = read.number, user = read.caller.user] (found) throws(StorageError) in
+      runner.step(found.map { .readDone(number, $0) } ?? .readStopped(number))
+      try diskReadEnded(kind, of: user, cancellation)
     }
   }
 
   private func serve(_ scans: [NodeOutputs.Read]) throws(StorageError) {
-    guard queue[.pageRead].begin(.groups(scans)) else { return }
+    guard admit(.groups(scans), as: .pageRead) else { return }
+    let cancellation = track(.groups(scans), as: .pageRead)
     let started = try machines.beginReads(scans.map { ($0.group, $0.command) })
-    runner.inBackground(.pageRead) { () throws(StorageError) in
-      try PinnedRead.finish(started)
+    if let cancellation { for scan in started { scan?.observe(cancellation) } }
+    runner.inBackground(.pageRead) { () throws(StorageError) -> [AppliedRead?]? in
+      try ReadCancellation.attempt { () throws(StorageError) in try PinnedRead.finish(started) }
     } then: { [self] (results) throws(StorageError) in
+      if results == nil { reportStopped(.groups(scans)) }
       let now = runner.io.now
-      for (scan, found) in zip(scans, results) {
+      for (scan, found) in zip(scans, results ?? []) {
         runner.step(.readDone(scan.number, found), now: now)
       }
-      try diskReadEnded(.pageRead)
+      try diskReadEnded(.pageRead, of: scans[0].caller.user, cancellation)
     }
   }
 
@@ -104,24 +122,71 @@ final class ReadScheduler<IO: WorkerIO> {
       return runner.step(.apRead(read.number, answer))
     }
     let isRecord = if case .record = read.query { true } else { false }
-    let isForClient = read.connection != nil
+    let isForClient = read.client != nil
     let kind: JobKind =
       isForClient ? (isRecord ? .recordRead : .pageRead) : (isRecord ? .replicaRecordRead : .apScan)
-    guard !isForClient || queue[kind].begin(.partition(read)) else { return }
-    runner.inBackground(kind) { [apStates] () throws(StorageError) in
-      try apStates.read(read.partition, read.query, tier: .all)
+    guard !isForClient || admit(.partition(read), as: kind) else { return }
+    let cancellation = track(.partition(read), as: kind)
+    runner.inBackground(kind) { [apStates] () throws(StorageError) -> APQueryResponse? in
+      // A read with `tier: .all` may use the disk, so only a cancellation leaves it without result.
+      try ReadCancellation.attempt { () throws(StorageError) -> APQueryResponse? in
+        try apStates.read(read.partition, read.query, tier: .all, until: cancellation)
+      } ?? nil
     } then: { [self] (answer) throws(StorageError) in
-      // The result is never `nil`, because a read with `tier: .all` may use the disk.
-      if let answer { runner.step(.apRead(read.number, answer)) }
-      if isForClient { try diskReadEnded(kind) }
+      runner.step(answer.map { .apRead(read.number, $0) } ?? .apReadStopped(read.number))
+      if let user = read.client?.caller.user { try diskReadEnded(kind, of: user, cancellation) }
     }
   }
 
+  /// Returns whether a client's read may start its job now. Otherwise it is queued or has ended.
+  private func admit(_ read: ReadQueue.Read, as kind: JobKind) -> Bool {
+    guard runner.io.now.instant <= read.deadline else {
+      reportStopped(read)
+      return false
+    }
+    return queue[kind].begin(read)
+  }
+
   /// Starts queued reads in the place of one that has finished.
-  private func diskReadEnded(_ kind: JobKind) throws(StorageError) {
+  private func diskReadEnded(
+    _ kind: JobKind, of user: UserID, _ cancellation: ReadCancellation?
+  ) throws(StorageError) {
+    if let cancellation { pageReads.removeAll { $0.cancellation === cancellation } }
     try gate.run { [self] () throws(StorageError) in
-      queue[kind].end()
+      queue[kind].end(for: user)
       while let next = queue[kind].next() { try begin(next) }
+    }
+  }
+
+  // MARK: Stopping reads
+
+  /// Whether a running read needs `stopExpired`.
+  var needsTicks: Bool { !pageReads.isEmpty }
+
+  /// Returns `nil` for a job that is too short to be worth cancelling.
+  private func track(_ read: ReadQueue.Read, as kind: JobKind) -> ReadCancellation? {
+    guard kind == .pageRead, !ReadFault.abandonedReadsRun.isPlanted else { return nil }
+    pageReads.append(PageRead(caller: read.caller, deadline: read.deadline))
+    return pageReads.last?.cancellation
+  }
+
+  func stop(_ abandoned: AbandonedRequests) {
+    for read in pageReads where read.caller.map(abandoned.contains) == true {
+      read.cancellation.cancel()
+    }
+    for read in queue.remove(abandoned) { reportStopped(read) }
+  }
+
+  /// An expired read that waits uses no CPU time, so it ends only when its turn comes.
+  func stopExpired(now: Instant) {
+    for read in pageReads where now > read.deadline { read.cancellation.cancel() }
+  }
+
+  private func reportStopped(_ read: ReadQueue.Read) {
+    switch read {
+    case .group(let read): runner.step(.readStopped(read.number))
+    case .groups(let scans): for scan in scans { runner.step(.readStopped(scan.number)) }
+    case .partition(let read): runner.step(.apReadStopped(read.number))
     }
   }
 }

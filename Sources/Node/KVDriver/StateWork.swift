@@ -57,6 +57,7 @@ final class StateWork<IO: WorkerIO> {
   func tick(now: Instant) throws(StorageError) {
     try gate.resume()
     try resumeReads()
+    reads.stopExpired(now: now)
     backups.expire(now: now)
     jobThreads.expire(now: now)
   }
@@ -79,6 +80,7 @@ final class StateWork<IO: WorkerIO> {
         if held.flushState { flush?() }
       }
     }
+    if let abandoned = outputs.abandoned { reads.stop(abandoned) }
     for request in outputs.logReads { read(request) }
     for operation in outputs.digests { digests.execute(operation) }
     for operation in outputs.backups { try backups.execute(operation) }

@@ -96,10 +96,10 @@ package struct NodeOutputs: Sendable {
     package var number: UInt64
     package var group: GroupID
     package var command: ReadCommand
+    /// After this time, the driver may report `readStopped` instead of a result.
     package var deadline: Instant
     /// The request that waits for the result.
     package var caller: Caller
-    package var connection: ConnectionID { caller.connection }
 
     package init(
       number: UInt64, group: GroupID, command: ReadCommand, caller: Caller,
@@ -120,7 +120,6 @@ package struct NodeOutputs: Sendable {
     package var query: APQuery
     /// Set if the query is part of a client's read that this node coordinates.
     package var client: ReadingClient?
-    package var connection: ConnectionID? { client?.connection }
 
     package init(number: UInt64, partition: PartitionID, query: APQuery, client: ReadingClient?) {
       self.number = number
@@ -132,13 +131,16 @@ package struct NodeOutputs: Sendable {
 
   /// The client that waits for the result of an ap state query.
   package struct ReadingClient: Sendable {
-    package var connection: ConnectionID
+    package var caller: Caller
+    /// After this time, the driver may report `apReadStopped` instead of a result.
+    package var deadline: Instant
     /// Whether the query is subject to the driver's memory limit. True for a read's first queries
     /// if it needs several replicas, because their results are held until those replicas respond.
     package var isHeld: Bool
 
-    package init(connection: ConnectionID, isHeld: Bool) {
-      self.connection = connection
+    package init(caller: Caller, deadline: Instant, isHeld: Bool) {
+      self.caller = caller
+      self.deadline = deadline
       self.isHeld = isHeld
     }
   }
@@ -225,6 +227,8 @@ package struct NodeOutputs: Sendable {
   /// Apply these entries to the ap replicas, then report `apApplied`.
   package var apApplies: [APApplyRequest] = []
   package var apReads: [APRead] = []
+  /// Stop the reads of these requests, and report `readStopped` or `apReadStopped` for each.
+  package var abandoned: AbandonedRequests?
   package var logReads: [LogRead] = []
   package var snapshots: [Snapshot] = []
   package var digests: [Digest] = []
@@ -293,7 +297,7 @@ package struct NodeOutputs: Sendable {
       digests.isEmpty, backups.isEmpty, !sealsLog, !recyclesLog, !flushState,
       incarnation == nil, identity == nil, events.isEmpty,
       upgradeHold == nil, lineage == nil, fatal == nil, audits.isEmpty,
-      jobs.isEmpty, usage.isEmpty, sharedScans.isEmpty
+      jobs.isEmpty, usage.isEmpty, sharedScans.isEmpty, abandoned == nil
     else { return false }
     return true
   }
@@ -314,6 +318,7 @@ package struct NodeOutputs: Sendable {
     jobs.empty()
     apApplies.empty()
     apReads.empty()
+    abandoned = nil
     logReads.empty()
     snapshots.empty()
     digests.empty()

@@ -73,6 +73,10 @@ package enum Refusals {
     .unavailable, .starting, notStarted: true,
     "the leader has not opened the history keyspace yet; retry", retryAfter: .milliseconds(20))
 
+  package static let expired = Failure(
+    .deadlineExceeded, .expired, notStarted: true,
+    "deadline expired before the request was started")
+
   package static let cancelled = Failure(
     .cancelled, .none, notStarted: true, "the read was cancelled by the client")
 }

@@ -90,7 +90,8 @@ package struct NodeCore: Sendable {
       }
     case .applied(let results): applied(results, now: now, &outputs)
     case .readDone(let number, let result): readDone(number, result, now: now, &outputs)
-    case .apApplied, .apRead, .executed, .logRead, .snapshot, .digested:
+    case .apApplied, .apRead, .readStopped, .apReadStopped, .executed, .logRead, .snapshot,
+      .digested:
       worker.complete(input, now: now, &outputs)
     case .report(let report): receive(report, now: now, &outputs)
     case .stateFlushed(let groups): host.stateFlushed(groups, &workerInputs)
@@ -149,7 +150,8 @@ package struct NodeCore: Sendable {
       let asOf = worker.metaStatus(now: now.instant).currentAsOf
       host.validate(hello, on: connection, &gate, mapAsOf: asOf, now: now, &workerInputs, &outputs)
     case .request:
-      let caller = Caller(connection: connection, stream: frame.stream)
+      let user = gate.user(of: connection)
+      let caller = Caller(connection: connection, stream: frame.stream, user: user)
       do throws(Failure) {
         let request = try Request(framePayload: frame.payload)
         serve(request, bytes: frame.payload.count, from: caller, now: now, &outputs)

@@ -41,6 +41,8 @@ package enum NodeInput: Sendable {
   case apRead(UInt64, APQueryResponse)
   /// Response to `NodeOutputs.reads`. The result is `nil` if the group's state no longer exists.
   case readDone(UInt64, AppliedRead?)
+  /// Replace `readDone` and `apRead` if the request was abandoned or its deadline has passed.
+  case readStopped(UInt64), apReadStopped(UInt64)
   /// Response to `NodeOutputs.jobs`, with the job's number and group.
   indirect case executed(UInt64, GroupID, LeaderJob.Outcome)
   /// Response to `NodeOutputs.logReads`. The result is `nil` if the entries have been compacted.

@@ -19,8 +19,8 @@ enum ServerLimits {
   static var lagUntilNotReady: TimeAmount { .seconds(10) }
   /// Time without such progress after which the node is not live.
   static var stallUntilNotLive: TimeAmount { .seconds(20) }
-  /// Number of threads for scans. Further jobs are queued.
-  static var scanThreads: Int { 2 }
+  /// Number of threads for the background reads of ap replicas. Further jobs are queued.
+  static var apScanThreads: Int { 2 }
   /// Maximum number of events queued for the `--events` file. Further events are dropped.
   static var waitingEvents: Int { 65_536 }
   /// Maximum number of lines queued for standard error. Further lines are dropped.

@@ -1,13 +1,13 @@
 internal import CRocksDB
 internal import Glibc
 package import KVBase
-internal import KVState
+package import KVState
 internal import Synchronization
 
 /// A RocksDB snapshot, which is released when this object is deallocated.
 @safe
 package final class RocksView: StateView, @unchecked Sendable {
-  // A RocksDB snapshot is safe to read from several threads, and only `idleScanner` changes.
+  // A RocksDB snapshot is safe to read from several threads, and only `idleScanner` changes then.
   private let database: Database
   private let snapshot: OpaquePointer?
   private let options = ReadOptionsHandle()
@@ -20,6 +20,7 @@ package final class RocksView: StateView, @unchecked Sendable {
   private let rowsPerScan: Int?
   /// The scanner of the last short scan, unless a scan is using it.
   private let idleScanner = Locked<ShortScanner?>(nil)
+  private var cancellation: ReadCancellation?
 
   init(_ database: Database, ticket: UInt64, rowsPerScan: Int? = nil) {
     self.database = database
@@ -40,7 +41,12 @@ package final class RocksView: StateView, @unchecked Sendable {
     }
   }
 
+  /// The C API cannot interrupt one step of an iterator, which skips all consecutive deleted rows.
+  /// `ScanGaps` has long runs of those compacted.
+  package func observe(_ cancellation: ReadCancellation) { self.cancellation = cancellation }
+
   package func get(_ key: Bytes) throws(StorageError) -> Bytes? {
+    try cancellation?.check()
     let value = try get(key, options)
     database.cache(key, hash: XXH3.hash(key), value, ticket: ticket)
     return value
@@ -64,6 +70,7 @@ package final class RocksView: StateView, @unchecked Sendable {
     from: Bytes, to: Bytes, descending: Bool, visit: (_ key: Bytes, _ value: Bytes) -> Bool
   ) throws(StorageError) {
     guard from < to else { return }
+    try cancellation?.check()
     database.scans.add(1, ordering: .relaxed)
     let isExact = !database.rangeTombstones.withLock { $0.mayCover(from: from, to: to) }
     if let rowsPerScan, isExact, !from.isEmpty {
@@ -80,6 +87,7 @@ package final class RocksView: StateView, @unchecked Sendable {
       var live = isExact ? LiveKeys.all : LiveKeys(database, options, descending: descending)
       let rows = RocksIterator(database, options, descending: descending, hidesDeletedRanges: false)
       while rows.isValid {
+        try cancellation?.check()
         let key = rows.key
         let isKnownLive = live.isAt(key)
         let isLive = isKnownLive ? true : try get(key, uncached) != nil

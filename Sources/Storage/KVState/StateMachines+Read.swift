@@ -54,6 +54,9 @@ package struct PinnedRead<Store: StateStore> {
     self.state = state
   }
 
+  /// Also affects the reads that share this one's view.
+  package func observe(_ cancellation: ReadCancellation) { view.observe(cancellation) }
+
   package func finish() throws(StorageError) -> AppliedRead {
     let source = RecordSource<Store>(StateKey(group, state.generation), .view(view))
     var result: ReadResult?

@@ -54,6 +54,8 @@ final class FakeCluster {
   /// The node and cluster ID in the HELLO at an address, if they differ from the cluster map's.
   var strangers: [String: (node: NodeID, clusterID: UInt64)] = [:]
   var pings = 0
+  /// The node to which each CANCEL was sent.
+  var cancellations: [NodeID] = []
   /// The GOAWAY messages that the client sent.
   var goaways: [Goaway] = []
   /// Sent instead of HELLO.
@@ -283,7 +285,7 @@ final class FakeCluster {
     }
   }
 
-  /// Handles HELLO, PING and GOAWAY.
+  /// Handles HELLO, PING, CANCEL and GOAWAY.
   private func control(_ send: ClientOutputs.Send, _ payload: Bytes, _ node: NodeID) {
     switch send.type {
     case .hello where health[node] == .mute: break
@@ -310,6 +312,7 @@ final class FakeCluster {
       give(.pong, send.stream, { $0.append(raw: payload) }, send.peer)
     case .goaway:
       if let goaway = try? Goaway(decoding: payload) { goaways.append(goaway) }
+    case .cancel: cancellations.append(node)
     default: preconditionFailure("the client sent \(send.type)")
     }
   }

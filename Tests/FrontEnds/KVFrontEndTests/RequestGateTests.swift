@@ -1,6 +1,7 @@
 import KVBase
 import KVClient
 import KVFrontEnd
+import KVNodeContract
 import TestSupport
 import Testing
 
@@ -17,6 +18,30 @@ import Testing
     gate.leave()
     try await waiter
     await expectFull()
+  }
+
+  @Test func aUserLeavesPlacesForOthers() async throws {
+    let gate = RequestGate("scans", limit: 6)
+    let heavy = UserID(name: "heavy")
+    let light = UserID(name: "light")
+    #expect((0..<6).count { _ in gate.enterIfOpen(for: heavy) } == 3)
+    async let waiter: Void = gate.enter(for: heavy, within: .seconds(60))
+    try await gate.enter(for: light, within: .zero)
+    gate.leave(for: light)
+    gate.leave(for: heavy)
+    try await waiter
+    #expect(!gate.enterIfOpen(for: heavy) && gate.enterIfOpen(for: light))
+  }
+
+  @Test func usersTakeTurns() {
+    var queue = FairQueue<String>()
+    for element in ["a1", "a2", "a3", "b1", "b2", "c1", "c2"] {
+      queue.append(element, for: UserID(name: String(element.prefix(1))))
+    }
+    var order = [queue.popFirst { $0 == UserID(name: "c") }]
+    #expect(queue.removeAll { $0 == "a2" } == ["a2"])
+    while !queue.isEmpty { order.append(queue.popFirst()) }
+    #expect(order == ["c1", "a1", "b1", "c2", "a3", "b2"])
   }
 
   @Test func anAbandonedWaitTakesNoSlot() async throws {

@@ -26,6 +26,30 @@ import Testing
     #expect(times != Set(times).sorted())
   }
 
+  @Test func abandonedScansRun() throws {
+    let test = try FairReadTests()
+    let results = try FaultPlanting.with(fault: ReadFault.abandonedReadsRun) {
+      try test.results(of: .count, after: .cancellation)
+    }
+    #expect(results == 4)
+  }
+
+  @Test func oneUserTakesAllReadThreads() throws {
+    let test = try FairReadTests()
+    let jobs = try FaultPlanting.with(fault: ReadFault.userSharesIgnored) {
+      try test.jobs(of: .count)
+    }
+    #expect(jobs == (8, false))
+  }
+
+  @Test func aWriteWaitsForAllScanningWrites() throws {
+    let test = try FairReadTests()
+    let ahead = try FaultPlanting.with(fault: ReadFault.scanningWritesUnlimited) {
+      try test.scanningWritesAhead()
+    }
+    #expect(ahead == 20)
+  }
+
   /// The leader reaches one of its four followers, so its data may be out of date.
   @Test(arguments: [nil, QuiescenceFault.sharedRoundUnconfirmed])
   func aLeaderWithoutAMajorityCountsAsFresh(fault: QuiescenceFault?) throws {

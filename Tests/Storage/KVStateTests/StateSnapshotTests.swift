@@ -71,6 +71,8 @@ import Testing
 
     init(_ base: Base) { self.base = base }
 
+    func observe(_ cancellation: ReadCancellation) { base.observe(cancellation) }
+
     func get(_ key: Bytes) throws(StorageError) -> Bytes? { try base.get(key) }
 
     func scan(

@@ -79,7 +79,7 @@ struct Dispatcher: Sendable {
     // A node holds a watch until it has a change, so a late response does not mean a slow node.
     if call.work.isWatch { answerBy = call.deadline }
     // An earlier attempt to this peer timed out but is still pending. Keep waiting for its
-    // response, because a second copy of the mutation would only lengthen the Raft log.
+    // response, because a second copy would only lengthen the Raft log or occupy a read thread.
     if let stream = call.attempts.overdue[peer] {
       return .wait(.sent(peer: peer, stream: stream), until: answerBy)
     }

@@ -82,7 +82,7 @@ struct RetryPolicy: Sendable {
       cluster.peers.responseOverdue(peer, sentAt: call.attempts.lastSentAt, now)
       // The stream stays open, so a late response can still complete the call.
       guard call.mayResend else { return .wait(call.state) }
-      if call.work.isMutation { call.attempts.overdue[peer] = stream }
+      if call.work.isMutation || call.work.isCancellable { call.attempts.overdue[peer] = stream }
       return call.skip(peer, cluster.routes)
     case .backingOff:
       call.round.begin()

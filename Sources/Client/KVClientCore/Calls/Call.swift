@@ -55,10 +55,12 @@ enum Work: Sendable {
 
   var isWatch: Bool { if case .watch = self { true } else { false } }
 
-  /// Whether this is a poll, or one of the reads of a watch with revisions.
-  var servesWatch: Bool {
+  /// Whether an unanswered request is worth a CANCEL. A parked poll counts against the node's limit
+  /// on watches, and the others can occupy a read thread or wait for one.
+  var isCancellable: Bool {
     switch self {
-    case .watch, .history(.changes, _), .history(.head, _): true
+    case .watch, .gets, .page, .readTransaction, .history(_, writes: false): true
+    case .history(let request, writes: true): request.scans
     default: false
     }
   }
@@ -207,9 +209,9 @@ struct Attempts: Sendable {
   /// The number of attempts whose effect is not known.
   private(set) var uncertain: UInt32 = 0
   private(set) var lastSentAt: Instant = .zero
-  /// The attempts of a resendable mutation that have timed out but may still get a response. Maps
-  /// each peer to the stream ID of its attempt. Never iterated, because dictionary order is not
-  /// deterministic.
+  /// The attempts of a resendable mutation or a cancellable read that have timed out but may still
+  /// get a response. Maps each peer to the stream ID of its attempt. Dictionary order is not
+  /// deterministic, so sort the keys before iterating.
   var overdue: [Int: UInt32] = [:]
 
   mutating func begin(_ now: Instant) {

@@ -13,8 +13,12 @@ struct CallTable: Sendable {
   private var ready: [CallRef] = []
   private var nextReady = 0
   private(set) var count = 0
-  /// The slots of the calls of watches, thousands of which can be cancelled at once.
-  private var watchSlots: [CallID: Int32] = [:]
+  /// The slots of application calls, including finished ones. It is built for a lookup, and dropped
+  /// once it has outgrown the table. Lookups thus take constant time on average, and a client that
+  /// cancels nothing does not maintain it.
+  private var index: [CallID: Int32]?
+  /// The requests of removed calls that may still be unanswered. `ClientCore` cancels them.
+  var abandoned: [(peer: Int, stream: UInt32, call: CallRef)] = []
 
   subscript(slot: Int32) -> Call {
     // Do not use `_read`. In unoptimized builds, Swift 6.3 copies a large field out of the
@@ -37,12 +41,21 @@ struct CallTable: Sendable {
     isLive(ref) && slots[Int(ref.slot)].state == state
   }
 
-  /// Finds an application call. Unless it belongs to a watch, that takes a search of the table.
-  func slot(of id: CallID) -> Int32? {
-    watchSlots[id] ?? (0..<capacity).first { slots[Int($0)].id == id }
+  /// Finds an application call.
+  mutating func slot(of id: CallID) -> Int32? {
+    if index == nil {
+      index = [:]
+      for slot in 0..<capacity { addToIndex(slot) }
+    }
+    guard let slot = index?[id], slots[Int(slot)].id == id else { return nil }
+    return slot
   }
 
-  mutating func addToWatches(_ id: CallID, _ slot: Int32) { watchSlots[id] = slot }
+  private mutating func addToIndex(_ slot: Int32) {
+    guard let id = slots[Int(slot)].id else { return }
+    index?[id] = slot
+    if let count = index?.count, count > 2 * slots.count { index = nil }
+  }
 
   // MARK: Inserting and removing
 
@@ -58,16 +71,27 @@ struct CallTable: Sendable {
       slots.append(call)
       slot = Int32(slots.count - 1)
     }
+    if index != nil { addToIndex(slot) }
     makeReady(slot)
     return ref(slot)
   }
 
   mutating func remove(_ slot: Int32) {
     deadlines.remove(slot)
-    if !watchSlots.isEmpty, let id = slots[Int(slot)].id { watchSlots[id] = nil }
+    if slots[Int(slot)].attempts.outstanding > 0 { abandonRequests(of: slot) }
     slots[Int(slot)].end()
     free.append(slot)
     count -= 1
+  }
+
+  private mutating func abandonRequests(of slot: Int32) {
+    let call = slots[Int(slot)]
+    guard call.work.isCancellable else { return }
+    var streams = call.attempts.overdue
+    if case .sent(let peer, let stream) = call.state { streams[peer] = stream }
+    for (peer, stream) in streams.sorted(by: { $0.key < $1.key }) {
+      abandoned.append((peer, stream, ref(slot)))
+    }
   }
 
   // MARK: States

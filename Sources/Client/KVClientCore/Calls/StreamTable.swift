@@ -23,12 +23,16 @@ struct StreamTable: Sendable {
     return base | UInt32(slots.count - 1)
   }
 
+  /// Returns `nil` if no request is pending on the stream.
+  func call(on stream: UInt32) -> CallRef? {
+    let slot = stream & (1 << Self.slotBits - 1)
+    return stream ^ slot == base && Int(slot) < slots.count ? slots[Int(slot)] : nil
+  }
+
   /// Closes a stream and returns its call, or `nil` if no request is pending on that stream.
   mutating func close(_ stream: UInt32) -> CallRef? {
-    let slot = stream & (1 << Self.slotBits - 1)
-    guard stream ^ slot == base, Int(slot) < slots.count, let call = slots[Int(slot)] else {
-      return nil
-    }
+    guard let call = call(on: stream) else { return nil }
+    let slot = stream ^ base
     slots[Int(slot)] = nil
     free.append(slot)
     return call

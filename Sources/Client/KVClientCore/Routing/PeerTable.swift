@@ -156,6 +156,12 @@ struct PeerTable: Sendable {
     peers[peer].closeStream(stream, now)
   }
 
+  /// Sends CANCEL if the call's request is still unanswered.
+  func cancel(_ stream: UInt32, of call: CallRef, at peer: Int, _ outputs: inout ClientOutputs) {
+    guard peers[peer].streams.call(on: stream) == call else { return }
+    outputs.send(.cancel, to: peer, stream: stream, from: outputs.sendBytes.count)
+  }
+
   /// Closes a draining or unverified connection if no requests are in flight on it. An empty node
   /// may join another cluster at any time, and only a new HELLO reveals that.
   mutating func closeIfIdle(_ peer: Int, _ now: Instant, _ outputs: inout ClientOutputs) {

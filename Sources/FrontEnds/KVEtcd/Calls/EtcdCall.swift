@@ -22,6 +22,8 @@ final class EtcdCall: @unchecked Sendable {
     }
   }
   private(set) var isOpen = true
+  /// The task of `runWhileOpen`.
+  private var task: Task<Void, Never>?
 
   init(
     _ method: EtcdMethod, from caller: Caller, to service: EtcdService,
@@ -66,6 +68,7 @@ final class EtcdCall: @unchecked Sendable {
     isOpen = false
     if method.isLongLived { service.streams.remove(self) }
     stream.take()?.stop()
+    task.take()?.cancel()
   }
 
   // MARK: Responses
@@ -83,9 +86,10 @@ final class EtcdCall: @unchecked Sendable {
     finish(nil)
   }
 
-  /// Runs `body` in a task on the event loop, and ends the call if it throws. The task is never
-  /// cancelled, because each of its requests has a timeout.
-  func run(_ body: @escaping @Sendable () async throws -> Void) {
+  /// Runs `body` in a task on the event loop, and ends the call if it throws. The task outlasts
+  /// the call, but each of its requests has a timeout.
+  @discardableResult
+  func run(_ body: @escaping @Sendable () async throws -> Void) -> Task<Void, Never> {
     Task.detached(executorPreference: executor) {
       do {
         try await body()
@@ -94,6 +98,9 @@ final class EtcdCall: @unchecked Sendable {
       }
     }
   }
+
+  /// Like `run`, but the end of the call cancels the task, and thus its request to the cluster.
+  func runWhileOpen(_ body: @escaping @Sendable () async throws -> Void) { task = run(body) }
 
   // MARK: Routing
 
@@ -105,7 +112,10 @@ final class EtcdCall: @unchecked Sendable {
     }
     if method.isLongLived { try service.streams.add(self, client: store.client) }
     func reply(_ serve: @escaping @Sendable (ProtoMessage) async throws -> [UInt8]) {
-      run { self.respond(try await serve(ProtoMessage(bytes))) }
+      let body: @Sendable () async throws -> Void = {
+        self.respond(try await serve(ProtoMessage(bytes)))
+      }
+      if method.onlyScans { runWhileOpen(body) } else { run(body) }
     }
     var keys: KeyCalls { KeyCalls(call: self, store: store) }
     switch method {
@@ -124,7 +134,9 @@ final class EtcdCall: @unchecked Sendable {
     case .lock, .unlock, .campaign, .proclaim, .resign, .leader:
       reply(ElectionCalls(call: self, store: store).respond)
     case .observe:
-      run { try await ElectionCalls(call: self, store: store).observe(ProtoMessage(bytes)) }
+      runWhileOpen {
+        try await ElectionCalls(call: self, store: store).observe(ProtoMessage(bytes))
+      }
     case .members:
       reply { _ in try await ClusterCalls(store: store).members(self.service.frontEnd) }
     case .status:
@@ -143,5 +155,6 @@ extension EtcdMethod {
   var needsCredentials: Bool { self != .authenticate && self != .checkHealth }
   var streamsResponses: Bool { streamsRequests || self == .observe || self == .watchHealth }
   var waitsForOthers: Bool { self == .lock || self == .campaign }
+  var onlyScans: Bool { self == .leader || self == .leases || self == .timeToLive }
   var isLongLived: Bool { streamsResponses || waitsForOthers }
 }

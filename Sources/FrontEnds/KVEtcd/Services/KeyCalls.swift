@@ -5,19 +5,23 @@ internal import KVCommand
 internal import KVEtcdWire
 internal import KVFrontEnd
 internal import KVLoop
+internal import KVNodeContract
 
 /// The KV service.
 struct KeyCalls {
   let call: EtcdCall
   let store: CallerStore
 
-  /// Needs a task only for a read of several keys, for the first use of the keyspace, and to repeat
-  /// a serializable read.
+  /// Needs a task only for an operation on several keys, for the first use of the keyspace, and to
+  /// repeat a serializable read.
   func start(_ kind: OperationDecoder.Kind, _ bytes: Bytes) throws(EtcdError) {
     let (operation, isSerializable) = try OperationDecoder.decode(kind, from: bytes)
     let options = store.options(timeout: timeout, isSerializable: isSerializable)
     if case .range(let query) = operation, case .range = query.keys {
-      return call.run { try await read(query, options) }
+      return call.runWhileOpen { try await read(query, options) }
+    }
+    if HistoryRequest.operation(operation).scans {
+      return call.runWhileOpen { try respond(await store.send(.operation(operation), options)) }
     }
     func startWithKeyspace() {
       call.run { try respond(await store.send(.operation(operation), options)) }
@@ -49,10 +53,12 @@ struct KeyCalls {
 
   private func read(_ query: RangeQuery, _ options: CallOptions) async throws {
     let gate = call.service.ranges
-    guard (try? await gate.enter(within: .milliseconds(options.timeout.milliseconds))) != nil else {
+    let user = UserID(name: store.user.name)
+    let wait = Duration.milliseconds(options.timeout.milliseconds)
+    guard (try? await gate.enter(for: user, within: wait)) != nil else {
       throw EtcdError.tooManyRequests
     }
-    defer { gate.leave() }
+    defer { gate.leave(for: user) }
     guard call.isOpen else { return }
     let memory = RequestBudget.Reservation(in: call.service.frontEnd.budget)
     defer { memory.release() }

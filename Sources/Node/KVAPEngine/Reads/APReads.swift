@@ -32,7 +32,9 @@ struct APReads: Sendable {
   /// The memory and other resources that this replica's pending reads hold.
   var usage: ResourceUsage {
     var usage = ResourceUsage()
-    for number in groups.numbers { usage.unrequestedKeys.add(groups[number]?.unrequested ?? 0) }
+    for number in groups.numbers {
+      if let group = groups[number] { usage.addKeys(group.unrequested, of: group.caller) }
+    }
     for number in keys.numbers { usage.heldReadBytes.add(keys[number]?.heldBytes ?? 0) }
     for number in scans.numbers { usage.heldReadBytes.add(scans[number]?.heldBytes ?? 0) }
     return usage
@@ -47,7 +49,7 @@ struct APReads: Sendable {
     let now = shared.now.instant
     let quorum = ReadQuorum(
       needed: local.set.needed(request.level), epoch: quorumEpoch, startedAt: now)
-    let client = caller.readingClient(isHeld: quorum.needed > 1)
+    let client = caller.readingClient(until: request.deadline, isHeld: quorum.needed > 1)
     switch request.body {
     case .write, .repair: break
     case .read(let name):
@@ -57,7 +59,7 @@ struct APReads: Sendable {
     case .multiGet(let names):
       let group = groups.insert(
         MultiGetOperation(caller: caller, request: request, names: names, needed: quorum.needed))
-      shared.usage.unrequestedKeys.add(names.count)
+      shared.usage.addKeys(names.count, of: caller)
       for _ in 0..<MultiGetOperation.keysAtOnce {
         let next = startNextKey(of: group, at: own, now: now, counting: &shared.usage)
         guard let (query, purpose) = next else { break }
@@ -78,7 +80,7 @@ struct APReads: Sendable {
     of number: UInt64, at own: ReplicaID, now: Instant, counting usage: inout ResourceUsage
   ) -> (APQuery, QueryPurpose)? {
     guard let position = groups[number]?.next(), let group = groups[number] else { return nil }
-    usage.unrequestedKeys.release(1)
+    usage.releaseKeys(1, of: group.caller)
     let quorum = ReadQuorum(needed: group.needed, epoch: quorumEpoch, startedAt: now)
     return startKey(
       group.names[position], of: group.request, quorum: quorum,
@@ -164,7 +166,7 @@ struct APReads: Sendable {
     case .reply(let caller, let reply): shared.reply(to: caller, with: reply, into: &outputs)
     case .query(let query, let purpose, let caller):
       // The next key of a multi-get reuses the capacity that the previous key released.
-      let client = caller.readingClient(isHeld: false)
+      let client = caller.readingClient(until: .distantFuture, isHeld: false)
       local.submit(query, for: purpose, of: client, using: &shared, into: &outputs)
     case .repair(let actions): local.execute(actions, using: &shared, given: status, into: &outputs)
     case nil: break
@@ -220,13 +222,15 @@ struct APReads: Sendable {
     group number: UInt64, counting usage: inout ResourceUsage
   ) -> Requester? {
     guard let group = groups.remove(number) else { return nil }
-    usage.unrequestedKeys.release(group.unrequested)
+    usage.releaseKeys(group.unrequested, of: group.caller)
     return group.caller
   }
 
   /// Drops the callers' reads, releases their resources and returns their callers. Responses that
   /// arrive later match no read.
-  mutating func cancel(_ callers: Set<Caller>, counting usage: inout ResourceUsage) -> [Caller] {
+  mutating func cancel(_ callers: AbandonedRequests, counting usage: inout ResourceUsage)
+    -> [Caller]
+  {
     var found: [Caller] = []
     func take(_ requester: Requester?) -> Bool {
       guard case .client(let caller)? = requester, callers.contains(caller) else { return false }

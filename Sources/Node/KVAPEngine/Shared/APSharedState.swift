@@ -35,9 +35,17 @@ struct APSharedState: Sendable {
 
   /// Whether there is capacity for the queries of one more client request. Each key of a multi-get
   /// needs one query, and each undelivered local message may need one too.
-  var hasRoomForReads: Bool {
-    queries.count + usage.unrequestedKeys.value + mailbox.messageCount + Limits.multiGetKeys
-      <= NodeLimits.clientQueries
+  var hasRoomForReads: Bool { spareQueries >= 0 }
+
+  private var spareQueries: Int {
+    NodeLimits.clientQueries - Limits.multiGetKeys
+      - (queries.count + usage.unrequestedKeys.value + mailbox.messageCount)
+  }
+
+  /// An authenticated user must also stay within the share that `UserShares` describes.
+  func hasRoomForReads(of user: UserID) -> Bool {
+    guard user != .anonymous else { return hasRoomForReads }
+    return queries.users[user] + usage.unrequestedKeysByUser[user] <= spareQueries
   }
 
   mutating func reply(to requester: Requester, with reply: Reply, into outputs: inout NodeOutputs) {

@@ -23,7 +23,8 @@ struct ResourceUsage: Sendable {
   /// Bytes of values that reads hold while they wait for other replicas.
   var heldReadBytes = UsageCounter()
   /// Number of multi-get keys that have not been requested yet.
-  var unrequestedKeys = UsageCounter()
+  private(set) var unrequestedKeys = UsageCounter()
+  private(set) var unrequestedKeysByUser = UserShares()
   /// Bytes of durable entries that are not yet applied.
   var unappliedBytes = UsageCounter()
 
@@ -36,7 +37,18 @@ struct ResourceUsage: Sendable {
     ]
   }
 
+  mutating func addKeys(_ count: Int, of caller: Requester) {
+    unrequestedKeys.add(count)
+    unrequestedKeysByUser.add(count, for: caller.user)
+  }
+
+  mutating func releaseKeys(_ count: Int, of caller: Requester) {
+    unrequestedKeys.release(count)
+    unrequestedKeysByUser.add(-count, for: caller.user)
+  }
+
   mutating func release(_ part: ResourceUsage) {
+    unrequestedKeysByUser.release(part.unrequestedKeysByUser)
     waitingWriteBytes.release(part.waitingWriteBytes.value)
     heldReadBytes.release(part.heldReadBytes.value)
     unrequestedKeys.release(part.unrequestedKeys.value)

@@ -31,9 +31,12 @@ struct StateQueries: Sendable {
   struct Query: Sendable {
     var partition: PartitionID
     var purpose: QueryPurpose
+    var user: UserID
   }
 
   private var pending: PendingTable<Query>
+  /// The number of pending queries of each authenticated user.
+  private(set) var users = UserShares()
 
   init(_ random: inout SeededRandom) { pending = PendingTable(&random) }
 
@@ -52,11 +55,17 @@ struct StateQueries: Sendable {
   ) -> Bool {
     let limit = purpose.isRead ? NodeLimits.readQueries : NodeLimits.queries
     guard pending.count < limit else { return false }
-    let number = pending.insert(Query(partition: partition, purpose: purpose))
+    let user = client?.caller.user ?? .anonymous
+    let number = pending.insert(Query(partition: partition, purpose: purpose, user: user))
+    if user != .anonymous { users.add(1, for: user) }
     outputs.apReads.append(
       NodeOutputs.APRead(number: number, partition: partition, query: query, client: client))
     return true
   }
 
-  mutating func finish(_ number: UInt64) -> Query? { pending.remove(number) }
+  mutating func finish(_ number: UInt64) -> Query? {
+    guard let query = pending.remove(number) else { return nil }
+    if query.user != .anonymous { users.add(-1, for: query.user) }
+    return query
+  }
 }

@@ -39,7 +39,7 @@ struct GroupReads: Sendable {
     in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     var read = request
-    guard turn.shared.readBudget.reserve(read.bytes, for: read.caller.connection) else {
+    guard turn.shared.readBudget.reserve(read.bytes, for: read.caller) else {
       return outputs.fail(read.caller, turn.status.overloaded("read queue"))
     }
     let applied = replica.appliedIndex
@@ -206,14 +206,14 @@ struct GroupReads: Sendable {
     outputs.reads.append(
       NodeOutputs.Read(
         number: number, group: replica.group, command: read.command, caller: read.caller,
-        deadline: read.deadline)
+        deadline: read.hasClientDeadline ? read.deadline : .distantFuture)
     )
   }
 
   private func fail(
     _ read: PendingRead, with failure: Failure, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    turn.shared.readBudget.release(read.bytes, of: read.caller.connection)
+    turn.shared.readBudget.release(read.bytes, of: read.caller)
     outputs.fail(read.caller, failure)
   }
 
@@ -254,7 +254,7 @@ struct GroupReads: Sendable {
   /// Discards the waiting reads of a closed connection.
   mutating func remove(of connection: ConnectionID, in turn: inout CPTurn) {
     for read in waiting.removeAll(where: { $0.connection == connection }) {
-      turn.shared.readBudget.release(read.bytes, of: connection)
+      turn.shared.readBudget.release(read.bytes, of: read.caller)
     }
   }
 

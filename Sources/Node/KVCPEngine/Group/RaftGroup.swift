@@ -110,12 +110,27 @@ struct RaftGroup: Sendable {
     switch request {
     case .mutate(let command):
       writes.submit(command, from: caller, to: &replica, in: &turn, &outputs)
+    case .scanningWrite(let command, let deadline):
+      guard isLeader else {
+        return writes.submit(command, from: caller, to: &replica, in: &turn, &outputs)
+      }
+      let write = ScanningWrites.Write(
+        command: command.detached(), caller: caller, deadline: deadline)
+      writes.scanning.add(write, in: &turn, &outputs)
     case .read(let command, let constraints):
       let mayMeetOverdue = duties.expiry.mayHaveOverdue(at: turn.now.instant)
       let read = PendingRead(command, from: caller, constraints, mayMeetOverdue: mayMeetOverdue)
       reads.request(read, constraints, on: &replica, in: &turn, &outputs)
     case .call(let call): writes.submit(call, from: caller, to: replica, in: &turn, &outputs)
     }
+  }
+
+  /// Fails the requests that have not started.
+  mutating func cancel(
+    _ abandoned: AbandonedRequests, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    reads.cancel(abandoned.cancelled, in: &turn, &outputs)
+    writes.scanning.fail(where: abandoned.contains, with: Refusals.cancelled, in: &turn, &outputs)
   }
 
   mutating func executed(
@@ -306,7 +321,8 @@ struct RaftGroup: Sendable {
           read, of: group, through: wanted.through, maxBytes: wanted.maxBytes, &outputs)
       }
       if replica.raftOutputs.leadershipLost {
-        writes.failAll(with: Refusals.leadershipLost(replica.raft, turn.status), into: &outputs)
+        writes.failAll(
+          with: Refusals.leadershipLost(replica.raft, turn.status), in: &turn, &outputs)
         outputs.events.append(duties.stepDowns.event(for: replica.raft, now: turn.now.instant))
       }
       if replica.raftOutputs.roleChanged {
@@ -360,6 +376,7 @@ struct RaftGroup: Sendable {
     if now.instant >= duties.expiry.nextDeadline {
       duties.expiry.proposeBatch(through: &writes, to: &replica, in: &turn)
     }
+    if !writes.scanning.isEmpty { writes.proposeScanningWrites(to: &replica, in: &turn, &outputs) }
     if writes.usesJobs { writes.startJob(on: &replica, in: &turn, &outputs) }
     if replica.raft.needsFlush, !transfers.isResetting { replica.flush(in: &turn) }
     execute(in: &turn, &outputs)
@@ -432,7 +449,7 @@ struct RaftGroup: Sendable {
   mutating func close(in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
     if isLeader { outputs.events.append(duties.stepDowns.event(.removed, in: group)) }
     backlog.close(in: &turn)
-    writes.failAll(with: Refusals.leadershipLost(replica.raft, turn.status), into: &outputs)
+    writes.failAll(with: Refusals.leadershipLost(replica.raft, turn.status), in: &turn, &outputs)
     reads.close(with: Refusals.removed(group, turn.status.node), in: &turn, &outputs)
     writes.countUncommitted(0, in: &turn)
     for id in transfers.openSnapshots { outputs.snapshots.append(.close(id)) }

@@ -11,6 +11,7 @@ struct PendingRead: Sendable {
   var served = Receipt.Served.readIndex
   /// The read fails if it is still waiting at this time.
   var deadline: Instant
+  var hasClientDeadline = true
   /// The minimum index that must be applied, regardless of the read index from the heartbeat round.
   var required = LogIndex.zero
   /// Bytes charged to the read budget until the read completes.
@@ -29,7 +30,7 @@ extension PendingRead {
   ) {
     self.init(
       caller: caller, command: command, deadline: constraints.deadline,
-      bytes: ReadBudget.cost(of: command))
+      hasClientDeadline: constraints.hasClientDeadline, bytes: ReadBudget.cost(of: command))
     switch constraints.level {
     case .linearizable, .quorum: checksExpiry = mayMeetOverdue
     case .session, .stale, .one, .all: break

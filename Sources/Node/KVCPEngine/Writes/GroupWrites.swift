@@ -14,13 +14,14 @@ struct GroupWrites: Sendable {
   private var proposals = ProposalQueue()
   private var order = WriteOrder()
   private var jobs = JobQueue()
+  var scanning = ScanningWrites()
   private var uncommitted = UncommittedBytes.Share()
   /// The last version threshold that this replica has proposed, and the term in which it did.
   private var raised = (threshold: UInt64(0), term: Term.zero)
   /// The history keyspaces for which this replica has proposed `openHistory` in that term.
   private var opened = (keyspaces: KeyspaceIDSet(), term: Term.zero)
 
-  var isEmpty: Bool { proposals.isEmpty && order.isEmpty && jobs.isEmpty }
+  var isEmpty: Bool { proposals.isEmpty && order.isEmpty && jobs.isEmpty && scanning.isEmpty }
   var isHeld: Bool { order.isHeld }
   /// Whether the group has had a call in this term.
   var usesJobs: Bool { order.hasClaims }
@@ -62,6 +63,19 @@ struct GroupWrites: Sendable {
       countUncommitted(replica.raft.unappliedBytes, in: &turn)
     } else if propose(command, from: caller, to: &replica, in: &turn, &outputs) {
       order.proposed(command, at: replica.raft.lastIndex)
+    }
+  }
+
+  mutating func proposeScanningWrites(
+    to replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    let now = turn.now.instant
+    scanning.applied(through: replica.appliedIndex, now: now)
+    // A history keyspace has no jobs, so only a hold can make these writes wait.
+    while !order.isHeld, let write = scanning.next(in: &turn, &outputs) {
+      if propose(write.command, from: write.caller, to: &replica, in: &turn, &outputs) {
+        scanning.proposed(by: write.caller.user, at: replica.raft.lastIndex, now: now)
+      }
     }
   }
 
@@ -239,12 +253,14 @@ struct GroupWrites: Sendable {
 
   /// Fails all writes. The proposed ones may still take effect, but this node no longer controls
   /// that.
-  mutating func failAll(with failure: Failure, into outputs: inout NodeOutputs) {
+  mutating func failAll(with failure: Failure, in turn: inout CPTurn, _ outputs: inout NodeOutputs)
+  {
     proposals.failAll(with: failure, into: &outputs)
     let message = "the leader changed while the write waited; retry"
     let notStarted = Failure(
       .unavailable, .notLeader, notStarted: true, message, leader: failure.leader)
     jobs.failAll(unknown: failure, notStarted: notStarted, &outputs)
+    scanning.endTerm(with: notStarted, in: &turn, &outputs)
     for case .command(_, let caller) in order.endTerm() { outputs.fail(caller, notStarted) }
   }
 }

@@ -197,7 +197,12 @@ struct RequestRouter: Sendable {
     case .history(_, let request) where request.isReadOnly:
       return .refused(
         Refusals.malformed("a history request without a write must be sent as a read"))
-    case .history(let keyspace, _): return route(history: keyspace, as: .mutate(encoded))
+    case .history(let keyspace, let history):
+      guard case .operation = history, history.scans else {
+        return route(history: keyspace, as: .mutate(encoded))
+      }
+      let deadline = request.deadline.map { now + $0 } ?? .distantFuture
+      return route(history: keyspace, as: .scanningWrite(encoded, deadline: deadline))
     case .meta(let change):
       return MetaValidation.problem(with: change, map).map(Route.refused)
         ?? .engine(.meta, .mutate(encoded))
@@ -319,10 +324,12 @@ struct RequestRouter: Sendable {
   }
 
   private func constraints(of request: Request, now: Instant) -> ReadConstraints {
-    ReadConstraints(
+    var constraints = ReadConstraints(
       level: request.consistency ?? .linearizable,
       deadline: now + (request.deadline ?? readTimeout), after: request.after,
       maximumAge: request.maximumAge)
+    constraints.hasClientDeadline = request.deadline != nil
+    return constraints
   }
 
   // MARK: Administrative calls
@@ -384,11 +391,7 @@ struct RequestRouter: Sendable {
   func refusal(
     of group: GroupID, _ request: Request, successor: NodeID? = nil, isShuttingDown: Bool
   ) -> Failure? {
-    if request.deadline == .zero {
-      return Failure(
-        .deadlineExceeded, .expired, notStarted: true,
-        "deadline expired before the request was started")
-    }
+    if request.deadline == .zero { return Refusals.expired }
     if isShuttingDown, request.consistency != .stale {
       return Refusals.shuttingDown(node, leader: successor == node ? nil : successor)
     }

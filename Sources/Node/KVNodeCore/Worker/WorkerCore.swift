@@ -37,9 +37,7 @@ struct WorkerCore: Sendable {
   private var inFlightLogBytes = 0
   /// The cluster map that the meta group's replica last applied, until the host has taken it.
   private var appliedMap: ClusterMap?
-  /// The requests that were cancelled in this turn. They are looked up together, because a lookup
-  /// visits every waiting read. Nothing may depend on the order of the set.
-  private var cancelled: Set<Caller> = []
+  private var abandoned = AbandonedRequests()
   /// Only the host's worker uses these.
   var outboxes: Outboxes
   /// The move that added this data directory, which is the ordinal of its meta group replica.
@@ -95,7 +93,7 @@ struct WorkerCore: Sendable {
     _ outputs: inout NodeOutputs
   ) -> Bool {
     // A client may reuse the stream of a request that was answered before its cancellation arrived.
-    if !cancelled.isEmpty { cancelled.remove(caller) }
+    if !abandoned.cancelled.isEmpty { abandoned.cancelled.remove(caller) }
     let isShuttingDown = turn.status.isShuttingDown
     switch router.route(request, now: arrival.time) {
     case .node: return false
@@ -196,11 +194,12 @@ struct WorkerCore: Sendable {
   var hasPinnedKeyspaces: Bool { router.hasPinnedKeyspaces }
 
   mutating func cancel(_ caller: Caller, _ outputs: inout NodeOutputs) {
-    cancelled.insert(caller)
+    abandoned.cancelled.insert(caller)
     watchRouter.watches.cancel(caller, &outputs)
   }
 
   mutating func clientDisconnected(_ client: ConnectionID) {
+    abandoned.disconnected.insert(client)
     cp.clientDisconnected(client, in: &turn)
     sharedScans.clientDisconnected(client)
     sagas.waiters.clientDisconnected(client)
@@ -319,6 +318,8 @@ struct WorkerCore: Sendable {
     case .apApplied(let results): ap.applied(results, now: now, turn.status, &outputs)
     case .apRead(let number, let answer):
       ap.queryCompleted(number, answer, now: now, turn.status, &outputs)
+    case .readStopped(let number): cp.readStopped(number, in: &turn, &outputs)
+    case .apReadStopped(let number): ap.queryStopped(number)
     case .executed(let job, let group, let outcome):
       cp.executed(job, of: group, outcome, in: &turn, &outputs)
     case .logRead(let number, let entries): cp.logRead(number, entries, in: &turn, &outputs)
@@ -461,10 +462,10 @@ struct WorkerCore: Sendable {
   /// Ends an event loop iteration, in which both engines emit their pending writes and messages.
   mutating func finishTurn(now: Now, _ outputs: inout NodeOutputs) {
     turn.now = now
-    if !cancelled.isEmpty {
-      cp.cancel(cancelled, in: &turn, &outputs)
-      ap.cancel(cancelled, &outputs)
-      cancelled = []
+    if !abandoned.isEmpty {
+      cp.cancel(abandoned, in: &turn, &outputs)
+      ap.cancel(abandoned, &outputs)
+      outputs.abandoned = exchange(&abandoned, with: AbandonedRequests())
     }
     finishGroups(&outputs)
     ap.finishTurn(now: now, turn.status, &turn.log, &outputs)

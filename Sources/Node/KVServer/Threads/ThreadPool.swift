@@ -69,13 +69,15 @@ struct FileThreads: Sendable {
   let snapshots = ThreadPool(name: "kv-snapshot", threads: 1)
   let lookups = ThreadPool(name: "kv-lookup", threads: StateLimits.readThreads)
   let reads = ThreadPool(name: "kv-read", threads: StateLimits.readThreads)
-  let scans = ThreadPool(name: "kv-scan", threads: ServerLimits.scanThreads)
+  let scans: ThreadPool
+  let apScans = ThreadPool(name: "kv-ap-scan", threads: ServerLimits.apScanThreads)
   let jobs: ThreadPool
 
-  /// Each worker limits its own leader jobs, so none of them waits in the pool.
+  /// Each worker limits its own scans and leader jobs, so none of them waits in a pool.
   init(workers: WorkerLayout) {
-    let threads = workers.count * DriverLimits().share(for: workers).jobThreads
-    jobs = ThreadPool(name: "kv-execute", threads: threads)
+    let limits = DriverLimits().share(for: workers)
+    scans = ThreadPool(name: "kv-scan", threads: workers.count * limits.pageReads)
+    jobs = ThreadPool(name: "kv-execute", threads: workers.count * limits.jobThreads)
   }
 
   /// A kind whose jobs must run in order gets a pool with a single thread.
@@ -86,7 +88,8 @@ struct FileThreads: Sendable {
     case .snapshot: snapshots
     case .applyLookup, .apLookup, .logRead: lookups
     case .recordRead, .replicaRecordRead: reads
-    case .pageRead, .apScan: scans
+    case .pageRead: scans
+    case .apScan: apScans
     case .leaderJob: jobs
     }
   }
@@ -94,7 +97,7 @@ struct FileThreads: Sendable {
   /// Stops all pools except `compactions`, which can take seconds and is stopped last.
   func stop() {
     for pool in [
-      flushes, commitMarks, space, spares, snapshots, lookups, reads, scans, metrics, jobs,
+      flushes, commitMarks, space, spares, snapshots, lookups, reads, scans, apScans, metrics, jobs,
     ] {
       pool.stop()
     }

@@ -6,7 +6,8 @@ extension APStates {
   /// query needs a store view or data outside `tier`. `.sums` and `.outlines` queries must run on
   /// the apply thread, regardless of the tier. All other queries may run on any thread.
   package func read(
-    _ partition: PartitionID, _ query: APQuery, tier: ReadTier
+    _ partition: PartitionID, _ query: APQuery, tier: ReadTier,
+    until cancellation: ReadCancellation? = nil
   ) throws(StorageError) -> APQueryResponse? {
     switch query {
     case .sums(let through): return recentSums(partition, through: through)
@@ -16,7 +17,9 @@ extension APStates {
     default: break
     }
     guard tier == .all else { return nil }
-    return try APView(partition, store.makeView(), limits).run(query)
+    let view = try store.makeView()
+    if let cancellation { view.observe(cancellation) }
+    return try APView(partition, view, limits).run(query)
   }
 
   /// Fast path that reads one record without a store view, which would cost more than the read. The

@@ -150,16 +150,24 @@ package final class MemoryLoader: StateLoader {
   package func discard() { batch.removeAll() }
 }
 
-package final class MemoryStateView: StateView, Sendable {
+package final class MemoryStateView: StateView, @unchecked Sendable {
   private let map: OrderedMap
+  /// It is set before another thread uses the view.
+  private var cancellation: ReadCancellation?
 
   init(_ map: OrderedMap) { self.map = map }
 
-  package func get(_ key: Bytes) throws(StorageError) -> Bytes? { map[key] }
+  package func observe(_ cancellation: ReadCancellation) { self.cancellation = cancellation }
+
+  package func get(_ key: Bytes) throws(StorageError) -> Bytes? {
+    try cancellation?.check()
+    return map[key]
+  }
 
   package func scan(
     from: Bytes, to: Bytes, descending: Bool, visit: (_ key: Bytes, _ value: Bytes) -> Bool
   ) throws(StorageError) {
+    try cancellation?.check()
     map.scan(from: from, to: to, descending: descending, visit: visit)
   }
 }

@@ -100,6 +100,8 @@ package protocol StateView: AnyObject {
   func scan(
     from: Bytes, to: Bytes, descending: Bool, visit: (_ key: Bytes, _ value: Bytes) -> Bool
   ) throws(StorageError)
+  /// Makes `get` and `scan` throw once the read is cancelled. Must precede the view's first use.
+  func observe(_ cancellation: ReadCancellation)
 }
 
 extension StateView {

@@ -125,18 +125,19 @@ import Testing
 
   @Test func theBudgetIsReleased() {
     var budget = ReadBudget()
-    let one = ConnectionID(1)
-    let other = ConnectionID(2)
+    let one = Caller(connection: ConnectionID(1), stream: 0)
+    let other = Caller(connection: ConnectionID(2), stream: 0)
     let half = MemoryLimits().connectionReadBytes / 2 + 1
     let first = budget.reserve(half, for: one)
     let second = budget.reserve(half, for: one)
     let ofOther = budget.reserve(half, for: other)
     #expect(first && !second && ofOther)
     budget.release(half, of: one)
-    #expect(!budget.isHeld(by: one) && budget.isHeld(by: other))
+    #expect(!budget.isHeld(by: one.connection) && budget.isHeld(by: other.connection))
     // A connection's first read may have any size that fits the node's budget.
     let large = budget.reserve(MemoryLimits().connectionReadBytes + 1, for: one)
-    let tooLarge = budget.reserve(MemoryLimits().heldReadBytes, for: ConnectionID(3))
+    let third = Caller(connection: ConnectionID(3), stream: 0)
+    let tooLarge = budget.reserve(MemoryLimits().heldReadBytes, for: third)
     #expect(large && !tooLarge)
   }
 }

@@ -17,14 +17,14 @@ import Testing
   /// A queued read may find its data cached by an earlier one. It then never occupies a slot, and
   /// no completion would start the reads queued after it.
   @Test func allQueuedDiskReadsStartOnceASlotIsFree() {
-    var files = ReadQueue.DiskReads(limit: 2)
+    var files = ReadQueue.DiskReads(limit: 4)
     let begun = (1...9 as ClosedRange<UInt64>).map {
       files.begin(.group(read($0)))
     }
     #expect(begun == [true, true] + Array(repeating: false, count: 7))
     let early = files.next()
     #expect(early == nil)
-    files.end()
+    files.end(for: .anonymous)
     var later: [UInt64] = []
     while case .group(let next)? = files.next() { later.append(next.number) }
     #expect(later == Array(3...9))
@@ -38,9 +38,9 @@ import Testing
     let before = holds(1, of: 7)
     queue.congested(ConnectionID(7), now: .zero)
     let during = [holds(2, of: 7), holds(3, of: 8)]
-    let held = queue.takeHeld().count
+    let held = queue.nextTurnReads.removeAll { _ in true }.count
     queue.release(ConnectionID(7))
-    let released = [queue.takeHeld().count, queue.takeHeld().count]
+    let released = (0..<2).map { _ in queue.nextTurnReads.removeAll { _ in true }.count }
     let after = holds(4, of: 7)
     #expect(!before && during == [true, false] && !after)
     #expect(held == 0 && released == [1, 0])

@@ -58,6 +58,9 @@ final class TestNode {
   var applySizes: [Int] = []
   /// The size in bytes of each log write.
   var persistSizes: [Int] = []
+  /// While set, the jobs of scans wait for `releaseScans` before they run.
+  var holdsScans = false
+  private(set) var heldScans: [BackgroundJob] = []
   /// While set, apply requests collect in `heldApplies`.
   var holdsApplies = false
   var heldApplies: [ApplyRequest] = []
@@ -204,6 +207,7 @@ final class TestNode {
 
   private func run(_ job: BackgroundJob) {
     if job.kind == .apLookup, quorumHolds.lookups { return quorumHolds.jobs.append(job) }
+    if job.kind == .pageRead, holdsScans { return heldScans.append(job) }
     job.run()
     if job.kind == .applyLookup { lookupCount += 1 }
     if job.kind == .applyLookup, holdsLookups { return lookedUp.append(job) }
@@ -217,6 +221,13 @@ final class TestNode {
   func releaseLeaderJobs(_ now: Now) throws {
     holdsLeaderJobs = false
     for job in exchange(&heldLeaderJobs, with: []) { driver.complete(job) }
+    try endTurn(now)
+  }
+
+  /// Runs the held scans, and later ones at once.
+  func releaseScans(_ now: Now) throws {
+    holdsScans = false
+    jobs += exchange(&heldScans, with: [])
     try endTurn(now)
   }
 

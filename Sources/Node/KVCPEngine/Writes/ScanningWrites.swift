@@ -1,0 +1,93 @@
+internal import KVBase
+internal import KVNodeContract
+internal import KVWire
+
+/// Admits a group's history operations that both write and read ranges.
+///
+/// Every replica must run such an entry to its end, and applies nothing else of the group meanwhile
+/// (`HistoryLimits.visitedRows`). The leader therefore proposes only a few of each user at a time,
+/// so that other writes wait for those few. The rest wait here, where they can still be cancelled,
+/// and count against the `ReadBudget`.
+///
+/// The cost of an entry is unknown until it has run. A user's window starts at one entry, grows
+/// with each that is applied quickly, and returns to one after any other.
+struct ScanningWrites: Sendable {
+  struct Write: Sendable {
+    let command: Bytes
+    let caller: Caller
+    let deadline: Instant
+  }
+
+  private struct Window: Sendable {
+    let user: UserID
+    var size = 1
+    var proposed: [(index: LogIndex, at: Instant)] = []
+  }
+
+  private var waiting = FairQueue<Write>()
+  /// Only the users with unapplied entries keep their windows between two iterations.
+  private var windows: [Window] = []
+
+  var isEmpty: Bool { waiting.isEmpty && windows.isEmpty }
+
+  mutating func add(_ write: Write, in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
+    let cost = ReadBudget.cost(ofWrite: write.command)
+    guard turn.shared.readBudget.reserve(cost, for: write.caller) else {
+      return outputs.fail(write.caller, turn.status.overloaded("writes that read ranges"))
+    }
+    waiting.append(write, for: write.caller.user)
+  }
+
+  mutating func applied(through index: LogIndex, now: Instant) {
+    for at in windows.indices {
+      while let first = windows[at].proposed.first, first.index <= index {
+        windows[at].proposed.removeFirst()
+        let isQuick = now - first.at <= CPLimits.quickScanningWrite
+        windows[at].size = isQuick ? min(windows[at].size + 1, CPLimits.scanningWrites) : 1
+      }
+    }
+  }
+
+  /// Returns the next write to propose. Call it until it returns `nil`, and report each proposal.
+  mutating func next(in turn: inout CPTurn, _ outputs: inout NodeOutputs) -> Write? {
+    while let write = waiting.popFirst(where: { [windows] in Self.hasRoom($0, in: windows) }) {
+      Self.release(write, in: &turn)
+      if turn.now.instant <= write.deadline { return write }
+      outputs.fail(write.caller, Refusals.expired)
+    }
+    windows.removeAll { $0.proposed.isEmpty }
+    return nil
+  }
+
+  private static func hasRoom(_ user: UserID, in windows: [Window]) -> Bool {
+    !windows.contains { $0.user == user && $0.proposed.count >= $0.size }
+      || ReadFault.scanningWritesUnlimited.isPlanted
+  }
+
+  mutating func proposed(by user: UserID, at index: LogIndex, now: Instant) {
+    let at = windows.firstIndex { $0.user == user } ?? windows.count
+    if at == windows.count { windows.append(Window(user: user)) }
+    windows[at].proposed.append((index, now))
+  }
+
+  /// Fails the matching writes that have not been proposed.
+  mutating func fail(
+    where matches: (Caller) -> Bool, with failure: Failure, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
+  ) {
+    for write in waiting.removeAll(where: { matches($0.caller) }) {
+      Self.release(write, in: &turn)
+      outputs.fail(write.caller, failure)
+    }
+  }
+
+  mutating func endTerm(with failure: Failure, in turn: inout CPTurn, _ outputs: inout NodeOutputs)
+  {
+    fail(where: { _ in true }, with: failure, in: &turn, &outputs)
+    windows = []
+  }
+
+  private static func release(_ write: Write, in turn: inout CPTurn) {
+    turn.shared.readBudget.release(ReadBudget.cost(ofWrite: write.command), of: write.caller)
+  }
+}
