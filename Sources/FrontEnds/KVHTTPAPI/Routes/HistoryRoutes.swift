@@ -42,7 +42,8 @@ enum HistoryRoutes {
       of: call.key, through: try call.revision() ?? 0, limit: try call.pageSize())
     let changes = page.changes.map { Call.form.json($0, token: nil) }
     let next = page.next.map { JSON.integer($0) } ?? .null
-    return HTTPResponse(json: .object(["changes": .array(changes), "next": next]))
+    return try await HTTPResponse(
+      records: .object(["changes": .array(changes), "next": next]), for: call)
   }
 
   /// Serves the route `get` at a revision.

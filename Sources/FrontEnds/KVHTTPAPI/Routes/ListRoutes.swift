@@ -26,7 +26,8 @@ enum ListRoutes {
     query.descending = try call.arguments.flag(descending)
     query.keysOnly = try call.arguments.flag(keysOnly)
     if let revision = try call.revision() {
-      return HTTPResponse(json: try await HistoryRoutes.scan(call, query, at: revision))
+      let page = try await HistoryRoutes.scan(call, query, at: revision)
+      return try await HTTPResponse(records: page, for: call)
     }
     let outcome = await call.client.perform(.scan(query), try call.callOptions())
     let records: [JSON]
@@ -42,7 +43,8 @@ enum ListRoutes {
     }
     query.advance(past: outcome)
     let next = query.token.map { JSON.text($0.hexadecimal) } ?? .null
-    return HTTPResponse(json: .object(["records": .array(records), "next": next]))
+    return try await HTTPResponse(
+      records: .object(["records": .array(records), "next": next]), for: call)
   }
 
   private static let batchGet = Route(
@@ -73,8 +75,9 @@ enum ListRoutes {
         records.append(record.json())
       }
     }
-    return HTTPResponse(
-      json: .object(["records": .array(records), "more": .bool(records.count < keys.count)]))
+    let more = JSON.bool(records.count < keys.count)
+    return try await HTTPResponse(
+      records: .object(["records": .array(records), "more": more]), for: call)
   }
 
   static func keys(_ body: [UInt8]) throws -> [Bytes] {

@@ -31,9 +31,9 @@ enum TransactionRoute {
     default: throw Problem.invalid("fence and fence_key must be used together")
     }
     guard case .applied(.transaction(let result), _) = outcome else { throw KVError(outcome) }
-    return HTTPResponse(
+    return try await HTTPResponse(
       headers: call.sessionHeaders(after: outcome, options),
-      json: .object(TransactionReport(transaction, result).members(Call.form)))
+      records: .object(TransactionReport(transaction, result).members(Call.form)), for: call)
   }
 
   private static func parse(_ body: [UInt8]) throws -> Transaction {
