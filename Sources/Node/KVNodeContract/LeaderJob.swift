@@ -49,7 +49,7 @@ package struct LeaderJob: Sendable {
     /// The command that must commit before any result is sent. Later jobs get its `effects` until
     /// it is applied. If they cannot work from those, `isBarrier` makes them wait instead.
     package var entry: (command: Bytes, effects: CommandBody, isBarrier: Bool)?
-    /// The earliest time that a later script may see, or 0 if no script has read the time.
+    /// The earliest time that a later script may see.
     package var nextMicroseconds: UInt64 = 0
 
     package init() {}

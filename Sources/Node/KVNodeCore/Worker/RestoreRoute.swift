@@ -102,9 +102,9 @@ enum RestoreRoute {
     }
     var writer = ByteWriter()
     Command(session: .none, body: .restore(entry)).encode(into: &writer)
-    // No row needs more than the newest version, so only an older cluster must look at them.
+    // No row needs more than the third version, so only an older cluster must look at them.
     var version = max(map.version, entry.requiredVersion)
-    if version < .newest, case .rows(let encoded) = entry.step,
+    if version < .third, case .rows(let encoded) = entry.step,
       let page = try? BackupPage(decoding: encoded)
     {
       version = RestoredRows.requiredVersion(of: page)

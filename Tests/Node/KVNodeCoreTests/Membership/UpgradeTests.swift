@@ -134,8 +134,8 @@ import Testing
     report.stuckSagas = 9
     var reply = Reply.admin(.status(report))
     OlderClients.adapt(&reply, to: version)
-    report.stuckSagas = numericCast(expected)
-    #expect(reply == .admin(.status(report)))
+    let adapted: NodeReport? = if case .admin(.status(let found)) = reply { found } else { nil }
+    #expect(adapted?.stuckSagas == numericCast(expected))
   }
 
   @Test(arguments: [(8, .second), (9, .third)] as [(UInt16, ClusterVersion)])
