@@ -78,16 +78,26 @@ def test_a_delayed_pop_serves_a_client_that_stays(links, producer, worker, pop):
     assert producer.call("lrange", "q", 0, -1) == ["next"]
 
 
-def test_an_unreceived_element_returns(links, producer, worker):
+@pytest.mark.parametrize("pop", [["blpop", "q", 0], ["lpop", "q"]])
+def test_an_unreceived_element_returns(links, producer, worker, pop):
     """A slow script keeps the pop in the leader's queue until its client has left."""
     assert producer.call("rpush", "q", "job", "next") == 2
-    send(producer, "eval", "for i = 1, 3e7 do end", 0)
-    time.sleep(0.02)
-    send(worker, "blpop", "q", 0)
-    time.sleep(0.02)
-    worker.close()
-    producer.read()
-    time.sleep(DELAY_SECONDS)
+
+    def has_popped() -> bool:
+        """A pop that misses its window changes nothing, and leaves the WATCH intact."""
+        with links.cluster.redis(WORKER) as leaving:
+            assert leaving.call("llen", "q") == 2
+            assert worker.call("watch", "q") == "OK"
+            send(producer, "eval", "for i = 1, 9e7 do end", 0)
+            time.sleep(0.05)
+            send(leaving, *pop)
+            time.sleep(0.02)
+        producer.read()
+        time.sleep(DELAY_SECONDS)
+        assert [worker.call("multi"), worker.call("llen", "q")] == ["OK", "QUEUED"]
+        return worker.call("exec") is None
+
+    assert any(has_popped() for _ in range(5))
     seconds_until(lambda: producer.call("lrange", "q", 0, -1) == ["job", "next"], "the return")
 
 

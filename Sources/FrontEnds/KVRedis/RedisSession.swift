@@ -86,7 +86,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   func connection(_ connection: Connection, didClose reason: CloseReason) {
     order.clientLeft()
     // As in Redis, the requests that a client sent before it disconnected still run, up to one that
-    // blocks.
+    // blocks. Unlike in Redis, they also end at a pop that is delayed (`PopClock`).
     guard reason == .endOfStream, !isFinished, !connection.isCongested, blocking == nil else {
       return abort()
     }

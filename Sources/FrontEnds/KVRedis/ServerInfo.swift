@@ -40,7 +40,7 @@ struct ServerInfo {
         { (isMonitor ? Self.memory : []) + ["maxmemory:0", "maxmemory_policy:noeviction"] }
       ),
       ("Persistence", { ["loading:0", "aof_enabled:1"] }),
-      ("Stats", { isMonitor ? table.directory.statistics : [] }),
+      ("Stats", { isMonitor ? statistics : [] }),
       ("Replication", { ["role:master", "connected_slaves:0"] }),
       ("Cluster", { ["cluster_enabled:0"] }),
       ("Keyspace", { keyspace }),
@@ -49,6 +49,10 @@ struct ServerInfo {
       (["# \($0.title)"] + $0.fields() + [""]).joined(separator: "\r\n")
     }
     return .verbatim(texts.joined(separator: "\r\n"))
+  }
+
+  private var statistics: [String] {
+    table.directory.statistics + ["failed_put_backs:\(table.store.failedPutBacks)"]
   }
 
   private var clients: [String] {

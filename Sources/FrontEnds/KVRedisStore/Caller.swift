@@ -73,6 +73,14 @@ package final class PipelineOrder: Sendable {
 
   func recordUnknownOutcome() { barrier.withLock { $0 = .now } }
 
+  var hasClientLeft: Bool { popClock.withLock { $0.hasClientLeft } }
+
+  /// A client that has left cannot learn that its pop had no effect, so its pipeline ends there.
+  func recordDroppedPop() {
+    guard hasClientLeft, !DepartureFault.droppedPopOvertaken.isPlanted else { return }
+    barrier.withLock { $0 = .now }
+  }
+
   func admitsCommand(received: ContinuousClock.Instant) -> Bool {
     barrier.withLock {
       if let time = $0, received > time { $0 = nil }

@@ -88,6 +88,15 @@ struct ExecutedCalls {
     return (.encoded(reply), result.hold == 0 ? nil : delivery)
   }
 
+  /// Runs a command of `UnreceivedPop.undo`. The client session repeats an uncertain attempt.
+  func putBack(_ command: StoreCommand) async throws(StoreError) {
+    let result = try await send(
+      RedisCall(.pipeline, [command.arguments]), to: layout.partition(ofAll: command), writes: true,
+      timeoutIfUnknown: TimeAmount(StoreLimits.putBackTime))
+    guard result.status == .done, result.replyList.first.map(RESPValue.encoded)?.isError == false
+    else { throw StoreError(result) }
+  }
+
   func confirm(_ deliveries: [Delivery], in partition: PartitionID) async throws(StoreError) {
     let numbers = deliveries.filter { $0.keyspace == layout.keyspace.id }.map { delivery in
       var writer = ByteWriter(capacity: 8)
@@ -195,42 +204,57 @@ struct ExecutedCalls {
     call.watched = watched
     guard call.bytes <= RedisCallLimits.requestBytes else { return RedisResult(.tooLarge) }
     call.isBlocked = database.requests.caller.isBlocked && layout.hasPopRules
-    guard !commands.mayPop(isAtomic: kind == .transaction) else {
-      return try await sendPop(call, to: partition)
+    guard commands.mayPop(isAtomic: kind == .transaction) else {
+      return try await send(call, to: partition, writes: commands.contains { $0.spec.isWrite })
     }
-    return try await send(call, to: partition, writes: commands.contains { $0.spec.isWrite })
+    do {
+      return try await sendPop(call, to: partition)
+    } catch {
+      if error.cause == .unavailable { database.requests.caller.order.recordDroppedPop() }
+      throw error
+    }
   }
 
   /// All attempts of a call share its window, so a delayed one can only fetch the reply of an
-  /// earlier one. If none has popped, a new call follows while the client is connected.
+  /// earlier one. If none has popped, a new call follows within the command's time limit. That
+  /// limit starts again once, if a call has outlasted it while its outcome was unknown.
   private func sendPop(_ call: RedisCall, to partition: PartitionID) async throws(StoreError)
     -> RedisResult
   {
     let order = database.requests.caller.order
     var call = call
-    var margin = PopClock.marginMilliseconds
-    for number in 0..<Self.popCalls {
+    var current = self
+    var isRenewed = false
+    for _ in 0..<Self.popCalls {
       let clock = order.popClock.withLock { $0 }
-      guard number == 0 || !clock.hasClientLeft else { break }
       let start = SystemClock.wallMilliseconds()
-      if layout.hasPopRules { call.popWindow = clock.window(at: start, margin: margin) }
-      let result = try await ExecutedCalls(database: number == 0 ? database : database.renewed)
-        .send(call, to: partition, writes: true, pops: !clock.hasClientLeft)
-      guard result.status == .late else { return result }
-      var reader = ByteReader(result.replyList.first ?? Bytes())
-      guard let arrival = try? reader.read(UInt64.self) else { break }
+      if layout.hasPopRules { call.popWindow = clock.window(at: start) }
+      let result = try await current.send(
+        call, to: partition, writes: true,
+        timeoutIfUnknown: clock.hasClientLeft ? nil : Self.popTimeout)
       let end = SystemClock.wallMilliseconds()
-      margin = order.popClock.withLock { $0.correct(arrival: arrival, start: start, end: end) }
+      guard result.status == .late else {
+        order.popClock.withLock { $0.narrow(start: start, end: end) }
+        return result
+      }
+      var reader = ByteReader(result.replyList.first ?? Bytes())
+      guard let arrival = try? reader.read(UInt64.self),
+        order.popClock.withLock({ $0.correct(arrival: arrival, start: start, end: end) })
+      else { break }
+      if !isRenewed, database.requests.remainingTime < .zero {
+        current = ExecutedCalls(database: database.renewed)
+        isRenewed = true
+      }
     }
     throw .popDelayed
   }
 
-  private func send(_ call: RedisCall, to partition: PartitionID, writes: Bool, pops: Bool = false)
-    async throws(StoreError) -> RedisResult
-  {
+  private func send(
+    _ call: RedisCall, to partition: PartitionID, writes: Bool, timeoutIfUnknown: TimeAmount? = nil
+  ) async throws(StoreError) -> RedisResult {
     var options = try database.requests.options(in: layout.keyspace)
     options.onlyReads = !writes
-    options.timeoutIfUnknown = pops ? Self.popTimeout : nil
+    options.timeoutIfUnknown = timeoutIfUnknown
     let cluster = database.requests.cluster
     let user = database.requests.caller.user
     let outcome = await cluster.perform(.redis(call, partition), options, as: user)

@@ -3,7 +3,8 @@ internal import KVBase
 /// The planted faults of pops whose client has left. Only unit tests catch them.
 package enum DepartureFault: String, PlantedFault {
   case departureIgnored = "a pop that starts after its client has left takes a later element"
-  case unreceivedElementDropped = "a blocking pop drops the element of a client that has left"
+  case unreceivedElementDropped = "a pop drops the element of a client that has left"
+  case droppedPopOvertaken = "the rest of a pipeline runs although its pop was dropped"
 }
 
 /// Gives the pops of one connection their `RedisCall.popWindow`.
@@ -11,13 +12,15 @@ package enum DepartureFault: String, PlantedFault {
 /// A window is on the leader's wall clock. The leader reports its time when it refuses a call, so
 /// clocks that differ cost a round trip and no more.
 struct PopClock: Sendable {
-  /// The time within which a pop must reach the leader, unless it replaces a late one.
+  /// The time within which a pop must reach the leader, unless the network has been slow.
   static var marginMilliseconds: UInt64 { 100 }
-  /// The maximum that the duration of a late call adds to the margin of its replacement.
+  /// The maximum that the duration of a late call adds to the margin.
   private static var extraMilliseconds: UInt64 { 2000 }
 
   /// The leader's wall time minus this node's, in milliseconds.
   private var offset: Int64 = 0
+  /// Rises after a late call, and falls when the calls are quick again.
+  private var margin = Self.marginMilliseconds
   /// The wall time at which this node saw the client leave.
   private var departure: UInt64?
 
@@ -25,18 +28,27 @@ struct PopClock: Sendable {
 
   mutating func clientLeft(at now: UInt64) { departure = departure ?? now }
 
-  func window(at now: UInt64, margin: UInt64) -> ClosedRange<UInt64> {
+  func window(at now: UInt64) -> ClosedRange<UInt64> {
     let start = DepartureFault.departureIgnored.isPlanted ? now : min(now, departure ?? now)
     let time = UInt64(clamping: Int64(clamping: start) + offset)
     return time - min(time, margin)...time + margin
   }
 
-  /// Learns from a late call, and returns the margin for its replacement. The call arrived between
-  /// its start and its end, and the offset changes only as far as needed to agree with that.
-  mutating func correct(arrival: UInt64, start: UInt64, end: UInt64) -> UInt64 {
+  /// Learns from a late call, and returns whether a new one may be in time. The call arrived
+  /// between its start and its end, and the offset changes only as far as needed to agree with
+  /// that. After the departure, only a new offset can help, because the window must not grow.
+  mutating func correct(arrival: UInt64, start: UInt64, end: UInt64) -> Bool {
     let end = max(start, end)
     let arrival = Int64(min(arrival, 1 << 62))
+    let old = offset
     offset = min(max(offset, arrival - Int64(clamping: end)), arrival - Int64(clamping: start))
-    return Self.marginMilliseconds + min(end - start, Self.extraMilliseconds)
+    guard !hasClientLeft else { return offset != old }
+    margin = Self.marginMilliseconds + min(end - start, Self.extraMilliseconds)
+    return true
+  }
+
+  /// Learns from a call that was not late.
+  mutating func narrow(start: UInt64, end: UInt64) {
+    margin = min(margin, Self.marginMilliseconds + max(start, end) - start)
   }
 }

@@ -17,6 +17,7 @@ package actor RedisStore {
   package struct Shared: Sendable {
     fileprivate let scans = RequestGate("commands on a whole database", limit: 6)
     fileprivate let cursors = Locked(ScanCursors())
+    fileprivate let failedPutBacks = Locked(0)
 
     package init() {}
   }
@@ -71,6 +72,9 @@ package actor RedisStore {
       if case .error? = replies.first, !caller.order.admitsCommand(received: caller.received) {
         layouts[caller.database] = nil
       }
+      if first.spec.removal == .pop || replies.count > 1, caller.order.hasClientLeft {
+        await undoDelayedPops(commands, replies, for: caller)
+      }
       return replies
     } catch {
       return [error.reply]
@@ -92,13 +96,58 @@ package actor RedisStore {
     }
   }
 
-  /// Returns the elements of a blocking pop to their key, because the client has left. They are
-  /// lost if this write fails.
+  /// The number of writes on this port that may have failed to put back popped elements.
+  package nonisolated var failedPutBacks: Int { shared.failedPutBacks.withLock { $0 } }
+
+  /// Returns the elements of a blocking pop to their key, because the client has left.
   package func putBack(_ reply: RESPValue, of command: StoreCommand, for caller: Caller) async {
+    await putBack(UnreceivedPop(command, reply: reply).undo, for: caller)
+  }
+
+  /// A client may send a plain pop and leave on purpose, so only a delayed one is undone. No later
+  /// command of its pipeline may have run, or run afterwards.
+  private func undoDelayedPops(
+    _ commands: ArraySlice<StoreCommand>, _ replies: [RESPValue], for caller: Caller
+  ) async {
+    guard caller.received + .milliseconds(PopClock.marginMilliseconds) < .now else { return }
+    let undo = zip(commands, replies).reversed()
+      .prefix { UnreceivedPop.plainCommands.contains($0.0.spec.name) }
+      .flatMap { UnreceivedPop($0.0, reply: $0.1).undo }
+    guard !undo.isEmpty else { return }
+    // The connection cancels its own task soon after it has closed.
+    await Task { await putBack(undo, for: caller) }.value
+    caller.order.recordDroppedPop()
+  }
+
+  func putBack(
+    _ commands: [StoreCommand], for caller: Caller, within time: Duration = StoreLimits.putBackTime
+  ) async {
+    let end = ContinuousClock.now + time
+    for command in commands {
+      if await putBack(command, for: caller, until: end) { continue }
+      shared.failedPutBacks.withLock { $0 += 1 }
+    }
+  }
+
+  /// Only a write that has had no effect is repeated, because a second push would double a job.
+  private func putBack(
+    _ command: StoreCommand, for caller: Caller, until end: ContinuousClock.Instant
+  ) async -> Bool {
     var caller = caller
-    caller.received = .now
-    caller.isBlocked = false
-    _ = await exec(UnreceivedPop(command, reply: reply).undo, watching: WatchedKeys(), for: caller)
+    while .now < end, !Task.isCancelled {
+      caller.received = .now
+      do throws(StoreError) {
+        try await withDatabase(of: caller) { database throws(StoreError) in
+          try database.layout.requireExecution(of: command.spec.name)
+          try await ExecutedCalls(database: database).putBack(command)
+        }
+        return true
+      } catch {
+        guard error.message.hasPrefix("TRYAGAIN") else { return false }
+      }
+      try? await Task.sleep(for: StoreLimits.putBackPause)
+    }
+    return false
   }
 
   /// After a failure, the elements are delivered again.

@@ -5,6 +5,10 @@ internal import KVCommand
 enum StoreLimits {
   /// No request starts with less time left, because its outcome would probably be unknown.
   static var shortestTimeout: Duration { .milliseconds(100) }
+  /// The time for which a refused write is repeated in order to put back a popped element, and the
+  /// pause between its calls. The element is then lost.
+  static var putBackTime: Duration { .seconds(60) }
+  static var putBackPause: Duration { .milliseconds(200) }
   /// An EXEC that has evaluated commands for this long lets other connections run.
   static var evaluationSlice: Duration { .milliseconds(10) }
   /// Maximum number of keys of an `OptimisticTransaction` that writes. More get an error.

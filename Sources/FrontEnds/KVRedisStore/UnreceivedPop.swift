@@ -2,8 +2,20 @@ internal import KVBase
 internal import KVRESP
 internal import KVRedisCommands
 
-/// The reply to a blocking pop whose client has left before the reply arrived.
+/// The reply to a pop whose client has left before the reply arrived.
+///
+/// A move is not undone. Its element is safe in the destination, from which another client may
+/// already have returned it to the source.
 struct UnreceivedPop {
+  /// The pops that do not block and can be undone.
+  static let plainCommands: Set = [
+    "lmpop", "lpop", "rpop", "spop", "zmpop", "zpopmax", "zpopmin",
+  ]
+  /// A command of `undo` takes no further element beyond this many arguments or bytes, so that it
+  /// stays within the limits of a call.
+  private static var pushedArguments: Int { 2048 }
+  private static var pushedBytes: Int { 256 << 10 }
+
   private let command: StoreCommand
   /// The strings and scores of the reply, without its nesting.
   private var items: [Bytes] = []
@@ -25,32 +37,46 @@ struct UnreceivedPop {
     }
   }
 
-  /// The commands that put the elements back where they were.
+  /// The commands that put the elements back where they were. Each needs a call of its own.
   var undo: [StoreCommand] {
-    guard !DepartureFault.unreceivedElementDropped.isPlanted else { return [] }
-    return undoArguments.compactMap {
-      try? StoreCommand(CommandTable.resolve($0), $0, database: 0)
+    guard !DepartureFault.unreceivedElementDropped.isPlanted, let (head, elements) = push else {
+      return []
     }
+    // This restores the order of a list, and puts each score before its member.
+    var rest = Array(elements.reversed())[...]
+    let width = head[0] == "ZADD" ? 2 : 1
+    var commands: [[Bytes]] = []
+    while !rest.isEmpty {
+      var arguments = head
+      var bytes = 0
+      while !rest.isEmpty, arguments.count < Self.pushedArguments, bytes < Self.pushedBytes {
+        bytes += rest.prefix(width).reduce(0) { $0 + $1.count }
+        arguments += rest.prefix(width)
+        rest = rest.dropFirst(width)
+      }
+      commands.append(arguments)
+    }
+    return commands.compactMap { try? StoreCommand(CommandTable.resolve($0), $0, database: 0) }
   }
 
-  private var undoArguments: [[Bytes]] {
-    guard let first = items.first else { return [] }
+  /// The start of a command of `undo`, and the items of the reply that follow it.
+  private var push: (head: [Bytes], elements: ArraySlice<Bytes>)? {
+    guard let first = items.first else { return nil }
     let arguments = command.arguments
-    let rest = Array(items.dropFirst())
-    func push(_ end: Bytes) -> Bytes { end.keyword == "left" ? "LPUSH" : "RPUSH" }
-    func move(from: Bytes, to: Bytes) -> [[Bytes]] {
-      let count: Bytes = to.keyword == "left" ? "1" : "-1"
-      return [["LREM", arguments[2], count, first], [push(from), arguments[1], first]]
+    func name(endAt position: Int) -> Bytes {
+      arguments[position + command.keys.count].keyword == "left" ? "LPUSH" : "RPUSH"
     }
     switch command.spec.name {
-    case "blpop": return [["LPUSH", first] + rest]
-    case "brpop": return [["RPUSH", first] + rest]
-    case "blmpop": return [[push(arguments[3 + command.keys.count]), first] + rest.reversed()]
-    case "blmove": return move(from: arguments[3], to: arguments[4])
-    case "brpoplpush": return move(from: "right", to: "left")
-    // The reply has each member before its score, and `ZADD` takes the score first.
-    case "bzpopmin", "bzpopmax", "bzmpop": return [["ZADD", first, "NX"] + rest.reversed()]
-    default: return []
+    case "lpop": return (["LPUSH", arguments[1]], items[...])
+    case "rpop": return (["RPUSH", arguments[1]], items[...])
+    case "spop": return (["SADD", arguments[1]], items[...])
+    case "zpopmin", "zpopmax": return (["ZADD", arguments[1], "NX"], items[...])
+    case "blpop": return (["LPUSH", first], items[1...])
+    case "brpop": return (["RPUSH", first], items[1...])
+    case "lmpop": return ([name(endAt: 2), first], items[1...])
+    case "blmpop": return ([name(endAt: 3), first], items[1...])
+    case "bzpopmin", "bzpopmax", "bzmpop", "zmpop": return (["ZADD", first, "NX"], items[1...])
+    default: return nil
     }
   }
 }

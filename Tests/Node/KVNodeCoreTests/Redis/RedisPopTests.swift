@@ -99,6 +99,14 @@ import Testing
     #expect(try !isKept("get k", "set k w") && !isKept("lpop absent", "rpush q c"))
   }
 
+  /// The release of a lock also deletes a key and returns an integer.
+  @Test(arguments: [("get id", true), ("incr id", false)])
+  func aDeletionPopsOnlyIfItReturnsAString(line: String, isPop: Bool) throws {
+    try run(call("zadd q 1 7", "set id 7"))
+    let result = try send(call("zrem q 7", line, kind: .transaction))
+    #expect(result.isRecorded && (result.keptSince != nil) == isPop)
+  }
+
   @Test(arguments: [false, true])
   func theRowsOfAReplyEndWithItsAcknowledgement(endsSession: Bool) throws {
     try run(call("rpush q " + String(repeating: "x", count: Limits.valueBytes)))

@@ -1,0 +1,155 @@
+import KVBase
+import KVCommand
+import KVNodeContract
+import KVState
+import KVWire
+import TestSupport
+import Testing
+
+@testable import KVQuorumAndSagaTests
+
+/// Kept replies on three replicas.
+@Suite struct ReplicatedPopTests {
+  private let group = GroupID(1)
+  /// The reply with the first element needs a row, and that with the second fits in the session.
+  private let push = "rpush q \(String(repeating: "x", count: 600)) small"
+
+  /// A call that starts now, and acknowledges nothing.
+  private func call(_ line: String, _ cluster: TestCluster) throws -> RedisCall {
+    guard case .redis(var call) = cluster.redisCall([line]).body else {
+      throw WireError.invalid("request")
+    }
+    call.popWindow = cluster.now.wallMilliseconds - 100...cluster.now.wallMilliseconds + 100
+    return call
+  }
+
+  @discardableResult private func send(_ call: RedisCall, _ cluster: TestCluster) throws
+    -> RedisResult
+  {
+    let reply = try cluster.askLeader(Request(.redis(call), group: group))
+    guard case .redis(let result)? = reply?.commandResult, result.status == .done else {
+      throw QuorumTests.TestFailure("\(String(describing: reply))")
+    }
+    return result
+  }
+
+  private func replyRows(_ cluster: TestCluster) throws -> [Int?] {
+    try cluster.run(milliseconds: 300)
+    let scan = ScanCommand(
+      keyspace: .redis, from: Bytes(), to: nil, descending: false, keysOnly: true, limit: 1024)
+    return try cluster.nodes.map { node -> Int? in
+      guard case .page(let rows, _)? = try node.machines.read(group, .scan(scan), tier: .all) else {
+        return nil
+      }
+      return rows.count { $0.key[4] == RedisRow.Kind.reply.rawValue }
+    }
+  }
+
+  private func matchingDigests(_ cluster: TestCluster) throws -> Int {
+    var after: LogIndex?
+    for _ in 0..<2000 {
+      switch try cluster.askLeader(Request(.verify, after: after, group: group)) {
+      case .admin(.verify(.done(let comparison))): return comparison.matching.count
+      case .admin(.verify(.running(let index))): after = index
+      case let reply: throw QuorumTests.TestFailure("\(String(describing: reply))")
+      }
+      try cluster.run(milliseconds: 10)
+    }
+    throw QuorumTests.TestFailure("the comparison did not end")
+  }
+
+  @Test func aSnapshotCarriesKeptReplies() throws {
+    let cluster = try TestCluster(partitions: 1) {
+      $0.flushBytes = 1
+      $0.logKeepBytes = 1
+    }
+    try cluster.run(milliseconds: 2000)
+    let leader = try #require(cluster.leader(of: group))
+    let follower = (leader + 1) % 3
+    try cluster.setDown(follower)
+    try send(call(push, cluster), cluster)
+    let pops = [try call("lpop q", cluster), try call("lpop q", cluster)]
+    let results = try pops.map { try send($0, cluster) }
+    #expect(results.allSatisfy { $0.keptSince != nil })
+    let value = Bytes(Array(repeating: 1, count: 200 << 10))
+    for _ in 0..<40 { _ = try cluster.askLeader(cluster.put("k", value)) }
+    try cluster.run(milliseconds: 500)
+    try cluster.setUp(follower)
+    for _ in 0..<50 where cluster.nodes[follower].chunksInstalled[group] == nil {
+      try cluster.run(milliseconds: 100)
+    }
+    try cluster.run(milliseconds: 500)
+    try #require(cluster.nodes[follower].chunksInstalled[group] != nil)
+    #expect(try replyRows(cluster) == [1, 1, 1])
+    #expect(try matchingDigests(cluster) == 3)
+
+    // Only the follower has the last entry, so it must become the leader.
+    let other = (leader + 2) % 3
+    try cluster.setDown(other)
+    try send(call("set k 1", cluster), cluster)
+    try cluster.setDown(leader)
+    try cluster.setUp(other)
+    try cluster.run(milliseconds: 3000)
+    try #require(cluster.leader(of: group, seenBy: other) == follower)
+    #expect(try pops.map { try send($0, cluster) } == results)
+
+    try cluster.restart(leader)
+    try cluster.run(milliseconds: 2000)
+    var next = try call("set k 2", cluster)
+    next.stamp.lowestUnacknowledged = next.stamp.sequence
+    try send(next, cluster)
+    #expect(try replyRows(cluster) == [0, 0, 0])
+    #expect(try matchingDigests(cluster) == 3)
+  }
+
+  /// Each node believes that the others speak only protocol 9.
+  private func clusterAtThirdVersion() throws -> TestCluster {
+    let cluster = try TestCluster(partitions: 1) { $0.holdsUpgrade = true }
+    try cluster.run(milliseconds: 2000)
+    // The latency keeps the HELLO of a new connection in its sender until the next tick.
+    cluster.hasLatency = true
+    func lowerProtocols() throws {
+      for node in cluster.nodes {
+        for at in node.frames.indices where node.frames[at].1.type == .hello {
+          let frame = node.frames[at].1
+          var hello = try Hello(decoding: frame.payload)
+          hello.highestVersion = 9
+          var writer = ByteWriter()
+          hello.encode(into: &writer)
+          node.frames[at].1 = Frame(type: .hello, stream: frame.stream, payload: writer.take())
+        }
+      }
+    }
+    for at in 0..<3 {
+      try cluster.restart(at) { $0.holdsUpgrade = false }
+      for _ in 0..<200 {
+        try lowerProtocols()
+        try cluster.run(milliseconds: 10)
+      }
+    }
+    cluster.hasLatency = false
+    return cluster
+  }
+
+  @Test func repliesAreKeptFromTheFourthVersion() throws {
+    let cluster = try clusterAtThirdVersion()
+    try send(call(push, cluster), cluster)
+    try send(call(push, cluster), cluster)
+    // A front end can see the new version before the group does.
+    let early = try call("lpop q 2", cluster)
+    let result = try send(early, cluster)
+    try #require(cluster.nodes.allSatisfy { $0.directoryVersion == .third })
+    #expect(result.keptSince == nil && result.replies.count > 600)
+    for at in 0..<3 {
+      try cluster.restart(at)
+      try cluster.run(milliseconds: 2000)
+    }
+    #expect(try send(early, cluster) == result)
+    var pop = try call("lpop q 2", cluster)
+    pop.stamp.lowestUnacknowledged = pop.stamp.sequence
+    #expect(try send(pop, cluster).keptSince != nil)
+    // The row of the earlier reply is not released, because it expires.
+    #expect(try replyRows(cluster) == [2, 2, 2])
+    #expect(try matchingDigests(cluster) == 3)
+  }
+}
