@@ -22,7 +22,7 @@ package final class EtcdService: GRPCService, HTTPService, @unchecked Sendable {
     let usage = GRPCUsage()
     let served = ServedKeyspace(name: keyspace, frontEnd: frontEnd)
     let ranges = RequestGate("range reads", limit: EtcdLimits.ranges)
-    let health = PortHealth(frontEnd: frontEnd, keyspace: keyspace)
+    let health = PortHealth(frontEnd: frontEnd, keyspace: served)
     return (0..<count).map { _ in
       EtcdService(usage, frontEnd, served, health, ranges, loops: count)
     }

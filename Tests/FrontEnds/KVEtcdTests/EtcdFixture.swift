@@ -20,13 +20,14 @@ func base64(_ text: String) -> String { "\"\(Data(text.utf8).base64EncodedString
 final class EtcdFixture: @unchecked Sendable {
   let frontEnd: FrontEnd
   private let directory: TemporaryDirectory
+  private let address: String
   private let node: TestProcess
   private let service: EtcdService
   private let loop: EventLoop
 
   init() async throws {
     directory = try TemporaryDirectory()
-    let address = "127.0.0.1:\(try LoopbackSocket.freePort())"
+    address = "127.0.0.1:\(try LoopbackSocket.freePort())"
     let flags = ["--id", "1", "--peers", address, "--partitions", "1"]
     node = try TestProgram(
       TestProgram.path(of: "kvnode"), flags + ["--data-dir", "data"], in: directory.path
@@ -81,6 +82,15 @@ final class EtcdFixture: @unchecked Sendable {
   /// Returns once the event loop has finished its earlier work.
   func synchronize() async {
     await withCheckedContinuation { done in _ = loop.post { done.resume() } }
+  }
+
+  /// Runs kvctl against the node, and returns its output.
+  @discardableResult func kvctl(_ arguments: String...) async throws -> String {
+    let result = try await TestProgram(
+      TestProgram.path(of: "kvctl"), arguments + ["--timeout", "60s", "--endpoints", address]
+    ).runOnOwnThread()
+    try #require(result.code == 0, "\(result.text)")
+    return result.text
   }
 
   /// Leaves the services without any replica, although their node still reports a majority.

@@ -85,7 +85,7 @@ import Testing
         uptimeMilliseconds: 0, logBytes: 0, stateBytes: 0, clientConnections: 0,
         groups: group.map { [$0] } ?? [],
         peers: links.map { .init(node: NodeID($0), link: .connected, sinceMilliseconds: 0) })
-      return KeyspaceProbe(frontEnd: FrontEnd(), keyspace: "etcd")
+      return KeyspaceProbe(frontEnd: FrontEnd(), keyspace: "etcd", returned: ReturnedRevisions())
         .estimate(isSerializable: isSerializable, map, report)
     }
     #expect(estimate(on: 4, links: []) == nil)

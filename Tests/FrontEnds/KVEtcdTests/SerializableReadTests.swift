@@ -25,10 +25,15 @@ func replica(at revision: Revision, floor: Revision = 0) -> Outcome {
   ) async -> [String] {
     var steps: [String] = []
     let options = CallOptions(timeout: timeout, consistency: .stale)
-    let outcome = await SerializableRead.run(options, after: returned) {
-      steps.append($0.consistency == .stale ? "replica" : "leader")
+    func respond(_ step: String) -> Outcome {
+      steps.append(step)
       during()
       return outcomes[min(steps.count, outcomes.count) - 1]
+    }
+    let outcome = await SerializableRead.run(options, after: returned) { _ in
+      respond("head")
+    } attempt: {
+      respond($0.consistency == .stale ? "replica" : $0.after == nil ? "leader" : "recent replica")
     }
     guard case .applied(.history(let reply), _) = outcome else {
       return steps + [EtcdError(outcome).message]
@@ -45,7 +50,17 @@ func replica(at revision: Revision, floor: Revision = 0) -> Outcome {
   @Test func anotherReplicaServesTheReadWithoutALeader() async {
     returned.record(7)
     let steps = await read(replica(at: 6), noLeader, replica(at: 6), replica(at: 7))
-    #expect(steps == ["replica", "leader", "replica", "replica", "7"])
+    #expect(steps == ["replica", "leader", "head", "head", "recent replica", "7"])
+  }
+
+  @Test func aCancelledReadIsNotRepeated() async {
+    returned.record(7)
+    let task = Task {
+      await read(replica(at: 6), replica(at: 7)) {
+        unsafe withUnsafeCurrentTask { unsafe $0?.cancel() }
+      }
+    }
+    #expect(await task.value == ["replica", EtcdError.timedOut.message])
   }
 
   @Test func aReadTimesOutIfOnlyALaggingReplicaResponds() async {

@@ -23,4 +23,18 @@ import Testing
     try await etcd.call(.unlock, #"{"key":"\#(holder["key"].text ?? "")"}"#)
     #expect(try await calls[1].next()["key"].decoded == "l/2")
   }
+
+  @Test func aFailedWaiterDoesNotCreateADroppedKeyspace() async throws {
+    let etcd = try await EtcdFixture()
+    let lock = #"{"name":\#(base64("l"))}"#
+    try await etcd.call(.lock, lock)
+    let queue = try etcd.start(.watch, #"{"create_request":{"key":"AA==","range_end":"AA=="}}"#)
+    #expect(try await queue.next()["created"].isSet)
+    let waiter = try etcd.start(.lock, lock)
+    #expect(try await queue.next()["events"].list.count == 1)
+    queue.cancel()
+    try await etcd.kvctl("keyspace", "drop", "etcd", "--yes")
+    await #expect(throws: EtcdError.self) { try await waiter.next() }
+    #expect(try await !etcd.kvctl("keyspace", "ls").contains("etcd"))
+  }
 }

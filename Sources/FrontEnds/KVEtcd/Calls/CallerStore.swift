@@ -63,9 +63,16 @@ final class CallerStore: Sendable {
   }
 
   private func attempt(_ request: HistoryRequest, _ options: CallOptions) async -> Outcome {
-    await SerializableRead.run(options, after: keyspace.returned) {
-      await client.perform(.history(request), $0)
-    }
+    await keepingRevisions(options) { await client.perform(.history(request), $0) }
+  }
+
+  /// Repeats a serializable read that is older than an earlier response. See `SerializableRead`.
+  func keepingRevisions(_ options: CallOptions, _ attempt: (CallOptions) async -> Outcome) async
+    -> Outcome
+  {
+    await SerializableRead.run(
+      options, after: keyspace.returned, head: { await client.perform(.history(.head), $0) },
+      attempt: attempt)
   }
 
   /// Repeats the attempt once if the keyspace has to be created first.

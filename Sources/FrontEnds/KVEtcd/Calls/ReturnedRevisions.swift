@@ -38,6 +38,13 @@ final class ReturnedRevisions: Sendable {
     }
   }
 
+  /// Adopts the first reply that shows an import.
+  func lower(to reply: HistoryReply) {
+    state.withLock {
+      $0 = Mark(revision: reply.revision, floor: reply.floor, responses: $0.responses + 1)
+    }
+  }
+
   /// Adopts the reply to a linearizable read that began after `earlier` was taken. It does nothing
   /// if another response has been recorded since, because that one could be newer than the reply.
   func lower(to reply: HistoryReply, since earlier: Mark) {

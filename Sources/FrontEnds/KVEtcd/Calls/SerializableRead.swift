@@ -9,11 +9,13 @@ internal import KVWire
 ///
 /// The leader has always reached them, so the second attempt is linearizable. The attempts then
 /// alternate between the replicas and the leader, so that the read also succeeds without a leader.
+/// A read can be large, so after one lagging reply the replicas are asked only for their revision.
 enum SerializableRead {
-  /// Makes a single attempt if `options` are not those of a stale read.
+  /// Makes a single attempt if `options` are not those of a stale read. `head` reads the
+  /// keyspace's revision. The attempts end when the task is cancelled.
   static func run(
     _ options: CallOptions, after returned: ReturnedRevisions,
-    attempt: (CallOptions) async -> Outcome
+    head: (CallOptions) async -> Outcome, attempt: (CallOptions) async -> Outcome
   ) async -> Outcome {
     guard options.consistency == .stale else { return await attempt(options) }
     let mark = returned.mark
@@ -21,17 +23,26 @@ enum SerializableRead {
     var options = options
     // A port that has just started does not know the revisions that it returned before.
     var attemptsUntilLeader = mark.revision == 0 ? 0 : 1
+    var hasLagged = false
     while true {
       if attemptsUntilLeader == 0 {
         if let outcome = await askLeader(options, returned, attempt) { return outcome }
         attemptsUntilLeader = EtcdLimits.replicaAttempts
       } else {
-        let outcome = await attempt(options)
+        var outcome = hasLagged ? await head(options) : await attempt(options)
+        if hasLagged, !mark.isAhead(of: outcome), case .applied(_, let receipt) = outcome {
+          // Another stale read could reach the lagging replica again.
+          var recent = options
+          recent.consistency = .session
+          recent.after = receipt.index
+          outcome = await attempt(recent)
+        }
         guard mark.isAhead(of: outcome) else { return outcome }
+        hasLagged = true
         attemptsUntilLeader -= 1
       }
       let now = SystemClock.instant()
-      guard now < deadline else { return .rejected(timeout) }
+      guard now < deadline, !Task.isCancelled else { return .rejected(timeout) }
       options.timeout = deadline - now
     }
   }

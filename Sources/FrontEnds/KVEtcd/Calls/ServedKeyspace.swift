@@ -14,6 +14,8 @@ final class ServedKeyspace: Sendable {
     var id: KeyspaceID?
     /// The highest revision that a reply has reported as the oldest readable one.
     var oldestRevision: Revision = 0
+    /// The highest log index of a reply.
+    var index = LogIndex.zero
     var latest = ResponseHeader()
 
     /// Clients see each keyspace as another etcd cluster, whose revisions and terms start again.
@@ -28,11 +30,16 @@ final class ServedKeyspace: Sendable {
 
     /// Replies can arrive out of order, so the revision normally only rises. The exception is an
     /// import into a keyspace that has no writes yet, which moves it to the source's revision.
-    mutating func record(_ reply: HistoryReply, term: Term) {
-      let isImported = latest.revision == oldestRevision && reply.floor < oldestRevision
+    /// Returns whether the reply shows such an import. The log index distinguishes it from a late
+    /// reply that precedes a compaction.
+    mutating func record(_ reply: HistoryReply, _ receipt: KVWire.Receipt) -> Bool {
+      let isImported =
+        latest.revision == oldestRevision && reply.floor < oldestRevision && receipt.index >= index
+      index = max(index, receipt.index)
       latest.revision = isImported ? reply.revision : max(latest.revision, reply.revision)
       oldestRevision = isImported ? reply.floor : max(oldestRevision, reply.floor)
-      latest.term = max(latest.term, term.rawValue)
+      latest.term = max(latest.term, receipt.term.rawValue)
+      return isImported
     }
   }
 
@@ -82,12 +89,12 @@ final class ServedKeyspace: Sendable {
 
   /// Returns the header for the response to `reply`, and updates `latest`.
   func header(for reply: HistoryReply, _ receipt: KVWire.Receipt) -> ResponseHeader {
-    returned.record(reply.revision, floor: reply.floor)
     var header = state.withLock { state in
       // Keyspace IDs rise, and a late reply from a dropped keyspace must not bring it back.
       if let current = state.id, reply.keyspace < current { return state.latest }
       if reply.keyspace != state.id { state.serve(reply.keyspace, as: frontEnd.nodeID) }
-      state.record(reply, term: receipt.term)
+      if state.record(reply, receipt), receipt.served != .stale { returned.lower(to: reply) }
+      returned.record(reply.revision, floor: reply.floor)
       return state.latest
     }
     header.revision = reply.revision

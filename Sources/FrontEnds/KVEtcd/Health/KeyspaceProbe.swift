@@ -12,6 +12,7 @@ internal import KVWire
 struct KeyspaceProbe {
   let frontEnd: FrontEnd
   let keyspace: String
+  let returned: ReturnedRevisions
 
   /// Returns the error of a read, or `nil` if it succeeds or the keyspace does not exist.
   func read(isSerializable: Bool, on loop: EventLoop) async -> EtcdError? {
@@ -22,7 +23,12 @@ struct KeyspaceProbe {
     let options = CallOptions(
       keyspace: keyspace, timeout: EtcdLimits.probeTimeout,
       consistency: isSerializable ? .stale : nil)
-    let outcome = await client.perform(.history(.head), options)
+    let head: (CallOptions) async -> Outcome = { await client.perform(.history(.head), $0) }
+    // Until the port has returned a revision, every replica is recent enough.
+    let outcome =
+      returned.mark.revision == 0
+      ? await head(options)
+      : await SerializableRead.run(options, after: returned, head: head, attempt: head)
     if case .applied(.history(let reply), _) = outcome {
       guard case .refused(let refusal) = reply.body else { return nil }
       return EtcdError(refusal)
@@ -31,6 +37,12 @@ struct KeyspaceProbe {
     // The client's own messages name addresses, which an anonymous caller must not learn.
     let error = EtcdError(outcome)
     return error.code == .unavailable && error != .noLeader ? .timedOut : error
+  }
+
+  /// Whether the node's own state suggests that the keyspace has a leader.
+  func seesLeader() async -> Bool {
+    guard let state = await frontEnd.localNode.state() else { return false }
+    return estimate(isSerializable: false, state.map, state.report) == nil
   }
 
   /// Replaces the read on a node that cannot authenticate to the others. A node without a replica

@@ -24,8 +24,8 @@ final class PortHealth: Sendable {
   private let serializableRead = SharedCheck<EtcdError?>()
   private let alarmSurvey = SharedCheck<[EtcdAlarm]>()
 
-  init(frontEnd: FrontEnd, keyspace: String) {
-    probe = KeyspaceProbe(frontEnd: frontEnd, keyspace: keyspace)
+  init(frontEnd: FrontEnd, keyspace: ServedKeyspace) {
+    probe = KeyspaceProbe(frontEnd: frontEnd, keyspace: keyspace.name, returned: keyspace.returned)
   }
 
   /// Whether the calls that require a leader must end.
@@ -80,8 +80,12 @@ final class PortHealth: Sendable {
     defer { leader.withLock { $0 = .presumed } }
     while probe.frontEnd.isReady {
       try? await Task.sleep(for: .milliseconds(EtcdLimits.probeReuse.milliseconds))
-      guard await probe.read(isSerializable: false, on: loop)?.code == .unavailable else { return }
-      if SystemClock.instant() >= began + EtcdLimits.leaderWait { leader.withLock { $0 = .lost } }
+      let error = await probe.read(isSerializable: false, on: loop)
+      guard error?.code == .unavailable else { return }
+      guard SystemClock.instant() >= began + EtcdLimits.leaderWait else { continue }
+      // A busy leader also causes timeouts, and ending every watch would add to its load.
+      if error == .timedOut, await probe.seesLeader() { continue }
+      leader.withLock { $0 = .lost }
     }
   }
 }

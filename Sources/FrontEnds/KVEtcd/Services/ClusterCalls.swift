@@ -72,8 +72,9 @@ struct ClusterCalls {
           break
         }
         guard case .size(let bytes) = reply.body else { throw EtcdError.unexpectedReply }
+        let isFromLeader = reply.receipt.served != .stale && reply.receipt.served != .session
         return MemberState(
-          header: reply.header, leader: reply.receipt.served == .stale ? nil : reply.receipt.node,
+          header: reply.header, leader: isFromLeader ? reply.receipt.node : nil,
           index: reply.receipt.index, bytes: bytes)
       } catch let error as EtcdError where error.code == .unavailable {}
     }

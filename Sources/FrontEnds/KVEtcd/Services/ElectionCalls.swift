@@ -41,7 +41,7 @@ struct ElectionCalls {
       return try await acquire(request, lease)
     } catch {
       // The caller never learns this lease's ID. If the revocation fails, the lease expires.
-      _ = try? await LeaseCalls(store: store).end(lease)
+      await cleanUp(LeaseCalls(store: store).revocation(of: lease))
       throw error
     }
   }
@@ -83,6 +83,8 @@ struct ElectionCalls {
         written: state.header.revision, hasWon: state.records.allSatisfy { $0.key == key })
       guard let existing else { return own }
       if own.hasWon, value == nil || value == existing.value { return own }
+      // A cancelled call must not take the key from a later call, and then remove it.
+      guard call.isOpen else { break }
       let update = try await transaction(
         if: [Self.created(key, at: own.created)],
         then: [.put(key: key, value: value, lease: lease, returnsPrevious: false)])
@@ -133,10 +135,15 @@ struct ElectionCalls {
       let hasWon = RevisionComparison(
         .range(all), .created, .greater, number: own.created.previous.rawValue)
       let delete = RevisionOperation.delete(.key(key), returnsPrevious: false)
-      _ = try? await transaction(
-        if: [isOwn], then: [.transaction([hasWon], then: [], otherwise: [delete])])
+      let removal = RevisionOperation.transaction([hasWon], then: [], otherwise: [delete])
+      await cleanUp(.operation(.transaction([isOwn], then: [removal], otherwise: [])))
       throw error
     }
+  }
+
+  /// The call may have failed because the keyspace was dropped, so this must not create it.
+  private func cleanUp(_ request: HistoryRequest) async {
+    _ = try? await store.sendIfExists(request, store.options())
   }
 
   private func unlock(_ request: ProtoMessage) async throws -> [UInt8] {

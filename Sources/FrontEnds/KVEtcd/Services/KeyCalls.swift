@@ -24,7 +24,10 @@ struct KeyCalls {
       return call.runWhileOpen { try respond(await store.send(.operation(operation), options)) }
     }
     func startWithKeyspace() {
-      call.run { try respond(await store.send(.operation(operation), options)) }
+      let body: @Sendable () async throws -> Void = {
+        try respond(await store.send(.operation(operation), options))
+      }
+      if !isSerializable { call.run(body) } else if call.isOpen { call.runWhileOpen(body) }
     }
     guard store.keyspace.isOpen else { return startWithKeyspace() }
     let mark = isSerializable ? store.keyspace.returned.mark : nil
@@ -63,7 +66,7 @@ struct KeyCalls {
     let memory = RequestBudget.Reservation(in: call.service.frontEnd.budget)
     defer { memory.release() }
     let reply = try await store.perform {
-      await SerializableRead.run(options, after: store.keyspace.returned) { options in
+      await store.keepingRevisions(options) { options in
         await store.client.range(query, options) { bytes in
           if !memory.resize(to: bytes) { call.finish(.outOfMemory) }
           return call.isOpen

@@ -23,11 +23,11 @@ struct LeaseCalls {
   }
 
   func revoke(_ request: ProtoMessage) async throws -> [UInt8] {
-    try await end(HistoryLeaseID(request.integer(1))).response()
+    try await store.send(revocation(of: HistoryLeaseID(request.integer(1)))).header.response()
   }
 
-  func end(_ id: HistoryLeaseID) async throws -> ResponseHeader {
-    try await store.send(.revoke(id, prefixes: prefixes(.write))).header
+  func revocation(of id: HistoryLeaseID) -> HistoryRequest {
+    .revoke(id, prefixes: prefixes(.write))
   }
 
   func timeToLive(_ request: ProtoMessage) async throws -> [UInt8] {
