@@ -148,6 +148,16 @@ def drop_and_create(app: Application) -> None:
     app.permit()
 
 
+def change_mode_and_back(app: Application) -> None:
+    for mode in ("ap", "ap", "cp"):
+        app.kvctl.run("keyspace", "drop", "orders", "--yes")
+        app.kvctl.run("keyspace", "create", "orders", "--mode", mode)
+        app.permit()
+        assert app.served(mode) == set(app.clients)
+        assert app.stored(mode) == {True}
+    drop_and_create(app)
+
+
 def drop_and_restore(app: Application) -> None:
     for keyspace in KEYSPACES:
         app.kvctl.run("keyspace", "drop", keyspace, "--yes")
@@ -182,6 +192,7 @@ def remove_and_add_user(app: Application) -> None:
 # Each change, and whether it keeps the writes from before and from after the backup.
 CHANGES = [
     (drop_and_create, False, False),
+    (change_mode_and_back, False, False),
     (drop_and_restore, True, False),
     (restore_and_replace, True, False),
     (revoke_and_grant, True, True),

@@ -450,7 +450,7 @@ package struct ClientCore: Sendable {
   {
     let parent = calls[slot].parent
     if let parent, calls.isLive(parent), splitter.startOver(parent.slot, &calls) { return .stay }
-    let isCertain = calls[slot].attempts.uncertain == 0
+    let isCertain = !calls[slot].mayHaveWritten
     guard parent == nil, isCertain || ClientFault.unknownWriteFollowsName.isPlanted else {
       return .fail(calls[slot].keyspaceDropped)
     }

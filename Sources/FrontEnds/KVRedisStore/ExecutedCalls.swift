@@ -157,26 +157,25 @@ struct ExecutedCalls {
     return size
   }
 
-  /// Returns false if a partition's keys must be deleted in pages, for the sake of watchers.
-  func flush() async throws(StoreError) -> Bool {
-    var isComplete = true
-    for (position, partition) in layout.partitionIDs.enumerated() {
+  /// Returns the number of partitions that it has emptied. The keys of the others must be deleted
+  /// in pages, for the sake of watchers.
+  func flush() async throws(StoreError) -> Int {
+    var emptied = 0
+    for partition in layout.partitionIDs {
       do throws(StoreError) {
         let call = RedisCall(.pipeline, [["flushdb"]])
         let result = try await ExecutedCalls(database: database.renewed)
           .send(call, to: partition, writes: true)
-        guard result.status != .tooLarge else {
-          isComplete = false
-          continue
-        }
+        guard result.status != .tooLarge else { continue }
         if result.replyList.map(RESPValue.encoded).contains(where: \.isError) {
           throw StoreError(result)
         }
+        emptied += 1
       } catch {
-        throw position == 0 ? error : error.afterPartialFlush(in: database)
+        throw emptied == 0 ? error : error.afterPartialFlush(in: database)
       }
     }
-    return isComplete
+    return emptied
   }
 
   /// Returns those of the keys that have the type.

@@ -13,11 +13,15 @@ struct Flush: Sendable {
   private var isPinned: Bool { database.layout.keyspace.pinnedPartition != nil }
 
   func run() async throws(StoreError) {
-    if database.layout.isExecuted, try await ExecutedCalls(database: database).flush() { return }
+    var hasStarted = false
+    if database.layout.isExecuted {
+      let emptied = try await ExecutedCalls(database: database).flush()
+      if emptied == database.layout.partitionIDs.count { return }
+      hasStarted = emptied > 0
+    }
     // This also checks the caller's permission for the whole keyspace before anything is deleted.
     if isPinned, try await tryDeleting([.deleteRange(KeyRange(from: Bytes(), to: nil))]) { return }
     var query = KeyScanner.query(nil)
-    var hasStarted = false
     do throws(StoreError) {
       repeat {
         let step = Flush(database: hasStarted ? database.renewed : database)

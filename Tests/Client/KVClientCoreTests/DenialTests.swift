@@ -148,7 +148,7 @@ import Testing
     cluster.script = { _, _ in .reply(.failed(denied)) }
     let began = cluster.now
     #expect(cluster.run(put, options)?.denial == denied)
-    #expect(cluster.received.count == 2 && cluster.now == began)
+    #expect(cluster.sentRequests.count == 2 && cluster.now == began)
     guard case .sessionsEnded? = cluster.run(.endSessions) else {
       Issue.record("\(cluster.completions)")
       return
@@ -162,7 +162,7 @@ import Testing
     cluster.script = { _, _ in .reply(.failed(denied)) }
     for node in nodes.dropFirst() { cluster.kill(node) }
     #expect(cluster.run(put, options)?.denial == denied)
-    #expect(cluster.received.count == 1)
+    #expect(cluster.sentRequests.count == 1)
   }
 
   @Test(arguments: KeyspaceMode.allCases) func aLaggingNodeFailsNoCall(_ mode: KeyspaceMode) {

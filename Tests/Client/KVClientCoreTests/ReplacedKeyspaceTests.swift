@@ -56,6 +56,31 @@ extension FakeCluster {
     #expect(cluster.sentKeyspaces == [7, 7])
   }
 
+  @Test func aHedgedReadRunsInTheNewKeyspace() {
+    let cluster = FakeCluster.withReplacedKeyspace(first: .silence)
+    let script = cluster.script
+    cluster.script = { [unowned cluster] in
+      cluster.sentKeyspaces.last == 8 ? nil : script?($0, $1)
+    }
+    let outcome = cluster.run(.get(key: "k"), options)
+    guard case .record = outcome else {
+      return #expect(Bool(false), "\(String(describing: outcome))")
+    }
+    #expect(cluster.sentKeyspaces == [7, 7, 8])
+  }
+
+  /// A node of release 0.4.0 denies a request for a dropped keyspace.
+  @Test func aDenialMakesTheClientFetchTheMap() {
+    let cluster = FakeCluster.withReplacedKeyspace()
+    let denial = Failure(.permissionDenied, .none, notStarted: true, "denied")
+    cluster.answerAll { [unowned cluster] _ in
+      cluster.sentKeyspaces.last == 8 ? cluster.applied(.done) : .reply(.failed(denial))
+    }
+    _ = cluster.run(add, options)
+    cluster.advance(milliseconds: 1000)
+    guard case .applied(.done, _) = cluster.run(add, options) else { return #expect(Bool(false)) }
+  }
+
   @Test func aRedisCallWhoseRetryMeetsTheDropIsUnknown() {
     let cluster = FakeCluster.withReplacedKeyspace(first: .disconnect)
     let increment = ClientOperation.redis(RedisCall(.pipeline, [["incr", "k"]]), PartitionID(5))

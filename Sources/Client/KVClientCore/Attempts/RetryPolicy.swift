@@ -135,7 +135,11 @@ struct RetryPolicy: Sendable {
     if call.round.denials == 0 || failure.isDenial { call.lastFailure = failure }
     if call.work.isWatch, failure.reason == .unknownKeyspace { cluster.routes.needsMap = true }
     if !isDefinite || call.work.isWatch, !call.mayResend { return .fail(failure) }
-    if failure.isDenial { return denied(&call, failure, by: peer, cluster.routes) }
+    if failure.isDenial {
+      // A node of release 0.4.0 also denies a request for a keyspace that has been dropped.
+      if !call.isMapFetch { cluster.routes.needsMap = true }
+      return denied(&call, failure, by: peer, cluster.routes)
+    }
     switch failure.reason {
     case .notLeader, .noLeader, .starting, .shuttingDown, .leadershipLost, .expired, .mapBehind:
       return .proceed

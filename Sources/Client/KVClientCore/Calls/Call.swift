@@ -253,7 +253,7 @@ struct Call: Sendable {
   var mode = KeyspaceMode.cp
   /// The number of cluster maps that lacked the call's keyspace or cluster version.
   var mapMisses: UInt8 = 0
-  /// Whether a cluster map has arrived for the call since it began.
+  /// Whether the call has waited for a cluster map, or is waiting for one.
   var hasAwaitedMap = false
   var route: Route = .unresolved
   var round = RetryRound()
@@ -342,6 +342,9 @@ struct Call: Sendable {
   var mayResend: Bool {
     work.isMutation ? mode == .cp && options.retriesUnknown : !work.isWatch
   }
+
+  /// Whether an attempt may have changed data.
+  var mayHaveWritten: Bool { work.isMutation && attempts.uncertain > 0 }
 
   /// The lifetime that `options.timeToLive` gives to a mutation in a cp keyspace. Such a mutation
   /// is sent as a transaction with one operation.

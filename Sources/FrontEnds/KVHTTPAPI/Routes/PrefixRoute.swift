@@ -28,9 +28,11 @@ struct PrefixRoute: Sendable {
     var query = try call.page(of: KeyRange(prefix: prefix))
     query.keysOnly = true
     if query.token == firstPage { query.token = nil }
-    let options = try call.callOptions()
+    var options = try call.callOptions()
     let keyspace = try await call.client.map(call.options().core()).map.keyspace(
       named: options.keyspace)
+    // The keys of one keyspace must not be deleted in another that has taken its name.
+    options.plannedKeyspace = keyspace?.id
     // The keyspace can be too new for the cluster map.
     let siblings = keyspace.map { $0.mode == .ap && $0.apSettings.conflict == .siblings } ?? true
     let deletion = BulkDeletion(
@@ -71,8 +73,10 @@ struct PrefixRoute: Sendable {
       if isOnePage { break }
     }
     // A rejection means that the request had no effect. After a confirmed delete, it is therefore
-    // left to the next request.
-    if let failure, failure.outcome == .unknown || deleted == 0 { throw failure }
+    // left to the next request, unless the keyspace is gone and that could reach a successor.
+    if let failure, failure.outcome == .unknown || failure.kind == .notFound || deleted == 0 {
+      throw failure
+    }
     let next = more ? JSON.text((query.token ?? Self.firstPage).hexadecimal) : .null
     return HTTPResponse(
       json: .object(["deleted": .integer(Int64(deleted)), "more": .bool(more), "next": next]))

@@ -1,7 +1,9 @@
 internal import KVBase
 internal import KVClient
 internal import KVClientCore
+internal import KVCommand
 internal import KVCommandLine
+internal import KVWire
 
 /// `kvctl del --prefix`, which scans the keys with a prefix and deletes each one separately.
 enum PrefixDeletion {
@@ -11,10 +13,15 @@ enum PrefixDeletion {
   private static let siblingPasses = 16
 
   static func run(_ context: Context) async throws -> ExitCode {
-    let options = try context.options()
+    var options = try context.options()
     let prefix = try prefix(context, in: options.keyspace)
+    let keyspace = try await context.client.map(context.baseOptions.core()).map.keyspace(
+      named: options.keyspace)
+    // The keys of one keyspace must not be deleted in another that has taken its name.
+    options.plannedKeyspace = keyspace?.id
     let deletion = BulkDeletion(
-      context.client, options, keepsSiblings: try await context.keepsSiblings(),
+      context.client, options,
+      keepsSiblings: keyspace?.mode == .ap && keyspace?.apSettings.conflict == .siblings,
       keysInFlight: keysInFlight)
     var pages = KeyPages(
       ScanQuery(prefix: prefix, limit: Limits.pageRecords), options, context.client)
