@@ -71,7 +71,9 @@ final class QuorumSet: Sendable {
   /// valid only for these sides, so this returns `nil` unless `set` is one of them.
   init?(_ set: ReplicaSet, members: [MemberRecord], succeeding joint: QuorumSet) {
     let present = Side(live: members.live(of: set.voters), size: set.voters.count)
-    guard joint.isJoint, set.move?.stage.isJoint != true, !present.live.contains(joint.own),
+    // The move that aborts another is joint, but has the same replicas on both sides.
+    let hasTwoSides = set.move.map { $0.stage.isJoint && Set($0.voters) != Set(set.voters) }
+    guard joint.isJoint, hasTwoSides != true, !present.live.contains(joint.own),
       joint.sides.contains(where: { $0.size == present.size && Set($0.live) == Set(present.live) })
     else { return nil }
     own = joint.own

@@ -242,7 +242,7 @@ struct APWrites: Sendable {
   /// already, a larger one has yet to get them, and replicas ignore the updates of an older epoch.
   mutating func epochChanged() {
     for number in open.numbers where open[number]?.wasSent == true {
-      open[number]?.retransmitAt = .zero
+      open[number]?.epochChanged()
     }
   }
 

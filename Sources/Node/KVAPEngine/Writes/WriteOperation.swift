@@ -59,8 +59,8 @@ struct WriteOperation: Sendable {
   var stored = ReplicaList()
   /// Replicas that were not sent the update or rejected it.
   var missing: [ReplicaID] = []
-  /// The replicas in `missing` that were never sent the update. Their hints are stored in the same
-  /// log entry as the coordinator's own copy of the write.
+  /// The replicas that were skipped when the update was first sent. Their hints are stored in the
+  /// same log entry as the coordinator's own copy of the write.
   var hinted: [ReplicaID] = []
   /// Replicas that were overloaded. They are sent the update again at `retryAt` if the client is
   /// still waiting.
@@ -203,6 +203,13 @@ struct WriteOperation: Sendable {
     if let context { seen.formUnion(context.claims) }
     seen.formUnion(evicted)
     return APRecord(policy, live: value == nil ? [] : [written], seen: seen)
+  }
+
+  /// Makes a retransmission due. It includes the skipped replicas, which the new quorum may need.
+  mutating func epochChanged() {
+    retransmitAt = .zero
+    guard caller != nil else { return }
+    missing = missing.filter(sentTo.contains)
   }
 
   // MARK: Acknowledgements

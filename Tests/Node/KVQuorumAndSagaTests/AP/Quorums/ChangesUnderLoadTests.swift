@@ -14,8 +14,10 @@ import Testing
   private struct Load {
     let cluster: TestCluster
     let carts: KeyspaceID
+    /// The nodes that stay in the cluster. A removed node stops with a fatal error.
+    let staying: Range<Int>
     private(set) var pending: [(node: Int, stream: UInt32, kind: Int, sentAt: UInt64)] = []
-    private(set) var acknowledged = 0
+    var acknowledged = 0
 
     private func request(_ kind: Int) -> Request {
       let keyspace = kind.isMultiple(of: 2) ? carts : .default
@@ -34,7 +36,8 @@ import Testing
 
     /// Replaces each finished request with another one, and advances the clock by one tick.
     mutating func step(sends: Bool = true) throws {
-      for node in cluster.nodes.indices where sends && cluster.nodes[node].fatal == nil {
+      for node in cluster.nodes.indices where sends {
+        guard staying.contains(node) || cluster.nodes[node].fatal == nil else { continue }
         let busy = pending.filter { $0.node == node }.map(\.kind)
         let kinds = (0..<6).filter { !busy.contains($0) }
         let streams = try QuorumTests.send(cluster, kinds.map(request), at: node)
@@ -60,7 +63,7 @@ import Testing
   @Test(
     arguments: [
       (3, MetaCommand.setReplication(1)), (1, .setReplication(3)), (2, .drainMember(NodeID(1))),
-      (3, .removeMember(NodeID(1))),
+      (3, .removeMember(NodeID(1))), (1, .abortMoves),
       (3, .dropKeyspace(name: "carts")), (3, .setDefaultLevel(name: "carts", .all)),
     ], ConflictPolicy.allCases)
   func everyRequestGetsAPromptReply(
@@ -70,25 +73,34 @@ import Testing
       $0.replication = test.factor
     }
     cluster.hasLatency = true
-    var load = Load(cluster: cluster, carts: carts)
+    let first = if case .removeMember = test.change { 1 } else { 0 }
+    var load = Load(cluster: cluster, carts: carts, staying: first..<cluster.nodes.count)
     for _ in 0..<10 { try load.step() }
     let meta = try #require(cluster.leader(of: .meta))
+    if case .abortMoves = test.change {
+      _ = try QuorumTests.send(cluster, [cluster.mutation(.meta(.setReplication(3)))], at: meta)
+      var isJoint: Bool { cluster.nodes[meta].map.replicaSets[1].move?.stage == .joint }
+      for _ in 0..<2000 where !isJoint { try load.step() }
+      try #require(isJoint)
+    }
     let before = cluster.nodes[meta].map.epoch
     _ = try QuorumTests.send(cluster, [cluster.mutation(.meta(test.change))], at: meta)
     var quietSteps = 0
     for _ in 0..<2000 where quietSteps < 30 {
       try load.step()
-      let isQuiet = cluster.nodes.dropFirst().allSatisfy {
+      let isQuiet = cluster.nodes[load.staying].allSatisfy {
         $0.map.epoch > before && !$0.map.isChangingMembers
       }
       quietSteps = isQuiet ? quietSteps + 1 : 0
+      if !isQuiet { load.acknowledged = 0 }
     }
     while !load.pending.isEmpty { try load.step(sends: false) }
-    #expect(quietSteps == 30 && load.acknowledged > 0)
-    if case .setReplication(let factor) = test.change {
-      #expect(cluster.nodes[0].map.replicaSets[1].voters.count == factor)
-    }
-    #expect(cluster.nodes.dropFirst().allSatisfy { $0.errors.isEmpty && $0.fatal == nil })
+    #expect(quietSteps == 30)
+    if case .dropKeyspace = test.change {} else { #expect(load.acknowledged > 0) }
+    let replicas = cluster.nodes[0].map.replicaSets[1].voters.count
+    if case .setReplication(let factor) = test.change { #expect(replicas == factor) }
+    if case .abortMoves = test.change { #expect(replicas == test.factor) }
+    #expect(cluster.nodes[load.staying].allSatisfy { $0.errors.isEmpty && $0.fatal == nil })
   }
 
   /// The factor falls from 3 to 1, and the messages of the old epoch are lost.
@@ -130,6 +142,10 @@ import Testing
     for nodes in [[3, 2], [2], [2, 4], [2, 3, 4]] as [[UInt32]] {
       let next = ReplicaSet(epoch: Epoch(9), voters: replicas(nodes))
       #expect((QuorumSet(next, members: [], succeeding: joint) != nil) == (nodes == [3, 2]))
+      var moved = ReplicaSet(epoch: Epoch(9), voters: replicas([2, 3]))
+      moved.move = ReplicaMove(number: 8, voters: replicas(nodes), learners: [])
+      moved.move?.stage = .ready
+      #expect((QuorumSet(moved, members: [], succeeding: joint) != nil) == (nodes == [3, 2]))
     }
   }
 }
