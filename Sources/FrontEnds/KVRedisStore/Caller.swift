@@ -54,6 +54,8 @@ package final class PipelineOrder: Sendable {
   private let barrier = Locked<ContinuousClock.Instant?>(nil)
   /// A pop must likewise not overtake the end of its connection.
   let popClock = Locked(PopClock())
+  /// The keyspace of the connection's last pop, which is the only one that can be put back.
+  let popKeyspace = Locked<KeyspaceID?>(nil)
 
   package init() {}
 

@@ -90,6 +90,9 @@ struct ExecutedCalls {
 
   /// Runs a command of `UnreceivedPop.undo`. The client session repeats an uncertain attempt.
   func putBack(_ command: StoreCommand) async throws(StoreError) {
+    // The elements of a keyspace that has been replaced end with it.
+    let source = database.requests.caller.order.popKeyspace.withLock { $0 }
+    if let source, source != layout.keyspace.id { return }
     let result = try await send(
       RedisCall(.pipeline, [command.arguments]), to: layout.partition(ofAll: command), writes: true,
       timeoutIfUnknown: TimeAmount(StoreLimits.putBackTime))
@@ -221,6 +224,7 @@ struct ExecutedCalls {
     -> RedisResult
   {
     let order = database.requests.caller.order
+    order.popKeyspace.withLock { $0 = layout.keyspace.id }
     var call = call
     var current = self
     var isRenewed = false

@@ -13,8 +13,9 @@ import Testing
 
 /// A leader that gives prepared answers to calls. After those, every command returns `a`.
 private final class PreparedLeader: ClusterAccess {
-  enum Answer { case done, late, lateAfterDeadline, otherClock, refused, unknown }
+  enum Answer { case done, late, lateAfterDeadline, otherClock, refused, unknown, replaced }
 
+  private let keyspaceID = Locked<UInt32>(100)
   let answers = Locked<[Answer]>([])
   let calls = Locked<[(commands: String, options: CallOptions)]>([])
 
@@ -23,7 +24,7 @@ private final class PreparedLeader: ClusterAccess {
   func perform(_ operation: ClientOperation, _ options: CallOptions, as user: FrontEndUser) async
     -> Outcome
   {
-    guard case .redis(let call, _) = operation else { return Self.map }
+    guard case .redis(let call, _) = operation else { return map }
     var reader = ByteReader(call.commands)
     var commands: [String] = []
     while let arguments = try? RedisCall.arguments(from: &reader) {
@@ -36,6 +37,9 @@ private final class PreparedLeader: ClusterAccess {
     switch answers.withLock({ $0.isEmpty ? .done : $0.removeFirst() }) {
     case .refused: return .rejected(failure)
     case .unknown: return .unknown(failure)
+    case .replaced:
+      keyspaceID.withLock { $0 += 1 }
+      return .rejected(Failure(.notFound, .unknownKeyspace, notStarted: true, "dropped"))
     case .done:
       for _ in commands { writer.append(sized: "$1\r\na\r\n" as Bytes) }
       return Self.outcome(RedisResult(.done, replies: writer.take()))
@@ -49,8 +53,9 @@ private final class PreparedLeader: ClusterAccess {
     return Self.outcome(RedisResult(.late, replies: writer.take()))
   }
 
-  private static var map: Outcome {
-    var keyspace = KeyspaceDescriptor(id: KeyspaceID(100), name: "redis", mode: .cp)
+  private var map: Outcome {
+    let id = KeyspaceID(keyspaceID.withLock { $0 })
+    var keyspace = KeyspaceDescriptor(id: id, name: "redis", mode: .cp)
     keyspace.pinnedPartition = PartitionID(0)
     var map = ClusterMap.empty
     map.version = .fourth
@@ -163,6 +168,11 @@ private final class PreparedLeader: ClusterAccess {
     try await run("lpop q", for: caller([.done, .unknown], hasLeft: true))
     #expect(calls == ["lpop q", "LPUSH q a"] && store.failedPutBacks == 1)
     #expect(leader.calls.withLock { $0.last?.options.timeoutIfUnknown } == .seconds(60))
+  }
+
+  @Test func aPutBackDoesNotFollowTheNameToANewKeyspace() async throws {
+    try await run("lpop q", for: caller([.done, .replaced], hasLeft: true))
+    #expect(calls == ["lpop q", "LPUSH q a"] && store.failedPutBacks == 0)
   }
 
   @Test func aPutBackEndsAtItsLimit() async throws {
