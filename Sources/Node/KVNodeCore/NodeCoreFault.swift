@@ -19,6 +19,11 @@ package enum UnwrittenHistoryFault: String, PlantedFault {
     "a start from a copy raises only the revisions of keyspaces that have a head in the copy"
 }
 
+/// The planted fault of `RequestRouter`, which a unit test catches.
+package enum RouterFault: String, PlantedFault {
+  case swappedAPKeyspaceServed = "a node serves an ap keyspace while a restore swaps its contents"
+}
+
 /// The planted faults of `OtherWorkers`, which unit tests catch.
 package enum WorkerFault: String, PlantedFault {
   case replicasMadeApart = "each worker's first replicas are created in a log write of their own"

@@ -7,16 +7,20 @@ import KVState
 import KVWire
 import Testing
 
-/// A cluster of one node without data. Only its map has state, and every partition accepts every
-/// step.
+/// A cluster without data. Every partition accepts every step. Only node 1 receives new maps.
 private final class EmptyCluster: OperatorHost {
   let map: Locked<ClusterMap>
-  let now = Now(instant: .zero, wallMilliseconds: 1)
+  private let instant = Locked(Instant.zero)
+  var now: Now { Now(instant: instant.withLock { $0 }, wallMilliseconds: 1) }
   /// The number of attempts that another operator aborts when they lock their first partition.
   private let aborts: Locked<Int>
   /// The version of the partition, which rises by a million during each load.
   let version = Locked<UInt64>(0)
   let sealedVersion = Locked<UInt64>(0)
+  /// The time of the partition's leader, in microseconds.
+  let clock = Locked<UInt64>(0)
+  /// Runs before each entry is applied.
+  let willApply = Locked<@Sendable (RestoreEntry, EmptyCluster) -> Void>({ _, _ in })
 
   init(_ map: ClusterMap, aborts: Int) {
     self.map = Locked(map)
@@ -35,28 +39,31 @@ private final class EmptyCluster: OperatorHost {
       let receipt = Receipt(
         served: .commit, node: NodeID(1), group: group, term: Term(1), index: .zero, replicas: 1)
       return .applied(apply(entry, to: group), receipt)
-    default:
+    case .admin(.status, .node(let node), _, _):
       let meta = NodeReport.Group(
         group: .meta, role: .leader, term: Term(1), leader: NodeID(1), commit: .zero,
         applied: .zero, last: .zero, base: .zero, digest: 0)
       return .status(
         NodeReport(
-          node: NodeID(1), directoryID: 1, clusterID: 1, epoch: current.epoch, version: "",
+          node: node, directoryID: 1, clusterID: 1,
+          epoch: node == NodeID(1) ? current.epoch : Epoch(0), version: "",
           uptimeMilliseconds: 0, logBytes: 0, stateBytes: 0, clientConnections: 0, groups: [meta],
           peers: []))
+    default: return .rejected(Failure(.invalidArgument, .none, notStarted: true, "unexpected"))
     }
   }
 
   private func apply(_ entry: RestoreEntry, to group: GroupID) -> CommandResult {
+    let hook = willApply.withLock { $0 }
+    hook(entry, self)
     if group == .meta { return map.withLock { $0.apply(entry) } }
     switch entry.step {
     case .lock: break
-    case .inspect, .fence:
-      let current = LogIndex(version.withLock { $0 })
-      return .transaction(
-        TransactionResult(version: current, succeeded: true, elapsedMilliseconds: 0, results: []))
+    case .inspect, .fence: return result(version: version.withLock { $0 })
+    case .open:
+      defer { version.withLock { $0 += 1_000_000 } }
+      return result(version: clock.withLock { $0 })
     default:
-      if case .open = entry.step { version.withLock { $0 += 1_000_000 } }
       if case .seal(_, let sealed) = entry.step { sealedVersion.withLock { $0 = sealed } }
       return .done
     }
@@ -67,7 +74,13 @@ private final class EmptyCluster: OperatorHost {
     return remaining < 0 ? .done : map.withLock { $0.apply(RestoreEntry(entry.attempt, .abort)) }
   }
 
-  func sleep(for time: TimeAmount) async throws {}
+  private func result(version: UInt64) -> CommandResult {
+    .transaction(
+      TransactionResult(
+        version: LogIndex(version), succeeded: true, elapsedMilliseconds: 0, results: []))
+  }
+
+  func sleep(for time: TimeAmount) async throws { instant.withLock { $0 = $0 + time } }
   func randomNumber() -> UInt64 { 1 }
   func warn(_ message: String) {}
   func makeProgress(_ name: String) -> (any ProgressDisplay)? { nil }
@@ -93,18 +106,100 @@ private final class EmptyCluster: OperatorHost {
       .run()
   }
 
+  private func replace(
+    _ cluster: EmptyCluster, from source: BackupSource, fault: (some PlantedFault)?
+  ) async throws {
+    var restorer = KeyspaceRestorer(host: cluster, source: source, timeout: .seconds(30))
+    restorer.replaces = true
+    try await FaultPlanting.with(fault: fault) { [restorer] in
+      Task { try await restorer.run("default", as: "default") }
+    }.value
+  }
+
+  private func replace(_ cluster: EmptyCluster, from source: BackupSource) async throws {
+    try await replace(cluster, from: source, fault: StagingFault?.none)
+  }
+
   @Test func anUndisturbedRestoreCompletes() async throws { try await restore(aborts: 0) }
 
   @Test(arguments: FaultPlanting.isAvailable ? [nil, SuccessorFault.successorVersionsFall] : [nil])
   func aReplacementIsLoadedAgainIfTheOldVersionsOvertakeIt(fault: SuccessorFault?) async throws {
     let (cluster, source) = prepare(.fourth)
-    var restorer = KeyspaceRestorer(host: cluster, source: source, timeout: .seconds(1))
-    restorer.replaces = true
-    try await FaultPlanting.with(fault: fault) { [restorer] in
-      Task { try await restorer.run("default", as: "default") }
-    }.value
+    try await replace(cluster, from: source, fault: fault)
     let haveRisen = cluster.sealedVersion.withLock { $0 } > cluster.version.withLock { $0 }
     #expect(haveRisen == (fault == nil))
+  }
+
+  @Test func aJumpToTheClockDoesNotCountAsUsedVersions() async throws {
+    let (cluster, source) = prepare(.fourth)
+    let time: UInt64 = 1_800_000_000_000_000
+    cluster.clock.withLock { $0 = time }
+    cluster.willApply.withLock {
+      $0 = { entry, cluster in
+        if entry.step == .beginSwap { cluster.version.withLock { $0 = max($0, time + 1_000_000) } }
+      }
+    }
+    try await replace(cluster, from: source)
+    let sealed = cluster.sealedVersion.withLock { $0 }
+    let last = cluster.version.withLock { $0 }
+    #expect(sealed > last && sealed < time + 10_000_000)
+  }
+
+  @Test func aTakeoverRaisesTheVersionsAboveThoseOfDeletedRecords() async throws {
+    let (cluster, source) = prepare(.fourth)
+    _ = cluster.map.withLock { $0.apply(.createPinnedKeyspace(name: "port")) }
+    cluster.version.withLock { $0 = 50_000_000 }
+    try await KeyspaceRestorer(host: cluster, source: source, timeout: .seconds(1))
+      .run("default", as: "port")
+    let last = cluster.version.withLock { $0 }
+    #expect(cluster.sealedVersion.withLock { $0 } > last)
+  }
+
+  @Test(arguments: FaultPlanting.isAvailable ? [nil, StagingFault.attemptShared] : [nil])
+  func twoCommandsDoNotShareAStagedKeyspace(fault: StagingFault?) async throws {
+    let (cluster, source) = prepare(.fourth)
+    let ofRival = cluster.map.withLock { $0.nextKeyspace }
+    // With this clock, one load suffices.
+    cluster.clock.withLock { $0 = 1 << 40 }
+    cluster.willApply.withLock {
+      $0 = { entry, cluster in
+        guard case .stageReplacement(let new, _) = entry.step, new.id == ofRival else { return }
+        _ = cluster.map.withLock { $0.apply(entry) }
+      }
+    }
+    try await replace(cluster, from: source, fault: fault)
+    let isShared = cluster.map.withLock { $0.keyspace(ofRival) != nil }
+    #expect(isShared == (fault != nil))
+  }
+
+  @Test func anAbortedSwapIsReportedWithItsLimit() async {
+    let (cluster, source) = prepare(.fourth)
+    cluster.willApply.withLock {
+      $0 = { entry, cluster in
+        guard case .seal = entry.step else { return }
+        _ = cluster.map.withLock { $0.apply(RestoreEntry(entry.attempt, .abort)) }
+      }
+    }
+    let error = await #expect(throws: OperatorError.self) {
+      try await replace(cluster, from: source)
+    }
+    guard case .failed(.unavailable, let message)? = error else {
+      Issue.record("unexpected error \(String(describing: error))")
+      return
+    }
+    #expect(message.contains("limit of 10 s") && message.hasSuffix("run the restore again"))
+  }
+
+  @Test func theSwapOfAnAPKeyspaceWaitsOnlyBrieflyForANodeThatIsCutOff() async throws {
+    let (cluster, source) = prepare(.fourth)
+    cluster.map.withLock {
+      $0.keyspaces[0] = KeyspaceDescriptor(id: .default, name: "default", mode: .ap)
+      $0.members.append(MemberRecord(node: NodeID(2), directoryID: 2, address: "b:1"))
+    }
+    try await replace(cluster, from: source)
+    #expect(cluster.now.instant - Instant.zero == TimeAmount.seconds(2))
+    let dropped = cluster.map.withLock { $0.dropped }
+    #expect(dropped.contains(.default))
   }
 
   /// The abort keeps the attempt's number at this stage, so it looks like an earlier cancellation.

@@ -78,7 +78,7 @@ extension ClusterMap {
 
   private mutating func stage(_ new: StagedKeyspace) -> CommandResult {
     let keyspace = new.descriptor
-    if staged?.attempt == new.attempt, staged?.descriptor == keyspace { return .done }
+    // A duplicate is refused too, because it may be from another command with another backup.
     guard new.attempt == epoch, keyspace.id == nextKeyspace else {
       return .restoreRefused(.outdated)
     }

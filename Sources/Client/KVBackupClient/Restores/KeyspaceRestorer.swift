@@ -3,6 +3,11 @@ package import KVBase
 internal import KVCommand
 internal import KVWire
 
+/// The planted fault of `KeyspaceRestorer`, which a unit test catches.
+package enum StagingFault: String, PlantedFault {
+  case attemptShared = "two restores that start together load their rows into one keyspace"
+}
+
 /// Restores one keyspace into a running cluster. See docs/internals/restore.md.
 package struct KeyspaceRestorer: Sendable {
   /// The number of versions that a replaced keyspace may use during the first load, if its versions
@@ -42,7 +47,7 @@ package struct KeyspaceRestorer: Sendable {
       do {
         return try await restore(old, of: backup, as: newName, headroom: headroom)
       } catch let overtaken as KeyspaceSwap.VersionsOvertaken {
-        headroom = 4 * max(headroom, overtaken.used)
+        headroom = 4 * (headroom + overtaken.overshoot)
       }
     }
     throw OperatorError(interruptedBy: "the versions of keyspace '\(newName)' rise too fast")
@@ -54,22 +59,26 @@ package struct KeyspaceRestorer: Sendable {
     let (map, new, replaced) = try await cluster.repeatingIfOutdated {
       let plan = try await plan(for: old, as: name)
       let step = plan.replaced.map { RestoreEntry.Step.stageReplacement(plan.new, replaced: $0.id) }
-      try await cluster.send(
-        .entry(RestoreEntry(plan.map.epoch, step ?? .stage(plan.new))), to: .meta)
+      do {
+        try await cluster.send(
+          .entry(RestoreEntry(plan.map.epoch, step ?? .stage(plan.new))), to: .meta)
+      } catch is TargetCluster.Outdated where StagingFault.attemptShared.isPlanted {}
       return plan
     }
     let target = RestoreAttempt(cluster: cluster, map: map, id: map.epoch)
     let swap = replaced.map {
       KeyspaceSwap(target: target, old: $0, successor: new.id, isTakeover: !replaces)
     }
+    var ifOutdated = OperatorError.restoreSuperseded
     do {
       let before = try await swap?.inspect() ?? 0
       let least = max(backup.highestVersion, swap == nil ? 0 : before + headroom) + 1
       let version = try await load(backup, old.id, as: new, leastVersion: least, target)
+      if swap != nil { ifOutdated = .swapAborted }
       if let last = try await swap?.fence(), last >= version, new.mode == .cp,
         !SuccessorFault.successorVersionsFall.isPlanted
       {
-        throw KeyspaceSwap.VersionsOvertaken(used: last - before)
+        throw KeyspaceSwap.VersionsOvertaken(overshoot: last - version)
       }
       try await RestoreAttempt.each(target.groups(of: new)) {
         try await target.send(.seal(new.id, version: version), to: $0)
@@ -78,7 +87,7 @@ package struct KeyspaceRestorer: Sendable {
     } catch {
       // If this fails too, a repeated restore discards the rows, and a swap times out.
       await cluster.sendOnce(RestoreEntry(target.id, .abort))
-      throw error is TargetCluster.Outdated ? OperatorError.restoreSuperseded : error
+      throw error is TargetCluster.Outdated ? ifOutdated : error
     }
   }
 

@@ -7,14 +7,14 @@ internal import KVWire
 struct KeyspaceSwap: Sendable {
   /// The replaced keyspace has reached the version of the restored records during their load.
   struct VersionsOvertaken: Error {
-    /// The number of versions that it has used.
-    let used: UInt64
+    /// How far it has passed that version. Its whole rise may include a jump to the clock.
+    let overshoot: UInt64
   }
 
   let target: RestoreAttempt
   let old: KeyspaceDescriptor
   let successor: KeyspaceID
-  /// Whether the swap requires that the keyspace was never written.
+  /// Whether the swap requires that the keyspace has no record and no trace of a write.
   let isTakeover: Bool
 
   /// Returns the highest version that the keyspace can have issued so far.
@@ -48,6 +48,10 @@ struct KeyspaceSwap: Sendable {
 }
 
 extension OperatorError {
+  /// The limit is `HostLimits.swapTimeout`.
+  static let swapAborted = OperatorError(
+    interruptedBy: "the swap has exceeded its limit of 10 s, or another command has ended it")
+
   init(nameTaken name: String) {
     self = .failed(
       .alreadyExists,

@@ -30,7 +30,9 @@ struct TargetCluster: Sendable {
 
   /// Returns a map that the meta group's leader has confirmed. A node that has just restarted or is
   /// cut off serves an old one, which would hide an unfinished restore.
-  func map() async throws -> ClusterMap {
+  func map() async throws -> ClusterMap { try await confirmedMap().map }
+
+  private func confirmedMap() async throws -> (map: ClusterMap, reports: [NodeReport]) {
     let deadline = host.now.instant + timeout
     while true {
       let map = try await host.map(options)
@@ -47,7 +49,7 @@ struct TargetCluster: Sendable {
         leader.role == .leader && leader.applied == leader.last
           && metas.count { $0.term == leader.term && $0.role != .learner } * 2 > voters
       }
-      if hasLeader, reports.allSatisfy({ $0.epoch <= map.epoch }) { return map }
+      if hasLeader, reports.allSatisfy({ $0.epoch <= map.epoch }) { return (map, reports) }
       guard host.now.instant < deadline else {
         throw OperatorError.failed(
           .unavailable,
@@ -58,21 +60,19 @@ struct TargetCluster: Sendable {
     }
   }
 
-  /// Waits until no node that responds has an older map than the meta group's leader has now.
+  /// Waits until no node that responds has an older map than the meta group's leader has now. The
+  /// wait is short, because a swap is running and a node may be cut off from that leader.
   func awaitMapOnReachableNodes() async throws {
-    let current = try await map()
-    let deadline = host.now.instant + timeout
-    while true {
-      let outcomes = await host.perform(
-        all: current.members.map { .status($0.node) }, timeout: min(timeout, Self.reportTimeout))
-      let epochs = outcomes.compactMap {
-        if case .status(let node) = $0 { node.epoch } else { nil }
-      }
-      if epochs.allSatisfy({ $0 >= current.epoch }) { return }
-      guard host.now.instant < deadline else {
-        throw OperatorError(interruptedBy: "a node does not receive the cluster map")
-      }
+    let (current, first) = try await confirmedMap()
+    var reports = first
+    let deadline = host.now.instant + Self.reportTimeout
+    while host.now.instant < deadline {
+      let behind = reports.filter { $0.epoch < current.epoch }
+      guard !behind.isEmpty else { return }
       try await host.sleep(for: .milliseconds(20))
+      reports = await host.perform(
+        all: behind.map { .status($0.node) }, timeout: min(timeout, Self.reportTimeout)
+      ).compactMap { if case .status(let report) = $0 { report } else { nil } }
     }
   }
 

@@ -131,7 +131,9 @@ struct JobQueue: Sendable {
     running = Running(number: job.number, keyspace: keyspace, calls: next, lackOfSpace: lackOfSpace)
     let isFenced = replica.applying.fence?.keyspace == keyspace
     guard !isFenced || CPEngineFault.replacedDatabaseServed.isPlanted else {
-      return discardJob(Refusals.keyspaceFenced, &outputs)
+      discardJob(Refusals.keyspaceFenced, &outputs)
+      // The job had all calls of the fenced keyspace, so this recurses only once.
+      return startJob(on: replica, in: &turn, &outputs)
     }
     outputs.jobs.append(job)
   }

@@ -43,7 +43,8 @@ enum RestoreCommand {
         + " and roles that have other names.",
       "With --keyspace, the cluster keeps serving. The keyspace appears when it is complete."
         + " The backup's grants are not restored. The name must be free, or belong to a pinned"
-        + " keyspace that was never written, such as one that a port has created for a reader.",
+        + " keyspace with no records and no trace of a write, such as one that a port has"
+        + " created for a reader.",
       "With --replace, an existing keyspace serves until the restored one takes its place and its"
         + " grants. Its contents are then lost. If the command is interrupted, the keyspace has"
         + " either its old or its new contents. This needs cluster version 4.",

@@ -109,6 +109,14 @@ import Testing
     #expect((reply.floor > last.next) == (fault == nil))
   }
 
+  @Test func aDeletedRecordLeavesNoTraceButTheFenceReportsAHigherVersion() throws {
+    try replica.apply(put)
+    let token = replica.version
+    try replica.apply(.mutate(keyspace: .default, key: "k", .delete()))
+    guard case .transaction(let result) = try fence() else { throw WireError.invalid("result") }
+    #expect(result.succeeded && result.version > token)
+  }
+
   @Test(arguments: [0, 1]) func aRevisionOrALeaseCountsAsAWrite(write: Int) throws {
     try replica.apply(.openHistory(.default, HistorySettings(retentionSeconds: 0)))
     #expect(try isUnwritten())
