@@ -74,8 +74,11 @@ package final class LuaEngine: ScriptEngine {
         guard let reply = call(arguments, isRESP3) else {
           throw LuaFailure("the script was abandoned")
         }
+        try process.countCommand()
         try process.send(reply, isRESP3: isRESP3)
-      case .digest(let bytes): try process.send(.bulk(digest(of: bytes)))
+      case .digest(let bytes):
+        try process.send(.bulk(digest(of: bytes)))
+        process.countHelper()
       case .end(let outcome): return outcome
       }
     }

@@ -8,8 +8,10 @@ internal import KVRESP
 /// Only the thread that has taken it from the engine's pool may use it.
 final class LuaProcess: @unchecked Sendable {
   /// The limit is on CPU time, so that a busy machine does not fail a short script. It covers
-  /// the process and the thread that serves it, which runs the commands and `sha1hex`.
+  /// the process, and the helper functions such as `sha1hex` on the thread that serves it.
   private static var cpuMicroseconds: Int { 1_000_000 }
+  /// That thread's CPU time for the script's commands. The limit on their work usually comes first.
+  private static var commandMicroseconds: Int { 2_000_000 }
   /// A read or write waits this long before the CPU time is checked again.
   private static var timeoutMilliseconds: Int32 { 50 }
   /// This limit ends a process that is stopped or gets no CPU time.
@@ -23,7 +25,11 @@ final class LuaProcess: @unchecked Sendable {
   private var buffer = [UInt8](repeating: 0, count: 64 << 10)
   /// The process's CPU time at the latest reading.
   private var processMicroseconds = 0
-  /// The sum of both CPU times at the start of the script, and the script's limit.
+  /// The serving thread's CPU time at the latest reading.
+  private var threadMicroseconds = 0
+  /// The parts of that time that the script has used.
+  private var served = (helpers: 0, commands: 0)
+  /// The process's CPU time at the start of the script, and the script's limit.
   private var microseconds = (start: 0, limit: 0)
   private var timeouts: Int32 = 0
 
@@ -51,10 +57,10 @@ final class LuaProcess: @unchecked Sendable {
     return waitStatus == nil
   }
 
-  /// The CPU time since `resetLimits`.
+  /// The CPU time since `resetLimits`, without the commands.
   var usedMicroseconds: Int {
     if waitStatus == nil, let time = Self.read(child.clock) { processMicroseconds = time }
-    return processMicroseconds + (Self.read(CLOCK_THREAD_CPUTIME_ID) ?? 0) - microseconds.start
+    return processMicroseconds + served.helpers - microseconds.start
   }
 
   /// Returns microseconds.
@@ -66,9 +72,27 @@ final class LuaProcess: @unchecked Sendable {
 
   /// Must be called on the thread that runs the script.
   func resetLimits(spent: Int) {
+    _ = takeThreadTime()
+    served = (0, 0)
     microseconds.start += usedMicroseconds
     microseconds.limit = Self.cpuMicroseconds - spent
     timeouts = 0
+  }
+
+  /// Counts the thread's time since the previous command or helper function.
+  func countHelper() { served.helpers += takeThreadTime() }
+
+  func countCommand() throws(LuaFailure) {
+    served.commands += takeThreadTime()
+    guard served.commands > Self.commandMicroseconds else { return }
+    throw LuaFailure(
+      "the script's commands exceeded their time limit of \(Self.commandMicroseconds / 1000) ms")
+  }
+
+  private func takeThreadTime() -> Int {
+    let now = Self.read(CLOCK_THREAD_CPUTIME_ID) ?? threadMicroseconds
+    defer { threadMicroseconds = now }
+    return now - threadMicroseconds
   }
 
   func send(_ value: RESPValue, isRESP3: Bool = false) throws(LuaFailure) {

@@ -12,6 +12,8 @@ enum { SOURCE = 1, KEYS, ARGV, SEED, SHOULD_RUN };
 enum { CACHED_SCRIPTS = 512, CACHED_BYTES = 8 << 20 };
 // The hook runs after this many instructions.
 enum { HOOK_INSTRUCTIONS = 10 * 1000 };
+// No Lua function has more registers.
+enum { FRAME_SLOTS = 256 };
 
 static size_t allocated_bytes;
 static int cached_scripts;
@@ -19,11 +21,20 @@ static int remaining_instructions;
 // The Lua state while a script runs.
 static lua_State *running;
 
-// Runs between two instructions, where a collection is safe.
+// During a hook, the running function's frame seems to end just above the top of the stack. After
+// a call with multiple results, that is below its real end, and the collector would leave dangling
+// pointers in the rest or even free it. The frame is therefore extended first. Lua refuses that
+// only if the top is far above any frame's end, because `allocate` never returns a failure.
+static void collect_in_hook(lua_State *lua) {
+  lua_checkstack(lua, FRAME_SLOTS);
+  lua_gc(lua, LUA_GCCOLLECT, 0);
+}
+
+// Runs between two instructions.
 static void check_limits(lua_State *lua, lua_Debug *frame) {
   remaining_instructions -= lua_gethookcount(lua);
   if (remaining_instructions <= 0) _exit(KV_LUA_EXIT_INSTRUCTIONS);
-  if (allocated_bytes > KV_LUA_MEMORY_BYTES) lua_gc(lua, LUA_GCCOLLECT, 0);
+  if (allocated_bytes > KV_LUA_MEMORY_BYTES) collect_in_hook(lua);
   if (allocated_bytes > KV_LUA_MEMORY_BYTES) _exit(KV_LUA_EXIT_MEMORY);
   lua_sethook(lua, check_limits, LUA_MASKCOUNT, HOOK_INSTRUCTIONS);
 }

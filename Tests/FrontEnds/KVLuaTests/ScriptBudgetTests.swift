@@ -1,5 +1,5 @@
-import Glibc
 import KVBase
+import KVLua
 import KVRESP
 import TestSupport
 import Testing
@@ -27,27 +27,49 @@ import Testing
     #expect(database.eval(kept + end).contains("memory limit"))
   }
 
+  /// Each `sub` allocates while the top of the stack is far below the end of the frame.
+  @Test func aCollectionAfterMultipleResultsKeepsTheFrame() {
+    let numbers = (1...240).map(String.init).joined(separator: ", ")
+    let script =
+      "collectgarbage('stop') local s = ('x'):rep(1024):rep(1024) "
+      + "for i = 1, 200 do type(s:sub(i)) end return math.max(\(numbers))"
+    #expect(database.eval(script) == ":240")
+  }
+
+  @Test func commandsHaveTheirOwnTimeLimit() {
+    let request = ScriptRequest(
+      source: "while true do redis.call('ping') end", user: "", inputs: ([], []), seed: 0,
+      isRESP3: false, spentMicroseconds: 0)
+    var calls = 0
+    let (outcome, microseconds) = LuaEngine().run(request) { _, _ in
+      calls += 1
+      let end = threadSeconds() + 0.45
+      while threadSeconds() < end {}
+      return calls < 10 ? .null : nil
+    }
+    guard case .stopped(let reason) = outcome else {
+      Issue.record("the script ended with \(outcome)")
+      return
+    }
+    #expect(calls == 5 && reason.contains("commands exceeded") && microseconds < 450_000)
+  }
+
   @Test func aScriptSeesOneTime() {
     #expect(database.eval("return redis.call('time')[2] - redis.call('time')[2]") == ":0")
   }
 
   @Test func digestsCountAsTime() {
-    func threadMilliseconds() -> Int {
-      var time = timespec()
-      unsafe clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
-      return time.tv_sec * 1000 + time.tv_nsec / 1_000_000
-    }
-    let start = threadMilliseconds()
+    let start = threadSeconds()
     let reply = database.eval("local s = ('x'):rep(2 ^ 20) while true do redis.sha1hex(s) end")
     #expect(reply.contains("time limit"))
-    #expect(threadMilliseconds() - start < 1100)
+    #expect(threadSeconds() - start < 1.1)
   }
 
   @Test func theScriptsOfATransactionShareTheTimeLimit() {
     let script = "local t = os.clock() while os.clock() < t + 0.1 do end return 1"
     database.dataset.beginUnit()
     #expect(database.dataset.run(["eval", Bytes(script), "0"]) == .integer(1))
-    database.dataset.count(microseconds: 850_000, since: database.dataset.work)
+    database.dataset.count(microseconds: 850_000)
     let error = database.dataset.run(["eval", Bytes(script), "0"])
     guard case .refused(let reason)? = database.dataset.interruption else {
       Issue.record("the second script returned \(error)")

@@ -77,6 +77,7 @@ package final class Dataset {
     undo = []
     removal = nil
     unit.work = work
+    unitMicroseconds = 0
     unit.changes = changes
     unit.addsData = entry.addsData
     interruption = nil
@@ -156,12 +157,14 @@ package final class Dataset {
     if context.isInline { throw interrupt(.read(.wouldBlock)) }
   }
 
-  /// The CPU time that corresponds to the work of the current command, script or transaction.
-  var unitMicroseconds: Int { (work - unit.work) >> 10 }
+  /// The CPU time of the scripts in the current command or transaction.
+  private(set) var unitMicroseconds = 0
 
-  /// Counts a script's CPU time, which includes the work of its commands since `start`. The script
-  /// has its own limit, so only later commands can fail.
-  func count(microseconds: Int, since start: Int) { work = max(work, start + microseconds << 10) }
+  /// Counts a script's CPU time. The script has its own limit, so only later commands can fail.
+  func count(microseconds: Int) {
+    unitMicroseconds += microseconds
+    work += microseconds << 10
+  }
 
   /// Returns a later time than any earlier script has seen, in microseconds since 1970.
   func takeScriptTime() -> UInt64 {

@@ -9,7 +9,7 @@ struct Script {
     "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys",
   ]
 
-  /// The node's work for the two messages of a call.
+  /// The node's work for the two messages of a call, which the script's CPU time does not include.
   private static var callWork: Int { 16 << 10 }
 
   /// It keeps the line break after a shebang, so that errors have the right line numbers.
@@ -61,7 +61,6 @@ struct Script {
       seed: UInt32(truncatingIfNeeded: dataset.random.next()), isRESP3: dataset.isRESP3,
       spentMicroseconds: dataset.unitMicroseconds)
     let mayWrite = !isReadOnly && declaresWrites != false
-    let start = dataset.work
     var time: UInt64?
     let (outcome, microseconds) = try dataset.scriptEngine().run(request) { arguments, isRESP3 in
       dataset.isRESP3 = isRESP3
@@ -70,7 +69,7 @@ struct Script {
       return dataset.interruption == nil ? reply : nil
     }
     dataset.isRESP3 = request.isRESP3
-    dataset.count(microseconds: microseconds, since: start)
+    dataset.count(microseconds: microseconds)
     switch outcome {
     case .reply(let reply): return reply
     case .invalidSource(let message):

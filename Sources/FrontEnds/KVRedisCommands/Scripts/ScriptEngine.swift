@@ -8,7 +8,7 @@ package protocol ScriptEngine: Sendable {
 
   /// The SHA-1 digest in lower-case hexadecimal.
   func digest(of bytes: Bytes) -> Bytes
-  /// Also returns the script's CPU time, including that of its commands and helper functions.
+  /// Also returns the script's CPU time, which includes its helper functions but not its commands.
   func run(_ request: ScriptRequest, call: Call) -> (ScriptOutcome, microseconds: Int)
 }
 
@@ -23,7 +23,7 @@ package struct ScriptRequest {
   package let seed: UInt32
   /// The client's protocol.
   package let isRESP3: Bool
-  /// The part of the time limit that the earlier commands of a transaction have used.
+  /// The part of the time limit that the earlier scripts of a transaction have used.
   package let spentMicroseconds: Int
 }
 
