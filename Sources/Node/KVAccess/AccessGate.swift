@@ -95,14 +95,6 @@ package struct AccessGate: Sendable {
       || policy.enforcement != .provisional && clients[connection]?.permissions != nil
   }
 
-  /// It is `mutating` only so that a caller in another module does not copy the gate first.
-  package mutating func user(of connection: ConnectionID) -> UserID {
-    guard policy.enforcement != .off, let at = clients.index(forKey: connection) else {
-      return .anonymous
-    }
-    return clients.values[at].user
-  }
-
   /// Removes and returns a client that has lost permissions, with the GOAWAY to send to it.
   package mutating func nextDismissal() -> (ConnectionID, Goaway)? { dismissals.popLast() }
   package var hasDismissals: Bool { mutating get { !dismissals.isEmpty } }
@@ -148,6 +140,16 @@ package struct AccessGate: Sendable {
   }
 
   // MARK: Requests
+
+  /// Must be called for each request frame, before it is decoded. Returns its caller.
+  package mutating func requestArrived(on connection: ConnectionID, stream: UInt32) -> Caller {
+    guard policy.enforcement != .off, let at = clients.index(forKey: connection) else {
+      return Caller(connection: connection, stream: stream, user: .anonymous)
+    }
+    let caller = Caller(connection: connection, stream: stream, user: clients.values[at].user)
+    if clients.values[at].hasRateLimit { rates.requestArrived(from: caller) }
+    return caller
+  }
 
   /// False if the request needs neither `authorize` nor `started`, as a permitted read does. It is
   /// `mutating` only so that a caller in another module does not copy the gate first.
@@ -295,9 +297,9 @@ package struct AccessGate: Sendable {
   }
 
   /// Must be called after the last reply of an event loop iteration was added to `outputs`.
-  package mutating func finishTurn(_ outputs: inout NodeOutputs) {
+  package mutating func finishTurn(now: Instant, _ outputs: inout NodeOutputs) {
     audit.finishTurn(&outputs)
-    rates.finishTurn(&outputs)
+    rates.finishTurn(now: now, &outputs)
   }
 
   private mutating func deny(

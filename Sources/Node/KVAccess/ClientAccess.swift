@@ -12,7 +12,7 @@ struct ClientAccess: Sendable {
   /// `nil` if the client may send no request. Unrestricted while authentication is off.
   private(set) var permissions: Permissions?
   private(set) var user = UserID.anonymous
-  private var hasRateLimit = false
+  private(set) var hasRateLimit = false
   /// The last client ID on this connection, and its replacement.
   private var session = (sent: ClientID.none, bound: ClientID.none)
 

@@ -150,8 +150,7 @@ package struct NodeCore: Sendable {
       let asOf = worker.metaStatus(now: now.instant).currentAsOf
       host.validate(hello, on: connection, &gate, mapAsOf: asOf, now: now, &workerInputs, &outputs)
     case .request:
-      let user = gate.user(of: connection)
-      let caller = Caller(connection: connection, stream: frame.stream, user: user)
+      let caller = gate.requestArrived(on: connection, stream: frame.stream)
       do throws(Failure) {
         let request = try Request(framePayload: frame.payload)
         serve(request, bytes: frame.payload.count, from: caller, now: now, &outputs)
@@ -324,7 +323,7 @@ package struct NodeCore: Sendable {
     worker.watchRouter.endPollsOfDismissedClients(&outputs)
     worker.sharedScans.finishTurn(&outputs)
     if others.exist { others.joinOwnReplies(&worker, &outputs) }
-    gate.finishTurn(&outputs)
+    gate.finishTurn(now: now.instant, &outputs)
   }
 
   /// Returns the next message for another worker. The driver must call this for each of them after
