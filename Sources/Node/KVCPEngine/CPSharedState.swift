@@ -15,7 +15,6 @@ package struct CPSharedState: Sendable {
   var snapshots: SnapshotBudget
   /// The number of the last `LeaderJob`.
   var lastJob: UInt64 = 0
-  var jobClock = JobClock()
 
   init(_ configuration: NodeConfiguration, firstTransfer: UInt64) {
     linearizableReads = configuration.linearizableReads

@@ -9,6 +9,8 @@ package struct DriverLimits: Sendable {
   static var sleepDelay: TimeAmount { .milliseconds(500) }
   /// Maximum time for which a leader job waits for a thread. It is then started again.
   static var jobWait: TimeAmount { .milliseconds(100) }
+  /// The number of users whose last leader job is remembered. Any other user precedes them.
+  static var servedUsers: Int { 64 }
 
   /// Bytes of replies in one event loop iteration after which further reads wait for the next.
   package var turnReplyBytes = 4 << 20

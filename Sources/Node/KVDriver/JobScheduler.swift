@@ -30,7 +30,8 @@ struct JobScheduler<IO: WorkerIO, Jobs: JobRunner> {
   }
 }
 
-/// Shares a worker's threads for leader jobs between users. One user gets at most half of them.
+/// Shares a worker's threads for leader jobs between users. One user gets at most half of them,
+/// unless authentication is off.
 ///
 /// A job holds up the writes of its group even while it waits for a thread. After a short wait, it
 /// therefore ends without results, and the core starts it again when the others have had a turn.
@@ -49,6 +50,8 @@ final class JobThreads<IO: WorkerIO> {
   private var running: [String] = []
   /// Each group has at most one job in a term.
   private var waiting: [Waiting] = []
+  /// The users who have recently got a thread, the latest one last.
+  private var served: [String] = []
 
   init(_ runner: CoreRunner<IO>, limits: DriverLimits) {
     self.runner = runner
@@ -77,18 +80,20 @@ final class JobThreads<IO: WorkerIO> {
 
   func discard() { waiting = [] }
 
-  /// Prefers the user with the fewest threads, and then the earliest deadline. A job that is
-  /// started again thus keeps its place.
+  /// Prefers the user with the fewest threads, then the one who was served least recently, and then
+  /// the earliest deadline. A job that is started again thus keeps its place.
   private func startNext() {
     func threads(of next: Waiting) -> Int { running.count { $0 == next.user } }
-    func rank(_ at: Int) -> (Int, Instant) {
-      (threads(of: waiting[at]), waiting[at].job.calls[0].deadline)
+    func rank(_ at: Int) -> (Int, Int, Instant) {
+      let next = waiting[at]
+      return (threads(of: next), served.firstIndex(of: next.user) ?? -1, next.job.calls[0].deadline)
     }
     guard running.count < limit, let at = waiting.indices.min(by: { rank($0) < rank($1) }),
-      threads(of: waiting[at]) < limit / 2
+      waiting[at].user.isEmpty || threads(of: waiting[at]) < limit / 2
     else { return }
     let next = waiting.remove(at: at)
     running.append(next.user)
+    served = served.filter { $0 != next.user }.suffix(DriverLimits.servedUsers - 1) + [next.user]
     runner.inBackground(.leaderJob, next.work) {
       [self, user = next.user, group = next.job.group, finish = next.finish]
       (outcome) throws(StorageError) in

@@ -223,7 +223,9 @@ struct GroupWrites: Sendable {
       case .command(let command, let caller):
         guard propose(command, from: caller, to: &replica, in: &turn, &outputs) else { continue }
         order.proposed(command, at: replica.raft.lastIndex)
+        jobs.otherWriteProposed(at: turn.now.instant)
       case .internal(let body):
+        if case .saga = body { jobs.otherWriteProposed(at: turn.now.instant) }
         _ = proposeInternal(body, mayDefer: false, to: &replica, now: turn.now)
       }
     }

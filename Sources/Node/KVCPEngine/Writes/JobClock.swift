@@ -1,9 +1,10 @@
 internal import KVBase
 internal import KVNodeContract
 
-/// The time that scripts see, in microseconds since 1970. Scripts use it for unique names, so it
-/// must rise from each script to the next, although the wall clock counts only milliseconds and can
-/// step back. Like log time, it advances at half speed while it is ahead of the wall clock.
+/// The time that a group's scripts see, in microseconds since 1970. Scripts use it for unique
+/// names, so it must rise from each script to the next, although the wall clock counts only
+/// milliseconds and can step back. Like log time, it advances at half speed while it is ahead of
+/// the wall clock.
 struct JobClock: Sendable {
   /// A greater lead is given up. One wrong clock would otherwise falsify the time for days.
   private static var longestLead: TimeAmount { .seconds(60) }

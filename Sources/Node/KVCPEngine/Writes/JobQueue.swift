@@ -57,6 +57,8 @@ struct JobQueue: Sendable {
   /// The size of the waiting and running calls.
   private(set) var bytes = 0
   private var isFirstJobOfTerm = true
+  private var clock = JobClock()
+  private var overtaking = OvertakingWrites()
 
   var isEmpty: Bool { running == nil && waiting.isEmpty && batches.isEmpty }
   var activity: Activity {
@@ -107,6 +109,9 @@ struct JobQueue: Sendable {
     running = job
   }
 
+  /// Reports a write that was proposed between two jobs.
+  mutating func otherWriteProposed(at now: Instant) { overtaking.addOtherWrite(at: now) }
+
   // MARK: Jobs
 
   /// Starts a job with the calls whose turn it is, and fails the late calls.
@@ -119,13 +124,14 @@ struct JobQueue: Sendable {
     guard let keyspace = next.first?.call.keyspace else { return }
     turn.shared.lastJob += 1
     let lackOfSpace = LeaderSpace.refusalOfAnyData(by: replica.raft, in: &turn)
+    let calls = overtaking.adjustingArrivals(of: next.map(\.call))
     var job = LeaderJob(
-      number: turn.shared.lastJob, group: replica.group, calls: next.map(\.call), now: turn.now)
+      number: turn.shared.lastJob, group: replica.group, calls: calls, now: turn.now)
     job.millisecondsInTerm = replica.raft.millisecondsInTerm(at: turn.now.instant)
     if exchange(&isFirstJobOfTerm, with: false) {
-      turn.shared.jobClock.advance(pastLogTime: replica.raft.logTimeMilliseconds, now: turn.now)
+      clock.advance(pastLogTime: replica.raft.logTimeMilliseconds, now: turn.now)
     }
-    job.microseconds = turn.shared.jobClock.read(at: turn.now)
+    job.microseconds = clock.read(at: turn.now)
     job.unapplied = batches.compactMap { $0.keyspace == keyspace ? $0.effects : nil }
     job.isDiskFull = lackOfSpace != nil
     running = Running(number: job.number, keyspace: keyspace, calls: next, lackOfSpace: lackOfSpace)
@@ -156,7 +162,7 @@ struct JobQueue: Sendable {
       job.calls[0].call.needsThread = true
       return waiting.endTurn(returning: job.calls[...])
     }
-    turn.shared.jobClock.advance(to: outcome.nextMicroseconds)
+    clock.advance(to: outcome.nextMicroseconds)
     var batch = Batch(
       keyspace: job.keyspace, effects: outcome.entry?.effects, index: batches.last?.index ?? .zero)
     if batch.effects != nil {
@@ -181,8 +187,10 @@ struct JobQueue: Sendable {
       bytes -= open.call.bytes
       batch.results.append((open.caller, open.call.stamp, result))
       batch.bytes += result.bytes
+      if result.isRecorded { overtaking.add(open.call) }
     }
     waiting.endTurn(returning: job.calls.dropFirst(outcome.results.count))
+    if waiting.isEmpty { overtaking = OvertakingWrites() }
     batches.append(batch)
     if batch.effects == nil { reply(on: replica, &outputs) }
   }
@@ -228,6 +236,8 @@ struct JobQueue: Sendable {
     for (caller, _, result) in batches.flatMap(\.results) {
       outputs.fail(caller, result.isRecorded ? unknown : notStarted)
     }
+    let clock = self.clock
     self = JobQueue()
+    self.clock = clock
   }
 }

@@ -88,6 +88,94 @@ import Testing
     #expect(scripts.allSatisfy { greedy.reply(to: $0)?.redisLines == [["+PONG"]] })
   }
 
+  @Test func withoutAuthenticationAllThreadsAreUsed() throws {
+    let open = try TestCluster(nodes: 1, partitions: 4)
+    try open.run(milliseconds: 1500)
+    let client = try TestConnection(open)
+    open.nodes[0].holdsSlowJobs = true
+    for group in 1...4 as ClosedRange<UInt32> {
+      _ = try client.send(open.redisCall(["eval ping 0"], in: group))
+    }
+    #expect(open.nodes[0].heldLeaderJobs.count == 4)
+  }
+
+  @Test func aFreeThreadGoesToTheUserWhoWasServedLeastRecently() throws {
+    let large = try TestCluster.secured(partitions: 8)
+    let users = try (0..<5).map {
+      try large.admin().addUser("user\($0)", Grant(.read, nil), Grant(.write, nil))
+      return try TestConnection(large, token: "token-user\($0)")
+    }
+    let node = large.nodes[0]
+    node.holdsSlowJobs = true
+    // Four users take the threads, and the first one's second script waits before the last user's.
+    let streams = try [0, 1, 2, 3, 0, 4].enumerated().map {
+      try users[$1].send(large.redisCall(["eval ping 0"], in: UInt32($0 + 1)))
+    }
+    for oldestOrNewest in [0, 3] {
+      try #require(node.heldLeaderJobs.count == 4)
+      node.driver.complete(node.heldLeaderJobs.remove(at: oldestOrNewest))
+      try node.endTurn(large.now)
+      try large.deliver()
+    }
+    #expect(users[4].reply(to: streams[5])?.redisLines == [["+PONG"]])
+  }
+
+  @Test func oneUsersCallsCannotFillTheMemoryForWrites() throws {
+    let small = try TestCluster(nodes: 1, partitions: 1) {
+      $0.security.mode = .require
+      $0.security.sha256 = TestConnection.hash
+      $0.memory.uncommittedBytes = 64 << 10
+    }
+    try small.run(milliseconds: 1500)
+    let users = try ["greedy", "modest"].map {
+      try small.admin().addUser($0, Grant(.read, nil), Grant(.write, nil))
+      return try TestConnection(small, token: "token-\($0)")
+    }
+    small.nodes[0].holdsSlowJobs = true
+    // About 330 of these calls would fill the memory.
+    let call = RedisCall(
+      .pipeline, [["eval", "ping", "0", Bytes(String(repeating: "x", count: 170))]])
+    let request = Request(.redis(call), deadline: .seconds(3), group: GroupID(1))
+    let admitted = try (0..<340).count { _ in try users[0].ask(request) == nil }
+    #expect(admitted == CPLimits.reservedCalls + 1)
+    #expect(try users[1].ask(small.redisCall(["incr n"])) == nil)
+    #expect(try users[1].ask(small.put("a", "1")) == nil)
+  }
+
+  /// Returns the result of a pop that waits behind its user's scripts while a write arrives.
+  private func overtakenPop(by write: String, after delay: UInt64) throws -> RedisResult.Status? {
+    let key = try key()
+    let scripts = write == "call in the same job" ? 1 : 2
+    for _ in 0..<scripts { _ = try greedy.send(script()) }
+    var pop = cluster.redisCall([write == "put" ? "getdel \(key)" : "lpop \(key)"])
+    if case .redis(var call) = pop.body {
+      call.popWindow = cluster.now.wallMilliseconds - 100...cluster.now.wallMilliseconds + 100
+      pop.body = .redis(call)
+    }
+    let stream = try greedy.send(pop)
+    try cluster.run(milliseconds: delay)
+    _ = try modest.send(
+      write == "put" ? cluster.put(Bytes(key), "job") : cluster.redisCall(["rpush \(key) job"]))
+    try endOldestScript()
+    try cluster.run(milliseconds: write == "put" ? 10 : 200)
+    while !node.heldLeaderJobs.isEmpty { try endOldestScript() }
+    guard case .redis(let result)? = greedy.reply(to: stream)?.commandResult else { return nil }
+    return result.status
+  }
+
+  @Test(arguments: ["call in the same job", "call in an earlier job", "put"], [true, false])
+  func aWaitingPopTakesNothingThatArrivedAfterItsWindow(write: String, isLate: Bool) throws {
+    #expect(try overtakenPop(by: write, after: isLate ? 110 : 50) == (isLate ? .late : .done))
+  }
+
+  @Test(.enabled(if: FaultPlanting.isAvailable), arguments: ["call in the same job", "put"])
+  func thePlantedFaultIsNoticed(write: String) throws {
+    let status = try FaultPlanting.with(fault: OvertakingFault.overtakenPopRuns) {
+      try overtakenPop(by: write, after: 110)
+    }
+    #expect(status == .done)
+  }
+
   @Test func aFullQueueAdmitsAnotherUser() throws {
     _ = try greedy.send(script())
     let large =

@@ -53,6 +53,48 @@ import Testing
     #expect(try times(1) == [cluster.now.wallMilliseconds * 1000])
   }
 
+  @Test func theLogTimeOfOneGroupDoesNotMoveAnother() throws {
+    let cluster = try TestCluster(nodes: 1, partitions: 2)
+    try cluster.run(milliseconds: 1500)
+    let client = try TestConnection(cluster)
+    func lead(in group: UInt32) throws -> Int {
+      let reply = try client.ask(cluster.redisCall(["eval time 0"], in: group))
+      let seconds = try #require(reply?.redisLines.first.flatMap { Int($0[2]) })
+      return seconds - Int(cluster.now.wallMilliseconds / 1000)
+    }
+    let key = try #require(
+      (0..<100).map { Bytes("k\($0)") }.first { cluster.group(of: $0) == GroupID(1) })
+    cluster.wallOrigin += 30_000
+    _ = try client.ask(cluster.put(key, "1"))
+    cluster.wallOrigin -= 30_000
+    #expect(try lead(in: 1) >= 29)
+    #expect(try lead(in: 2) == 0)
+  }
+
+  @Test func aLeaderKeepsItsTimeForItsNextTerm() throws {
+    let leader = try #require(cluster.leader(of: GroupID(1)))
+    func seconds() throws -> Int? {
+      let reply = try TestConnection(cluster, at: leader).ask(cluster.redisCall(["eval time 0"]))
+      return reply?.redisLines.first.flatMap { Int($0[2]) }
+    }
+    // Without a stamp, the call cannot leave its time in the log.
+    let read = Request(.redis(RedisCall(.pipeline, [["eval", "time", "0"]])), group: GroupID(1))
+    cluster.wallOrigin += 50_000
+    let ahead = Int(cluster.now.wallMilliseconds / 1000)
+    try #require(try TestConnection(cluster, at: leader).ask(read)?.redisLines.count == 1)
+    cluster.wallOrigin -= 50_000
+    cluster.loses = { _, _, _ in true }
+    try cluster.run(milliseconds: 2500)
+    try #require(try TestConnection(cluster, at: leader).ask(read)?.refusal != nil)
+    cluster.loses = { _, _, _ in false }
+    var later: Int?
+    for _ in 0..<40 where later == nil {
+      try cluster.run(milliseconds: 1000)
+      later = try seconds()
+    }
+    #expect(try #require(later) >= ahead)
+  }
+
   @Test func aClockThatWasFarAheadIsForgotten() throws {
     _ = try times()
     cluster.wallOrigin -= 61_000
