@@ -57,6 +57,8 @@ enum EtcdLimits {
   static var progressWait: TimeAmount { .seconds(2) }
   /// A shorter lease is extended to this time, so that it outlasts an election.
   static var shortestLeaseSeconds: Int64 { 2 }
+  /// How long a failed lock or campaign tries to remove its key, which then ends with its lease.
+  static var cleanUpTime: TimeAmount { .seconds(30) }
   /// The lease of a lock or campaign whose request names none.
   static var implicitLeaseSeconds: Int64 { 60 }
 }

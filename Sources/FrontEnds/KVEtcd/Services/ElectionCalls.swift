@@ -11,7 +11,7 @@ struct ElectionCalls {
     let created: Revision
     /// The revision at which a waiting call has written its key.
     var written: Revision
-    let hasWon: Bool
+    var hasWon: Bool
   }
 
   private static let notLeader = EtcdError(.unknown, "election: not leader")
@@ -82,6 +82,12 @@ struct ElectionCalls {
         header: state.header, created: existing?.stamp.created ?? state.header.revision,
         written: state.header.revision, hasWon: state.records.allSatisfy { $0.key == key })
       guard let existing else { return own }
+      // Observers would see a leader's rewritten key as a new proclamation.
+      if !own.hasWon {
+        let found = try await place(in: name, of: key, created: own.created)
+        guard found.isQueued else { continue }
+        own.hasWon = found.older == nil
+      }
       if own.hasWon, value == nil || value == existing.value { return own }
       // A cancelled call must not take the key from a later call, and then remove it.
       guard call.isOpen else { break }
@@ -95,27 +101,37 @@ struct ElectionCalls {
     throw EtcdError(.cancelled, server: "request canceled")
   }
 
-  /// Returns once `key` is the oldest one.
+  /// Returns whether `key` still exists, and an older key if there is one.
   ///
   /// Finding the key that was created just before it would read all contenders. Any older key must
-  /// go first, so it waits for the younger one of the nearest older keys on both sides. With
-  /// sequential lease IDs that is its predecessor, and with random ones it waits O(log n) times.
-  private func wait(in name: Bytes, as key: Bytes, _ own: Contender) async throws -> ResponseHeader
+  /// go first, so this returns the younger one of the nearest older keys on both sides. A side
+  /// without an older key is read to its end.
+  private func place(in name: Bytes, of key: Bytes, created: Revision) async throws
+    -> (header: ResponseHeader, isQueued: Bool, older: RevisionedRecord?)
   {
     let all = Self.keys(of: name)
     var before = Self.firstKeys(1, in: KeyRange(from: all.from, to: key))
     var after = Self.firstKeys(1, in: KeyRange(from: key, to: all.to))
     before.descending = true
-    before.maximumCreated = own.created.previous
-    after.maximumCreated = own.created.previous
-    let isQueued = Self.created(key, at: own.created)
+    before.maximumCreated = created.previous
+    after.maximumCreated = created.previous
+    let state = try await transaction(
+      if: [Self.created(key, at: created)], then: [.range(before), .range(after)])
+    let older = state.records.max { $0.stamp.created < $1.stamp.created }
+    return (state.header, state.succeeded, older)
+  }
+
+  /// Returns once `key` is the oldest one. With sequential lease IDs it waits for its predecessor,
+  /// and with random ones it waits O(log n) times.
+  private func wait(in name: Bytes, as key: Bytes, _ own: Contender) async throws -> ResponseHeader
+  {
+    let all = Self.keys(of: name)
     do {
       while true {
         do {
-          let state = try await transaction(if: [isQueued], then: [.range(before), .range(after)])
-          guard state.succeeded else { throw EtcdError(.unknown, "mutex: session is expired") }
-          let older = state.records.max { $0.stamp.created < $1.stamp.created }
-          guard let older else { return state.header }
+          let state = try await place(in: name, of: key, created: own.created)
+          guard state.isQueued else { throw EtcdError(.unknown, "mutex: session is expired") }
+          guard let older = state.older else { return state.header }
           let range = KeyRange(key: older.key)
           try await KeyFollower.follow(range, after: state.header.revision, call, store) {
             $0.kind == .put
@@ -142,8 +158,23 @@ struct ElectionCalls {
   }
 
   /// The call may have failed because the keyspace was dropped, so this must not create it.
+  ///
+  /// A key that stays blocks the lock, and the request is idempotent, so it is repeated. A caller
+  /// that is still there must learn of an outage without that delay.
   private func cleanUp(_ request: HistoryRequest) async {
-    _ = try? await store.sendIfExists(request, store.options())
+    let end = ContinuousClock.now + .milliseconds(EtcdLimits.cleanUpTime.milliseconds)
+    while ContinuousClock.now < end {
+      do {
+        _ = try await store.sendIfExists(request, store.options())
+        return
+      } catch {
+        let failure = EtcdError(any: error)
+        guard failure == .tooManyRequests || failure.code == .unavailable && !call.isOpen else {
+          return
+        }
+        try? await Task.sleep(for: .milliseconds(EtcdLimits.tick.milliseconds))
+      }
+    }
   }
 
   private func unlock(_ request: ProtoMessage) async throws -> [UInt8] {
