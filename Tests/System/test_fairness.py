@@ -289,6 +289,20 @@ def test_abandoned_reads_stop(cluster, users, departure):
         assert stopped - before < 4 * 0.1
 
 
+def test_the_scans_of_a_closed_redis_connection_stop(cluster, users):
+    start = scan_seconds(cluster)
+    with ExitStack() as stack:
+        for _ in range(8):
+            client = stack.enter_context(cluster.redis(1, users[0]))
+            assert client.call("ping") == "PONG"
+            client.socket.sendall(200 * encode("keys", "*none*"))
+        seconds_until(lambda: scan_seconds(cluster) > start + 0.02, "running reads")
+    time.sleep(0.5)
+    stopped = scan_seconds(cluster)
+    time.sleep(0.5)
+    assert scan_seconds(cluster) - stopped < 0.005
+
+
 def test_a_lock_waiter_does_not_read_all_contenders(cluster, users):
     etcd = cluster.etcd(1, users[0])
     before = scan_seconds(cluster)

@@ -6,6 +6,8 @@ internal import KVRESP
 internal import KVRedisCommands
 internal import KVRedisStore
 
+internal import struct KVNodeContract.UserID
+
 /// Interprets the requests of one connection, and holds its transaction and its watched keys.
 final class CommandRunner {
   enum Action {
@@ -216,10 +218,11 @@ final class CommandRunner {
 
   private func reply(toPubSub command: Subcommand, for caller: Caller) async -> RESPValue {
     let gate = table.directory.subscriptionQueries
-    do { try await gate.enter(within: caller.timeLimit) } catch {
+    let user = UserID(name: caller.user.name)
+    do { try await gate.enter(for: user, within: caller.timeLimit) } catch {
       return .error("TRYAGAIN \(error.message)")
     }
-    defer { gate.leave() }
+    defer { gate.leave(for: user) }
     let counts = table.directory.subscriptions.withLock { $0.visible(to: caller) }
     do {
       return try await counts.reply(to: command, of: caller.user.name, on: connection, pacer)

@@ -90,6 +90,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     guard reason == .endOfStream, !isFinished, !connection.isCongested, blocking == nil else {
       return abort()
     }
+    if isScanning { task?.cancel() }
     limitCurrentCall()
     advance()
   }
@@ -235,6 +236,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
           commands: [command], bytes: request.arguments.memoryBytes, user: user,
           received: request.received))
     case .call(let call, let user):
+      guard connection.isOpen || !call.onlyScans else { return }
       let bytes = request.arguments.memoryBytes + runner.bufferedBytes
       let caller = caller(user, received: request.received, bytes: bytes)
       table.store.assumeIsolated { perform(call, for: caller, on: $0) }
