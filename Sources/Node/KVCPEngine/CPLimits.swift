@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVNodeContract
 
 /// The limits of the cp engine.
 package enum CPLimits {
@@ -37,10 +38,14 @@ package enum CPLimits {
   /// next job waits.
   package static var jobBatches: Int { 64 }
   package static var jobEntries: Int { 4 }
-  /// Maximum number of a user's unapplied `ScanningWrites` per group. Further ones wait. After one
-  /// that was not applied within `quickScanningWrite`, the user may have only one.
-  static var scanningWrites: Int { 8 }
-  static var quickScanningWrite: TimeAmount { .milliseconds(100) }
-  /// Maximum number of waiting reads per group. Further reads get RESOURCE_EXHAUSTED.
-  package static var waitingReads: Int { 16_384 }
+  /// Maximum number of a user's unapplied `ScanningWrites` per group. Further ones wait. Slower
+  /// commits need more of them for the same throughput.
+  static func scanningWrites(commitTime: TimeAmount) -> Int {
+    8 * Int(min(1 + commitTime.milliseconds / 50, 8))
+  }
+  /// The time in which those writes should be applied, judging by the user's last ones.
+  static var scanningWindowTime: TimeAmount { .milliseconds(100) }
+  /// Maximum number of waiting reads per group. Further reads get RESOURCE_EXHAUSTED. With a lower
+  /// limit, the shares of users in the `ReadBudget` would leave no room for another user.
+  package static var waitingReads: Int { NodeLimits.openReads }
 }

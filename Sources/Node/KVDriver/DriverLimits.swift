@@ -16,7 +16,7 @@ package struct DriverLimits: Sendable {
   package var turnReplyBytes = 4 << 20
   /// Maximum number of concurrent client reads from disk; others wait. The first limit is for
   /// single records. The second is for scans and multi-gets, whose replies can be megabytes each.
-  /// One user gets at most half of each.
+  /// An authenticated user gets at most half of each.
   package var recordReads = 32
   package var pageReads = 8
   /// Maximum bytes of values that a node's ap reads hold while they wait for other replicas.

@@ -48,11 +48,12 @@ struct ReadQueue {
   }
 
   /// Limits the number of concurrent disk reads for clients. Single-record reads have one instance,
-  /// and scans and multi-gets have another, so that neither kind waits for the other. Each user
-  /// gets only a share of the limit, because one read can take seconds.
+  /// and scans and multi-gets have another, so that neither kind waits for the other. An
+  /// authenticated user gets only a share of the limit, because one read can take seconds.
   struct DiskReads {
     private let limit: Int
     private var running = 0
+    /// The running reads of authenticated users.
     private var shares = UserShares()
     fileprivate var waiting = FairQueue<Read>()
 
@@ -67,7 +68,7 @@ struct ReadQueue {
         return false
       }
       running += 1
-      shares.add(1, for: user)
+      if user != .anonymous { shares.add(1, for: user) }
       return true
     }
 
@@ -75,7 +76,7 @@ struct ReadQueue {
 
     mutating func end(for user: UserID) {
       running -= 1
-      shares.add(-1, for: user)
+      if user != .anonymous { shares.add(-1, for: user) }
     }
 
     /// Returns the next queued read that may start. Call this repeatedly until it returns `nil`,

@@ -26,6 +26,8 @@ struct ApplyProgress: Sendable {
   /// The last staged keyspace, and the last index at which it was incomplete.
   private var staged: (keyspace: KeyspaceID, through: LogIndex)?
   private var isApplying = false
+  /// When the driver began with the entries that it reports next.
+  var stepBegan = Instant.zero
   /// Whether a follower may apply entries even if no read waits for them. It becomes false once all
   /// available entries have been dispatched, and true again on the next tick.
   private var mayApply = true
@@ -106,6 +108,7 @@ struct ApplyProgress: Sendable {
     _ entries: [LogEntry], of group: GroupID, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     isApplying = true
+    stepBegan = turn.now.instant
     turn.shared.applyBudget.spend(entries)
     outputs.applies.append(ApplyRequest(group: group, generation: generation, entries: entries))
   }

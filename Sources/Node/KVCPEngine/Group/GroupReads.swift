@@ -199,14 +199,15 @@ struct GroupReads: Sendable {
       repeatable = read
       repeatable?.command = read.command.detached()
     }
+    let deadline = read.hasClientDeadline ? read.deadline : .distantFuture
     let number = turn.shared.reads.begin(
       .init(
         replica: replica.handle, caller: read.caller, receipt: receipt, bytes: read.bytes,
-        keyspace: read.command.keyspace, deadline: read.deadline, repeatable: repeatable))
+        keyspace: read.command.keyspace, deadline: deadline, repeatable: repeatable))
     outputs.reads.append(
       NodeOutputs.Read(
         number: number, group: replica.group, command: read.command, caller: read.caller,
-        deadline: read.hasClientDeadline ? read.deadline : .distantFuture)
+        deadline: deadline)
     )
   }
 

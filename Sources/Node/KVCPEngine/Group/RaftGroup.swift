@@ -294,6 +294,10 @@ struct RaftGroup: Sendable {
     _ outputs: inout NodeOutputs
   ) -> ClusterMap? {
     guard let first = replica.applying.applied(result) else { return nil }
+    if result.index >= first, !writes.scanning.isEmpty {
+      let began = exchange(&replica.applying.stepBegan, with: turn.now.instant)
+      writes.scanning.applied(through: result.index, began: began, now: turn.now.instant)
+    }
     replica.raft.applied(through: result.index)
     replica.raft.noteLogTime(result.logTimeMilliseconds, version: result.version)
     _ = backlog.condition(of: replica.raft, in: &turn)

@@ -70,7 +70,6 @@ struct GroupWrites: Sendable {
     to replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     let now = turn.now.instant
-    scanning.applied(through: replica.appliedIndex, now: now)
     // A history keyspace has no jobs, so only a hold can make these writes wait.
     while !order.isHeld, let write = scanning.next(in: &turn, &outputs) {
       if propose(write.command, from: write.caller, to: &replica, in: &turn, &outputs) {

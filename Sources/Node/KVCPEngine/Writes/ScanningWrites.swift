@@ -9,8 +9,9 @@ internal import KVWire
 /// so that other writes wait for those few. The rest wait here, where they can still be cancelled,
 /// and count against the `ReadBudget`.
 ///
-/// The cost of an entry is unknown until it has run. A user's window starts at one entry, grows
-/// with each that is applied quickly, and returns to one after any other.
+/// The cost of an entry is unknown until it has run. A user's window starts at one entry and grows
+/// with each applied one, as long as a full window of such entries is quick to apply. The time that
+/// an entry takes to commit delays nobody, so it does not count as cost.
 struct ScanningWrites: Sendable {
   struct Write: Sendable {
     let command: Bytes
@@ -38,13 +39,16 @@ struct ScanningWrites: Sendable {
     waiting.append(write, for: write.caller.user)
   }
 
-  mutating func applied(through index: LogIndex, now: Instant) {
+  /// Reports the entries through `index`, which the driver has applied in one step since `began`.
+  mutating func applied(through index: LogIndex, began: Instant, now: Instant) {
     for at in windows.indices {
-      while let first = windows[at].proposed.first, first.index <= index {
-        windows[at].proposed.removeFirst()
-        let isQuick = now - first.at <= CPLimits.quickScanningWrite
-        windows[at].size = isQuick ? min(windows[at].size + 1, CPLimits.scanningWrites) : 1
-      }
+      let count = windows[at].proposed.prefix { $0.index <= index }.count
+      guard count > 0 else { continue }
+      let cost = max(1, (now - began).microseconds / UInt64(count))
+      let affordable = Int(CPLimits.scanningWindowTime.microseconds / cost)
+      let limit = CPLimits.scanningWrites(commitTime: began - windows[at].proposed[0].at)
+      windows[at].size = max(1, min(windows[at].size + count, affordable, limit))
+      windows[at].proposed.removeFirst(count)
     }
   }
 

@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+import KVLog
 import KVNodeContract
 import KVRaft
 import KVWire
@@ -103,6 +104,16 @@ import Testing
     #expect(successes([stream]) == 1)
   }
 
+  @Test func aReadWithoutADeadlineIsReportedAsCancelled() throws {
+    node.holdsScans = true
+    let stream = try heavy.send(read(.count, deadline: nil))
+    let election = node.configuration.raft.electionTimeout
+    try cluster.run(milliseconds: (election * 5).milliseconds)
+    try cancel([stream])
+    try node.releaseScans(cluster.now)
+    #expect(heavy.reply(to: stream)?.refusal?.code == .cancelled)
+  }
+
   @Test func theReadsOfAnotherWorkerStop() throws {
     let test = try Self(workers: 3)
     for worker in test.node.workers { worker.holdsJobs = true }
@@ -143,7 +154,7 @@ import Testing
     var large = ReadBudget()
     var small = ReadBudget()
     #expect(["a", "b", "c"].map { fill(&large, cost: 1 << 20, as: $0) } == [32, 16, 8])
-    #expect(fill(&small, cost: 1, as: "a") == NodeLimits.openReads / 2)
+    #expect(fill(&small, cost: 1, as: "a") == CPLimits.waitingReads / 2)
   }
 
   @Test func aUserGetsHalfOfTheAPQueries() throws {
@@ -194,24 +205,51 @@ import Testing
     #expect(successes(streams) == 1)
   }
 
-  @Test func theWindowGrowsWithQuickEntriesAndShrinksAfterASlowOne() {
+  @Test func slowCommitsDoNotSerializeScanningWrites() throws {
+    node.isDiskStuck = true
+    let streams = try sendScanningWrites(15)
+    var answered: [Int] = []
+    for _ in 0..<4 {
+      try cluster.run(milliseconds: 120)
+      // Only the writes so far become durable.
+      let last = try #require(node.stuck.last)
+      try node.log.sync()
+      try node.give(.persisted(last, end: node.log.end), cluster.now)
+      answered.append(successes(streams))
+    }
+    #expect(answered == [1, 3, 7, 15])
+  }
+
+  /// Returns the size of each window, given the milliseconds in which each entry of it is applied.
+  private func windows(costs: [UInt64], commitTime: TimeAmount) -> [Int] {
     var turn = CPTurn(node.configuration, firstTransfer: 1, now: cluster.now)
     var outputs = NodeOutputs()
     var writes = ScanningWrites()
     var index = LogIndex.zero
-    for stream in 0..<UInt32(50) {
+    for stream in 0..<UInt32(200) {
       let caller = Caller(connection: ConnectionID(1), stream: stream)
       writes.add(.init(command: "", caller: caller, deadline: .distantFuture), in: &turn, &outputs)
     }
-    let windows = [1, 1, 1, 1, 500, 1].map { (milliseconds: UInt64) -> Int in
+    return costs.map { cost -> Int in
       let before = index
       while writes.next(in: &turn, &outputs) != nil {
         index = index.next
         writes.proposed(by: .anonymous, at: index, now: .zero)
       }
-      writes.applied(through: index, now: .zero + .milliseconds(milliseconds))
+      let began = Instant.zero + commitTime
+      let time = TimeAmount.milliseconds(cost) * UInt64(index - before)
+      writes.applied(through: index, began: began, now: began + time)
       return index - before
     }
-    #expect(windows == [1, 2, 4, 8, 8, 1])
+  }
+
+  @Test func theWindowGrowsWithCheapEntriesAndShrinksAfterCostlyOnes() {
+    let sizes = windows(costs: [1, 1, 1, 1, 30, 500, 1], commitTime: .milliseconds(1))
+    #expect(sizes == [1, 2, 4, 8, 8, 3, 1])
+  }
+
+  @Test func slowCommitsAllowALargerWindow() {
+    let sizes = windows(costs: [0, 0, 0, 0, 0, 0, 0, 500, 0], commitTime: .seconds(1))
+    #expect(sizes == [1, 2, 4, 8, 16, 32, 64, 64, 1])
   }
 }

@@ -17,7 +17,7 @@ import Testing
   /// A queued read may find its data cached by an earlier one. It then never occupies a slot, and
   /// no completion would start the reads queued after it.
   @Test func allQueuedDiskReadsStartOnceASlotIsFree() {
-    var files = ReadQueue.DiskReads(limit: 4)
+    var files = ReadQueue.DiskReads(limit: 2)
     let begun = (1...9 as ClosedRange<UInt64>).map {
       files.begin(.group(read($0)))
     }
