@@ -21,6 +21,7 @@ package enum NodeFaults {
     LinkFault.declarations, LeaderlessFault.declarations, APEngineFault.declarations,
     SagaFault.declarations, WatchFault.declarations, AccessFault.declarations,
     NodeCoreFault.declarations, DriverFault.declarations, HistoryFault.declarations,
+    SwapFault.declarations,
   ].flatMap { $0 }
 
   /// Whether rollback detection is enabled. Most faults disable it, so that their own checks catch

@@ -55,7 +55,7 @@ extension OperatorError {
   init(nameTaken name: String) {
     self = .failed(
       .alreadyExists,
-      "keyspace '\(name)' already exists: give a free name with --as, or discard its contents "
-        + "with --replace")
+      "keyspace '\(name)' already exists: give a free name with --as, drop the keyspace, "
+        + "or discard its contents with --replace")
   }
 }

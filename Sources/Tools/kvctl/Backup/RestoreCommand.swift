@@ -73,7 +73,7 @@ enum RestoreCommand {
         restorer.replaces = settings.isOn("replace")
         try await restorer.run(name, as: new)
       }
-      let text = "Keyspace '\(new)' was restored. The backup's grants were not."
+      let text = "Keyspace '\(new)' was restored. No grants were added or removed."
       return show(.object(["done": .bool(true), "keyspace": .text(new)]), [text], context)
     }
     let restored = try await context.client.operate { host in
