@@ -19,7 +19,7 @@ import Testing
     }
 
     /// The peer responds `there` after the request, and the response arrives `back` after that.
-    mutating func ask(_ peer: Int, there: UInt64 = 1, back: UInt64 = 1) {
+    mutating func roundTrip(_ peer: Int, there: UInt64 = 1, back: UInt64 = 1) {
       let sent = now.instant
       instant += there
       let physical = UInt64(Self.epoch + Int64(instant) + others[peer])
@@ -28,7 +28,7 @@ import Testing
         NodeID(UInt32(peer) + 2), physical: physical, sent: sent, received: now.instant)
     }
 
-    mutating func askAll() { for peer in others.indices { ask(peer) } }
+    mutating func askAll() { for peer in others.indices { roundTrip(peer) } }
   }
 
   @Test func onlyTheWrongClockIsQuarantined() throws {
@@ -90,12 +90,12 @@ import Testing
   /// measurement.
   @Test func slowResponsesAreNotEvidence() {
     var clocks = Clocks(others: [0, 0])
-    for peer in 0..<2 { clocks.ask(peer, there: 1200, back: 0) }
+    for peer in 0..<2 { clocks.roundTrip(peer, there: 1200, back: 0) }
     #expect(clocks.offsets.quarantineReason(now: clocks.now) == nil)
     clocks.own = 500
     clocks.askAll()
     #expect(clocks.offsets.quarantineReason(now: clocks.now) != nil)
-    for peer in 0..<2 { clocks.ask(peer, there: 0, back: 1200) }
+    for peer in 0..<2 { clocks.roundTrip(peer, there: 0, back: 1200) }
     #expect(clocks.offsets.quarantineReason(now: clocks.now) != nil)
   }
 
@@ -104,7 +104,7 @@ import Testing
     var clocks = Clocks(others: [0, 0])
     clocks.askAll()
     clocks.others = [900, 900]
-    for peer in 0..<2 { clocks.ask(peer, there: 10, back: 10) }
+    for peer in 0..<2 { clocks.roundTrip(peer, there: 10, back: 10) }
     #expect(clocks.offsets.quarantineReason(now: clocks.now) != nil)
   }
 
@@ -127,7 +127,7 @@ import Testing
     clocks.askAll()
     #expect(clocks.offsets.quarantineReason(now: clocks.now) != nil)
     clocks.instant += 61_000
-    clocks.ask(0)
+    clocks.roundTrip(0)
     #expect(clocks.offsets.quarantineReason(now: clocks.now) == nil)
   }
 

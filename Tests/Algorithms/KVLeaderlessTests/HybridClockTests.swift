@@ -48,7 +48,7 @@ import Testing
           #expect(told >= HybridTime(milliseconds: physical))
           let other = Int(random.below(3))
           observe(told, &nodes[other], now)
-        default: give(&nodes[at], physical, seed)
+        default: feed(&nodes[at], physical, seed)
         }
         guard let due = nodes[at].clock.ceilingDue(physical: physical) else { continue }
         let latest = max(nodes[at].clock.time, HybridTime(milliseconds: physical))
@@ -73,7 +73,7 @@ import Testing
     #expect(node.clock.time == (isNear ? max(before, told) : before))
   }
 
-  private func give(_ node: inout Node, _ physical: UInt64, _ seed: UInt64) {
+  private func feed(_ node: inout Node, _ physical: UInt64, _ seed: UInt64) {
     let before = node.clock.time
     let mark = node.clock.mark
     #expect(mark >= node.marked && mark <= node.durable && mark <= before)

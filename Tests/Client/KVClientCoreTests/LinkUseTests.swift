@@ -113,7 +113,7 @@ import Testing
     let cluster = connected(.up)
     let id = cluster.call(.get(key: "a"))
     cluster.script = nil
-    for peer in cluster.open.keys.sorted() { cluster.give(.peer, 0, { _ in }, peer) }
+    for peer in cluster.open.keys.sorted() { cluster.feed(.peer, 0, { _ in }, peer) }
     cluster.drain()
     cluster.finish(id)
     guard case .record = cluster.completions[id] else {

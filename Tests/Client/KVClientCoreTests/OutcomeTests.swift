@@ -249,7 +249,7 @@ import Testing
     _ = cluster.run(put("a"))
     for peer in cluster.open.keys.sorted() {
       for stream: UInt32 in [0, 1, 7, 9999, .max] {
-        cluster.give(.response, stream, { $0.append(raw: "nonsense") }, peer)
+        cluster.feed(.response, stream, { $0.append(raw: "nonsense") }, peer)
       }
     }
     cluster.drain()

@@ -31,7 +31,7 @@ private final class Node {
     let environment = ProcessInfo.processInfo.environment.merging(rig.handle.environment) { $1 }
     running = try TestProgram(tool("kvnode"), arguments, environment: environment).start(log: log)
     _ = try Polling(times: 100, every: .milliseconds(100)).block {
-      try ask("put", "hello", "1").code == 0
+      try runKvctl("put", "hello", "1").code == 0
     }
     try #require(process.isRunning, "\(text)")
     #expect(rig.handle.process == process.processIdentifier)
@@ -39,18 +39,18 @@ private final class Node {
 
   var text: String { (try? String(contentsOfFile: log, encoding: .utf8)) ?? "" }
 
-  func ask(_ words: String..., timeout: String = "3s") throws -> (code: Int32, text: String) {
+  func runKvctl(_ words: String..., timeout: String = "3s") throws -> (code: Int32, text: String) {
     let flags = ["--endpoints", "127.0.0.1:\(port)", "--timeout", timeout]
     return try TestProgram(tool("kvctl"), flags + words).run(errors: .discarded)
   }
 
   /// Puts `count` values and returns the acknowledged keys.
   func put(_ count: Int, _ prefix: String) throws -> [String] {
-    try (0..<count).map { "\(prefix)\($0)" }.filter { try ask("put", $0, "v-\($0)").code == 0 }
+    try (0..<count).map { "\(prefix)\($0)" }.filter { try runKvctl("put", $0, "v-\($0)").code == 0 }
   }
 
   func missing(_ keys: [String]) throws -> [String] {
-    try keys.filter { try !ask("get", $0).text.contains("v-\($0)") }
+    try keys.filter { try !runKvctl("get", $0).text.contains("v-\($0)") }
   }
 
   func kill() { running?.kill() }
@@ -91,7 +91,7 @@ private final class Node {
       let stalls = handle.counters.stalls
       handle.stall(forMilliseconds: 600_000, of: "/log/")
       for _ in 0..<100 where handle.counters.stalls == stalls {
-        #expect(try node.ask("put", "unsynced", "v", timeout: "200ms").code != 0)
+        #expect(try node.runKvctl("put", "unsynced", "v", timeout: "200ms").code != 0)
       }
       node.kill()
       handle.endStall()
@@ -155,18 +155,18 @@ private final class Node {
     // file.
     for round in 1...5 where !isAnyRead {
       for key in ["a", "b", "c", "d", "e"] {
-        #expect(try node.ask("put", "\(key)\(round)", long).code == 0)
+        #expect(try node.runKvctl("put", "\(key)\(round)", long).code == 0)
       }
       try node.shutDown()
       try node.start()
       node.rig.handle.watch(thread: try node.thread("kv-loop"))
       let reads = node.rig.handle.counters.reads
-      #expect(try node.ask("append", "a\(round)", "y").code == 0)
-      #expect(try node.ask("put", "b\(round)", "new", "--if-version", "1").code != 0)
-      #expect(try node.ask("del", "c\(round)").code == 0)
-      #expect(try node.ask("get", "d\(round)").code == 0)
-      #expect(try node.ask("scan").code == 0)
-      #expect(try node.ask("keyspace", "create", "more\(round)").code == 0)
+      #expect(try node.runKvctl("append", "a\(round)", "y").code == 0)
+      #expect(try node.runKvctl("put", "b\(round)", "new", "--if-version", "1").code != 0)
+      #expect(try node.runKvctl("del", "c\(round)").code == 0)
+      #expect(try node.runKvctl("get", "d\(round)").code == 0)
+      #expect(try node.runKvctl("scan").code == 0)
+      #expect(try node.runKvctl("keyspace", "create", "more\(round)").code == 0)
       #expect(node.rig.handle.counters.watchedCalls == 0)
       isAnyRead = node.rig.handle.counters.reads > reads
     }

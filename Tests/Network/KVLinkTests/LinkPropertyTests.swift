@@ -31,7 +31,7 @@ import Testing
       }
     }
 
-    mutating func give(_ event: LinkEvent) {
+    mutating func feed(_ event: LinkEvent) {
       let wasReady = link.isReady
       let action = event.apply(to: &link, at: now)
       if let broken = link.brokenInvariant(now: now) { problems.append("\(event): \(broken)") }
@@ -47,9 +47,9 @@ import Testing
       case .none, .deliver, .sendPong: break
       case .open: open()
       case .sendHello: if transport != .open { problems.append("HELLO on \(transport)") }
-      case .validate: give(isHealthy || random.chance(3, in: 4) ? .accept : .refuse)
+      case .validate: feed(isHealthy || random.chance(3, in: 4) ? .accept : .refuse)
       case .sendPing: if isHealthy { hear(.pong) }
-      case .sendGoaway, .drain: if isHealthy || random.chance(1, in: 2) { give(.drained) }
+      case .sendGoaway, .drain: if isHealthy || random.chance(1, in: 2) { feed(.drained) }
       case .end(let end):
         if end.transport == .gone, event != .lost, event != .refused {
           problems.append("\(event): the transport is gone by itself")
@@ -67,7 +67,7 @@ import Testing
 
     mutating func hear(_ event: LinkEvent) {
       silentSince = now
-      give(event)
+      feed(event)
     }
 
     /// Advances time to `end`. Ticks occur when they are due, or slightly later.
@@ -77,7 +77,7 @@ import Testing
         steps += 1
         if steps > 10_000 { return problems.append("\(link.state) is due again and again") }
         now = max(now, due)
-        give(.tick)
+        feed(.tick)
         checkSilence()
       }
       now = max(now, end)
@@ -94,8 +94,8 @@ import Testing
       switch random.below(10) {
       case 0: advance(to: now + .milliseconds(random.below(4_000)))
       case 1: advance(to: now + .milliseconds(random.below(40)))
-      case 2: give(.dial)
-      case 3: give([.leave, .hangUp, .appeared, .watch, .unwatch][Int(random.below(5))])
+      case 2: feed(.dial)
+      case 3: feed([.leave, .hangUp, .appeared, .watch, .unwatch][Int(random.below(5))])
       default: transportDoesSomething()
       }
     }
@@ -106,9 +106,9 @@ import Testing
       case .opening:
         if random.chance(1, in: 2) {
           transport = .open
-          give(.opened)
+          feed(.opened)
         } else {
-          give(random.chance(1, in: 2) ? .refused : .lost)
+          feed(random.chance(1, in: 2) ? .refused : .lost)
         }
       case .open, .greeted:
         if transport == .open, random.chance(1, in: 2) {
@@ -119,26 +119,26 @@ import Testing
           .lost, .pong, .ping, .pong, .ping, .goaway, .garbage, .response, .peer, .hello, .drained,
         ]
         let event = events[Int(random.below(UInt64(events.count)))]
-        if event == .drained { give(event) } else { hear(event) }
+        if event == .drained { feed(event) } else { hear(event) }
       }
     }
 
     /// Stops injecting failures. Every requested action then completes within 50 ms.
     mutating func heal(for length: TimeAmount) {
       isHealthy = true
-      give(.dial)
+      feed(.dial)
       let end = now + length
       while now < end {
         advance(to: now + .milliseconds(random.below(50)))
         switch transport {
-        case .none: if !link.settings.staysConnected { give(.dial) }
+        case .none: if !link.settings.staysConnected { feed(.dial) }
         case .opening:
           transport = .open
-          give(.opened)
+          feed(.opened)
         case .open:
           transport = .greeted
           hear(.hello)
-        case .greeted: if case .draining = link.state { give(.drained) }
+        case .greeted: if case .draining = link.state { feed(.drained) }
         }
       }
     }
@@ -146,7 +146,7 @@ import Testing
 
   @Test(arguments: 0..<300) func aLinkIsNeverStuck(seed: Int) {
     var world = World(seed: UInt64(seed))
-    world.give(.dial)
+    world.feed(.dial)
     for _ in 0..<300 { world.stepOfChaos() }
     // An earlier handshake or drain may first have to time out.
     world.heal(for: .seconds(5))
@@ -167,19 +167,19 @@ import Testing
     settings.stableAfter = .seconds(1)
     var world = World(seed: UInt64(seed))
     world.link = Link(dialing: .dialsAsNode, settings: settings, random: world.random.fork())
-    world.give(.dial)
+    world.feed(.dial)
     let end = world.now + .seconds(60)
     while world.now < end {
       if world.transport == .opening {
         // Half of the attempts fail at once. The others are ready for a moment.
         if world.random.chance(1, in: 2) {
-          world.give(.refused)
+          world.feed(.refused)
         } else {
           world.transport = .open
-          world.give(.opened)
+          world.feed(.opened)
           world.isHealthy = true
           world.hear(.hello)
-          world.give(.lost)
+          world.feed(.lost)
         }
       }
       world.advance(to: world.link.nextDeadline ?? world.now)

@@ -8,10 +8,10 @@ import Testing
     let nodes = try RealNodes(1...1)
     try nodes.startAll()
     try nodes.put("a")
-    let compacted = try nodes.ask("compact")
+    let compacted = try nodes.runKvctl("compact")
     #expect(compacted.code == 0 && compacted.text.contains("compacted from"), "\(compacted.text)")
     try nodes.expect(["a"])
-    let unknown = try nodes.ask("compact", "9")
+    let unknown = try nodes.runKvctl("compact", "9")
     #expect(unknown.code != 0 && unknown.text.contains("not a member"), "\(unknown.text)")
   }
 }

@@ -238,11 +238,11 @@ import Testing
   /// Exports all records, imports them into a new cluster, and checks that they are replicated.
   private func moveToNewCluster(_ nodes: RealNodes, _ keys: [String]) throws {
     let file = nodes.folder + "/export.jsonl"
-    let exported = try nodes.ask("export", file)
+    let exported = try nodes.runKvctl("export", file)
     #expect(exported.code == 0, "\(exported.text)")
     let new = try RealNodes()
     try new.startAll()
-    let imported = try new.ask("import", file)
+    let imported = try new.runKvctl("import", file)
     #expect(imported.code == 0, "\(imported.text)")
     try new.expect(keys)
     // The records must survive the failure of a node.
@@ -300,13 +300,13 @@ import Testing
     try nodes.put("b")
     // kvctl gives the same advice, instead of suggesting that the node is not running.
     for command in ["status", "health"] {
-      let said = try nodes.ask(command).text.replacing("\n", with: " ")
+      let said = try nodes.runKvctl(command).text.replacing("\n", with: " ")
       expect(said, .lostDisk)
       #expect(!said.contains("check that kvnode is running"), "\(said)")
     }
     try nodes.replaceThird()
     try nodes.expect(["a", "b"])
-    #expect(try !nodes.ask("status").text.contains("refused"))
+    #expect(try !nodes.runKvctl("status").text.contains("refused"))
     // The replacement has all records, so another node may now fail.
     try nodes.stop(1)
     try nodes.expect(["a", "b"])
@@ -325,7 +325,7 @@ import Testing
     try nodes.startAll()
     try nodes.put("a")
     try nodes.stop(3)
-    #expect(try nodes.ask("members", "replace", "3").code == 0)
+    #expect(try nodes.runKvctl("members", "replace", "3").code == 0)
     try expect(nodes.refusal(of: 3, in: nodes.folder + "/empty"), .joins)
     try nodes.replaceThird()
     try nodes.expect(["a"])
@@ -358,11 +358,11 @@ import Testing
     try nodes.start(4, in: nodes.folder + "/new", joining: 1)
     try nodes.awaitReady()
     try nodes.awaitMoves()
-    #expect(try nodes.ask("members").text.contains("n4"))
+    #expect(try nodes.runKvctl("members").text.contains("n4"))
     try nodes.stopAll()
     for id in 1...4 { try? files.removeItem(atPath: nodes.directory(id)) }
     try nodes.startAll()
-    #expect(try nodes.ask("members").text.contains("n4"))
+    #expect(try nodes.runKvctl("members").text.contains("n4"))
   }
 
   private func otherCluster() throws {

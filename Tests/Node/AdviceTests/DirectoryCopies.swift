@@ -11,14 +11,15 @@ struct DirectoryCopies {
   init() throws {
     nodes = try RealNodes()
     try nodes.startAll()
-    try succeed(nodes.ask("keyspace", "create", "carts", "--mode", "ap"))
+    try succeed(nodes.runKvctl("keyspace", "create", "carts", "--mode", "ap"))
     try nodes.put("old")
     try putOnAll("old")
   }
 
   /// Writes at level `all`, so that every node is connected and has written to its log.
   private func putOnAll(_ key: String) throws {
-    try succeed(nodes.ask("put", key, "v-\(key)", "--keyspace", "carts", "--consistency", "all"))
+    try succeed(
+      nodes.runKvctl("put", key, "v-\(key)", "--keyspace", "carts", "--consistency", "all"))
   }
 
   private func succeed(_ result: (code: Int32, text: String)) throws {
@@ -30,12 +31,14 @@ struct DirectoryCopies {
   }
 
   private func deleteOld() throws {
-    for name in ["default", "carts"] { try succeed(nodes.ask("del", "old", "--keyspace", name)) }
+    for name in ["default", "carts"] {
+      try succeed(nodes.runKvctl("del", "old", "--keyspace", name))
+    }
   }
 
   private func expectOldDeleted() throws {
     for name in ["default", "carts"] {
-      let all = try nodes.ask("export", "--keyspace", name)
+      let all = try nodes.runKvctl("export", "--keyspace", name)
       #expect(all.code == 0 && !all.text.contains("v-old"), "\(all.text)")
     }
   }
@@ -78,14 +81,15 @@ struct DirectoryCopies {
   func setAside() throws {
     try nodes.awaitStableTime()
     for id in 1...2 { try nodes.stop(id) }
-    try succeed(nodes.ask("put", "only", "v-only", "--keyspace", "carts", "--consistency", "one"))
-    try succeed(nodes.ask("del", "gone", "--keyspace", "carts", "--consistency", "one"))
+    try succeed(
+      nodes.runKvctl("put", "only", "v-only", "--keyspace", "carts", "--consistency", "one"))
+    try succeed(nodes.runKvctl("del", "gone", "--keyspace", "carts", "--consistency", "one"))
     try nodes.stop(3)
     for id in 1...2 { try nodes.start(id) }
     try deleteOld()
-    try succeed(nodes.ask("members", "replace", "3"))
+    try succeed(nodes.runKvctl("members", "replace", "3"))
     try expect(nodes.refusal(of: 3), "\(DirectoryAdvice.setAside)")
-    #expect(try nodes.ask("get", "only", "--keyspace", "carts").code != 0)
+    #expect(try nodes.runKvctl("get", "only", "--keyspace", "carts").code != 0)
     let export = try RealNodes.run(
       "kvnode", ["export", "--id", "3", "--data-dir", nodes.directory(3), "--keyspace", "carts"])
     try succeed(export)
@@ -94,8 +98,8 @@ struct DirectoryCopies {
     #expect(lines.count == 1, "\(export.text)")
     let file = nodes.folder + "/left.jsonl"
     try Data(lines.joined(separator: "\n").utf8).write(to: URL(filePath: file))
-    try succeed(nodes.ask("import", file, "--keyspace", "carts"))
-    try expect(nodes.ask("get", "only", "--keyspace", "carts").text, "v-only")
+    try succeed(nodes.runKvctl("import", file, "--keyspace", "carts"))
+    try expect(nodes.runKvctl("get", "only", "--keyspace", "carts").text, "v-only")
     try expectOldDeleted()
   }
 
@@ -109,7 +113,7 @@ struct DirectoryCopies {
     for (id, copy) in zip(nodes.ids, copies) { try nodes.start(id, in: copy) }
     try nodes.awaitReady()
     try nodes.expect(["old"])
-    try expect(nodes.ask("get", "old", "--keyspace", "carts").text, "v-old")
+    try expect(nodes.runKvctl("get", "old", "--keyspace", "carts").text, "v-old")
     try putOnAll("new")
     // As a last resort, deleting the `history` files lets all directories start, even a fenced one.
     try nodes.stop(3)

@@ -138,8 +138,8 @@ import Testing
     let survivor = try nodes.run(1)
     try nodes.start(2)
     try nodes.awaitReady()
-    #expect(try nodes.ask("keyspace", "create", "carts", "--mode", "ap").code == 0)
-    #expect(try nodes.ask("put", "a", "v-a", "-k", "carts").code == 0)
+    #expect(try nodes.runKvctl("keyspace", "create", "carts", "--mode", "ap").code == 0)
+    #expect(try nodes.runKvctl("put", "a", "v-a", "-k", "carts").code == 0)
     try nodes.put("a")
     // The last of these saves starts well after node 1 has applied the writes above.
     let file = nodes.directory(1) + "/committed"
@@ -153,7 +153,7 @@ import Testing
     try nodes.stop(2)
     try nodes.start(1)
     for (keyspace, level) in [("default", "stale"), ("carts", "one")] {
-      let got = try nodes.ask("get", "a", "-k", keyspace, "--consistency", level)
+      let got = try nodes.runKvctl("get", "a", "-k", keyspace, "--consistency", level)
       #expect(got.code == 0 && got.text.contains("v-a"), "\(got.text)")
     }
   }

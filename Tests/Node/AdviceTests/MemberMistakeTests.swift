@@ -17,7 +17,7 @@ import Testing
         nodes.folder + "/2",
       ])
     #expect(join.code == 1 && join.text.contains("is in use"), "\(join.text)")
-    #expect(try !nodes.ask("members").text.contains("n2"))
+    #expect(try !nodes.runKvctl("members").text.contains("n2"))
   }
 
   @Test func aNodeThatForgotToJoinDoesNotPassForAMember() throws {
@@ -29,7 +29,7 @@ import Testing
     let refusal = try nodes.refusal(of: 2, members: 2...2, joining: 1)
     #expect(refusal.contains("\(DirectoryAdvice.joins)"), "\(refusal)")
     try nodes.start(2, in: nodes.folder + "/new", joining: 1)
-    #expect(try nodes.ask("members").text.contains("n2"))
+    #expect(try nodes.runKvctl("members").text.contains("n2"))
   }
 
   @Test func theDiskOfAStalledNodeIsNotDeclaredLost() throws {
@@ -37,7 +37,7 @@ import Testing
     try nodes.startAll()
     try nodes.awaitMoves()
     try nodes.stall(3, seconds: 2.5)
-    let refused = try nodes.ask("members", "replace", "3")
+    let refused = try nodes.runKvctl("members", "replace", "3")
     #expect(refused.code == 4 && refused.text.contains("is not lost"), "\(refused.text)")
   }
 
@@ -45,7 +45,7 @@ import Testing
     let nodes = try RealNodes()
     try nodes.startAll()
     for id in 2...3 { try nodes.stop(id) }
-    let refused = try nodes.ask("members", "remove", "3", "--lost")
+    let refused = try nodes.runKvctl("members", "remove", "3", "--lost")
     #expect(
       refused.code == 5 && refused.text.contains("Start the unreachable nodes"), "\(refused.text)")
   }
@@ -56,7 +56,7 @@ import Testing
     for _ in 1...2 {
       try nodes.start(1, of: 1...1)
       try nodes.put("a")
-      let members = try nodes.ask("members", "--output", "json")
+      let members = try nodes.runKvctl("members", "--output", "json")
       #expect(members.code == 0 && !members.text.contains("0.0.0.0"), "\(members.text)")
       #expect(!nodes.text(of: 1).contains("other nodes expect"))
       let refusal = try nodes.refusal(of: 2, members: 2...2, joining: 1)
@@ -66,7 +66,7 @@ import Testing
     nodes.wildcards = []
     try nodes.start(1, of: 1...1)
     try nodes.wait("the address of node 1") {
-      (try? nodes.ask("members"))?.text.contains(nodes.address(1)) ?? false
+      (try? nodes.runKvctl("members"))?.text.contains(nodes.address(1)) ?? false
     }
     try nodes.start(2, of: 2...2, joining: 1)
     try nodes.expect(["a"])
@@ -75,7 +75,7 @@ import Testing
   @Test func noMemberWithAWildcardAddressIsAdded() throws {
     let nodes = try RealNodes(1...1)
     try nodes.startAll()
-    let added = try nodes.ask("members", "add", "2", "0.0.0.0:7402")
+    let added = try nodes.runKvctl("members", "add", "2", "0.0.0.0:7402")
     #expect(added.code != 0 && added.text.contains("wildcard address"), "\(added.text)")
     let join = try RealNodes.run(
       "kvnode",
@@ -84,6 +84,6 @@ import Testing
         nodes.folder + "/2",
       ])
     #expect(join.code == 2 && join.text.contains("wildcard address"), "\(join.text)")
-    #expect(try !nodes.ask("members").text.contains("n2"))
+    #expect(try !nodes.runKvctl("members").text.contains("n2"))
   }
 }

@@ -43,10 +43,10 @@ import Testing
     try expect("/metrics", of: 1, 200, "# HELP kv_")
     try expect("/v1/status", of: 1, 200, "{")
 
-    try nodes.wait("the drain") { try nodes.ask("members", "drain", "1").code == 0 }
+    try nodes.wait("the drain") { try nodes.runKvctl("members", "drain", "1").code == 0 }
     try expect("/readyz", of: 1, 503, "not ready\ndrained: ")
     try expect("/livez", of: 1, 200, "live\n")
-    #expect(try nodes.ask("members", "undrain", "1").code == 0)
+    #expect(try nodes.runKvctl("members", "undrain", "1").code == 0)
     try expect("/readyz", of: 1, 200, "ready\n")
 
     try nodes.stopAll()
@@ -58,29 +58,29 @@ import Testing
   @Test(.fullOnly) func aRefillingDiskHoldsBackTheStopOfAnotherNode() throws {
     for id in 1...3 { try start(id) }
     try nodes.awaitReady()
-    #expect(try nodes.ask("keyspace", "create", "carts", "--mode", "ap").code == 0)
+    #expect(try nodes.runKvctl("keyspace", "create", "carts", "--mode", "ap").code == 0)
     // At the lowest rate, the copy outlasts the checks.
     let file = nodes.folder + "/carts.jsonl"
     let value = String(repeating: "v", count: 100_000)
     try (0..<400).map { #"{"key":"\#($0)","value":"\#(value)"}"# }.joined(separator: "\n")
       .write(toFile: file, atomically: false, encoding: .utf8)
-    try #require(try nodes.ask("import", file, "--keyspace", "carts").code == 0)
-    try #require(try nodes.ask("moves", "limit", "--rate", "1MiB").code == 0)
-    #expect(try nodes.ask("moves", "pause").code == 0)
+    try #require(try nodes.runKvctl("import", file, "--keyspace", "carts").code == 0)
+    try #require(try nodes.runKvctl("moves", "limit", "--rate", "1MiB").code == 0)
+    #expect(try nodes.runKvctl("moves", "pause").code == 0)
     try nodes.stop(3)
-    #expect(try nodes.ask("members", "replace", "3").code == 0)
+    #expect(try nodes.runKvctl("members", "replace", "3").code == 0)
     nodes.extraFlags = ["--http", http.address(3)]
     try nodes.start(3, in: nodes.folder + "/new", joining: 1)
     try expect("/readyz", of: 3, 503, "not ready\nrefilling: ")
     for id in 1...2 { try expect("/readyz", of: id, 200, "ready\n") }
-    let unsafeStop = try nodes.ask("health", "--safe-to-stop", "2")
+    let unsafeStop = try nodes.runKvctl("health", "--safe-to-stop", "2")
     #expect(unsafeStop.code == 5 && unsafeStop.text.contains("partition"), "\(unsafeStop.text)")
-    #expect(try nodes.ask("health", "--safe-to-stop", "3", "--wait", "60s").code == 0)
-    #expect(try nodes.ask("health", "--safe-to-stop", "4").code == 3)
+    #expect(try nodes.runKvctl("health", "--safe-to-stop", "3", "--wait", "60s").code == 0)
+    #expect(try nodes.runKvctl("health", "--safe-to-stop", "4").code == 3)
 
-    #expect(try nodes.ask("moves", "limit", "--rate", "1GiB").code == 0)
+    #expect(try nodes.runKvctl("moves", "limit", "--rate", "1GiB").code == 0)
     try expect("/readyz", of: 3, 200, "ready\n")
-    #expect(try nodes.ask("health", "--safe-to-stop", "2", "--wait", "60s").code == 0)
+    #expect(try nodes.runKvctl("health", "--safe-to-stop", "2", "--wait", "60s").code == 0)
     try nodes.stop(2)
     for key in ["a", "b", "c", "d"] { try nodes.put(key) }
   }

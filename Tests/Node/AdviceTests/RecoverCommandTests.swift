@@ -25,14 +25,15 @@ import Testing
   }
 
   /// Runs `kvctl` against node 1 alone.
-  private func ask(_ nodes: RealNodes, _ command: String) throws -> (code: Int32, text: String) {
+  private func runKvctl(_ nodes: RealNodes, _ command: String) throws -> (code: Int32, text: String)
+  {
     let words = command.split(separator: " ").map(String.init)
     return try RealNodes.run("kvctl", words + ["--endpoints", nodes.address(1), "--timeout", "1m"])
   }
 
   @discardableResult
   private func succeed(_ nodes: RealNodes, _ command: String) throws -> String {
-    let result = try ask(nodes, command)
+    let result = try runKvctl(nodes, command)
     try #require(result.code == 0, "kvctl \(command): \(result.text)")
     return result.text
   }
@@ -111,7 +112,7 @@ import Testing
     let commands = ["status", "health", "members", "moves", "members replace 3", "plan replace 3"]
     for command in commands {
       try nodes.wait("the advice of 'kvctl \(command)'") {
-        let text = try ask(nodes, command).text.split(whereSeparator: \.isWhitespace)
+        let text = try runKvctl(nodes, command).text.split(whereSeparator: \.isWhitespace)
           .joined(separator: " ")
         return text.contains("\(DirectoryAdvice.lostMajority)") && !text.contains("members replace")
       }
@@ -119,7 +120,7 @@ import Testing
     // With the disks of a majority, the disk can be replaced after all.
     try nodes.start(2)
     try nodes.expect(["a"])
-    #expect(try ask(nodes, "status").text.contains("replace"))
+    #expect(try runKvctl(nodes, "status").text.contains("replace"))
     try nodes.stopAll()
     let result = try recover(nodes, from: [nodes.directory(1)], "--yes")
     try #require(result.code == 0, "\(result.text)")
@@ -145,7 +146,7 @@ import Testing
     """#.write(toFile: definition, atomically: false, encoding: .utf8)
     let numbers = 0..<10
     for n in numbers {
-      let run = try ask(nodes, "saga run \(definition) n=\(n) --id s\(n)")
+      let run = try runKvctl(nodes, "saga run \(definition) n=\(n) --id s\(n)")
       try #require(run.code == 9, "\(run.text)")
     }
     try nodes.stopAll()
@@ -157,11 +158,11 @@ import Testing
     }
     try startRecoveredNode(nodes)
     for match in result.text.matches(of: /(s\d) +continues/) {
-      _ = try ask(nodes, "saga resolve \(match.1)")
+      _ = try runKvctl(nodes, "saga resolve \(match.1)")
     }
     for match in result.text.matches(of: /(s\d) +resolved/) {
       try nodes.wait("the end of saga \(match.1)") {
-        try ask(nodes, "saga get \(match.1) -o json").text.contains(#""state":"resolved""#)
+        try runKvctl(nodes, "saga get \(match.1) -o json").text.contains(#""state":"resolved""#)
       }
     }
     for n in numbers { try succeed(nodes, "put a\(n) free") }

@@ -10,7 +10,7 @@ import Testing
   private func reports(_ nodes: RealNodes) throws -> [String] {
     try nodes.awaitReady()
     return try ["health", "status"].map { command in
-      let result = try nodes.ask(command)
+      let result = try nodes.runKvctl(command)
       #expect(result.code == 0, "\(result.text)")
       return result.text.split(whereSeparator: \.isWhitespace).joined(separator: " ")
     }

@@ -18,19 +18,20 @@ import Testing
     cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3000)
     leader = try #require(cluster.leader(of: group))
-    _ = try cluster.ask(leader, cluster.put("before", "v"), timeout: 500)
+    _ = try cluster.roundTrip(leader, cluster.put("before", "v"), timeout: 500)
   }
 
-  private func ask(_ action: BackupRequest.Action, at node: Int? = nil, attempt: UInt64 = 1) throws
+  private func roundTrip(_ action: BackupRequest.Action, at node: Int? = nil, attempt: UInt64 = 1)
+    throws
     -> Reply?
   {
     let request = Request(.backup(BackupRequest(attempt: attempt, action)))
-    return try cluster.ask(node ?? leader, request, timeout: 200)
+    return try cluster.roundTrip(node ?? leader, request, timeout: 200)
   }
 
   @discardableResult
   private func commit(_ action: BackupRequest.Action, attempt: UInt64 = 1) throws -> LogIndex {
-    try #require(index(of: try ask(action, attempt: attempt)))
+    try #require(index(of: try roundTrip(action, attempt: attempt)))
   }
 
   private func index(of reply: Reply?) -> LogIndex? {
@@ -40,7 +41,7 @@ import Testing
   /// Sends a put that must wait, and returns a function that looks for its reply.
   private func waitingPut() throws -> () -> Reply? {
     let stream = cluster.nextStream
-    #expect(try cluster.ask(leader, cluster.put("during", "v"), timeout: 100) == nil)
+    #expect(try cluster.roundTrip(leader, cluster.put("during", "v"), timeout: 100) == nil)
     return { cluster.nodes[leader].replies.first { $0.stream == stream }?.reply }
   }
 
@@ -51,7 +52,7 @@ import Testing
     var keys: [Bytes] = []
     var start: KeyName?
     repeat {
-      let reply = try ask(.read(group, plane, from: start), at: node, attempt: attempt)
+      let reply = try roundTrip(.read(group, plane, from: start), at: node, attempt: attempt)
       guard case .admin(.backup(.page(_, let rows, let next)))? = reply else { return nil }
       keys += try BackupPage(decoding: rows).rows.map(\.key)
       start = next
@@ -62,7 +63,7 @@ import Testing
   @Test func writesWaitForTheReleaseAndAreInNoView() throws {
     let hold = try commit(.hold(group))
     let put = try waitingPut()
-    guard case .read? = try cluster.ask(leader, cluster.get("before"), timeout: 100) else {
+    guard case .read? = try cluster.roundTrip(leader, cluster.get("before"), timeout: 100) else {
       throw TestFailure()
     }
     #expect(try commit(.release(group)) == hold.next)
@@ -73,10 +74,10 @@ import Testing
 
   @Test func internalEntriesWaitForTheRelease() throws {
     let hold = try commit(.hold(group))
-    _ = try cluster.ask(leader, Request(.verify, group: group))
+    _ = try cluster.roundTrip(leader, Request(.verify, group: group))
     try cluster.run(milliseconds: 500)
     #expect(try commit(.release(group)) == hold.next)
-    _ = try cluster.ask(leader, Request(.verify, group: group))
+    _ = try cluster.roundTrip(leader, Request(.verify, group: group))
     try cluster.run(milliseconds: 500)
     #expect(try cluster.nodes[leader].commands(of: group).last?.body == .digestState)
   }
@@ -111,10 +112,10 @@ import Testing
     try cluster.setDown(follower)
     try commit(.hold(group))
     try commit(.release(group))
-    _ = try cluster.ask(leader, cluster.put("later", "v"), timeout: 200)
+    _ = try cluster.roundTrip(leader, cluster.put("later", "v"), timeout: 200)
     try cluster.restart(follower)
     try cluster.run(milliseconds: 3000)
-    let read = try cluster.ask(follower, cluster.get("later", .stale))
+    let read = try cluster.roundTrip(follower, cluster.get("later", .stale))
     guard case .read(.record(_?), _)? = read else { throw TestFailure() }
     let found = try keys(at: follower)
     #expect(found == ["before"])
@@ -123,7 +124,7 @@ import Testing
   @Test func pagesContinueWithoutGaps() throws {
     let value = Bytes([UInt8](repeating: 1, count: BackupPage.targetBytes / 2))
     for key: Bytes in ["c", "d", "e"] {
-      _ = try cluster.ask(leader, cluster.put(key, value), timeout: 500)
+      _ = try cluster.roundTrip(leader, cluster.put(key, value), timeout: 500)
     }
     try commit(.hold(group))
     #expect(try keys() == ["before", "c", "d", "e"])
@@ -131,11 +132,11 @@ import Testing
 
   @Test func viewsEndWhenTheyAreClosedOrNotRenewed() throws {
     for attempt: UInt64 in 1...3 { try commit(.hold(group), attempt: attempt) }
-    _ = try ask(.close, attempt: 1)
+    _ = try roundTrip(.close, attempt: 1)
     #expect(try keys(attempt: 1) == nil)
     for _ in 0..<2 {
       cluster.milliseconds += 16_000
-      _ = try ask(.renew, attempt: 3)
+      _ = try roundTrip(.renew, attempt: 3)
       try cluster.run(milliseconds: 10)
     }
     #expect(try keys(attempt: 2) == nil && keys(attempt: 3) != nil)
@@ -150,12 +151,12 @@ import Testing
 
   @Test func aDelayedRequestOpensNoViewForAnAttemptThatHasEnded() throws {
     func opens(_ attempt: UInt64) throws -> Bool {
-      if case .admin(.backup)? = try ask(.open, attempt: attempt) { true } else { false }
+      if case .admin(.backup)? = try roundTrip(.open, attempt: attempt) { true } else { false }
     }
     // The fifth attempt replaces the first.
     for attempt: UInt64 in 1...5 { #expect(try opens(attempt)) }
     #expect(try !opens(1))
-    _ = try ask(.close, attempt: 2)
+    _ = try roundTrip(.close, attempt: 2)
     try commit(.hold(group), attempt: 2)
     #expect(try keys(attempt: 2) == nil)
     cluster.milliseconds += 31_000
@@ -167,22 +168,24 @@ import Testing
     let create = MetaCommand.createKeyspace(
       name: "notes", mode: .ap, quorum: APSettings(isPeriodic: true))
     let meta = try #require(cluster.leader(of: .meta))
-    _ = try cluster.ask(meta, cluster.mutation(.meta(create)), timeout: 500)
+    _ = try cluster.roundTrip(meta, cluster.mutation(.meta(create)), timeout: 500)
     try cluster.run(milliseconds: 1000)
     let notes = try #require(cluster.nodes[0].map.keyspace(named: "notes")).id
     func put(_ key: Bytes) throws {
       let request = cluster.mutation(.mutate(keyspace: notes, key: key, .put(value: "v")))
-      guard case .stored? = try cluster.ask(leader, request, timeout: 500) else {
+      guard case .stored? = try cluster.roundTrip(leader, request, timeout: 500) else {
         throw TestFailure()
       }
     }
     try put("first")
     try cluster.run(milliseconds: 20)
     try put("second")
-    guard case .admin(.backup(.replicas(let epochs)))? = try ask(.open) else { throw TestFailure() }
+    guard case .admin(.backup(.replicas(let epochs)))? = try roundTrip(.open) else {
+      throw TestFailure()
+    }
     #expect(epochs == [cluster.nodes[0].map.replicaSet(of: group)?.apEpoch])
     try put("third")
-    _ = try ask(.open)
+    _ = try roundTrip(.open)
     #expect(try keys(.ap) == ["first", "second"])
   }
 

@@ -11,7 +11,7 @@ import Testing
 /// Tests which client connections a node accepts.
 @Suite struct ClientConnectionTests {
   private func accept(_ cluster: TestCluster, _ connection: UInt64) throws {
-    try cluster.nodes[0].give(.accepted(ConnectionID(connection), from: "a client"), cluster.now)
+    try cluster.nodes[0].feed(.accepted(ConnectionID(connection), from: "a client"), cluster.now)
   }
 
   /// Sends HELLO on a new connection. Returns the refusal, or `nil` if the node accepts the client.
@@ -26,7 +26,7 @@ import Testing
     hello.encode(into: &writer)
     let node = cluster.nodes[0]
     let frame = Frame(type: .hello, stream: 0, payload: writer.take())
-    try node.give(.frame(ConnectionID(connection), frame), cluster.now)
+    try node.feed(.frame(ConnectionID(connection), frame), cluster.now)
     let answer = try #require(
       node.frames.last { $0.connection == ConnectionID(connection) }?.frame)
     guard answer.type != .hello else { return nil }
@@ -41,7 +41,7 @@ import Testing
     #expect(try greet(cluster, 2) == nil)
     #expect(try greet(cluster, 3)?.reason == .tooManyClients)
     #expect(clients() == 1)
-    try cluster.nodes[0].give(.closed(ConnectionID(2), isRefused: false), cluster.now)
+    try cluster.nodes[0].feed(.closed(ConnectionID(2), isRefused: false), cluster.now)
     #expect(clients() == 0)
     #expect(try greet(cluster, 4) == nil)
     #expect(try greet(cluster, 5)?.reason == .tooManyClients)

@@ -18,7 +18,7 @@ import Testing
     let cluster = try TestCluster(nodes: 1, partitions: 1)
     try cluster.run(milliseconds: 3_000)
     cluster.nodes[0].congested = [client]
-    let reply = try cluster.ask(0, cluster.put("k", "v"), timeout: 200)
+    let reply = try cluster.roundTrip(0, cluster.put("k", "v"), timeout: 200)
     guard case .applied? = reply else { throw QuorumTests.TestFailure("\(reply as Any)") }
     return (cluster, cluster.nodes[0])
   }
@@ -26,7 +26,7 @@ import Testing
   @Test func aCongestedClientGetsItsReadsOnceItHasDrained() throws {
     let (cluster, node) = try congestedCluster()
     let stream = cluster.nextStream
-    #expect(try cluster.ask(0, cluster.get("k"), timeout: 200) == nil)
+    #expect(try cluster.roundTrip(0, cluster.get("k"), timeout: 200) == nil)
     node.congested = []
     node.driver.drained(client)
     try node.endTurn(cluster.now)
@@ -39,7 +39,7 @@ import Testing
 
   @Test func deferredReadsDoNotResumeDuringAnIngestion() throws {
     let (cluster, node) = try congestedCluster()
-    #expect(try cluster.ask(0, cluster.get("k"), timeout: 200) == nil)
+    #expect(try cluster.roundTrip(0, cluster.get("k"), timeout: 200) == nil)
     node.machines.store.isIngesting = true
     node.congested = []
     node.driver.drained(client)
@@ -52,7 +52,7 @@ import Testing
 
   @Test func aClientThatNeverReadsIsDisconnectedAndItsReadsAreReleased() throws {
     let (cluster, node) = try congestedCluster()
-    #expect(try cluster.ask(0, cluster.get("k"), timeout: 200) == nil)
+    #expect(try cluster.roundTrip(0, cluster.get("k"), timeout: 200) == nil)
     node.congested = []
     try cluster.run(milliseconds: 29_000)
     #expect(node.driver.hasReads)
@@ -79,10 +79,10 @@ import Testing
     let node = cluster.nodes[0]
     node.machines.store.fail(with: .damaged("a bad block"))
     #expect(throws: StorageError.damaged("a bad block")) {
-      try cluster.ask(0, cluster.put("k", "v"), timeout: 200)
+      try cluster.roundTrip(0, cluster.put("k", "v"), timeout: 200)
     }
     #expect(node.driver.hasStopped)
-    #expect(try cluster.ask(0, cluster.get("k", .stale), timeout: 200) == nil)
+    #expect(try cluster.roundTrip(0, cluster.get("k", .stale), timeout: 200) == nil)
     #expect(node.replies.isEmpty)
   }
 }

@@ -42,7 +42,7 @@ import Testing
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 300)
     let leader = try #require(cluster.leader(of: "a"))
-    _ = try cluster.ask(leader, cluster.put("a", "1"), timeout: 200)
+    _ = try cluster.roundTrip(leader, cluster.put("a", "1"), timeout: 200)
     try cluster.run(milliseconds: 100)
     let log = cluster.nodes[leader].log
     let written = log.extent.end - LogFormat.segmentHeaderSize

@@ -39,7 +39,7 @@ import Testing
       cluster.put(key, "1"), cluster.get(key), cluster.get(key, .stale),
       Request(.read(.scan(scan)), group: group),
     ] {
-      let refusal = try failure(try cluster.ask(stranger, request))
+      let refusal = try failure(try cluster.roundTrip(stranger, request))
       #expect(refusal.reason == .notReplica && refusal.code == .unavailable)
       #expect(refusal.notStarted)
       #expect(refusal.leader == set.voters.first?.node)
@@ -52,7 +52,7 @@ import Testing
     // A follower names the leader but returns no route, because the client's route is correct.
     let leader = try #require(cluster.leader(of: group, seenBy: holders[0]))
     let follower = try #require(holders.first { $0 != leader })
-    let refusal = try failure(try cluster.ask(follower, cluster.put(key, "1")))
+    let refusal = try failure(try cluster.roundTrip(follower, cluster.put(key, "1")))
     #expect(refusal.reason == .notLeader && refusal.route == nil)
   }
 
@@ -64,14 +64,14 @@ import Testing
     for at in [stranger] + holders {
       for var request in [cluster.put(key, "1"), cluster.get(key), cluster.get(key, .stale)] {
         request.epoch = newer
-        let refusal = try failure(try cluster.ask(at, request))
+        let refusal = try failure(try cluster.roundTrip(at, request))
         #expect(refusal.reason == .mapBehind && refusal.notStarted)
         #expect(refusal.route == nil && refusal.retryAfter > .zero)
       }
     }
     // Only the group's own epoch counts, so unrelated changes of the map cause no refusal.
     let meta = try #require(cluster.leader(of: .meta))
-    _ = try cluster.ask(
+    _ = try cluster.roundTrip(
       meta, cluster.mutation(.meta(.createKeyspace(name: "carts", mode: .cp))), timeout: 200)
     try cluster.run(milliseconds: 200)
     #expect(cluster.nodes[holders[0]].map.epoch > set.epoch)
@@ -79,7 +79,7 @@ import Testing
     for epoch in [nil, Epoch(0), set.epoch] as [Epoch?] {
       var request = cluster.put(key, "1")
       request.epoch = epoch
-      guard case .applied? = try cluster.ask(leader, request, timeout: 200) else {
+      guard case .applied? = try cluster.roundTrip(leader, request, timeout: 200) else {
         Issue.record("refused for \(String(describing: epoch))")
         continue
       }
@@ -91,13 +91,14 @@ import Testing
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 500)
     let meta = try #require(cluster.leader(of: .meta))
-    let made = try cluster.ask(
+    let made = try cluster.roundTrip(
       meta, cluster.mutation(.meta(.createKeyspace(name: "carts", mode: .cp))), timeout: 200)
     guard case .applied(.keyspace(let carts), _)? = made else {
       Issue.record("not created: \(String(describing: made))")
       return
     }
-    _ = try cluster.ask(meta, cluster.mutation(.meta(.dropKeyspace(name: "carts"))), timeout: 200)
+    _ = try cluster.roundTrip(
+      meta, cluster.mutation(.meta(.dropKeyspace(name: "carts"))), timeout: 200)
     try cluster.run(milliseconds: 300)
     let key: Bytes = "a"
     func put(_ keyspace: KeyspaceID) -> Request {
@@ -126,7 +127,7 @@ import Testing
     // Ask all three nodes, so that the leader is included.
     for at in 0..<3 {
       for (name, request, reason) in cases {
-        let reply = try cluster.ask(at, request)
+        let reply = try cluster.roundTrip(at, request)
         guard case .failed(let failure)? = reply else {
           Issue.record("\(name): \(String(describing: reply))")
           continue

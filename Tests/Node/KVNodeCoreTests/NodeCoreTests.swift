@@ -21,7 +21,7 @@ import Testing
     let key: Bytes = "a"
     let leader = try #require(cluster.leader(of: key))
     guard
-      case .applied(.written(let version), let receipt)? = try cluster.ask(
+      case .applied(.written(let version), let receipt)? = try cluster.roundTrip(
         leader, cluster.put(key, "1"), timeout: 200)
     else {
       Issue.record("the put was not applied")
@@ -29,7 +29,7 @@ import Testing
     }
     #expect(receipt.index == version)
     guard
-      case .read(.record(let record), let read)? = try cluster.ask(
+      case .read(.record(let record), let read)? = try cluster.roundTrip(
         leader, cluster.get(key), timeout: 200)
     else {
       Issue.record("the get did not succeed")
@@ -44,7 +44,8 @@ import Testing
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 300)
     let leader = try #require(cluster.leader(of: "a"))
-    guard case .failed(let failure)? = try cluster.ask((leader + 1) % 3, cluster.put("a", "1"))
+    guard
+      case .failed(let failure)? = try cluster.roundTrip((leader + 1) % 3, cluster.put("a", "1"))
     else {
       Issue.record("a follower accepted a put")
       return
@@ -58,12 +59,12 @@ import Testing
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 300)
     let leader = try #require(cluster.leader(of: "a"))
-    _ = try cluster.ask(leader, cluster.put("a", "1"), timeout: 200)
+    _ = try cluster.roundTrip(leader, cluster.put("a", "1"), timeout: 200)
     try cluster.run(milliseconds: 100)
     let survivor = (leader + 1) % 3
     for at in 0..<3 where at != survivor { try cluster.setDown(at) }
     try cluster.run(milliseconds: 2_000)
-    guard case .failed(let failure)? = try cluster.ask(survivor, cluster.put("a", "2")) else {
+    guard case .failed(let failure)? = try cluster.roundTrip(survivor, cluster.put("a", "2")) else {
       Issue.record("a put did not fail without a majority")
       return
     }
@@ -74,7 +75,7 @@ import Testing
     #expect(failure.message.contains("1 of 3 replicas reachable"))
     #expect(failure.message.hasSuffix("retry when more nodes are up"))
     guard
-      case .read(.record(let record), let receipt)? = try cluster.ask(
+      case .read(.record(let record), let receipt)? = try cluster.roundTrip(
         survivor, cluster.get("a", .stale))
     else {
       Issue.record("a stale read was refused")
@@ -88,12 +89,12 @@ import Testing
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 300)
     let leader = try #require(cluster.leader(of: "a"))
-    _ = try cluster.ask(leader, cluster.put("a", "1"), timeout: 200)
+    _ = try cluster.roundTrip(leader, cluster.put("a", "1"), timeout: 200)
     try cluster.run(milliseconds: 100)
     let follower = (leader + 1) % 3
     var request = cluster.get("a", .stale)
     request.maximumAge = .milliseconds(200)
-    guard case .read? = try cluster.ask(follower, request) else {
+    guard case .read? = try cluster.roundTrip(follower, request) else {
       Issue.record("an up-to-date follower refused the read")
       return
     }
@@ -101,7 +102,7 @@ import Testing
     // unknown.
     for at in 0..<3 where at != follower { try cluster.setDown(at) }
     try cluster.run(milliseconds: 500)
-    guard case .failed(let failure)? = try cluster.ask(follower, request) else {
+    guard case .failed(let failure)? = try cluster.roundTrip(follower, request) else {
       Issue.record("a state above the maximum age was read")
       return
     }
@@ -112,7 +113,7 @@ import Testing
       TestNode(
         cluster.nodes[follower].configuration, log: cluster.nodes[follower].log.restart(),
         state: cluster.nodes[follower].machines.store, now: cluster.now))
-    guard case .failed(let unknown)? = try cluster.ask(follower, request) else {
+    guard case .failed(let unknown)? = try cluster.roundTrip(follower, request) else {
       Issue.record("a restarted node served a read with a maximum age")
       return
     }
@@ -147,7 +148,7 @@ import Testing
       state: MemoryState(),
       now: Now(instant: .zero, wallMilliseconds: 0))
     for tick in 1...200 {
-      try node.give(
+      try node.feed(
         .tick(NodeGauges()),
         Now(instant: Instant(nanoseconds: UInt64(tick) * 10_000_000), wallMilliseconds: 0))
     }
@@ -161,8 +162,8 @@ import Testing
     try cluster.run(milliseconds: 300)
     let leader = try #require(cluster.leader(of: "a"))
     cluster.nodes[leader].isDiskStuck = true
-    _ = try cluster.ask(leader, cluster.put("b", "1"))
-    _ = try cluster.ask(leader, cluster.put("a", "1"))
+    _ = try cluster.roundTrip(leader, cluster.put("b", "1"))
+    _ = try cluster.roundTrip(leader, cluster.put("a", "1"))
     try cluster.run(milliseconds: 2_000)
     let groups = cluster.nodes[leader].core.report(now: cluster.now).groups
     #expect(groups.count == 5)
@@ -177,7 +178,7 @@ import Testing
     try cluster.run(milliseconds: 1_000)
     let leader = try #require(cluster.leader(of: "a"))
     for at in 0..<3 where at != leader { cluster.nodes[at].isDiskStuck = true }
-    let reply = try cluster.ask(leader, cluster.put("a", "1"), timeout: 3_000)
+    let reply = try cluster.roundTrip(leader, cluster.put("a", "1"), timeout: 3_000)
     guard case .failed(let failure)? = reply else {
       Issue.record("the put did not fail: \(String(describing: reply))")
       return
@@ -191,7 +192,7 @@ import Testing
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 300)
     let leader = try #require(cluster.leader(of: "a"))
-    try cluster.nodes[leader].give(.shutdown, cluster.now)
+    try cluster.nodes[leader].feed(.shutdown, cluster.now)
     try cluster.deliver()
     try cluster.run(milliseconds: 100)
     #expect(cluster.nodes[leader].core.isDrained)
@@ -203,7 +204,7 @@ import Testing
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 500)
     let at = try #require(cluster.leader(of: .meta))
-    let made = try cluster.ask(
+    let made = try cluster.roundTrip(
       at, cluster.mutation(.meta(.createKeyspace(name: "carts", mode: .cp))), timeout: 200)
     guard case .applied(.keyspace(let carts), _)? = made else {
       Issue.record("not created: \(String(describing: made))")
@@ -214,11 +215,12 @@ import Testing
     let leader = try #require(cluster.leader(of: key))
     let put = cluster.mutation(
       .mutate(keyspace: carts.id, key: key, .put(value: "1")))
-    guard case .applied(.written, _)? = try cluster.ask(leader, put, timeout: 200) else {
+    guard case .applied(.written, _)? = try cluster.roundTrip(leader, put, timeout: 200) else {
       Issue.record("not written")
       return
     }
-    _ = try cluster.ask(at, cluster.mutation(.meta(.dropKeyspace(name: "carts"))), timeout: 200)
+    _ = try cluster.roundTrip(
+      at, cluster.mutation(.meta(.dropKeyspace(name: "carts"))), timeout: 200)
     try cluster.run(milliseconds: 500)
     for node in cluster.nodes {
       let groups = node.core.report(now: cluster.now).groups
@@ -229,7 +231,7 @@ import Testing
       }
     }
     guard
-      case .failed(let failure)? = try cluster.ask(
+      case .failed(let failure)? = try cluster.roundTrip(
         leader, Request(.read(.get(keyspace: carts.id, key: key))))
     else {
       Issue.record("a dropped keyspace was read")
@@ -244,7 +246,7 @@ import Testing
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 300)
     let leader = try #require(cluster.leader(of: "a"))
-    guard case .failed(let failure)? = try cluster.ask(leader, cluster.get("a", level)) else {
+    guard case .failed(let failure)? = try cluster.roundTrip(leader, cluster.get("a", level)) else {
       Issue.record("level \(level) was accepted")
       return
     }
@@ -262,7 +264,7 @@ import Testing
     }
     #expect(cluster.nodes[0].replies.count == 500)
     let leader = try #require(cluster.leader(of: "a"))
-    guard case .applied? = try cluster.ask(leader, cluster.put("a", "1"), timeout: 200) else {
+    guard case .applied? = try cluster.roundTrip(leader, cluster.put("a", "1"), timeout: 200) else {
       Issue.record("the cluster no longer serves requests")
       return
     }
@@ -279,7 +281,7 @@ import Testing
     try cluster.setDown(behind)
     for number in 0..<200 {
       guard
-        case .applied? = try cluster.ask(
+        case .applied? = try cluster.roundTrip(
           leader, cluster.put(Bytes("key \(number)"), Bytes("\(number)")), timeout: 200)
       else {
         Issue.record("put \(number) failed")

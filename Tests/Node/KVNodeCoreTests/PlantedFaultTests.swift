@@ -61,7 +61,7 @@ import Testing
     cluster.loses = { from, to, _ in side.contains(from) != side.contains(to) }
     let reply = try FaultPlanting.with(fault: fault) {
       try cluster.run(milliseconds: 250)
-      return try #require(try cluster.ask(leader, Self.freshGet))
+      return try #require(try cluster.roundTrip(leader, Self.freshGet))
     }
     #expect((reply.refusal == nil) == (fault != nil))
   }
@@ -87,7 +87,7 @@ import Testing
     .encode(after: &written, into: &writer)
     let frame = Frame(type: .peer, stream: 0, payload: writer.take())
     try FaultPlanting.with(fault: fault) {
-      try follower.give(.frame(link.value.connection, frame), cluster.now)
+      try follower.feed(.frame(link.value.connection, frame), cluster.now)
     }
     var reader = ByteReader(try #require(follower.frames.last).frame.payload)
     guard case .heartbeat(let response) = try PeerPayload(from: &reader, after: &read) else {
@@ -145,10 +145,10 @@ import Testing
     let cluster = try TestCluster.secured(workers: 2)
     let admin = try cluster.admin()
     try admin.addUser("part", Grant(.read, nil, prefix: "a/"))
-    _ = try admin.ask(cluster.mutation(AuthorizationTests.saga("s", ["c/1"])))
+    _ = try admin.roundTrip(cluster.mutation(AuthorizationTests.saga("s", ["c/1"])))
     let part = try TestConnection(cluster, token: "token-part")
     let reply = try FaultPlanting.with(fault: fault) {
-      try #require(try part.ask(Request(.read(.get(keyspace: .sagas, key: "s")))))
+      try #require(try part.roundTrip(Request(.read(.get(keyspace: .sagas, key: "s")))))
     }
     #expect(reply.refusal?.code == (fault == nil ? .permissionDenied : nil))
   }

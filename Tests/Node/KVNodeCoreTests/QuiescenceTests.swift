@@ -60,7 +60,7 @@ import Testing
     try cluster.run(milliseconds: offset)
     for first in [node, (node + 1) % 3] {
       for step in 0..<30 {
-        let reply = try #require(try cluster.ask(step < 15 ? first : step % 3, freshGet()))
+        let reply = try #require(try cluster.roundTrip(step < 15 ? first : step % 3, freshGet()))
         #expect(reply.refusal == nil, "step \(step)")
         try cluster.run(milliseconds: 10)
       }
@@ -72,9 +72,11 @@ import Testing
     for wait in stride(from: UInt64(480), through: 680, by: 20) {
       let cluster = try idleCluster()
       let leader = try #require(cluster.leader(of: key))
-      _ = try cluster.ask(leader, cluster.put(key, "v"), timeout: 100)
+      _ = try cluster.roundTrip(leader, cluster.put(key, "v"), timeout: 100)
       try cluster.run(milliseconds: wait)
-      for node in 0..<3 { #expect(try cluster.ask(node, freshGet())?.refusal == nil, "\(wait)") }
+      for node in 0..<3 {
+        #expect(try cluster.roundTrip(node, freshGet())?.refusal == nil, "\(wait)")
+      }
     }
   }
 
@@ -84,7 +86,7 @@ import Testing
     cluster.loses = { from, to, _ in from == old || to == old }
     try cluster.run(milliseconds: 290)
     #expect(cluster.leader(of: key, seenBy: (old + 1) % 3) == old)
-    #expect(try cluster.ask(old, freshGet())?.refusal != nil)
+    #expect(try cluster.roundTrip(old, freshGet())?.refusal != nil)
     try cluster.run(milliseconds: 330)
     let new = try #require(cluster.leader(of: key, seenBy: (old + 1) % 3))
     #expect(new != old && cluster.leader(of: key, seenBy: old) != old)
@@ -97,7 +99,7 @@ import Testing
     let leader = try #require(cluster.leader(of: key))
     // The entry waits for one progress check.
     for node in cluster.nodes { node.isDiskStuck = true }
-    #expect(try cluster.ask(leader, cluster.put(key, "v"), timeout: 120) == nil)
+    #expect(try cluster.roundTrip(leader, cluster.put(key, "v"), timeout: 120) == nil)
     for node in cluster.nodes { try node.releaseDisk(cluster.now) }
     try cluster.run(milliseconds: 2_000)
     #expect(terms(cluster) == before && cluster.nodes[leader].replies.last?.reply.refusal == nil)
@@ -109,7 +111,7 @@ import Testing
     var get = cluster.get(key)
     get.deadline = .seconds(60)
     let leader = try #require(cluster.leader(of: key))
-    #expect(try #require(try cluster.ask(leader, get, timeout: 100)).refusal == nil)
+    #expect(try #require(try cluster.roundTrip(leader, get, timeout: 100)).refusal == nil)
     try cluster.run(milliseconds: 2_000)
     #expect(cluster.nodes.allSatisfy { $0.driver.sleepsUntil != nil })
   }

@@ -19,7 +19,7 @@ import Testing
 
   private func cancel(_ cluster: TestCluster, _ stream: UInt32, at node: Int) throws {
     let caller = Caller(connection: Self.client, stream: stream)
-    try cluster.nodes[node].give(cancellation(of: caller), cluster.now)
+    try cluster.nodes[node].feed(cancellation(of: caller), cluster.now)
   }
 
   private func expectCancelled(_ replies: [Reply]) throws {
@@ -148,6 +148,6 @@ import Testing
     try cluster.send(0, stream: 99, Bytes(payload))
     let failure = try QuorumTests.failure(QuorumTests.replies(cluster, [99], at: 0).first)
     #expect(failure.code == code && failure.notStarted)
-    #expect(try cluster.ask(0, Request(.health)) != nil)
+    #expect(try cluster.roundTrip(0, Request(.health)) != nil)
   }
 }

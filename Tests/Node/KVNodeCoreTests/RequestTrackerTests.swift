@@ -60,9 +60,9 @@ import Testing
       cluster.get("a"), cluster.put("a", "1"), cluster.get("a"), conditional,
       cluster.get("a", .one),
     ] {
-      _ = try cluster.ask(at, request, timeout: 100)
+      _ = try cluster.roundTrip(at, request, timeout: 100)
     }
-    _ = try cluster.ask((at + 1) % 3, cluster.put("a", "3"))
+    _ = try cluster.roundTrip((at + 1) % 3, cluster.put("a", "3"))
     try cluster.send(at, stream: 900, "x")
     #expect(value("requests_total{\(Self.put)}", leader) == 2)
     #expect(value("request_duration_seconds_count{\(Self.put)}", leader) == 2)
@@ -79,8 +79,8 @@ import Testing
   @Test func anAPRequestHasTheDefaultLevelOfItsKeyspace() throws {
     let cluster = try TestCluster(partitions: 1) { $0.defaultMode = .ap }
     try cluster.run(milliseconds: 3000)
-    _ = try cluster.ask(0, cluster.get("a"), timeout: 1000)
-    _ = try cluster.ask(0, cluster.put("a", "1"), timeout: 1000)
+    _ = try cluster.roundTrip(0, cluster.get("a"), timeout: 1000)
+    _ = try cluster.roundTrip(0, cluster.put("a", "1"), timeout: 1000)
     #expect(results(#"operation="get",level="quorum""#, "not_found", cluster.nodes[0]) == 1)
     #expect(results(#"operation="put",level="quorum""#, "ok", cluster.nodes[0]) == 1)
   }
@@ -95,8 +95,8 @@ import Testing
     try send(cluster.put("a", "1"), stream: 3, cluster, at)
     #expect(value("requests_in_flight", leader) == 3)
     let cancel = Frame(type: .cancel, stream: 1, payload: Bytes())
-    try leader.give(.frame(Self.client, cancel), cluster.now)
-    try leader.give(.closed(Self.client, isRefused: false), cluster.now)
+    try leader.feed(.frame(Self.client, cancel), cluster.now)
+    try leader.feed(.closed(Self.client, isRefused: false), cluster.now)
     #expect(value("requests_in_flight", leader) == 0)
     cluster.loses = { _, _, _ in false }
     try cluster.run(milliseconds: 500)

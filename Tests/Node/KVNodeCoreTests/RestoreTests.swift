@@ -33,10 +33,10 @@ import Testing
   }
 
   /// Tries the nodes in turn until one gives a final reply.
-  private func ask(_ request: Request, on nodes: [Int] = [0, 1, 2]) throws -> Reply? {
+  private func roundTrip(_ request: Request, on nodes: [Int] = [0, 1, 2]) throws -> Reply? {
     for _ in 0..<50 {
       for at in nodes where !cluster.isDown[at] {
-        let reply = try cluster.ask(at, request, timeout: 500)
+        let reply = try cluster.roundTrip(at, request, timeout: 500)
         if case .failed(let failure)? = reply, failure.code == .unavailable { continue }
         if reply != nil { return reply }
       }
@@ -46,7 +46,7 @@ import Testing
   }
 
   private func result(_ request: Request, on nodes: [Int] = [0, 1, 2]) throws -> CommandResult? {
-    if case .applied(let result, _)? = try ask(request, on: nodes) { result } else { nil }
+    if case .applied(let result, _)? = try roundTrip(request, on: nodes) { result } else { nil }
   }
 
   private func request(_ step: RestoreEntry.Step) -> Request {
@@ -119,13 +119,13 @@ import Testing
 
   private func cart(_ key: Bytes, on at: Int) throws -> VersionedValue? {
     let get = Request(.read(.get(keyspace: carts.id, key: key)), consistency: .one)
-    guard case .values(let found, _)? = try ask(get, on: [at]) else { return nil }
+    guard case .values(let found, _)? = try roundTrip(get, on: [at]) else { return nil }
     return found.values.last
   }
 
   private func expectRefusal(_ request: Request) throws {
     for at in 0..<3 {
-      guard case .failed(let failure)? = try cluster.ask(at, request) else {
+      guard case .failed(let failure)? = try cluster.roundTrip(at, request) else {
         Issue.record("node \(at + 1) served \(request.body)")
         continue
       }
@@ -158,13 +158,13 @@ import Testing
       #expect(try cart("old", on: at) == VersionedValue(version(stable), "kept"))
       #expect(try cart("cart", on: at) == VersionedValue(reserved, "new"))
     }
-    guard case .read(.record(let count?), _)? = try ask(cluster.get("count")) else {
+    guard case .read(.record(let count?), _)? = try roundTrip(cluster.get("count")) else {
       Issue.record("the saga did not continue")
       return
     }
     #expect(count.value == "1" && count.version > LogIndex(base))
     let put = cluster.mutation(.mutate(keyspace: carts.id, key: "old", .put(value: "later")))
-    guard case .stored(let receipt)? = try ask(put) else {
+    guard case .stored(let receipt)? = try roundTrip(put) else {
       Issue.record("the ap write failed")
       return
     }
@@ -181,7 +181,7 @@ import Testing
     // Delayed duplicates change nothing.
     #expect(try result(request(.start(backup: 9, versionBase: base))) == .restoreRefused(.outdated))
     for late in [apRow(), request(.rows(sagaRow)), request(.lock)] {
-      guard case .failed(let failure)? = try ask(late) else {
+      guard case .failed(let failure)? = try roundTrip(late) else {
         Issue.record("a late step was accepted")
         continue
       }
@@ -207,8 +207,9 @@ import Testing
     // No round may run first, because it would raise the stable time above the restored sibling.
     try cluster.setDown(2)
     try send(.finish)
-    _ = try ask(cluster.mutation(.mutate(keyspace: carts.id, key: "cart", .put(value: "new"))))
-    let reply = try ask(Request(.read(.get(keyspace: carts.id, key: "cart"))))
+    _ = try roundTrip(
+      cluster.mutation(.mutate(keyspace: carts.id, key: "cart", .put(value: "new"))))
+    let reply = try roundTrip(Request(.read(.get(keyspace: carts.id, key: "cart"))))
     guard case .values(let found, _)? = reply else {
       Issue.record("the read failed")
       return
@@ -220,7 +221,7 @@ import Testing
     #expect(try result(cluster.put("k", "v"))?.conclusion != nil)
     try send(.start(backup: 9, versionBase: base), .lock)
     try expectRefusal(cluster.put("k", "w"))
-    guard case .read(.record(let record), _)? = try ask(cluster.get("k")) else {
+    guard case .read(.record(let record), _)? = try roundTrip(cluster.get("k")) else {
       Issue.record("the check could not read")
       return
     }
@@ -247,14 +248,14 @@ import Testing
     cluster.loses = { from, to, _ in from == writer && to == deaf }
     var put = cluster.put("k", "v")
     put.consistency = .all
-    #expect(try cluster.ask(writer, put) == nil)
-    _ = try cluster.ask(leader, Request(.restore(.entry(start)), group: .meta), timeout: 100)
+    #expect(try cluster.roundTrip(writer, put) == nil)
+    _ = try cluster.roundTrip(leader, Request(.restore(.entry(start)), group: .meta), timeout: 100)
     try cluster.run(milliseconds: 200)
-    #expect(try cluster.ask(leader, barrier, timeout: 50)?.refusal == nil)
-    #expect(try cluster.ask(writer, barrier, timeout: 50)?.refusal?.code == .unavailable)
+    #expect(try cluster.roundTrip(leader, barrier, timeout: 50)?.refusal == nil)
+    #expect(try cluster.roundTrip(writer, barrier, timeout: 50)?.refusal?.code == .unavailable)
     cluster.loses = { _, _, _ in false }
     try cluster.run(milliseconds: 6_000)
-    guard case .applied(.done, _)? = try cluster.ask(writer, barrier, timeout: 50) else {
+    guard case .applied(.done, _)? = try cluster.roundTrip(writer, barrier, timeout: 50) else {
       Issue.record("the barrier outlasted the write")
       return
     }
@@ -281,20 +282,22 @@ import Testing
       #expect(try code(of: step) == .failedPrecondition)
     }
     let get = Request(.read(.get(keyspace: staged.id, key: "k")))
-    #expect(try ask(get) == nil)
+    #expect(try roundTrip(get) == nil)
     try send(.publish(staged.id))
     #expect(try code(of: get) == .ok)
   }
 
   private func code(of request: Request, on nodes: [Int] = [0, 1, 2]) throws -> StatusCode {
-    if case .failed(let failure) = try #require(try ask(request, on: nodes)) { return failure.code }
+    if case .failed(let failure) = try #require(try roundTrip(request, on: nodes)) {
+      return failure.code
+    }
     return .ok
   }
 
   @Test func stepsThatReachTheInternalKeyspacesAreRejected() throws {
     func expectRejection(_ step: RestoreEntry.Step) throws {
       let reason: Reason? =
-        if case .failed(let failure)? = try ask(request(step)) { failure.reason } else { nil }
+        if case .failed(let failure)? = try roundTrip(request(step)) { failure.reason } else { nil }
       #expect(reason == .malformed, "\(step)")
     }
     let exposed = KeyspaceDescriptor(id: .sagaState, name: "state", mode: .cp)
@@ -325,7 +328,7 @@ import Testing
 
   @Test func anAPRowOfAnotherPolicyIsRejected() throws {
     try startLoading()
-    guard case .failed(let failure)? = try ask(apRow(.siblings)) else {
+    guard case .failed(let failure)? = try roundTrip(apRow(.siblings)) else {
       Issue.record("the row was accepted")
       return
     }

@@ -21,7 +21,8 @@ import Testing
         (0...).lazy.map { Bytes("k\($0)") }.first { cluster.group(of: $0) == group })
       let leader = try #require(cluster.leader(of: group))
       #expect(
-        try #require(try cluster.ask(leader, cluster.put(key, value), timeout: 100)).refusal == nil)
+        try #require(try cluster.roundTrip(leader, cluster.put(key, value), timeout: 100)).refusal
+          == nil)
     }
     try cluster.run(milliseconds: 100)
     return cluster
@@ -50,12 +51,12 @@ import Testing
     let led = groups.filter { cluster.leader(of: $0) == leader }
     try #require((2..<8).contains(led.count))
     let replies = cluster.nodes[leader].replies.count
-    #expect(try served(cluster.ask(leader, request(), timeout: 100)) == led)
+    #expect(try served(cluster.roundTrip(leader, request(), timeout: 100)) == led)
     #expect(cluster.nodes[leader].replies.count == replies + 1)
-    #expect(try served(cluster.ask(leader, request(.stale))) == groups)
-    #expect(try cluster.ask((leader + 1) % 3, request())?.refusal?.reason == .notLeader)
-    #expect(try cluster.ask(leader, request(others: 1..<9))?.refusal?.reason == .malformed)
-    guard case .read(.page, _)? = try cluster.ask(leader, request(.session)) else {
+    #expect(try served(cluster.roundTrip(leader, request(.stale))) == groups)
+    #expect(try cluster.roundTrip((leader + 1) % 3, request())?.refusal?.reason == .notLeader)
+    #expect(try cluster.roundTrip(leader, request(others: 1..<9))?.refusal?.reason == .malformed)
+    guard case .read(.page, _)? = try cluster.roundTrip(leader, request(.session)) else {
       Issue.record("a session's index was applied to other partitions")
       return
     }
@@ -67,7 +68,7 @@ import Testing
     let leader = try #require(cluster.leader(of: groups[0]))
     cluster.loses = { from, to, _ in from == leader || to == leader }
     let replies = cluster.nodes[leader].replies.count
-    #expect(try cluster.ask(leader, request(), timeout: 2_000)?.refusal?.notStarted == true)
+    #expect(try cluster.roundTrip(leader, request(), timeout: 2_000)?.refusal?.notStarted == true)
     try cluster.run(milliseconds: 2_000)
     #expect(cluster.nodes[leader].replies.count == replies + 1)
     expectNothingHeld(cluster.nodes[leader])
@@ -77,8 +78,8 @@ import Testing
     let cluster = try cluster(nodes: 3)
     let leader = try #require(cluster.leader(of: groups[0]))
     cluster.loses = { from, _, _ in from == leader }
-    #expect(try cluster.ask(leader, request()) == nil)
-    try cluster.nodes[leader].give(.closed(ConnectionID(1), isRefused: false), cluster.now)
+    #expect(try cluster.roundTrip(leader, request()) == nil)
+    try cluster.nodes[leader].feed(.closed(ConnectionID(1), isRefused: false), cluster.now)
     cluster.loses = { _, _, _ in false }
     try cluster.run(milliseconds: 100)
     expectNothingHeld(cluster.nodes[leader])
@@ -108,7 +109,7 @@ import Testing
 
   @Test func largePagesLeaveTheOtherPartitionsOut() throws {
     let cluster = try cluster(nodes: 1, valueBytes: 600_000)
-    #expect(try served(cluster.ask(0, request(), timeout: 100)) == Array(groups[..<2]))
+    #expect(try served(cluster.roundTrip(0, request(), timeout: 100)) == Array(groups[..<2]))
     expectNothingHeld(cluster.nodes[0])
   }
 
@@ -119,12 +120,13 @@ import Testing
     let put = Transaction(
       keyspace: .default, then: [.mutate(key, .put(value: "v"), .timeToLive(milliseconds: 50))])
     #expect(
-      try #require(try cluster.ask(0, cluster.mutation(.transaction(put)), timeout: 100)).refusal
+      try #require(try cluster.roundTrip(0, cluster.mutation(.transaction(put)), timeout: 100))
+        .refusal
         == nil)
     // The clock advances without a tick, so the leader has not proposed the expiry yet.
     cluster.milliseconds += 200
-    let found = try #require(try served(cluster.ask(0, request(), timeout: 100)))
+    let found = try #require(try served(cluster.roundTrip(0, request(), timeout: 100)))
     #expect(found == groups.filter { $0 != groups[3] })
-    #expect(try served(cluster.ask(0, request(), timeout: 100)) == groups)
+    #expect(try served(cluster.roundTrip(0, request(), timeout: 100)) == groups)
   }
 }

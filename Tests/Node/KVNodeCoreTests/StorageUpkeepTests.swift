@@ -20,7 +20,7 @@ import Testing
       instant: cluster.now.instant + .milliseconds(delay),
       wallMilliseconds: cluster.now.wallMilliseconds + delay)
     let gauges = NodeGauges(logRetainedBytes: 1 << 30, compactions: compactions)
-    try node.give(.tick(gauges), now)
+    try node.feed(.tick(gauges), now)
   }
 
   @Test func appliesWaitForAnIngestionWhileTheGroupsKeepTheirLeaders() throws {
@@ -32,7 +32,7 @@ import Testing
     node.machines.store.isIngesting = true
     let batches = node.machines.store.unflushedBatches
     let stream = cluster.nextStream
-    #expect(try cluster.ask(leader, cluster.put("k", "v"), timeout: 1_200) == nil)
+    #expect(try cluster.roundTrip(leader, cluster.put("k", "v"), timeout: 1_200) == nil)
     #expect(node.machines.store.unflushedBatches == batches)
     node.machines.store.isIngesting = false
     try cluster.run(milliseconds: 50)
@@ -49,7 +49,7 @@ import Testing
     node.holdsLookups = true
     let put = KeyMutation.put(value: "v", condition: .ifAbsent)
     let request = cluster.mutation(.mutate(keyspace: .default, key: "k", put))
-    #expect(try cluster.ask(0, request, timeout: 50) == nil)
+    #expect(try cluster.roundTrip(0, request, timeout: 50) == nil)
     node.machines.store.isIngesting = true
     let batches = node.machines.store.unflushedBatches
     node.driver.complete(try #require(node.lookedUp.first))
@@ -80,18 +80,18 @@ import Testing
     let cluster = try TestCluster(nodes: 1, partitions: 1)
     try cluster.run(milliseconds: 3_000)
     let node = cluster.nodes[0]
-    func ask(_ id: UInt64) throws -> CompactionReport? {
+    func roundTrip(_ id: UInt64) throws -> CompactionReport? {
       let caller = Caller(connection: ConnectionID(1), stream: 1)
-      try node.give(.request(Request(.compact(id: id)), from: caller), cluster.now)
+      try node.feed(.request(Request(.compact(id: id)), from: caller), cluster.now)
       guard case .admin(.compaction(let report))? = node.replies.last?.reply else { return nil }
       return report
     }
-    #expect(try ask(7) == CompactionReport(id: 7) && ask(8) == CompactionReport(id: 8))
+    #expect(try roundTrip(7) == CompactionReport(id: 7) && roundTrip(8) == CompactionReport(id: 8))
     #expect(node.core.requestedCompaction == 7)
     var status = CompactionStatus()
     status.ended = [CompactionReport(id: 7, hasEnded: true, bytesBefore: 5, bytesAfter: 1)]
     try tick(node, of: cluster, status)
-    #expect(try ask(8) == CompactionReport(id: 8) && ask(7) == status.ended[0])
+    #expect(try roundTrip(8) == CompactionReport(id: 8) && roundTrip(7) == status.ended[0])
     #expect(node.core.requestedCompaction == 8)
   }
 
@@ -111,7 +111,7 @@ import Testing
     var put = cluster.mutation(.mutate(keyspace: carts, key: key, .put(value: "v")))
     put.consistency = .all
     put.apOptions = APRequestOptions(timeToLive: .seconds(6))
-    _ = try QuorumTests.receipt(try cluster.ask(0, put, timeout: 2_000))
+    _ = try QuorumTests.receipt(try cluster.roundTrip(0, put, timeout: 2_000))
     let row = StateKey(try #require(cluster.group(of: key).partition)).record(carts, key)
     func holders() throws -> Int {
       try cluster.nodes.count { try $0.machines.store.get(row, tier: .all) != .absent }
@@ -127,7 +127,7 @@ import Testing
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3_000)
     let leader = try #require(cluster.leader(of: GroupID(1)))
-    for _ in 0..<5 { _ = try cluster.ask(leader, cluster.put("k", "v"), timeout: 200) }
+    for _ in 0..<5 { _ = try cluster.roundTrip(leader, cluster.put("k", "v"), timeout: 200) }
     try cluster.run(milliseconds: 200)
     let node = cluster.nodes[(leader + 1) % 3]
     var status = CompactionStatus()

@@ -21,7 +21,7 @@ struct Survivor {
   init() throws {
     (cluster, carts) = try QuorumTests.cluster(partitions: 1)
     at = try #require(cluster.leader(of: group))
-    _ = try cluster.ask(at, cluster.put("a", "1"), timeout: 100)
+    _ = try cluster.roundTrip(at, cluster.put("a", "1"), timeout: 100)
     _ = try QuorumTests.put(cluster, carts, "1", at: at, .quorum, key: "cart")
     try cluster.run(milliseconds: 1000)
   }
@@ -29,7 +29,7 @@ struct Survivor {
   /// Stops the other nodes, and appends a put of "b" that the survivor cannot commit.
   func loseMajority() throws {
     for other in others { try cluster.setDown(other) }
-    _ = try cluster.ask(at, cluster.put("b", "1"))
+    _ = try cluster.roundTrip(at, cluster.put("b", "1"))
     let report = try #require(node.report(group, cluster.now))
     try #require(report.last > report.commit)
   }
@@ -47,7 +47,7 @@ struct Survivor {
   enum Outcome: Equatable { case found, missing, incomplete, other(String) }
 
   func read(_ key: Bytes, _ level: Consistency = .stale) throws -> Outcome {
-    switch try cluster.ask(at, cluster.get(key, level), timeout: 100) {
+    switch try cluster.roundTrip(at, cluster.get(key, level), timeout: 100) {
     case .read(.record(let record), _): return record == nil ? .missing : .found
     case .failed(let failure) where failure.message.hasPrefix("replica is incomplete"):
       return .incomplete

@@ -68,13 +68,13 @@ import Testing
     try cluster.run(milliseconds: 1_500)
     let leader = try #require(cluster.leader(of: "k"))
     for node in 0..<3 {
-      _ = try cluster.ask(node, cluster.put("k", "value"), timeout: 100)
-      _ = try cluster.ask(node, cluster.get("k"), timeout: 100)
+      _ = try cluster.roundTrip(node, cluster.put("k", "value"), timeout: 100)
+      _ = try cluster.roundTrip(node, cluster.get("k"), timeout: 100)
     }
     for node in 0..<3 {
-      let load = try usage(cluster.ask(node, Request(.usage(.load)))).load
+      let load = try usage(cluster.roundTrip(node, Request(.usage(.load)))).load
       #expect(load.map { [$0.reads, $0.writes] } == (node == leader ? [[1, 1]] : []))
-      let report = try usage(cluster.ask(node, Request(.usage(.sizes))))
+      let report = try usage(cluster.roundTrip(node, Request(.usage(.sizes))))
       let count: UInt64 = node == leader ? 1 : 0
       #expect(report.partitions.count == count)
       #expect(report.sizes == [UsageReport.Size(.default, keys: count, bytes: 6 * count)])
@@ -91,7 +91,7 @@ import Testing
     try admin.addUser("watcher", roles: [Role.monitor])
     try admin.addUser("both", roles: [Role.monitor], part)
     try admin.addUser("nothing")
-    for key: Bytes in ["a/1", "b/1", "b/1"] { _ = try admin.ask(cluster.put(key, "v")) }
+    for key: Bytes in ["a/1", "b/1", "b/1"] { _ = try admin.roundTrip(cluster.put(key, "v")) }
     let cases: [(user: String, keys: [Bytes], writes: [UInt64], seesSize: Bool)] = [
       ("part", ["a/1"], [1], false), ("whole", ["b/1", "a/1"], [2, 1], true),
       ("watcher", [""], [3], true), ("both", ["", "a/1"], [2, 1], true),
@@ -99,9 +99,9 @@ import Testing
     ]
     for (user, keys, writes, seesSize) in cases {
       let connection = try TestConnection(cluster, token: "token-\(user)")
-      let load = try usage(connection.ask(Request(.usage(.load)))).load
+      let load = try usage(connection.roundTrip(Request(.usage(.load)))).load
       #expect(load.map(\.key) == keys && load.map(\.writes) == writes, "\(user)")
-      let sizes = try usage(connection.ask(Request(.usage(.sizes)))).sizes
+      let sizes = try usage(connection.roundTrip(Request(.usage(.sizes)))).sizes
       #expect(sizes.map(\.keys) == (seesSize ? [2] : []), "\(user)")
     }
   }
@@ -109,8 +109,8 @@ import Testing
   @Test func theHistoryHasTheLastFiveMinutes() throws {
     let cluster = try TestCluster(nodes: 1, partitions: 1)
     try cluster.run(milliseconds: 1_500)
-    for _ in 0..<3 { _ = try cluster.ask(0, cluster.put("k", "v"), timeout: 100) }
-    _ = try cluster.ask(0, Request(.status))
+    for _ in 0..<3 { _ = try cluster.roundTrip(0, cluster.put("k", "v"), timeout: 100) }
+    _ = try cluster.roundTrip(0, Request(.status))
     func seconds(after delay: UInt64) -> [JSON] {
       let metrics = cluster.nodes[0].driver.requestMetrics
       let json = metrics.recentSeconds(now: cluster.now.instant + .seconds(delay))

@@ -51,7 +51,7 @@ import Testing
   }
 
   private func put(_ key: Bytes, _ value: Bytes = "v") throws {
-    let reply = try cluster.ask(leader, cluster.put(key, value), timeout: 200)
+    let reply = try cluster.roundTrip(leader, cluster.put(key, value), timeout: 200)
     if case .applied? = reply { return }
     Issue.record("the put failed: \(String(describing: reply))")
   }
@@ -77,7 +77,7 @@ import Testing
 
   @Test func aShutdownEndsPolls() throws {
     let stream = try poll(follower)
-    try cluster.nodes[follower].give(.shutdown, cluster.now)
+    try cluster.nodes[follower].feed(.shutdown, cluster.now)
     #expect(part(follower, stream)?.status == .unavailable)
   }
 
@@ -128,9 +128,9 @@ import Testing
     let stream = try poll(leader)
     _ = try poll(leader)
     let cancel = Frame(type: .cancel, stream: stream, payload: Bytes())
-    try node.give(.frame(ConnectionID(1), cancel), cluster.now)
+    try node.feed(.frame(ConnectionID(1), cancel), cluster.now)
     #expect(failure(leader, stream)?.code == .cancelled && node.core.watches.pollCount == 1)
-    try node.give(.closed(ConnectionID(1), isRefused: false), cluster.now)
+    try node.feed(.closed(ConnectionID(1), isRefused: false), cluster.now)
     #expect(node.core.watches.pollCount == 0)
   }
 
@@ -138,10 +138,11 @@ import Testing
     #expect(failure(leader, try poll(leader, partition: 1))?.reason == .malformed)
     let meta = try #require(cluster.leader(of: GroupID.meta))
     let create = MetaCommand.createKeyspace(name: "other", mode: .cp)
-    _ = try cluster.ask(meta, cluster.mutation(.meta(create)), timeout: 200)
+    _ = try cluster.roundTrip(meta, cluster.mutation(.meta(create)), timeout: 200)
     let stream = try poll(meta, keyspace: KeyspaceID(2))
     #expect(reply(meta, stream) == nil)
-    _ = try cluster.ask(meta, cluster.mutation(.meta(.dropKeyspace(name: "other"))), timeout: 200)
+    _ = try cluster.roundTrip(
+      meta, cluster.mutation(.meta(.dropKeyspace(name: "other"))), timeout: 200)
     try cluster.run(milliseconds: 20)
     #expect(failure(meta, stream)?.reason == .unknownKeyspace)
   }

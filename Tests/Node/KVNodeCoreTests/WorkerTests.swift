@@ -22,7 +22,8 @@ import Testing
 
   private func value(_ cluster: TestCluster, _ key: Bytes, at node: Int) throws -> Bytes? {
     guard
-      case .read(.record(let record), _)? = try cluster.ask(node, cluster.get(key), timeout: 200)
+      case .read(.record(let record), _)? = try cluster.roundTrip(
+        node, cluster.get(key), timeout: 200)
     else { return nil }
     return record?.value
   }
@@ -98,7 +99,7 @@ import Testing
     let node = cluster.nodes[0]
     node.congested = [ConnectionID(1)]
     try cluster.store(key)
-    #expect(try cluster.ask(0, cluster.get(key), timeout: 100) == nil)
+    #expect(try cluster.roundTrip(0, cluster.get(key), timeout: 100) == nil)
     node.congested = []
     node.driver.drained(ConnectionID(1))
     try node.endTurn(cluster.now)
@@ -122,7 +123,7 @@ import Testing
     let new = try #require(cluster.leader(of: key, seenBy: other))
     #expect(new != old && unaffected.map { node.report($0, cluster.now)?.term } == terms)
     #expect(node.core.workersReportedAt == stalledAt)
-    #expect(try cluster.ask(new, cluster.put(key, "new"), timeout: 100)?.refusal == nil)
+    #expect(try cluster.roundTrip(new, cluster.put(key, "new"), timeout: 100)?.refusal == nil)
     // The read reaches the worker together with the messages of the new leader.
     let stream = try QuorumTests.send(cluster, [cluster.get(key)], at: old)
     node.workers[0].isStalled = false
@@ -160,7 +161,8 @@ import Testing
 
   @Test(arguments: [1, 2]) func aPinnedKeyspaceWaitsOnlyForItsOwnWorker(stalled: Int) throws {
     let cluster = try TestCluster.withWorkers(3, nodes: 1)
-    _ = try cluster.ask(0, cluster.mutation(.meta(.createPinnedKeyspace(name: "p"))), timeout: 100)
+    _ = try cluster.roundTrip(
+      0, cluster.mutation(.meta(.createPinnedKeyspace(name: "p"))), timeout: 100)
     let node = cluster.nodes[0]
     let keys = try groups.map(cluster.key(in:))
     let pinned = try #require(node.core.map.keyspace(named: "p"))
@@ -181,7 +183,7 @@ import Testing
     let node = cluster.nodes[0]
     node.workers[0].isStalled = true
     let stream = try QuorumTests.send(cluster, [cluster.put(cluster.key(ofWorker: 1), "v")], at: 0)
-    try node.give(.shutdown, cluster.now)
+    try node.feed(.shutdown, cluster.now)
     try cluster.run(milliseconds: 100)
     #expect(node.sentAway.isEmpty)
     node.workers[0].isStalled = false
@@ -212,15 +214,16 @@ import Testing
     let admin = try cluster.admin()
     let id = try cluster.key(ofWorker: 1)
     try admin.addUser("part", Grant(.read, nil, prefix: "a/"))
-    _ = try admin.ask(cluster.mutation(AuthorizationTests.saga(id, ["c/1"])))
+    _ = try admin.roundTrip(cluster.mutation(AuthorizationTests.saga(id, ["c/1"])))
     let part = try TestConnection(cluster, token: "token-part")
     var scan = ScanCommand(
       keyspace: .default, from: "a/", to: "a0", descending: false, keysOnly: false, limit: 5)
     scan.otherPartitions = (1..<8).map { PartitionID($0) }
     let earlier = node.replies.count
     node.workers[0].holdsJobs = true
-    _ = try part.ask(Request(.read(.scan(scan)), consistency: .stale, group: groups[0]))
-    _ = try part.ask(Request(.read(.multiGet(keyspace: .sagas, keys: [id])), consistency: .stale))
+    _ = try part.roundTrip(Request(.read(.scan(scan)), consistency: .stale, group: groups[0]))
+    _ = try part.roundTrip(
+      Request(.read(.multiGet(keyspace: .sagas, keys: [id])), consistency: .stale))
     node.workers[0].holdsJobs = false
     try cluster.run(milliseconds: 10)
     #expect(node.replies[earlier...].map(\.reply.refusal?.code) == [.permissionDenied, nil])
@@ -229,7 +232,7 @@ import Testing
   @Test func aWorkerThatCannotApplyStopsItsNode() throws {
     let cluster = try TestCluster.withWorkers(2, nodes: 1)
     cluster.nodes[0].workers[0].injectedFatal = "the entry is no longer in the log"
-    _ = try cluster.ask(0, cluster.put(cluster.key(ofWorker: 1), "v"))
+    _ = try cluster.roundTrip(0, cluster.put(cluster.key(ofWorker: 1), "v"))
     #expect(cluster.nodes[0].fatal == "the entry is no longer in the log")
   }
 
@@ -304,13 +307,13 @@ import Testing
   @Test(arguments: [2, 4]) func aBackupOpensTheAPViewsOfAllWorkers(count: Int) throws {
     let cluster = try TestCluster.withWorkers(count, nodes: 1)
     let carts = try QuorumTests.keyspace(cluster, "carts", APSettings())
-    func ask(_ action: BackupRequest.Action) throws -> Reply? {
-      try cluster.ask(0, Request(.backup(BackupRequest(attempt: 1, action))), timeout: 100)
+    func roundTrip(_ action: BackupRequest.Action) throws -> Reply? {
+      try cluster.roundTrip(0, Request(.backup(BackupRequest(attempt: 1, action))), timeout: 100)
     }
     let keys = try groups.map(cluster.key(in:))
     for key in keys { _ = try QuorumTests.put(cluster, carts, "v", at: 0, .one, key: key) }
     cluster.nodes[0].workers[0].isStalled = true
-    #expect(try ask(.open) == nil)
+    #expect(try roundTrip(.open) == nil)
     cluster.nodes[0].workers[0].isStalled = false
     try cluster.run(milliseconds: 10)
     guard case .admin(.backup(.replicas(let epochs)))? = cluster.nodes[0].replies.last?.reply else {
@@ -318,15 +321,16 @@ import Testing
     }
     #expect(epochs.compactMap { $0 }.count == 8)
     for (group, key) in zip(groups, keys) {
-      guard case .admin(.backup(.page(_, let rows, _)))? = try ask(.read(group, .ap, from: nil))
+      guard
+        case .admin(.backup(.page(_, let rows, _)))? = try roundTrip(.read(group, .ap, from: nil))
       else {
         throw QuorumTests.TestFailure("no view of \(group)")
       }
       #expect(try BackupPage(decoding: rows).rows.map(\.key) == [key])
     }
-    _ = try ask(.close)
+    _ = try roundTrip(.close)
     for group in groups {
-      #expect(try ask(.read(group, .ap, from: nil))?.refusal?.code == .notFound)
+      #expect(try roundTrip(.read(group, .ap, from: nil))?.refusal?.code == .notFound)
     }
   }
 
@@ -342,7 +346,8 @@ import Testing
     scan.otherPartitions = (1..<8).map { PartitionID($0) }
     let replies = cluster.nodes[0].replies.count
     guard
-      case .pages(let pages)? = try cluster.ask(0, Request(.read(.scan(scan)), group: groups[0]))
+      case .pages(let pages)? = try cluster.roundTrip(
+        0, Request(.read(.scan(scan)), group: groups[0]))
     else { throw QuorumTests.TestFailure("no pages") }
     try cluster.run(milliseconds: 100)
     #expect(cluster.nodes[0].replies.count == replies + 1)
@@ -357,7 +362,7 @@ import Testing
     #expect(try cluster.poll(keys)?.map(\.changes.count) == [1, 1])
     // The host stops before it learns of the last change.
     cluster.nodes[0].workers[0].holdsAppliedReports = true
-    _ = try cluster.ask(0, cluster.put(keys[0], "last"))
+    _ = try cluster.roundTrip(0, cluster.put(keys[0], "last"))
     cluster.nodes[0].driver.halt()
     cluster.nodes[0].workers[0].holdsAppliedReports = false
     _ = cluster.nodes[0].workers[0].run()
@@ -378,7 +383,7 @@ import Testing
   @Test func aSagaSpansWorkers() throws {
     let cluster = try TestCluster.withWorkers(4, nodes: 1)
     let keys = try [1, 2, 3].map(cluster.key(ofWorker:))
-    _ = try cluster.ask(0, cluster.mutation(AuthorizationTests.saga("s", keys)), timeout: 100)
+    _ = try cluster.roundTrip(0, cluster.mutation(AuthorizationTests.saga("s", keys)), timeout: 100)
     try cluster.run(milliseconds: 100)
     #expect(try keys.map { try value(cluster, $0, at: 0) } == ["v", "v", "v"])
     #expect(cluster.nodes[0].core.measurements(now: cluster.now).cp.completedSagas == 1)

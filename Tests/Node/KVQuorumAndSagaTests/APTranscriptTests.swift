@@ -20,7 +20,8 @@ import Testing
       try cluster.run(milliseconds: 1490)
       let create = cluster.mutation(
         .meta(.createKeyspace(name: "carts", mode: .ap, quorum: APSettings(conflict: conflict))))
-      let reply = try cluster.ask(try #require(cluster.leader(of: .meta)), create, timeout: 500)
+      let reply = try cluster.roundTrip(
+        try #require(cluster.leader(of: .meta)), create, timeout: 500)
       let created: KeyspaceID? =
         if case .applied(.keyspace(let created), _) = reply { created.id } else { nil }
       keyspace = try #require(created)
@@ -39,7 +40,7 @@ import Testing
       request.consistency = level
       request.apOptions = context.map { APRequestOptions(context: $0) }
       let text = value.map { "put cart = \($0)" } ?? "delete cart"
-      let reply = try script.ask(node, "\(text) at level \(level)", request)
+      let reply = try script.roundTrip(node, "\(text) at level \(level)", request)
       if case .stored = reply { return }
       Issue.record("the write failed: \(reply)")
     }
@@ -48,7 +49,7 @@ import Testing
     @discardableResult
     func read(at node: Int, _ level: Consistency, expecting values: [Bytes]) throws -> Bytes? {
       let request = Request(.read(.get(keyspace: keyspace, key: "cart")), consistency: level)
-      let reply = try script.ask(node, "get cart at level \(level)", request)
+      let reply = try script.roundTrip(node, "get cart at level \(level)", request)
       let found: FoundValues? = if case .values(let found, _) = reply { found } else { nil }
       #expect(found?.values.compactMap(\.value) == values)
       return found?.context

@@ -26,7 +26,7 @@ import Testing
   @Test func aNativePutIsOrderedBetweenTwoJobs() throws {
     let leader = try #require(cluster.leader(of: group))
     let node = cluster.nodes[leader]
-    _ = try cluster.ask(leader, cluster.put("n", "5"), timeout: 500)
+    _ = try cluster.roundTrip(leader, cluster.put("n", "5"), timeout: 500)
     try cluster.run(milliseconds: 100)
     let script = TranscribedCluster(cluster)
     func reply(to stream: UInt32) -> CommandResult? {
@@ -52,7 +52,7 @@ import Testing
     try node.releaseLeaderJobs(cluster.now)
     try cluster.deliver()
     try script.run { reply(to: second) != nil }
-    try script.ask(leader, "get n", cluster.get("n"))
+    try script.roundTrip(leader, "get n", cluster.get("n"))
 
     #expect(redisReplies(to: first) == [":6\r\n"])
     #expect(redisReplies(to: second) == [":101\r\n"])

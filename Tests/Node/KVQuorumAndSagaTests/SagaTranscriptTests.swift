@@ -27,8 +27,8 @@ import Testing
     saga = try key("transfer", ledBy: 0)
     alice = try key("alice", ledBy: 1)
     bob = try key("bob", ledBy: 2)
-    _ = try cluster.ask(1, cluster.put(alice, "100"), timeout: 500)
-    _ = try cluster.ask(2, cluster.put(bob, "0"), timeout: 500)
+    _ = try cluster.roundTrip(1, cluster.put(alice, "100"), timeout: 500)
+    _ = try cluster.roundTrip(2, cluster.put(bob, "0"), timeout: 500)
     self.cluster = cluster
     script = TranscribedCluster(cluster)
     script.step("n1 leads \(cluster.group(of: saga)), the coordinator partition.")
@@ -46,7 +46,7 @@ import Testing
     let plan = SagaPlan(
       createdMilliseconds: cluster.now.wallMilliseconds, title: "transfer", steps: steps)
     let start = KeyMutation.put(value: SagaRequest.start(plan).encoded)
-    try script.ask(
+    try script.roundTrip(
       0, "start a transfer of \(amount)",
       cluster.mutation(.mutate(keyspace: .sagas, key: saga, start)))
   }
@@ -54,7 +54,7 @@ import Testing
   private func read(_ name: String, _ key: Bytes, in keyspace: KeyspaceID) throws -> Bytes? {
     let leader = try #require(cluster.leader(of: key, seenBy: 1))
     let request = Request(.read(.get(keyspace: keyspace, key: key)))
-    let reply = try script.ask(leader, "get \(name)", request)
+    let reply = try script.roundTrip(leader, "get \(name)", request)
     return if case .read(.record(let record), _) = reply { record?.value } else { nil }
   }
 

@@ -15,8 +15,8 @@ import Testing
     let others = try cluster.expectRecords()
     #expect(others.count == 1 && others.allSatisfy { $0.contains("appended") })
     try cluster.start(3...3)
-    try cluster.release.ask("health --wait 100s")
-    try cluster.release.ask("put new value")
+    try cluster.release.runKvctl("health --wait 100s")
+    try cluster.release.runKvctl("put new value")
     for id in nodes.ids {
       try nodes.wait("the newest cluster version on node \(id)") {
         let identity = FileManager.default.contents(atPath: nodes.directory(id) + "/identity")

@@ -21,20 +21,20 @@ import Testing
 
     try deliverHints(release)
     for id in 1...2 { try release.start(id) }
-    try release.ask("health --wait 100s")
+    try release.runKvctl("health --wait 100s")
     try release.wait(for: "hints") { $0.isEmpty }
     try expectAllData(release)
 
     // The data survives the raise of the cluster version and the next restart.
-    try release.ask("upgrade finalize")
+    try release.runKvctl("upgrade finalize")
     try release.nodes.stopAll()
     for id in 1...3 { try release.start(id) }
-    try release.ask("health --wait 100s")
+    try release.runKvctl("health --wait 100s")
     try expectAllData(release)
 
     // A dropped keyspace's ID is not reused, so its records do not reappear.
-    try release.ask("keyspace create dropped-logged")
-    #expect(try release.ask("scan -k dropped-logged") == [])
+    try release.runKvctl("keyspace create dropped-logged")
+    #expect(try release.runKvctl("scan -k dropped-logged") == [])
     try finishSagas(release)
     try release.nodes.stopAll()
   }
@@ -52,13 +52,13 @@ import Testing
 
   private func expectAllData(_ release: RecordedRelease) throws {
     #expect(
-      try release.ask("keyspace ls").map(RecordedRelease.withoutSizes)
+      try release.runKvctl("keyspace ls").map(RecordedRelease.withoutSizes)
         == release.expected("keyspaces").map(RecordedRelease.withoutSizes))
     try expectRecords(release, in: Self.cpKeyspaces, at: "linearizable")
     try expectRecords(release, in: Self.apKeyspaces, at: "all")
     let lasting = try release.expected("lww.export").filter { !$0.contains("/expiring") }
     #expect(lasting.count { $0.contains("expires_at_ms") } == 2)
-    #expect(try release.ask("export -k lww") == lasting)
+    #expect(try release.runKvctl("export -k lww") == lasting)
   }
 
   /// Compares every key, value and version. Each sibling is a line of its own.
@@ -69,7 +69,7 @@ import Testing
     for keyspace in keyspaces {
       let expected = try release.expected("\(keyspace).scan").filter { !$0.contains(expired) }
       try #require(!expected.isEmpty)
-      let found = try release.ask("scan -k \(keyspace) --hex --consistency \(level)")
+      let found = try release.runKvctl("scan -k \(keyspace) --hex --consistency \(level)")
       #expect(found.difference(from: expected).map { $0 } == [], "\(keyspace) at \(level)")
     }
   }
@@ -77,15 +77,15 @@ import Testing
   /// Two sagas have each taken 10 from the balance, hold a lock, and retry their pivot.
   private func finishSagas(_ release: RecordedRelease) throws {
     func expect(_ command: String, _ field: String, _ value: String) throws {
-      let output = try release.ask(command).joined()
+      let output = try release.runKvctl(command).joined()
       #expect(output.contains("\"\(field)\":\"\(value)\""), "kvctl \(command): \(output)")
     }
     try expect("saga get completed", "state", "completed")
     for id in ["to-complete", "to-abort"] { try expect("saga get \(id)", "state", "running") }
     try expect("get order/to-abort -k accounts --pending", "value", "booked")
 
-    try release.ask("put gate/to-complete 1 -k accounts")
-    try release.ask("saga abort to-abort")
+    try release.runKvctl("put gate/to-complete 1 -k accounts")
+    try release.runKvctl("saga abort to-abort")
     try release.wait(for: "saga get to-complete") { $0.contains(#""state":"completed""#) }
     try release.wait(for: "saga get to-abort") { $0.contains(#""state":"compensated""#) }
     try expect("get balance -k accounts", "value", "80")
@@ -93,6 +93,6 @@ import Testing
     try expect("get notice/to-complete -k lww", "value", "sent")
     try expect("get order/to-abort -k accounts", "value", "earlier")
     // The locks are released.
-    for id in ["to-complete", "to-abort"] { try release.ask("del order/\(id) -k accounts") }
+    for id in ["to-complete", "to-abort"] { try release.runKvctl("del order/\(id) -k accounts") }
   }
 }

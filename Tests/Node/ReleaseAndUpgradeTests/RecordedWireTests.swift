@@ -19,7 +19,7 @@ import Testing
     let recorded = try #require(Int(lines.removeFirst().dropFirst("time ".count)))
     try release.setClocks(toMilliseconds: recorded)
     try release.start(1)
-    try release.ask("health --wait 100s")
+    try release.runKvctl("health --wait 100s")
     try #require(!lines.isEmpty)
 
     while let command = lines.popFirst() {

@@ -10,23 +10,23 @@ import Testing
     try nodes.startAll()
     nodes.extraFlags = []
     func expect(version: Int, isHeld: Bool) throws {
-      let status = try nodes.ask("upgrade", "status", "-o", "json").text
+      let status = try nodes.runKvctl("upgrade", "status", "-o", "json").text
       let expected = #""cluster_version":\#(version),"newest_version":4,"held":\#(isHeld)"#
       #expect(status.contains(expected), "\(status)")
     }
-    #expect(try nodes.ask("upgrade", "hold").code == 0)
-    #expect(try nodes.ask("verify").code == 4)
+    #expect(try nodes.runKvctl("upgrade", "hold").code == 0)
+    #expect(try nodes.runKvctl("verify").code == 4)
 
     try nodes.stop(3)
-    let refused = try nodes.ask("upgrade", "finalize")
+    let refused = try nodes.runKvctl("upgrade", "finalize")
     #expect(refused.code == 4 && refused.text.contains("n3"), "\(refused.text)")
     try nodes.start(3)
     try nodes.awaitReady()
     try expect(version: 1, isHeld: true)
 
-    #expect(try nodes.ask("upgrade", "finalize").code == 0)
+    #expect(try nodes.runKvctl("upgrade", "finalize").code == 0)
     try expect(version: 4, isHeld: false)
-    #expect(try nodes.ask("upgrade", "hold").code == 4)
-    #expect(try nodes.ask("verify").code == 0)
+    #expect(try nodes.runKvctl("upgrade", "hold").code == 4)
+    #expect(try nodes.runKvctl("verify").code == 0)
   }
 }

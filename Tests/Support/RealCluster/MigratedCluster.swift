@@ -24,7 +24,7 @@ package struct MigratedCluster {
       let file = "\(nodes.folder)/\(keyspace).json"
       let expected = try String(contentsOfFile: file, encoding: .utf8).split(separator: "\n").map(
         String.init)
-      let found = try release.ask("scan -k \(keyspace)")
+      let found = try release.runKvctl("scan -k \(keyspace)")
       #expect(found.filter(expected.contains) == expected)
       return found.filter { !expected.contains($0) }
     }

@@ -144,7 +144,7 @@ package final class RealNodes {
 
   // MARK: kvctl
 
-  package func ask(_ words: String...) throws -> (code: Int32, text: String) {
+  package func runKvctl(_ words: String...) throws -> (code: Int32, text: String) {
     let endpoints = ids.map(address).joined(separator: ",")
     return try Self.run("kvctl", ["--endpoints", endpoints, "--timeout", "1m"] + words)
   }
@@ -157,14 +157,14 @@ package final class RealNodes {
   /// Waits until no replica move is in progress.
   package func awaitMoves() throws {
     try wait("the end of all moves") {
-      guard let said = try? ask("members"), said.code == 0 else { return false }
+      guard let said = try? runKvctl("members"), said.code == 0 else { return false }
       return !said.text.contains("Replica moves") && !said.text.contains("not met yet")
     }
   }
 
   /// Replaces node 3, which rejoins with an empty data directory named `new`.
   package func replaceThird() throws {
-    let replaced = try ask("members", "replace", "3")
+    let replaced = try runKvctl("members", "replace", "3")
     try #require(replaced.code == 0, "\(replaced.text)")
     try start(3, in: folder + "/new", joining: 1)
     try awaitReady()
@@ -174,24 +174,24 @@ package final class RealNodes {
   /// Waits until every node reports that all writes to ap keyspaces are stable.
   package func awaitStableTime() throws {
     try wait("the stable time") {
-      let status = try? ask("status", "--output", "json")
+      let status = try? runKvctl("status", "--output", "json")
       return status?.text.ranges(of: #""stable_lag_ms":0"#).count == ids.count
     }
   }
 
   package func awaitReady() throws {
-    let health = try ask("health", "--wait", "100s")
+    let health = try runKvctl("health", "--wait", "100s")
     try #require(health.code == 0, "\(health.text)")
   }
 
   package func put(_ key: String) throws {
-    let put = try ask("put", key, "v-\(key)")
+    let put = try runKvctl("put", key, "v-\(key)")
     try #require(put.code == 0, "\(put.text)")
   }
 
   package func expect(_ keys: [String]) throws {
     for key in keys {
-      let got = try ask("get", key)
+      let got = try runKvctl("get", key)
       #expect(got.code == 0 && got.text.contains("v-\(key)"), "\(key): \(got.text)")
     }
   }

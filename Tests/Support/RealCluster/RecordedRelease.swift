@@ -66,7 +66,7 @@ package final class RecordedRelease {
 
   /// Runs a `kvctl` command that must succeed, and returns its lines of JSON.
   @discardableResult
-  package func ask(_ command: String) throws -> [String] {
+  package func runKvctl(_ command: String) throws -> [String] {
     let flags = ["--endpoints", addresses(of: Array(nodes.ids)), "--timeout", "1m", "-o", "json"]
     let result = try RealNodes.run("kvctl", command.split(separator: " ").map(String.init) + flags)
     try #require(result.code == 0, "kvctl \(command): \(result.text)")
@@ -75,7 +75,7 @@ package final class RecordedRelease {
 
   /// Waits until the output of a command satisfies a condition.
   package func wait(for command: String, until isDone: (String) -> Bool) throws {
-    try nodes.wait("the output of 'kvctl \(command)'") { isDone(try ask(command).joined()) }
+    try nodes.wait("the output of 'kvctl \(command)'") { isDone(try runKvctl(command).joined()) }
   }
 
   /// Overrides the addresses in the recorded cluster map.

@@ -270,7 +270,7 @@ final class FakeCluster {
     switch script?(node, request) {
     case .reply(let reply): deliver(reply, send)
     case .raw(let bytes):
-      give(.response, send.stream, { $0.append(raw: bytes) }, send.peer)
+      feed(.response, send.stream, { $0.append(raw: bytes) }, send.peer)
     case .applyThenDisconnect:
       _ = answer(node, request)
       disconnect(node)
@@ -298,18 +298,18 @@ final class FakeCluster {
     case .hello:
       if let hello = try? Hello(decoding: payload) { hellos.append(hello) }
       if let refusal = refusals[node] ?? refusal {
-        give(.goaway, 0, { refusal.encode(into: &$0) }, send.peer)
+        feed(.goaway, 0, { refusal.encode(into: &$0) }, send.peer)
       } else {
         var hello = hello(of: node)
         if let stranger = strangers[core.address(of: send.peer)] {
           (hello.node, hello.clusterID) = stranger
         }
-        give(.hello, 0, { hello.encode(into: &$0) }, send.peer)
+        feed(.hello, 0, { hello.encode(into: &$0) }, send.peer)
       }
     case .ping:
       pings += 1
       guard health[node] != .silent else { return }
-      give(.pong, send.stream, { $0.append(raw: payload) }, send.peer)
+      feed(.pong, send.stream, { $0.append(raw: payload) }, send.peer)
     case .goaway:
       if let goaway = try? Goaway(decoding: payload) { goaways.append(goaway) }
     case .cancel: cancellations.append(node)
@@ -319,7 +319,7 @@ final class FakeCluster {
 
   func say(_ goaway: Goaway, _ node: NodeID) {
     for peer in open.keys.sorted() where open[peer] == node {
-      give(.goaway, 0, { goaway.encode(into: &$0) }, peer)
+      feed(.goaway, 0, { goaway.encode(into: &$0) }, peer)
     }
     drain()
   }
@@ -361,11 +361,11 @@ final class FakeCluster {
   }
 
   func deliver(_ reply: Reply, _ send: ClientOutputs.Send) {
-    give(.response, send.stream, { reply.encode(into: &$0) }, send.peer)
+    feed(.response, send.stream, { reply.encode(into: &$0) }, send.peer)
   }
 
   /// Delivers a frame to the client.
-  func give(
+  func feed(
     _ type: FrameType, _ stream: UInt32, _ encode: (inout ByteWriter) -> Void, _ peer: PeerID
   ) {
     var writer = ByteWriter()

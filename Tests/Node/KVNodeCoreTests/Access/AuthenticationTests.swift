@@ -68,7 +68,7 @@ import Testing
       #expect(client.goaway?.reason == .unauthenticated)
     }
     let delegate = try TestConnection(cluster, token: "for:app", certificate: "kvnode-1")
-    _ = try delegate.ask(cluster.put("k", "v"))
+    _ = try delegate.roundTrip(cluster.put("k", "v"))
     let record = try #require(cluster.nodes[0].audits.last)
     #expect(record.user == "app" && record.outcome == .denied)
   }
@@ -124,7 +124,7 @@ import Testing
       #expect(try TestConnection(cluster, certificate: name).goaway?.code == .unavailable)
     }
     let node = try TestConnection(cluster, certificate: "kvnode-2")
-    #expect(try #require(try node.ask(Request(.health))).refusal == nil)
+    #expect(try #require(try node.roundTrip(Request(.health))).refusal == nil)
   }
 
   @Test(arguments: [TLSMode.off, .require])
@@ -149,7 +149,7 @@ import Testing
     let cluster = try TestCluster(nodes: 1, partitions: 1) { $0.holdsUpgrade = true }
     try cluster.run(milliseconds: 1_500)
     let before = try cluster.nodes[0].commands(of: .meta)
-    let reply = try cluster.ask(0, cluster.mutation(.meta(.access(.addRole("app")))))
+    let reply = try cluster.roundTrip(0, cluster.mutation(.meta(.access(.addRole("app")))))
     #expect(reply?.refusal?.message == AccessRefusal.oldVersion.text)
     #expect(try cluster.nodes[0].commands(of: .meta) == before)
   }
@@ -164,13 +164,13 @@ import Testing
     let alice = try TestConnection(cluster, token: "token-alice", channel: loopback)
     let enable = cluster.mutation(.meta(.access(.setEnabled(true))))
     for client in [anonymous, alice] {
-      #expect(try client.ask(enable)?.refusal?.code == .permissionDenied)
+      #expect(try client.roundTrip(enable)?.refusal?.code == .permissionDenied)
     }
     let root = try TestConnection(cluster, token: "token-root", channel: loopback)
     try root.change(.setEnabled(true))
     #expect(anonymous.goaway?.reason == .unauthenticated && alice.goaway?.code == .unavailable)
-    #expect(try anonymous.ask(cluster.get("k"))?.refusal?.code == .unauthenticated)
-    #expect(try alice.ask(cluster.get("k"))?.refusal?.code == .permissionDenied)
+    #expect(try anonymous.roundTrip(cluster.get("k"))?.refusal?.code == .unauthenticated)
+    #expect(try alice.roundTrip(cluster.get("k"))?.refusal?.code == .permissionDenied)
     try cluster.run(milliseconds: 300)
     #expect(anonymous.isClosed && alice.isClosed && root.goaway == nil)
   }
@@ -188,7 +188,7 @@ import Testing
     // A read waits for as long as its client does not consume the earlier replies.
     let node = cluster.nodes[alice.node]
     node.congested = [alice.id]
-    _ = try alice.ask(Request(.map))
+    _ = try alice.roundTrip(Request(.map))
     let stream = try alice.send(cluster.get("k", .stale))
     try admin.change(.grant("alice", [Grant(.write, nil)]))
     try cluster.run(milliseconds: 100)
@@ -237,9 +237,10 @@ import Testing
       let request = Request(.restore(.entry(RestoreEntry(map.epoch, step))), group: .meta)
       #expect(try admin.result(request) == .done)
     }
-    _ = try admin.ask(Request(.backup(BackupRequest(attempt: 1, .hold(.meta)))))
+    _ = try admin.roundTrip(Request(.backup(BackupRequest(attempt: 1, .hold(.meta)))))
     let read = BackupRequest(attempt: 1, .read(.meta, .cp, from: nil))
-    guard case .admin(.backup(.page(let state, _, _)))? = try admin.ask(Request(.backup(read)))
+    guard
+      case .admin(.backup(.page(let state, _, _)))? = try admin.roundTrip(Request(.backup(read)))
     else {
       throw Refusals.cancelled
     }

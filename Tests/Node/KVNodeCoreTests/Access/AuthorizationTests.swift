@@ -251,7 +251,7 @@ import Testing
     for (token, certificate, allowed) in callers {
       let client = try TestConnection(cluster, token: token, certificate: certificate)
       for (need, request) in Self.samples {
-        let failure = try #require(try client.ask(request), "\(request.body)").refusal
+        let failure = try #require(try client.roundTrip(request), "\(request.body)").refusal
         let isDenied = failure?.code == .permissionDenied && failure?.notStarted == true
         #expect(
           isDenied != (need == .user || allowed.contains(need)),
@@ -281,12 +281,12 @@ import Testing
       #expect(client.goaway?.message.contains(message) == true)
       #expect(!cluster.nodes[0].frames.contains { $0.frame.type == .hello && $0.0 == client.id })
       #expect(cluster.nodes[0].core.map(visibleTo: client.id) == .empty)
-      for (_, request) in Self.samples { #expect(try client.ask(request) == nil) }
+      for (_, request) in Self.samples { #expect(try client.roundTrip(request) == nil) }
     }
     for (stream, sample) in Self.samples.enumerated() {
-      #expect(try earlier.ask(sample.request)?.refusal?.code == .unauthenticated)
+      #expect(try earlier.roundTrip(sample.request)?.refusal?.code == .unauthenticated)
       let caller = Caller(connection: ConnectionID(77), stream: UInt32(stream))
-      try cluster.nodes[0].give(.request(sample.request, from: caller), cluster.now)
+      try cluster.nodes[0].feed(.request(sample.request, from: caller), cluster.now)
       #expect(cluster.nodes[0].replies.last?.reply.refusal?.code == .unauthenticated)
     }
   }
@@ -314,7 +314,7 @@ import Testing
     let admin = try cluster.admin()
     try admin.addUser("all", Grant(.read, nil))
     try admin.addUser("part", Grant(.read, nil, prefix: "a/"), Grant(.write, nil, prefix: "a/"))
-    _ = try admin.ask(cluster.mutation(Self.saga("s", ["a/1", "c/1"])))
+    _ = try admin.roundTrip(cluster.mutation(Self.saga("s", ["a/1", "c/1"])))
     let all = try TestConnection(cluster, token: "token-all")
     let part = try TestConnection(cluster, token: "token-part")
     // Repeating the start under the same ID does not replace the saga.
@@ -322,8 +322,8 @@ import Testing
     if case .sagaRefused? = repeated {} else { Issue.record("the saga's ID was taken over") }
     let get = ReadCommand.get(keyspace: .sagas, key: "s")
     for read in [get, .pending(get), .multiGet(keyspace: .sagas, keys: ["absent", "s"])] {
-      #expect(try #require(try all.ask(Request(.read(read)))).refusal == nil)
-      #expect(try part.ask(Request(.read(read)))?.refusal?.code == .permissionDenied)
+      #expect(try #require(try all.roundTrip(Request(.read(read)))).refusal == nil)
+      #expect(try part.roundTrip(Request(.read(read)))?.refusal?.code == .permissionDenied)
     }
   }
 
@@ -333,9 +333,9 @@ import Testing
     try admin.change(.addRole("app"), .addRole("unused"))
     try admin.addUser("alice", roles: ["app"])
     let alice = try TestConnection(cluster, token: "token-alice")
-    guard case .admin(.access(let own))? = try alice.ask(Request(.access(.caller))),
-      case .admin(.access(let all))? = try admin.ask(Request(.access(.everyone))),
-      case .map(let view)? = try admin.ask(Request(.map))
+    guard case .admin(.access(let own))? = try alice.roundTrip(Request(.access(.caller))),
+      case .admin(.access(let all))? = try admin.roundTrip(Request(.access(.everyone))),
+      case .map(let view)? = try admin.roundTrip(Request(.map))
     else { throw Refusals.cancelled }
     #expect(own.caller == "alice" && own.mode == .require && own.epoch == view.map.epoch)
     #expect(own.table.users.map(\.name) == ["alice"] && own.table.roles.map(\.name) == ["app"])

@@ -17,7 +17,7 @@ import Testing
   init() throws {
     cluster = try TestCluster.secured()
     let admin = try cluster.admin()
-    _ = try admin.ask(
+    _ = try admin.roundTrip(
       cluster.mutation(.meta(.createHistoryKeyspace(name: "h", retentionSeconds: 0))))
     history = try #require(cluster.nodes[0].core.map.keyspace(named: "h")).id
     try cluster.run(milliseconds: 100)
@@ -28,7 +28,7 @@ import Testing
 
   /// Counts the requests that are admitted now, up to 20.
   private func admitted(_ request: () -> Request) throws -> Int {
-    try (0..<20).count { _ in try alice.ask(request())?.refusal?.reason != .rateLimited }
+    try (0..<20).count { _ in try alice.roundTrip(request())?.refusal?.reason != .rateLimited }
   }
 
   private func remainingTokens() throws -> Int { try admitted { cluster.get("a") } }
@@ -61,13 +61,13 @@ import Testing
   @Test func aBatchThatDidNotStartTakesOneToken() throws {
     var request = transaction()
     request.group = GroupID(7)
-    #expect(try alice.ask(request)?.refusal?.notStarted == true)
+    #expect(try alice.roundTrip(request)?.refusal?.notStarted == true)
     #expect(try remainingTokens() == 9)
   }
 
   @Test(arguments: [(1, 10), (13, 7)])
   func latePopsAreFreeUpToTheRate(count: Int, remaining: Int) throws {
-    _ = try cluster.admin().ask(cluster.redisCall(["rpush q job"]))
+    _ = try cluster.admin().roundTrip(cluster.redisCall(["rpush q job"]))
     for _ in 0..<count {
       var request = transaction(endingWith: "lpop q")
       if case .redis(var call) = request.body {
@@ -82,14 +82,14 @@ import Testing
   }
 
   @Test func confirmationsPassInADebt() throws {
-    _ = try alice.ask(transaction())
+    _ = try alice.roundTrip(transaction())
     #expect(try admitted { cluster.redisCall(["12345678"], .confirmation) } == 20)
     #expect(try remainingTokens() == 0)
   }
 
   @Test(arguments: [false, true])
   func renewalsPassInADebtUpToTheRate(isNative: Bool) throws {
-    _ = try alice.ask(transaction())
+    _ = try alice.roundTrip(transaction())
     let renewal = TransactionOperation.renewLease(LeaseID(anchor: "a", number: 1))
     let write = Transaction(then: [renewal, .mutate("a", .put(value: "v"), .standard)])
     #expect(try admitted { cluster.mutation(.transaction(write)) } == 0)
@@ -101,7 +101,7 @@ import Testing
 
   @Test func theTypesOfAScannedPageTakeOneToken() throws {
     let types = (0..<256).map { "type k\($0)" }
-    #expect(try alice.ask(cluster.redisCall(types))?.redisLines.count == 256)
-    #expect(try alice.ask(cluster.redisCall(["get a"] + types[1...]))?.redisLines.count == 9)
+    #expect(try alice.roundTrip(cluster.redisCall(types))?.redisLines.count == 256)
+    #expect(try alice.roundTrip(cluster.redisCall(["get a"] + types[1...]))?.redisLines.count == 9)
   }
 }

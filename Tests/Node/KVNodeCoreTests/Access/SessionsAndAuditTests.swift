@@ -50,7 +50,7 @@ import Testing
         body: .mutate(keyspace: .default, key: "a", .put(value: "v")))
       var writer = ByteWriter()
       command.encode(into: &writer)
-      return try alice.ask(Request(.mutate(command, encoded: writer.take())))
+      return try alice.roundTrip(Request(.mutate(command, encoded: writer.take())))
     }
     let failure = try #require(try put(created: cluster.now.wallMilliseconds + 60_000)?.refusal)
     #expect(failure.reason == .createdAhead)
@@ -80,29 +80,31 @@ import Testing
   @Test func aRateLimitCoversAllConnectionsOfItsUser() throws {
     try admin.change(.limitRate(user: "alice", 10))
     let second = try TestConnection(cluster, certificate: "alice")
-    for _ in 0..<10 { #expect(try alice.ask(cluster.get("a"))?.refusal == nil) }
-    let failure = try #require(try second.ask(cluster.put("a", "v"))?.refusal)
+    for _ in 0..<10 { #expect(try alice.roundTrip(cluster.get("a"))?.refusal == nil) }
+    let failure = try #require(try second.roundTrip(cluster.put("a", "v"))?.refusal)
     #expect(failure.code == .resourceExhausted && failure.reason == .rateLimited)
     #expect(failure.notStarted && failure.retryAfter == .milliseconds(101))
     var end = cluster.mutation(.endSession, sequence: 0)
     end.group = GroupID(1)
-    for request in [Request(.map), end] { #expect(try alice.ask(request)?.refusal == nil) }
-    #expect(try admin.ask(cluster.get("a"))?.refusal == nil)
+    for request in [Request(.map), end] { #expect(try alice.roundTrip(request)?.refusal == nil) }
+    #expect(try admin.roundTrip(cluster.get("a"))?.refusal == nil)
     try cluster.run(milliseconds: 100)
-    #expect(try alice.ask(cluster.get("a"))?.refusal == nil)
-    #expect(try alice.ask(cluster.get("a"))?.refusal?.reason == .rateLimited)
+    #expect(try alice.roundTrip(cluster.get("a"))?.refusal == nil)
+    #expect(try alice.roundTrip(cluster.get("a"))?.refusal?.reason == .rateLimited)
   }
 
   @Test func actionsAndRefusalsAreRecordedWithoutSecrets() throws {
     let create = CommandBody.meta(.createKeyspace(name: "carts", mode: .cp))
-    for client in [admin, admin, alice] { _ = try client.ask(cluster.mutation(create)) }
-    for key in ["a-secret", "secret"] as [Bytes] { _ = try alice.ask(cluster.put(key, "secret")) }
+    for client in [admin, admin, alice] { _ = try client.roundTrip(cluster.mutation(create)) }
+    for key in ["a-secret", "secret"] as [Bytes] {
+      _ = try alice.roundTrip(cluster.put(key, "secret"))
+    }
     try admin.change(.grant("alice", [Grant(.read, .default, prefix: "secret")]))
     _ = try TestConnection(cluster, token: "secret")
     for action in [BackupRequest.Action.open, .renew, .close] {
-      _ = try admin.ask(Request(.backup(BackupRequest(attempt: 255, action))))
+      _ = try admin.roundTrip(Request(.backup(BackupRequest(attempt: 255, action))))
     }
-    _ = try admin.ask(Request(.status))
+    _ = try admin.roundTrip(Request(.status))
     #expect(
       audits.dropFirst() == [
         "admin keyspace_create [carts] succeeded", "admin keyspace_create [carts] failed",
@@ -118,7 +120,7 @@ import Testing
   @Test func refusalsBeyondTheLimitAreCounted() throws {
     cluster.nodes[0].audits = []
     for _ in 0..<AuditLimits.refusalsPerSecond + 5 { _ = try TestConnection(cluster) }
-    _ = try alice.ask(cluster.get("b"))
+    _ = try alice.roundTrip(cluster.get("b"))
     try cluster.run(milliseconds: 1_000)
     #expect(audits.count == AuditLimits.refusalsPerSecond + 2)
     #expect(audits.suffix(2) == ["alice get [default] denied", " suppressed [] unauthenticated"])

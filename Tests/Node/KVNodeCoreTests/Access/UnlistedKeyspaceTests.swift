@@ -26,7 +26,7 @@ import Testing
     for (keyspace, code) in expected {
       let put = cluster.mutation(.mutate(keyspace: keyspace, key: "k", .put(value: "v")))
       for request in [put, Request(.read(.get(keyspace: keyspace, key: "k")))] {
-        #expect(try app.ask(request)?.refusal?.code == code)
+        #expect(try app.roundTrip(request)?.refusal?.code == code)
       }
     }
   }

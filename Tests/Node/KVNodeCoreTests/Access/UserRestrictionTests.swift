@@ -21,30 +21,30 @@ import Testing
 
   /// The time until the user's next request is admitted, or 0.
   private func waitMilliseconds() throws -> UInt64 {
-    try alice.ask(cluster.get("a"))?.refusal?.retryAfter.milliseconds ?? 0
+    try alice.roundTrip(cluster.get("a"))?.refusal?.retryAfter.milliseconds ?? 0
   }
 
   @Test func aPipelineEndsWhenTheBucketIsEmpty() throws {
     try admin.change(.limitRate(user: "alice", 10))
     let lines = Array(repeating: "incr n", count: 200)
-    #expect(try alice.ask(cluster.redisCall(lines))?.redisLines.count == 10)
-    #expect(try alice.ask(cluster.redisCall(lines))?.refusal?.reason == .rateLimited)
+    #expect(try alice.roundTrip(cluster.redisCall(lines))?.redisLines.count == 10)
+    #expect(try alice.roundTrip(cluster.redisCall(lines))?.refusal?.reason == .rateLimited)
     try cluster.run(milliseconds: 300)
-    #expect(try alice.ask(cluster.redisCall(lines))?.redisLines.last == [":13"])
+    #expect(try alice.roundTrip(cluster.redisCall(lines))?.redisLines.last == [":13"])
   }
 
   @Test func commandsThatAPipelineDidNotReachAreFree() throws {
     try admin.change(.limitRate(user: "alice", 10))
     // Each of these scripts ends its job.
     let slow = cluster.redisCall(Array(repeating: "eval ping 0", count: 10))
-    #expect(try alice.ask(slow)?.redisLines.count == 1)
+    #expect(try alice.roundTrip(slow)?.redisLines.count == 1)
     let lines = Array(repeating: "incr n", count: 20)
-    #expect(try alice.ask(cluster.redisCall(lines))?.redisLines.count == 9)
+    #expect(try alice.roundTrip(cluster.redisCall(lines))?.redisLines.count == 9)
   }
 
   @Test(arguments: ["multi", "multi-get", "transaction", "read transaction", "history", "renewal"])
   func aBatchLargerThanTheBucketRunsAndIsPaidOff(kind: String) throws {
-    _ = try admin.ask(
+    _ = try admin.roundTrip(
       cluster.mutation(.meta(.createHistoryKeyspace(name: "h", retentionSeconds: 0))))
     let history = try #require(cluster.nodes[0].core.map.keyspace(named: "h")).id
     try cluster.run(milliseconds: 100)
@@ -64,21 +64,22 @@ import Testing
           .history(history, .operation(.transaction([], then: [], otherwise: deletes))))
       default: cluster.mutation(.history(history, .renew((1...12).map { HistoryLeaseID($0) })))
       }
-    #expect(try #require(try alice.ask(request)).refusal == nil)
+    #expect(try #require(try alice.roundTrip(request)).refusal == nil)
     #expect(try waitMilliseconds() == 301)
     try cluster.run(milliseconds: 300)
     #expect(try waitMilliseconds() == 0)
   }
 
   @Test func theLeaderRefusesTheScriptsOfADeniedUser() throws {
-    let digest = try #require(try alice.ask(cluster.redisCall(["script load time"]))).redisLines[0][
-      1]
+    let digest = try #require(try alice.roundTrip(cluster.redisCall(["script load time"])))
+      .redisLines[0][
+        1]
     let commands = [
       "eval time 0", "eval_ro time 0", "evalsha \(digest) 0", "evalsha_ro \(digest) 0",
       "script load time", "script exists \(digest)",
     ]
     func denials(_ client: TestConnection, _ lines: [String]) throws -> Int {
-      let replies = try #require(try client.ask(cluster.redisCall(lines))).redisLines
+      let replies = try #require(try client.roundTrip(cluster.redisCall(lines))).redisLines
       try #require(replies.count == lines.count)
       return replies.count {
         $0 == ["-NOPERM permission denied: the user 'alice' may not use scripts"]
@@ -87,15 +88,15 @@ import Testing
     try admin.change(.allowScripts(user: "alice", false))
     #expect(try denials(alice, commands + ["script flush", "incr n"]) == 7)
     #expect(try denials(admin, commands) == 0)
-    _ = try alice.ask(cluster.redisCall(["incr n", "eval time 0"], .transaction))
-    #expect(try alice.ask(cluster.redisCall(["incr n"]))?.redisLines == [[":2"]])
+    _ = try alice.roundTrip(cluster.redisCall(["incr n", "eval time 0"], .transaction))
+    #expect(try alice.roundTrip(cluster.redisCall(["incr n"]))?.redisLines == [[":2"]])
     try admin.change(.allowScripts(user: "alice", true))
     #expect(try denials(alice, commands) == 0)
   }
 
   @Test func olderClustersAndClientsGetNoDenial() throws {
     try admin.change(.allowScripts(user: "alice", false))
-    var reply = try #require(try admin.ask(Request(.access(.everyone))))
+    var reply = try #require(try admin.roundTrip(Request(.access(.everyone))))
     for (version, isShown) in [(ClusterVersion.fourth, true), (.third, false)] {
       OlderClients.adapt(&reply, to: version)
       guard case .admin(.access(let report)) = reply else { throw WireError.invalid("reply") }

@@ -31,7 +31,8 @@ struct AdmissionTests {
   private func put(_ keys: Range<Int>, _ cluster: TestCluster, at nodes: [Int]) throws -> [Int] {
     try keys.filter { number in
       for at in nodes {
-        if case .applied? = try cluster.ask(at, cluster.put(key(number), "1"), timeout: 1000) {
+        if case .applied? = try cluster.roundTrip(at, cluster.put(key(number), "1"), timeout: 1000)
+        {
           return true
         }
       }
@@ -43,7 +44,7 @@ struct AdmissionTests {
   private func lost(_ keys: [Int], _ cluster: TestCluster, at nodes: [Int]) throws -> [Int] {
     try keys.filter { number in
       for at in nodes {
-        let reply = try cluster.ask(at, cluster.get(key(number)), timeout: 500)
+        let reply = try cluster.roundTrip(at, cluster.get(key(number)), timeout: 500)
         if case .read(.record(let record), _)? = reply { return record == nil }
       }
       return false
@@ -82,7 +83,7 @@ struct AdmissionTests {
     #expect(cluster.nodes[2].replicas.isEmpty)
     let stalled = cluster.nodes[follower]
     stalled.isDiskStuck = false
-    for number in stalled.stuck { try stalled.give(.persisted(number), cluster.now) }
+    for number in stalled.stuck { try stalled.feed(.persisted(number), cluster.now) }
     try cluster.run(milliseconds: 10_000)
     #expect(try lost(acknowledged, cluster, at: [follower, 2]) == [])
     try cluster.restart(leader)

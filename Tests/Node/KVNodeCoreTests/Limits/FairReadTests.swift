@@ -79,7 +79,7 @@ import Testing
     let other = try light.send(read(kind))
     switch departure {
     case .cancellation: try cancel(streams)
-    case .disconnection: try node.give(.closed(heavy.id, isRefused: false), cluster.now)
+    case .disconnection: try node.feed(.closed(heavy.id, isRefused: false), cluster.now)
     case .deadline: try cluster.run(milliseconds: 70)
     }
     try node.releaseScans(cluster.now)
@@ -163,7 +163,7 @@ import Testing
     let batch = Request(.read(.multiGet(keyspace: Self.ap, keys: Array(keys.prefix(1024)))))
     let streams = try (0..<17).map { _ in try heavy.send(batch) }
     #expect(streams.map { heavy.reply(to: $0)?.refusal?.reason }.suffix(2) == [nil, .overloaded])
-    #expect(try light.ask(batch) == nil)
+    #expect(try light.roundTrip(batch) == nil)
   }
 
   // MARK: Writes that read ranges
@@ -197,7 +197,7 @@ import Testing
       3, deadline: departure == .deadline ? .milliseconds(50) : nil)
     switch departure {
     case .cancellation: try cancel(streams)
-    case .disconnection: try node.give(.closed(heavy.id, isRefused: false), cluster.now)
+    case .disconnection: try node.feed(.closed(heavy.id, isRefused: false), cluster.now)
     case .deadline: try cluster.run(milliseconds: 70)
     }
     try node.releaseDisk(cluster.now)
@@ -214,7 +214,7 @@ import Testing
       // Only the writes so far become durable.
       let last = try #require(node.stuck.last)
       try node.log.sync()
-      try node.give(.persisted(last, end: node.log.end), cluster.now)
+      try node.feed(.persisted(last, end: node.log.end), cluster.now)
       answered.append(successes(streams))
     }
     #expect(answered == [1, 3, 7, 15])

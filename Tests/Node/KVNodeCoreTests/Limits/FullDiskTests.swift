@@ -32,16 +32,16 @@ import Testing
     return (cluster, leader, (0..<3).filter { $0 != leader })
   }
 
-  private func ask(_ request: Request, _ cluster: TestCluster, of group: GroupID = GroupID(1))
+  private func roundTrip(_ request: Request, _ cluster: TestCluster, of group: GroupID = GroupID(1))
     throws -> Reply?
   {
-    try cluster.ask(try #require(cluster.leader(of: group)), request, timeout: 2_000)
+    try cluster.roundTrip(try #require(cluster.leader(of: group)), request, timeout: 2_000)
   }
 
   private func isApplied(_ request: Request, _ cluster: TestCluster, of group: GroupID = GroupID(1))
     throws -> Bool
   {
-    if case .applied? = try ask(request, cluster, of: group) { true } else { false }
+    if case .applied? = try roundTrip(request, cluster, of: group) { true } else { false }
   }
 
   private func delete(_ cluster: TestCluster) -> Request {
@@ -82,9 +82,9 @@ import Testing
       cluster.mutation(.mutate(keyspace: .default, key: "n", .add(delta: 1))),
       cluster.mutation(.mutate(keyspace: .sagas, key: "s", .put(value: start.encoded))),
     ] {
-      #expect(try ask(request, cluster)?.diskFullReason == .malformed)
+      #expect(try roundTrip(request, cluster)?.diskFullReason == .malformed)
     }
-    guard case .read(.record(_?), _)? = try ask(cluster.get("old"), cluster) else {
+    guard case .read(.record(_?), _)? = try roundTrip(cluster.get("old"), cluster) else {
       throw QuorumTests.TestFailure("the read failed")
     }
     #expect(try isApplied(delete(cluster), cluster))
@@ -143,7 +143,7 @@ import Testing
   @Test func aLeaderWithSpaceRefusesPutsIfAMajorityIsFull() throws {
     let (cluster, _, followers) = try cluster()
     try cluster.fill(followers, to: .full)
-    #expect(try ask(cluster.put("new", "1"), cluster)?.diskFullReason == .malformed)
+    #expect(try roundTrip(cluster.put("new", "1"), cluster)?.diskFullReason == .malformed)
     #expect(try isApplied(delete(cluster), cluster))
     try cluster.fill([followers[0]], to: .ample)
     #expect(try isApplied(cluster.put("new", "1"), cluster))
@@ -153,7 +153,7 @@ import Testing
     let (cluster, _, followers) = try cluster(isHeld: true)
     try cluster.fill(followers, to: .full)
     #expect(try isApplied(cluster.put("new", "1"), cluster))
-    let failure = try QuorumTests.failure(try ask(cluster.put("new", "2"), cluster))
+    let failure = try QuorumTests.failure(try roundTrip(cluster.put("new", "2"), cluster))
     #expect(failure.code == .resourceExhausted && failure.notStarted)
     #expect(try isApplied(delete(cluster), cluster))
     try cluster.fill(followers, to: .ample)
@@ -173,9 +173,9 @@ import Testing
   func aLeaderWithoutAReserveCannotFillAFollower(_ room: CatchUpRoom, isOlder: Bool) throws {
     var bench = WorkerBench()
     let pair = ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.own, WorkerBench.other])
-    bench.give(.addReplica(group, WorkerBench.own, pair))
-    bench.give(.disk(.critical, room, reserveBytes: 0))
-    bench.give(.peersWithoutReserve(isOlder ? [WorkerBench.other.node] : []))
+    bench.feed(.addReplica(group, WorkerBench.own, pair))
+    bench.feed(.disk(.critical, room, reserveBytes: 0))
+    bench.feed(.peersWithoutReserve(isOlder ? [WorkerBench.other.node] : []))
     var writer = ByteWriter()
     Command(session: .none, body: .mutate(keyspace: .default, key: "k", .put(value: "1")))
       .encode(into: &writer)
@@ -193,7 +193,7 @@ import Testing
       return bench.report?.last == put.index
     }
     #expect(try isStored() == (!isOlder || room != .exhausted))
-    bench.give(.disk(.critical, .dropsOnly, reserveBytes: 0))
+    bench.feed(.disk(.critical, .dropsOnly, reserveBytes: 0))
     #expect(try isStored())
   }
 
@@ -226,8 +226,8 @@ import Testing
     try cluster.fill([followers[0]], to: .full)
     #expect(try isApplied(cluster.put("new", "1"), cluster))
     try cluster.setDown(followers[1])
-    #expect(try cluster.ask(leader, cluster.put("new", "2"))?.diskFullReason == .overloaded)
-    guard case .applied? = try cluster.ask(leader, delete(cluster), timeout: 1_000) else {
+    #expect(try cluster.roundTrip(leader, cluster.put("new", "2"))?.diskFullReason == .overloaded)
+    guard case .applied? = try cluster.roundTrip(leader, delete(cluster), timeout: 1_000) else {
       throw QuorumTests.TestFailure("the delete failed")
     }
   }
@@ -240,14 +240,14 @@ import Testing
     let start = SagaRequest.start(plan).encoded
     cluster.nodes[leader].isDiskStuck = true
     let request = cluster.mutation(.mutate(keyspace: .sagas, key: "s", .put(value: start)))
-    #expect(try cluster.ask(leader, request) == nil)
+    #expect(try cluster.roundTrip(leader, request) == nil)
     for node in cluster.nodes {
       node.volumes = [Volume(.state, totalBytes: 400 << 20, freeBytes: 80 << 20)]
     }
     try cluster.run(milliseconds: 20)
     try cluster.nodes[leader].releaseDisk(cluster.now)
     try cluster.run(milliseconds: 10_000)
-    guard case .read(.record(let record?), _)? = try ask(cluster.get("b"), cluster) else {
+    guard case .read(.record(let record?), _)? = try roundTrip(cluster.get("b"), cluster) else {
       throw QuorumTests.TestFailure("the last step did not take effect")
     }
     #expect(record.value == "1")

@@ -47,7 +47,7 @@ import Testing
     node.isDiskStuck = false
     let last = try #require(node.stuck.last)
     try node.log.sync()
-    try node.give(.persisted(last), cluster.now)
+    try node.feed(.persisted(last), cluster.now)
     try cluster.run(milliseconds: 200)
     let largest = try #require(node.persistSizes.max())
     #expect(
@@ -83,9 +83,9 @@ import Testing
     // After the stall, the node applies all proposals and accepts new ones.
     node.isDiskStuck = false
     try node.log.sync()
-    try node.give(.persisted(try #require(node.stuck.last)), cluster.now)
+    try node.feed(.persisted(try #require(node.stuck.last)), cluster.now)
     try cluster.run(milliseconds: 500)
-    guard case .applied? = try cluster.ask(0, cluster.put("again", "1"), timeout: 200) else {
+    guard case .applied? = try cluster.roundTrip(0, cluster.put("again", "1"), timeout: 200) else {
       Issue.record("the node no longer serves requests")
       return
     }
@@ -109,7 +109,7 @@ import Testing
     node.isDiskStuck = false
     node.applySizes = []
     try node.log.sync()
-    try node.give(.persisted(try #require(node.stuck.last)), cluster.now)
+    try node.feed(.persisted(try #require(node.stuck.last)), cluster.now)
     try cluster.run(milliseconds: 500)
     let largest = try #require(node.applySizes.max())
     // The last apply request of a turn may exceed the limit by one entry.
@@ -133,7 +133,7 @@ import Testing
     for attempt in 0..<1_000 where applied < 3 * keys.count {
       let key = keys[applied % keys.count]
       let leader = cluster.leader(of: key) ?? attempt % 2
-      let reply = try cluster.ask(leader, cluster.put(key, Self.mebibyte), timeout: 100)
+      let reply = try cluster.roundTrip(leader, cluster.put(key, Self.mebibyte), timeout: 100)
       if case .applied? = reply { applied += 1 } else { try cluster.run(milliseconds: 20) }
     }
     #expect(applied == 3 * keys.count)
@@ -143,7 +143,7 @@ import Testing
     let stuck = follower.stuckBytes
     let writes = follower.persistSizes.count
     try follower.log.sync()
-    try follower.give(.persisted(try #require(follower.stuck.last)), cluster.now)
+    try follower.feed(.persisted(try #require(follower.stuck.last)), cluster.now)
     let held = follower.persistSizes[writes...].reduce(stuck, +)
     #expect(
       held <= MemoryLimits().undurableBytes + 2 * Limits.valueBytes,

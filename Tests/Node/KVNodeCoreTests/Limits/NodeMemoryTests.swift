@@ -106,7 +106,7 @@ import Testing
     try #require(own.count >= 8)
     for key in own {
       let value = Bytes([UInt8](repeating: 7, count: Limits.valueBytes))
-      let done = try cluster.ask(0, cluster.put(key, value), timeout: 200)
+      let done = try cluster.roundTrip(0, cluster.put(key, value), timeout: 200)
       guard case .applied? = done else {
         Issue.record("the put failed: \(String(describing: done))")
         return

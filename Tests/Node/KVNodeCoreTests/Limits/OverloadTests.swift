@@ -21,7 +21,7 @@ import Testing
     for _ in 0..<milliseconds / 10 {
       try cluster.run(milliseconds: 10)
       for at in nodes {
-        failures.append(try QuorumTests.failure(try cluster.ask(at, cluster.put("a", "1"))))
+        failures.append(try QuorumTests.failure(try cluster.roundTrip(at, cluster.put("a", "1"))))
       }
     }
     return failures

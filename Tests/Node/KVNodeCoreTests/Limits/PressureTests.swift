@@ -19,11 +19,11 @@ import Testing
 
   @Test func nothingIsAppliedUnderPressure() throws {
     var bench = WorkerBench()
-    bench.give(.addReplica(GroupID(1), WorkerBench.own, WorkerBench.alone))
+    bench.feed(.addReplica(GroupID(1), WorkerBench.own, WorkerBench.alone))
     bench.lead()
     let waiting = bench.put()
     let (_, batch) = bench.endTurn()
-    bench.give(.pressure(true))
+    bench.feed(.pressure(true))
     bench.persisted(batch)
     let refused = bench.put()
     for _ in 0..<3 {
@@ -34,7 +34,7 @@ import Testing
       #expect(report.commit == report.last && report.applied < report.commit)
       bench.tick()
     }
-    bench.give(.pressure(false))
+    bench.feed(.pressure(false))
     bench.tick()
     let (asked, _) = bench.endTurn()
     #expect(asked.applies.count == 1)
@@ -48,19 +48,19 @@ import Testing
   @Test func aChunkOfASnapshotIsNotInstalledUnderPressure() throws {
     var bench = WorkerBench()
     _ = try bench.beginInstall()
-    bench.give(.pressure(true))
+    bench.feed(.pressure(true))
     #expect(try !bench.receiveChunk())
-    bench.give(.pressure(false))
+    bench.feed(.pressure(false))
     #expect(try bench.receiveChunk())
   }
 
   @Test func theDriversGaugeSignalsPressure() throws {
     let cluster = try TestCluster(nodes: 1)
     try cluster.run(milliseconds: 1_000)
-    try cluster.nodes[0].give(.tick(NodeGauges(isUnderPressure: true)), cluster.now)
-    expectOverloaded(try cluster.ask(0, cluster.put("a", "1")))
-    try cluster.nodes[0].give(.tick(NodeGauges(isUnderPressure: false)), cluster.now)
-    guard case .applied? = try cluster.ask(0, cluster.put("a", "1")) else {
+    try cluster.nodes[0].feed(.tick(NodeGauges(isUnderPressure: true)), cluster.now)
+    expectOverloaded(try cluster.roundTrip(0, cluster.put("a", "1")))
+    try cluster.nodes[0].feed(.tick(NodeGauges(isUnderPressure: false)), cluster.now)
+    guard case .applied? = try cluster.roundTrip(0, cluster.put("a", "1")) else {
       Issue.record("refused without pressure")
       return
     }

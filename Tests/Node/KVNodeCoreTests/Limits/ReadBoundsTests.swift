@@ -34,11 +34,11 @@ import Testing
 
   @Test func aLeaderRefusesAnIndexBeyondItsLog() throws {
     let (cluster, leader) = try cluster()
-    _ = try cluster.ask(leader, cluster.put("a", "1"), timeout: 200)
+    _ = try cluster.roundTrip(leader, cluster.put("a", "1"), timeout: 200)
     var request = cluster.get("a", .session)
     request.deadline = .seconds(3_600)
     request.after = LogIndex(1_000_000)
-    let reply = try cluster.ask(leader, request, timeout: 300)
+    let reply = try cluster.roundTrip(leader, request, timeout: 300)
     guard case .failed(let failure)? = reply else {
       Issue.record("the read still waits: \(String(describing: reply))")
       return
@@ -49,7 +49,7 @@ import Testing
     let last = try #require(
       cluster.nodes[leader].report(cluster.group(of: "a"), cluster.now)?.last)
     request.after = last
-    guard case .read? = try cluster.ask(leader, request, timeout: 300) else {
+    guard case .read? = try cluster.roundTrip(leader, request, timeout: 300) else {
       Issue.record("the last entry was refused")
       return
     }
@@ -62,7 +62,7 @@ import Testing
     var request = cluster.get("a", .session)
     request.deadline = .milliseconds(200)
     request.after = LogIndex(1_000)
-    guard case .failed(let failure)? = try cluster.ask(leader, request, timeout: 1_000) else {
+    guard case .failed(let failure)? = try cluster.roundTrip(leader, request, timeout: 1_000) else {
       Issue.record("the read did not fail without a majority")
       return
     }
@@ -98,7 +98,7 @@ import Testing
     for stream in 0..<100 {
       try cluster.send(follower, stream: UInt32(stream), scan(group, after: 99_999, seconds: 1))
     }
-    try cluster.nodes[follower].give(.closed(Self.client, isRefused: false), cluster.now)
+    try cluster.nodes[follower].feed(.closed(Self.client, isRefused: false), cluster.now)
     try cluster.run(milliseconds: 2_000)
     let answers = cluster.nodes[follower].replies.count
     #expect(

@@ -32,10 +32,10 @@ import Testing
       ClientID(createdMilliseconds: cluster.now.wallMilliseconds + ahead, random: ahead)
     }
     let bound = Limits.creationAheadMilliseconds
-    #expect(isWritten(try cluster.ask(leader, put("a", by: client(bound)), timeout: 100)))
+    #expect(isWritten(try cluster.roundTrip(leader, put("a", by: client(bound)), timeout: 100)))
     let before = cluster.nodes[leader].report(GroupID(1), cluster.now)?.last
     let now = cluster.now.wallMilliseconds
-    let reply = try cluster.ask(leader, put("a", by: client(bound + 1)))
+    let reply = try cluster.roundTrip(leader, put("a", by: client(bound + 1)))
     guard case .failed(let failure)? = reply else {
       Issue.record("\(String(describing: reply))")
       return
@@ -44,7 +44,7 @@ import Testing
     #expect(failure.renewAt == now && failure.message.contains("clock"))
     #expect(cluster.nodes[leader].report(GroupID(1), cluster.now)?.last == before)
     let renewed = ClientID(createdMilliseconds: failure.renewAt, random: 1)
-    #expect(isWritten(try cluster.ask(leader, put("a", by: renewed), timeout: 100)))
+    #expect(isWritten(try cluster.roundTrip(leader, put("a", by: renewed), timeout: 100)))
   }
 
   /// A request to end a session is malformed unless it names a group.
@@ -53,24 +53,24 @@ import Testing
     try cluster.run(milliseconds: 300)
     let leader = try #require(cluster.leader(of: "a"))
     let client = ClientID(createdMilliseconds: cluster.now.wallMilliseconds, random: 5)
-    #expect(isWritten(try cluster.ask(leader, put("a", by: client), timeout: 100)))
+    #expect(isWritten(try cluster.roundTrip(leader, put("a", by: client), timeout: 100)))
     let command = Command(
       session: SessionStamp(client: client, sequence: 0, lowestUnacknowledged: 0),
       body: .endSession)
     var writer = ByteWriter()
     command.encode(into: &writer)
     var request = Request(.mutate(command, encoded: writer.take()))
-    guard case .failed(let failure)? = try cluster.ask(leader, request) else {
+    guard case .failed(let failure)? = try cluster.roundTrip(leader, request) else {
       Issue.record("a request without a group was accepted")
       return
     }
     #expect(failure.reason == .malformed)
     request.group = cluster.group(of: "a")
-    guard case .applied(.done, _)? = try cluster.ask(leader, request, timeout: 100) else {
+    guard case .applied(.done, _)? = try cluster.roundTrip(leader, request, timeout: 100) else {
       Issue.record("the session did not end")
       return
     }
-    let late = try cluster.ask(leader, put("a", by: client, sequence: 2), timeout: 100)
+    let late = try cluster.roundTrip(leader, put("a", by: client, sequence: 2), timeout: 100)
     guard case .applied(.sequenceTooLow, _)? = late else {
       Issue.record("\(String(describing: late))")
       return
@@ -98,7 +98,7 @@ import Testing
       let correct = ClientID(
         createdMilliseconds: cluster.now.wallMilliseconds, random: 1_000_000 + round)
       let leader = try #require(cluster.leader(of: key))
-      let reply = try cluster.ask(leader, put(key, by: correct), timeout: 200)
+      let reply = try cluster.roundTrip(leader, put(key, by: correct), timeout: 200)
       #expect(isWritten(reply), "round \(round), \(ahead) ms ahead: \(String(describing: reply))")
       try cluster.restart(0)
       try cluster.run(milliseconds: 1_000)

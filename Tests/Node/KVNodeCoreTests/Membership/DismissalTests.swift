@@ -17,19 +17,19 @@ import Testing
   private func cluster() throws -> (TestCluster, TestNode) {
     let cluster = try TestCluster(nodes: 4, partitions: 2)
     try cluster.run(milliseconds: 3000)
-    _ = try cluster.ask(3, cluster.get("a"))
+    _ = try cluster.roundTrip(3, cluster.get("a"))
     return (cluster, cluster.nodes[3])
   }
 
   @Test func aRemovedNodeDismissesItsClientsBeforeItExits() throws {
     let (cluster, node) = try cluster()
     let meta = try #require(cluster.leader(of: .meta))
-    _ = try cluster.ask(meta, cluster.mutation(.meta(.removeMember(NodeID(4)))), timeout: 500)
+    _ = try cluster.roundTrip(meta, cluster.mutation(.meta(.removeMember(NodeID(4)))), timeout: 500)
     for _ in 0..<2000 where !node.core.hasLeft { try cluster.run(milliseconds: 10) }
     #expect(node.core.hasLeft && node.fatal == nil && node.sentAway.contains(client))
 
     // Requests in flight still get a reply, but new clients are refused.
-    guard case .failed(let failure)? = try cluster.ask(3, cluster.put("a", "1")) else {
+    guard case .failed(let failure)? = try cluster.roundTrip(3, cluster.put("a", "1")) else {
       throw QuorumTests.TestFailure("not refused")
     }
     #expect(failure.notStarted)
@@ -43,8 +43,8 @@ import Testing
     try cluster.run(milliseconds: 3000)
     let node = cluster.nodes[0]
     node.isDiskStuck = true
-    _ = try cluster.ask(0, cluster.put("a", "1"))
-    try node.give(.shutdown, cluster.now)
+    _ = try cluster.roundTrip(0, cluster.put("a", "1"))
+    try node.feed(.shutdown, cluster.now)
     try cluster.run(milliseconds: 4000)
     #expect(!node.sentAway.contains(client))
     try cluster.run(milliseconds: 2000)
@@ -54,11 +54,11 @@ import Testing
   @Test(.fullOnly, arguments: [true, false])
   func aShutdownWaitsUpToASecondForClientsToDisconnect(hangsUp: Bool) throws {
     let (cluster, node) = try cluster()
-    try node.give(.shutdown, cluster.now)
+    try node.feed(.shutdown, cluster.now)
     try cluster.run(milliseconds: 500)
     #expect(node.sentAway.contains(client) && !node.core.isDrained)
     if hangsUp {
-      try node.give(.closed(client, isRefused: false), cluster.now)
+      try node.feed(.closed(client, isRefused: false), cluster.now)
     } else {
       try cluster.run(milliseconds: 1000)
     }

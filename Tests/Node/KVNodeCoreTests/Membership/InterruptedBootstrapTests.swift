@@ -20,7 +20,7 @@ import Testing
       #expect(node.fatal == nil)
     }
     let isServed = try cluster.nodes.indices.contains { at in
-      if case .applied? = try cluster.ask(at, cluster.put("a", "1"), timeout: 200) {
+      if case .applied? = try cluster.roundTrip(at, cluster.put("a", "1"), timeout: 200) {
         true
       } else {
         false
@@ -68,7 +68,7 @@ import Testing
     }
     cluster.nodes[0].isDiskStuck = false
     for number in cluster.nodes[0].stuck {
-      try cluster.nodes[0].give(.persisted(number), cluster.now)
+      try cluster.nodes[0].feed(.persisted(number), cluster.now)
     }
     try cluster.run(milliseconds: 2_000)
     #expect(cluster.nodes[1].map.isBootstrapped)
@@ -85,7 +85,7 @@ import Testing
     for node in cluster.nodes { #expect(node.replicas == [.meta]) }
     for node in cluster.nodes {
       node.isDiskStuck = false
-      for number in node.stuck { try node.give(.persisted(number), cluster.now) }
+      for number in node.stuck { try node.feed(.persisted(number), cluster.now) }
     }
     for _ in 0..<200 {
       try cluster.run(milliseconds: 10)

@@ -16,7 +16,7 @@ import Testing
   /// Returns node 1's replica in a group of two, whose preferred leader is node 2.
   private func follower() throws -> WorkerBench {
     var bench = WorkerBench()
-    bench.give(
+    bench.feed(
       .addReplica(
         group, WorkerBench.own,
         ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other, WorkerBench.own])))

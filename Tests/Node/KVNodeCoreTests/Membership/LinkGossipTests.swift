@@ -69,9 +69,9 @@ import Testing
     let suspected = try cluster.time(within: 2000) {
       // The first node sees progress on its outbound link, and the second on its inbound link.
       for end in cluster.transports.ends(of: 0) where end.connection.rawValue >= 1 << 63 {
-        try cluster.nodes[0].give(.progressed(end.connection), cluster.now)
+        try cluster.nodes[0].feed(.progressed(end.connection), cluster.now)
         let other = try #require(cluster.transports.others[end])
-        try cluster.nodes[1].give(.progressed(other.connection), cluster.now)
+        try cluster.nodes[1].feed(.progressed(other.connection), cluster.now)
       }
       return !cluster.areAllUp
     }
@@ -103,7 +103,7 @@ import Testing
     var joiner = TestCluster.configuration(4, of: 4, partitions: 1)
     let member = MemberRecord(node: joiner.node, directoryID: 0, address: joiner.address)
     let leader = try #require(cluster.leader(of: .meta))
-    _ = try cluster.ask(leader, cluster.mutation(.meta(.addMember(member))), timeout: 1000)
+    _ = try cluster.roundTrip(leader, cluster.mutation(.meta(.addMember(member))), timeout: 1000)
     // The others declare the new member down before it starts.
     try cluster.run(milliseconds: 2500)
     let map = cluster.nodes[leader].core.map

@@ -66,7 +66,7 @@ import Testing
       cluster.mutation(.meta(.createKeyspace(name: "carts", mode: .cp))),
     ]
     for request in requests {
-      let refusal = try #require(failure(try cluster.ask(0, request)), "\(request.body)")
+      let refusal = try #require(failure(try cluster.roundTrip(0, request)), "\(request.body)")
       #expect(refusal.reason == .starting && refusal.notStarted)
       #expect(refusal.retryAfter > .zero)
       let missing =
@@ -74,8 +74,8 @@ import Testing
         + "n3 (connection refused at 127.0.0.1:7403)"
       #expect(refusal.message.contains(isAlone ? missing : "is bootstrapping"))
     }
-    guard case .admin(.health(let health))? = try cluster.ask(0, Request(.health)),
-      case .admin(.status(let report))? = try cluster.ask(0, Request(.status))
+    guard case .admin(.health(let health))? = try cluster.roundTrip(0, Request(.health)),
+      case .admin(.status(let report))? = try cluster.roundTrip(0, Request(.status))
     else {
       Issue.record("status and health are not served")
       return
@@ -114,7 +114,7 @@ import Testing
     #expect(before.members.allSatisfy { $0.directoryID == UInt64($0.node.rawValue) * 1000 })
     #expect(cluster.nodes.allSatisfy { $0.map == before })
     let at = try #require(cluster.leader(of: .meta))
-    let made = try cluster.ask(
+    let made = try cluster.roundTrip(
       at, cluster.mutation(.meta(.createKeyspace(name: "carts", mode: .cp))), timeout: 200)
     #expect(isApplied(made))
     try cluster.run(milliseconds: 200)
@@ -131,7 +131,7 @@ import Testing
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 500)
     let leader = try #require(cluster.leader(of: "a"))
-    #expect(isApplied(try cluster.ask(leader, cluster.put("a", "1"), timeout: 200)))
+    #expect(isApplied(try cluster.roundTrip(leader, cluster.put("a", "1"), timeout: 200)))
     try cluster.run(milliseconds: 100)
     let map = cluster.nodes[2].map
     try cluster.restart(2) {
@@ -152,7 +152,7 @@ import Testing
     // differently.
     for at in 0..<40 {
       let key = Bytes("k\(at)")
-      guard case .read(_, let receipt)? = try cluster.ask(2, cluster.get(key, .stale)) else {
+      guard case .read(_, let receipt)? = try cluster.roundTrip(2, cluster.get(key, .stale)) else {
         Issue.record("\(key) is not served")
         continue
       }
@@ -178,7 +178,7 @@ import Testing
     }
     try cluster.run(milliseconds: 2_000)
     let leader = try #require(cluster.leader(of: "a"))
-    #expect(isApplied(try cluster.ask(leader, cluster.put("a", "1"), timeout: 200)))
+    #expect(isApplied(try cluster.roundTrip(leader, cluster.put("a", "1"), timeout: 200)))
     for node in cluster.nodes { #expect(node.map == map) }
   }
 
@@ -214,7 +214,7 @@ import Testing
       #expect(replica.applied == other.applied && replica.digest == other.digest)
     }
     let leader = try #require(cluster.leader(of: "a"))
-    #expect(isApplied(try cluster.ask(leader, cluster.put("a", "1"), timeout: 200)))
+    #expect(isApplied(try cluster.roundTrip(leader, cluster.put("a", "1"), timeout: 200)))
   }
 
   // MARK: Addresses
@@ -236,7 +236,7 @@ import Testing
         #expect(peers.allSatisfy { $0.link == .connected })
       }
       // Clients get the new address from the current map.
-      guard case .map(let view)? = try cluster.ask(at, Request(.map)) else {
+      guard case .map(let view)? = try cluster.roundTrip(at, Request(.map)) else {
         Issue.record("no map")
         return
       }

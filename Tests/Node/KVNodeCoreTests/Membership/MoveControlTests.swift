@@ -15,7 +15,7 @@ import Testing
   private func change(_ cluster: TestCluster, _ command: MetaCommand) throws {
     let up = try #require(cluster.isDown.firstIndex(of: false))
     let meta = try #require(cluster.leader(of: .meta, seenBy: up))
-    let reply = try cluster.ask(meta, cluster.mutation(.meta(command)), timeout: 500)
+    let reply = try cluster.roundTrip(meta, cluster.mutation(.meta(command)), timeout: 500)
     guard case .applied(.done, _) = reply else {
       throw QuorumTests.TestFailure("\(String(describing: reply))")
     }
@@ -42,7 +42,7 @@ import Testing
     let (cluster, leader, leaver, spare) = try cluster(mode)
     let value = Bytes([UInt8](repeating: 1, count: 128 << 10))
     for key in 0..<48 {
-      _ = try cluster.ask(leader, cluster.put(Bytes("k\(key)"), value), timeout: 500)
+      _ = try cluster.roundTrip(leader, cluster.put(Bytes("k\(key)"), value), timeout: 500)
     }
     try cluster.run(milliseconds: 500)
     try change(cluster, .limitMoves(atOnce: 0, bytesPerSecond: 1 << 20))
@@ -75,7 +75,7 @@ import Testing
     cluster.nodes[late].holdsApplies = true
     for _ in 0..<1000 where set.move != nil { try cluster.run(milliseconds: 10) }
     let before = rounds
-    _ = try QuorumTests.receipt(try cluster.ask(leader, cluster.put("a", "1"), timeout: 500))
+    _ = try QuorumTests.receipt(try cluster.roundTrip(leader, cluster.put("a", "1"), timeout: 500))
     try cluster.run(milliseconds: 5000)
     #expect(set.move == nil && cluster.nodes[late].core.map.replicaSets[1].move != nil)
     #expect(rounds == before)

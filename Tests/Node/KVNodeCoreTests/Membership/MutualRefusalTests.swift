@@ -62,7 +62,7 @@ import Testing
     #expect(fenced == [false, false, true])
     #expect(cluster.nodes[2].fatal?.contains("older copy") == true)
     let leader = try #require(cluster.leader(of: "a"))
-    let reply = try #require(try cluster.ask(leader, cluster.put("a", "1")))
+    let reply = try #require(try cluster.roundTrip(leader, cluster.put("a", "1")))
     if case .failed = reply { Issue.record("\(reply)") }
   }
 

@@ -41,7 +41,7 @@ import Testing
     // The node recovered its replicas instead of creating them again.
     #expect(cluster.nodes[0].begun.isEmpty)
     let leader = try #require(cluster.leader(of: "a"))
-    guard case .applied? = try cluster.ask(leader, cluster.put("a", "1"), timeout: 200) else {
+    guard case .applied? = try cluster.roundTrip(leader, cluster.put("a", "1"), timeout: 200) else {
       Issue.record("the cluster does not serve")
       return
     }
@@ -51,14 +51,14 @@ import Testing
     let cluster = try TestCluster(down: 1..<3)
     try cluster.run(milliseconds: 1_000)
     #expect(cluster.nodes[0].replicas.isEmpty)
-    guard case .admin(.health(let alone))? = try cluster.ask(0, Request(.health)) else {
+    guard case .admin(.health(let alone))? = try cluster.roundTrip(0, Request(.health)) else {
       Issue.record("health is not served")
       return
     }
     #expect(alone.groups == 0 && !alone.isReady)
     for at in 1..<3 { try cluster.setUp(at) }
     try cluster.run(milliseconds: 1_000)
-    guard case .admin(.health(let formed))? = try cluster.ask(0, Request(.health)) else {
+    guard case .admin(.health(let formed))? = try cluster.roundTrip(0, Request(.health)) else {
       Issue.record("health is not served")
       return
     }
@@ -66,8 +66,8 @@ import Testing
   }
 
   private func waiting(_ cluster: TestCluster, _ at: Int) throws -> String {
-    guard case .admin(.status(let report))? = try cluster.ask(at, Request(.status)),
-      case .admin(.health(let health))? = try cluster.ask(at, Request(.health))
+    guard case .admin(.status(let report))? = try cluster.roundTrip(at, Request(.status)),
+      case .admin(.health(let health))? = try cluster.roundTrip(at, Request(.health))
     else {
       Issue.record("status and health are not served")
       return ""
@@ -86,7 +86,7 @@ import Testing
           + "n3 (connection refused at 127.0.0.1:7403)"),
       "\(alone)")
     // Refused clients get the same text, and the node logs it once.
-    guard case .failed(let failure)? = try cluster.ask(0, cluster.get("a")) else {
+    guard case .failed(let failure)? = try cluster.roundTrip(0, cluster.get("a")) else {
       Issue.record("the get was not refused")
       return
     }
@@ -167,7 +167,7 @@ import Testing
     let other = (leader + 2) % 3
     try cluster.setDown(slow)
     try cluster.run(milliseconds: 1_000)
-    _ = try cluster.ask(leader, cluster.put("a", "1"), timeout: 200)
+    _ = try cluster.roundTrip(leader, cluster.put("a", "1"), timeout: 200)
     try cluster.restart(slow)
     cluster.nodes[slow].holdsApplies = true
     try cluster.run(milliseconds: 1_000)
@@ -198,7 +198,7 @@ import Testing
     let leader = try #require(cluster.leader(of: "a"))
     var request = cluster.put("a", "1")
     request.consistency = level
-    let reply = try cluster.ask(leader, request, timeout: 500)
+    let reply = try cluster.roundTrip(leader, request, timeout: 500)
     switch level {
     case .linearizable, .quorum:
       guard case .applied(.written, let receipt)? = reply else {
@@ -221,7 +221,7 @@ import Testing
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 1_000)
     let leader = try #require(cluster.leader(of: "a"))
-    let reply = try cluster.ask(leader, cluster.get("a", level), timeout: 500)
+    let reply = try cluster.roundTrip(leader, cluster.get("a", level), timeout: 500)
     switch level {
     case .linearizable, .quorum, .session, .stale:
       guard case .read(.record, _)? = reply else {

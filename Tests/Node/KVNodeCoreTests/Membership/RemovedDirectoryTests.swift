@@ -124,14 +124,14 @@ import Testing
       $0.defaultMode = .ap
     }
     try cluster.run(milliseconds: 3000)
-    for at in 0..<4 { _ = try cluster.ask(at, Request(.upgrade(.release))) }
+    for at in 0..<4 { _ = try cluster.roundTrip(at, Request(.upgrade(.release))) }
     try cluster.run(milliseconds: 500)
     #expect(cluster.nodes[0].core.map.version == .first)
     for command in [.removeMember(NodeID(5)), .replaceMember(NodeID(5), directoryID: 0)]
       as [MetaCommand]
     {
       let leader = try #require(cluster.leader(of: GroupID.meta))
-      _ = try cluster.ask(leader, cluster.mutation(.meta(command)), timeout: 100)
+      _ = try cluster.roundTrip(leader, cluster.mutation(.meta(command)), timeout: 100)
       try cluster.run(milliseconds: 1000)
       #expect(cluster.nodes[0].core.map.version == .newest)
     }

@@ -45,7 +45,7 @@ import Testing
     func compactions(flushed index: UInt64) -> Int {
       let flushed = FlushedGroup(
         group: group, index: LogIndex(index), firstForFollowers: nil, firstForTransfers: nil)
-      bench.give(.flushed([flushed]))
+      bench.feed(.flushed([flushed]))
       return bench.endTurn().asked.compactions.count
     }
     #expect(compactions(flushed: 4) == 0)

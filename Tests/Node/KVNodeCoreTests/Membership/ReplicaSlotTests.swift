@@ -27,14 +27,14 @@ import Testing
 
   @Test func aNewReplicaStartsWithAResetRecordAndAnEmptyState() throws {
     var bench = WorkerBench()
-    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
+    bench.feed(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     let (asked, batch) = bench.endTurn()
     let records = try #require(batch?.records)
     #expect(records.first.map { isRecord($0, "reset") } == true)
     #expect(asked.creations.map(\.group) == [group])
     #expect(asked.creations.map(\.generation) == [Generation(1)])
     // Adding an existing replica has no effect.
-    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
+    bench.feed(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     let (again, none) = bench.endTurn()
     #expect(again.creations.isEmpty && none == nil)
     bench.lead()
@@ -42,7 +42,7 @@ import Testing
 
   @Test func pendingRequestsOfARemovedReplicaFail() throws {
     var bench = WorkerBench()
-    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
+    bench.feed(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     bench.lead()
     let opened = bench.get(.stale)
     let (asked, _) = bench.endTurn()
@@ -84,7 +84,7 @@ import Testing
 
   @Test func theStateIsDeletedOnceTheRemovalIsDurable() throws {
     var bench = WorkerBench()
-    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
+    bench.feed(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     bench.lead()
     bench.remove(group)
     let (asked, batch) = bench.endTurn()
@@ -99,11 +99,11 @@ import Testing
   /// The next replica has already created its state, which the earlier removal must not delete.
   @Test func aRemovalKeepsTheStateOfTheNextReplica() throws {
     var bench = WorkerBench()
-    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
+    bench.feed(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     bench.lead()
     bench.remove(group)
     let (_, removal) = bench.endTurn()
-    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
+    bench.feed(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     let (asked, _) = bench.endTurn()
     // The new generation separates its state from that of the earlier replica.
     #expect(asked.creations.map(\.generation) == [Generation(2)])
@@ -113,7 +113,7 @@ import Testing
 
   @Test func aLatePersistOrApplyDoesNotAffectTheNextReplica() throws {
     var bench = WorkerBench()
-    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
+    bench.feed(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     bench.lead()
     // One write and one apply are in flight.
     _ = bench.put()
@@ -126,7 +126,7 @@ import Testing
     #expect(try #require(writing).records.count == 1)
 
     bench.remove(group)
-    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
+    bench.feed(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     let (made, own) = bench.endTurn()
     #expect(made.creations.count == 1)
     bench.tick()
@@ -166,7 +166,7 @@ import Testing
     }
     let read = try #require(order)
     bench.remove(group)
-    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
+    bench.feed(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     _ = bench.endTurn()
     let entries = (1...2).map {
       LogEntry(
@@ -199,7 +199,7 @@ import Testing
   @Test func aMessageToAnotherReplicaIsIgnored() throws {
     var bench = WorkerBench()
     let pair = ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other, WorkerBench.own])
-    bench.give(.addReplica(group, WorkerBench.own, pair))
+    bench.feed(.addReplica(group, WorkerBench.own, pair))
     bench.persisted(bench.endTurn().batch)
     _ = bench.endTurn()
     let term = try #require(bench.report).term
@@ -223,7 +223,7 @@ import Testing
   @Test func aSnapshotOfferIsNotAcknowledgedUntilItsEntriesAreDurable() throws {
     var bench = WorkerBench()
     let pair = ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other, WorkerBench.own])
-    bench.give(.addReplica(group, WorkerBench.own, pair))
+    bench.feed(.addReplica(group, WorkerBench.own, pair))
     bench.persisted(bench.endTurn().batch)
     let entries = (1...3).map {
       LogEntry(
@@ -248,7 +248,7 @@ import Testing
   @Test func aNewReplicaIgnoresSnapshotMessagesUntilItsCreationIsDurable() throws {
     var bench = WorkerBench()
     let pair = ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other, WorkerBench.own])
-    bench.give(.addReplica(group, WorkerBench.own, pair))
+    bench.feed(.addReplica(group, WorkerBench.own, pair))
     let creation = bench.endTurn().batch
     for isDurable in [false, true] {
       if isDurable { bench.persisted(creation) }
@@ -266,7 +266,7 @@ import Testing
   @Test func aLateSnapshotStepDoesNotAffectTheNextReplica() throws {
     var bench = WorkerBench()
     let pair = ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other, WorkerBench.own])
-    bench.give(.addReplica(group, WorkerBench.own, pair))
+    bench.feed(.addReplica(group, WorkerBench.own, pair))
     bench.persisted(bench.endTurn().batch)
     let offer = SnapshotMessage.offer(transfer: 4, index: LogIndex(50), term: Term(2))
     try bench.receive(.snapshot(offer), term: Term(2))
@@ -277,7 +277,7 @@ import Testing
       return
     }
     bench.remove(group)
-    bench.give(.addReplica(group, WorkerBench.own, pair))
+    bench.feed(.addReplica(group, WorkerBench.own, pair))
     let (made, _) = bench.endTurn()
     #expect(try #require(made.creations.first).generation > generation)
     var status = NodeRecovery.Group(
@@ -328,7 +328,7 @@ import Testing
   /// cover them, or the session could later read older data from another replica.
   @Test func aReadReportsTheIndexOfTheStateThatItRead() throws {
     var bench = WorkerBench()
-    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
+    bench.feed(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     bench.lead()
     let stream = bench.get(.stale)
     let read = try #require(bench.endTurn().asked.reads.first)

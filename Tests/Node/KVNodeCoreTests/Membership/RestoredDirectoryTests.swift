@@ -150,7 +150,7 @@ import Testing
   }
 
   private func serves(_ cluster: TestCluster, _ at: Int) throws -> Bool {
-    let reply = try #require(try cluster.ask(at, cluster.get("a", .stale)))
+    let reply = try #require(try cluster.roundTrip(at, cluster.get("a", .stale)))
     if case .failed = reply { return false } else { return true }
   }
 
@@ -181,7 +181,7 @@ import Testing
     let peer = (leader + 1) % 3
     try cluster.setDown(peer)
     // The leader has just sent its latest position report.
-    _ = try cluster.ask(leader, cluster.put("a", "1"))
+    _ = try cluster.roundTrip(leader, cluster.put("a", "1"))
     var sent: [FrameType] = []
     cluster.loses = { from, to, frame in
       if from == leader, to == peer { sent.append(frame.type) }
@@ -211,7 +211,7 @@ import Testing
     cluster.loses = { _, to, frame in !getsMap && to == 2 && frame.type == .peer }
     let leader = try #require(cluster.leader(of: GroupID.meta))
     let replace = cluster.mutation(.meta(.replaceMember(NodeID(3), directoryID: 3000)))
-    _ = try cluster.ask(leader, replace, timeout: 100)
+    _ = try cluster.roundTrip(leader, replace, timeout: 100)
     try cluster.run(milliseconds: 100)
     #expect(try !serves(cluster, 2))
     try cluster.run(milliseconds: 1_100)

@@ -110,7 +110,7 @@ import Testing
     let chunk = Bytes([UInt8](repeating: 1, count: NodeLimits.snapshotChunkBytes))
     var readInTicks: [Int] = []
     for _ in 0..<5 {
-      bench.give(.budget(2 * workers * chunk.count))
+      bench.feed(.budget(2 * workers * chunk.count))
       bench.tick()
       var reads = 0
       while bench.endTurn().asked.snapshots.contains(where: {

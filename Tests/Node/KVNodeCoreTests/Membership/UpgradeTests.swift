@@ -14,7 +14,8 @@ import Testing
   private func report(_ cluster: TestCluster, _ at: Int, _ action: UpgradeAction = .report) throws
     -> UpgradeReport
   {
-    guard case .admin(.upgrade(let report))? = try cluster.ask(at, Request(.upgrade(action))) else {
+    guard case .admin(.upgrade(let report))? = try cluster.roundTrip(at, Request(.upgrade(action)))
+    else {
       throw StorageError.misuse("node \(at + 1) sent no upgrade report")
     }
     return report
@@ -50,8 +51,8 @@ import Testing
     hello.highestVersion = highest
     var writer = ByteWriter()
     hello.encode(into: &writer)
-    try cluster.nodes[at].give(.accepted(connection, from: "test"), cluster.now)
-    try cluster.nodes[at].give(
+    try cluster.nodes[at].feed(.accepted(connection, from: "test"), cluster.now)
+    try cluster.nodes[at].feed(
       .frame(connection, Frame(type: .hello, stream: 0, payload: writer.take())), cluster.now)
     return cluster.nodes[at].frames.last { $0.0 == connection }?.1
   }

@@ -31,7 +31,7 @@ import Testing
     try cluster.run(milliseconds: 1000)
     #expect(survivor.node.commitMarks.count == idle)
     for number in 0..<40 {
-      _ = try cluster.ask(survivor.at, cluster.put(Bytes("k\(number)"), "1"))
+      _ = try cluster.roundTrip(survivor.at, cluster.put(Bytes("k\(number)"), "1"))
       try cluster.run(milliseconds: 50)
     }
     #expect(survivor.node.commitMarks.count == idle + 4)
@@ -43,7 +43,7 @@ import Testing
   @Test func aSaveIsRepeatedOnceTheDiskHasSpace() throws {
     let survivor = try Survivor()
     survivor.node.hasSpaceForMarks = false
-    _ = try survivor.cluster.ask(survivor.at, survivor.cluster.put("c", "1"))
+    _ = try survivor.cluster.roundTrip(survivor.at, survivor.cluster.put("c", "1"))
     try survivor.cluster.run(milliseconds: 600)
     survivor.node.hasSpaceForMarks = true
     try survivor.cluster.run(milliseconds: 600)
@@ -100,7 +100,9 @@ import Testing
   @Test(.fullOnly) func aDiscardedTailEndsTheWait() throws {
     let survivor = try Survivor()
     try survivor.loseMajority()
-    for _ in 1...5 { _ = try survivor.cluster.ask(survivor.at, survivor.cluster.put("b", "1")) }
+    for _ in 1...5 {
+      _ = try survivor.cluster.roundTrip(survivor.at, survivor.cluster.put("b", "1"))
+    }
     try survivor.cluster.setDown(survivor.at)
     for other in survivor.others { try survivor.cluster.setUp(other) }
     try survivor.cluster.run(milliseconds: 2000)
@@ -116,7 +118,7 @@ import Testing
   @Test func aNewLearnerDoesNotReportRecordsAsMissing() throws {
     var bench = WorkerBench()
     let set = ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other], learners: [WorkerBench.own])
-    bench.give(.addReplica(GroupID(1), WorkerBench.own, set))
+    bench.feed(.addReplica(GroupID(1), WorkerBench.own, set))
     let stream = bench.get(.stale)
     let failure = try QuorumTests.failure(bench.endTurn().asked.answers()[stream])
     #expect(failure.message.hasPrefix("replica is incomplete"))

@@ -27,7 +27,7 @@ import Testing
       let name = "k\(number)"
       for command in [MetaCommand.createKeyspace(name: name, mode: .cp), .dropKeyspace(name: name)]
       {
-        let reply = try cluster.ask(at, cluster.mutation(.meta(command)), timeout: 200)
+        let reply = try cluster.roundTrip(at, cluster.mutation(.meta(command)), timeout: 200)
         guard case .applied(.keyspace, _)? = reply else {
           Issue.record("\(command): \(String(describing: reply))")
           return
@@ -46,16 +46,16 @@ import Testing
   /// the other drops, and must propose each only once.
   @Test func refusedDropsDoNotBlockOtherDrops() throws {
     var bench = WorkerBench()
-    bench.give(.addReplica(GroupID(1), WorkerBench.own, WorkerBench.alone))
+    bench.feed(.addReplica(GroupID(1), WorkerBench.own, WorkerBench.alone))
     bench.lead()
     var map = Bootstrap.map(WorkerBench.configuration, clusterID: 5) { _ in 1 }
     map.epoch = Epoch(map.epoch.rawValue + 1)
     let count = CPLimits.dropsInFlight * 2 + 2
     for id in 0..<count { map.dropped.insert(KeyspaceID(UInt32(2 + 2 * id))) }
-    bench.give(.map(map))
+    bench.feed(.map(map))
     var refused = 0
     for _ in 0..<20 {
-      bench.give(.maintainKeyspaces)
+      bench.feed(.maintainKeyspaces)
       let (asked, batch) = bench.endTurn()
       bench.persisted(batch)
       for request in asked.applies {

@@ -22,7 +22,8 @@ import Testing
 
   private func apply(_ request: Request) throws -> CommandResult? {
     let leader = try #require(cluster.leader(of: "x"))
-    guard case .applied(let result, _)? = try cluster.ask(leader, request, timeout: 300) else {
+    guard case .applied(let result, _)? = try cluster.roundTrip(leader, request, timeout: 300)
+    else {
       return nil
     }
     return result
@@ -82,11 +83,11 @@ import Testing
     let leader = try #require(held.leader(of: "x"))
     held.nodes[leader].wallAhead = Self.year
     let ahead = held.now.wallMilliseconds + Self.year
-    _ = try #require(try held.ask(leader, held.put("x", "ahead")))
+    _ = try #require(try held.roundTrip(leader, held.put("x", "ahead")))
     held.nodes[leader].wallAhead = 0
     try held.run(milliseconds: 100)
     held.nodes[leader].holdsApplies = true
-    _ = try held.ask(leader, held.put("x", "v"))
+    _ = try held.roundTrip(leader, held.put("x", "v"))
     let entry = try #require(held.nodes[leader].heldApplies.last?.entries.last)
     #expect(entry.encodedSize == LogEntry.headerSize + entry.payload.count)
     #expect(entry.logTimeMilliseconds == ahead)

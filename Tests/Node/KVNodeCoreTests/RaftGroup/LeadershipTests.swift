@@ -85,7 +85,7 @@ import Testing
     let others = [0, 1, 2].filter { $0 != leader }
     cluster.nodes[others[0]].isUnderPressure = true
     try cluster.run(milliseconds: 100)
-    try cluster.nodes[leader].give(.shutdown, cluster.now)
+    try cluster.nodes[leader].feed(.shutdown, cluster.now)
     try cluster.deliver()
     try cluster.run(milliseconds: 100)
     #expect(leads(others[1], cluster))
@@ -95,7 +95,7 @@ import Testing
   @Test func aCandidateWhoseDiskIsStalledDoesNotLead() throws {
     var bench = WorkerBench()
     let voters = [WorkerBench.own, WorkerBench.other]
-    bench.give(.addReplica(group, WorkerBench.own, ReplicaSet(epoch: Epoch(1), voters: voters)))
+    bench.feed(.addReplica(group, WorkerBench.own, ReplicaSet(epoch: Epoch(1), voters: voters)))
     func role() -> RaftRole? { bench.report?.role }
     func term() -> Term { bench.report?.term ?? .zero }
     for _ in 0..<100 where role() != .preCandidate {
@@ -106,7 +106,7 @@ import Testing
       .raft(.voteResponse(.init(isPreVote: true, granted: true))), term: term().next)
     bench.persisted(bench.endTurn().batch)
     #expect(role() == .candidate)
-    bench.give(.diskStalled(true))
+    bench.feed(.diskStalled(true))
     try bench.receive(.raft(.voteResponse(.init(isPreVote: false, granted: true))), term: term())
     #expect(role() == .follower)
     // It does not campaign during the stall either.
@@ -115,7 +115,7 @@ import Testing
       _ = bench.endTurn()
     }
     #expect(role() == .follower)
-    bench.give(.diskStalled(false))
+    bench.feed(.diskStalled(false))
     for _ in 0..<100 where role() == .follower {
       bench.tick()
       _ = bench.endTurn()

@@ -21,7 +21,7 @@ import Testing
     while cluster.milliseconds < begin + limit {
       for at in cluster.nodes.indices
       where cluster.nodes[at].report(group, cluster.now)?.role == .leader {
-        if case .applied? = try cluster.ask(at, cluster.put(key, "1"), timeout: 20) {
+        if case .applied? = try cluster.roundTrip(at, cluster.put(key, "1"), timeout: 20) {
           return cluster.milliseconds - begin
         }
       }
@@ -35,7 +35,7 @@ import Testing
     try node.log.sync()
     let stuck = node.stuck
     node.stuck = []
-    for number in stuck { try node.give(.persisted(number), cluster.now) }
+    for number in stuck { try node.feed(.persisted(number), cluster.now) }
     try cluster.deliver()
   }
 
@@ -121,7 +121,7 @@ import Testing
     for node in cluster.nodes { node.isUnderPressure = true }
     try cluster.run(milliseconds: 10_000)
     #expect(cluster.nodes[leader].report(group, cluster.now)?.term == term)
-    guard case .read? = try cluster.ask(leader, cluster.get(key), timeout: 200) else {
+    guard case .read? = try cluster.roundTrip(leader, cluster.get(key), timeout: 200) else {
       Issue.record("the read failed")
       return
     }
@@ -142,7 +142,8 @@ import Testing
     let gone = (leader + 2) % 3
     try cluster.setDown(behind)
     for _ in 0..<100 {
-      guard case .applied? = try cluster.ask(leader, cluster.put(key, "1"), timeout: 200) else {
+      guard case .applied? = try cluster.roundTrip(leader, cluster.put(key, "1"), timeout: 200)
+      else {
         Issue.record("the put failed")
         return
       }
@@ -154,7 +155,7 @@ import Testing
     try cluster.run(milliseconds: 3_000)
     let term = try #require(cluster.nodes[leader].report(group, cluster.now)).term
     try cluster.setDown(gone)
-    _ = try cluster.ask(leader, cluster.put(key, "2"), timeout: 100)
+    _ = try cluster.roundTrip(leader, cluster.put(key, "2"), timeout: 100)
     try cluster.run(milliseconds: 10_000)
     #expect(cluster.nodes[leader].report(group, cluster.now)?.term == term)
     cluster.nodes[behind].isUnderPressure = false
@@ -171,7 +172,8 @@ import Testing
   private func fill(_ count: Int, _ leader: Int, _ cluster: TestCluster) throws -> Int {
     var done = 0
     for _ in 0..<count {
-      if case .applied? = try cluster.ask(leader, cluster.put(key, Self.value), timeout: 100) {
+      if case .applied? = try cluster.roundTrip(leader, cluster.put(key, Self.value), timeout: 100)
+      {
         done += 1
       }
     }
@@ -212,7 +214,8 @@ import Testing
     #expect(report.term == term)
     #expect((report.last - report.commit) * Self.value.count <= 10 << 20)
     guard
-      case .failed(let failure)? = try cluster.ask(leader, cluster.put(key, "1"), timeout: 100)
+      case .failed(let failure)? = try cluster.roundTrip(
+        leader, cluster.put(key, "1"), timeout: 100)
     else {
       Issue.record("not refused")
       return

@@ -19,7 +19,7 @@ struct RetentionTests {
   /// Returns a leader with a learner that responds but has no entries.
   private func leaderWithLearner() throws -> WorkerBench {
     var bench = WorkerBench()
-    bench.give(
+    bench.feed(
       .addReplica(
         group, WorkerBench.own,
         ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.own], learners: [WorkerBench.other])))
@@ -43,7 +43,7 @@ struct RetentionTests {
     _ bench: inout WorkerBench, followers: LogIndex?, transfers: LogIndex? = nil
   ) throws -> LogIndex {
     let report = try #require(bench.report)
-    bench.give(
+    bench.feed(
       .flushed([
         FlushedGroup(
           group: group, index: report.applied, firstForFollowers: followers,
@@ -64,7 +64,7 @@ struct RetentionTests {
   /// The follower may become the leader, and lagging replicas should then still find their entries.
   @Test func aFollowerKeepsItsGroupsShare() throws {
     var bench = WorkerBench()
-    bench.give(
+    bench.feed(
       .addReplica(
         group, WorkerBench.own,
         ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other, WorkerBench.own])))
@@ -198,7 +198,7 @@ struct RetentionTests {
     let alone = try #require(cluster.leader(of: "a"))
     let others = cluster.nodes.indices.filter { $0 != alone }
     for at in others { try cluster.setDown(at) }
-    _ = try cluster.ask(alone, cluster.put("a", "kept"))
+    _ = try cluster.roundTrip(alone, cluster.put("a", "kept"))
     let value = Bytes([UInt8](repeating: 7, count: 256 << 10))
     for _ in 0..<60 {
       _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, value, at: alone, .one))
@@ -210,7 +210,7 @@ struct RetentionTests {
     try cluster.restart(alone, losingPower: true)
     try cluster.restart(others[0])
     try cluster.run(milliseconds: 3_000)
-    let reply = try cluster.ask(alone, cluster.get("a", .stale))
+    let reply = try cluster.roundTrip(alone, cluster.get("a", .stale))
     guard case .read(.record(let record), _)? = reply else {
       throw QuorumTests.TestFailure("\(reply as Any)")
     }

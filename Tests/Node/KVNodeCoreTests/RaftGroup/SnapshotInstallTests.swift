@@ -22,7 +22,7 @@ import Testing
     let behind = (leader + 1) % 3
     let last = try #require(cluster.nodes[behind].report(.meta, cluster.now)).last
     try cluster.setDown(behind)
-    let made = try cluster.ask(
+    let made = try cluster.roundTrip(
       leader, cluster.mutation(.meta(.createKeyspace(name: "carts", mode: .cp))), timeout: 200)
     guard case .applied(.keyspace(_), _)? = made else {
       Issue.record("not created: \(String(describing: made))")
@@ -98,8 +98,8 @@ import Testing
       var map = Bootstrap.map(WorkerBench.configuration, clusterID: 5) { _ in 1 }
       map.dropped = KeyspaceIDSet()
       for keyspace in dropped { map.dropped.insert(keyspace) }
-      bench.give(.map(map))
-      bench.give(.maintainKeyspaces)
+      bench.feed(.map(map))
+      bench.feed(.maintainKeyspaces)
       let records = bench.endTurn().batch?.records ?? []
       return records.count { record in if case .data = record { false } else { true } }
     }

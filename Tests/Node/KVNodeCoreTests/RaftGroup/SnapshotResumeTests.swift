@@ -52,7 +52,7 @@ import Testing
     try cluster.setDown(behind)
     for number in 0..<40 {
       let value = Bytes(Array(repeating: UInt8(number), count: 200 << 10))
-      let answer = try cluster.ask(
+      let answer = try cluster.roundTrip(
         leader, cluster.put(Bytes("key \(number)"), value), timeout: 200)
       guard case .applied? = answer else {
         Issue.record("put \(number): \(String(describing: answer))")
@@ -125,7 +125,8 @@ import Testing
   @Test func aTransferRestartsIfTheNextLeaderHasADifferentSnapshot() throws {
     let transfer = try beginTransfer()
     let cluster = transfer.cluster
-    let answer = try cluster.ask(transfer.leader, cluster.put("key 7", "another"), timeout: 200)
+    let answer = try cluster.roundTrip(
+      transfer.leader, cluster.put("key 7", "another"), timeout: 200)
     guard case .applied? = answer else {
       Issue.record("the put failed: \(String(describing: answer))")
       return

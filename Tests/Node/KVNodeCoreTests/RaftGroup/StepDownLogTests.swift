@@ -29,13 +29,13 @@ import Testing
   }
 
   @Test func aStoppingNodeNamesItsTransfer() throws {
-    try cluster.nodes[leader].give(.shutdown, cluster.now)
+    try cluster.nodes[leader].feed(.shutdown, cluster.now)
     #expect(try causes(after: 200) == ["transferred, because the node is stopping"])
   }
 
   @Test func aLeaderWithAStalledDiskNamesIt() throws {
     cluster.nodes[leader].isDiskStuck = true
-    _ = try cluster.ask(leader, cluster.put("k", "v"))
+    _ = try cluster.roundTrip(leader, cluster.put("k", "v"))
     #expect(try causes(after: 900) == ["the disk is stalled"])
   }
 
@@ -46,7 +46,7 @@ import Testing
 
   @Test func aLeaderWhoseReplicaIsRemovedNamesThat() {
     var bench = WorkerBench()
-    bench.give(.addReplica(GroupID(1), WorkerBench.own, WorkerBench.alone))
+    bench.feed(.addReplica(GroupID(1), WorkerBench.own, WorkerBench.alone))
     bench.lead()
     bench.remove(GroupID(1))
     let notes = bench.endTurn().asked.events.compactMap { event -> String? in

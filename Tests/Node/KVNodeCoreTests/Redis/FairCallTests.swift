@@ -136,10 +136,10 @@ import Testing
     let call = RedisCall(
       .pipeline, [["eval", "ping", "0", Bytes(String(repeating: "x", count: 170))]])
     let request = Request(.redis(call), deadline: .seconds(3), group: GroupID(1))
-    let admitted = try (0..<340).count { _ in try users[0].ask(request) == nil }
+    let admitted = try (0..<340).count { _ in try users[0].roundTrip(request) == nil }
     #expect(admitted == CPLimits.reservedCalls + 1)
-    #expect(try users[1].ask(small.redisCall(["incr n"])) == nil)
-    #expect(try users[1].ask(small.put("a", "1")) == nil)
+    #expect(try users[1].roundTrip(small.redisCall(["incr n"])) == nil)
+    #expect(try users[1].roundTrip(small.put("a", "1")) == nil)
   }
 
   /// Returns the result of a pop that waits behind its user's scripts while a write arrives.
@@ -185,8 +185,10 @@ import Testing
       call.stamp = .none
       request.body = .redis(call)
     }
-    for _ in 0...CPLimits.jobBytes / (3 << 20) { #expect(try greedy.ask(request)?.refusal == nil) }
-    #expect(try greedy.ask(request)?.refusal?.reason == .overloaded)
+    for _ in 0...CPLimits.jobBytes / (3 << 20) {
+      #expect(try greedy.roundTrip(request)?.refusal == nil)
+    }
+    #expect(try greedy.roundTrip(request)?.refusal?.reason == .overloaded)
     let call = try modest.send(cluster.redisCall(["incr \(try key())"]))
     try endOldestScript()
     #expect(modest.reply(to: call)?.redisLines == [[":1"]])
@@ -201,12 +203,12 @@ import Testing
     let stream = try leaving.send(request)
     if event == "cancellation" {
       let frame = Frame(type: .cancel, stream: stream, payload: Bytes())
-      try node.give(.frame(leaving.id, frame), cluster.now)
+      try node.feed(.frame(leaving.id, frame), cluster.now)
     } else if event == "disconnection" {
-      try node.give(.closed(leaving.id, isRefused: false), cluster.now)
+      try node.feed(.closed(leaving.id, isRefused: false), cluster.now)
     }
     try cluster.run(milliseconds: 20)
     try endOldestScript()
-    #expect(try modest.ask(cluster.redisCall(["incr \(try key())"]))?.redisLines == [[":1"]])
+    #expect(try modest.roundTrip(cluster.redisCall(["incr \(try key())"]))?.redisLines == [[":1"]])
   }
 }

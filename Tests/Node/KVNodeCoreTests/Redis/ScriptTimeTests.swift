@@ -19,7 +19,7 @@ import Testing
   private func times(_ count: Int = 3) throws -> [UInt64] {
     let call = cluster.redisCall(Array(repeating: "eval time 0", count: count) + ["incr n"])
     let leader = try #require(cluster.leader(of: GroupID(1)))
-    let lines = try #require(try TestConnection(cluster, at: leader).ask(call)).redisLines
+    let lines = try #require(try TestConnection(cluster, at: leader).roundTrip(call)).redisLines
     try #require(lines.count == count + 1)
     return try lines.dropLast().map {
       try #require(UInt64($0[2])) * 1_000_000 + #require(UInt64($0[4]))
@@ -58,14 +58,14 @@ import Testing
     try cluster.run(milliseconds: 1500)
     let client = try TestConnection(cluster)
     func lead(in group: UInt32) throws -> Int {
-      let reply = try client.ask(cluster.redisCall(["eval time 0"], in: group))
+      let reply = try client.roundTrip(cluster.redisCall(["eval time 0"], in: group))
       let seconds = try #require(reply?.redisLines.first.flatMap { Int($0[2]) })
       return seconds - Int(cluster.now.wallMilliseconds / 1000)
     }
     let key = try #require(
       (0..<100).map { Bytes("k\($0)") }.first { cluster.group(of: $0) == GroupID(1) })
     cluster.wallOrigin += 30_000
-    _ = try client.ask(cluster.put(key, "1"))
+    _ = try client.roundTrip(cluster.put(key, "1"))
     cluster.wallOrigin -= 30_000
     #expect(try lead(in: 1) >= 29)
     #expect(try lead(in: 2) == 0)
@@ -74,18 +74,19 @@ import Testing
   @Test func aLeaderKeepsItsTimeForItsNextTerm() throws {
     let leader = try #require(cluster.leader(of: GroupID(1)))
     func seconds() throws -> Int? {
-      let reply = try TestConnection(cluster, at: leader).ask(cluster.redisCall(["eval time 0"]))
+      let reply = try TestConnection(cluster, at: leader).roundTrip(
+        cluster.redisCall(["eval time 0"]))
       return reply?.redisLines.first.flatMap { Int($0[2]) }
     }
     // Without a stamp, the call cannot leave its time in the log.
     let read = Request(.redis(RedisCall(.pipeline, [["eval", "time", "0"]])), group: GroupID(1))
     cluster.wallOrigin += 50_000
     let ahead = Int(cluster.now.wallMilliseconds / 1000)
-    try #require(try TestConnection(cluster, at: leader).ask(read)?.redisLines.count == 1)
+    try #require(try TestConnection(cluster, at: leader).roundTrip(read)?.redisLines.count == 1)
     cluster.wallOrigin -= 50_000
     cluster.loses = { _, _, _ in true }
     try cluster.run(milliseconds: 2500)
-    try #require(try TestConnection(cluster, at: leader).ask(read)?.refusal != nil)
+    try #require(try TestConnection(cluster, at: leader).roundTrip(read)?.refusal != nil)
     cluster.loses = { _, _, _ in false }
     var later: Int?
     for _ in 0..<40 where later == nil {

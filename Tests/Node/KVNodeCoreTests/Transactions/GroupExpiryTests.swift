@@ -62,7 +62,7 @@ import Testing
     try cluster.run(milliseconds: 20)
     #expect(try count(cluster.get("k", .stale)) == 1)
     defer { #expect(throws: Never.self) { try cluster.run(milliseconds: 200) } }
-    return try cluster.ask(leader, request)
+    return try cluster.roundTrip(leader, request)
   }
 
   private func isExpiryOfKey(_ command: Command) -> Bool {
@@ -118,7 +118,7 @@ import Testing
     try cluster.run(milliseconds: 20)
     #expect(try count(cluster.get(leases[0].memberKey, .stale)) == 1)
     #expect(try count(cluster.get(leases[0].memberKey)) == 0)
-    let read = try cluster.ask(leader, cluster.read(.readLease(leases[1])))
+    let read = try cluster.roundTrip(leader, cluster.read(.readLease(leases[1])))
     #expect(read?.transactionResult?.results == [.lease(nil)])
   }
 
@@ -180,7 +180,7 @@ import Testing
 
   private func count(in keyspace: KeyspaceID, on node: Int) throws -> Int? {
     let get = Request(.read(.get(keyspace: keyspace, key: "k")), consistency: .stale)
-    return try cluster.ask(node, get)?.recordCount
+    return try cluster.roundTrip(node, get)?.recordCount
   }
 
   @Test(.fullOnly) func fullDisksDelayExpiryOnlyInHistoryKeyspaces() throws {
@@ -238,9 +238,9 @@ import Testing
     cluster.nodes[leader].isUnderPressure = true
     try cluster.run(milliseconds: 100)
     let mixed = cluster.write(.renewLease(lease), .mutate("j", .put(value: "v"), .standard))
-    #expect(try cluster.ask(leader, mixed)?.refusal?.reason == .overloaded)
+    #expect(try cluster.roundTrip(leader, mixed)?.refusal?.reason == .overloaded)
     let renewal = cluster.write(.renewLease(lease))
-    #expect(try cluster.ask(leader, renewal) == nil)
+    #expect(try cluster.roundTrip(leader, renewal) == nil)
     try cluster.run(milliseconds: 120)
     cluster.nodes[leader].isUnderPressure = false
     try cluster.run(milliseconds: 20)

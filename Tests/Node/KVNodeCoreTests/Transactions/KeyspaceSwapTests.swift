@@ -16,7 +16,7 @@ import Testing
     let cluster = try TestCluster(nodes: 1, partitions: 1) { $0.defaultMode = mode }
     try cluster.run(milliseconds: 1_500)
     let create = cluster.mutation(.meta(.createPinnedKeyspace(name: "other")))
-    try #require(try cluster.ask(0, create, timeout: 100)?.commandResult != nil)
+    try #require(try cluster.roundTrip(0, create, timeout: 100)?.commandResult != nil)
     try cluster.run(milliseconds: 200)
     let attempt = cluster.nodes[0].core.map.epoch
     try send(RestoreEntry(attempt, .stageReplacement(successor, replaced: .default)), to: cluster)
@@ -25,7 +25,8 @@ import Testing
 
   private func send(_ entry: RestoreEntry, to cluster: TestCluster) throws {
     let group = entry.partitionStage == nil ? GroupID.meta : GroupID(1)
-    let reply = try cluster.ask(0, Request(.restore(.entry(entry)), group: group), timeout: 100)
+    let reply = try cluster.roundTrip(
+      0, Request(.restore(.entry(entry)), group: group), timeout: 100)
     try #require(reply?.commandResult != nil, "\(entry.step)")
     try cluster.run(milliseconds: 200)
   }
@@ -40,7 +41,7 @@ import Testing
         cluster.put("k", "v"), cluster.get("k"), Request(.read(.scan(scan)), group: GroupID(1)),
       ]
       return try requests.map { request in
-        let reply = try cluster.ask(0, request, timeout: 500)
+        let reply = try cluster.roundTrip(0, request, timeout: 500)
         return try #require(reply).refusal
       }
     }

@@ -21,12 +21,12 @@ import Testing
   init() throws {
     cluster = try TestCluster(nodes: 1)
     try cluster.run(milliseconds: 1500)
-    _ = try ask(cluster.mutation(.meta(.createPinnedKeyspace(name: "locks"))))
+    _ = try roundTrip(cluster.mutation(.meta(.createPinnedKeyspace(name: "locks"))))
     try #require(Set(keys.map(cluster.group)).count > 2)
   }
 
-  private func ask(_ request: Request) throws -> Reply? {
-    try cluster.ask(0, request, timeout: 100)
+  private func roundTrip(_ request: Request) throws -> Reply? {
+    try cluster.roundTrip(0, request, timeout: 100)
   }
 
   private func saga(_ keyspace: KeyspaceID, _ keys: [Bytes], last: SagaOperation? = nil) -> Request
@@ -40,7 +40,9 @@ import Testing
   private func recordsByGroup() throws -> [Int?] {
     let scan = ScanCommand(
       keyspace: pinned, from: "", to: nil, descending: false, keysOnly: true, limit: 99)
-    return try (1...4).map { try ask(Request(.read(.scan(scan)), group: GroupID($0)))?.recordCount }
+    return try (1...4).map {
+      try roundTrip(Request(.read(.scan(scan)), group: GroupID($0)))?.recordCount
+    }
   }
 
   private func askAsProtocol7(_ request: Request) throws -> Reply? {
@@ -52,12 +54,12 @@ import Testing
       role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), directoryID: 0,
       isEmptyNode: false, software: "0.1.0")
     hello.highestVersion = 7
-    try cluster.nodes[0].give(.accepted(connection, from: "test"), cluster.now)
+    try cluster.nodes[0].feed(.accepted(connection, from: "test"), cluster.now)
     for (type, encode) in [(FrameType.hello, hello.encode), (.request, request.encode)] {
       var writer = ByteWriter()
       encode(&writer)
       let frame = Frame(type: type, stream: type == .hello ? 0 : stream, payload: writer.take())
-      try cluster.nodes[0].give(.frame(connection, frame), cluster.now)
+      try cluster.nodes[0].feed(.frame(connection, frame), cluster.now)
     }
     try cluster.run(milliseconds: 20)
     return cluster.nodes[0].replies.last { $0.stream == stream }?.reply
@@ -65,27 +67,30 @@ import Testing
 
   @Test func everyRequestReachesThePinnedPartition() throws {
     for key in keys {
-      _ = try ask(cluster.mutation(.mutate(keyspace: pinned, key: key, .put(value: "1"))))
-      #expect(try ask(Request(.read(.get(keyspace: pinned, key: key))))?.recordCount == 1)
+      _ = try roundTrip(cluster.mutation(.mutate(keyspace: pinned, key: key, .put(value: "1"))))
+      #expect(try roundTrip(Request(.read(.get(keyspace: pinned, key: key))))?.recordCount == 1)
     }
-    #expect(try ask(Request(.read(.multiGet(keyspace: pinned, keys: keys))))?.recordCount == 6)
+    #expect(
+      try roundTrip(Request(.read(.multiGet(keyspace: pinned, keys: keys))))?.recordCount == 6)
     #expect(try recordsByGroup() == [6, 0, 0, 0])
-    let deleted = try ask(cluster.write(.deleteRange(KeyRange(from: "", to: nil)), in: pinned))
+    let deleted = try roundTrip(
+      cluster.write(.deleteRange(KeyRange(from: "", to: nil)), in: pinned))
     #expect(deleted?.transactionResult?.results == [.count(6)])
-    _ = try ask(saga(pinned, keys))
+    _ = try roundTrip(saga(pinned, keys))
     try cluster.run(milliseconds: 300)
     #expect(try recordsByGroup() == [6, 0, 0, 0])
   }
 
   @Test func aHistoryStartsBeforeTheFirstWriteAndRefusesSagas() throws {
     let history = KeyspaceID(3)
-    _ = try ask(cluster.mutation(.meta(.createHistoryKeyspace(name: "h", retentionSeconds: 0))))
-    _ = try ask(cluster.mutation(.mutate(keyspace: history, key: "a", .put(value: "1"))))
+    _ = try roundTrip(
+      cluster.mutation(.meta(.createHistoryKeyspace(name: "h", retentionSeconds: 0))))
+    _ = try roundTrip(cluster.mutation(.mutate(keyspace: history, key: "a", .put(value: "1"))))
     #expect(
-      try ask(cluster.mutation(.history(history, .compact(2))))?.commandResult
+      try roundTrip(cluster.mutation(.history(history, .compact(2))))?.commandResult
         == .history(HistoryReply(.done, keyspace: history, revision: 2, floor: 2)))
     for request in [saga(history, ["a"]), Request(.read(.history(pinned, .head)))] {
-      #expect(try ask(request)?.refusal?.reason == .wrongMode)
+      #expect(try roundTrip(request)?.refusal?.reason == .wrongMode)
     }
   }
 
@@ -93,17 +98,17 @@ import Testing
     var refused = SagaOperation(pinned, "z", .delete(condition: .ifPresent), role: .pivot)
     refused.retries = 1
     refused.retryMilliseconds = 200
-    _ = try ask(saga(pinned, keys, last: refused))
-    _ = try ask(cluster.mutation(.meta(.dropKeyspace(name: "locks"))))
+    _ = try roundTrip(saga(pinned, keys, last: refused))
+    _ = try roundTrip(cluster.mutation(.meta(.dropKeyspace(name: "locks"))))
     try cluster.run(milliseconds: 4000)
-    let reply = try ask(Request(.read(.get(keyspace: .sagas, key: "s"))))
+    let reply = try roundTrip(Request(.read(.get(keyspace: .sagas, key: "s"))))
     guard case .read(.record(let record?), _)? = reply else { throw WireError.invalid("no saga") }
     let ended = try SagaRecord(decoding: record.value)
     #expect(ended.outcome == .compensated && ended.cause == .refused(step: 6, .keyspaceDropped))
   }
 
   @Test func invalidTransactionsAreRefusedBeforeTheyAreProposed() throws {
-    _ = try ask(cluster.mutation(.meta(.createKeyspace(name: "carts", mode: .ap))))
+    _ = try roundTrip(cluster.mutation(.meta(.createKeyspace(name: "carts", mode: .ap))))
     let spread = Transaction(then: keys.map { .get($0) })
     var stale = cluster.write(.get("a"))
     var one = cluster.read(.get("a"))
@@ -119,13 +124,13 @@ import Testing
       (Request(.read(.get(keyspace: .leases, key: "a"))), "no keyspace has ID"),
     ]
     for (request, message) in cases {
-      let failure = try ask(request)?.refusal
+      let failure = try roundTrip(request)?.refusal
       #expect(
         failure?.notStarted == true && failure?.message.contains(message) == true, "\(message)")
     }
     for level in [Consistency.linearizable, .quorum, .session, .stale] {
       one.consistency = level
-      #expect(try ask(one)?.transactionResult?.results == [.record(nil)])
+      #expect(try roundTrip(one)?.transactionResult?.results == [.record(nil)])
     }
   }
 
@@ -136,7 +141,7 @@ import Testing
       held.write(.deleteRange(KeyRange(key: "k"))), held.read(.get("k")),
       held.mutation(.meta(.createPinnedKeyspace(name: "locks"))),
     ] {
-      let refusal = try held.ask(0, request)?.refusal
+      let refusal = try held.roundTrip(0, request)?.refusal
       #expect(refusal?.message == TransactionRefusal.oldVersion.text)
       #expect(refusal?.reason == .mapBehind)
     }
@@ -163,13 +168,13 @@ import Testing
   }
 
   @Test func anEarlierClientCanDecodeASagaThatMetALease() throws {
-    let granted = try ask(
+    let granted = try roundTrip(
       cluster.write(.grantLease(anchor: "{l}", milliseconds: 9999, member: "1")))
     let number = try #require(granted?.transactionResult).version.rawValue
-    _ = try ask(saga(.default, [LeaseID(anchor: "{l}", number: number).memberKey]))
+    _ = try roundTrip(saga(.default, [LeaseID(anchor: "{l}", number: number).memberKey]))
     try cluster.run(milliseconds: 300)
     let get = Request(.read(.get(keyspace: .sagas, key: "s")))
-    let causes = try [ask(get), askAsProtocol7(get)].map { reply -> SagaRecord.Cause? in
+    let causes = try [roundTrip(get), askAsProtocol7(get)].map { reply -> SagaRecord.Cause? in
       guard case .read(.record(let record?), _)? = reply else { return nil }
       return try SagaRecord(decoding: record.value).cause
     }
@@ -182,8 +187,8 @@ import Testing
     let watch = WatchRequest(
       keyspace: pinned, range: KeyRange(key: "a"), cursors: [.init(PartitionID(0), after: index)],
       waitMilliseconds: 1000)
-    #expect(try cluster.ask(0, Request(.watch(watch)), timeout: 2000) != nil)
-    _ = try ask(cluster.read(.get("a")))
+    #expect(try cluster.roundTrip(0, Request(.watch(watch)), timeout: 2000) != nil)
+    _ = try roundTrip(cluster.read(.get("a")))
     var writer = MetricsWriter()
     cluster.nodes[0].driver.requestMetrics.write(to: &writer)
     let lines = writer.text.split(separator: "\n")

@@ -28,7 +28,8 @@ import Testing
     for step in steps {
       let entry = RestoreEntry(attempt, step)
       let group = entry.partitionStage == nil ? GroupID.meta : GroupID(1)
-      let reply = try cluster.ask(0, Request(.restore(.entry(entry)), group: group), timeout: 100)
+      let reply = try cluster.roundTrip(
+        0, Request(.restore(.entry(entry)), group: group), timeout: 100)
       try #require(reply?.commandResult != nil, "\(step)")
       try cluster.run(milliseconds: 200)
     }
@@ -36,13 +37,13 @@ import Testing
 
   private func create(_ name: String) throws {
     let create = cluster.mutation(.meta(.createHistoryKeyspace(name: name, retentionSeconds: 0)))
-    try #require(try cluster.ask(0, create)?.commandResult != nil)
+    try #require(try cluster.roundTrip(0, create)?.commandResult != nil)
   }
 
   private func put(into id: KeyspaceID) throws -> HistoryReply {
     let put = RevisionOperation.put(key: "k", value: "v", lease: 0, returnsPrevious: false)
     let request = cluster.mutation(.history(id, .operation(put)))
-    guard case .history(let reply)? = try cluster.ask(0, request, timeout: 100)?.commandResult
+    guard case .history(let reply)? = try cluster.roundTrip(0, request, timeout: 100)?.commandResult
     else { throw WireError.invalid("the put has failed") }
     return reply
   }
@@ -103,7 +104,7 @@ import Testing
     for _ in 0..<150 {
       try cluster.run(milliseconds: 10)
       let read = Request(.read(.history(keyspace.id, .head)))
-      replies.append((try cluster.ask(0, read), try hasHead()))
+      replies.append((try cluster.roundTrip(0, read), try hasHead()))
     }
     #expect(replies.contains { $0.reply?.refusal?.message.contains("has not opened") == true })
     #expect(replies.allSatisfy { $0.hasHead || $0.reply == nil || $0.reply?.refusal != nil })

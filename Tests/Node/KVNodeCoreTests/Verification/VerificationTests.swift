@@ -17,7 +17,7 @@ import Testing
     let cluster = try TestCluster(nodes: nodes, partitions: 1) { $0.verifyInterval = interval }
     try cluster.run(milliseconds: 3000)
     for key: Bytes in ["a", "b"] {
-      _ = try cluster.ask(try leader(cluster), cluster.put(key, "v"), timeout: 500)
+      _ = try cluster.roundTrip(try leader(cluster), cluster.put(key, "v"), timeout: 500)
     }
     try cluster.run(milliseconds: 200)
     return cluster
@@ -50,7 +50,7 @@ import Testing
     var after: LogIndex?
     for _ in 0..<2000 {
       let request = Request(.verify, after: after, group: group)
-      switch try cluster.ask(try leader(cluster, of: group), request) {
+      switch try cluster.roundTrip(try leader(cluster, of: group), request) {
       case .admin(.verify(.done(let comparison))): return comparison
       case .admin(.verify(.running(let index))): after = index
       case let reply: throw QuorumTests.TestFailure("\(String(describing: reply))")
@@ -109,7 +109,7 @@ import Testing
     #expect(partial.missing == ids(damaged) && partial.differing.isEmpty)
     #expect(alarms(cluster).count == 3)
     try cluster.setUp(damaged)
-    _ = try cluster.ask(try leader(cluster), cluster.put("a", "again"), timeout: 500)
+    _ = try cluster.roundTrip(try leader(cluster), cluster.put("a", "again"), timeout: 500)
     try cluster.run(milliseconds: 3000)
     #expect(try verify(cluster).matching.count == 3)
     #expect(alarms(cluster).isEmpty)
@@ -173,7 +173,7 @@ import Testing
     try cluster.setUp(followers[1])
     try cluster.run(milliseconds: 35_000)
     #expect(alarms(cluster).count == 3)
-    _ = try cluster.ask(try leader(cluster), cluster.put("a", "again"), timeout: 500)
+    _ = try cluster.roundTrip(try leader(cluster), cluster.put("a", "again"), timeout: 500)
     try cluster.run(milliseconds: 120_000)
     #expect(alarms(cluster).isEmpty)
   }
@@ -181,7 +181,7 @@ import Testing
   @Test func onlyTheLeaderStartsAComparisonAndClientsCannotProposeTheEntry() throws {
     let cluster = try cluster()
     func reason(_ at: Int, _ request: Request) throws -> Reason? {
-      guard case .failed(let failure)? = try cluster.ask(at, request) else { return nil }
+      guard case .failed(let failure)? = try cluster.roundTrip(at, request) else { return nil }
       return failure.reason
     }
     #expect(try reason(followers(cluster)[0], Request(.verify, group: group)) == .notLeader)
@@ -199,7 +199,7 @@ import Testing
     let leaver = try followers(cluster)[0]
     loseVerificationMessages(from: learner, cluster)
     let remove = cluster.mutation(.meta(.removeMember(cluster.nodes[leaver].configuration.node)))
-    _ = try cluster.ask(try leader(cluster, of: .meta), remove, timeout: 500)
+    _ = try cluster.roundTrip(try leader(cluster, of: .meta), remove, timeout: 500)
     try cluster.run(milliseconds: 2000)
     #expect(role(cluster, learner) == .learner)
     return (learner, leaver)
@@ -219,7 +219,7 @@ import Testing
     try cluster.run(milliseconds: 3000)
     #expect(role(cluster, learner) == .learner)
     #expect(alarms(cluster).first?.contains("the state on n\(learner + 1) differs") == true)
-    _ = try cluster.ask(try leader(cluster), cluster.put("a", "again"), timeout: 500)
+    _ = try cluster.roundTrip(try leader(cluster), cluster.put("a", "again"), timeout: 500)
     try cluster.run(milliseconds: 30_000)
     #expect(role(cluster, learner) != .learner && alarms(cluster).isEmpty)
   }

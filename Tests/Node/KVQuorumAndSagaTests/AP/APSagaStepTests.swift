@@ -17,9 +17,10 @@ import Testing
       let id = Bytes("saga \(number)")
       let start = SagaRequest.start(SagaPlan(createdMilliseconds: 1, title: "t", steps: steps))
       let request = cluster.mutation(.mutate(keyspace: .sagas, key: id, .put(value: start.encoded)))
-      _ = try cluster.ask(0, request, timeout: 100)
+      _ = try cluster.roundTrip(0, request, timeout: 100)
       try cluster.run(milliseconds: 100)
-      let reply = try cluster.ask(0, Request(.read(.get(keyspace: .sagas, key: id))), timeout: 100)
+      let reply = try cluster.roundTrip(
+        0, Request(.read(.get(keyspace: .sagas, key: id))), timeout: 100)
       guard case .read(.record(let stored?), _)? = reply else {
         Issue.record("\(id): \(String(describing: reply))")
         return

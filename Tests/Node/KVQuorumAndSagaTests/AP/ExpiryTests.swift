@@ -182,7 +182,8 @@ import Testing
     try QuorumRepairTests.remove(bench.cluster, bench.keyspace, "live", at: 1)
     let command = RepairCommand(keyspace: bench.keyspace, after: nil, isDryRun: false)
     let request = Request(.repair(command), group: GroupID(partition: PartitionID(0)))
-    guard case .admin(.repair(let step))? = try bench.cluster.ask(0, request, timeout: 2000) else {
+    guard case .admin(.repair(let step))? = try bench.cluster.roundTrip(0, request, timeout: 2000)
+    else {
       throw QuorumTests.TestFailure("no repair step")
     }
     #expect(step.records.flatMap(\.held.found.values).map(\.value) == ["v"])
@@ -195,7 +196,7 @@ import Testing
     try bench.write("live", seconds: 40)
     try bench.pass(seconds: 15)
     #expect(try bench.holders("purged") == 0 && bench.progress()[0].version == .first)
-    for at in 0..<3 { _ = try bench.cluster.ask(at, Request(.upgrade(.release))) }
+    for at in 0..<3 { _ = try bench.cluster.roundTrip(at, Request(.upgrade(.release))) }
     try bench.pass(seconds: 2)
     #expect(try bench.progress().allSatisfy { $0.version == .newest })
     #expect(try bench.read("live") == ["v"])

@@ -55,7 +55,7 @@ import Testing
     try cluster.run(milliseconds: 3000)
     let leaver = cluster.nodes[old[1]].configuration.node
     let meta = try #require(cluster.leader(of: .meta))
-    _ = try cluster.ask(meta, cluster.mutation(.meta(.removeMember(leaver))), timeout: 500)
+    _ = try cluster.roundTrip(meta, cluster.mutation(.meta(.removeMember(leaver))), timeout: 500)
     for _ in 0..<2000 where holders == old { try cluster.run(milliseconds: 10) }
     #expect(!holders.contains(old[1]))
     for at in holders { #expect(try versions(cluster.nodes[at], carts) == all) }

@@ -40,7 +40,7 @@ import Testing
     let request = Request(
       .read(scans ? .scan(scan) : .multiGet(keyspace: keyspace, keys: ["x", "y"])),
       consistency: level, group: scans ? GroupID(1) : nil)
-    return switch try cluster.ask(node, request, timeout: 1000) {
+    return switch try cluster.roundTrip(node, request, timeout: 1000) {
     case .keyPage(let keys, _, _): keys.flatMap { $0.found.values.map(\.value) }
     case .valuesOfKeys(let found, _): found.flatMap { $0.values.map(\.value) }
     default: nil

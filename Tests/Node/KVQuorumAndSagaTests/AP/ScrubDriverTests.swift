@@ -71,7 +71,7 @@ import Testing
         count: names.count, stable: stables[at])
     }
 
-    private func give(_ at: Int, _ given: [KeyedRecord], stableTime: HybridTime) {
+    private func feed(_ at: Int, _ given: [KeyedRecord], stableTime: HybridTime) {
       largestGift = max(largestGift, given.reduce(0) { $0 + $1.record.encoded.count })
       for given in given {
         let own = records[at][given.name.key] ?? APRecord(given.record.policy)
@@ -101,7 +101,7 @@ import Testing
               next += driver.fetched(number, fetch(index(replica), names), by: replica, now: now)
             }
           case .transfer(let number, let records, let replica, let stable):
-            give(index(replica), records, stableTime: stable)
+            feed(index(replica), records, stableTime: stable)
             next += driver.acknowledged(number, to: replica, now: now)
           case .done(let step): return step
           case .failed(let replicas):

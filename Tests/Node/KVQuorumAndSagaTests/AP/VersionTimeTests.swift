@@ -131,7 +131,8 @@ import Testing
   @Test func measurementsAreDiscardedWhenClocksAreNoLongerCompared() throws {
     let (cluster, _) = try QuorumTests.cluster()
     let meta = try #require(cluster.leader(of: .meta))
-    _ = try cluster.ask(meta, cluster.mutation(.meta(.dropKeyspace(name: "carts"))), timeout: 2000)
+    _ = try cluster.roundTrip(
+      meta, cluster.mutation(.meta(.dropKeyspace(name: "carts"))), timeout: 2000)
     try cluster.run(milliseconds: 1000)
     for node in cluster.nodes { node.wallAhead = 60_000 }
     try cluster.run(milliseconds: 2500)

@@ -42,14 +42,14 @@ import Testing
       .put(value: SagaRequest.start(Self.plan([pivot, quorum])).encoded),
     ] {
       let request = cluster.mutation(.mutate(keyspace: .sagas, key: "x", mutation))
-      guard case .failed? = try cluster.ask(leader, request, timeout: 300) else {
+      guard case .failed? = try cluster.roundTrip(leader, request, timeout: 300) else {
         Issue.record("\(mutation) was accepted")
         continue
       }
     }
     let good = SagaRequest.start(Self.plan([add])).encoded
     let request = cluster.mutation(.mutate(keyspace: .sagas, key: "x", .put(value: good)))
-    guard case .applied(.written, _)? = try cluster.ask(leader, request, timeout: 300) else {
+    guard case .applied(.written, _)? = try cluster.roundTrip(leader, request, timeout: 300) else {
       Issue.record("a valid request was refused")
       return
     }
@@ -64,7 +64,7 @@ import Testing
     let step = SagaOperation(keyspace, "a", .add(delta: 1), role: .compensatable)
     let start = SagaRequest.start(Self.plan([step])).encoded
     let request = cluster.mutation(.mutate(keyspace: .sagas, key: "x", .put(value: start)))
-    let reply = try #require(try cluster.ask(leader, request, timeout: 300))
+    let reply = try #require(try cluster.roundTrip(leader, request, timeout: 300))
     guard case .failed = reply else {
       Issue.record("the saga was accepted: \(reply)")
       return
@@ -128,9 +128,9 @@ import Testing
       SagaOperation(.default, $0, .add(delta: 1), role: .compensatable)
     }
     let start = KeyMutation.put(value: SagaRequest.start(Self.plan(steps)).encoded)
-    _ = try cluster.ask(leader, cluster.mutation(.mutate(keyspace: .sagas, key: "x", start)))
+    _ = try cluster.roundTrip(leader, cluster.mutation(.mutate(keyspace: .sagas, key: "x", start)))
     try cluster.run(milliseconds: 100)
-    let reply = try cluster.ask(leader, Request(.read(.get(keyspace: .sagas, key: "x"))))
+    let reply = try cluster.roundTrip(leader, Request(.read(.get(keyspace: .sagas, key: "x"))))
     guard case .read(.record(let stored?), _)? = reply else {
       throw QuorumTests.TestFailure("unexpected reply: \(String(describing: reply))")
     }
@@ -164,9 +164,9 @@ import Testing
     gate.retries = 2
     let plan = Self.plan([SagaOperation(.default, "a", .add(delta: 1), role: .compensatable), gate])
     let start = KeyMutation.put(value: SagaRequest.start(plan).encoded)
-    _ = try cluster.ask(leader, cluster.mutation(.mutate(keyspace: .sagas, key: "x", start)))
+    _ = try cluster.roundTrip(leader, cluster.mutation(.mutate(keyspace: .sagas, key: "x", start)))
     try cluster.run(milliseconds: 50)
-    _ = try cluster.ask(leader, cluster.put("a", "5"))
+    _ = try cluster.roundTrip(leader, cluster.put("a", "5"))
     try cluster.run(milliseconds: 1000)
 
     let old = ConnectionID(987)
@@ -176,14 +176,14 @@ import Testing
     hello.highestVersion = 7
     var writer = ByteWriter()
     hello.encode(into: &writer)
-    try cluster.nodes[leader].give(.accepted(old, from: "test"), cluster.now)
-    try cluster.nodes[leader].give(
+    try cluster.nodes[leader].feed(.accepted(old, from: "test"), cluster.now)
+    try cluster.nodes[leader].feed(
       .frame(old, Frame(type: .hello, stream: 0, payload: writer.take())), cluster.now)
     let get = Request(.read(.get(keyspace: .sagas, key: "x")))
     get.encode(into: &writer)
-    try cluster.nodes[leader].give(
+    try cluster.nodes[leader].feed(
       .frame(old, Frame(type: .request, stream: 999, payload: writer.take())), cluster.now)
-    let current = try cluster.ask(leader, get, timeout: 300)
+    let current = try cluster.roundTrip(leader, get, timeout: 300)
     let converted = cluster.nodes[leader].replies.first { $0.stream == 999 }?.reply
     for (reply, format, last) in [
       (current, 2, SagaEvent.Kind.leftInPlace), (converted, 1, .undone),

@@ -19,7 +19,7 @@ import Testing
     step.retryMilliseconds = 20
     let start = SagaRequest.start(SagaPlan(createdMilliseconds: 1, title: "t", steps: [step]))
     let put = CommandBody.mutate(keyspace: .sagas, key: "s", .put(value: start.encoded))
-    _ = try cluster.ask(leader, cluster.mutation(put), timeout: 300)
+    _ = try cluster.roundTrip(leader, cluster.mutation(put), timeout: 300)
   }
 
   private func get(waits: Bool = true) throws {
@@ -42,7 +42,7 @@ import Testing
   @Test func theReplyComesWhenTheSagaEnds() throws {
     try get()
     #expect(reply == nil)
-    _ = try cluster.ask(leader, cluster.put("a", "1"), timeout: 300)
+    _ = try cluster.roundTrip(leader, cluster.put("a", "1"), timeout: 300)
     try cluster.run(milliseconds: 150)
     #expect(try saga()?.outcome == .completed)
   }

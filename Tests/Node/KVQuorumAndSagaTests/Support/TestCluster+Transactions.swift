@@ -7,7 +7,7 @@ extension TestCluster {
   /// Sends a request to the group's leader, as the first node that is up knows it.
   func askLeader(_ request: Request, of group: GroupID = GroupID(1)) throws -> Reply? {
     let at = try #require(leader(of: group, seenBy: isDown.firstIndex(of: false) ?? 0))
-    return try ask(at, request, timeout: 300)
+    return try roundTrip(at, request, timeout: 300)
   }
 
   func write(_ operations: TransactionOperation..., in keyspace: KeyspaceID = .default) -> Request {

@@ -29,7 +29,7 @@ extension TestCluster {
   }
 
   func store(_ key: Bytes, _ value: Bytes = "v") throws {
-    let reply = try ask(try #require(leader(of: key)), put(key, value), timeout: 200)
+    let reply = try roundTrip(try #require(leader(of: key)), put(key, value), timeout: 200)
     try #require(reply != nil && reply?.refusal == nil, "\(reply as Any)")
   }
 
@@ -39,7 +39,7 @@ extension TestCluster {
     let watch = WatchRequest(
       keyspace: .default, range: KeyRange(prefix: "k"),
       cursors: partitions.map { .init($0, after: .zero) }, waitMilliseconds: 30_000)
-    guard case .watch(let parts)? = try ask(node, Request(.watch(watch)), timeout: 100) else {
+    guard case .watch(let parts)? = try roundTrip(node, Request(.watch(watch)), timeout: 100) else {
       return nil
     }
     return parts

@@ -100,7 +100,7 @@ final class TestCluster {
     nodes[at].connections = []
     for end in transports.ends(of: at) {
       guard let other = transports.close(end) else { continue }
-      try nodes[other.node].give(.closed(other.connection, isRefused: false), now)
+      try nodes[other.node].feed(.closed(other.connection, isRefused: false), now)
     }
     clientsOf = clientsOf.filter { $0.node != at }
     try deliver()
@@ -162,7 +162,7 @@ final class TestCluster {
           isBusy = true
           guard !loses(from, other.node, frame) else { continue }
           largestFrame = max(largestFrame, frame.payload.count)
-          try nodes[other.node].give(.frame(other.connection, frame), now)
+          try nodes[other.node].feed(.frame(other.connection, frame), now)
         }
         let orders = nodes[from].connections
         nodes[from].connections = []
@@ -189,8 +189,8 @@ final class TestCluster {
     for end in transports.ends(of: from) where end.connection.rawValue >= 1 << 63 {
       guard let other = transports.others[end], other.node == to else { continue }
       _ = transports.close(end)
-      try nodes[to].give(.closed(other.connection, isRefused: false), now)
-      try nodes[from].give(.closed(end.connection, isRefused: false), now)
+      try nodes[to].feed(.closed(other.connection, isRefused: false), now)
+      try nodes[from].feed(.closed(end.connection, isRefused: false), now)
     }
     try deliver()
   }
@@ -208,26 +208,26 @@ final class TestCluster {
     case .open(let connection, let address):
       dialed.append((from, address))
       if let reason = unknownAddresses[address] {
-        return try nodes[from].give(.closed(connection, isRefused: false, because: reason), now)
+        return try nodes[from].feed(.closed(connection, isRefused: false, because: reason), now)
       }
       let to = proxies[address] ?? nodes.firstIndex { $0.configuration.address == address }
       if let to, cut.contains([from, to]) {
-        return try nodes[from].give(.closed(connection, isRefused: false, because: "cut"), now)
+        return try nodes[from].feed(.closed(connection, isRefused: false, because: "cut"), now)
       }
       guard let to, !isDown[to] else {
-        return try nodes[from].give(.closed(connection, isRefused: true), now)
+        return try nodes[from].feed(.closed(connection, isRefused: true), now)
       }
       let acceptor = transports.open(from: .init(node: from, connection: connection), to: to)
-      try nodes[to].give(.accepted(acceptor.connection, from: "n\(from + 1)"), now)
+      try nodes[to].feed(.accepted(acceptor.connection, from: "n\(from + 1)"), now)
       if [.prefer, .require].contains(nodes[from].configuration.security.mode) {
         nodes[to].step(.secured(acceptor.connection, channel(to: from)), now)
         nodes[from].step(.secured(connection, channel(to: to)), now)
       }
-      try nodes[from].give(.opened(connection), now)
+      try nodes[from].feed(.opened(connection), now)
     case .close(let connection), .closeWhenSent(let connection):
       // All frames sent before the close have already been delivered.
       guard let other = transports.close(.init(node: from, connection: connection)) else { return }
-      try nodes[other.node].give(.closed(other.connection, isRefused: false), now)
+      try nodes[other.node].feed(.closed(other.connection, isRefused: false), now)
     }
   }
 
@@ -235,7 +235,7 @@ final class TestCluster {
     for _ in 0..<count / 10 {
       milliseconds += 10
       for at in nodes.indices where !isDown[at] {
-        try nodes[at].give(
+        try nodes[at].feed(
           .tick(
             .init(
               logRetainedBytes: nodes[at].log.retainedBytes,
@@ -257,15 +257,15 @@ final class TestCluster {
       isEmptyNode: false, software: "test")
     var writer = ByteWriter()
     hello.encode(into: &writer)
-    try nodes[at].give(.accepted(client, from: "a client"), now)
-    try nodes[at].give(
+    try nodes[at].feed(.accepted(client, from: "a client"), now)
+    try nodes[at].feed(
       .frame(client, Frame(type: .hello, stream: 0, payload: writer.take())), now)
   }
 
   /// Sends a request frame with an arbitrary payload.
   func send(_ at: Int, stream: UInt32, _ payload: Bytes) throws {
     try greet(at, from: Self.client)
-    try nodes[at].give(
+    try nodes[at].feed(
       .frame(Self.client, Frame(type: .request, stream: stream, payload: payload)), now)
   }
 
@@ -280,7 +280,7 @@ final class TestCluster {
 
   /// Sends a request to a node. Returns the reply, or `nil` after `timeout` milliseconds without
   /// one.
-  func ask(_ at: Int, _ request: Request, timeout: UInt64 = 0) throws -> Reply? {
+  func roundTrip(_ at: Int, _ request: Request, timeout: UInt64 = 0) throws -> Reply? {
     let stream = nextStream
     nextStream += 1
     var writer = ByteWriter()

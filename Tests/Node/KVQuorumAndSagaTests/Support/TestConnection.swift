@@ -48,7 +48,7 @@ struct TestConnection {
     hello.encode(into: &writer)
     cluster.nodes[node].step(.accepted(id, from: "10.0.0.9:1"), cluster.now)
     cluster.nodes[node].step(.secured(id, channel), cluster.now)
-    try cluster.nodes[node].give(
+    try cluster.nodes[node].feed(
       .frame(id, Frame(type: .hello, stream: 0, payload: writer.take())), cluster.now)
   }
 
@@ -61,7 +61,7 @@ struct TestConnection {
     var writer = ByteWriter()
     request.encode(into: &writer)
     let frame = Frame(type: .request, stream: cluster.nextStream, payload: writer.take())
-    try cluster.nodes[node].give(.frame(id, frame), cluster.now)
+    try cluster.nodes[node].feed(.frame(id, frame), cluster.now)
     try cluster.deliver()
     return frame.stream
   }
@@ -71,10 +71,10 @@ struct TestConnection {
   }
 
   /// Returns the reply, if the node needs no tick to produce it.
-  func ask(_ request: Request) throws -> Reply? { reply(to: try send(request)) }
+  func roundTrip(_ request: Request) throws -> Reply? { reply(to: try send(request)) }
 
   func result(_ request: Request) throws -> CommandResult? {
-    if case .applied(let result, _)? = try ask(request) { result } else { nil }
+    if case .applied(let result, _)? = try roundTrip(request) { result } else { nil }
   }
 
   func change(_ commands: AccessCommand...) throws {

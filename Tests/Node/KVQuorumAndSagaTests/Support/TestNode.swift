@@ -148,7 +148,7 @@ final class TestNode {
     if case .tick(let gauges) = input { driver.tick(gauges) } else { driver.step(input) }
   }
 
-  func give(_ input: NodeInput, _ now: Now) throws {
+  func feed(_ input: NodeInput, _ now: Now) throws {
     step(input, now)
     try endTurn(now)
   }
@@ -245,7 +245,7 @@ final class TestNode {
     quorumHolds.reads = false
     let answers = quorumHolds.answers
     quorumHolds.answers = []
-    for answer in answers { try give(answer, now) }
+    for answer in answers { try feed(answer, now) }
   }
 
   /// Flushes the state, so that the log can drop the entries that have been applied.
@@ -261,7 +261,7 @@ final class TestNode {
     guard let last = stuck.last else { return }
     stuck = []
     stuckWrites = []
-    try give(.persisted(last, end: log.end), now)
+    try feed(.persisted(last, end: log.end), now)
   }
 
   func report(_ group: GroupID, _ now: Now) -> NodeReport.Group? {

@@ -40,9 +40,9 @@ final class TranscribedCluster {
   func step(_ text: String) { transcript.title(text) }
 
   @discardableResult
-  func ask(_ node: Int, _ text: String, _ request: Request) throws -> Reply {
+  func roundTrip(_ node: Int, _ text: String, _ request: Request) throws -> Reply {
     noteRequest(text, to: node)
-    let reply = try cluster.ask(node, request, timeout: 1000)
+    let reply = try cluster.roundTrip(node, request, timeout: 1000)
     noteProgress()
     return try #require(reply, "no reply to \(text)")
   }

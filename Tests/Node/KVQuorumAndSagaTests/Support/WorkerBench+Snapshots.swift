@@ -15,14 +15,14 @@ extension WorkerBench {
   /// until it opens a snapshot.
   mutating func openImage() throws -> TransferID {
     let group = GroupID(1)
-    give(
+    feed(
       .addReplica(
         group, Self.own, ReplicaSet(epoch: Epoch(1), voters: [Self.own], learners: [Self.other])))
     lead()
     for _ in 0..<3 { _ = put() }
     lead()
     let report = try #require(report)
-    give(
+    feed(
       .flushed([
         FlushedGroup(
           group: group, index: report.applied, firstForFollowers: nil, firstForTransfers: nil)
@@ -60,7 +60,7 @@ extension WorkerBench {
   /// Creates an empty follower of node 2 that has started to install a snapshot and waits for the
   /// first chunk.
   mutating func beginInstall() throws -> TransferID {
-    give(
+    feed(
       .addReplica(
         GroupID(1), Self.own, ReplicaSet(epoch: Epoch(1), voters: [Self.other, Self.own])))
     persisted(endTurn().batch)

@@ -36,9 +36,9 @@ struct WorkerBench {
     worker = WorkerCore(
       Self.configuration, recovery: NodeRecovery(groups: groups), map: map,
       random: SeededRandom(seed: 3), now: Instant(nanoseconds: 1_000_000_000))
-    give(.admitted)
-    give(.peer(NodeID(2), ConnectionID(77), isRefusing: false))
-    give(.budget(1 << 20))
+    feed(.admitted)
+    feed(.peer(NodeID(2), ConnectionID(77), isRefusing: false))
+    feed(.budget(1 << 20))
   }
 
   private static func keys(of group: GroupID) -> Bytes {
@@ -51,7 +51,7 @@ struct WorkerBench {
 
   mutating func remove(_ group: GroupID) { worker.removeReplica(group, &outputs) }
 
-  mutating func give(_ input: WorkerInput) { worker.step(input, now: now, &outputs) }
+  mutating func feed(_ input: WorkerInput) { worker.step(input, now: now, &outputs) }
 
   /// Ends the turn, and returns its outputs and its log batch.
   mutating func endTurn() -> (asked: NodeOutputs, batch: LogBatch?) {

@@ -40,8 +40,8 @@ final class LiveNode: Sendable {
         do { try worker.start(listen) } catch { Issue.record("the node did not start: \(error)") }
       }
     }
-    give(.accepted(ConnectionID(1), from: "a client"))
-    give(.frame(ConnectionID(1), Frame(type: .hello, stream: 0, payload: Self.hello)))
+    feed(.accepted(ConnectionID(1), from: "a client"))
+    feed(.frame(ConnectionID(1), Frame(type: .hello, stream: 0, payload: Self.hello)))
   }
 
   /// The payload of a client's HELLO.
@@ -61,7 +61,7 @@ final class LiveNode: Sendable {
     #expect(try wait { (try? RocksStore(path: path, options: RocksOptions())) != nil })
   }
 
-  private func give(_ input: NodeInput) {
+  private func feed(_ input: NodeInput) {
     let worker = worker
     _ = loop.post { worker.assumeIsolated { $0.driver.step(input) } }
   }
@@ -77,7 +77,7 @@ final class LiveNode: Sendable {
     command.encode(into: &writer)
     let request = Request(.mutate(command, encoded: writer.take()))
     request.encode(into: &writer)
-    give(.frame(ConnectionID(1), Frame(type: .request, stream: 1, payload: writer.take())))
+    feed(.frame(ConnectionID(1), Frame(type: .request, stream: 1, payload: writer.take())))
   }
 
   /// The cluster map, as the node knows it.

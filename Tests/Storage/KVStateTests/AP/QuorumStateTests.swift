@@ -144,23 +144,23 @@ import Testing
             entries: [.update(KeyedRecord(name, record), stableTime: .zero, hints: [])])
         })
     }
-    func ask(_ query: APQuery) throws -> APQueryResult? {
+    func roundTrip(_ query: APQuery) throws -> APQueryResult? {
       try states.read(Self.partition, query, tier: .memory)?.result
     }
     try put(1...3)
-    let answer = try ask(.sums(through: HybridTime(milliseconds: 1000)))
+    let answer = try roundTrip(.sums(through: HybridTime(milliseconds: 1000)))
     guard case .sums(let sums?) = answer else {
       Issue.record("\(String(describing: answer))")
       return
     }
     let slots = sums.map(\.slot)
-    guard case .outlines(let known) = try ask(.outlines(slots)) else {
+    guard case .outlines(let known) = try roundTrip(.outlines(slots)) else {
       Issue.record("there are no outlines")
       return
     }
     #expect(known.count == 3)
     try put(4...9)
-    #expect(try ask(.outlines(slots)) == .sums(nil))
+    #expect(try roundTrip(.outlines(slots)) == .sums(nil))
   }
 
   /// The table of recent keys becomes full in the middle of an entry that waits for lookups. No

@@ -196,10 +196,10 @@ struct QuorumTestCluster {
   /// Sends some or all records of one replica to the other.
   private mutating func exchange(from: Int) {
     let some = holds[from].all.filter { _ in random.chance(1, in: 3) }
-    give(some, from: from)
+    feed(some, from: from)
   }
 
-  private mutating func give(_ records: [KeyedRecord], from: Int) {
+  private mutating func feed(_ records: [KeyedRecord], from: Int) {
     // A replica that learns of a higher stable time adopts it first.
     if holds[from].stable > holds[1 - from].stable {
       append(.commit(holds[from].stable), 1 - from)
@@ -213,7 +213,7 @@ struct QuorumTestCluster {
     guard through > committed else { return }
     committed = through
     for at in 0..<2 { append(.fence(through), at) }
-    for at in 0..<2 { give(holds[at].all, from: at) }
+    for at in 0..<2 { feed(holds[at].all, from: at) }
     // Some commits have no purge point, and the wall time of the others does not always rise.
     if holds[0].version > .first, wallTime != nil || purges.chance(2, in: 3) {
       let time = wallTime ?? HybridTime(milliseconds: clock.milliseconds - purges.below(20_000))

@@ -15,7 +15,7 @@ import Testing
   }
 
   @discardableResult
-  private func ask(_ request: HistoryRequest, of other: TransactionReplica? = nil) throws
+  private func roundTrip(_ request: HistoryRequest, of other: TransactionReplica? = nil) throws
     -> HistoryReply
   {
     let node = other ?? replica
@@ -28,24 +28,25 @@ import Testing
   }
 
   private func put(_ key: Bytes, _ value: Bytes = "v", lease: HistoryLeaseID = 0) throws {
-    try ask(.operation(.put(key: key, value: value, lease: lease, returnsPrevious: false)))
+    try roundTrip(.operation(.put(key: key, value: value, lease: lease, returnsPrevious: false)))
   }
 
   private func page(_ query: RangeQuery, of node: TransactionReplica? = nil) throws -> RangePage {
-    guard case .result(.range(let page)) = try ask(.operation(.range(query)), of: node).body else {
+    guard case .result(.range(let page)) = try roundTrip(.operation(.range(query)), of: node).body
+    else {
       throw WireError.invalid("page")
     }
     return page
   }
 
   private func events(from revision: Revision) throws -> [String] {
-    let reply = try ask(.changes(Self.everything, from: .init(revision), withPrevious: true))
+    let reply = try roundTrip(.changes(Self.everything, from: .init(revision), withPrevious: true))
     guard case .events(let events, _) = reply.body else { return ["\(reply.body) \(reply.floor)"] }
     return events.map { "\($0.revision) \($0.kind) \($0.previous?.value.text ?? "-")" }
   }
 
   @Test func theRowsHaveTheDocumentedBytes() throws {
-    try ask(.grant(HistoryLease(id: 7, seconds: 1)))
+    try roundTrip(.grant(HistoryLease(id: 7, seconds: 1)))
     try put("k", "a")
     try put("k", "b", lease: 7)
     func words(_ numbers: Int64...) -> String {
@@ -78,7 +79,7 @@ import Testing
   @Test func aListOfAnOldRevisionIsCompleteAndRetentionRemovesItsRows() throws {
     let keys = (1000..<3500).map { Bytes("\($0)") }
     for key in keys { try put(key) }
-    try ask(.operation(.delete(.range(Self.everything), returnsPrevious: false)))
+    try roundTrip(.operation(.delete(.range(Self.everything), returnsPrevious: false)))
     try put("2000")
     var query = RangeQuery(.range(Self.everything), revision: 2501, limit: 1100)
     var listed = [Bytes]()
@@ -90,27 +91,29 @@ import Testing
     }
     #expect(listed == keys)
     try replica.apply(.expireDue, after: 10_000)
-    #expect(try ask(.head).floor == 0)
+    #expect(try roundTrip(.head).floor == 0)
     for _ in 0..<4 { try replica.apply(.expireDue, after: 1000) }
     // The record, the head, the span, and the change of the floor's revision remain.
     #expect(
-      try ask(.head).floor == 2503 && replica.rows().count == 4 && replica.nextDeadline == nil)
+      try roundTrip(.head).floor == 2503 && replica.rows().count == 4 && replica.nextDeadline == nil
+    )
   }
 
   @Test func aLargeDeleteIsRefusedButALargeLeaseEndsInSteps() throws {
-    try ask(.grant(HistoryLease(id: -1, seconds: 99)))
+    try roundTrip(.grant(HistoryLease(id: -1, seconds: 99)))
     let value = Bytes([UInt8](repeating: 1, count: HistoryLimits.valueBytes))
     for number in 0..<22 { try put(Bytes("a/\(number)"), value, lease: -1) }
     let delete = RevisionOperation.delete(.range(Self.everything), returnsPrevious: false)
-    #expect(try ask(.operation(delete)).body == .refused(.tooLarge))
-    #expect(try ask(.revoke(-1, prefixes: ["a/1"])).body == .refused(.outsidePrefixes))
-    #expect(try ask(.revoke(-1, prefixes: ["a/"])).revision == 24 && replica.changes.count == 21)
+    #expect(try roundTrip(.operation(delete)).body == .refused(.tooLarge))
+    #expect(try roundTrip(.revoke(-1, prefixes: ["a/1"])).body == .refused(.outsidePrefixes))
+    #expect(
+      try roundTrip(.revoke(-1, prefixes: ["a/"])).revision == 24 && replica.changes.count == 21)
     let copy = try TransactionReplica(version: .third)
     try copy.installSnapshot(of: replica)
     copy.log = replica.log
     for node in [replica, copy] { try node.apply(Self.expiry, after: 1) }
     #expect(try copy.changes.count == 1 && copy.digest() == replica.digest())
-    #expect(try ask(.renew([-1])).body == .leases([]))
+    #expect(try roundTrip(.renew([-1])).body == .leases([]))
   }
 
   @Test func keyspacesThatOpenInAnyOrderKeepTheirOwnRevisions() throws {
@@ -156,7 +159,7 @@ import Testing
   @Test func aLeaseThatFitsExpiresInOneRevision() throws {
     let value = Bytes([UInt8](repeating: 1, count: HistoryLimits.valueBytes))
     for id: HistoryLeaseID in [1, 2] {
-      try ask(.grant(HistoryLease(id: id, seconds: 1)))
+      try roundTrip(.grant(HistoryLease(id: id, seconds: 1)))
       for number in 0..<11 { try put(Bytes("\(id)/\(number)"), value, lease: id) }
     }
     for _ in 0..<2 {
@@ -166,20 +169,20 @@ import Testing
   }
 
   @Test func onlyAnEntryThatMayAddDataExpiresKeys() throws {
-    try ask(.grant(HistoryLease(id: 7, seconds: 1)))
+    try roundTrip(.grant(HistoryLease(id: 7, seconds: 1)))
     try put("a", lease: 7)
     let native = try replica.grant(500)
     try replica.run([.put("b", "", .lease(native)), .put("c", "", .timeToLive(milliseconds: 5))])
     try replica.apply(.expireDue, after: 1000)
     try replica.run([.renewLease(native), .get("c")])
-    #expect(try ask(.head).revision == 3)
+    #expect(try roundTrip(.head).revision == 3)
     try replica.apply(Self.expiry)
     #expect(replica.changes.map(\.key).sorted() == ["a", "b", "c"])
   }
 
   @Test func anExpiryCopiesAboutTheSizeThatItsEntryAllows() throws {
     let value = Bytes([UInt8](repeating: 1, count: 1_000_000))
-    try ask(.grant(HistoryLease(id: 7, seconds: 1)))
+    try roundTrip(.grant(HistoryLease(id: 7, seconds: 1)))
     for number in 0..<6 {
       try put(Bytes("etcd/\(number)"), value, lease: 7)
       try replica.run([.put(Bytes("native/\(number)"), value, .timeToLive(milliseconds: 500))])
@@ -198,7 +201,7 @@ import Testing
   }
 
   @Test func nativeWritesKeepOrEndALeaseLikeTheirOwn() throws {
-    try ask(.grant(HistoryLease(id: 7, seconds: 1)))
+    try roundTrip(.grant(HistoryLease(id: 7, seconds: 1)))
     for key: Bytes in ["added", "kept", "persisted", "put"] { try put(key, "1", lease: 7) }
     try replica.run([
       .mutate("added", .add(delta: 1), .standard), .put("kept", "2", .keep), .put("put"),
@@ -211,16 +214,16 @@ import Testing
   @Test func anImportHasNoChangesAndBlocksOtherRequests() throws {
     let record = RevisionedRecord(
       key: "k", value: "v", stamp: RevisionStamp(created: 5, modified: 9, writes: 2, lease: 7))
-    try ask(.beginImport(revision: 9))
-    try ask(.load([record], [HistoryLease(id: 7, seconds: 1)]))
+    try roundTrip(.beginImport(revision: 9))
+    try roundTrip(.load([record], [HistoryLease(id: 7, seconds: 1)]))
     try replica.restart()
-    let refusal = try ask(.head)
+    let refusal = try roundTrip(.head)
     #expect(
       try refusal.body == .refused(.importing) && replica.run([.put("k")]) == .history(refusal))
-    try ask(.finishImport)
+    try roundTrip(.finishImport)
     #expect(try page(RangeQuery(.key("k"), revision: 9)).records == [record])
-    #expect(try ask(.beginImport(revision: 20)).body == .refused(.cannotImport))
-    let early = try ask(.changes(Self.everything, from: .init(9), withPrevious: false))
+    #expect(try roundTrip(.beginImport(revision: 20)).body == .refused(.cannotImport))
+    let early = try roundTrip(.changes(Self.everything, from: .init(9), withPrevious: false))
     #expect(early.body == .refused(.compacted) && early.floor == 10)
     try replica.apply(Self.expiry, after: 1000)
     #expect(try events(from: 10) == ["10 expire v"])
@@ -240,7 +243,7 @@ import Testing
     }
     for _ in 0..<2 { try replica.apply(.raiseRevisions(copiedAt: time)) }
     for node in [replica, restored] {
-      let head = try ask(.head, of: node)
+      let head = try roundTrip(.head, of: node)
       #expect(head.revision == 4_019_400_000_000 && head.floor == head.revision)
       #expect(try page(RangeQuery(.key(longest)), of: node).records.first?.stamp.modified == 3)
     }

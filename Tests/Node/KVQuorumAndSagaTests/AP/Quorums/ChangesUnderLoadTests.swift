@@ -107,7 +107,7 @@ import Testing
   @Test(arguments: [true, false]) func aWriteFinishesOnTheLastReplica(isLeaving: Bool) throws {
     let (cluster, carts) = try QuorumTests.cluster(partitions: 1)
     let meta = try #require(cluster.leader(of: .meta))
-    _ = try cluster.ask(meta, cluster.mutation(.meta(.setReplication(1))), timeout: 100)
+    _ = try cluster.roundTrip(meta, cluster.mutation(.meta(.setReplication(1))), timeout: 100)
     func move(at node: Int) -> ReplicaMove? { cluster.nodes[node].map.replicaSets[1].move }
     cluster.hasLatency = true
     for _ in 0..<1000 where move(at: meta)?.stage != .ready { try cluster.run(milliseconds: 10) }

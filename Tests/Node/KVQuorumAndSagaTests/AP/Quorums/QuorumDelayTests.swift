@@ -34,7 +34,7 @@ import Testing
     // The log records its trim point when it starts a new segment, so fill the current one.
     for number in 0..<4 {
       let value = Bytes([UInt8](repeating: 1, count: 500 << 10))
-      let reply = try cluster.ask(0, cluster.put(Bytes("\(number)"), value), timeout: 500)
+      let reply = try cluster.roundTrip(0, cluster.put(Bytes("\(number)"), value), timeout: 500)
       guard case .applied = reply else { throw QuorumTests.TestFailure("\(reply as Any)") }
     }
     try cluster.restart(0, losingPower: true)

@@ -12,7 +12,7 @@ import Testing
 @Suite struct QuorumDropTests {
   private static func drop(_ cluster: TestCluster, _ name: String = "carts") throws {
     let meta = try #require(cluster.leader(of: .meta))
-    let reply = try cluster.ask(
+    let reply = try cluster.roundTrip(
       meta, cluster.mutation(.meta(.dropKeyspace(name: name))), timeout: 2000)
     guard case .applied(.keyspace, _)? = reply else {
       throw QuorumTests.TestFailure("\(String(describing: reply))")
@@ -89,7 +89,7 @@ import Testing
     let held = node.heldApplies
     node.heldApplies = []
     node.holdsApplies = false
-    try node.give(.applied(try node.machines.apply(held)), cluster.now)
+    try node.feed(.applied(try node.machines.apply(held)), cluster.now)
     try cluster.run(milliseconds: 1000)
     #expect(node.map.dropped.contains(short))
     for node in 0..<3 { #expect(try !Self.holdsAny(cluster, short, at: node), "n\(node + 1)") }

@@ -85,10 +85,10 @@ import Testing
     try cluster.run(milliseconds: 3_000)
     let nodes = cluster.nodes[0].map.replicaSets[1].nodes
     let spare = try #require(cluster.nodes.firstIndex { !nodes.contains($0.configuration.node) })
-    _ = try cluster.ask(Int(nodes[0].rawValue) - 1, cluster.put("k", "v"), timeout: 500)
+    _ = try cluster.roundTrip(Int(nodes[0].rawValue) - 1, cluster.put("k", "v"), timeout: 500)
     try cluster.fill([spare], to: .full)
     let meta = try #require(cluster.leader(of: .meta))
-    _ = try cluster.ask(meta, cluster.mutation(.meta(.removeMember(nodes[2]))), timeout: 500)
+    _ = try cluster.roundTrip(meta, cluster.mutation(.meta(.removeMember(nodes[2]))), timeout: 500)
     try cluster.run(milliseconds: 10_000)
     #expect(cluster.nodes[spare].map.replicaSets[1].move != nil)
     try cluster.fill([spare], to: .ample)

@@ -63,7 +63,7 @@ import Testing
     let (cluster, carts, late, driver) = try Self.lateDriver()
     try cluster.run(milliseconds: 20_000)
     let meta = try #require(cluster.leader(of: .meta, seenBy: (driver + 1) % 3))
-    _ = try cluster.ask(
+    _ = try cluster.roundTrip(
       meta, cluster.mutation(.meta(.dropKeyspace(name: "late"))), timeout: 2000)
     try cluster.run(milliseconds: 10_000)
     for node in 0..<3 where node != driver {

@@ -150,14 +150,14 @@ import Testing
       try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 1, .one, key: keys[0])) == [])
     let scan = ScanCommand(
       keyspace: carts, from: Bytes(), to: nil, descending: descending, keysOnly: false, limit: 2)
-    let page = try cluster.ask(
+    let page = try cluster.roundTrip(
       1, Request(.read(.scan(scan)), consistency: .quorum, group: GroupID(1)), timeout: 500)
     guard case .keyPage(let scanned, true, let scanReceipt)? = page else {
       throw QuorumTests.TestFailure("\(page as Any)")
     }
     let first = keys.sorted { descending ? $0 > $1 : $0 < $1 }.prefix(2)
     #expect(scanned.map(\.key) == Array(first) && scanReceipt.responders.count == 2)
-    let several = try cluster.ask(
+    let several = try cluster.roundTrip(
       1, Request(.read(.multiGet(keyspace: carts, keys: keys)), consistency: .quorum),
       timeout: 500)
     guard case .valuesOfKeys(let found, let receipt)? = several else {

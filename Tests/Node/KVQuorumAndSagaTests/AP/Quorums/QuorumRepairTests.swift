@@ -20,7 +20,8 @@ import Testing
     for partition in 0..<2 {
       let command = RepairCommand(keyspace: keyspace, after: nil, isDryRun: isDryRun)
       let group = GroupID(partition: PartitionID(UInt16(partition)))
-      let reply = try cluster.ask(node, Request(.repair(command), group: group), timeout: 5000)
+      let reply = try cluster.roundTrip(
+        node, Request(.repair(command), group: group), timeout: 5000)
       guard case .admin(.repair(let step)) = reply else {
         throw QuorumTests.TestFailure("\(String(describing: reply))")
       }
@@ -189,7 +190,7 @@ import Testing
   @Test func aRepairOfACPKeyspaceIsRefused() throws {
     let (cluster, _) = try QuorumTests.cluster()
     let command = RepairCommand(keyspace: .default, after: nil, isDryRun: true)
-    let reply = try cluster.ask(0, Request(.repair(command), group: GroupID(1)))
+    let reply = try cluster.roundTrip(0, Request(.repair(command), group: GroupID(1)))
     #expect(try QuorumTests.failure(reply).reason == .wrongMode)
   }
 

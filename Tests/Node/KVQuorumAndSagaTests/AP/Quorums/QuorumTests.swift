@@ -27,7 +27,7 @@ import Testing
     _ cluster: TestCluster, _ name: String, _ settings: APSettings, seenBy node: Int = 0
   ) throws -> KeyspaceID {
     let meta = try #require(cluster.leader(of: .meta, seenBy: node))
-    let created = try cluster.ask(
+    let created = try cluster.roundTrip(
       meta, cluster.mutation(.meta(.createKeyspace(name: name, mode: .ap, quorum: settings))),
       timeout: 500)
     guard case .applied(.keyspace(let keyspace), _) = created else {
@@ -94,14 +94,14 @@ import Testing
         keyspace: keyspace, key: key, value.map { .put(value: $0) } ?? .delete(condition: .always)))
     request.consistency = level
     request.apOptions = terms
-    return try cluster.ask(node, request, timeout: timeout)
+    return try cluster.roundTrip(node, request, timeout: timeout)
   }
 
   static func get(
     _ cluster: TestCluster, _ keyspace: KeyspaceID, at node: Int, _ level: Consistency,
     key: Bytes = key, terms: APRequestOptions? = nil
   ) throws -> Reply? {
-    try cluster.ask(
+    try cluster.roundTrip(
       node,
       Request(.read(.get(keyspace: keyspace, key: key)), consistency: level, apOptions: terms),
       timeout: 2000)
@@ -244,7 +244,7 @@ import Testing
     let (cluster, carts) = try Self.cluster()
     let add = KeyMutation.add(delta: 1, minimum: .min, maximum: .max)
     let refused = try Self.failure(
-      try cluster.ask(
+      try cluster.roundTrip(
         0, cluster.mutation(.mutate(keyspace: carts, key: Self.key, add))))
     // The client gives the same message without a request if it knows the keyspace's mode.
     #expect(refused.reason == .wrongMode && refused.message == add.problemWithoutConsensus)
