@@ -60,7 +60,8 @@ struct LeaderDuties: Sendable {
 
   /// Performs a maintenance task. Returns false if the task gave no input to the Raft core.
   mutating func perform(
-    _ duty: ReplicaDuty, on replica: inout RaftReplica, in turn: inout CPTurn
+    _ duty: ReplicaDuty, on replica: inout RaftReplica, hasScanningWrites: Bool,
+    in turn: inout CPTurn
   ) -> Bool {
     let now = turn.now.instant
     switch duty {
@@ -72,7 +73,8 @@ struct LeaderDuties: Sendable {
       // The monitor must be consulted in every role.
       let isReady = replica.raft.bestSuccessor(.immediate, now: now)?.isReady ?? false
       let cause = progress.causeToStepDown(
-        replica.raft, applied: replica.appliedIndex, hasHealthySuccessor: isReady, now: now)
+        replica.raft, applied: replica.appliedIndex, hasScanningWrites: hasScanningWrites,
+        hasHealthySuccessor: isReady, now: now)
       guard let cause else { return false }
       stepDowns.stepDown(cause, &replica, now: now)
     case .transferLeadership:

@@ -14,8 +14,11 @@ private struct StallDetector: Sendable {
   /// Restarts the timer at the start of a term, so that earlier time does not count.
   mutating func restart(now: Instant) { since = now }
 
-  /// Records the current index. Returns true if it has been stalled for longer than the timeout.
-  mutating func isStalled(at index: LogIndex, isWaitedFor: Bool, now: Instant) -> Bool {
+  /// Records the current index. Returns true if it has been stalled for longer than both the
+  /// timeout and `minimum`.
+  mutating func isStalled(
+    at index: LogIndex, isWaitedFor: Bool, minimum: TimeAmount = .zero, now: Instant
+  ) -> Bool {
     if index != self.index {
       if index > self.index { timeout.stepDone(after: now - since, now: now) }
       self.index = index
@@ -23,7 +26,7 @@ private struct StallDetector: Sendable {
     } else if !isWaitedFor {
       since = now
     }
-    return now - since > timeout.limit
+    return now - since > max(timeout.limit, minimum)
   }
 
   mutating func timedOut(now: Instant) {
@@ -72,17 +75,20 @@ private struct LagDetector: Sendable {
 ///   No other leader could do better then, and a new term would restart the snapshot transfer.
 /// - The leader's last durable entry lags behind the commit index: its disk is stalled or slower
 ///   than the followers' disks, and its clients wait for that disk.
-/// - The applied index is stalled although there are entries to apply.
+/// - The applied index is stalled although there are entries to apply. `ScanningWrites` get the
+///   longest timeout, because a successor would need as long for them. Otherwise one user's
+///   expensive entry could start an election.
 ///
 /// The last two conditions apply only if a healthy successor exists. A group's only voter never
 /// steps down. All nodes may be equally slow, so a timeout doubles each time it expires, up to a
 /// maximum (`AdaptiveTimeout`).
 struct ProgressMonitor: Sendable {
   private static let commitLimit = TimeAmount.seconds(2)
+  private static let longest = TimeAmount.seconds(10)
 
-  private var commit = StallDetector(AdaptiveTimeout(from: commitLimit, to: .seconds(10)))
-  private var stable = LagDetector(AdaptiveTimeout(from: .seconds(1), to: .seconds(10)))
-  private var applied = StallDetector(AdaptiveTimeout(from: .seconds(2), to: .seconds(10)))
+  private var commit = StallDetector(AdaptiveTimeout(from: commitLimit, to: longest))
+  private var stable = LagDetector(AdaptiveTimeout(from: .seconds(1), to: longest))
+  private var applied = StallDetector(AdaptiveTimeout(from: .seconds(2), to: longest))
 
   mutating func restart(now: Instant) {
     commit.restart(now: now)
@@ -93,7 +99,8 @@ struct ProgressMonitor: Sendable {
   /// Returns why the leader must step down, or `nil`. Must be called in every role, because
   /// progress as a follower also adapts the timeouts.
   mutating func causeToStepDown(
-    _ raft: RaftCore, applied index: LogIndex, hasHealthySuccessor: Bool, now: Instant
+    _ raft: RaftCore, applied index: LogIndex, hasScanningWrites: Bool, hasHealthySuccessor: Bool,
+    now: Instant
   ) -> StepDownCause? {
     let isCommitDue =
       raft.lastIndex > raft.commitIndex && raft.majorityAcceptsEntries
@@ -101,7 +108,8 @@ struct ProgressMonitor: Sendable {
     let commits = !commit.isStalled(at: raft.commitIndex, isWaitedFor: isCommitDue, now: now)
     let stores = !stable.isLagging(at: raft.stableIndex, behind: raft.commitIndex, now: now)
     let applies = !applied.isStalled(
-      at: index, isWaitedFor: index < min(raft.commitIndex, raft.stableIndex), now: now)
+      at: index, isWaitedFor: index < min(raft.commitIndex, raft.stableIndex),
+      minimum: hasScanningWrites ? Self.longest : .zero, now: now)
     if commits, stores, applies { return nil }
     guard raft.role == .leader, raft.configuration.voters.count > 1 else { return nil }
     if !commits { commit.timedOut(now: now) }

@@ -408,7 +408,8 @@ struct RaftGroup: Sendable {
     _ duty: ReplicaDuty, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Bool {
     defer { execute(in: &turn, &outputs) }
-    return duties.perform(duty, on: &replica, in: &turn)
+    let hasScanningWrites = !writes.scanning.isEmpty
+    return duties.perform(duty, on: &replica, hasScanningWrites: hasScanningWrites, in: &turn)
   }
 
   /// Transfers leadership to the preferred node, if due. Returns true if a transfer started.

@@ -14,7 +14,7 @@ import Testing
     private(set) var core: RaftCore
     private(set) var now = Instant.zero
     private var outputs = RaftOutputs()
-    private var watch = ProgressMonitor()
+    var watch = ProgressMonitor()
     /// The disk writes in flight.
     private var writes: [(token: PersistToken, since: Instant)] = []
 
@@ -93,7 +93,7 @@ import Testing
     mutating func isToStepDown(hasHealthySuccessor: Bool) -> Bool {
       now = now + .milliseconds(100)
       return watch.causeToStepDown(
-        core, applied: min(core.commitIndex, core.stableIndex),
+        core, applied: min(core.commitIndex, core.stableIndex), hasScanningWrites: false,
         hasHealthySuccessor: hasHealthySuccessor, now: now) != nil
     }
 
@@ -103,6 +103,25 @@ import Testing
       while now - begin < .seconds(60), !isToStepDown(hasHealthySuccessor: true) {}
       return (now - begin).nanoseconds / 1_000_000
     }
+  }
+
+  @Test(arguments: [(false, 2_000), (true, 10_000)] as [(Bool, UInt64)])
+  func writesThatReadRangesMayApplyForLonger(hasScanningWrites: Bool, expected: UInt64) throws {
+    var leader = try Leader()
+    try leader.work(for: .seconds(1))
+    let applied = min(leader.core.commitIndex, leader.core.stableIndex)
+    try leader.commit()
+    leader.store(after: .zero)
+    var cause: StepDownCause?
+    var waited: UInt64 = 0
+    while cause == nil, waited < 60_000 {
+      waited += 100
+      cause = leader.watch.causeToStepDown(
+        leader.core, applied: applied, hasScanningWrites: hasScanningWrites,
+        hasHealthySuccessor: true, now: leader.now + .milliseconds(waited))
+    }
+    #expect(cause == .appliesStalled)
+    #expect((expected...expected + 200).contains(waited))
   }
 
   @Test func aLeaderStaysWithoutAHealthySuccessor() throws {
