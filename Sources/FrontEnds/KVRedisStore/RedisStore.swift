@@ -150,15 +150,25 @@ package actor RedisStore {
     return false
   }
 
-  /// After a failure, the elements are delivered again.
+  /// A confirmation is idempotent, so it is repeated during an outage. If it still fails, the
+  /// elements are delivered again.
   package func confirm(_ deliveries: [Delivery], for caller: Caller) async {
     guard let layout = layouts[caller.database] else { return }
     var database = Database(layout: layout, requests: Requests(cluster: cluster, caller: caller))
+    let end = ContinuousClock.now + StoreLimits.confirmationTime
     for (partition, own) in Dictionary(grouping: deliveries, by: \.partition) {
       for start in stride(from: 0, to: own.count, by: 1024) {
-        database = database.renewed
         let part = Array(own[start...].prefix(1024))
-        try? await ExecutedCalls(database: database).confirm(part, in: partition)
+        repeat {
+          database = database.renewed
+          do throws(StoreError) {
+            try await ExecutedCalls(database: database).confirm(part, in: partition)
+            break
+          } catch {
+            guard error.cause == .unavailable || error.cause == .unknownOutcome else { break }
+          }
+          try? await Task.sleep(for: StoreLimits.putBackPause)
+        } while ContinuousClock.now < end
       }
     }
   }

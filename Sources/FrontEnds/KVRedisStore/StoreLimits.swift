@@ -9,6 +9,8 @@ enum StoreLimits {
   /// pause between its calls. The element is then lost.
   static var putBackTime: Duration { .seconds(60) }
   static var putBackPause: Duration { .milliseconds(200) }
+  /// The time for which a confirmation is repeated. Its elements have then returned to their keys.
+  static var confirmationTime: Duration { .seconds(30) }
   /// An EXEC that has evaluated commands for this long lets other connections run.
   static var evaluationSlice: Duration { .milliseconds(10) }
   /// Maximum number of keys of an `OptimisticTransaction` that writes. More get an error.

@@ -175,6 +175,14 @@ private final class PreparedLeader: ClusterAccess {
     #expect(calls == ["lpop q", "LPUSH q a"] && store.failedPutBacks == 0)
   }
 
+  @Test func aFailedConfirmationIsRepeated() async throws {
+    let caller = caller([.done, .refused, .unknown], hasLeft: false)
+    try await run("lpop q", for: caller)
+    let delivery = Delivery(keyspace: KeyspaceID(100), partition: PartitionID(0), number: 1)
+    await store.confirm([delivery], for: caller)
+    #expect(calls.count == 4)
+  }
+
   @Test func aPutBackEndsAtItsLimit() async throws {
     let caller = caller([.refused], hasLeft: true)
     let push = try Fixture.parse("lpush q a")
