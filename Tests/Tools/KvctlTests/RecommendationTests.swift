@@ -51,7 +51,7 @@ import Testing
     let unlisted: [Substring] = ["help", "version", "lock-watchdog", "traits"]
     let ofEtcdctl: [Substring] = ["limit", "keys-only"]
     let prose: [Substring] = ["and", "or", "is", "applies", "cannot", "requires"]
-    let pattern = /[ '"(]--([a-z][a-z-]*)(?:[ =]([a-z]+))?/
+    let pattern = /[ '"(]--([a-z][a-z0-9-]*)(?:[ =]([a-z]+))?/
     for message in try messages(in: folder) {
       var flags = (own + specs.filter { message.contains($0.name) }).flatMap(\.flags)
       if message.contains("kvctl") { flags += Kvctl.commonFlags }
