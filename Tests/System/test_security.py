@@ -232,7 +232,7 @@ def check_connections(cluster: Cluster, users: Users, invalid: dict[str, Credent
     # No sample has a key to which these users have access.
     lines = (ROOT / "Tests/Golden/requests.txt").read_text().splitlines()[1:]
     samples = {name: bytes.fromhex(text) for name, text in map(str.split, lines)}
-    redis_call = samples.pop("redis")
+    redis_calls = [samples.pop("redis"), samples.pop("redis-pop")]
     # Head, size and the list of leases need any grant, and a lease's grant and renewal need any
     # write grant. They then get status 3, because the keyspace has no history.
     for user, kinds in ((users.reader, (1, 2, 10)), (users.writer, (1, 2, 6, 7, 10))):
@@ -245,7 +245,8 @@ def check_connections(cluster: Cluster, users: Users, invalid: dict[str, Credent
                 expected = permitted.get(name, PERMISSION_DENIED)
                 assert response[0] == expected, f"the request '{name}' got {response!r}"
                 assert user is users.reader or KEY.encode() not in response, name
-        seconds_until(partial(is_denied_by_leader, cluster, user, redis_call), "NOPERM")
+        for call in redis_calls:
+            seconds_until(partial(is_denied_by_leader, cluster, user, call), "NOPERM")
     print(f"{len(cases)} refused connections, and {len(samples)} requests of 2 users")
 
 
