@@ -67,7 +67,7 @@ final class QuorumSet: Sendable {
 
   /// Creates the set in which a replica that has left finishes the writes that it has sent.
   ///
-  /// Those writes have read the clocks of a quorum on each side of `joint`. Their versions are
+  /// Each write has read the clocks of a quorum on both sides of `joint`. Its version is
   /// valid only for these sides, so this returns `nil` unless `set` is one of them.
   init?(_ set: ReplicaSet, members: [MemberRecord], succeeding joint: QuorumSet) {
     let present = Side(live: members.live(of: set.voters), size: set.voters.count)

@@ -140,7 +140,7 @@ package struct ClusterMap: Hashable, Sendable {
   /// `FormerKeyspaces` to format 9. Format 11 appends the u64 time of the last backup, a u8 whether
   /// the `StagedKeyspace` follows, that keyspace, and the restored names (u32 count; u16 length and
   /// bytes). Format 12 appends the u32 keyspace that the staged one replaces, and a u8 whether the
-  /// swap has begun.
+  /// swap has started.
   package func encode(into writer: inout ByteWriter) {
     let format = format
     writer.append(format)

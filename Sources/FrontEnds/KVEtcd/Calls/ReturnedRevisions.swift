@@ -45,7 +45,7 @@ final class ReturnedRevisions: Sendable {
     }
   }
 
-  /// Adopts the reply to a linearizable read that began after `earlier` was taken. It does nothing
+  /// Adopts the reply to a linearizable read that started after `earlier`. It does nothing
   /// if another response has been recorded since, because that one could be newer than the reply.
   func lower(to reply: HistoryReply, since earlier: Mark) {
     state.withLock {

@@ -6,7 +6,7 @@ internal import KVNodeContract
 /// milliseconds and can step back. Like log time, it advances at half speed while it is ahead of
 /// the wall clock.
 struct JobClock: Sendable {
-  /// A greater lead is given up. One wrong clock would otherwise falsify the time for days.
+  /// Beyond this lead, the time returns to the wall clock, so a wrong clock has no lasting effect.
   private static var longestLead: TimeAmount { .seconds(60) }
 
   /// No script has seen this time or a later one.

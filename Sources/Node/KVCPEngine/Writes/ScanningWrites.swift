@@ -10,8 +10,8 @@ internal import KVWire
 /// and count against the `ReadBudget`.
 ///
 /// The cost of an entry is unknown until it has run. A user's window starts at one entry and grows
-/// with each applied one, as long as a full window of such entries is quick to apply. The time that
-/// an entry takes to commit delays nobody, so it does not count as cost.
+/// with each applied one, as long as a full window of such entries is quick to apply. Commit
+/// latency delays no other request, so it does not count as cost.
 struct ScanningWrites: Sendable {
   struct Write: Sendable {
     let command: Bytes

@@ -29,8 +29,8 @@ struct WaitingCalls: Sendable {
     }
   }
 
-  /// Removes the late calls, and the calls of the next job. Those are all calls in the keyspace of
-  /// the first user's first call. Unless there are none, `endTurn` must follow.
+  /// Removes the late calls, and the calls of the next job. The job gets all calls in the keyspace
+  /// of the first user's first call. If it gets any, `endTurn` must follow.
   mutating func take(now: Instant) -> (next: [OpenCall], late: [OpenCall]) {
     var next: [OpenCall] = []
     var late: [OpenCall] = []
