@@ -4,7 +4,6 @@ import json
 import random
 import signal
 import subprocess
-import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -18,7 +17,8 @@ from System.control_plane import CACHED, UNCACHED, ControlPlane, names_in, versi
 from System.credentials import Credentials
 from System.etcd_clients import EtcdError
 from System.job_queues import LIBRARIES, Application
-from System.processes import WAIT_SECONDS, expect, require, run, seconds_until, started
+from System.processes import WAIT_SECONDS, expect, note, require, run, seconds_until, started
+from System.restore_steps import STEPS, Breakpoint
 from System.test_conversions import KEYSPACES, load
 from System.test_etcd_kubernetes import GONE, check_scheduling
 
@@ -160,6 +160,23 @@ def test_kubernetes_keeps_running(secure, is_short):
             check_scheduling(plane, "after")
 
 
+def restore_with_kill(cluster: Cluster, backup: Path, name: str, victim: str, step: str) -> int:
+    """Kill a process after a step has taken effect, and before kvctl learns of that."""
+    with Breakpoint(cluster, step) as point:
+        command = point.kvctl.command("backup", "restore", backup, "-k", name, "--replace")
+        with started(command, subprocess.DEVNULL, subprocess.DEVNULL) as process:
+            leader = point.wait()
+            if victim == "kvctl":
+                process.kill()
+            else:
+                cluster.stop_node(leader, signal.SIGKILL)
+                point.release()
+                cluster.start_node(leader)
+            code = process.wait(WAIT_SECONDS)
+    note(f"  {name}: killed {victim} at '{step}', and the exit code was {code}")
+    return code
+
+
 @pytest.mark.parametrize("name", KEYSPACES)
 def test_a_kill_leaves_the_old_or_the_new_contents(programs, port, name, is_short, seed):
     choices = random.Random(seed)
@@ -175,21 +192,17 @@ def test_a_kill_leaves_the_old_or_the_new_contents(programs, port, name, is_shor
 
         load(cluster, name, 20, 10)
         new, backup = keys(), back_up(cluster)
-        command = kvctl.command("backup", "restore", backup, "-k", name, "--replace")
-        began = time.monotonic()
-        replace(cluster, backup, name)
-        duration = time.monotonic() - began
-        for number in range(2 if is_short else 12):
-            load(cluster, name, 60, 10)
-            old = keys()
-            with started(command, subprocess.DEVNULL, subprocess.DEVNULL) as process:
-                time.sleep(choices.uniform(0, duration))
-                if number % 2:
-                    cluster.stop_node(node := choices.choice(cluster.ids), signal.SIGKILL)
-                    cluster.start_node(node)
-                    process.wait(WAIT_SECONDS)
-                process.kill()
-            cluster.wait_until(lambda old=old: require(keys() in (old, new), "mixed contents"))
+        # An ap keyspace has no Raft groups, so only the meta group gets entries.
+        steps = ["stage", "rows", "begin", "publish"] if "ap" in KEYSPACES[name] else list(STEPS)
+        for victim in ("kvctl", "leader"):
+            for step in [choices.choice(steps)] if is_short else steps:
+                load(cluster, name, 60, 10)
+                old = keys()
+                code = restore_with_kill(cluster, backup, name, victim, step)
+                # A killed leader can make the command fail, but only before the last step.
+                expected = new if code == 0 or step == "publish" else old
+                cluster.wait_until(keys)
+                assert keys() == expected, f"{victim} was killed at '{step}'; exit code {code}"
         replace(cluster, backup, name)
         assert keys() == new
         kvctl.run("verify")
