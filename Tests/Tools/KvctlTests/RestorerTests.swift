@@ -112,7 +112,7 @@ private final class EmptyCluster: OperatorHost {
     var restorer = KeyspaceRestorer(host: cluster, source: source, timeout: .seconds(30))
     restorer.replaces = true
     try await FaultPlanting.with(fault: fault) { [restorer] in
-      Task { try await restorer.run("default", as: "default") }
+      Task { _ = try await restorer.run("default", as: "default") }
     }.value
   }
 

@@ -28,8 +28,10 @@ package struct KeyspaceRestorer: Sendable {
     self.source = source
   }
 
-  /// Restores the backup's keyspace `name` as `newName`, which must be valid.
-  package func run(_ name: String, as newName: String) async throws {
+  /// Restores the backup's keyspace `name` as `newName`, which must be valid. Returns whether it
+  /// replaced a keyspace of that name.
+  @discardableResult
+  package func run(_ name: String, as newName: String) async throws -> Bool {
     guard let old = source.manifest.map.keyspace(named: name) else {
       throw OperatorError.failed(
         .notFound,
@@ -55,7 +57,7 @@ package struct KeyspaceRestorer: Sendable {
 
   private func restore(
     _ old: KeyspaceDescriptor, of backup: VerifiedBackup, as name: String, headroom: UInt64
-  ) async throws {
+  ) async throws -> Bool {
     let (map, new, replaced) = try await cluster.repeatingIfOutdated {
       let plan = try await plan(for: old, as: name)
       let step = plan.replaced.map { RestoreEntry.Step.stageReplacement(plan.new, replaced: $0.id) }
@@ -89,6 +91,7 @@ package struct KeyspaceRestorer: Sendable {
       await cluster.sendOnce(RestoreEntry(target.id, .abort))
       throw error is TargetCluster.Outdated ? ifOutdated : error
     }
+    return replaced != nil
   }
 
   /// Returns the keyspace to stage and the one that it replaces, unless the cluster is unsuitable.

@@ -67,13 +67,14 @@ enum RestoreCommand {
     let source = try await BackupLocation(context).open()
     if let name = settings.text("keyspace") {
       let new = settings.text("as") ?? name
-      try await context.client.operate { host in
+      let hasReplaced = try await context.client.operate { host in
         var restorer = KeyspaceRestorer(host: host, source: source, timeout: timeout)
         restorer.discardsUnfinished = settings.isOn("discard-unfinished")
         restorer.replaces = settings.isOn("replace")
-        try await restorer.run(name, as: new)
+        return try await restorer.run(name, as: new)
       }
-      let text = "Keyspace '\(new)' was restored. No grants were added or removed."
+      let action = hasReplaced ? "replaced" : "created"
+      let text = "Keyspace '\(new)' was \(action) from the backup. No grants were added or removed."
       return show(.object(["done": .bool(true), "keyspace": .text(new)]), [text], context)
     }
     let restored = try await context.client.operate { host in
