@@ -26,9 +26,7 @@ package final class RequestGate: Sendable {
     var order = FairQueue<UInt64>()
     var lastID: UInt64 = 0
 
-    func admits(_ user: UserID) -> Bool {
-      user == .anonymous ? taken < limit : shares.admits(user, free: limit - taken)
-    }
+    func admits(_ user: UserID) -> Bool { shares.admits(user, free: limit - taken) }
 
     /// Negative places are returned.
     mutating func take(_ places: Int, for user: UserID) {

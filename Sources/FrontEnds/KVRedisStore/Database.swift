@@ -104,7 +104,7 @@ struct DatabaseLayout: Sendable {
   }
 
   func requireSingleValues() throws(StoreError) {
-    guard keyspace.mode == .ap, keyspace.apSettings.conflict == .siblings else { return }
+    guard keyspace.keepsSiblings else { return }
     throw StoreError(
       .keyspace,
       "ERR the ap keyspace '\(keyspace.name)' keeps siblings, which Redis commands cannot return or"

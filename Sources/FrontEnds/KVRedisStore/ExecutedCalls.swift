@@ -145,7 +145,7 @@ struct ExecutedCalls {
     while let partition = remaining.first {
       let result = try await send(RedisCall(.summary, []), to: partition, writes: false)
       guard result.status == .done, case let parts = result.replyList, parts.count == 2 else {
-        guard StoreError(result).message.hasPrefix("TRYAGAIN") else { throw StoreError(result) }
+        guard StoreError(result).isRetryable else { throw StoreError(result) }
         try? await Task.sleep(for: .milliseconds(50))
         continue
       }

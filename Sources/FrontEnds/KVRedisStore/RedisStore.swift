@@ -143,7 +143,7 @@ package actor RedisStore {
         }
         return true
       } catch {
-        guard error.message.hasPrefix("TRYAGAIN") else { return false }
+        guard error.isRetryable else { return false }
       }
       try? await Task.sleep(for: StoreLimits.putBackPause)
     }

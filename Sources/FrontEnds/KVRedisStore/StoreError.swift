@@ -26,6 +26,9 @@ struct StoreError: Error {
   var message: String
 
   var reply: RESPValue { .error(message) }
+  /// Whether the request had no effect and may succeed later. The cause does not decide this:
+  /// `refused` covers both a key that a saga uses and a missing permission.
+  var isRetryable: Bool { message.hasPrefix("TRYAGAIN") }
 
   init(_ cause: Cause, _ message: String) {
     self.cause = cause

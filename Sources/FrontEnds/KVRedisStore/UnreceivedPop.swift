@@ -23,18 +23,7 @@ struct UnreceivedPop {
   init(_ command: StoreCommand, reply: RESPValue) {
     self.command = command
     guard case .encoded(let bytes) = reply, !reply.isError else { return }
-    var start = 0
-    while let end = (start..<bytes.count).first(where: { bytes[$0] == 13 }), end > start {
-      let kind = bytes[start]
-      let line = bytes[start + 1..<end]
-      start = min(end + 2, bytes.count)
-      if kind == UInt8(ascii: ",") { items.append(line) }
-      guard kind == UInt8(ascii: "$"), let count = Int(line.text ?? ""),
-        count >= 0, start + count + 2 <= bytes.count
-      else { continue }
-      items.append(bytes[start..<start + count])
-      start += count + 2
-    }
+    items = EncodedReply.strings(in: bytes)
   }
 
   /// The commands that put the elements back where they were. Each needs a call of its own.

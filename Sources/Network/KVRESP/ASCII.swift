@@ -5,6 +5,7 @@ enum ASCII {
   static var space: UInt8 { 32 }
   static var asterisk: UInt8 { UInt8(ascii: "*") }
   static var dollar: UInt8 { UInt8(ascii: "$") }
+  static var comma: UInt8 { UInt8(ascii: ",") }
   static var minus: UInt8 { UInt8(ascii: "-") }
   static var zero: UInt8 { UInt8(ascii: "0") }
   static var backslash: UInt8 { UInt8(ascii: "\\") }

@@ -18,6 +18,16 @@ package enum Crypto {
     return Bytes(digest)
   }
 
+  /// Returns the HMAC-SHA256 of `message`.
+  package static func hmac(_ message: [UInt8], key: [UInt8]) -> [UInt8] {
+    var code = [UInt8](repeating: 0, count: 32)
+    let result = unsafe HMAC(
+      EVP_sha256(), key, Int32(key.count), message, message.count, &code, nil)
+    let isDone = unsafe result != nil
+    precondition(isDone, "HMAC-SHA256 failed")
+    return code
+  }
+
   /// Returns bytes that are suitable for secrets.
   package static func randomBytes(_ count: Int) -> Bytes {
     OpenSSL.initialize()

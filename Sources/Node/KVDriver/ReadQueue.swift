@@ -68,7 +68,7 @@ struct ReadQueue {
         return false
       }
       running += 1
-      if user != .anonymous { shares.add(1, for: user) }
+      shares.add(1, for: user)
       return true
     }
 
@@ -76,7 +76,7 @@ struct ReadQueue {
 
     mutating func end(for user: UserID) {
       running -= 1
-      if user != .anonymous { shares.add(-1, for: user) }
+      shares.add(-1, for: user)
     }
 
     /// Returns the next queued read that may start. Call this repeatedly until it returns `nil`,

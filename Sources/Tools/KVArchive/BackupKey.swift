@@ -1,6 +1,6 @@
-internal import COpenSSL
 package import KVBase
 package import KVCommandLine
+internal import KVTLS
 
 /// The secret of a key file. It never encrypts data itself, because each archive derives its own
 /// key from it.
@@ -62,15 +62,6 @@ package struct BackupKey: Sendable {
 
   /// Returns 32 bytes of HKDF-SHA256 (RFC 5869), for which one round of expansion suffices.
   func derive(_ purpose: String, salt: Bytes) -> [UInt8] {
-    Self.hmac(Array(purpose.utf8) + [1], key: Self.hmac(secret, key: salt.array))
-  }
-
-  static func hmac(_ message: [UInt8], key: [UInt8]) -> [UInt8] {
-    var code = [UInt8](repeating: 0, count: 32)
-    let result = unsafe HMAC(
-      EVP_sha256(), key, Int32(key.count), message, message.count, &code, nil)
-    let isDone = unsafe result != nil
-    precondition(isDone, "HMAC-SHA256 failed")
-    return code
+    Crypto.hmac(Array(purpose.utf8) + [1], key: Crypto.hmac(secret, key: salt.array))
   }
 }

@@ -25,7 +25,7 @@ enum S3Signature {
     let digest = Crypto.sha256(Bytes(canonical.joined(separator: "\n"))).hexadecimal
     let messages = scopeParts + ["\(algorithm)\n\(time)\n\(scope)\n\(digest)"]
     var code = Array("AWS4\(object.secret)".utf8)
-    for message in messages { code = BackupKey.hmac(Array(message.utf8), key: code) }
+    for message in messages { code = Crypto.hmac(Array(message.utf8), key: code) }
     return sorted.map { "\($0.key): \($0.value)" } + [
       "authorization: \(algorithm) Credential=\(object.keyID)/\(scope), SignedHeaders=\(names),"
         + " Signature=\(Encodings.hexadecimal(code))"

@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVClient
 internal import KVClientCore
+internal import KVCommand
 internal import KVCommandLine
 internal import KVJSONForms
 internal import KVLeaderless
@@ -99,14 +100,15 @@ struct Context: Sendable {
     return level?.isReadOnly == true ? nil : level
   }
 
+  /// Returns the command's keyspace, or `nil` if it does not exist.
+  func keyspaceDescriptor() async throws -> KeyspaceDescriptor? {
+    let name = try options().keyspace
+    return try await client.map(baseOptions.core()).map.keyspace(named: name)
+  }
+
   /// Whether the command's keyspace keeps siblings. Returns `false` if the keyspace does not exist.
   func keepsSiblings() async throws -> Bool {
-    let name = try options().keyspace
-    let keyspaces = try await client.keyspaces(options: baseOptions)
-    guard case .ap(.siblings, _, _)? = keyspaces.first(where: { $0.name == name })?.mode else {
-      return false
-    }
-    return true
+    try await keyspaceDescriptor()?.keepsSiblings ?? false
   }
 
   /// Warns about `--pending`. Call it when a read turns out to be in an ap keyspace.

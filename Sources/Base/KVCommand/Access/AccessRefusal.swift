@@ -8,7 +8,7 @@ package enum AccessRefusal: UInt8, Error, Sendable, CaseIterable {
 
   /// Replaces the text of `oldVersion` if the change or the table has a denial of scripts.
   package static var scriptVersionText: String {
-    "denying scripts needs cluster version 4: finish the upgrade, and see 'kvctl upgrade status'"
+    TransactionRefusal.text(needing: .fourth, for: "denying scripts")
   }
 
   package var text: String {

@@ -93,8 +93,8 @@ extension ClusterMap {
   private mutating func createPinnedKeyspace(
     _ name: String, history: HistorySettings?, at time: UInt64
   ) -> CommandResult {
-    let required: ClusterVersion = history == nil ? .second : .third
-    guard version >= required else { return .transactionRefused(.needs(required)) }
+    if history != nil, version < .third { return .transactionRefused(.idempotencyKeysUnsupported) }
+    guard version >= .second else { return .transactionRefused(.oldVersion) }
     var counts = [Int](repeating: 0, count: partitions)
     for partition in keyspaces.compactMap(\.pinnedPartition) {
       counts[Int(partition.rawValue)] += 1

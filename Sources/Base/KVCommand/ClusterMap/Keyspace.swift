@@ -25,6 +25,7 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
   package var history: HistorySettings?
 
   package var hasHistory: Bool { history != nil }
+  package var keepsSiblings: Bool { mode == .ap && apSettings.conflict == .siblings }
   package var noHistoryMessage: String {
     "keyspace '\(name)' has no history: use one from 'kvctl keyspace create NAME --history'"
   }

@@ -66,9 +66,14 @@ package enum TransactionRefusal: UInt8, Error, Sendable, CaseIterable {
   /// A client of the second cluster version never gets these three.
   case idempotencyKeysUnsupported, idempotencyKeyReused, tooManyIdempotencyKeys
 
-  /// The refusal by a cluster or a group that has not reached `version`.
-  package static func needs(_ version: ClusterVersion) -> Self {
-    version > .second ? .idempotencyKeysUnsupported : .oldVersion
+  /// The message of a cluster or a group that has not reached `version`. The features of the
+  /// second version share one message.
+  package static func text(needing version: ClusterVersion, for feature: String = "this feature")
+    -> String
+  {
+    guard version > .second else { return oldVersion.text }
+    return "\(feature) needs cluster version \(version): finish the upgrade, and see "
+      + "'kvctl upgrade status'"
   }
 
   package var text: String {
@@ -86,8 +91,7 @@ package enum TransactionRefusal: UInt8, Error, Sendable, CaseIterable {
     case .oldVersion:
       "transactions, expiry, leases, watches and pinned keyspaces need cluster version 2: finish "
         + "the upgrade, and see 'kvctl upgrade status'"
-    case .idempotencyKeysUnsupported:
-      "this feature needs cluster version 3: finish the upgrade, and see 'kvctl upgrade status'"
+    case .idempotencyKeysUnsupported: Self.text(needing: .third)
     case .idempotencyKeyReused:
       "the idempotency key was already used for a different request: repeat that request "
         + "unchanged, or use a new key"

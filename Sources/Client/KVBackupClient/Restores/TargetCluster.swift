@@ -92,9 +92,7 @@ struct TargetCluster: Sendable {
     _ version: ClusterVersion, toRestore subject: String?, for wait: TimeAmount = .seconds(5)
   ) async throws {
     let action = subject.map { "restore \($0)" } ?? "abort the restore"
-    let reason =
-      "this feature needs cluster version \(version): finish the upgrade, and see "
-      + "'kvctl upgrade status'"
+    let reason = TransactionRefusal.text(needing: version)
     try await awaitVersion(version, for: wait, "cannot \(action): \(reason)")
   }
 

@@ -61,8 +61,8 @@ struct CallDiagnosis {
       let isUnknown = call.work.isMutation && call.attempts.uncertain > 0
       let advice = isUnknown ? "" : "; \(call.staleReadAdvice ?? "retry when more nodes are up")"
       message =
-        "no quorum for \(Self.name(ofGroup: group)) (\(answered) of \(candidates.count) replicas"
-        + " responded\(others))\(advice)"
+        "\(FailureCause.lostMajority.phrase) for \(Self.name(ofGroup: group))"
+        + " (\(answered) of \(candidates.count) replicas responded\(others))\(advice)"
     case .group(let group):
       message = "no replica of \(Self.name(ofGroup: group)) is reachable (\(list)); \(advice())"
     default: message = "\(list); \(advice())"

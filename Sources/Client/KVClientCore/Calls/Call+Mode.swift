@@ -27,7 +27,7 @@ extension Call {
     else { return nil }
     switch work {
     case .get, .gets, .page, .readTransaction, .history(_, writes: false):
-      return "retry, or use level stale (kvctl: --consistency stale)"
+      return "retry" + FailureCause.needsWeakerLevel(.stale).phrase
     default: return nil
     }
   }

@@ -131,7 +131,7 @@ enum CallRouter {
     guard let version, version < .newest, version < call.requiredVersion else { return nil }
     call.mapMisses += 1
     if call.mapMisses <= ClientSettings.mapRefetches { return .awaitMap }
-    return .refuse(.unimplemented, .none, TransactionRefusal.needs(call.requiredVersion).text)
+    return .refuse(.unimplemented, .none, TransactionRefusal.text(needing: call.requiredVersion))
   }
 
   /// Refuses a call that does not suit its keyspace. No node sees such a call, so only a new map

@@ -34,7 +34,7 @@ struct PrefixRoute: Sendable {
     // The keys of one keyspace must not be deleted in another that has taken its name.
     options.plannedKeyspace = keyspace?.id
     // The keyspace can be too new for the cluster map.
-    let siblings = keyspace.map { $0.mode == .ap && $0.apSettings.conflict == .siblings } ?? true
+    let siblings = keyspace?.keepsSiblings ?? true
     let deletion = BulkDeletion(
       call.client, options, keepsSiblings: siblings,
       keysInFlight: siblings ? APILimits.batchStepKeys : APILimits.deletesInFlight)

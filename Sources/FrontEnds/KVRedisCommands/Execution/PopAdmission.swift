@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVCommand
+internal import KVRESP
 
 /// The planted faults of the leader's rules for pops. Only unit tests catch them.
 package enum PopFault: String, PlantedFault {
@@ -57,10 +58,7 @@ struct PopAdmission {
     while start < replies.endIndex {
       let length = replies[start..<start + 4].reduce(0) { $0 << 8 | Int($1) }
       let reply = replies[start + 4..<start + 4 + length]
-      let isFound = zip(reply, reply.dropFirst()).contains {
-        $0 == UInt8(ascii: "$") && $1 != UInt8(ascii: "-")
-      }
-      if isFound { return true }
+      if EncodedReply.mayHaveBulkString(reply) { return true }
       start = reply.endIndex
     }
     return false

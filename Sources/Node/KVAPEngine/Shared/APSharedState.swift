@@ -44,8 +44,7 @@ struct APSharedState: Sendable {
 
   /// An authenticated user must also stay within the share that `UserShares` describes.
   func hasRoomForReads(of user: UserID) -> Bool {
-    guard user != .anonymous else { return hasRoomForReads }
-    return queries.users[user] + usage.unrequestedKeysByUser[user] <= spareQueries
+    queries.users[user] + usage.unrequestedKeysByUser[user] <= spareQueries
   }
 
   mutating func reply(to requester: Requester, with reply: Reply, into outputs: inout NodeOutputs) {

@@ -57,7 +57,7 @@ struct StateQueries: Sendable {
     guard pending.count < limit else { return false }
     let user = client?.caller.user ?? .anonymous
     let number = pending.insert(Query(partition: partition, purpose: purpose, user: user))
-    if user != .anonymous { users.add(1, for: user) }
+    users.add(1, for: user)
     outputs.apReads.append(
       NodeOutputs.APRead(number: number, partition: partition, query: query, client: client))
     return true
@@ -65,7 +65,7 @@ struct StateQueries: Sendable {
 
   mutating func finish(_ number: UInt64) -> Query? {
     guard let query = pending.remove(number) else { return nil }
-    if query.user != .anonymous { users.add(-1, for: query.user) }
+    users.add(-1, for: query.user)
     return query
   }
 }

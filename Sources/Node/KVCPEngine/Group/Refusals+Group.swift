@@ -44,7 +44,8 @@ extension Refusals {
     }
     return Failure(
       .unavailable, .noQuorum, notStarted: true,
-      "no quorum for \(name) (\(reachable)): retry when more nodes are up",
+      "\(FailureCause.lostMajority.phrase) for \(name) (\(reachable)): "
+        + "retry when more nodes are up",
       retryAfter: .milliseconds(200))
   }
 

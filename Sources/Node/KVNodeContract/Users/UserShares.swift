@@ -5,6 +5,9 @@ internal import KVBase
 /// A user may take more only while holding less than is free. One user thus gets half of the
 /// resource, a second one a quarter, and a user who holds nothing gets any that is left (Choudhury
 /// and Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet Switches").
+///
+/// The anonymous user counts as holding nothing, because without authentication there is no other
+/// user to leave room for.
 package struct UserShares: Sendable {
   /// Few users hold a resource at the same time, so a search is faster than a hash table.
   private var holders: [(user: UserID, amount: Int)] = []
@@ -19,6 +22,7 @@ package struct UserShares: Sendable {
 
   /// A negative amount is released.
   package mutating func add(_ amount: Int, for user: UserID) {
+    guard user != .anonymous else { return }
     let at = holders.firstIndex { $0.user == user } ?? holders.count
     if at == holders.count { holders.append((user, 0)) }
     holders[at].amount += amount

@@ -419,7 +419,7 @@ struct RequestRouter: Sendable {
 
   /// The client library checks the version itself, so this node's map is the older one.
   static func needs(_ version: ClusterVersion) -> Failure {
-    Failure(.unavailable, .mapBehind, notStarted: true, TransactionRefusal.needs(version).text)
+    Failure(.unavailable, .mapBehind, notStarted: true, TransactionRefusal.text(needing: version))
   }
 
   static var internalCommand: Failure {

@@ -162,7 +162,7 @@ enum RestoreRoute {
       return "a keyspace is pinned to a partition that does not exist"
     }
     guard map.version >= .third || !keyspace.hasHistory else {
-      return TransactionRefusal.needs(.third).text
+      return TransactionRefusal.text(needing: .third)
     }
     return KeyspaceDescriptor.problem(withName: keyspace.name)
   }

@@ -39,7 +39,7 @@ enum SagaValidation {
       if keyspace?.hasHistory == true {
         return Refusals.wrongMode("saga steps cannot use a history keyspace: use a transaction")
       }
-      if keyspace?.mode == .ap, keyspace?.apSettings.conflict == .siblings {
+      if keyspace?.keepsSiblings == true {
         return Refusals.wrongMode("saga steps cannot use a keyspace that keeps siblings")
       }
     }

@@ -15,13 +15,11 @@ enum PrefixDeletion {
   static func run(_ context: Context) async throws -> ExitCode {
     var options = try context.options()
     let prefix = try prefix(context, in: options.keyspace)
-    let keyspace = try await context.client.map(context.baseOptions.core()).map.keyspace(
-      named: options.keyspace)
+    let keyspace = try await context.keyspaceDescriptor()
     // The keys of one keyspace must not be deleted in another that has taken its name.
     options.plannedKeyspace = keyspace?.id
     let deletion = BulkDeletion(
-      context.client, options,
-      keepsSiblings: keyspace?.mode == .ap && keyspace?.apSettings.conflict == .siblings,
+      context.client, options, keepsSiblings: keyspace?.keepsSiblings ?? false,
       keysInFlight: keysInFlight)
     var pages = KeyPages(
       ScanQuery(prefix: prefix, limit: Limits.pageRecords), options, context.client)
