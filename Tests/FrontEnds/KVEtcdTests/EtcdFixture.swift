@@ -21,18 +21,18 @@ final class EtcdFixture: @unchecked Sendable {
   let frontEnd: FrontEnd
   private let directory: TemporaryDirectory
   private let address: String
-  private let node: TestProcess
+  private let program: TestProgram
+  private var node: TestProcess
   private let service: EtcdService
-  private let loop: EventLoop
+  let loop: EventLoop
 
   init() async throws {
     directory = try TemporaryDirectory()
     address = "127.0.0.1:\(try LoopbackSocket.freePort())"
     let flags = ["--id", "1", "--peers", address, "--partitions", "1"]
-    node = try TestProgram(
-      TestProgram.path(of: "kvnode"), flags + ["--data-dir", "data"], in: directory.path
-    )
-    .start(log: directory.path + "/log")
+    program = try TestProgram(
+      TestProgram.path(of: "kvnode"), flags + ["--data-dir", "data"], in: directory.path)
+    node = try program.start(log: directory.path + "/log")
     let health = try await TestProgram(
       TestProgram.path(of: "kvctl"), ["health", "--wait", "60s", "--endpoints", address]
     ).runOnOwnThread()
@@ -96,6 +96,15 @@ final class EtcdFixture: @unchecked Sendable {
   /// Leaves the services without any replica, although their node still reports a majority.
   func killNode() { node.kill() }
 
+  func restartNode() throws { node = try program.start(log: directory.path + "/log") }
+
+  /// The node responds to no request while `body` runs.
+  func withFrozenNode(_ body: () async throws -> Void) async rethrows {
+    kill(node.process.processIdentifier, SIGSTOP)
+    defer { kill(node.process.processIdentifier, SIGCONT) }
+    try await body()
+  }
+
   /// Returns the status and the body of the response to a probe.
   func probe(_ path: String, _ query: String = "", method: String = "GET") async -> String {
     let request = HTTPRequest(
@@ -144,7 +153,9 @@ struct Response: @unchecked Sendable {
 /// The client's side of a call. It replaces the gRPC stream, and records the responses.
 final class RecordedCall: CallTransport, @unchecked Sendable {
   /// Only the event loop uses this.
-  fileprivate var call: EtcdCall?
+  fileprivate var call: EtcdCall? { didSet { if let call { running = call } } }
+  /// The tasks of a call retain it until they end.
+  private weak var running: EtcdCall?
   private let loop: EventLoop
   private let requests: JSONTranscoder
   private let responses: JSONTranscoder
@@ -164,7 +175,13 @@ final class RecordedCall: CallTransport, @unchecked Sendable {
 
   var isSilent: Bool { received.withLock { $0.isEmpty } }
 
-  func cancel() { _ = loop.post { self.call?.close() } }
+  func cancel() { _ = loop.post { self.call.take()?.close() } }
+
+  /// Waits until a cancelled call has finished its last request.
+  func awaitEnd() async throws {
+    let hasEnded = try await polling.suspend { await loop.result { self.running == nil } == true }
+    try #require(hasEnded)
+  }
 
   /// Waits for the next response, or throws the error that ended the call.
   func next() async throws -> Response {

@@ -1,4 +1,7 @@
+import KVAccess
 import KVBase
+import KVClient
+import KVClientCore
 import KVCommand
 import KVEtcdWire
 import KVFrontEnd
@@ -13,6 +16,45 @@ import Testing
   private let etcd: EtcdFixture
 
   init() async throws { etcd = try await EtcdFixture() }
+
+  /// Only a reply of the leader lowers the returned revision.
+  @Test func aSerializableProbeAsksTheLeaderIfTheReplicaLags() async throws {
+    let revision = try await etcd.put("a", "1").revision
+    let returned = ReturnedRevisions()
+    returned.record(4_000_000_000_000_000_000)
+    let probe = KeyspaceProbe(frontEnd: etcd.frontEnd, keyspace: "etcd", returned: returned)
+    #expect(await probe.read(isSerializable: true, on: etcd.loop) == nil)
+    #expect(Int(returned.mark.revision.rawValue) == revision)
+  }
+
+  @Test func timeoutsEndNoStreamWhileTheNodeSeesALeader() async throws {
+    try await etcd.put("a", "1")
+    let client = try etcd.frontEnd.client(for: .anonymous, on: etcd.loop)
+    let options = CallOptions(timeout: .seconds(60))
+    guard case .map(let view) = await client.perform(.map, options),
+      case .status(let report) = await client.perform(.status(NodeID(1)), options),
+      case .health(let own) = await client.perform(.health(NodeID(1)), options)
+    else { throw EtcdError.unexpectedReply }
+    let frontEnd = FrontEnd()
+    let health = PortHealth(
+      frontEnd: frontEnd, keyspace: ServedKeyspace(name: "etcd", frontEnd: frontEnd))
+    let wasLost = Locked<[Bool]>([])
+    // Without a certificate, a read asks for the node's state, and times out if there is none.
+    // The third and fifth queries look for a leader after such a timeout.
+    var node = FrontEnd.Node(endpoints: [], policy: { AccessPolicy(AccessTable(), .on) })
+    node.local.state = {
+      wasLost.withLock { $0.append(health.isLeaderLost) }
+      let query = wasLost.withLock { $0.count }
+      if query == 1 { try? await Task.sleep(for: .nanoseconds(EtcdLimits.leaderWait.nanoseconds)) }
+      return query == 3 ? (view.map, report, own) : nil
+    }
+    frontEnd.nodeStarted(node)
+    defer { frontEnd.nodeIsStopping() }
+    health.monitorLeader(on: LoopTaskExecutor(loop: etcd.loop))
+    let polling = Polling(for: .seconds(60), every: .milliseconds(10))
+    _ = try await polling.suspend { wasLost.withLock { $0.contains(true) } }
+    #expect(wasLost.withLock { $0.firstIndex(of: true) } == 5)
+  }
 
   @Test func probesFailWithoutALeader() async throws {
     try await etcd.put("a", "1")

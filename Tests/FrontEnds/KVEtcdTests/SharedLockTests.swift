@@ -24,6 +24,50 @@ import Testing
     #expect(try await calls[1].next()["key"].decoded == "l/2")
   }
 
+  private let secondLock = #"{"name":\#(base64("l")),"lease":2}"#
+  private let secondKey = #"{"key":\#(base64("l/2"))}"#
+
+  /// Returns a call of `secondLock` that has written its key and waits for the holder.
+  private func startWaiter(in etcd: EtcdFixture) async throws -> RecordedCall {
+    for id in 1...2 { try await etcd.call(.grant, #"{"ID":\#(id),"TTL":600}"#) }
+    try await etcd.put("l/1", "", lease: 1)
+    let watch = try etcd.start(.watch, #"{"create_request":\#(secondKey)}"#)
+    defer { watch.cancel() }
+    try #require(try await watch.next()["created"].isSet)
+    let waiter = try etcd.start(.lock, secondLock)
+    try #require(try await watch.next()["events"].list.count == 1)
+    return waiter
+  }
+
+  @Test func aCancelledCallLeavesTheKeyOfItsRetry() async throws {
+    let etcd = try await EtcdFixture()
+    let retry = try await startWaiter(in: etcd)
+    let cancelled = try etcd.open(.lock, requiresLeader: false)
+    try await etcd.withFrozenNode {
+      try cancelled.request(secondLock)
+      // The loop first starts the call's task, and then runs it up to its first request.
+      for _ in 0..<2 { await etcd.synchronize() }
+      cancelled.cancel()
+      await etcd.synchronize()
+    }
+    try await cancelled.awaitEnd()
+    try await etcd.call(.revoke, #"{"ID":1}"#)
+    #expect(try await retry.next()["key"].decoded == "l/2")
+  }
+
+  @Test func aCancelledWaiterRemovesItsKeyAfterAnOutage() async throws {
+    let etcd = try await EtcdFixture()
+    let waiter = try await startWaiter(in: etcd)
+    etcd.killNode()
+    waiter.cancel()
+    // These outlast a pending read of the waiter, and then its first attempt at the removal.
+    for _ in 0..<2 { await #expect(throws: EtcdError.self) { try await etcd.put("a", "1") } }
+    try etcd.restartNode()
+    try await etcd.kvctl("health", "--wait", "60s")
+    try await waiter.awaitEnd()
+    #expect(try await etcd.call(.range, secondKey)["kvs"].list.isEmpty)
+  }
+
   @Test func aFailedWaiterDoesNotCreateADroppedKeyspace() async throws {
     let etcd = try await EtcdFixture()
     let lock = #"{"name":\#(base64("l"))}"#

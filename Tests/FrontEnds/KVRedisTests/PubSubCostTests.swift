@@ -7,6 +7,8 @@ import KVRedisStore
 import TestSupport
 import Testing
 
+import struct KVNodeContract.UserID
+
 @testable import KVRedis
 
 /// The time that subscriptions take from their loop and from other commands.
@@ -62,6 +64,19 @@ import Testing
     #expect(try await single.connect().call("pubsub numpat", "pubsub numpat") == [":0", ":0"])
     let full = try PubSubFixture { $0.subscriptionQueries = 0 }
     #expect(try await full.connect().call("pubsub channels")[0].hasPrefix("-TRYAGAIN overloaded"))
+  }
+
+  @Test func aUserGetsHalfOfThePlacesForPubSub() async throws {
+    let port = try RedisFixture { $0.subscriptionQueries = 2 }
+    port.setUsers(["greedy", "modest"], roles: ["admin"])
+    // No command holds a place for as long as a test wants, so this takes one directly.
+    let table = Mirror(reflecting: port).descendant("server", "tables", 0) as? SessionTable
+    let gate = try #require(table).directory.subscriptionQueries
+    try #require(gate.enterIfOpen(for: UserID(name: "greedy")))
+    for (user, reply) in [("greedy", "-TRYAGAIN overloaded"), ("modest", ":0")] {
+      let lines = try await port.connect().call("auth \(user)-token", "pubsub numpat")
+      #expect(lines[1].hasPrefix(reply))
+    }
   }
 
   // MARK: CPU time

@@ -4,6 +4,12 @@ import TestSupport
 import Testing
 
 @Suite(.ownProcess) struct RedisConnectionTests {
+  @Test func infoReportsFailedPutBacks() async throws {
+    let client = try RedisFixture().connect()
+    try await client.write("INFO stats\r\nQUIT\r\n")
+    #expect(try await client.readToEnd().contains("failed_put_backs:0"))
+  }
+
   @Test func repliesKeepTheOrderOfRequestsAcrossCallsToTheStore() async throws {
     let client = try RedisFixture().connect()
     let replies = try await client.call("GET a", "SET a b", "PING", "GET", "DBSIZE", "SELECT 1")

@@ -31,6 +31,8 @@ final class LoopbackServer: ListenerHandler, @unchecked Sendable {
     var staleMaps = Int.max
     /// The names of the keyspaces that clients have dropped.
     var dropped: [String] = []
+    /// Changes each cluster map before it is returned.
+    var adjustMap: @Sendable (inout ClusterMap) -> Void = { _ in }
     /// The encoded record that a read of any saga returns.
     var sagaRecord: Bytes?
     /// The token or the certificate's common name of each HELLO.
@@ -202,6 +204,7 @@ extension LoopbackServer {
       }
       let dropped = shared.withLock { $0.dropped }
       map.keyspaces.removeAll { dropped.contains($0.name) }
+      shared.withLock { $0.adjustMap }(&map)
       return .map(ClusterView(map: map, leaders: [NodeID(1), NodeID(1)]))
     case .mutate(let command, _):
       if command.body == .endSession { shared.withLock { $0.left.append(request.group) } }

@@ -7,7 +7,8 @@ import KVState
 import KVWire
 import Testing
 
-/// A cluster without data. Every partition accepts every step. Only node 1 receives new maps.
+/// A cluster without data. Every partition accepts every step. Only node 1 receives new maps,
+/// and node 3 is frozen.
 private final class EmptyCluster: OperatorHost {
   let map: Locked<ClusterMap>
   private let instant = Locked(Instant.zero)
@@ -39,6 +40,9 @@ private final class EmptyCluster: OperatorHost {
       let receipt = Receipt(
         served: .commit, node: NodeID(1), group: group, term: Term(1), index: .zero, replicas: 1)
       return .applied(apply(entry, to: group), receipt)
+    case .admin(.status, .node(NodeID(3)), _, _):
+      instant.withLock { $0 = $0 + options.timeout }
+      return .rejected(Failure(.deadlineExceeded, .expired, notStarted: true, "frozen"))
     case .admin(.status, .node(let node), _, _):
       let meta = NodeReport.Group(
         group: .meta, role: .leader, term: Term(1), leader: NodeID(1), commit: .zero,
@@ -172,6 +176,15 @@ private final class EmptyCluster: OperatorHost {
     #expect(isShared == (fault != nil))
   }
 
+  @Test func aTakenNameHasARemedyBelowClusterVersion4() async {
+    let (cluster, source) = prepare(.third)
+    let restorer = KeyspaceRestorer(host: cluster, source: source, timeout: .seconds(1))
+    let error = await #expect(throws: OperatorError.self) {
+      try await restorer.run("default", as: "default")
+    }
+    #expect(String(describing: error).contains("drop the keyspace"))
+  }
+
   @Test func anAbortedSwapIsReportedWithItsLimit() async {
     let (cluster, source) = prepare(.fourth)
     cluster.willApply.withLock {
@@ -190,14 +203,22 @@ private final class EmptyCluster: OperatorHost {
     #expect(message.contains("limit of 10 s") && message.hasSuffix("run the restore again"))
   }
 
-  @Test func theSwapOfAnAPKeyspaceWaitsOnlyBrieflyForANodeThatIsCutOff() async throws {
+  @Test(arguments: [NodeID(2), NodeID(3)])
+  func theSwapOfAnAPKeyspaceWaitsOnlyBrieflyForACutOffOrFrozenNode(node: NodeID) async throws {
     let (cluster, source) = prepare(.fourth)
     cluster.map.withLock {
       $0.keyspaces[0] = KeyspaceDescriptor(id: .default, name: "default", mode: .ap)
-      $0.members.append(MemberRecord(node: NodeID(2), directoryID: 2, address: "b:1"))
+      $0.members.append(MemberRecord(node: node, directoryID: 2, address: "b:1"))
+    }
+    let began = Locked(Instant.zero)
+    cluster.willApply.withLock {
+      $0 = { entry, cluster in
+        if entry.step == .beginSwap { began.withLock { $0 = cluster.now.instant } }
+      }
     }
     try await replace(cluster, from: source)
-    #expect(cluster.now.instant - Instant.zero == TimeAmount.seconds(2))
+    let duration: TimeAmount = cluster.now.instant - began.withLock { $0 }
+    #expect(duration == TimeAmount.seconds(2))
     let dropped = cluster.map.withLock { $0.dropped }
     #expect(dropped.contains(.default))
   }

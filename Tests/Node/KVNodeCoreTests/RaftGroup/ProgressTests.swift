@@ -52,6 +52,31 @@ import Testing
     #expect(cluster.nodes[leader].core.health.alarms.isEmpty)
   }
 
+  @Test(arguments: [true, false])
+  func aLeaderOutlastsASlowApplyOnlyIfTheWriteReadsARange(readsRange: Bool) throws {
+    let cluster = try TestCluster(partitions: 1)
+    try cluster.run(milliseconds: 3_000)
+    let creation = cluster.mutation(.meta(.createHistoryKeyspace(name: "h", retentionSeconds: 0)))
+    _ = try cluster.roundTrip(try #require(cluster.leader(of: .meta)), creation, timeout: 100)
+    try cluster.run(milliseconds: 500)
+    let leader = try #require(cluster.leader(of: group))
+    let node = cluster.nodes[leader]
+    let history = try #require(node.map.keyspace(named: "h")).id
+    let steps: [RevisionOperation] = [
+      .range(RangeQuery(readsRange ? .range(KeyRange(prefix: "")) : .key(key))),
+      .put(key: key, value: "v", lease: 0, returnsPrevious: false),
+    ]
+    let write = CommandBody.history(
+      history, .operation(.transaction([], then: steps, otherwise: [])))
+    try #require(
+      try cluster.roundTrip(leader, cluster.mutation(write), timeout: 100)?.commandResult != nil)
+    let term = node.report(group, cluster.now)?.term
+    node.holdsApplies = true
+    _ = try cluster.roundTrip(leader, cluster.mutation(write), timeout: 100)
+    try cluster.run(milliseconds: 4_000)
+    #expect((node.report(group, cluster.now)?.term == term) == readsRange)
+  }
+
   /// `pause` is the time with successful writes between two stalls, in milliseconds.
   @Test(.fullOnly, arguments: [4_000, 8_000]) func theSixthStallIsNoticedAsSoonAsTheFirst(
     pause: UInt64

@@ -103,6 +103,32 @@ import Testing
     #expect(cluster.nodes[load.staying].allSatisfy { $0.errors.isEmpty && $0.fatal == nil })
   }
 
+  /// One replica is down when the update is sent, and the other one never receives it.
+  @Test func aNewEpochSendsAWriteToASkippedReplica() throws {
+    let (cluster, carts) = try QuorumTests.cluster(nodes: 4, partitions: 1) { $0.replication = 3 }
+    let meta = try #require(cluster.leader(of: .meta))
+    var replicas = cluster.nodes[meta].map.replicaSets[1].voters.map { Int($0.node.rawValue) - 1 }
+    let skipped = replicas.remove(at: replicas[0] == meta ? 1 : 0)
+    try cluster.setDown(skipped)
+    var receivers: Set<Int> = []
+    cluster.loses = { _, to, frame in
+      let isUpdate = frame.quorumMessages.contains { if case .update = $0 { true } else { false } }
+      if isUpdate { receivers.insert(to) }
+      return isUpdate
+    }
+    var put = cluster.mutation(.mutate(keyspace: carts, key: QuorumTests.key, .put(value: "tea")))
+    put.consistency = .quorum
+    put.deadline = .seconds(10)
+    _ = try QuorumTests.send(cluster, [put], at: replicas[0])
+    try cluster.run(milliseconds: 50)
+    try cluster.setUp(skipped)
+    try cluster.run(milliseconds: 1500)
+    try #require(receivers == [replicas[1]])
+    _ = try QuorumTests.send(cluster, [cluster.mutation(.meta(.setReplication(4)))], at: meta)
+    for _ in 0..<800 where !receivers.contains(skipped) { try cluster.run(milliseconds: 10) }
+    #expect(receivers.contains(skipped))
+  }
+
   /// The factor falls from 3 to 1, and the messages of the old epoch are lost.
   @Test(arguments: [true, false]) func aWriteFinishesOnTheLastReplica(isLeaving: Bool) throws {
     let (cluster, carts) = try QuorumTests.cluster(partitions: 1)

@@ -1,0 +1,67 @@
+import KVAccess
+import KVBase
+import KVCommand
+import KVCommandLine
+import KVFrontEnd
+import KVHTTP
+import KVHTTPAPI
+import KVLoop
+import KVWire
+import TestSupport
+import Testing
+
+@testable import Loopback
+@testable import kvctl
+
+/// A restore replaces the keyspace after the first of two keys has been deleted.
+@Suite(.ownProcess) final class PrefixDeletionTests: Sendable {
+  private let server: LoopbackServer
+
+  private var remainingKeys: Int? {
+    get async { await server.loop.result { [server] in server.data.count } }
+  }
+
+  init() async throws {
+    server = try await LoopbackServer.start()
+    _ = await server.loop.result { [server] in
+      for key: Bytes in ["k1", "k2"] { server.data[key] = Record(version: LogIndex(1), value: "v") }
+    }
+    server.shared.withLock { [server] in
+      $0.failure = { [unowned server] request in
+        guard server.data.count < 2, case .mutate(let command, _) = request.body,
+          command.target?.keyspace == .default
+        else { return nil }
+        return Failure(.notFound, .unknownKeyspace, notStarted: true, "dropped")
+      }
+      $0.adjustMap = { [unowned server] map in
+        guard server.data.count < 2 else { return }
+        map.epoch = Epoch(9)
+        map.keyspaces = [KeyspaceDescriptor(id: KeyspaceID(9), name: "default", mode: .cp)]
+        map.dropped.insert(.default)
+      }
+    }
+  }
+
+  deinit { server.stop() }
+
+  @Test func kvctlDeletesNothingInTheSuccessor() async {
+    #expect(await Kvctl.run(["del", "--prefix", "k", "--endpoints", server.endpoint]) != .ok)
+    #expect(await remainingKeys == 1)
+  }
+
+  @Test func theHTTPAPIDeletesNothingInTheSuccessor() async {
+    let frontEnd = FrontEnd(
+      FrontEnd.Node(endpoints: [server.endpoint], policy: { AccessPolicy(AccessTable(), .off) }))
+    defer { frontEnd.closeClients() }
+    let request = HTTPRequest(
+      method: "DELETE", path: "/v1/kv/default", query: "prefix=k", isEncrypted: false,
+      isLoopback: true, remote: "test")
+    let admission = HTTPAPI(frontEnd: frontEnd).admit(request, on: server.loop)
+    guard case .accept(_, _, _, let handler) = admission else {
+      Issue.record("the request was refused")
+      return
+    }
+    #expect(await handler([]).status == 404)
+    #expect(await remainingKeys == 1)
+  }
+}
