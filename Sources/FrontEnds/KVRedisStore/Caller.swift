@@ -14,7 +14,7 @@ package struct Caller: Sendable {
   package let user: FrontEndUser
   package let database: Int
   var received: ContinuousClock.Instant
-  package let order: PipelineOrder
+  package internal(set) var order: PipelineOrder
   private let memory: RequestBudget.Reservation
   private let requestBytes: Int
 

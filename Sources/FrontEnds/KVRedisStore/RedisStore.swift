@@ -153,15 +153,24 @@ package actor RedisStore {
   /// A confirmation is idempotent, so it is repeated during an outage. If it still fails, the
   /// elements are delivered again.
   package func confirm(_ deliveries: [Delivery], for caller: Caller) async {
-    guard let layout = layouts[caller.database] else { return }
-    var database = Database(layout: layout, requests: Requests(cluster: cluster, caller: caller))
+    var caller = caller
+    // The unknown outcome of a confirmation must not reject the connection's commands.
+    caller.order = PipelineOrder()
     let end = ContinuousClock.now + StoreLimits.confirmationTime
     for (partition, own) in Dictionary(grouping: deliveries, by: \.partition) {
       for start in stride(from: 0, to: own.count, by: 1024) {
         let part = Array(own[start...].prefix(1024))
         repeat {
-          database = database.renewed
+          caller.received = .now
+          let requests = Requests(cluster: cluster, caller: caller)
           do throws(StoreError) {
+            var layout = layouts[caller.database]
+            if layout == nil {
+              let map = try await requests.fetchMap()
+              layout = DatabaseLayout(name: name(of: caller.database), in: map)
+            }
+            guard let layout else { return }
+            let database = Database(layout: layout, requests: requests)
             try await ExecutedCalls(database: database).confirm(part, in: partition)
             break
           } catch {

@@ -120,6 +120,24 @@ import Testing
     #expect(calls.count == 4)
   }
 
+  @Test func anUncertainConfirmationRejectsNoCommand() async throws {
+    let caller = caller([.done, .unknown], hasLeft: false)
+    try await run("lpop q", for: caller)
+    let delivery = Delivery(keyspace: KeyspaceID(100), partition: PartitionID(0), number: 1)
+    await store.confirm([delivery], for: caller)
+    try await run("incr n", for: caller)
+    #expect(calls.last == "incr n")
+  }
+
+  @Test func aConfirmationNeedsNoCachedLayout() async throws {
+    let caller = caller([.done, .unknown], hasLeft: false)
+    try await run("lpop q", for: caller)
+    try await run("incr n", for: caller)
+    let delivery = Delivery(keyspace: KeyspaceID(100), partition: PartitionID(0), number: 1)
+    await store.confirm([delivery], for: caller)
+    #expect(calls.count == 3)
+  }
+
   @Test func aPutBackEndsAtItsLimit() async throws {
     let caller = caller([.refused], hasLeft: true)
     let push = try Fixture.parse("lpush q a")
