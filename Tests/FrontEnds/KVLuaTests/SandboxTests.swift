@@ -66,15 +66,16 @@ import Testing
     #expect(!hasCompiledLargeScript("alice"))
   }
 
+  /// The thread sanitizer replaces `_exit` with code that the filter forbids, but not `_Exit`.
   @Test func theFilterKillsAProcessThatOpensAFileOrSocket() async {
-    await #expect(processExitsWith: .success) { _exit(kv_lua_install_filter() ? 0 : 1) }
+    await #expect(processExitsWith: .success) { _Exit(kv_lua_install_filter() ? 0 : 1) }
     await #expect(processExitsWith: .signal(SIGSYS)) {
       if kv_lua_install_filter() { _ = unsafe open("/dev/null", O_RDONLY) }
-      _exit(0)
+      _Exit(0)
     }
     await #expect(processExitsWith: .signal(SIGSYS)) {
       if kv_lua_install_filter() { socket(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0) }
-      _exit(0)
+      _Exit(0)
     }
   }
 

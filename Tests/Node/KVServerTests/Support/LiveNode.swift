@@ -81,18 +81,20 @@ final class LiveNode: Sendable {
   }
 
   /// The cluster map, as the node knows it.
-  func map() throws -> ClusterMap {
-    let answer = Locked<ClusterMap?>(nil)
+  func map() throws -> ClusterMap { try onLoop { $0.map } }
+
+  private func onLoop<Value: Sendable>(
+    _ body: @escaping @Sendable (isolated Worker) throws -> Value
+  ) throws -> Value {
+    let answer = Locked<Result<Value, any Error>?>(nil)
     let worker = worker
     _ = loop.post {
-      worker.assumeIsolated { worker in
-        let map = worker.map
-        answer.withLock { $0 = map }
-      }
+      let result = Result { try worker.assumeIsolated(body) }
+      answer.withLock { $0 = result }
     }
     // The wait is bounded, because a stopped node never responds.
     _ = try Self.wait { answer.withLock { $0 != nil } }
-    return try #require(answer.withLock { $0 })
+    return try #require(answer.withLock { $0 }).get()
   }
 
   func value(of key: Bytes, in group: GroupID = GroupID(1)) throws -> Bytes? {
@@ -102,10 +104,12 @@ final class LiveNode: Sendable {
     return record?.value
   }
 
-  /// Returns whether the key can be read without disk access.
+  /// Returns whether the key can be read without disk access. Only the event loop may ask that.
   func isInMemory(_ key: Bytes, of group: GroupID) throws -> Bool {
-    try stores.machines.value.read(
-      group, .get(keyspace: .default, key: key), tier: .memory) != nil
+    try onLoop { [stores] _ in
+      try stores.machines.value.read(group, .get(keyspace: .default, key: key), tier: .memory)
+        != nil
+    }
   }
 
   var writtenBytes: Int { stores.log.statistics.bytesWritten }
