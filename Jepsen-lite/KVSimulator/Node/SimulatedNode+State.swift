@@ -147,7 +147,7 @@ extension SimulatedNode {
           world.observer.votes.sent(message)
         case .partition(let message): world.observer.apLogs.sends(message, from: index)
         case .verification(let message): world.observer.verification.sent(message)
-        case .clock, .saga, .move, .disk, .heartbeat: continue
+        case .clock, .saga, .move, .disk, .heartbeat, .holder: continue
         }
       }
     }

@@ -35,6 +35,7 @@ extension SimulatedItem {
           "\(message.partition) stable \(message.stable) \(Self.short("\(message.body)"))")
       case .clock(let message): parts.append("clock \(Self.short("\(message.body)"))")
       case .disk(let notice): parts.append(notice.isFull ? "disk full" : "disk has space")
+      case .holder(let message): parts.append("holder \(message.body)")
       case .heartbeat(let message): parts.append("shared \(message.kind) \(message.round)")
       case .move(let report): parts.append("\(report.group) finished move \(report.number)")
       case .verification(let message): parts.append("verify \(Self.short("\(message.body)"))")

@@ -43,6 +43,13 @@ package enum APEntry: Hashable, Sendable {
   case clear
   /// The replica applies all later entries by the rules of this cluster version.
   case version(ClusterVersion)
+  /// Stores a held write. This entry and the next two occur only in `PartitionID.holder`, and
+  /// require the fourth cluster version.
+  indirect case hold(HeldWrite)
+  /// Deletes the held write with this timestamp.
+  case release(HybridTime)
+  /// The holder may accept writes under this listing, with timestamps above the clock.
+  case open(listing: Epoch, clock: HybridTime)
 }
 
 /// A batch of entries that one replica appended, normally in one event loop iteration. The batch is
@@ -78,6 +85,9 @@ extension APEntries {
     case join = 10
     case clear = 11
     case version = 12
+    case hold = 16
+    case release = 17
+    case open = 18
   }
 
   /// Encodes the header. The caller then appends each entry with `encode(_:into:)`.
@@ -133,6 +143,13 @@ extension APEntries {
     case .version(let version):
       writer.append(Kind.version.rawValue)
       writer.append(version.rawValue)
+    case .hold(let write):
+      writer.append(Kind.hold.rawValue)
+      write.encode(into: &writer)
+    case .release(let written): time(.release, written)
+    case .open(let listing, let clock):
+      time(.open, clock)
+      writer.append(listing.rawValue)
     }
   }
 
@@ -180,6 +197,11 @@ extension APEntries {
     case .join: return .join(Epoch(try reader.read(UInt64.self)))
     case .clear: return .clear
     case .version: return .version(try ClusterVersion(from: &reader))
+    case .hold: return .hold(try HeldWrite(from: &reader))
+    case .release: return .release(HybridTime(try reader.read(UInt64.self)))
+    case .open:
+      let clock = HybridTime(try reader.read(UInt64.self))
+      return .open(listing: Epoch(try reader.read(UInt64.self)), clock: clock)
     }
   }
 }

@@ -51,6 +51,14 @@ package struct APRecord: Hashable, Sendable {
     self.seen = seen
   }
 
+  /// Creates the record of one write in a `siblings` keyspace. See `AssignedVersions` for `start`.
+  package init(sibling: VersionedValue, claimingAfter start: HybridTime, context: VersionContext?) {
+    policy = .siblings
+    live = sibling.value == nil ? [] : [sibling]
+    seen = SeenVersions(sibling.version.replica, after: start, through: sibling.version.time)
+    if let context { seen.formUnion(context.claims) }
+  }
+
   /// Whether the record has no values, tombstones or seen versions. The key may still have had
   /// versions that were purged.
   package var isEmpty: Bool { live.isEmpty && seen.isEmpty }

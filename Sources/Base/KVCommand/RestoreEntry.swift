@@ -247,6 +247,7 @@ package enum RestoreRefusal: UInt8, Sendable {
   case invalidRows = 6
   /// A `KeyspaceFence` has refused the entry. The leader replies with a failure that clients retry.
   case fenced = 7
+  case hasHolders = 8
 
   init(from reader: inout ByteReader) throws(WireError) {
     self = try reader.readCase(what: "restore rejection reason")
@@ -267,6 +268,9 @@ package enum RestoreRefusal: UInt8, Sendable {
       "cannot restore while replicas are moving: retry when 'kvctl moves' shows no moves"
     case .outdated: "the request does not match the current stage of the restore; retry"
     case .invalidRows: "the backup contains a row that this release cannot decode"
+    case .hasHolders:
+      "the cluster may not be empty, because its nodes can hold writes: drop the sloppy keyspaces "
+        + "while all nodes are reachable, or restore one keyspace with --keyspace"
     case .fenced: "a restore is swapping the contents of a keyspace; retry"
     }
   }

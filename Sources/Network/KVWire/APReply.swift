@@ -16,6 +16,7 @@ package struct APReceipt: Hashable, Sendable {
   /// request.
   package var clock: HybridTime
   /// The replicas that answered the read or had stored the write at the time of the reply.
+  /// Empty for a held write.
   package var responders: [NodeID]
   /// For a single-key read, the replicas to which read repair sent the merged record.
   package var repaired: [NodeID]
@@ -126,6 +127,8 @@ package struct APRequestOptions: Hashable, Sendable {
   package var clock: HybridTime?
   /// For a `session` read, the latest version of the key that the client has written or read.
   package var seen: Version?
+  /// Whether a node may hold this write, if its level is `one` and its keyspace is sloppy.
+  package var mayHold = false
 
   package init(
     context: Bytes? = nil, timeToLive: TimeAmount? = nil, clock: HybridTime? = nil,

@@ -83,6 +83,7 @@ extension Request {
     case pending = 11
     case traceparent = 12
     case otherPartitions = 13
+    case mayHold = 14
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -116,6 +117,7 @@ extension Request {
     if let apOptions {
       pair(.timeToLive, apOptions.timeToLive?.microseconds)
       pair(.clock, apOptions.clock?.rawValue)
+      pair(.mayHold, apOptions.mayHold ? UInt8(1) : nil)
       if let seen = apOptions.seen {
         writer.append(Tag.seen.rawValue)
         writer.append(UInt16(Version.encodedSize))
@@ -209,6 +211,9 @@ extension Request {
     case .seen:
       let version = try Version(from: &reader)
       apOptions = updatedAPOptions { $0.seen = version }
+    case .mayHold:
+      let mayHold = try reader.readBool()
+      apOptions = updatedAPOptions { $0.mayHold = mayHold }
     case .pending, .otherPartitions: _ = reader.readRest()
     case .traceparent: traceparent = TraceParent(reader.readRest())
     }

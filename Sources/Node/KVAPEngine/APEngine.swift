@@ -23,25 +23,30 @@ package struct APEngine: Sendable {
   private var clockMonitor = ClockMonitor()
   private let hintBounds: HintBounds
   private var sagaWrites = SagaWrites()
+  private var holder: Holder
   private let workers: WorkerLayout
   package var otherWorkers: [APSummary] = []
 
-  package init(_ recovered: [APStatus], _ configuration: NodeConfiguration, random: SeededRandom) {
+  package init(_ recovery: NodeRecovery, _ configuration: NodeConfiguration, random: SeededRandom) {
     let limits = configuration.replicaLimits
     let workers = configuration.workers
     hintBounds = HintBounds(
       bytes: workers.share(of: configuration.hintKeepBytes),
       ageMilliseconds: limits.hintAgeMilliseconds)
-    self.recovered = recovered.filter { workers.owns($0.partition) }
+    recovered = recovery.partitions.filter { workers.owns($0.partition) }
     self.workers = workers
     self.random = random
     // Any partition may have the ceiling for any other, because the workers can have changed.
-    let clocks = NodeClocks(recovered: recovered, purgeHold: configuration.purgeHold)
+    let clocks = NodeClocks(
+      recovered: recovery.partitions + [recovery.holder], purgeHold: configuration.purgeHold)
     shared = APSharedState(clocks: clocks, limits: limits, workers: workers, random: &self.random)
+    shared.holders = HolderMarks(confirmed: recovery.holder.joined)
+    let rows = workers.isHost ? recovery.held : HolderRows()
+    holder = Holder(recovery.holder, rows, configuration, clock: clocks.hybrid.time)
   }
 
   package var isDrained: Bool {
-    shared.queries.isEmpty && replicas.allSatisfy { $0?.isDrained ?? true }
+    shared.queries.isEmpty && holder.isDrained && replicas.allSatisfy { $0?.isDrained ?? true }
   }
 
   // MARK: Cluster map
@@ -49,6 +54,8 @@ package struct APEngine: Sendable {
   package mutating func update(_ map: ClusterMap, own: NodeID) {
     if map.version >= .second { shared.clocks.allowRunningAhead() }
     shared.clocks.isAlone = map.members.allSatisfy { $0.node == own }
+    shared.holders.update(map)
+    if workers.isHost { holder.update(map, own: own) }
     active.wakeAll()
     while replicas.count < map.partitions { replicas.append(nil) }
     for partition in map.partitionIDs where workers.owns(partition) {
@@ -101,6 +108,14 @@ package struct APEngine: Sendable {
     shared.clocks.advance(to: now)
     return begin(
       request, from: .client(call.caller), in: call.partition, given: status, into: &outputs)
+  }
+
+  /// Starts a write for which `APRequest.mayBeHeld` is true, on the host's worker.
+  package mutating func hold(_ request: APRequest, as call: APCall, now: Now, _ status: NodeStatus)
+    throws(Failure)
+  {
+    shared.clocks.advance(to: now)
+    try holder.request(request, as: call, using: &shared, given: status)
   }
 
   /// Executes a saga step on the local replica; `takeSagaResponses` returns the result. The step
@@ -212,11 +227,48 @@ package struct APEngine: Sendable {
     if mayBeReady { active.touchWaiting() }
   }
 
+  package mutating func message(
+    _ message: HolderMessage, now: Now, _ status: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
+    shared.clocks.advance(to: now)
+    let node = message.from
+    switch message.body {
+    case .announce:
+      guard otherWorkers.count == workers.count - 1 else { return }
+      let applied = otherWorkers.reduce(shared.holders.epoch) { min($0, $1.mapEpoch) }
+      holder.announced(by: node, applied: applied, using: &shared)
+    case .confirm(let epoch, let clock):
+      holder.confirmed(epoch, clock: clock, by: node, using: &shared)
+    case .query(let clock): holder.queried(by: node, clock: clock, using: &shared)
+    case .mark(let listing, let time): shared.holders.record(time, of: node, listing: listing)
+    case .closed: break  // Handled by `HolderRouter`.
+    case .deliver(let write):
+      // The holder must learn of a drop from its own map, so that it reports the discarded writes.
+      guard !status.isShuttingDown, !shared.keyspaces.isDropped(write.record.name.keyspace) else {
+        return
+      }
+      let request = APRequest(delivering: write, now: now.instant)
+      _ = begin(
+        request, from: .holder(write.version), in: write.partition, given: status, into: &outputs)
+    case .delivered(let version, let result):
+      holder.delivered(version, result, by: node, using: &shared, into: &outputs)
+    }
+  }
+
+  package var hasHolderMessages: Bool { mutating get { !shared.holderMessages.isEmpty } }
+
+  package mutating func takeHolderMessages(from node: NodeID) -> [HolderMessage] {
+    exchange(&shared.holderMessages, with: []).map { HolderMessage(from: node, to: $0.to, $0.body) }
+  }
+
   // MARK: Log and state machine results
 
   package mutating func persisted(
     _ partition: PartitionID, _ sequence: UInt64, end: LogPosition, _ outputs: inout NodeOutputs
   ) {
+    guard partition != .holder else {
+      return holder.persisted(through: sequence, end: end, using: &shared, into: &outputs)
+    }
     let at = Int(partition.rawValue)
     guard at < replicas.count else { return }
     replicas[at]?.persisted(through: sequence, end: end, using: &shared, into: &outputs)
@@ -227,6 +279,9 @@ package struct APEngine: Sendable {
   ) {
     shared.clocks.advance(to: now)
     for result in results {
+      if result.partition == .holder {
+        holder.applied(result, using: &shared, given: status, into: &outputs)
+      }
       let at = Int(result.partition.rawValue)
       guard at < replicas.count else { continue }
       active.touch(at)
@@ -308,15 +363,21 @@ package struct APEngine: Sendable {
   }
 
   package func checkInvariants() {
-    let broken = APInvariants.brokenInvariant(of: replicas, scheduledBy: active, sharing: shared)
+    let broken =
+      holder.log.brokenInvariant
+      ?? APInvariants.brokenInvariant(of: replicas, scheduledBy: active, sharing: shared)
     if let broken { requireInvariant(false, broken) }
   }
 
-  package var clockAlarms: [Alarm] { ClockMonitor.alarms(of: shared.clocks) }
+  package var alarms: [Alarm] {
+    ClockMonitor.alarms(of: shared.clocks) + [holder.alarm].compactMap { $0 }
+  }
+
+  package var holderReport: HolderReport? { holder.report(now: shared.clocks.versionTime) }
 
   package var report: APReport { APReport(including(summaries), clocks: shared.clocks) }
 
-  package var summary: APSummary { APSummary(replicas: summaries) }
+  package var summary: APSummary { APSummary(replicas: summaries, mapEpoch: shared.holders.epoch) }
 
   /// It is `mutating` only so that a caller in another module does not copy the engine first.
   package mutating func isScrubbing(now: Instant) -> Bool { shared.scrub.isHeld(now: now) }
@@ -345,6 +406,7 @@ package struct APEngine: Sendable {
     shared.clocks.advance(to: now)
     active.tick(count: replicas.count, lastConnected: status.peers.lastUp, now: now.instant)
     tickPendingWork(given: status, into: &outputs)
+    holder.tick(using: &shared, given: status, into: &outputs)
 
     // Measurements that are never renewed would report skew forever after a clock is corrected.
     if !shared.keyspaces.areUsed || shared.clocks.isAlone { shared.clocks.forgetMeasurements() }
@@ -428,11 +490,15 @@ package struct APEngine: Sendable {
     }
     deliverLocal(given: status, into: &outputs)
 
-    if shared.keyspaces.areUsed, let ceiling = shared.clocks.ceilingDue(),
-      let at = replicas.firstIndex(where: { $0 != nil })
-    {
-      append(.ceiling(ceiling), at: at)
+    if holder.hasWork() { holder.finishTurn(using: &shared, given: status, into: &outputs) }
+    if shared.keyspaces.areUsed, let ceiling = shared.clocks.ceilingDue() {
+      if let at = replicas.firstIndex(where: { $0 != nil }) {
+        append(.ceiling(ceiling), at: at)
+      } else if holder.isListed {
+        holder.append(ceiling: ceiling)
+      }
     }
+    holder.flush(into: &log, fragmentBytes: shared.fragments.size)
     for at in active.dirty { replicas[at]?.flush(into: &log, fragmentBytes: shared.fragments.size) }
     active.finishTurn()
     ClockExchange.sendQueries(using: &shared, given: status, into: &outputs)

@@ -23,6 +23,9 @@ struct APLog: Sendable {
     case query(APQuery, QueryPurpose, of: NodeOutputs.ReadingClient? = nil)
     /// Report that a page of the initial copy is stored, so that the next page can be requested.
     case copied
+    /// Report that the `Holder` has stored or removed the write with this timestamp.
+    case held(HybridTime)
+    case released(HybridTime)
     /// Acknowledge a step of a restore.
     case restored(Caller)
     /// Tell the replica that drives the anti-entropy round (possibly this one) that the write fence

@@ -82,8 +82,13 @@ package enum AntiEntropyMessage: Hashable, Sendable {
   /// Starts a round. Each replica responds with `mark`.
   case prepare(round: UInt64)
   /// The response to `prepare`: the replica's low-water mark. Every unfinished write that the
-  /// replica coordinates has a later timestamp.
-  case mark(round: UInt64, HybridTime)
+  /// replica coordinates has a later timestamp. `holders` is the lowest mark of a holder, if the
+  /// cluster has any.
+  case mark(round: UInt64, HybridTime, holders: HybridTime? = nil)
+  /// Like `fence`, in a repair round. It sets no write fence.
+  case compare(round: UInt64, through: HybridTime)
+  /// Ends a repair round. All replicas have every version up to this time that one of them had.
+  case repaired(round: UInt64, through: HybridTime)
   /// Sets a write fence: the replica must reject updates from coordinators at or below this time.
   /// Also requests checksums of the replica's recent records up to this time.
   case fence(round: UInt64, through: HybridTime)
@@ -126,6 +131,9 @@ extension APMessage {
     case fetch = 22
     case fetched = 23
     case commit = 24
+    case markWithHolders = 31
+    case compare = 32
+    case repaired = 33
   }
 
   private static let expiryHeaderKind: UInt8 = 27
@@ -146,7 +154,9 @@ extension APMessage {
     case .sum: .sum
     case .summed: .summed
     case .round(.prepare): .prepare
-    case .round(.mark): .mark
+    case .round(.mark(_, _, let holders)): holders == nil ? .mark : .markWithHolders
+    case .round(.compare): .compare
+    case .round(.repaired): .repaired
     case .round(.fence): .fence
     case .round(.fenced): .fenced
     case .round(.list): .list
@@ -231,6 +241,7 @@ extension APMessage {
   private static func body(
     _ kind: Kind, _ number: UInt64, from reader: inout ByteReader
   ) throws(WireError) -> Body {
+    func time() throws(WireError) -> HybridTime { HybridTime(try reader.read(UInt64.self)) }
     switch kind {
     case .update:
       let isPeriodic = try reader.readBool()
@@ -261,9 +272,11 @@ extension APMessage {
     case .sum: return .sum(scrub: number, try ScrubRange(from: &reader))
     case .summed: return .summed(scrub: number, try RangeSums(from: &reader))
     case .prepare: return .round(.prepare(round: number))
-    case .mark: return .round(.mark(round: number, HybridTime(try reader.read(UInt64.self))))
-    case .fence:
-      return .round(.fence(round: number, through: HybridTime(try reader.read(UInt64.self))))
+    case .mark: return .round(.mark(round: number, try time()))
+    case .markWithHolders: return .round(.mark(round: number, try time(), holders: try time()))
+    case .fence: return .round(.fence(round: number, through: try time()))
+    case .compare: return .round(.compare(round: number, through: try time()))
+    case .repaired: return .round(.repaired(round: number, through: try time()))
     case .fenced:
       guard try reader.readBool() else { return .round(.fenced(round: number, nil)) }
       return .round(.fenced(round: number, try [SlotSum](from: &reader)))
@@ -273,7 +286,7 @@ extension APMessage {
     case .fetched:
       let count = Int(try reader.read(UInt32.self))
       return .round(.fetched(round: number, try [KeyedRecord](from: &reader), of: count))
-    case .commit: return .round(.commit(through: HybridTime(try reader.read(UInt64.self))))
+    case .commit: return .round(.commit(through: try time()))
     }
   }
 }
@@ -282,7 +295,11 @@ extension AntiEntropyMessage {
   fileprivate func encode(into writer: inout ByteWriter) {
     switch self {
     case .prepare(let round): writer.append(round)
-    case .mark(let round, let time), .fence(let round, through: let time):
+    case .mark(let round, let time, let holders):
+      writer.append(round)
+      writer.append(time.rawValue)
+      if let holders { writer.append(holders.rawValue) }
+    case .fence(let round, let time), .compare(let round, let time), .repaired(let round, let time):
       writer.append(round)
       writer.append(time.rawValue)
     case .fenced(let round, let sums):
@@ -313,6 +330,7 @@ extension APMessage.Body {
     switch self {
     case .update, .read, .page, .merge, .fragment, .sum: true
     case .round(.prepare), .round(.fence), .round(.list), .round(.fetch), .round(.commit): true
+    case .round(.compare), .round(.repaired): true
     case .updateAnswer, .readAnswer, .pageAnswer, .mergeAnswer, .summed, .round: false
     }
   }

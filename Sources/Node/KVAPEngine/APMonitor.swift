@@ -82,7 +82,7 @@ struct APMonitor: Sendable {
       .note(
         .warning,
         "tombstones in ap keyspaces have not been purged for \(lag.milliseconds / 1000) s; "
-          + "purging requires all replicas to be reachable "
+          + "purging requires all replicas to be reachable, and all nodes if a keyspace is sloppy "
           + "(partition \(lag.partition.rawValue): \(lag.reachability))"))
   }
 }

@@ -19,7 +19,9 @@ enum APRefusals {
   /// The write was sent but too few replicas acknowledged it. It may still take effect on all
   /// replicas.
   static func levelNotMet(_ partition: PartitionID, _ stored: Int, _ needed: Int) -> Failure {
-    Failure(
+    // `needed` dates from the start of the write, and a move can raise it.
+    let needed = max(needed, stored + 1)
+    return Failure(
       .deadlineExceeded, .none, notStarted: false,
       "only \(stored) of the \(needed) required replicas of partition \(partition.rawValue) "
         + "acknowledged the write in time; the write may still take effect")

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVLeaderless
 internal import KVNodeContract
 internal import KVState
@@ -87,6 +88,12 @@ struct APReplica: Sendable {
     given status: NodeStatus, into outputs: inout NodeOutputs
   ) -> Bool {
     guard local.serves else { return false }
+    if case .held(let write) = request.versioning, write.version.time <= local.log.fence,
+      !HolderFault.deliveryIgnoresFence.isPlanted
+    {
+      shared.send(.delivered(write.version, .late), to: write.version.replica.node)
+      return true
+    }
     writes.renew(request.versioning, fence: local.log.fence, now: shared.now.instant)
     if let failure = refusal(of: request, using: &shared, given: status) {
       shared.fail(caller, with: failure, into: &outputs)
@@ -350,7 +357,10 @@ struct APReplica: Sendable {
   mutating func maySleep() -> Bool { !hasPendingWork() && !antiEntropy.awaitsConfirmation }
 
   mutating func moveProgress(using shared: inout APSharedState) -> (ReplicaID, APMoveProgress)? {
-    local.moveProgress(using: &shared)
+    guard case (let own, var progress)? = local.moveProgress(using: &shared) else { return nil }
+    // A move needs only the exchange of a round, so it does not wait for a holder.
+    progress.stable = max(progress.stable, antiEntropy.repaired)
+    return (own, progress)
   }
 
   /// Ends an event loop iteration: sends the writes and the low-water mark that are ready.

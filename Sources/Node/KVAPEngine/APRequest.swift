@@ -9,6 +9,8 @@ enum Requester: Equatable, Sendable {
   case client(Caller)
   /// A saga step, by its number in `SagaWrites`.
   case sagaStep(UInt32)
+  /// The holder that has assigned this version.
+  indirect case holder(Version)
 
   /// Describes the client to the driver, which schedules state queries by connection and user.
   func readingClient(until deadline: Instant, isHeld: Bool) -> NodeOutputs.ReadingClient? {
@@ -16,6 +18,7 @@ enum Requester: Equatable, Sendable {
     return NodeOutputs.ReadingClient(caller: caller, deadline: deadline, isHeld: isHeld)
   }
 
+  var isSagaStep: Bool { if case .sagaStep = self { true } else { false } }
   var user: UserID { if case .client(let caller) = self { caller.user } else { .anonymous } }
 }
 
@@ -60,6 +63,25 @@ package struct APRequest: Sendable {
     self.terms = terms
   }
 
+  /// Creates the request with which a replica coordinates a held write. It is synced even in a
+  /// periodic keyspace, because the holder then deletes the only other copy.
+  init(delivering write: HeldWrite, now: Instant) {
+    let settings = APSettings(
+      conflict: write.record.record.policy, isPeriodic: HolderFault.deliveryUnsynced.isPlanted)
+    self.init(
+      body: .write(write.record.name, write.value), settings: settings, level: .one,
+      deadline: now + WriteOperation.acknowledgementTimeout, terms: .none)
+    if !HolderFault.deliveryGetsNewVersion.isPlanted { versioning = .held(write) }
+  }
+
+  /// Whether a node without a replica may hold this request.
+  package var mayBeHeld: Bool { terms.mayHold && settings.isSloppy && level == .one }
+
+  /// Returns the expiry of a put whose time to live counts from `start`, or zero if it has none.
+  func expiry(from start: HybridTime) -> HybridTime {
+    terms.timeToLive.map { start.adding(milliseconds: $0.milliseconds) } ?? .zero
+  }
+
   /// How a write gets its version.
   enum Versioning: Sendable {
     /// The coordinator assigns a version and sends the write.
@@ -69,6 +91,17 @@ package struct APRequest: Sendable {
     /// The write uses a version that was reserved earlier, possibly by another coordinator. The
     /// write may already have been sent once.
     case preassigned(Version)
+    /// A holder delivers a finished record, possibly not for the first time.
+    indirect case held(HeldWrite)
+
+    /// The version, unless the coordinator has to assign it.
+    var given: Version? {
+      switch self {
+      case .assign, .reserve: nil
+      case .preassigned(let version): version
+      case .held(let write): write.version
+      }
+    }
   }
 }
 

@@ -73,6 +73,12 @@ struct LocalReplica: Sendable {
       body: body)
     // The successors ignore the epoch in which this replica has left.
     if membership.hasLeft, case .update = body { message.epoch = writeSet.epoch }
+    // A new replica takes its write fence from this field, and must still accept the held writes.
+    if case .pageAnswer = body, !set.replicas.contains(replica), shared.holders.bound != nil,
+      !HolderFault.copyFencesHeldWrites.isPlanted
+    {
+      message.clock = log.fence
+    }
     if log.version > .first {
       message.expiry = ExpiryHeader(
         time: shared.clocks.expiryTime(), isTrusted: shared.clocks.trustsExpiryTime,
@@ -120,7 +126,7 @@ struct LocalReplica: Sendable {
     switch deferredAction {
     case .send(let body, let replica):
       send(body, to: replica, using: &shared, given: status, into: &outputs)
-    case .stored: break  // Handled by `APWrites`.
+    case .stored, .held, .released: break  // Handled by `APWrites` and `Holder`.
     case .query(let query, let purpose, let client):
       let isSubmitted = shared.queries.submit(
         query, to: partition, for: purpose, of: client, into: &outputs)

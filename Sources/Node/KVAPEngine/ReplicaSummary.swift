@@ -26,6 +26,8 @@ struct ReplicaSummary: Sendable {
 /// The ap replicas of a worker, which the host's worker includes in its reports and warnings.
 package struct APSummary: Sendable {
   let replicas: [ReplicaSummary]
+  /// See `HolderMarks.epoch`.
+  let mapEpoch: Epoch
 }
 
 extension APReport {

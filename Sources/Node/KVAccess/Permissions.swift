@@ -115,10 +115,11 @@ struct Permissions: Hashable, Sendable {
     switch command {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,
       .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves, .access,
-      .createPinnedKeyspace, .createHistoryKeyspace, .setDefaultLevel, .setReplication,
+      .createPinnedKeyspace, .createHistoryKeyspace, .setDefaultLevel, .setSloppy, .setReplication,
       .recordBackup:
       isAdmin
-    case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap:
+    case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap,
+      .unlistHolder:
       false
     }
   }

@@ -101,6 +101,8 @@ struct RequestSummary: Hashable, Sendable {
       .createHistoryKeyspace(let name, _):
       Self("keyspace_create", name)
     case .dropKeyspace(let name): Self("keyspace_drop", name)
+    case .setSloppy(let name, let isOn):
+      Self("keyspace_set", "\(name) sloppy \(isOn ? "on" : "off")")
     case .setDefaultLevel(let name, let level): Self("keyspace_set", "\(name) \(level.name)")
     case .setReplication(let factor): Self("replication_set", "\(factor)")
     case .recordBackup: Self("backup_finish")
@@ -114,7 +116,8 @@ struct RequestSummary: Hashable, Sendable {
     case .limitMoves: Self("moves_limit")
     case .abortMoves: Self("moves_abort")
     case .access(let change): of(change, map)
-    case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap:
+    case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap,
+      .unlistHolder:
       Self("internal_command")
     }
   }

@@ -1,4 +1,5 @@
 package import KVBase
+internal import KVLeaderless
 package import KVLog
 package import KVNodeContract
 internal import KVNodeCore
@@ -34,7 +35,7 @@ package struct NodeStores<Store: StateStore, Log: LogStore> {
   package func split(for worker: WorkerLayout) -> NodeStores {
     NodeStores(
       log: log, machines: machines.split(taking: worker.owns),
-      apStates: apStates.split(taking: worker.owns))
+      apStates: apStates.split { $0.partition != .holder && worker.owns($0) })
   }
 
   /// Opens the state of every replica that the log knows, deletes all other state, and replays the
@@ -53,7 +54,7 @@ package struct NodeStores<Store: StateStore, Log: LogStore> {
     try recovery.openPartitions(log, apStates)
     try apStates.finishOpening()
     if let meta = recovery.groups.firstIndex(where: { $0.group == .meta }),
-      let joined = recovery.partitions.map(\.joined).max()
+      let joined = (recovery.partitions + [recovery.holder]).map(\.joined).max()
     {
       try committed.replay(&recovery.groups[meta], throughMap: joined)
     }

@@ -413,7 +413,7 @@ package struct NodeCore: Sendable {
         ? UInt32(counts.withLeader) : 0,
       groups: UInt32(counts.all), isShuttingDown: host.isShuttingDown,
       waitsFor: isRestoring ? RestoreRefusal.inProgress.text : host.waitsFor,
-      alarms: host.diskAlarms + host.gauges.compactions.alarms + worker.ap.clockAlarms
+      alarms: host.diskAlarms + host.gauges.compactions.alarms + worker.ap.alarms
         + host.gauges.alarms + [divergenceAlarm, stallAlarm].compactMap { $0 })
   }
 
@@ -439,6 +439,7 @@ package struct NodeCore: Sendable {
         },
         bytesPerSecond: UInt64(host.transferBytesPerSecond)
       ))
+    report.holder = worker.ap.holderReport
     report.stuckSagas = UInt32(clamping: (statistics ?? replicas.statistics).stuckSagas)
     return report
   }

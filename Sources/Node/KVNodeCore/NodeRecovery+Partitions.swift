@@ -27,6 +27,11 @@ extension NodeRecovery {
         let request = APApplyRequest(partition: partition, batches: batches, end: next ?? log.end)
         status = try states.apply([request], tier: .all).results.last ?? status
       }
+      guard partition != .holder else {
+        holder = status
+        held = try HolderRows(from: states.store.makeView())
+        continue
+      }
       status.keyspaces = try states.keyspaces(of: partition)
       partitions.append(status)
     }

@@ -13,7 +13,7 @@ enum OlderClients {
   static func refusal(of request: Request, from version: ClusterVersion, _ map: ClusterMap)
     -> Failure?
   {
-    let used = keyspaces(of: request).compactMap { map.keyspace($0) }
+    let used = keyspaces(of: request).compactMap { map.keyspace($0) }.filter { $0.mode == .cp }
     guard let newer = used.first(where: { adapted($0, to: version) != $0 }) else { return nil }
     let kind = newer.hasHistory ? "history" : "pinned"
     return Failure(
@@ -43,8 +43,9 @@ enum OlderClients {
     case .read(let result, var receipt) where version < .third:
       receipt.lineage = 0
       reply = .read(result, receipt)
-    case .admin(.status(var report)) where version < .third:
-      report.stuckSagas = 0
+    case .admin(.status(var report)) where version < .fourth:
+      report.holder = nil
+      if version < .third { report.stuckSagas = 0 }
       for at in report.groups.indices where version == .first { report.groups[at].voters = [] }
       reply = .admin(.status(report))
     case .admin(.health(var report)) where version == .first:
@@ -57,6 +58,8 @@ enum OlderClients {
       reply = .applied(.keyspace(adapted(keyspace, to: version)), receipt)
     case .applied(.keyspaceExists(let keyspace), let receipt):
       reply = .applied(.keyspaceExists(adapted(keyspace, to: version)), receipt)
+    case .applied(.restoreRefused(.hasHolders), let receipt):
+      reply = .applied(.restoreRefused(.notEmpty), receipt)
     default: break
     }
   }
@@ -65,6 +68,7 @@ enum OlderClients {
     -> KeyspaceDescriptor
   {
     var keyspace = keyspace
+    if version < .fourth { keyspace.apSettings.isSloppy = false }
     if version < .third { keyspace.history = nil }
     if version < .second { keyspace.pinnedPartition = nil }
     return keyspace

@@ -15,6 +15,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
   case verification(VerificationMessage)
   case disk(DiskNotice)
   case heartbeat(SharedHeartbeat)
+  case holder(HolderMessage)
 
   package var envelope: PeerEnvelope {
     switch self {
@@ -26,6 +27,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .verification(let message): message.envelope
     case .disk(let notice): notice.envelope
     case .heartbeat(let message): message.envelope
+    case .holder(let message): message.envelope
     }
   }
 
@@ -39,6 +41,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .verification(let message): message.encode(into: &writer)
     case .disk(let notice): notice.encode(into: &writer)
     case .heartbeat(let message): message.encode(into: &writer)
+    case .holder(let message): message.encode(into: &writer)
     }
   }
 
@@ -63,6 +66,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .verification:
       self = .verification(try VerificationMessage(from: &reader, between: envelope))
     case .disk: self = .disk(try DiskNotice(from: &reader, between: envelope))
+    case .holder: self = .holder(try HolderMessage(from: &reader, between: envelope))
     case .heartbeat: self = .heartbeat(try SharedHeartbeat(from: &reader, between: envelope))
     }
   }

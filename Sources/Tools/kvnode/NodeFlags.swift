@@ -71,6 +71,10 @@ enum NodeFlags {
       "maximum size of the hints stored for an unreachable node; 0 disables hinted handoff and"
         + " leaves repair to anti-entropy"),
     Flag(
+      "held-limit", value: "BYTES", default: "64MiB",
+      "memory for the writes that this node holds for sloppy keyspaces; further ones are refused"),
+    Flag("discard-late-writes", "discard held writes that the replicas refuse as too old"),
+    Flag(
       "watch-history", value: "BYTES", default: "64MiB",
       "memory for recent changes, at most 2GiB; a watch can resume only while a replica still has"
         + " the changes that it missed"),

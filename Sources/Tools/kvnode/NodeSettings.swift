@@ -63,6 +63,8 @@ enum NodeSettings {
     node.logKeepBytes = checked { try settings.bytes("log-keep") } ?? node.logKeepBytes
     node.diskReserveBytes = checked { try settings.bytes("disk-reserve") }
     node.hintKeepBytes = checked { try settings.bytes("hint-keep") } ?? node.hintKeepBytes
+    node.heldLimitBytes = checked { try settings.bytes("held-limit") } ?? node.heldLimitBytes
+    node.discardsLateWrites = settings.isOn("discard-late-writes")
     node.watchFeedBytes =
       checked { try settings.bytes("watch-history", in: 0...2 << 30) } ?? node.watchFeedBytes
     let hold = checked { try settings.duration("purge-hold", atLeast: .seconds(1)) }

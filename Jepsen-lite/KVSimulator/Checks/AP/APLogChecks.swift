@@ -203,7 +203,9 @@ struct APLogChecks {
       nodes[node].replicas[at].stable = .zero
       nodes[node].replicas[at].isFilling = true
     case .join: nodes[node].replicas[at].isFilling = false
-    case .purge, .ceiling, .hint, .hintsDone, .dropHints, .dropKeyspace, .version: return
+    case .purge, .ceiling, .hint, .hintsDone, .dropHints, .dropKeyspace, .version, .hold, .release,
+      .open:
+      return
     }
   }
 
@@ -317,7 +319,7 @@ struct APLogChecks {
             + "before the acknowledged data was durable: \(claim)"
         ))
     }
-    guard case .round(.mark(_, let mark)) = message.body else { return }
+    guard case .round(.mark(_, let mark, _)) = message.body else { return }
     let at = Int(message.partition.rawValue)
     nodes[node].replicas[at].mark = max(nodes[node].replicas[at].mark, mark)
     for open in nodes[node].inFlight where open.partition == message.partition && open.time <= mark

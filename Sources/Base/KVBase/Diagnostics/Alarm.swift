@@ -14,6 +14,7 @@ package struct Alarm: Hashable, Sendable {
     package static var divergence: Kind { Kind("divergence") }
     package static var compactionFailed: Kind { Kind("compaction_failed") }
     package static var certificateExpiry: Kind { Kind("certificate_expiry") }
+    package static var lateHeldWrites: Kind { Kind("late_held_writes") }
   }
 
   package var kind: Kind

@@ -35,21 +35,24 @@ package enum QuorumLevel: UInt8, Sendable, CaseIterable {
   }
 }
 
-/// The settings of an ap keyspace. They are fixed when the keyspace is created.
+/// The settings of an ap keyspace. Only `level` and `isSloppy` can change.
 package struct APSettings: Hashable, Sendable {
   package var conflict: ConflictPolicy
   /// The default level for requests that do not specify one.
   package var level: QuorumLevel
   /// Whether writes are acknowledged before they are synced. Allowed only with `lastWriteWins`.
   package var isPeriodic: Bool
+  /// Whether any node may hold a write at level `one`. Requires `ClusterVersion.fourth`.
+  package var isSloppy: Bool
 
   package init(
     conflict: ConflictPolicy = .lastWriteWins, level: QuorumLevel = .quorum,
-    isPeriodic: Bool = false
+    isPeriodic: Bool = false, isSloppy: Bool = false
   ) {
     self.conflict = conflict
     self.level = level
     self.isPeriodic = isPeriodic
+    self.isSloppy = isSloppy
   }
 
   /// An error message if this combination of settings is invalid, otherwise `nil`.
@@ -58,11 +61,11 @@ package struct APSettings: Hashable, Sendable {
     return "durability 'periodic' requires the conflict policy 'lww' (last write wins)"
   }
 
-  /// Encoding: u8 conflict policy, u8 level, u8 periodic flag.
+  /// Encoding: u8 conflict policy, u8 level, u8 flags (1 periodic, 2 sloppy).
   package func encode(into writer: inout ByteWriter) {
     writer.append(conflict.rawValue)
     writer.append(level.rawValue)
-    writer.append(isPeriodic)
+    writer.append(UInt8(isPeriodic ? 1 : 0) | (isSloppy ? 2 : 0))
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
@@ -74,6 +77,9 @@ package struct APSettings: Hashable, Sendable {
     guard let level = QuorumLevel(rawValue: rawLevel) else {
       throw .unknownValue(what: "quorum level", value: UInt64(rawLevel))
     }
-    self.init(conflict: conflict, level: level, isPeriodic: try reader.readBool())
+    let flags = try reader.read(UInt8.self)
+    guard flags < 4 else { throw .unknownValue(what: "keyspace flags", value: UInt64(flags)) }
+    self.init(
+      conflict: conflict, level: level, isPeriodic: flags & 1 != 0, isSloppy: flags & 2 != 0)
   }
 }

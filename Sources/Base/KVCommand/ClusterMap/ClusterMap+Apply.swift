@@ -9,6 +9,7 @@ extension ClusterMap {
     _ command: MetaCommand, logTimeMilliseconds time: UInt64 = 0, wallMilliseconds: UInt64 = 0
   ) -> CommandResult {
     if restore != nil, command.conflictsWithRestore { return .restoreRefused(.inProgress) }
+    defer { holders = HolderListing.reconciled(with: self) }
     return switch command {
     case .createKeyspace(let name, let mode, let quorum):
       createKeyspace(name, mode, quorum, at: time)
@@ -21,7 +22,9 @@ extension ClusterMap {
           firstRevision: formerKeyspaces.firstRevision(of: name, atMilliseconds: wallMilliseconds)),
         at: time)
     case .dropKeyspace(let name): dropKeyspace(name)
-    case .setDefaultLevel(let name, let level): setDefaultLevel(of: name, to: level)
+    case .setDefaultLevel(let name, let level): changeSettings(of: name) { $0.level = level }
+    case .setSloppy(let name, let isSloppy): changeSettings(of: name) { $0.isSloppy = isSloppy }
+    case .unlistHolder(let node, let listing): unlist(node, listing)
     case .setReplication(let factor): setReplication(factor)
     case .recordBackup: recordBackup(atMilliseconds: wallMilliseconds)
     case .registerMember(let member): register(member)
@@ -127,13 +130,21 @@ extension ClusterMap {
     return descriptor
   }
 
-  private mutating func setDefaultLevel(of name: String, to level: QuorumLevel) -> CommandResult {
+  private mutating func changeSettings(of name: String, _ change: (inout APSettings) -> Void)
+    -> CommandResult
+  {
     guard let at = keyspaces.firstIndex(where: { $0.name == name }) else { return .noSuchKeyspace }
-    if keyspaces[at].mode == .ap, keyspaces[at].apSettings.level != level {
-      keyspaces[at].apSettings.level = level
-      advanceEpoch()
-    }
+    let old = keyspaces[at].apSettings
+    if keyspaces[at].mode == .ap { change(&keyspaces[at].apSettings) }
+    if keyspaces[at].apSettings != old { advanceEpoch() }
     return .keyspace(keyspaces[at])
+  }
+
+  private mutating func unlist(_ node: NodeID, _ listing: Epoch) -> CommandResult {
+    guard let holder = holder(node), holder.epoch == listing, holder.isClosing else { return .done }
+    holders.removeAll { $0.node == node }
+    advanceEpoch()
+    return .done
   }
 
   private mutating func setReplication(_ factor: UInt8) -> CommandResult {

@@ -115,12 +115,15 @@ extension ClusterMap {
   }
 
   /// Whether the member can be deleted from the cluster map: it must be leaving, and no group may
-  /// still need its vote, because a deleted member is fenced.
+  /// still need its vote, because a deleted member is fenced. It must also have delivered its held
+  /// writes.
   ///
   /// A replica that a move added can vote until the group's latest move completes. This holds even
   /// if the move that added the replica was aborted.
   package func canDelete(_ member: MemberRecord) -> Bool {
-    guard member.isLeaving, !holdsPartition(member.node), let meta = replicaSets.first else {
+    guard member.isLeaving, !holdsPartition(member.node), holder(member.node) == nil,
+      let meta = replicaSets.first
+    else {
       return false
     }
     let voting = meta.voters + replicaSets.flatMap { $0.move?.leaving ?? [] }

@@ -51,11 +51,13 @@ extension ClusterMap {
   /// The reason why no full restore can start, as far as the map shows it.
   package var obstacleToRestore: RestoreRefusal? {
     guard isUnused || version >= .third else { return .hasKeyspaces }
+    guard holders.isEmpty else { return .hasHolders }
     return staged != nil ? .inProgress : isChangingMembers ? .changingMembers : nil
   }
 
   /// Applies a meta group entry of a restore. Increments the epoch if the entry changed the map.
   package mutating func apply(_ entry: RestoreEntry) -> CommandResult {
+    defer { holders = HolderListing.reconciled(with: self) }
     guard let state = restore else {
       if case .finish = entry.step { return .done }
       guard case .start(let backup, let base) = entry.step else { return applyToStaged(entry) }
@@ -122,11 +124,11 @@ extension MetaCommand {
   package var conflictsWithRestore: Bool {
     switch self {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .move,
-      .createPinnedKeyspace, .createHistoryKeyspace, .setDefaultLevel, .setReplication:
+      .createPinnedKeyspace, .createHistoryKeyspace, .setDefaultLevel, .setReplication, .setSloppy:
       true
     case .registerMember, .drainMember, .undrainMember, .preferLeaders, .pauseMoves, .limitMoves,
       .abortMoves, .abortMove, .advanceMove, .completeMove, .deleteMember, .bootstrap, .access,
-      .recordBackup:
+      .recordBackup, .unlistHolder:
       false
     }
   }

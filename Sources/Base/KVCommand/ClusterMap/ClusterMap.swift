@@ -47,6 +47,8 @@ package struct ClusterMap: Hashable, Sendable {
   package var lastBackupMilliseconds: UInt64 = 0
   /// The users and roles. Always empty at the first cluster version, and in a client's map.
   package var access = AccessTable()
+  /// Sorted by node ID. Always empty before the fourth cluster version.
+  package var holders: [HolderListing] = []
 
   /// The initial state of the meta group, before bootstrap.
   package static var empty: ClusterMap {
@@ -93,6 +95,7 @@ package struct ClusterMap: Hashable, Sendable {
     map.discardStaged()
     map.lower(to: .second)
     if keyspaces.contains(where: \.hasHistory) { map.version = .third }
+    if keyspaces.contains(where: \.apSettings.isSloppy) { map.version = .fourth }
     return map
   }
 
@@ -102,6 +105,8 @@ package struct ClusterMap: Hashable, Sendable {
     guard older < .fourth else { return }
     staged?.replaced = nil
     staged?.isSwapping = false
+    staged?.descriptor.apSettings.isSloppy = false
+    holders = []
     guard older < .third else { return }
     formerKeyspaces = FormerKeyspaces()
     lastBackupMilliseconds = 0
@@ -123,6 +128,8 @@ package struct ClusterMap: Hashable, Sendable {
 
   package func member(_ node: NodeID) -> MemberRecord? { members.first { $0.node == node } }
 
+  package func holder(_ node: NodeID) -> HolderListing? { holders.first { $0.node == node } }
+
   /// Returns `nil` if the group does not exist.
   package func replicaSet(of group: GroupID) -> ReplicaSet? {
     let at = Int(group.rawValue)
@@ -140,7 +147,8 @@ package struct ClusterMap: Hashable, Sendable {
   /// `FormerKeyspaces` to format 9. Format 11 appends the u64 time of the last backup, a u8 whether
   /// the `StagedKeyspace` follows, that keyspace, and the restored names (u32 count; u16 length and
   /// bytes). Format 12 appends the u32 keyspace that the staged one replaces, and a u8 whether the
-  /// swap has started.
+  /// swap has started. Format 13 puts the holders (u32 count; `HolderListing`) before those two
+  /// fields, and a u8 whether the fields follow.
   package func encode(into writer: inout ByteWriter) {
     let format = format
     writer.append(format)
@@ -173,6 +181,11 @@ package struct ClusterMap: Hashable, Sendable {
     staged?.encode(into: &writer)
     writer.append(UInt32(restoredNames.count))
     for name in restoredNames { writer.append(short: name) }
+    if format >= 13 {
+      writer.append(UInt32(holders.count))
+      for holder in holders { holder.encode(into: &writer) }
+      writer.append(staged?.replaced != nil)
+    }
     guard let staged, let replaced = staged.replaced else { return }
     writer.append(replaced.rawValue)
     writer.append(staged.isSwapping)
@@ -180,6 +193,7 @@ package struct ClusterMap: Hashable, Sendable {
 
   /// The oldest format that can hold the map.
   private var format: UInt8 {
+    if !holders.isEmpty { return 13 }
     if staged?.replaced != nil { return 12 }
     if lastBackupMilliseconds != 0 || staged != nil || !restoredNames.isEmpty { return 11 }
     if !formerKeyspaces.isEmpty { return 10 }
@@ -187,7 +201,7 @@ package struct ClusterMap: Hashable, Sendable {
     return version == .first ? 5 : restore != nil ? 8 : removedDirectoryIDs.isEmpty ? 6 : 7
   }
 
-  private static let formatVersion: UInt8 = 12
+  private static let formatVersion: UInt8 = 13
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
@@ -235,6 +249,12 @@ package struct ClusterMap: Hashable, Sendable {
     let names = try reader.readCount(limit: AccessLimits.tableBytes, minimumSize: 3, what: "names")
     for _ in 0..<names { restoredNames.append(try AccessTable.name(from: &reader)) }
     guard format >= 12 else { return }
+    if format >= 13 {
+      for _ in 0..<(try reader.readCount(limit: Limits.nodes, minimumSize: 13, what: "holders")) {
+        holders.append(try HolderListing(from: &reader))
+      }
+      guard try reader.readBool() else { return }
+    }
     guard staged != nil else { throw .invalid("cluster map: no staged keyspace has a predecessor") }
     staged?.replaced = KeyspaceID(try reader.read(UInt32.self))
     staged?.isSwapping = try reader.readBool()

@@ -12,7 +12,7 @@ package import KVBase
   }
 }
 
-/// A keyspace's entry in the cluster map. Only the default level of an ap keyspace can change.
+/// A keyspace's entry in the cluster map. Only some of its `APSettings` can change.
 package struct KeyspaceDescriptor: Hashable, Sendable {
   package var id: KeyspaceID
   package var name: String

@@ -27,6 +27,8 @@ extension MetaCommand {
     case setDefaultLevel = 54
     case setReplication = 55
     case recordBackup = 56
+    case setSloppy = 57
+    case unlistHolder = 58
   }
 
   var kind: Kind {
@@ -55,6 +57,8 @@ extension MetaCommand {
     case .setDefaultLevel: .setDefaultLevel
     case .setReplication: .setReplication
     case .recordBackup: .recordBackup
+    case .setSloppy: .setSloppy
+    case .unlistHolder: .unlistHolder
     }
   }
 
@@ -97,6 +101,12 @@ extension MetaCommand {
     case .setDefaultLevel(let name, let level):
       writer.append(short: name)
       writer.append(level.rawValue)
+    case .setSloppy(let name, let isSloppy):
+      writer.append(short: name)
+      writer.append(isSloppy)
+    case .unlistHolder(let node, let listing):
+      writer.append(node.rawValue)
+      writer.append(listing.rawValue)
     case .setReplication(let factor): writer.append(factor)
     case .abortMoves, .recordBackup: break
     case .access(let command): command.encode(into: &writer)
@@ -149,6 +159,12 @@ extension MetaCommand {
     case .setDefaultLevel:
       let name = try reader.readText(limit: MapLimits.keyspaceNameBytes, what: "keyspace name")
       self = .setDefaultLevel(name: name, try reader.readCase(what: "quorum level"))
+    case .setSloppy:
+      let name = try reader.readText(limit: MapLimits.keyspaceNameBytes, what: "keyspace name")
+      self = .setSloppy(name: name, try reader.readBool())
+    case .unlistHolder:
+      let node = NodeID(try reader.read(UInt32.self))
+      self = .unlistHolder(node, listing: Epoch(try reader.read(UInt64.self)))
     case .setReplication: self = .setReplication(try reader.read())
     case .recordBackup: self = .recordBackup
     case .access: self = .access(try AccessCommand(from: &reader))

@@ -13,6 +13,10 @@ package enum MetaCommand: Hashable, Sendable {
   case dropKeyspace(name: String)
   /// Changes the default level of an ap keyspace. Requires `ClusterVersion.third`.
   case setDefaultLevel(name: String, QuorumLevel)
+  /// Changes `APSettings.isSloppy`. Requires `ClusterVersion.fourth`.
+  case setSloppy(name: String, Bool)
+  /// Removes a closing `HolderListing`, after the node has reported that it holds no write.
+  case unlistHolder(NodeID, listing: Epoch)
   /// Changes the replication factor, which moves then establish. Requires `ClusterVersion.third`.
   case setReplication(UInt8)
   /// Records that a backup has been completed. Requires `ClusterVersion.third`.
@@ -67,9 +71,10 @@ package enum MetaCommand: Hashable, Sendable {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,
       .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves, .access,
       .createPinnedKeyspace, .createHistoryKeyspace, .setDefaultLevel, .setReplication,
-      .recordBackup:
+      .recordBackup, .setSloppy:
       false
-    case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap:
+    case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap,
+      .unlistHolder:
       true
     }
   }

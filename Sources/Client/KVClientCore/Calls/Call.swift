@@ -101,6 +101,7 @@ enum Work: Sendable {
     case .meta(.createKeyspace), .meta(.createPinnedKeyspace), .meta(.createHistoryKeyspace):
       "create keyspace"
     case .meta(.dropKeyspace): "drop keyspace"
+    case .meta(.setSloppy): "change of the setting sloppy"
     case .meta(.setDefaultLevel): "change of the default level"
     case .meta(.recordBackup): "recording of the backup"
     case .meta(.access): "change of users and roles"
@@ -365,6 +366,8 @@ struct Call: Sendable {
     case .history, .meta(.createHistoryKeyspace), .meta(.setDefaultLevel),
       .meta(.setReplication), .meta(.recordBackup):
       .third
+    case .meta(.setSloppy): .fourth
+    case .meta(.createKeyspace(_, _, let settings)) where settings.isSloppy: .fourth
     default: lifetime == nil ? .first : .second
     }
   }

@@ -80,6 +80,8 @@ package struct NodeReport: Hashable, Sendable {
   package var replicas: ReplicaReport
   /// The stuck sagas of the partitions that the node leads. It needs protocol version 9.
   package var stuckSagas: UInt32 = 0
+  /// `nil` if the node is not a holder and has nothing to report. Requires protocol version 10.
+  package var holder: HolderReport?
 
   package init(
     node: NodeID, directoryID: UInt64, clusterID: UInt64, epoch: Epoch, version: String,
@@ -106,7 +108,7 @@ package struct NodeReport: Hashable, Sendable {
 
   package func encode(into writer: inout ByteWriter) {
     let hasVoters = groups.contains { !$0.voters.isEmpty }
-    let format: UInt8 = stuckSagas > 0 ? 7 : hasVoters ? 6 : 5
+    let format: UInt8 = holder != nil ? 8 : stuckSagas > 0 ? 7 : hasVoters ? 6 : 5
     writer.append(format)
     writer.append(node.rawValue)
     writer.append(directoryID)
@@ -144,10 +146,11 @@ package struct NodeReport: Hashable, Sendable {
     apReport.encode(into: &writer)
     replicas.encode(into: &writer)
     if format > 6 { writer.append(stuckSagas) }
+    holder?.encode(into: &writer)
   }
 
-  /// Version 6 lacks the stuck sagas, and version 5 also the voters of the groups.
-  private static let formatVersion: UInt8 = 7
+  /// Version 7 lacks the holder, version 6 also the stuck sagas, and version 5 also the voters.
+  private static let formatVersion: UInt8 = 8
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
@@ -180,6 +183,7 @@ package struct NodeReport: Hashable, Sendable {
     apReport = try APReport(from: &reader)
     replicas = try ReplicaReport(from: &reader)
     if format > 6 { stuckSagas = try reader.read(UInt32.self) }
+    if format > 7 { holder = try HolderReport(from: &reader) }
   }
 }
 

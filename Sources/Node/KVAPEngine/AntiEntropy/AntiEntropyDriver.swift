@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVLeaderless
 
 /// Drives the anti-entropy rounds of a partition. A round reconciles all writes up to a time T and
@@ -18,6 +19,9 @@ internal import KVLeaderless
 /// After T is committed, every version at or below T that was or ever will be acknowledged is
 /// merged on all replicas. The values that those versions superseded cannot reappear, so tombstones
 /// up to T can be purged. Expired values also need the commit's purge point (`PurgePoints`).
+///
+/// T is also at most the lowest mark of a holder. If that keeps the stable time from rising, the
+/// round becomes a *repair round*, which has only the exchange.
 struct AntiEntropyDriver: Sendable {
   /// An action for the replica to execute.
   enum Action: Sendable {
@@ -93,16 +97,23 @@ struct AntiEntropyDriver: Sendable {
   private var cost = Cost()
   /// The start time of the last round that committed.
   private(set) var lastCommittedStart = Instant.zero
+  private(set) var lastRepair = (start: Instant.zero, duration: TimeAmount.zero)
 
   /// The lowest wall time that a replica reported with its low-water mark in this round. Zero if
   /// any replica does not trust its clock, in which case the commit has no purge point.
   private(set) var purgeTime = HybridTime.zero
 
+  /// The lowest mark of a holder that a replica reported in this round.
+  private var holders = HybridTime.zero
+  private var isRepair = false
+  /// Whether this round may become a repair round.
+  private var mayRepair = false
+
   var isIdle: Bool { if case .idle = phase { true } else { false } }
 
   /// Starts a round. `number` is the current hybrid time, from which the round ID is derived.
   mutating func begin(
-    _ number: UInt64, _ replicas: [ReplicaID], now: Instant
+    _ number: UInt64, _ replicas: [ReplicaID], mayRepair: Bool = false, now: Instant
   ) -> [Action] {
     let previous = round
     requireInvariant(isIdle, "starting round \(number) while round \(previous) is in progress")
@@ -118,6 +129,8 @@ struct AntiEntropyDriver: Sendable {
     progressedAt = now
     cost = Cost()
     purgeTime = HybridTime(.max)
+    holders = HybridTime(.max)
+    self.mayRepair = mayRepair
     phase = .preparing(ReplicaResponses())
     return [.request(.prepare(round: round), replicas)]
   }
@@ -159,8 +172,12 @@ struct AntiEntropyDriver: Sendable {
 
   private mutating func commit(_ through: HybridTime) -> [Action] {
     phase = .idle
-    lastCommittedStart = startedAt
     cost.duration = progressedAt - startedAt
+    guard !isRepair else {
+      lastRepair = (startedAt, cost.duration)
+      return [.request(.repaired(round: round, through: through), replicas), .committed(cost)]
+    }
+    lastCommittedStart = startedAt
     return [.request(.commit(through: through), replicas), .committed(cost)]
   }
 
@@ -177,7 +194,8 @@ struct AntiEntropyDriver: Sendable {
     guard message.round == round, replicas.contains(replica) else { return [] }
     progressedAt = now
     switch (phase, message) {
-    case (.preparing(var marks), .mark(_, let mark)):
+    case (.preparing(var marks), .mark(_, let mark, let bound)):
+      if let bound { holders = min(holders, bound) }
       marks.add(mark, of: replica)
       purgeTime = min(purgeTime, sender.trustedTime)
       phase = .preparing(marks)
@@ -210,13 +228,17 @@ struct AntiEntropyDriver: Sendable {
   }
 
   private mutating func fence(_ least: HybridTime, stableTime: HybridTime) -> [Action] {
-    let through = least.wholeSecond
+    isRepair = mayRepair && holders.wholeSecond <= stableTime
+    let through = (isRepair ? least : min(least, holders)).wholeSecond
     guard through > stableTime else {
       phase = .idle
       return []
     }
+    if isRepair, HolderFault.repairWithoutExchange.isPlanted { return commit(through) }
     phase = .fencing(through, ReplicaResponses())
-    return [.request(.fence(round: round, through: through), replicas)]
+    let request: AntiEntropyMessage =
+      isRepair ? .compare(round: round, through: through) : .fence(round: round, through: through)
+    return [.request(request, replicas)]
   }
 
   private mutating func compare(_ sums: [[SlotSum]?], _ through: HybridTime) -> [Action] {
@@ -313,7 +335,8 @@ extension AntiEntropyMessage {
   /// The round ID in the message, or 0 if the message has none.
   var round: UInt64 {
     switch self {
-    case .prepare(let round), .mark(let round, _), .fence(let round, _), .fenced(let round, _),
+    case .prepare(let round), .mark(let round, _, _), .fence(let round, _), .compare(let round, _),
+      .repaired(let round, _), .fenced(let round, _),
       .list(let round, _), .listed(let round, _), .fetch(let round, _), .fetched(let round, _, _):
       round
     case .commit: 0

@@ -30,6 +30,11 @@ struct AntiEntropyMember: Sendable {
   /// Interval between rounds when there are no writes, but values have expired.
   private static let expiryInterval = TimeAmount.seconds(10)
 
+  /// A repair round can need a scrub, so the next one starts only after this many of its durations.
+  private static let repairSpacing: UInt64 = 10
+
+  /// The target of the last repair round in the current epoch.
+  private(set) var repaired = HybridTime.zero
   private var pendingMark: MarkRequest?
   /// The highest low-water mark that this replica has reported since it was opened.
   private(set) var reportedMark = HybridTime.zero
@@ -53,6 +58,7 @@ struct AntiEntropyMember: Sendable {
 
   mutating func abandonRound() {
     driver.abandon()
+    repaired = .zero
     unconfirmed = UnconfirmedCommit()
   }
 
@@ -100,7 +106,7 @@ struct AntiEntropyMember: Sendable {
       return execute(actions, on: &local, using: &shared, given: status, into: &outputs)
     }
     switch message {
-    case .prepare, .fence, .list, .fetch, .commit:
+    case .prepare, .fence, .compare, .list, .fetch, .commit, .repaired:
       let action = handleRequest(
         message, by: from, of: envelope.epoch, clock: shared.clocks.read(), on: &local)
       if let action { local.run(action, using: &shared, given: status, into: &outputs) }
@@ -128,6 +134,11 @@ struct AntiEntropyMember: Sendable {
       // The response confirms the write fence, which must survive a crash.
       let response = APLog.DeferredAction.fenced(round: round, through: through, to: driver)
       return APEngineFault.fencedBeforeDurable.isPlanted ? response : local.whenApplied(response)
+    case .compare(let round, let through):
+      return local.whenApplied(.fenced(round: round, through: through, to: driver))
+    case .repaired(_, let through):
+      if epoch == local.set.epoch { repaired = max(repaired, through) }
+      return nil
     case .list(let round, let slots):
       return .query(.outlines(slots), .outlines(round: round, to: driver))
     case .fetch(let round, let names):
@@ -163,8 +174,13 @@ struct AntiEntropyMember: Sendable {
     pendingMark = nil
     let lowest = bound.map { min(mark, HybridTime($0.rawValue - 1)) } ?? mark
     reportedMark = max(reportedMark, lowest)
+    // The responses count for the next round.
+    for node in shared.holders.takeDue(now: shared.now.instant) {
+      shared.send(.query(clock: shared.clocks.read()), to: node)
+    }
     local.send(
-      .round(.mark(round: request.round, lowest)), to: request.to, using: &shared, given: status,
+      .round(.mark(round: request.round, lowest, holders: shared.holders.bound)), to: request.to,
+      using: &shared, given: status,
       into: &outputs)
   }
 
@@ -198,6 +214,17 @@ struct AntiEntropyMember: Sendable {
       || latest > .zero && idleTime > Self.idleInterval
   }
 
+  /// Whether a round that cannot raise the stable time should still compare the replicas.
+  private func isRepairDue(
+    _ local: borrowing LocalReplica, _ peers: borrowing PeerTable, now: Instant
+  ) -> Bool {
+    if local.set.stage == .joint { return true }
+    let (start, duration) = driver.lastRepair
+    guard now - start >= duration * Self.repairSpacing else { return false }
+    return max(local.appliedStatus.latest, local.declined) > repaired || peers.lastUp > start
+      || now - start > Self.idleInterval
+  }
+
   /// Starts a round if one is due. If an unreachable replica has just returned, the round starts
   /// without waiting for the interval.
   mutating func tickRounds(
@@ -221,7 +248,9 @@ struct AntiEntropyMember: Sendable {
     }
     nextAt = now.instant + (local.set.stage == .joint ? Self.urgentInterval : Self.interval)
     let number = shared.clocks.read().rawValue
-    let actions = driver.begin(number, local.set.replicas, now: now.instant)
+    let actions = driver.begin(
+      number, local.set.replicas, mayRepair: isRepairDue(local, status.peers, now: now.instant),
+      now: now.instant)
     execute(actions, on: &local, using: &shared, given: status, into: &outputs)
   }
 

@@ -99,7 +99,7 @@ struct ReplicaCopy: Sendable {
 
   /// Handles a page received from the source replica.
   ///
-  /// `clock` is the source's hybrid clock, which is at least as late as the source's write fence.
+  /// `clock` is the source's write fence if the cluster has holders, and otherwise its later clock.
   /// When the copy is complete, the new replica uses that time as its own write fence. It then
   /// rejects every old update that the source would reject.
   mutating func pageReceived(

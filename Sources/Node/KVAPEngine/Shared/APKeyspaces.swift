@@ -10,7 +10,7 @@ struct APKeyspaces: Sendable {
   private(set) var areRestoring = false
   private var cpIDs: [KeyspaceID] = []
   /// `nil` until the first map arrives.
-  private var dropped: KeyspaceIDSet?
+  private(set) var dropped: KeyspaceIDSet?
 
   func isDropped(_ id: KeyspaceID) -> Bool { dropped?.contains(id) ?? false }
 

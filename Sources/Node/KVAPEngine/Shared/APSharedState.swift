@@ -16,6 +16,9 @@ struct APSharedState: Sendable {
   var mailbox = LocalMailbox()
   var fragments = MessageFragments()
   var keyspaces = APKeyspaces()
+  var holders = HolderMarks()
+  /// The worker sends these in each event loop iteration.
+  var holderMessages: [(body: HolderMessage.Body, to: NodeID)] = []
 
   init(
     clocks: NodeClocks, limits: ReplicaLimits, workers: WorkerLayout = WorkerLayout(),
@@ -47,10 +50,16 @@ struct APSharedState: Sendable {
     queries.users[user] + usage.unrequestedKeysByUser[user] <= spareQueries
   }
 
+  mutating func send(_ body: HolderMessage.Body, to node: NodeID) {
+    holderMessages.append((body, node))
+  }
+
   mutating func reply(to requester: Requester, with reply: Reply, into outputs: inout NodeOutputs) {
     switch requester {
     case .client(let caller): outputs.reply(caller, reply)
     case .sagaStep(let step): mailbox.post(reply, toSagaStep: step)
+    case .holder(let version):
+      if case .stored = reply { send(.delivered(version, .stored), to: version.replica.node) }
     }
   }
 

@@ -71,7 +71,7 @@ struct APWrites: Sendable {
     let context: VersionContext?
     do throws(Failure) {
       if let reason = shared.clocks.problem { throw APRefusals.quarantined(status.node, reason) }
-      if status.disk.isAnyFull, value != nil, case .client = caller {
+      if status.disk.isAnyFull, value != nil, !caller.isSagaStep {
         let failure = WriteReadiness.lackOfSpace(
           at: request.level, of: partition, in: set, given: status)
         if let failure { throw failure }

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVLeaderless
 internal import KVNodeContract
 internal import KVWire
@@ -87,7 +88,8 @@ struct WriteOperation: Sendable {
   }
 
   static func addsSibling(_ request: APRequest, _ value: Bytes?) -> Bool {
-    request.settings.conflict == .siblings && value != nil
+    // A held sibling was counted by its holder, and must not be refused.
+    request.settings.conflict == .siblings && value != nil && request.versioning.given == nil
   }
 
   @inline(__always)
@@ -102,7 +104,9 @@ struct WriteOperation: Sendable {
     fence: HybridTime, in set: QuorumSet, using shared: inout APSharedState,
     given status: NodeStatus
   ) -> Readiness {
-    if case .preassigned(let version) = request.versioning, version.time <= fence {
+    if let version = request.versioning.given, version.time <= fence,
+      !HolderFault.deliveryIgnoresFence.isPlanted
+    {
       return .abandon
     }
     if case .counting = phase { return .wait }
@@ -146,6 +150,11 @@ struct WriteOperation: Sendable {
       current == .awaitsTime, "write \(number) got version \(version) in phase \(current)")
     shared.usage.waitingWriteBytes.release(requestBytes)
     self.version = version
+    if case .held(let write) = request.versioning {
+      return ReplicaUpdate(
+        operation: number, record: write.record, stableTime: write.stableTime,
+        isPeriodic: request.settings.isPeriodic)
+    }
     let start = shared.clocks.usesExpiryClock ? shared.clocks.expiryTime() : version.time
     return ReplicaUpdate(
       operation: number,
@@ -193,16 +202,13 @@ struct WriteOperation: Sendable {
   private func makeRecord(
     _ assigned: inout AssignedVersions, stable: HybridTime, from start: HybridTime
   ) -> APRecord {
-    let life = request.terms.timeToLive
-    let expiry = life.map { start.adding(milliseconds: $0.milliseconds) } ?? .zero
-    let written = VersionedValue(version, value, expiry: expiry)
+    let written = VersionedValue(version, value, expiry: request.expiry(from: start))
     let policy = request.settings.conflict
     guard policy == .siblings else { return APRecord(policy, live: [written]) }
     let before = assigned.recordAssignment(name, version.time, stable: stable)
-    var seen = SeenVersions(version.replica, after: before, through: version.time)
-    if let context { seen.formUnion(context.claims) }
-    seen.formUnion(evicted)
-    return APRecord(policy, live: value == nil ? [] : [written], seen: seen)
+    var record = APRecord(sibling: written, claimingAfter: before, context: context)
+    record.seen.formUnion(evicted)
+    return record
   }
 
   /// Makes a retransmission due. It includes the skipped replicas, which the new quorum may need.

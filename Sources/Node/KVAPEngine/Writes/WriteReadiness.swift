@@ -18,11 +18,11 @@ enum WriteReadiness {
   }
 
   /// Returns a write's first phase after any sibling count. It needs no clock query at clock level
-  /// `one`, with a reserved version, or if this replica is the only one.
+  /// `one`, with a given version, or if this replica is the only one.
   static func firstPhase(
     of request: APRequest, in set: QuorumSet, using shared: inout APSharedState
   ) -> WriteOperation.Phase {
-    if case .preassigned = request.versioning { return .awaitsTime }
+    if request.versioning.given != nil { return .awaitsTime }
     return clockLevel(of: request, using: shared) == .one || set.count == 1
       || APEngineFault.writeWithoutClocks.isPlanted
       ? .awaitsTime : .awaitsClocks(round: shared.clockRounds.requestRound())
@@ -43,7 +43,7 @@ enum WriteReadiness {
   static func version(
     for request: APRequest, in set: QuorumSet, using shared: inout APSharedState
   ) -> Version? {
-    if case .preassigned(let version) = request.versioning {
+    if let version = request.versioning.given {
       return shared.clocks.observe(version.time) ? version : nil
     }
     return shared.clocks.assignTimestamp().map {
@@ -94,7 +94,7 @@ enum WriteReadiness {
     return clockAhead(seen, using: shared, given: status)
   }
 
-  private static func clockAhead(
+  static func clockAhead(
     _ seen: HybridTime, using shared: borrowing APSharedState, given status: NodeStatus
   ) -> Failure {
     APRefusals.clockAhead(

@@ -89,6 +89,10 @@ package struct NodeConfiguration: Sendable {
   /// Maximum bytes of hints stored for an unreachable node. Above this, repair is left to
   /// anti-entropy.
   package var hintKeepBytes: Int = NodeLimits.hintBytes
+  /// The node holds no further writes of sloppy keyspaces once they need this much memory.
+  package var heldLimitBytes = 64 << 20
+  /// Whether to discard the held writes that the replicas refuse as too old.
+  package var discardsLateWrites = false
   /// Maximum bytes of recent changes that are kept in memory for watches.
   package var watchFeedBytes: Int = 64 << 20
   /// How long expired values are kept after a step of the wall clock or a restart.

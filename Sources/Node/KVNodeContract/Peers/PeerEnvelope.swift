@@ -10,6 +10,7 @@ package enum PeerService: UInt8, Sendable {
   case verification = 6
   case disk = 7
   case heartbeat = 8
+  case holder = 9
 }
 
 /// The header that consecutive messages in a PEER frame share, so that it is encoded only once: u8

@@ -1,5 +1,6 @@
 package import KVBase
 package import KVCommand
+internal import KVLeaderless
 package import KVLog
 package import KVState
 
@@ -24,6 +25,9 @@ package struct NodeRecovery: Sendable {
   package var groups: [Group]
   /// The ap replicas, after the whole log has been applied to them.
   package var partitions: [APStatus]
+  /// The progress and the rows of `PartitionID.holder`.
+  package var holder = APStatus(partition: .holder)
+  package var held = HolderRows()
   /// State that was found on disk for groups that the log does not know, and was deleted at
   /// startup; see `StateMachines.removeOrphanedState`.
   package var orphanedStates: [OrphanedState] = []

@@ -14,6 +14,7 @@ enum MetaValidation {
       guard map.version >= .third else { return RequestRouter.needs(.third) }
       return KeyspaceDescriptor.problem(withName: name).map(Refusals.malformed)
     case .createKeyspace(let name, _, let quorum):
+      if quorum.isSloppy, map.version < .fourth { return RequestRouter.needs(.fourth) }
       return (KeyspaceDescriptor.problem(withName: name) ?? quorum.problem).map(Refusals.malformed)
     case .addMember(let new):
       // A migrated member has no address until it registers, which must not prevent joins.
@@ -23,6 +24,10 @@ enum MetaValidation {
       return Refusals.malformed(
         "keyspace '\(name)' has mode cp, and only an ap keyspace has a default level; give"
           + " each weaker read its own --consistency")
+    case .setSloppy(let name, _) where map.keyspace(named: name)?.mode == .cp:
+      return Refusals.malformed(
+        "keyspace '\(name)' has mode cp, and only an ap keyspace can be sloppy")
+    case .setSloppy: return map.version >= .fourth ? nil : RequestRouter.needs(.fourth)
     case .setReplication(let factor) where !MapLimits.replicationFactors.contains(Int(factor)):
       return Refusals.malformed(
         "invalid replication factor \(factor): expected 1 to"

@@ -15,6 +15,8 @@ struct RequestRouter: Sendable {
     case node
     case engine(GroupID, CPRequest)
     case partition(PartitionID, APRequest)
+    /// A write for the node's holder.
+    case hold(PartitionID, APRequest)
     case verify(GroupID)
     case backup(BackupRequest)
     indirect case restore(GroupID, RoutedRestore)
@@ -166,8 +168,9 @@ struct RequestRouter: Sendable {
     if case .mutate(let id, let key, let mutation) = command.body,
       let keyspace = map.keyspace(id), keyspace.mode == .ap, id != fencedKeyspace
     {
-      return apRoute.write(
+      let route = apRoute.write(
         keyspace, key, mutation, request, partition: partition(of: key), now: now)
+      return keyspace.apSettings.isSloppy ? HolderRouter.route(route, on: node, by: map) : route
     }
     if case .mutate(.sagas, let id, let mutation) = command.body,
       let failure = SagaValidation.problem(with: id, mutation, map, problem(withKeyspace:))

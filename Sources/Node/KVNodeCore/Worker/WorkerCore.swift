@@ -26,6 +26,7 @@ struct WorkerCore: Sendable {
   var watchRouter: WatchRouter
   private var moves = MoveCoordinator()
   private(set) var verifier: Verifier
+  private var holders = HolderRouter()
   private var backups = BackupRequests()
   var sharedScans = SharedScans()
   var load: LoadSampler
@@ -59,7 +60,7 @@ struct WorkerCore: Sendable {
     addedBy = recovery.meta?.identity(on: configuration.node).ordinal ?? 0
     watchRouter = WatchRouter(configuration, recovery: recovery)
     verifier = Verifier(interval: configuration.verifyInterval)
-    ap = APEngine(recovery.partitions, configuration, random: random.fork())
+    ap = APEngine(recovery, configuration, random: random.fork())
     cp = CPEngine(
       configuration, recovery: recovery,
       partitions: map.isBootstrapped ? map.partitions : configuration.partitions, random: random,
@@ -124,6 +125,9 @@ struct WorkerCore: Sendable {
       {
         outputs.fail(caller, router.notReplica(of: group))
       }
+    case .hold(let partition, let write):
+      let failure = HolderRouter.hold(write, in: partition, &arrival, router, &ap, in: turn)
+      if let failure { outputs.fail(caller, failure) }
     case .engine(let group, var cpRequest):
       if case .call(var call) = cpRequest, turn.status.workers.isHost {
         noteNativeWatchers(in: &call.request, now: now.instant)
@@ -256,6 +260,8 @@ struct WorkerCore: Sendable {
     case .saga(let post):
       let entry = try SagaEntry(decoding: post.entry)
       sagas.deliver(post, entry, router.map, &cp, &ap, in: &turn, &outputs)
+    case .holder(let message):
+      HolderRouter.receive(message, router.map, &cp, &ap, in: &turn, &outputs)
     case .move(let report): moves.receive(report, &cp, in: &turn)
     case .verification(let message):
       verifier.receive(message, now: now.instant, turn.status, cp, &outputs)
@@ -270,8 +276,14 @@ struct WorkerCore: Sendable {
   mutating func receive(mail payload: PeerPayload, now: Now, _ outputs: inout NodeOutputs) {
     turn.now = now
     if case .move(let report) = payload { return moves.send(report, &cp, in: &turn, &outputs) }
+    if case .holder(let message) = payload { return route(message, &outputs) }
     // The sender has just encoded the saga entry, so it is valid.
     try? receive(payload, now: now, &outputs)
+  }
+
+  private mutating func route(_ message: HolderMessage, _ outputs: inout NodeOutputs) {
+    guard holders.send(message, through: &outboxes, given: turn.status, &outputs) else { return }
+    HolderRouter.receive(message, router.map, &cp, &ap, in: &turn, &outputs)
   }
 
   /// Reports that a log batch is durable. `end` is the log position after the batch.
@@ -469,6 +481,10 @@ struct WorkerCore: Sendable {
     }
     finishGroups(&outputs)
     ap.finishTurn(now: now, turn.status, &turn.log, &outputs)
+    while ap.hasHolderMessages {
+      for message in ap.takeHolderMessages(from: turn.status.node) { route(message, &outputs) }
+      ap.finishTurn(now: now, turn.status, &turn.log, &outputs)
+    }
     logChanged()
     // Local ap replicas may just have completed saga steps. Deliver the responses now, because the
     // sagas' coordinators may be on this node.
@@ -491,12 +507,14 @@ struct WorkerCore: Sendable {
 
   /// Removes and returns the messages for other workers.
   mutating func takeMail() -> [PeerPayload] {
-    guard !sagas.mail.isEmpty || !moves.mail.isEmpty else { return [] }
+    guard !sagas.mail.isEmpty || !moves.mail.isEmpty || !holders.mail.isEmpty else { return [] }
     defer {
       sagas.mail = []
       moves.mail = []
+      holders.mail = []
     }
     return sagas.mail.map(PeerPayload.saga) + moves.mail.map(PeerPayload.move)
+      + holders.mail.map(PeerPayload.holder)
   }
 
   var hasAppliedMap: Bool { if case .some = appliedMap { true } else { false } }

@@ -110,6 +110,7 @@ extension PeerPayload {
     case .saga(let post): layout.owner(of: post.group)
     case .verification(let message): layout.owner(of: message.group)
     case .clock(let message): message.worker
+    case .holder(let message): message.worker(in: layout)
     case .move, .heartbeat: 0
     case .disk: nil
     }

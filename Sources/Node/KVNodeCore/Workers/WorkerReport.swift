@@ -22,7 +22,7 @@ package struct WorkerReport: Sendable {
   /// The callers whose replies have saga records, which the host must authorize. Used only for
   /// lookups.
   var sagaReaders: Set<Caller> = []
-  /// Saga entries and move reports for the groups of other workers.
+  /// Saga entries, move reports and holder messages for other workers.
   var mail: [PeerPayload] = []
   var violations: [(connection: ConnectionID, error: WireError)] = []
   var events: [NodeEvent] = []

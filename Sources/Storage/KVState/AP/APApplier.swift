@@ -82,10 +82,7 @@ struct APApplier<Store: StateStore> {
           batch.delete(key: state.key.hints(for: replica))
         }
       }
-    case .dropHints(let replica):
-      state.hints.remove(replica)
-      let rows = state.key.hints(of: replica)
-      batch.deleteRange(from: rows.from, to: rows.to)
+    case .dropHints(let replica): dropHints(for: replica, &state)
     case .dropKeyspace(let keyspace): drop(keyspace, &state)
     case .join(let epoch):
       state.progress.joined = max(state.progress.joined, epoch)
@@ -94,6 +91,11 @@ struct APApplier<Store: StateStore> {
     case .clear:
       writes.clear(state.partition)
       state.clear(in: &batch)
+    case .hold(let write): HolderRows.put(write, into: &batch)
+    case .release(let time): batch.delete(key: HolderRows.key(time))
+    case .open(let listing, let clock):
+      HolderRows.put(opened: listing, into: &batch)
+      state.progress.ceiling = max(state.progress.ceiling, clock)
     }
     return true
   }
@@ -128,6 +130,12 @@ struct APApplier<Store: StateStore> {
     batch.put(
       key: state.key.hint(replica, name.keyspace, name.key), header: Bytes(),
       value: APRowFormat.hint(bytes: bytes))
+  }
+
+  private mutating func dropHints(for replica: ReplicaID, _ state: inout APState) {
+    state.hints.remove(replica)
+    let rows = state.key.hints(of: replica)
+    batch.deleteRange(from: rows.from, to: rows.to)
   }
 
   private mutating func drop(_ keyspace: KeyspaceID, _ state: inout APState) {

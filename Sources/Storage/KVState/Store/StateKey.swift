@@ -9,7 +9,7 @@ internal import KVLeaderless
 /// | 1 | plane: `c` or `a` |
 /// | 4 | group |
 /// | 4 | generation |
-/// | 1 | kind: 1 meta, 2 session, 3 record, 4 hint, 5 due |
+/// | 1 | kind: 1 meta, 2 session, 3 record, 4 hint, 5 due, 6 held (`HolderRows`) |
 /// | 1–2 | meta: row, plus the slot for a cp replica's progress row |
 /// | 16 | session: u64 created, u64 random |
 /// | 4 + … | record: u32 keyspace, user key |
@@ -37,6 +37,7 @@ package struct StateKey: Hashable, Sendable {
     case record = 3
     case hint = 4
     case due = 5
+    case held = 6
   }
 
   /// The kinds of metadata that a replica stores. `GroupMetaFormat` and `APRowFormat` encode the

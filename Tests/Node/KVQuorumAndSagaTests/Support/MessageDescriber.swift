@@ -26,7 +26,7 @@ struct MessageDescriber {
     case .merge(_, let records): "merge \(describe(records))"
     case .mergeAnswer: "merged"
     case .round(.prepare): "anti-entropy: prepare"
-    case .round(.mark(_, let time)): "anti-entropy: low-water mark \(describe(time))"
+    case .round(.mark(_, let time, _)): "anti-entropy: low-water mark \(describe(time))"
     case .round(.fence(_, let time)): "anti-entropy: fence through \(describe(time))"
     case .round(.fenced(_, let sums)): "anti-entropy: fenced, checksums: \(sums?.count ?? 0)"
     case .round(.commit(let time)): "anti-entropy: commit stable time \(describe(time))"

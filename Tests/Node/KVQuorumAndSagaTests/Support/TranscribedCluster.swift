@@ -108,7 +108,7 @@ final class TranscribedCluster {
         lines.append(route + text)
       case .group(let message):
         lines += try newEntries(in: message).map { "n\(from + 1) \($0)" }
-      case .clock, .move, .verification, .disk, .heartbeat: break
+      case .clock, .move, .verification, .disk, .heartbeat, .holder: break
       }
     }
     let isLost = lines.contains(where: loses)
