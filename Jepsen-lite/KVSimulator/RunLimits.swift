@@ -14,6 +14,7 @@ struct RunLimits {
   private(set) var hintKeepBytes: Int
   private(set) var backlogBytes: Int
   private(set) var watchFeedBytes = 1 << 20
+  private(set) var heldLimitBytes = 1 << 20
   private(set) var draws: LimitDraws
   /// Whether the run checks the memory bounds after every event loop iteration.
   private(set) var checksMemory = false
@@ -45,6 +46,9 @@ struct RunLimits {
       draws.lower("idempotencyKeys", &replica.idempotencyKeys, to: 1...3, oneIn: 3)
     }
     if profile.apSettings != nil { drawAPLimits() }
+    if profile.holdsWrites {
+      draws.lower("heldLimitBytes", &heldLimitBytes, to: 1024...8192, oneIn: 4)
+    }
   }
 
   /// Whether the cluster may purge the records of finished sagas during the run.

@@ -80,6 +80,7 @@ extension Simulation {
     configuration.memory = limits.memory
     configuration.raft = limits.raft
     configuration.hintKeepBytes = limits.hintKeepBytes
+    configuration.heldLimitBytes = limits.heldLimitBytes
     configuration.watchFeedBytes = limits.watchFeedBytes
     configuration.backlogBytes = limits.backlogBytes
   }

@@ -307,6 +307,7 @@ package final class Simulation {
     for node in nodes { counts.disk.add(node.machine.disk.counts) }
     counts.access = observer.access.counts
     counts.transactions = observer.transactions.counts
+    counts.holders = observer.holders.counts
     counts.redis = observer.redis.counts
     counts.elections = observer.raft.elections
     counts.entriesChecked = observer.raft.entriesChecked

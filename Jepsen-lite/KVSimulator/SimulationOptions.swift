@@ -26,7 +26,7 @@ package struct SimulationOptions: Sendable {
 
   package init(seed: UInt64, profile: SimulationProfile, seconds: UInt64 = 60) {
     self.seed = seed
-    self.profile = profile
+    self.profile = profile.varied(by: seed)
     self.seconds = seconds
   }
 }

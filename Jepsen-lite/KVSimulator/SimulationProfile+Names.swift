@@ -9,7 +9,7 @@ extension SimulationProfile {
     "cluster-snapshot", "cluster-backup", "cluster-recovered", "keyspace-restored",
     "keyspace-replaced", "history", "history-full", "redis", "redis-queue", "redis-clocks",
     "redis-members", "redis-full",
-    "scans", "idle", "workers", "ap-workers", "replication",
+    "scans", "idle", "workers", "ap-workers", "ap-sloppy", "replication",
     "ap-replication", "replication-members", "ap-replication-members", SagaRulesRun.profile,
   ]
 
@@ -61,6 +61,7 @@ extension SimulationProfile {
     case "ap-periodic": .apPeriodic
     case "ap-sagas": .apSagas
     case "ap-members": .apMembers
+    case "ap-sloppy": .apSloppy
     case "pressure": .pressure
     case "succession": .succession
     case "disk-queue": .diskQueue
@@ -250,6 +251,7 @@ extension SimulationProfile {
     case "ap-deleted": "keys are deleted while an ap replica is unreachable and hints are disabled"
     case "ap-sagas": "sagas whose last step writes to an ap keyspace, under all faults"
     case "ap-members": "an ap keyspace while nodes join, leave and are replaced"
+    case "ap-sloppy": "nodes hold the writes of a sloppy keyspace during outages and moves"
     case "ap-clocks": "an ap keyspace with clock jumps beyond the allowed skew"
     case "ap-periodic": "ap writes are acknowledged before they are durable, on slow disks"
     default: ""

@@ -22,6 +22,8 @@ package struct SimulationProfile: Sendable {
   var factors: [Int] = []
   /// Whether `MoveInterference` also changes the replication factor at random.
   var interferesWithReplication = false
+  /// Whether the ap keyspace becomes sloppy (see `SloppyOperator`). Requires `changesMembers`.
+  package var holdsWrites = false
   /// Whether nodes move to new addresses while nodes of another cluster take over the old ones.
   var changesAddresses = false
   /// Whether the cluster starts at the first version and raises it (see `UpgradeOperator`).

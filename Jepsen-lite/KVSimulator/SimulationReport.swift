@@ -64,6 +64,7 @@ package struct SimulationCounts: Hashable, Sendable {
   package var transactions: [TransactionFeature: Int] = [:]
   package var history: [HistoryFeature: Int] = [:]
   package var redis: [RedisFeature: Int] = [:]
+  package var holders: [HolderFeature: Int] = [:]
 
   package init() {}
 }
@@ -133,6 +134,7 @@ extension SimulationCounts {
     transactions.merge(other.transactions) { $0 + $1 }
     history.merge(other.history) { $0 + $1 }
     redis.merge(other.redis) { $0 + $1 }
+    holders.merge(other.holders) { $0 + $1 }
     boundsReached.formUnion(other.boundsReached)
     network.add(other.network)
     disk.add(other.disk)

@@ -18,6 +18,7 @@ struct SimulationSummary: Sendable {
   private var controlsAccess = false
   private var hasTransactions = false
   private var hasHistory = false
+  private var holdsWrites = false
   private var redisFeatures: [RedisFeature] = []
 
   init() {}
@@ -50,6 +51,7 @@ struct SimulationSummary: Sendable {
     hasTransactions = SimulationProfile.named(report.profile)?.workload.hasTransactions ?? false
     hasHistory = SimulationProfile.named(report.profile)?.hasHistory ?? false
     redisFeatures = SimulationProfile.named(report.profile)?.redisFeatures ?? []
+    holdsWrites = SimulationProfile.named(report.profile)?.holdsWrites ?? false
     runs += 1
     if !report.violations.isEmpty { violated.append(report.seed) }
     if !report.undecided.isEmpty { undecided.append(report.seed) }
@@ -144,12 +146,15 @@ struct SimulationSummary: Sendable {
   /// The features that the profile must exercise.
   private var features: [(name: String, count: Int)] {
     if hasHistory { return HistoryFeature.allCases.map { ($0.rawValue, counts.history[$0] ?? 0) } }
+    if holdsWrites { return HolderFeature.allCases.map { ($0.rawValue, counts.holders[$0] ?? 0) } }
     guard hasTransactions else { return redisFeatures.map { ($0.rawValue, counts.redis[$0] ?? 0) } }
     return TransactionFeature.allCases.map { ($0.rawValue, counts.transactions[$0] ?? 0) }
   }
 
   private var untestedFeatures: [String] {
-    features.filter { $0.count == 0 }.map {
+    // The seeds of `ap-sloppy` differ in their moves and faults, so only ten of them cover all.
+    guard !holdsWrites || runs >= 10 else { return [] }
+    return features.filter { $0.count == 0 }.map {
       "\($0.name) are untested: none occurred in \(runs) runs"
     }
   }
@@ -183,8 +188,10 @@ struct SimulationSummary: Sendable {
     if controlsAccess { lines.append("access: \(accessText)") }
     if !features.isEmpty {
       let text = features.map { "\($0.name) \($0.count)" }.joined(separator: ", ")
-      lines.append(
-        (hasHistory ? "history: " : hasTransactions ? "transactions: " : "redis: ") + text)
+      let area =
+        holdsWrites
+        ? "holders" : hasHistory ? "history" : hasTransactions ? "transactions" : "redis"
+      lines.append("\(area): \(text)")
     }
     // A profile without clients has no nodes either, so the remaining lines do not apply.
     guard !kinds.isEmpty else { return lines }

@@ -2,6 +2,7 @@ import KVBase
 import KVCPEngine
 import KVCommand
 import KVHost
+import KVLeaderless
 import KVLog
 import KVNodeContract
 import KVRaft
@@ -89,7 +90,7 @@ struct MemoryChecks {
     case .hardState(let group, _), .entries(let group, _), .reset(let group, _, _, _, _),
       .removed(let group):
       worker.owns(group)
-    case .data(_, let partition, _): worker.owns(partition)
+    case .data(_, let partition, _): partition == .holder ? worker.isHost : worker.owns(partition)
     }
   }
 

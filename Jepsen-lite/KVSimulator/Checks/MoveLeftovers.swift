@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+import KVLeaderless
 import KVState
 
 /// Finds these problems on a node after all replica moves have finished:
@@ -14,7 +15,10 @@ import KVState
 enum MoveLeftovers {
   static func find(on node: SimulatedNode, _ map: ClusterMap, _ raft: RaftChecks) -> [String] {
     var found: [String] = []
-    var allowed: [(from: Bytes, to: Bytes)] = []
+    var allowed = apRanges(StateKey(.holder), replicas: [])
+    // A holder keeps its listing in the row with the timestamp 0.
+    let held = StateKey(.holder).start(of: .held)
+    allowed.append((held, Bytes(held.array + [0, 0, 0, 0, 0, 0, 0, 1])))
     for (at, set) in map.replicaSets.enumerated() {
       let group = GroupID(UInt32(at))
       let view = raft.groups[at].replicas[node.index]

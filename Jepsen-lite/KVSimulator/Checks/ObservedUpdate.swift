@@ -20,7 +20,9 @@ struct ObservedUpdate {
   /// Whether a disk that held the write was lost before anti-entropy had replicated the write. A
   /// node that leaves the cluster in an orderly way does not count, because it loses nothing.
   var hasLostHolder = false
-  var mayBeLost: Bool { isLevelOne && hasLostHolder && departed == holders }
+  /// Whether this is a held write whose only certain copy was on a disk that is lost.
+  var isLostBeforeDelivery = false
+  var mayBeLost: Bool { isLostBeforeDelivery || isLevelOne && hasLostHolder && departed == holders }
 
   /// Whether a replica's final record contains this write or a later one. If the key has no value,
   /// this write or a later one must be a deletion, or `purge` must cover it.

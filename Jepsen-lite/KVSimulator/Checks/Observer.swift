@@ -26,6 +26,7 @@ struct Observer {
   var elapsed: ElapsedTimeChecks
   var ap: APChecks
   var apLogs: APLogChecks
+  var holders: HolderChecks
   var access: AccessChecks
   var transactions: TransactionChecks
   var locks = LockChecks()
@@ -41,6 +42,7 @@ struct Observer {
       changesMembers: options.profile.changesMembers)
     apLogs = APLogChecks(
       nodes: options.profile.nodes, partitions: options.profile.partitions)
+    holders = HolderChecks(nodes: options.profile.nodes)
     access = AccessChecks(nodes: options.profile.nodes)
     transactions = TransactionChecks(options.profile)
     jointQuorums = JointQuorumChecks(nodes: options.profile.nodes)
@@ -98,6 +100,7 @@ struct Observer {
     if apLogs.hasFound {
       for (check, what) in apLogs.removeFindings() { violate(check, what, at: time) }
     }
+    for (check, what) in holders.removeFindings() { violate(check, what, at: time) }
     if staleness.hasFound {
       for (check, what) in staleness.removeFindings() { violate(check, what, at: time) }
     }

@@ -60,7 +60,7 @@ struct Recovery {
     let map = nodes.newestMap
     return world.observer.ap.unconverged(nodes: nodes.map { "\($0.id)" }) { node, partition in
       map?.replicaSets[Int(partition.rawValue) + 1].replica(on: nodes[node].id) != nil
-    }
+    } + world.observer.holders.undelivered
   }
 
   func checkConnections(_ world: World) {

@@ -92,6 +92,7 @@ struct ResponseChecker {
   ) {
     client.apSession.wrote(receipt, pending.operation.key)
     checkSupersedes(receipt, pending, world)
+    world.observer.holders.acknowledged(receipt, at: pending.operation.level)
     world.observer.ap.acknowledged(
       pending.operation, receipt, shown: pending.shown, known: pending.known,
       isPeriodic: world.options.profile.apSettings?.isPeriodic ?? false)

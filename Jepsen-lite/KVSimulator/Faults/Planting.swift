@@ -158,6 +158,19 @@ package enum Planting {
     ([APEngineFault.oldQuorumSizeKept], "ap-replication", [.acknowledgedWrite]),
     ([DriverFault.joinedMapNotReplayed], "ap-members", [.liveness]),
     ([APEngineFault.oversizedRecordNotSent], "ap-aborts", [.convergence, .liveness, .stableTime]),
+    (
+      [
+        HolderFault.marksIgnored, HolderFault.unheardHolderSkipped,
+        HolderFault.copyFencesHeldWrites,
+      ], "ap-sloppy", [.stableTime]
+    ),
+    ([HolderFault.acknowledgedUnsynced], "ap-sloppy", [.sentBeforeDurable]),
+    (
+      [
+        HolderFault.deliveryUnsynced, HolderFault.deliveryGetsNewVersion,
+        HolderFault.claimCoversEarlier,
+      ], "ap-sloppy", [.acknowledgedWrite]
+    ),
     ([APEngineFault.updateCountedForever], "ap-away", [.leftOver]),
     (
       [CPEngineFault.sagasJudgedEarly, StateFault.sagaStepRepeated, SagaFault.compensationErased],

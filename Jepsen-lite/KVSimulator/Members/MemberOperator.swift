@@ -33,6 +33,7 @@ struct MemberOperator {
   private var removed: RemovedDirectories
   private var interference: MoveInterference?
   private var replication: ReplicationOperator?
+  private var sloppy: SloppyOperator?
   private let onlyChange: MoveScenario?
   /// Index of the node that joins, leaves or is replaced if the run makes a single membership
   /// change.
@@ -51,6 +52,7 @@ struct MemberOperator {
     random = SeededRandom(seed: options.seed)
     if options.profile.interferesWithMoves { interference = MoveInterference(options) }
     if !options.profile.factors.isEmpty { replication = ReplicationOperator(options) }
+    if options.profile.holdsWrites { sloppy = SloppyOperator(seed: options.seed) }
     onlyChange = options.profile.onlyChange
     awaitsFollowUp = onlyChange == .joinAndReplace || onlyChange == .joinAndAbort
     let initial = options.founders
@@ -72,7 +74,7 @@ struct MemberOperator {
         at == gone
           ? states[at] == .outside
           : states[at] == .member && nodes[at].process.map?.epoch == map.epoch
-      }
+      } && sloppy?.unsettled(nodes).isEmpty != false
   }
 
   /// Describes the unfinished changes, for violation messages.
@@ -86,6 +88,7 @@ struct MemberOperator {
     let others = states.indices.filter { states[$0] != .member }.map { "\(nodes[$0].id)" }
     return "non-member nodes: \(others); cluster map epoch: \(map.epoch); active moves: \(moves)"
       + (replication.map { "; replication factors still to reach: \($0.pending)" } ?? "")
+      + (sloppy.map { "; unsettled holders: \($0.unsettled(nodes))" } ?? "")
   }
 
   mutating func act(_ world: World) {
@@ -100,6 +103,9 @@ struct MemberOperator {
     }
     for at in nodes.indices { advance(at, map, world) }
     if let command = interference?.next(map, hasLoadEnded: world.time >= world.loadEnds) {
+      propose(command, world)
+    }
+    if let command = sloppy?.next(map, hasLoadEnded: world.time >= world.loadEnds) {
       propose(command, world)
     }
     if replication != nil {

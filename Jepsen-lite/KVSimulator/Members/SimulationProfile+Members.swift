@@ -17,7 +17,7 @@ extension SimulationProfile {
   /// Number of nodes that bootstrap the cluster.
   var bootstrapNodes: Int {
     if let onlyChange { return onlyChange.addsNode ? nodes - 1 : nodes }
-    return changesMembers && factors.isEmpty ? min(3, nodes) : nodes
+    return changesMembers && factors.isEmpty && !holdsWrites ? min(3, nodes) : nodes
   }
 
   /// Nodes join, leave and have their disks replaced, under the faults of `cp` except `wipe`.

@@ -16,6 +16,7 @@ extension SimulatedNode {
         process.pendingClears[request.partition] = batch.sequence
       }
     }
+    let results = results.filter { $0.partition != .holder }
     for status in results { world.observer.apLogs.finishedApply(status, by: index) }
     try check(results)
   }
@@ -23,6 +24,7 @@ extension SimulatedNode {
   private func applied(
     _ entries: [APEntry], _ partition: PartitionID
   ) {
+    guard partition != .holder else { return world.observer.holders.applied(entries, by: index) }
     world.observer.ap.applied(entries, partition, by: index)
     world.observer.apLogs.applied(entries, partition, by: index)
   }
@@ -53,6 +55,10 @@ extension SimulatedNode {
           WrittenAPEntries(number: persist.number, partition: partition, entries: entries))
       }
     }
+    for batch in written where world.options.profile.holdsWrites {
+      let replicas = world.observer.ap
+      world.observer.holders.written(batch, by: index, process.map, replicas)
+    }
     world.observer.apLogs.written(
       written, wallMilliseconds: now.wallMilliseconds, by: index)
     world.collectFindings()
@@ -60,11 +66,13 @@ extension SimulatedNode {
 
   /// Checks the ap replicas after a restart has replayed the log into their state.
   func recovered(
-    _ replayed: [(partition: PartitionID, entries: [APEntry])], _ statuses: [APStatus]
+    _ replayed: [(partition: PartitionID, entries: [APEntry])], _ recovery: NodeRecovery
   ) throws(StorageError) {
     guard world.options.profile.apSettings != nil else { return }
-    world.observer.apLogs.recovered(statuses, by: index)
+    let statuses = recovery.partitions
+    world.observer.apLogs.recovered(statuses + [recovery.holder], by: index)
     for (partition, entries) in replayed { applied(entries, partition) }
+    world.observer.holders.recovered(recovery.held.writes, by: index)
     if lostDisk == nil { try checkReplay(statuses) }
     try check(statuses)
   }

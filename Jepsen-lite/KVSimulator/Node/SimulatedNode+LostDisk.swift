@@ -89,6 +89,9 @@ extension SimulatedNode {
     world.observer.raft.forget(id)
     world.observer.ap.forget(index, isLost: !isLeaving)
     world.observer.apLogs.forget(index)
+    for write in world.observer.holders.forget(index, isLost: !isLeaving) {
+      world.observer.ap.loseBeforeDelivery(write)
+    }
     recordsBeforeStop = []
     world.record(9, UInt64(index), 1, "\(id) had its disk permanently replaced")
   }

@@ -1,3 +1,4 @@
+internal import KVAPEngine
 import KVBase
 import KVCPEngine
 import KVCommand
@@ -145,9 +146,13 @@ extension SimulatedNode {
           world.observer.raft.sends(
             message, from: index, isRemoved: removed.contains(message.group))
           world.observer.votes.sent(message)
-        case .partition(let message): world.observer.apLogs.sends(message, from: index)
+        case .partition(let message):
+          world.observer.apLogs.sends(message, from: index)
+          guard case .round(.repaired(let round, _)) = message.body else { continue }
+          world.observer.holders.repaired(message.partition, in: round, process.map)
+        case .holder(let message): world.observer.holders.sends(message, from: index)
         case .verification(let message): world.observer.verification.sent(message)
-        case .clock, .saga, .move, .disk, .heartbeat, .holder: continue
+        case .clock, .saga, .move, .disk, .heartbeat: continue
         }
       }
     }

@@ -140,7 +140,7 @@ final class SimulatedNode {
     do throws(StorageError) {
       let replayed = try log.replayedPartitions()
       let recovery = try state.stores(with: log.store).recover(configuration)
-      try recovered(replayed, recovery.partitions)
+      try recovered(replayed, recovery)
       checkServesInIsolation(recovery)
       if lostDisk == nil {
         world.observer.raft.recovered(id, only: recovery.groups.map(\.group))

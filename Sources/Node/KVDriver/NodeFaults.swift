@@ -21,8 +21,16 @@ package enum NodeFaults {
     LinkFault.declarations, LeaderlessFault.declarations, APEngineFault.declarations,
     SagaFault.declarations, WatchFault.declarations, AccessFault.declarations,
     NodeCoreFault.declarations, DriverFault.declarations, HistoryFault.declarations,
-    SwapFault.declarations,
+    SwapFault.declarations, holderFaults.map(\.declaration),
   ].flatMap { $0 }
+
+  /// The other faults of held writes need the fixed schedules of unit tests.
+  private static var holderFaults: [HolderFault] {
+    [
+      .marksIgnored, .unheardHolderSkipped, .copyFencesHeldWrites, .acknowledgedUnsynced,
+      .deliveryUnsynced, .deliveryGetsNewVersion, .claimCoversEarlier,
+    ]
+  }
 
   /// Whether rollback detection is enabled. Most faults disable it, so that their own checks catch
   /// them. Otherwise a log that loses acknowledged writes would first be rejected as a rolled-back

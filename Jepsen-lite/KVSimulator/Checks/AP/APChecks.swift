@@ -90,7 +90,13 @@ struct APChecks {
   /// Records entries when a node submits them to its log. They count from this moment because they
   /// may survive a crash even if the node never learns that they are durable.
   mutating func written(_ entries: [APEntry], by node: Int, trueMilliseconds: UInt64) {
-    for case .update(let keyed, _, _) in entries {
+    for entry in entries {
+      let keyed: KeyedRecord
+      switch entry {
+      case .update(let record, _, _): keyed = record
+      case .hold(let write): keyed = write.record
+      default: continue
+      }
       guard let version = keyed.record.assignedVersion else { continue }
       if updates[keyed.name] == nil { names.append(keyed.name) }
       var known = updates[keyed.name] ?? []
@@ -157,6 +163,12 @@ struct APChecks {
       }
     }
     for at in 0..<partitions { forget(PartitionID(UInt16(at)), of: node) }
+  }
+
+  mutating func loseBeforeDelivery(_ write: HeldWrite) {
+    let name = write.record.name
+    guard let at = updates[name]?.firstIndex(where: { $0.version == write.version }) else { return }
+    updates[name]?[at].isLostBeforeDelivery = true
   }
 
   private func highestStable(of partition: PartitionID) -> HybridTime {
@@ -313,7 +325,9 @@ struct APChecks {
       case .quorum: replication / 2 + 1
       default: 1
       }
-    guard !isPeriodic, holders < needed else { return }
+    // `HolderChecks` checks a held receipt. A delivery is synced even in a periodic keyspace.
+    let isExempt = receipt.version.isOfHolder ? receipt.responders.isEmpty : isPeriodic
+    guard !isExempt, holders < needed else { return }
     let what =
       "write \(receipt.version) of key \(key.key) was acknowledged at level '\(receipt.level)', "
       + "but only \(holders) replicas have it"

@@ -136,13 +136,15 @@ struct APLogChecks {
     for written in entries {
       durability.written(written, by: node)
       for entry in written.entries {
-        check(entry, written.partition, limit: limit, by: node)
+        if written.partition != .holder { check(entry, written.partition, limit: limit, by: node) }
         switch entry {
+        case .hold(let write):
+          check(write.version.time, write.record.name, limit: limit, "n\(node + 1)")
         case .ceiling(let ceiling): nodes[node].undurable.append((written.number, ceiling))
         case .update(let keyed, _, _):
-          // Skip saga writes: their version is assigned in advance, and they may arrive twice.
+          // Saga writes and held writes get their versions in advance, and may arrive twice.
           guard let version = keyed.record.assignedVersion,
-            Int(version.replica.node.rawValue) == node + 1,
+            Int(version.replica.node.rawValue) == node + 1, !version.isOfHolder,
             !keyed.name.key.hasPrefix(Bytes(Workload.sagaNotePrefix))
           else { continue }
           given.append((written.partition, version.time))
@@ -226,7 +228,8 @@ struct APLogChecks {
   ) {
     let replica = nodes[node].replicas[Int(partition.rawValue)]
     let name = name(node, partition)
-    guard let version = keyed.record.assignedVersion,
+    // Several replicas can coordinate a held write, so its version does not identify the sender.
+    guard let version = keyed.record.assignedVersion, !version.isOfHolder,
       let sent = sent[Sent(partition: partition, version: version, to: NodeID(UInt32(node + 1)))],
       sent.epoch < replica.joined, sent.at > replica.joinedAt
     else { return }
