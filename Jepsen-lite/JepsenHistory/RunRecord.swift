@@ -32,6 +32,8 @@ package struct RunRecord: Sendable {
   package var liveVerdicts: [Verdict] = []
   /// The hint totals over time. Empty unless the run tested an ap keyspace.
   package var hints: [HintTotals] = []
+  /// The totals of held writes over time. Empty unless the run tested a sloppy keyspace.
+  package var heldWrites: [HintTotals] = []
   /// The set additions of a last-write-wins keyspace, which may lose some and still pass.
   package var lastWriteWinsAdditions = Guarantees.AdditionCounts()
 
@@ -112,7 +114,7 @@ package struct FaultRecord: Hashable, Sendable {
   }
 }
 
-/// The numbers of hints that all nodes had stored and delivered by some time.
+/// The numbers of hints or held writes that all nodes had stored and delivered by some time.
 package struct HintTotals: Hashable, Sendable {
   package var nanoseconds: UInt64
   package var stored: Int

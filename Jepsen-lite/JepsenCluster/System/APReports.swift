@@ -15,6 +15,17 @@ struct APReports {
     }
   }
 
+  /// Describes a node that cannot hold writes, or has not delivered all of them.
+  var holderProblem: String? {
+    for report in reports {
+      guard let holder = report.holder, holder.state == .open else {
+        return "node \(report.node.rawValue) cannot hold writes"
+      }
+      if holder.writes > 0 { return "node \(report.node.rawValue) holds \(holder.writes) writes" }
+    }
+    return nil
+  }
+
   /// Checks the ap replicas after writes have stopped. There must be no alarms and no pending
   /// hints, and every write must be known to be on all of its replicas.
   func inspection(of nodes: Int) -> Inspection {

@@ -3,7 +3,7 @@ internal import JepsenSupport
 internal import KVBase
 internal import KVWire
 
-/// Counts the hints that the nodes store and deliver.
+/// Counts the hints or the held writes that the nodes store and deliver.
 ///
 /// A node reports only its pending hints for each peer. A rise therefore counts as stored hints,
 /// and a fall as delivered ones. A hint that comes and goes between two reports is not counted.
@@ -16,8 +16,11 @@ package struct HintCounter: Sendable {
   private(set) var totals = [HintTotals(nanoseconds: 0, stored: 0, delivered: 0)]
 
   /// Polls the nodes until the task is cancelled, and then once more.
-  package static func measure(_ system: KVSystem, _ clock: RunClock) async -> [HintTotals] {
+  package static func measure(_ system: KVSystem, _ clock: RunClock) async -> (
+    hints: [HintTotals], held: [HintTotals]
+  ) {
     var counter = HintCounter()
+    var heldCounter = HintCounter()
     while true {
       let isLast = Task.isCancelled
       // A task of its own keeps the cancellation from ending the requests.
@@ -25,14 +28,18 @@ package struct HintCounter: Sendable {
         await system.reports(within: HarnessLimits.quickReport)
       }.value
       var found: [Int: [Int: Int]] = [:]
+      var held: [Int: [Int: Int]] = [:]
       for report in reports {
+        // A held write has no fixed target.
+        held[Int(report.node.rawValue)] = [0: Int(clamping: report.holder?.writes ?? 0)]
         let hints = report.apReport.hints.map { (Int($0.node.rawValue), Int(clamping: $0.keys)) }
         found[Int(report.node.rawValue)] = Dictionary(hints, uniquingKeysWith: max)
       }
       // A node that has just started may not include the hints of all its workers yet.
       let starting = reports.filter { $0.uptimeMilliseconds < 1000 }.map { Int($0.node.rawValue) }
       counter.note(found, unknown: silent + starting, at: clock.now)
-      if isLast { return counter.totals }
+      heldCounter.note(held, unknown: silent + starting, at: clock.now)
+      if isLast { return (counter.totals, system.hasHolders ? heldCounter.totals : []) }
       try? await Task.sleep(for: interval)
     }
   }

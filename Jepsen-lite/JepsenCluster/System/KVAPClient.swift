@@ -174,8 +174,11 @@ extension Client {
   private static let closedPorts = Locked<[HeldPort]>([])
 
   /// Creates a client that uses these ports instead of the addresses in the cluster map.
-  convenience init(ports: [UInt16], _ security: Security) throws(KVError) {
+  convenience init(ports: [UInt16], preferring node: NodeID? = nil, _ security: Security)
+    throws(KVError)
+  {
     try self.init(
-      endpoints: ports.enumerated().map { "\($0 + 1)=127.0.0.1:\($1)" }, security: security)
+      endpoints: ports.enumerated().map { "\($0 + 1)=127.0.0.1:\($1)" }, security: security,
+      loop: nil, seed: nil, preferredNode: node)
   }
 }

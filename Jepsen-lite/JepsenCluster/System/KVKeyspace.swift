@@ -10,13 +10,19 @@ package struct KVKeyspace: Hashable, Sendable {
   package var level: KVBase.QuorumLevel?
   /// Whether concurrent writes are kept as siblings. Otherwise the last write wins.
   package var keepsSiblings: Bool
+  /// Whether any node accepts writes at level `one`.
+  package let isSloppy: Bool
   /// Whether all keys are in one partition.
   package private(set) var isPinned = false
   private(set) var hasHistory = false
 
-  package init(_ name: String, level: KVBase.QuorumLevel? = nil, keepsSiblings: Bool = false) {
+  package init(
+    _ name: String, level: KVBase.QuorumLevel? = nil, keepsSiblings: Bool = false,
+    isSloppy: Bool = false
+  ) {
     self.name = name
     self.level = level
+    self.isSloppy = isSloppy
     self.keepsSiblings = keepsSiblings
   }
 

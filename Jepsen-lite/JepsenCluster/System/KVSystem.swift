@@ -47,6 +47,8 @@ package final class KVSystem: SystemUnderTest {
   private let frontEnds: KVFrontEnds?
   private let version = Locked("")
   private let starts = Locked(0)
+  /// Whether the keyspaces exist.
+  private let isPrepared = Locked(false)
 
   /// Throws if the `kvnode` executable is not found.
   package init(nodes: Int, settings: Settings = Settings()) throws(SystemProblem) {
@@ -99,7 +101,10 @@ package final class KVSystem: SystemUnderTest {
   }
 
   /// The replication factor at the end of the run.
-  private var replicationFactor: Int { settings.finalReplication ?? min(nodes, nodes > 3 ? 7 : 3) }
+  private var replicationFactor: Int { settings.finalReplication ?? min(nodes, hasHolders ? 3 : 7) }
+
+  /// Whether a keyspace is sloppy. That matters only if some nodes lack a replica of a key.
+  package var hasHolders: Bool { settings.keyspaces.contains(where: \.isSloppy) }
 
   // MARK: Startup
 
@@ -151,14 +156,23 @@ package final class KVSystem: SystemUnderTest {
     for keyspace in settings.keyspaces where keyspace != .defaultKeyspace {
       if keyspace.hasHistory {
         try await members.admin().createHistoryKeyspace(keyspace.name)
+      } else if keyspace.isSloppy {
+        try await members.admin().createSloppyKeyspace(
+          keyspace.name, conflict: keyspace.keepsSiblings ? .siblings : .lastWriteWins)
       } else if keyspace.isPinned {
         try await members.admin().createPinnedKeyspace(keyspace.name)
       } else {
         try await members.admin().createKeyspace(keyspace.name, mode: keyspace.mode)
       }
     }
+    isPrepared.withLock { $0 = true }
     let names = settings.keyspaces.map(\.name)
     try await members.credentials?.addUser(of: names, on: nodes, by: members)
+    let deadline = ContinuousClock.now + HarnessLimits.recovery
+    while hasHolders, let problem = await healthProblem() {
+      guard ContinuousClock.now < deadline else { throw SystemProblem(problem) }
+      try await Task.sleep(for: HarnessLimits.poll)
+    }
   }
 
   package func connect(client number: Int, _ layout: Layout) async throws -> any SystemClient {
@@ -187,6 +201,11 @@ package final class KVSystem: SystemUnderTest {
         try Client(ports: ports, clientSecurity)
       }
       return KVSystemClient(library)
+    }
+    if hasHolders, let localNode {
+      // The client routes its calls as the node's HTTP port does.
+      let client = try Client(ports: ports, preferring: NodeID(UInt32(localNode)), clientSecurity)
+      return KVAPClient([client], keyspace) { _ in nil }
     }
     guard settings.rotatesCoordinators else {
       return KVAPClient([try Client(ports: ports, clientSecurity)], keyspace) { _ in nil }
@@ -242,6 +261,9 @@ package final class KVSystem: SystemUnderTest {
     if let node = before.silent.first { return "node \(node) does not respond" }
     if let problem = KVReports(before.all).leaderProblem { return problem }
     if let problem = APReports(before.all).quarantine { return problem }
+    if hasHolders, isPrepared.withLock({ $0 }), let problem = APReports(before.all).holderProblem {
+      return problem
+    }
     // After a short wait, every replica must have applied the entries that were already committed.
     let committed = KVReports(before.all).committed
     try? await Task.sleep(for: HarnessLimits.poll)

@@ -68,7 +68,7 @@ struct ComparisonOverview {
     }
     let latencies = analysis.duringP99.map { Cell(text: $0.map(Numbers.duration) ?? "–") }
     rows =
-      availability + causes.map(row) + [
+      availability + Self.puts(record, analysis) + causes.map(row) + [
         Row(name: "stale reads", cells: stale),
         Row(name: "failed calls", cells: counts(\.failed)),
         Row(name: "slow calls (> \(Numbers.slow))", cells: counts(\.slow)),
@@ -86,6 +86,23 @@ struct ComparisonOverview {
       + "cross the start or the end of a fault, and shows \"blocked\" if the clients mostly waited "
       + "in those. The figures on calls cover \(period). "
       + "Lost updates and stale reads cover the whole run."
+  }
+
+  /// Returns the rows that set a sloppy keyspace apart, because reads and updates need a replica.
+  private static func puts(_ record: ComparisonRecord, _ analysis: ComparisonAnalysis) -> [Row] {
+    guard !record.run.heldWrites.isEmpty else { return [] }
+    return analysis.sides.map { side in
+      let cells = record.keyspaces.map { keyspace in
+        let puts = keyspace.history.filter { call in
+          call.kind == .write && side.nodes.contains(record.localNode(of: call))
+            && record.run.faults.contains {
+              ($0.startNanoseconds..<$0.endNanoseconds).contains(call.startNanoseconds)
+            }
+        }
+        return cell(puts.count { !$0.isCompleted }, of: puts.count)
+      }
+      return Row(name: "failed puts at \(side.name)", cells: cells)
+    }
   }
 
   private static func availability(_ calls: ComparisonAnalysis.Availability) -> Cell {

@@ -20,7 +20,9 @@ struct ComparisonPage {
     var page = Page.head(title: title) + "<h1>\(Markup.escaped(title))</h1>\n"
     page += Opening(record, analysis).html
     let charts = ComparisonCharts(record, analysis)
-    page += overviewTable + outcomes(charts) + "<h2>Results by keyspace</h2>\n"
+    page += overviewTable
+    for report in HintReport.all(of: run) { page += report.html(Charts(run, RunAnalysis(run))) }
+    page += outcomes(charts) + "<h2>Results by keyspace</h2>\n"
     for (at, keyspace) in record.keyspaces.enumerated() {
       let sentences = words.sentences(at).joined(separator: " ")
       page += Self.heading(keyspace) + "<p>\(Markup.escaped(sentences))</p>\n"

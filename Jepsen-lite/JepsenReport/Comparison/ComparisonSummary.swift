@@ -21,6 +21,7 @@ struct ComparisonSummary {
       {"system":\(quoted(run.system)),"status":\(quoted(run.status.rawValue)),
       "nodes":\(run.nodes),"clients":\(run.clients),"asked_rate":\(run.rate),
       "started_at":\(quoted(run.startedAt)),"load_ns":\(run.loadEndNanoseconds),
+      \(HintReport.heldJSON(of: run)),
       "faults":[\(faults.joined(separator: ",\n"))],
       "keyspaces":[\(keyspaces.joined(separator: ",\n"))],
       "command":\(quoted(run.command))}

@@ -13,6 +13,9 @@ struct ComparisonText {
     let words = ComparisonNarrative(record: record, analysis: analysis)
     var out = Opening(record, analysis).text + "\n"
     out += overview(analysis) + "\n"
+    for report in HintReport.all(of: record.run) {
+      out += TextReport.wrapped(report.text, by: 0) + "\n"
+    }
     for (at, keyspace) in record.keyspaces.enumerated() {
       out += TextReport.wrapped("\(keyspace.name) – \(keyspace.about)", by: 0)
       out += TextReport.wrapped(words.sentences(at).joined(separator: " "), by: 2)

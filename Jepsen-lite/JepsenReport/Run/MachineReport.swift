@@ -39,6 +39,7 @@ enum MachineReport {
       "max_ns":\(total.longest),
       "hints_stored":\(optional(run.hints.last.map { UInt64($0.stored) })),
       "hints_delivered":\(optional(run.hints.last.map { UInt64($0.delivered) })),
+      \(HintReport.heldJSON(of: run)),
       "verdicts":[\(verdicts.joined(separator: ",\n"))],
       "faults":[\(faults.joined(separator: ",\n"))],
       "command":\(quoted(run.command))}

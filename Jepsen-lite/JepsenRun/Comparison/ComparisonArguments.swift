@@ -11,6 +11,10 @@ struct ComparisonArguments {
     ("quorum", KVKeyspace("quorum", level: .quorum), "ap; a majority answers; last write wins"),
     ("one", KVKeyspace("one", level: .one), "ap; one node answers; last write wins"),
     (
+      "sloppy", KVKeyspace("sloppy", level: .one, isSloppy: true),
+      "ap; as one, but any node accepts writes"
+    ),
+    (
       "siblings", KVKeyspace("siblings", level: .one, keepsSiblings: true),
       "ap; one node answers; conflicting writes are kept"
     ),
@@ -35,7 +39,11 @@ struct ComparisonArguments {
     if let scenarioArgument { scenario = try Scenario(scenarioArgument, readFile: readFile) }
     let settings = Settings(ComparisonCommand.spec, parsed, stored: scenario?.settings ?? [])
     faultMilliseconds = Int((try settings.duration("seconds", 1...86_400) * 1000).rounded())
-    columns = try Self.columns(settings.texts("levels"))
+    var levels = settings.texts("levels")
+    let ofRun = Settings(
+      RunCommand.spec, try RunCommand.spec.parse([]), stored: scenario?.settings ?? [])
+    if ofRun.isOn("sloppy"), !settings.isExplicit("levels") { levels.append("sloppy") }
+    columns = try Self.columns(levels)
     let ways = [
       scenario != nil, settings.has("partition"), settings.has("schedule"),
       settings.has("nemesis") && settings.texts("nemesis").map { $0.lowercased() } != ["none"],
@@ -82,7 +90,7 @@ struct ComparisonArguments {
     } else if load.schedule == nil {
       try useNemeses()
     }
-    for setting in scenario?.settings ?? [] where !shared.contains(setting.name) {
+    for setting in scenario?.settings ?? [] where !(shared + ["sloppy"]).contains(setting.name) {
       warnings.append(
         "the setting \(setting.name) (\(setting.origin)) has no effect: compare runs the workload "
           + "shop in each of its keyspaces")
@@ -162,6 +170,7 @@ struct ComparisonArguments {
     run.mode = keyspace.level == nil ? .cp : .ap
     run.level = keyspace.level ?? .quorum
     run.keepsSiblings = keyspace.keepsSiblings
+    run.isSloppy = keyspace.isSloppy
     // The injected faults are stored as a schedule file in the keyspace's output directory.
     run.schedule = load.faults.isEmpty ? nil : StoredRun.schedule
     return run

@@ -33,7 +33,8 @@ package enum ComparisonCommand: HarnessCommand {
       Flag("nemesis", value: "N,…", "use these nemeses instead: see jepsen-lite run --help"),
       Flag(
         "levels", value: "L,…", default: "quorum,one,siblings",
-        "ap keyspaces to compare with cp: quorum, one, siblings, all; --levels cp runs cp alone"),
+        "ap keyspaces to compare with cp: quorum, one, sloppy, siblings, all; --levels cp runs "
+          + "cp alone; a scenario that sets sloppy adds it to the default"),
       Flag(
         "rate", value: "N", default: "150",
         "operations per second in each keyspace; 0 means no limit"),

@@ -62,11 +62,14 @@ struct ComparisonPlan {
       clients: arguments.load.clients, nodes: arguments.load.nodes, command: arguments.command,
       startedAt: Console.time("%Y-%m-%d %H:%M:%S UTC"))
     let stop = StopFlag()
+    let held = Task { system.hasHolders ? await HintCounter.measure(system, clock).held : [] }
     let (faults, converged, loadEnd) = await runLoadAndFaults(cluster, columns, clock, stop)
     run.faults = faults
     run.loadEndNanoseconds = loadEnd
     log("healing")
     let healed = await cluster.heal()
+    held.cancel()
+    run.heldWrites = await held.value
     run.finalNanoseconds = clock.now
     run.nodeStates = cluster.nodeStates
     var keyspaces: [ComparedKeyspace] = []

@@ -66,8 +66,8 @@ struct ConvergenceProbe {
     await client.close()
   }
 
-  /// Polls each node until it has all `keys`, and returns the time to converge. `start` is the time
-  /// at which the last fault ended. Gives up `limit` after `start`.
+  /// Polls each node until it has its share of `keys`, and returns the time to converge. `start` is
+  /// the time at which the last fault ended. Gives up `limit` after `start`.
   func awaitAll(
     _ keys: [String], since start: UInt64, within limit: Duration, _ clock: RunClock
   ) async -> Result {
@@ -77,7 +77,8 @@ struct ConvergenceProbe {
     for node in 1...layout.nodes {
       guard let client = try? Client(reaching: node, of: layout.clientPorts, system.clientSecurity)
       else { continue }
-      var missing = keys[...]
+      var missing = keys.filter { system.memberControl?.holders(of: $0)?.contains(node) ?? true }[
+        ...]
       while !missing.isEmpty, clock.now < deadline {
         let asked = Array(missing.prefix(Self.batchSize))
         let options = Options(keyspace: keyspace.name, timeout: .seconds(1))

@@ -33,6 +33,7 @@ struct RunArguments: Hashable, Sendable {
   var mode: Mode
   var level: QuorumLevel
   var keepsSiblings: Bool
+  var isSloppy: Bool
   let logKeep: String?
   let workers: [Int]?
   let keys: Int?
@@ -80,6 +81,7 @@ struct RunArguments: Hashable, Sendable {
     mode = try settings.choice("mode") ?? .cp
     level = try settings.choice("level", APFlags.levels) ?? .quorum
     keepsSiblings = try settings.word("conflict", among: ["lww", "siblings"]) == "siblings"
+    isSloppy = settings.isOn("sloppy")
     _ = try settings.bytes("log-keep")
     logKeep = settings.text("log-keep")
     workers = try settings.workerCounts()
@@ -210,6 +212,9 @@ struct RunArguments: Hashable, Sendable {
         throw UsageError("--\(flag) applies only to kvnode, not to --system etcd")
       }
     }
+    guard !isSloppy || system == .kvnode && mode == .ap && level == .one else {
+      throw UsageError("--sloppy requires kvnode with --mode ap --level one; or use --sloppy=false")
+    }
     guard !redelivers || workload == QueueWorkload.name else {
       throw UsageError("--redeliver requires --workload queue")
     }
@@ -297,7 +302,7 @@ struct RunArguments: Hashable, Sendable {
     if frontEnd == .redis { return .pinned }
     if frontEnd == .etcd { return .history }
     guard mode == .ap else { return WorkloadCatalog.named(workload)?.keyspace ?? .defaultKeyspace }
-    return KVKeyspace("ap", level: level, keepsSiblings: keepsSiblings)
+    return KVKeyspace("ap", level: level, keepsSiblings: keepsSiblings, isSloppy: isSloppy)
   }
 
   /// Describes a value that `command` could not print on one line, if there is one.
@@ -323,6 +328,7 @@ struct RunArguments: Hashable, Sendable {
     if let groups { words.append("--groups \(NetworkPartition.groups(groups).scheduleText)") }
     if mode == .ap { words.append("--mode ap --level \(level.name)") }
     if keepsSiblings { words.append("--conflict siblings") }
+    if isSloppy { words.append("--sloppy") }
     if reads != "read-index" { words.append("--reads \(reads)") }
     if let workers { words.append("--workers " + workers.map(String.init).joined(separator: ",")) }
     if let logKeep { words.append("--log-keep \(Settings.quoted(logKeep))") }

@@ -66,6 +66,9 @@ package enum RunCommand: HarnessCommand {
       Flag("level", value: "L", default: "quorum", "consistency level for ap: one, quorum or all"),
       Flag("conflict", value: "C", default: "lww", "conflict resolution for ap: lww or siblings"),
       Flag(
+        "sloppy",
+        "with --level one, let any node accept writes; each key then has three replicas"),
+      Flag(
         "via", value: "P",
         "send the workload through a front end of kvnode instead of the client library: http, "
           + "redis or etcd. With redis, --timeout defaults to \(RunArguments.redisTimeoutSeconds)"),

@@ -94,8 +94,8 @@ struct RunPlan {
     let caller = load.caller(own, arguments.clients, recorder)
     await workload.prepare(caller)
     let stop = StopFlag()
-    let hints = Task { () -> [HintTotals] in
-      guard arguments.mode == .ap, let system = system as? KVSystem else { return [] }
+    let hints = Task { () -> (hints: [HintTotals], held: [HintTotals]) in
+      guard arguments.mode == .ap, let system = system as? KVSystem else { return ([], []) }
       return await HintCounter.measure(system, clock)
     }
     record.faults = await runLoadAndFaults(cluster, connections, recorder, stop)
@@ -118,7 +118,8 @@ struct RunPlan {
     record.nodeStates = cluster.nodeStates
     let inspections = healed.status == .passed ? await system.inspect(cluster.layout) : []
     hints.cancel()
-    record.hints = await hints.value
+    record.hints = await hints.value.hints
+    record.heldWrites = await hints.value.held
     for client in connections + [own] { await client.close() }
     record.history = recorder.history()
     if arguments.mode == .ap, !arguments.keepsSiblings {
@@ -240,6 +241,7 @@ struct RunPlan {
           name: "keyspace",
           value: "ap, at level \(arguments.level.name)"
             + (arguments.keepsSiblings ? ", keeping siblings" : "")
+            + (arguments.isSloppy ? ", sloppy" : "")
         ))
     } else if arguments.system == .kvnode {
       all.append((name: "linearizable reads", value: arguments.reads))

@@ -25,6 +25,8 @@ package struct BulkDeletion: Sendable {
     /// The keys that have lost some siblings, and may have more.
     package var partlyDeleted: [Bytes] = []
     package var isComplete = true
+    /// Whether a node holds one of the deletes.
+    package var isHeld = false
     /// An unknown outcome takes precedence over a rejection.
     package var failure: KVError?
 
@@ -58,6 +60,7 @@ package struct BulkDeletion: Sendable {
       for await one in group {
         total.confirmed += one.confirmed
         total.partlyDeleted += one.partlyDeleted
+        if one.isHeld { total.isHeld = true }
         if !one.isComplete { total.isComplete = false }
         if total.failure?.outcome != .unknown { total.failure = one.failure ?? total.failure }
         if total.isComplete, limit.allowsDelete(after: 0), let key = rest.popFirst() {
@@ -74,7 +77,9 @@ package struct BulkDeletion: Sendable {
     var report = Report()
     var passes = 0
     func unfinished(_ failure: KVError?) -> Report {
-      Report(partlyDeleted: passes > 0 ? [key] : [], isComplete: false, failure: failure)
+      Report(
+        partlyDeleted: passes > 0 ? [key] : [], isComplete: false, isHeld: report.isHeld,
+        failure: failure)
     }
     repeat {
       var siblings = 0
@@ -94,6 +99,7 @@ package struct BulkDeletion: Sendable {
       case .applied(.deleted, _), .stored: report.confirmed = [(key, outcome)]
       default: return unfinished(KVError(outcome))
       }
+      if outcome.isHeld { report.isHeld = true }
       // A read returns a limited number of siblings, so a key with several may have more.
       if siblings < 2 { return report }
       passes += 1

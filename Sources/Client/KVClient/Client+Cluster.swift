@@ -22,8 +22,37 @@ extension Client {
   public func createKeyspace(
     _ name: String, mode: KeyspaceMode = .cp, options: Options = Options()
   ) async throws(KVError) -> Keyspace {
-    let outcome = await perform(
-      .createKeyspace(name: name, mode: mode.core, quorum: mode.apSettings), options.core())
+    try await create(.createKeyspace(name: name, mode: mode.core, quorum: mode.apSettings), options)
+  }
+
+  /// Creates an ap keyspace in which any node accepts a write at level `one`. A node that reaches
+  /// no replica holds the write and delivers it later (see `Receipt.isHeld`). The nodes can hold
+  /// writes only after all of them have been reachable since this call.
+  ///
+  /// - Parameters:
+  ///   - name: The name of the keyspace: 1 to 64 ASCII letters, digits, `-`, `_` or `.`.
+  ///   - conflict: How concurrent writes to a key are resolved.
+  ///   - level: The default level. Writes at `quorum` and `all` are never held.
+  ///   - durability: Whether replicas sync before they acknowledge. A held write is always synced.
+  ///   - options: Options for the call. Only the timeout is used.
+  /// - Returns: The new keyspace.
+  /// - Throws: `KVError`: `unimplemented` below cluster version 4, or an error of
+  ///   `createKeyspace(_:mode:options:)`.
+  @discardableResult
+  public func createSloppyKeyspace(
+    _ name: String, conflict: ConflictPolicy = .lastWriteWins, level: QuorumLevel = .one,
+    durability: Durability = .synced, options: Options = Options()
+  ) async throws(KVError) -> Keyspace {
+    let mode = KeyspaceMode.ap(conflict: conflict, level: level, durability: durability)
+    var settings = mode.apSettings
+    settings.isSloppy = true
+    return try await create(.createKeyspace(name: name, mode: .ap, quorum: settings), options)
+  }
+
+  private func create(
+    _ operation: ClientOperation, _ options: Options
+  ) async throws(KVError) -> Keyspace {
+    let outcome = await perform(operation, options.core())
     guard case .applied(.keyspace(let descriptor), _) = outcome else { throw KVError(outcome) }
     return Keyspace(descriptor)
   }
@@ -41,9 +70,7 @@ extension Client {
   public func createPinnedKeyspace(
     _ name: String, options: Options = Options()
   ) async throws(KVError) -> Keyspace {
-    let outcome = await perform(.createPinnedKeyspace(name: name), options.core())
-    guard case .applied(.keyspace(let descriptor), _) = outcome else { throw KVError(outcome) }
-    return Keyspace(descriptor)
+    try await create(.createPinnedKeyspace(name: name), options)
   }
 
   /// Drops a keyspace and deletes all its records.

@@ -1,4 +1,4 @@
-internal import KVBase
+package import KVBase
 package import KVClientCore
 package import KVLoop
 
@@ -65,9 +65,11 @@ public final class Client: Sendable {
   /// Creates a client that runs on `loop`. If `loop` is `nil`, the client uses the event loop that
   /// all clients of the process share. If `seed` is `nil`, a random seed is used.
   package init(
-    endpoints: [String], security: Security = Security(), loop: EventLoop?, seed: UInt64?
+    endpoints: [String], security: Security = Security(), loop: EventLoop?, seed: UInt64?,
+    preferredNode: NodeID? = nil
   ) throws(KVError) {
-    let settings = try Self.settings(endpoints)
+    var settings = try Self.settings(endpoints)
+    settings.preferredNode = preferredNode
     if let loop { self.loop = loop } else { self.loop = try SharedLoop.get() }
     var generator = SystemRandomNumberGenerator()
     front = ClientFront(

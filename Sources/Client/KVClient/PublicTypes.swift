@@ -25,7 +25,7 @@ public enum Consistency: Hashable, Sendable {
   /// by at most that duration. For reads in cp keyspaces only.
   case stale(maximumAge: Duration? = nil)
   /// Uses any one reachable replica. This is the most available level, but a read may return an old
-  /// value. For ap keyspaces only.
+  /// value. In a sloppy keyspace, a write needs only one reachable node. For ap keyspaces only.
   case one
   /// Uses all replicas, and fails if any replica is down. For ap keyspaces only.
   case all
@@ -78,6 +78,8 @@ public struct Keyspace: Hashable, Sendable {
   public var mode: KeyspaceMode
   /// Whether all keys are in one partition. See `Client.createPinnedKeyspace`.
   public var isPinned = false
+  /// Whether any node accepts writes at level `one`. See `Client.createSloppyKeyspace`.
+  public var isSloppy = false
   /// `nil` unless this is a history keyspace. See `Client.createHistoryKeyspace`.
   public var retention: KeyspaceHistory.Retention?
 
@@ -93,6 +95,7 @@ public struct Keyspace: Hashable, Sendable {
     name = descriptor.name
     mode = KeyspaceMode(descriptor)
     isPinned = descriptor.pinnedPartition != nil
+    isSloppy = descriptor.apSettings.isSloppy
     retention = (descriptor.history?.retentionSeconds).map { $0 == 0 ? .forever : .seconds($0) }
   }
 }

@@ -19,10 +19,14 @@ public struct Receipt: Hashable, Sendable {
   /// a read, the replica's applied index when it served the read. Always 0 in an ap keyspace.
   public var index: UInt64
   /// The number of replicas that confirmed the call; 1 if no other replica was contacted. In a cp
-  /// keyspace, replicas beyond a majority are not counted.
+  /// keyspace, replicas beyond a majority are not counted. It is 0 for a held write.
   public var replicas: Int
   /// Additional details for an ap keyspace, or `nil` in a cp keyspace.
   public var quorum: Quorum?
+
+  /// Whether `node` holds this write for replicas that have not confirmed it. The write is on that
+  /// node's disk, and reads miss it until it is delivered. See `Client.createSloppyKeyspace`.
+  public var isHeld: Bool { quorum?.answered.isEmpty == true }
 
   /// The details of a receipt that apply only to ap keyspaces.
   public struct Quorum: Hashable, Sendable {
@@ -31,7 +35,7 @@ public struct Receipt: Hashable, Sendable {
     /// writes. See `Value.version` for the format.
     public var version: UInt64
     /// The IDs of the nodes that responded. The coordinator comes first, unless the other replicas
-    /// met a write's consistency level without it.
+    /// met a write's consistency level without it. Empty for a held write.
     public var answered: [UInt32]
     /// The IDs of the nodes to which the read sent a repair. They may not all have stored it yet.
     public var repaired: [UInt32]

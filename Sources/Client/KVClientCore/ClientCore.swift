@@ -411,12 +411,13 @@ package struct ClientCore: Sendable {
       perform(next, slot, now, &outputs)
     case .endRound where calls[slot].isMapFetch: endFetchRound(slot, now, &outputs)
     case .endRound:
-      perform(retries.roundEnded(calls[slot], in: &cluster, now.instant), slot, now, &outputs)
+      perform(retries.roundEnded(&calls[slot], in: &cluster, now.instant), slot, now, &outputs)
     case .awaitMap:
       calls[slot].hasAwaitedMap = true
       calls.wait(slot, .waitingForMap)
       mapFetch.wait(calls.ref(slot))
-      mapFetch.start(&calls, now.instant)
+      let checksSloppy = calls[slot].checksSloppy
+      mapFetch.start(&calls, now.instant, checksSloppy: checksSloppy)
     case .fail(let failure): finish(slot, calls[slot].outcome(failingWith: failure), now, &outputs)
     case .finish(let outcome): finish(slot, outcome, now, &outputs)
     case .split(let keyspace):

@@ -7,6 +7,9 @@ package enum ClientLimits {
   /// Maximum time a closing client spends ending its sessions. A partition that was not reached
   /// keeps the session until it is evicted as least recently used.
   package static var sessionEndTimeout: TimeAmount { .milliseconds(500) }
+  /// Maximum age of the cluster map with which a write at level `one` bypasses the preferred node.
+  /// The write otherwise waits for that node's map.
+  static var localMapAge: TimeAmount { .seconds(1) }
   /// Maximum number of calls in progress per client. Further calls get RESOURCE_EXHAUSTED.
   package static var calls: Int { 65_536 }
   /// The lowest limit on a client's single-key calls in flight while the cluster is overloaded.

@@ -103,7 +103,7 @@ package enum Outcome: Sendable {
   case records([Record?], [Receipt])
   case page(ScanPage<ScannedRecord>)
   /// A put or delete in an ap keyspace was acknowledged by enough replicas for its consistency
-  /// level.
+  /// level, or is held.
   case stored(APReceipt)
   /// The result of `get` in an ap keyspace. The next two cases are the results of `multiGet` and
   /// `scan`.
@@ -130,6 +130,11 @@ package enum Outcome: Sendable {
   /// The call may have taken effect, may take effect later, or may never do so. It takes effect at
   /// most once.
   case unknown(Failure)
+
+  /// Whether this is a write that a node holds, and that no replica has confirmed yet.
+  package var isHeld: Bool {
+    if case .stored(let receipt) = self { receipt.responders.isEmpty } else { false }
+  }
 
   init(_ reply: AdminReply) {
     switch reply {

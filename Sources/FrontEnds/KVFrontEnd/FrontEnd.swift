@@ -255,7 +255,8 @@ package final class FrontEnd: Sendable {
     let node = try startedNode()
     let tls = isCertificate ? node.ownTLS : node.callerTLS(!user.isAnonymous)
     let security = Client.Security(tls: tls, token: user.token)
-    let client = try Client(endpoints: node.endpoints, security: security, loop: loop, seed: nil)
+    let client = try Client(
+      endpoints: node.endpoints, security: security, loop: loop, seed: nil, preferredNode: node.id)
     let isClosed = pool.withLock { pool in
       if !pool.isClosed { pool.insert(client, for: key) }
       return pool.isClosed

@@ -10,6 +10,11 @@ package struct JSONForm: Sendable {
   /// Whether the records of a transaction have their expiry time or lease.
   private let showsLifetimes: Bool
 
+  /// Returns the field that marks a held write. The results of other writes lack it.
+  package static func members(isHeld: Bool) -> [JSON.Member] {
+    isHeld ? [.init("held", .bool(true))] : []
+  }
+
   package init(isHexadecimal: Bool = false, showsLifetimes: Bool) {
     self.isHexadecimal = isHexadecimal
     self.showsLifetimes = showsLifetimes

@@ -231,13 +231,21 @@ struct Context: Sendable {
     ]
   }
 
+  /// Returns the note on held writes. `subject` is a clause such as "node 5 holds the write".
+  static func heldNote(_ subject: String) -> String {
+    "note: \(subject) until a replica responds; reads miss a held write (see 'kvctl hints')"
+  }
+
   func printReceipt(_ receipt: APReceipt) {
     guard showsMeta, form != .json else { return }
     func names(_ nodes: [NodeID]) -> String { nodes.map { "\($0)" }.joined(separator: ", ") }
+    let served =
+      receipt.responders.isEmpty
+      ? "held by \(receipt.node)" : "answered by \(names(receipt.responders))"
     let repaired = receipt.repaired.isEmpty ? "" : ", repaired \(names(receipt.repaired))"
     Console.err(
       "version \(receipt.version), partition \(receipt.partition.rawValue), level"
-        + " \(receipt.level.name), answered by \(names(receipt.responders))\(repaired)"
+        + " \(receipt.level.name), \(served)\(repaired)"
         + (receipt.isSynced ? "" : ", not synced yet"))
   }
 }

@@ -8,8 +8,21 @@ struct CallDiagnosis {
   private let peers: PeerTable
   private let candidates: [Int32]
   private let now: Instant
+  /// Whether a node without a replica could hold the call if its keyspace were sloppy.
+  private var lacksSloppy = false
 
   init(_ call: Call, _ cluster: KnownCluster, _ now: Instant) {
+    var call = call
+    if case .holders(let group) = call.route {
+      // A holder's refusal is in `lastFailure`. Otherwise, only the replicas are worth describing.
+      call.route = .group(group)
+      call.round = RetryRound()
+    }
+    if let settings = cluster.routes.view?.map.keyspace(call.keyspace)?.apSettings,
+      !settings.isSloppy, call.isWriteAtOne(default: settings.level)
+    {
+      lacksSloppy = cluster.routes.omitsMembers(call.route)
+    }
     self.call = call
     self.now = now
     peers = cluster.peers
@@ -89,7 +102,7 @@ struct CallDiagnosis {
 
   private var target: String {
     switch call.route {
-    case .group(let group): " on \(Self.name(ofGroup: group))"
+    case .group(let group), .holders(let group): " on \(Self.name(ofGroup: group))"
     case .peer(let peer): " to \(peers.name(of: peer))"
     case .anyone, .unresolved: ""
     }
@@ -100,7 +113,10 @@ struct CallDiagnosis {
     if call.lastFailure?.reason == .noQuorum, let advice = call.staleReadAdvice { return advice }
     // If a node responded, its error message already explains the problem.
     let isExplained = call.lastFailure != nil || refusal != nil || call.state == .waitingForSession
-    return isExplained ? "retry" : advice(on: candidates)
+    guard !isExplained else { return "retry" }
+    guard lacksSloppy else { return advice(on: candidates) }
+    return advice(on: candidates) + "; to let any node accept writes at level one, run"
+      + " 'kvctl keyspace set \(call.options.keyspace) --sloppy' while all nodes are reachable"
   }
 
   private func advice(on candidates: [Int32]) -> String {

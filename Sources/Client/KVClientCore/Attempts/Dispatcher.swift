@@ -6,6 +6,7 @@ internal import KVWire
 /// Chooses the node for each attempt of a call, connects to that node, and sends the request.
 ///
 /// A call to an ap keyspace goes to the first reachable replica, which acts as the coordinator.
+/// A write that may be held continues with the other members if no replica has started it.
 struct Dispatcher: Sendable {
   private let attemptTimeout: TimeAmount
   private let longAttemptTimeout: TimeAmount

@@ -34,14 +34,23 @@ struct RetryPolicy: Sendable {
     return random.amount(from: max(half, minimum), to: longest)
   }
 
-  func roundEnded(_ call: Call, in cluster: inout KnownCluster, _ now: Instant) -> CallStep {
+  func roundEnded(_ call: inout Call, in cluster: inout KnownCluster, _ now: Instant) -> CallStep {
     let candidates = cluster.routes.candidates(of: call.route)
     if call.round.isBlocked(candidates: candidates.count), call.attempts.outstanding == 0,
       mayFailEarly(call, candidates, cluster.peers, now)
     {
-      return .fail(CallDiagnosis(call, cluster, now).unserved)
+      let failure = CallDiagnosis(call, cluster, now).unserved
+      // The keyspace may have become sloppy, and its default level may have changed.
+      guard call.isWriteAtOne(default: .one), call.attempts.count == 0, !call.hasAwaitedMap,
+        cluster.routes.omitsMembers(call.route)
+      else { return .fail(failure) }
+      call.lastFailure = failure
+      call.checksSloppy = true
+      call.route = .unresolved
+      call.round = RetryRound()
+      return .awaitMap
     }
-    if call.round.number > 0, case .group = call.route { cluster.routes.needsMap = true }
+    if call.round.number > 0, call.route.group != nil { cluster.routes.needsMap = true }
     let advised = call.mode == .ap ? call.lastFailure?.retryAfter ?? .zero : .zero
     return .backOff(atLeast: min(advised, .seconds(1)))
   }
@@ -131,6 +140,11 @@ struct RetryPolicy: Sendable {
     call.attempts.end(at: peer, stream: stream, isCertain: isDefinite)
     cluster.followLeaderHint(of: failure, to: &call, from: peer)
     guard call.state == .sent(peer: peer, stream: stream) else { return .stay }
+    if failure.reason == .notReplica, call.route.mayHold, isDefinite {
+      // The node is not a holder. Each new map restarts the retry round, so fetch only one.
+      if call.attempts.count == 1 { cluster.reroute(failure.route) }
+      return call.skip(peer, cluster.routes)
+    }
     // A denial explains more than the redirects that follow it.
     if call.round.denials == 0 || failure.isDenial { call.lastFailure = failure }
     if call.work.isWatch, failure.reason == .unknownKeyspace { cluster.routes.needsMap = true }

@@ -120,9 +120,20 @@ enum Route: Hashable, Sendable {
   /// The route has not been determined yet. Most routes need the cluster map.
   case unresolved
   case group(Int)
+  /// Any member, but the group's replicas first. Used for a write that a node may hold.
+  case holders(group: Int)
   /// Any peer. Used to fetch the cluster map.
   case anyone
   case peer(Int)
+
+  var group: Int? {
+    switch self {
+    case .group(let group), .holders(let group): group
+    case .unresolved, .anyone, .peer: nil
+    }
+  }
+
+  var mayHold: Bool { if case .holders = self { true } else { false } }
 }
 
 /// The state of a call. `ClientCore` documents the transitions.
@@ -256,6 +267,9 @@ struct Call: Sendable {
   var mapMisses: UInt8 = 0
   /// Whether the call has waited for a cluster map, or is waiting for one.
   var hasAwaitedMap = false
+  /// Whether the call awaits or fetches a cluster map to learn if a keyspace has become sloppy. If
+  /// it has not, a write that has a `lastFailure` ends with it.
+  var checksSloppy = false
   var route: Route = .unresolved
   var round = RetryRound()
   var attempts = Attempts()
@@ -305,12 +319,19 @@ struct Call: Sendable {
 
   var preference: Preference {
     mutating get {
-      if mode == .ap { return .first }
+      if mode == .ap { return attempts.count == 0 ? .local : .first }
+      if checksSloppy { return .local }
       switch options.consistency {
       case .session, .stale: return work.isMutation ? .leader : .any
       default: return .leader
       }
     }
+  }
+
+  /// Whether this is an ap write at level `one`, given the default level of its keyspace.
+  mutating func isWriteAtOne(default level: QuorumLevel) -> Bool {
+    guard mode == .ap, case .mutate = work else { return false }
+    return options.consistency == .one || options.consistency == nil && level == .one
   }
 
   /// Whether the call must outlast temporary failures, because an attempt may have had an effect

@@ -79,6 +79,7 @@ extension Call {
     var result = APRequestOptions(
       context: options.context, timeToLive: options.timeToLive,
       clock: latest == .zero ? nil : latest)
+    result.mayHold = route.mayHold
     guard options.consistency == .session else { return result }
     switch work {
     case .get(let key): result.seen = options.session?.version(of: key, in: options.keyspace)

@@ -82,7 +82,11 @@ enum CallRouter {
   ) -> CallStep? {
     let group: Int
     switch call.work {
-    case .mutate(let key, _): group = cluster.routes.group(of: key, in: keyspace)
+    case .mutate(let key, _):
+      group = cluster.routes.group(of: key, in: keyspace)
+      if keyspace.mode == .ap {
+        return routeWrite(&call, to: group, keyspace.apSettings, &cluster.routes)
+      }
     case .get(let key):
       if let node = call.options.onlyNode { return resolve(&call, to: .node(node), in: &cluster) }
       group = cluster.routes.group(of: key, in: keyspace)
@@ -120,6 +124,29 @@ enum CallRouter {
       if let token, token.keyspace > keyspace.id, !call.hasAwaitedMap { return .awaitMap }
       return .split(keyspace)
     default: preconditionFailure("a \(call.work.name) has no keyspace")
+    }
+    call.route = .group(group)
+    return nil
+  }
+
+  /// Routes an ap write. No reply tells a client that a keyspace has become sloppy, so a write
+  /// checks the map before it fails, and regularly before it leaves the preferred node.
+  private static func routeWrite(
+    _ call: inout Call, to group: Int, _ settings: APSettings, _ routes: inout RouteTable
+  ) -> CallStep? {
+    let failure = call.checksSloppy ? call.lastFailure.take() : nil
+    call.checksSloppy = false
+    let isAtOne = call.isWriteAtOne(default: settings.level)
+    if isAtOne, settings.isSloppy {
+      call.route = .holders(group: group)
+      return nil
+    }
+    if let failure { return .fail(failure) }
+    if isAtOne, routes.omitsPreferredNode(group), !call.hasAwaitedMap, call.attempts.count == 0,
+      call.began > routes.fetchedAt + ClientLimits.localMapAge
+    {
+      call.checksSloppy = true
+      return .awaitMap
     }
     call.route = .group(group)
     return nil

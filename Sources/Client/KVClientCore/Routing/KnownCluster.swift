@@ -111,6 +111,7 @@ struct KnownCluster: Sendable {
       for member in new.map.members { peers.learn(member.node, member.address) }
       routes.rebuild(peers)
     }
+    routes.fetchedAt = now
     routes.learnLeaders(new.leaders, peers)
     return nil
   }

@@ -14,9 +14,9 @@ struct MapFetch: Sendable {
   init(interval: TimeAmount) { self.interval = interval }
 
   /// Starts a fetch unless one is already in progress.
-  mutating func start(_ calls: inout CallTable, _ now: Instant) {
+  mutating func start(_ calls: inout CallTable, _ now: Instant, checksSloppy: Bool = false) {
     if let running, calls.isLive(running) { return }
-    let fetch = calls.insert(Call(work: .map, began: now))
+    let fetch = calls.insert(Call(work: .map, began: now, checksSloppy: checksSloppy))
     running = fetch
     if now < earliestNext { calls.wait(fetch.slot, .backingOff, until: earliestNext) }
   }

@@ -39,6 +39,8 @@ struct PeerTable: Sendable {
     Array(peers.indices.lazy.filter { !peers[$0].isAlias }.prefix(64).map { Int32($0) })
   }
 
+  var preferred: Int? { settings.preferredNode.flatMap(index(of:)) }
+
   func index(of node: NodeID) -> Int? { indexOfNode[node] }
   /// Returns the index of the peer for a configured endpoint address. If that endpoint turned out
   /// to be a known node, returns that node's peer.

@@ -8,6 +8,8 @@ enum Preference: Sendable {
   case leader
   /// The first reachable replica, in replica set order.
   case first
+  /// `ClientSettings.preferredNode` if it can serve the call, and otherwise like `first`.
+  case local
   /// Any replica, preferably one that is connected. Calls rotate over the replicas.
   case any
 }
@@ -43,6 +45,10 @@ struct RouteTable: Sendable {
   private var groups: [Group] = []
   /// The indexes of the peers to try for a request that any node can serve.
   private var anyone: [Int32] = []
+  /// The peer indexes of the cluster's members.
+  private var members: [Int32] = []
+  /// The peer index of `ClientSettings.preferredNode`, or -1.
+  private var local: Int32 = -1
   /// Incremented when the list of peers for any route is replaced. Calls track the peers that they
   /// have tried by position in that list, so they must then start over.
   private(set) var version: UInt32 = 0
@@ -50,6 +56,8 @@ struct RouteTable: Sendable {
   private var rotation: Int
   /// Set if the cluster map may be outdated. `ClientCore` then fetches the map and clears this.
   var needsMap = false
+  /// The time at which the last cluster map arrived.
+  var fetchedAt = Instant.zero
 
   init(rotation: Int) { self.rotation = rotation }
 
@@ -118,6 +126,8 @@ struct RouteTable: Sendable {
     func indexes(_ nodes: [NodeID]) -> [Int32] {
       nodes.prefix(64).compactMap { peers.index(of: $0).map { Int32($0) } }
     }
+    members = indexes(view.map.members.map(\.node))
+    local = Int32(peers.preferred ?? -1)
     var fresh = view.map.replicaSets.map { Group(peers: indexes($0.nodes), epoch: $0.epoch) }
     for group in fresh.indices where group < groups.count {
       if groups[group].epoch > fresh[group].epoch {
@@ -139,7 +149,7 @@ struct RouteTable: Sendable {
 
   /// Returns the epoch of the replica set used for `route`, or `nil` if the route is not a group.
   func epoch(of route: Route) -> Epoch? {
-    if case .group(let group) = route { groups[group].epoch } else { nil }
+    if let group = route.group { groups[group].epoch } else { nil }
   }
 
   /// Adopts the replica set that a node returned when it refused a misrouted request. Returns
@@ -213,9 +223,20 @@ struct RouteTable: Sendable {
     switch route {
     case .unresolved: []
     case .group(let group): groups[group].peers
+    case .holders: members
     case .anyone: anyone
     case .peer(let peer): [Int32(peer)]
     }
+  }
+
+  /// Whether `route` leads to a group that has no replica on some member.
+  func omitsMembers(_ route: Route) -> Bool {
+    if case .group(let group) = route { groups[group].peers.count < members.count } else { false }
+  }
+
+  /// This is `mutating` only to avoid a copy of the table.
+  mutating func omitsPreferredNode(_ group: Int) -> Bool {
+    local >= 0 && !groups[group].peers.contains(local)
   }
 
   /// Returns the bit for `peer` in the bit masks with which `round` tracks the peers it has tried.
@@ -234,7 +255,14 @@ struct RouteTable: Sendable {
     _ peers: PeerTable,
     _ now: Instant
   ) -> Int? {
+    if preference == .local, let position = position(of: local, candidates, tried) {
+      return position
+    }
     switch route {
+    case .holders(let group):
+      for replica in groups[group].peers {
+        if let position = position(of: replica, candidates, tried) { return position }
+      }
     case .group(let group) where preference != .any:
       if preference == .leader,
         let position = position(of: groups[group].leaderHint, candidates, tried)

@@ -31,13 +31,15 @@ enum Components {
         "existed": .boolean.described("For a delete in a cp keyspace."),
         "value": integer.described("The new value of a counter."),
         "length": integer.described("The length after an append."),
+        "held": .boolean.described("It is true if a node holds the write for its replicas."),
       ], binary: ["key"]),
     "Page": .object(["records": recordList, "next": next], optional: ["revision": integer]),
-    "Deleted": .object([
-      "deleted": integer.described("The number of keys that this request has deleted."),
-      "more": .boolean.described("Whether the remaining keys need another request."),
-      "next": .either([.string, .null]).described("The token for that request, or null."),
-    ]),
+    "Deleted": .object(
+      [
+        "deleted": integer.described("The number of keys that this request has deleted."),
+        "more": .boolean.described("Whether the remaining keys need another request."),
+        "next": .either([.string, .null]).described("The token for that request, or null."),
+      ], optional: ["held": .boolean.described("It is true if a node holds one of the deletes.")]),
     "BatchKeys": .object([
       "keys": .array(
         .either([.key, .object(["key": .key], binary: ["key"])]), count: 1...APILimits.batchKeys)
@@ -193,13 +195,13 @@ enum Components {
       ["name": .keyspaceName],
       optional: [
         "mode": mode, "pinned": .boolean, "conflict": conflict, "level": level,
-        "durability": durability, "history": .boolean, "retain": retention,
+        "durability": durability, "sloppy": .boolean, "history": .boolean, "retain": retention,
       ]),
     "Keyspace": .object(
       ["name": .string, "mode": mode, "id": integer],
       optional: [
         "pinned": .boolean, "partition": integer, "conflict": conflict, "level": level,
-        "durability": durability, "history": .boolean, "retain": retention,
+        "durability": durability, "sloppy": .boolean, "history": .boolean, "retain": retention,
       ]),
     "Keyspaces": .object(["keyspaces": .array(.named("Keyspace"))]),
     "Problem": .object(

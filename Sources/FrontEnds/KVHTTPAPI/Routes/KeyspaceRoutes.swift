@@ -53,7 +53,7 @@ enum KeyspaceRoutes {
   }
 
   static func creation(_ body: [UInt8]) throws -> ClientOperation {
-    let settingNames = ["conflict", "level", "durability"]
+    let settingNames = ["conflict", "level", "durability", "sloppy"]
     let fields = try JSONBody.fields(
       JSONBody.tree(body), ["name", "mode", "pinned", "history", "retain"] + settingNames)
     func choice<Value>(_ field: String, _ all: [(name: String, value: Value)]) throws -> Value? {
@@ -80,6 +80,10 @@ enum KeyspaceRoutes {
     settings.level = try choice("level", APFlags.levels) ?? settings.level
     settings.isPeriodic =
       try choice("durability", [("synced", false), ("periodic", true)]) ?? false
+    guard case .bool(let isSloppy) = fields["sloppy"] ?? .bool(false) else {
+      throw Problem.invalid("expected true or false in sloppy")
+    }
+    settings.isSloppy = isSloppy
     return .createKeyspace(name: name, mode: .ap, quorum: settings)
   }
 

@@ -3,6 +3,7 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVHTTP
+internal import KVJSONForms
 internal import KVWire
 
 /// Deletes the keys with a prefix one by one, for a limited time in each request.
@@ -54,6 +55,7 @@ struct PrefixRoute: Sendable {
     var query = first
     var deleted = 0
     var more = true
+    var isHeld = false
     var failure: KVError?
     var end: ContinuousClock.Instant?
     while more, end.map({ .now < $0 }) ?? true {
@@ -67,6 +69,7 @@ struct PrefixRoute: Sendable {
       let report = await deletion.delete(keys, within: .time(time))
       deleted += report.deleted + report.partlyDeleted.count
       failure = report.failure
+      if report.isHeld { isHeld = true }
       guard report.isComplete else { break }
       query.advance(past: outcome)
       more = query.token != nil
@@ -78,7 +81,9 @@ struct PrefixRoute: Sendable {
       throw failure
     }
     let next = more ? JSON.text((query.token ?? Self.firstPage).hexadecimal) : .null
-    return HTTPResponse(
-      json: .object(["deleted": .integer(Int64(deleted)), "more": .bool(more), "next": next]))
+    let members: [JSON.Member] = [
+      .init("deleted", .integer(Int64(deleted))), .init("more", .bool(more)), .init("next", next),
+    ]
+    return HTTPResponse(json: .object(members + JSONForm.members(isHeld: isHeld)))
   }
 }

@@ -187,7 +187,9 @@ enum RecordRoutes {
     var headers = call.sessionHeaders(after: outcome, options)
     var members = Call.form.members("key", call.key)
     switch outcome {
-    case .stored(let receipt): members.append(.init("version", .text("\(receipt.version)")))
+    case .stored(let receipt):
+      members.append(.init("version", .text("\(receipt.version)")))
+      members += JSONForm.members(isHeld: outcome.isHeld)
     case .applied(let result, _):
       guard case .effective(let version) = result.conclusion else { throw KVError(outcome) }
       switch result {

@@ -20,6 +20,8 @@ internal import KVWire
 struct Importer {
   enum PutResult: Sendable {
     case imported
+    /// The record counts as imported, but only a holder has it so far.
+    case held
     case expired
     /// `isOutage` is whether the cluster was unavailable or the put timed out.
     case failed(String, isPermanent: Bool, isOutage: Bool = false)
@@ -38,7 +40,7 @@ struct Importer {
 
     var after: KeyState {
       switch result {
-      case .imported, .expired: before
+      case .imported, .held, .expired: before
       case .failed, .denied: max(before, .failed)
       case .unknown: .unknown
       }
@@ -65,6 +67,7 @@ struct Importer {
 
   private struct Tally {
     var imported = 0
+    var held = 0
     var expired = 0
     /// The records that did not fail but are saved for the retry.
     var retried = 0
@@ -151,7 +154,8 @@ struct Importer {
       problem = .init(text, isPermanent: false)
       wasDenied = true
     case .expired: tally.expired += 1
-    case .imported:
+    case .imported, .held:
+      if case .held = completion.result { tally.held += 1 }
       if completion.before != .clean, isSiblingKeyspace == nil {
         isSiblingKeyspace = await keepsSiblings()
       }
@@ -193,6 +197,9 @@ struct Importer {
       text += ", \(Measure.grouped(tally.expired)) left out as already expired"
     }
     text += failures.summary(path: path, command: command, isSaveRequested: retryFile.isRequested)
+    if tally.held > 0 {
+      text += "\n" + Context.heldNote("the nodes hold \(Measure.records(tally.held))")
+    }
     guard let path, tally.retried > 0 else { return text }
     return text + "\n\(path) also has \(Measure.records(tally.retried)) that did not fail, so that"
       + " the last record for each key still wins after the retry"
@@ -214,7 +221,7 @@ struct Importer {
     let outcome = await client.perform(
       .mutate(key: record.key, .put(value: record.value)), options)
     switch outcome {
-    case .applied(.written, _), .stored: return .imported
+    case .applied(.written, _), .stored: return outcome.isHeld ? .held : .imported
     default: break
     }
     if let denial = outcome.denial {

@@ -3,6 +3,7 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
+internal import KVJSONForms
 internal import KVWire
 
 /// `kvctl del --prefix`, which scans the keys with a prefix and deletes each one separately.
@@ -25,10 +26,21 @@ enum PrefixDeletion {
       ScanQuery(prefix: prefix, limit: Limits.pageRecords), options, context.client)
     var progress = Progress("del")
     var deleted = 0
+    var isHeld = false
+    defer {
+      if isHeld, context.form != .json { Console.err(Context.heldNote("some deletes are held")) }
+    }
+    func json(isComplete: Bool) -> String {
+      let members: [JSON.Member] = [
+        .init("deleted", .integer(Int64(deleted))), .init("complete", .bool(isComplete)),
+      ]
+      return JSON.object(members + JSONForm.members(isHeld: isHeld)).line + "\n"
+    }
     do {
       while let keys = try await pages.next() {
         let report = await deletion.delete(keys, within: .passes(siblingPasses))
         deleted += report.deleted
+        if report.isHeld { isHeld = true }
         try context.remember(writes: report.confirmed, options)
         if let failure = report.failure { throw failure }
         if let key = report.partlyDeleted.last {
@@ -40,7 +52,7 @@ enum PrefixDeletion {
       }
     } catch var error as KVError {
       progress.clear()
-      if context.form == .json { Console.out(json(deleted, isComplete: false)) }
+      if context.form == .json { Console.out(json(isComplete: false)) }
       let advice =
         ExitCode(error) == .notAuthorised
         ? "needs both read and write on the whole prefix"
@@ -51,7 +63,7 @@ enum PrefixDeletion {
       throw error
     }
     progress.clear()
-    Console.out(context.form == .json ? json(deleted, isComplete: true) : "\(deleted)\n")
+    Console.out(context.form == .json ? json(isComplete: true) : "\(deleted)\n")
     return .ok
   }
 
@@ -69,9 +81,5 @@ enum PrefixDeletion {
         "the empty prefix matches every key in keyspace '\(keyspace)'; add --yes to delete them")
     }
     return prefix
-  }
-
-  private static func json(_ deleted: Int, isComplete: Bool) -> String {
-    JSON.object(["deleted": .integer(Int64(deleted)), "complete": .bool(isComplete)]).line + "\n"
   }
 }

@@ -3,6 +3,7 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
+internal import KVJSONForms
 internal import KVWire
 
 /// The `kvctl` write commands `put`, `del`, `cas`, `incr` and `append`.
@@ -331,6 +332,11 @@ enum RecordCommands {
   ) throws -> ExitCode {
     var members = context.members("key", key)
     members.append(.init("version", .text("\(receipt.version)")))
+    let isHeld = receipt.responders.isEmpty
+    members += JSONForm.members(isHeld: isHeld)
+    if isHeld, context.form != .json {
+      Console.err(Context.heldNote("node \(receipt.node.rawValue) holds the write"))
+    }
     if context.showsMeta { members += context.members(receipt) }
     context.printReceipt(receipt)
     try afterWrite { try context.remember(receipt, key, options) }
