@@ -18,14 +18,14 @@ class Links:
         for event in self.is_connected.values():
             event.set()
 
-    def start_node(self, node: int) -> None:
+    def start_node(self, node: int, *flags: object) -> None:
         routes = []
         for peer in set(self.cluster.ids) - {node}:
             listener = self.cluster.enter_context(socket.create_server((HOST, 0)))
             self.cluster.callback(listener.shutdown, socket.SHUT_RDWR)
             Thread(target=self.accept, args=(listener, node, peer), daemon=True).start()
             routes.append(f"{peer}={HOST}:{listener.getsockname()[1]}")
-        self.cluster.start_node(node, "--peer-address", ",".join(routes))
+        self.cluster.start_node(node, "--peer-address", ",".join(routes), *flags)
 
     @contextmanager
     def isolated(self, node: int) -> Iterator[None]:

@@ -262,6 +262,38 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'kv_ap_held_age_seconds'
+        values: 200x9 400x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVHeldWritesPending",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_ap_held_bytes'
+        values: 70x9 90x100
+      - series: 'kv_ap_held_limit_bytes'
+        values: 100x110
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVHeldWritesNearLimit",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_alarm{kind="late_held_writes"}'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVHeldWritesLate",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
       - series: 'kv_ap_stable_time_lag_seconds'
         values: 600x9 1000x100
     promql_expr_test:

@@ -191,6 +191,27 @@ groups:
           summary: "{{ $labels.instance }} has old hints for node {{ $labels.peer }}."
           runbook: docs/operating/monitoring.md#kvhintspending
 
+      - alert: KVHeldWritesPending
+        expr: kv_ap_held_age_seconds > 300
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has the only copy of old writes."
+          runbook: docs/operating/monitoring.md#kvheldwritespending
+
+      - alert: KVHeldWritesNearLimit
+        expr: kv_ap_held_bytes > 0.8 * kv_ap_held_limit_bytes
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has little room for held writes."
+          runbook: docs/operating/monitoring.md#kvheldwritesnearlimit
+
+      - alert: KVHeldWritesLate
+        expr: kv_alarm{kind="late_held_writes"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} holds writes that the replicas refuse."
+          runbook: docs/operating/monitoring.md#kvheldwriteslate
+
       - alert: KVStableTimeLag
         expr: kv_ap_stable_time_lag_seconds > 900
         for: 5m

@@ -200,8 +200,9 @@ package struct NodeCore: Sendable {
   private mutating func route(
     _ request: Request, bytes: Int, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) {
-    if worker.hasPinnedKeyspaces, case let version = host.newestVersion(of: caller.connection),
-      version < .third, let failure = OlderClients.refusal(of: request, from: version, host.map)
+    if worker.restrictsOlderClients, case let version = host.newestVersion(of: caller.connection),
+      version < .third || version < .fourth && request.method == .backup,
+      let failure = OlderClients.refusal(of: request, from: version, host.map)
     {
       outputs.arrivals.append(RequestArrival(request, from: caller, at: now.instant))
       return outputs.fail(caller, failure)

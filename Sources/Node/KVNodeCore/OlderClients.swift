@@ -9,10 +9,16 @@ internal import KVWire
 /// route to it. Such a client sees a plain cp keyspace and cannot use it.
 /// Likewise, a client of protocol 8 sees a history keyspace as a pinned one, and cannot use it.
 enum OlderClients {
-  /// Returns the error for a client that uses a keyspace which its version does not know.
+  /// Returns the error for a client that uses a keyspace which its version does not know, or that
+  /// would take a backup without asking the holders.
   static func refusal(of request: Request, from version: ClusterVersion, _ map: ClusterMap)
     -> Failure?
   {
+    if request.method == .backup, !map.holders.isEmpty {
+      return Failure(
+        .unimplemented, .wrongMode, notStarted: true,
+        "this client is too old to back up a cluster with sloppy keyspaces: upgrade the client")
+    }
     let used = keyspaces(of: request).compactMap { map.keyspace($0) }.filter { $0.mode == .cp }
     guard let newer = used.first(where: { adapted($0, to: version) != $0 }) else { return nil }
     let kind = newer.hasHistory ? "history" : "pinned"

@@ -52,7 +52,8 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
     let suspects = sagas.suspects
     report = RecoveryReport(
       meta: meta.report, partitions: partitions,
-      keyspaces: try Self.keyspaces(map, groups, survivors, sagas: suspects), sagas: suspects)
+      keyspaces: try Self.keyspaces(map, groups, survivors, sagas: suspects), sagas: suspects,
+      held: survivors.flatMap(\.heldWrites))
     let lastIndexes = survivors.flatMap { survivor in
       (0...map.partitions).compactMap { survivor.replica(of: GroupID(UInt32($0)))?.log.lastIndex }
     }

@@ -15,10 +15,18 @@ package struct RecoveryReport: Sendable {
     package var ap: APChoice?
   }
 
+  /// The writes that a survivor holds for one keyspace. The backup does not contain them.
+  package struct HeldWrites: Sendable {
+    package var node: NodeID
+    package var keyspace: KeyspaceID
+    package var count: Int
+  }
+
   package var meta: Group
   package var partitions: [Partition]
   package var keyspaces: KeyspaceRepair
   package var sagas: [SuspectSaga]
+  package var held: [HeldWrites]
 
   /// The partitions whose cp records are all lost.
   package var lostPartitions: [PartitionID] {

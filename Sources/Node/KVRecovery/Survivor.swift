@@ -84,6 +84,13 @@ package final class Survivor<Store: StateStore, Log: LogStore> {
 
   // MARK: Ap replicas
 
+  var heldWrites: [RecoveryReport.HeldWrites] {
+    let writes = Dictionary(grouping: recovery.held.writes, by: \.record.name.keyspace)
+    return writes.keys.sorted().map {
+      .init(node: node, keyspace: $0, count: writes[$0]?.count ?? 0)
+    }
+  }
+
   func apProgress(_ partition: PartitionID) throws(StorageError) -> APProgress {
     let key = StateKey(partition).meta(.progress)
     guard let row = try stores.machines.store.makeView().get(key) else { return APProgress() }

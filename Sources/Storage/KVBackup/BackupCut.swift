@@ -19,6 +19,8 @@ package struct BackupCut: Sendable {
   package var releases: [GroupID: LogIndex] = [:]
   /// The nodes that have an ap view, with the epoch of each partition's replica in it.
   package var apViews: [NodeID: [Epoch?]] = [:]
+  /// The holders that had no acknowledged write during the whole time in which the views were taken.
+  package var emptyHolders: [HolderListing] = []
 
   package init() {}
 
@@ -38,12 +40,19 @@ package struct BackupCut: Sendable {
     }
   }
 
+  /// Throws unless every holder was empty. `map` must be the map at the meta group's hold.
+  package func validateHolders(in map: ClusterMap) throws(Problem) {
+    guard let new = map.holders.first(where: { !emptyHolders.contains($0) }) else { return }
+    throw Problem("node \(new.node.rawValue) has just started or stopped to hold writes; retry")
+  }
+
   /// Returns the nodes whose views of the partition are to be merged, or throws if together they
   /// may lack an acknowledged write. `map` must be the map at the meta group's hold.
   ///
   /// A majority intersects every write at `quorum`. During a move, it takes a majority of both the
   /// old and the new replicas. If a keyspace's default level is `one`, a saga's step may be on any
-  /// single replica, so all are needed unless `allowsGap` is set.
+  /// single replica, so all are needed unless `allowsGap` is set. The same applies to a write that
+  /// a holder has delivered.
   package func apSources(of partition: PartitionID, in map: ClusterMap, allowsGap: Bool)
     throws(Problem) -> [NodeID]
   {
@@ -52,6 +61,10 @@ package struct BackupCut: Sendable {
       return []
     }
     let at = Int(partition.rawValue)
+    var singleCopies = map.holders.isEmpty ? nil : "writes to a sloppy keyspace"
+    if let keyspace = keyspaces.first(where: { $0.apSettings.level == .one }) {
+      singleCopies = "writes to keyspace '\(keyspace.name)', whose default level is 'one'"
+    }
     var sources: Set<NodeID> = []
     for side in [set.voters] + (set.move?.stage.isJoint == true ? [set.nextVoters] : []) {
       let live = map.members.live(of: side).map(\.node)
@@ -62,13 +75,10 @@ package struct BackupCut: Sendable {
       guard present.count >= QuorumLevel.quorum.count(of: side.count) else {
         throw Problem("no read quorum for partition \(at): no current ap replica on \(names)")
       }
-      if !missing.isEmpty, !allowsGap,
-        let keyspace = keyspaces.first(where: { $0.apSettings.level == .one })
-      {
+      if !missing.isEmpty, !allowsGap, let singleCopies {
         throw Problem(
           "an ap replica of partition \(at) is unavailable on \(names), and may have the only copy "
-            + "of writes to keyspace '\(keyspace.name)', whose default level is 'one'; start the "
-            + "node, or pass --allow-missing-replicas")
+            + "of \(singleCopies); start the node, or pass --allow-missing-replicas")
       }
       sources.formUnion(present)
     }

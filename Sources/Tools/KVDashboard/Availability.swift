@@ -5,7 +5,7 @@ internal import KVWire
 
 /// For each mode and level, the number of partitions in which a client can read and write if it
 /// reaches exactly the nodes that responded. All keyspaces share the partitions, so keyspaces of
-/// one mode are equally available unless they are pinned.
+/// one mode are equally available unless they are pinned or sloppy.
 ///
 /// A request needs a responding coordinator, which is the leader in a cp keyspace. The other
 /// replicas count if that coordinator reaches them, even if they did not respond here.
@@ -21,7 +21,12 @@ struct Availability: Sendable {
     var writes: [Level]
   }
 
+  /// A holder counts as full if it has less room than this.
+  private static let smallWriteBytes: UInt64 = 1024
+
   let partitions: Int
+  /// Whether a responding node can hold the writes of sloppy keyspaces.
+  let hasHolder: Bool
   private let cp: Levels
   private let ap: Levels
 
@@ -56,6 +61,11 @@ struct Availability: Sendable {
       }
     }
     partitions = pinned == nil ? map.partitions : 1
+    hasHolder = status.rows.compactMap(\.report).contains { report in
+      guard let holder = report.holder, holder.state == .open else { return false }
+      return holder.bytes + Self.smallWriteBytes <= holder.limitBytes
+        && report.apReport.quarantine.isEmpty && !fullNodes.contains(report.node)
+    }
     cp = Levels(
       reads: leaderLevels(isWrite: false) + [level("stale", isWrite: false, reach.hasReplica)],
       writes: leaderLevels(isWrite: true))
@@ -64,11 +74,19 @@ struct Availability: Sendable {
 
   func levels(of mode: KeyspaceMode) -> Levels { mode == .cp ? cp : ap }
 
-  func json(of mode: KeyspaceMode) -> JSON {
+  func levels(of keyspace: KeyspaceDescriptor) -> Levels {
+    var levels = levels(of: keyspace.mode)
+    if keyspace.apSettings.isSloppy, hasHolder {
+      levels.writes[levels.writes.count - 1].partitions = partitions
+    }
+    return levels
+  }
+
+  func json(of keyspace: KeyspaceDescriptor) -> JSON {
     func shares(_ levels: [Level]) -> JSON {
       .object(levels.map { .init($0.name, .number(Double($0.partitions) / Double(partitions))) })
     }
-    let levels = levels(of: mode)
+    let levels = levels(of: keyspace)
     return .object(["read": shares(levels.reads), "write": shares(levels.writes)])
   }
 }

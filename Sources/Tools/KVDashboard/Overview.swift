@@ -31,7 +31,7 @@ struct Overview: Sendable {
       let own = keyspace.pinnedPartition.map {
         Availability(status, fullNodes: fullNodes, pinned: $0)
       }
-      let shares = (own ?? availability).json(of: keyspace.mode)
+      let shares = (own ?? availability).json(of: keyspace)
       let members = keyspace.jsonMembers + sizes.jsonMembers(of: keyspace.id)
       return JSON.object(members + [.init("availability", shares)])
     }
@@ -46,7 +46,7 @@ struct Overview: Sendable {
       .init("verdict", Verdict(self, availability).json),
       .init("problem", problem.map(JSON.text) ?? .null),
     ]
-    for name in ["cluster", "epoch", "replication"] {
+    for name in ["cluster", "epoch", "replication", "holder_advice"] {
       members.append(.init(name, summary[name] ?? .null))
     }
     members += [
@@ -54,6 +54,7 @@ struct Overview: Sendable {
       .init("meta_leader", metaLeader?.json ?? .null), .init("nodes", nodes(summary)),
       .init("partitions", RingListing(status, listsPartitions: true).json()),
       .init("keyspaces", .array(keyspaces)), .init("hints", .array(hints)),
+      .init("held_writes", .array(HolderStatus(status).json)),
       .init("moves", moves.json().adding("obstacles", .array(moves.obstacles.map(JSON.text)))),
       .init("sagas", sagas.json(now: .now)), .init("alarms", .array(alarms)),
     ]

@@ -32,7 +32,7 @@ struct Verdict: Hashable, Sendable {
     let problems = Self.problems(overview)
     let isServing = map.keyspaces.allSatisfy { keyspace in
       let name = keyspace.mode == .cp ? "linearizable" : keyspace.apSettings.level.name
-      let levels = availability.levels(of: keyspace.mode)
+      let levels = availability.levels(of: keyspace)
       return (levels.reads + levels.writes).allSatisfy {
         $0.name != name || $0.partitions == availability.partitions
       }
@@ -45,6 +45,11 @@ struct Verdict: Hashable, Sendable {
       ]
     }
     sentences += limits.isEmpty ? ["Every keyspace reads and writes at every level"] : limits
+    if availability.hasHolder,
+      availability.levels(of: .ap).writes.last?.partitions != map.partitions
+    {
+      sentences.append("The sloppy keyspaces still write at level one in all partitions")
+    }
     let moving = map.replicaSets.dropFirst().count { $0.move != nil }
     if moving > 0 { sentences.append("Moving \(Measure.counted(moving, "partition"))") }
     if overview.status.lostMajority != nil {
@@ -70,6 +75,8 @@ struct Verdict: Hashable, Sendable {
     } else if leaders.first == .some(nil) {
       found.append("No leader for the meta group")
     }
+    let held = HolderStatus(overview.status).writes
+    if held > 0 { found.append(Measure.counted(held, "held write")) }
     if !overview.alarms.isEmpty { found.append(Measure.counted(overview.alarms.count, "alarm")) }
     if overview.sagas.stuck > 0 {
       found.append(Measure.counted(overview.sagas.stuck, "stuck saga"))

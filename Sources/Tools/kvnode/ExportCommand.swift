@@ -16,8 +16,8 @@ enum ExportCommand {
     ],
     notes: [
       "Use this command to recover writes from a data directory that was declared lost. It prints"
-        + " each value unless the node knew that all replicas had it. Recently deleted keys are"
-        + " listed on standard error.",
+        + " each value unless the node knew that all replicas had it, and the writes that it"
+        + " holds for a sloppy keyspace. Recently deleted keys are listed on standard error.",
       "Review the lines before you import them. An import is a new write: it overwrites any later"
         + " write or deletion of that key. \"written_at_ms\" is the time of the original write.",
     ])

@@ -102,6 +102,13 @@ struct RecoveryListing {
     for keyspace in report.keyspaces.removed {
       lines.append("Keyspace '\(keyspace.name)' is omitted, because a partition has dropped it.")
     }
+    for held in report.held where !report.keyspaces.map.dropped.contains(held.keyspace) {
+      let name = report.keyspaces.map.keyspace(held.keyspace)?.name ?? "\(held.keyspace.rawValue)"
+      lines.append(
+        "Not recovered: \(Measure.counted(held.count, "held write")) on node \(held.node.rawValue)."
+          + " Run 'kvnode export --id \(held.node.rawValue) --keyspace \(name)' with its old"
+          + " --data-dir, and pass the output to 'kvctl import'.")
+    }
     if lost.isEmpty, groups.allSatisfy(\.choice.isComplete) {
       lines.append("No acknowledged cp write is lost, if these are the nodes' latest directories.")
     } else {

@@ -41,6 +41,25 @@ import Testing
     #expect(plan(3, down: 4).objection?.contains("not responding (n4)") == true)
   }
 
+  @Test func plansAndStopsNameTheWritesOfAHolder() {
+    var before = map([.addMember(Self.member(4)), .registerMember(Self.member(4))])
+    _ = before.apply(.createKeyspace(name: "carts", mode: .ap, quorum: APSettings(isSloppy: true)))
+    var after = before
+    func plan(_ command: MetaCommand) -> String {
+      #expect(after.apply(command) == .done)
+      return PlanListing(status(before, down: 4), after: after).text(width: 400)
+    }
+    #expect(plan(.removeMember(NodeID(4))).contains("The removal waits for n4"))
+    let lost = plan(.replaceMember(NodeID(4), directoryID: 4))
+    #expect(lost.contains("any writes that n4 holds") && !lost.contains("waits"))
+
+    var holding = status(before)
+    holding.rows[3].report?.holder = HolderReport()
+    holding.rows[3].report?.holder?.writes = 2
+    let safety = StopSafety(NodeID(4), holding, earlier: holding, unfit: [])
+    #expect(safety.isSafe && safety.warnings.first?.hasPrefix("n4 holds 2 undelivered") == true)
+  }
+
   @Test func cancellingAnUnfinishedIncreaseIsADecrease() {
     var before = map([.addMember(Self.member(4)), .registerMember(Self.member(4))])
     before.replication = 4

@@ -32,6 +32,18 @@ import Testing
     return try cut.apSources(of: PartitionID(0), in: map, allowsGap: allowsGap).map(\.rawValue)
   }
 
+  @Test func aClusterWithHoldersNeedsAllReplicasAndEveryListing() throws {
+    var map = map()
+    map.holders = [HolderListing(node: NodeID(4), epoch: Epoch(3))]
+    #expect(throws: BackupCut.Problem.self) { try sources(map, 1, 1, 0) }
+    #expect(try sources(map, 1, 1, 0, allowsGap: true) == [1, 2])
+    var cut = BackupCut()
+    cut.emptyHolders = [HolderListing(node: NodeID(4), epoch: Epoch(2))]
+    #expect(throws: BackupCut.Problem.self) { try cut.validateHolders(in: map) }
+    cut.emptyHolders = map.holders
+    try cut.validateHolders(in: map)
+  }
+
   @Test(arguments: [GroupID.meta, GroupID(1)])
   func everyReleaseMustDirectlyFollowItsHold(_ group: GroupID) throws {
     var valid = BackupCut()

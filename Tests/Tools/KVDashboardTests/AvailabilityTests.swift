@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+import KVWire
 import Testing
 
 @Suite struct AvailabilityTests {
@@ -11,6 +12,17 @@ import Testing
   ) {
     #expect(scenario.json["verdict"]?["state"] == .text(state), sourceLocation: sourceLocation)
     #expect(scenario.json["verdict"]?["text"] == .text(text), sourceLocation: sourceLocation)
+  }
+
+  @Test func anOpenHolderWithRoomAcceptsWritesInAllPartitions() {
+    var scenario = Scenario(partitions: [[1, 2, 3], [3, 4, 5]], side: [5], leader: nil)
+    scenario.holder = HolderReport()
+    scenario.holder?.limitBytes = 4096
+    #expect(scenario.levels(.ap) == "one:0.5 / one:0.5")
+    scenario.holder?.state = .open
+    #expect(scenario.levels(.ap) == "one:0.5 / one")
+    scenario.holder?.bytes = 4000
+    #expect(scenario.levels(.ap) == "one:0.5 / one:0.5")
   }
 
   @Test func everyLevelWorksInAHealthyCluster() {

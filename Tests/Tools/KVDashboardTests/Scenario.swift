@@ -19,6 +19,8 @@ struct Scenario {
   var reportedVoters: [UInt32] = []
   var full: [UInt32] = []
   var quarantined: [UInt32] = []
+  /// The report of every responding node. It makes the ap keyspace sloppy.
+  var holder: HolderReport?
   var lostDisks: [UInt32] = []
   var restore: RestoreState.Stage?
 
@@ -37,6 +39,7 @@ struct Scenario {
     }
     var map = ClusterMap(forming: 9, members: members, replicaSets: sets, defaultMode: .cp)
     map.keyspaces.append(KeyspaceDescriptor(id: KeyspaceID(7), name: "carts", mode: .ap))
+    map.keyspaces[1].apSettings.isSloppy = holder != nil
     map.restore = restore.map {
       RestoreState(attempt: Epoch(1), backup: 1, versionBase: 1, stage: $0)
     }
@@ -57,10 +60,12 @@ struct Scenario {
       peer.member.liveness = $0.1
       return peer
     }
-    return NodeReport(
+    var report = NodeReport(
       node: NodeID(id), directoryID: UInt64(id), clusterID: 9, epoch: Epoch(1), version: "",
       uptimeMilliseconds: 0, logBytes: 0, stateBytes: 0, clientConnections: 0, groups: groups,
       peers: peers, apReport: APReport(quarantine: quarantined.contains(id) ? "clock skew" : ""))
+    report.holder = holder
+    return report
   }
 
   /// The JSON of `/v1/status`.

@@ -40,6 +40,7 @@ struct BackupCopier {
       var rest = try await copier.readHeld(.meta, on: node, from: nil).rest
       return try ClusterMap(from: &rest)
     }
+    if !allowsGap { try cut.validateHolders(in: map) }
     let partitions = map.partitionIDs
     for partition in partitions {
       _ = try cut.apSources(of: partition, in: map, allowsGap: allowsGap)
@@ -55,6 +56,7 @@ struct BackupCopier {
       manifest.partitions[at] = entry
     }
     manifest.map = map
+    manifest.map.holders = []
     return manifest
   }
 

@@ -12,7 +12,7 @@ package struct BackupTaker {
 
   /// In bytes per second. Zero means no limit.
   package var rate = 0
-  /// See `BackupCut.apSources`.
+  /// Whether to ignore the holders and the missing replicas. See `BackupCut.apSources`.
   package var allowsGap = false
   private let host: any OperatorHost
   private let options: CallOptions

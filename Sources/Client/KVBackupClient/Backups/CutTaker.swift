@@ -29,6 +29,10 @@ struct CutTaker {
       throw OperatorError.failed(.unavailable, "cannot start a backup: \(outcome.problem)")
     }
     var cut = BackupCut()
+    cut.emptyHolders = allowsGap ? [] : map.holders
+    let holders = cut.emptyHolders.map(\.node)
+    let before = try await generations(
+      of: HolderFault.backupAsksAfterViews.isPlanted ? [] : holders)
     cut.apViews = await send(.renew, to: map.members.map(\.node))
     for at in 0..<map.partitions {
       _ = try cut.apSources(of: PartitionID(UInt16(at)), in: map, allowsGap: allowsGap)
@@ -42,7 +46,40 @@ struct CutTaker {
     cut.holds = holds.mapValues(\.index)
     cut.releases = releases.mapValues(\.index)
     try cut.validate(groups: groups.count)
+    // A write that was held and delivered in the meantime may have missed the views.
+    let after = try await generations(of: holders)
+    if let at = before.indices.first(where: { before[$0] != after[$0] }) {
+      throw Self.problem(holders[at], "has held a write during the attempt")
+    }
     return (cut, holds.mapValues(\.node))
+  }
+
+  /// Returns each holder's `HolderReport.generation`, or throws unless all of them are empty.
+  private func generations(of holders: [NodeID]) async throws -> [UInt64] {
+    guard !holders.isEmpty else { return [] }
+    let outcomes = await host.perform(all: holders.map { .status($0) }, timeout: Self.phaseTimeout)
+    return try zip(holders, outcomes).map { node, outcome in
+      if outcome.denial != nil { throw OperatorError.call(outcome) }
+      guard case .status(let report) = outcome, let holder = report.holder,
+        report.directoryID == map.member(node)?.directoryID
+      else { throw Self.problem(node, "is unavailable and may hold writes") }
+      guard holder.late == 0 else {
+        throw Self.problem(
+          node, "has late held writes (\(holder.late))", remedy: "resolve its alarm")
+      }
+      guard holder.writes == 0 else {
+        throw Self.problem(node, "has undelivered held writes (\(holder.writes))")
+      }
+      return holder.generation
+    }
+  }
+
+  private static func problem(
+    _ holder: NodeID, _ condition: String, remedy: String = "connect it to the other nodes"
+  ) -> BackupCut.Problem {
+    BackupCut.Problem(
+      "node \(holder.rawValue) \(condition); \(remedy), or omit the held writes with "
+        + "--allow-missing-replicas")
   }
 
   /// Runs `body` while keeping the attempt's views open, and then releases them.

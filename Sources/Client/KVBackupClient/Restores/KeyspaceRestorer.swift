@@ -39,6 +39,9 @@ package struct KeyspaceRestorer: Sendable {
     }
     try await cluster.awaitVersion(
       replaces ? .fourth : .third, toRestore: replaces ? "with --replace" : "one keyspace")
+    if old.apSettings.isSloppy {
+      try await cluster.awaitVersion(.fourth, toRestore: "a sloppy keyspace")
+    }
     // Refuse an unsuitable cluster early, because verifying a large backup takes long.
     let partitions = try await plan(for: old, as: newName).map.partitions
     let backup = try VerifiedBackup(source, progress: cluster.host.makeProgress("verify"))

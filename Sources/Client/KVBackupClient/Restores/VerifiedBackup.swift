@@ -23,6 +23,7 @@ struct VerifiedBackup: Sendable {
     self.source = source
     let path = source.name
     if manifest.map.keyspaces.contains(where: \.hasHistory) { requiredVersion = .third }
+    if manifest.map.keyspaces.contains(where: \.apSettings.isSloppy) { requiredVersion = .fourth }
     var meter = RowMeter(progress, manifest)
     defer { meter.clear() }
     for (partition, stored) in zip(partitions, manifest.partitions) {

@@ -164,6 +164,9 @@ enum RestoreRoute {
     guard map.version >= .third || !keyspace.hasHistory else {
       return TransactionRefusal.text(needing: .third)
     }
+    guard map.version >= .fourth || !keyspace.apSettings.isSloppy else {
+      return TransactionRefusal.text(needing: .fourth)
+    }
     return KeyspaceDescriptor.problem(withName: keyspace.name)
   }
 

@@ -195,7 +195,7 @@ struct WorkerCore: Sendable {
     return cp.openHistory(of: keyspace, now: turn.now)
   }
 
-  var hasPinnedKeyspaces: Bool { router.hasPinnedKeyspaces }
+  var restrictsOlderClients: Bool { router.restrictsOlderClients }
 
   mutating func cancel(_ caller: Caller, _ outputs: inout NodeOutputs) {
     abandoned.cancelled.insert(caller)

@@ -16,7 +16,7 @@ struct NodeMetrics: Sendable {
   /// These alarms are exported even while they are not raised.
   private static let alarmKinds: [Alarm.Kind] = [
     .diskLow, .diskFull, .clockSkew, .clockStep, .divergence, .compactionFailed, .certificateExpiry,
-    .certificateUnusable, .auditDropping, .diskStalled,
+    .certificateUnusable, .auditDropping, .diskStalled, .lateHeldWrites,
   ]
 
   private let core: NodeMeasurements
@@ -43,6 +43,7 @@ struct NodeMetrics: Sendable {
     writePeers(to: &writer)
     writeRaft(to: &writer)
     writeAP(to: &writer)
+    writeHolder(to: &writer)
     writeSagas(to: &writer)
     writeMoves(to: &writer)
     writeStorage(to: &writer)
@@ -172,6 +173,21 @@ struct NodeMetrics: Sendable {
     writer.single(
       "ap_repaired_records_total", .counter, "Records that those rounds sent to replicas.",
       events.repairedRecords)
+  }
+
+  private func writeHolder(to writer: inout MetricsWriter) {
+    let holder = report.holder ?? HolderReport()
+    writer.flag("ap_holder_open", "Whether the node may hold writes.", holder.state == .open)
+    writer.single("ap_held_writes", .gauge, "Held writes that are not delivered.", holder.writes)
+    writer.single("ap_held_bytes", .gauge, "Memory of the held writes.", holder.bytes)
+    writer.single(
+      "ap_held_limit_bytes", .gauge, "Limit of that memory on a holder.", holder.limitBytes)
+    writer.single(
+      "ap_held_age_seconds", .gauge, "Age of the oldest held write.",
+      Self.seconds(holder.ageMilliseconds))
+    writer.single(
+      "ap_held_writes_discarded_total", .counter,
+      "Held writes discarded with their keyspace or as late.", holder.discarded)
   }
 
   private func writeSagas(to writer: inout MetricsWriter) {

@@ -10,12 +10,14 @@ internal import KVState
 /// Reads, from a stopped node's data directory, the ap writes that other replicas may not have.
 /// These are the writes after the stable time, up to which all replicas are known to agree. Older
 /// values are skipped, because the other replicas had them and may have deleted them since.
-/// Tombstones are reported regardless of their age.
+/// Tombstones are reported regardless of their age, and so are the writes that the node holds.
 package struct UnstableRecords {
   private let stores: OpenedStores
   private let keyspace: KeyspaceID
   private var partitions: ArraySlice<PartitionID>
   private var from = Bytes()
+  /// The merged held writes of each key that has not been returned yet.
+  private var held: [Bytes: APRecord]
 
   /// Opens the directory and locks it until the process exits. `keyspace` is a keyspace name or ID.
   package init(directory: String, node: NodeID, keyspace name: String) throws(StorageError) {
@@ -42,12 +44,22 @@ package struct UnstableRecords {
           + "that 'kvctl keyspace ls' shows")
     }
     keyspace = id
+    let writes = stores.recovery.held.writes.map(\.record).filter { $0.name.keyspace == id }
+    held = Dictionary(writes.map { ($0.name.key, $0.record) }, uniquingKeysWith: Self.merge)
+  }
+
+  /// Ignores the stable times, which would remove a late held write.
+  private static func merge(_ first: APRecord, _ second: APRecord) -> APRecord {
+    first.merged(with: second, stableTime: .zero, otherStableTime: .zero)
   }
 
   /// Returns the next page, which may be empty, or `nil` at the end. A key without values was
   /// deleted.
   package mutating func next() throws(StorageError) -> [(key: Bytes, values: [VersionedValue])]? {
-    guard let partition = partitions.first else { return nil }
+    guard let partition = partitions.first else {
+      let rest = exchange(&held, with: [:]).sorted { $0.key < $1.key }
+      return rest.isEmpty ? nil : rest.map { ($0.key, $0.value.live.filter { $0.value != nil }) }
+    }
     let range = RecordRange(keyspace, from: from, to: nil, limit: Limits.pageRecords)
     let found = try stores.apStates.value.read(partition, .page(range), tier: .all)
     guard let found, case .page(let records, _) = found.result, let last = records.last else {
@@ -55,10 +67,14 @@ package struct UnstableRecords {
       return []
     }
     if let next = KeyOrder.successor(of: last.name.key) { from = next } else { finishPartition() }
-    return records.compactMap {
-      let values = $0.record.live.filter { $0.value != nil }
-      let unstable = values.filter { $0.version.time > found.stable }
-      return values.isEmpty || !unstable.isEmpty ? ($0.name.key, unstable) : nil
+    return records.compactMap { keyed in
+      let own = held.removeValue(forKey: keyed.name.key)
+      let record = own.map { Self.merge($0, keyed.record) } ?? keyed.record
+      let values = record.live.filter { $0.value != nil }
+      let unstable = values.filter {
+        $0.version.time > found.stable || own?.live.contains($0) == true
+      }
+      return values.isEmpty || !unstable.isEmpty ? (keyed.name.key, unstable) : nil
     }
   }
 

@@ -228,7 +228,8 @@ package struct ClusterStatus: Sendable {
         let alarms = row.alarms.filter {
           $0.kind != .clockSkew || apSummary.isEmpty || report.apReport.quarantine.isEmpty
         }
-        for text in [report.waitsFor, apSummary] + alarms.map(\.message) where !text.isEmpty {
+        let texts = [report.waitsFor, apSummary, report.holder?.summary ?? ""]
+        for text in texts + alarms.map(\.message) where !text.isEmpty {
           lines += TextLayout.wrapped("\(row.node.node): \(text)", width: width)
         }
       } else {
@@ -236,6 +237,7 @@ package struct ClusterStatus: Sendable {
         lines += TextLayout.wrapped(problem, width: width)
       }
     }
+    lines += HolderStatus(self).advice.flatMap { TextLayout.wrapped($0, width: width) }
     if let lostMajority { lines += TextLayout.wrapped(lostMajority + ".", width: width) }
     return table.text() + lines.joined(separator: "\n") + "\n"
   }
@@ -290,6 +292,7 @@ package struct ClusterStatus: Sendable {
         .init("version", .text(report.version)),
       ]
       if hasAPKeyspaces { members.append(.init("ap", report.apReport.json())) }
+      if let holder = report.holder { members.append(.init("holder", .object(holder.jsonMembers))) }
       for alarm in row.alarms { members.append(.init(alarm.kind.name, .text(alarm.message))) }
       if !report.waitsFor.isEmpty { members.append(.init("waits_for", .text(report.waitsFor))) }
       return .object(members)
@@ -303,6 +306,7 @@ package struct ClusterStatus: Sendable {
       "groups_without_leader": .integer(Int64(leaders.count { $0 == nil })),
       "advice": lostMajority.map { .text($0) } ?? .null,
       "nodes": .array(nodes), "stuck_sagas": .integer(Int64(stuckSagas)),
+      "holder_advice": .array(HolderStatus(self).advice.map(JSON.text)),
       "last_backup_at_ms": lastBackup.map { .unsigned($0) } ?? .null,
     ])
   }

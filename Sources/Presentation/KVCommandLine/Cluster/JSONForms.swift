@@ -35,10 +35,11 @@ extension KeyspaceDescriptor {
     if let retentionText {
       pinned? += [.init("history", .bool(true)), .init("retain", .text(retentionText))]
     }
+    let sloppy: [JSON.Member] = apSettings.isSloppy ? [.init("sloppy", .bool(true))] : []
     return [
       .init("name", .text(name)), .init("mode", .text(mode == .cp ? "cp" : "ap")),
       .init("id", .unsigned(UInt64(id.rawValue))),
-    ] + settings.map { .init($0.name, .text($0.value)) } + (pinned ?? [])
+    ] + settings.map { .init($0.name, .text($0.value)) } + (pinned ?? sloppy)
   }
 }
 

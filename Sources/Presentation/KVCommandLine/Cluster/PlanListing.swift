@@ -174,20 +174,33 @@ package struct PlanListing: ClusterListing {
   }
 
   /// Returns advice for the operator about each of the unresponsive `nodes` that a replica move is
-  /// waiting for.
+  /// waiting for, and about the leaving nodes that may still hold writes.
   package func blockedMoveAdvice(for nodes: [NodeID]) -> [String] {
     if let lost = status.lostMajority { return [lost + "."] }
-    return nodes.compactMap { node in
-      let count = moves.count { $0.needs.contains(node) }
-      guard count > 0, let member = map.member(node) else { return nil }
-      let id = node.rawValue
-      let head = "\(Measure.counted(count, "move")) cannot finish without \(node)"
-      return member.isExpected
-        ? "\(head), which is expected to join. Start the node with --join and an empty --data-dir, "
-          + "or remove it with \(cancelJoinCommands(node))."
-        : "\(head), which is not responding. Start the node. If its disk is lost, run 'kvctl "
-          + "members replace \(id)' so that it can rejoin with a new disk, or 'kvctl members "
-          + "remove \(id) --lost' to continue without the node."
+    let removals = map.members.filter { $0.isLeaving && map.holder($0.node) != nil }
+      .compactMap { HolderStatus(status).obstacle(at: $0.node) }.map {
+        "The removal waits for \($0)"
+      }
+    return removals
+      + nodes.compactMap { node in
+        let count = moves.count { $0.needs.contains(node) }
+        guard count > 0, let member = map.member(node) else { return nil }
+        let id = node.rawValue
+        let head = "\(Measure.counted(count, "move")) cannot finish without \(node)"
+        return member.isExpected
+          ? "\(head), which is expected to join. Start the node with --join and an empty --data-dir, "
+            + "or remove it with \(cancelJoinCommands(node))."
+          : "\(head), which is not responding. Start the node. If its disk is lost, run 'kvctl "
+            + "members replace \(id)' so that it can rejoin with a new disk, or 'kvctl members "
+            + "remove \(id) --lost' to continue without the node."
+      }
+  }
+
+  /// A warning for each holder whose disk the change declares lost.
+  package var heldWriteWarnings: [String] {
+    status.view.map.holders.filter { map.holder($0.node) == nil }.map {
+      "Warning: any writes that \($0.node) holds for sloppy keyspaces are lost with its disk. If the "
+        + "disk is still readable, save them with 'kvnode export'."
     }
   }
 
@@ -207,14 +220,16 @@ package struct PlanListing: ClusterListing {
   package func text(width: Int) -> String {
     guard !moves.isEmpty else {
       let warning = map.replication == status.view.map.replication ? nil : objection
+      let warnings = (warning.map { ["Warning: \($0)."] } ?? []) + heldWriteWarnings
+      let advice = map.holders.isEmpty ? [] : blockedMoveAdvice(for: down)
       return "Nothing would move: every node has its share of the partitions.\n"
-        + (warning.map { TextLayout.sentences(["Warning: \($0)."], width: width) } ?? "")
+        + TextLayout.sentences(warnings + advice, width: width)
     }
     var table = Table([
       .left("ID"), .elastic("ZONE"), .right("NOW"), .right("AFTER"), .right("GETS"),
       .right("BYTES"), .right("DROPS"), .right("BYTES"), .right("FREE"),
     ])
-    var warnings = factorWarnings
+    var warnings = factorWarnings + heldWriteWarnings
     for member in map.members {
       let node = member.node
       // 0 means that the free space is unknown.

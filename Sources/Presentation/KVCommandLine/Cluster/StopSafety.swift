@@ -17,6 +17,8 @@ package struct StopSafety: ClusterListing {
   private var reasons: [String] = []
   /// The ap keyspaces whose default level needs the node. They do not make a stop unsafe.
   private var keyspacesAtAll: [String] = []
+  /// See `HolderReport.summary`. Held writes are durable, so they do not make a stop unsafe.
+  private var held = ""
   /// Whether one of the groups has a majority now, and may later keep it without the node.
   package private(set) var isWorthWaiting = false
   /// Whether every one of the groups has too few replicas to ever spare one.
@@ -37,6 +39,7 @@ package struct StopSafety: ClusterListing {
   package init(_ node: NodeID, _ status: ClusterStatus, earlier: ClusterStatus, unfit: [NodeID]) {
     self.node = node
     let map = status.view.map
+    held = status.report(of: node)?.holder?.summary ?? ""
     let holdsPartitions = map.replicaSets.dropFirst().contains {
       ($0.voters + $0.incoming).contains { $0.node == node }
     }
@@ -127,10 +130,13 @@ package struct StopSafety: ClusterListing {
   }
 
   package var warnings: [String] {
-    keyspacesAtAll.map {
-      "keyspace '\($0)' has the default level all, so requests at that level fail in the "
-        + "partitions of \(node) while it is stopped"
-    }
+    let unreadable =
+      held.isEmpty ? [] : ["\(node) \(held), which no client can read until it returns"]
+    return unreadable
+      + keyspacesAtAll.map {
+        "keyspace '\($0)' has the default level all, so requests at that level fail in the "
+          + "partitions of \(node) while it is stopped"
+      }
   }
 
   package func text(width: Int) -> String { TextLayout.sentences([summary], width: width) }

@@ -16,7 +16,10 @@ package struct BackupView<View: StateView> {
     var progress = group.progress
     progress.version = min(progress.version, .second)
     GroupMetaFormat.encode(progress, into: &writer)
-    group.meta?.forBackup.encode(into: &writer)
+    var map = group.meta?.forBackup
+    // The client checks the holders, and leaves them out of the manifest.
+    map?.holders = group.meta?.holders ?? []
+    map?.encode(into: &writer)
     key = group.key
     self.view = view
     state = writer.take()

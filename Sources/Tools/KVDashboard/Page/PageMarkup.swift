@@ -35,7 +35,7 @@ enum PageMarkup {
       </section>
       <section class="wide"><h2>Busiest keys</h2><div id="keys" class="scroll"></div></section>
       <section><h2>Alarms</h2><div id="alarms" class="scroll"></div></section>
-      <section><h2>Hints</h2><div id="hints" class="scroll"></div></section>
+      <section><h2>Hints and held writes</h2><div id="hints" class="scroll"></div></section>
       <section><h2>Moves</h2><div id="moves" class="scroll"></div></section>
       <section><h2>Sagas</h2><div id="sagas" class="scroll"></div></section>
     </main>

@@ -37,7 +37,7 @@ enum TablesScript {
         ].filter(Boolean).join('; ')));
     }
 
-    // Keyspaces with the same mode and partitions are equally available, so they share their rows.
+    // Keyspaces that are always equally available share their rows.
     function showKeyspaces(status) {
       const total = status.partitions.length;
       const share = value => html('td', {},
@@ -46,8 +46,10 @@ enum TablesScript {
           : marked('warn', `${Math.round(value * total)} of ${total}`));
       const name = keyspace => html('div', {}, html('b', {}, keyspace.name), ' ', html('small', {},
         keyspace.pinned ? `cp, pinned to partition ${keyspace.partition}`
-          : keyspace.mode === 'cp' ? 'cp' : `ap, ${keyspace.conflict}, default ${keyspace.level}`));
-      const kind = keyspace => keyspace.pinned ? keyspace.partition : keyspace.mode;
+          : keyspace.mode === 'cp' ? 'cp' : `ap, ${keyspace.conflict}, default ${keyspace.level}`,
+        keyspace.sloppy ? ', sloppy' : ''));
+      const kind = keyspace =>
+        keyspace.pinned ? keyspace.partition : keyspace.sloppy ? 'sloppy' : keyspace.mode;
       const rows = [...new Set(['cp', 'ap', ...status.keyspaces.map(kind)])].flatMap(shared => {
         const keyspaces = status.keyspaces.filter(keyspace => kind(keyspace) === shared);
         if (!keyspaces.length) return [];
@@ -71,12 +73,16 @@ enum TablesScript {
           alarm => [`n${alarm.node}`, marked('warn', alarm.name), alarm.message]));
     }
 
-    function showHints({hints}) {
+    function showHints({hints, held_writes: held, holder_advice: advice}) {
       const numbers = ['Records', 'Size', 'Age'].map(title => [title, 'number']);
       show('hints', !hints.length ? muted('No pending hints.')
         : table(['Target', 'Stored on', ...numbers], hints, hint => [
           `n${hint.node}`, `n${hint.kept_by}`, grouped(hint.records), bytes(hint.bytes),
-          duration(hint.age_ms)]));
+          duration(hint.age_ms)]),
+        !held.length ? null : table(['Held on', ...numbers, ['Limit', 'number']], held, holder => [
+          `n${holder.held_by}`, grouped(holder.writes), bytes(holder.bytes),
+          duration(holder.age_ms), bytes(holder.limit_bytes)]),
+        advice.map(text => html('p', {}, marked('warn', text))));
     }
 
     function showMoves({moves}) {

@@ -29,8 +29,9 @@ enum BackupCommands {
         "maximum bytes per second to read from the nodes, or 0 for no limit"),
       Flag(
         "allow-missing-replicas", isSetting: false,
-        "continue if a replica of an ap keyspace with the default level 'one' is unavailable. The"
-          + " backup may then lack acknowledged writes and saga steps in that keyspace"),
+        "continue if a replica of an ap keyspace with the default level 'one' is unavailable, or"
+          + " if a node may hold writes of a sloppy keyspace. The backup may then lack acknowledged"
+          + " writes and saga steps in those keyspaces"),
       BackupLocation.keyFlag,
     ] + S3Storage.flags,
     notes: [

@@ -11,7 +11,9 @@ enum ClusterCommands {
   /// output for the full `--timeout`.
   private static let statusTimeout = TimeAmount.milliseconds(1500)
   /// The alarms that `status` shows. `health` shows all of them.
-  private static let statusAlarms = [.clockSkew, .clockStep, Alarm.Kind("unknown_peers")]
+  private static let statusAlarms = [
+    .clockSkew, .clockStep, .lateHeldWrites, Alarm.Kind("unknown_peers"),
+  ]
 
   static func statusOptions(_ context: Context) throws(UsageError) -> CallOptions {
     var options = try context.options()

@@ -52,22 +52,34 @@ enum KeyspaceCommands {
           + " periodic (before fsync). Periodic durability requires --conflict lww, and a power"
           + " failure can lose the last 10 ms of writes"
       ).offering(["synced", "periodic"]),
+      Flag(
+        "sloppy", isSetting: false,
+        "with --mode ap, let any node hold a write at level one until it reaches a replica"),
+      KeyspaceSetCommand.waitFlag,
     ],
-    notes: ["Only the level can be changed later, with 'kvctl keyspace set'."]
+    notes: [
+      "Only --level and --sloppy can be changed later, with 'kvctl keyspace set'.",
+      KeyspaceSetCommand.sloppyNote,
+    ]
   ) { context in
     let name = context.positional(0) ?? ""
     let settings = context.settings
     let mode = try settings.choice("mode", [("cp", KeyspaceMode.cp), ("ap", .ap)]) ?? .cp
-    if mode == .cp, let extra = ["conflict", "level", "durability"].first(where: settings.has) {
+    if mode == .cp,
+      let extra = ["conflict", "level", "durability", "sloppy"].first(where: settings.has)
+    {
       throw UsageError("--\(extra) requires --mode ap")
     }
     if mode == .ap, let extra = ["pinned", "history"].first(where: settings.isOn) {
       throw UsageError("--\(extra) requires --mode cp")
     }
+    let wait = try settings.duration("wait") ?? .zero
+    var apSettings = try APFlags.settings(settings)
+    apSettings.isSloppy = settings.isOn("sloppy")
     var operation: ClientOperation =
       settings.isOn("pinned")
       ? .createPinnedKeyspace(name: name)
-      : .createKeyspace(name: name, mode: mode, quorum: try APFlags.settings(settings))
+      : .createKeyspace(name: name, mode: mode, quorum: apSettings)
     if settings.isOn("history") {
       let seconds = try context.retentionSeconds()
       operation = .createHistoryKeyspace(name: name, retentionSeconds: seconds)
@@ -76,6 +88,11 @@ enum KeyspaceCommands {
     }
     let outcome = await context.client.perform(operation, try context.options())
     guard case .applied(.keyspace(let created), _) = outcome else { throw KVError(outcome) }
+    if apSettings.isSloppy,
+      try await !KeyspaceSetCommand.awaitHolders(of: created, Administration(context), for: wait)
+    {
+      return .unknown
+    }
     Console.out(context.form == .json ? JSON.object(created.jsonMembers).line + "\n" : "OK\n")
     return .ok
   }
@@ -91,7 +108,8 @@ enum KeyspaceCommands {
       Flag(
         "yes", isSetting: false,
         "skip the confirmation, which is requested only if standard input is a terminal")
-    ]
+    ],
+    notes: ["The nodes also discard the writes that they hold for the keyspace."]
   ) { context in
     let name = context.positional(0) ?? ""
     if Console.isInputTerminal, !context.settings.isOn("yes") {
@@ -135,11 +153,12 @@ enum KeyspaceCommands {
       table.width += 24
       for keyspace in view.map.keyspaces {
         let history = keyspace.retentionText.map { ", history retained \($0)" } ?? ""
+        let sloppy = keyspace.apSettings.isSloppy ? ", sloppy" : ""
         let settings =
           keyspace.pinnedPartition.map { "pinned to partition \($0.rawValue)\(history)" }
           ?? keyspace.settings.map(\.value).joined(separator: ", ")
         let cells = [keyspace.name, keyspace.mode == .cp ? "cp" : "ap", "\(keyspace.id.rawValue)"]
-        table.add(cells + [settings] + sizes.cells(of: keyspace.id))
+        table.add(cells + [settings + sloppy] + sizes.cells(of: keyspace.id))
       }
       Console.out(table.text())
     }

@@ -59,8 +59,8 @@ enum MemberChanges {
       ("kvctl members remove 3 --lost", "remove a node that is permanently down"),
     ], positionals: [Administration.nodeArgument], flags: [Administration.lostFlag, forceFlag],
     notes: [
-      "The node's process exits once it holds no more replicas. Use 'kvctl plan leave' to preview"
-        + " the moves and 'kvctl members undrain' to cancel the removal.",
+      "The node's process exits once it has no more replicas or held writes. Use 'kvctl plan leave'"
+        + " to preview the moves and 'kvctl members undrain' to cancel the removal.",
       "The command fails with exit code 4 if the removal is unsafe: a Raft group would lack a"
         + " majority of live replicas, too few nodes would remain for the current number of"
         + " replicas, or a partition would no longer survive the loss of a zone. Even with"
@@ -77,6 +77,7 @@ enum MemberChanges {
     if context.settings.isOn("lost") { try refuse(objectionIfRunning(node, status), context) }
     try refuse(plan.objection, context)
     for command in commands { try await cluster.change(command) }
+    for warning in plan.heldWriteWarnings { Console.err(warning) }
     let next =
       context.settings.isOn("lost")
       ? "Its replicas will be rebuilt on the other nodes"
@@ -110,6 +111,7 @@ enum MemberChanges {
     try refuse(objectionIfRunning(node, status), context)
     try refuse(plan.objection, context)
     try await cluster.change(command)
+    for warning in plan.heldWriteWarnings { Console.err(warning) }
     return cluster.done(
       "The disk of node \(node.rawValue) is declared lost. Start the node with --id"
         + " \(node.rawValue), an empty --data-dir, and --join \(contact(for: node, status)).")

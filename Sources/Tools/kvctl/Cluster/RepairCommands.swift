@@ -12,23 +12,27 @@ enum RepairCommands {
   static let all: [Subcommand] = [hints, repair]
 
   static let hints = Kvctl.command(
-    "hints", "show the hints stored for unreachable nodes",
+    "hints", "show the hints and held writes stored for unreachable nodes",
     examples: [("kvctl hints", "show records, bytes and age per node")],
     notes: [
       "In an ap keyspace, a hint records a write that an unreachable node missed. Hints are"
         + " delivered as soon as the node returns. They are dropped after 3 hours, or when their"
         + " size exceeds the limit set by 'kvnode --hint-keep'. Anti-entropy then repairs the"
-        + " replica automatically."
+        + " replica automatically.",
+      "A second table lists the writes that nodes hold for sloppy keyspaces. No replica has confirmed"
+        + " them, and they are kept regardless of their age. Their JSON lines have \"held_by\".",
     ]
   ) { context in
     let options = try ClusterCommands.statusOptions(context)
     let view = try await context.client.map(options)
     let rows = try await ClusterStatus.permittedRows(view, context.client, options)
     let list = HintList(rows)
+    let held = HolderStatus(ClusterStatus(view: view, rows: rows))
     if context.form == .json {
       for (keeper, hint) in list.hints { Console.out(hint.json(keptBy: keeper).line + "\n") }
+      for json in held.json { Console.out(json.line + "\n") }
     } else {
-      Console.out(list.text())
+      Console.out(list.text() + (held.writes > 0 ? "\n" : "") + held.text())
     }
     for row in rows where row.report == nil {
       Console.err("cannot list the hints stored on \(row.node.node): \(row.problem)")

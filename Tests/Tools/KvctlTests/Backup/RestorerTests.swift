@@ -124,6 +124,25 @@ private final class EmptyCluster: OperatorHost {
     try await replace(cluster, from: source, fault: StagingFault?.none)
   }
 
+  @Test(arguments: [true, false]) func aSloppyKeyspaceNeedsTheFourthVersion(isFull: Bool) async {
+    let (cluster, plain) = prepare(.third)
+    var manifest = plain.manifest
+    manifest.map.keyspaces[0].mode = .ap
+    manifest.map.keyspaces[0].apSettings.isSloppy = true
+    let source = BackupSource(name: "backup", manifest: manifest) { _, _ in { nil } }
+    let error = await #expect(throws: OperatorError.self) {
+      if isFull {
+        _ = try await Restorer(
+          host: cluster, source: source, timeout: .seconds(1), keepsTokens: false
+        ).run()
+      } else {
+        _ = try await KeyspaceRestorer(host: cluster, source: source, timeout: .seconds(1)).run(
+          "default", as: "copy")
+      }
+    }
+    #expect(String(describing: error).contains("version 4"))
+  }
+
   @Test func anUndisturbedRestoreCompletes() async throws { try await restore(aborts: 0) }
 
   @Test(arguments: FaultPlanting.isAvailable ? [nil, SuccessorFault.successorVersionsFall] : [nil])
