@@ -217,7 +217,16 @@ extension FuzzTarget {
           partition: PartitionID(2), from: from, to: to, epoch: Epoch(6),
           stable: HybridTime(milliseconds: 7), clock: HybridTime(milliseconds: 9), body: $0,
           expiry: $0 == .updateAnswer(operation: 1, .stored) ? expiry : nil))
-    }
+    } + holderBodies().map { .holder(HolderMessage(from: from.node, to: to.node, $0)) }
+}
+
+private func holderBodies() -> [HolderMessage.Body] {
+  let version = Version(time: HybridTime(8), replica: ReplicaID(node: NodeID(1)))
+  let record = APRecord(.lastWriteWins, live: [VersionedValue(version, "value")])
+  let write = HeldWrite(
+    KeyedRecord(KeyName(.default, "key"), record), in: PartitionID(2), version: version,
+    stableTime: .zero)
+  return [.deliver(write), .delivered(version, .stored), .mark(listing: Epoch(3), version.time)]
 }
 
 private func quorumBodies() -> [APMessage.Body] {
@@ -232,6 +241,7 @@ private func quorumBodies() -> [APMessage.Body] {
     .read(operation: 2, name, .lastWriteWins, known: version),
     .readAnswer(operation: 2, last), .merge(transfer: 3, [KeyedRecord(name, last)]),
     .round(.fence(round: 4, through: version.time)),
+    .round(.mark(round: 4, version.time, holders: version.time)),
     .fragment(Fragment.split("fragments", size: 4)[1]),
     .summed(scrub: 5, RangeSums([RangeSum(last: "key", sum: RecordSum())], next: .default)),
   ]

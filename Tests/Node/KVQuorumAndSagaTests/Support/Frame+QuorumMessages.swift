@@ -12,13 +12,17 @@ extension APMessage.Body {
 extension Frame {
   /// The bodies of the ap messages in a peer frame.
   var quorumMessages: [APMessage.Body] {
+    peerPayloads.compactMap { if case .partition(let message) = $0 { message.body } else { nil } }
+  }
+
+  var peerPayloads: [PeerPayload] {
     guard type == .peer else { return [] }
     var reader = ByteReader(payload)
     var envelope: PeerEnvelope?
-    var bodies: [APMessage.Body] = []
+    var payloads: [PeerPayload] = []
     while !reader.isAtEnd, let payload = try? PeerPayload(from: &reader, after: &envelope) {
-      if case .partition(let message) = payload { bodies.append(message.body) }
+      payloads.append(payload)
     }
-    return bodies
+    return payloads
   }
 }
