@@ -97,7 +97,7 @@ package struct StateSnapshot: Hashable, Sendable {
       (try? StateKey.client(inSuffix: row.suffix)).map { "the session of \($0)" }
         ?? "session \(row.suffix)"
     case .record: "the record of \(row.suffix[min(5, row.suffix.count)..<row.suffix.count])"
-    case .hint, .due, nil: "row \(row.suffix)"
+    case .hint, .due, .held, nil: "row \(row.suffix)"
     }
   }
 }
