@@ -291,6 +291,35 @@ def test_sagas(api, other):
     api(409, "POST sagas/once/abort")
 
 
+def test_saga_conditions_and_bounds(api, cluster):
+    def start(status, wait, name, **fields):
+        credit = {"keyspace": "cp", "key": "purse${name}", "delta": 5, "minimum": 0}
+        check = {"keyspace": "cp", "key": "permit", "if_present": True}
+        steps = [
+            {"name": "credit", "add": {**credit, "if_present": True}},
+            {"name": "permit", "check": check, **fields},
+        ]
+        definition = {"name": "gift", "inputs": ["name"], "steps": steps}
+        body = {"definition": definition, "inputs": {"name": name}}
+        return api(status, f"POST sagas?wait={wait}", body).json
+
+    missing = start(200, "15s", "")
+    assert missing["reason"] == "step 'credit' was refused: the record does not exist"
+    assert "input 'name' is empty" in missing["warnings"][0]
+    api(404, "GET kv/cp/purse")
+
+    api(200, "PUT kv/cp/purse1", b"0")
+    started = start(202, "0s", "1", retry={"times": 100})
+    assert "warnings" not in started
+    path = f"sagas/{started['id']}"
+    seconds_until(lambda: api.send("GET kv/cp/purse1").body == b"5", "the credit")
+    cluster.kvctl.run("incr", "purse1", "-5", "-k", "cp")
+    api(200, f"POST {path}/abort")
+    seconds_until(lambda: api(200, f"GET {path}").json["state"] == "compensated", "the end")
+    assert api(200, f"GET {path}").json["steps"][0]["out_of_bounds"]
+    assert any(e.get("out_of_bounds") for e in cluster.kvctl.json("saga", "history", started["id"]))
+
+
 def test_locks(api, other, cluster):
     lease = api(200, "POST leases/cp?key=web/1&ttl=1h").json["lease"]
     api(200, f"PUT kv/cp/web/1?lease={lease}", b"up")

@@ -74,6 +74,8 @@ class Users:
         cluster.kvctl.run("grant", "writer", "write", "default", "--prefix", "other/")
         cluster.kvctl.run("keyspace", "create", "carts", "--mode", "ap")
         cluster.kvctl.run("put", KEY, VALUE)
+        for account in "ab":
+            cluster.kvctl.run("put", f"account/{account}", "0")
         cluster.kvctl.run(*TRANSFER, "--id", SAGA)
 
 

@@ -124,8 +124,10 @@ class Workload:
         self.calls: Counter[str] = Counter()
         self.clients: dict[str, Future[None]] = {}
         self.numbers = itertools.count(1)
-        # The clients of release 0.2.0 accept no bounds on inputs.
+        # The clients of release 0.2.0 accept no bounds on inputs and no conditions.
         example = json.loads((ROOT / "examples/sagas/transfer.json").read_text())
+        for step in example["steps"]:
+            del step["add"]["if_present"]
         self.definition = cluster.folder / "transfer.json"
         self.definition.write_text(json.dumps({**example, "inputs": ["from", "to", "amount"]}))
 

@@ -16,6 +16,8 @@ struct RandomSagas {
   private let isInexact: Bool
   /// Whether all sagas are transfers between two counters, which fill the keys in opposite orders.
   private let onlyTransfers: Bool
+  /// Whether steps may have conditions, which groups at an old version never receive.
+  private let hasConditions: Bool
   private var nextValue = 0
 
   init(_ random: inout SeededRandom, isInexact: Bool) {
@@ -24,6 +26,7 @@ struct RandomSagas {
     locks = [0, 20, 50, 100][Int(random.below(4))]
     explicit = [20, 20, 90][Int(random.below(3))]
     onlyTransfers = random.chance(1, in: 6)
+    hasConditions = isInexact && random.chance(1, in: 3)
     lowest = explicit == 90 ? 45 : 0
   }
 
@@ -64,6 +67,7 @@ struct RandomSagas {
       fill(&operation, from: operations, &random)
       operations.append(operation)
     }
+    if hasConditions { addConditions(to: &operations, pivot: pivot, &random) }
     if random.chance(1, in: 4) { operations.append(Self.apStep(&random)) }
     for at in operations.indices {
       operations[at].isReplacedLater = operations[(at + 1)...].contains {
@@ -71,6 +75,21 @@ struct RandomSagas {
       }
     }
     return operations
+  }
+
+  /// Gives a step a condition, and inserts a check before the pivot.
+  private func addConditions(
+    to operations: inout [SagaOperation], pivot: Int, _ random: inout SeededRandom
+  ) {
+    operations[Int(random.below(UInt64(pivot + 1)))].condition = .ifPresent
+    // Computed values refer to steps by their positions.
+    guard operations.allSatisfy({ $0.value == nil }) else { return }
+    var check = SagaOperation(
+      KeyspaceID(1), Self.key(pick(&random)), .put(value: Bytes()), role: .compensatable,
+      takesLock: random.chance(locks, in: 100))
+    check.isCheck = true
+    check.condition = random.chance(1, in: 8) ? .ifAbsent : .ifPresent
+    operations.insert(check, at: Int(random.below(UInt64(pivot + 1))))
   }
 
   private mutating func operation(

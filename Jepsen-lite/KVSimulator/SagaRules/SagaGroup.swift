@@ -96,6 +96,7 @@ struct SagaGroup {
     var participant = participant(step.run, step.number, step.operation)
     let before = participant.row
     let lock = participant.key.lock
+    let found = keys[name]?.value
     let answer = participant.step(step, limits, retainedBytes: stuckBytes)
     try store(participant, step.run, step.number, name)
     guard case .applied = answer, before == nil || before?.attempt != participant.row?.attempt
@@ -113,9 +114,12 @@ struct SagaGroup {
     if ended.contains(step.run) {
       throw SagaViolation("a step was applied after its saga attempt had ended: \(tag)")
     }
+    guard step.operation.condition.holds(for: found) else {
+      throw SagaViolation("a step was applied although its condition was false: \(tag)")
+    }
     if case .add(let add) = step.operation.mutation {
       keys[name]?.expected.add(add.delta, by: tag)
-    } else {
+    } else if !step.operation.isCheck {
       let value = keys[name]?.value?.value
       keys[name]?.expected.replace(value, by: tag)
     }
@@ -134,7 +138,7 @@ struct SagaGroup {
     try store(participant, run, number, operation.key)
     let tag = ExpectedValue.Tag(run: run, step: number)
     switch answer {
-    case .undone where wasApplied, .leftInPlace where wasApplied:
+    case .undone where wasApplied, .leftInPlace where wasApplied, .outOfBounds where wasApplied:
       if ended.contains(run) {
         throw SagaViolation("a step was compensated after its saga attempt had ended: \(tag)")
       }
@@ -193,7 +197,8 @@ struct SagaGroup {
     return try ending.keys.compactMap { number in
       let name = record.operations[number].key
       guard var key = keys[name]?.saga,
-        key.canReleaseWithoutRecord(run, keys[name]?.rows[run]?[number])
+        key.canReleaseWithoutRecord(
+          run, first: record.operations[number], keys[name]?.rows[run]?[number])
       else { return nil }
       key.end(run, of: record.id, isFinal: isFinal)
       keys[name]?.saga = key.isEmpty ? nil : key

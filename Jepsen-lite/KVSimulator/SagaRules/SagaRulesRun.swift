@@ -246,6 +246,7 @@ package struct SagaRulesRun {
     try check(before, after.outcome)
     for group in groups { try group.checkReport(after, of: before.run) }
     if after.operations.indices.contains(where: after.isLeftInPlace) { count("left in place") }
+    if after.operations.indices.contains(where: after.isOutOfBounds) { count("out of bounds") }
     for at in groups.indices { groups[at].noteEnd(of: before.run) }
   }
 

@@ -9,6 +9,8 @@ package struct CPStatistics: Sendable {
   package private(set) var completedSagas: UInt64 = 0
   package private(set) var compensatedSagas: UInt64 = 0
   package private(set) var resolvedSagas: UInt64 = 0
+  /// The ended sagas in which a compensation broke the bounds of its step.
+  package private(set) var outOfBoundsSagas: UInt64 = 0
   package private(set) var runningSagas = 0
   package private(set) var stuckSagas = 0
   /// The committed entries that each node has not acknowledged, summed over the groups.
@@ -20,8 +22,9 @@ package struct CPStatistics: Sendable {
       case .completed: completedSagas += 1
       case .compensated: compensatedSagas += 1
       case .resolved: resolvedSagas += 1
-      case nil: break
+      case nil: continue
       }
+      if record.operations.indices.contains(where: record.isOutOfBounds) { outOfBoundsSagas += 1 }
     }
   }
 
@@ -55,6 +58,7 @@ package struct CPStatistics: Sendable {
     completedSagas += other.completedSagas
     compensatedSagas += other.compensatedSagas
     resolvedSagas += other.resolvedSagas
+    outOfBoundsSagas += other.outOfBoundsSagas
     runningSagas += other.runningSagas
     stuckSagas += other.stuckSagas
     for (node, entries) in other.followerLag { addLag(entries, of: node) }

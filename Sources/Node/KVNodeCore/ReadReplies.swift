@@ -15,8 +15,8 @@ enum ReadReplies {
   ) {
     if hasSagas, case .read(var result, let receipt) = reply {
       let denial = gate.authorize(sagaRecords: result, for: caller.connection, now: now, &outputs)
-      if host.newestVersion(of: caller.connection) == .first {
-        result.replaceValues(with: SagaRecord.inFirstFormat)
+      if case let version = host.newestVersion(of: caller.connection), version < .newest {
+        result.replaceValues { SagaRecord.adapted($0, to: version) }
       }
       reply = denial.map(Reply.failed) ?? .read(result, receipt)
     }

@@ -172,7 +172,7 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
           else { return }
           // The repair of the sagas has written keys without counting them.
           try cp.append(row.withoutCounts)
-          if keyspace == .idempotencyKeys || keyspace == .redis {
+          if [.idempotencyKeys, .redis, .sagas, .sagaState].contains(keyspace) {
             manifest.map.raise(to: row.requiredVersion)
           }
         }

@@ -149,7 +149,7 @@ struct SagaRepair: Sendable {
       guard let row = row(record, number), case .applied = row.state, !row.isClosed else {
         return false
       }
-      return Self.isCompensated(number, of: record)
+      return !record.operations[number].isCheck && Self.isCompensated(number, of: record)
     }
   }
 
@@ -166,7 +166,8 @@ struct SagaRepair: Sendable {
       // A saga without an outcome is about to restart.
       case .compensated, nil: true
       case .resolved where RecoveryFault.resolvedSagaNotListed.isPlanted: false
-      case .resolved: record.events.contains { $0.kind == .undone && $0.step == number }
+      case .resolved:
+        record.events.contains { [.undone, .outOfBounds].contains($0.kind) && $0.step == number }
       }
     }
   }
@@ -232,9 +233,9 @@ struct SagaRepair: Sendable {
     if RecoveryFault.lostCompensationPublished.isPlanted { return false }
     guard let record = records[lock.saga], lock.run <= record.run else { return false }
     let isEarlierRun = lock.run < record.run
-    // The first step on a key is the last to be compensated.
-    guard let first = record.operations.firstIndex(where: { KeyName($0.keyspace, $0.key) == key })
-    else { return isEarlierRun }
+    // The first write of a key is the last to be compensated.
+    let first = record.operations.firstIndex { !$0.isCheck && KeyName($0.keyspace, $0.key) == key }
+    guard let first else { return isEarlierRun }
     let row = participant(of: record.operations[first]).steps[.init(run: lock.run, number: first)]
     if case .undone = row?.state.state {
       return RecoveryFault.survivingCompensationDropped.isPlanted

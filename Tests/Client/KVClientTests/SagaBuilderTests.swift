@@ -50,6 +50,25 @@ import Testing
       try plan(order.definition(in: "default")) == plan(SagaDefinition(parsing: Array(json.utf8))))
   }
 
+  @Test func conditionsInCodeAndJSONMakeTheSamePlan() throws {
+    var saga = SagaBuilder("s")
+    let seen = saga.check("a", .version(7))
+    saga.put("b", "\(seen.version)", timeToLive: .seconds(2))
+    saga.add(
+      "c", 5,
+      as: SagaStepOptions(compensation: .add(-5), compensationBounds: 0...9, condition: .present))
+    let json = """
+      {"name": "s", "steps": [
+        {"name": "1-check", "check": {"keyspace": "default", "key": "a", "if_version": 7}},
+        {"name": "2-put",
+         "put": {"keyspace": "default", "key": "b", "value": "${1-check.version}", "ttl_ms": 2000}},
+        {"name": "3-add", "compensate": {"add": {"delta": -5, "minimum": 0, "maximum": 9}},
+         "add": {"keyspace": "default", "key": "c", "delta": 5, "if_present": true}}]}
+      """
+    #expect(
+      try plan(saga.definition(in: "default")) == plan(SagaDefinition(parsing: Array(json.utf8))))
+  }
+
   @Test func onlyStepsWithoutAKeyspaceTakeThatOfTheCall() {
     var changed = SagaStepOptions()
     changed.keyspace = "default"

@@ -55,6 +55,7 @@ import Testing
     #expect(try run("terminal 'kvctl get b'") == "a\\x1b\n\\xff\n")
     #expect(try run("kvctl get b --raw -o json | od -An -tx1") == " 61 1b 0a ff\n")
     #expect(try run(#"kvctl get $'\e\n' 2>&1"#) == #"kvctl: key '\x1b\n' not found\#n"#)
+    _ = try run("kvctl put account/a 0; kvctl put account/b 0")
     let report = try run(
       #"kvctl saga run "$EXAMPLES/sagas/transfer.json" from=a to=b amount=0 --id $'\e\nx' 2>&1"#)
     #expect(report.hasPrefix(#"saga \x1b\nx"#) && report.hasSuffix(#"\x1b\nx completed\#n"#))
@@ -145,6 +146,7 @@ import Testing
     let transfer = #"kvctl saga run "$EXAMPLES/sagas/transfer.json" from=a to=b"#
     #expect(try run(transfer + " amount=-30 2>&1; echo $?").hasSuffix("must be at least 0\n2\n"))
     #expect(try run(transfer + " amount=1 --id '' 2>&1").contains("invalid saga ID"))
+    #expect(try run(transfer + " to= amount=1 2>&1").contains("warning: input 'to' is empty"))
     let large = try run(
       """
       echo '{"name":"n","inputs":["v"],"steps":[{"name":"s","put":

@@ -43,6 +43,7 @@ import Testing
   @Test(arguments: 0...9) func aSagaContinuesFromAnyPointAndDoesNotRunAgain(steps: Int) throws {
     var source = try stage()
     try source.apply(SagaExample.put("account/a", "100"))
+    try source.apply(SagaExample.put("account/b", "0"))
     let started = try source.apply(transfer())
     for _ in 0..<steps { _ = try source.step() }
     let rows = try rows(of: source)

@@ -10,6 +10,8 @@ extension FuzzTarget {
     debit.name = "debit"
     var note = SagaOperation(.default, "b", .put(value: Bytes()), role: .pivot)
     note.value = SagaValue([.bytes("left: "), .answer(step: 0, .sum)])
+    note.condition = .ifVersion(LogIndex(3))
+    note.timeToLiveMilliseconds = 1000
     return SagaPlan(createdMilliseconds: 5, title: "transfer", steps: [debit, note])
   }
 
@@ -53,7 +55,9 @@ extension FuzzTarget {
         undone.handleStepResponse(1, attempt: 0, .refused(.notAnInteger))
         var left = undone
         left.handleUndoResponse(0, .leftInPlace)
-        return [record, undone, left].map { record in
+        var broken = undone
+        broken.handleUndoResponse(0, .outOfBounds)
+        return [record, undone, left, broken].map { record in
           var writer = ByteWriter()
           record.encode(into: &writer)
           return writer.bytes

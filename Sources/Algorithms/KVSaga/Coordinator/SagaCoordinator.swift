@@ -37,6 +37,8 @@ package struct SagaCoordinator: Sendable {
   /// The times of the entry being applied. While this is `nil`, before the version entry of
   /// `ClusterVersion.second`, the entry's log time takes their place.
   package var time: SagaTime?
+  /// The group's version at the entry being applied.
+  package var version = ClusterVersion.first
 
   package init(_ group: GroupID, liveLimit: Int, limits: ReplicaLimits) {
     precondition(
@@ -114,6 +116,7 @@ package struct SagaCoordinator: Sendable {
     }
     let before = live[at]
     change(&live[at])
+    live[at].trimEvents(version)
     if time != nil { live[at].omitPivotRelease() }
     // A wall clock may step back, but the times within one record never decrease.
     let latest = before.events.last?.milliseconds ?? before.age.milliseconds

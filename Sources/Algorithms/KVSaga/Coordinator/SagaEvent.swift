@@ -27,6 +27,11 @@ package struct SagaEvent: Hashable, Sendable {
     case restarted = 12
     /// The step's compensation changed nothing, because the key had been written since.
     case leftInPlace = 13
+    /// The step's compensation took the counter beyond the step's bounds.
+    case outOfBounds = 14
+
+    /// Whether this is the last event of its step in a run. A step has at most one such event.
+    var isFinal: Bool { [.undone, .leftInPlace, .outOfBounds, .skipped].contains(self) }
   }
 
   package var kind: Kind

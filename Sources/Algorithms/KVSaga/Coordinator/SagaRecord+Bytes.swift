@@ -7,14 +7,25 @@ internal import KVCommand
 /// - the ID, u64 digest, the title (short string), u8 step count, the steps
 /// - the age, the current run, u32 number of runs, u8 steps reached, u8 `isIncomplete`
 /// - the results, the compensation cause, the state, u8 event count, the events
-/// - in format version 2, the u32 mask of the steps that were left in place
+/// - from format version 2, the u32 mask of the steps that were left in place
+/// - in format version 3, the u32 mask of the steps whose compensation broke their bounds
 ///
-/// An absent result or cause is encoded as u8 0. Format version 2 is used only for a record that
-/// needs it, so a group writes it only from `ClusterVersion.second` on.
+/// An absent result or cause is encoded as u8 0. A record has the lowest format version that can
+/// hold it. Format 2 needs `ClusterVersion.second`, and format 3 needs `ClusterVersion.fourth`.
 extension SagaRecord {
+  private var format: UInt8 {
+    if outOfBounds != 0 || operations.contains(where: \.isExtended) { return 3 }
+    return leftInPlace != 0 ? 2 : 1
+  }
+
+  /// The version that a group needs in order to restore the encoded record.
+  package static func requiredVersion(of stored: Bytes) -> ClusterVersion {
+    stored.hasPrefix(Bytes([3])) ? .fourth : .second
+  }
+
   package func encode(into writer: inout ByteWriter) {
-    let isExtended = leftInPlace != 0
-    writer.append(UInt8(isExtended ? 2 : 1))
+    let format = format
+    writer.append(format)
     writer.append(outcome?.rawValue ?? 0)
     writer.append(endedMilliseconds)
     writer.append(age.first.index.rawValue)
@@ -36,16 +47,28 @@ extension SagaRecord {
     SagaStateFormat.encode(state, into: &writer)
     writer.append(UInt8(events.count))
     for event in events { event.encode(into: &writer) }
-    if isExtended { writer.append(leftInPlace) }
+    if format >= 2 { writer.append(leftInPlace) }
+    if format >= 3 { writer.append(outOfBounds) }
   }
 
-  /// Converts a stored record to format version 1, for a client of `ClusterVersion.first`. Any
-  /// other value, such as the empty value in a scan of keys, is returned unchanged.
-  package static func inFirstFormat(_ stored: Bytes) -> Bytes {
-    guard var record = try? SagaRecord(decoding: stored) else { return stored }
-    record.replace(.sagaRefused(.leased), with: .locked(saga: "(a lease)"))
-    record.leftInPlace = 0
-    for at in record.events.indices where record.events[at].kind == .leftInPlace {
+  /// Converts a stored record to a format that a client of `version` can decode. Any other value,
+  /// such as the empty value in a scan of keys, is returned unchanged.
+  package static func adapted(_ stored: Bytes, to version: ClusterVersion) -> Bytes {
+    guard version < requiredVersion(of: stored), var record = try? SagaRecord(decoding: stored)
+    else { return stored }
+    record.outOfBounds = 0
+    for at in record.operations.indices {
+      record.operations[at].condition = .always
+      record.operations[at].isCheck = false
+      record.operations[at].timeToLiveMilliseconds = 0
+    }
+    var unknown = [SagaEvent.Kind.outOfBounds]
+    if version == .first {
+      record.replace(.sagaRefused(.leased), with: .locked(saga: "(a lease)"))
+      record.leftInPlace = 0
+      unknown.append(.leftInPlace)
+    }
+    for at in record.events.indices where unknown.contains(record.events[at].kind) {
       record.events[at].kind = .undone
     }
     var writer = ByteWriter()
@@ -95,12 +118,15 @@ extension SagaRecord {
     cause = try SagaStateFormat.cause(from: &reader)
     state = try SagaStateFormat.state(from: &reader, steps: operations.count)
     for _ in 0..<(try reader.read(UInt8.self)) { events.append(try SagaEvent(from: &reader)) }
-    if head.format == 2 { leftInPlace = try reader.read(UInt32.self) }
+    if head.format >= 2 { leftInPlace = try reader.read(UInt32.self) }
+    if head.format >= 3 { outOfBounds = try reader.read(UInt32.self) }
     try reader.finish()
     guard reached <= operations.count else {
       throw .invalid("saga record: the count of started steps exceeds the number of steps")
     }
-    guard head.hasEnded == (outcome != nil), head.saga.first == age.first.index else {
+    guard head.hasEnded == (outcome != nil), head.saga.first == age.first.index,
+      format <= head.format
+    else {
       throw .invalid("saga record: the header is inconsistent with the body")
     }
   }
@@ -124,7 +150,7 @@ package struct EndedSaga: Hashable, Sendable {
 
     init(from reader: inout ByteReader) throws(WireError) {
       format = try reader.read(UInt8.self)
-      guard format == 1 || format == 2 else {
+      guard (1...3).contains(format) else {
         throw .unknownValue(what: "saga record format version", value: UInt64(format))
       }
       hasEnded = try reader.read(UInt8.self) > 0

@@ -81,4 +81,7 @@ extension SagaRecord {
 
   /// Returns whether a compensation left the step's effect in place, in this run or an earlier one.
   package func isLeftInPlace(_ step: Int) -> Bool { leftInPlace & (1 << step) != 0 }
+
+  /// Returns whether a compensation broke the step's bounds, in this run or an earlier one.
+  package func isOutOfBounds(_ step: Int) -> Bool { outOfBounds & (1 << step) != 0 }
 }

@@ -41,6 +41,8 @@ package struct SagaRecord: Hashable, Sendable {
   var isIncomplete = false
   /// Bit `n` is set if a compensation left step `n` in place, in this run or an earlier one.
   var leftInPlace: UInt32 = 0
+  /// Bit `n` is set if a compensation broke the bounds of step `n`, in this run or an earlier one.
+  var outOfBounds: UInt32 = 0
 
   package init(
     _ id: SagaID, title: String = "", digest: UInt64, _ operations: [SagaOperation], run: SagaRun,
@@ -71,8 +73,16 @@ package struct SagaRecord: Hashable, Sendable {
   }
 
   private mutating func note(_ kind: SagaEvent.Kind, _ step: Int) {
-    if events.count >= SagaLimits.events { events.removeFirst() }
     events.append(SagaEvent(kind, step: step))
+  }
+
+  /// Drops the oldest events beyond the limit. From `ClusterVersion.fourth` on, a step's final
+  /// event stays, because recovery learns from it whether the step was compensated.
+  mutating func trimEvents(_ version: ClusterVersion) {
+    let keepsFinal = version >= .fourth && !SagaConditionFault.compensationEventDropped.isPlanted
+    while events.count > SagaLimits.events {
+      events.remove(at: events.firstIndex { !(keepsFinal && $0.kind.isFinal) } ?? 0)
+    }
   }
 
   // MARK: Responses
@@ -148,7 +158,7 @@ package struct SagaRecord: Hashable, Sendable {
       cause = running.isAborted ? .aborted(step: number) : .timedOut(step: number)
       compensate(mayHaveRun: false, restarts: false)
     case .never: skipStep()
-    case .undone, .leftInPlace, .stuck, .closed, .ended: break
+    case .undone, .leftInPlace, .outOfBounds, .stuck, .closed, .ended: break
     }
   }
 
@@ -223,6 +233,10 @@ package struct SagaRecord: Hashable, Sendable {
     case .undone, .leftInPlace:
       note(answer == .undone ? .undone : .leftInPlace, number)
       if answer == .leftInPlace { leftInPlace |= 1 << number }
+      undoing.steps[number] = .done
+    case .outOfBounds:
+      note(.outOfBounds, number)
+      outOfBounds |= 1 << number
       undoing.steps[number] = .done
     case .never: undoing.steps[number] = .done
     case .closed:

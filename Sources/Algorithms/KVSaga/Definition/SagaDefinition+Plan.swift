@@ -44,6 +44,16 @@ extension SagaDefinition {
     return plan
   }
 
+  /// Returns a warning for each empty input that is part of a key. Such an input often comes from
+  /// an unset variable. A JSON definition that is invalid has no warnings.
+  package static func warnings(about json: String, inputs given: [String: String]) -> [String] {
+    guard given.values.contains(""), let saga = try? SagaDefinition(parsing: Array(json.utf8))
+    else { return [] }
+    let inKeys = Set(saga.steps.flatMap(\.mutation.key.inputs))
+    return saga.inputs.filter { given[$0] == "" && inKeys.contains($0) }
+      .map { "input '\($0)' is empty, but it is part of a key; check its value" }
+  }
+
   private func check(_ input: String, _ text: String) throws(SagaProblem) {
     guard let bounds = inputBounds[input] else { return }
     let rule: String
@@ -73,7 +83,9 @@ private struct SagaPlanner {
     var size = 0
     for (at, step) in definition.steps.enumerated() {
       let actions = [step.mutation.action] + (step.compensation.map { [$0] } ?? [])
-      for template in [step.mutation.key] + actions.flatMap(\.templates) {
+      var templates = [step.mutation.key] + actions.flatMap(\.templates)
+      if case .version(let version) = step.condition { templates.append(version) }
+      for template in templates {
         size += template.inputs.reduce(0) { $0 + (values[$1]?.utf8.count ?? 0) }
       }
       guard size > Limits.sagaPlanBytes else { continue }
@@ -101,7 +113,7 @@ private struct SagaPlanner {
     }
     switch definition.steps[at].mutation.action {
     case .put, .delete: break
-    case .cas, .add, .append:
+    case .cas, .add, .append, .check:
       throw problem(at, "'\(name)' is an ap keyspace, which supports only put and delete steps")
     }
   }
@@ -120,10 +132,13 @@ private struct SagaPlanner {
       takesLock: step.takesLock)
     operation.name = step.name
     operation.value = value
+    operation.condition = try condition(of: at)
+    operation.isCheck = step.mutation.action == .check
     // These conversions cannot overflow, because the ranges have already been validated.
     if let milliseconds = step.timeoutMilliseconds {
       operation.timeoutMilliseconds = UInt32(milliseconds)
     }
+    operation.timeToLiveMilliseconds = UInt64(step.timeToLiveMilliseconds ?? 0)
     operation.retries = UInt8(step.retries)
     if let milliseconds = step.retryMilliseconds {
       operation.retryMilliseconds = UInt32(milliseconds)
@@ -138,6 +153,20 @@ private struct SagaPlanner {
     return operation
   }
 
+  private func condition(of at: Int) throws(SagaProblem) -> Condition {
+    switch definition.steps[at].condition {
+    case nil: return .always
+    case .present: return .ifPresent
+    case .absent: return .ifAbsent
+    case .version(let template):
+      let text = try constant(template, of: at, "the expected version").text ?? ""
+      guard let version = UInt64(text) else {
+        throw problem(at, "invalid if_version '\(text)': must be an integer of at least 0")
+      }
+      return .ifVersion(LogIndex(version))
+    }
+  }
+
   /// Returns the mutation for an action. If its value depends on the results of earlier steps, also
   /// returns the value to compute later.
   private func mutation(
@@ -148,6 +177,7 @@ private struct SagaPlanner {
       let (value, later) = try value(template, of: at)
       return (.put(value: value, condition: ifAbsent ? .ifAbsent : .always), later)
     case .delete: return (.delete(), nil)
+    case .check: return (.put(value: Bytes()), nil)
     case .cas(let expected, let template):
       let (value, later) = try value(template, of: at)
       return (
@@ -207,7 +237,7 @@ extension SagaDefinition.Action {
     switch self {
     case .put(let value, _), .append(let value), .add(let value, _, _): [value]
     case .cas(let expected, let value): [expected, value]
-    case .delete: []
+    case .delete, .check: []
     }
   }
 }

@@ -52,6 +52,7 @@ extension SagaDefinition {
   }
 
   private static let actions = ["put", "delete", "cas", "add", "append"]
+  private static let stepActions = actions + ["check"]
 
   private static func step(
     _ json: LocatedJSON, _ path: String, _ before: [Step], _ inputs: [String]
@@ -62,18 +63,20 @@ extension SagaDefinition {
       throw fields.problem("name", "duplicate step name '\(name)'")
     }
     let reading = SagaStepParser(inputs: inputs, before: before)
-    let named = actions.filter { fields.has($0) }
+    let named = stepActions.filter { fields.has($0) }
     guard named.count == 1, let action = named.first else {
       let what = named.isEmpty ? "no action" : "several actions (\(named.joined(separator: ", ")))"
       throw fields.problem(
-        "", "the step has \(what); use exactly one of \(actions.joined(separator: ", "))")
+        "", "the step has \(what); use exactly one of \(stepActions.joined(separator: ", "))")
     }
     var own = try fields.object(action, "the \(action) action")
     let mutation = Mutation(
       keyspace: try own.text("keyspace"), key: try reading.template(&own, "key"),
       action: try reading.action(action, &own))
-    try own.finish()
     var step = Step(name: name, mutation: mutation, line: json.line)
+    step.condition = try reading.condition(of: action, &own)
+    step.timeToLiveMilliseconds = try own.integer("ttl_ms")
+    try own.finish()
     step.isPivot = try fields.flag("pivot")
     step.takesLock = try fields.flag("lock")
     step.timeoutMilliseconds = try fields.integer("timeout_ms")
@@ -159,6 +162,7 @@ struct SagaStepParser {
     case "put":
       return .put(value: try template(&fields, "value"), ifAbsent: try fields.flag("if_absent"))
     case "delete": return .delete
+    case "check": return .check
     case "cas":
       return .cas(
         expected: try template(&fields, "expected"), value: try template(&fields, "value"))
@@ -170,7 +174,39 @@ struct SagaStepParser {
     }
   }
 
+  /// The `if_absent` of a put belongs to its action, which every cluster version can execute.
+  func condition(
+    of action: String, _ fields: inout SagaFields
+  ) throws(SagaProblem) -> SagaDefinition.Precondition? {
+    var found: [SagaDefinition.Precondition] = []
+    if action != "put", try fields.flag("if_absent") { found.append(.absent) }
+    if try fields.flag("if_present") { found.append(.present) }
+    if fields.offers("if_version") { found.append(.version(try template(&fields, "if_version"))) }
+    guard found.count <= 1 else { throw fields.problem("", Self.severalConditions) }
+    return found.first
+  }
+
+  private static let severalConditions =
+    "the step has several conditions; use only one of if_absent, if_present, if_version"
+
+  private func brokenCondition(_ step: SagaDefinition.Step) -> String? {
+    switch step.mutation.action {
+    case .put(_, ifAbsent: true) where step.condition != nil: Self.severalConditions
+    case .put, .cas: nil
+    case .check where step.condition == nil:
+      "the check has no condition; add one of if_absent, if_present, if_version"
+    case .check where step.compensation != nil: "a check changes nothing; remove 'compensate'"
+    case .check, .delete, .add, .append:
+      step.timeToLiveMilliseconds == nil ? nil : "only 'put' and 'cas' accept 'ttl_ms'"
+    }
+  }
+
   private func brokenRange(_ step: SagaDefinition.Step) -> String? {
+    if let time = step.timeToLiveMilliseconds,
+      !TransactionLimits.timeToLive.contains(UInt64(clamping: time))
+    {
+      return "time to live of \(time) ms is out of range: must be between 1 ms and 100 years"
+    }
     if let timeout = step.timeoutMilliseconds, !(10...86_400_000).contains(timeout) {
       return "timeout of \(timeout) ms is out of range: must be between 10 ms and one day"
     }
@@ -186,7 +222,7 @@ struct SagaStepParser {
   /// Returns an error message if the step is invalid at its position, and otherwise `nil`.
   /// `SagaDefinition.plan` checks further rules.
   func brokenRule(_ step: SagaDefinition.Step) -> String? {
-    if let problem = brokenRange(step) { return problem }
+    if let problem = brokenRange(step) ?? brokenCondition(step) { return problem }
     if step.mutation.key.hasResults { return "the key cannot depend on a step's result" }
     if case .add(let delta, _, _) = step.mutation.action, delta.isPlain,
       DecimalText.parse(Bytes(delta.plainText)) == nil
@@ -218,7 +254,9 @@ struct SagaStepParser {
     case .cas, .put(_, ifAbsent: true):
       return "a step after the pivot '\(pivot.name)' cannot use 'cas' or 'if_absent': the "
         + "condition could fail, and steps after the pivot must succeed"
-    case .put, .delete, .add, .append: return nil
+    case .put, .delete, .add, .append, .check:
+      guard step.condition != nil else { return nil }
+      return "a step after the pivot '\(pivot.name)' must succeed, so it cannot have a condition"
     }
   }
 }

@@ -22,16 +22,24 @@ package struct SagaDefinition: Hashable, Sendable {
     case cas(expected: SagaTemplate, value: SagaTemplate)
     case add(delta: SagaTemplate, minimum: Int64, maximum: Int64)
     case append(SagaTemplate)
+    /// Changes nothing, so the step only evaluates its condition.
+    case check
 
     /// The result fields of this action that later steps can refer to.
     var results: [SagaValue.Field] {
       switch self {
-      case .put, .cas: [.version]
+      case .put, .cas, .check: [.version]
       case .delete: [.existed, .version]
       case .add: [.sum, .version]
       case .append: [.length, .version]
       }
     }
+  }
+
+  package enum Precondition: Hashable, Sendable {
+    case present
+    case absent
+    case version(SagaTemplate)
   }
 
   package struct Mutation: Hashable, Sendable {
@@ -49,6 +57,8 @@ package struct SagaDefinition: Hashable, Sendable {
   package struct Step: Hashable, Sendable {
     package var name: String
     package var mutation: Mutation
+    package var condition: Precondition?
+    package var timeToLiveMilliseconds: Int64?
     package var isPivot = false
     package var takesLock = false
     /// A custom compensation on the same key, used instead of the action's inverse.

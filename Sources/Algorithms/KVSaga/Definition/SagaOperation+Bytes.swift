@@ -11,8 +11,9 @@ internal import KVCommand
 /// - 8: the computed `value` follows
 /// - 16: u8 retries and the u32 first retry delay in milliseconds follow
 /// - 32: the key is in an ap keyspace
+/// - 64: the condition, u8 `isCheck` and the u64 time to live in milliseconds follow
 extension SagaOperation {
-  private static let flags: UInt8 = 63
+  private static let flags: UInt8 = 127
 
   package func encode(into writer: inout ByteWriter) {
     writer.append(short: name)
@@ -26,6 +27,7 @@ extension SagaOperation {
     if value != nil { flags |= 8 }
     if retries > 0 { flags |= 16 }
     if isAP { flags |= 32 }
+    if isExtended { flags |= 64 }
     writer.append(flags)
     writer.append(timeoutMilliseconds)
     if case .mutation(let mutation) = compensation { mutation.encodeWithKind(into: &writer) }
@@ -33,6 +35,11 @@ extension SagaOperation {
     if retries > 0 {
       writer.append(retries)
       writer.append(retryMilliseconds)
+    }
+    if isExtended {
+      condition.encode(into: &writer)
+      writer.append(isCheck)
+      writer.append(timeToLiveMilliseconds)
     }
   }
 
@@ -58,6 +65,15 @@ extension SagaOperation {
       retryMilliseconds = try reader.read(UInt32.self)
     }
     isAP = flags & 32 != 0
+    guard flags & 64 != 0 else { return }
+    condition = try Condition(from: &reader)
+    isCheck = try reader.readBool()
+    timeToLiveMilliseconds = try reader.read(UInt64.self)
+    if case .ifValue = condition { throw .invalid("saga step: only 'cas' can compare a value") }
+    // A flag without a field would pass the version checks, and older builds cannot decode it.
+    guard isExtended, timeToLiveMilliseconds <= TransactionLimits.timeToLive.upperBound,
+      !isCheck || mutation == .put(value: Bytes()) && value == nil
+    else { throw .invalid("saga step: its condition or time to live") }
   }
 }
 

@@ -47,6 +47,12 @@ package struct SagaOperation: Hashable, Sendable {
   /// Whether the key is in an ap keyspace. The step is then written at the keyspace's consistency
   /// level, with a version that the saga's coordinator has recorded.
   package var isAP = false
+  /// The step is refused unless the record meets this condition, and also that of `mutation`.
+  package var condition = Condition.always
+  /// Whether the step only evaluates `condition`. `mutation` is then an empty put that never runs.
+  package var isCheck = false
+  /// The time to live of the record that a put writes, or 0 for a permanent record.
+  package var timeToLiveMilliseconds: UInt64 = 0
 
   package init(
     _ keyspace: KeyspaceID, _ key: Bytes, _ mutation: KeyMutation, role: Role,
@@ -66,6 +72,11 @@ package struct SagaOperation: Hashable, Sendable {
   var isShared: Bool { isAddition && !takesLock && !isReplacedLater }
 
   var isAddition: Bool { mutation.kind == .add }
+
+  package var takesIntent: Bool { role == .compensatable && (takesLock || !isCheck) }
+
+  /// Whether the step uses a field that `ClusterVersion.fourth` has introduced.
+  var isExtended: Bool { isCheck || condition != .always || timeToLiveMilliseconds != 0 }
 
   package func isSameKey(as other: SagaOperation) -> Bool {
     keyspace == other.keyspace && key == other.key

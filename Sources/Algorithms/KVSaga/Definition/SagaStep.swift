@@ -49,6 +49,8 @@ package struct SagaRow: Hashable, Sendable {
   package internal(set) var isClosed = false
   /// Whether the step is `undone` but its compensation could not change the record.
   var isLeftInPlace = false
+  /// Whether the step is `undone` and its compensation took the counter beyond the step's bounds.
+  var isOutOfBounds = false
   /// The record before the step, which a compensation restores. `originBefore` is the log index of
   /// the key's last write before the step. `baseBefore` is the index of its last write that was not
   /// an addition.
@@ -95,6 +97,9 @@ package enum SagaUndoResponse: Hashable, Sendable {
   /// The step had taken effect, and its default compensation changed nothing because the key has
   /// been written since. Requires `ClusterVersion.second`.
   case leftInPlace
+  /// Like `undone`, but the counter is now beyond the step's bounds. Requires
+  /// `ClusterVersion.fourth`.
+  case outOfBounds
   /// The step has not taken effect and never will.
   case never
   /// The step has already taken effect, so it is too late to cancel it.

@@ -49,10 +49,12 @@ package enum SagaEntry: Hashable, Sendable {
 
   /// The version that a group must have applied before this entry is proposed to it.
   package var requiredVersion: ClusterVersion {
-    guard case .answer(let answer) = self, case .undo(.leftInPlace) = answer.body else {
-      return .first
+    switch self {
+    case .message(let message, _) where message.operation.isExtended: .fourth
+    case .answer(let answer) where answer.body == .undo(.outOfBounds): .fourth
+    case .answer(let answer) where answer.body == .undo(.leftInPlace): .second
+    default: .first
     }
-    return .second
   }
 }
 
@@ -290,6 +292,7 @@ extension SagaUndoResponse {
     case .closed: writer.append(UInt8(5))
     case .ended: writer.append(UInt8(6))
     case .leftInPlace: writer.append(UInt8(7))
+    case .outOfBounds: writer.append(UInt8(8))
     }
   }
 
@@ -303,6 +306,7 @@ extension SagaUndoResponse {
     case 5: self = .closed
     case 6: self = .ended
     case 7: self = .leftInPlace
+    case 8: self = .outOfBounds
     default: throw .unknownValue(what: "saga compensation response kind", value: UInt64(kind))
     }
   }

@@ -7,6 +7,14 @@ package enum SagaRequest: Hashable, Sendable {
   case start(SagaPlan)
   case command(SagaRecord.OperatorCommand)
 
+  /// The version that the coordinator must have applied before this request is proposed to it.
+  package var requiredVersion: ClusterVersion {
+    guard case .start(let plan) = self, plan.steps.contains(where: \.isExtended) else {
+      return .first
+    }
+    return .fourth
+  }
+
   /// Encoding: u8 kind. A start continues with the u64 creation time, the title (short string), a
   /// u8 step count and the steps. An operator command continues with its u8 value.
   package var encoded: Bytes {
@@ -88,8 +96,33 @@ package struct SagaPlan: Hashable, Sendable {
     let pivot = steps.firstIndex { $0.role == .pivot }
     for (at, step) in steps.enumerated() {
       if let problem = problem(with: step, at, pivot: pivot) { return (at, problem) }
+      if step.isExtended, let problem = conditionProblem(at) { return (at, problem) }
     }
     return nil
+  }
+
+  private func conditionProblem(_ at: Int) -> String? {
+    let step = steps[at]
+    if step.isAP { return "is in an ap keyspace, so it cannot have a condition or a time to live" }
+    if step.timeToLiveMilliseconds != 0, step.isCheck || step.mutation.kind != .put {
+      return "has a time to live but is not a put"
+    }
+    if step.role == .retriable, step.isCheck || step.condition != .always {
+      return "has a condition but comes after the pivot"
+    }
+    guard case .ifVersion = step.condition, !SagaConditionFault.versionOfUnlockedKey.isPlanted
+    else { return nil }
+    if steps[..<at].contains(where: { $0.isSameKey(as: step) }) {
+      return "has 'if_version' but is not the first step on its key; move the condition there"
+    }
+    // Only a default compensation under a lock keeps the version for the saga's next run.
+    let claims = steps.filter { $0.isSameKey(as: step) && $0.takesIntent }
+    let reason = "has 'if_version', but a compensation would change the version before a restart"
+    if let first = claims.first, !first.takesLock {
+      return "\(reason); add \"lock\": true to step '\(first.name)'"
+    }
+    return claims.first { $0.compensation != .inverse }
+      .map { "\(reason); remove 'compensate' from step '\($0.name)'" }
   }
 
   private func problem(with step: SagaOperation, _ at: Int, pivot: Int?) -> String? {
@@ -128,10 +161,13 @@ package struct SagaPlan: Hashable, Sendable {
     case .pivot: return pivot == at ? nil : "is a second pivot; a saga can have only one"
     case .retriable:
       guard let pivot, pivot < at else { return "is marked as retriable but is not after a pivot" }
-      guard !steps[..<pivot].contains(where: { $0.isSameKey(as: step) }) else { return nil }
+      let isClaimed = steps[..<pivot].contains {
+        $0.isSameKey(as: step) && ($0.takesIntent || SagaConditionFault.checkClaimsKey.isPlanted)
+      }
+      guard !isClaimed else { return nil }
       return
         "is not allowed after the pivot: another saga could block it by holding its key. After "
-        + "the pivot, use only keys that a step before the pivot has changed"
+        + "the pivot, use only keys that a step before the pivot has changed or locked"
     }
   }
 }

@@ -92,6 +92,11 @@ extension Record? {
 /// - u64 `originBefore`, `baseBefore`, `origin` and `base`
 /// - the key's record before the step, and the step's result if the state has one
 extension SagaRow {
+  /// The version that a group needs in order to store the encoded row.
+  package static func requiredVersion(of stored: Bytes) -> ClusterVersion {
+    stored.hasPrefix(Bytes([7])) ? .fourth : .second
+  }
+
   package func encode(into writer: inout ByteWriter) {
     let result: CommandResult?
     switch state {
@@ -99,7 +104,7 @@ extension SagaRow {
       writer.append(UInt8(1))
       result = answer
     case .undone(let answer):
-      writer.append(UInt8(isLeftInPlace ? 6 : 2))
+      writer.append(UInt8(isOutOfBounds ? 7 : isLeftInPlace ? 6 : 2))
       result = answer
     case .refused(let answer):
       writer.append(UInt8(3))
@@ -129,9 +134,10 @@ extension SagaRow {
     before = try Record?(from: &reader)
     switch kind {
     case 1: state = .applied(try CommandResult(from: &reader))
-    case 2, 6:
+    case 2, 6, 7:
       state = .undone(try CommandResult(from: &reader))
       isLeftInPlace = kind == 6
+      isOutOfBounds = kind == 7
     case 3: state = .refused(try CommandResult(from: &reader))
     case 4: state = .died
     case 5: state = .cancelled

@@ -109,6 +109,12 @@ package struct SagaKey: Hashable, Sendable {
         reservation = Reservation(
           age: step.age, saga: step.saga, isShared: version >= .second && step.operation.isShared)
       }
+      // A slot that a later addition has reserved in an earlier run does not admit a check.
+      if step.operation.isCheck, reservation?.saga == step.saga,
+        !SagaConditionFault.checkKeepsSharedReservation.isPlanted
+      {
+        reservation?.isShared = false
+      }
       return false
     }
     guard let reservation, intent(of: step.run) == nil, reservation.saga != step.saga else {
@@ -117,9 +123,9 @@ package struct SagaKey: Hashable, Sendable {
     return step.age < reservation.age || reservation.isShared && step.operation.isShared
   }
 
-  /// Returns whether the key has room for the step's write intent. A pivot takes no intent.
+  /// Returns whether the key has room for the step's write intent.
   private func hasSlot(for step: SagaStep, _ limits: ReplicaLimits) -> Bool {
-    guard step.operation.role == .compensatable, intent(of: step.run) == nil else { return true }
+    guard step.operation.takesIntent, intent(of: step.run) == nil else { return true }
     let capacity = 2 * limits.sagaIntentsPerKey
     if reservation?.saga == step.saga { return intents.count < capacity }
     if step.number == 0 { return intents.count < limits.sagaIntentsPerKey }
@@ -139,12 +145,17 @@ package struct SagaKey: Hashable, Sendable {
 
   /// Records that the step took effect in the log entry at `index`.
   mutating func stepApplied(_ step: SagaStep, at index: LogIndex, _ version: ClusterVersion) {
+    if !step.operation.isCheck || SagaConditionFault.checkRecordsWrite.isPlanted {
+      note(index, isAddition: step.operation.isAddition)
+    }
+    // A check without a write intent keeps the reservation for the saga's later steps and runs.
+    if step.operation.isCheck, !step.operation.takesIntent { return }
     // A saga that adds to the key and locks it in a later step keeps its reservation until that
     // step. Otherwise younger sagas could add to the key in between, in every run.
     let isStillNeeded =
       version >= .second && step.operation.isShared && reservation?.isShared == false
     if reservation?.saga == step.saga, !isStillNeeded { reservation = nil }
-    if step.operation.role == .compensatable {
+    if step.operation.takesIntent {
       let at = intents.firstIndex { $0.run == step.run } ?? intents.endIndex
       if at == intents.endIndex {
         intents.append(WriteIntent(run: step.run, saga: step.saga, isShared: true, isLock: false))
@@ -153,7 +164,6 @@ package struct SagaKey: Hashable, Sendable {
       if step.operation.takesLock { intents[at].isLock = true }
       intents.sort { $0.run < $1.run }
     }
-    note(index, isAddition: step.operation.isAddition)
   }
 
   /// Removes the write intent of a saga attempt that has ended. If `isFinal`, the saga will not
@@ -167,16 +177,24 @@ package struct SagaKey: Hashable, Sendable {
   }
 
   /// Returns whether `end` is all that the release of the run's write intent requires, so that the
-  /// record need not be read. `row` belongs to the run's first step on the key.
+  /// record need not be read. `row` belongs to `first`, the run's first step on the key.
   ///
   /// A lock's release publishes the pending value. The release of the last intent also puts the
   /// record back into the deadline index, unless the record is known to have no deadline.
-  package func canReleaseWithoutRecord(_ run: SagaRun, _ row: SagaRow?) -> Bool {
+  package func canReleaseWithoutRecord(_ run: SagaRun, first: SagaOperation, _ row: SagaRow?)
+    -> Bool
+  {
     guard intent(of: run) != nil, lock == nil || SagaFault.ownLockNotPublished.isPlanted else {
       return false
     }
     if intents.count > 1 { return true }
     guard let row, case .applied = row.state, !row.isClosed else { return false }
+    // A check saves no record, and the saved record of a put lacks the put's own deadline.
+    if first.isCheck || first.timeToLiveMilliseconds != 0,
+      !SagaConditionFault.expiringKeyReleasedUnread.isPlanted
+    {
+      return false
+    }
     if let before = row.before, before.deadline != 0 { return false }
     return origin == row.origin && lifetimeIndex == .zero
   }

@@ -38,8 +38,9 @@ package struct SagaParticipant: Sendable {
   // MARK: Steps
 
   /// - Parameter retainedBytes: The size of all saved and pending values in the group.
+  /// - Parameter elapsedMilliseconds: The entry's elapsed time, from which a time to live counts.
   package mutating func step(
-    _ step: SagaStep, _ limits: ReplicaLimits, retainedBytes: Int
+    _ step: SagaStep, _ limits: ReplicaLimits, retainedBytes: Int, elapsedMilliseconds: UInt64 = 0
   ) -> SagaStepResponse {
     if let row, !isReopened(row, by: step),
       !(row.isClosed && SagaFault.rowRemovedEarly.isPlanted)
@@ -49,8 +50,7 @@ package struct SagaParticipant: Sendable {
     // The memory limit applies only to new compensatable steps. Sagas past their pivot must be able
     // to finish, or the memory would never be released.
     let isOverLimit =
-      retainedBytes >= SagaLimits.savedValueBytes && step.operation.role == .compensatable
-      && row == nil
+      retainedBytes >= SagaLimits.savedValueBytes && step.operation.takesIntent && row == nil
     if version == .first, isOverLimit { return .busy }
     guard !isDropped else { return refuse(step, .keyspaceDropped) }
     if version == .first || SagaFault.fullKeyWaits.isPlanted, key.isFull(for: step, limits) {
@@ -67,11 +67,11 @@ package struct SagaParticipant: Sendable {
     guard (record?.value.count ?? 0) <= Limits.sagaValueBytes else {
       return refuse(step, .sagaRefused(.recordTooLarge))
     }
-    let effect = step.operation.mutation.effect(on: record, at: index)
+    let effect = effect(of: step.operation)
     guard case .effective = effect.result.conclusion else { return refuse(step, effect.result) }
     if isOverLimit, !fitsReserve(step, effect.change, used: retainedBytes) { return conflict(step) }
     var row = SagaRow(.applied(effect.result), attempt: step.attempt)
-    if step.operation.role == .compensatable {
+    if step.operation.role == .compensatable, !step.operation.isCheck {
       row.before = record
       if let record { row.before?.value = record.value.detached() }
     }
@@ -82,8 +82,24 @@ package struct SagaParticipant: Sendable {
     row.base = key.base
     self.row = row
     change(effect.change, by: step.operation.mutation)
+    if step.operation.timeToLiveMilliseconds != 0 {
+      record?.deadline = ExpiryDeadline(
+        milliseconds: step.operation.timeToLiveMilliseconds, after: elapsedMilliseconds)
+    }
     updateVisibility()
     return .applied(effect.result)
+  }
+
+  private func effect(
+    of operation: SagaOperation
+  ) -> (change: MutationEffect.Change, result: CommandResult) {
+    let current = record?.version ?? .zero
+    guard operation.condition.holds(for: record) else {
+      return (.none, .conditionFailed(current: current))
+    }
+    if operation.isCheck { return (.none, .written(version: current)) }
+    let effect = operation.mutation.effect(on: record, at: index)
+    return (effect.change, effect.result)
   }
 
   /// Returns whether `step` is a new attempt at a step that was rejected, so that it must be
@@ -153,8 +169,10 @@ package struct SagaParticipant: Sendable {
     case .undone where !SagaFault.undoneTwice.isPlanted: return Self.response(toUndone: row)
     case .applied where row.isClosed: return .closed
     case .applied(let result), .undone(let result):
-      if !isDropped {
+      if !isDropped, !operation.isCheck {
+        let replaced = record
         if let refusal = undo(operation, &row) { return .stuck(refusal) }
+        row.isOutOfBounds = hasBrokenBounds(of: operation, row, replacing: replaced)
         updateVisibility()
       }
       row.state = .undone(result)
@@ -166,7 +184,20 @@ package struct SagaParticipant: Sendable {
   }
 
   private static func response(toUndone row: SagaRow) -> SagaUndoResponse {
-    row.isLeftInPlace ? .leftInPlace : .undone
+    row.isOutOfBounds ? .outOfBounds : row.isLeftInPlace ? .leftInPlace : .undone
+  }
+
+  /// Returns whether the compensation that was just executed moved a counter beyond a bound of its
+  /// step, or further beyond it. A return to the value from before the step does not count.
+  private func hasBrokenBounds(
+    of operation: SagaOperation, _ row: SagaRow, replacing replaced: Record?
+  ) -> Bool {
+    guard version >= .fourth || SagaConditionFault.boundsCheckedOnReplay.isPlanted,
+      case .add(let add) = operation.mutation, let record, record.value != row.before?.value,
+      let new = DecimalText.parse(record.value)
+    else { return false }
+    let old = replaced.flatMap { DecimalText.parse($0.value) } ?? 0
+    return new < min(old, add.minimum) || new > max(old, add.maximum)
   }
 
   /// Executes the compensation. Returns the rejection if it fails, or `nil` on success.

@@ -399,7 +399,9 @@ extension Client {
   private func submit(
     _ request: SagaRequest, of id: String, _ options: Options
   ) async -> Outcome {
-    await perform(.mutate(key: Bytes(id), .put(value: request.encoded)), Self.core(options))
+    var core = Self.core(options)
+    core.valueVersion = request.requiredVersion
+    return await perform(.mutate(key: Bytes(id), .put(value: request.encoded)), core)
   }
 
   private static func check(_ outcome: Outcome) throws(KVError) {

@@ -43,6 +43,9 @@ extension Saga {
     /// Whether this is an `undone` event whose compensation changed nothing, because the record had
     /// been written since the step.
     public var isLeftInPlace: Bool
+    /// Whether this is an `undone` event whose compensation took the counter beyond the step's
+    /// bounds.
+    public var isOutOfBounds = false
 
     /// Creates an event, for example in a test double.
     public init(kind: Kind, step: String?, milliseconds: UInt64 = 0, isLeftInPlace: Bool = false) {
@@ -60,7 +63,7 @@ extension Saga {
         case .died: .displaced
         case .timedOut: .timedOut
         case .aborted: .aborted
-        case .undone, .leftInPlace: .undone
+        case .undone, .leftInPlace, .outOfBounds: .undone
         case .stuck: .stuck
         case .retried: .retried
         case .retryRequested: .ordered
@@ -72,6 +75,7 @@ extension Saga {
       step = isOfStep ? names[event.step] : nil
       milliseconds = event.milliseconds
       isLeftInPlace = event.kind == .leftInPlace
+      isOutOfBounds = event.kind == .outOfBounds
     }
   }
 }

@@ -32,7 +32,8 @@ public struct Saga: Hashable, Sendable {
 
   /// The result of a step that has taken effect.
   public enum Answer: Hashable, Sendable {
-    /// The result of a put, or of a delete in an ap keyspace: the record's version.
+    /// The result of a put, a check, or a delete in an ap keyspace: the record's version. It is 0
+    /// for a check that found no record.
     case written(version: UInt64)
     /// The result of an add: the new value of the counter.
     case added(sum: Int64, version: UInt64)
@@ -78,6 +79,9 @@ public struct Saga: Hashable, Sendable {
     /// since. The later write may have built on the step's effect. This stays `true` if the saga
     /// restarts, so a completed saga may have applied the step more than once.
     public var isLeftInPlace: Bool
+    /// Whether a compensation of the step took the counter beyond the step's bounds, for example
+    /// because a credit had already been spent. This stays `true` if the saga restarts.
+    public var isOutOfBounds = false
 
     /// Creates a step, for example in a test double.
     public init(
@@ -157,10 +161,12 @@ public struct Saga: Hashable, Sendable {
       let operation = record.operations[at]
       let answer = record.results[at].flatMap { Answer($0) }
       let last = events.last { $0.step == operation.name }
-      return Step(
+      var step = Step(
         name: operation.name, key: operation.key.array,
         state: last?.kind.stepState ?? (answer == nil ? .open : .done), answer: answer,
         isLeftInPlace: record.isLeftInPlace(at))
+      step.isOutOfBounds = record.isOutOfBounds(at)
+      return step
     }
   }
 }
@@ -207,7 +213,22 @@ private struct SagaReason {
   }
 
   private func refused(_ step: Int, _ refusal: CommandResult) -> String {
-    "step '\(name(step))' was refused: \(describe(refusal, of: step))"
+    let reason = unmetCondition(refusal, of: step) ?? describe(refusal, of: step)
+    return "step '\(name(step))' was refused: \(reason)"
+  }
+
+  private func unmetCondition(_ refusal: CommandResult, of step: Int) -> String? {
+    guard case .conditionFailed(let current) = refusal, step < record.operations.count else {
+      return nil
+    }
+    switch record.operations[step].condition {
+    case .ifPresent where current == .zero, .ifVersion where current == .zero:
+      return "the record does not exist"
+    case .ifAbsent where current != .zero: return "the record already exists"
+    case .ifVersion(let expected) where expected != current:
+      return "the record has version \(current.rawValue) instead of \(expected.rawValue)"
+    default: return nil
+    }
   }
 
   private func name(_ step: Int) -> String {

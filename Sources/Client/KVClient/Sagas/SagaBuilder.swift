@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVClientCore
 internal import KVSaga
 
 /// Builds a saga in code, as an alternative to a JSON definition.
@@ -29,14 +30,17 @@ public struct SagaBuilder: Sendable {
   ///   - key: The key to write.
   ///   - value: The value, which may interpolate the results of earlier steps.
   ///   - ifAbsent: Whether the step is refused if the key already exists.
+  ///   - timeToLive: The time from the step until the value expires, or `nil` for no expiry.
   ///   - options: The step's keyspace, lock, retry and compensation settings.
   /// - Returns: A reference through which later steps can use this step's `version`.
   @discardableResult
   public mutating func put(
-    _ key: String, _ value: SagaText, ifAbsent: Bool = false,
+    _ key: String, _ value: SagaText, ifAbsent: Bool = false, timeToLive: Duration? = nil,
     as options: SagaStepOptions = SagaStepOptions()
   ) -> SagaStepReference {
-    append("put", key, .put(value: SagaTemplate(parts: value.parts), ifAbsent: ifAbsent), options)
+    append(
+      "put", key, .put(value: SagaTemplate(parts: value.parts), ifAbsent: ifAbsent), options,
+      timeToLive)
   }
 
   /// Adds a step that sets the value of a key if the key currently has an expected value.
@@ -45,16 +49,18 @@ public struct SagaBuilder: Sendable {
   ///   - key: The key to write.
   ///   - expected: The value that the key must have. Otherwise the step is refused.
   ///   - value: The new value, which may interpolate the results of earlier steps.
+  ///   - timeToLive: The time from the step until the value expires, or `nil` for no expiry.
   ///   - options: The step's keyspace, lock, retry and compensation settings.
   /// - Returns: A reference through which later steps can use this step's `version`.
   @discardableResult
   public mutating func compareAndSet(
-    _ key: String, expected: String, _ value: SagaText,
+    _ key: String, expected: String, _ value: SagaText, timeToLive: Duration? = nil,
     as options: SagaStepOptions = SagaStepOptions()
   ) -> SagaStepReference {
     let expected = SagaTemplate(parts: [.text(expected)])
     return append(
-      "cas", key, .cas(expected: expected, value: SagaTemplate(parts: value.parts)), options)
+      "cas", key, .cas(expected: expected, value: SagaTemplate(parts: value.parts)), options,
+      timeToLive)
   }
 
   /// Adds a step that increments or decrements a counter.
@@ -104,8 +110,27 @@ public struct SagaBuilder: Sendable {
     append("delete", key, .delete, options)
   }
 
+  /// Adds a step that changes nothing, and is refused unless a record meets a condition.
+  ///
+  /// - Parameters:
+  ///   - key: The key to check.
+  ///   - condition: The condition, which replaces the one in `options`.
+  ///   - options: The step's settings. With `lock: true`, other clients cannot change the record
+  ///     until the saga ends.
+  /// - Returns: A reference through which later steps can use the record's `version`.
+  @discardableResult
+  public mutating func check(
+    _ key: String, _ condition: SagaStepOptions.Condition,
+    as options: SagaStepOptions = SagaStepOptions()
+  ) -> SagaStepReference {
+    var options = options
+    options.condition = condition
+    return append("check", key, .check, options)
+  }
+
   private mutating func append(
-    _ what: String, _ key: String, _ action: SagaDefinition.Action, _ options: SagaStepOptions
+    _ what: String, _ key: String, _ action: SagaDefinition.Action, _ options: SagaStepOptions,
+    _ timeToLive: Duration? = nil
   ) -> SagaStepReference {
     let name = options.name ?? "\(definition.steps.count + 1)-\(what)"
     let mutation = SagaDefinition.Mutation(
@@ -116,7 +141,11 @@ public struct SagaBuilder: Sendable {
     step.timeoutMilliseconds = options.timeout.map { Self.milliseconds($0) }
     step.retries = Int64(options.retries)
     step.retryMilliseconds = options.retryPause.map { Self.milliseconds($0) }
-    step.compensation = options.compensation?.action
+    step.compensation = options.compensation?.action(within: options.compensationBounds)
+    step.condition = options.condition?.precondition
+    step.timeToLiveMilliseconds = timeToLive.map {
+      Int64(clamping: TimeAmount($0).millisecondsRoundedUp)
+    }
     if options.namedKeyspace == nil { stepsWithoutKeyspace.append(definition.steps.count) }
     definition.steps.append(step)
     return SagaStepReference(name: name)
@@ -149,13 +178,33 @@ public struct SagaStepOptions: Hashable, Sendable {
     /// Appends this text to the value.
     case append(String)
 
-    fileprivate var action: SagaDefinition.Action {
+    fileprivate func action(within bounds: ClosedRange<Int64>) -> SagaDefinition.Action {
       func text(_ text: String) -> SagaTemplate { SagaTemplate(parts: [.text(text)]) }
       return switch self {
       case .put(let value): .put(value: text(value), ifAbsent: false)
       case .delete: .delete
-      case .add(let delta): .add(delta: text("\(delta)"), minimum: .min, maximum: .max)
+      case .add(let delta):
+        .add(delta: text("\(delta)"), minimum: bounds.lowerBound, maximum: bounds.upperBound)
       case .append(let suffix): .append(text(suffix))
+      }
+    }
+  }
+
+  /// A condition that a step's record must meet.
+  public enum Condition: Hashable, Sendable {
+    /// The record exists.
+    case present
+    /// The record does not exist.
+    case absent
+    /// The record has this version. Only a saga's first step on a key can have this condition.
+    /// Writes of that key before the pivot then need a lock and the default compensation.
+    case version(UInt64)
+
+    fileprivate var precondition: SagaDefinition.Precondition {
+      switch self {
+      case .present: .present
+      case .absent: .absent
+      case .version(let version): .version(SagaTemplate(parts: [.text("\(version)")]))
       }
     }
   }
@@ -186,6 +235,12 @@ public struct SagaStepOptions: Hashable, Sendable {
   public var retryPause: Duration?
   /// How to compensate the step. `nil` means the inverse of the step.
   public var compensation: Compensation?
+  /// The range in which the sum of a custom `add` compensation must lie. Otherwise the compensation
+  /// is refused, and the saga is stuck. Other compensations ignore it.
+  public var compensationBounds: ClosedRange<Int64>
+  /// The step is refused unless its record meets this condition. Steps after the pivot cannot have
+  /// one.
+  public var condition: Condition?
 
   /// Creates the settings of a saga step.
   ///
@@ -199,10 +254,13 @@ public struct SagaStepOptions: Hashable, Sendable {
   ///   - retries: The number of times that the step is retried if it is refused.
   ///   - retryPause: The delay before the first retry. `nil` means 100 milliseconds.
   ///   - compensation: A custom compensation, or `nil` for the inverse of the step.
+  ///   - compensationBounds: The range in which the sum of a custom `add` compensation must lie.
+  ///   - condition: A condition that the step's record must meet.
   public init(
     keyspace: String? = nil, name: String? = nil, lock: Bool = false, pivot: Bool = false,
     timeout: Duration? = nil, retries: Int = 0, retryPause: Duration? = nil,
-    compensation: Compensation? = nil
+    compensation: Compensation? = nil,
+    compensationBounds: ClosedRange<Int64> = Int64.min...Int64.max, condition: Condition? = nil
   ) {
     namedKeyspace = keyspace
     self.name = name
@@ -212,6 +270,8 @@ public struct SagaStepOptions: Hashable, Sendable {
     self.retries = retries
     self.retryPause = retryPause
     self.compensation = compensation
+    self.compensationBounds = compensationBounds
+    self.condition = condition
   }
 }
 

@@ -389,7 +389,7 @@ struct Call: Sendable {
       .third
     case .meta(.setSloppy): .fourth
     case .meta(.createKeyspace(_, _, let settings)) where settings.isSloppy: .fourth
-    default: lifetime == nil ? .first : .second
+    default: lifetime == nil ? options.valueVersion : .second
     }
   }
 

@@ -130,6 +130,8 @@ enum Components {
   ]
 
   private static let mutation = Schema.named("SagaOperation")
+  private static let warnings = Schema.array(.string)
+    .described("In the response to a start, the empty inputs that are part of a key.")
 
   private static let sagas: Schema.Fields = [
     "SagaStart": .object(
@@ -146,7 +148,7 @@ enum Components {
       ["name": .key],
       optional: [
         "put": mutation, "cas": mutation, "append": mutation, "delete": mutation, "add": mutation,
-        "lock": .boolean, "pivot": .boolean, "timeout_ms": integer,
+        "check": mutation, "lock": .boolean, "pivot": .boolean, "timeout_ms": integer,
         "retry": .object(["times": integer], optional: ["pause_ms": integer]),
         "compensate": .object(
           [:],
@@ -156,15 +158,18 @@ enum Components {
           ]
         ).withOneField,
       ]
-    ).described("It has exactly one of put, cas, append, delete and add."),
+    ).described("It has exactly one of put, cas, append, delete, add and check."),
     "SagaOperation": .object(
       [:],
       optional: [
         "keyspace": .string, "key": scalar, "value": scalar, "expected": scalar, "delta": scalar,
-        "if_absent": .boolean, "minimum": integer, "maximum": integer,
+        "if_absent": .boolean, "if_present": .boolean, "if_version": scalar, "minimum": integer,
+        "maximum": integer, "ttl_ms": integer.described("The time to live of a put or cas."),
       ]
-    ).described("A step's operation has keyspace and key. A compensation has neither."),
-    "SagaID": .object(["id": .string], optional: ["existed": .boolean]),
+    ).described(
+      "A step's operation has keyspace and key. A compensation has neither, and cannot have "
+        + "if_present, if_version or ttl_ms."),
+    "SagaID": .object(["id": .string], optional: ["existed": .boolean, "warnings": warnings]),
     "Saga": .object(
       [
         "id": .string, "name": .string,
@@ -173,8 +178,13 @@ enum Components {
         ]),
         "runs": integer, "started_ms": integer,
         "steps": .array(
-          .object(["name": .string, "state": .string], optional: ["left_in_place": .boolean])),
-      ], optional: ["reason": .string, "ended_ms": integer, "existed": .boolean]),
+          .object(
+            ["name": .string, "state": .string],
+            optional: ["left_in_place": .boolean, "out_of_bounds": .boolean])),
+      ],
+      optional: [
+        "reason": .string, "ended_ms": integer, "existed": .boolean, "warnings": warnings,
+      ]),
     "SagaPage": .object(["sagas": .array(.named("Saga")), "next": next]),
   ]
 

@@ -5,6 +5,7 @@ internal import KVCommand
 internal import KVCommandLine
 internal import KVFrontEnd
 internal import KVHTTP
+internal import KVSaga
 internal import KVWire
 
 /// Starts, reads and repairs sagas.
@@ -30,20 +31,20 @@ enum SagaRoutes {
   ) { call in
     let wait = try call.wait()
     let options = try call.options()
-    let (id, existed) = try await ParserExecutor.run(bodyBytes: call.body.count) {
+    let (id, existed, warnings) = try await ParserExecutor.run(bodyBytes: call.body.count) {
       try await begin(call, options)
     }
     let pending = HTTPResponse(
-      status: 202, json: .object(["id": .text(id), "existed": .bool(existed)]))
+      status: 202, json: .object(["id": .text(id), "existed": .bool(existed)]).adding(warnings))
     guard wait > .zero else { return pending }
     return try await call.frontEnd.untilStop {
       let saga = await end(of: id, within: wait, call.client, options)
-      return saga.map { HTTPResponse(json: $0.json(existed: existed)) } ?? pending
+      return saga.map { HTTPResponse(json: $0.json(existed: existed).adding(warnings)) } ?? pending
     }
   }
 
   private static func begin(_ call: Call, _ options: Options) async throws -> (
-    String, existed: Bool
+    String, existed: Bool, warnings: [String]
   ) {
     try Task.checkCancellation()
     let fields = try JSONBody.fields(
@@ -62,12 +63,13 @@ enum SagaRoutes {
       default: throw Problem.invalid("inputs.\(member.name): expected a string or an integer")
       }
     }
+    let text = definition.line
     var submission: SagaSubmission?
     do {
       let id = try await call.client.startSaga(
-        definition.line, inputs: inputs, id: try sagaID(.idempotencyKey, call), options: options
+        text, inputs: inputs, id: try sagaID(.idempotencyKey, call), options: options
       ) { submission = $0 }
-      return (id, submission?.existed == true)
+      return (id, submission?.existed == true, SagaDefinition.warnings(about: text, inputs: inputs))
     } catch {
       var problem = Problem(error)
       problem.saga = submission
@@ -143,5 +145,12 @@ enum SagaRoutes {
     try call.arguments.value(parameter, expected: "1 to \(Limits.sagaIDBytes) bytes of text") {
       (1...Limits.sagaIDBytes).contains($0.utf8.count) ? $0 : nil
     }
+  }
+}
+
+extension JSON {
+  fileprivate func adding(_ warnings: [String]) -> JSON {
+    guard !warnings.isEmpty, case .object(let members) = self else { return self }
+    return .object(members + [Member("warnings", .array(warnings.map { .text($0) }))])
   }
 }

@@ -102,12 +102,12 @@ enum RestoreRoute {
     }
     var writer = ByteWriter()
     Command(session: .none, body: .restore(entry)).encode(into: &writer)
-    // No row needs more than the third version, so only an older cluster must look at them.
+    // No row needs more than the fourth version, so only an older cluster must look at them.
     var version = max(map.version, entry.requiredVersion)
-    if version < .third, case .rows(let encoded) = entry.step,
+    if version < .fourth, case .rows(let encoded) = entry.step,
       let page = try? BackupPage(decoding: encoded)
     {
-      version = RestoredRows.requiredVersion(of: page)
+      version = max(version, RestoredRows.requiredVersion(of: page))
     }
     let raised: [KeyspaceDescriptor] =
       switch entry.step {

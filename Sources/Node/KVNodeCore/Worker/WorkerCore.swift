@@ -139,6 +139,7 @@ struct WorkerCore: Sendable {
       var version = ClusterVersion.first
       if arrival.operation == .admin, request.method == .backup { version = .second }
       if arrival.operation == .transaction { version = cpRequest.transactionVersion }
+      if arrival.operation == .saga { version = SagaValidation.requiredVersion(of: request) }
       let successor = isShuttingDown ? cp.leader(of: group) : nil
       if let failure = router.refusal(
         of: group, request, successor: successor, isShuttingDown: isShuttingDown)

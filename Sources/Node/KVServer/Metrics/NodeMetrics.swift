@@ -200,6 +200,9 @@ struct NodeMetrics: Sendable {
     writer.sample(cp.completedSagas, [("outcome", "completed")])
     writer.sample(cp.compensatedSagas, [("outcome", "compensated")])
     writer.sample(cp.resolvedSagas, [("outcome", "resolved")])
+    writer.single(
+      "sagas_out_of_bounds_total", .counter,
+      "Ended sagas in which a compensation broke the bounds of its step.", cp.outOfBoundsSagas)
   }
 
   private func writeMoves(to writer: inout MetricsWriter) {

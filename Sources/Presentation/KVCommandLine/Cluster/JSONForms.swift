@@ -44,8 +44,13 @@ extension KeyspaceDescriptor {
 }
 
 extension Saga {
-  /// The JSON field of a step or an event whose compensation changed nothing.
-  package static var leftInPlaceMember: JSON.Member { .init("left_in_place", .bool(true)) }
+  /// The JSON fields of a step or an event whose compensation needs attention.
+  package static func marks(isLeftInPlace: Bool, isOutOfBounds: Bool) -> [JSON.Member] {
+    var members: [JSON.Member] = []
+    if isLeftInPlace { members.append(.init("left_in_place", .bool(true))) }
+    if isOutOfBounds { members.append(.init("out_of_bounds", .bool(true))) }
+    return members
+  }
 
   /// - Parameter existed: In the response to a start, whether the saga already existed.
   package func json(existed: Bool? = nil) -> JSON {
@@ -59,7 +64,7 @@ extension Saga {
     let steps = steps.map {
       JSON.object(
         [.init("name", .text($0.name)), .init("state", .text($0.state.rawValue))]
-          + ($0.isLeftInPlace ? [Self.leftInPlaceMember] : []))
+          + Self.marks(isLeftInPlace: $0.isLeftInPlace, isOutOfBounds: $0.isOutOfBounds))
     }
     members.append(.init("steps", .array(steps)))
     if let existed { members.append(.init("existed", .bool(existed))) }

@@ -181,7 +181,8 @@ struct BatchApplier {
       state.progress.elapsedMilliseconds = elapsed
       if isOfSaga {
         state.sagas.advance(
-          to: SagaTime(wallMilliseconds: entry.wallMilliseconds, elapsedMilliseconds: elapsed))
+          to: SagaTime(wallMilliseconds: entry.wallMilliseconds, elapsedMilliseconds: elapsed),
+          version: state.progress.version)
       }
     }
     state.progress.index = entry.index

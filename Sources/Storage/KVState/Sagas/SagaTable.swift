@@ -116,9 +116,12 @@ struct SagaTable {
         run: run, saga: message.saga, age: age, number: number, operation: message.operation,
         attempt: attempt)
       let retained = pendingBytes + steps.savedValueBytes
+      let elapsed = coordinator.time?.elapsedMilliseconds ?? 0
       body = .step(
         attempt: attempt,
-        hasEnded ? .ended : participant.step(step, limits, retainedBytes: retained))
+        hasEnded
+          ? .ended
+          : participant.step(step, limits, retainedBytes: retained, elapsedMilliseconds: elapsed))
     case .compensate:
       body = .undo(hasEnded ? .ended : participant.compensate(message.operation))
     case .close: body = .undo(hasEnded ? .ended : participant.close())
@@ -179,7 +182,10 @@ struct SagaTable {
 
   // MARK: Coordinator
 
-  mutating func advance(to time: SagaTime) { coordinator.time = time }
+  mutating func advance(to time: SagaTime, version: ClusterVersion) {
+    coordinator.time = time
+    coordinator.version = version
+  }
 
   /// Executes a client's request to start a saga, or an operator command for a saga.
   mutating func request(
@@ -254,8 +260,11 @@ struct SagaTable {
     let isFinal = ending.outcome != nil
     var responses: [SagaResponse] = []
     for number in ending.keys {
-      let target = KeyName(record.operations[number].keyspace, record.operations[number].key)
-      guard var key = keys[target], key.canReleaseWithoutRecord(run, steps.row(run, number)) else {
+      let first = record.operations[number]
+      let target = KeyName(first.keyspace, first.key)
+      guard var key = keys[target],
+        key.canReleaseWithoutRecord(run, first: first, steps.row(run, number))
+      else {
         continue
       }
       key.end(run, of: record.id, isFinal: isFinal)

@@ -79,7 +79,12 @@ extension BackupPage.Row {
 
   /// The version that a restore of the row needs, because an older build would misread it.
   package var requiredVersion: ClusterVersion {
-    switch deadlineRow?.queue.kind ?? DeadlineRow.Kind(of: keyspace) {
+    if isSagaRow, let stored = try? RecordFormat.decode(value).value {
+      if keyspace == .sagas { return SagaRecord.requiredVersion(of: stored) }
+      let isStep = key.hasPrefix(Bytes([SagaRowName.Kind.step.rawValue]))
+      if isStep { return SagaRow.requiredVersion(of: stored) }
+    }
+    return switch deadlineRow?.queue.kind ?? DeadlineRow.Kind(of: keyspace) {
     case .idempotencyKey, .historyLease, .redisRow: .third
     case .lease, .record: .second
     }

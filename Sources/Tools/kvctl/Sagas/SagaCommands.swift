@@ -79,7 +79,8 @@ enum SagaCommands {
     guard context.form != .json else { return .ok }
     var table = Table([.elastic("STEP"), .elastic("KEY"), .left("STATE")])
     for step in saga.steps {
-      let state = step.state.rawValue + (step.isLeftInPlace ? " (left in place)" : "")
+      var state = step.state.rawValue + (step.isLeftInPlace ? " (left in place)" : "")
+      if step.isOutOfBounds { state += " (out of bounds)" }
       table.add([step.name, context.cell(Bytes(step.key)), state])
     }
     Console.out(table.text())
@@ -186,7 +187,7 @@ enum SagaCommands {
       let keyspace = map.keyspaces.first { $0.id == step.keyspace }
       let partition = keyspace?.partition(of: step.key, partitions: map.partitions)
       table.add([
-        step.name, step.mutation.name, keyspace?.name ?? "", context.cell(step.key),
+        step.name, actionText(step), keyspace?.name ?? "", context.cell(step.key),
         partition.map { "\($0.rawValue)" } ?? "",
         step.takesLock ? "yes" : "no", compensationText(step),
       ])
@@ -195,8 +196,21 @@ enum SagaCommands {
     return .ok
   }
 
+  private static func actionText(_ step: SagaOperation) -> String {
+    var text = step.isCheck ? "check" : step.mutation.name
+    switch step.condition {
+    case .ifPresent: text += " if present"
+    case .ifAbsent: text += " if absent"
+    case .ifVersion(let version): text += " if version \(version.rawValue)"
+    case .always, .ifValue: break
+    }
+    if step.timeToLiveMilliseconds != 0 { text += ", ttl \(step.timeToLiveMilliseconds) ms" }
+    return text
+  }
+
   private static func compensationText(_ step: SagaOperation) -> String {
     switch (step.role, step.compensation) {
+    case _ where step.isCheck: "none"
     case (.pivot, _): "none"
     case (.retriable, _): "none"
     case (_, .mutation(let mutation)): "custom \(mutation.name)"
@@ -251,7 +265,11 @@ enum SagaCommands {
         Console.reportError("kvctl", warning)
       }
     }
-    return (try Console.readText(context.positional(0) ?? "-"), inputs)
+    let text = try Console.readText(context.positional(0) ?? "-")
+    for warning in SagaDefinition.warnings(about: text, inputs: inputs) {
+      Console.reportError("kvctl", "warning: \(warning.escaped)")
+    }
+    return (text, inputs)
   }
 
   /// Prints the ID before the request is sent, because the saga may start even if kvctl gets no
@@ -330,12 +348,17 @@ enum SagaCommands {
     }
   }
 
-  /// The saga's reason, followed by the steps whose effects were left in place.
+  /// The saga's reason, followed by the steps whose compensations need attention.
   private static func details(_ saga: Saga) -> String? {
-    let names = saga.steps.filter(\.isLeftInPlace).map { "'\($0.name)'" }
-    guard !names.isEmpty else { return saga.reason }
-    let left = "left in place because of later writes: \(names.joined(separator: ", "))"
-    return saga.reason.map { "\($0); \(left)" } ?? left
+    func list(_ label: String, _ isMarked: (Saga.Step) -> Bool) -> String? {
+      let names = saga.steps.filter(isMarked).map { "'\($0.name)'" }
+      return names.isEmpty ? nil : "\(label): \(names.joined(separator: ", "))"
+    }
+    let parts = [
+      saga.reason, list("left in place because of later writes", \.isLeftInPlace),
+      list("out of bounds after compensation", \.isOutOfBounds),
+    ].compactMap(\.self)
+    return parts.isEmpty ? nil : parts.joined(separator: "; ")
   }
 
   private static func show(_ saga: Saga, existed: Bool? = nil, _ context: Context) {

@@ -38,16 +38,18 @@ struct SagaTimeline {
 
   static func json(_ saga: Saga) -> [JSON] {
     func line(
-      _ milliseconds: UInt64, _ step: String?, _ event: String, isLeftInPlace: Bool = false
+      _ milliseconds: UInt64, _ step: String?, _ event: String, marks: [JSON.Member] = []
     ) -> JSON {
       var members: [JSON.Member] = [.init("at_ms", .unsigned(milliseconds))]
       if let step { members.append(.init("step", .text(step))) }
       members.append(.init("event", .text(event)))
-      return .object(members + (isLeftInPlace ? [Saga.leftInPlaceMember] : []))
+      return .object(members + marks)
     }
     return [line(saga.startedMilliseconds, nil, "started")]
       + saga.events.map {
-        line($0.milliseconds, $0.step, $0.kind.rawValue, isLeftInPlace: $0.isLeftInPlace)
+        line(
+          $0.milliseconds, $0.step, $0.kind.rawValue,
+          marks: Saga.marks(isLeftInPlace: $0.isLeftInPlace, isOutOfBounds: $0.isOutOfBounds))
       }
       + (saga.endedMilliseconds.map { [line($0, nil, saga.state.rawValue)] } ?? [])
   }
@@ -66,6 +68,7 @@ struct SagaTimeline {
     case .timedOut: "timed out"
     case .aborted: "aborted by 'kvctl saga abort'"
     case .undone where event.isLeftInPlace: "left in place: the record was written since"
+    case .undone where event.isOutOfBounds: "compensated; the counter is out of bounds"
     case .undone: "compensated"
     case .stuck: "refused; needs an operator"
     case .retried: "refused; retrying"

@@ -20,7 +20,7 @@ import Testing
   }
 
   private static var setup: SagaPlan {
-    let steps = [("account/al", 100), ("stock/tea", 2)].map { key, value in
+    let steps = [("account/al", 100), ("account/bo", 0), ("stock/tea", 2)].map { key, value in
       SagaOperation(
         .default, Bytes(key), .add(delta: Int64(value), minimum: 0, maximum: 1000),
         role: .compensatable)
@@ -50,13 +50,17 @@ import Testing
       ("transfer", ["from": "al", "to": "bo", "amount": "300"], [:]),
       (
         "order", ["id": "7", "customer": "al", "item": "tea", "price": "30"],
-        ["account/al": "70", "order/7": "al buys tea; left: 1; paid", "stock/tea": "1"]
+        [
+          "account/al": "70", "account/bo": "0", "order/7": "al buys tea; left: 1; paid",
+          "stock/tea": "1",
+        ]
       ),
       ("order", ["id": "7", "customer": "al", "item": "tea", "price": "300"], [:]),
       (
         "signup", ["user": "al", "email": "a@b"],
         [
-          "account/al": "100", "count/users": "1", "email/a@b": "al", "stock/tea": "2",
+          "account/al": "100", "account/bo": "0", "count/users": "1", "email/a@b": "al",
+          "stock/tea": "2",
           "user/al": "a@b",
         ]
       ),
@@ -66,7 +70,7 @@ import Testing
   ) throws {
     let plan = try Self.plan(file, inputs)
     let calm = try Self.run(plan, powerLossAt: nil)
-    let undone = ["account/al": "100", "stock/tea": "2"]
+    let undone = ["account/al": "100", "account/bo": "0", "stock/tea": "2"]
     #expect(calm.records == (whole.isEmpty ? undone : whole))
     let entries = calm.counts.entriesApplied
     try #require(entries > 50)

@@ -23,7 +23,7 @@ import Testing
     for what in ["started", "died", "compensation", "fence", "left in place"] {
       #expect(total[what, default: 0] > 20, "\(what): \(total)")
     }
-    for what in ["retry", "skip", "resolve", "abort"] {
+    for what in ["retry", "skip", "resolve", "abort", "out of bounds"] {
       #expect(total[what, default: 0] > 0, "\(what): \(total)")
     }
   }

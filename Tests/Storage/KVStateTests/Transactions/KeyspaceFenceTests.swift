@@ -82,6 +82,7 @@ import Testing
     var stage = try SagaStage(MemoryFixture())
     try stage.apply(.version(.fourth))
     try stage.apply(SagaExample.put("account/a", "100"))
+    try stage.apply(SagaExample.put("account/b", "0"))
     let fence = KeyspaceFence(.default, successor: successor, refusesReads: true)
     try stage.apply(.restore(RestoreEntry(Epoch(3), .fence(fence))))
     try stage.apply(SagaExample.start("transfer.json", ["from": "a", "to": "b", "amount": "30"]))

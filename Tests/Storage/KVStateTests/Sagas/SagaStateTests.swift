@@ -64,7 +64,8 @@ import Testing
   /// outcome.
   @Test(arguments: [
     ("transfer.json", ["from": "al", "to": "bo", "amount": "30"], "70", ["70", "30", "2", nil]),
-    ("transfer.json", ["from": "al", "to": "bo", "amount": "300"], "70", ["100", nil, "2", nil]),
+    ("transfer.json", ["from": "al", "to": "bo", "amount": "300"], "70", ["100", "0", "2", nil]),
+    ("transfer.json", ["from": "al", "to": "bo", "amount": "30"], "70", ["100", nil, "2", nil]),
     ("order.json", SagaExample.order, "100", ["70", nil, "1", "al buys tea; left: 1; paid"]),
     ("order.json", SagaExample.order, "20", ["20", nil, "2", nil]),
     ("checkout.json", checkout, "100", ["70", nil, "2", "30 paid by al"]),
@@ -79,6 +80,7 @@ import Testing
     while crashAt <= count {
       var stage = try SagaStage(MemoryFixture())
       try stage.apply(SagaExample.put("account/al", money))
+      if expected[1] != nil { try stage.apply(SagaExample.put("account/bo", "0")) }
       try stage.apply(SagaExample.put("stock/tea", "2"))
       try stage.apply(try SagaExample.start(file, inputs))
       var steps = 0
@@ -213,6 +215,7 @@ import Testing
     var stage = try SagaStage(MemoryFixture())
     let firstTime = stage.log.time + 1
     try stage.apply(SagaExample.put("account/a", Bytes("\(count)")))
+    for number in 0..<50 { try stage.apply(SagaExample.put(Bytes("account/b\(number)"), "0")) }
     var sizes: [[KeyspaceID: Int]] = []
     for number in 1...count {
       stage.log.time += 1
@@ -253,6 +256,7 @@ import Testing
   @Test func stepRowsAreDeletedWhenTheCoordinatorReportsTheEnd() throws {
     var stage = try SagaStage(MemoryFixture())
     try stage.apply(SagaExample.put("account/al", "100"))
+    try stage.apply(SagaExample.put("account/bo", "0"))
     try stage.apply(
       try SagaExample.start("transfer.json", ["from": "al", "to": "bo", "amount": "30"]))
     while try stage.step() {}
@@ -286,6 +290,7 @@ import Testing
   @Test func anIDStartsOneSaga() throws {
     var stage = try SagaStage(MemoryFixture())
     try stage.apply(SagaExample.put("account/al", "100"))
+    try stage.apply(SagaExample.put("account/bo", "0"))
     let start = try SagaExample.start("transfer.json", ["from": "al", "to": "bo", "amount": "30"])
     let first = try stage.apply(start)
     #expect(try stage.apply(start) == first)
