@@ -50,7 +50,7 @@ struct PurgeSchedule {
   init<View: StateView>(of key: StateKey, from view: View) throws(StorageError) {
     var from: Bytes? = key.start(of: .due)
     while let start = from {
-      let found = try Self.first(from: start, to: key.end, view)
+      let found = try Self.first(from: start, to: key.start(of: .held), view)
       if let found { note(found.keyspace, found.time) }
       from = found.map {
         $0.section == .wallTime
