@@ -134,6 +134,10 @@ extension Simulation {
       // Every second client has a short attempt timeout, so that it retries requests that were
       // already applied.
       if index % 2 == 1 { settings.attemptTimeout = .milliseconds(120) }
+      // The last client finds a holder only by falling back from the replicas.
+      if profile.holdsWrites, index < profile.nodes {
+        settings.preferredNode = NodeID(UInt32(index + 1))
+      }
       if profile.controlsAccess { settings.token = SimulatedCredentials.token(ofClient: index) }
       let client = SimulatedClient(
         index: index, endpoint: profile.nodes + index,
