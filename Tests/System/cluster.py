@@ -15,7 +15,17 @@ from System.credentials import PLAINTEXT, Credentials
 from System.etcd_clients import EtcdClient, GatewayClient
 from System.http_client import HTTPClient
 from System.kvctl import Kvctl
-from System.processes import HOST, STEP_SECONDS, Command, Nodes, attempt, memory_mib, require, run
+from System.processes import (
+    HOST,
+    STEP_SECONDS,
+    Command,
+    Nodes,
+    attempt,
+    memory_mib,
+    note,
+    require,
+    run,
+)
 from System.resp import RESPClient
 
 # The distances of a node's other ports from its native port.
@@ -176,7 +186,10 @@ class Cluster(Nodes):
         command = [(programs or self.programs) / "kvbench", "--endpoints", self.peers, *flags]
         code, output, errors = attempt(*command, *(user or self.kvctl.user).flags, seconds=seconds)
         require(output and (may_fail or not code), f"kvbench exited with {code}: {output}{errors}")
-        return json.loads(output)
+        result = json.loads(output)
+        if result.get("failed"):
+            note(errors.strip())
+        return result
 
     # --- Certificates and users ---
 
