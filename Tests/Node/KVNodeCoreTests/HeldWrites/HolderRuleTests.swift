@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+import KVLeaderless
 import KVNodeContract
 import KVWire
 import Testing
@@ -62,12 +63,12 @@ import Testing
   static func newListingHasNoMark() -> Bool {
     var marks = HolderMarks()
     var map = ClusterMap.empty
-    return [Epoch(5), Epoch(9)].map { epoch in
+    return [Epoch(5), Epoch(9)].map { epoch -> HybridTime? in
       map.holders = [HolderListing(node: NodeID(1), epoch: epoch)]
       marks.update(map)
       marks.record(HybridTime(100), of: NodeID(1), listing: Epoch(5))
       return marks.bound
-    } == [HybridTime(100), .zero]
+    } == [HybridTime(100), HybridTime.zero]
   }
 
   static func stalledHolder() throws -> Bool {
