@@ -176,6 +176,20 @@ def test_hints(programs):
     assert "Hints stored and delivered over time" in page
 
 
+def test_held_writes(programs):
+    with tempfile.TemporaryDirectory(None, "held-", CACHE) as folder:
+        flags = ("held-writes", "--levels", "one,sloppy", "--rate", 60, "--out", folder)
+        run(programs / "jepsen-lite", "compare", *flags, seconds=BUILD_SECONDS)
+        summary, text, page = (
+            (Path(folder) / name).read_text()
+            for name in ("summary.json", "report.txt", "report.html")
+        )
+    summary = json.loads(summary)
+    assert 0 < summary["held_stored"] == summary["held_delivered"]
+    assert re.search(r"failed puts at n5 .*%.*% +none\n", text)
+    assert "Held writes stored and delivered over time" in page
+
+
 def test_recovery(column):
     fault, last = column.fault, column.load_end // TENTH
     for nodes, reported in zip(([1, 2], [3]), column.figures["recovery_ns"], strict=True):
