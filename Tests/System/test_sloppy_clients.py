@@ -50,7 +50,7 @@ def test_the_ports_accept_writes(cluster, isolated, restarts):
         cluster.start_node(1)
     http = cluster.http(1, user)
     for line in (f"PUT /v1/kv/redis/{key}?", f"DELETE /v1/kv/redis/{key}?"):
-        reply = http.send(line + "timeout=20s")
+        reply = http.send(line + "timeout=10s")
         assert reply.json.get("held"), reply.text
     with cluster.redis(1, user) as redis:
         assert redis.call("SET", key, "new") == "OK"

@@ -183,7 +183,12 @@ package final class KVSystem: SystemUnderTest {
   package func connectToReplica(
     on node: Int, client number: Int, _ layout: Layout
   ) async throws -> any SystemClient {
-    let keyspace = settings.keyspaces[0]
+    try connectToReplica(of: settings.keyspaces[0], on: node, client: number, layout)
+  }
+
+  package func connectToReplica(
+    of keyspace: KVKeyspace, on node: Int, client number: Int, _ layout: Layout
+  ) throws -> any SystemClient {
     guard keyspace.level != nil else { return try connect(client: number, to: keyspace, layout) }
     // Rotating the coordinators would spend most of the time limit on the nodes that are cut off.
     let client = try Client(reaching: node, of: layout.clientLinks, clientSecurity)

@@ -185,8 +185,7 @@ struct ComparisonPlan {
     var liveVerdicts: [Verdict] = []
     if healed.status == .passed {
       var reads = ReplicaReads(cluster: cluster, firstClient: column.arguments.clients + 1) {
-        number, _ in
-        try system.connect(client: number, to: column.keyspace, cluster.layout)
+        try system.connectToReplica(of: column.keyspace, on: $1, client: $0, cluster.layout)
       }
       reads.convergenceTimeout = HarnessLimits.convergence
       liveVerdicts.append(await reads.verdict(inLoad))
