@@ -13,7 +13,7 @@ struct HintReport {
     [
       HintReport(
         run, run.heldWrites, "held write",
-        "In a sloppy keyspace, a node that reaches no replica holds a write and delivers it later."),
+        "In a sloppy keyspace, a node holds a write until a replica confirms it."),
       HintReport(
         run, run.hints, "hint",
         "A hint marks an update that another node missed and will get later."),

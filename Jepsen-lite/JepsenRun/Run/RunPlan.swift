@@ -78,9 +78,7 @@ struct RunPlan {
     try await cluster.start(system)
     try await system.prepare()
     var connections: [any SystemClient] = []
-    for number in 0...arguments.clients {
-      connections.append(try await connect(number, cluster.layout))
-    }
+    for at in 0...arguments.clients { connections.append(try await connect(at, cluster.layout)) }
     let own = connections.removeLast()
     var record = RunRecord(
       system: system.name, workload: arguments.workload, nemeses: arguments.nemeses,
