@@ -14,8 +14,10 @@ from System.processes import attempt, run, seconds_until
 
 CARTS = ("--keyspace", "carts")
 SLOPPY = ("--mode", "ap", "--level", "one", "--sloppy")
-# The node that a test isolates or stops.
-HOLDER = 5
+# The node that a test isolates or stops. With a single partition, it has no replica.
+HOLDER = 3
+OTHERS = (1, 2, 4, 5)
+ISOLATED = "wait for n3, which has no connection to n1, n2, n4, n5"
 
 
 class SloppyCluster(Cluster):
@@ -23,7 +25,7 @@ class SloppyCluster(Cluster):
 
     def __init__(self, programs, port, partitions=4):
         super().__init__(programs, port, 5, partitions=partitions, has_http=True, has_redis=True)
-        self.flags = ("--redis-keyspace", "carts")
+        self.flags = ("--http-api", "--redis-keyspace", "carts")
         self.links = Links(self)
         self.minority = self.kvctl.using(endpoints=self.address(HOLDER))
         self.majority = self.kvctl.using(endpoints=self.address(1))
@@ -101,8 +103,9 @@ def test_one_of_five_nodes_accepts_every_write(cluster, is_short):
     prefixes = [tag, *range(1 if is_short else 8)]
     deleted = f"{tag}deleted"
     with cluster.links.isolated(HOLDER):
+        cluster.wait_for_text("status", ISOLATED)
         # The pause cuts the clients off too.
-        with cluster.paused(1, 2, 3, 4):
+        with cluster.paused(*OTHERS):
             keys = write_on_each_port(cluster, prefixes)
             cluster.hold(deleted)
             held = cluster.held()
@@ -112,7 +115,6 @@ def test_one_of_five_nodes_accepts_every_write(cluster, is_short):
         cluster.majority.run("del", deleted, *CARTS, "--consistency", "all")
         (line,) = [line for line in cluster.majority.json("hints") if "held_by" in line]
         assert (line["held_by"], line["writes"]) == (HOLDER, cluster.held())
-        cluster.wait_for_text("status", "wait for n5, which has no connection to n1, n2, n3, n4")
         # Without the holder, the replicas would purge the tombstone in this time.
         time.sleep(3 if is_short else 15)
     cluster.wait_delivered()
@@ -144,7 +146,7 @@ def test_a_backup_has_the_held_writes_or_fails(cluster, port):
     with cluster.links.isolated(HOLDER):
         cluster.hold(key)
         code, _, errors = cluster.majority.attempt("backup", "create", backup)
-        assert code == 5 and "node 5 has undelivered held writes (1)" in errors
+        assert code == 5 and "node 3 has undelivered held writes (1)" in errors
     cluster.wait_delivered()
     cluster.kvctl.run("backup", "create", backup)
     with Cluster(cluster.programs, port + 50, 1) as target:
@@ -179,7 +181,7 @@ def test_an_earlier_kvctl_takes_no_backup(programs, old_programs, port):
 )
 def test_a_full_holder_refuses_new_writes_and_keeps_the_others(cluster, flag, error):
     key = cluster.foreign_tag()
-    with cluster.paused(1, 2, 3, 4):
+    with cluster.paused(*OTHERS):
         cluster.hold(key)
         cluster.restart_holder(flag)
         reply = cluster.put(key, "refused")
@@ -196,8 +198,9 @@ def test_the_writes_of_a_lost_holder_can_be_exported(cluster):
             cluster.hold(tag + key, value)
         assert cluster.http(HOLDER).send(f"DELETE /v1/kv/carts/{tag}b").json["held"]
         cluster.stop_node(HOLDER, signal.SIGKILL)
-    report = run(kvnode, "recover", "--from", cluster.data(HOLDER), "--dry-run")
-    assert "Not recovered: 4 held writes on node 5" in report
+    flags = ("--backup", cluster.folder / "backup", "--backup-only", "--yes")
+    report = run(kvnode, "recover", "--from", cluster.data(HOLDER), *flags)
+    assert "Not recovered: 4 held writes on node 3" in report
     code, _, errors = cluster.majority.attempt("members", "remove", HOLDER, "--lost")
     assert code == 0 and "kvnode export" in errors
     cluster.majority.run("moves", "--wait", "2m")
@@ -214,6 +217,8 @@ def test_only_its_own_removal_waits_for_a_holder(programs, port):
         kvctl, replicas = cluster.prepare().majority, cluster.replicas("held")
         assert HOLDER not in replicas
         with cluster.links.isolated(HOLDER):
+            # A relay would keep a delivery on an open connection, and pass it on later.
+            cluster.wait_for_text("status", ISOLATED)
             cluster.hold("held")
             cluster.stop_node(HOLDER, signal.SIGKILL)
         kvctl.run("put", "stored", "stored", *CARTS)
@@ -221,7 +226,7 @@ def test_only_its_own_removal_waits_for_a_holder(programs, port):
         kvctl.run("replication", "set", 4)
         seconds_until(lambda: len(cluster.replicas("held")) == 4, "the move")
         cluster.wait_for_text("moves", "No replica is moving")
-        cluster.wait_for_text("moves", "The removal waits for n5, which is not responding")
+        cluster.wait_for_text("moves", "The removal waits for n3, which is not responding")
         cluster.links.start_node(HOLDER)
         kvctl.run("moves", "--wait", "2m")
         assert cluster.running[HOLDER].wait(60) == 0
@@ -235,9 +240,9 @@ def test_a_change_of_the_setting_names_the_missing_node(cluster):
     for flag, state in (("--sloppy=false", None), ("--sloppy", "open")):
         cluster.stop_node(HOLDER)
         code, _, errors = cluster.majority.attempt(*change, flag, "--wait", "2s")
-        assert code == 6 and "n5, which is not responding" in " ".join(errors.split())
+        assert code == 6 and "n3, which is not responding" in " ".join(errors.split())
         if state:
-            cluster.wait_for_text("status", "cannot hold writes before an exchange with n5.")
+            cluster.wait_for_text("status", "cannot hold writes before an exchange with n3.")
         cluster.links.start_node(HOLDER)
         cluster.majority.run(*change, flag)
         (status,) = cluster.majority.json("status")

@@ -29,6 +29,6 @@ package enum Dashboard {
   ].joined(separator: "\n")
 
   // After a change to the script or the style, `PageTests` fails and prints the new hash.
-  private static let scriptHash = "eseroJ7Nt+vcQI/XLs8pTjfuRDZoLXVdLE3KYaC3RxA="
+  private static let scriptHash = "10sLUUcx9v+qtoE+HySwkIfJi40EcLNTXhZexnrpHvY="
   private static let styleHash = "SkkmM4oYF/6BmOCHujgaC/9cG142Q1VtVsEvhGYoIks="
 }

@@ -42,8 +42,10 @@ import Testing
   }
 
   @Test func plansAndStopsNameTheWritesOfAHolder() {
-    var before = map([.addMember(Self.member(4)), .registerMember(Self.member(4))])
+    var before = map()
     _ = before.apply(.createKeyspace(name: "carts", mode: .ap, quorum: APSettings(isSloppy: true)))
+    _ = before.apply(.addMember(Self.member(4)))
+    _ = before.apply(.registerMember(Self.member(4)))
     var after = before
     func plan(_ command: MetaCommand) -> String {
       #expect(after.apply(command) == .done)

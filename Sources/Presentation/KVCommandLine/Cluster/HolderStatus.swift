@@ -34,13 +34,16 @@ package struct HolderStatus: Sendable {
 
   /// Names everything that waits for a holder, with the node and the remedy.
   package var advice: [String] {
-    let delays = map.holders.compactMap { listing -> String? in
+    // Without a majority, one sentence covers all missing nodes, and none of them can be removed.
+    let absent = status.lostMajority == nil ? [] : status.down.filter { map.holder($0) != nil }
+    let outage = "Backups and tombstone purging wait for \(absent.listed), which may hold writes."
+    let delays = map.holders.filter { !absent.contains($0.node) }.compactMap { listing -> String? in
       let node = listing.node
       let isLeaving = map.member(node)?.isLeaving == true
-      let removal = isLeaving ? ", backups and the node's removal" : " and backups"
-      return obstacle(at: node).map { "The purging of ap tombstones\(removal) wait for \($0)" }
+      let removal = isLeaving ? ", the node's removal" : ""
+      return obstacle(at: node).map { "Backups\(removal) and tombstone purging wait for \($0)" }
     }
-    return delays + [openingAdvice].compactMap { $0 }
+    return delays + [absent.isEmpty ? nil : outage, openingAdvice].compactMap { $0 }
   }
 
   private var openingAdvice: String? {
@@ -57,9 +60,8 @@ package struct HolderStatus: Sendable {
   /// Names a holder that cannot confirm the delivery of its writes, with the cause and the remedy.
   func obstacle(at node: NodeID) -> String? {
     if status.down.contains(node) {
-      let head = "\(node), which is not responding and may hold writes. Start or reconnect it."
-      guard status.lostMajority == nil else { return head }
-      return "\(head) If its disk is lost, run 'kvctl members remove \(node.rawValue) --lost'."
+      return "\(node), which is not responding and may hold writes. Start or reconnect it."
+        + " If its disk is lost, run 'kvctl members remove \(node.rawValue) --lost'."
     }
     guard let holder = status.report(of: node)?.holder else { return nil }
     let cut = disconnected(from: node)

@@ -178,7 +178,12 @@ package struct PlanListing: ClusterListing {
   package func blockedMoveAdvice(for nodes: [NodeID]) -> [String] {
     if let lost = status.lostMajority { return [lost + "."] }
     let removals = map.members.filter { $0.isLeaving && map.holder($0.node) != nil }
-      .compactMap { HolderStatus(status).obstacle(at: $0.node) }.map {
+      .compactMap { member -> String? in
+        let late = status.report(of: member.node)?.holder?.late ?? 0
+        guard late == 0 else { return "\(member.node). Resolve its alarm late_held_writes." }
+        return HolderStatus(status).obstacle(at: member.node)
+      }
+      .map {
         "The removal waits for \($0)"
       }
     return removals
