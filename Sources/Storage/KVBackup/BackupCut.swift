@@ -19,7 +19,7 @@ package struct BackupCut: Sendable {
   package var releases: [GroupID: LogIndex] = [:]
   /// The nodes that have an ap view, with the epoch of each partition's replica in it.
   package var apViews: [NodeID: [Epoch?]] = [:]
-  /// The holders that had no acknowledged write during the whole time in which the views were taken.
+  /// The holders that had no acknowledged write while the views were taken.
   package var emptyHolders: [HolderListing] = []
 
   package init() {}

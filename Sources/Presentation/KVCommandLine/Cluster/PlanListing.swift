@@ -193,8 +193,8 @@ package struct PlanListing: ClusterListing {
         let id = node.rawValue
         let head = "\(Measure.counted(count, "move")) cannot finish without \(node)"
         return member.isExpected
-          ? "\(head), which is expected to join. Start the node with --join and an empty --data-dir, "
-            + "or remove it with \(cancelJoinCommands(node))."
+          ? "\(head), which is expected to join. Start the node with --join and an empty "
+            + "--data-dir, or remove it with \(cancelJoinCommands(node))."
           : "\(head), which is not responding. Start the node. If its disk is lost, run 'kvctl "
             + "members replace \(id)' so that it can rejoin with a new disk, or 'kvctl members "
             + "remove \(id) --lost' to continue without the node."
@@ -204,8 +204,8 @@ package struct PlanListing: ClusterListing {
   /// A warning for each holder whose disk the change declares lost.
   package var heldWriteWarnings: [String] {
     status.view.map.holders.filter { map.holder($0.node) == nil }.map {
-      "Warning: any writes that \($0.node) holds for sloppy keyspaces are lost with its disk. If the "
-        + "disk is still readable, save them with 'kvnode export'."
+      "Warning: any writes that \($0.node) holds for sloppy keyspaces are lost with its disk. "
+        + "If the disk is still readable, save them with 'kvnode export'."
     }
   }
 

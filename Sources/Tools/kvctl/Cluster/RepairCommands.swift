@@ -19,8 +19,8 @@ enum RepairCommands {
         + " delivered as soon as the node returns. They are dropped after 3 hours, or when their"
         + " size exceeds the limit set by 'kvnode --hint-keep'. Anti-entropy then repairs the"
         + " replica automatically.",
-      "A second table lists the writes that nodes hold for sloppy keyspaces. No replica has confirmed"
-        + " them, and they are kept regardless of their age. Their JSON lines have \"held_by\".",
+      "A second table lists the writes that nodes hold for sloppy keyspaces. They are kept until"
+        + " a replica confirms them. Their JSON lines have \"held_by\".",
     ]
   ) { context in
     let options = try ClusterCommands.statusOptions(context)
