@@ -16,7 +16,7 @@ extension SimulationProfile {
   package static func named(_ name: String) -> SimulationProfile? {
     switch name {
     case "cp": .cp
-    case "calm": SimulationProfile(name: "calm")
+    case "calm", SagaRulesRun.profile: SimulationProfile(name: name)
     case "crash-votes": .crashVotes
     case "figure-8": .figure8
     case "lease": .lease
@@ -80,7 +80,6 @@ extension SimulationProfile {
     case "ap-replication-members": apAborts.mixingInReplication(as: name)
     case "addresses": .addresses
     case "saga-members": .sagaMembers
-    case SagaRulesRun.profile: SimulationProfile(name: SagaRulesRun.profile)
     default: nil
     }
   }
@@ -186,75 +185,74 @@ extension SimulationProfile {
   }
 
   /// Returns a one-line description of the named profile, for `jepsen-lite sim --profiles`.
-  package static func text(of name: String) -> String {
-    switch name {
-    case "cp": "a cp keyspace under a mix of all kinds of fault"
-    case "calm": "no faults: the baseline that must always pass"
-    case "crash-votes": "crashes and elections on slow disks; tests the durability of votes"
-    case "figure-8": "leaders are cut off at their first commit (figure 8 of the Raft paper)"
-    case "lease": "leaders are isolated or paused and then replaced; tests lease reads"
-    case "snapshot": "followers fall behind the retained log and need snapshots; clients retry"
-    case "network": "network partitions, message loss, duplication and reordering, slow links"
-    case "disk": "slow, stalled, failing and wiped disks, and power loss"
-    case "restored": "nodes restart on older copies of their data directories"
-    case "ap-restored": "an ap keyspace; nodes restart on older copies of their data directories"
-    case "cluster-restored": "all nodes are restored from copies under running watches and locks"
-    case "cluster-snapshot": "all nodes return to unmarked disk snapshots under running watches"
-    case "cluster-backup": "a backup is restored into a new cluster under watches and locks"
-    case "cluster-recovered": "a new cluster is recovered from survivors under watches and locks"
-    case "keyspace-restored": "single keyspaces are restored under running watches and locks"
-    case "keyspace-replaced": "restores replace keyspaces under running watches and locks"
-    case "upgrade": "the cluster version rises during saga transfers, under all faults"
-    case "ap-upgrade": "the cluster version rises under an ap keyspace, under all faults"
-    case "backup": "backups are taken during saga transfers, under all faults"
-    case "ap-backup": "backups of an ap keyspace are taken, under all faults"
-    case "access": "tokens and grants are added and revoked, under all faults"
-    case "transactions": "transactions, expiry, watches and locks beside sagas, under all faults"
-    case "transactions-members": "transactions, watches and locks while nodes join and leave"
-    case "history": "revisions, compaction, leases and watches by revision, under all faults"
-    case "history-full": "a history keyspace; disks fill up and get space again"
-    case "redis": "Redis calls beside native writes, expiry and backups, under all faults"
-    case "redis-queue": "Redis lists as job queues, with and without redelivery, under all faults"
-    case "redis-clocks": "Redis calls with clock drift far beyond the bound, and ReadIndex reads"
-    case "redis-members": "Redis calls while nodes join, leave and are replaced"
-    case "redis-full": "Redis calls while disks fill up and get space again"
-    case "full": "disks fill up and get space again"
-    case "ap-full": "an ap keyspace; disks fill up and get space again"
-    case "saga-full": "sagas run while disks fill up and get space again"
-    case "clocks": "clock drift far beyond the bound, with ReadIndex reads"
-    case "sessions": "retries with lost responses, evicted sessions and faulty clients"
-    case "links": "connections break, are refused, or become half-open"
-    case "stale": "replicas are paused or isolated; tests the age limit of stale reads"
-    case "pressure": "followers apply entries too slowly; tests backpressure"
-    case "succession": "stale reads while leaders fail over on slow disks"
-    case "disk-queue": "every log sync takes longer than the election timeout"
-    case "sagas": "sagas transfer between accounts in several partitions, under all faults"
-    case "saga-members": "saga transfers while nodes join, leave and are replaced"
-    case "aborts": "replica moves are aborted or paused during membership changes"
-    case "ap-aborts": "aborted and paused replica moves in an ap keyspace with siblings"
-    case "scans": "scans read several cp partitions of a node at once, under all faults"
-    case "workers": "transactions, watches and sagas; each start has one to four workers"
-    case "ap-workers": "an ap keyspace; each start has one to four workers"
-    case "idle": "requests are so rare that the nodes become quiescent between them"
-    case "replication": "the replication factor goes from 1 to 3, 5 and 3, under all faults"
-    case "ap-replication": "an ap keyspace; the replication factor goes from 1 to 3, 5 and 3"
-    case "replication-members": "random factors during membership changes and aborted moves"
-    case "ap-replication-members": "an ap keyspace; random factors during membership changes"
-    case "addresses": "nodes change address, and another cluster takes over the old addresses"
-    case "replaced": "three nodes permanently lose their disks and are replaced, one at a time"
-    case "members": "nodes join, leave and are replaced, under all faults"
-    case SagaRulesRun.profile: "saga protocol only (no nodes); messages lost, delayed or duplicated"
-    case "forming": "crashes and power loss during cluster bootstrap, then no faults"
-    case "ap": "an ap keyspace under a mix of all kinds of fault"
-    case "ap-siblings": "an ap keyspace that keeps concurrent writes as siblings, under all faults"
-    case "ap-away": "an ap replica has long outages while keys are written and deleted"
-    case "ap-deleted": "keys are deleted while an ap replica is unreachable and hints are disabled"
-    case "ap-sagas": "sagas whose last step writes to an ap keyspace, under all faults"
-    case "ap-members": "an ap keyspace while nodes join, leave and are replaced"
-    case "ap-sloppy": "nodes hold the writes of a sloppy keyspace during outages and moves"
-    case "ap-clocks": "an ap keyspace with clock jumps beyond the allowed skew"
-    case "ap-periodic": "ap writes are acknowledged before they are durable, on slow disks"
-    default: ""
-    }
-  }
+  package static func text(of name: String) -> String { texts[name] ?? "" }
+
+  private static let texts: [String: String] = [
+    "cp": "a cp keyspace under a mix of all kinds of fault",
+    "calm": "no faults: the baseline that must always pass",
+    "crash-votes": "crashes and elections on slow disks; tests the durability of votes",
+    "figure-8": "leaders are cut off at their first commit (figure 8 of the Raft paper)",
+    "lease": "leaders are isolated or paused and then replaced; tests lease reads",
+    "snapshot": "followers fall behind the retained log and need snapshots; clients retry",
+    "network": "network partitions, message loss, duplication and reordering, slow links",
+    "disk": "slow, stalled, failing and wiped disks, and power loss",
+    "restored": "nodes restart on older copies of their data directories",
+    "ap-restored": "an ap keyspace; nodes restart on older copies of their data directories",
+    "cluster-restored": "all nodes are restored from copies under running watches and locks",
+    "cluster-snapshot": "all nodes return to unmarked disk snapshots under running watches",
+    "cluster-backup": "a backup is restored into a new cluster under watches and locks",
+    "cluster-recovered": "a new cluster is recovered from survivors under watches and locks",
+    "keyspace-restored": "single keyspaces are restored under running watches and locks",
+    "keyspace-replaced": "restores replace keyspaces under running watches and locks",
+    "upgrade": "the cluster version rises during saga transfers, under all faults",
+    "ap-upgrade": "the cluster version rises under an ap keyspace, under all faults",
+    "backup": "backups are taken during saga transfers, under all faults",
+    "ap-backup": "backups of an ap keyspace are taken, under all faults",
+    "access": "tokens and grants are added and revoked, under all faults",
+    "transactions": "transactions, expiry, watches and locks beside sagas, under all faults",
+    "transactions-members": "transactions, watches and locks while nodes join and leave",
+    "history": "revisions, compaction, leases and watches by revision, under all faults",
+    "history-full": "a history keyspace; disks fill up and get space again",
+    "redis": "Redis calls beside native writes, expiry and backups, under all faults",
+    "redis-queue": "Redis lists as job queues, with and without redelivery, under all faults",
+    "redis-clocks": "Redis calls with clock drift far beyond the bound, and ReadIndex reads",
+    "redis-members": "Redis calls while nodes join, leave and are replaced",
+    "redis-full": "Redis calls while disks fill up and get space again",
+    "full": "disks fill up and get space again",
+    "ap-full": "an ap keyspace; disks fill up and get space again",
+    "saga-full": "sagas run while disks fill up and get space again",
+    "clocks": "clock drift far beyond the bound, with ReadIndex reads",
+    "sessions": "retries with lost responses, evicted sessions and faulty clients",
+    "links": "connections break, are refused, or become half-open",
+    "stale": "replicas are paused or isolated; tests the age limit of stale reads",
+    "pressure": "followers apply entries too slowly; tests backpressure",
+    "succession": "stale reads while leaders fail over on slow disks",
+    "disk-queue": "every log sync takes longer than the election timeout",
+    "sagas": "sagas transfer between accounts in several partitions, under all faults",
+    "saga-members": "saga transfers while nodes join, leave and are replaced",
+    "aborts": "replica moves are aborted or paused during membership changes",
+    "ap-aborts": "aborted and paused replica moves in an ap keyspace with siblings",
+    "scans": "scans read several cp partitions of a node at once, under all faults",
+    "workers": "transactions, watches and sagas; each start has one to four workers",
+    "ap-workers": "an ap keyspace; each start has one to four workers",
+    "idle": "requests are so rare that the nodes become quiescent between them",
+    "replication": "the replication factor goes from 1 to 3, 5 and 3, under all faults",
+    "ap-replication": "an ap keyspace; the replication factor goes from 1 to 3, 5 and 3",
+    "replication-members": "random factors during membership changes and aborted moves",
+    "ap-replication-members": "an ap keyspace; random factors during membership changes",
+    "addresses": "nodes change address, and another cluster takes over the old addresses",
+    "replaced": "three nodes permanently lose their disks and are replaced, one at a time",
+    "members": "nodes join, leave and are replaced, under all faults",
+    SagaRulesRun.profile: "saga protocol only (no nodes); messages lost, delayed or duplicated",
+    "forming": "crashes and power loss during cluster bootstrap, then no faults",
+    "ap": "an ap keyspace under a mix of all kinds of fault",
+    "ap-siblings": "an ap keyspace that keeps concurrent writes as siblings, under all faults",
+    "ap-away": "an ap replica has long outages while keys are written and deleted",
+    "ap-deleted": "keys are deleted while an ap replica is unreachable and hints are disabled",
+    "ap-sagas": "sagas whose last step writes to an ap keyspace, under all faults",
+    "ap-members": "an ap keyspace while nodes join, leave and are replaced",
+    "ap-sloppy": "nodes hold the writes of a sloppy keyspace during outages and moves",
+    "ap-clocks": "an ap keyspace with clock jumps beyond the allowed skew",
+    "ap-periodic": "ap writes are acknowledged before they are durable, on slow disks",
+  ]
 }
