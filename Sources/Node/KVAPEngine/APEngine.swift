@@ -242,12 +242,12 @@ package struct APEngine: Sendable {
     case .query(let clock): holder.queried(by: node, clock: clock, using: &shared)
     case .mark(let listing, let time): shared.holders.record(time, of: node, listing: listing)
     case .closed: break  // Handled by `HolderRouter`.
-    case .deliver(let write):
+    case .deliver(let write, let mayRefuse):
       // The holder must learn of a drop from its own map, so that it reports the discarded writes.
       guard !status.isShuttingDown, !shared.keyspaces.isDropped(write.record.name.keyspace) else {
         return
       }
-      let request = APRequest(delivering: write, now: now.instant)
+      let request = APRequest(delivering: write, mayRefuse: mayRefuse, now: now.instant)
       _ = begin(
         request, from: .holder(write.version), in: write.partition, given: status, into: &outputs)
     case .delivered(let version, let result):

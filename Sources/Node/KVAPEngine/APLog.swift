@@ -25,7 +25,7 @@ struct APLog: Sendable {
     case copied
     /// Report that the `Holder` has stored or removed the write with this timestamp.
     case held(HybridTime)
-    case released(HybridTime)
+    case released(HybridTime, refusing: Caller?)
     /// Acknowledge a step of a restore.
     case restored(Caller)
     /// Tell the replica that drives the anti-entropy round (possibly this one) that the write fence

@@ -88,7 +88,7 @@ struct APReplica: Sendable {
     given status: NodeStatus, into outputs: inout NodeOutputs
   ) -> Bool {
     guard local.serves else { return false }
-    if case .held(let write) = request.versioning, write.version.time <= local.log.fence,
+    if case .held(let write, _) = request.versioning, write.version.time <= local.log.fence,
       !HolderFault.deliveryIgnoresFence.isPlanted
     {
       shared.send(.delivered(write.version, .late), to: write.version.replica.node)

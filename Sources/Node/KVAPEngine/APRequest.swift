@@ -65,13 +65,15 @@ package struct APRequest: Sendable {
 
   /// Creates the request with which a replica coordinates a held write. It is synced even in a
   /// periodic keyspace, because the holder then deletes the only other copy.
-  init(delivering write: HeldWrite, now: Instant) {
+  init(delivering write: HeldWrite, mayRefuse: Bool, now: Instant) {
     let settings = APSettings(
       conflict: write.record.record.policy, isPeriodic: HolderFault.deliveryUnsynced.isPlanted)
     self.init(
       body: .write(write.record.name, write.value), settings: settings, level: .one,
       deadline: now + WriteOperation.acknowledgementTimeout, terms: .none)
-    if !HolderFault.deliveryGetsNewVersion.isPlanted { versioning = .held(write) }
+    if !HolderFault.deliveryGetsNewVersion.isPlanted {
+      versioning = .held(write, mayRefuse: mayRefuse)
+    }
   }
 
   /// Whether a node without a replica may hold this request.
@@ -92,14 +94,14 @@ package struct APRequest: Sendable {
     /// write may already have been sent once.
     case preassigned(Version)
     /// A holder delivers a finished record, possibly not for the first time.
-    indirect case held(HeldWrite)
+    indirect case held(HeldWrite, mayRefuse: Bool)
 
     /// The version, unless the coordinator has to assign it.
     var given: Version? {
       switch self {
       case .assign, .reserve: nil
       case .preassigned(let version): version
-      case .held(let write): write.version
+      case .held(let write, _): write.version
       }
     }
   }

@@ -226,7 +226,10 @@ private func holderBodies() -> [HolderMessage.Body] {
   let write = HeldWrite(
     KeyedRecord(KeyName(.default, "key"), record), in: PartitionID(2), version: version,
     stableTime: .zero)
-  return [.deliver(write), .delivered(version, .stored), .mark(listing: Epoch(3), version.time)]
+  return [
+    .deliver(write, mayRefuse: true), .delivered(version, .stored),
+    .mark(listing: Epoch(3), version.time),
+  ]
 }
 
 private func quorumBodies() -> [APMessage.Body] {

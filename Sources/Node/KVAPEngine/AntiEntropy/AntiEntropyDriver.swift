@@ -95,7 +95,7 @@ struct AntiEntropyDriver: Sendable {
   private var startedAt = Instant.zero
   private var progressedAt = Instant.zero
   private var cost = Cost()
-  /// The start time of the last round that committed.
+  /// The start time of the last round that committed, less the time that it has left to holders.
   private(set) var lastCommittedStart = Instant.zero
   private(set) var lastRepair = (start: Instant.zero, duration: TimeAmount.zero)
 
@@ -106,6 +106,8 @@ struct AntiEntropyDriver: Sendable {
   /// The lowest mark of a holder that a replica reported in this round.
   private var holders = HybridTime.zero
   private var isRepair = false
+  /// How far the holders keep this round's target below the low-water marks.
+  private var lag = TimeAmount.zero
   /// Whether this round may become a repair round.
   private var mayRepair = false
 
@@ -177,7 +179,7 @@ struct AntiEntropyDriver: Sendable {
       lastRepair = (startedAt, cost.duration)
       return [.request(.repaired(round: round, through: through), replicas), .committed(cost)]
     }
-    lastCommittedStart = startedAt
+    lastCommittedStart = startedAt.earlier(by: lag)
     return [.request(.commit(through: through), replicas), .committed(cost)]
   }
 
@@ -234,6 +236,7 @@ struct AntiEntropyDriver: Sendable {
       phase = .idle
       return []
     }
+    lag = .milliseconds(min(least.milliseconds - min(least, holders).milliseconds, 1 << 40))
     if isRepair, HolderFault.repairWithoutExchange.isPlanted { return commit(through) }
     phase = .fencing(through, ReplicaResponses())
     let request: AntiEntropyMessage =

@@ -234,7 +234,10 @@ struct AntiEntropyMember: Sendable {
     let now = shared.now
     let reachable = local.set.reachable(status.peers)
     let areAllReachable = reachable.count == local.set.count
-    let isDue = isDue(local, status.peers, now: now)
+    let mayRepair = isRepairDue(local, status.peers, now: now.instant)
+    let isDue =
+      isDue(local, status.peers, now: now)
+      && (mayRepair || !shared.holders.blocks(local.log.stable, given: status))
     defer { wereAllReachable = areAllReachable }
     driver.tick(areAllReachable: areAllReachable, now: now.instant)
     // A round that is due repeats the last commit by itself, if it can start.
@@ -249,7 +252,7 @@ struct AntiEntropyMember: Sendable {
     nextAt = now.instant + (local.set.stage == .joint ? Self.urgentInterval : Self.interval)
     let number = shared.clocks.read().rawValue
     let actions = driver.begin(
-      number, local.set.replicas, mayRepair: isRepairDue(local, status.peers, now: now.instant),
+      number, local.set.replicas, mayRepair: mayRepair,
       now: now.instant)
     execute(actions, on: &local, using: &shared, given: status, into: &outputs)
   }

@@ -6,29 +6,75 @@ internal import KVNodeContract
 /// Sends a holder's durable writes to the replicas of the current map. Each partition has a queue
 /// of its own, so an unreachable one delays no other. A write keeps its version, so it can be sent
 /// to any number of replicas.
+///
+/// After a timeout, only the oldest write goes to the next replica, because the link may just be
+/// slow. The others follow to the replica that responds.
 struct HeldDeliveries: Sendable {
-  /// A partition starts no further delivery beyond this many or this size.
+  /// A partition starts no further delivery beyond this many, or beyond its share of this size.
   private static let windowWrites = 64
-  private static let windowBytes = 256 << 10
-  /// The time without progress after which the next replica gets the writes in flight. It doubles
-  /// with each attempt.
+  private static let windowBytes = 1 << 20
+  /// The timeout doubles with each attempt.
   private static let timeout = TimeAmount.milliseconds(100)
   private static let longestTimeout = TimeAmount.milliseconds(1600)
 
+  private struct Delivery: Sendable {
+    let write: HeldWrite
+    /// The replica that has got the last attempt.
+    var node: NodeID?
+    var attempts = 0
+  }
+
   private struct Queue: Sendable {
     var nodes: [NodeID] = []
-    /// Selects one of the connected nodes, and rises with each retry.
-    var target = 0
+    var target: NodeID?
     var waiting = RingQueue<HybridTime>(limit: .max)
-    var inFlight: [HeldWrite] = []
+    var inFlight: [Delivery] = []
     var timeout = HeldDeliveries.timeout
     var retryAt = Instant.zero
+
+    func connected(given status: NodeStatus) -> [NodeID] {
+      nodes.filter { $0 == status.node || status.peers.connection(to: $0) != nil }
+    }
+
+    mutating func send(
+      upTo limit: Int, from table: borrowing HeldTable, using shared: inout APSharedState,
+      given status: NodeStatus
+    ) {
+      let now = shared.now.instant
+      let nodes = connected(given: status)
+      guard !nodes.isEmpty else { return }
+      inFlight = inFlight.filter { table[$0.write.version.time] != nil }
+      var position = nodes.firstIndex { $0 == target } ?? 0
+      if !inFlight.isEmpty, now >= retryAt {
+        position = (position + 1) % nodes.count
+        timeout = min(timeout * 2, HeldDeliveries.longestTimeout)
+        inFlight[0].node = nil
+      }
+      if inFlight.first?.node == nil { retryAt = now + timeout }
+      target = nodes[position]
+      var bytes = inFlight.reduce(0) { $0 + $1.write.record.size }
+      while inFlight.count < windowWrites, bytes < limit, let time = waiting.popFirst() {
+        guard let write = table[time]?.write else { continue }
+        inFlight.append(Delivery(write: write))
+        bytes += write.record.size
+      }
+      let due = inFlight.indices.prefix(timeout > HeldDeliveries.timeout ? 1 : .max)
+      for at in due where inFlight[at].node != target {
+        let write = inFlight[at].write
+        inFlight[at].node = target
+        inFlight[at].attempts += 1
+        let isNew = inFlight[at].attempts == 1 && table[write.version.time]?.isAcknowledged == false
+        shared.send(.deliver(write, mayRefuse: isNew), to: nodes[position])
+      }
+    }
   }
 
   /// Indexed by partition.
   private var queues: [Queue] = []
   /// The partitions whose queues may have writes.
   private var active: [Int] = []
+  /// Whether `send` may have work.
+  private(set) var isDue = false
 
   mutating func update(_ map: ClusterMap) {
     for (at, set) in map.replicaSets.dropFirst().enumerated() {
@@ -42,53 +88,40 @@ struct HeldDeliveries: Sendable {
     while queues.count <= at { queues.append(Queue()) }
     if !active.contains(at) { active.append(at) }
     queues[at].waiting.append(write.version.time)
+    isDue = true
   }
 
-  /// Ends a delivery. Returns false if it was not in flight, as for a repeated response.
-  mutating func finish(_ write: HeldWrite, now: Instant) -> Bool {
+  func hasConnectedReplica(for write: HeldWrite, given status: NodeStatus) -> Bool {
+    !queues[Int(write.partition.rawValue)].connected(given: status).isEmpty
+  }
+
+  /// Ends a delivery. Returns false if it was not in flight, as for a repeated response. A refusal
+  /// counts only after a single attempt, because another one may have succeeded.
+  mutating func finish(_ write: HeldWrite, on node: NodeID, isRefused: Bool, now: Instant) -> Bool {
     let at = Int(write.partition.rawValue)
     guard at < queues.count,
-      let position = queues[at].inFlight.firstIndex(where: { $0.version == write.version })
+      let position = queues[at].inFlight.firstIndex(where: { $0.write.version == write.version }),
+      !isRefused || queues[at].inFlight[position].attempts == 1
     else { return false }
     queues[at].inFlight.remove(at: position)
-    queues[at].timeout = Self.timeout
+    isDue = true
     // The progress of later writes must not postpone the retry of the oldest one.
-    if position == 0 { queues[at].retryAt = now + Self.timeout }
+    guard position == 0 else { return true }
+    if queues[at].timeout > Self.timeout { queues[at].target = node }
+    queues[at].timeout = Self.timeout
+    queues[at].retryAt = now + Self.timeout
     return true
   }
 
-  /// Returns the replica that gets a partition's next write, or `nil` if none is connected.
-  func target(of partition: PartitionID, given status: NodeStatus) -> NodeID? {
-    let at = Int(partition.rawValue)
-    let nodes = queues[at].nodes.filter {
-      $0 == status.node || status.peers.connection(to: $0) != nil
-    }
-    return nodes.isEmpty ? nil : nodes[queues[at].target % nodes.count]
-  }
+  mutating func tick() { isDue = !active.isEmpty }
 
   mutating func send(
     from table: borrowing HeldTable, using shared: inout APSharedState, given status: NodeStatus
   ) {
-    let now = shared.now.instant
+    isDue = false
     for at in active {
-      let isOverdue = !queues[at].inFlight.isEmpty && now >= queues[at].retryAt
-      if isOverdue {
-        queues[at].inFlight = queues[at].inFlight.filter { table[$0.version.time] != nil }
-        queues[at].target += 1
-        queues[at].timeout = min(queues[at].timeout * 2, Self.longestTimeout)
-      }
-      let sent = isOverdue ? 0 : queues[at].inFlight.count
-      if sent == 0 { queues[at].retryAt = now + queues[at].timeout }
-      guard let node = target(of: PartitionID(UInt16(at)), given: status) else { continue }
-      var bytes = queues[at].inFlight.reduce(0) { $0 + $1.record.size }
-      while queues[at].inFlight.count < Self.windowWrites, bytes < Self.windowBytes,
-        let time = queues[at].waiting.popFirst()
-      {
-        guard let write = table[time]?.write else { continue }
-        queues[at].inFlight.append(write)
-        bytes += write.record.size
-      }
-      for write in queues[at].inFlight[sent...] { shared.send(.deliver(write), to: node) }
+      queues[at].send(
+        upTo: Self.windowBytes / active.count, from: table, using: &shared, given: status)
     }
     active = active.filter { !queues[$0].inFlight.isEmpty || !queues[$0].waiting.isEmpty }
   }

@@ -41,6 +41,10 @@ struct HeldRequests: Sendable {
     assigned = AssignedVersions(since: since)
   }
 
+  /// Keeps later siblings from claiming versions up to `time`. A restored backup can have such
+  /// versions from a holder with the same ID.
+  mutating func opened(at time: HybridTime) { assigned = AssignedVersions(since: time) }
+
   var isEmpty: Bool { unversioned.isEmpty && callers.isEmpty }
 
   /// Queues a write, if the node passes a coordinator's checks and has room for it.

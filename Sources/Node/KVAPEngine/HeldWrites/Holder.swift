@@ -50,7 +50,7 @@ struct Holder: Sendable {
   var isDrained: Bool { requests.isEmpty && log.isApplied }
 
   /// Whether `finishTurn` has work. It is `mutating` only to avoid a copy of the holder.
-  mutating func hasWork() -> Bool { !table.isEmpty || !requests.isEmpty }
+  mutating func hasWork() -> Bool { deliveries.isDue || !requests.isEmpty }
 
   mutating func update(_ map: ClusterMap, own: NodeID) {
     if let entry = admission.update(map, own: own, directoryID: directoryID) { log.append(entry) }
@@ -105,9 +105,12 @@ struct Holder: Sendable {
     _ version: Version, _ result: HolderMessage.DeliveryResult, by node: NodeID,
     using shared: inout APSharedState, into outputs: inout NodeOutputs
   ) {
+    let isRefused = result == .refused
     guard let write = table[version.time]?.write, write.version == version,
-      deliveries.finish(write, now: shared.now.instant)
+      !isRefused || table[version.time]?.isAcknowledged == false,
+      deliveries.finish(write, on: node, isRefused: isRefused, now: shared.now.instant)
     else { return }
+    if isRefused { return release(version.time, refusing: requests.takeCaller(of: version.time)) }
     guard result == .late, !HolderFault.lateWriteDropped.isPlanted else {
       acknowledge(write, storedOn: [node], using: &shared, into: &outputs)
       return release(version.time)
@@ -124,8 +127,9 @@ struct Holder: Sendable {
     outputs.events.append(.note(.warning, text))
   }
 
-  private mutating func release(_ time: HybridTime) {
-    log.append(.release(time), then: .released(time))
+  /// A refusal waits until the removal is durable, because a restart would deliver the write.
+  private mutating func release(_ time: HybridTime, refusing caller: Caller? = nil) {
+    log.append(.release(time), then: .released(time, refusing: caller))
     if HolderFault.markBeforeRemoval.isPlanted { table.remove(time) }
   }
 
@@ -174,10 +178,13 @@ struct Holder: Sendable {
     admission.durable = result.joined
     _ = log.applied(result.sequence)
     while let action = log.nextDueAction() {
-      if case .released(let time) = action { table.remove(time) }
+      if case .released(let time, let caller) = action {
+        table.remove(time)
+        if let caller { outputs.fail(caller, HolderRefusals.tooManySiblings) }
+      }
       guard case .held(let time) = action, let write = table[time]?.write else { continue }
       deliveries.add(write)
-      if deliveries.target(of: write.partition, given: status) == nil {
+      if !deliveries.hasConnectedReplica(for: write, given: status) {
         acknowledge(write, storedOn: [], using: &shared, into: &outputs)
       } else {
         requests.awaitDelivery(of: time)
@@ -199,7 +206,11 @@ struct Holder: Sendable {
       guard let write = table[time]?.write else { continue }
       acknowledge(write, storedOn: [], using: &shared, into: &outputs)
     }
-    if let entry = admission.open(clock: shared.clocks.hybrid.time) { log.append(entry) }
+    deliveries.tick()
+    if let entry = admission.open(clock: shared.clocks.hybrid.time) {
+      log.append(entry)
+      requests.opened(at: shared.clocks.hybrid.time)
+    }
     guard let listing = admission.listing, now >= repeatAt else { return }
     repeatAt = now + Self.repeatInterval
     for node in admission.unconfirmed { shared.send(.announce, to: node) }
@@ -235,7 +246,7 @@ struct Holder: Sendable {
       guard HolderFault.acknowledgedUnsynced.isPlanted else { continue }
       acknowledge(write, storedOn: [], using: &shared, into: &outputs)
     }
-    deliveries.send(from: table, using: &shared, given: status)
+    if deliveries.isDue { deliveries.send(from: table, using: &shared, given: status) }
   }
 
   // MARK: Status

@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVCommand
+internal import KVNodeContract
 
 /// The marks of the listed holders, as far as one worker knows them. Its replicas keep their stable
 /// times at or below all of them, so that no tombstone is purged before an older held write arrives.
@@ -40,6 +41,15 @@ struct HolderMarks: Sendable {
     guard !marks.isEmpty, !HolderFault.marksIgnored.isPlanted else { return nil }
     return marks.map(\.time).filter { $0 > .zero || !HolderFault.unheardHolderSkipped.isPlanted }
       .min()
+  }
+
+  /// Whether a holder that is not connected keeps the stable time from rising.
+  func blocks(_ stable: HybridTime, given status: NodeStatus) -> Bool {
+    guard let bound, bound.wholeSecond <= stable else { return false }
+    return marks.contains { listing, time in
+      time.wholeSecond <= stable && listing.node != status.node
+        && status.peers.connection(to: listing.node) == nil
+    }
   }
 
   /// Returns the holders to query now. Only rounds need marks, so an idle cluster asks for none.

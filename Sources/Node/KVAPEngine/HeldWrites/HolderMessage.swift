@@ -19,7 +19,8 @@ package struct HolderMessage: PeerEncodable, Hashable, Sendable {
     case mark(listing: Epoch, HybridTime)
     /// The sender has no held write, and accepts none under this listing.
     case closed(listing: Epoch)
-    indirect case deliver(HeldWrite)
+    /// With `mayRefuse`, the client still waits, so the replica applies the limits on siblings.
+    indirect case deliver(HeldWrite, mayRefuse: Bool)
     case delivered(Version, DeliveryResult)
   }
 
@@ -29,6 +30,8 @@ package struct HolderMessage: PeerEncodable, Hashable, Sendable {
     case stored = 1
     /// The write is at or below the write fence, so no attempt can succeed.
     case late = 2
+    /// The key has no room for a sibling, and this attempt has had no effect.
+    case refused = 3
   }
 
   package let from: NodeID
@@ -46,12 +49,12 @@ package struct HolderMessage: PeerEncodable, Hashable, Sendable {
     switch body {
     case .announce, .confirm, .query, .closed, .delivered: 0
     case .mark: nil
-    case .deliver(let write): layout.owner(of: GroupID(partition: write.partition))
+    case .deliver(let write, _): layout.owner(of: GroupID(partition: write.partition))
     }
   }
 
   /// The size of the contained write, if there is one.
-  package var bytes: Int { if case .deliver(let write) = body { write.record.size } else { 0 } }
+  package var bytes: Int { if case .deliver(let write, _) = body { write.record.size } else { 0 } }
 
   package var envelope: PeerEnvelope {
     PeerEnvelope(service: .holder, from: ReplicaID(node: from), to: ReplicaID(node: to))
@@ -69,9 +72,10 @@ package struct HolderMessage: PeerEncodable, Hashable, Sendable {
     case .query(let clock): append(kind: 3, clock.rawValue)
     case .mark(let listing, let time): append(kind: 4, listing.rawValue, time.rawValue)
     case .closed(let listing): append(kind: 5, listing.rawValue)
-    case .deliver(let write):
+    case .deliver(let write, let mayRefuse):
       append(kind: 6)
       write.encode(into: &writer)
+      writer.append(mayRefuse)
     case .delivered(let version, let result):
       append(kind: 7)
       version.encode(into: &writer)
@@ -89,7 +93,7 @@ package struct HolderMessage: PeerEncodable, Hashable, Sendable {
     case 3: body = .query(clock: HybridTime(try number()))
     case 4: body = .mark(listing: Epoch(try number()), HybridTime(try number()))
     case 5: body = .closed(listing: Epoch(try number()))
-    case 6: body = .deliver(try HeldWrite(from: &reader))
+    case 6: body = .deliver(try HeldWrite(from: &reader), mayRefuse: try reader.readBool())
     case 7: body = .delivered(try Version(from: &reader), try reader.readCase(what: "delivery"))
     case let kind: throw .unknownValue(what: "holder message", value: UInt64(kind))
     }

@@ -32,6 +32,12 @@ enum HolderRefusals {
         + DiskStatus.remedy)
   }
 
+  static var tooManySiblings: Failure {
+    refusal(
+      .resourceExhausted,
+      "the key has no room for another sibling: read it, and write with the returned context")
+  }
+
   /// An earlier attempt to deliver the write may have succeeded, so its outcome is unknown.
   static func undelivered(_ node: NodeID) -> Failure {
     Failure(

@@ -111,12 +111,18 @@ struct APWrites: Sendable {
   ) {
     guard let operation = open[number], let caller = operation.caller else { return }
     do throws(Failure) {
-      open[number]?.evicted = try SiblingLimits.check(
+      let evicted = try SiblingLimits.check(
         operation, against: stored, and: siblings, in: set, using: &shared)
+      // A holder's record is finished, so it cannot supersede further siblings.
+      if case .holder = caller, !evicted.isEmpty { throw APRefusals.expiredSiblingsAreHeld }
+      open[number]?.evicted = evicted
     } catch {
       remove(waiting: number, using: &shared)
       siblings.cancel(number, operation.name)
-      return shared.fail(caller, with: error, into: &outputs)
+      guard case .holder(let version) = caller else {
+        return shared.fail(caller, with: error, into: &outputs)
+      }
+      return shared.send(.delivered(version, .refused), to: version.replica.node)
     }
     siblings.admit(number, operation.name, bytes: operation.value?.count ?? 0)
     let phase = WriteReadiness.firstPhase(of: operation.request, in: set, using: &shared)
@@ -147,7 +153,9 @@ struct APWrites: Sendable {
         awaitingTimestamp[kept] = number
         kept += 1
       case .abandon:
-        guard let caller = remove(waiting: number, using: &shared)?.caller else { continue }
+        guard let operation = remove(waiting: number, using: &shared) else { continue }
+        siblings.cancel(number, operation.name)
+        guard let caller = operation.caller else { continue }
         shared.fail(caller, with: APRefusals.notStarted(partition), into: &outputs)
       case .reserve(let version):
         reserve(version, for: number, in: set, using: &shared, into: &outputs)

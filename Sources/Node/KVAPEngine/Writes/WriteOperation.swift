@@ -88,8 +88,8 @@ struct WriteOperation: Sendable {
   }
 
   static func addsSibling(_ request: APRequest, _ value: Bytes?) -> Bool {
-    // A held sibling was counted by its holder, and must not be refused.
-    request.settings.conflict == .siblings && value != nil && request.versioning.given == nil
+    guard request.settings.conflict == .siblings, value != nil else { return false }
+    return if case .held(_, let mayRefuse) = request.versioning { mayRefuse } else { true }
   }
 
   @inline(__always)
@@ -150,7 +150,7 @@ struct WriteOperation: Sendable {
       current == .awaitsTime, "write \(number) got version \(version) in phase \(current)")
     shared.usage.waitingWriteBytes.release(requestBytes)
     self.version = version
-    if case .held(let write) = request.versioning {
+    if case .held(let write, _) = request.versioning {
       return ReplicaUpdate(
         operation: number, record: write.record, stableTime: write.stableTime,
         isPeriodic: request.settings.isPeriodic)

@@ -119,6 +119,9 @@ enum WriteReadiness {
     of request: APRequest, for name: KeyName, using shared: inout APSharedState,
     given status: NodeStatus
   ) throws(Failure) -> VersionContext? {
+    if case .held(let write, _) = request.versioning {
+      return VersionContext(live: [], seen: write.record.record.seen, stableTime: write.stableTime)
+    }
     guard let encoded = request.terms.context, !encoded.isEmpty else { return nil }
     guard let decoded = try? VersionContext(decoding: encoded, for: name) else {
       throw APRefusals.badContext

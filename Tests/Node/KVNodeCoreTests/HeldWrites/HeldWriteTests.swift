@@ -54,6 +54,54 @@ import Testing
     #expect(try test.values("k").count == 4)
   }
 
+  @Test func aConnectedHolderObeysTheSiblingLimitOfTheReplica() throws {
+    let settings = APSettings(conflict: .siblings, isSloppy: true)
+    let test = try SloppyCluster(settings) { $0.replicaLimits.siblings = 2 }
+    for _ in 0..<2 { try test.store("k", "v") }
+    #expect(try test.write("k", "v")?.refusal?.notStarted == true)
+    try test.cluster.restart(test.holder, losingPower: true)
+    try test.run(seconds: 3)
+    let found = try test.found("k")
+    #expect(found.values.count == 2)
+    try test.store("k", "merged", terms: APRequestOptions(context: found.context))
+    #expect(try test.values("k") == ["merged"])
+  }
+
+  /// The driver's marks date from before its outage, so its first round covers no missed write.
+  @Test func roundsContinueUntilTheyCoverAnOutageOfTheirDriver() throws {
+    let test = try SloppyCluster { $0.hintKeepBytes = 0 }
+    try test.change(.setReplication(2))
+    try test.run(seconds: 4)
+    try test.store("first", "v")
+    try test.run(seconds: 8)
+    let driver = Int(test.cluster.nodes[0].map.replicaSets[1].voters[0].node.rawValue) - 1
+    try test.isolate(driver)
+    try test.store("missed", "v", at: test.replica + test.spare - driver)
+    try test.run(seconds: 3)
+    try test.heal()
+    try test.run(seconds: 4)
+    #expect(try test.values("missed", at: driver) == ["v"])
+  }
+
+  @Test func aBacklogLeavesInBoundedWindows() throws {
+    let test = try SloppyCluster()
+    try test.isolate(test.holder)
+    for number in 0..<100 { try test.store(Bytes("k\(number)"), "v") }
+    var sent = 0
+    test.cluster.loses = { _, _, frame in
+      let count = SloppyCluster.holderMessages(in: frame).count {
+        if case .deliver = $0 { true } else { false }
+      }
+      sent += count
+      return count > 0
+    }
+    try test.heal()
+    #expect((64..<75).contains(sent))
+    test.cluster.loses = { _, _, _ in false }
+    try test.run(seconds: 10)
+    #expect(test.report?.writes == 0)
+  }
+
   @Test func anExpiredWriteStillSupersedesOlderValues() throws {
     let test = try SloppyCluster()
     try test.store("k", "old")
@@ -97,7 +145,7 @@ import Testing
     try test.store("missed", "v", at: test.replica)
     try test.store("deleted", nil, at: test.replica)
     try test.run(seconds: 3)
-    try test.cluster.setUp(test.spare)
+    try test.cluster.restart(test.spare)
     try test.run(seconds: 6)
     #expect(try test.values("missed", at: test.spare) == ["v"] && test.tombstones == 1)
     let lost = test.cluster.nodes[test.holder].configuration
@@ -142,7 +190,7 @@ import Testing
     let bodies: KeyValuePairs<String, HolderMessage.Body> = [
       "announce": .announce, "confirm": .confirm(Epoch(7), clock: time),
       "query": .query(clock: time), "mark": .mark(listing: Epoch(7), time),
-      "closed": .closed(listing: Epoch(7)), "deliver": .deliver(write),
+      "closed": .closed(listing: Epoch(7)), "deliver": .deliver(write, mayRefuse: true),
       "delivered": .delivered(version, .late),
     ]
     for (name, body) in bodies {
