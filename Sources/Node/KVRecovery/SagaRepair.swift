@@ -180,7 +180,11 @@ struct SagaRepair: Sendable {
       let isReleased = rows.compactMap(\.self).contains {
         if case .undone = $0.state { true } else { $0.isClosed }
       }
-      return !isReleased && !hasLostStep(record)
+      // A check returns an old version, so only its row shows whether its lock has survived.
+      let hasLostLock = zip(record.operations, rows).prefix(running.step).contains { step, row in
+        if case .applied? = row?.state { false } else { step.isCheck && step.takesLock }
+      }
+      return !isReleased && !hasLostLock && !hasLostStep(record)
         && rows.dropFirst(running.step + 1).allSatisfy { $0 == nil }
     case .compensating, .ending, .ended: return !hasLostCompensation(record)
     }

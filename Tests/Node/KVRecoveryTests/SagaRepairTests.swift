@@ -113,6 +113,18 @@ import Testing
     #expect(SagaRepair(inventories(entries)).suspects.first?.finding == finding)
   }
 
+  @Test(arguments: [0, 1]) func aSagaContinuesOnlyWithTheLockOfItsCheck(entries: Int) throws {
+    let fresh = try (0..<4).map(Partition.init)
+    var steps = keys.map {
+      SagaOperation(.default, $0, .put(value: Bytes()), role: .compensatable, takesLock: true)
+    }
+    steps[0].isCheck = true
+    steps[0].condition = .ifAbsent
+    try Self.run(steps, on: fresh[0]) { fresh[$0 + 1] }
+    let repair = SagaRepair(zip(fresh, [2, entries, 0, 0]).map { $0.history[$1] })
+    #expect(repair.suspects.first?.finding == (entries == 1 ? .continues : .resolved))
+  }
+
   /// Recovers a node that has the given log of each partition. Returns the backup's rows of the
   /// coordinator partition.
   private func recoveredRows(_ entries: [[LogEntry]]) throws -> BackupPage? {

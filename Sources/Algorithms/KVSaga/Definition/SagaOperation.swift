@@ -69,7 +69,7 @@ package struct SagaOperation: Hashable, Sendable {
 
   /// Whether the step's write intent can be shared. Additions commute, so several sagas may add to
   /// one key at the same time.
-  var isShared: Bool { isAddition && !takesLock && !isReplacedLater }
+  var isShared: Bool { isAddition && !takesLock && !isReplacedLater && condition != .ifAbsent }
 
   var isAddition: Bool { mutation.kind == .add }
 

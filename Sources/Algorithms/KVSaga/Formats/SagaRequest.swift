@@ -115,6 +115,11 @@ package struct SagaPlan: Hashable, Sendable {
     if steps[..<at].contains(where: { $0.isSameKey(as: step) }) {
       return "has 'if_version' but is not the first step on its key; move the condition there"
     }
+    let isWrittenLater = steps[(at + 1)...].contains { $0.isSameKey(as: step) && !$0.isCheck }
+    if isWrittenLater, !step.takesLock {
+      return "has 'if_version', but the record could change before a later step writes it; "
+        + "add \"lock\": true to step '\(step.name)'"
+    }
     // Only a default compensation under a lock keeps the version for the saga's next run.
     let claims = steps.filter { $0.isSameKey(as: step) && $0.takesIntent }
     let reason = "has 'if_version', but a compensation would change the version before a restart"

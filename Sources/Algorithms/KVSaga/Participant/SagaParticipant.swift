@@ -61,10 +61,11 @@ package struct SagaParticipant: Sendable {
     } else if !key.admits(step, limits, version) {
       return conflict(step)
     }
-    if let record, record.lease != 0 || record.isCollection {
+    let onlyReads = step.operation.isCheck && !step.operation.takesIntent
+    if !onlyReads, let record, record.lease != 0 || record.isCollection {
       return refuse(step, .sagaRefused(.leased))
     }
-    guard (record?.value.count ?? 0) <= Limits.sagaValueBytes else {
+    guard onlyReads || (record?.value.count ?? 0) <= Limits.sagaValueBytes else {
       return refuse(step, .sagaRefused(.recordTooLarge))
     }
     let effect = effect(of: step.operation)

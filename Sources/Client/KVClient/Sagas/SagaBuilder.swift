@@ -35,12 +35,30 @@ public struct SagaBuilder: Sendable {
   /// - Returns: A reference through which later steps can use this step's `version`.
   @discardableResult
   public mutating func put(
-    _ key: String, _ value: SagaText, ifAbsent: Bool = false, timeToLive: Duration? = nil,
+    _ key: String, _ value: SagaText, ifAbsent: Bool = false, timeToLive: Duration?,
     as options: SagaStepOptions = SagaStepOptions()
   ) -> SagaStepReference {
     append(
       "put", key, .put(value: SagaTemplate(parts: value.parts), ifAbsent: ifAbsent), options,
       timeToLive)
+  }
+
+  /// Adds a step like `put(_:_:ifAbsent:timeToLive:as:)`, whose value does not expire.
+  @discardableResult
+  public mutating func put(
+    _ key: String, _ value: SagaText, ifAbsent: Bool = false,
+    as options: SagaStepOptions = SagaStepOptions()
+  ) -> SagaStepReference {
+    put(key, value, ifAbsent: ifAbsent, timeToLive: nil, as: options)
+  }
+
+  /// Adds a step like `compareAndSet(_:expected:_:timeToLive:as:)`, whose value does not expire.
+  @discardableResult
+  public mutating func compareAndSet(
+    _ key: String, expected: String, _ value: SagaText,
+    as options: SagaStepOptions = SagaStepOptions()
+  ) -> SagaStepReference {
+    compareAndSet(key, expected: expected, value, timeToLive: nil, as: options)
   }
 
   /// Adds a step that sets the value of a key if the key currently has an expected value.
@@ -54,7 +72,7 @@ public struct SagaBuilder: Sendable {
   /// - Returns: A reference through which later steps can use this step's `version`.
   @discardableResult
   public mutating func compareAndSet(
-    _ key: String, expected: String, _ value: SagaText, timeToLive: Duration? = nil,
+    _ key: String, expected: String, _ value: SagaText, timeToLive: Duration?,
     as options: SagaStepOptions = SagaStepOptions()
   ) -> SagaStepReference {
     let expected = SagaTemplate(parts: [.text(expected)])
@@ -197,7 +215,8 @@ public struct SagaStepOptions: Hashable, Sendable {
     /// The record does not exist.
     case absent
     /// The record has this version. Only a saga's first step on a key can have this condition.
-    /// Writes of that key before the pivot then need a lock and the default compensation.
+    /// Unless that step is the pivot, any write of the key needs a lock on that step, and the
+    /// default compensation.
     case version(UInt64)
 
     fileprivate var precondition: SagaDefinition.Precondition {
@@ -272,6 +291,17 @@ public struct SagaStepOptions: Hashable, Sendable {
     self.compensation = compensation
     self.compensationBounds = compensationBounds
     self.condition = condition
+  }
+
+  /// Creates the settings of a saga step that has no condition and no compensation bounds.
+  public init(
+    keyspace: String? = nil, name: String? = nil, lock: Bool = false, pivot: Bool = false,
+    timeout: Duration? = nil, retries: Int = 0, retryPause: Duration? = nil,
+    compensation: Compensation? = nil
+  ) {
+    self.init(
+      keyspace: keyspace, name: name, lock: lock, pivot: pivot, timeout: timeout, retries: retries,
+      retryPause: retryPause, compensation: compensation, condition: nil)
   }
 }
 

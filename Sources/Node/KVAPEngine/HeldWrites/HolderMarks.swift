@@ -2,8 +2,8 @@ internal import KVBase
 internal import KVCommand
 internal import KVNodeContract
 
-/// The marks of the listed holders, as far as one worker knows them. Its replicas keep their stable
-/// times at or below all of them, so that no tombstone is purged before an older held write arrives.
+/// The marks of the listed holders, as far as one worker knows them. Its replicas keep their
+/// stable times at or below all of them, so that a tombstone outlasts every older held write.
 struct HolderMarks: Sendable {
   private static let queryInterval = TimeAmount.milliseconds(200)
 

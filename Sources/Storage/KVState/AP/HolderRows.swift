@@ -4,7 +4,7 @@ package import KVLeaderless
 /// The stored state of a node's holder, apart from its `APStatus`.
 ///
 /// The rows have the kind `held` in `PartitionID.holder`. The key of a write ends with its u64
-/// timestamp, and its value is the `HeldWrite`. The row with timestamp 0 has the u64 epoch `opened`.
+/// timestamp, and its value is the `HeldWrite`. The row with timestamp 0 has the u64 `opened`.
 package struct HolderRows: Sendable {
   /// The last listing under which the holder has opened.
   package private(set) var opened = Epoch(0)

@@ -20,7 +20,8 @@ import Testing
 
   static let rules = [
     Rule(
-      faults: [.marksIgnored, .unheardHolderSkipped, .deliveryGetsNewVersion], holds: longIsolation),
+      faults: [.marksIgnored, .unheardHolderSkipped, .deliveryGetsNewVersion],
+      holds: longIsolation),
     Rule(faults: [.markOfPredecessor], holds: newListingHasNoMark),
     Rule(faults: [.markAboveUnsynced, .acknowledgedUnsynced], holds: stalledHolder),
     Rule(faults: [.markBeforeRemoval, .deliveryUnsynced], holds: stalledDelivery),

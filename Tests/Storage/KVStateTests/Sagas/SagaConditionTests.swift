@@ -1,9 +1,10 @@
 import Foundation
 import KVBase
 import KVCommand
-import KVSaga
 import KVState
 import Testing
+
+@testable import KVSaga
 
 /// The saga rules of `ClusterVersion.fourth`: conditions, checks, times to live and bounds.
 @Suite struct SagaConditionTests {
@@ -78,6 +79,22 @@ import Testing
     #expect(stage.machines.sagaInProgress(of: sagaGroup) == nil)
   }
 
+  @Test func anUnlockedCheckAcceptsARecordThatNoStepCouldChange() throws {
+    var stage = try stage([Self.check, Self.other])
+    let large = Bytes([UInt8](repeating: 120, count: Limits.sagaValueBytes + 1))
+    try stage.apply(.mutate(keyspace: .default, key: "a", .put(value: large)))
+    #expect(try finish(&stage).outcome == .completed)
+    #expect(try read("a", in: .default, stage)?.value == large)
+  }
+
+  @Test func anAdditionThatNeedsAnAbsentRecordSharesNoKey() {
+    var operation = SagaOperation(.default, "a", .add(delta: 1), role: .compensatable)
+    operation.condition = .ifPresent
+    #expect(operation.isShared)
+    operation.condition = .ifAbsent
+    #expect(!operation.isShared)
+  }
+
   @Test func aCheckDoesNotHideAnEarlierStep() throws {
     var stage = try stage([Self.add, Self.check, Self.refused])
     #expect(try finish(&stage).outcome == .compensated)
@@ -121,8 +138,13 @@ import Testing
       ([Self.check, pivot, Self.add], "has changed or locked"),
       ([Self.add, pivot, Self.check], "cannot have a condition"),
       ([Self.add, version], "not the first step"),
-      ([version, Self.add], "add \"lock\": true to step 's1'"),
-      ([version, Self.step("put", "a", "'value': 1", custom + "}}")], "remove 'compensate'"),
+      ([version, Self.add], "add \"lock\": true to step 's0'"),
+      ([version, Self.step("put", "a", "'value': 1", Self.lock)], "true to step 's0'"),
+      ([version, Self.step("put", "a", "'value': 1", Self.pivot)], "true to step 's0'"),
+      ([Self.step("put", "a", "'value': 1, 'if_version': 2")], "true to step 's0'"),
+      (
+        [Self.step("put", "a", "'value': 1, 'if_version': 2", custom + "}}")], "remove 'compensate'"
+      ),
       ([Self.step("put", "a", "'value': 1", custom + ", 'ttl_ms': 1}}")], "unknown field"),
       ([Self.step("check", "a", "'if_present': false")], "has no condition"),
       ([Self.step("check", "a", "'if_version': -1")], "invalid if_version"),
