@@ -20,6 +20,7 @@ package enum HolderFeature: String, Sendable, CaseIterable {
 ///
 /// - A write is durable on its holder before it is acknowledged, and survives every restart.
 /// - The holder removes it only after a replica has durably stored the same version.
+///   A sibling can also be refused, and is then never acknowledged or stored.
 /// - No write fence and no mark passes it until the removal is durable, so it is never late.
 /// - A holder's timestamps rise, and are above all of its earlier marks.
 struct HolderChecks {
@@ -36,6 +37,8 @@ struct HolderChecks {
   private var floors: [ReplicaID: HybridTime] = [:]
   /// The writes that have been durable on their holders. Used only for lookups.
   private var durable: Set<Version> = []
+  /// Whether a write was acknowledged or refused. Used only for lookups.
+  private var isAcknowledged: [Version: Bool] = [:]
   /// The highest write fence and the last repair round of each partition. Used only for lookups.
   private var fences: [PartitionID: HybridTime] = [:]
   private var repairs: [PartitionID: UInt64] = [:]
@@ -65,7 +68,16 @@ struct HolderChecks {
         for write in nodes[node].writes where write.version.time == time {
           if map?.isMoving(write.partition) == true { counts[.deliveriesInMoves, default: 0] += 1 }
           guard replicas.holders(of: write.version, write.record.name).isEmpty else { continue }
+          if write.record.record.policy == .siblings, isAcknowledged[write.version] != true {
+            isAcknowledged[write.version] = false
+            continue
+          }
           report(.acknowledgedWrite, write, "was removed, but no replica has stored that version")
+        }
+      case .update(let keyed, _, _):
+        for value in keyed.record.live where isAcknowledged[value.version] == false {
+          findings.append(
+            (.acknowledgedWrite, "held write \(value.version) was refused, but stored"))
         }
       case .open(let listing, _):
         if let earlier = nodes[node].opened, earlier < listing {
@@ -149,6 +161,9 @@ struct HolderChecks {
     guard receipt.version.isOfHolder else { return }
     if receipt.responders.isEmpty { counts[.heldReceipts, default: 0] += 1 }
     let name = "held write \(receipt.version)"
+    if isAcknowledged.updateValue(true, forKey: receipt.version) == false {
+      findings.append((.acknowledgedWrite, "\(name) was acknowledged, but removed undelivered"))
+    }
     if level != .one { findings.append((.acknowledgedWrite, "\(name) was not sent at 'one'")) }
     guard !durable.contains(receipt.version) else { return }
     findings.append((.sentBeforeDurable, "\(name) was acknowledged before it was durable"))

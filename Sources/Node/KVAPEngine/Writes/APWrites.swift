@@ -25,6 +25,8 @@ struct APWrites: Sendable {
   private var assigned: AssignedVersions
   private var siblings = PendingSiblings()
   private var reserved = ReservedVersions()
+  /// The last delivery of each holder that this replica could refuse. Used only for lookups.
+  private var lastRefusable: [NodeID: Version] = [:]
 
   /// `since` is the node's clock when the replica was opened.
   init(_ partition: PartitionID, since: HybridTime, _ random: inout SeededRandom) {
@@ -67,6 +69,16 @@ struct APWrites: Sendable {
     using shared: inout APSharedState, given status: NodeStatus
   ) -> ReplicaAction? {
     guard case .write(let name, let value) = request.body else { return nil }
+    if case .held(let write, mayRefuse: true) = request.versioning,
+      request.settings.conflict == .siblings
+    {
+      // A refusal is definite, so a duplicate of the message must not get another verdict.
+      let holder = write.version.replica
+      if let last = lastRefusable[holder.node], last.replica == holder, last >= write.version {
+        return nil
+      }
+      lastRefusable[holder.node] = write.version
+    }
     let set = local.set
     let context: VersionContext?
     do throws(Failure) {

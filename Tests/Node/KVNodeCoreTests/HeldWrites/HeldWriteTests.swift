@@ -67,6 +67,24 @@ import Testing
     #expect(try test.values("k") == ["merged"])
   }
 
+  @Test func aDuplicateOfARefusedDeliveryHasNoEffect() throws {
+    let settings = APSettings(conflict: .siblings, isSloppy: true)
+    let test = try SloppyCluster(settings) { $0.replicaLimits.siblings = 1 }
+    try test.store("k", "first")
+    var delivery: HolderMessage.Body?
+    test.cluster.loses = { _, _, frame in
+      for body in SloppyCluster.holderMessages(in: frame) {
+        if case .deliver = body { delivery = body }
+      }
+      return false
+    }
+    #expect(try test.write("k", "refused")?.refusal != nil)
+    let context = try test.found("k").context
+    try test.store("k", nil, at: test.replica, terms: APRequestOptions(context: context))
+    try test.inject(try #require(delivery), from: test.holder, to: test.replica)
+    #expect(try test.values("k").isEmpty)
+  }
+
   /// The driver's marks date from before its outage, so its first round covers no missed write.
   @Test func roundsContinueUntilTheyCoverAnOutageOfTheirDriver() throws {
     let test = try SloppyCluster { $0.hintKeepBytes = 0 }
