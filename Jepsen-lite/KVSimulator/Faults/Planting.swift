@@ -50,6 +50,9 @@ package enum Planting {
   package static func firstSeed(of name: String) -> UInt64 { knownSeeds[name] ?? 1 }
 
   private static let knownSeeds: [String: UInt64] = [
+    HolderFault.marksIgnored.name: 3, HolderFault.unheardHolderSkipped.name: 10,
+    HolderFault.copyFencesHeldWrites.name: 7, HolderFault.claimCoversEarlier.name: 7,
+    SagaFault.markOfSaga.name: 50,
     RaftFault.readWithoutMajority.name: 65, RaftFault.leaseReadAfterLease.name: 117,
     CPEngineFault.compactedPastFlush.name: 222, DriverFault.installBeforeDurable.name: 28,
     APEngineFault.allWithQuorumClocks.name: 34, APEngineFault.readWithoutWriteBack.name: 41,

@@ -75,6 +75,24 @@ import Testing
     #expect(cluster.received.last?.request.apOptions?.mayHold == true)
   }
 
+  @Test func readsFollowTheWritesAwayFromAFullNode() {
+    let cluster = cluster(isSloppy: false, preferring: 3)
+    let diskFull = Failure(.resourceExhausted, .tooOld, notStarted: true, "disk full on node 3")
+    for (refusal, expected) in [(diskFull, UInt32(1)), (nil, 3)] {
+      cluster.quorum.refusals[NodeID(3)] = refusal
+      #expect(server(cluster.run(put, carts)) == expected)
+      cluster.quorum.refusals[NodeID(3)] = nil
+      #expect(server(cluster.run(.get(key: "a"), carts)) == expected)
+    }
+  }
+
+  @Test func aWriteIsHeldIfAllReplicasAreFull() {
+    let cluster = cluster()
+    let diskFull = Failure(.resourceExhausted, .malformed, notStarted: true, "disk full on nodes")
+    for node in UInt32(1)...3 { cluster.quorum.refusals[NodeID(node)] = diskFull }
+    #expect([4, 5].contains(server(cluster.run(put, carts))))
+  }
+
   @Test func anUncertainWriteIsNotHeld() {
     let cluster = cluster()
     _ = cluster.run(.get(key: "a"), carts)

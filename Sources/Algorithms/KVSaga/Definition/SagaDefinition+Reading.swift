@@ -180,7 +180,12 @@ struct SagaStepParser {
   ) throws(SagaProblem) -> SagaDefinition.Precondition? {
     var found: [SagaDefinition.Precondition] = []
     if action != "put", try fields.flag("if_absent") { found.append(.absent) }
-    if try fields.flag("if_present") { found.append(.present) }
+    if fields.offers("if_present") {
+      guard try fields.flag("if_present") else {
+        throw fields.problem("", "if_present must be true; remove it, or use if_absent")
+      }
+      found.append(.present)
+    }
     if fields.offers("if_version") { found.append(.version(try template(&fields, "if_version"))) }
     guard found.count <= 1 else { throw fields.problem("", Self.severalConditions) }
     return found.first

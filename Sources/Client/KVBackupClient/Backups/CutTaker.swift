@@ -68,7 +68,9 @@ struct CutTaker {
           node, "has late held writes (\(holder.late))", remedy: "resolve its alarm")
       }
       guard holder.writes == 0 else {
-        throw Self.problem(node, "has undelivered held writes (\(holder.writes))")
+        throw Self.problem(
+          node, "has undelivered held writes (\(holder.writes))",
+          remedy: "connect it to the other nodes and check their disks")
       }
       return holder.generation
     }

@@ -28,7 +28,8 @@ struct Dispatcher: Sendable {
   ) -> CallStep {
     guard !cluster.comparison.holdsCalls else { return .wait(.waitingForComparison) }
     call.round.adopt(routesVersion: cluster.routes.version)
-    let preference = call.preference
+    var preference = call.preference
+    if cluster.routes.isLocalFull, call.mode == .ap, !call.work.isMutation { preference = .first }
     let candidates = cluster.routes.candidates(of: call.route)
     while let position = cluster.routes.nextCandidate(
       of: call.route, candidates, tried: call.round.tried, preference: preference, cluster.peers,

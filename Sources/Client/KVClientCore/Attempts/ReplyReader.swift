@@ -13,7 +13,12 @@ struct ReplyReader: Sendable {
     _ reply: Reply, to call: inout Call, stream: UInt32, from peer: Int, _ routes: inout RouteTable
   ) -> CallStep {
     call.attempts.end(at: peer, stream: stream, isCertain: true)
-    if call.mode == .ap { return readAP(reply, to: call.work, from: peer) }
+    if call.mode == .ap {
+      if routes.isLocalFull, case .mutate(_, .put) = call.work {
+        routes.putAnswered(by: peer, isFull: false)
+      }
+      return readAP(reply, to: call.work, from: peer)
+    }
     // Matching a pair copies both values, so the most frequent replies are matched alone.
     switch reply {
     case .read(.record(let record), let receipt):

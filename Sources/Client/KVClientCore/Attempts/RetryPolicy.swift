@@ -154,6 +154,10 @@ struct RetryPolicy: Sendable {
       if !call.isMapFetch { cluster.routes.needsMap = true }
       return denied(&call, failure, by: peer, cluster.routes)
     }
+    if call.mode == .ap, failure.has(.diskFull) {
+      cluster.routes.putAnswered(by: peer, isFull: true)
+      if call.route.mayHold { return call.skip(peer, cluster.routes) }
+    }
     switch failure.reason {
     case .notLeader, .noLeader, .starting, .shuttingDown, .leadershipLost, .expired, .mapBehind:
       return .proceed

@@ -49,6 +49,9 @@ struct RouteTable: Sendable {
   private var members: [Int32] = []
   /// The peer index of `ClientSettings.preferredNode`, or -1.
   private var local: Int32 = -1
+  /// Whether that node has refused the last put because its disk is full. Its replicas then miss
+  /// the writes, so reads do not prefer it.
+  private(set) var isLocalFull = false
   /// Incremented when the list of peers for any route is replaced. Calls track the peers that they
   /// have tried by position in that list, so they must then start over.
   private(set) var version: UInt32 = 0
@@ -232,6 +235,10 @@ struct RouteTable: Sendable {
   /// Whether `route` leads to a group that has no replica on some member.
   func omitsMembers(_ route: Route) -> Bool {
     if case .group(let group) = route { groups[group].peers.count < members.count } else { false }
+  }
+
+  mutating func putAnswered(by peer: Int, isFull: Bool) {
+    if peer == local { isLocalFull = isFull }
   }
 
   /// This is `mutating` only to avoid a copy of the table.

@@ -229,7 +229,10 @@ struct Holder: Sendable {
       release(time)
     }
     discarded += UInt64(times.count)
-    let text = "discarded the held writes of a dropped or replaced keyspace (\(times.count))"
+    let ids = Set(times.compactMap { table[$0]?.write.record.name.keyspace.rawValue }).sorted()
+    let text =
+      "discarded the held writes of dropped or replaced keyspaces (writes: \(times.count); "
+      + "keyspace IDs: \(ids.map(String.init).joined(separator: ", ")))"
     outputs.events.append(.note(.warning, text))
   }
 

@@ -1,5 +1,4 @@
 internal import KVBase
-internal import KVNodeContract
 internal import KVWire
 
 /// The errors of a node that cannot hold a write. Their reason makes the client try another node.
@@ -29,7 +28,7 @@ enum HolderRefusals {
     refusal(
       .resourceExhausted,
       "\(FailureCause.diskFull.phrase) on node \(node.rawValue): it holds no new writes; "
-        + DiskStatus.remedy)
+        + "add disk space, or write through another node")
   }
 
   static var tooManySiblings: Failure {

@@ -66,6 +66,11 @@ enum BackupCommands {
       throw error
     }
     if version >= .third { await record(context) }
+    if context.settings.isOn("allow-missing-replicas"),
+      manifest.map.keyspaces.contains(where: \.apSettings.isSloppy)
+    {
+      Console.err("warning: the backup omits any write that a node still holds")
+    }
     let text = report(manifest, "created", location, context)
     if location.isStandardStream { Console.err(text) } else { Console.out(text + "\n") }
     return .ok

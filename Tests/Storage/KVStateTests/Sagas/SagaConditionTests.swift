@@ -146,7 +146,8 @@ import Testing
         [Self.step("put", "a", "'value': 1, 'if_version': 2", custom + "}}")], "remove 'compensate'"
       ),
       ([Self.step("put", "a", "'value': 1", custom + ", 'ttl_ms': 1}}")], "unknown field"),
-      ([Self.step("check", "a", "'if_present': false")], "has no condition"),
+      ([Self.step("check", "a", "'if_absent': false")], "has no condition"),
+      ([Self.step("put", "a", "'value': 1, 'if_present': false")], "must be true"),
       ([Self.step("check", "a", "'if_version': -1")], "invalid if_version"),
       ([Self.step("put", "a", "'value': 1, 'if_absent': true, 'if_present': true")], "several"),
       ([Self.step("put", "a", "'value': 1, 'ttl_ms': 0")], "out of range"),
