@@ -16,7 +16,7 @@ struct HeldTable: Sendable {
 
   /// Dictionary order is not deterministic, so `times` sorts the keys.
   private var entries: [HybridTime: Entry] = [:]
-  /// The timestamps in ascending order. Those of removed and late writes are dropped lazily.
+  /// The timestamps in ascending order. Removed and late writes leave this queue lazily.
   private var order = RingQueue<HybridTime>(limit: .max)
   /// The values of each key in `siblings` keyspaces. Used only for lookups.
   private var siblings: [KeyName: (count: Int, bytes: Int)] = [:]

@@ -229,10 +229,10 @@ struct Holder: Sendable {
       release(time)
     }
     discarded += UInt64(times.count)
-    let ids = Set(times.compactMap { table[$0]?.write.record.name.keyspace.rawValue }).sorted()
+    let ids = Set(times.compactMap { table[$0]?.write.record.name.keyspace.rawValue })
     let text =
       "discarded the held writes of dropped or replaced keyspaces (writes: \(times.count); "
-      + "keyspace IDs: \(ids.map(String.init).joined(separator: ", ")))"
+      + "keyspace IDs: \(ids.sorted().map(String.init).joined(separator: ", ")))"
     outputs.events.append(.note(.warning, text))
   }
 
