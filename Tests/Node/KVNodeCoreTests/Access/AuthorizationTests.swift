@@ -132,11 +132,12 @@ import Testing
       .createPinnedKeyspace(name: "pinned"),
       .createHistoryKeyspace(name: "history", retentionSeconds: 0),
       .setDefaultLevel(name: "absent", .one), .setReplication(3), .recordBackup,
+      .setSloppy(name: "absent", true),
     ]
     let internalMeta: [MetaCommand] = [
       .registerMember(member), .abortMove(.meta, number: 1), .deleteMember(absent),
       .move(.meta, voters: [absent], learners: []), .advanceMove(.meta, number: 1, to: .joint),
-      .completeMove(.meta, number: 1), .bootstrap(.empty),
+      .completeMove(.meta, number: 1), .bootstrap(.empty), .unlistHolder(absent, listing: Epoch(1)),
     ]
     let internalBodies: [CommandBody] = [
       .dropKeyspaceRecords(.default), .expireSessions(createdThroughMilliseconds: 1), .saga("x"),
