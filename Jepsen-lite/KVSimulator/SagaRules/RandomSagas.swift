@@ -111,8 +111,13 @@ struct RandomSagas {
         let delta = [-30, -9, -5, 5, 9, 30][Int(random.below(6))] as Int64
         let isExplicit = random.chance(explicit, in: 100) && role == .compensatable
         let back = isInexact && random.chance(1, in: 2) ? 1 - delta : 0 - delta
+        // With a bound at the current value, a concurrent change makes the compensation break it.
+        let tight = hasConditions ? present(name)?.text.flatMap { Int64($0) } : nil
+        let bound = tight.map { min(max($0, 0), 100) }
+        let minimum = delta > 0 ? bound ?? 0 : 0
+        let maximum = delta < 0 ? bound ?? 100 : 100
         return make(
-          .add(delta: delta, minimum: 0, maximum: 100), lock: takesLock,
+          .add(delta: delta, minimum: minimum, maximum: maximum), lock: takesLock,
           isExplicit
             ? .mutation(.add(delta: back, minimum: lowest, maximum: 100 - lowest)) : .inverse)
       case 70..<85: return make(.put(value: Bytes("\(10 + random.below(80))")), lock: takesLock)
