@@ -88,8 +88,8 @@ def fill(cluster: Cluster, user: Credentials, start: bytes, count: int) -> None:
         return {"request_txn": {"success": [{"request_put": {"key": key}} for key in keys]}}
 
     etcd = cluster.etcd(1, user)
-    for first in range(0, count, 2000):
-        etcd.call("Txn", success=[puts(at) for at in range(first, first + 2000, 100)])
+    for first in range(0, count, 500):
+        etcd.call("Txn", success=[puts(at) for at in range(first, first + 500, 100)])
 
 
 @pytest.fixture(scope="module")
@@ -222,6 +222,8 @@ def test_another_user_is_served(cluster, users, port_name, is_short):
     heavy, light = users
     monitor = cluster.add_user(f"monitor-{port_name}", "--role", "monitor")
     requests = light_requests(cluster, light)
+    # One write of the etcd trial takes seconds, so a short run would have a single sample.
+    seconds = 4 if is_short and port_name != "etcd" else 60
 
     def elections() -> float:
         return sum(cluster.http(n, monitor).metric("kv_raft_elections_total") for n in cluster.ids)
@@ -230,7 +232,7 @@ def test_another_user_is_served(cluster, users, port_name, is_short):
         before = elections()
         with HeavyUser(cluster, heavy, port_name), ThreadPoolExecutor(len(requests)) as pool:
             time.sleep(1)
-            results = pool.map(repeat, requests.values(), cycle([4 if is_short else 60]))
+            results = pool.map(repeat, requests.values(), cycle([seconds]))
             outcomes = dict(zip(requests, results, strict=True))
         slowest = max(outcomes, key=lambda name: outcomes[name][2])
         note(f"  {port_name}: the slowest was {slowest}, with {outcomes[slowest][2]:.2f} s")

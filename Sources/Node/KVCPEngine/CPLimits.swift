@@ -45,6 +45,9 @@ package enum CPLimits {
   }
   /// The time in which those writes should be applied, judging by the user's last ones.
   static var scanningWindowTime: TimeAmount { .milliseconds(100) }
+  /// The pause after a longer write that has delayed another user. It leaves the others three
+  /// quarters of the group's time.
+  static func scanningPause(after cost: TimeAmount) -> TimeAmount { min(cost * 3, .seconds(30)) }
   /// Maximum number of waiting reads per group. Further reads get RESOURCE_EXHAUSTED. With a lower
   /// limit, the shares of users in the `ReadBudget` would leave no room for another user.
   package static var waitingReads: Int { NodeLimits.openReads }

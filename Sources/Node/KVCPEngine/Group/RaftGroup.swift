@@ -107,6 +107,7 @@ struct RaftGroup: Sendable {
   mutating func request(
     _ request: CPRequest, from caller: Caller, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
+    if !writes.scanning.isEmpty { writes.scanning.requested(by: caller.user) }
     switch request {
     case .mutate(let command):
       writes.submit(command, from: caller, to: &replica, in: &turn, &outputs)
@@ -359,7 +360,7 @@ struct RaftGroup: Sendable {
     {
       replica.raft.tick(now: now, into: &replica.raftOutputs)
     }
-    if now >= writes.nextDeadline { writes.endHold(on: &replica, in: &turn, &outputs) }
+    if now >= writes.holdDeadline { writes.endHold(on: &replica, in: &turn, &outputs) }
     transfers.tick(on: &replica, in: &turn, &outputs)
     reads.tick(on: replica, in: &turn, &outputs)
     if now >= duties.sagas.nextDeadline {

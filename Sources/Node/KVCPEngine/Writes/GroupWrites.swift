@@ -30,7 +30,10 @@ struct GroupWrites: Sendable {
     opened.term == term && opened.keyspaces.contains(keyspace)
   }
 
-  var nextDeadline: Instant { order.holdDeadline }
+  var holdDeadline: Instant { order.holdDeadline }
+  var nextDeadline: Instant {
+    scanning.isEmpty ? holdDeadline : min(holdDeadline, scanning.nextDeadline)
+  }
   var proposalCount: Int { proposals.count }
 
   /// Proposes a client's command, keeps it until its turn, or replies with a failure.

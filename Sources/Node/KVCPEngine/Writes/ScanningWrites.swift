@@ -12,6 +12,9 @@ internal import KVWire
 /// The cost of an entry is unknown until it has run. A user's window starts at one entry and grows
 /// with each applied one, as long as a full window of such entries is quick to apply. Commit
 /// latency delays no other request, so it does not count as cost.
+///
+/// A single entry can take seconds. If it has delayed another user, its own user then pauses
+/// (`CPLimits.scanningPause`). Otherwise every request of the others would wait for such an entry.
 struct ScanningWrites: Sendable {
   struct Write: Sendable {
     let command: Bytes
@@ -23,13 +26,23 @@ struct ScanningWrites: Sendable {
     let user: UserID
     var size = 1
     var proposed: [(index: LogIndex, at: Instant)] = []
+    var hasDelayedOthers = false
+    var pauseEnd: Instant?
   }
 
   private var waiting = FairQueue<Write>()
-  /// Only the users with unapplied entries keep their windows between two iterations.
+  /// Only the users with unapplied entries or a pause keep their windows between two iterations.
   private var windows: [Window] = []
 
   var isEmpty: Bool { waiting.isEmpty && windows.isEmpty }
+  var nextDeadline: Instant { windows.compactMap(\.pauseEnd).min() ?? .distantFuture }
+
+  /// Reports a request of any kind, which may have to wait for the proposed entries.
+  mutating func requested(by user: UserID) {
+    for at in windows.indices where windows[at].user != user && !windows[at].proposed.isEmpty {
+      windows[at].hasDelayedOthers = true
+    }
+  }
 
   mutating func add(_ write: Write, in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
     let cost = ReadBudget.cost(ofWrite: write.command)
@@ -49,22 +62,28 @@ struct ScanningWrites: Sendable {
       let limit = CPLimits.scanningWrites(commitTime: began - windows[at].proposed[0].at)
       windows[at].size = max(1, min(windows[at].size + count, affordable, limit))
       windows[at].proposed.removeFirst(count)
+      if exchange(&windows[at].hasDelayedOthers, with: false), affordable == 0 {
+        windows[at].pauseEnd = now + CPLimits.scanningPause(after: now - began)
+      }
     }
   }
 
   /// Returns the next write to propose. Call it until it returns `nil`, and report each proposal.
   mutating func next(in turn: inout CPTurn, _ outputs: inout NodeOutputs) -> Write? {
+    for at in windows.indices {
+      if let end = windows[at].pauseEnd, end <= turn.now.instant { windows[at].pauseEnd = nil }
+    }
     while let write = waiting.popFirst(where: { [windows] in Self.hasRoom($0, in: windows) }) {
       Self.release(write, in: &turn)
       if turn.now.instant <= write.deadline { return write }
       outputs.fail(write.caller, Refusals.expired)
     }
-    windows.removeAll { $0.proposed.isEmpty }
+    windows.removeAll { $0.proposed.isEmpty && $0.pauseEnd == nil }
     return nil
   }
 
   private static func hasRoom(_ user: UserID, in windows: [Window]) -> Bool {
-    !windows.contains { $0.user == user && $0.proposed.count >= $0.size }
+    !windows.contains { $0.user == user && ($0.proposed.count >= $0.size || $0.pauseEnd != nil) }
       || ReadFault.scanningWritesUnlimited.isPlanted
   }
 

@@ -11,6 +11,9 @@ struct PageBuilder {
   private let mayEndEarly: Bool
   private var page = RangePage()
   private var bytes = 0
+  /// The records since the last sort that cannot enter the page. They are not stored, but count
+  /// towards the next sort, because its moment decides whether a page is too large.
+  private var surplus = (records: 0, bytes: 0)
   private var visited = (records: Int64(0), bytes: 0)
 
   init(_ query: RangeQuery, mayEndEarly: Bool) {
@@ -34,17 +37,24 @@ struct PageBuilder {
       if page.more { return false }
     }
     bytes += record.encodedSize
-    page.records.append(record)
-    page.count = visited.records
-    guard page.records.count / 2 >= limit || bytes > 2 * HistoryLimits.returnedBytes else {
-      return true
+    if page.more, !query.precedes(record, page.records[limit - 1]) {
+      surplus = (surplus.records + 1, surplus.bytes + record.encodedSize)
+    } else {
+      page.records.append(record)
     }
+    page.count = visited.records
+    let count = page.records.count + surplus.records
+    guard count / 2 >= limit || bytes > 2 * HistoryLimits.returnedBytes else { return true }
     return sortAndLimit()
   }
 
   /// Returns false if the remaining records are too large.
   private mutating func sortAndLimit() -> Bool {
-    if query.sortField != .key { page.records.sort(by: query.precedes) }
+    bytes -= surplus.bytes
+    surplus = (0, 0)
+    if query.sortField != .key, !page.more || page.records.count > limit {
+      page.records.sort(by: query.precedes)
+    }
     while page.records.count > limit {
       bytes -= page.records.removeLast().encodedSize
       page.more = true

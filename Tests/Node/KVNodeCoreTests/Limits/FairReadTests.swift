@@ -248,6 +248,29 @@ import Testing
     #expect(sizes == [1, 2, 4, 8, 8, 3, 1])
   }
 
+  @Test(
+    arguments: [(2000, 2, 6000), (2000, 1, 0), (50, 2, 0), (20_000, 2, 30_000)]
+      as [(UInt64, UInt32, UInt64)])
+  func aUserPausesAfterALongWriteThatDelayedAnother(cost: UInt64, sender: UInt32, pause: UInt64) {
+    var turn = CPTurn(node.configuration, firstTransfer: 1, now: cluster.now)
+    var outputs = NodeOutputs()
+    var writes = ScanningWrites()
+    let began = turn.now.instant
+    let end = began + .milliseconds(cost)
+    var caller = Caller(connection: ConnectionID(1), stream: 1)
+    caller.user = UserID(name: "user1")
+    writes.add(.init(command: "", caller: caller, deadline: .distantFuture), in: &turn, &outputs)
+    writes.proposed(by: caller.user, at: LogIndex(1), now: began)
+    writes.requested(by: UserID(name: "user\(sender)"))
+    writes.applied(through: LogIndex(1), began: began, now: end)
+    turn.now = Now(instant: end, wallMilliseconds: 0)
+    if writes.next(in: &turn, &outputs) == nil {
+      turn.now = Now(instant: writes.nextDeadline, wallMilliseconds: 0)
+      #expect(writes.next(in: &turn, &outputs) != nil)
+    }
+    #expect(turn.now.instant - end == .milliseconds(pause))
+  }
+
   @Test func slowCommitsAllowALargerWindow() {
     let sizes = windows(costs: [0, 0, 0, 0, 0, 0, 0, 500, 0], commitTime: .seconds(1))
     #expect(sizes == [1, 2, 4, 8, 16, 32, 64, 64, 1])
