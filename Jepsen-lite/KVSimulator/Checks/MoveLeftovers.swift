@@ -17,8 +17,7 @@ enum MoveLeftovers {
     var found: [String] = []
     var allowed = apRanges(StateKey(.holder), replicas: [])
     // A holder keeps its listing in the row with the timestamp 0.
-    let held = StateKey(.holder).start(of: .held)
-    allowed.append((held, Bytes(held.array + [0, 0, 0, 0, 0, 0, 0, 1])))
+    allowed.append((HolderRows.key(.zero), HolderRows.key(HybridTime(1))))
     for (at, set) in map.replicaSets.enumerated() {
       let group = GroupID(UInt32(at))
       let view = raft.groups[at].replicas[node.index]

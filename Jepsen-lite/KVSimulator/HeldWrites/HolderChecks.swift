@@ -159,7 +159,7 @@ struct HolderChecks {
   /// Checks the receipt of a write that a client has sent at `level`.
   mutating func acknowledged(_ receipt: APReceipt, at level: Consistency?) {
     guard receipt.version.isOfHolder else { return }
-    if receipt.responders.isEmpty { counts[.heldReceipts, default: 0] += 1 }
+    if receipt.isHeld { counts[.heldReceipts, default: 0] += 1 }
     let name = "held write \(receipt.version)"
     if isAcknowledged.updateValue(true, forKey: receipt.version) == false {
       findings.append((.acknowledgedWrite, "\(name) was acknowledged, but removed undelivered"))

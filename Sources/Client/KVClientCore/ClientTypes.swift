@@ -135,7 +135,7 @@ package enum Outcome: Sendable {
 
   /// Whether this is a write that a node holds, and that no replica has confirmed yet.
   package var isHeld: Bool {
-    if case .stored(let receipt) = self { receipt.responders.isEmpty } else { false }
+    if case .stored(let receipt) = self { receipt.isHeld } else { false }
   }
 
   init(_ reply: AdminReply) {

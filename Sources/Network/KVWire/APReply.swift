@@ -23,6 +23,9 @@ package struct APReceipt: Hashable, Sendable {
   /// False for a write to a keyspace that acknowledges writes without waiting for a disk sync.
   package var isSynced: Bool
 
+  /// Whether a write is only on its holder so far.
+  package var isHeld: Bool { responders.isEmpty }
+
   package init(
     level: Consistency, node: NodeID, partition: PartitionID, version: Version, clock: HybridTime,
     responders: [NodeID], repaired: [NodeID] = [], isSynced: Bool = true

@@ -240,7 +240,7 @@ struct Context: Sendable {
     guard showsMeta, form != .json else { return }
     func names(_ nodes: [NodeID]) -> String { nodes.map { "\($0)" }.joined(separator: ", ") }
     let served =
-      receipt.responders.isEmpty
+      receipt.isHeld
       ? "held by \(receipt.node)" : "answered by \(names(receipt.responders))"
     let repaired = receipt.repaired.isEmpty ? "" : ", repaired \(names(receipt.repaired))"
     Console.err(

@@ -107,7 +107,8 @@ struct RecoveryListing {
       lines.append(
         "Not recovered: \(Measure.counted(held.count, "held write")) on node \(held.node.rawValue)."
           + " Run 'kvnode export --id \(held.node.rawValue) --keyspace \(name)' with its old"
-          + " --data-dir, and pass the output to 'kvctl import'.")
+          + " --data-dir, and pass the output to 'kvctl import'."
+          + " Then repeat the deletes that the export lists.")
     }
     if lost.isEmpty, groups.allSatisfy(\.choice.isComplete) {
       lines.append("No acknowledged cp write is lost, if these are the nodes' latest directories.")

@@ -326,7 +326,7 @@ struct APChecks {
       default: 1
       }
     // `HolderChecks` checks a held receipt. A delivery is synced even in a periodic keyspace.
-    let isExempt = receipt.version.isOfHolder ? receipt.responders.isEmpty : isPeriodic
+    let isExempt = receipt.version.isOfHolder ? receipt.isHeld : isPeriodic
     guard !isExempt, holders < needed else { return }
     let what =
       "write \(receipt.version) of key \(key.key) was acknowledged at level '\(receipt.level)', "

@@ -14,27 +14,25 @@ package struct HolderRows: Sendable {
   package init() {}
 
   package init(from view: some StateView) throws(StorageError) {
-    var problem: WireError?
     let first = Self.key(.zero)
-    try view.scan(from: first, to: StateKey(.holder).end, descending: false) { row, value in
+    let result = try view.scanResult(from: first, to: StateKey(.holder).end) {
+      (row, value) throws(WireError) in
       var reader = ByteReader(value.detached())
-      do throws(WireError) {
-        if row == first {
-          opened = Epoch(try reader.read(UInt64.self))
-        } else {
-          writes.append(try HeldWrite(from: &reader))
-        }
-      } catch {
-        problem = error
+      if row == first {
+        opened = Epoch(try reader.read(UInt64.self))
+      } else {
+        writes.append(try HeldWrite(from: &reader))
       }
-      return problem == nil
+      return true
     }
-    if let problem { throw .damaged("cannot decode a held write: \(problem)") }
+    if case .failure(let error) = result { throw .damaged("cannot decode a held write: \(error)") }
   }
 
-  static func key(_ time: HybridTime) -> Bytes {
-    let suffix = (0..<8).reversed().map { UInt8(truncatingIfNeeded: time.rawValue >> (8 * $0)) }
-    return Bytes(StateKey(.holder).start(of: .held).array + suffix)
+  package static func key(_ time: HybridTime) -> Bytes {
+    var writer = ByteWriter()
+    writer.append(raw: StateKey(.holder).start(of: .held))
+    writer.append(time.rawValue)
+    return writer.take()
   }
 
   static func put(_ write: HeldWrite, into batch: inout some StateBatch) {

@@ -332,7 +332,7 @@ enum RecordCommands {
   ) throws -> ExitCode {
     var members = context.members("key", key)
     members.append(.init("version", .text("\(receipt.version)")))
-    let isHeld = receipt.responders.isEmpty
+    let isHeld = receipt.isHeld
     members += JSONForm.members(isHeld: isHeld)
     if isHeld, context.form != .json {
       Console.err(Context.heldNote("node \(receipt.node.rawValue) holds the write"))

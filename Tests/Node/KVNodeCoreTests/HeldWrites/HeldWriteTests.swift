@@ -17,7 +17,7 @@ import Testing
     #expect(try test.store("k", "v").responders == [NodeID(UInt32(test.replica + 1))])
     #expect(test.report?.generation == generation)
     try test.isolate(test.holder)
-    #expect(try test.store("k", nil).responders.isEmpty)
+    #expect(try test.store("k", nil).isHeld)
     #expect(test.report?.generation != generation)
     try test.heal()
     try test.run(seconds: 6)

@@ -47,7 +47,7 @@ import Testing
     let test = try SloppyCluster()
     try test.isolate(test.holder)
     let keys: [Bytes] = ["kept", "deleted", "overwritten"]
-    for key in keys { #expect(try test.store(key, "held").responders.isEmpty) }
+    for key in keys { #expect(try test.store(key, "held").isHeld) }
     for node in [test.holder, test.replica] { try test.cluster.restart(node, losingPower: true) }
     try test.run(seconds: 3)
     try test.store("later", "held")
@@ -97,7 +97,7 @@ import Testing
     let before = try test.mark()
     try nodes[test.holder].releaseDisk(test.cluster.now)
     #expect(try test.mark() >= receipt.version.time)
-    return receipt.responders.isEmpty && before < receipt.version.time
+    return receipt.isHeld && before < receipt.version.time
   }
 
   static func markSurvivesCrash() throws -> Bool {
