@@ -91,7 +91,9 @@ package struct KeyspaceID: RawRepresentable, Hashable, Comparable, Sendable,
   @inlinable package static var history: KeyspaceID { KeyspaceID(.max - 5) }
   /// Built-in keyspace for the pages of Redis collections, and the other rows of Redis databases.
   @inlinable package static var redis: KeyspaceID { KeyspaceID(.max - 6) }
-  @inlinable package static var firstInternal: KeyspaceID { redis }
+  /// Built-in keyspace for the runs and prepared parts of transactions across partitions.
+  @inlinable package static var transactions: KeyspaceID { KeyspaceID(.max - 7) }
+  @inlinable package static var firstInternal: KeyspaceID { transactions }
   /// Whether this is one of the built-in keyspaces that the cluster map does not list.
   @inlinable package var isInternal: Bool { rawValue >= Self.firstInternal.rawValue }
   @inlinable package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }

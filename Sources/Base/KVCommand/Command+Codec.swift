@@ -28,10 +28,11 @@ extension Command {
     case raiseRevisions = 129
     case expireDueWithHistory = 130
     case redis = 131
+    case begin = 132
+    case twoPhase = 133
   }
 
   package func encode(into writer: inout ByteWriter) {
-    writer.append(Self.formatVersion)
     switch body {
     case .mutate(let keyspace, let key, let mutation):
       encodeHeader(mutation.kind.rawValue, into: &writer)
@@ -41,17 +42,11 @@ extension Command {
     case .dropKeyspaceRecords(let keyspace):
       encodeHeader(Kind.dropKeyspaceRecords.rawValue, into: &writer)
       writer.append(keyspace.rawValue)
-    case .expireSessions(let milliseconds):
-      encodeHeader(Kind.expireSessions.rawValue, into: &writer)
-      writer.append(milliseconds)
+    case .expireSessions(let milliseconds): encode(.expireSessions, milliseconds, into: &writer)
     case .endSession: encodeHeader(Kind.endSession.rawValue, into: &writer)
     case .digestState: encodeHeader(Kind.digestState.rawValue, into: &writer)
-    case .backupHold(let attempt):
-      encodeHeader(Kind.backupHold.rawValue, into: &writer)
-      writer.append(attempt)
-    case .backupRelease(let attempt):
-      encodeHeader(Kind.backupRelease.rawValue, into: &writer)
-      writer.append(attempt)
+    case .backupHold(let attempt): encode(.backupHold, attempt, into: &writer)
+    case .backupRelease(let attempt): encode(.backupRelease, attempt, into: &writer)
     case .saga(let entry):
       encodeHeader(Kind.saga.rawValue, into: &writer)
       writer.append(sized: entry)
@@ -75,9 +70,7 @@ extension Command {
       writer.append(keyspace.rawValue)
       writer.append(UInt32(keys.count))
       for key in keys { writer.append(short: key) }
-    case .raiseVersions(let threshold):
-      encodeHeader(Kind.raiseVersions.rawValue, into: &writer)
-      writer.append(threshold)
+    case .raiseVersions(let threshold): encode(.raiseVersions, threshold, into: &writer)
     case .history(let keyspace, let request):
       encodeHeader(Kind.history.rawValue, into: &writer)
       writer.append(keyspace.rawValue)
@@ -86,19 +79,29 @@ extension Command {
       encodeHeader(Kind.openHistory.rawValue, into: &writer)
       writer.append(keyspace.rawValue)
       settings.encode(into: &writer)
-    case .raiseRevisions(let time):
-      encodeHeader(Kind.raiseRevisions.rawValue, into: &writer)
-      writer.append(time)
+    case .raiseRevisions(let time): encode(.raiseRevisions, time, into: &writer)
     case .redis(let entry):
       encodeHeader(Kind.redis.rawValue, into: &writer)
       entry.encode(into: &writer)
+    case .begin(let plan):
+      encodeHeader(Kind.begin.rawValue, into: &writer)
+      plan.encode(into: &writer)
+    case .twoPhase(let message):
+      encodeHeader(Kind.twoPhase.rawValue, into: &writer)
+      message.encode(into: &writer)
     case .meta(let command):
       encodeHeader(command.kind.rawValue, into: &writer)
       command.encode(into: &writer)
     }
   }
 
+  private func encode(_ kind: Kind, _ field: UInt64, into writer: inout ByteWriter) {
+    encodeHeader(kind.rawValue, into: &writer)
+    writer.append(field)
+  }
+
   private func encodeHeader(_ kind: UInt8, into writer: inout ByteWriter) {
+    writer.append(Self.formatVersion)
     writer.append(kind)
     session.encode(into: &writer)
   }
@@ -163,6 +166,8 @@ extension Command {
       body = .openHistory(keyspace, try HistorySettings(from: &reader))
     case .raiseRevisions: body = .raiseRevisions(copiedAt: try reader.read())
     case .redis: body = .redis(try RedisEntry(from: &reader))
+    case .begin: body = .begin(try TransactionPlan(from: &reader))
+    case .twoPhase: body = .twoPhase(try TwoPhaseMessage(from: &reader))
     case .expire:
       let keyspace = KeyspaceID(try reader.read(UInt32.self))
       let count = try reader.readCount(limit: Limits.pageRecords, minimumSize: 3, what: "keys")

@@ -23,14 +23,14 @@ package struct SessionStamp: Hashable, Sendable {
   }
 
   /// Encoding: u64 client created, u64 client random, u64 sequence, u64 lowest unacknowledged.
-  func encode(into writer: inout ByteWriter) {
+  package func encode(into writer: inout ByteWriter) {
     writer.append(client.createdMilliseconds)
     writer.append(client.random)
     writer.append(sequence)
     writer.append(lowestUnacknowledged)
   }
 
-  init(from reader: inout ByteReader) throws(WireError) {
+  package init(from reader: inout ByteReader) throws(WireError) {
     client = ClientID(createdMilliseconds: try reader.read(), random: try reader.read())
     sequence = try reader.read()
     lowestUnacknowledged = try reader.read()
@@ -90,6 +90,10 @@ package enum CommandBody: Hashable, Sendable {
   case raiseRevisions(copiedAt: UInt64)
   /// The effects of Redis commands. Requires `ClusterVersion.third`.
   indirect case redis(RedisEntry)
+  /// Starts a transaction across partitions in its coordinator. This case and the next require
+  /// `ClusterVersion.fourth`.
+  indirect case begin(TransactionPlan)
+  indirect case twoPhase(TwoPhaseMessage)
   /// Meta group only.
   case meta(MetaCommand)
 }

@@ -41,6 +41,7 @@ extension CommandResult {
       writer.append(version.rawValue)
     case .valueTooLong(let current): append(19, current)
     case .createdAhead(let renewAt): append(20, renewAt)
+    case .busy: writer.append(UInt8(34))
     case .sequenceReused: writer.append(UInt8(21))
     case .locked(let saga):
       writer.append(UInt8(22))
@@ -128,6 +129,7 @@ extension CommandResult {
     case 27: self = .restoreRefused(try RestoreRefusal(from: &reader))
     case 28: self = .accessRefused(try AccessRefusal(from: &reader))
     case 31: self = .transactionRefused(try TransactionRefusal(from: &reader))
+    case 34: self = .busy
     default: throw .unknownValue(what: "result", value: UInt64(kind))
     }
   }

@@ -69,6 +69,9 @@ package enum CommandResult: Hashable, Sendable {
   case transactionRefused(TransactionRefusal)
   indirect case history(HistoryReply)
   indirect case redis(RedisResult)
+  /// The command has no result yet, because of a transaction across partitions. No session keeps
+  /// this value, and no client receives it.
+  case busy
 }
 
 /// The reason why a membership change or a related cluster map change was rejected.
@@ -194,7 +197,7 @@ extension CommandResult {
     case .sagaAhead:
       .refused("the timestamp in the saga ID is ahead of the nodes' clocks")
     case .done, .keyspace, .keyspaceExists, .noSuchKeyspace, .tooManyKeyspaces, .invalidName,
-      .directoryIDConflict, .redis:
+      .directoryIDConflict, .redis, .busy:
       .other
     }
   }

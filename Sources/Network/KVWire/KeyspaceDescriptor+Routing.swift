@@ -29,11 +29,11 @@ extension KeyspaceDescriptor {
     guard let first = all.first, all.allSatisfy({ $0 == first }) else { return nil }
     return first
   }
-}
 
-extension Transaction {
-  package static var severalPartitionsMessage: String {
-    "the keys of a transaction must be in one partition: give them the same hash tag, as in "
-      + "'{user1}/a' and '{user1}/b', use a keyspace created with --pinned, or use a saga"
+  /// Divides a transaction that has no single partition. Check the plan's `problem` before use.
+  package func plan(of transaction: Transaction, partitions: Int) -> TransactionPlan {
+    TransactionPlan(transaction, partitions: partitions) {
+      partition(of: $0, partitions: partitions)
+    }
   }
 }

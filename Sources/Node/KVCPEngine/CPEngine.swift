@@ -184,6 +184,14 @@ package struct CPEngine: Sendable {
     idle.receive(message, &table, &dirty, in: &turn, &outputs)
   }
 
+  /// Drops the message unless this node leads the group.
+  package mutating func receive(
+    _ message: TwoPhaseMessage, for group: GroupID, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
+  ) {
+    if let slot = touch(table.slot(of: group)) { table[slot].message(message, in: &turn, &outputs) }
+  }
+
   // MARK: Completions
 
   /// Handles a durable log write. Returns the cluster map if the write installed a new one.

@@ -48,6 +48,16 @@ package enum CPLimits {
   /// The pause after a longer write that has delayed another user. It leaves the others three
   /// quarters of the group's time.
   static func scanningPause(after cost: TimeAmount) -> TimeAmount { min(cost * 3, .seconds(30)) }
+  /// Maximum number and size of a group's requests that wait for the locks of transactions. Further
+  /// ones get RESOURCE_EXHAUSTED.
+  static var lockWaiters: Int { 1024 }
+  static var lockWaiterBytes: Int { 8 << 20 }
+  /// The size of the requests and results of a coordinator's runs at which it aborts undecided ones.
+  static var runBytes: Int { 16 << 20 }
+  /// The longest time for which a backup delays the commits of transactions across partitions, and
+  /// the number of its steps that may wait for earlier ones. Further steps get RESOURCE_EXHAUSTED.
+  static var commitPause: TimeAmount { .milliseconds(1500) }
+  static var waitingBackupSteps: Int { 16 }
   /// Maximum number of waiting reads per group. Further reads get RESOURCE_EXHAUSTED. With a lower
   /// limit, the shares of users in the `ReadBudget` would leave no room for another user.
   package static var waitingReads: Int { NodeLimits.openReads }

@@ -7,6 +7,8 @@ package import KVWire
 package enum CPRequest: Sendable {
   /// An encoded command, exactly as the client sent it.
   case mutate(Bytes)
+  /// An encoded `CommandBody.begin`.
+  case begin(Bytes)
   /// An encoded history operation that both writes and reads ranges. See `ScanningWrites`.
   indirect case scanningWrite(Bytes, deadline: Instant)
   case read(ReadCommand, ReadConstraints)

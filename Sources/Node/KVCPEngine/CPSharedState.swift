@@ -1,4 +1,5 @@
-internal import KVBase
+package import KVBase
+package import KVCommand
 package import KVNodeContract
 
 /// State shared by the Raft groups of one engine: limits that apply to all of them together, and
@@ -15,6 +16,8 @@ package struct CPSharedState: Sendable {
   var snapshots: SnapshotBudget
   /// The number of the last `LeaderJob`.
   var lastJob: UInt64 = 0
+  /// Messages for the leaders of partitions. The worker delivers them before its iteration ends.
+  package var twoPhaseOutbox: [(message: TwoPhaseMessage, to: PartitionID)] = []
 
   init(_ configuration: NodeConfiguration, firstTransfer: UInt64) {
     linearizableReads = configuration.linearizableReads

@@ -15,7 +15,7 @@ struct OpenReads: Sendable {
     var bytes: Int
     var keyspace: KeyspaceID
     var deadline = Instant.distantFuture
-    /// The request, if it may have to run again because of an overdue record.
+    /// The request, if it may have to run again because of an overdue record or a lock.
     var repeatable: PendingRead?
 
     func reply(_ found: AppliedRead, _ budget: inout ReadBudget, _ outputs: inout NodeOutputs) {

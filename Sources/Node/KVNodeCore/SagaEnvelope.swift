@@ -1,9 +1,12 @@
 package import KVBase
 package import KVNodeContract
 
-/// Carries a saga log entry to the current leader of a group, or a step in an ap keyspace to one of
-/// the group's replicas. Delivery is unreliable, so the sender retries.
+/// Carries a saga log entry or a `TwoPhaseMessage` to the current leader of a group, or a step in
+/// an ap keyspace to one of the group's replicas. Delivery is unreliable, so the sender retries.
 package struct SagaEnvelope: PeerEncodable, Hashable, Sendable {
+  package enum Kind: UInt8, Sendable { case saga = 1, transaction }
+
+  package var kind = Kind.saga
   package var from: ReplicaID
   package var to: ReplicaID
   package var group: GroupID
@@ -23,9 +26,9 @@ package struct SagaEnvelope: PeerEncodable, Hashable, Sendable {
 
   package var envelope: PeerEnvelope { PeerEnvelope(service: .saga, from: from, to: to) }
 
-  /// Encoding: u8 kind 1, u32 group, u8 hops, then the entry with a u32 length.
+  /// Encoding: u8 kind, u32 group, u8 hops, then the entry with a u32 length.
   package func encode(into writer: inout ByteWriter) {
-    writer.append(UInt8(1))
+    writer.append(kind.rawValue)
     writer.append(group.rawValue)
     writer.append(hops)
     writer.append(sized: entry)
@@ -34,10 +37,10 @@ package struct SagaEnvelope: PeerEncodable, Hashable, Sendable {
   init(from reader: inout ByteReader, between envelope: PeerEnvelope) throws(WireError) {
     from = envelope.from
     to = envelope.to
-    let kind = try reader.read(UInt8.self)
-    guard kind == 1 else { throw .unknownValue(what: "saga envelope kind", value: UInt64(kind)) }
+    kind = try reader.readCase(what: "saga envelope kind")
+    let limit = kind == .saga ? Limits.sagaEntryBytes : Limits.entryBytes
     group = GroupID(try reader.read(UInt32.self))
     hops = try reader.read(UInt8.self)
-    entry = try reader.readSized(limit: Limits.sagaEntryBytes, what: "saga entry").detached()
+    entry = try reader.readSized(limit: limit, what: "saga entry").detached()
   }
 }

@@ -28,6 +28,13 @@ struct GroupState {
     _modify { yield &sagaTable[0] }
   }
 
+  /// It is boxed for the same reason.
+  private var twoPhaseTable = [TwoPhaseTable()]
+  var transactions: TwoPhaseTable {
+    _read { yield twoPhaseTable[0] }
+    _modify { yield &twoPhaseTable[0] }
+  }
+
   var stagedSagaRows = StagedSagaRows()
   var deadlines = DeadlineBounds()
   var histories = HistoryTable()
@@ -239,6 +246,7 @@ extension GroupState {
       loaded.histories = HistoryTable(try HistoryHead.all(of: key, in: view))
       loaded.databases = try DatabaseTable(key, in: view)
     }
+    if loaded.progress.version >= .fourth { loaded.transactions = try TwoPhaseTable(key, in: view) }
     let sagaRows = try view.sagaRows(of: key)
     if loaded.progress.isRestoring {
       for row in sagaRows { loaded.stagedSagaRows.add(row) }

@@ -43,6 +43,7 @@ package struct ApplyResult: Sendable {
   package var elapsedMilliseconds: UInt64 = 0
   /// The saga changes that these entries caused, or `nil` if there are none.
   package var sagas: SagaUpdates?
+  package var transactions: [TwoPhaseEvent] = []
   /// See `GroupProgress.version`.
   package var version = ClusterVersion.first
   /// The value of the `LineageMark` at `index`.

@@ -13,6 +13,8 @@ package struct AppliedRead: Sendable {
   /// Whether the read did not run, because it had neither a history keyspace's head nor its
   /// settings. The keyspace's revision is then unknown.
   package var lacksHead = false
+  /// Whether the state that was read has a prepared transaction that may write one of the keys.
+  package var meetsLock = false
 
   /// Returns the keys for the `CommandBody.expire` entry that a linearizable read must wait for,
   /// before it reads again. `elapsedMilliseconds` must not exceed the time of that entry. Keys that
@@ -210,13 +212,15 @@ extension StateMachines {
       if groups[slot: slot].dropped.contains(keyspace) {
         return AppliedRead(.keyspaceDropped, at: index)
       }
+      let hasLocks = !groups[slot: slot].transactions.parts.isEmpty
       readKey.removeAll()
       stateKey.appendRecord(keyspace, key, to: &readKey)
       switch try store.get(Bytes(readKey.bytes), tier: .memory) {
       case .value(let stored):
         let record = try RecordFormat.record(stored, of: group, key)
-        guard record.canExpire else { return AppliedRead(.record(record), at: index) }
+        guard record.canExpire || hasLocks else { return AppliedRead(.record(record), at: index) }
         result = .record(record)
+      case .absent where hasLocks: result = .record(nil)
       case .absent: return AppliedRead(.record(nil), at: index)
       case .incomplete: return nil
       }

@@ -9,6 +9,7 @@ struct PublishedGroup: Sendable {
   var dropped: KeyspaceIDSet
   /// False only if no key has a saga's write intent.
   var mayHaveIntents: Bool
+  var parts: [PreparedPart]
 
   var appliedIndex: LogIndex { progress.index }
 
@@ -148,6 +149,7 @@ package final class StateMachines<Store: StateStore> {
         guard let position = published.slot(of: groups.groups[slot]) else { continue }
         published[slot: position].advance(to: groups[slot: slot].progress)
         published[slot: position].mayHaveIntents = !groups[slot: slot].sagas.intents.isEmpty
+        published[slot: position].parts = groups[slot: slot].transactions.parts
       }
     }
     applier.end()
@@ -231,6 +233,9 @@ package final class StateMachines<Store: StateStore> {
   /// write intent. Returns `nil` if there is neither. Call on the apply thread.
   package func sagaInProgress(of group: GroupID) -> String? { groups[group]?.sagas.inProgress }
 
+  /// Returns the group's unfinished transactions across partitions. Call on the apply thread.
+  package func transactions(of group: GroupID) -> TwoPhaseTable? { groups[group]?.transactions }
+
   /// Approximate size of the state of all groups. Data that is only in memtables may be omitted.
   package var approximateStateBytes: Int {
     store.approximateBytes(from: Bytes([0]), to: Bytes([0xFF]))
@@ -252,7 +257,7 @@ package final class StateMachines<Store: StateStore> {
   func publish(_ state: GroupState) {
     let entry = PublishedGroup(
       generation: state.generation, progress: state.progress, dropped: state.dropped,
-      mayHaveIntents: !state.sagas.intents.isEmpty)
+      mayHaveIntents: !state.sagas.intents.isEmpty, parts: state.transactions.parts)
     published.withLock { $0.set(state.group, to: entry) }
   }
 

@@ -31,6 +31,8 @@ package struct RedisJob: Sendable {
     /// Has the calls with a `popWindow`, from the group's version 4 on. It is never iterated.
     package var replySpace: [SessionStamp: ReplySpace] = [:]
     package var isDiskFull = false
+    /// Whether the partition has a prepared transaction.
+    package var hasLocks = false
     /// Whether the job runs on the event loop, where it must not block or work for long.
     package var isInline = false
 

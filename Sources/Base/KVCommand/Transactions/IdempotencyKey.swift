@@ -24,14 +24,14 @@ package struct IdempotencyKey: Hashable, Sendable {
   }
 
   /// Encoding: user and key (each u16 length, bytes), u64 fingerprint, u64 milliseconds.
-  func encode(into writer: inout ByteWriter) {
+  package func encode(into writer: inout ByteWriter) {
     writer.append(short: user)
     writer.append(short: key)
     writer.append(fingerprint)
     writer.append(milliseconds)
   }
 
-  init(from reader: inout ByteReader) throws(WireError) {
+  package init(from reader: inout ByteReader) throws(WireError) {
     user = try reader.readShort(limit: Self.userBytes, what: "user")
     key = try reader.readShort(limit: Self.keyBytes, what: "idempotency key")
     fingerprint = try reader.read(UInt64.self)

@@ -1,4 +1,4 @@
-internal import KVBase
+package import KVBase
 
 /// The state of a lease.
 package struct LeaseState: Hashable, Sendable {
@@ -25,6 +25,30 @@ package enum OperationResult: Hashable, Sendable {
   case count(UInt32)
   /// For the operations on leases. `nil` if the lease had ended before.
   case lease(LeaseState?)
+
+  /// Changes each returned record. The key is `nil` for that of a `get`.
+  package mutating func updateRecords(_ update: (_ key: Bytes?, inout Record) -> Void) {
+    if case .record(var record?) = self {
+      update(nil, &record)
+      self = .record(record)
+    } else if case .page(var records, let more) = self {
+      for at in records.indices { update(records[at].key, &records[at].record) }
+      self = .page(records, more: more)
+    }
+  }
+
+  /// Replaces a version in a mutation's result, and in the records that `includes` accepts.
+  package mutating func replaceVersion(
+    _ old: LogIndex, by new: LogIndex, where includes: (Bytes) -> Bool = { _ in true }
+  ) {
+    switch self {
+    case .mutated(.written(old)): self = .mutated(.written(version: new))
+    case .mutated(.deleted(let was, old)): self = .mutated(.deleted(existed: was, version: new))
+    case .mutated(.added(let sum, old)): self = .mutated(.added(value: sum, version: new))
+    case .mutated(.appended(let size, old)): self = .mutated(.appended(length: size, version: new))
+    default: updateRecords { if $1.version == old, $0.map(includes) != false { $1.version = new } }
+    }
+  }
 
   /// Encoding: u8 kind, from 1 in the order of the cases, and the associated values. A u8 precedes
   /// each optional value. A record is u64 version, u64 deadline, u64 lease, value (u32 length,

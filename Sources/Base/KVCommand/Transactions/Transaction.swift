@@ -1,8 +1,8 @@
 package import KVBase
 
-/// Comparisons and two lists of operations on one partition of a cp keyspace. If all comparisons
-/// hold, the first list runs, and otherwise the second. Requires `ClusterVersion.second`. See
-/// docs/internals/transactions.md.
+/// Comparisons and two lists of operations in a cp keyspace. If all comparisons hold, the first
+/// list runs, and otherwise the second. Requires `ClusterVersion.second`, and a `TransactionPlan`
+/// if it spans partitions. See docs/internals/transactions.md.
 package struct Transaction: Hashable, Sendable {
   package var keyspace: KeyspaceID
   package var comparisons: [Comparison]

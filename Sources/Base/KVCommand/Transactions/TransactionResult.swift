@@ -3,7 +3,7 @@ package import KVBase
 /// The result of a transaction that has run one of its branches.
 package struct TransactionResult: Hashable, Sendable {
   /// The version of the transaction's writes. A read-only transaction has the version of the state
-  /// that it has read.
+  /// that it has read. It is 0 across partitions, because they have no common version.
   package var version: LogIndex
   /// Whether all comparisons held.
   package var succeeded: Bool
@@ -12,6 +12,8 @@ package struct TransactionResult: Hashable, Sendable {
   /// One result for each operation of the branch. `nil` for a retry whose results were too large
   /// for the client session.
   package var results: [OperationResult]?
+  /// Only set across partitions: the log index that a session must reach in each of them.
+  package var indexes: [PartitionMark] = []
 
   package init(
     version: LogIndex, succeeded: Bool, elapsedMilliseconds: UInt64, results: [OperationResult]?
@@ -35,13 +37,14 @@ package struct TransactionResult: Hashable, Sendable {
     }
   }
 
-  /// Encoding: u64 version, u8 succeeded, u64 elapsed time, u8 whether the results follow, u32
-  /// count, results.
+  /// Encoding: u64 version, u8 succeeded, u64 elapsed time, u8 flags, and the optional lists, each
+  /// with a u32 count. Bit 1 announces the indexes, and bit 0 the results, which come last.
   package func encode(into writer: inout ByteWriter) {
     writer.append(version.rawValue)
     writer.append(succeeded)
     writer.append(elapsedMilliseconds)
-    writer.append(results != nil)
+    writer.append(UInt8((results == nil ? 0 : 1) | (indexes.isEmpty ? 0 : 2)))
+    if !indexes.isEmpty { writer.append(list: indexes) { $0.encode(into: &$1) } }
     guard let results else { return }
     writer.append(UInt32(results.count))
     for result in results { result.encode(into: &writer) }
@@ -51,7 +54,13 @@ package struct TransactionResult: Hashable, Sendable {
     version = LogIndex(try reader.read(UInt64.self))
     succeeded = try reader.readBool()
     elapsedMilliseconds = try reader.read(UInt64.self)
-    guard try reader.readBool() else { return }
+    let flags = try reader.read(UInt8.self)
+    guard flags <= 3 else { throw .unknownValue(what: "flag", value: UInt64(flags)) }
+    if flags & 2 != 0 {
+      indexes = try reader.readList(limit: TwoPhaseLimits.readPartitions, PartitionMark.init(from:))
+      guard !indexes.isEmpty else { throw .invalid("indexes of a transaction") }
+    }
+    guard flags & 1 != 0 else { return }
     results = []
     let count = try reader.readCount(
       limit: TransactionLimits.operations, minimumSize: 2, what: "results")

@@ -22,6 +22,7 @@ struct CallRunner {
     case refused(CommandError)
     case tooLarge(CommandError)
     case diskFull
+    case locked
     case needsEmptyEntry
     case late
   }
@@ -117,6 +118,7 @@ struct CallRunner {
     case nil: break
     case .needsEmptyEntry?: return nil
     case .diskFull?: return .some(nil)
+    case .locked?: return .busy
     case .refused(let error)?: result = fail(.refused, error)
     case .tooLarge(let error)?: result = fail(.tooLarge, error)
     case .late?:
@@ -251,6 +253,7 @@ struct CallRunner {
   private func check() throws(ReadFailure) -> Failure? {
     switch dataset.interruption {
     case .read(.wouldBlock)? where !isTurnOfCaller: return .needsEmptyEntry
+    case .read(.locked)?: return .locked
     case .read(let failure)?: throw failure
     case .refused(let error)?: return .refused(error)
     case .diskFull?: return .diskFull

@@ -249,6 +249,8 @@ package final class Dataset {
     guard reader.claim(on: key) < (record.isCollection ? .writeIntent : .lock) else {
       throw interrupt(.refused(.usedBySaga))
     }
+    // The read fails if a transaction has locked the key.
+    if context.hasLocks { _ = try current(key) }
     var write = RedisWrites.Write(key, isRow: false, record)
     write.isAddition = isAddition
     try store(write)

@@ -79,6 +79,7 @@ struct HeldElements {
     let overdue = try? removeOverdue()
     // Undoing the newest pop first restores the order of a list.
     for command in (overdue ?? []).reversed().joined() { _ = dataset.run(command) }
+    if case .read(.locked)? = dataset.interruption { return dataset.rollBackUnit() }
     if case .read(let failure)? = dataset.interruption { throw failure }
     let fits = dataset.effectBytes <= RedisCallLimits.writtenBytes
     if overdue == nil || dataset.interruption != nil || !fits { dataset.rollBackUnit() }

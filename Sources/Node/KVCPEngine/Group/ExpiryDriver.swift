@@ -28,6 +28,8 @@ struct ExpiryDriver: Sendable {
   private var historyDeadline: ExpiryDeadline?
   private var inFlight: (index: LogIndex, since: Instant)?
   private var pausedUntil = Instant.zero
+  /// Whether the group has a prepared transaction.
+  var hasLocks = false
   /// When to propose the next `expireDue` entry.
   private(set) var nextDeadline = Instant.distantFuture
 
@@ -56,6 +58,7 @@ struct ExpiryDriver: Sendable {
     {
       reference = (result.elapsedMilliseconds, now)
     }
+    let previous = earliestExpiry
     earliestExpiry = result.nextDeadline
     historyDeadline = result.nextHistoryDeadline
     if let historyDeadline {
@@ -64,6 +67,8 @@ struct ExpiryDriver: Sendable {
     if let batch = inFlight, batch.index <= result.index {
       // Pausing for as long as the batch took leaves half of the time to the clients' entries.
       pausedUntil = now + min(now - batch.since, Self.longestPause)
+      // A batch skips the keys that transactions have locked, so their deadline stays due.
+      if hasLocks, earliestExpiry == previous { pausedUntil = now + Self.longestPause }
       let copied = result.changes.reduce(0) { $0 + ($1.kind == .expire ? $1.event?.count ?? 0 : 0) }
       let size = UInt64(Self.mebibytes(turn.status.disk)) << 20
       // At most one entry's size is copied between two measurements of the disk.

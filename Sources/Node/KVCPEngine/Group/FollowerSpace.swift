@@ -3,6 +3,7 @@ internal import KVCommand
 internal import KVNodeContract
 internal import KVRaft
 internal import KVSaga
+internal import KVState
 internal import KVWire
 
 /// Decides which entries and snapshots a replica stores while its node's disk is full.
@@ -126,6 +127,13 @@ enum LeaderSpace {
     return refusalOfData(by: raft, now: now, status)
   }
 
+  static func refusal(of message: TwoPhaseMessage, by raft: RaftCore, in turn: inout CPTurn)
+    -> Failure?
+  {
+    guard let failure = refusalOfAnyData(by: raft, in: &turn) else { return nil }
+    return Command(session: .none, body: .twoPhase(message)).addsData ? failure : nil
+  }
+
   /// Returns the reason why nothing can expire in a history keyspace now, if there is one.
   static func refusalOfExpiry(by raft: RaftCore, in turn: inout CPTurn) -> Failure? {
     guard turn.status.disk.isAnyFull, !CPEngineFault.historyExpiresOnFullDisk.isPlanted else {
@@ -198,7 +206,9 @@ extension Command {
     if case .restore(let entry) = body, case .rows = entry.step { return true }
     if case .redis(let entry) = body { return entry.addsData }
     if case .history(_, let request) = body { return request.addsData }
-    if case .transaction(let transaction) = body {
+    if case .begin(let plan) = body, plan.transaction.idempotencyKey != nil { return true }
+    // A finish only moves the writes that its part has stored.
+    if let transaction = body.localTransaction {
       return transaction.idempotencyKey != nil
         || [transaction.then, transaction.otherwise].joined().contains(where: \.addsData)
     }

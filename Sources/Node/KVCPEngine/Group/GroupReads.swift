@@ -25,6 +25,9 @@ struct GroupReads: Sendable {
   /// Until this time, a watch may be waiting for the group's changes.
   private var watchedUntil = Instant.zero
 
+  /// Whether the group may have a prepared transaction, so that a read may have to run again.
+  var mayMeetLocks = false
+
   init(unconfirmedTail: UnconfirmedTail?) { self.unconfirmedTail = unconfirmedTail }
 
   var waitsForIndex: Bool { waiting.waitsForIndex }
@@ -195,7 +198,7 @@ struct GroupReads: Sendable {
       index: replica.appliedIndex, replicas: read.served == .readIndex ? replica.raft.majority : 1)
     receipt.lineage = replica.applying.lineage
     var repeatable: PendingRead?
-    if read.checksExpiry {
+    if read.checksExpiry || mayMeetLocks && read.served.isLinearizable {
       repeatable = read
       repeatable?.command = read.command.detached()
     }
@@ -272,4 +275,8 @@ struct GroupReads: Sendable {
   mutating func close(with failure: Failure, in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
     for read in waiting.removeAll() { fail(read, with: failure, in: &turn, &outputs) }
   }
+}
+
+extension Receipt.Served {
+  var isLinearizable: Bool { self == .readIndex || self == .lease }
 }

@@ -30,7 +30,7 @@ enum OverdueReads {
       found.result = .transaction(.transaction(result))
       results = result.results ?? []
     }
-    guard var read, !turn.status.isRestoring else { return .reply }
+    guard var read, read.checksExpiry, !turn.status.isRestoring else { return .reply }
     let limit = read.overdueAt ?? elapsed
     read.overdueAt = limit
     let keys = found.overdueKeys(at: limit)

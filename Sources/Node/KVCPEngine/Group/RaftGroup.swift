@@ -21,6 +21,7 @@ struct RaftGroup: Sendable {
   private var held: HeldMessages
   private var writes = GroupWrites()
   var reads: GroupReads
+  private(set) var transactions = GroupTransactions()
   private var transfers: SnapshotTransfers
   var duties: LeaderDuties
   private var backlog = FollowerBacklog()
@@ -44,7 +45,7 @@ struct RaftGroup: Sendable {
   var isLeader: Bool { replica.isLeader }
   var leader: NodeID? { replica.raft.leader?.node }
   var version: ClusterVersion { replica.applying.version }
-  var hasOpenProposals: Bool { !writes.isEmpty }
+  var hasOpenProposals: Bool { !writes.isEmpty || transactions.hasCallers }
   var summary: ReplicaSummary { ReplicaSummary(replica.raft, replica.applying) }
 
   /// The highest number given to a copy of this replica's state, even to a half-installed snapshot.
@@ -72,7 +73,9 @@ struct RaftGroup: Sendable {
   }
 
   private mutating func otherDeadline() -> Instant {
-    min(reads.nextDeadline, transfers.nextDeadline, duties.nextDeadline, writes.nextDeadline)
+    let own = min(
+      reads.nextDeadline, transfers.nextDeadline, duties.nextDeadline, writes.nextDeadline)
+    return transactions.isActive ? min(own, transactions.nextDeadline) : own
   }
 
   /// Whether the replica needs no timer but that of its heartbeats or its election.
@@ -91,6 +94,9 @@ struct RaftGroup: Sendable {
   mutating func measure(into held: inout HeldItems) {
     held.groups.append((group, replica.raft.heldEntries))
     held.reads += reads.all.map { ($0.caller.connection, ReadBudget.cost(of: $0.command)) }
+    for case .read(let read) in transactions.queue.requests {
+      held.reads.append((read.caller.connection, read.bytes))
+    }
   }
 
   mutating func checkInvariants() {
@@ -109,7 +115,12 @@ struct RaftGroup: Sendable {
   ) {
     if !writes.scanning.isEmpty { writes.scanning.requested(by: caller.user) }
     switch request {
-    case .mutate(let command):
+    case .begin(let command) where isLeader,
+      .mutate(let command)
+    where (transactions.isActive || Command.backupStep(inEncoded: command) != nil) && isLeader:
+      transactions.submit(
+        command, from: caller, through: &writes, to: &replica, in: &turn, &outputs)
+    case .mutate(let command), .begin(let command):
       writes.submit(command, from: caller, to: &replica, in: &turn, &outputs)
     case .scanningWrite(let command, let deadline):
       guard isLeader else {
@@ -131,6 +142,7 @@ struct RaftGroup: Sendable {
     _ abandoned: AbandonedRequests, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     reads.cancel(abandoned.cancelled, in: &turn, &outputs)
+    transactions.cancel(abandoned, in: &turn, &outputs)
     writes.scanning.fail(where: abandoned.contains, with: Refusals.cancelled, in: &turn, &outputs)
   }
 
@@ -154,6 +166,18 @@ struct RaftGroup: Sendable {
     guard !found.lacksHead else {
       return read.fail(Refusals.historyNotOpen, &turn.shared.readBudget, &outputs)
     }
+    if found.meetsLock, read.receipt.served.isLinearizable,
+      !TwoPhaseFault.readIgnoresLocks.isPlanted,
+      read.repeatable != nil || !TwoPhaseFault.locksCheckedBeforeView.isPlanted
+    {
+      // The transaction may already be visible in another partition.
+      guard let again = read.repeatable, !found.isShared, isLeader, turn.now.instant < read.deadline
+      else {
+        return read.fail(Refusals.busy(in: group), &turn.shared.readBudget, &outputs)
+      }
+      let keys = Footprint(again.command, found.result)
+      return transactions.wait(.read(again), for: keys, of: group, in: &turn, &outputs)
+    }
     var read = read
     var found = found
     // The read may have seen later entries, whose mark can differ.
@@ -163,6 +187,9 @@ struct RaftGroup: Sendable {
     let elapsed = duties.expiry.elapsed(at: turn.now.instant)
     switch OverdueReads.decide(&found, of: read.repeatable, elapsed: elapsed, in: &turn) {
     case .reply: read.reply(found, &turn.shared.readBudget, &outputs)
+    // A lock may have kept the first attempt from expiring the records.
+    case .expire where duties.expiry.hasLocks && read.repeatable?.overdueAt != nil:
+      read.fail(Refusals.busy(in: group), &turn.shared.readBudget, &outputs)
     case .expire(let keys, let repeated):
       if turn.status.historyKeyspaces.contains(read.keyspace),
         let failure = LeaderSpace.refusalOfExpiry(by: replica.raft, in: &turn)
@@ -180,10 +207,10 @@ struct RaftGroup: Sendable {
   }
 
   mutating func propose(_ body: CommandBody, in turn: inout CPTurn) -> LogIndex? {
-    guard writes.raiseVersions(on: &replica, in: &turn) else { return nil }
-    let index = writes.proposeInternal(body, to: &replica, now: turn.now)
-    writes.countUncommitted(replica.raft.unappliedBytes, in: &turn)
-    return index
+    guard !transactions.isActive || !transactions.delays(body, now: turn.now.instant) else {
+      return replica.raft.lastIndex.next
+    }
+    return writes.propose(body, to: &replica, in: &turn)
   }
 
   mutating func mustOpenHistory(of keyspace: KeyspaceID) -> Bool {
@@ -196,6 +223,13 @@ struct RaftGroup: Sendable {
   }
 
   // MARK: Messages
+
+  mutating func message(
+    _ message: TwoPhaseMessage, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    guard isLeader, version >= .fourth else { return }
+    transactions.receive(message, through: &writes, to: &replica, in: &turn, &outputs)
+  }
 
   mutating func message(
     _ message: PeerMessage, in turn: inout CPTurn, _ outputs: inout NodeOutputs
@@ -302,6 +336,11 @@ struct RaftGroup: Sendable {
     replica.raft.applied(through: result.index)
     replica.raft.noteLogTime(result.logTimeMilliseconds, version: result.version)
     _ = backlog.condition(of: replica.raft, in: &turn)
+    if transactions.isActive || !result.transactions.isEmpty, isLeader {
+      transactions.applied(result, through: &writes, on: replica, in: &turn, &outputs)
+      reads.mayMeetLocks = !transactions.queue.isEmpty
+      duties.expiry.hasLocks = reads.mayMeetLocks
+    }
     duties.applied(result, on: replica, in: &turn, &outbox)
     writes.applied(result, from: first, on: replica, &outputs)
     reads.applied(on: replica, in: &turn, &outputs)
@@ -326,8 +365,7 @@ struct RaftGroup: Sendable {
           read, of: group, through: wanted.through, maxBytes: wanted.maxBytes, &outputs)
       }
       if replica.raftOutputs.leadershipLost {
-        writes.failAll(
-          with: Refusals.leadershipLost(replica.raft, turn.status), in: &turn, &outputs)
+        endTerm(in: &turn, &outputs)
         outputs.events.append(duties.stepDowns.event(for: replica.raft, now: turn.now.instant))
       }
       if replica.raftOutputs.roleChanged {
@@ -346,6 +384,13 @@ struct RaftGroup: Sendable {
         transfers.begin(to: follower, from: &replica, in: &turn, &outputs)
       }
     }
+  }
+
+  private mutating func endTerm(in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
+    let failure = Refusals.leadershipLost(replica.raft, turn.status)
+    writes.failAll(with: failure, in: &turn, &outputs)
+    transactions.endTerm(with: failure, in: &turn, &outputs)
+    reads.mayMeetLocks = false
   }
 
   // MARK: Ticks and event loop iterations
@@ -382,6 +427,11 @@ struct RaftGroup: Sendable {
       duties.expiry.proposeBatch(through: &writes, to: &replica, in: &turn)
     }
     if !writes.scanning.isEmpty { writes.proposeScanningWrites(to: &replica, in: &turn, &outputs) }
+    if transactions.isActive {
+      let unlocked = transactions.advance(through: &writes, to: &replica, in: &turn, &outputs)
+      reads.mayMeetLocks = !transactions.queue.isEmpty
+      for read in unlocked { reads.serve(read, at: .zero, on: replica, in: &turn, &outputs) }
+    }
     if writes.usesJobs { writes.startJob(on: &replica, in: &turn, &outputs) }
     if replica.raft.needsFlush, !transfers.isResetting { replica.flush(in: &turn) }
     execute(in: &turn, &outputs)
@@ -455,7 +505,7 @@ struct RaftGroup: Sendable {
   mutating func close(in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
     if isLeader { outputs.events.append(duties.stepDowns.event(.removed, in: group)) }
     backlog.close(in: &turn)
-    writes.failAll(with: Refusals.leadershipLost(replica.raft, turn.status), in: &turn, &outputs)
+    endTerm(in: &turn, &outputs)
     reads.close(with: Refusals.removed(group, turn.status.node), in: &turn, &outputs)
     writes.countUncommitted(0, in: &turn)
     for id in transfers.openSnapshots { outputs.snapshots.append(.close(id)) }

@@ -23,6 +23,7 @@ struct GroupWrites: Sendable {
 
   var isEmpty: Bool { proposals.isEmpty && order.isEmpty && jobs.isEmpty && scanning.isEmpty }
   var isHeld: Bool { order.isHeld }
+  var holdAttempt: UInt64? { order.holdAttempt }
   /// Whether the group has had a call in this term.
   var usesJobs: Bool { order.hasClaims }
 
@@ -166,6 +167,19 @@ struct GroupWrites: Sendable {
     return index
   }
 
+  /// Like `proposeInternal`, for a command that can assign a version.
+  mutating func propose(
+    _ body: CommandBody, usesReserve: Bool = false, to replica: inout RaftReplica,
+    in turn: inout CPTurn
+  ) -> LogIndex? {
+    guard raiseVersions(on: &replica, in: &turn) else { return nil }
+    let index = proposeInternal(body, usesReserve: usesReserve, to: &replica, now: turn.now)
+    countUncommitted(replica.raft.unappliedBytes, in: &turn)
+    return index
+  }
+
+  mutating func takeCaller(at index: LogIndex) -> Caller? { proposals.takeCaller(at: index) }
+
   // MARK: Jobs
 
   mutating func submit(
@@ -228,6 +242,7 @@ struct GroupWrites: Sendable {
         jobs.otherWriteProposed(at: turn.now.instant)
       case .internal(let body):
         if case .saga = body { jobs.otherWriteProposed(at: turn.now.instant) }
+        if case .twoPhase = body { jobs.otherWriteProposed(at: turn.now.instant) }
         _ = proposeInternal(body, mayDefer: false, to: &replica, now: turn.now)
       }
     }

@@ -184,6 +184,10 @@ struct JobQueue: Sendable {
         fail(open, job.lackOfSpace ?? Refusals.callExpired, &outputs)
         continue
       }
+      if case .busy = result.value {
+        fail(open, Refusals.busy(in: replica.group), &outputs)
+        continue
+      }
       bytes -= open.call.bytes
       batch.results.append((open.caller, open.call.stamp, result))
       batch.bytes += result.bytes

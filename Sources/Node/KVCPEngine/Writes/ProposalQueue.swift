@@ -107,8 +107,20 @@ struct ProposalQueue: Sendable {
         outputs.fail(caller, Refusals.keyspaceFenced)
         continue
       }
+      if case .busy = result.results[first.index - firstIndex] {
+        outputs.fail(caller, Refusals.busy(in: result.group))
+        continue
+      }
       outputs.reply(caller, .applied(result.results[first.index - firstIndex], receipt))
     }
+  }
+
+  /// Removes the caller of a proposal, which then gets no reply from this queue.
+  mutating func takeCaller(at index: LogIndex) -> Caller? {
+    guard let at = (0..<pending.count).first(where: { pending[$0].index >= index }),
+      pending[at].index == index
+    else { return nil }
+    return pending[at].caller.take()
   }
 
   mutating func failAll(with failure: Failure, into outputs: inout NodeOutputs) {

@@ -110,6 +110,8 @@ struct WriteOrder: Sendable {
     case .mutate(let id, _, _): keyspace = id
     case .dropKeyspaceRecords(let id): return claimed.contains(id) ? .drop(id) : .none
     case .transaction(let transaction): keyspace = transaction.keyspace
+    case .begin(let plan): keyspace = plan.transaction.keyspace
+    case .twoPhase(let message): keyspace = message.keyspace
     case .saga(let entry):
       if case .message(let message, _)? = try? SagaEntry(decoding: entry) {
         keyspace = message.operation.keyspace

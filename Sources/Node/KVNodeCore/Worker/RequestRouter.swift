@@ -200,7 +200,8 @@ struct RequestRouter: Sendable {
       return .engine(group(of: target.key, in: target.keyspace), .mutate(encoded))
     }
     switch command.body {
-    case .transaction(let transaction): return route(transaction, as: .mutate(encoded))
+    case .transaction(let transaction):
+      return route(transaction, of: command.session, as: .mutate(encoded))
     case .history(_, let request) where request.isReadOnly:
       return .refused(
         Refusals.malformed("a history request without a write must be sent as a read"))
@@ -243,17 +244,22 @@ struct RequestRouter: Sendable {
     map.version < version ? Self.needs(version) : nil
   }
 
-  private func route(_ transaction: Transaction, as request: CPRequest) -> Route {
-    let keyspace = map.keyspace(transaction.keyspace)
-    if let partition = keyspace?.partition(of: transaction, partitions: partitions) {
+  private func route(
+    _ transaction: Transaction, of session: SessionStamp = .none, as request: CPRequest
+  ) -> Route {
+    let keyspace = map.keyspace(transaction.keyspace) ?? .sagas
+    if let partition = keyspace.partition(of: transaction, partitions: partitions) {
       return .engine(GroupID(partition: partition), request)
     }
-    let (keys, ranges) = transaction.footprint
-    return .refused(
-      Refusals.malformed(
-        keys.isEmpty && ranges.isEmpty
-          ? "a transaction needs a comparison or an operation"
-          : Transaction.severalPartitionsMessage))
+    let plan = keyspace.plan(of: transaction, partitions: partitions)
+    if let failure = plan.problem.map(Refusals.malformed) ?? problem(reaching: .fourth) {
+      return .refused(failure)
+    }
+    // A read takes locks too, so it is served by the leaders at every level.
+    var writer = ByteWriter()
+    Command(session: transaction.isReadOnly ? .none : session, body: .begin(plan)).encode(
+      into: &writer)
+    return .engine(plan.coordinator, .begin(writer.take()))
   }
 
   private func route(history id: KeyspaceID, as request: CPRequest) -> Route {

@@ -8,7 +8,7 @@ internal import KVSaga
 internal import KVWire
 
 /// Routes a saga entry to the log of a group that this node leads, to a local ap replica, or to
-/// another worker or node.
+/// another worker or node. The messages of transactions across partitions take the same routes.
 struct SagaRouter: Sendable {
   /// If several nodes could handle a saga message, the choice of node changes at this interval.
   private static let rotationInterval = TimeAmount.seconds(3)
@@ -98,7 +98,7 @@ struct SagaRouter: Sendable {
     // Rotate among the candidate nodes every few seconds, because a reachable node may still be
     // unable to handle the message.
     let now = turn.now
-    let rotation = Int(now.instant.nanoseconds / Self.rotationInterval.nanoseconds % 1024)
+    let rotation = Self.rotation(at: now.instant)
     if case .message(let message, _) = entry, let attempt = message.apAttempt {
       // The local replica skips its turn only if another replica can take it.
       if cp.replica(of: post.group) == nil
@@ -126,6 +126,29 @@ struct SagaRouter: Sendable {
     }
   }
 
+  /// Delivers or forwards a transaction's message, which has been forwarded `hops` times.
+  mutating func deliver(
+    _ message: TwoPhaseMessage, to group: GroupID, hops: UInt8, _ map: ClusterMap,
+    _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    guard !cp.leads(group) else { return cp.receive(message, for: group, in: &turn, &outputs) }
+    // A decision rests on the votes that its own leader has collected.
+    if case .decide = message.step { return }
+    let node = turn.status.node
+    var post = SagaEnvelope(from: node, to: node, group: group, hops: hops, entry: message.encoded)
+    post.kind = .transaction
+    guard turn.status.workers.owns(group) else { return mail.append(post) }
+    // A vote is due sooner than a saga's response, so each repetition tries another replica.
+    let rotation = Self.rotation(at: turn.now.instant, every: .milliseconds(300))
+    Self.forward(post, to: cp.leader(of: group), rotation: rotation, map, turn.status, &outputs)
+  }
+
+  private static func rotation(at now: Instant, every interval: TimeAmount = rotationInterval)
+    -> Int
+  {
+    Int(now.nanoseconds / interval.nanoseconds % 1024)
+  }
+
   /// Returns the other nodes that have a replica of `group` and a connection to this node.
   private static func reachable(
     _ group: GroupID, _ map: ClusterMap, _ status: NodeStatus
@@ -142,8 +165,9 @@ struct SagaRouter: Sendable {
     guard post.hops < SagaEnvelope.maximumHops, !reached.isEmpty else { return }
     let node = leader ?? reached[rotation % reached.count]
     guard let connection = status.peers.connection(to: node) else { return }
-    let next = SagaEnvelope(
+    var next = SagaEnvelope(
       from: status.node, to: node, group: post.group, hops: post.hops + 1, entry: post.entry)
+    next.kind = post.kind
     outputs.peerFrames.append(next, on: connection)
   }
 

@@ -258,6 +258,9 @@ struct WorkerCore: Sendable {
     case .partition(let message):
       ap.message(message, now: now, turn.status, &turn.receiveBudget, &outputs)
     case .clock(let message): ap.message(message, now: now, turn.status, &outputs)
+    case .saga(let post) where post.kind == .transaction:
+      let message = try TwoPhaseMessage(decoding: post.entry)
+      sagas.deliver(message, to: post.group, hops: post.hops, router.map, &cp, in: &turn, &outputs)
     case .saga(let post):
       let entry = try SagaEntry(decoding: post.entry)
       sagas.deliver(post, entry, router.map, &cp, &ap, in: &turn, &outputs)
@@ -503,6 +506,13 @@ struct WorkerCore: Sendable {
     if sagas.proposeDeferred(&cp, in: &turn) {
       cp.finishTurn(in: &turn, &outputs)
     }
+    while !turn.shared.twoPhaseOutbox.isEmpty {
+      for (message, partition) in exchange(&turn.shared.twoPhaseOutbox, with: []) {
+        let group = GroupID(partition: partition)
+        sagas.deliver(message, to: group, hops: 0, router.map, &cp, in: &turn, &outputs)
+      }
+      cp.finishTurn(in: &turn, &outputs)
+    }
     logChanged()
   }
 
@@ -573,6 +583,7 @@ extension CPRequest {
   /// The version that a group must have applied, if this request is a transaction or a call.
   fileprivate var transactionVersion: ClusterVersion {
     if case .call = self { return .third }
+    if case .begin = self { return .fourth }
     guard case .mutate(let encoded) = self else { return .second }
     return Command.hasIdempotencyKey(inEncoded: encoded) ? .third : .second
   }

@@ -154,6 +154,7 @@ struct BatchApplier {
     result.elapsedMilliseconds = state.progress.elapsedMilliseconds
     result.sagas = state.sagas.takeUpdates()
     result.sagas?.versionBase = state.progress.versionBase
+    if !state.transactions.events.isEmpty { swap(&result.transactions, &state.transactions.events) }
     result.changes = commands.records.takeChanges()
     if !state.histories.isEmpty {
       result.historyGaps = state.histories.write(to: &commands.records, of: state.key)
@@ -187,7 +188,10 @@ struct BatchApplier {
     }
     state.progress.index = entry.index
     let beginsTerm = entry.term != state.progress.term
-    if beginsTerm { state.sagas.termStarted() }
+    if beginsTerm {
+      state.sagas.termStarted()
+      state.transactions.termStarted()
+    }
     state.millisecondsInTerm =
       (beginsTerm ? 0 : state.millisecondsInTerm) + UInt64(entry.elapsedDelta)
     if beginsTerm, HistoryFault.electionEndsLeases.isPlanted {
@@ -224,6 +228,10 @@ struct BatchApplier {
     _ decoded: DecodedEntry, of entry: LogEntry, _ position: BatchWrites.Position,
     to state: inout GroupState
   ) throws(StorageError) -> CommandResult {
+    // No session records this refusal, so that a retry can run once the lock is released.
+    if !state.transactions.isEmpty, commands.isBlocked(decoded.command, by: state.transactions) {
+      return .busy
+    }
     let index = entry.index
     let stamp = decoded.command.session
     guard stamp.client != .none, !StateFault.sessionsIgnored.isPlanted else {
@@ -244,6 +252,8 @@ struct BatchApplier {
       return result
     case .execute(let admitted):
       let result = try commands.execute(decoded, position, on: &state)
+      // The last entry of a transaction across partitions caches its result.
+      if case .busy = result { return result }
       state.sessions.cache(result.forSession, of: use, admittedAt: admitted)
       return result
     }

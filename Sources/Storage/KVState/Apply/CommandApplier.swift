@@ -32,6 +32,11 @@ struct CommandApplier {
   /// The reason why the last `prepare` has returned false.
   var obstacle: PreparedEntry.Obstacle? { prepared?.obstacle }
 
+  /// Whether the prepared command meets a lock or a limit of the transactions across partitions.
+  func isBlocked(_ command: Command, by table: TwoPhaseTable) -> Bool {
+    table.blocks(command, writing: prepared?.effects?.writes ?? [])
+  }
+
   @inline(__always) mutating func discardReads() {
     if prepared != nil { prepared = nil }
   }
@@ -92,6 +97,7 @@ struct CommandApplier {
     case .transaction, .expireDue, .expireDueWithHistory, .expire: return commitEffects(to: &state)
     case .history: return commitHistoryRequest(to: &state)
     case .redis(let entry): return execute(entry, on: &state)
+    case .begin, .twoPhase: return try executeTwoPhase(decoded.command, position, on: &state)
     case .digestState, .backupHold, .backupRelease: return .done
     case .meta(let command):
       // Only the meta group has a cluster map. In any other group the command has nothing to act
@@ -152,6 +158,19 @@ struct CommandApplier {
     commitEffects(to: &state)
     RedisApplier.apply(entry, to: &state, &records)
     return .done
+  }
+
+  private mutating func executeTwoPhase(
+    _ command: Command, _ position: BatchWrites.Position, on state: inout GroupState
+  ) throws(StorageError) -> CommandResult {
+    commitEffects(to: &state)
+    if case .twoPhase(let message) = command.body {
+      try TwoPhaseApplier.apply(message, prepared?.effects, in: &state, &records)
+    }
+    guard case .begin(let plan) = command.body else { return .done }
+    let encoded = records.reader.requests[position.request].entries[position.entry].payload
+    let request = (command.session, Command.fingerprint(ofEncoded: encoded))
+    return try TwoPhaseApplier.begin(plan, by: request, prepared?.effects, in: &state, &records)
   }
 
   /// Executes a mutation that depends on the current record.

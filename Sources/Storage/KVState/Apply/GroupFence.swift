@@ -47,8 +47,7 @@ enum GroupFence {
     }
     return switch decoded.command.body {
     case .mutate(let id, _, _), .history(let id, _), .expire(let id, _): id == fence.keyspace
-    case .transaction(let transaction): transaction.keyspace == fence.keyspace
-    default: false
+    default: decoded.command.body.localTransaction?.keyspace == fence.keyspace
     }
   }
 }

@@ -35,7 +35,7 @@ enum GroupRestore {
     switch entry.step {
     case .lock where isNew, .lockUsed where isNew:
       let isUnused = !state.sagas.hasRows && state.databases.isEmpty
-      guard entry.step == .lock ? isUnused : state.sagas.isIdle else {
+      guard entry.step == .lock ? isUnused : state.sagas.isIdle, state.transactions.isEmpty else {
         return .restoreRefused(.notEmpty)
       }
       state.progress.restoreAttempt = entry.attempt
@@ -137,6 +137,9 @@ enum GroupRestore {
     state.stagedSagaRows = StagedSagaRows()
     state.histories = HistoryTable()
     state.databases = DatabaseTable()
+    let old = exchange(&state.transactions, with: TwoPhaseTable())
+    state.transactions.events =
+      old.events + old.runs.map { .ended($0.id) } + old.parts.map { .unlocked($0.run) }
     try state.sagas.replace(by: [], dropped: [])
   }
 

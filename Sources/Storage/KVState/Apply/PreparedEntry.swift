@@ -62,7 +62,7 @@ struct DecodedEntry {
     if case .redis(let entry) = command.body {
       return entry.writes.all.filter { !$0.isRow }.map { KeyName(entry.keyspace, $0.name) }
     }
-    guard case .transaction(let transaction) = command.body else {
+    guard let transaction = command.body.localTransaction else {
       return recordNeeded.map { [$0] } ?? []
     }
     let keyspace = transaction.keyspace
@@ -112,6 +112,20 @@ struct PreparedEntry {
       ? .noSuchKeyspace : state.isDropped(keyspace) ? .keyspaceDropped : nil
   }
 
+  private static func refusal(of transaction: Transaction, by state: GroupState) -> CommandResult? {
+    if let refusal = state.histories.refusal(ofWriteTo: transaction.keyspace) { return refusal }
+    guard transaction.idempotencyKey != nil, state.progress.version < .third else { return nil }
+    return .transactionRefused(.idempotencyKeysUnsupported)
+  }
+
+  private static func twoPhaseJob(of decoded: DecodedEntry, at entry: LogEntry, _ state: GroupState)
+    -> TwoPhaseJob?
+  {
+    guard let own = state.group.partition else { return nil }
+    let version = GroupProgress.recordVersion(at: entry.index, base: state.progress.versionBase)
+    return TwoPhaseJob(decoded.command.body, at: version, state.transactions, in: own)
+  }
+
   /// Returns `nil` if the entry at `position` reads nothing.
   static func of(
     _ decoded: DecodedEntry, at position: BatchWrites.Position, _ state: GroupState,
@@ -124,12 +138,8 @@ struct PreparedEntry {
     let keyspace: KeyspaceID?
     switch decoded.command.body {
     case .transaction(let transaction):
-      if let refusal = state.histories.refusal(ofWriteTo: transaction.keyspace) {
+      if let refusal = refusal(of: transaction, by: state) {
         return PreparedEntry(effects: EntryEffects(result: refusal))
-      }
-      if transaction.idempotencyKey != nil, state.progress.version < .third {
-        prepared.effects = EntryEffects(result: .transactionRefused(.idempotencyKeysUnsupported))
-        return prepared
       }
       work = .transaction(transaction)
       keyspace = transaction.keyspace
@@ -139,6 +149,10 @@ struct PreparedEntry {
     case .redis(let effects):
       work = .redis(effects)
       keyspace = effects.keyspace
+    case .begin, .twoPhase:
+      guard let job = twoPhaseJob(of: decoded, at: entry, state) else { return nil }
+      work = .twoPhase(job)
+      keyspace = job.keyspace
     case .expireDue:
       let queues = state.activeDeadlines.excluding(state.histories.copiesExpiries)
       work = .expireDue(queues, state.histories)
@@ -220,6 +234,7 @@ extension EntryContext {
       elapsedMilliseconds: state.progress.elapsedMilliseconds(at: entry),
       intents: state.sagas.intents, idempotencyKeyLimit: state.idempotencyKeyLimit)
     if case .expireDueWithHistory(let size) = body { replacedBytes = Int(size) << 20 }
+    if keyspace == nil { parts = state.transactions.parts }
     if case .redis = body { hasLimits = false }
     if !hasLimits || !state.databases.isEmpty { databases = state.databases }
     hasHistory = keyspace.flatMap { state.histories[$0] } != nil

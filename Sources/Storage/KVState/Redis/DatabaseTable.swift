@@ -98,6 +98,8 @@ extension BackupPage.Row {
   /// stored reply, and a restored database counts its strings again. Release 0.3.0 can thus read
   /// the backup of a database that has only ever had strings.
   package var isOmittedFromBackups: Bool {
+    // No transaction is between its decision and its end in a cut, so its rows have no effect.
+    if keyspace == .transactions { return true }
     // The first byte of a deadline's key is its kind, which spares decoding the other ones.
     guard keyspace == .redis || key.hasPrefix(Self.redisDeadline) else { return false }
     let target = deadlineRow?.target ?? KeyName(keyspace, key)

@@ -7,6 +7,7 @@ package final class StoredDatabase<Store: StateStore>: DatabaseReader {
   private var source: RecordSource<Store>
   private let keyspace: KeyspaceID
   private let intents: SagaIntents
+  fileprivate var parts: [PreparedPart] = []
 
   fileprivate init(_ source: RecordSource<Store>, _ keyspace: KeyspaceID, _ intents: SagaIntents) {
     self.source = source
@@ -15,6 +16,7 @@ package final class StoredDatabase<Store: StateStore>: DatabaseReader {
   }
 
   package func record(_ key: Bytes) throws(ReadFailure) -> Record? {
+    if !parts.isEmpty { try requireUnlocked(Footprint(keyspace, writing: key)) }
     guard let record = try read(keyspace, key) else { return nil }
     return try withDeadlineOfLease(record)
   }
@@ -32,6 +34,10 @@ package final class StoredDatabase<Store: StateStore>: DatabaseReader {
     } catch {
       throw error.readFailure
     }
+    if !parts.isEmpty {
+      let page = KeyRange(from: start, to: found.last.map { KeyOrder.successor(of: $0.key) } ?? end)
+      try requireUnlocked(Footprint(keyspace, reads: [page]))
+    }
     for at in found.indices { found[at].record = try withDeadlineOfLease(found[at].record) }
     return found
   }
@@ -45,8 +51,17 @@ package final class StoredDatabase<Store: StateStore>: DatabaseReader {
 
   private func withDeadlineOfLease(_ record: consuming Record) throws(ReadFailure) -> Record {
     guard record.lease != 0 else { return record }
-    record.deadline = try read(.leases, LeaseRow.key(keyspace, record.lease))?.deadline ?? 1
+    let lease = try read(.leases, LeaseRow.key(keyspace, record.lease))
+    record.deadline = lease?.deadline ?? 1
+    // The job's entry could end the lease, and would then delete its other keys.
+    if !parts.isEmpty, let lease, let keys = try? source.footprint(ofLease: lease, in: keyspace) {
+      try requireUnlocked(keys)
+    }
     return record
+  }
+
+  private func requireUnlocked(_ keys: Footprint) throws(ReadFailure) {
+    if parts.conflict(with: keys), !TwoPhaseFault.redisIgnoresLocks.isPlanted { throw .locked }
   }
 
   private func read(_ keyspace: KeyspaceID, _ key: Bytes) throws(ReadFailure) -> Record? {
@@ -100,6 +115,9 @@ extension StateMachines {
     let origin: RecordSource<Store>.Origin =
       isInline ? .batch(LookedUpRecords(), store, .memory) : .view(try store.makeView())
     let source = RecordSource(groups[slot: slot].key, origin)
-    return (StoredDatabase(source, keyspace, groups[slot: slot].sagas.intents), context, answers)
+    let reader = StoredDatabase(source, keyspace, groups[slot: slot].sagas.intents)
+    reader.parts = groups[slot: slot].transactions.parts.filter { $0.locks.keyspace == keyspace }
+    context.hasLocks = !reader.parts.isEmpty
+    return (reader, context, answers)
   }
 }

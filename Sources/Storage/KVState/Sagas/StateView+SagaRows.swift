@@ -7,7 +7,7 @@ extension StateView {
     try records(of: .sagas, in: key) + records(of: .sagaState, in: key)
   }
 
-  private func records(
+  func records(
     of keyspace: KeyspaceID, in key: StateKey
   ) throws(StorageError) -> [BackupPage.Row] {
     var found: [BackupPage.Row] = []

@@ -50,6 +50,7 @@ package struct BackupView<View: StateView> {
         keyspace: KeyspaceID(suffix.load(UInt32.self, at: 1)), key: suffix[5..<suffix.count],
         value: value)
       if row.isOmittedFromBackups { return true }
+      row = row.withoutLogIndexes
       // Release 0.4.0 cannot decode this flag.
       if row.summary?.isUnwritten == true { row = row.withoutCounts }
       if page.hasRoom(for: row) { page.append(row) } else { next = KeyName(row.keyspace, row.key) }

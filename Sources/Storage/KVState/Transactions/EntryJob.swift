@@ -8,6 +8,8 @@ struct EntryContext: Sendable {
   var version: LogIndex
   var elapsedMilliseconds: UInt64
   var intents = SagaIntents()
+  /// Only set for a batch of expiries, which skips their keys.
+  var parts: [PreparedPart] = []
   /// A read expires nothing. It reports the deadlines instead (`AppliedRead.deadlines`).
   var isRead = false
   var idempotencyKeyLimit = 0
@@ -32,6 +34,11 @@ struct EntryContext: Sendable {
 
 /// The effects of an `EntryJob`, which the applier commits.
 struct EntryEffects: Sendable {
+  enum Vote {
+    case absent
+    indirect case prepared(PreparedPart, PartVote)
+  }
+
   var result = CommandResult.done
   var writes: [OverlaySlot] = []
   /// Due rows of the deadline index that expired nothing.
@@ -40,6 +47,7 @@ struct EntryEffects: Sendable {
   var scannedQueues: [(queue: DeadlineRow.Queue, first: DeadlineRow?)] = []
   var history: [HistoryEffects] = []
   var redis: RedisEffects?
+  var vote = Vote.absent
 }
 
 /// The part of a log entry that can depend on many records: a transaction or an expiry.
@@ -54,12 +62,13 @@ struct EntryJob: Sendable {
     case expireDue(DeadlineBounds, HistoryTable)
     indirect case history(HistoryRequest, HistoryHead)
     indirect case redis(RedisEntry)
+    indirect case twoPhase(TwoPhaseJob)
 
     /// Whether `DecodedEntry.recordsNamed` can supply the records that the work needs.
     var namesRecords: Bool {
       switch self {
-      case .transaction, .history, .redis: true
-      case .expire, .expireDue: false
+      case .transaction, .history, .redis, .twoPhase(.prepare): true
+      case .expire, .expireDue, .twoPhase(.write): false
       }
     }
   }
@@ -76,6 +85,7 @@ struct EntryJob: Sendable {
   /// Throws any `Interruption` other than `failed`.
   func run<Store>(on overlay: inout RecordOverlay<Store>) throws(Interruption) -> EntryEffects {
     if case .history = work { return try execute(on: &overlay) }
+    if case .twoPhase = work { return try execute(on: &overlay) }
     let table = IdempotencyTable<Store>(context: context)
     guard case .transaction(let transaction) = work else {
       var effects = try execute(on: &overlay)
@@ -87,8 +97,8 @@ struct EntryJob: Sendable {
       return EntryEffects(result: result)
     }
     var effects = try execute(on: &overlay)
-    effects.writes += try table.writes(
-      storing: effects.result, of: transaction, id, &overlay.source)
+    let name = IdempotencyRow.name(id, of: transaction)
+    effects.writes += try table.writes(storing: effects.result, under: name, id, &overlay.source)
     return effects
   }
 
@@ -108,6 +118,11 @@ struct EntryJob: Sendable {
         for key in keys { _ = try overlay.load(KeyName(keyspace, key)) }
       case .history(let request, let head):
         return try HistoryJob.run(request, head, context, on: &overlay.source)
+      case .twoPhase(let job):
+        var own = try job.run(on: &overlay)
+        effects.redis?.findOrphans(after: own.writes, nil)
+        own.redis = effects.redis
+        return own
       case .redis(let written):
         entry = written
         try RedisEffects.write(written, to: &overlay)
@@ -157,6 +172,7 @@ struct EntryJob: Sendable {
   ) throws(Interruption) -> DeadlineRow? {
     var rest = KeyRange(from: first.encoded, to: first.queue.end)
     var chunk = 4
+    var skipped: DeadlineRow?
     while true {
       let (rows, isComplete) = try overlay.source.records(
         .deadlines, in: rest, descending: false, limit: chunk)
@@ -164,7 +180,11 @@ struct EntryJob: Sendable {
         let row = try overlay.source.decode(scanned.key, DeadlineRow.init(from:))
         guard row.deadline.isDue(at: context.elapsedMilliseconds), !isExhausted(overlay),
           effects.redis?.isExhausted != true
-        else { return row }
+        else { return skipped ?? row }
+        if try overlay.isHeldByTransaction(row.target) {
+          skipped = skipped ?? row
+          continue
+        }
         let hasExpired = try overlay.remove(row.target, isExpiry: true) {
           $0.deadline == row.deadline || StateFault.oldDeadlineObeyed.isPlanted
         }
@@ -172,7 +192,7 @@ struct EntryJob: Sendable {
         if !hasExpired || StateFault.oldDeadlineObeyed.isPlanted { effects.staleRows.append(row) }
         if hasExpired { try effects.redis?.reclaim(row.target, from: overlay.source) }
       }
-      guard !isComplete, let last = rows.last else { return nil }
+      guard !isComplete, let last = rows.last else { return skipped }
       rest.advance(past: last.key, descending: false)
       chunk = min(4 * chunk, Self.dueRecords / 2)
     }

@@ -8,9 +8,6 @@ internal import KVLeaderless
 /// bytes) and the idempotency key. Its value is u64 fingerprint and the result. The row whose key
 /// is only the u32 keyspace has the number of the other rows, as a u64.
 struct IdempotencyRow {
-  /// The largest `approximateSize` with which a row keeps a transaction's results. It has room for
-  /// the results of a whole branch of writes.
-  static var resultBytes: Int { 8 << 10 }
   static var keyLengths: ClosedRange<Int> {
     8...7 + IdempotencyKey.userBytes + IdempotencyKey.keyBytes
   }
@@ -23,9 +20,13 @@ struct IdempotencyRow {
   }
 
   static func name(_ id: IdempotencyKey, of transaction: Transaction) -> KeyName {
+    name(id, in: transaction.keyspace, isClaim: transaction.isEmpty)
+  }
+
+  static func name(_ id: IdempotencyKey, in keyspace: KeyspaceID, isClaim: Bool) -> KeyName {
     var writer = ByteWriter()
-    writer.append(transaction.keyspace.rawValue)
-    writer.append(transaction.isEmpty)
+    writer.append(keyspace.rawValue)
+    writer.append(isClaim)
     writer.append(short: StateFault.idempotencyKeyShared.isPlanted ? Bytes() : id.user)
     writer.append(raw: id.key)
     return KeyName(.idempotencyKeys, writer.take())
@@ -49,6 +50,21 @@ extension IdempotencyRow {
   init(from reader: inout ByteReader) throws(WireError) {
     fingerprint = try reader.read(UInt64.self)
     result = try CommandResult(from: &reader)
+  }
+}
+
+extension BackupPage.Row {
+  /// Removes the log indexes from the result of an idempotency key, because a restored cluster has
+  /// other logs. Any other row stays as it is.
+  package var withoutLogIndexes: Self {
+    guard keyspace == .idempotencyKeys, var record = try? RecordFormat.decode(value),
+      var row = try? GroupState.decode(record.value, IdempotencyRow.init(from:)),
+      case .transaction(var result) = row.result, !result.indexes.isEmpty
+    else { return self }
+    result.indexes = []
+    row.result = .transaction(result)
+    record.value = row.encoded
+    return Self(keyspace, key, record)
   }
 }
 
@@ -83,30 +99,29 @@ struct IdempotencyTable<Store: StateStore> {
 
   /// Returns the writes that store a result. A refusal is not stored, so that a retry can run.
   func writes(
-    storing result: CommandResult, of transaction: Transaction, _ id: IdempotencyKey,
+    storing result: CommandResult, under name: KeyName, _ id: IdempotencyKey,
     _ source: inout RecordSource<Store>
   ) throws(Interruption) -> [OverlaySlot] {
     if StateFault.fullKeyTableSkipped.isPlanted,
-      try count(transaction.keyspace, &source) >= context.idempotencyKeyLimit
+      try count(name.owner, &source) >= context.idempotencyKeyLimit
     {
       return []
     }
     var row = IdempotencyRow(fingerprint: id.fingerprint, result: result)
     switch result {
     case .transaction(var outcome):
-      if outcome.approximateSize > IdempotencyRow.resultBytes { outcome.results = nil }
+      if outcome.approximateSize > TwoPhaseLimits.storedResultBytes { outcome.results = nil }
       row.result = .transaction(outcome)
     case .transactionFailed: break
     default: return []
     }
     var record = Record(version: context.version, value: row.encoded)
     record.deadline = context.deadline(after: id.milliseconds)
-    let name = IdempotencyRow.name(id, of: transaction)
     let overdue = try source.record(name.keyspace, name.key)
     let slot = OverlaySlot(
       name: name, record: record, isStored: overdue != nil, storedDeadline: overdue?.deadline ?? 0,
       write: .replacement)
-    return overdue == nil ? [slot, try counter(transaction.keyspace, adding: 1, &source)] : [slot]
+    return overdue == nil ? [slot, try counter(name.owner, adding: 1, &source)] : [slot]
   }
 
   /// Returns the writes that subtract the rows among `expired` from their counters.

@@ -16,6 +16,7 @@ extension PublishedGroup {
     }
     read.deadlines = try source.deadlines(
       of: met, in: command.keyspace, mayHaveIntents: mayHaveIntents)
+    read.meetsLock = !parts.isEmpty && parts.conflict(with: Footprint(command, read.result))
     return read
   }
 

@@ -5,7 +5,11 @@ internal import KVLeaderless
 /// A record in a `RecordOverlay`.
 struct OverlaySlot: Sendable {
   /// The strongest kind of write that a record has had, which the saga rules need to know.
-  enum Write: Comparable { case none, lifetime, addition, replacement }
+  enum Write: UInt8, Comparable {
+    case none, lifetime, addition, replacement
+
+    static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
+  }
 
   let name: KeyName
   var record: Record?
@@ -100,6 +104,25 @@ struct RecordOverlay<Store: StateStore> {
     slots[at].write = max(slots[at].write, write)
   }
 
+  /// Writes a record that has no slot yet. It neither expires anything nor checks a limit.
+  mutating func overwrite(_ name: KeyName, with record: Record?, _ write: OverlaySlot.Write)
+    throws(Interruption)
+  {
+    set(add(name, stored: try source.record(name.keyspace, name.key)), to: record, write)
+  }
+
+  /// Whether a prepared transaction has locked the record, or a key of the lease.
+  mutating func isHeldByTransaction(_ name: KeyName) throws(Interruption) -> Bool {
+    guard !context.parts.isEmpty, !TwoPhaseFault.lockedKeyExpires.isPlanted else { return false }
+    var keys = Footprint(name.keyspace, writing: name.key)
+    if name.keyspace == .leases, let lease = try source.record(.leases, name.key) {
+      keys = try source.footprint(ofLease: lease, in: name.owner)
+    }
+    guard context.parts.conflict(with: keys) else { return false }
+    visitedRecords += 1
+    return true
+  }
+
   /// Deletes a record, or a lease with all its keys. It checks no limit, because a lease must be
   /// able to end whatever the size of its records.
   mutating func remove(_ at: Int, isExpiry: Bool) throws(Interruption) {
@@ -142,6 +165,15 @@ struct RecordOverlay<Store: StateStore> {
     }
     defer { slots = [] }
     return slots
+  }
+
+  /// Returns all slots, and starts again from the stored state.
+  mutating func restart() -> [OverlaySlot] {
+    positions = [:]
+    visitedRecords = 0
+    visitedBytes = 0
+    writtenBytes = 0
+    return exchange(&slots, with: [])
   }
 
   // MARK: Ranges

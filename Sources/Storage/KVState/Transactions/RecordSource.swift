@@ -113,6 +113,12 @@ struct RecordSource<Store: StateStore> {
     }
   }
 
+  /// The keys that the end of a lease may delete.
+  func footprint(ofLease lease: Record, in keyspace: KeyspaceID) throws(Interruption) -> Footprint {
+    let keys = try decode(lease.value, LeaseRow.init(from:)).keys
+    return Footprint(keyspace, writes: keys.map(KeyRange.init(key:)))
+  }
+
   /// Returns the deadlines that apply to the records of a read. See `AppliedRead.deadlines`.
   mutating func deadlines(
     of records: [ScannedRecord], in keyspace: KeyspaceID, mayHaveIntents: Bool

@@ -14,10 +14,11 @@ struct TransactionExecutor<Store: StateStore> {
   private let context: EntryContext
   private var returnedBytes = 0
 
-  init(_ transaction: Transaction, _ context: EntryContext) {
+  /// For a part, `isReadOnly` describes the whole transaction.
+  init(_ transaction: Transaction, _ context: EntryContext, isReadOnly: Bool? = nil) {
     self.transaction = transaction
     self.context = context
-    respectsLocks = !context.intents.isEmpty && !transaction.isReadOnly
+    respectsLocks = !context.intents.isEmpty && !(isReadOnly ?? transaction.isReadOnly)
   }
 
   mutating func run(on overlay: inout Overlay) throws(Interruption) -> CommandResult {

@@ -1,0 +1,200 @@
+internal import KVBase
+internal import KVCommand
+internal import KVNodeContract
+internal import KVState
+internal import KVWire
+
+/// One run as its coordinator's leader drives it. Each phase repeats its messages until they are
+/// answered or applied. The run's own entries are messages to its own partition.
+struct LiveRun: Sendable {
+  enum Phase: Sendable {
+    /// The parts are prepared one at a time in ascending order, which excludes deadlocks.
+    case voting(until: Instant)
+    case deciding(RunCommit?, isSent: Bool)
+    /// The commit is applied, and these writers have yet to confirm their finish.
+    case finishing(RunCommit, [PartitionID])
+    case ending
+  }
+
+  private static var resendInterval: TimeAmount { .milliseconds(300) }
+
+  let stored: TransactionRun
+  private(set) var phase = Phase.deciding(nil, isSent: false)
+  /// These two are `nil` for a run of an earlier leader.
+  private var tally: VoteTally?
+  private var caller: Caller?
+  private var requestBytes = 0
+  private var result = CommandResult.busy
+  /// The reply if the result is `busy`.
+  private var failure: Failure?
+  var sendAt = Instant.zero
+
+  /// Adopts the run of an earlier leader. Its votes are lost, so it aborts unless it is committed.
+  init(_ run: TransactionRun) { stored = run }
+
+  init(_ run: TransactionRun, _ plan: TransactionPlan, from caller: Caller, now: Instant) {
+    var writer = ByteWriter()
+    plan.transaction.encode(into: &writer)
+    stored = run
+    requestBytes = writer.count
+    tally = VoteTally(plan)
+    self.caller = caller
+    phase = .voting(until: now + TwoPhaseLimits.wait)
+    // The coordinator's own vote is already in the outbox.
+    sendAt = now + Self.resendInterval
+  }
+
+  var bytes: Int { requestBytes + (tally?.bytes ?? 0) }
+  var hasCaller: Bool { caller != nil }
+
+  /// Whether some partitions may have the run's writes while others lack them, now or after the
+  /// entries in flight.
+  var isCommitting: Bool {
+    switch phase {
+    case .voting, .ending: false
+    case .deciding(let commit, let isSent): commit != nil && isSent
+    case .finishing: true
+    }
+  }
+
+  /// The partition from which the run needs a response.
+  var awaited: PartitionID {
+    if case .finishing(_, let writers) = phase, let first = writers.first { return first }
+    if case .voting = phase, let next = tally?.next { return next }
+    return stored.id.coordinator
+  }
+
+  private mutating func enter(_ next: Phase) {
+    phase = next
+    sendAt = .zero
+  }
+
+  mutating func abort(with failure: Failure) {
+    guard case .voting = phase else { return }
+    self.failure = failure
+    enter(.deciding(nil, isSent: false))
+  }
+
+  // MARK: Inputs
+
+  mutating func receive(_ step: TwoPhaseMessage.Step, now: Instant) {
+    if case .finished(let entry, let version) = step { return finished(entry, version: version) }
+    guard case .voting = phase else { return }
+    switch step {
+    case .vote(let entry, let vote) where entry.partition == awaited:
+      tally?.add(vote, of: entry)
+      guard tally?.next == nil, let decision = tally?.decision else {
+        return enter(.voting(until: now + TwoPhaseLimits.wait))
+      }
+      result = decision.result
+      enter(.deciding(decision.commit, isSent: false))
+    case .refused(awaited, let refusal):
+      result = refusal
+      enter(.deciding(nil, isSent: false))
+    case .declined(awaited, let reply):
+      if case .failed(let failure)? = try? Reply(decoding: reply) { abort(with: failure) }
+    default: break
+    }
+  }
+
+  private mutating func finished(_ entry: PartitionMark, version: LogIndex) {
+    guard case .finishing(let commit, let writers) = phase, writers.contains(entry.partition) else {
+      return
+    }
+    if case .transaction(var whole) = result {
+      whole.indexes = whole.indexes.map { $0.partition == entry.partition ? entry : $0 }
+      tally?.assign(version, of: entry.partition, in: &whole)
+      result = .transaction(whole)
+    }
+    phase = .finishing(commit, writers.filter { $0 != entry.partition })
+    if writers.count == 1 { enter(.ending) }
+  }
+
+  /// Handles the applied decision to commit, and releases the parts that only read.
+  mutating func committed(_ run: TransactionRun, in turn: inout CPTurn) {
+    guard case .deciding = phase, let commit = run.commit else { return }
+    if tally == nil, TwoPhaseFault.laterDecisionWins.isPlanted { return }
+    if tally == nil { result = run.result }
+    let writers = commit.writers.map(\.partition)
+    for partition in run.participants.dropFirst() {
+      send(.finish(writers.contains(partition) ? commit : nil), to: partition, in: &turn)
+    }
+    phase = .finishing(commit, writers)
+    sendAt = turn.now.instant + Self.resendInterval
+  }
+
+  /// Releases the parts of a run without a commit. A participant that misses this message asks.
+  func ended(in turn: inout CPTurn) {
+    guard case .deciding(nil, _) = phase else { return }
+    let last = tally?.next ?? PartitionID(.max)
+    for partition in stored.participants.dropFirst() where partition <= last {
+      send(.finish(nil), to: partition, in: &turn)
+    }
+  }
+
+  // MARK: Outputs
+
+  /// `pauseEnd` is the time until which no run may commit.
+  mutating func sendDue(pauseEnd: Instant, in turn: inout CPTurn) {
+    let now = turn.now.instant
+    if case .voting(let end) = phase, now >= end { abort(with: Refusals.noVote(from: awaited)) }
+    sendAt = now + Self.resendInterval
+    switch phase {
+    case .voting:
+      guard let plan = tally?.plan else { return }
+      let isReadOnly = plan.transaction.isReadOnly
+      send(.prepare(plan.part(in: awaited), isReadOnly: isReadOnly), to: awaited, in: &turn)
+    case .deciding(.some, isSent: false) where now < pauseEnd: sendAt = pauseEnd
+    case .deciding(let commit, _):
+      phase = .deciding(commit, isSent: true)
+      send(.decide(storedResult, commit), to: stored.id.coordinator, in: &turn)
+    case .finishing(let commit, let writers):
+      for partition in writers { send(.finish(commit), to: partition, in: &turn) }
+    case .ending: send(.end(storedResult), to: stored.id.coordinator, in: &turn)
+    }
+  }
+
+  private func send(_ step: TwoPhaseMessage.Step, to partition: PartitionID, in turn: inout CPTurn)
+  {
+    turn.shared.twoPhaseOutbox.append(
+      (TwoPhaseMessage(stored.id, in: stored.keyspace, step), partition))
+  }
+
+  /// The retry of a read runs again, so its entry needs no result.
+  private var storedResult: CommandResult {
+    guard tally?.plan.transaction.isReadOnly != true else { return .busy }
+    guard case .transaction(var whole) = result,
+      whole.approximateSize > TwoPhaseLimits.storedResultBytes
+    else { return result }
+    whole.results = nil
+    return .transaction(whole)
+  }
+
+  mutating func reply(on replica: borrowing RaftReplica, _ outputs: inout NodeOutputs) {
+    let group = replica.group
+    guard result != .busy else { return fail(with: failure ?? Refusals.busy(in: group), &outputs) }
+    guard let caller = caller.take() else { return }
+    outputs.reply(caller, .applied(result, replica.receipt(forCommitOf: replica.appliedIndex)))
+  }
+
+  mutating func fail(with failure: Failure, _ outputs: inout NodeOutputs) {
+    if let caller = caller.take() { outputs.fail(caller, failure) }
+  }
+}
+
+extension Refusals {
+  /// Clients of every release repeat a request after these errors.
+  static func busy(in group: GroupID) -> Failure {
+    retry("\(name(of: group)) is waiting for unfinished transactions that block this request")
+  }
+
+  static func noVote(from partition: PartitionID) -> Failure {
+    retry("partition \(partition.rawValue) did not prepare its part of the transaction in time")
+  }
+
+  private static func retry(_ condition: String) -> Failure {
+    Failure(
+      .resourceExhausted, .overloaded, notStarted: true,
+      "\(condition); retry, and see 'kvctl status' if this persists", retryAfter: .milliseconds(5))
+  }
+}

@@ -1,0 +1,178 @@
+internal import KVBase
+internal import KVCommand
+internal import KVNodeContract
+
+/// A leader's copy of its group's locks, and the requests that wait for them.
+///
+/// The apply rules enforce the locks. This queue only keeps the leader from proposing entries that
+/// they would refuse, and lets requests proceed in their order of arrival.
+///
+/// A request that takes locks also waits behind earlier waiters, which it could otherwise starve.
+/// Any other request waits only for locks. A scan that waits for one unavailable key therefore does
+/// not stop the puts of its whole range.
+struct LockQueue: Sendable {
+  enum Request: Sendable {
+    case command(Bytes, Caller)
+    case begin(Bytes, Caller)
+    case prepare(TwoPhaseMessage)
+    case saga(Bytes)
+    case read(PendingRead)
+
+    var takesLocks: Bool {
+      switch self {
+      case .begin, .prepare: true
+      case .command, .saga, .read: false
+      }
+    }
+
+    var run: RunID? { if case .prepare(let message) = self { message.run } else { nil } }
+
+    var caller: Caller? {
+      switch self {
+      case .command(_, let caller), .begin(_, let caller): caller
+      case .read(let read): read.caller
+      case .prepare, .saga: nil
+      }
+    }
+
+    fileprivate var bytes: Int {
+      switch self {
+      case .command(let bytes, _), .begin(let bytes, _), .saga(let bytes): bytes.count
+      case .prepare(let message): message.encoded.count
+      case .read(let read): read.bytes
+      }
+    }
+  }
+
+  struct Lock: Sendable {
+    fileprivate let ticket: UInt64
+    /// `nil` until the entry that begins the run is applied.
+    let run: RunID?
+    let keys: Footprint
+    /// The index of the entry that will take the lock, or `nil` once it is held.
+    let proposedAt: LogIndex?
+    let since: Instant
+    fileprivate var inquiryAt = Instant.distantFuture
+  }
+
+  private struct Waiter: Sendable {
+    let ticket: UInt64
+    let request: Request
+    let keys: Footprint
+    let bytes: Int
+    let deadline: Instant
+    /// The waiter is not examined again while this ticket exists.
+    var blocker: UInt64
+  }
+
+  /// A participant asks the coordinator about a lock at this interval.
+  private static var inquiryInterval: TimeAmount { .milliseconds(500) }
+
+  private(set) var locks: [Lock] = []
+  private var waiters: [Waiter] = []
+  /// The tickets of all locks and waiters. Used only for lookups, never iterated.
+  private var tickets: Set<UInt64> = []
+  private var lastTicket: UInt64 = 0
+  private var users = UserShares()
+  private var bytes = 0
+
+  var isEmpty: Bool { locks.isEmpty && waiters.isEmpty }
+  var requests: [Request] { waiters.map(\.request) }
+  var nextDeadline: Instant {
+    locks.indices.reduce(waiters.first?.deadline ?? .distantFuture) { min($0, locks[$1].inquiryAt) }
+  }
+
+  private mutating func takeTicket() -> UInt64 {
+    lastTicket += 1
+    tickets.insert(lastTicket)
+    return lastTicket
+  }
+
+  // MARK: Locks
+
+  mutating func lock(_ keys: Footprint, for run: RunID?, proposedAt: LogIndex?, now: Instant) {
+    var lock = Lock(ticket: takeTicket(), run: run, keys: keys, proposedAt: proposedAt, since: now)
+    if proposedAt == nil { lock.inquiryAt = now + Self.inquiryInterval }
+    locks.append(lock)
+  }
+
+  mutating func unlock(where matches: (Lock) -> Bool) {
+    for lock in locks where matches(lock) { tickets.remove(lock.ticket) }
+    locks.removeAll(where: matches)
+  }
+
+  /// Returns the locks about which the coordinators must be asked now.
+  mutating func takeInquiries(now: Instant) -> [Lock] {
+    var due: [Lock] = []
+    for at in locks.indices where locks[at].inquiryAt <= now {
+      locks[at].inquiryAt = now + Self.inquiryInterval
+      due.append(locks[at])
+    }
+    return due
+  }
+
+  // MARK: Waiters
+
+  func isWaiting(_ run: RunID) -> Bool { waiters.contains { $0.request.run == run } }
+
+  func blocks(_ request: Request, _ keys: Footprint) -> Bool {
+    blocker(of: keys, behind: request.takesLocks ? waiters.count : 0) != nil
+  }
+
+  private func blocker(of keys: Footprint, behind count: Int) -> UInt64? {
+    if let at = (0..<count).last(where: { waiters[$0].keys.conflicts(with: keys) }) {
+      return waiters[at].ticket
+    }
+    return locks.last { $0.keys.conflicts(with: keys) }?.ticket
+  }
+
+  /// Returns false if the queue, or the user's share of it, is full.
+  mutating func add(_ request: Request, _ keys: Footprint, now: Instant) -> Bool {
+    let user = request.caller?.user ?? .anonymous
+    guard users.admits(user, free: CPLimits.lockWaiters - waiters.count),
+      bytes < CPLimits.lockWaiterBytes
+    else { return false }
+    let waiter = Waiter(
+      ticket: takeTicket(), request: request, keys: keys, bytes: request.bytes,
+      deadline: now + TwoPhaseLimits.wait, blocker: 0)
+    waiters.append(waiter)
+    users.add(1, for: user)
+    bytes += waiter.bytes
+    return true
+  }
+
+  /// Removes the first waiter from `cursor` on that may proceed, among those that take locks or
+  /// among the others. Report its lock before the next call.
+  mutating func next(from cursor: inout Int, takingLocks: Bool) -> (Request, Footprint)? {
+    while cursor < waiters.count {
+      if !tickets.contains(waiters[cursor].blocker),
+        waiters[cursor].request.takesLocks == takingLocks
+      {
+        let keys = waiters[cursor].keys
+        guard let found = blocker(of: keys, behind: takingLocks ? cursor : 0) else {
+          return (remove(at: cursor), keys)
+        }
+        waiters[cursor].blocker = found
+      }
+      cursor += 1
+    }
+    return nil
+  }
+
+  mutating func popExpired(now: Instant) -> Request? {
+    !waiters.isEmpty && waiters[0].deadline <= now ? remove(at: 0) : nil
+  }
+
+  mutating func removeAll(where matches: (Request) -> Bool) -> [Request] {
+    let found = waiters.indices.filter { matches(waiters[$0].request) }
+    return found.reversed().map { remove(at: $0) }.reversed()
+  }
+
+  private mutating func remove(at position: Int) -> Request {
+    let waiter = waiters.remove(at: position)
+    tickets.remove(waiter.ticket)
+    users.add(-1, for: waiter.request.caller?.user ?? .anonymous)
+    bytes -= waiter.bytes
+    return waiter.request
+  }
+}

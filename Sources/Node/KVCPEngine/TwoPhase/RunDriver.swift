@@ -1,0 +1,79 @@
+internal import KVBase
+internal import KVCommand
+internal import KVNodeContract
+internal import KVState
+internal import KVWire
+
+/// Drives the runs that a group coordinates, while this replica is its leader.
+struct RunDriver: Sendable {
+  private(set) var runs: [(run: LiveRun, since: Instant)] = []
+  /// Until this time no run commits, so that a backup can take its cut.
+  private var pauseEnd = Instant.zero
+
+  var nextDeadline: Instant { runs.indices.reduce(.distantFuture) { min($0, runs[$1].run.sendAt) } }
+  var isCommitting: Bool { runs.contains { $0.run.isCommitting } }
+
+  private func position(of id: RunID) -> Int? {
+    runs.indices.first { runs[$0].run.stored.id == id }
+  }
+
+  /// A further backup does not extend a pause, so failing attempts cannot stop all commits.
+  mutating func pauseCommits(now: Instant) {
+    if now >= pauseEnd + .milliseconds(100) || pauseEnd == .zero {
+      pauseEnd = now + CPLimits.commitPause
+    }
+  }
+
+  mutating func resumeCommits() {
+    pauseEnd = .zero
+    for at in runs.indices {
+      if case .deciding = runs[at].run.phase { runs[at].run.sendAt = .zero }
+    }
+  }
+
+  mutating func add(_ run: LiveRun, now: Instant) { runs.append((run, now)) }
+
+  mutating func update(_ run: TransactionRun, in turn: inout CPTurn) {
+    let at = position(of: run.id) ?? runs.count
+    if at == runs.count { add(LiveRun(run), now: turn.now.instant) }
+    runs[at].run.committed(run, in: &turn)
+  }
+
+  mutating func end(
+    _ id: RunID, on replica: borrowing RaftReplica, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
+  ) {
+    guard let at = position(of: id) else { return }
+    var run = runs.remove(at: at).run
+    run.ended(in: &turn)
+    // Only the abort of a restore can delete a run that is about to commit.
+    if case .deciding(.some, _) = run.phase { run.fail(with: Refusals.restoreInProgress, &outputs) }
+    run.reply(on: replica, &outputs)
+  }
+
+  /// Handles a participant's message. Returns false if this leader does not know the run.
+  mutating func receive(
+    _ message: TwoPhaseMessage, on replica: borrowing RaftReplica, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
+  ) -> Bool {
+    guard let at = position(of: message.run) else { return false }
+    if runs.indices.reduce(0, { $0 + runs[$1].run.bytes }) > CPLimits.runBytes, at > 0 {
+      runs[at].run.abort(with: turn.status.overloaded("transactions across partitions"))
+    }
+    runs[at].run.receive(message.step, now: turn.now.instant)
+    // Every partition has the writes, so the reply need not wait for the last entry.
+    if case .ending = runs[at].run.phase { runs[at].run.reply(on: replica, &outputs) }
+    return true
+  }
+
+  mutating func sendDue(in turn: inout CPTurn) {
+    for at in runs.indices where runs[at].run.sendAt <= turn.now.instant {
+      runs[at].run.sendDue(pauseEnd: pauseEnd, in: &turn)
+    }
+  }
+
+  mutating func endTerm(with failure: Failure, _ outputs: inout NodeOutputs) {
+    for at in runs.indices { runs[at].run.fail(with: failure, &outputs) }
+    self = RunDriver()
+  }
+}

@@ -1,0 +1,122 @@
+internal import KVBase
+internal import KVCommand
+
+/// Combines the votes of a run's parts into the result that one partition would have computed.
+struct VoteTally: Sendable {
+  private struct Branch: Sendable {
+    var results: [OperationResult?]
+    /// The first operation that fails. A refusal has no position, and precedes them all.
+    var failure: (position: Int, result: CommandResult)?
+    var writers: [PartitionMark] = []
+    var bytes = 0
+
+    mutating func fail(at position: Int = -1, with result: CommandResult) {
+      if position < failure?.position ?? .max { failure = (position, result) }
+      results = []
+      bytes = 0
+    }
+  }
+
+  let plan: TransactionPlan
+  private var holds = true
+  private var then: Branch
+  private var otherwise: Branch
+  private var indexes: [PartitionMark] = []
+  /// Each partition has its own elapsed time, so deadlines move to that of the first result.
+  private var elapsed: UInt64?
+
+  init(_ plan: TransactionPlan) {
+    self.plan = plan
+    then = Branch(results: plan.transaction.then.map { _ in nil })
+    otherwise = Branch(results: plan.transaction.otherwise.map { _ in nil })
+  }
+
+  var bytes: Int { then.bytes + otherwise.bytes }
+  /// The partition whose vote is due, or `nil` if all have voted.
+  var next: PartitionID? { plan.participants.dropFirst(indexes.count).first }
+
+  mutating func add(_ vote: PartVote, of entry: PartitionMark) {
+    indexes.append(entry)
+    holds = holds && vote.holds
+    let part = PartitionMark(entry.partition, at: vote.version)
+    if holds { then = adding(vote.then, of: part, succeeded: true) }
+    otherwise = adding(vote.otherwise, of: part, succeeded: false)
+  }
+
+  private mutating func adding(_ vote: CommandResult, of part: PartitionMark, succeeded: Bool)
+    -> Branch
+  {
+    var branch = succeeded ? then : otherwise
+    let operations = plan.operations(succeeded: succeeded)
+    let positions = plan.positions(in: part.partition, succeeded: succeeded)
+    switch vote {
+    case .transaction(let own) where own.results?.count == positions.count:
+      guard branch.failure == nil else { break }
+      let now = elapsed ?? own.elapsedMilliseconds
+      elapsed = now
+      for (at, var result) in zip(positions, own.results ?? []) {
+        result.updateRecords { _, record in
+          guard record.deadline != 0 else { return }
+          let remaining = record.deadline.remainingMilliseconds(at: own.elapsedMilliseconds)
+          record.deadline = max(1, ExpiryDeadline(milliseconds: remaining, after: now))
+        }
+        branch.results[at] = Self.merge(branch.results[at], result, of: operations[at])
+      }
+      if positions.contains(where: { !operations[$0].isRead }) { branch.writers.append(part) }
+      branch.bytes = result(of: branch).approximateSize
+      if branch.bytes > TwoPhaseLimits.resultBytes {
+        branch.fail(with: .transactionRefused(.tooLarge))
+      }
+    case .transactionFailed(_, let own, let cause) where Int(own) < positions.count:
+      let at = positions[Int(own)]
+      branch.fail(
+        at: at, with: .transactionFailed(succeeded: succeeded, operation: UInt8(at), cause))
+    case .transaction, .transactionFailed: branch.fail(with: .busy)
+    default: branch.fail(with: vote)
+    }
+    return branch
+  }
+
+  private static func merge(
+    _ earlier: OperationResult?, _ new: OperationResult, of operation: TransactionOperation
+  ) -> OperationResult {
+    if case .count(let a)? = earlier, case .count(let b) = new { return .count(a &+ b) }
+    guard case .page(let a, let hadMore)? = earlier, case .page(let b, let more) = new,
+      case .range(_, let limit, let descending, _) = operation
+    else { return new }
+    // A slice would keep the buffer of its whole vote alive.
+    let copies = b.map { found in
+      var copy = ScannedRecord(key: found.key.detached(), record: found.record)
+      copy.record.value = found.record.value.detached()
+      return copy
+    }
+    let all = (a + copies).sorted { descending ? $1.key < $0.key : $0.key < $1.key }
+    return .page(Array(all.prefix(limit)), more: hadMore || more || all.count > limit)
+  }
+
+  private func result(of branch: Branch) -> TransactionResult {
+    var result = TransactionResult(
+      version: .zero, succeeded: holds, elapsedMilliseconds: elapsed ?? 0,
+      results: branch.results.compactMap { $0 })
+    result.indexes = indexes
+    return result
+  }
+
+  /// Valid once all parts have voted. A branch that fails or only reads needs no commit.
+  var decision: (result: CommandResult, commit: RunCommit?) {
+    let branch = holds ? then : otherwise
+    if let failure = branch.failure { return (failure.result, nil) }
+    let commit = RunCommit(succeeded: holds, writers: branch.writers)
+    return (.transaction(result(of: branch)), branch.writers.isEmpty ? nil : commit)
+  }
+
+  /// Enters the version with which a partition has finished its writes.
+  func assign(_ version: LogIndex, of partition: PartitionID, in result: inout TransactionResult) {
+    let operations = plan.operations(succeeded: result.succeeded)
+    var written: [Bytes] = []
+    for at in plan.positions(in: partition, succeeded: result.succeeded) {
+      if case .mutate(let key, _, _) = operations[at] { written.append(key) }
+      result.results?[at].replaceVersion(.zero, by: version) { written.contains($0) }
+    }
+  }
+}

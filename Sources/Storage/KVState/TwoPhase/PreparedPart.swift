@@ -1,0 +1,85 @@
+package import KVBase
+package import KVCommand
+internal import KVLeaderless
+
+/// A partition's part of a run, from its vote until its finish.
+package struct PreparedPart: Sendable {
+  package struct Write: Sendable {
+    package let key: Bytes
+    fileprivate let prepared: Record?
+    let kind: OverlaySlot.Write
+
+    init(_ slot: OverlaySlot) {
+      key = slot.name.key
+      prepared = slot.record
+      kind = slot.write
+    }
+
+    /// The record that a finish with this version stores, or `nil` for a deletion.
+    package func record(at version: LogIndex) -> Record? {
+      var record = prepared
+      if kind != .lifetime { record?.version = version }
+      return record
+    }
+
+    /// Encoding: key (u16 length, bytes), u8 kind, and the record in `RecordFormat` with a u32
+    /// length, which is 0 for a deletion.
+    fileprivate func encode(into writer: inout ByteWriter) {
+      writer.append(short: key)
+      writer.append(kind.rawValue)
+      writer.append(UInt32(prepared?.encodedSize ?? 0))
+      if let value = prepared?.encodeHeader(into: &writer) { writer.append(raw: value) }
+    }
+
+    fileprivate init(from reader: inout ByteReader) throws(WireError) {
+      key = try reader.readKey()
+      kind = try reader.readCase(what: "kind of a write")
+      let stored = try reader.readSized(limit: Limits.entryBytes, what: "record")
+      prepared = stored.isEmpty ? nil : try RecordFormat.decode(stored)
+    }
+  }
+
+  package let run: RunID
+  /// The version of the entry that prepared the part.
+  package let version: LogIndex
+  package let locks: Footprint
+  package let then: [Write]
+  package let otherwise: [Write]
+  /// The size of the encoding, once the part is stored.
+  private(set) var bytes = 0
+
+  /// Returns the writes that a commit selects, or `nil` if it does not name this part.
+  package func writes(under commit: RunCommit?, in partition: PartitionID) -> [Write]? {
+    guard let commit,
+      commit.writers.contains(PartitionMark(partition, at: version))
+        || TwoPhaseFault.duplicatePartCommitted.isPlanted
+    else { return nil }
+    return commit.succeeded ? then : otherwise
+  }
+
+  /// Encoding: the run, u64 version, the locks, and the writes of each branch with a u32 count.
+  var encoded: Bytes {
+    var writer = ByteWriter(capacity: 128)
+    run.encode(into: &writer)
+    writer.append(version.rawValue)
+    locks.encode(into: &writer)
+    for branch in [then, otherwise] { writer.append(list: branch) { $0.encode(into: &$1) } }
+    return writer.take()
+  }
+}
+
+extension PreparedPart {
+  init(from reader: inout ByteReader) throws(WireError) {
+    let size = reader.remaining
+    self.init(
+      run: try RunID(from: &reader), version: LogIndex(try reader.read(UInt64.self)),
+      locks: try Footprint(from: &reader), then: try reader.readList(Write.init(from:)),
+      otherwise: try reader.readList(Write.init(from:)), bytes: size)
+  }
+}
+
+extension [PreparedPart] {
+  package func conflict(with keys: Footprint) -> Bool {
+    contains { $0.locks.conflicts(with: keys) }
+  }
+}

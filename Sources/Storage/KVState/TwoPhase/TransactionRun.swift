@@ -1,0 +1,55 @@
+package import KVBase
+package import KVCommand
+
+/// A coordinator's record of an unfinished run. It does not contain the operations, because a new
+/// leader aborts every undecided run.
+package struct TransactionRun: Sendable {
+  package let id: RunID
+  package let keyspace: KeyspaceID
+  package let participants: [PartitionID]
+  let session: SessionStamp
+  let fingerprint: UInt64
+  let idempotencyKey: IdempotencyKey?
+  /// These two are set by the decision.
+  package internal(set) var commit: RunCommit?
+  package internal(set) var result = CommandResult.busy
+
+  /// Whether a command may be another attempt of this run's transaction.
+  func isRetried(by stamp: SessionStamp, _ transaction: Transaction) -> Bool {
+    guard !TwoPhaseFault.retryStartsSecondRun.isPlanted else { return false }
+    if let own = idempotencyKey, let other = transaction.idempotencyKey, !transaction.isEmpty,
+      transaction.keyspace == keyspace, own.user == other.user, own.key == other.key
+    {
+      return true
+    }
+    return stamp.client != .none && stamp.client == session.client
+      && stamp.sequence == session.sequence
+  }
+
+  /// Encoding: the fields in the order of their declarations. The participants have a u32 count,
+  /// and a u8 tells whether an idempotency key follows.
+  var encoded: Bytes {
+    var writer = ByteWriter(capacity: 128)
+    id.encode(into: &writer)
+    writer.append(keyspace.rawValue)
+    writer.append(list: participants) { $1.append($0.rawValue) }
+    session.encode(into: &writer)
+    writer.append(fingerprint)
+    writer.append(idempotencyKey != nil)
+    idempotencyKey?.encode(into: &writer)
+    RunCommit.encode(commit, into: &writer)
+    result.encode(into: &writer)
+    return writer.take()
+  }
+}
+
+extension TransactionRun {
+  init(from reader: inout ByteReader) throws(WireError) {
+    self.init(
+      id: try RunID(from: &reader), keyspace: KeyspaceID(try reader.read(UInt32.self)),
+      participants: try reader.readList(PartitionID.init(from:)),
+      session: try SessionStamp(from: &reader), fingerprint: try reader.read(),
+      idempotencyKey: try reader.readBool() ? try IdempotencyKey(from: &reader) : nil,
+      commit: try RunCommit.decode(from: &reader), result: try CommandResult(from: &reader))
+  }
+}
