@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVClientCore
+internal import KVCommand
 package import KVWire
 
 /// Details of how a call was served: by which node, by which method, and at which position in the
@@ -23,6 +24,8 @@ public struct Receipt: Hashable, Sendable {
   public var replicas: Int
   /// Additional details for an ap keyspace, or `nil` in a cp keyspace.
   public var quorum: Quorum?
+  /// The log indexes of a transaction across partitions, whose coordinator is `group`.
+  var indexes: [PartitionMark] = []
 
   /// Whether `node` holds this write for replicas that have not confirmed it. The write is on that
   /// node's disk, and reads miss it until it is delivered. See `Client.createSloppyKeyspace`.
@@ -104,6 +107,7 @@ public struct Receipt: Hashable, Sendable {
       memory.add(receipt, keyspace: quorum.keyspace, key: quorum.key)
     } else {
       memory.add(index: LogIndex(index), of: GroupID(group))
+      memory.add(indexes)
     }
   }
 }

@@ -125,8 +125,11 @@ struct Context: Sendable {
     has("session") ? settings.text("session").map { SessionFile(path: $0) } : nil
   }
 
-  func remember(_ receipt: KVWire.Receipt) throws {
-    try sessionFile?.update { $0.add(index: receipt.index, of: receipt.group) }
+  func remember(_ receipt: KVWire.Receipt, _ indexes: [PartitionMark] = []) throws {
+    try sessionFile?.update {
+      $0.add(index: receipt.index, of: receipt.group)
+      $0.add(indexes)
+    }
   }
 
   func remember(_ receipt: APReceipt, _ key: Bytes, _ options: CallOptions) throws {

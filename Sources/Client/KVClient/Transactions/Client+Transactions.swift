@@ -146,5 +146,6 @@ extension KVTransaction.Response {
       succeeded: result.succeeded, version: result.version.rawValue,
       results: result.results?.map { .init($0, elapsedMilliseconds: result.elapsedMilliseconds) },
       receipt: Receipt(receipt))
+    self.receipt.indexes = result.indexes
   }
 }

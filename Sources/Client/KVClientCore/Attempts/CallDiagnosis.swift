@@ -39,7 +39,10 @@ struct CallDiagnosis {
         call.work.isMutation
         ? "the write may have taken effect or may still do so; \(call.work.adviceIfUnknown)"
         : "retry"
-      let message = "\(what) with no response; \(advice)"
+      let earlier = call.lastFailure.flatMap {
+        $0.reason == .overloaded ? " (an earlier attempt was refused: \($0.message))" : nil
+      }
+      let message = "\(what) with no response\(earlier ?? ""); \(advice)"
       return .unknown(Failure(.deadlineExceeded, .none, notStarted: false, message))
     }
     if let denial { return call.outcome(failingWith: denial) }

@@ -139,6 +139,8 @@ struct RetryPolicy: Sendable {
     let isDefinite = failure.notStarted || !call.work.isMutation
     call.attempts.end(at: peer, stream: stream, isCertain: isDefinite)
     cluster.followLeaderHint(of: failure, to: &call, from: peer)
+    // A leader can keep a request that waits for a lock beyond the attempt's timeout.
+    if failure.reason == .overloaded, call.round.denials == 0 { call.lastFailure = failure }
     guard call.state == .sent(peer: peer, stream: stream) else { return .stay }
     if failure.reason == .notReplica, call.route.mayHold, isDefinite {
       // The node is not a holder. Each new map restarts the retry round, so fetch only one.

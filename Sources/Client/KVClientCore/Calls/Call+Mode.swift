@@ -23,7 +23,8 @@ extension Call {
 
   /// The advice for a read that failed without a quorum, or `nil` if a stale read is no option.
   var staleReadAdvice: String? {
-    guard mode == .cp, keyspace != .sagas, options.consistency != .stale, options.after == nil
+    guard mode == .cp, keyspace != .sagas, options.consistency != .stale, options.after == nil,
+      !spansPartitions
     else { return nil }
     switch work {
     case .get, .gets, .page, .readTransaction, .history(_, writes: false):

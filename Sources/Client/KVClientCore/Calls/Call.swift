@@ -270,6 +270,8 @@ struct Call: Sendable {
   /// Whether the call awaits or fetches a cluster map to learn if a keyspace has become sloppy. If
   /// it has not, a write that has a `lastFailure` ends with it.
   var checksSloppy = false
+  /// Whether this is a transaction across partitions, which only a leader serves at any level.
+  var spansPartitions = false
   var route: Route = .unresolved
   var round = RetryRound()
   var attempts = Attempts()
@@ -322,7 +324,7 @@ struct Call: Sendable {
       if mode == .ap { return attempts.count == 0 ? .local : .first }
       if checksSloppy { return .local }
       switch options.consistency {
-      case .session, .stale: return work.isMutation ? .leader : .any
+      case .session, .stale: return work.isMutation || spansPartitions ? .leader : .any
       default: return .leader
       }
     }

@@ -99,18 +99,7 @@ enum CallRouter {
       group = partition + 1
     case .routed: return nil  // Its destination names the group.
     case .transaction(let transaction), .readTransaction(let transaction):
-      let partitions = cluster.routes.partitions
-      guard let partition = keyspace.partition(of: transaction, partitions: partitions) else {
-        return unsuitable(call, .none, Transaction.severalPartitionsMessage)
-      }
-      guard call.options.onlyClaims, let id = transaction.idempotencyKey else {
-        group = Int(GroupID(partition: partition).rawValue)
-        break
-      }
-      var claim = Transaction(then: [])
-      claim.idempotencyKey = id
-      call.work = .transaction(claim)
-      group = cluster.routes.group(of: id.key, in: keyspace)
+      return route(&call, of: transaction, in: keyspace, &cluster.routes)
     case .history:
       guard keyspace.hasHistory else {
         return unsuitable(call, .wrongMode, keyspace.noHistoryMessage)
@@ -126,6 +115,34 @@ enum CallRouter {
     default: preconditionFailure("a \(call.work.name) has no keyspace")
     }
     call.route = .group(group)
+    return nil
+  }
+
+  /// Routes a transaction to its only partition, or to its coordinator.
+  private static func route(
+    _ call: inout Call, of transaction: Transaction, in keyspace: KeyspaceDescriptor,
+    _ routes: inout RouteTable
+  ) -> CallStep? {
+    let partition = keyspace.partition(of: transaction, partitions: routes.partitions)
+    call.spansPartitions = partition == nil
+    let group: GroupID
+    if let partition {
+      group = GroupID(partition: partition)
+    } else {
+      let plan = keyspace.plan(of: transaction, partitions: routes.partitions)
+      if let problem = plan.problem { return unsuitable(call, .none, problem) }
+      if let version = routes.clusterVersion, version < .fourth {
+        let text = TransactionRefusal.text(needing: .fourth, for: "a transaction across partitions")
+        return tooEarly(&call, text + "; until then, give the keys the same hash tag")
+      }
+      group = plan.coordinator
+    }
+    call.route = .group(Int(group.rawValue))
+    guard call.options.onlyClaims, let id = transaction.idempotencyKey else { return nil }
+    var claim = Transaction(then: [])
+    claim.idempotencyKey = id
+    call.work = .transaction(claim)
+    call.route = .group(routes.group(of: id.key, in: keyspace))
     return nil
   }
 
@@ -156,9 +173,13 @@ enum CallRouter {
   /// an earlier release could not decode its request.
   private static func checkVersion(_ call: inout Call, _ version: ClusterVersion?) -> CallStep? {
     guard let version, version < .newest, version < call.requiredVersion else { return nil }
+    return tooEarly(&call, TransactionRefusal.text(needing: call.requiredVersion))
+  }
+
+  private static func tooEarly(_ call: inout Call, _ problem: String) -> CallStep {
     call.mapMisses += 1
     if call.mapMisses <= ClientSettings.mapRefetches { return .awaitMap }
-    return .refuse(.unimplemented, .none, TransactionRefusal.text(needing: call.requiredVersion))
+    return .refuse(.unimplemented, .none, problem)
   }
 
   /// Refuses a call that does not suit its keyspace. No node sees such a call, so only a new map

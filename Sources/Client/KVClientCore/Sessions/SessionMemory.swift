@@ -1,4 +1,5 @@
 package import KVBase
+package import KVCommand
 package import KVWire
 
 /// The state behind session consistency: a summary of a session's writes and reads, which keeps
@@ -39,6 +40,11 @@ package struct SessionMemory: Hashable, Sendable {
     } else {
       groups.insert(Group(group: group, index: index), at: at)
     }
+  }
+
+  /// Records the `indexes` of a transaction across partitions.
+  package mutating func add(_ indexes: [PartitionMark]) {
+    for mark in indexes { add(index: mark.position, of: GroupID(partition: mark.partition)) }
   }
 
   /// Records a response about `key` from an ap keyspace.

@@ -70,6 +70,7 @@ struct Call: Sendable {
       session.add(receipt, keyspace: options.keyspace, key: key)
     default: break
     }
+    if case .applied(.transaction(let result), _) = outcome { session.add(result.indexes) }
     return [(Parameter.session.name, Encodings.base64(session.encoded.array))]
   }
 

@@ -54,9 +54,9 @@ enum TransactionCommand {
           + " response was lost, and they were too large to keep for the retry")
     }
     if transaction.isReadOnly {
-      try context.remember(receipt)
+      try context.remember(receipt, result.indexes)
     } else {
-      try RecordCommands.afterWrite { try context.remember(receipt) }
+      try RecordCommands.afterWrite { try context.remember(receipt, result.indexes) }
     }
     return result.succeeded ? .ok : .conflict
   }
