@@ -56,8 +56,7 @@ struct ReplicaReads {
   private static func recordKeys(of operation: HistoryOperation) -> [String] {
     switch operation.kind {
     case .scan, .transfer: []
-    case .txn: operation.microOperations?.map(\.key) ?? []
-    default: [operation.key]
+    default: operation.keys
     }
   }
 

@@ -34,6 +34,11 @@ struct RunPlan {
     if arguments.workload == "transfers", arguments.keys == 1 {
       return "the workload transfers needs at least two accounts: increase --keys"
     }
+    if let keys = arguments.keys, WorkloadCatalog.make(for: arguments) is CrossBankWorkload,
+      !CrossBankWorkload.accountCounts.contains(keys)
+    {
+      return "the workload \(arguments.workload) needs 2 to 128 accounts: change --keys"
+    }
     if arguments.keyspace.level == .one, changes.all.contains(where: { $0.kind == .replace }) {
       return "replacing a node is unsafe with --level one, because it erases a disk that may hold "
         + "the only copy of a write: use --level quorum, or --nemesis grow,shrink"
@@ -106,9 +111,10 @@ struct RunPlan {
     var copies: [Verdict] = []
     if healed.status == .passed {
       await workload.quiesce(caller)
+      if workload.locksKeys { copies = [await caller.checkLocks()] }
       // Compare the replicas first, because read repair during quorum reads would hide differences.
       log("comparing the replicas on all nodes")
-      copies = await checkReplicas(cluster, recorder.history())
+      copies += await checkReplicas(cluster, recorder.history())
       log("running the final reads")
       await workload.finish(caller, recorder.history())
     }

@@ -26,6 +26,8 @@ struct RunChecker {
     case .fencing(let lease): locks(lease)
     case .leasedLocks: [LeasedLockCheck.verdict(history)]
     case .listAppend: [ListAppendChecker.check(history)]
+    case .registerTransactions: [RWRegisterChecker.check(history, seconds: 120)]
+    case .audits(let ofSagas): [AuditCheck.verdict(history, ofSagas: ofSagas, finalFrom: finalFrom)]
     case .watches: [WatchCheck.verdict(history)]
     case .expiry: [ExpiryCheck.verdict(history, finalFrom: finalFrom)]
     case .queue(let redelivers):

@@ -34,12 +34,18 @@ struct ShopWorkload: Workload {
   }
 }
 
-/// Selects either the register operations or the set operations from a history of `ShopWorkload`.
+/// Selects one half of a history of `ShopWorkload` or `CrossBankWorkload`.
 enum KeyPart: Hashable, Sendable {
   case registers
   case sets
+  case transactionBank
+  case sagaBank
 
   func has(_ operation: HistoryOperation) -> Bool {
-    operation.key.hasPrefix(SetWorkload.prefix + "-") == (self == .sets)
+    switch self {
+    case .registers, .sets: operation.key.hasPrefix(SetWorkload.prefix + "-") == (self == .sets)
+    case .transactionBank, .sagaBank:
+      operation.keys.allSatisfy { $0.hasPrefix(CrossBankWorkload.prefix) } != (self == .sagaBank)
+    }
   }
 }

@@ -6,15 +6,21 @@ internal import KVClient
 /// Transactions that read and append to up to four lists. Every element is unique.
 struct TransactionWorkload: Workload {
   private let lists: RotatingKeys
+  let locksKeys: Bool
 
-  init(keys: Int) { lists = RotatingKeys("list", keys: keys, usesPerKey: 60) }
+  /// Across partitions, half of the steps are plain calls, which must wait for the locks.
+  init(keys: Int, spansPartitions: Bool = false) {
+    lists = RotatingKeys("list", keys: keys, usesPerKey: 60)
+    locksKeys = spansPartitions
+  }
 
   var hotKey: String { "list-0" }
   var checks: [Check] { [.listAppend] }
-  var kinds: [HistoryOperation.Kind] { [.txn] }
+  var kinds: [HistoryOperation.Kind] { locksKeys ? [.txn, .read, .append] : [.txn] }
 
   func step(_ caller: Caller) async {
-    // A read-only transaction bypasses the log.
+    if locksKeys, caller.random.chance(1, in: 2) { return await runPlainCall(caller) }
+    // A read-only transaction in one partition bypasses the log.
     let isReadOnly = caller.random.chance(1, in: 4)
     let steps = (0...caller.random.below(4)).map { _ -> MicroOperation in
       isReadOnly || caller.random.chance(1, in: 2)
@@ -28,6 +34,20 @@ struct TransactionWorkload: Workload {
     for list in lists.all {
       await caller.retryRead { await caller.read(list) { .list(Self.elements($0)) } }
     }
+  }
+
+  private func runPlainCall(_ caller: Caller) async {
+    guard caller.random.chance(1, in: 3) else {
+      await caller.getOrScan(lists.pick(&caller.random)) { .list(Self.elements($0)) }
+      return
+    }
+    let element = caller.uniqueText()
+    let operation = caller.begin(.append, lists.use(&caller.random), value: .text(element))
+    let answer = await caller.call { client, options in
+      _ = try await client.append(operation.key, element + " ", options: options)
+      return CallResult(.done)
+    }
+    caller.end(operation, answer)
   }
 
   private func run(_ planned: [MicroOperation], _ caller: Caller) async {

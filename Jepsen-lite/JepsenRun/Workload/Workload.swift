@@ -25,9 +25,13 @@ protocol Workload: Sendable {
   /// The kinds of operation that the workload performs. A run is valid only if each kind has some
   /// successes.
   var kinds: [HistoryOperation.Kind] { get }
+
+  /// Whether it runs transactions across partitions, whose locks must be gone after healing.
+  var locksKeys: Bool { get }
 }
 
 extension Workload {
+  var locksKeys: Bool { false }
   func prepare(_ caller: Caller) async {}
   func quiesce(_ caller: Caller) async {}
 }
@@ -48,6 +52,9 @@ enum Check: Hashable, Sendable {
   case leasedLocks
   /// Checks that transactions on lists are strictly serializable.
   case listAppend
+  /// Checks the same for transactions on registers.
+  case registerTransactions
+  case audits(ofSagas: Bool)
   case watches
   case expiry
   case queue(redelivers: Bool)
@@ -152,6 +159,18 @@ enum WorkloadCatalog {
     WorkloadEntry(
       name: "txn-sagas", text: "transactions and sagas that transfer money between accounts",
       make: { TransactionSagaWorkload(accounts: $0 ?? 6) }, keyspace: .pinned, usesLibrary: true),
+    WorkloadEntry(
+      name: "cross-list", text: "transactions and plain calls on lists across partitions",
+      make: { TransactionWorkload(keys: $0 ?? 10, spansPartitions: true) }, usesLibrary: true),
+    WorkloadEntry(
+      name: "cross-register", text: "transactions and plain calls on registers across partitions",
+      make: { CrossRegisterWorkload(keys: $0 ?? 10) }, usesLibrary: true),
+    WorkloadEntry(
+      name: "cross-bank", text: "atomic transfers and audits across partitions",
+      make: { CrossBankWorkload(accounts: $0 ?? 6) }, usesLibrary: true),
+    WorkloadEntry(
+      name: "two-banks", text: "audit one bank that uses transactions and one that uses sagas",
+      make: { CrossBankWorkload(accounts: $0 ?? 6, comparesSagas: true) }, usesLibrary: true),
     WorkloadEntry(
       name: "watch", text: "watch a prefix while its keys are written and deleted",
       make: { WatchWorkload(tags: $0 ?? 24) }, usesLibrary: true),

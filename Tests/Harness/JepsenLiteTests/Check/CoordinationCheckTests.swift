@@ -262,6 +262,36 @@ private func expectViolation(
   }
 }
 
+@Suite struct AuditCheckTests {
+  /// Returns the verdict of `two-banks` on the bank with `prefix`, which opens with a total of 10.
+  private func check(_ prefix: String, _ balances: [Int64], at time: UInt64 = 9) -> Verdict {
+    let reads = balances.enumerated().map {
+      RegisterStep(isWrite: false, key: "\(prefix)\($0)", value: .integer($1))
+    }
+    let history = [
+      operation(.write, "balance-0", at: 0, 10), operation(.write, "account-0", at: 0, 10),
+      operation(.transfer, prefix + "0", at: 2, result: "completed"),
+      operation(.txn, "", at: time, RegisterStep.transaction(reads)),
+    ]
+    let checks = CrossBankWorkload(accounts: 2, comparesSagas: true).checks
+    let verdicts = RunChecker(history, finalFrom: 8_000_000).verdicts(of: checks)
+    return verdicts[prefix == "balance-" ? 0 : 1]
+  }
+
+  @Test func onlySagasMayShowHalfOfATransfer() {
+    #expect(check("balance-", [7, 3]).status == .passed)
+    #expect(check("account-", [7, 3]).status == .passed)
+    #expect(check("balance-", [7, 0]).statusLabel == "violated")
+    #expect(check("account-", [7, 0]).statusLabel == "allowed")
+  }
+
+  @Test func anOverdraftIsFound() { expectViolation(check("balance-", [-1, 11]), "negative") }
+
+  @Test func aFinalAuditIsRequired() {
+    #expect(check("balance-", [7, 3], at: 4).status == .invalid)
+  }
+}
+
 @Suite struct LibraryWorkloadTests {
   @Test(arguments: WorkloadCatalog.all.filter(\.usesLibrary).map(\.name))
   func otherSystemsAreRefused(workload: String) {
