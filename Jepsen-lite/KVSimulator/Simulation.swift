@@ -87,7 +87,7 @@ package final class Simulation {
     }
     if profile.workload.hasTransactions {
       let clients = (0..<TransactionRunner.clients).map {
-        Self.makeExtraClient($0, profile, &random)
+        Self.makeExtraClient(profile.operatorClients + $0, profile, &random)
       }
       transactions = TransactionRunner(clients, nodes: nodes)
     }
@@ -307,6 +307,7 @@ package final class Simulation {
     for node in nodes { counts.disk.add(node.machine.disk.counts) }
     counts.access = observer.access.counts
     counts.transactions = observer.transactions.counts
+    counts.twoPhase = observer.transactions.twoPhase.counts
     counts.holders = observer.holders.counts
     counts.redis = observer.redis.counts
     counts.elections = observer.raft.elections

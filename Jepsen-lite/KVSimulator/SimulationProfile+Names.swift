@@ -8,7 +8,7 @@ extension SimulationProfile {
     "ap-backup", "access", "transactions", "transactions-members", "cluster-restored",
     "cluster-snapshot", "cluster-backup", "cluster-recovered", "keyspace-restored",
     "keyspace-replaced", "history", "history-full", "redis", "redis-queue", "redis-clocks",
-    "redis-members", "redis-full",
+    "redis-members", "redis-full", "two-phase", "two-phase-members", "two-phase-backup",
     "scans", "idle", "workers", "ap-workers", "ap-sloppy", "replication",
     "ap-replication", "replication-members", "ap-replication-members", SagaRulesRun.profile,
   ]
@@ -38,6 +38,10 @@ extension SimulationProfile {
     case "access": sagas.controllingAccess(as: name)
     case "transactions": sagas.runningTransactions(as: name)
     case "transactions-members": sagaMembers.runningTransactions(as: name)
+    case "two-phase": sagas.spanningPartitions(as: name)
+    case "two-phase-members": sagaMembers.changingWorkers(as: name).spanningPartitions(as: name)
+    case "two-phase-backup":
+      sagas.fillingDisks(as: name).takingBackups(as: name).spanningPartitions(as: name)
     case "history": cp.keepingHistory(as: name)
     case "history-full": cp.keepingHistory(as: name).fillingDisks(as: name, alone: true)
     case "redis": cp.takingBackups(as: name).callingRedis(.keys, as: name)
@@ -184,6 +188,17 @@ extension SimulationProfile {
     return profile
   }
 
+  /// Faults are further apart than usual, because `StepCrashes` adds its own. Many of them deliver
+  /// a message again after its run has ended.
+  private func spanningPartitions(as name: String) -> SimulationProfile {
+    var profile = runningTransactions(as: name)
+    profile.spansPartitions = true
+    profile.faults.append((.unruly, faults.reduce(0) { $0 + $1.weight } / 3))
+    profile.meanGapNanoseconds = 1_500_000_000
+    profile.latenessNanoseconds = 200_000_000
+    return profile
+  }
+
   /// Returns a one-line description of the named profile, for `jepsen-lite sim --profiles`.
   package static func text(of name: String) -> String { texts[name] ?? "" }
 
@@ -211,6 +226,9 @@ extension SimulationProfile {
     "access": "tokens and grants are added and revoked, under all faults",
     "transactions": "transactions, expiry, watches and locks beside sagas, under all faults",
     "transactions-members": "transactions, watches and locks while nodes join and leave",
+    "two-phase": "transactions across partitions, with a crash after each kind of entry",
+    "two-phase-members": "transactions across partitions during moves, with several workers",
+    "two-phase-backup": "transactions across partitions during backups, while disks fill up",
     "history": "revisions, compaction, leases and watches by revision, under all faults",
     "history-full": "a history keyspace; disks fill up and get space again",
     "redis": "Redis calls beside native writes, expiry and backups, under all faults",

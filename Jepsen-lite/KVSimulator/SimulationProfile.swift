@@ -36,6 +36,8 @@ package struct SimulationProfile: Sendable {
   package var controlsAccess = false
   /// Whether further clients use a history keyspace (see `HistoryRunner`).
   package var hasHistory = false
+  /// Whether transactions span partitions, with `StepCrashes`. Requires `workload.hasTransactions`.
+  package var spansPartitions = false
   /// The workload of further clients, which make Redis calls (see `RedisRunner`).
   var redis: RedisCalls?
   package var partitions = 4

@@ -62,6 +62,7 @@ package struct SimulationCounts: Hashable, Sendable {
   package var disk = DiskCounts()
   package var access = AccessCounts()
   package var transactions: [TransactionFeature: Int] = [:]
+  package var twoPhase: [TwoPhaseFeature: Int] = [:]
   package var history: [HistoryFeature: Int] = [:]
   package var redis: [RedisFeature: Int] = [:]
   package var holders: [HolderFeature: Int] = [:]
@@ -132,6 +133,7 @@ extension SimulationCounts {
     }
     sagas.merge(other.sagas) { $0 + $1 }
     transactions.merge(other.transactions) { $0 + $1 }
+    twoPhase.merge(other.twoPhase) { $0 + $1 }
     history.merge(other.history) { $0 + $1 }
     redis.merge(other.redis) { $0 + $1 }
     holders.merge(other.holders) { $0 + $1 }

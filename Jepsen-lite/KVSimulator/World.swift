@@ -13,6 +13,7 @@ final class World {
   private var datagrams = SimulatedDatagrams()
   var transports: Transports
   var muting: LeaderMuting
+  var stepCrashes = StepCrashes()
 
   init(_ options: SimulationOptions, transports: Transports, muting: LeaderMuting) {
     self.options = options

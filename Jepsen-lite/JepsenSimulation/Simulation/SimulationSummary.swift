@@ -17,6 +17,7 @@ struct SimulationSummary: Sendable {
   private var restoresCluster = false
   private var controlsAccess = false
   private var hasTransactions = false
+  private var spansPartitions = false
   private var hasHistory = false
   private var holdsWrites = false
   private var redisFeatures: [RedisFeature] = []
@@ -52,6 +53,7 @@ struct SimulationSummary: Sendable {
     hasHistory = SimulationProfile.named(report.profile)?.hasHistory ?? false
     redisFeatures = SimulationProfile.named(report.profile)?.redisFeatures ?? []
     holdsWrites = SimulationProfile.named(report.profile)?.holdsWrites ?? false
+    spansPartitions = SimulationProfile.named(report.profile)?.spansPartitions ?? false
     runs += 1
     if !report.violations.isEmpty { violated.append(report.seed) }
     if !report.undecided.isEmpty { undecided.append(report.seed) }
@@ -149,11 +151,14 @@ struct SimulationSummary: Sendable {
     if holdsWrites { return HolderFeature.allCases.map { ($0.rawValue, counts.holders[$0] ?? 0) } }
     guard hasTransactions else { return redisFeatures.map { ($0.rawValue, counts.redis[$0] ?? 0) } }
     return TransactionFeature.allCases.map { ($0.rawValue, counts.transactions[$0] ?? 0) }
+      + (spansPartitions ? TwoPhaseFeature.allCases : []).map {
+        ($0.rawValue, counts.twoPhase[$0] ?? 0)
+      }
   }
 
   private var untestedFeatures: [String] {
-    // The seeds of `ap-sloppy` differ in their moves and faults, so only ten of them cover all.
-    guard !holdsWrites || runs >= 10 else { return [] }
+    // The seeds of these profiles differ in their moves and faults, so only ten cover all.
+    guard !holdsWrites && !spansPartitions || runs >= 10 else { return [] }
     return features.filter { $0.count == 0 }.map {
       "\($0.name) are untested: none occurred in \(runs) runs"
     }

@@ -70,6 +70,12 @@ struct BackupChecks {
 
   func checkFiles(of backup: SimulatedBackup, _ cut: BackupCut, _ world: World) throws {
     let map = backup.manifest.map
+    let rows = try map.partitionIDs.flatMap { try backup.rows(of: $0, .cp) }
+    let balances = try rows.filter { $0.keyspace == .default && Bank.range.contains($0.key) }
+      .map { try RecordFormat.decode($0.value) }
+    if Bank.total(of: balances) != 0 || rows.contains(where: { $0.keyspace == .transactions }) {
+      world.violate(.backup, "a backup has a part of a transaction; the balances are \(balances)")
+    }
     for (partition, stored) in zip(map.partitionIDs, backup.manifest.partitions) {
       let what = "the files of \(partition)"
       let group = GroupID(partition: partition)

@@ -185,7 +185,9 @@ package struct EffectChecks: Sendable {
   private mutating func checkIdentity(
     of command: Command, _ entry: LogEntry, _ result: CommandResult, group: GroupID
   ) {
-    guard command.session.client != .none, case .mutate = command.body else { return }
+    guard command.session.client != .none, case .mutate = command.body, result != .busy else {
+      return
+    }
     switch result.conclusion {
     case .sessionRefused, .misuse: return
     case .effective, .conditionFailed, .outOfRange, .keyspaceDropped, .refused, .other: break

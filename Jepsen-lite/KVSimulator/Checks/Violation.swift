@@ -98,6 +98,7 @@ package enum Check: String, Sendable, CaseIterable {
   case sagas
   /// A transaction has the results and the writes of a reference execution at its version, which
   /// lies between its invocation and its response. No compensation overwrites its writes.
+  /// One across partitions is atomic, and holds its locks from each prepare until its finish.
   case transactions
   /// A history keyspace gives the replies of a naive model, and a restore reuses no revision.
   case revisions

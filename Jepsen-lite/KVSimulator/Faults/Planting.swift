@@ -264,6 +264,17 @@ package enum Planting {
       [StateFault.idempotencyKeyShared, StateFault.fullKeyTableSkipped],
       "transactions", [.transactions]
     ),
+    (
+      [
+        TwoPhaseFault.readIgnoresLocks, TwoPhaseFault.locksCheckedBeforeView,
+        TwoPhaseFault.comparedKeysUnlocked, TwoPhaseFault.lockedKeyWritten,
+        TwoPhaseFault.sagaIgnoresLocks, TwoPhaseFault.lockedKeyExpires,
+        TwoPhaseFault.laterDecisionWins, TwoPhaseFault.participantTimesOut,
+        TwoPhaseFault.duplicatePartCommitted, TwoPhaseFault.retryStartsSecondRun,
+      ], "two-phase", [.transactions]
+    ),
+    ([TwoPhaseFault.latePartKept], "two-phase", [.leftOver, .expiry, .sagas]),
+    ([TwoPhaseFault.cutSplitsTransaction], "two-phase-backup", [.backup]),
     ([StateFault.expiryByLogTime], "transactions", [.elapsedTime, .expiry]),
     // A wrong deadline or lease can show in a transaction's result before anything expires.
     (

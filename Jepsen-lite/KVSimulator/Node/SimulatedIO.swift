@@ -94,7 +94,7 @@ final class SimulatedIO: NodeIO {
       world.violate(.memory, "\(node.id) \(problem)")
     }
     let start: UInt64
-    let end: UInt64
+    var end: UInt64
     switch job.kind {
     case .flush, .file:
       start = max(world.time, flushThreadIdleAt)
@@ -120,9 +120,20 @@ final class SimulatedIO: NodeIO {
       start = world.time
       end = node.disk.readEnds(world.time)
     }
+    end += queueingDelay(of: job)
     let unstuck = max(start, node.disk.stuckUntil)
     world.schedule(
       .jobRuns(node.life, job, endsAt: end), at: unstuck + node.random.below(end - unstuck))
+  }
+
+  /// Lets a transaction across partitions overtake a read, and stalls some of its own entries.
+  private func queueingDelay(of job: BackgroundJob) -> UInt64 {
+    guard world.options.profile.spansPartitions, world.time < world.loadEnds else { return 0 }
+    return switch job.kind {
+    case .recordRead, .pageRead: node.random.below(60_000_000)
+    case .applyLookup where node.random.chance(1, in: 128): node.random.below(900_000_000)
+    default: 0
+    }
   }
 
   /// Returns the group of which the job has just taken a snapshot, if any.

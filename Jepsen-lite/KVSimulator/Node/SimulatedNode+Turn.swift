@@ -253,7 +253,16 @@ extension SimulatedNode {
     }
   }
 
+  private func crashes(after entry: LogEntry) -> Bool {
+    guard world.options.profile.spansPartitions, world.time < world.loadEnds,
+      let kind = world.stepCrashes.crash(after: entry, seed: world.options.seed, time: world.time)
+    else { return false }
+    world.observer.transactions.twoPhase.counts[kind, default: 0] += 1
+    return true
+  }
+
   func didApply(_ requests: [ApplyRequest], _ results: [ApplyResult]) throws(StorageError) {
+    var losesPower = false
     for result in results {
       guard var request = requests.first(where: { $0.group == result.group }) else { continue }
       request.entries.removeSubrange(result.results.count...)
@@ -278,6 +287,7 @@ extension SimulatedNode {
         world.observer.transactions.applied(
           request.entries, result, first: firstApplied, by: id, time: world.time)
       }
+      if let last = firstApplied.last, crashes(after: request.entries[last]) { losesPower = true }
       AccessMonitor(self)?.didApply(firstApplied.map { request.entries[$0] }, result)
       world.record(
         5, UInt64(index) << 32 | UInt64(request.group.rawValue), result.digest,
@@ -293,6 +303,9 @@ extension SimulatedNode {
     let after = results.reduce(before) { $0 + UInt64($1.results.count) }
     world.observer.counts.entriesApplied = after
     if let entry = world.options.powerLossAtEntry, before < entry, entry <= after {
+      losesPower = true
+    }
+    if losesPower {
       // Halt at once, so that nothing that follows from these entries leaves the node.
       process.halt()
       world.schedule(.powerLoss(life), at: world.time)

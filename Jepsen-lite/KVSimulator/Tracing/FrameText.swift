@@ -1,6 +1,7 @@
 internal import KVAPEngine
 import KVBase
 internal import KVCPEngine
+import KVCommand
 internal import KVNodeContract
 import KVNodeCore
 import KVRaft
@@ -39,6 +40,9 @@ extension SimulatedItem {
       case .heartbeat(let message): parts.append("shared \(message.kind) \(message.round)")
       case .move(let report): parts.append("\(report.group) finished move \(report.number)")
       case .verification(let message): parts.append("verify \(Self.short("\(message.body)"))")
+      case .saga(let post) where post.kind == .transaction:
+        let step = (try? TwoPhaseMessage(decoding: post.entry)).map { "\($0.run) \($0.step)" }
+        parts.append("transaction message for \(post.group): \(step ?? "undecodable")")
       case .saga(let post):
         let entry = (try? SagaEntry(decoding: post.entry)).map { Self.short("\($0)") }
         parts.append("saga message for \(post.group): \(entry ?? "undecodable")")

@@ -66,6 +66,12 @@ struct CheckedCalls {
         result, to: transaction, in: receipt.group,
         minimumIndex: call.minimumIndexes[Int(receipt.group.rawValue)])
       checkOrder(of: call, receipt)
+      guard case .transaction(let whole) = result else { break }
+      for mark in whole.indexes {
+        world.observer.effects.acknowledge(mark.position, group: GroupID(partition: mark.partition))
+      }
+    case (.scan, .page(let page)):
+      world.observer.transactions.scanned(page.records, minimumIndexes: call.minimumIndexes)
     case (.transaction(let transaction), .rejected): world.observer.transactions.close(transaction)
     case (.get(let key), .record(let record, let receipt)):
       world.observer.transactions.read(

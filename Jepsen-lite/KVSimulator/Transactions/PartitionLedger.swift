@@ -51,11 +51,15 @@ struct PartitionLedger {
   }
 
   /// Adds the next entry. Returns its transaction if one of its branches has run in this entry.
+  /// `part` is the part of a transaction across partitions that the entry finishes.
   mutating func append(
-    _ entry: LogEntry, _ result: CommandResult, _ observed: [Change], elapsed: UInt64
+    _ entry: LogEntry, _ result: CommandResult, _ observed: [Change], elapsed: UInt64,
+    finishing part: ReferencePart? = nil
   ) -> Transaction? {
     let moment = ReferenceState.Moment(version: entry.index, elapsed: elapsed)
-    let before = state.withoutOverdue(at: elapsed)
+    var before = state.withoutOverdue(at: elapsed)
+    // A locked record does not expire.
+    before.records.merge(part?.visible ?? [:]) { current, _ in current }
     var after = before
     var executed = Transaction?.none
     let command = entry.kind == .command ? try? Command(decoding: entry.payload) : nil
@@ -71,6 +75,11 @@ struct PartitionLedger {
       let transaction = Transaction(keyspace: keyspace, then: [.mutate(key, mutation, .standard)])
       let expected = after.run(transaction, at: moment)
       compare(result, Self.onlyResult(of: expected), of: transaction, at: entry.index)
+    case .twoPhase(let message):
+      guard let part else { break }
+      _ = after.run(
+        Transaction(keyspace: message.keyspace, then: part.branch),
+        at: .init(version: entry.index, elapsed: part.prepared.elapsed))
     case .saga(let encoded):
       for change in observed where change.kind != .expire {
         check(change, ofSaga: try? SagaEntry(decoding: encoded))
@@ -92,9 +101,9 @@ struct PartitionLedger {
   }
 
   /// Whether the entry executes its command. It does not if it is a retry that the client session
-  /// answers, or if the session, a saga or the cluster version prevents it.
+  /// answers, or if the session, a saga, a lock or the cluster version prevents it.
   private mutating func runs(_ command: Command?, _ result: CommandResult) -> Bool {
-    guard let session = command?.session else { return false }
+    guard let session = command?.session, result != .busy else { return false }
     if [.sessionRefused, .misuse].contains(result.conclusion) { return false }
     let attempt = Attempt(client: session.client, sequence: session.sequence)
     if let earlier = results[attempt] {
@@ -113,15 +122,14 @@ struct PartitionLedger {
   }
 
   /// Returns false, after checking the result, if the transaction's idempotency key is in use.
-  private mutating func isFirstUse(
+  mutating func isFirstUse(
     of transaction: Transaction, _ result: CommandResult, at moment: ReferenceState.Moment
   ) -> Bool {
     guard let id = transaction.idempotencyKey else { return true }
-    let name = KeyName(transaction.keyspace, Bytes(id.user.array + id.key.array))
+    let name = Self.name(of: id, in: transaction.keyspace)
     guard let first = firstUses[name], first.deadline > moment.elapsed else {
       if result == .transactionRefused(.tooManyIdempotencyKeys) { return false }
-      if case .transactionRefused = result { return true }
-      firstUses[name] = (id.fingerprint, moment.elapsed + id.milliseconds, result)
+      store(result, of: transaction, at: moment)
       return true
     }
     var expected = first.result
@@ -133,6 +141,23 @@ struct PartitionLedger {
     }
     compare(result, expected, of: transaction, at: moment.version)
     return false
+  }
+
+  /// Keeps a result under the transaction's idempotency key, unless it is a refusal.
+  mutating func store(
+    _ result: CommandResult, of transaction: Transaction, at moment: ReferenceState.Moment
+  ) {
+    guard let id = transaction.idempotencyKey else { return }
+    switch result {
+    case .transaction, .transactionFailed:
+      let name = Self.name(of: id, in: transaction.keyspace)
+      firstUses[name] = (id.fingerprint, moment.elapsed + id.milliseconds, result)
+    default: break
+    }
+  }
+
+  private static func name(of id: IdempotencyKey, in keyspace: KeyspaceID) -> KeyName {
+    KeyName(keyspace, Bytes(id.user.array + id.key.array))
   }
 
   /// Whether the results are equal, except that `result` may lack the results of the operations.

@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVLeaderless
+import KVPlacement
 import KVState
 import KVWire
 
@@ -23,6 +24,7 @@ package enum TransactionFeature: String, Sendable, CaseIterable {
 /// Checks replicas and client responses against one `PartitionLedger` for each partition.
 struct TransactionChecks {
   private(set) var ledgers: [PartitionLedger]
+  var twoPhase = TwoPhaseLedger()
   private let clockBoundPartsPerMillion: UInt64
   /// For each transaction, the true time of its first invocation, and the number of its calls that
   /// may still take effect. Equal transactions share an element.
@@ -46,7 +48,7 @@ struct TransactionChecks {
 
   mutating func removeFindings() -> [PartitionLedger.Finding] {
     defer { findings = [] }
-    return findings
+    return findings + exchange(&twoPhase.findings, with: [])
   }
 
   mutating func count(_ feature: TransactionFeature, _ number: Int = 1) {
@@ -79,7 +81,8 @@ struct TransactionChecks {
       let changes = observed.filter { $0.index == entry.index }
       let deadlines = ledgers[group].state.deadlines
       let compensations = ledgers[group].compensations
-      if let transaction = ledgers[group].append(entry, outcome, changes, elapsed: elapsed) {
+      if let transaction = append(entry, outcome, changes, of: result, elapsed: elapsed, time: time)
+      {
         executed[group][entry.index] = (transaction, outcome)
         close(transaction)
         for deadline in ledgers[group].state.deadlines.subtracting(deadlines) {
@@ -102,6 +105,30 @@ struct TransactionChecks {
         "\(node) reports the changes \(observed) for entries \(start) to \(result.index) of "
           + "\(result.group), but the ledger has \(Array(expected))"
       ))
+  }
+
+  /// Adds an entry to both kinds of ledger. See `PartitionLedger.append`.
+  private mutating func append(
+    _ entry: LogEntry, _ result: CommandResult, _ changes: [Change], of batch: ApplyResult,
+    elapsed: UInt64, time: UInt64
+  ) -> Transaction? {
+    let group = Int(batch.group.rawValue)
+    guard let partition = batch.group.partition else {
+      return ledgers[group].append(entry, result, changes, elapsed: elapsed)
+    }
+    let moment = ReferenceState.Moment(version: entry.index, elapsed: elapsed)
+    let body = entry.kind == .command ? try? Command(decoding: entry.payload).body : nil
+    var part: ReferencePart?
+    if case .twoPhase(let message)? = body {
+      let step = twoPhase.willApply(
+        message, in: partition, to: &ledgers[group], at: moment, time: time)
+      part = step.part
+      if let decided = step.decided { close(decided) }
+    }
+    let executed = ledgers[group].append(entry, result, changes, elapsed: elapsed, finishing: part)
+    twoPhase.didApply(
+      body, result, batch.transactions, in: partition, ledgers[group].state, at: moment)
+    return executed
   }
 
   private mutating func checkDeadlines(_ group: Int, elapsed: UInt64, time: UInt64) {
@@ -160,6 +187,10 @@ struct TransactionChecks {
       return close(transaction)
     }
     count(transaction.isReadOnly ? .read : outcome.succeeded ? .firstBranch : .secondBranch)
+    guard outcome.indexes.isEmpty else {
+      return twoPhase.responded(
+        outcome, to: transaction, minimumIndex: minimumIndex, partitions: ledgers.count - 1)
+    }
     let at = Int(group.rawValue)
     let version = outcome.version
     var result = result
@@ -180,6 +211,8 @@ struct TransactionChecks {
     if let (logged, result) = executed[at][version], logged == transaction {
       expected = result
     } else if transaction.isReadOnly, var known = ledgers[at][version] {
+      twoPhase.checkRead(
+        transaction.usedRanges, in: transaction.keyspace, group.partition, at: version)
       // The leader reports its current elapsed time, which may be later than that of the entry.
       let elapsed = max(known.elapsed, outcome.elapsedMilliseconds)
       expected = known.state.run(transaction, at: .init(version: version, elapsed: elapsed))
@@ -192,10 +225,30 @@ struct TransactionChecks {
       ))
   }
 
+  /// Checks a plain scan of the `Bank`. In each partition, it must match a state since its start in
+  /// which no prepared part may write an account.
+  mutating func scanned(_ records: [ScannedRecord], minimumIndexes: [UInt64]) {
+    twoPhase.counts[.scan, default: 0] += 1
+    for (group, ledger) in ledgers.enumerated().dropFirst() {
+      let partition = GroupID(UInt32(group)).partition
+      let own = records.filter {
+        Ring.partition(of: $0.key, partitions: ledgers.count - 1) == partition
+      }
+      let isValid = (minimumIndexes[group]...ledger.lastIndex.rawValue).contains {
+        twoPhase.writer(of: [Bank.range], in: .default, partition, at: LogIndex($0)) == nil
+          && ledger[LogIndex($0)]?.state.records(in: Bank.range, of: .default) == own
+      }
+      if isValid { continue }
+      findings.append((.transactions, "a scan has found outdated or locked records: \(own)"))
+    }
+  }
+
   /// Checks a plain linearizable read. It misses a record only after the record's expiry entry, and
   /// returns none that was already overdue at `minimumIndex`.
   mutating func read(_ record: Record?, _ name: KeyName, _ receipt: Receipt, minimumIndex: UInt64) {
     count(.read)
+    twoPhase.checkRead(
+      [KeyRange(key: name.key)], in: name.keyspace, receipt.group.partition, at: receipt.index)
     let ledger = ledgers[Int(receipt.group.rawValue)]
     let state = ledger[receipt.index]?.state
     let expected = state?.records[name]

@@ -1,6 +1,7 @@
 import KVBase
 import KVClientCore
 import KVCommand
+import KVState
 
 /// A simulated application thread that makes calls through a client.
 protocol ClientThread {
@@ -34,9 +35,19 @@ struct TransactionRunner {
   func unfinished(_ world: World) -> [PartitionLedger.Finding] {
     let groups = world.observer.transactions.groupsWithDeadlines
     return groups.map { (.expiry, "g\($0) still has a deadline after all faults were healed") }
+      + nodes.filter(\.isRunning).flatMap(Self.leftovers)
       + threads.compactMap { thread in
         thread.unfinished.map { (thread is WatchThread ? .watches : .liveness, $0) }
       }
+  }
+
+  private static func leftovers(on node: SimulatedNode) -> [PartitionLedger.Finding] {
+    node.state.machines.publishedIndexes().compactMap { group, _ in
+      guard let table = node.state.machines(of: group).transactions(of: group),
+        let run = table.runs.first?.id ?? table.parts.first?.run
+      else { return nil }
+      return (.leftOver, "\(node.id) still has run \(run) or its part in \(group)")
+    }
   }
 
   // MARK: Events
@@ -110,7 +121,8 @@ struct TransactionThread: ClientThread {
 
   mutating func wake() {
     guard calls.isLoadRunning else { return }
-    let call = workload.next(time: calls.world.time)
+    let call = workload.next(
+      time: calls.world.time, spansPartitions: calls.world.options.profile.spansPartitions)
     current = call
     _ = calls.start(call.operation, CallOptions(keyspace: call.keyspace.name, timeout: .seconds(2)))
   }

@@ -39,6 +39,8 @@ struct TransactionWorkload {
   private var serial = 0
   private var keyspace: KeyspaceDescriptor
   private var tag = TransactionKeys.tags[0]
+  /// Whether the current call may use keys of several partitions, and therefore no lease.
+  private var isSpanning = false
   /// The records that this thread has last read, for comparisons that can hold.
   private var seen: [KeyName: Record] = [:]
   /// The last lease that this thread was granted for each anchor. It may have ended.
@@ -54,11 +56,15 @@ struct TransactionWorkload {
     keyspace = keyspaces[0]
   }
 
-  mutating func next(time: UInt64) -> Call {
+  mutating func next(time: UInt64, spansPartitions: Bool) -> Call {
     if let call = planned.popLast() { return call }
     keyspace = pick(keyspaces)
     tag = pick(TransactionKeys.tags)
-    switch random.below(20) {
+    if spansPartitions { keyspace = keyspaces.first { $0.id == .default } ?? keyspace }
+    isSpanning = spansPartitions && random.chance(3, in: 5)
+    if isSpanning, random.chance(1, in: 2) { return call(Bank.operation(&random)) }
+    // The cases from 10 on are the transactions with several keys.
+    switch isSpanning ? 10 + random.below(6) : random.below(20) {
     case 0..<2: return saga(time: time)
     case 2: return call(.mutate(key: key(), mutation()))
     case 3: return call(.get(key: key()))
@@ -169,9 +175,11 @@ struct TransactionWorkload {
     (0...random.below(3)).map { _ in make(&self) }
   }
 
-  /// In the pinned keyspace, a transaction uses the keys of both hash tags.
+  /// In the pinned keyspace, a transaction uses the keys of both hash tags. One across partitions
+  /// also uses keys without a tag, whose ranges have a part in every partition.
   private mutating func prefix() -> String {
-    (keyspace.pinnedPartition == nil ? tag : pick(TransactionKeys.tags)) + "/"
+    if isSpanning { return pick(TransactionKeys.tags + ["untagged"]) + "/" }
+    return (keyspace.pinnedPartition == nil ? tag : pick(TransactionKeys.tags)) + "/"
   }
 
   private var unmodeledKey: Bytes { Bytes(tag + "both/*") }
@@ -180,7 +188,7 @@ struct TransactionWorkload {
   private mutating func key() -> Bytes { random.chance(1, in: 3) ? sharedKey() : expiringKey() }
   private mutating func range() -> KeyRange { KeyRange(prefix: Bytes(prefix() + pick(["", "t"]))) }
   private var anchor: Bytes { Bytes(tag + "/u") }
-  private var lease: LeaseID? { leases[KeyName(keyspace.id, anchor)] }
+  private var lease: LeaseID? { isSpanning ? nil : leases[KeyName(keyspace.id, anchor)] }
   private mutating func milliseconds() -> UInt64 { 2 + random.below(1 + random.below(1500)) }
 
   private mutating func value() -> Bytes {

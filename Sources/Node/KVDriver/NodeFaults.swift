@@ -21,7 +21,7 @@ package enum NodeFaults {
     LinkFault.declarations, LeaderlessFault.declarations, APEngineFault.declarations,
     SagaFault.declarations, WatchFault.declarations, AccessFault.declarations,
     NodeCoreFault.declarations, DriverFault.declarations, HistoryFault.declarations,
-    SwapFault.declarations, holderFaults.map(\.declaration),
+    SwapFault.declarations, holderFaults.map(\.declaration), twoPhaseFaults.map(\.declaration),
   ].flatMap { $0 }
 
   /// The other faults of held writes need the fixed schedules of unit tests.
@@ -29,6 +29,15 @@ package enum NodeFaults {
     [
       .marksIgnored, .unheardHolderSkipped, .copyFencesHeldWrites, .acknowledgedUnsynced,
       .deliveryUnsynced, .deliveryGetsNewVersion, .claimCoversEarlier,
+    ]
+  }
+
+  /// The same applies to the other faults of transactions across partitions.
+  private static var twoPhaseFaults: [TwoPhaseFault] {
+    [
+      .readIgnoresLocks, .locksCheckedBeforeView, .comparedKeysUnlocked, .lockedKeyWritten,
+      .sagaIgnoresLocks, .lockedKeyExpires, .laterDecisionWins, .participantTimesOut,
+      .duplicatePartCommitted, .retryStartsSecondRun, .latePartKept, .cutSplitsTransaction,
     ]
   }
 

@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+import TestSupport
 import Testing
 
 @testable import KVCoordination
@@ -15,6 +16,18 @@ import Testing
     #expect(report.violations == [])
     #expect(
       TransactionFeature.allCases.filter { report.counts.transactions[$0, default: 0] == 0 } == [])
+  }
+
+  @Test(.fullOnly) func aNodeCrashesAfterEachKindOfTwoPhaseEntry() throws {
+    let profile = try #require(SimulationProfile.named("two-phase"))
+    var missing = TwoPhaseFeature.allCases
+    for seed: UInt64 in 1...10 where !missing.isEmpty {
+      let report = try Simulation(SimulationOptions(seed: seed, profile: profile, seconds: 16))
+        .run()
+      #expect(report.violations == [], "seed \(seed)")
+      missing.removeAll { report.counts.twoPhase[$0, default: 0] > 0 }
+    }
+    #expect(missing == [])
   }
 
   /// The watch lists `b` at entry 1. Entry 2 puts `a` and `b` before the listing ends, so the
