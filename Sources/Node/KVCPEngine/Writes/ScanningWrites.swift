@@ -33,8 +33,11 @@ struct ScanningWrites: Sendable {
   private var waiting = FairQueue<Write>()
   /// Only the users with unapplied entries or a pause keep their windows between two iterations.
   private var windows: [Window] = []
+  /// Whether a waiting write's deadline may precede the end of its user's pause.
+  private var mayHaveLateWrites = false
 
   var isEmpty: Bool { waiting.isEmpty && windows.isEmpty }
+  var hasWrites: Bool { !waiting.isEmpty || windows.contains { !$0.proposed.isEmpty } }
   var nextDeadline: Instant { windows.compactMap(\.pauseEnd).min() ?? .distantFuture }
 
   /// Reports a request of any kind, which may have to wait for the proposed entries.
@@ -46,7 +49,8 @@ struct ScanningWrites: Sendable {
 
   mutating func add(_ write: Write, in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
     let cost = ReadBudget.cost(ofWrite: write.command)
-    guard turn.shared.readBudget.reserve(cost, for: write.caller) else {
+    let pauseEnd = windows.first { $0.user == write.caller.user }?.pauseEnd ?? .zero
+    guard write.deadline >= pauseEnd, turn.shared.readBudget.reserve(cost, for: write.caller) else {
       return outputs.fail(write.caller, turn.status.overloaded("writes that read ranges"))
     }
     waiting.append(write, for: write.caller.user)
@@ -64,6 +68,7 @@ struct ScanningWrites: Sendable {
       windows[at].proposed.removeFirst(count)
       if exchange(&windows[at].hasDelayedOthers, with: false), affordable == 0 {
         windows[at].pauseEnd = now + CPLimits.scanningPause(after: now - began)
+        mayHaveLateWrites = true
       }
     }
   }
@@ -73,6 +78,15 @@ struct ScanningWrites: Sendable {
     for at in windows.indices {
       if let end = windows[at].pauseEnd, end <= turn.now.instant { windows[at].pauseEnd = nil }
     }
+    for window in windows where mayHaveLateWrites {
+      guard let end = window.pauseEnd else { continue }
+      for write in waiting.removeAll(where: { $0.caller.user == window.user && $0.deadline < end })
+      {
+        Self.release(write, in: &turn)
+        outputs.fail(write.caller, turn.status.overloaded("writes that read ranges"))
+      }
+    }
+    mayHaveLateWrites = false
     while let write = waiting.popFirst(where: { [windows] in Self.hasRoom($0, in: windows) }) {
       Self.release(write, in: &turn)
       if turn.now.instant <= write.deadline { return write }

@@ -260,11 +260,15 @@ import Testing
     var caller = Caller(connection: ConnectionID(1), stream: 1)
     caller.user = UserID(name: "user1")
     writes.add(.init(command: "", caller: caller, deadline: .distantFuture), in: &turn, &outputs)
+    let late = ScanningWrites.Write(command: "", caller: caller, deadline: end + .seconds(1))
+    writes.add(late, in: &turn, &outputs)
     writes.proposed(by: caller.user, at: LogIndex(1), now: began)
     writes.requested(by: UserID(name: "user\(sender)"))
     writes.applied(through: LogIndex(1), began: began, now: end)
     turn.now = Now(instant: end, wallMilliseconds: 0)
     if writes.next(in: &turn, &outputs) == nil {
+      writes.add(late, in: &turn, &outputs)
+      #expect(outputs.replies.map { $0.reply.refusal?.notStarted } == [true, true])
       turn.now = Now(instant: writes.nextDeadline, wallMilliseconds: 0)
       #expect(writes.next(in: &turn, &outputs) != nil)
     }
