@@ -56,7 +56,8 @@ package enum CPLimits {
   static var runBytes: Int { 16 << 20 }
   /// The longest time for which a backup delays the commits of transactions across partitions, and
   /// the number of its steps that may wait for earlier ones. Further steps get RESOURCE_EXHAUSTED.
-  static var commitPause: TimeAmount { .milliseconds(1500) }
+  /// The pause must outlast the 2 s for which the backup waits for a silent node.
+  static var commitPause: TimeAmount { .seconds(3) }
   static var waitingBackupSteps: Int { 16 }
   /// Maximum number of waiting reads per group. Further reads get RESOURCE_EXHAUSTED. With a lower
   /// limit, the shares of users in the `ReadBudget` would leave no room for another user.

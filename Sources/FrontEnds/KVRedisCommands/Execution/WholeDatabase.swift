@@ -86,7 +86,8 @@ struct WholeDatabase {
       for key in keys { try dataset.delete(key) }
       return try HeldElements(dataset: dataset).removeAll()
     }
-    guard method == .byRange, dataset.effectBytes == 0, !dataset.context.hasLocks,
+    if dataset.context.hasLocks { throw dataset.interrupt(.read(.locked)) }
+    guard method == .byRange, dataset.effectBytes == 0,
       dataset.reader.claim(on: nil) == .none
     else { throw dataset.interrupt(.tooLarge(.writesTooLarge)) }
     try dataset.flush()

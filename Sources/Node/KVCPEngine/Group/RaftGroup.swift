@@ -150,6 +150,11 @@ struct RaftGroup: Sendable {
     _ job: UInt64, _ outcome: LeaderJob.Outcome, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     writes.executed(job, outcome, on: &replica, in: &turn, &outputs)
+    // Only a job knows the keys of a call, so the call waits for its whole keyspace.
+    for (call, caller) in writes.takeLockedCalls() {
+      let keys = Footprint(call.keyspace, writes: [KeyRange(from: Bytes(), to: nil)])
+      transactions.wait(.call(call, caller), for: keys, of: group, in: &turn, &outputs)
+    }
   }
 
   mutating func abandonCalls(where hasLeft: (Caller) -> Bool) {
@@ -339,7 +344,7 @@ struct RaftGroup: Sendable {
     if transactions.isActive || !result.transactions.isEmpty, isLeader {
       transactions.applied(result, through: &writes, on: replica, in: &turn, &outputs)
       reads.mayMeetLocks = !transactions.queue.isEmpty
-      duties.expiry.hasLocks = reads.mayMeetLocks
+      duties.expiry.hasLocks = transactions.queue.locks.contains { $0.proposedAt == nil }
     }
     duties.applied(result, on: replica, in: &turn, &outbox)
     writes.applied(result, from: first, on: replica, &outputs)
@@ -459,7 +464,7 @@ struct RaftGroup: Sendable {
     _ duty: ReplicaDuty, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Bool {
     defer { execute(in: &turn, &outputs) }
-    let hasScanningWrites = !writes.scanning.isEmpty
+    let hasScanningWrites = writes.scanning.hasWrites
     return duties.perform(duty, on: &replica, hasScanningWrites: hasScanningWrites, in: &turn)
   }
 

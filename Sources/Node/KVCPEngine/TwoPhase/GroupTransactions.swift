@@ -13,6 +13,8 @@ struct GroupTransactions: Sendable {
   private(set) var driver = RunDriver()
   /// The steps of backups that wait until no run is committing.
   private var backupSteps: [(command: Bytes, caller: Caller, deadline: Instant)] = []
+  /// The runs with an entry in flight. Their repeated messages must not fill the reserve.
+  private var unapplied: [(run: RunID, index: LogIndex)] = []
   /// False only if there is nothing to wait for or to drive. It spares other requests the checks.
   private(set) var isActive = false
 
@@ -106,12 +108,18 @@ struct GroupTransactions: Sendable {
       failure.leader = nil
       Reply.failed(failure).encode(into: &reply)
       return Self.respond(.declined(own, reply: reply.take()), to: message, in: &turn)
+    case .call(var call, let caller):
+      // It counts as a new attempt, because later writes may have overtaken it.
+      call.arrival = turn.now.instant
+      writes.submit(call, from: caller, to: replica, in: &turn, &outputs)
     case .read: return
     }
-    guard next.request.takesLocks, replica.raft.lastIndex > before else { return }
+    let isProposed = replica.raft.lastIndex > before
+    guard next.request.takesLocks, isProposed || writes.hasWaiting else { return }
+    let index = isProposed ? replica.raft.lastIndex : LockQueue.deferred
     isActive = true
     queue.lock(
-      next.keys, for: next.request.run, proposedAt: replica.raft.lastIndex, now: turn.now.instant)
+      next.keys, for: next.request.run, proposedAt: index, now: turn.now.instant)
   }
 
   private static func respond(
@@ -165,7 +173,11 @@ struct GroupTransactions: Sendable {
         return turn.shared.twoPhaseOutbox.append((message.with(.finish(nil)), partition))
       }
     }
-    _ = writes.propose(.twoPhase(entry), usesReserve: true, to: &replica, in: &turn)
+    let applied = replica.appliedIndex
+    unapplied.removeAll { $0.index <= applied }
+    guard !unapplied.contains(where: { $0.run == entry.run }) else { return }
+    let index = writes.propose(.twoPhase(entry), usesReserve: true, to: &replica, in: &turn)
+    if let index, index == replica.raft.lastIndex { unapplied.append((entry.run, index)) }
   }
 
   /// Call this on the leader, before `writes` replies to the same entries.
@@ -175,7 +187,6 @@ struct GroupTransactions: Sendable {
   ) {
     let now = turn.now.instant
     isActive = true
-    queue.unlock { $0.proposedAt.map { $0 <= result.index } == true }
     for event in result.transactions {
       switch event {
       case .begun(let run, let plan, let index):
@@ -214,6 +225,8 @@ struct GroupTransactions: Sendable {
   ) -> [PendingRead] {
     let now = turn.now.instant
     var reads: [PendingRead] = []
+    let last = writes.hasWaiting ? nil : replica.raft.lastIndex
+    queue.removeProposed(applied: replica.appliedIndex, last: last)
     while let request = queue.popExpired(now: now) {
       Self.fail(request, with: Refusals.busy(in: replica.group), in: &turn, &outputs)
     }

@@ -185,16 +185,21 @@ struct LiveRun: Sendable {
 extension Refusals {
   /// Clients of every release repeat a request after these errors.
   static func busy(in group: GroupID) -> Failure {
-    retry("\(name(of: group)) is waiting for unfinished transactions that block this request")
+    retry(
+      "\(name(of: group)) is waiting for unfinished transactions that block this request",
+      after: .milliseconds(5))
   }
 
+  /// Each attempt locks the keys in the lower partitions, so the client must leave them a pause.
   static func noVote(from partition: PartitionID) -> Failure {
-    retry("partition \(partition.rawValue) did not prepare its part of the transaction in time")
+    retry(
+      "partition \(partition.rawValue) did not prepare its part of the transaction in time",
+      after: .seconds(1))
   }
 
-  private static func retry(_ condition: String) -> Failure {
+  private static func retry(_ condition: String, after pause: TimeAmount) -> Failure {
     Failure(
       .resourceExhausted, .overloaded, notStarted: true,
-      "\(condition); retry, and see 'kvctl status' if this persists", retryAfter: .milliseconds(5))
+      "\(condition); retry, and see 'kvctl status' if this persists", retryAfter: pause)
   }
 }

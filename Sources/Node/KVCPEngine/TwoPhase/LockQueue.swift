@@ -17,11 +17,12 @@ struct LockQueue: Sendable {
     case prepare(TwoPhaseMessage)
     case saga(Bytes)
     case read(PendingRead)
+    indirect case call(LeaderJob.Call, Caller)
 
     var takesLocks: Bool {
       switch self {
       case .begin, .prepare: true
-      case .command, .saga, .read: false
+      case .command, .saga, .read, .call: false
       }
     }
 
@@ -29,7 +30,7 @@ struct LockQueue: Sendable {
 
     var caller: Caller? {
       switch self {
-      case .command(_, let caller), .begin(_, let caller): caller
+      case .command(_, let caller), .begin(_, let caller), .call(_, let caller): caller
       case .read(let read): read.caller
       case .prepare, .saga: nil
       }
@@ -40,6 +41,7 @@ struct LockQueue: Sendable {
       case .command(let bytes, _), .begin(let bytes, _), .saga(let bytes): bytes.count
       case .prepare(let message): message.encoded.count
       case .read(let read): read.bytes
+      case .call(let call, _): call.bytes
       }
     }
   }
@@ -50,7 +52,7 @@ struct LockQueue: Sendable {
     let run: RunID?
     let keys: Footprint
     /// The index of the entry that will take the lock, or `nil` once it is held.
-    let proposedAt: LogIndex?
+    fileprivate(set) var proposedAt: LogIndex?
     let since: Instant
     fileprivate var inquiryAt = Instant.distantFuture
   }
@@ -65,6 +67,8 @@ struct LockQueue: Sendable {
     var blocker: UInt64
   }
 
+  /// Stands for the index of an entry that `WriteOrder` has kept.
+  static var deferred: LogIndex { LogIndex(.max) }
   /// A participant asks the coordinator about a lock at this interval.
   private static var inquiryInterval: TimeAmount { .milliseconds(500) }
 
@@ -99,6 +103,15 @@ struct LockQueue: Sendable {
   mutating func unlock(where matches: (Lock) -> Bool) {
     for lock in locks where matches(lock) { tickets.remove(lock.ticket) }
     locks.removeAll(where: matches)
+  }
+
+  /// Removes the locks of applied entries, which have either been refused or reported their own.
+  /// `last` is the end of the log if no entry is still deferred.
+  mutating func removeProposed(applied: LogIndex, last: LogIndex?) {
+    for at in locks.indices where locks[at].proposedAt == Self.deferred {
+      locks[at].proposedAt = last ?? Self.deferred
+    }
+    unlock { $0.proposedAt.map { $0 <= applied } == true }
   }
 
   /// Returns the locks about which the coordinators must be asked now.

@@ -21,8 +21,10 @@ struct GroupWrites: Sendable {
   /// The history keyspaces for which this replica has proposed `openHistory` in that term.
   private var opened = (keyspaces: KeyspaceIDSet(), term: Term.zero)
 
-  var isEmpty: Bool { proposals.isEmpty && order.isEmpty && jobs.isEmpty && scanning.isEmpty }
+  var isEmpty: Bool { proposals.isEmpty && order.isEmpty && jobs.isEmpty && !scanning.hasWrites }
   var isHeld: Bool { order.isHeld }
+  /// Whether a write may be waiting for a hold or a job.
+  var hasWaiting: Bool { !order.isEmpty }
   var holdAttempt: UInt64? { order.holdAttempt }
   /// Whether the group has had a call in this term.
   var usesJobs: Bool { order.hasClaims }
@@ -196,6 +198,10 @@ struct GroupWrites: Sendable {
     }
   }
 
+  mutating func takeLockedCalls() -> [WaitingCalls.OpenCall] {
+    exchange(&jobs.lockedCalls, with: [])
+  }
+
   mutating func abandonCalls(where hasLeft: (Caller) -> Bool) { jobs.abandon(where: hasLeft) }
 
   mutating func startJob(
@@ -243,7 +249,10 @@ struct GroupWrites: Sendable {
       case .internal(let body):
         if case .saga = body { jobs.otherWriteProposed(at: turn.now.instant) }
         if case .twoPhase = body { jobs.otherWriteProposed(at: turn.now.instant) }
-        _ = proposeInternal(body, mayDefer: false, to: &replica, now: turn.now)
+        var usesReserve = false
+        if case .twoPhase = body { usesReserve = body.localTransaction == nil }
+        _ = proposeInternal(
+          body, usesReserve: usesReserve, mayDefer: false, to: &replica, now: turn.now)
       }
     }
   }

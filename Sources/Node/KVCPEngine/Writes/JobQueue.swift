@@ -59,6 +59,8 @@ struct JobQueue: Sendable {
   private var isFirstJobOfTerm = true
   private var clock = JobClock()
   private var overtaking = OvertakingWrites()
+  /// The calls of the last job that have met a transaction's lock, and have had no effect.
+  var lockedCalls: [WaitingCalls.OpenCall] = []
 
   var isEmpty: Bool { running == nil && waiting.isEmpty && batches.isEmpty }
   var activity: Activity {
@@ -185,7 +187,9 @@ struct JobQueue: Sendable {
         continue
       }
       if case .busy = result.value {
-        fail(open, Refusals.busy(in: replica.group), &outputs)
+        bytes -= open.call.bytes
+        stamps.remove(Identity(open.call.stamp))
+        lockedCalls.append(open)
         continue
       }
       bytes -= open.call.bytes

@@ -230,6 +230,7 @@ struct BatchApplier {
   ) throws(StorageError) -> CommandResult {
     // No session records this refusal, so that a retry can run once the lock is released.
     if !state.transactions.isEmpty, commands.isBlocked(decoded.command, by: state.transactions) {
+      TwoPhaseApplier.refuse(decoded.command.body, in: &state)
       return .busy
     }
     let index = entry.index

@@ -173,7 +173,10 @@ struct SessionTable {
     }
     let session = Session(
       client: stamp.client, lowestUnacknowledged: stamp.lowestUnacknowledged, lastUse: use.index)
-    return .execute(position: insert(session))
+    let position = insert(session)
+    // The session must be stored even if its first command caches no result.
+    noteChange(position)
+    return .execute(position: position)
   }
 
   /// Caches the result of a command. `position` is the array index that the command's session had

@@ -172,7 +172,7 @@ struct EntryJob: Sendable {
   ) throws(Interruption) -> DeadlineRow? {
     var rest = KeyRange(from: first.encoded, to: first.queue.end)
     var chunk = 4
-    var skipped: DeadlineRow?
+    var skipped: [DeadlineRow] = []
     while true {
       let (rows, isComplete) = try overlay.source.records(
         .deadlines, in: rest, descending: false, limit: chunk)
@@ -180,9 +180,10 @@ struct EntryJob: Sendable {
         let row = try overlay.source.decode(scanned.key, DeadlineRow.init(from:))
         guard row.deadline.isDue(at: context.elapsedMilliseconds), !isExhausted(overlay),
           effects.redis?.isExhausted != true
-        else { return skipped ?? row }
+        else { return skipped.first ?? row }
         if try overlay.isHeldByTransaction(row.target) {
-          skipped = skipped ?? row
+          skipped.append(row)
+          if skipped.count == Self.dueRecords { return skipped.first }
           continue
         }
         let hasExpired = try overlay.remove(row.target, isExpiry: true) {
@@ -192,7 +193,7 @@ struct EntryJob: Sendable {
         if !hasExpired || StateFault.oldDeadlineObeyed.isPlanted { effects.staleRows.append(row) }
         if hasExpired { try effects.redis?.reclaim(row.target, from: overlay.source) }
       }
-      guard !isComplete, let last = rows.last else { return skipped }
+      guard !isComplete, let last = rows.last else { return skipped.first }
       rest.advance(past: last.key, descending: false)
       chunk = min(4 * chunk, Self.dueRecords / 2)
     }

@@ -118,9 +118,7 @@ struct RecordOverlay<Store: StateStore> {
     if name.keyspace == .leases, let lease = try source.record(.leases, name.key) {
       keys = try source.footprint(ofLease: lease, in: name.owner)
     }
-    guard context.parts.conflict(with: keys) else { return false }
-    visitedRecords += 1
-    return true
+    return context.parts.conflict(with: keys)
   }
 
   /// Deletes a record, or a lease with all its keys. It checks no limit, because a lease must be

@@ -49,6 +49,13 @@ enum TwoPhaseApplier {
     }
   }
 
+  /// Answers a blocked prepare, so that its run releases its other locks.
+  static func refuse(_ body: CommandBody, in state: inout GroupState) {
+    guard case .twoPhase(let message) = body, let own = state.group.partition else { return }
+    let response = message.with(.refused(own, .busy))
+    state.transactions.events.append(.send(response, to: message.run.coordinator))
+  }
+
   private static func vote(
     on run: RunID, in keyspace: KeyspaceID, _ effects: EntryEffects?, _ state: inout GroupState,
     _ records: inout BatchRecords
