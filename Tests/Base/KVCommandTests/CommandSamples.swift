@@ -13,6 +13,18 @@ enum Samples {
       + "0000000000000005"
   }
 
+  private static let mark = PartitionMark(PartitionID(3), at: LogIndex(9))
+  private static let get = Transaction(then: [.get("k")])
+  private static let getBytes = "0000000100000000000000010100016b00000000"
+
+  private static func step(_ step: TwoPhaseMessage.Step, _ fields: String...)
+    -> (body: CommandBody, bytes: String)
+  {
+    let run = RunID(coordinator: PartitionID(2), number: LogIndex(7))
+    let prefix = [head("85"), "0002", "0000000000000007", "00000001"]
+    return (.twoPhase(TwoPhaseMessage(run, in: .default, step)), (prefix + fields).joined())
+  }
+
   static let bodies: [(body: CommandBody, bytes: String)] = [
     (
       .mutate(keyspace: KeyspaceID(9), key: "key", .put(value: "value")),
@@ -62,6 +74,23 @@ enum Samples {
       .transaction(Transaction(then: [.get("k")])),
       head("19") + "00000001" + "00000000" + "00000001" + "01" + "0001" + "6b" + "00000000"
     ),
+    (
+      .begin(TransactionPlan(get, partitions: 2) { _ in nil }),
+      [head("84"), "00", getBytes, "00000002", "0000", "0001", "ffff"].joined()
+    ),
+    step(.prepare(get, isReadOnly: true), "01", getBytes, "01"),
+    step(
+      .finish(RunCommit(succeeded: false, writers: [mark])), "02", "0100", "00000001",
+      "00030000000000000009"),
+    step(.decide(.busy, nil), "03", "22", "00"),
+    step(.end(.done), "04", "0b"),
+    step(.inquiry(mark.partition), "05", "0003"),
+    step(
+      .vote(mark, PartVote(version: LogIndex(8), holds: true, then: .done, otherwise: .busy)), "06",
+      "00030000000000000009", "0000000000000008", "01", "0b", "22"),
+    step(.refused(mark.partition, .keyspaceDropped), "07", "0003", "07"),
+    step(.declined(mark.partition, reply: "k"), "08", "0003", "00000001", "6b"),
+    step(.finished(mark, version: LogIndex(8)), "09", "00030000000000000009", "0000000000000008"),
     (.expireDue, head("1a")),
     (.raiseVersions(above: 0x0102), head("1c") + "0000000000000102"),
     (.expireDueWithHistory(mebibytes: 3), head("82") + "03"),
@@ -123,6 +152,7 @@ enum Samples {
     (.sequenceTooLow, "09"),
     (.tooManyUnacknowledged, "0a"),
     (.done, "0b"),
+    (.busy, "22"),
     (.keyspace(descriptor), "0c0000000600026b7301"),
     (.keyspaceExists(descriptor), "0d0000000600026b7301"),
     (.noSuchKeyspace, "0e"),

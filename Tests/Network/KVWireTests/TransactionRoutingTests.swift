@@ -51,6 +51,16 @@ import Testing
     #expect(pinned.partition(of: transaction, partitions: 256) == PartitionID(7))
   }
 
+  @Test(arguments: [false, true]) func thePartitionsOfAPlanAreBounded(writes: Bool) {
+    let all = KeyRange(prefix: "")
+    let read = TransactionOperation.range(all, limit: 1, descending: false, keysOnly: false)
+    let transaction = Transaction(then: [writes ? .deleteRange(all) : read])
+    let limit = writes ? TwoPhaseLimits.partitions : TwoPhaseLimits.readPartitions
+    #expect(plain.plan(of: transaction, partitions: limit).problem == nil)
+    let problem = plain.plan(of: transaction, partitions: 2 * limit).problem
+    #expect(problem?.hasPrefix("too many partitions") == true)
+  }
+
   @Test func aReadTransactionCannotWrite() {
     var writer = ByteWriter()
     Request(.read(.transaction(Transaction(then: [], otherwise: [.setLifetime("k", .permanent)]))))

@@ -75,6 +75,9 @@ enum TransactionSamples {
     ]
     result.results = nil
     all.append(("transaction-without-results", .transaction(result)))
+    result.indexes = [PartitionMark(PartitionID(3), at: LogIndex(40))]
+    result.results = [.count(3)]
+    all.append(("transaction-across-partitions", .transaction(result)))
     all += TransactionRefusal.allCases.map {
       ("transaction-refused.\($0)", .transactionRefused($0))
     }

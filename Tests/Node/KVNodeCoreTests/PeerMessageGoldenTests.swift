@@ -88,6 +88,15 @@ import Testing
     #expect(problems.isEmpty, "\(problems.joined(separator: "\n"))")
   }
 
+  @Test(arguments: [(SagaEnvelope.Kind.saga, "01"), (.transaction, "02")])
+  func anEnvelopeHasItsGoldenBytes(kind: SagaEnvelope.Kind, first: String) {
+    var post = SagaEnvelope(from: NodeID(1), to: NodeID(2), group: GroupID(3), hops: 1, entry: "k")
+    var writer = ByteWriter()
+    post.kind = kind
+    post.encode(into: &writer)
+    #expect(writer.take().hexadecimal == first + "0000000301000000016b")
+  }
+
   @Test func everyMessageIsReadBack() throws {
     for (_, body) in Self.samples {
       let decoded = try PeerMessageTests.decoded(Self.encoded(body))

@@ -26,6 +26,13 @@ import Testing
     #expect(times != Set(times).sorted())
   }
 
+  @Test(arguments: TwoPhaseFault.allCases)
+  func aTransactionAcrossPartitionsBreaks(fault: TwoPhaseFault) throws {
+    let schedule = try TwoPhaseRuleTests().schedule(for: fault)
+    let outcome = try FaultPlanting.with(fault: fault, schedule.run)
+    #expect(outcome == schedule.faulty)
+  }
+
   @Test func abandonedScansRun() throws {
     let test = try FairReadTests()
     let results = try FaultPlanting.with(fault: ReadFault.abandonedReadsRun) {

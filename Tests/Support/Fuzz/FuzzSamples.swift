@@ -88,6 +88,7 @@ let sampleKeyspace = KeyspaceDescriptor(id: KeyspaceID(5), name: "carts", mode: 
   entry.replies = [.init(stamp: sampleSession, fingerprint: 1, result: RedisResult(.aborted))]
   bodies.append(.redis(entry))
   bodies += transactionSamples().map { .transaction($0) }
+  bodies += twoPhaseSamples()
   bodies += HistorySamples.requests.map { .history(.default, $0) }
   return bodies.map { Command(session: sampleSession, body: $0) }
 }
@@ -101,7 +102,7 @@ let sampleKeyspace = KeyspaceDescriptor(id: KeyspaceID(5), name: "carts", mode: 
     .tooManyUnacknowledged, .done, .keyspace(sampleKeyspace), .keyspaceExists(sampleKeyspace),
     .noSuchKeyspace, .tooManyKeyspaces, .invalidName, .directoryIDConflict(recorded: 6),
     .appended(length: 12, version: LogIndex(9)), .valueTooLong(current: 12),
-  ] + transactionResultSamples()
+  ] + transactionResultSamples() + twoPhaseResultSamples()
 }
 
 @Sendable func mapSamples() -> [ClusterMap] {

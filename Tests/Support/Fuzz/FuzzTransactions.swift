@@ -68,20 +68,15 @@ extension FuzzTarget {
       return true
     })
 
-  private static func apply(_ transaction: Transaction) throws(StorageError) {
+  /// Applies commands to a new group 1. Time passes before each `expireDue`.
+  static func applied(_ bodies: [CommandBody]) throws(StorageError)
+    -> (machines: StateMachines<MemoryState>, results: [ApplyResult])
+  {
     let machines = StateMachines(store: MemoryState())
     let group = GroupID(1)
     _ = try machines.create(
       group, generation: Generation(1),
       configuration: GroupConfiguration(voters: [ReplicaID(rawValue: 1)]), meta: nil)
-    let setup = Transaction(then: [
-      .grantLease(anchor: sampleLease.anchor, milliseconds: 50, member: "member"),
-      .mutate("k1", .put(value: "1"), .timeToLive(milliseconds: 20)),
-      .mutate("k2", .put(value: "text"), .standard),
-    ])
-    let bodies: [CommandBody] = [
-      .version(.second), .transaction(setup), .transaction(transaction), .expireDue,
-    ]
     let entries = bodies.enumerated().map { offset, body in
       let command = Command(session: .none, body: body)
       var entry = LogEntry(
@@ -93,10 +88,24 @@ extension FuzzTarget {
     let applied = try machines.apply([
       ApplyRequest(group: group, generation: Generation(1), entries: entries)
     ])
+    return (machines, applied)
+  }
+
+  private static func apply(_ transaction: Transaction) throws(StorageError) {
+    let group = GroupID(1)
+    let setup = Transaction(then: [
+      .grantLease(anchor: sampleLease.anchor, milliseconds: 50, member: "member"),
+      .mutate("k1", .put(value: "1"), .timeToLive(milliseconds: 20)),
+      .mutate("k2", .put(value: "text"), .standard),
+    ])
+    let bodies: [CommandBody] = [
+      .version(.second), .transaction(setup), .transaction(transaction), .expireDue,
+    ]
+    let (machines, applied) = try Self.applied(bodies)
     let result = applied.flatMap(\.results)[2]
     if case .transaction = result {
     } else {
-      let changes = applied.flatMap(\.changes).filter { $0.index == entries[2].index }
+      let changes = applied.flatMap(\.changes).filter { $0.index == LogIndex(3) }
       precondition(changes.isEmpty, "\(transaction) returned \(result) and changed \(changes)")
     }
     let live = try machines.stateSnapshot(of: group)

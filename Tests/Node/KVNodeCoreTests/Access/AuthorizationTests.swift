@@ -146,6 +146,9 @@ import Testing
       .raiseVersions(above: 1), .raiseRevisions(copiedAt: 1),
       .openHistory(.default, HistorySettings(retentionSeconds: 0)),
       .expireDueWithHistory(mebibytes: 2), .redis(RedisEntry(keyspace: .default)),
+      .begin(TransactionPlan(Transaction(then: [.get("a/k")]), partitions: 1) { _ in nil }),
+      .twoPhase(
+        .init(RunID(coordinator: PartitionID(0), number: .zero), in: .default, .finish(nil))),
     ]
     let abort = SagaRequest.command(.abort).encoded
     // Not even an admin may use the idempotency key of another user.

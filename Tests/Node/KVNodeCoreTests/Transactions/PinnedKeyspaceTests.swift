@@ -109,14 +109,18 @@ import Testing
 
   @Test func invalidTransactionsAreRefusedBeforeTheyAreProposed() throws {
     _ = try roundTrip(cluster.mutation(.meta(.createKeyspace(name: "carts", mode: .ap))))
-    let spread = Transaction(then: keys.map { .get($0) })
+    let spread = Transaction(then: keys.map { .readLease(LeaseID(anchor: $0, number: 1)) })
+    let plan = TransactionPlan(Transaction(then: [.get("a")]), partitions: 4) { _ in nil }
+    let run = RunID(coordinator: PartitionID(0), number: LogIndex(1))
     var stale = cluster.write(.get("a"))
     var one = cluster.read(.get("a"))
     stale.consistency = .stale
     one.consistency = .one
     let cases: [(Request, String)] = [
-      (cluster.mutation(.transaction(spread)), Transaction.severalPartitionsMessage),
-      (Request(.read(.transaction(spread))), Transaction.severalPartitionsMessage),
+      (cluster.mutation(.transaction(spread)), "uses a lease must be in one partition"),
+      (Request(.read(.transaction(spread))), "uses a lease must be in one partition"),
+      (cluster.mutation(.begin(plan)), "internal use"),
+      (cluster.mutation(.twoPhase(.init(run, in: .default, .finish(nil)))), "internal use"),
       (cluster.write(in: pinned), "needs a comparison or an operation"),
       (cluster.write(.get("a"), in: KeyspaceID(3)), "need a cp keyspace"),
       (cluster.read(.get("a"), in: KeyspaceID(3)), "need a cp keyspace"),

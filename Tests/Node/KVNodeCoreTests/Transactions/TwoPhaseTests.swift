@@ -1,0 +1,190 @@
+import KVBase
+import KVCommand
+import KVNodeContract
+import KVWire
+import Testing
+
+@testable import KVCPEngine
+@testable import KVQuorumAndSagaTests
+
+/// The replies, waits and failures of transactions between two leaders.
+@Suite struct TwoPhaseTests {
+  private let pair: TwoPhaseCluster
+  private var cluster: TestCluster { pair.cluster }
+
+  init() throws { pair = try TwoPhaseCluster() }
+
+  private func expect(stored expected: String, _ place: SourceLocation = #_sourceLocation) throws {
+    let found = try pair.stored()
+    #expect(found == expected, sourceLocation: place)
+  }
+
+  private func text(_ reply: () -> Reply?) -> String { TwoPhaseCluster.describe(reply()) }
+
+  /// The changes of the first run, which follow the two initial puts.
+  private func changes() throws -> [Change] {
+    try cluster.run(milliseconds: 100)
+    return try #require(try cluster.poll([pair.a, pair.b])).flatMap { $0.changes.dropFirst() }
+  }
+
+  @Test func theReplyHasTheVersionsAndIndexesThatWatchesReport() throws {
+    func entries() throws -> Int {
+      try (1...2).reduce(0) { try $0 + cluster.nodes[0].commands(of: GroupID($1)).count }
+    }
+    let before = try entries()
+    var transaction = pair.addition
+    transaction.then.append(.get(pair.b))
+    let reply = try pair.begin(transaction, sequence: 50, holding: .response)
+    #expect(try changes().isEmpty)
+    try pair.release()
+    let result = try #require(reply()?.transactionResult)
+    let changes = try changes()
+    try #require(changes.map(\.key) == [pair.a, pair.b])
+    var expected = changes.map { OperationResult.mutated(.added(value: 2, version: $0.version)) }
+    expected.append(.record(Record(version: changes[1].version, value: "2")))
+    #expect(result.version == .zero && result.results == expected)
+    #expect(result.indexes.map(\.position) == changes.map(\.index))
+    #expect(try entries() == before + 5)
+    #expect(try pair.begin(transaction, sequence: 50)()?.transactionResult == result)
+    #expect(try pair.begin(sequence: 50)()?.commandResult == .sequenceReused)
+    try expect(stored: "2 2")
+  }
+
+  @Test func anIdempotencyKeyAppliesOnce() throws {
+    var keyed = pair.addition
+    keyed.idempotencyKey = IdempotencyKey(user: "", key: "i", fingerprint: 1, milliseconds: 9_000)
+    let first = try pair.begin(keyed, holding: .finish)
+    #expect(try text(pair.begin(keyed, holding: .finish)) == "retry")
+    try pair.release()
+    let result = try #require(first()?.transactionResult)
+    #expect(try pair.begin(keyed)()?.transactionResult == result)
+    try expect(stored: "2 2")
+  }
+
+  @Test(arguments: [TwoPhaseCluster.Kind.prepare, .response, .finish], [false, true])
+  func aRetryAppliesOnce(afterLosing kind: TwoPhaseCluster.Kind, andLeader: Bool) throws {
+    try pair.begin(sequence: 50, holding: kind)
+    if andLeader { try pair.replaceCoordinator() }
+    pair.held = []
+    try pair.release()
+    #expect(try pair.begin(sequence: 50)()?.transactionResult?.succeeded == true)
+    try expect(stored: "2 2")
+  }
+
+  @Test func aCommitSurvivesAPowerLossOfAllNodes() throws {
+    try pair.begin(holding: .finish)
+    for at in 0..<3 { try cluster.setDown(at) }
+    for at in 0..<3 { try cluster.restart(at, losingPower: true) }
+    pair.holds = []
+    try cluster.run(milliseconds: 3_000)
+    try expect(stored: "2 2")
+  }
+
+  @Test(arguments: [false, true]) func waitersKeepTheirOrder(takingLocks: Bool) throws {
+    try pair.begin(holding: .response)
+    for digit: Bytes in ["3", "4", "5"] {
+      let keys = takingLocks ? [pair.b, pair.a] : [pair.a]
+      let appends = Transaction(then: keys.map { .mutate($0, .append(suffix: digit), .standard) })
+      try pair.begin(appends, holding: .response)
+    }
+    try pair.release()
+    try expect(stored: takingLocks ? "2345 2345" : "2345 2")
+  }
+
+  @Test func readersShareALockButDoNotOvertakeAWriter() throws {
+    let audit = cluster.read(.get(pair.a), .get(pair.b))
+    pair.holds = [.response]
+    var replies = try (0..<2).map { _ in try pair.send(audit, to: pair.coordinator) }
+    #expect(try pair.held.count == 2 && text(pair.send(cluster.get(pair.b))) == "1")
+    try pair.begin(holding: .response)
+    replies.append(try pair.send(audit, to: pair.coordinator))
+    try pair.release()
+    #expect(replies.map(text) == ["1 1", "1 1", "2 2"])
+  }
+
+  @Test func onlyLinearizableRequestsForALockedKeyWait() throws {
+    try pair.begin(holding: .finish)
+    let other = QuorumTests.keys(cluster, of: 1, 1)[0]
+    let requests = [
+      pair.scan, cluster.put(pair.b, "7"), cluster.get(pair.b, .stale),
+      cluster.get(pair.b, .session), cluster.put(other, "8"), cluster.get(other),
+    ]
+    let replies = try requests.map { try pair.send($0) }
+    #expect(replies.map(text) == ["waiting", "waiting", "1", "1", "", "8"])
+    try cluster.run(milliseconds: 2_100)
+    #expect(replies.prefix(2).map(text) == ["retry", "retry"])
+    #expect(cluster.nodes[pair.participant].heldReadBytes == 0)
+    try pair.release()
+    try expect(stored: "2 2")
+  }
+
+  @Test(arguments: [(CPLimits.lockWaiters, 1), (CPLimits.lockWaiterBytes >> 20, 1 << 20)])
+  func theWaitersAreBounded(count: Int, size: Int) throws {
+    try pair.begin(holding: .finish)
+    let value = Bytes([UInt8](repeating: 1, count: size))
+    var writer = ByteWriter()
+    cluster.put(pair.b, value).encode(into: &writer)
+    let put = writer.take()
+    let streams = (0..<count).map { UInt32(10_000 + $0) }
+    try cluster.send(pair.participant, streams.map { (ConnectionID(UInt64(2 + $0 % 8)), $0, put) })
+    #expect(QuorumTests.replies(cluster, streams, at: pair.participant).isEmpty)
+    #expect(try text(pair.send(cluster.put(pair.b, "7"))) == "retry")
+  }
+
+  @Test func theSizeOfACoordinatorsRunsIsBounded() throws {
+    let value = Bytes([UInt8](repeating: 1, count: 1 << 20))
+    let large = Transaction(then: [.get(pair.a), .mutate(pair.b, .put(value: value), .standard)])
+    for _ in 1..<CPLimits.runBytes >> 20 {
+      #expect(try text(pair.begin(large, holding: .prepare)) == "waiting")
+    }
+    #expect(try text(pair.begin(large, holding: .prepare)) == "retry")
+  }
+
+  private func backup(_ action: BackupRequest.Action) throws -> () -> Reply? {
+    try pair.send(Request(.backup(BackupRequest(attempt: 1, action))), to: pair.coordinator)
+  }
+
+  @Test(arguments: [false, true]) func aBackupDelaysCommitsBriefly(isAbandoned: Bool) throws {
+    _ = try backup(.release(GroupID(1)))
+    try pair.begin()
+    try cluster.run(milliseconds: 1_000)
+    try expect(stored: "1* 1*")
+    if !isAbandoned { _ = try backup(.hold(GroupID(1))) }
+    _ = try backup(.release(GroupID(1)))
+    try cluster.run(milliseconds: isAbandoned ? 600 : 20)
+    try expect(stored: "2 2")
+  }
+
+  @Test func theWaitingStepsOfBackupsAreBounded() throws {
+    try pair.begin(holding: .finish)
+    let replies = try (0...CPLimits.waitingBackupSteps).map { _ in try backup(.hold(GroupID(1))) }
+    #expect(replies.suffix(2).map(text) == ["waiting", "retry"])
+    try cluster.run(milliseconds: 2_100)
+    #expect(Set(replies.map(text)) == ["retry"])
+  }
+
+  @Test func aFullDiskRefusesOnlyPartsThatAddData() throws {
+    try cluster.fill([0, 1, 2], to: .full)
+    for (written, read) in [(pair.a, pair.b), (pair.b, pair.a)] {
+      let put = Transaction(then: [.get(read), .mutate(written, .put(value: "7"), .standard)])
+      #expect(try pair.begin(put)()?.diskFullReason != nil)
+    }
+    try pair.begin(Transaction(then: [.deleteRange(KeyRange(prefix: "k"))]))
+    try expect(stored: "absent absent")
+  }
+
+  @Test(arguments: [TwoPhaseCluster.Kind.prepare, .response, .finish])
+  func aRunEndsIfItsKeyspaceIsDropped(before kind: TwoPhaseCluster.Kind) throws {
+    let creation = cluster.mutation(.meta(.createKeyspace(name: "brief", mode: .cp)))
+    _ = try cluster.askLeader(creation, of: .meta)
+    try cluster.run(milliseconds: 200)
+    let transaction = Transaction(keyspace: KeyspaceID(2), then: pair.addition.then)
+    let reply = try pair.begin(transaction, holding: kind)
+    _ = try cluster.askLeader(cluster.mutation(.meta(.dropKeyspace(name: "brief"))), of: .meta)
+    try cluster.run(milliseconds: 1_500)
+    try pair.release()
+    let result = try #require(reply()?.commandResult)
+    #expect((result == .keyspaceDropped) == (kind == .prepare))
+    try expect(stored: "1 1")
+  }
+}
