@@ -58,7 +58,7 @@ extension Client {
   }
 
   /// Creates a cp keyspace whose keys are all in one partition. Its writes have a single order, and
-  /// a transaction can use any of its keys. One Raft group limits its size and throughput.
+  /// each transaction takes one log entry. One Raft group limits its size and throughput.
   ///
   /// - Parameters:
   ///   - name: The name of the keyspace: 1 to 64 ASCII letters, digits, `-`, `_` or `.`.

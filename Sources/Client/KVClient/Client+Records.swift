@@ -146,7 +146,7 @@ extension Client {
   /// `session` in an ap keyspace, it sends one request per key.
   ///
   /// In a cp keyspace, each request reads from one snapshot. There is no snapshot across requests
-  /// or partitions.
+  /// or partitions. `atomicGet` reads one.
   ///
   /// - Parameters:
   ///   - keys: Up to 16,384 keys.

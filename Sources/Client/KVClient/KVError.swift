@@ -29,7 +29,8 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
     /// or would leave its bounds, or an append would make the value too long.
     case outOfRange
     /// A saga blocks the write, a request about a saga was refused, or the cluster's first ap
-    /// keyspace was requested during a membership change.
+    /// keyspace was requested during a membership change. Also, `readModifyWrite` had only
+    /// conflicts.
     case aborted
     /// The cluster cannot serve the call now, for example because no node or quorum is reachable.
     case unavailable

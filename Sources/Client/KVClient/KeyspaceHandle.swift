@@ -117,6 +117,27 @@ public struct KeyspaceHandle: Sendable {
       if: comparisons, then: then, else: otherwise, consistency: consistency, options: options)
   }
 
+  /// Reads several keys from one snapshot. For cp keyspaces only.
+  public func atomicGet(_ keys: [some KeyConvertible]) async throws(KVError) -> [Value?] {
+    try await client.atomicGet(keys, options: options)
+  }
+
+  /// Reads a range of keys from one snapshot. For cp keyspaces only.
+  public func atomicScan(
+    _ range: ScanRange, limit: Int? = nil, descending: Bool = false, keysOnly: Bool = false
+  ) async throws(KVError) -> [Entry] {
+    try await client.atomicScan(
+      range, limit: limit, descending: descending, keysOnly: keysOnly, options: options)
+  }
+
+  /// Repeats `body` until its reads and writes commit without a conflict. For cp keyspaces only.
+  @discardableResult
+  public func readModifyWrite<Output>(
+    _ body: (inout KVTransaction.Draft) async throws -> Output
+  ) async throws -> Output {
+    try await client.readModifyWrite(options: options, body)
+  }
+
   /// Returns when a record expires, or `nil` if the key does not exist.
   public func timeToLive(
     of key: some KeyConvertible, consistency: Consistency? = nil

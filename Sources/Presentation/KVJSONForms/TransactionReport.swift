@@ -26,6 +26,9 @@ package struct TransactionReport {
   package let result: TransactionResult
   package let steps: [Step]
 
+  /// `nil` across partitions, which have no common version.
+  package var version: LogIndex? { result.indexes.isEmpty ? result.version : nil }
+
   package init(_ transaction: Transaction, _ result: TransactionResult) {
     self.result = result
     let branch = result.succeeded ? transaction.then : transaction.otherwise
@@ -38,7 +41,7 @@ package struct TransactionReport {
   package func members(_ form: JSONForm) -> [JSON.Member] {
     [
       .init("succeeded", .bool(result.succeeded)),
-      .init("version", .unsigned(result.version.rawValue)),
+      .init("version", Self.json(version)),
       .init("results", result.results == nil ? .null : .array(steps.map { json($0, form) })),
     ]
   }
@@ -59,8 +62,15 @@ package struct TransactionReport {
     case .mutated, .count, .lease:
       members += form.members(step.name == "delete_range" ? "from" : "key", step.key)
       if let number = step.number { members.append(number) }
+      if case .mutated = step.result {
+        members.append(.init("version", Self.json(step.result.writtenVersion)))
+      }
     }
     return .object(members)
+  }
+
+  private static func json(_ version: LogIndex?) -> JSON {
+    version.map { .unsigned($0.rawValue) } ?? .null
   }
 
   private static func heading(_ operation: TransactionOperation) -> (name: String, key: Bytes) {

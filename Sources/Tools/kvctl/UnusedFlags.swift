@@ -38,6 +38,9 @@ enum UnusedFlags {
       let flags = Kvctl.commonFlags.map(\.name).filter { $0 != "output" && $0 != "config" }
       ignored.add(flags: flags, "'kvctl \(name)' contacts no node")
     }
+    if name == "scan", settings.isOn("atomic") {
+      ignored.add(flags: ["page-size"], "--atomic reads a single page")
+    }
     switch name {
     case "del" where settings.isOn("prefix"):
       ignored.add(flags: ["meta"], "--prefix prints only a count")

@@ -97,8 +97,7 @@ extension FakeCluster {
       ),
       (Transaction(then: [big, big]), "transaction too large"),
       (Transaction(then: [grant, grant]), "only one"),
-      (Transaction(then: (0..<20).map { .get(Bytes("k\($0)")) }), "same hash tag"),
-      (Transaction(then: [.deleteRange(KeyRange(prefix: "k"))]), "--pinned"),
+      (Transaction(then: [grant, .deleteRange(KeyRange(prefix: "k"))]), "uses a lease"),
     ]
     for (transaction, text) in cases {
       let failure = cluster.rejection(.transaction(transaction))
@@ -106,6 +105,38 @@ extension FakeCluster {
         failure?.code == .invalidArgument && failure?.message.contains(text) == true, "\(text)")
     }
     #expect(cluster.sentRequests.isEmpty)
+  }
+
+  private static let spread = Transaction(then: (0..<20).map { .get(Bytes("k\($0)")) })
+
+  @Test func severalPartitionsNeedClusterVersionFour() {
+    cluster.view.map.version = .third
+    let failure = cluster.rejection(.transaction(Self.spread))
+    #expect(failure?.message.contains("across partitions needs cluster version 4") == true)
+    #expect(failure?.code == .unimplemented && cluster.sentRequests.isEmpty)
+  }
+
+  @Test func aStaleReadAcrossPartitionsStaysWithTheLeader() {
+    cluster.view.map.version = .fourth
+    cluster.answerAll { [unowned cluster] _ in cluster.applied(Self.result([])) }
+    for _ in 0..<6 { _ = cluster.run(.transaction(Self.spread), CallOptions(consistency: .stale)) }
+    #expect(cluster.sentRequests.count == 6 && Set(cluster.sentRequests.map(\.node)).count == 1)
+  }
+
+  @Test func aLockWaitSendsNoSecondCopyAndExplainsTheTimeout() throws {
+    cluster.answerAll { [unowned cluster] _ in
+      let nodes = cluster.sentRequests.map(\.node)
+      return nodes.last == nodes.first ? .silence : .reply(FakeCluster.failure(.notLeader))
+    }
+    let id = cluster.call(.transaction(Transaction(then: [Self.put])), CallOptions())
+    cluster.advance(milliseconds: 2000)
+    try #require(cluster.held.count == 1)
+    let busy = Failure(.resourceExhausted, .overloaded, notStarted: true, "locked")
+    cluster.deliver(.failed(busy), cluster.held[0].send)
+    cluster.drain()
+    cluster.advance(milliseconds: 3100)
+    guard case .unknown(let failure)? = cluster.completions[id] else { return #expect(Bool(false)) }
+    #expect(cluster.held.count == 2 && failure.message.contains("refused: locked"))
   }
 
   @Test func anAPKeyspaceHasNoTransactions() {

@@ -10,21 +10,28 @@ import Testing
   private func withHandle(
     returning result: CommandResult, _ body: (KeyspaceHandle) async throws -> Void
   ) async throws {
+    try await withHandle({ _ in result }, body)
+  }
+
+  private func withHandle(
+    _ result: @escaping @Sendable (Transaction) -> CommandResult,
+    _ body: (KeyspaceHandle) async throws -> Void
+  ) async throws {
     let server = try await LoopbackServer.start()
     defer { server.stop() }
     server.shared.withLock {
       $0.clusterVersion = .second
-      $0.transaction = { _ in result }
+      $0.transaction = result
     }
     let client = try Client(endpoints: [server.endpoint])
     try await body(client.keyspace("default"))
     await client.close()
   }
 
-  private func result(_ results: [OperationResult]?) -> CommandResult {
+  private func result(_ results: [OperationResult]?, succeeded: Bool = true) -> CommandResult {
     .transaction(
       TransactionResult(
-        version: LogIndex(9), succeeded: true, elapsedMilliseconds: 400, results: results))
+        version: LogIndex(9), succeeded: succeeded, elapsedMilliseconds: 400, results: results))
   }
 
   @Test func resultsAreTyped() async throws {
@@ -38,6 +45,77 @@ import Testing
       #expect(response.results?.map(\.value?.text) == ["v", nil])
       #expect(response.results?.map(\.sum) == [nil, 5])
       #expect(try await handle.timeToLive(of: "a") == .remaining(.milliseconds(600)))
+    }
+  }
+
+  @Test func aSessionCoversEveryPartition() async throws {
+    var whole = TransactionResult(
+      version: .zero, succeeded: true, elapsedMilliseconds: 0,
+      results: [.mutated(.written(version: LogIndex(4))), .mutated(.written(version: .zero))])
+    whole.indexes = [PartitionMark(PartitionID(7), at: LogIndex(44))]
+    try await withHandle(returning: .transaction(whole)) { handle in
+      let response = try await handle.transaction(then: [.put("a", "1"), .put("b", "2")])
+      var expected = SessionToken(Receipt(group: 8, index: 44))
+      expected.add(Receipt(group: response.receipt.group, index: response.receipt.index))
+      #expect(SessionToken(response.receipt) == expected)
+      #expect(response.results?.map(\.version) == [4, nil])
+    }
+  }
+
+  @Test func anAtomicReadIsNeverCutShortSilently() async throws {
+    let record = Record(version: LogIndex(3), value: "v")
+    let page = OperationResult.page([ScannedRecord(key: "a", record: record)], more: true)
+    try await withHandle(returning: result([page])) { handle in
+      let first = try await handle.atomicScan(.all, limit: 1)
+      let error = await #expect(throws: KVError.self) { try await handle.atomicScan(.all) }
+      #expect(first.map(\.keyText) == ["a"] && error?.isAtFixedLimit == true)
+    }
+    try await withHandle(returning: result([.record(nil), .record(record)])) { handle in
+      let values = try await handle.atomicGet(["a", "b"])
+      #expect(values.map { $0?.text } == [nil, "v"])
+      await #expect(throws: KVError.self) { try await handle.atomicGet(["a", "b", "c"]) }
+    }
+  }
+
+  private struct Refusal: Error {}
+
+  /// The first attempt has a conflict. Only the expected transaction gets a valid response.
+  @Test(arguments: [true, false], [true, false])
+  func everyAttemptIsValidated(writes: Bool, fails: Bool) async throws {
+    let isCurrent = Locked(false)
+    let expected = KVTransaction(if: [.absent("a")], then: writes && !fails ? [.put("a", "1")] : [])
+    try await withHandle { transaction in
+      transaction == expected.core ? result([], succeeded: isCurrent.withLock { $0 }) : .done
+    } _: { handle in
+      var attempts = 0
+      do {
+        let last = try await handle.readModifyWrite { draft in
+          attempts += 1
+          isCurrent.withLock { [attempts] in $0 = attempts > 1 }
+          _ = try await draft.get("a")
+          if writes { draft.put("a", "1") }
+          if fails { throw Refusal() }
+          return try await draft.get("a")?.text
+        }
+        #expect(!fails && last == (writes ? "1" : nil))
+      } catch is Refusal {}
+      #expect(attempts == 2)
+    }
+  }
+
+  @Test(arguments: [true, false]) func onlyAConflictIsRepeated(isConflict: Bool) async throws {
+    try await withHandle(returning: isConflict ? result([], succeeded: false) : .done) { handle in
+      var handle = handle
+      handle.options.timeout = .seconds(2)
+      var attempts = 0
+      let error = await #expect(throws: KVError.self) {
+        try await handle.readModifyWrite { draft in
+          attempts += 1
+          draft.delete("a")
+        }
+      }
+      #expect(isConflict ? error?.kind == .aborted : error?.outcome == .unknown)
+      #expect((attempts > 1) == isConflict)
     }
   }
 

@@ -26,6 +26,16 @@ package enum OperationResult: Hashable, Sendable {
   /// For the operations on leases. `nil` if the lease had ended before.
   case lease(LeaseState?)
 
+  /// The version of a mutation, if it is known.
+  package var writtenVersion: LogIndex? {
+    switch self {
+    case .mutated(.written(let version)), .mutated(.deleted(_, let version)),
+      .mutated(.added(_, let version)), .mutated(.appended(_, let version)):
+      version == .zero ? nil : version
+    default: nil
+    }
+  }
+
   /// Changes each returned record. The key is `nil` for that of a `get`.
   package mutating func updateRecords(_ update: (_ key: Bytes?, inout Record) -> Void) {
     if case .record(var record?) = self {

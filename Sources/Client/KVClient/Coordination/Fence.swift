@@ -52,7 +52,8 @@ extension Client {
   }
 
   /// Runs a transaction and raises the guard of `key`, unless that guard has seen a higher token.
-  /// The key must be in the transaction's partition. The guard takes two operations of each branch.
+  /// All holders must name the same key, which can be in any partition. The guard takes two
+  /// operations of each branch.
   @discardableResult
   public func transaction(
     _ transaction: KVTransaction, fence: Fence, for key: some KeyConvertible,

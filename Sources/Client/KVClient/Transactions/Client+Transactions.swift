@@ -10,16 +10,17 @@ extension Client {
   /// Runs a transaction. For cp keyspaces only.
   ///
   /// - Parameters:
-  ///   - transaction: The comparisons and operations, whose keys must be in one partition.
+  ///   - transaction: The comparisons and operations, on any keys of the keyspace.
   ///   - consistency: The consistency level, or `nil` for the keyspace's default. `session` and
-  ///     `stale` require that neither branch writes.
+  ///     `stale` require that neither branch writes. Across partitions, every level is
+  ///     linearizable.
   ///   - options: The keyspace, timeout and other options.
   /// - Returns: Which branch ran, and its results. A comparison that does not hold is not an error.
   /// - Throws: `KVError`: `conditionFailed` or `outOfRange` if a write fails, `aborted` if a saga
   ///   has locked a key, `resourceExhausted` if the transaction reads or writes too much,
-  ///   `invalidArgument` if the keys are in several partitions or the keyspace is an ap keyspace,
-  ///   `unimplemented` below cluster version 2, or a common error (see `Client`). If the outcome
-  ///   is `unknown`, the whole transaction may have taken effect.
+  ///   `invalidArgument` in an ap keyspace, for too many partitions, or for a lease across
+  ///   partitions, `unimplemented` below cluster version 2 (4 across partitions), or a common
+  ///   error (see `Client`). If the outcome is `unknown`, all of it may have taken effect.
   @discardableResult
   public func transaction(
     _ transaction: KVTransaction, consistency: Consistency? = nil, options: Options = Options()

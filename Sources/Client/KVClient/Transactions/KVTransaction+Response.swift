@@ -7,7 +7,8 @@ extension KVTransaction {
     /// Whether all comparisons held, so that the `then` operations ran.
     public var succeeded: Bool
     /// The version of every record that the transaction wrote. For a read-only transaction, the
-    /// version of the state that it read.
+    /// version of the state that it read. It is 0 across partitions, which have no common
+    /// version. Use `OperationResult.version` there.
     public var version: UInt64
     /// One result for each operation of the branch that ran, or `nil` if the results are no longer
     /// available. That happens only if the first response was lost and the results were too large
@@ -43,11 +44,15 @@ extension KVTransaction {
     public var sum: Int64?
     /// For `append`, the new length of the value, in bytes.
     public var length: Int?
+    /// For `put`, `delete`, `add` and `append`, the version of the write. Across partitions, it is
+    /// `nil` if a lost message or a change of leader has hidden it. The write still took effect.
+    public var version: UInt64?
 
     /// Creates an empty result, for example in a test double.
     public init() {}
 
     init(_ result: KVCommand.OperationResult, elapsedMilliseconds: UInt64) {
+      version = result.writtenVersion?.rawValue
       switch result {
       case .record(let record):
         value = record.map { Value($0) }

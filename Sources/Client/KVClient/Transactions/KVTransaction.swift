@@ -11,7 +11,7 @@ package import KVCommand
 ///       else: [.get("{bank}/al")])
 ///     let response = try await client.transaction(transfer)
 ///
-/// All keys must be in one partition. Give them the same hash tag, or use a pinned keyspace. Each
+/// The keys can be in any partitions, but a transaction is cheaper if they share a hash tag. Each
 /// operation sees the writes of the operations before it. The arguments are validated when the
 /// transaction is run.
 public struct KVTransaction: Hashable, Sendable {
@@ -141,7 +141,7 @@ public struct KVTransaction: Hashable, Sendable {
     public static func get(_ key: some KeyConvertible) -> Self { Self(.get(Bytes(key.keyBytes))) }
 
     /// Reads up to `limit` records of a range in key order. The result has `entries` and `hasMore`.
-    /// Unless the keyspace is pinned, both bounds must start with the same hash tag.
+    /// It uses every partition, unless the keyspace is pinned or both bounds share a hash tag.
     public static func range(
       _ range: ScanRange, limit: Int = 256, descending: Bool = false, keysOnly: Bool = false
     ) -> Self {

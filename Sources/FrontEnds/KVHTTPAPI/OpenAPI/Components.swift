@@ -33,7 +33,12 @@ enum Components {
         "length": integer.described("The length after an append."),
         "held": .boolean.described("It is true if a node holds the write for its replicas."),
       ], binary: ["key"]),
-    "Page": .object(["records": recordList, "next": next], optional: ["revision": integer]),
+    "Page": .object(
+      ["records": recordList, "next": next],
+      optional: [
+        "revision": integer,
+        "more": .boolean.described("With atomic, whether the range has records beyond the limit."),
+      ]),
     "Deleted": .object(
       [
         "deleted": integer.described("The number of keys that this request has deleted."),
@@ -87,7 +92,8 @@ enum Components {
     ).described("It has exactly one of value, number, version and exists."),
     "Operation": .object([:], optional: operationFields).withOneField,
     "TransactionResult": .object([
-      "succeeded": .boolean, "version": integer,
+      "succeeded": .boolean,
+      "version": .either([integer, .null]).described("It is null across partitions."),
       "results": .either([.array(.named("OperationResult")), .null])
         .described("It is null if the transaction took effect, but its results were lost."),
     ]),
@@ -95,7 +101,9 @@ enum Components {
       ["op": .choice(operationFields.map(\.key))],
       optional: [
         "key": .string, "from": .string, "value": .either([.string, integer, .null]),
-        "version": integer, "expires_at_ms": integer, "leased": .boolean, "count": integer,
+        "version": .either([integer, .null]).described(
+          "It is null if the version of a write was lost."),
+        "expires_at_ms": integer, "leased": .boolean, "count": integer,
         "length": integer, "records": recordList, "more": .boolean,
       ], binary: ["key", "from", "value"]),
   ]

@@ -14,10 +14,13 @@ enum ListRoutes {
 
   private static let descending = Parameter("descending", .boolean, "Reverses the key order.")
   private static let keysOnly = Parameter("keys_only", .boolean, "Omits the values.")
+  private static let atomic = Parameter(
+    "atomic", .boolean,
+    "Reads one snapshot of a cp keyspace: up to 128 keys, or a range of up to 1,024 records.")
 
   private static let scan = Route(
     "GET", "/v1/kv/{keyspace}", name: "scan", "Read one page of a key range",
-    [.keyspace, .prefix, .from, .to, .limit, .pageToken, descending, keysOnly, .revision]
+    [.keyspace, .prefix, .from, .to, .limit, .pageToken, descending, keysOnly, .revision, atomic]
       + Parameter.reads,
     replies: [.init(summary: "The records in key order.", schema: .named("Page"))],
     isScan: true
@@ -25,6 +28,7 @@ enum ListRoutes {
     var query = try call.page(of: try call.range())
     query.descending = try call.arguments.flag(descending)
     query.keysOnly = try call.arguments.flag(keysOnly)
+    if try call.arguments.flag(atomic) { return try await scanAtomically(query, call) }
     if let revision = try call.revision() {
       let page = try await HistoryRoutes.scan(call, query, at: revision)
       return try await HTTPResponse(records: page, for: call)
@@ -47,15 +51,34 @@ enum ListRoutes {
       records: .object(["records": .array(records), "next": next]), for: call)
   }
 
+  private static func scanAtomically(_ query: ScanQuery, _ call: Call) async throws -> HTTPResponse
+  {
+    guard try call.revision() == nil else {
+      throw Problem.invalid("atomic cannot be used with revision")
+    }
+    let limit = call.arguments.bytes(.limit) == nil ? nil : query.limit
+    let found = try await call.client.readAtomically(query, limit: limit, try call.callOptions())
+    let records = found.records.map {
+      JSON.object(Call.form.members($0.key, $0.record, keysOnly: query.keysOnly))
+    }
+    let page = JSON.object(["records": .array(records), "next": .null, "more": .bool(found.more)])
+    return try await HTTPResponse(records: page, for: call)
+  }
+
   private static let batchGet = Route(
     "POST", "/v1/batch-get/{keyspace}", name: "batchGet", "Read several keys",
-    [.keyspace] + Parameter.reads, body: .json(.named("BatchKeys"), limit: APILimits.jsonBytes),
+    [.keyspace, atomic] + Parameter.reads,
+    body: .json(.named("BatchKeys"), limit: APILimits.jsonBytes),
     replies: [.init(summary: "The records in the order of the keys.", schema: .named("Batch"))],
     isScan: true
   ) { call in
     let keys = try keys(call.body)
     let options = try call.callOptions()
     var records: [JSON] = []
+    if try call.arguments.flag(atomic) {
+      let found = try await call.client.readAtomically(keys, options).records
+      records = zip(keys, found).map { json($0, $1) }
+    }
     var bytes = 0
     while records.count < keys.count, bytes < APILimits.batchBytes {
       let step = Array(keys[records.count...].prefix(APILimits.batchStepKeys))

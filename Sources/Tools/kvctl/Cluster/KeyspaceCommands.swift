@@ -30,7 +30,7 @@ enum KeyspaceCommands {
       Flag(
         "pinned", isSetting: false,
         "keep all keys of a cp keyspace in one partition, so that its writes have one order and a"
-          + " transaction can use any of its keys"),
+          + " transaction takes one log entry"),
       Flag(
         "history", isSetting: false,
         "number the changes with revisions and keep replaced values, for reads and watches at a"

@@ -14,6 +14,7 @@ enum ReadCommands {
     examples: [
       ("kvctl get greeting", "print one value"),
       ("kvctl get a b c", "print keys and values"),
+      ("kvctl get a b c --atomic", "read them from one snapshot"),
       ("kvctl get picture --raw > cat.png", "write the value's exact bytes"),
       ("kvctl get greeting --consistency stale", "read from any replica; the value may be old"),
       ("kvctl get greeting --meta -o json", "include the version, node and term"),
@@ -23,6 +24,7 @@ enum ReadCommands {
     positionals: [Positional("KEY", repeats: true, "keys to read")],
     flags: [
       Kvctl.keyspaceFlag, HistoryCommands.revisionFlag,
+      Flag("atomic", isSetting: false, "read up to 128 keys of a cp keyspace from one snapshot"),
       Flag(
         "raw", isSetting: false,
         "write the exact bytes of one value, without a newline or escaping. Overrides --output."
@@ -45,9 +47,14 @@ enum ReadCommands {
   ) { context in
     var keys: [Bytes] = []
     for typed in context.settings.positionals { keys.append(try context.bytes(typed, "the key")) }
+    if context.settings.isOn("atomic"),
+      let flag = ["replicas", "context", "pending"].first(where: context.settings.isOn)
+    {
+      throw UsageError("--\(flag) cannot be used together with --atomic")
+    }
     if context.settings.isOn("replicas") { return try await ReplicaRecords.show(keys, context) }
     if context.isRaw, keys.count > 1 { throw UsageError("--raw requires a single key") }
-    if let revision = try context.revision(excluding: ["context", "pending"]) {
+    if let revision = try context.revision(excluding: ["context", "pending", "atomic"]) {
       return try await getAtRevision(keys, revision, context)
     }
     guard keys.count == 1 else {
@@ -63,7 +70,7 @@ enum ReadCommands {
       let record = found.records[0]
       context.printReceipt(receipt, version: record?.logVersion)
       record?.printExpiry(context)
-      return show(record, key, context.members(receipt), context)
+      return show(record, key, context.showsMeta ? context.members(receipt) : [], context)
     }
     let outcome = await context.client.perform(.get(key: key), options)
     switch outcome {
@@ -105,10 +112,22 @@ enum ReadCommands {
     }
   }
 
-  /// Returns `nil` unless `--meta` is set and the records are in a cp keyspace and can expire.
+  /// Reads with transactions. Returns `nil` unless `--atomic` is set, or `--meta` is set and the
+  /// records are in a cp keyspace and can expire.
   private static func readWithLifetimes(
     _ keys: [Bytes], _ options: CallOptions, _ context: Context
   ) async throws -> LifetimeReader.Found? {
+    if context.settings.isOn("atomic") {
+      let (records, outcome) = try await context.client.readAtomically(keys, options)
+      guard case .applied(.transaction(let result), let receipt) = outcome else {
+        throw KVError(outcome)
+      }
+      try context.remember(receipt, result.indexes)
+      let shown = zip(keys, records).map { key, record in
+        record.map { ShownRecord(key, $0, elapsedMilliseconds: result.elapsedMilliseconds) }
+      }
+      return LifetimeReader.Found(records: shown, receipts: [receipt])
+    }
     guard context.showsMeta, let reader = try await LifetimeReader(context.client, options) else {
       return nil
     }

@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVClient
 internal import KVClientCore
+internal import KVCommand
 internal import KVCommandLine
 
 /// The `kvctl scan` command.
@@ -12,6 +13,7 @@ enum ScanCommandLine {
       ("kvctl scan --from a --to n --limit 10", "print the first ten records of a range"),
       ("kvctl scan --desc --keys-only", "print all keys in descending order"),
       ("kvctl scan user/ --count", "count keys that start with user/"),
+      ("kvctl scan account/ --atomic", "read all accounts from one snapshot"),
     ],
     positionals: [Positional("PREFIX", optional: true, "scan only keys that start with PREFIX")],
     flags: [
@@ -25,17 +27,21 @@ enum ScanCommandLine {
       Flag("desc", isSetting: false, "scan in descending key order"),
       Flag("keys-only", isSetting: false, "print keys without values"), Kvctl.keyspaceFlag,
       HistoryCommands.revisionFlag,
+      Flag(
+        "atomic", isSetting: false,
+        "read up to 1024 records of a cp keyspace from one snapshot. A larger range needs --limit"),
     ] + Kvctl.readFlags + [Kvctl.pendingFlag, Kvctl.hexFlag],
     notes: [
-      "Without --revision, a scan is not a snapshot, because each page is read at a different time."
-        + " In an ap keyspace, each sibling is printed as a separate record."
+      "Without --atomic or --revision, a scan is not a snapshot, because each page is read at a"
+        + " different time. In an ap keyspace, each sibling is printed as a separate record."
     ]
   ) { context in
-    let revision = try context.revision(excluding: ["pending"])
+    let revision = try context.revision(excluding: ["pending", "atomic"])
     if context.settings.isOn("count") { return try await count(at: revision, context) }
     var query = try query(context)
     let options = try context.options()
-    let limit = try context.settings.integer("limit", in: 1...Int.max) ?? Int.max
+    let givenLimit = try context.settings.integer("limit", in: 1...Int.max)
+    let limit = givenLimit ?? Int.max
     let pageSize = query.limit
     var printed = 0
     var rows: [ShownRecord] = []
@@ -46,6 +52,10 @@ enum ScanCommandLine {
         let page = try await HistoryCalls(context.client, options).page(query, at: revision)
         records = page.records.map { ShownRecord($0) }
         query.token = page.next
+      } else if context.settings.isOn("atomic") {
+        let found = try await context.client.readAtomically(query, limit: givenLimit, options)
+        if found.more { Console.err("more records remain beyond --limit") }
+        records = found.records.map { ShownRecord($0.key, $0.record) }
       } else {
         let outcome = await context.client.perform(.scan(query), options)
         guard let page = ShownRecord.page(outcome) else { throw KVError(outcome) }
@@ -83,6 +93,10 @@ enum ScanCommandLine {
     if let revision {
       let calls = HistoryCalls(context.client, try context.options())
       count = try await calls.page(query, at: revision, counts: true).count
+    } else if context.settings.isOn("atomic") {
+      query.keysOnly = true
+      let found = try await context.client.readAtomically(query, limit: nil, try context.options())
+      count = Int64(found.records.count)
     } else {
       var pages = KeyPages(query, try context.options(), context.client)
       while let keys = try await pages.next() { count += Int64(keys.count) }

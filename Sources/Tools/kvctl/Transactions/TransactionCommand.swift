@@ -25,8 +25,8 @@ enum TransactionCommand {
         + " comparison is {\"key\": K, \"op\": \">=\", \"number\": 30}, or has \"value\","
         + " \"version\" or \"exists\" instead of \"number\". An operation is {\"put\": {\"key\": K,"
         + " \"value\": V}}, or get, range, delete, delete_range, add, append, expire or persist.",
-      "The keys must be in one partition of a cp keyspace. Give them the same hash tag, as in"
-        + " {user1}/a and {user1}/b, or use a keyspace created with --pinned.",
+      "A transaction can use any keys of a cp keyspace. It is cheaper if they are in one"
+        + " partition, as {user1}/a and {user1}/b are. One that uses a lease requires that.",
       "If a comparison does not hold, the else operations run, their results are printed, and the"
         + " exit code is 4. If an operation fails, nothing is changed or printed, and the exit code"
         + " is also 4. Only a transaction without writes can use the levels session and stale.",
@@ -39,14 +39,18 @@ enum TransactionCommand {
     guard case .applied(.transaction(let result), let receipt) = outcome else {
       throw KVError(outcome)
     }
-    context.printReceipt(receipt, version: result.version)
     let report = TransactionReport(transaction, result)
+    context.printReceipt(receipt, version: report.version)
     if context.form == .json {
       let members =
         report.members(context.jsonForm) + (context.showsMeta ? context.members(receipt) : [])
       Console.out(JSON.object(members).line + "\n")
     } else {
       Console.out(report.text(context))
+      for step in report.steps where context.showsMeta && report.version == nil {
+        guard let version = step.result.writtenVersion else { continue }
+        Console.err("key '\(context.cell(step.key))', version \(version)")
+      }
     }
     if result.results == nil {
       Console.err(
