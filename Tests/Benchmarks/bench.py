@@ -6,6 +6,7 @@
   deploy/bench --metrics                       count the instructions that metrics add to a put
   deploy/bench --tls                           compare TLS and authentication with plaintext
   deploy/bench --coordination                  compare transactions, watches and locks with etcd
+  deploy/bench --cross                         compare a transaction on two partitions with a put
   deploy/bench --front-ends                    measure the Redis and HTTP front ends
   deploy/bench --report [SECTION,...]          measure and rewrite the tables of docs/benchmarks.md
 
@@ -56,6 +57,7 @@ from Benchmarks.pairs import print_table, time_loads
 from Benchmarks.report import write_report
 from Benchmarks.sections import FORMER_NAMES, SECTIONS
 from Benchmarks.store import Store
+from Benchmarks.transaction_cost import print_transaction_cost
 from System.builds import build, build_commit
 from System.processes import ROOT, Failure, note, shell
 
@@ -103,6 +105,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--seconds", type=duration, metavar="N", help="measured time of each load; default: 5")
     loads = parser.add_mutually_exclusive_group().add_argument
     loads("--coordination", action="store_true", help=f"run the loads {COORDINATION_LOADS}")
+    loads("--cross", action="store_true", help="measure the CPU time of two-phase commit")
     loads("--front-ends", action="store_true", help="measure the Redis and HTTP front ends")
     loads(
         "--report",
@@ -130,6 +133,11 @@ def parse_arguments() -> argparse.Namespace:
     if options.metrics:
         if any(value for name, value in vars(options).items() if name not in ("metrics", "bin")):
             parser.error("--metrics cannot be used with any option but --bin")
+        return options
+    if options.cross:
+        for name, value in vars(options).items():
+            if value and name not in ("cross", "bin", "rounds", "seconds", "allow_failures"):
+                parser.error(f"--cross cannot be used with --{name.replace('_', '-')}")
         return options
     if options.front_ends or options.report:
         mode, own = ("report", "etcdload") if options.report else ("front-ends", "front_ends")
@@ -181,6 +189,11 @@ def main() -> None:
         return
     if options.report:
         report_failures(write_report(options), options)
+        return
+    if options.cross:
+        store = given or Store("kvstore", build(ROOT, "the working tree"))
+        failed = print_transaction_cost(store, options.rounds or 5, options.seconds or 5)
+        report_failures(failed, options)
         return
     if options.front_ends:
         report_failures(compare_front_ends(options, given), options)

@@ -58,7 +58,7 @@ def test_a_key_runs_once_per_user(cluster, users, path, body):
 
 def test_another_request_is_refused_in_every_partition(cluster, users):
     ann = cluster.http(1, users["ann"])
-    spread = {"then": [{"delete": {"key": f"k{number}"}} for number in range(16)]}
+    spread = {"then": [{"put": {"key": f"k{n}", "value": "", "lease": "1@k0"}} for n in range(16)]}
     assert "one partition" in post(ann, "txn/default", "one", spread).json["detail"]
     assert post(ann, "txn/default", "one", put("first")).status == 200
     assert post(ann, "txn/default", "one", {"then": [{"get": {"key": "first"}}]}).status == 422

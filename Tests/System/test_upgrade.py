@@ -364,6 +364,7 @@ class Upgrade:
         for node in self.cluster.ids:
             self.restart(node, self.old)
         self.restart(1, self.new)
+        self.check_transaction(before)
         changes_formats = self.status(self.new)["newest_version"] != before
         if changes_formats:
             code = self.cluster.kvctl.attempt("upgrade", "finalize")[0]
@@ -385,6 +386,18 @@ class Upgrade:
             time.sleep(self.hold_seconds)
         status = self.status(self.new)
         assert status["held"] and status["cluster_version"] == version, f"no hold: {status}"
+        self.check_transaction(version)
+
+    def check_transaction(self, version: object) -> None:
+        """A transaction across partitions is refused with the reason below cluster version 4."""
+        file, prefix = self.cluster.folder / "txn.json", f"spread/{next(self.workload.numbers)}/"
+        puts = [{"put": {"key": f"{prefix}{number}", "value": "v"}} for number in range(16)]
+        file.write_text(json.dumps({"then": puts}))
+        is_refused = version in (1, 2, 3)
+        kvctl = self.cluster.kvctl
+        code, _, errors = kvctl.using(timeout="3s" if is_refused else "30s").attempt("txn", file)
+        assert (code != 0) == ("cluster version" in " ".join(errors.split())) == is_refused, errors
+        assert len(kvctl.json("scan", prefix)) == (0 if is_refused else len(puts))
 
     def finalize(self) -> None:
         note("finalizing")
@@ -392,6 +405,7 @@ class Upgrade:
         status = self.status(self.new)
         is_raised = status["cluster_version"] == status["newest_version"] and not status["held"]
         assert is_raised, f"finalize did not raise the cluster version: {status}"
+        self.check_transaction(status["cluster_version"])
         self.workload.advance()
 
     @contextmanager

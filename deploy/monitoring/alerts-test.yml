@@ -314,6 +314,16 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'kv_transaction_age_seconds{awaited_partition="3"}'
+        values: 2x9 60+60x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVTransactionBlocked",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
       - series: 'kv_sagas_stuck'
         values: 0x9 1x100
     promql_expr_test:

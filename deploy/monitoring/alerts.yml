@@ -227,6 +227,14 @@ groups:
           summary: "An ap replica on {{ $labels.instance }} needs an operator."
           runbook: docs/operating/monitoring.md#kvapreplicaalarm
 
+      - alert: KVTransactionBlocked
+        expr: kv_transaction_age_seconds > 10
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A prepared transaction waits for partition {{ $labels.awaited_partition }}."
+          runbook: docs/operating/monitoring.md#kvtransactionblocked
+
       - alert: KVSagasStuck
         expr: kv_sagas_stuck > 0
         for: 1m

@@ -1,7 +1,9 @@
 package import KVBase
+internal import KVCommand
 internal import KVRaft
 internal import KVSaga
 internal import KVState
+package import KVWire
 
 /// Figures about the groups that a node leads, for its metrics.
 package struct CPStatistics: Sendable {
@@ -15,6 +17,15 @@ package struct CPStatistics: Sendable {
   package private(set) var stuckSagas = 0
   /// The committed entries that each node has not acknowledged, summed over the groups.
   package private(set) var followerLag: [(node: NodeID, entries: UInt64)] = []
+  private var oldest: (transaction: WaitingTransaction, since: Instant)?
+
+  package func oldestTransaction(now: Instant) -> WaitingTransaction? {
+    guard var (transaction, since) = oldest else { return nil }
+    // Another worker can have read the clock later.
+    since = min(since, now)
+    transaction.ageMilliseconds = (now - since).milliseconds
+    return transaction
+  }
 
   mutating func countEnded(_ updates: SagaUpdates) {
     for record in updates.records {
@@ -43,6 +54,25 @@ package struct CPStatistics: Sendable {
     for follower in leader.replica.raft.progress {
       addLag(commit - min(commit, follower.match.rawValue), of: follower.replica.node)
     }
+    guard let own = leader.replica.group.partition else { return }
+    if let (run, since) = leader.transactions.driver.runs.first {
+      let step: WaitingTransaction.Step =
+        switch run.phase {
+        case .voting: .vote
+        case .deciding: .decision
+        case .finishing, .ending: .finish
+        }
+      note(WaitingTransaction(run.stored.id, in: own, for: step, of: run.awaited), since: since)
+    }
+    for lock in leader.transactions.queue.locks where lock.proposedAt == nil {
+      guard let run = lock.run, run.coordinator != own else { continue }
+      note(WaitingTransaction(run, in: own, for: .decision, of: run.coordinator), since: lock.since)
+    }
+  }
+
+  private mutating func note(_ transaction: WaitingTransaction, since: Instant) {
+    if let oldest, oldest.since <= since { return }
+    oldest = (transaction, since)
   }
 
   private mutating func addLag(_ entries: UInt64, of node: NodeID) {
@@ -61,6 +91,7 @@ package struct CPStatistics: Sendable {
     outOfBoundsSagas += other.outOfBoundsSagas
     runningSagas += other.runningSagas
     stuckSagas += other.stuckSagas
+    if let (transaction, since) = other.oldest { note(transaction, since: since) }
     for (node, entries) in other.followerLag { addLag(entries, of: node) }
   }
 }

@@ -441,7 +441,9 @@ package struct NodeCore: Sendable {
         bytesPerSecond: UInt64(host.transferBytesPerSecond)
       ))
     report.holder = worker.ap.holderReport
-    report.stuckSagas = UInt32(clamping: (statistics ?? replicas.statistics).stuckSagas)
+    let statistics = statistics ?? replicas.statistics
+    report.stuckSagas = UInt32(clamping: statistics.stuckSagas)
+    report.transaction = statistics.oldestTransaction(now: now.instant)
     return report
   }
 

@@ -51,6 +51,7 @@ enum OlderClients {
       reply = .read(result, receipt)
     case .admin(.status(var report)) where version < .fourth:
       report.holder = nil
+      report.transaction = nil
       if version < .third { report.stuckSagas = 0 }
       for at in report.groups.indices where version == .first { report.groups[at].voters = [] }
       reply = .admin(.status(report))

@@ -7,9 +7,11 @@ internal import KVState
 /// A Raft group's state in a scratch copy, after its whole log was applied.
 struct RecoveredGroup<Store: StateStore> {
   private let store: Store
-  private let key: StateKey
+  let key: StateKey
   let progress: GroupProgress
   let status: GroupStatus
+  /// The last entry of the surviving log. The recovery's own entries follow it.
+  var lastVersion = LogIndex.zero
 
   init(store: Store, key: StateKey, status: GroupStatus) throws(StorageError) {
     self.store = store
@@ -77,10 +79,15 @@ struct RecoveredGroup<Store: StateStore> {
     return isFound
   }
 
+  func transactions() throws(StorageError) -> TwoPhaseTable {
+    try TwoPhaseTable(key, in: store.makeView())
+  }
+
+  func version(at index: LogIndex) -> LogIndex { LogIndex(index.rawValue + progress.versionBase) }
+
   func sagas() throws(StorageError) -> SagaInventory {
     var inventory = SagaInventory()
-    // The version entry at `progress.index` was not in the surviving log.
-    inventory.lastVersion = progress.recordVersion.previous
+    inventory.lastVersion = lastVersion
     for keyspace in [KeyspaceID.sagas, .sagaState] {
       try scan(keyspace) { row throws(StorageError) in
         do throws(WireError) {

@@ -8,9 +8,9 @@ package import KVState
 
 /// Builds a backup from the data directories of a cluster that has lost its majority.
 ///
-/// The initializer applies the most up-to-date log of each Raft group, and repairs the sagas and
-/// the keyspaces. It changes only the survivors' scratch copies. The caller shows `report`, calls
-/// `writeBackup`, and removes the copies once it has released this object.
+/// The initializer applies the most up-to-date log of each Raft group, and repairs transactions,
+/// sagas and keyspaces. It changes only the survivors' scratch copies. The caller shows `report`,
+/// calls `writeBackup`, and removes the copies once it has released this object.
 package final class Recovery<Store: StateStore, Log: LogStore> {
   package typealias Survivor = KVRecovery.Survivor<Store, Log>
   private typealias RecoveredGroup = KVRecovery.RecoveredGroup<Store>
@@ -33,11 +33,28 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
     }
     var groups: [RecoveredGroup?] = []
     var partitions: [RecoveryReport.Partition] = []
+    var traces: [TransactionInventory] = []
     for number in 0..<map.partitions {
       let partition = PartitionID(UInt16(number))
       let cp = try Self.recover(GroupID(partition: partition), from: survivors)
       groups.append(cp?.state)
       partitions.append(.init(cp: cp?.report, ap: Self.apChoice(partition, survivors)))
+      traces.append(try Self.transactions(in: partition, cp, survivors))
+    }
+    let base = groups.compactMap { $0?.progress.versionBase }.max() ?? 0
+    let transactions = TransactionRepair(traces)
+    var finishes: [LogIndex] = []
+    for case (let at, let group?) in groups.enumerated() {
+      var entries = transactions.entries(for: traces[at].partition)
+      guard !entries.isEmpty, let choice = partitions[at].cp?.choice else { continue }
+      // A lost entry may have given one of the next versions to another value of the same key.
+      if !choice.isComplete {
+        entries.insert(.raiseVersions(above: group.progress.logTimeMilliseconds * 1000), at: 0)
+      }
+      var finished = try survivors[choice.survivor].append(entries, to: group.key)
+      finished.lastVersion = group.lastVersion
+      finishes.append(finished.progress.recordVersion)
+      groups[at] = finished
     }
     let inventories = try groups.map { group throws(StorageError) in
       try group?.sagas() ?? SagaInventory()
@@ -53,13 +70,13 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
     report = RecoveryReport(
       meta: meta.report, partitions: partitions,
       keyspaces: try Self.keyspaces(map, groups, survivors, sagas: suspects), sagas: suspects,
+      transactions: transactions.suspects, unlistedMilliseconds: transactions.unlistedMilliseconds,
       held: survivors.flatMap(\.heldWrites))
     let lastIndexes = survivors.flatMap { survivor in
       (0...map.partitions).compactMap { survivor.replica(of: GroupID(UInt32($0)))?.log.lastIndex }
     }
-    let base = groups.compactMap { $0?.progress.versionBase }.max() ?? 0
     let versions = lastIndexes.map { LogIndex($0.rawValue + base) }
-    highestVersion = (versions + inventories.map(\.highestMentioned)).max() ?? .zero
+    highestVersion = (versions + finishes + inventories.map(\.highestMentioned)).max() ?? .zero
     self.survivors = survivors
     self.groups = groups
   }
@@ -85,6 +102,36 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
     let time = try survivor.logTime(of: group, at: choice.confirmedIndex)
     let state = try survivor.applyWholeLog(of: group)
     return (state, .init(choice: choice, confirmedMilliseconds: time))
+  }
+
+  private static func transactions(
+    in partition: PartitionID, _ recovered: (state: RecoveredGroup, report: RecoveryReport.Group)?,
+    _ survivors: [Survivor]
+  ) throws(StorageError) -> TransactionInventory {
+    var inventory = TransactionInventory(partition)
+    guard let (state, report) = recovered else { return inventory }
+    let choice = report.choice
+    let group = GroupID(partition: partition)
+    let base = survivors[choice.survivor].replica(of: group)?.log.outline.baseIndex ?? .zero
+    let table = try state.transactions()
+    inventory.runs = table.runs
+    inventory.parts = table.parts
+    inventory.isComplete = choice.isComplete
+    inventory.trimmed = state.version(at: base)
+    inventory.confirmed = state.version(at: choice.confirmedIndex)
+    var start = state.progress.logTimeMilliseconds
+    for (at, survivor) in survivors.enumerated() {
+      try survivor.scanLog(of: group) { entry in
+        guard entry.kind == .command, let command = try? Command(decoding: entry.payload) else {
+          return
+        }
+        let isChosen = at == choice.survivor
+        if isChosen { start = min(start, entry.logTimeMilliseconds) }
+        inventory.add(command.body, at: isChosen ? state.version(at: entry.index) : nil)
+      }
+    }
+    if base > .zero, state.status.version >= .fourth { inventory.trimmedMilliseconds = start }
+    return inventory
   }
 
   private static func apChoice(_ partition: PartitionID, _ survivors: [Survivor]) -> APChoice? {
@@ -171,7 +218,7 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
           guard row.owner.isInternal || map.keyspace(row.owner) != nil, !row.isOmittedFromBackups
           else { return }
           // The repair of the sagas has written keys without counting them.
-          try cp.append(row.withoutCounts)
+          try cp.append(row.withoutCounts.withoutLogIndexes)
           if [.idempotencyKeys, .redis, .sagas, .sagaState].contains(keyspace) {
             manifest.map.raise(to: row.requiredVersion)
           }

@@ -26,6 +26,9 @@ package struct RecoveryReport: Sendable {
   package var partitions: [Partition]
   package var keyspaces: KeyspaceRepair
   package var sagas: [SuspectSaga]
+  package var transactions: [SuspectTransaction]
+  /// See `TransactionRepair.unlistedMilliseconds`.
+  package var unlistedMilliseconds: UInt64?
   package var held: [HeldWrites]
 
   /// The partitions whose cp records are all lost.

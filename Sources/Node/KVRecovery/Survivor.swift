@@ -61,15 +61,41 @@ package final class Survivor<Store: StateStore, Log: LogStore> {
         group, from: applied.next, through: last, maxBytes: NodeLimits.applyBytes)
       applied = try apply(entries, to: group, generation).index
     }
-    var payload = ByteWriter()
-    Command(session: .none, body: .version(.second)).encode(into: &payload)
-    let raise = LogEntry(
-      index: last.next, term: replica.log.outline.lastTerm, kind: .command, logTimeMilliseconds: 0,
-      payload: payload.take())
-    _ = try apply([raise], to: group, generation)
-    return try RecoveredGroup(
-      store: stores.machines.store, key: StateKey(group, generation),
-      status: stores.machines.status(of: group) ?? replica.status)
+    var state = try append([.version(.second)], to: StateKey(group, generation))
+    state.lastVersion = state.version(at: last)
+    return state
+  }
+
+  /// Applies commands as if they followed the group's last applied entry.
+  func append(_ commands: [CommandBody], to key: StateKey) throws(StorageError)
+    -> RecoveredGroup<Store>
+  {
+    guard var status = stores.machines.status(of: key.group) else {
+      throw .misuse("no state of \(key.group)")
+    }
+    for body in commands {
+      var payload = ByteWriter()
+      Command(session: .none, body: body).encode(into: &payload)
+      let entry = LogEntry(
+        index: status.appliedIndex.next, term: status.appliedTerm, kind: .command,
+        logTimeMilliseconds: 0, payload: payload.take())
+      _ = try apply([entry], to: key.group, status.generation)
+      status = stores.machines.status(of: key.group) ?? status
+    }
+    return try RecoveredGroup(store: stores.machines.store, key: key, status: status)
+  }
+
+  /// Visits the entries that the group's log has retained, including the applied ones.
+  func scanLog(of group: GroupID, visit: (LogEntry) -> Void) throws(StorageError) {
+    guard let outline = replica(of: group)?.log.outline else { return }
+    var visited = outline.baseIndex
+    while visited < outline.lastIndex {
+      let entries = try stores.log.read(
+        group, from: visited.next, through: outline.lastIndex, maxBytes: NodeLimits.applyBytes)
+      guard let last = entries.last else { throw .misuse("no entry of \(group) was read") }
+      for entry in entries { visit(entry) }
+      visited = last.index
+    }
   }
 
   private func apply(

@@ -194,6 +194,14 @@ final class LoadThread: @unchecked Sendable {
     case .scan where plan.mix.isWrite(&random):
       call(client, .mutate(key: Mix.newKey(among: plan.keys, &random), .put(value: value)))
     case .scan: call(client, .scan(ScanQuery(from: key, limit: plan.mix.scanLength(&random))))
+    case .cross:
+      // A thread has no map before its first response.
+      let map = drivers[0].map?.map
+      let other = map.flatMap { plan.partner(of: choice, in: $0) { keys[$0] } } ?? key
+      let puts = [key, other].map {
+        TransactionOperation.mutate($0, .put(value: value), .permanent)
+      }
+      call(client, .transaction(Transaction(keyspace: .default, then: puts)))
     // `SagaLoad` and `CoordinationLoad` run these operations.
     case .saga, .steps, .transfer, .txn, .watch, .lock: end()
     }
@@ -232,6 +240,7 @@ final class LoadThread: @unchecked Sendable {
   private func problem(_ outcome: Outcome) -> String? {
     switch outcome {
     case .applied(.written, _), .applied(.keyspace, _), .stored, .page, .keyPage: nil
+    case .applied(.transaction, _): nil
     case .record(let record, _): record == nil ? "key not found" : nil
     case .values(let found, _): found.values.isEmpty ? "key not found" : nil
     case .applied(.keyspaceExists(let keyspace), _): plan.problem(withExisting: keyspace)

@@ -9,7 +9,8 @@ internal import KVWire
 /// The workload, as configured by the command-line flags.
 struct Plan: Sendable {
   enum Operation: String, Sendable, CaseIterable {
-    case put, get, mixed, scan, saga, steps, transfer, txn, watch, lock
+    case put, get, mixed, scan, saga, steps, transfer, txn, watch, lock, cross
+    var readsKeys: Bool { self == .get || self == .mixed || self == .scan }
     /// Whether each operation changes several records.
     var hasSteps: Bool { self == .saga || self == .steps || self == .transfer }
     var isCoordination: Bool { self == .txn || self == .watch || self == .lock }
@@ -67,12 +68,12 @@ struct Plan: Sendable {
       try settings.choice("distribution", [("uniform", .uniform), ("zipfian", .zipfian)])
       ?? .uniform
     seed = try settings.integer("seed", in: 0...UInt64.max) ?? 1
-    loads = op != .put && !op.usesTasks && !settings.isOn("no-load")
+    loads = op.readsKeys && !settings.isOn("no-load")
     steps = try settings.integer("steps", in: 1...SagaLimits.steps) ?? 2
     locks = settings.isOn("lock")
     endpoints = settings.texts("endpoints")
     let isAP = try settings.choice("mode", [("cp", false), ("ap", true)]) ?? false
-    if isAP, op.usesTasks { throw UsageError("--op \(op.name) requires --mode cp") }
+    if isAP, op.usesTasks || op == .cross { throw UsageError("--op \(op.name) requires --mode cp") }
     if locks, op != .saga { throw UsageError("--lock requires --op saga") }
     if op == .transfer { keys = Transfers.accounts.count }
     if op.isCoordination { keys = op == .txn ? 2 * clients : clients }
@@ -85,7 +86,7 @@ struct Plan: Sendable {
     timeout = try settings.duration("timeout") ?? .seconds(10)
     options.timeout = TimeAmount(timeout)
     options.consistency = try settings.choice("consistency", Levels.reads)
-    if op.isCoordination, options.consistency != nil {
+    if op.isCoordination || op == .cross, options.consistency != nil {
       throw UsageError("--consistency cannot be used with --op \(op.name)")
     }
     writeOptions = options
@@ -136,11 +137,22 @@ struct Plan: Sendable {
       "steps": hasCounters, "keys": hasCounters || !op.usesTasks,
       "seed": hasCounters || !op.usesTasks, "value-size": !op.hasSteps && op != .lock,
       "distribution": !op.usesTasks, "threads": !op.usesTasks,
-      "no-load": op != .put && !op.usesTasks,
+      "no-load": op.readsKeys,
       "consistency": !op.hasSteps && options.consistency != nil,
     ]
     ignored.add(flags: isUsed.filter { !$0.value }.map(\.key), "--op \(op.name) does not use it")
     return reduced + ignored.warnings
+  }
+
+  /// Returns the first of the next 64 keys that is in another partition than the key at `index`.
+  func partner(of index: Int, in map: ClusterMap, key: (Int) -> Bytes) -> Bytes? {
+    guard let keyspace = map.keyspace(named: options.keyspace) else { return nil }
+    let own = keyspace.partition(of: key(index), partitions: map.partitions)
+    for offset in 1...64 {
+      let other = key((index + offset) % keys)
+      if keyspace.partition(of: other, partitions: map.partitions) != own { return other }
+    }
+    return nil
   }
 
   /// Returns the reason why the ap workload cannot use this existing keyspace, or `nil` if it can.
@@ -165,6 +177,10 @@ struct Plan: Sendable {
     let name = options.keyspace
     guard let keyspace = map.keyspace(named: name) else { return nil }
     guard apSettings == nil else { return problem(withExisting: keyspace) }
+    if op == .cross, partner(of: 0, in: map, key: KeyTable.key) == nil {
+      return "all keys of the workload are in one partition; --op cross needs several partitions,"
+        + " enough --keys, and a keyspace that is not pinned"
+    }
     guard keyspace.mode == .ap else { return nil }
     return "'\(name)' is an ap keyspace; use --mode ap --level LEVEL"
   }

@@ -5,13 +5,14 @@ import KVLeaderless
 import KVRecovery
 import KVText
 
-/// Formats the report of `kvnode recover`. The sagas come first, because their list can be long.
+/// Formats the report of `kvnode recover`. The lists that can be long come first.
 struct RecoveryListing {
   let report: RecoveryReport
 
   var text: String {
     let hasAP = report.keyspaces.map.keyspaces.contains { $0.mode == .ap }
-    return [sagas, cp, hasAP ? ap : "", summary].filter { !$0.isEmpty }.joined(separator: "\n")
+    return [sagas, transactions, cp, hasAP ? ap : "", summary].filter { !$0.isEmpty }.joined(
+      separator: "\n")
   }
 
   private static func time(_ milliseconds: UInt64) -> String {
@@ -64,13 +65,27 @@ struct RecoveryListing {
   private var sagas: String {
     guard !report.sagas.isEmpty else { return "" }
     let rows = report.sagas.map { saga in
-      let keys = saga.keys.map {
-        "\(report.keyspaces.map.keyspace($0.keyspace)?.name ?? "\($0.keyspace)"):\($0.key)"
-      }
-      return [saga.id.text ?? "\(saga.id)", "\(saga.finding)", keys.joined(separator: " ")]
+      [saga.id.text ?? "\(saga.id)", "\(saga.finding)", names(saga.keys)]
     }
     return Self.table(
       "Sagas that may be torn:", [.left("saga"), .left("finding"), .left("keys")], rows)
+  }
+
+  private var transactions: String {
+    guard !report.transactions.isEmpty else { return "" }
+    let rows = report.transactions.map { suspect in
+      let partitions = suspect.partitions.map { "\($0.rawValue)" }.joined(separator: ",")
+      return ["\(suspect.run)", "\(suspect.finding)", partitions, names(suspect.keys)]
+    }
+    return Self.table(
+      "Transactions that may be torn:",
+      [.left("transaction"), .left("finding"), .left("partitions"), .left("keys")], rows)
+  }
+
+  private func names(_ keys: [KeyName]) -> String {
+    let map = report.keyspaces.map
+    return keys.map { "\(map.keyspace($0.keyspace)?.name ?? "\($0.keyspace)"):\($0.key)" }
+      .joined(separator: " ")
   }
 
   private var summary: String {
@@ -83,6 +98,11 @@ struct RecoveryListing {
       "Partitions without a survivor: "
         + (lost.isEmpty ? "none" : lost.joined(separator: ", ") + " (they will be empty)"))
     lines.append("Sagas that may be torn: \(report.sagas.count)")
+    lines.append("Transactions that may be torn: \(report.transactions.count)")
+    if let time = report.unlistedMilliseconds {
+      lines.append(
+        "The logs are trimmed, so torn transactions up to \(Self.time(time)) may not be listed.")
+    }
     if case let access = report.keyspaces.map.access, !access.isEmpty {
       lines.append(
         "Authentication: \(access.isEnabled ? "on" : "off"), with "

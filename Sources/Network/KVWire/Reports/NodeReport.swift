@@ -82,6 +82,8 @@ package struct NodeReport: Hashable, Sendable {
   package var stuckSagas: UInt32 = 0
   /// `nil` if the node is not a holder and has nothing to report. Requires protocol version 10.
   package var holder: HolderReport?
+  /// The oldest one in the partitions that the node leads. Requires protocol version 10.
+  package var transaction: WaitingTransaction?
 
   package init(
     node: NodeID, directoryID: UInt64, clusterID: UInt64, epoch: Epoch, version: String,
@@ -108,7 +110,8 @@ package struct NodeReport: Hashable, Sendable {
 
   package func encode(into writer: inout ByteWriter) {
     let hasVoters = groups.contains { !$0.voters.isEmpty }
-    let format: UInt8 = holder != nil ? 8 : stuckSagas > 0 ? 7 : hasVoters ? 6 : 5
+    var format: UInt8 = holder != nil ? 8 : stuckSagas > 0 ? 7 : hasVoters ? 6 : 5
+    if transaction != nil { format = 9 }
     writer.append(format)
     writer.append(node.rawValue)
     writer.append(directoryID)
@@ -146,11 +149,14 @@ package struct NodeReport: Hashable, Sendable {
     apReport.encode(into: &writer)
     replicas.encode(into: &writer)
     if format > 6 { writer.append(stuckSagas) }
+    transaction?.encode(into: &writer)
+    if format > 8 { writer.append(holder != nil) }
     holder?.encode(into: &writer)
   }
 
-  /// Version 7 lacks the holder, version 6 also the stuck sagas, and version 5 also the voters.
-  private static let formatVersion: UInt8 = 8
+  /// Version 8 lacks the transaction, version 7 also the holder, version 6 also the stuck sagas,
+  /// and version 5 also the voters.
+  private static let formatVersion: UInt8 = 9
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
@@ -183,6 +189,10 @@ package struct NodeReport: Hashable, Sendable {
     apReport = try APReport(from: &reader)
     replicas = try ReplicaReport(from: &reader)
     if format > 6 { stuckSagas = try reader.read(UInt32.self) }
+    if format > 8 {
+      transaction = try WaitingTransaction(from: &reader)
+      guard try reader.readBool() else { return }
+    }
     if format > 7 { holder = try HolderReport(from: &reader) }
   }
 }

@@ -44,6 +44,7 @@ struct NodeMetrics: Sendable {
     writeRaft(to: &writer)
     writeAP(to: &writer)
     writeHolder(to: &writer)
+    writeTransactions(to: &writer)
     writeSagas(to: &writer)
     writeMoves(to: &writer)
     writeStorage(to: &writer)
@@ -188,6 +189,16 @@ struct NodeMetrics: Sendable {
     writer.single(
       "ap_held_writes_discarded_total", .counter,
       "Held writes discarded with their keyspace or as late.", holder.discarded)
+  }
+
+  private func writeTransactions(to writer: inout MetricsWriter) {
+    let oldest = report.transaction
+    writer.begin(
+      "transaction_age_seconds", .gauge,
+      "Age of the oldest unfinished transaction across partitions.")
+    writer.sample(
+      Self.seconds(oldest?.ageMilliseconds ?? 0),
+      [("awaited_partition", oldest.map { "\($0.awaited.rawValue)" } ?? "none")])
   }
 
   private func writeSagas(to writer: inout MetricsWriter) {

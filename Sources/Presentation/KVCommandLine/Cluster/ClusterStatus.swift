@@ -172,6 +172,10 @@ package struct ClusterStatus: Sendable {
 
   private var stuckSagas: Int { rows.reduce(0) { $0 + Int($1.report?.stuckSagas ?? 0) } }
 
+  private var oldestTransaction: WaitingTransaction? {
+    rows.compactMap { $0.report?.transaction }.max { $0.ageMilliseconds < $1.ageMilliseconds }
+  }
+
   private var lastBackup: UInt64? {
     view.map.lastBackupMilliseconds == 0 ? nil : view.map.lastBackupMilliseconds
   }
@@ -221,6 +225,7 @@ package struct ClusterStatus: Sendable {
       let count = Measure.counted(stuckSagas, "stuck saga")
       lines += TextLayout.wrapped("\(count): run 'kvctl saga ls --stuck'.", width: width)
     }
+    if let oldestTransaction { lines += TextLayout.wrapped(oldestTransaction.text, width: width) }
     for row in rows {
       if let report = row.report {
         let apSummary = hasAPKeyspaces && !report.apReport.isQuiet ? report.apReport.summary : ""
@@ -308,6 +313,22 @@ package struct ClusterStatus: Sendable {
       "nodes": .array(nodes), "stuck_sagas": .integer(Int64(stuckSagas)),
       "holder_advice": .array(HolderStatus(self).advice.map(JSON.text)),
       "last_backup_at_ms": lastBackup.map { .unsigned($0) } ?? .null,
+      "oldest_transaction": oldestTransaction?.json ?? .null,
+    ])
+  }
+}
+
+extension WaitingTransaction {
+  fileprivate var text: String {
+    "Oldest prepared transaction: \(run), for \(Measure.show(milliseconds: ageMilliseconds))."
+      + " Partition \(partition.rawValue) waits for the \(step) of partition \(awaited.rawValue)."
+  }
+
+  fileprivate var json: JSON {
+    .object([
+      "id": .text("\(run)"), "age_ms": .unsigned(ageMilliseconds),
+      "partition": .unsigned(UInt64(partition.rawValue)), "waits_for": .text("\(step)"),
+      "awaited_partition": .unsigned(UInt64(awaited.rawValue)),
     ])
   }
 }

@@ -133,10 +133,13 @@ import Testing
       uptimeMilliseconds: 5, logBytes: 6, stateBytes: 7, clientConnections: 8, groups: [], peers: []
     )
     report.stuckSagas = 9
+    let run = RunID(coordinator: PartitionID(1), number: LogIndex(2))
+    report.transaction = .init(run, in: PartitionID(3), for: .decision, of: run.coordinator)
     var reply = Reply.admin(.status(report))
     OlderClients.adapt(&reply, to: version)
     let adapted: NodeReport? = if case .admin(.status(let found)) = reply { found } else { nil }
     #expect(adapted?.stuckSagas == numericCast(expected))
+    #expect(adapted?.transaction == nil)
   }
 
   @Test(arguments: [(8, .second), (9, .third)] as [(UInt16, ClusterVersion)])
