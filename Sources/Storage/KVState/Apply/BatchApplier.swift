@@ -106,6 +106,7 @@ struct BatchApplier {
       // No session records this refusal, so that a retry can succeed if the swap is aborted.
       if let fence = state.progress.fence, GroupFence.refuses(decoded, fence) {
         advance(&state, to: entry, isOfSaga: false, isImported: decoded.isImported)
+        TwoPhaseApplier.refuse(decoded.command.body, in: &state)
         results.append(.restoreRefused(.fenced))
         continue
       }
