@@ -36,19 +36,6 @@ extension SimulationProfile {
     case "backup": sagas.takingBackups(as: name)
     case "ap-backup": ap.takingBackups(as: name)
     case "access": sagas.controllingAccess(as: name)
-    case "transactions": sagas.runningTransactions(as: name)
-    case "transactions-members": sagaMembers.runningTransactions(as: name)
-    case "two-phase": sagas.spanningPartitions(as: name)
-    case "two-phase-members": sagaMembers.changingWorkers(as: name).spanningPartitions(as: name)
-    case "two-phase-backup":
-      sagas.fillingDisks(as: name).takingBackups(as: name).spanningPartitions(as: name)
-    case "history": cp.keepingHistory(as: name)
-    case "history-full": cp.keepingHistory(as: name).fillingDisks(as: name, alone: true)
-    case "redis": cp.takingBackups(as: name).callingRedis(.keys, as: name)
-    case "redis-queue": cp.callingRedis(.queues, as: name)
-    case "redis-clocks": .redisClocks
-    case "redis-members": members.callingRedis(.keys, as: name)
-    case "redis-full": cp.fillingDisks(as: name).callingRedis(.keys, as: name)
     case "full": cp.fillingDisks(as: name)
     case "ap-full": ap.fillingDisks(as: name)
     case "saga-full": sagas.fillingDisks(as: name)
@@ -84,6 +71,25 @@ extension SimulationProfile {
     case "ap-replication-members": apAborts.mixingInReplication(as: name)
     case "addresses": .addresses
     case "saga-members": .sagaMembers
+    default: transactional(name)
+    }
+  }
+
+  private static func transactional(_ name: String) -> SimulationProfile? {
+    switch name {
+    case "transactions": sagas.runningTransactions(as: name)
+    case "transactions-members": sagaMembers.runningTransactions(as: name)
+    case "two-phase": sagas.spanningPartitions(as: name)
+    case "two-phase-members": sagaMembers.changingWorkers(as: name).spanningPartitions(as: name)
+    case "two-phase-backup":
+      sagas.fillingDisks(as: name).takingBackups(as: name).spanningPartitions(as: name)
+    case "history": cp.keepingHistory(as: name)
+    case "history-full": cp.keepingHistory(as: name).fillingDisks(as: name, alone: true)
+    case "redis": cp.takingBackups(as: name).callingRedis(.keys, as: name)
+    case "redis-queue": cp.callingRedis(.queues, as: name)
+    case "redis-clocks": .redisClocks
+    case "redis-members": members.callingRedis(.keys, as: name)
+    case "redis-full": cp.fillingDisks(as: name).callingRedis(.keys, as: name)
     default: nil
     }
   }

@@ -52,7 +52,7 @@ package enum CPLimits {
   /// ones get RESOURCE_EXHAUSTED.
   static var lockWaiters: Int { 1024 }
   static var lockWaiterBytes: Int { 8 << 20 }
-  /// The size of the requests and results of a coordinator's runs at which it aborts undecided ones.
+  /// The size of a coordinator's requests and results at which it aborts undecided ones.
   static var runBytes: Int { 16 << 20 }
   /// The longest time for which a backup delays the commits of transactions across partitions, and
   /// the number of its steps that may wait for earlier ones. Further steps get RESOURCE_EXHAUSTED.

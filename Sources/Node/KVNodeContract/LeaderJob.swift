@@ -51,6 +51,8 @@ package struct LeaderJob: Sendable {
     package var entry: (command: Bytes, effects: CommandBody, isBarrier: Bool)?
     /// The earliest time that a later script may see.
     package var nextMicroseconds: UInt64 = 0
+    /// The keys for which each call with the result `busy` must wait.
+    package var lockedKeys: [Footprint] = []
 
     package init() {}
   }

@@ -27,7 +27,7 @@ package struct TransactionReport {
   package let steps: [Step]
 
   /// `nil` across partitions, which have no common version.
-  package var version: LogIndex? { result.indexes.isEmpty ? result.version : nil }
+  package var version: LogIndex? { result.version == .zero ? nil : result.version }
 
   package init(_ transaction: Transaction, _ result: TransactionResult) {
     self.result = result

@@ -4,8 +4,8 @@ package import KVBase
 package enum ReadFailure: Error {
   /// The answer needs a thread that may block.
   case wouldBlock
-  /// A prepared transaction has locked the key.
-  case locked
+  /// A prepared transaction has locked one of these keys.
+  indirect case locked(Footprint)
   case storage(StorageError)
 }
 

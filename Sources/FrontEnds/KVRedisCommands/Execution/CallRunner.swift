@@ -22,7 +22,7 @@ struct CallRunner {
     case refused(CommandError)
     case tooLarge(CommandError)
     case diskFull
-    case locked
+    indirect case locked(Footprint)
     case needsEmptyEntry
     case late
   }
@@ -37,6 +37,7 @@ struct CallRunner {
   private var isTurnOfCaller = true
   private var admission: PopAdmission?
   private var hasPopped = false
+  private var lockedKeys: [Footprint] = []
 
   init(_ dataset: Dataset) { self.dataset = dataset }
 
@@ -66,6 +67,7 @@ struct CallRunner {
       guard let result = try run(call) else { break }
       outcome.results.append(result.map(Self.describe))
     }
+    outcome.lockedKeys = lockedKeys
     outcome.nextMicroseconds = dataset.nextScriptMicroseconds
     guard !isEntryEmpty || dataset.entry.flushes || dataset.needsEntry else { return outcome }
     var entry = dataset.entry
@@ -118,7 +120,9 @@ struct CallRunner {
     case nil: break
     case .needsEmptyEntry?: return nil
     case .diskFull?: return .some(nil)
-    case .locked?: return .busy
+    case .locked(let keys)?:
+      lockedKeys.append(keys)
+      return .busy
     case .refused(let error)?: result = fail(.refused, error)
     case .tooLarge(let error)?: result = fail(.tooLarge, error)
     case .late?:
@@ -253,7 +257,7 @@ struct CallRunner {
   private func check() throws(ReadFailure) -> Failure? {
     switch dataset.interruption {
     case .read(.wouldBlock)? where !isTurnOfCaller: return .needsEmptyEntry
-    case .read(.locked)?: return .locked
+    case .read(.locked(let keys))?: return .locked(keys)
     case .read(let failure)?: throw failure
     case .refused(let error)?: return .refused(error)
     case .diskFull?: return .diskFull

@@ -86,7 +86,10 @@ struct WholeDatabase {
       for key in keys { try dataset.delete(key) }
       return try HeldElements(dataset: dataset).removeAll()
     }
-    if dataset.context.hasLocks { throw dataset.interrupt(.read(.locked)) }
+    if dataset.context.hasLocks {
+      let all = Footprint(dataset.context.keyspace, writes: [KeyRange(from: Bytes(), to: nil)])
+      throw dataset.interrupt(.read(.locked(all)))
+    }
     guard method == .byRange, dataset.effectBytes == 0,
       dataset.reader.claim(on: nil) == .none
     else { throw dataset.interrupt(.tooLarge(.writesTooLarge)) }

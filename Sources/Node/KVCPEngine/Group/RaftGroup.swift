@@ -119,7 +119,7 @@ struct RaftGroup: Sendable {
       .mutate(let command)
     where (transactions.isActive || Command.backupStep(inEncoded: command) != nil) && isLeader:
       transactions.submit(
-        command, from: caller, through: &writes, to: &replica, in: &turn, &outputs)
+        (command, caller), through: &writes, to: &replica, in: &turn, &outputs)
     case .mutate(let command), .begin(let command):
       writes.submit(command, from: caller, to: &replica, in: &turn, &outputs)
     case .scanningWrite(let command, let deadline):
@@ -150,9 +150,12 @@ struct RaftGroup: Sendable {
     _ job: UInt64, _ outcome: LeaderJob.Outcome, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     writes.executed(job, outcome, on: &replica, in: &turn, &outputs)
-    // Only a job knows the keys of a call, so the call waits for its whole keyspace.
-    for (call, caller) in writes.takeLockedCalls() {
-      let keys = Footprint(call.keyspace, writes: [KeyRange(from: Bytes(), to: nil)])
+    for ((call, caller), keys) in zip(writes.takeLockedCalls(), outcome.lockedKeys) {
+      // The charge makes the engine report it if the caller leaves.
+      guard turn.shared.readBudget.reserve(call.bytes, for: caller) else {
+        outputs.fail(caller, Refusals.busy(in: group))
+        continue
+      }
       transactions.wait(.call(call, caller), for: keys, of: group, in: &turn, &outputs)
     }
   }

@@ -32,11 +32,12 @@ struct GroupTransactions: Sendable {
 
   /// Proposes a client's command on a leader, or keeps it until its keys are unlocked.
   mutating func submit(
-    _ command: Bytes, from caller: Caller, through writes: inout GroupWrites,
+    _ write: (command: Bytes, caller: Caller), through writes: inout GroupWrites,
     to replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     let now = turn.now.instant
-    let command = command.detached()
+    let command = write.command.detached()
+    let caller = write.caller
     if let step = Command.backupStep(inEncoded: command) {
       // A release without a hold announces the cut.
       if step.isHold || writes.holdAttempt != step.attempt {
@@ -73,7 +74,18 @@ struct GroupTransactions: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     isActive = true
-    guard !queue.add(request, keys, now: turn.now.instant) else { return }
+    let now = turn.now.instant
+    let deadline: Instant? =
+      switch request {
+      case .command, .begin: turn.requestTimeout.map { now + $0 }
+      case .read(let read): read.hasClientDeadline ? read.deadline : nil
+      case .call(let call, _): call.deadline
+      case .prepare, .saga: nil
+      }
+    // The refusal must arrive in time, or the client would report an unknown outcome.
+    let end = min(
+      now + TwoPhaseLimits.wait, deadline?.earlier(by: .milliseconds(50)) ?? .distantFuture)
+    guard !queue.add(request, keys, until: end) else { return }
     Self.fail(request, with: Refusals.busy(in: group), in: &turn, &outputs)
   }
 
@@ -82,7 +94,7 @@ struct GroupTransactions: Sendable {
   mutating func delays(_ body: CommandBody, now: Instant) -> Bool {
     guard case .saga(let entry) = body, let keys = body.footprint, queue.blocks(.saga(entry), keys)
     else { return false }
-    _ = queue.add(.saga(entry), keys, now: now)
+    _ = queue.add(.saga(entry), keys, until: now + TwoPhaseLimits.wait)
     return true
   }
 
@@ -111,6 +123,7 @@ struct GroupTransactions: Sendable {
     case .call(var call, let caller):
       // It counts as a new attempt, because later writes may have overtaken it.
       call.arrival = turn.now.instant
+      turn.shared.readBudget.release(call.bytes, of: caller)
       writes.submit(call, from: caller, to: replica, in: &turn, &outputs)
     case .read: return
     }
@@ -132,10 +145,9 @@ struct GroupTransactions: Sendable {
     _ request: LockQueue.Request, with failure: Failure, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    if case .read(let read) = request {
-      turn.shared.readBudget.release(read.bytes, of: read.caller)
-    }
-    if let caller = request.caller { outputs.fail(caller, failure) }
+    guard let caller = request.caller else { return }
+    if request.isCancellable { turn.shared.readBudget.release(request.bytes, of: caller) }
+    outputs.fail(caller, failure)
   }
 
   // MARK: Messages and applied entries
@@ -227,7 +239,7 @@ struct GroupTransactions: Sendable {
     var reads: [PendingRead] = []
     let last = writes.hasWaiting ? nil : replica.raft.lastIndex
     queue.removeProposed(applied: replica.appliedIndex, last: last)
-    while let request = queue.popExpired(now: now) {
+    for request in queue.removeExpired(now: now) {
       Self.fail(request, with: Refusals.busy(in: replica.group), in: &turn, &outputs)
     }
     for takingLocks in [false, true] where !writes.isHeld {
@@ -259,12 +271,12 @@ struct GroupTransactions: Sendable {
     return reads
   }
 
-  /// Fails the waiting reads that are abandoned.
+  /// Fails the waiting reads and calls that are abandoned.
   mutating func cancel(
     _ abandoned: AbandonedRequests, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     let reads = queue.removeAll {
-      if case .read(let read) = $0 { abandoned.contains(read.caller) } else { false }
+      $0.isCancellable && $0.caller.map(abandoned.contains) == true
     }
     for read in reads { Self.fail(read, with: Refusals.cancelled, in: &turn, &outputs) }
   }

@@ -26,6 +26,14 @@ struct LockQueue: Sendable {
       }
     }
 
+    /// These requests count against the `ReadBudget`.
+    var isCancellable: Bool {
+      switch self {
+      case .read, .call: true
+      case .command, .begin, .prepare, .saga: false
+      }
+    }
+
     var run: RunID? { if case .prepare(let message) = self { message.run } else { nil } }
 
     var caller: Caller? {
@@ -36,7 +44,7 @@ struct LockQueue: Sendable {
       }
     }
 
-    fileprivate var bytes: Int {
+    var bytes: Int {
       switch self {
       case .command(let bytes, _), .begin(let bytes, _), .saga(let bytes): bytes.count
       case .prepare(let message): message.encoded.count
@@ -83,7 +91,8 @@ struct LockQueue: Sendable {
   var isEmpty: Bool { locks.isEmpty && waiters.isEmpty }
   var requests: [Request] { waiters.map(\.request) }
   var nextDeadline: Instant {
-    locks.indices.reduce(waiters.first?.deadline ?? .distantFuture) { min($0, locks[$1].inquiryAt) }
+    let first = waiters.indices.reduce(Instant.distantFuture) { min($0, waiters[$1].deadline) }
+    return locks.indices.reduce(first) { min($0, locks[$1].inquiryAt) }
   }
 
   private mutating func takeTicket() -> UInt64 {
@@ -140,14 +149,14 @@ struct LockQueue: Sendable {
   }
 
   /// Returns false if the queue, or the user's share of it, is full.
-  mutating func add(_ request: Request, _ keys: Footprint, now: Instant) -> Bool {
+  mutating func add(_ request: Request, _ keys: Footprint, until deadline: Instant) -> Bool {
     let user = request.caller?.user ?? .anonymous
     guard users.admits(user, free: CPLimits.lockWaiters - waiters.count),
       bytes < CPLimits.lockWaiterBytes
     else { return false }
     let waiter = Waiter(
       ticket: takeTicket(), request: request, keys: keys, bytes: request.bytes,
-      deadline: now + TwoPhaseLimits.wait, blocker: 0)
+      deadline: deadline, blocker: 0)
     waiters.append(waiter)
     users.add(1, for: user)
     bytes += waiter.bytes
@@ -172,13 +181,16 @@ struct LockQueue: Sendable {
     return nil
   }
 
-  mutating func popExpired(now: Instant) -> Request? {
-    !waiters.isEmpty && waiters[0].deadline <= now ? remove(at: 0) : nil
+  mutating func removeExpired(now: Instant) -> [Request] {
+    remove(waiters.indices.filter { waiters[$0].deadline <= now })
   }
 
   mutating func removeAll(where matches: (Request) -> Bool) -> [Request] {
-    let found = waiters.indices.filter { matches(waiters[$0].request) }
-    return found.reversed().map { remove(at: $0) }.reversed()
+    remove(waiters.indices.filter { matches(waiters[$0].request) })
+  }
+
+  private mutating func remove(_ positions: [Int]) -> [Request] {
+    positions.reversed().map { remove(at: $0) }.reversed()
   }
 
   private mutating func remove(at position: Int) -> Request {

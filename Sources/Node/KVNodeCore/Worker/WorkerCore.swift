@@ -133,6 +133,7 @@ struct WorkerCore: Sendable {
         noteNativeWatchers(in: &call.request, now: now.instant)
         cpRequest = .call(call)
       }
+      turn.requestTimeout = request.deadline
       arrival.mode = .cp
       arrival.group = group
       arrival.level = arrival.level ?? .linearizable

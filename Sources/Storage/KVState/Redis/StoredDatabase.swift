@@ -61,7 +61,9 @@ package final class StoredDatabase<Store: StateStore>: DatabaseReader {
   }
 
   private func requireUnlocked(_ keys: Footprint) throws(ReadFailure) {
-    if parts.conflict(with: keys), !TwoPhaseFault.redisIgnoresLocks.isPlanted { throw .locked }
+    if parts.conflict(with: keys), !TwoPhaseFault.redisIgnoresLocks.isPlanted {
+      throw .locked(keys)
+    }
   }
 
   private func read(_ keyspace: KeyspaceID, _ key: Bytes) throws(ReadFailure) -> Record? {
