@@ -20,7 +20,8 @@ extension Client {
   /// Reads a range of keys from one snapshot.
   ///
   /// With a `limit` of 1 to 1,024, the call returns the first records. Without one, it returns the
-  /// whole range, or throws `resourceExhausted` if that has more than 1,024 records.
+  /// whole range, or throws `resourceExhausted` if that has more than 1,024 records. In a
+  /// cluster of more than 256 partitions, the range needs a hash tag or a pinned keyspace.
   public func atomicScan(
     _ range: ScanRange, limit: Int? = nil, descending: Bool = false, keysOnly: Bool = false,
     options: Options = Options()
