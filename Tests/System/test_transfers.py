@@ -18,7 +18,7 @@ from System.cluster import Cluster
 from System.processes import STEP_SECONDS, run, seconds_until
 
 ACCOUNTS = [f"account/{number}" for number in range(10)]
-TRANSACT = "POST /v1/txn/default?timeout=25s"
+TRANSACT = "POST /v1/txn/default?timeout=10s"
 INTERVAL_SECONDS = 5
 # The time for which a client waits for one transfer.
 TRANSFER_SECONDS = 60
