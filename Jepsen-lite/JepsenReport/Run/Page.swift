@@ -111,8 +111,10 @@ struct Page {
       witness.spansKeys
       ? "transactions" : "operations on key <code>\(Markup.escaped(witness.key))</code>"
     text +=
-      "<p>The following \(witness.operations.count) \(subject) are enough to demonstrate this"
-      + " verdict:</p>\n<ol>\n"
+      witness.spansKeys && witness.operations.count == 1
+      ? "<p>The following transaction demonstrates this verdict:</p>\n<ol>\n"
+      : "<p>The following \(witness.operations.count) \(subject) are enough to demonstrate this"
+        + " verdict:</p>\n<ol>\n"
     for sentence in witness.explanation { text += "<li>\(Markup.escaped(sentence))</li>\n" }
     text += "</ol>\n" + CycleDiagram.svg(witness)
     text += Self.legend([

@@ -36,6 +36,9 @@ enum AuditCheck {
       }
       return (!times.isEmpty, summary)
     }
+    if let sum = wrong.first.map({ balances($0).reduce(0, &+) }) {
+      verdict.witness?.explanation = ["These balances add up to \(sum) instead of \(total)."]
+    }
     verdict.isGuaranteed = !ofSagas
     return verdict
   }

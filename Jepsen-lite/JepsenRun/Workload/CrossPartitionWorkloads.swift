@@ -20,11 +20,11 @@ struct CrossRegisterWorkload: Workload {
     case 1, 2: await caller.getOrScan(registers.pick(&caller.random)) { $0.map { .text($0) } }
     default:
       await caller.transact(
-        (0...1 + caller.random.below(3)).map { _ in
-          let value: HistoryValue? =
-            caller.random.chance(1, in: 2) ? .text(caller.uniqueText()) : nil
-          return RegisterStep(
-            isWrite: value != nil, key: registers.use(&caller.random), value: value)
+        (0...1 + caller.random.below(3)).flatMap { _ -> [RegisterStep] in
+          let read = RegisterStep(isWrite: false, key: registers.use(&caller.random), value: nil)
+          let write = RegisterStep(isWrite: true, key: read.key, value: .text(caller.uniqueText()))
+          // A read before the write reveals the order of the versions, and so a lost update.
+          return [[read], [write], [read, write]][Int(caller.random.below(3))]
         })
     }
   }

@@ -1,6 +1,7 @@
 internal import KVAPEngine
 internal import KVBase
 internal import KVCPEngine
+internal import KVCommand
 internal import KVLog
 internal import KVRaft
 internal import KVSimulator
@@ -48,6 +49,10 @@ enum SelfTestCatalogue {
     ],
     StateFault.transactionTorn.name: [.run(workload: "fencing", nemesis: "none")],
     StateFault.sagaNotToldOfWrite.name: [.run(workload: "txn-sagas", nemesis: "none")],
+    TwoPhaseFault.lockedKeyWritten.name: [
+      .run(workload: "cross-list", nemesis: "none"),
+      .run(workload: "cross-register", nemesis: "none"),
+    ],
     StateFault.expiryByLogTime.name: [.run(workload: "expiry", nemesis: "clock-jump")],
     StateFault.oldDeadlineObeyed.name: [.run(workload: "expiry", nemesis: "none")],
     WatchFault.watchRepeatsChange.name: [.run(workload: "watch", nemesis: "none")],
