@@ -274,12 +274,7 @@ final class TwoPhaseCluster {
 
   private func redisCommand() throws -> String {
     let call = cluster.redisCall(["incrby \(pair.b.text ?? "") 10"], in: 2)
-    var reply: Reply?
-    try beforeFinish { reply = try cluster.roundTrip(pair.participant, call, timeout: 100) }
-    if TwoPhaseCluster.describe(reply) == "retry" {
-      _ = try cluster.roundTrip(pair.participant, call, timeout: 100)
-    }
-    return try pair.stored()
+    return try beforeFinish { _ = try cluster.roundTrip(pair.participant, call, timeout: 100) }
   }
 
   /// The late vote is lost too, so only the participant's inquiry can release the lock.

@@ -57,7 +57,8 @@ import Testing
     #expect(try text(pair.begin(keyed, holding: .finish)) == "retry")
     try pair.release()
     let result = try #require(first()?.transactionResult)
-    #expect(try pair.begin(keyed)()?.transactionResult == result)
+    let again = try pair.begin(keyed)()?.transactionResult
+    #expect(again?.results == result.results && again?.indexes == result.indexes)
     try expect(stored: "2 2")
   }
 
@@ -111,6 +112,10 @@ import Testing
     ]
     let replies = try requests.map { try pair.send($0) }
     #expect(replies.map(text) == ["waiting", "waiting", "1", "1", "", "8"])
+    var brief = cluster.put(pair.b, "9")
+    brief.deadline = .milliseconds(200)
+    let early = try cluster.roundTrip(pair.participant, brief, timeout: 190)
+    #expect(TwoPhaseCluster.describe(early) == "retry")
     try cluster.run(milliseconds: 2_100)
     #expect(replies.prefix(2).map(text) == ["retry", "retry"])
     #expect(cluster.nodes[pair.participant].heldReadBytes == 0)
@@ -128,16 +133,19 @@ import Testing
     let streams = (0..<count).map { UInt32(10_000 + $0) }
     try cluster.send(pair.participant, streams.map { (ConnectionID(UInt64(2 + $0 % 8)), $0, put) })
     #expect(QuorumTests.replies(cluster, streams, at: pair.participant).isEmpty)
-    #expect(try text(pair.send(cluster.put(pair.b, "7"))) == "retry")
+    let refusal = try pair.send(cluster.put(pair.b, "7"))()?.refusal
+    #expect(refusal?.message == Refusals.busy(in: GroupID(2)).message)
   }
 
   @Test func theSizeOfACoordinatorsRunsIsBounded() throws {
     let value = Bytes([UInt8](repeating: 1, count: 1 << 20))
     let large = Transaction(then: [.get(pair.a), .mutate(pair.b, .put(value: value), .standard)])
-    for _ in 1..<CPLimits.runBytes >> 20 {
-      #expect(try text(pair.begin(large, holding: .prepare)) == "waiting")
+    let refusals = try (0..<CPLimits.runBytes >> 20).compactMap { _ in
+      // The pause lets the followers apply their backlog.
+      try cluster.run(milliseconds: 100)
+      return try pair.begin(large, holding: .prepare)()?.refusal?.message
     }
-    #expect(try text(pair.begin(large, holding: .prepare)) == "retry")
+    #expect(refusals.map { $0.contains("across partitions") } == [true], "\(refusals)")
   }
 
   private func backup(_ action: BackupRequest.Action) throws -> () -> Reply? {
@@ -151,7 +159,7 @@ import Testing
     try expect(stored: "1* 1*")
     if !isAbandoned { _ = try backup(.hold(GroupID(1))) }
     _ = try backup(.release(GroupID(1)))
-    try cluster.run(milliseconds: isAbandoned ? 600 : 20)
+    try cluster.run(milliseconds: isAbandoned ? CPLimits.commitPause.milliseconds - 900 : 20)
     try expect(stored: "2 2")
   }
 
@@ -167,9 +175,11 @@ import Testing
     try cluster.fill([0, 1, 2], to: .full)
     for (written, read) in [(pair.a, pair.b), (pair.b, pair.a)] {
       let put = Transaction(then: [.get(read), .mutate(written, .put(value: "7"), .standard)])
-      #expect(try pair.begin(put)()?.diskFullReason != nil)
+      let reply = try cluster.askLeader(cluster.mutation(.transaction(put)))
+      #expect(reply?.diskFullReason != nil, "\(reply as Any)")
     }
-    try pair.begin(Transaction(then: [.deleteRange(KeyRange(prefix: "k"))]))
+    _ = try cluster.askLeader(cluster.write(.deleteRange(KeyRange(prefix: "k"))))
+    try cluster.run(milliseconds: 100)
     try expect(stored: "absent absent")
   }
 

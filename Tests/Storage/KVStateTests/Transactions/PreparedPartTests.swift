@@ -107,7 +107,10 @@ import Testing
     try replica.apply(begin(.put("k")), stamp)
     for decision in commits ? [commit(), nil] : [nil, commit()] {
       try replica.apply(step(.decide(.busy, decision), of: 2, from: 0))
+      // This includes the session that the run's first entry has created without a result.
+      let before = try replica.machines.stateSnapshot(of: replica.log.group)
       try replica.restart()
+      #expect(try replica.machines.stateSnapshot(of: replica.log.group) == before)
     }
     #expect(try (replica.get("k") != nil) == commits)
     #expect(try table().runs.count == (commits ? 1 : 0))
@@ -169,7 +172,7 @@ import Testing
       "\(run) 00000001 00000002 0000 0001 \(session) \(fingerprint.take().hexadecimal) 00 00 22",
       "02 \(run) 00",
       "\(run) 0000000000000002 00000001 00000000 00000001 00016b 01 00026b00"
-        + "00000001 00016b 03 0000000a 01 0000000000000002 31 00000000",
+        + "00000001 00016b 03 00000012 01 0000000000000002 0000000000000000 31 00000000",
     ]
     let found = try replica.rows().flatMap { [$0.key, try RecordFormat.decode($0.value).value] }
     #expect(found.map(\.hexadecimal) == expected.map { $0.filter { $0 != " " } })
