@@ -199,6 +199,7 @@ extension SimulationProfile {
   private func spanningPartitions(as name: String) -> SimulationProfile {
     var profile = runningTransactions(as: name)
     profile.spansPartitions = true
+    profile.diskSlowness = 4
     profile.faults.append((.unruly, faults.reduce(0) { $0 + $1.weight } / 3))
     profile.meanGapNanoseconds = 1_500_000_000
     profile.latenessNanoseconds = 200_000_000

@@ -150,7 +150,10 @@ struct SimulationSummary: Sendable {
     if hasHistory { return HistoryFeature.allCases.map { ($0.rawValue, counts.history[$0] ?? 0) } }
     if holdsWrites { return HolderFeature.allCases.map { ($0.rawValue, counts.holders[$0] ?? 0) } }
     guard hasTransactions else { return redisFeatures.map { ($0.rawValue, counts.redis[$0] ?? 0) } }
-    return TransactionFeature.allCases.map { ($0.rawValue, counts.transactions[$0] ?? 0) }
+    let own = TransactionFeature.allCases.filter {
+      !spansPartitions || $0 != .lock && $0 != .fenced
+    }
+    return own.map { ($0.rawValue, counts.transactions[$0] ?? 0) }
       + (spansPartitions ? TwoPhaseFeature.allCases : []).map {
         ($0.rawValue, counts.twoPhase[$0] ?? 0)
       }

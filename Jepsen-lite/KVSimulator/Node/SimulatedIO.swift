@@ -131,7 +131,7 @@ final class SimulatedIO: NodeIO {
     guard world.options.profile.spansPartitions, world.time < world.loadEnds else { return 0 }
     return switch job.kind {
     case .recordRead, .pageRead: node.random.below(60_000_000)
-    case .applyLookup where node.random.chance(1, in: 128): node.random.below(900_000_000)
+    case .applyLookup where node.random.chance(1, in: 512): node.random.below(900_000_000)
     default: 0
     }
   }

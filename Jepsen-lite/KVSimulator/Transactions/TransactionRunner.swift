@@ -69,6 +69,11 @@ struct TransactionRunner {
         CheckedCalls(client: client, world: world, keyspaces: keyspaces, thread: threads.count)
       }
       for _ in 0..<2 { threads.append(TransactionThread(calls())) }
+      if world.options.profile.spansPartitions {
+        // Locks and further watches would take most of the run's time.
+        threads.append(client === clients[0] ? WatchThread(calls()) : TransactionThread(calls()))
+        continue
+      }
       threads.append(WatchThread(calls()))
       threads.append(LockThread(calls()))
     }
@@ -134,6 +139,9 @@ struct TransactionThread: ClientThread {
     {
       workload.learn(result, of: transaction)
     }
-    calls.wake(after: call.pause)
+    guard calls.world.options.profile.spansPartitions else { return calls.wake(after: call.pause) }
+    // The threads call in bursts, so that they meet each other's locks.
+    let interval: UInt64 = 80_000_000
+    calls.wake(after: interval - calls.world.time % interval + call.pause / 8)
   }
 }

@@ -38,6 +38,12 @@ struct ReferenceRun {
     case (.transaction(var outcome), let expected):
       outcome.indexes = []
       return expected == .transaction(outcome)
+    // A cause can name the version of an earlier write of its own branch, which is never stored.
+    case (
+      .transactionFailed(let branch, let at, .conditionFailed),
+      .transactionFailed(let a, let b, .conditionFailed)?
+    ):
+      return branch == a && at == b
     default: return result == expected
     }
   }
