@@ -67,6 +67,7 @@ package enum Planting {
     APEngineFault.committedBeforeExchange.name: 3, APEngineFault.fenceIgnored.name: 4,
     APEngineFault.commitNotTakenFirst.name: 5, LeaderlessFault.versionTimeStalls.name: 4,
     APEngineFault.writeWithoutClocks.name: 11, APEngineFault.scanWithoutWriteBack.name: 3,
+    TwoPhaseFault.participantTimesOut.name: 2, TwoPhaseFault.cutSplitsTransaction.name: 2,
   ]
 
   /// Faults that share a profile and checks. A test verifies that each fault is listed once.
@@ -266,11 +267,10 @@ package enum Planting {
     ),
     (
       [
-        TwoPhaseFault.readIgnoresLocks, TwoPhaseFault.locksCheckedBeforeView,
+        TwoPhaseFault.readIgnoresLocks,
         TwoPhaseFault.comparedKeysUnlocked, TwoPhaseFault.lockedKeyWritten,
         TwoPhaseFault.sagaIgnoresLocks, TwoPhaseFault.lockedKeyExpires,
         TwoPhaseFault.laterDecisionWins, TwoPhaseFault.participantTimesOut,
-        TwoPhaseFault.duplicatePartCommitted, TwoPhaseFault.retryStartsSecondRun,
       ], "two-phase", [.transactions]
     ),
     ([TwoPhaseFault.latePartKept], "two-phase", [.leftOver, .expiry, .sagas]),

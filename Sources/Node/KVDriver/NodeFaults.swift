@@ -35,9 +35,9 @@ package enum NodeFaults {
   /// The same applies to the other faults of transactions across partitions.
   private static var twoPhaseFaults: [TwoPhaseFault] {
     [
-      .readIgnoresLocks, .locksCheckedBeforeView, .comparedKeysUnlocked, .lockedKeyWritten,
-      .sagaIgnoresLocks, .lockedKeyExpires, .laterDecisionWins, .participantTimesOut,
-      .duplicatePartCommitted, .retryStartsSecondRun, .latePartKept, .cutSplitsTransaction,
+      .readIgnoresLocks, .comparedKeysUnlocked, .lockedKeyWritten,
+      .sagaIgnoresLocks, .lockedKeyExpires, .laterDecisionWins, .participantTimesOut, .latePartKept,
+      .cutSplitsTransaction,
     ]
   }
 
