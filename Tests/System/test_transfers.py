@@ -68,16 +68,16 @@ def additions(deltas: dict[str, int]) -> dict[str, object]:
 
 
 @contextmanager
-def transferring(bank: Cluster, clients: int) -> Iterator[list[int]]:
-    """Yield each client's number of transfers so far. No transfer may fail."""
+def transferring(bank: Cluster, clients: int, may_time_out: bool = False) -> Iterator[list[int]]:
+    """Yield each client's number of transfers so far."""
     counts, stopped = [0] * clients, Event()
 
     def repeat(client: int) -> None:
         while not stopped.is_set():
             (source, target), amount = random.sample(ACCOUNTS, 2), random.randint(1, 10**6)
             reply = bank.http().send(TRANSACT, additions({source: -amount, target: amount}))
-            assert reply.status == 200, reply.text
-            counts[client] += 1
+            assert reply.status == 200 or (may_time_out and reply.json["retryable"]), reply.text
+            counts[client] += reply.status == 200
 
     with ThreadPoolExecutor(clients) as pool:
         results = pool.map(repeat, range(clients))
@@ -158,7 +158,7 @@ def recover(backup: Path, programs: Path, *survivors: Path) -> list[list[str]]:
 def test_a_recovery_is_exact_or_names_the_torn(bank, is_short):
     """The directories are copied while all nodes are paused, which resembles a crash."""
     crashes = [bank.folder / f"crash-{number}" for number in range(1 if is_short else 10)]
-    with transferring(bank, 16) as counts:
+    with transferring(bank, 16, may_time_out=True) as counts:
         for crash in crashes:
             for process in bank.running.values():
                 process.send_signal(signal.SIGSTOP)
