@@ -58,9 +58,13 @@ struct APSharedState: Sendable {
     switch requester {
     case .client(let caller): outputs.reply(caller, reply)
     case .sagaStep(let step): mailbox.post(reply, toSagaStep: step)
-    case .holder(let version):
-      if case .stored = reply { send(.delivered(version, .stored), to: version.replica.node) }
+    case .holder(let version): confirm(version, if: reply)
     }
+  }
+
+  /// The match copies the reply. If it were inlined, the compiler would do so for every requester.
+  @inline(never) private mutating func confirm(_ version: Version, if reply: Reply) {
+    if case .stored = reply { send(.delivered(version, .stored), to: version.replica.node) }
   }
 
   mutating func fail(
