@@ -55,14 +55,14 @@ package struct CPStatistics: Sendable {
       addLag(commit - min(commit, follower.match.rawValue), of: follower.replica.node)
     }
     guard let own = leader.replica.group.partition else { return }
-    if let (run, since) = leader.transactions.driver.runs.first {
+    if let run = leader.transactions.driver.runs.first {
       let step: WaitingTransaction.Step =
         switch run.phase {
         case .voting: .vote
         case .deciding: .decision
         case .finishing, .ending: .finish
         }
-      note(WaitingTransaction(run.stored.id, in: own, for: step, of: run.awaited), since: since)
+      note(WaitingTransaction(run.stored.id, in: own, for: step, of: run.awaited), since: run.since)
     }
     for lock in leader.transactions.queue.locks where lock.proposedAt == nil {
       guard let run = lock.run, run.coordinator != own else { continue }

@@ -28,6 +28,8 @@ package struct TwoPhaseMessage: Hashable, Sendable {
   package let run: RunID
   package let keyspace: KeyspaceID
   package let step: Step
+  /// In a prepare, the time since the coordinator received the transaction. No log stores it.
+  package var ageMilliseconds: UInt16 = 0
 
   package init(_ run: RunID, in keyspace: KeyspaceID, _ step: Step) {
     self.run = run
@@ -38,9 +40,11 @@ package struct TwoPhaseMessage: Hashable, Sendable {
   /// Returns another step of the same run.
   package func with(_ step: Step) -> Self { Self(run, in: keyspace, step) }
 
+  /// Encoding: as in a log entry, and then the age as a u16 unless it is 0.
   package var encoded: Bytes {
     var writer = ByteWriter(capacity: 128)
     encode(into: &writer)
+    if ageMilliseconds != 0 { writer.append(ageMilliseconds) }
     return writer.take()
   }
 
@@ -89,6 +93,10 @@ package struct TwoPhaseMessage: Hashable, Sendable {
   package init(decoding bytes: Bytes) throws(WireError) {
     var reader = ByteReader(bytes)
     try self.init(from: &reader)
+    if reader.remaining > 0 {
+      ageMilliseconds = try reader.read()
+      guard ageMilliseconds != 0 else { throw .invalid("age of a transaction") }
+    }
     try reader.finish()
   }
 

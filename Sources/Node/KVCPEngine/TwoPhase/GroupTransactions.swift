@@ -24,7 +24,7 @@ struct GroupTransactions: Sendable {
 
   var hasCallers: Bool {
     isActive
-      && (!backupSteps.isEmpty || driver.runs.contains { $0.run.hasCaller }
+      && (!backupSteps.isEmpty || driver.runs.contains { $0.hasCaller }
         || queue.requests.contains { $0.caller != nil })
   }
 
@@ -56,7 +56,8 @@ struct GroupTransactions: Sendable {
       var request = LockQueue.Request.command(command, caller)
       if case .begin = body { request = .begin(command, caller) }
       guard queue.blocks(request, keys) else {
-        return start((request, keys), through: &writes, to: &replica, in: &turn, &outputs)
+        let claim = LockQueue.Claim(request: request, keys: keys, arrival: now)
+        return start(claim, through: &writes, to: &replica, in: &turn, &outputs)
       }
       return wait(request, for: keys, of: replica.group, in: &turn, &outputs)
     }
@@ -85,7 +86,12 @@ struct GroupTransactions: Sendable {
     // The refusal must arrive in time, or the client would report an unknown outcome.
     let end = min(
       now + TwoPhaseLimits.wait, deadline?.earlier(by: .milliseconds(50)) ?? .distantFuture)
-    guard !queue.add(request, keys, until: end) else { return }
+    var arrival = now
+    if case .prepare(let message) = request {
+      arrival = now.earlier(by: .milliseconds(UInt64(message.ageMilliseconds)))
+    }
+    let claim = LockQueue.Claim(request: request, keys: keys, arrival: arrival)
+    guard !queue.add(claim, until: end) else { return }
     Self.fail(request, with: Refusals.busy(in: group), in: &turn, &outputs)
   }
 
@@ -94,12 +100,13 @@ struct GroupTransactions: Sendable {
   mutating func delays(_ body: CommandBody, now: Instant) -> Bool {
     guard case .saga(let entry) = body, let keys = body.footprint, queue.blocks(.saga(entry), keys)
     else { return false }
-    _ = queue.add(.saga(entry), keys, until: now + TwoPhaseLimits.wait)
+    let claim = LockQueue.Claim(request: .saga(entry), keys: keys, arrival: now)
+    _ = queue.add(claim, until: now + TwoPhaseLimits.wait)
     return true
   }
 
   private mutating func start(
-    _ next: (request: LockQueue.Request, keys: Footprint), through writes: inout GroupWrites,
+    _ next: LockQueue.Claim, through writes: inout GroupWrites,
     to replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     let before = replica.raft.lastIndex
@@ -131,8 +138,7 @@ struct GroupTransactions: Sendable {
     guard next.request.takesLocks, isProposed || writes.hasWaiting else { return }
     let index = isProposed ? replica.raft.lastIndex : LockQueue.deferred
     isActive = true
-    queue.lock(
-      next.keys, for: next.request.run, proposedAt: index, now: turn.now.instant)
+    queue.lock(next.keys, for: next.request.run, proposedAt: index, since: next.arrival)
   }
 
   private static func respond(
@@ -202,13 +208,15 @@ struct GroupTransactions: Sendable {
     for event in result.transactions {
       switch event {
       case .begun(let run, let plan, let index):
-        let own = writes.takeCaller(at: index).map { LiveRun(run, plan, from: $0, now: now) }
-        driver.add(own ?? LiveRun(run), now: now)
+        let since = queue.locks.first { $0.proposedAt == index }?.since ?? now
+        let caller = writes.takeCaller(at: index)
+        let own = caller.map { LiveRun(run, plan, from: $0, since: since, now: now) }
+        driver.add(own ?? LiveRun(run, since: now))
       case .unfinished(let run): driver.update(run, in: &turn)
       case .ended(let id): driver.end(id, on: replica, in: &turn, &outputs)
       case .locked(let id, let keys):
         queue.unlock { $0.run == id }
-        queue.lock(keys, for: id, proposedAt: nil, now: now)
+        queue.lock(keys, for: id, proposedAt: nil, since: now)
       case .unlocked(let id): queue.unlock { $0.run == id }
       case .send(let message, let partition):
         turn.shared.twoPhaseOutbox.append((message, partition))
@@ -245,7 +253,7 @@ struct GroupTransactions: Sendable {
     for takingLocks in [false, true] where !writes.isHeld {
       var cursor = 0
       while let next = queue.next(from: &cursor, takingLocks: takingLocks) {
-        if case .read(let read) = next.0 { reads.append(read) }
+        if case .read(let read) = next.request { reads.append(read) }
         start(next, through: &writes, to: &replica, in: &turn, &outputs)
       }
     }

@@ -19,6 +19,8 @@ struct LiveRun: Sendable {
   private static var resendInterval: TimeAmount { .milliseconds(300) }
 
   let stored: TransactionRun
+  /// When this leader received the transaction, or adopted the run.
+  let since: Instant
   private(set) var phase = Phase.deciding(nil, isSent: false)
   /// These two are `nil` for a run of an earlier leader.
   private var tally: VoteTally?
@@ -30,12 +32,19 @@ struct LiveRun: Sendable {
   var sendAt = Instant.zero
 
   /// Adopts the run of an earlier leader. Its votes are lost, so it aborts unless it is committed.
-  init(_ run: TransactionRun) { stored = run }
+  init(_ run: TransactionRun, since: Instant) {
+    stored = run
+    self.since = since
+  }
 
-  init(_ run: TransactionRun, _ plan: TransactionPlan, from caller: Caller, now: Instant) {
+  init(
+    _ run: TransactionRun, _ plan: TransactionPlan, from caller: Caller, since: Instant,
+    now: Instant
+  ) {
     var writer = ByteWriter()
     plan.transaction.encode(into: &writer)
     stored = run
+    self.since = since
     requestBytes = writer.count
     tally = VoteTally(plan)
     self.caller = caller
@@ -156,8 +165,11 @@ struct LiveRun: Sendable {
 
   private func send(_ step: TwoPhaseMessage.Step, to partition: PartitionID, in turn: inout CPTurn)
   {
-    turn.shared.twoPhaseOutbox.append(
-      (TwoPhaseMessage(stored.id, in: stored.keyspace, step), partition))
+    var message = TwoPhaseMessage(stored.id, in: stored.keyspace, step)
+    if case .voting = phase {
+      message.ageMilliseconds = UInt16(clamping: (turn.now.instant - since).milliseconds)
+    }
+    turn.shared.twoPhaseOutbox.append((message, partition))
   }
 
   /// The retry of a read runs again, so its entry needs no result.

@@ -5,7 +5,9 @@ internal import KVNodeContract
 /// A leader's copy of its group's locks, and the requests that wait for them.
 ///
 /// The apply rules enforce the locks. This queue only keeps the leader from proposing entries that
-/// they would refuse, and lets requests proceed in their order of arrival.
+/// they would refuse, and lets requests proceed in their order of arrival. For a prepare, the arrival
+/// at its coordinator counts. It holds locks there, so a second wait at the end of this queue would
+/// also delay every request behind those locks.
 ///
 /// A request that takes locks also waits behind earlier waiters, which it could otherwise starve.
 /// Any other request waits only for locks. A scan that waits for one unavailable key therefore does
@@ -61,18 +63,26 @@ struct LockQueue: Sendable {
     let keys: Footprint
     /// The index of the entry that will take the lock, or `nil` once it is held.
     fileprivate(set) var proposedAt: LogIndex?
+    /// When the lock was taken. Before that, it is the arrival of the request.
     let since: Instant
     fileprivate var inquiryAt = Instant.distantFuture
   }
 
-  private struct Waiter: Sendable {
-    let ticket: UInt64
+  struct Claim: Sendable {
     let request: Request
     let keys: Footprint
+    let arrival: Instant
+  }
+
+  private struct Waiter: Sendable {
+    let ticket: UInt64
+    let claim: Claim
     let bytes: Int
     let deadline: Instant
     /// The waiter is not examined again while this ticket exists.
     var blocker: UInt64
+
+    var request: Request { claim.request }
   }
 
   /// Stands for the index of an entry that `WriteOrder` has kept.
@@ -103,9 +113,10 @@ struct LockQueue: Sendable {
 
   // MARK: Locks
 
-  mutating func lock(_ keys: Footprint, for run: RunID?, proposedAt: LogIndex?, now: Instant) {
-    var lock = Lock(ticket: takeTicket(), run: run, keys: keys, proposedAt: proposedAt, since: now)
-    if proposedAt == nil { lock.inquiryAt = now + Self.inquiryInterval }
+  mutating func lock(_ keys: Footprint, for run: RunID?, proposedAt: LogIndex?, since: Instant) {
+    var lock = Lock(
+      ticket: takeTicket(), run: run, keys: keys, proposedAt: proposedAt, since: since)
+    if proposedAt == nil { lock.inquiryAt = since + Self.inquiryInterval }
     locks.append(lock)
   }
 
@@ -142,22 +153,23 @@ struct LockQueue: Sendable {
   }
 
   private func blocker(of keys: Footprint, behind count: Int) -> UInt64? {
-    if let at = (0..<count).last(where: { waiters[$0].keys.conflicts(with: keys) }) {
+    if let at = (0..<count).last(where: { waiters[$0].claim.keys.conflicts(with: keys) }) {
       return waiters[at].ticket
     }
     return locks.last { $0.keys.conflicts(with: keys) }?.ticket
   }
 
   /// Returns false if the queue, or the user's share of it, is full.
-  mutating func add(_ request: Request, _ keys: Footprint, until deadline: Instant) -> Bool {
-    let user = request.caller?.user ?? .anonymous
+  mutating func add(_ claim: Claim, until deadline: Instant) -> Bool {
+    let user = claim.request.caller?.user ?? .anonymous
     guard users.admits(user, free: CPLimits.lockWaiters - waiters.count),
       bytes < CPLimits.lockWaiterBytes
     else { return false }
     let waiter = Waiter(
-      ticket: takeTicket(), request: request, keys: keys, bytes: request.bytes,
-      deadline: deadline, blocker: 0)
-    waiters.append(waiter)
+      ticket: takeTicket(), claim: claim, bytes: claim.request.bytes, deadline: deadline, blocker: 0
+    )
+    let previous = waiters.indices.last { waiters[$0].claim.arrival <= claim.arrival }
+    waiters.insert(waiter, at: (previous ?? -1) + 1)
     users.add(1, for: user)
     bytes += waiter.bytes
     return true
@@ -165,14 +177,14 @@ struct LockQueue: Sendable {
 
   /// Removes the first waiter from `cursor` on that may proceed, among those that take locks or
   /// among the others. Report its lock before the next call.
-  mutating func next(from cursor: inout Int, takingLocks: Bool) -> (Request, Footprint)? {
+  mutating func next(from cursor: inout Int, takingLocks: Bool) -> Claim? {
     while cursor < waiters.count {
       if !tickets.contains(waiters[cursor].blocker),
         waiters[cursor].request.takesLocks == takingLocks
       {
-        let keys = waiters[cursor].keys
+        let keys = waiters[cursor].claim.keys
         guard let found = blocker(of: keys, behind: takingLocks ? cursor : 0) else {
-          return (remove(at: cursor), keys)
+          return remove(at: cursor)
         }
         waiters[cursor].blocker = found
       }
@@ -190,14 +202,14 @@ struct LockQueue: Sendable {
   }
 
   private mutating func remove(_ positions: [Int]) -> [Request] {
-    positions.reversed().map { remove(at: $0) }.reversed()
+    positions.reversed().map { remove(at: $0).request }.reversed()
   }
 
-  private mutating func remove(at position: Int) -> Request {
+  private mutating func remove(at position: Int) -> Claim {
     let waiter = waiters.remove(at: position)
     tickets.remove(waiter.ticket)
     users.add(-1, for: waiter.request.caller?.user ?? .anonymous)
     bytes -= waiter.bytes
-    return waiter.request
+    return waiter.claim
   }
 }

@@ -6,15 +6,15 @@ internal import KVWire
 
 /// Drives the runs that a group coordinates, while this replica is its leader.
 struct RunDriver: Sendable {
-  private(set) var runs: [(run: LiveRun, since: Instant)] = []
+  private(set) var runs: [LiveRun] = []
   /// Until this time no run commits, so that a backup can take its cut.
   private var pauseEnd = Instant.zero
 
-  var nextDeadline: Instant { runs.indices.reduce(.distantFuture) { min($0, runs[$1].run.sendAt) } }
-  var isCommitting: Bool { runs.contains { $0.run.isCommitting } }
+  var nextDeadline: Instant { runs.indices.reduce(.distantFuture) { min($0, runs[$1].sendAt) } }
+  var isCommitting: Bool { runs.contains { $0.isCommitting } }
 
   private func position(of id: RunID) -> Int? {
-    runs.indices.first { runs[$0].run.stored.id == id }
+    runs.indices.first { runs[$0].stored.id == id }
   }
 
   /// A further backup does not extend a pause, so failing attempts cannot stop all commits.
@@ -27,16 +27,16 @@ struct RunDriver: Sendable {
   mutating func resumeCommits() {
     pauseEnd = .zero
     for at in runs.indices {
-      if case .deciding = runs[at].run.phase { runs[at].run.sendAt = .zero }
+      if case .deciding = runs[at].phase { runs[at].sendAt = .zero }
     }
   }
 
-  mutating func add(_ run: LiveRun, now: Instant) { runs.append((run, now)) }
+  mutating func add(_ run: LiveRun) { runs.append(run) }
 
   mutating func update(_ run: TransactionRun, in turn: inout CPTurn) {
     let at = position(of: run.id) ?? runs.count
-    if at == runs.count { add(LiveRun(run), now: turn.now.instant) }
-    runs[at].run.committed(run, in: &turn)
+    if at == runs.count { add(LiveRun(run, since: turn.now.instant)) }
+    runs[at].committed(run, in: &turn)
   }
 
   mutating func end(
@@ -44,7 +44,7 @@ struct RunDriver: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     guard let at = position(of: id) else { return }
-    var run = runs.remove(at: at).run
+    var run = runs.remove(at: at)
     run.ended(in: &turn)
     // Only the abort of a restore can delete a run that is about to commit.
     if case .deciding(.some, _) = run.phase { run.fail(with: Refusals.restoreInProgress, &outputs) }
@@ -57,23 +57,23 @@ struct RunDriver: Sendable {
     _ outputs: inout NodeOutputs
   ) -> Bool {
     guard let at = position(of: message.run) else { return false }
-    if runs.indices.reduce(0, { $0 + runs[$1].run.bytes }) > CPLimits.runBytes, at > 0 {
-      runs[at].run.abort(with: turn.status.overloaded("transactions across partitions"))
+    if runs.indices.reduce(0, { $0 + runs[$1].bytes }) > CPLimits.runBytes, at > 0 {
+      runs[at].abort(with: turn.status.overloaded("transactions across partitions"))
     }
-    runs[at].run.receive(message.step, now: turn.now.instant)
+    runs[at].receive(message.step, now: turn.now.instant)
     // Every partition has the writes, so the reply need not wait for the last entry.
-    if case .ending = runs[at].run.phase { runs[at].run.reply(on: replica, &outputs) }
+    if case .ending = runs[at].phase { runs[at].reply(on: replica, &outputs) }
     return true
   }
 
   mutating func sendDue(in turn: inout CPTurn) {
-    for at in runs.indices where runs[at].run.sendAt <= turn.now.instant {
-      runs[at].run.sendDue(pauseEnd: pauseEnd, in: &turn)
+    for at in runs.indices where runs[at].sendAt <= turn.now.instant {
+      runs[at].sendDue(pauseEnd: pauseEnd, in: &turn)
     }
   }
 
   mutating func endTerm(with failure: Failure, _ outputs: inout NodeOutputs) {
-    for at in runs.indices { runs[at].run.fail(with: failure, &outputs) }
+    for at in runs.indices { runs[at].fail(with: failure, &outputs) }
     self = RunDriver()
   }
 }

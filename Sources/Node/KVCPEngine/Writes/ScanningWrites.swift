@@ -38,7 +38,7 @@ struct ScanningWrites: Sendable {
 
   var isEmpty: Bool { waiting.isEmpty && windows.isEmpty }
   var hasWrites: Bool { !waiting.isEmpty || windows.contains { !$0.proposed.isEmpty } }
-  var nextDeadline: Instant { windows.compactMap(\.pauseEnd).min() ?? .distantFuture }
+  var nextDeadline: Instant { windows.reduce(.distantFuture) { min($0, $1.pauseEnd ?? $0) } }
 
   /// Reports a request of any kind, which may have to wait for the proposed entries.
   mutating func requested(by user: UserID) {
