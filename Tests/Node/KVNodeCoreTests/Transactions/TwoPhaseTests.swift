@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVNodeContract
+import KVNodeCore
 import KVWire
 import Testing
 
@@ -90,6 +91,37 @@ import Testing
     }
     try pair.release()
     try expect(stored: takingLocks ? "2345 2345" : "2345 2")
+  }
+
+  @Test func aPrepareWaitsAheadOfYoungerTransactions() throws {
+    func appending(_ digit: Bytes) -> Transaction {
+      Transaction(then: [.get(pair.a), .mutate(pair.b, .append(suffix: digit), .standard)])
+    }
+    try pair.begin(holding: .finish)
+    try pair.begin(appending("3"), holding: .finish, .prepare)
+    try cluster.run(milliseconds: 100)
+    pair.held = []
+    try pair.begin(appending("4"), holding: .finish)
+    // The lost prepare is repeated, and arrives second.
+    try cluster.run(milliseconds: 300)
+    try pair.release()
+    try expect(stored: "2 234")
+  }
+
+  @Test(arguments: [false, true]) func aCancelledWaiterNeverRuns(isCall: Bool) throws {
+    try pair.begin(holding: .finish)
+    let node = cluster.nodes[pair.participant]
+    let call = cluster.redisCall(["incrby \(pair.b.text ?? "") 10"], in: 2)
+    var writer = ByteWriter()
+    (isCall ? call : cluster.get(pair.b)).encode(into: &writer)
+    try cluster.send(pair.participant, [(ConnectionID(2), 10_000, writer.take())])
+    try cluster.run(milliseconds: 100)
+    let cancellation = Frame(type: .cancel, stream: 10_000, payload: "")
+    try node.feed(.frame(ConnectionID(2), cancellation), cluster.now)
+    try pair.release()
+    let replies = QuorumTests.replies(cluster, [10_000], at: pair.participant)
+    #expect(replies.map(\.refusal?.code) == [.cancelled] && node.heldReadBytes == 0)
+    try expect(stored: "2 2")
   }
 
   @Test func readersShareALockButDoNotOvertakeAWriter() throws {
