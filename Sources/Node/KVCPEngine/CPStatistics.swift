@@ -66,7 +66,8 @@ package struct CPStatistics: Sendable {
     }
     for lock in leader.transactions.queue.locks where lock.proposedAt == nil {
       guard let run = lock.run, run.coordinator != own else { continue }
-      note(WaitingTransaction(run, in: own, for: .decision, of: run.coordinator), since: lock.since)
+      let waiting = WaitingTransaction(run, in: own, for: .decision, of: run.coordinator)
+      note(waiting, since: lock.times.arrival)
     }
   }
 

@@ -200,8 +200,10 @@ package struct NodeCore: Sendable {
   private mutating func route(
     _ request: Request, bytes: Int, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) {
-    if worker.restrictsOlderClients, case let version = host.newestVersion(of: caller.connection),
-      version < .third || version < .fourth && request.method == .backup,
+    let isTransaction = OlderClients.isTransaction(request.body)
+    if worker.restrictsOlderClients || isTransaction,
+      case let version = host.newestVersion(of: caller.connection),
+      version < .third || version < .fourth && (isTransaction || request.method == .backup),
       let failure = OlderClients.refusal(of: request, from: version, host.map)
     {
       outputs.arrivals.append(RequestArrival(request, from: caller, at: now.instant))

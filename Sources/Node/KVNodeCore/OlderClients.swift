@@ -9,8 +9,8 @@ internal import KVWire
 /// route to it. Such a client sees a plain cp keyspace and cannot use it.
 /// Likewise, a client of protocol 8 sees a history keyspace as a pinned one, and cannot use it.
 enum OlderClients {
-  /// Returns the error for a client that uses a keyspace which its version does not know, or that
-  /// would take a backup without asking the holders.
+  /// Returns the error for a client that uses a keyspace which its version does not know, that
+  /// would take a backup without asking the holders, or whose transaction spans partitions.
   static func refusal(of request: Request, from version: ClusterVersion, _ map: ClusterMap)
     -> Failure?
   {
@@ -19,12 +19,37 @@ enum OlderClients {
         .unimplemented, .wrongMode, notStarted: true,
         "this client is too old to back up a cluster with sloppy keyspaces: upgrade the client")
     }
+    if spansPartitions(request, map) {
+      return Failure(
+        .invalidArgument, .malformed, notStarted: true,
+        "this client is too old for a transaction across partitions: upgrade the client")
+    }
     let used = keyspaces(of: request).compactMap { map.keyspace($0) }.filter { $0.mode == .cp }
     guard let newer = used.first(where: { adapted($0, to: version) != $0 }) else { return nil }
     let kind = newer.hasHistory ? "history" : "pinned"
     return Failure(
       .unimplemented, .wrongMode, notStarted: true,
       "this client is too old for the \(kind) keyspace '\(newer.name)': upgrade the client")
+  }
+
+  @inline(__always) static func isTransaction(_ body: Request.Body) -> Bool {
+    switch body {
+    case .mutate(let command, _): if case .transaction = command.body { true } else { false }
+    case .read(.transaction): true
+    default: false
+    }
+  }
+
+  private static func spansPartitions(_ request: Request, _ map: ClusterMap) -> Bool {
+    var transaction: Transaction?
+    if case .read(.transaction(let read)) = request.body { transaction = read }
+    if case .mutate(let command, _) = request.body, case .transaction(let write) = command.body {
+      transaction = write
+    }
+    guard let transaction, !transaction.isEmpty, let keyspace = map.keyspace(transaction.keyspace)
+    else { return false }
+    return keyspace.mode == .cp
+      && keyspace.partition(of: transaction, partitions: map.partitions) == nil
   }
 
   private static func keyspaces(of request: Request) -> [KeyspaceID] {

@@ -21,7 +21,7 @@ struct CutTaker {
 
   /// Returns a valid cut, and the node that has confirmed each group's hold.
   func take(allowsGap: Bool) async throws -> (BackupCut, leaders: [GroupID: NodeID]) {
-    // Connect and find the leaders first, and pause no write for an attempt that cannot succeed. A
+    // Connect and find the leaders first, and hold no group for an attempt that cannot succeed. A
     // release without a hold only delays the commits of transactions across partitions.
     for (_, outcome) in await commit({ .release($0) }, timeout: timeout) {
       if case .applied = outcome { continue }

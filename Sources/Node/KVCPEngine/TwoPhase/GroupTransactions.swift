@@ -56,7 +56,7 @@ struct GroupTransactions: Sendable {
       var request = LockQueue.Request.command(command, caller)
       if case .begin = body { request = .begin(command, caller) }
       guard queue.blocks(request, keys) else {
-        let claim = LockQueue.Claim(request: request, keys: keys, arrival: now)
+        let claim = Self.claim(keys, for: request, in: &turn)
         return start(claim, through: &writes, to: &replica, in: &turn, &outputs)
       }
       return wait(request, for: keys, of: replica.group, in: &turn, &outputs)
@@ -75,24 +75,28 @@ struct GroupTransactions: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     isActive = true
-    let now = turn.now.instant
-    let deadline: Instant? =
-      switch request {
-      case .command, .begin: turn.requestTimeout.map { now + $0 }
-      case .read(let read): read.hasClientDeadline ? read.deadline : nil
-      case .call(let call, _): call.deadline
-      case .prepare, .saga: nil
-      }
-    // The refusal must arrive in time, or the client would report an unknown outcome.
-    let end = min(
-      now + TwoPhaseLimits.wait, deadline?.earlier(by: .milliseconds(50)) ?? .distantFuture)
-    var arrival = now
-    if case .prepare(let message) = request {
-      arrival = now.earlier(by: .milliseconds(UInt64(message.ageMilliseconds)))
-    }
-    let claim = LockQueue.Claim(request: request, keys: keys, arrival: arrival)
-    guard !queue.add(claim, until: end) else { return }
+    let claim = Self.claim(keys, for: request, in: &turn)
+    guard !queue.add(claim, until: claim.times.endOfWait(from: turn.now.instant)) else { return }
     Self.fail(request, with: Refusals.busy(in: group), in: &turn, &outputs)
+  }
+
+  private static func claim(
+    _ keys: Footprint, for request: LockQueue.Request, in turn: inout CPTurn
+  )
+    -> LockQueue.Claim
+  {
+    var arrival = turn.now.instant
+    var deadline: Instant?
+    switch request {
+    case .command, .begin: deadline = turn.requestTimeout.map { arrival + $0 }
+    case .read(let read): deadline = read.hasClientDeadline ? read.deadline : nil
+    case .call(let call, _): deadline = call.deadline
+    case .prepare(let message):
+      arrival = arrival.earlier(by: .milliseconds(UInt64(message.ageMilliseconds)))
+    case .saga: break
+    }
+    let times = RequestTimes(arrival: arrival, deadline: deadline)
+    return LockQueue.Claim(request: request, keys: keys, times: times)
   }
 
   /// Returns true if the command is a saga's entry that must wait. Its coordinator repeats it if
@@ -100,7 +104,7 @@ struct GroupTransactions: Sendable {
   mutating func delays(_ body: CommandBody, now: Instant) -> Bool {
     guard case .saga(let entry) = body, let keys = body.footprint, queue.blocks(.saga(entry), keys)
     else { return false }
-    let claim = LockQueue.Claim(request: .saga(entry), keys: keys, arrival: now)
+    let claim = LockQueue.Claim(request: .saga(entry), keys: keys, times: .init(arrival: now))
     _ = queue.add(claim, until: now + TwoPhaseLimits.wait)
     return true
   }
@@ -138,7 +142,7 @@ struct GroupTransactions: Sendable {
     guard next.request.takesLocks, isProposed || writes.hasWaiting else { return }
     let index = isProposed ? replica.raft.lastIndex : LockQueue.deferred
     isActive = true
-    queue.lock(next.keys, for: next.request.run, proposedAt: index, since: next.arrival)
+    queue.lock(next.keys, for: next.request.run, proposedAt: index, times: next.times)
   }
 
   private static func respond(
@@ -208,15 +212,15 @@ struct GroupTransactions: Sendable {
     for event in result.transactions {
       switch event {
       case .begun(let run, let plan, let index):
-        let since = queue.locks.first { $0.proposedAt == index }?.since ?? now
+        let times = queue.locks.first { $0.proposedAt == index }?.times ?? .init(arrival: now)
         let caller = writes.takeCaller(at: index)
-        let own = caller.map { LiveRun(run, plan, from: $0, since: since, now: now) }
+        let own = caller.map { LiveRun(run, plan, from: $0, times: times, now: now) }
         driver.add(own ?? LiveRun(run, since: now))
       case .unfinished(let run): driver.update(run, in: &turn)
       case .ended(let id): driver.end(id, on: replica, in: &turn, &outputs)
       case .locked(let id, let keys):
         queue.unlock { $0.run == id }
-        queue.lock(keys, for: id, proposedAt: nil, since: now)
+        queue.lock(keys, for: id, proposedAt: nil, times: RequestTimes(arrival: now))
       case .unlocked(let id): queue.unlock { $0.run == id }
       case .send(let message, let partition):
         turn.shared.twoPhaseOutbox.append((message, partition))

@@ -19,8 +19,9 @@ struct LiveRun: Sendable {
   private static var resendInterval: TimeAmount { .milliseconds(300) }
 
   let stored: TransactionRun
-  /// When this leader received the transaction, or adopted the run.
+  /// When this leader started or adopted the run.
   let since: Instant
+  private let times: RequestTimes
   private(set) var phase = Phase.deciding(nil, isSent: false)
   /// These two are `nil` for a run of an earlier leader.
   private var tally: VoteTally?
@@ -35,20 +36,22 @@ struct LiveRun: Sendable {
   init(_ run: TransactionRun, since: Instant) {
     stored = run
     self.since = since
+    times = RequestTimes(arrival: since)
   }
 
   init(
-    _ run: TransactionRun, _ plan: TransactionPlan, from caller: Caller, since: Instant,
+    _ run: TransactionRun, _ plan: TransactionPlan, from caller: Caller, times: RequestTimes,
     now: Instant
   ) {
     var writer = ByteWriter()
     plan.transaction.encode(into: &writer)
     stored = run
-    self.since = since
+    since = now
+    self.times = times
     requestBytes = writer.count
     tally = VoteTally(plan)
     self.caller = caller
-    phase = .voting(until: now + TwoPhaseLimits.wait)
+    phase = .voting(until: times.endOfWait(from: now))
     // The coordinator's own vote is already in the outbox.
     sendAt = now + Self.resendInterval
   }
@@ -93,7 +96,7 @@ struct LiveRun: Sendable {
     case .vote(let entry, let vote) where entry.partition == awaited:
       tally?.add(vote, of: entry)
       guard tally?.next == nil, let decision = tally?.decision else {
-        return enter(.voting(until: now + TwoPhaseLimits.wait))
+        return enter(.voting(until: times.endOfWait(from: now)))
       }
       result = decision.result
       enter(.deciding(decision.commit, isSent: false))
@@ -149,7 +152,8 @@ struct LiveRun: Sendable {
     if case .voting(let end) = phase, now >= end { abort(with: Refusals.noVote(from: awaited)) }
     sendAt = now + Self.resendInterval
     switch phase {
-    case .voting:
+    case .voting(let end):
+      sendAt = min(sendAt, end)
       guard let plan = tally?.plan else { return }
       let isReadOnly = plan.transaction.isReadOnly
       send(.prepare(plan.part(in: awaited), isReadOnly: isReadOnly), to: awaited, in: &turn)
@@ -167,7 +171,7 @@ struct LiveRun: Sendable {
   {
     var message = TwoPhaseMessage(stored.id, in: stored.keyspace, step)
     if case .voting = phase {
-      message.ageMilliseconds = UInt16(clamping: (turn.now.instant - since).milliseconds)
+      message.ageMilliseconds = UInt16(clamping: (turn.now.instant - times.arrival).milliseconds)
     }
     turn.shared.twoPhaseOutbox.append((message, partition))
   }

@@ -2,12 +2,30 @@ internal import KVBase
 internal import KVCommand
 internal import KVNodeContract
 
+/// When a request has reached its first leader, and when it must stop waiting for locks or votes.
+struct RequestTimes: Sendable {
+  let arrival: Instant
+  private let cutoff: Instant
+
+  init(arrival: Instant, deadline: Instant? = nil) {
+    self.arrival = arrival
+    guard let deadline, deadline > arrival else {
+      cutoff = deadline ?? .distantFuture
+      return
+    }
+    // The refusal must arrive in time, or the client would report an unknown outcome.
+    cutoff = deadline.earlier(by: .milliseconds(min(50, (deadline - arrival).milliseconds / 4)))
+  }
+
+  func endOfWait(from now: Instant) -> Instant { min(now + TwoPhaseLimits.wait, cutoff) }
+}
+
 /// A leader's copy of its group's locks, and the requests that wait for them.
 ///
 /// The apply rules enforce the locks. This queue only keeps the leader from proposing entries that
-/// they would refuse, and lets requests proceed in their order of arrival. For a prepare, the arrival
-/// at its coordinator counts. It holds locks there, so a second wait at the end of this queue would
-/// also delay every request behind those locks.
+/// they would refuse, and lets requests proceed in their order of arrival. For a prepare, the
+/// arrival at its coordinator counts. It holds locks there, so a second wait at the end of this
+/// queue would also delay every request behind those locks.
 ///
 /// A request that takes locks also waits behind earlier waiters, which it could otherwise starve.
 /// Any other request waits only for locks. A scan that waits for one unavailable key therefore does
@@ -63,15 +81,15 @@ struct LockQueue: Sendable {
     let keys: Footprint
     /// The index of the entry that will take the lock, or `nil` once it is held.
     fileprivate(set) var proposedAt: LogIndex?
-    /// When the lock was taken. Before that, it is the arrival of the request.
-    let since: Instant
+    /// The times of the proposed request. A held lock has the time at which it was taken.
+    let times: RequestTimes
     fileprivate var inquiryAt = Instant.distantFuture
   }
 
   struct Claim: Sendable {
     let request: Request
     let keys: Footprint
-    let arrival: Instant
+    let times: RequestTimes
   }
 
   private struct Waiter: Sendable {
@@ -113,10 +131,11 @@ struct LockQueue: Sendable {
 
   // MARK: Locks
 
-  mutating func lock(_ keys: Footprint, for run: RunID?, proposedAt: LogIndex?, since: Instant) {
+  mutating func lock(_ keys: Footprint, for run: RunID?, proposedAt: LogIndex?, times: RequestTimes)
+  {
     var lock = Lock(
-      ticket: takeTicket(), run: run, keys: keys, proposedAt: proposedAt, since: since)
-    if proposedAt == nil { lock.inquiryAt = since + Self.inquiryInterval }
+      ticket: takeTicket(), run: run, keys: keys, proposedAt: proposedAt, times: times)
+    if proposedAt == nil { lock.inquiryAt = times.arrival + Self.inquiryInterval }
     locks.append(lock)
   }
 
@@ -168,7 +187,7 @@ struct LockQueue: Sendable {
     let waiter = Waiter(
       ticket: takeTicket(), claim: claim, bytes: claim.request.bytes, deadline: deadline, blocker: 0
     )
-    let previous = waiters.indices.last { waiters[$0].claim.arrival <= claim.arrival }
+    let previous = waiters.indices.last { waiters[$0].claim.times.arrival <= claim.times.arrival }
     waiters.insert(waiter, at: (previous ?? -1) + 1)
     users.add(1, for: user)
     bytes += waiter.bytes

@@ -67,14 +67,17 @@ package struct TwoPhaseTable: Sendable {
       && parts.reduce(0) { $0 + $1.bytes } < TwoPhaseLimits.partBytes
   }
 
+  /// Reads get half of the limits, so that they always leave room for writes.
   private func hasRoom(for plan: TransactionPlan) -> Bool {
-    guard runs.count >= TwoPhaseLimits.runsPerParticipant else { return true }
+    let divisor = plan.transaction.isReadOnly ? 2 : 1
+    let perParticipant = TwoPhaseLimits.runsPerParticipant / divisor
+    guard runs.count >= perParticipant else { return true }
     var counts: [PartitionID: Int] = [:]
     for run in runs {
       for partition in run.participants.dropFirst() { counts[partition, default: 0] += 1 }
     }
-    return runs.count < TwoPhaseLimits.runs
-      && plan.participants.allSatisfy { counts[$0, default: 0] < TwoPhaseLimits.runsPerParticipant }
+    return runs.count < TwoPhaseLimits.runs / divisor
+      && plan.participants.allSatisfy { counts[$0, default: 0] < perParticipant }
   }
 
   // MARK: Rows

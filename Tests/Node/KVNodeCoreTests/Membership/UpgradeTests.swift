@@ -157,6 +157,21 @@ import Testing
     #expect(view.map.version == expected)
   }
 
+  @Test(arguments: [false, true]) func anOlderClientStaysInOnePartition(isRead: Bool) throws {
+    let cluster = try TestCluster()
+    try cluster.run(milliseconds: 2000)
+    #expect(try greet(cluster, as: .client, on: ConnectionID(77), highest: 9)?.type == .hello)
+    let a = try cluster.key(in: GroupID(1))
+    let b = try cluster.key(in: GroupID(2))
+    let request =
+      isRead ? cluster.read(.get(a), .get(b)) : cluster.write(.deleteRange(KeyRange(prefix: "k")))
+    var core = cluster.nodes[0].core
+    var outputs = NodeOutputs()
+    let caller = Caller(connection: ConnectionID(77), stream: 1)
+    core.step(.request(request, from: caller), now: cluster.now, into: &outputs)
+    #expect(outputs.replies.first?.reply.refusal?.code == .invalidArgument)
+  }
+
   @Test func onlyANewerClientGetsTheVotersOfTheGroups() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 2000)

@@ -124,6 +124,27 @@ import Testing
     try expect(stored: "2 2")
   }
 
+  @Test(arguments: [false, true]) func aRunEndsBeforeItsDeadline(isRead: Bool) throws {
+    var request =
+      isRead
+      ? cluster.read(.get(pair.a), .get(pair.b)) : cluster.mutation(.transaction(pair.addition))
+    request.deadline = .milliseconds(200)
+    pair.holds = [.prepare]
+    let reply = try pair.send(request, to: pair.coordinator)
+    try cluster.run(milliseconds: 190)
+    #expect(text(reply) == "retry")
+    try expect(stored: "1 1")
+  }
+
+  @Test func theAgeFollowsTheEncodedStep() throws {
+    let run = RunID(coordinator: PartitionID(0), number: LogIndex(2))
+    var message = TwoPhaseMessage(run, in: .default, .prepare(pair.addition, isReadOnly: false))
+    let plain = message.encoded.hexadecimal
+    message.ageMilliseconds = 300
+    #expect(message.encoded.hexadecimal == plain + "012c")
+    #expect(try TwoPhaseMessage(decoding: message.encoded) == message)
+  }
+
   @Test func readersShareALockButDoNotOvertakeAWriter() throws {
     let audit = cluster.read(.get(pair.a), .get(pair.b))
     pair.holds = [.response]

@@ -161,6 +161,16 @@ import Testing
     #expect(try table().runs.count == limit)
   }
 
+  @Test func readsLeaveRoomForWrites() throws {
+    let read = TransactionPlan(Transaction(then: [.get("k"), .get("remote")]), partitions: 8) {
+      $0.from == "remote" ? PartitionID(1) : own
+    }
+    for _ in 0..<TwoPhaseLimits.runsPerParticipant { try replica.apply(.begin(read)) }
+    let reads = try table().runs.count
+    try replica.apply(begin(.put("other")))
+    #expect(try table().runs.count == reads + 1)
+  }
+
   @Test func theRowsHaveTheirGoldenBytes() throws {
     try replica.apply(begin(.put("k")), stamp)
     let run = "0000 0000000000000002"
