@@ -184,12 +184,17 @@ package struct CPEngine: Sendable {
     idle.receive(message, &table, &dirty, in: &turn, &outputs)
   }
 
-  /// Drops the message unless this node leads the group.
+  /// Returns false unless this node leads the group.
   package mutating func receive(
     _ message: TwoPhaseMessage, for group: GroupID, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
-  ) {
-    if let slot = touch(table.slot(of: group)) { table[slot].message(message, in: &turn, &outputs) }
+  ) -> Bool {
+    guard let slot = table.slot(of: group), table[slot].replica.raft.role == .leader else {
+      return false
+    }
+    _ = touch(slot)
+    table[slot].message(message, in: &turn, &outputs)
+    return true
   }
 
   // MARK: Completions

@@ -55,7 +55,7 @@ extension FuzzTarget {
       return true
     })
 
-  /// Loads a row of a run or a part. The input is its 12-byte key and its record.
+  /// Loads a row of a run or a part. The input is its 4-byte key and its record.
   static let twoPhaseRow = FuzzTarget(
     name: "two-phase row",
     seeds: {
@@ -71,10 +71,10 @@ extension FuzzTarget {
       return rows
     },
     run: { bytes in
-      guard bytes.count > 12 else { return false }
+      guard bytes.count > 4 else { return false }
       let store = MemoryState()
       var batch = MemoryState.Batch()
-      batch.put(key: rowKey(bytes[0..<12]), header: Bytes(), value: bytes[12..<bytes.count])
+      batch.put(key: rowKey(bytes[0..<4]), header: Bytes(), value: bytes[4..<bytes.count])
       do {
         try store.write(&batch)
         _ = try TwoPhaseTable(stateKey, in: store.makeView())

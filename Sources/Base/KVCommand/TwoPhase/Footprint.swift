@@ -10,7 +10,8 @@ package struct Footprint: Hashable, Sendable {
 
   package init(_ keyspace: KeyspaceID, reads: [KeyRange] = [], writes: [KeyRange] = []) {
     func sorted(_ ranges: [KeyRange]) -> [KeyRange] {
-      ranges.filter { $0.contains($0.from) }.sorted { $0.from < $1.from }
+      if ranges.count < 2, ranges.allSatisfy({ $0.contains($0.from) }) { return ranges }
+      return ranges.filter { $0.contains($0.from) }.sorted { $0.from < $1.from }
     }
     self.keyspace = keyspace
     self.reads = sorted(reads)

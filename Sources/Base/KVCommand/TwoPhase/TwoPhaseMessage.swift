@@ -3,7 +3,7 @@ package import KVBase
 /// A step of a transaction across partitions, as a log entry or as a message to a partition's
 /// leader. Requires `ClusterVersion.fourth`. See docs/internals/two-phase-commit.md.
 package struct TwoPhaseMessage: Hashable, Sendable {
-  package enum Step: Hashable, Sendable {
+  package indirect enum Step: Hashable, Sendable {
     /// These two are entries of a participant. `isReadOnly` refers to the whole transaction. A
     /// finish without a commit only releases the locks.
     case prepare(Transaction, isReadOnly: Bool)

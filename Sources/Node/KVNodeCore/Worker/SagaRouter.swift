@@ -131,7 +131,7 @@ struct SagaRouter: Sendable {
     _ message: TwoPhaseMessage, to group: GroupID, hops: UInt8, _ map: ClusterMap,
     _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    guard !cp.leads(group) else { return cp.receive(message, for: group, in: &turn, &outputs) }
+    guard !cp.receive(message, for: group, in: &turn, &outputs) else { return }
     // A decision rests on the votes that its own leader has collected.
     if case .decide = message.step { return }
     let node = turn.status.node

@@ -34,7 +34,7 @@ struct CommandApplier {
 
   /// Whether the prepared command meets a lock or a limit of the transactions across partitions.
   func isBlocked(_ command: Command, by table: TwoPhaseTable) -> Bool {
-    table.blocks(command, writing: prepared?.effects?.writes ?? [])
+    table.blocks(command, with: prepared?.effects)
   }
 
   @inline(__always) mutating func discardReads() {

@@ -187,7 +187,7 @@ struct PreparedEntry {
       prepared.effects = EntryEffects(result: refusal)
       return prepared
     }
-    let context = EntryContext(of: decoded.command.body, in: keyspace, at: entry, state)
+    let context = EntryContext.of(decoded.command.body, in: keyspace, at: entry, state)
     let job = EntryJob(stateKey: state.key, context: context, work: work)
     let isStoreCurrent = position.entry == 0 && !state.isTouched
     try prepared.run(job, position, &reader, store, tier: tier, isStoreCurrent: isStoreCurrent)
@@ -226,17 +226,19 @@ struct PreparedEntry {
 }
 
 extension EntryContext {
-  fileprivate init(
-    of body: CommandBody, in keyspace: KeyspaceID?, at entry: LogEntry, _ state: GroupState
-  ) {
-    self.init(
+  /// An initializer would take ownership of `state`, and therefore copy it.
+  fileprivate static func of(
+    _ body: CommandBody, in keyspace: KeyspaceID?, at entry: LogEntry, _ state: GroupState
+  ) -> EntryContext {
+    var context = EntryContext(
       version: GroupProgress.recordVersion(at: entry.index, base: state.progress.versionBase),
       elapsedMilliseconds: state.progress.elapsedMilliseconds(at: entry),
       intents: state.sagas.intents, idempotencyKeyLimit: state.idempotencyKeyLimit)
-    if case .expireDueWithHistory(let size) = body { replacedBytes = Int(size) << 20 }
-    if keyspace == nil { parts = state.transactions.parts }
-    if case .redis = body { hasLimits = false }
-    if !hasLimits || !state.databases.isEmpty { databases = state.databases }
-    hasHistory = keyspace.flatMap { state.histories[$0] } != nil
+    if case .expireDueWithHistory(let size) = body { context.replacedBytes = Int(size) << 20 }
+    if keyspace == nil { context.parts = state.transactions.parts }
+    if case .redis = body { context.hasLimits = false }
+    if !context.hasLimits || !state.databases.isEmpty { context.databases = state.databases }
+    if let keyspace { context.hasHistory = state.histories[keyspace] != nil }
+    return context
   }
 }

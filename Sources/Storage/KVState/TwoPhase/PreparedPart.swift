@@ -2,8 +2,9 @@ package import KVBase
 package import KVCommand
 internal import KVLeaderless
 
-/// A partition's part of a run, from its vote until its finish.
-package struct PreparedPart: Sendable {
+/// A partition's part of a run, from its vote until its finish. It is a class because the
+/// table and its readers pass it around often.
+package final class PreparedPart: Sendable {
   package struct Write: Sendable {
     package let key: Bytes
     fileprivate let prepared: Record?
@@ -45,8 +46,14 @@ package struct PreparedPart: Sendable {
   package let locks: Footprint
   package let then: [Write]
   package let otherwise: [Write]
-  /// The size of the encoding, once the part is stored.
-  private(set) var bytes = 0
+
+  init(run: RunID, version: LogIndex, locks: Footprint, then: [Write], otherwise: [Write]) {
+    self.run = run
+    self.version = version
+    self.locks = locks
+    self.then = then
+    self.otherwise = otherwise
+  }
 
   /// Returns the writes that a commit selects, or `nil` if it does not name this part.
   package func writes(under commit: RunCommit?, in partition: PartitionID) -> [Write]? {
@@ -66,15 +73,12 @@ package struct PreparedPart: Sendable {
     for branch in [then, otherwise] { writer.append(list: branch) { $0.encode(into: &$1) } }
     return writer.take()
   }
-}
 
-extension PreparedPart {
-  init(from reader: inout ByteReader) throws(WireError) {
-    let size = reader.remaining
+  convenience init(from reader: inout ByteReader) throws(WireError) {
     self.init(
       run: try RunID(from: &reader), version: LogIndex(try reader.read(UInt64.self)),
       locks: try Footprint(from: &reader), then: try reader.readList(Write.init(from:)),
-      otherwise: try reader.readList(Write.init(from:)), bytes: size)
+      otherwise: try reader.readList(Write.init(from:)))
   }
 }
 

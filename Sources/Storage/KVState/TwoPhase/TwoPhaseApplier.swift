@@ -11,9 +11,7 @@ enum TwoPhaseApplier {
   ) throws(StorageError) -> CommandResult {
     guard case .prepared(let part, _)? = effects?.vote else { return effects?.result ?? .done }
     let new = TransactionRun(
-      id: part.run, keyspace: plan.transaction.keyspace, participants: plan.participants,
-      session: request.session, fingerprint: request.fingerprint,
-      idempotencyKey: plan.transaction.idempotencyKey)
+      part.run, of: plan, session: request.session, fingerprint: request.fingerprint)
     let key = state.key
     let index = state.progress.index
     let run = try state.transactions.store(new, in: &records, of: key)
@@ -32,10 +30,9 @@ enum TwoPhaseApplier {
     case .prepare: try vote(on: message.run, in: message.keyspace, effects, &state, &records)
     case .finish(let commit): finish(message, under: commit, &state, &records)
     case .decide(let result, let commit):
-      if commit != nil, var run = state.transactions.run(message.run) {
-        run.commit = commit
-        run.result = result
-        run = try state.transactions.store(run, in: &records, of: key)
+      if let commit, let undecided = state.transactions.run(message.run) {
+        let decided = TransactionRun(undecided, commit: commit, result: result)
+        let run = try state.transactions.store(decided, in: &records, of: key)
         state.transactions.events.append(.unfinished(run))
       } else {
         end(message.run, with: result, &state, &records)

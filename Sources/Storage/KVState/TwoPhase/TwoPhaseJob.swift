@@ -47,11 +47,11 @@ enum TwoPhaseJob: Sendable {
   }
 
   func run<Store>(on overlay: inout RecordOverlay<Store>) throws(Interruption) -> EntryEffects {
-    let table = IdempotencyTable<Store>(context: overlay.context)
     switch self {
     case .prepare(let run, let part, let isReadOnly):
       if let id = part.idempotencyKey,
-        let result = try table.response(to: part, id, &overlay.source)
+        let result = try IdempotencyTable<Store>(context: overlay.context).response(
+          to: part, id, &overlay.source)
       {
         return EntryEffects(result: result)
       }
@@ -65,6 +65,7 @@ enum TwoPhaseJob: Sendable {
       var effects = EntryEffects(writes: overlay.takeWrites(hasFailed: false))
       guard let (id, result) = stored else { return effects }
       let name = IdempotencyRow.name(id, in: keyspace, isClaim: false)
+      let table = IdempotencyTable<Store>(context: overlay.context)
       effects.writes += try table.writes(storing: result, under: name, id, &overlay.source)
       return effects
     }
@@ -74,6 +75,8 @@ enum TwoPhaseJob: Sendable {
 /// Runs the comparisons and each branch of a part on the same stored state. The entry itself writes
 /// only the expiries of the records that they meet.
 private struct PartEvaluation {
+  typealias Outcome = (result: CommandResult, writes: [PreparedPart.Write])
+
   let isReadOnly: Bool
   var expiries: [OverlaySlot] = []
   /// Used only for lookups, never iterated.
@@ -83,14 +86,21 @@ private struct PartEvaluation {
     _ part: Transaction, of id: RunID, on overlay: inout RecordOverlay<Store>
   ) throws(Interruption) -> EntryEffects {
     let keyspace = part.keyspace
+    let none = TransactionResult(
+      version: overlay.context.version, succeeded: true,
+      elapsedMilliseconds: overlay.context.elapsedMilliseconds, results: [])
+    let skipped: Outcome = (.transaction(none), [])
     let comparisons = Transaction(keyspace: keyspace, comparisons: part.comparisons, then: [])
-    let compared = try run(comparisons, on: &overlay).result
+    let compared = try (part.comparisons.isEmpty ? skipped : run(comparisons, on: &overlay)).result
     guard case .transaction(let check) = compared else {
       return EntryEffects(result: compared, writes: expiries)
     }
     let first = check.succeeded ? part.then : []
-    let then = try run(Transaction(keyspace: keyspace, then: first), on: &overlay)
-    let otherwise = try run(Transaction(keyspace: keyspace, then: part.otherwise), on: &overlay)
+    let then =
+      try first.isEmpty ? skipped : run(Transaction(keyspace: keyspace, then: first), on: &overlay)
+    let otherwise =
+      try part.otherwise.isEmpty
+      ? skipped : run(Transaction(keyspace: keyspace, then: part.otherwise), on: &overlay)
     var effects = EntryEffects(writes: expiries)
     if case .transaction(let a) = then.result, case .transaction(let b) = otherwise.result,
       a.approximateSize + b.approximateSize > TwoPhaseLimits.resultBytes
@@ -109,7 +119,7 @@ private struct PartEvaluation {
   }
 
   private mutating func run<Store>(_ branch: Transaction, on overlay: inout RecordOverlay<Store>)
-    throws(Interruption) -> (result: CommandResult, writes: [PreparedPart.Write])
+    throws(Interruption) -> Outcome
   {
     var executor = TransactionExecutor<Store>(branch, overlay.context, isReadOnly: isReadOnly)
     var result: CommandResult

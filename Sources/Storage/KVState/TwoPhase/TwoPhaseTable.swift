@@ -7,7 +7,7 @@ internal import KVSaga
 /// reports every run and part again.
 package enum TwoPhaseEvent: Sendable {
   /// The entry at this log index has begun the run.
-  case begun(TransactionRun, TransactionPlan, at: LogIndex)
+  indirect case begun(TransactionRun, TransactionPlan, at: LogIndex)
   case unfinished(TransactionRun)
   case ended(RunID)
   case locked(RunID, Footprint)
@@ -16,17 +16,13 @@ package enum TwoPhaseEvent: Sendable {
 }
 
 /// The runs that a group coordinates, and the parts that it has prepared. Both are kept in memory,
-/// and as rows of the keyspace `transactions`.
-///
-/// A row's key is u8 kind (1 for a run, 2 for a part), the `RunID` and a u8 sequence number. A part
-/// can exceed the size of a value, so its encoding continues in further rows.
+/// and as `NumberedRows`.
 package struct TwoPhaseTable: Sendable {
-  private enum Kind: UInt8 { case run = 1, part }
-
-  /// The order of these two differs after a restart, so no apply rule may depend on it.
   package private(set) var runs: [TransactionRun] = []
   package private(set) var parts: [PreparedPart] = []
   var events: [TwoPhaseEvent] = []
+  private var runRows = NumberedRows(kind: 1)
+  private var partRows = NumberedRows(kind: 2)
 
   var isEmpty: Bool { runs.isEmpty && parts.isEmpty }
 
@@ -39,9 +35,9 @@ package struct TwoPhaseTable: Sendable {
 
   // MARK: Locks
 
-  /// Whether an entry must have no effect. `writes` are those that it has prepared, which also show
+  /// Whether an entry must have no effect. Its prepared `effects` also show
   /// the records that it would expire or delete with a lease.
-  @inline(never) func blocks(_ command: Command, writing writes: [OverlaySlot]) -> Bool {
+  @inline(never) func blocks(_ command: Command, with effects: EntryEffects?) -> Bool {
     switch command.body {
     case .begin(let plan):
       guard hasRoomForPart, hasRoom(for: plan) else { return true }
@@ -57,14 +53,19 @@ package struct TwoPhaseTable: Sendable {
     // The leader has checked a `RedisEntry`, and a batch of expiries skips locked keys.
     default: return false
     }
-    if let keys = command.body.footprint, parts.conflict(with: keys) { return true }
+    guard !parts.isEmpty else { return false }
+    let keys =
+      if case .prepared(let part, _)? = effects?.vote { Optional(part.locks) } else {
+        command.body.footprint
+      }
+    if let keys, parts.conflict(with: keys) { return true }
+    let writes = effects?.writes ?? []
     return !TwoPhaseFault.lockedKeyExpires.isPlanted
       && writes.contains { parts.conflict(with: Footprint($0.name.keyspace, writing: $0.name.key)) }
   }
 
   private var hasRoomForPart: Bool {
-    parts.count < TwoPhaseLimits.parts
-      && parts.reduce(0) { $0 + $1.bytes } < TwoPhaseLimits.partBytes
+    parts.count < TwoPhaseLimits.parts && partRows.bytes < TwoPhaseLimits.partBytes
   }
 
   /// Reads get half of the limits, so that they always leave room for writes.
@@ -88,11 +89,11 @@ package struct TwoPhaseTable: Sendable {
   {
     let encoded = run.encoded
     let copy = try Self.decode(encoded, TransactionRun.init(from:))
-    Self.write(encoded, as: .run, run.id, to: &records, of: key)
     if let at = runs.firstIndex(where: { $0.id == run.id }) {
+      runRows.replace(at: at, by: encoded, in: &records, of: key)
       runs[at] = copy
     } else {
-      runs.append(copy)
+      runs.insert(copy, at: runRows.insert(encoded, in: &records, of: key))
     }
     return copy
   }
@@ -102,41 +103,22 @@ package struct TwoPhaseTable: Sendable {
   {
     let encoded = part.encoded
     let copy = try Self.decode(encoded, PreparedPart.init(from:))
-    Self.write(encoded, as: .part, part.run, to: &records, of: key)
-    parts.append(copy)
+    parts.insert(copy, at: partRows.insert(encoded, in: &records, of: key))
     events.append(.locked(copy.run, copy.locks))
   }
 
   mutating func removeRun(_ id: RunID, in records: inout BatchRecords, of key: StateKey) {
-    runs.removeAll { $0.id == id }
-    records.store(nil, .transactions, Self.name(.run, id, offset: 0), of: key)
+    guard let at = runs.firstIndex(where: { $0.id == id }) else { return }
+    runs.remove(at: at)
+    runRows.remove(at: at, in: &records, of: key)
     events.append(.ended(id))
   }
 
   mutating func removePart(_ id: RunID, in records: inout BatchRecords, of key: StateKey) {
     guard let at = parts.firstIndex(where: { $0.run == id }) else { return }
-    for offset in stride(from: 0, to: parts.remove(at: at).bytes, by: Limits.valueBytes) {
-      records.store(nil, .transactions, Self.name(.part, id, offset: offset), of: key)
-    }
+    parts.remove(at: at)
+    partRows.remove(at: at, in: &records, of: key)
     events.append(.unlocked(id))
-  }
-
-  private static func name(_ kind: Kind, _ id: RunID, offset: Int) -> Bytes {
-    var writer = ByteWriter(capacity: 12)
-    writer.append(kind.rawValue)
-    id.encode(into: &writer)
-    writer.append(UInt8(offset / Limits.valueBytes))
-    return writer.take()
-  }
-
-  private static func write(
-    _ encoded: Bytes, as kind: Kind, _ id: RunID, to records: inout BatchRecords, of key: StateKey
-  ) {
-    for offset in stride(from: 0, to: encoded.count, by: Limits.valueBytes) {
-      let value = encoded[offset..<min(encoded.count, offset + Limits.valueBytes)]
-      let record = Record(version: .zero, value: value)
-      records.store(record, .transactions, name(kind, id, offset: offset), of: key, isBlind: true)
-    }
   }
 
   private static func decode<Value>(
@@ -150,21 +132,12 @@ package struct TwoPhaseTable: Sendable {
 
 extension TwoPhaseTable {
   package init(_ key: StateKey, in view: some StateView) throws(StorageError) {
-    var items: [(kind: UInt8, encoded: ByteWriter)] = []
-    for row in try view.records(of: .transactions, in: key) {
-      guard row.key.count == 12, row.key[11] == 0 || !items.isEmpty else {
-        throw .damaged("invalid row \(row.key) of a transaction in \(key.group)")
-      }
-      if row.key[11] == 0 { items.append((row.key[0], ByteWriter())) }
-      let value = try RecordFormat.record(row.value, of: key.group, row.key).value
-      items[items.count - 1].encoded.append(raw: value)
+    let rows = try view.records(of: .transactions, in: key)
+    for item in try runRows.load(rows, of: key.group) {
+      runs.append(try Self.decode(item, TransactionRun.init(from:)))
     }
-    for var item in items {
-      if item.kind == Kind.run.rawValue {
-        runs.append(try Self.decode(item.encoded.take(), TransactionRun.init(from:)))
-      } else {
-        parts.append(try Self.decode(item.encoded.take(), PreparedPart.init(from:)))
-      }
+    for item in try partRows.load(rows, of: key.group) {
+      parts.append(try Self.decode(item, PreparedPart.init(from:)))
     }
   }
 }

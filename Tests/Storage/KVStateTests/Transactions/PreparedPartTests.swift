@@ -161,6 +161,14 @@ import Testing
     #expect(try table().runs.count == limit)
   }
 
+  @Test func aPartTakesTheLowestFreeRow() throws {
+    for number in 1...3 { try replica.apply(prepare(.get("k"), of: number)) }
+    try replica.apply(step(.finish(nil), of: 2))
+    for number in 4...5 { try replica.apply(prepare(.get("k"), of: number)) }
+    #expect(try table().parts.map(\.run.number.rawValue) == [1, 4, 3, 5])
+    #expect(try replica.rows().map { $0.key[2] } == [0, 1, 2, 3])
+  }
+
   @Test func readsLeaveRoomForWrites() throws {
     let read = TransactionPlan(Transaction(then: [.get("k"), .get("remote")]), partitions: 8) {
       $0.from == "remote" ? PartitionID(1) : own
@@ -178,9 +186,9 @@ import Testing
     var fingerprint = ByteWriter()
     fingerprint.append(Command.fingerprint(ofEncoded: replica.log.entries[1].payload))
     let expected = [
-      "01 \(run) 00",
+      "01 0000 00",
       "\(run) 00000001 00000002 0000 0001 \(session) \(fingerprint.take().hexadecimal) 00 00 22",
-      "02 \(run) 00",
+      "02 0000 00",
       "\(run) 0000000000000002 00000001 00000000 00000001 00016b 01 00026b00"
         + "00000001 00016b 03 00000012 01 0000000000000002 0000000000000000 31 00000000",
     ]
