@@ -117,6 +117,7 @@ struct GroupTransactions: Sendable {
     switch next.request {
     case .command(let command, let caller), .begin(let command, let caller):
       writes.submit(command, from: caller, to: &replica, in: &turn, &outputs)
+    case .saga where turn.shared.isUncommittedFull: return
     case .saga(let entry): _ = writes.propose(.saga(entry), to: &replica, in: &turn)
     case .prepare(let message):
       var failure = LeaderSpace.refusal(of: message, by: replica.raft, in: &turn)
@@ -197,7 +198,9 @@ struct GroupTransactions: Sendable {
     }
     let applied = replica.appliedIndex
     unapplied.removeAll { $0.index <= applied }
-    guard !unapplied.contains(where: { $0.run == entry.run }) else { return }
+    guard !unapplied.contains(where: { $0.run == entry.run }),
+      !turn.shared.uncommitted.isReserveFull
+    else { return }
     let index = writes.propose(.twoPhase(entry), usesReserve: true, to: &replica, in: &turn)
     if let index, index == replica.raft.lastIndex { unapplied.append((entry.run, index)) }
   }
