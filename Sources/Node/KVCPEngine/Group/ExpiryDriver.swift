@@ -42,9 +42,10 @@ struct ExpiryDriver: Sendable {
     return reference.elapsed + min(passed, UInt64(UInt32.max))
   }
 
-  /// Whether a read that starts now can meet an overdue record or lease.
+  /// Whether a read that starts now can meet an overdue record or lease. The deadline of a prepared
+  /// write can pass before its finish adds it to the index.
   func mayHaveOverdue(at now: Instant) -> Bool {
-    guard reference != nil else { return true }
+    guard reference != nil, !hasLocks else { return true }
     return earliestExpiry.map { $0.isDue(at: elapsed(at: now) ?? .max) } ?? false
   }
 

@@ -145,6 +145,15 @@ import Testing
     #expect(try TwoPhaseMessage(decoding: message.encoded) == message)
   }
 
+  @Test func aWaitingReadOmitsARecordThatExpiredWhilePrepared() throws {
+    let put = TransactionOperation.mutate(pair.b, .put(value: "7"), .timeToLive(milliseconds: 50))
+    try pair.begin(Transaction(then: [.get(pair.a), put]), holding: .finish)
+    try cluster.run(milliseconds: 200)
+    let reply = try pair.send(cluster.get(pair.b))
+    try pair.release()
+    #expect(text(reply) == "absent")
+  }
+
   @Test func readersShareALockButDoNotOvertakeAWriter() throws {
     let audit = cluster.read(.get(pair.a), .get(pair.b))
     pair.holds = [.response]
