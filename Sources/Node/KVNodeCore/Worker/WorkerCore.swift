@@ -80,6 +80,7 @@ struct WorkerCore: Sendable {
     _ outputs: inout NodeOutputs
   ) -> Bool {
     turn.now = now
+    turn.requestTimeout = request.deadline
     var arrival = RequestArrival(request, from: caller, at: arrivedAt ?? now.instant)
     defer { outputs.arrivals.append(arrival) }
     let replies = outputs.replies.count
@@ -133,7 +134,6 @@ struct WorkerCore: Sendable {
         noteNativeWatchers(in: &call.request, now: now.instant)
         cpRequest = .call(call)
       }
-      turn.requestTimeout = request.deadline
       arrival.mode = .cp
       arrival.group = group
       arrival.level = arrival.level ?? .linearizable
