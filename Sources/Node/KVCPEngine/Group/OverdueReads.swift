@@ -14,7 +14,7 @@ enum OverdueReads {
     case reply
     /// Expire the records with these keys, or the leases if there are none, and then read again.
     case expire(keys: [Bytes], thenRepeat: PendingRead)
-    /// The node is overloaded, or the read's deadline has passed.
+    /// The node is overloaded or no longer leads, or the read's deadline has passed.
     case refuse
   }
 
@@ -22,8 +22,10 @@ enum OverdueReads {
   static func decide(
     _ found: inout AppliedRead, of read: PendingRead?, elapsed: UInt64?, in turn: inout CPTurn
   ) -> Decision {
-    // A former leader replies with the state that it has read, in which nothing was hidden.
-    guard let elapsed else { return .reply }
+    // A former leader can neither tell whether a record is overdue, nor expire it.
+    guard let elapsed else {
+      return read?.checksExpiry == true && !found.overdueKeys(at: .max).isEmpty ? .refuse : .reply
+    }
     var results: [OperationResult] = []
     if case .transaction(.transaction(var result)) = found.result {
       result.elapsedMilliseconds = max(result.elapsedMilliseconds, elapsed)

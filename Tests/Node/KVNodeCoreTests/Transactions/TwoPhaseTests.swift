@@ -154,6 +154,22 @@ import Testing
     #expect(text(reply) == "absent")
   }
 
+  /// The lock keeps the record beyond its deadline.
+  @Test func aFormerLeaderReturnsNoOverdueRecord() throws {
+    try pair.send(cluster.write(.setLifetime(pair.b, .timeToLive(milliseconds: 50))))
+    try pair.begin(Transaction(then: [pair.addition.then[0], .get(pair.b)]), holding: .response)
+    try cluster.run(milliseconds: 200)
+    let node = cluster.nodes[pair.participant]
+    node.holdsScans = true
+    var scan = pair.scan
+    scan.deadline = .seconds(10)
+    let reply = try pair.send(scan)
+    for at in 0..<3 where at != pair.participant { cluster.isDown[at] = true }
+    try cluster.run(milliseconds: 3_000)
+    try node.releaseScans(cluster.now)
+    #expect(text(reply) == "retry")
+  }
+
   @Test func readersShareALockButDoNotOvertakeAWriter() throws {
     let audit = cluster.read(.get(pair.a), .get(pair.b))
     pair.holds = [.response]
