@@ -29,6 +29,9 @@ package struct Hello: Hashable, Sendable {
   package static let lacksDatagrams: UInt32 = 1 << 11
   /// Feature bit: `etcdURLs` follow. The encoder sets it if there are any.
   static let hasEtcdURLs: UInt32 = 1 << 12
+  /// Feature bit: `joiningMove` follows. The encoder sets it unless that is 0.
+  static let hasJoiningMove: UInt32 = 1 << 13
+  private static let optionalParts: UInt32 = hasToken | hasEtcdURLs | hasJoiningMove
 
   /// The protocol versions that this build speaks. A connection uses the highest version that both
   /// sides support. Each version only adds to the one before it.
@@ -59,6 +62,9 @@ package struct Hello: Hashable, Sendable {
   /// The token with which a client authenticates.
   package var token: AccessToken?
   package var etcdURLs: [EtcdURL] = []
+  /// The number of the move that created the sender's meta group replica, if the sender has
+  /// restarted before it learned that its data directory is registered. Otherwise it is 0.
+  package var joiningMove: UInt32 = 0
 
   package var isEmptyNode: Bool { bootstrapState == .empty }
   /// The highest protocol version that the sender and this build share, or `nil` if there is none.
@@ -86,14 +92,16 @@ package struct Hello: Hashable, Sendable {
   /// Encoding: u8 role, u16 lowest version, u16 highest version, u32 features, u64 cluster, u64
   /// digest, u32 node, u64 data directory ID, u8 bootstrap state, u32 frame limit, software and
   /// address (each u16 length, bytes), `starts` if the feature `comparesStarts` is set, the token
-  /// (u16 length, bytes) if `hasToken` is set, and `etcdURLs` if `hasEtcdURLs` is set.
+  /// (u16 length, bytes) if `hasToken` is set, `etcdURLs` if `hasEtcdURLs` is set, and u32
+  /// `joiningMove` if `hasJoiningMove` is set.
   /// Trailing bytes are ignored, so that later versions can add fields.
   package func encode(into writer: inout ByteWriter) {
     writer.append(role.rawValue)
     writer.append(lowestVersion)
     writer.append(highestVersion)
-    let parts = (token == nil ? 0 : Self.hasToken) | (etcdURLs.isEmpty ? 0 : Self.hasEtcdURLs)
-    writer.append(features & ~(Self.hasToken | Self.hasEtcdURLs) | parts)
+    var parts = (token == nil ? 0 : Self.hasToken) | (etcdURLs.isEmpty ? 0 : Self.hasEtcdURLs)
+    if joiningMove != 0 { parts |= Self.hasJoiningMove }
+    writer.append(features & ~Self.optionalParts | parts)
     writer.append(clusterID)
     writer.append(creationDigest)
     writer.append(node.rawValue)
@@ -105,6 +113,7 @@ package struct Hello: Hashable, Sendable {
     if features & Self.comparesStarts != 0 { starts.encode(into: &writer) }
     if let token { writer.append(short: token.secret) }
     if !etcdURLs.isEmpty { EtcdURL.encode(etcdURLs, into: &writer) }
+    if joiningMove != 0 { writer.append(joiningMove) }
   }
 
   package init(decoding bytes: Bytes) throws(WireError) {
@@ -129,7 +138,8 @@ package struct Hello: Hashable, Sendable {
       guard token != nil else { throw .invalid("token: must consist of visible ASCII characters") }
     }
     if features & Self.hasEtcdURLs != 0 { etcdURLs = try EtcdURL.list(from: &reader) }
-    features &= ~(Self.hasToken | Self.hasEtcdURLs)
+    if features & Self.hasJoiningMove != 0 { joiningMove = try reader.read(UInt32.self) }
+    features &= ~Self.optionalParts
   }
 }
 

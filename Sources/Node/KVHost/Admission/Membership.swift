@@ -13,6 +13,8 @@ struct Membership: Sendable {
   private(set) var bootstrapState: Hello.BootstrapState
   private(set) var map: ClusterMap
   var upgrade: UpgradeState
+  /// The meta group replica that the data directory had at startup.
+  var recoveredReplica: ReplicaID?
   /// Nodes that have asked for admission, with their data directory ID and the time of their first
   /// request. There is at most one entry per node.
   private var applicants: [(node: NodeID, directoryID: UInt64, isActive: Bool, since: Instant)] = []
@@ -87,6 +89,11 @@ struct Membership: Sendable {
     if upgrade.isHeld { hello.features |= Hello.holdsUpgrade }
     if configuration.security.mode != .off { hello.features |= Hello.lacksDatagrams }
     hello.etcdURLs = configuration.etcdURLs
+    if let move = recoveredReplica?.ordinal, move != 0,
+      map.member(configuration.node)?.directoryID != configuration.directoryID
+    {
+      hello.joiningMove = move
+    }
     hello.starts = configuration.lineage.starts
     if hello.starts.count > 0 { hello.features |= Hello.comparesStarts }
     return hello
@@ -204,7 +211,10 @@ struct Membership: Sendable {
     guard let member = map.member(hello.node), member.firstMove > 0, !hello.isEmptyNode else {
       return false
     }
-    return member.directoryID != hello.directoryID && hello.creationDigest != clusterID
+    // A joining directory can also be removed before it registers.
+    let isOlder =
+      hello.creationDigest != clusterID || (1..<member.firstMove).contains(hello.joiningMove)
+    return member.directoryID != hello.directoryID && isOlder
       && !ClusterMapFault.removedDiskAdmitted.isPlanted
   }
 

@@ -19,6 +19,17 @@ package struct NodeRecovery: Sendable {
       self.log = log
       self.status = status
     }
+
+    /// Returns the ID of this node's replica: the highest ID for `node` in any configuration in
+    /// the log.
+    ///
+    /// The latest configuration alone is not enough. A new replica catches up through entries from
+    /// before it was added, and those may list an earlier replica on the same node. During that
+    /// time, the configuration at the start of the log lists the new replica (see `LogRetention`).
+    package func identity(on node: NodeID) -> ReplicaID {
+      log.configurations.flatMap(\.configuration.members).filter { $0.node == node }.max()
+        ?? ReplicaID(node: node)
+    }
   }
 
   /// The recovered Raft groups, sorted by group ID.

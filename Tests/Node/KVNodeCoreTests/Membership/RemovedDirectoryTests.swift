@@ -51,6 +51,18 @@ import Testing
     #expect(problem?.reason == .notAMember)
   }
 
+  @Test(arguments: [(4, true), (5, false)] as [(UInt32, Bool)])
+  func anUnregisteredJoinerIsRefusedOnceItsNodeIDIsReused(move: UInt32, isRefused: Bool) throws {
+    var sent = hello(3000)
+    sent.joiningMove = move
+    var writer = ByteWriter()
+    sent.encode(into: &writer)
+    let received = try Hello(decoding: writer.take())
+    #expect(received == sent)
+    let problem = membership(successor: 0).problem(withDialed: received, expected: NodeID(3))
+    #expect((problem?.reason == .notAMember) == isRefused)
+  }
+
   /// The meta group's leader would register the dialed directory in place of the successor.
   @Test func anEmptyDirectoryIsDialedOnlyIfItJoins() {
     let membership = membership(successor: 0)
