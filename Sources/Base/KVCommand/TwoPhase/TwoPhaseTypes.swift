@@ -3,7 +3,7 @@ package import KVBase
 /// Identifies a *run*, which is one attempt at a transaction across partitions.
 package struct RunID: Hashable, Sendable, CustomStringConvertible {
   package let coordinator: PartitionID
-  /// The version of the coordinator's entry that began the run.
+  /// The version of the run's first entry in the coordinator's log.
   package let number: LogIndex
 
   package init(coordinator: PartitionID, number: LogIndex) {
@@ -47,7 +47,7 @@ package struct PartitionMark: Hashable, Sendable {
   }
 }
 
-/// What a participant has found when it prepared its part.
+/// A participant's evaluation of its prepared part.
 package struct PartVote: Hashable, Sendable {
   /// The version of the entry that prepared the part.
   package var version: LogIndex

@@ -76,7 +76,7 @@ struct LockQueue: Sendable {
 
   struct Lock: Sendable {
     fileprivate let ticket: UInt64
-    /// `nil` until the entry that begins the run is applied.
+    /// `nil` until the run's first entry is applied.
     let run: RunID?
     let keys: Footprint
     /// The index of the entry that will take the lock, or `nil` once it is held.

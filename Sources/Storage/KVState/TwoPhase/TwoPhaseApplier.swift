@@ -4,7 +4,7 @@ internal import KVCommand
 /// The apply rules of transactions across partitions. They run after the entry's `TwoPhaseJob` has
 /// been committed. See docs/internals/two-phase-commit.md.
 enum TwoPhaseApplier {
-  /// Returns `busy` if a run has begun. Any other result is final.
+  /// Returns `busy` if the entry creates a run. Any other result is final.
   static func begin(
     _ plan: TransactionPlan, by request: (session: SessionStamp, fingerprint: UInt64),
     _ effects: EntryEffects?, in state: inout GroupState, _ records: inout BatchRecords

@@ -6,7 +6,7 @@ internal import KVSaga
 /// A change of a `TwoPhaseTable`, on which the group's leader acts. The first entry of a term
 /// reports every run and part again.
 package enum TwoPhaseEvent: Sendable {
-  /// The entry at this log index has begun the run.
+  /// The log index is that of the run's first entry.
   indirect case begun(TransactionRun, TransactionPlan, at: LogIndex)
   case unfinished(TransactionRun)
   case ended(RunID)
