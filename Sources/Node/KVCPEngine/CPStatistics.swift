@@ -67,7 +67,7 @@ package struct CPStatistics: Sendable {
     for lock in leader.transactions.queue.locks where lock.proposedAt == nil {
       guard let run = lock.run, run.coordinator != own else { continue }
       let waiting = WaitingTransaction(run, in: own, for: .decision, of: run.coordinator)
-      note(waiting, since: lock.times.arrival)
+      note(waiting, since: lock.since)
     }
   }
 

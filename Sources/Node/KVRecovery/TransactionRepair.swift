@@ -86,14 +86,14 @@ struct TransactionRepair: Sendable {
     let own = self[writer.partition]
     let isCoordinator = writer.partition == run.coordinator
     if own.parts.contains(where: { $0.run == run && $0.version == writer.position }) {
-      // A deposed leader can have begun another transaction with the same run ID.
+      // A deposed leader can have started another transaction with the same run ID.
       return isCoordinator && own.mayDiffer(at: run.number) ? .uncertain : nil
     }
     if RecoveryFault.lostPartNotListed.isPlanted { return nil }
     guard writer.position <= own.trimmed else {
       return own.hasWritten(run, preparedAt: writer.position) ? nil : .incomplete
     }
-    // A deposed leader that asks about an ended run is told to discard its part.
+    // A deposed leader that asks about an ended run gets a finish without a commit.
     if let release = own.releases[run], release.commit == nil, own.mayDiffer(at: release.version) {
       return .uncertain
     }

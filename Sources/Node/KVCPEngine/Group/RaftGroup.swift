@@ -215,7 +215,7 @@ struct RaftGroup: Sendable {
   }
 
   mutating func propose(_ body: CommandBody, in turn: inout CPTurn) -> LogIndex? {
-    guard !transactions.isActive || !transactions.delays(body, now: turn.now.instant) else {
+    guard !transactions.isActive || !transactions.delays(body, in: &turn) else {
       return replica.raft.lastIndex.next
     }
     return writes.propose(body, to: &replica, in: &turn)

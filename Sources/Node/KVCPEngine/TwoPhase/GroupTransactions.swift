@@ -74,10 +74,17 @@ struct GroupTransactions: Sendable {
     _ request: LockQueue.Request, for keys: Footprint, of group: GroupID, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
+    guard !enqueue(request, for: keys, in: &turn) else { return }
+    Self.fail(request, with: Refusals.busy(in: group), in: &turn, &outputs)
+  }
+
+  /// Returns false if the queue is full.
+  private mutating func enqueue(
+    _ request: LockQueue.Request, for keys: Footprint, in turn: inout CPTurn
+  ) -> Bool {
     isActive = true
     let claim = Self.claim(keys, for: request, in: &turn)
-    guard !queue.add(claim, until: claim.times.endOfWait(from: turn.now.instant)) else { return }
-    Self.fail(request, with: Refusals.busy(in: group), in: &turn, &outputs)
+    return queue.add(claim, until: claim.times.endOfWait(from: turn.now.instant))
   }
 
   private static func claim(
@@ -101,11 +108,10 @@ struct GroupTransactions: Sendable {
 
   /// Returns true if the command is a saga's entry that must wait. Its coordinator repeats it if
   /// the queue is full.
-  mutating func delays(_ body: CommandBody, now: Instant) -> Bool {
+  mutating func delays(_ body: CommandBody, in turn: inout CPTurn) -> Bool {
     guard case .saga(let entry) = body, let keys = body.footprint, queue.blocks(.saga(entry), keys)
     else { return false }
-    let claim = LockQueue.Claim(request: .saga(entry), keys: keys, times: .init(arrival: now))
-    _ = queue.add(claim, until: now + TwoPhaseLimits.wait)
+    _ = enqueue(.saga(entry), for: keys, in: &turn)
     return true
   }
 
@@ -143,7 +149,7 @@ struct GroupTransactions: Sendable {
     guard next.request.takesLocks, isProposed || writes.hasWaiting else { return }
     let index = isProposed ? replica.raft.lastIndex : LockQueue.deferred
     isActive = true
-    queue.lock(next.keys, for: next.request.run, proposedAt: index, times: next.times)
+    queue.lock(next, proposedAt: index)
   }
 
   private static func respond(
@@ -198,9 +204,7 @@ struct GroupTransactions: Sendable {
     }
     let applied = replica.appliedIndex
     unapplied.removeAll { $0.index <= applied }
-    guard !unapplied.contains(where: { $0.run == entry.run }),
-      !turn.shared.uncommitted.isReserveFull
-    else { return }
+    guard !unapplied.contains(where: { $0.run == entry.run }) else { return }
     let index = writes.propose(.twoPhase(entry), usesReserve: true, to: &replica, in: &turn)
     if let index, index == replica.raft.lastIndex { unapplied.append((entry.run, index)) }
   }
@@ -215,15 +219,12 @@ struct GroupTransactions: Sendable {
     for event in result.transactions {
       switch event {
       case .begun(let run, let plan, let index):
-        let times = queue.locks.first { $0.proposedAt == index }?.times ?? .init(arrival: now)
         let caller = writes.takeCaller(at: index)
-        let own = caller.map { LiveRun(run, plan, from: $0, times: times, now: now) }
+        let own = caller.map { LiveRun(run, plan, from: $0, claim: queue.claim(of: $0), now: now) }
         driver.add(own ?? LiveRun(run, since: now))
       case .unfinished(let run): driver.update(run, in: &turn)
       case .ended(let id): driver.end(id, on: replica, in: &turn, &outputs)
-      case .locked(let id, let keys):
-        queue.unlock { $0.run == id }
-        queue.lock(keys, for: id, proposedAt: nil, times: RequestTimes(arrival: now))
+      case .locked(let id, let keys): queue.hold(keys, for: id, now: now)
       case .unlocked(let id): queue.unlock { $0.run == id }
       case .send(let message, let partition):
         turn.shared.twoPhaseOutbox.append((message, partition))

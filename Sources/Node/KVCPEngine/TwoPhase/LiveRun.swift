@@ -40,15 +40,13 @@ struct LiveRun: Sendable {
   }
 
   init(
-    _ run: TransactionRun, _ plan: TransactionPlan, from caller: Caller, times: RequestTimes,
+    _ run: TransactionRun, _ plan: TransactionPlan, from caller: Caller, claim: LockQueue.Claim?,
     now: Instant
   ) {
-    var writer = ByteWriter()
-    plan.transaction.encode(into: &writer)
     stored = run
     since = now
-    self.times = times
-    requestBytes = writer.count
+    times = claim?.times ?? RequestTimes(arrival: now)
+    requestBytes = claim?.request.bytes ?? 0
     tally = VoteTally(plan)
     self.caller = caller
     phase = .voting(until: times.endOfWait(from: now))

@@ -81,8 +81,10 @@ struct LockQueue: Sendable {
     let keys: Footprint
     /// The index of the entry that will take the lock, or `nil` once it is held.
     fileprivate(set) var proposedAt: LogIndex?
-    /// The times of the proposed request. A held lock has the time at which it was taken.
-    let times: RequestTimes
+    /// The proposed request, or `nil` once the lock is held.
+    fileprivate let claim: Claim?
+    /// When the lock was taken, or when the proposed request arrived.
+    let since: Instant
     fileprivate var inquiryAt = Instant.distantFuture
   }
 
@@ -131,12 +133,24 @@ struct LockQueue: Sendable {
 
   // MARK: Locks
 
-  mutating func lock(_ keys: Footprint, for run: RunID?, proposedAt: LogIndex?, times: RequestTimes)
-  {
-    var lock = Lock(
-      ticket: takeTicket(), run: run, keys: keys, proposedAt: proposedAt, times: times)
-    if proposedAt == nil { lock.inquiryAt = times.arrival + Self.inquiryInterval }
-    locks.append(lock)
+  mutating func lock(_ claim: Claim, proposedAt index: LogIndex) {
+    locks.append(
+      Lock(
+        ticket: takeTicket(), run: claim.request.run, keys: claim.keys, proposedAt: index,
+        claim: claim, since: claim.times.arrival))
+  }
+
+  mutating func hold(_ keys: Footprint, for run: RunID, now: Instant) {
+    unlock { $0.run == run }
+    locks.append(
+      Lock(
+        ticket: takeTicket(), run: run, keys: keys, claim: nil, since: now,
+        inquiryAt: now + Self.inquiryInterval))
+  }
+
+  /// The index cannot identify a proposed request, because that of a deferred one is an estimate.
+  func claim(of caller: Caller) -> Claim? {
+    locks.last { $0.claim?.request.caller == caller }?.claim
   }
 
   mutating func unlock(where matches: (Lock) -> Bool) {

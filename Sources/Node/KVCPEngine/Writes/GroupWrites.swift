@@ -174,7 +174,9 @@ struct GroupWrites: Sendable {
     _ body: CommandBody, usesReserve: Bool = false, to replica: inout RaftReplica,
     in turn: inout CPTurn
   ) -> LogIndex? {
-    guard raiseVersions(on: &replica, in: &turn) else { return nil }
+    guard !usesReserve || !turn.shared.uncommitted.isReserveFull,
+      raiseVersions(on: &replica, in: &turn)
+    else { return nil }
     let index = proposeInternal(body, usesReserve: usesReserve, to: &replica, now: turn.now)
     countUncommitted(replica.raft.unappliedBytes, in: &turn)
     return index
@@ -251,8 +253,10 @@ struct GroupWrites: Sendable {
         if case .twoPhase = body { jobs.otherWriteProposed(at: turn.now.instant) }
         var usesReserve = false
         if case .twoPhase = body { usesReserve = body.localTransaction == nil }
+        if usesReserve, turn.shared.uncommitted.isReserveFull { continue }
         _ = proposeInternal(
           body, usesReserve: usesReserve, mayDefer: false, to: &replica, now: turn.now)
+        countUncommitted(replica.raft.unappliedBytes, in: &turn)
       }
     }
   }

@@ -136,6 +136,24 @@ import Testing
     try expect(stored: "1 1")
   }
 
+  @Test func aRunThatWaitedForABackupKeepsItsDeadline() throws {
+    func backup(_ action: BackupRequest.Action) throws {
+      try pair.send(Request(.backup(BackupRequest(attempt: 1, action))), to: pair.coordinator)
+    }
+    var request = cluster.mutation(.transaction(pair.addition))
+    request.deadline = .milliseconds(200)
+    pair.holds = [.prepare]
+    try backup(.hold(GroupID(1)))
+    let reply = try pair.send(request, to: pair.coordinator)
+    // This write makes the transaction's index differ from the end of the log.
+    let neighbor = Bytes("{\(pair.a.text ?? "")}2")
+    let put = try pair.send(cluster.put(neighbor, "v"), to: pair.coordinator)
+    try backup(.release(GroupID(1)))
+    try cluster.run(milliseconds: 190)
+    #expect(put()?.commandResult != nil)
+    #expect(text(reply) == "retry")
+  }
+
   @Test func theAgeFollowsTheEncodedStep() throws {
     let run = RunID(coordinator: PartitionID(0), number: LogIndex(2))
     var message = TwoPhaseMessage(run, in: .default, .prepare(pair.addition, isReadOnly: false))
