@@ -1,4 +1,4 @@
-"""Changes of the replication factor and of a keyspace's default level on running nodes."""
+"""Changes of the replication factor, the leaders and a default level on running nodes."""
 
 import signal
 from pathlib import Path
@@ -54,6 +54,29 @@ def test_one_node_becomes_a_replicated_cluster(programs: Path, port: int) -> Non
         # Without --force, the command is also refused before the node has measured its disk.
         cluster.wait_until(lambda: refuses(kvctl, 4, "is full", "replication", "set", 1))
         refuses(kvctl, 4, "is full", "replication", "set", 1, "--force")
+
+
+def test_leaders_stay_gathered_until_they_are_balanced(programs: Path, port: int) -> None:
+    with Cluster(programs, port) as cluster:
+        kvctl = cluster.start_all().kvctl
+
+        def layout() -> tuple[int | None, set[int]]:
+            (groups,) = kvctl.json("leader")
+            node = kvctl.json("status")[0]["leaders_gathered_on"]
+            return node, {group["leader"] for group in groups[1:]}
+
+        refuses(kvctl, 3, "no such node", "leader", "gather", 9)
+        assert "Node 2 leads 4 of 4 partitions" in kvctl.run("leader", "gather", 2)
+        assert layout() == (2, {2})
+        cluster.stop_node(2)
+        refuses(kvctl, 4, "is not responding", "leader", "gather", 2)
+        cluster.start_node(2)
+        cluster.wait_balanced()
+        assert layout() == (2, {2})
+        assert "Node 2 leads" in kvctl.run("leader", "gather")
+        kvctl.run("leader", "balance")
+        cluster.wait_balanced()
+        assert layout() == (None, {1, 2, 3})
 
 
 def test_a_running_front_end_uses_the_new_default_level(programs: Path, port: int) -> None:

@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+import KVMoves
 
 /// Simulates an operator who randomly aborts, pauses and limits replica moves, drains nodes and
 /// chooses leaders during membership changes. Moves are resumed after the load.
@@ -35,6 +36,8 @@ struct MoveInterference {
     case 11: return .preferLeaders([LeaderChoice(group, member.node)])
     // A lower factor could not survive the lost disks.
     case 12: return changesReplication ? .setReplication(3 + UInt8(random.below(3))) : nil
+    case 13 where map.version >= .fourth: return .gatherLeaders(member.node)
+    case 14...16 where map.gatheringNode != nil: return .preferLeaders(map.balancedLeaders)
     default: return nil
     }
   }

@@ -24,7 +24,7 @@ extension ClusterMap {
   /// Normally this is the preferred leader. A group keeps its leader during a replica move, because
   /// a new leader would restart the snapshot transfer. A leader whose node is being drained, or
   /// whose own replica is moving away, transfers leadership even during a move, provided that an
-  /// eligible voter is not in `down`.
+  /// eligible voter is not in `down`. Gathered leaders pass to the lowest ID, to stay together.
   package func nextLeader(of group: GroupID, after leader: NodeID, avoiding down: [NodeID])
     -> NodeID?
   {
@@ -39,6 +39,7 @@ extension ClusterMap {
       eligible.contains($0) && !down.contains($0)
     }
     guard !ready.isEmpty else { return nil }
-    return ready.contains(preferred) ? preferred : ready[Int(group.rawValue) % ready.count]
+    if ready.contains(preferred) { return preferred }
+    return leader == gatheringNode ? ready.min() : ready[Int(group.rawValue) % ready.count]
   }
 }

@@ -31,7 +31,9 @@ package struct MovePlan: Sendable {
     if let empty = map.members.first(where: map.canDelete) {
       return .deleteMember(empty.node)
     }
-    guard map.leaderChoices.asOfMove < map.lastMove, !map.isChangingMembers else { return nil }
+    guard map.gatheringNode == nil, map.leaderChoices.asOfMove < map.lastMove,
+      !map.isChangingMembers
+    else { return nil }
     let choices = map.balancedLeaders
     return choices.isEmpty ? nil : .preferLeaders(choices)
   }

@@ -114,7 +114,8 @@ struct Permissions: Hashable, Sendable {
   private func permits(_ command: MetaCommand) -> Bool {
     switch command {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,
-      .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves, .access,
+      .undrainMember, .preferLeaders, .gatherLeaders, .pauseMoves, .limitMoves, .abortMoves,
+      .access,
       .createPinnedKeyspace, .createHistoryKeyspace, .setDefaultLevel, .setSloppy, .setReplication,
       .recordBackup:
       isAdmin

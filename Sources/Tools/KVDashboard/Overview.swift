@@ -46,7 +46,7 @@ struct Overview: Sendable {
       .init("verdict", Verdict(self, availability).json),
       .init("problem", problem.map(JSON.text) ?? .null),
     ]
-    for name in ["cluster", "epoch", "replication", "holder_advice"] {
+    for name in ["cluster", "epoch", "replication", "holder_advice", "leaders_gathered_on"] {
       members.append(.init(name, summary[name] ?? .null))
     }
     members += [

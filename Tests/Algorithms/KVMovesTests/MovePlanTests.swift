@@ -341,6 +341,27 @@ import Testing
     #expect(zones.sorted() == ["z0", "z0", "z1", "z1", "z2"])
   }
 
+  @Test func leadersStayGatheredThroughMembershipChanges() {
+    var map = Self.formed(3, zones: 1, .cp)
+    func expectGathered(on id: UInt32) {
+      _ = settle(&map)
+      let held = map.replicaSets.dropFirst().count { $0.nodes.contains(NodeID(id)) }
+      #expect(map.gatheringNode == NodeID(id) && map.gatheredGroups.count == held)
+      #expect(held > 32 && MovePlan.isSettled(map))
+    }
+    map.raise(to: .fourth)
+    _ = map.apply(.gatherLeaders(NodeID(2)))
+    join(4, &map)
+    expectGathered(on: 2)
+    _ = map.apply(.removeMember(NodeID(1)))
+    expectGathered(on: 2)
+    _ = map.apply(.replaceMember(NodeID(2), directoryID: 2))
+    _ = map.apply(.registerMember(MemberRecord(node: NodeID(2), directoryID: 22, address: "n2:1")))
+    expectGathered(on: 2)
+    _ = map.apply(.removeMember(NodeID(2)))
+    expectGathered(on: 3)
+  }
+
   @Test func aMovingGroupKeepsItsLeaderUnlessTheLeaderLeaves() {
     var map = Self.formed(3, zones: 1, .cp)
     let group = GroupID(1)

@@ -134,6 +134,7 @@ enum Samples {
     (.meta(.setDefaultLevel(name: "ks", .all)), head("36") + "0002" + "6b73" + "03"),
     (.meta(.setReplication(5)), head("37") + "05"),
     (.meta(.recordBackup), head("38")),
+    (.meta(.gatherLeaders(NodeID(3))), head("3b") + "00000003"),
     (.meta(.abortMove(GroupID(2), number: 7)), head("32") + "00000002" + "00000007"),
     (.meta(.bootstrap(map.state)), head("24") + map.bytes),
   ]

@@ -280,4 +280,16 @@ import Testing
       LeaderListing(status(map(), down: 1)).text(width: 80).hasSuffix(
         "Groups without a leader: meta 0 1 2 3\n"))
   }
+
+  @Test func gatheredLeadersAreShown() {
+    let gather = MetaCommand.gatherLeaders(NodeID(1))
+    let gathered = status(map([gather]))
+    let sentence = "Leaders are gathered on n1 until 'kvctl leader balance'."
+    #expect(gathered.summary.hasSuffix(sentence))
+    #expect(LeaderListing(gathered).text(width: 80).contains(sentence))
+    #expect(gathered.json().line.contains(#""leaders_gathered_on":1"#))
+    #expect(status(map()).json().line.contains(#""leaders_gathered_on":null"#))
+    #expect(status(map([gather]), down: 1).summary.contains("n1, which is not responding"))
+    #expect(status(map([gather, .drainMember(NodeID(1))])).summary.contains("which is drained"))
+  }
 }

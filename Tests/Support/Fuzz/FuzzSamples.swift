@@ -114,7 +114,10 @@ let sampleKeyspace = KeyspaceDescriptor(id: KeyspaceID(5), name: "carts", mode: 
   var pinned = full
   pinned.keyspaces.append(KeyspaceDescriptor(id: KeyspaceID(6), name: "locks", mode: .cp))
   pinned.keyspaces[pinned.keyspaces.count - 1].pinnedPartition = PartitionID(1)
-  return [.empty, full, pinned]
+  var gathered = full
+  gathered.version = .fourth
+  gathered.gatheringNode = NodeID(1)
+  return [.empty, full, gathered, pinned]
 }
 
 @Sendable func entrySamples() -> [LogEntry] {

@@ -47,7 +47,7 @@ import Testing
       "get a", "put a 1", "del a", "del a --prefix", "incr a", "scan", "export -", "status",
       "health", "health --wait 1m", "members", "ring", "leader", "moves", "hints", "repair",
       "compact", "upgrade status", "upgrade hold", "upgrade finalize", "keyspace create k",
-      "members drain 1", "saga ls", "saga get s", "saga abort s",
+      "members drain 1", "saga ls", "saga get s", "saga abort s", "leader gather",
     ] {
       #expect(await run(line, server) == .notAuthorised, "\(line)")
     }

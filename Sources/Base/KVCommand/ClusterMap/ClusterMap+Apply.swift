@@ -35,6 +35,7 @@ extension ClusterMap {
       member(node)?.state == .leaving ? .memberRefused(.leaving) : setState(of: node, to: .drained)
     case .undrainMember(let node): setState(of: node, to: .active)
     case .preferLeaders(let choices): setPreferredLeaders(choices)
+    case .gatherLeaders(let node): gatherLeaders(on: node)
     case .pauseMoves(let isPaused): pauseMoves(isPaused)
     case .limitMoves(let atOnce, let rate): limitMoves(atOnce: atOnce, bytesPerSecond: rate)
     case .abortMoves: abortMoves()

@@ -110,6 +110,7 @@ extension ClusterMap {
       let removed = (member.lostDirectoryIDs + [member.directoryID]).filter { $0 != 0 }
       removedDirectoryIDs = (removedDirectoryIDs + removed).suffix(MapLimits.removedDirectories)
     }
+    if gatheringNode == node { setGatheringNode(gatheringCandidates.first) }
     advanceEpoch()
     return .done
   }

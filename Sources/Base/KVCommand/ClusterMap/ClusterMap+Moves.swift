@@ -55,10 +55,9 @@ extension ClusterMap {
       move.stage == .ready
     else { return .done }
     advanceEpoch()
+    let former = replicaSets[at]
     replicaSets[at] = ReplicaSet(epoch: epoch, voters: move.voters, learners: move.learners)
-    if !move.voters.contains(where: { $0.node == leaderChoices[group] }) {
-      leaderChoices[group] = nil
-    }
+    updatePreferredLeader(of: group, movedFrom: former)
     return .done
   }
 

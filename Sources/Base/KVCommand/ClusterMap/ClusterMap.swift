@@ -29,6 +29,10 @@ package struct ClusterMap: Hashable, Sendable {
   package var hasHadAPKeyspace = false
   package var movePolicy = MovePolicy()
   package var leaderChoices = LeaderChoices()
+  /// The node on which the leaders are gathered. It becomes the preferred leader of each partition
+  /// of which it gains a replica, and leaders are not rebalanced. Always `nil` before the fourth
+  /// cluster version.
+  package var gatheringNode: NodeID?
   package var nextKeyspace: KeyspaceID
   /// Sorted by keyspace ID.
   package var keyspaces: [KeyspaceDescriptor]
@@ -107,6 +111,7 @@ package struct ClusterMap: Hashable, Sendable {
     staged?.isSwapping = false
     staged?.descriptor.apSettings.isSloppy = false
     holders = []
+    gatheringNode = nil
     guard older < .third else { return }
     formerKeyspaces = FormerKeyspaces()
     lastBackupMilliseconds = 0
@@ -148,7 +153,8 @@ package struct ClusterMap: Hashable, Sendable {
   /// the `StagedKeyspace` follows, that keyspace, and the restored names (u32 count; u16 length and
   /// bytes). Format 12 appends the u32 keyspace that the staged one replaces, and a u8 whether the
   /// swap has started. Format 13 puts the holders (u32 count; `HolderListing`) before those two
-  /// fields, and a u8 whether the fields follow.
+  /// fields, and a u8 whether the fields follow. Format 14 has the u32 gathering node after the
+  /// holders.
   package func encode(into writer: inout ByteWriter) {
     let format = format
     writer.append(format)
@@ -184,6 +190,7 @@ package struct ClusterMap: Hashable, Sendable {
     if format >= 13 {
       writer.append(UInt32(holders.count))
       for holder in holders { holder.encode(into: &writer) }
+      if let gatheringNode { writer.append(gatheringNode.rawValue) }
       writer.append(staged?.replaced != nil)
     }
     guard let staged, let replaced = staged.replaced else { return }
@@ -193,6 +200,7 @@ package struct ClusterMap: Hashable, Sendable {
 
   /// The oldest format that can hold the map.
   private var format: UInt8 {
+    if gatheringNode != nil { return 14 }
     if !holders.isEmpty { return 13 }
     if staged?.replaced != nil { return 12 }
     if lastBackupMilliseconds != 0 || staged != nil || !restoredNames.isEmpty { return 11 }
@@ -201,7 +209,7 @@ package struct ClusterMap: Hashable, Sendable {
     return version == .first ? 5 : restore != nil ? 8 : removedDirectoryIDs.isEmpty ? 6 : 7
   }
 
-  private static let formatVersion: UInt8 = 13
+  private static let formatVersion: UInt8 = 14
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
@@ -253,6 +261,7 @@ package struct ClusterMap: Hashable, Sendable {
       for _ in 0..<(try reader.readCount(limit: Limits.nodes, minimumSize: 13, what: "holders")) {
         holders.append(try HolderListing(from: &reader))
       }
+      if format >= 14 { gatheringNode = NodeID(try reader.read(UInt32.self)) }
       guard try reader.readBool() else { return }
     }
     guard staged != nil else { throw .invalid("cluster map: no staged keyspace has a predecessor") }

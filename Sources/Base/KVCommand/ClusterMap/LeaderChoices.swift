@@ -40,7 +40,7 @@ package struct LeaderChoices: Hashable, Sendable {
   private var choices: [LeaderChoice] = []
   /// The value of `ClusterMap.lastMove` when the leaders were last chosen. If more replica moves
   /// have been planned since, the leaders are rebalanced once no move or membership change is in
-  /// progress.
+  /// progress, unless they are gathered.
   package var asOfMove: UInt32 = 0
 
   init() {}
@@ -74,15 +74,66 @@ extension ClusterMap {
     leaderChoices[group] ?? replicaSet(of: group)?.voters.first?.node
   }
 
+  /// The partitions' groups that prefer the `gatheringNode`.
+  package var gatheredGroups: [GroupID] {
+    partitionGroups.filter { preferredLeader(of: $0) == gatheringNode }
+  }
+
+  /// The nodes on which the leaders can be gathered, best first: active before drained, then by
+  /// the number of replicas, then by ID. An apply rule depends on this order.
+  package var gatheringCandidates: [NodeID] {
+    let ranks = members.filter { !$0.isLeaving }.map { member in
+      (member.state == .active ? 0 : 1, -groups(withVoterOn: member.node).count, member.node)
+    }
+    return ranks.sorted { $0 < $1 }.map(\.2)
+  }
+
+  private var partitionGroups: [GroupID] { partitionIDs.map { GroupID(partition: $0) } }
+
+  private func groups(withVoterOn node: NodeID) -> [GroupID] {
+    partitionGroups.filter { replicaSets[Int($0.rawValue)].hasVoter(on: node) }
+  }
+
   /// Sets the preferred leaders. If any of the nodes is not a voter in its group, nothing changes.
   mutating func setPreferredLeaders(_ choices: [LeaderChoice]) -> CommandResult {
-    let areVoters = choices.allSatisfy { choice in
-      replicaSet(of: choice.group)?.voters.contains { $0.node == choice.node } ?? false
-    }
+    let areVoters = choices.allSatisfy { replicaSet(of: $0.group)?.hasVoter(on: $0.node) ?? false }
     guard areVoters else { return .memberRefused(.notAVoter) }
     for choice in choices { leaderChoices[choice.group] = choice.node }
+    if gatheringNode != nil, !staysGathered(after: choices) { gatheringNode = nil }
     leaderChoices.asOfMove = lastMove
     advanceEpoch()
     return .done
+  }
+
+  /// Tells `kvctl leader move` from `kvctl leader balance`, which send the same command in earlier
+  /// releases too. A move has one choice. A balance with one choice leaves the node an even share.
+  private func staysGathered(after choices: [LeaderChoice]) -> Bool {
+    guard choices.count == 1 else { return false }
+    let evenShare = (partitions + members.count - 1) / members.count
+    return choices[0].group == .meta || choices[0].node == gatheringNode
+      || gatheredGroups.count > evenShare
+  }
+
+  mutating func gatherLeaders(on node: NodeID) -> CommandResult {
+    guard let member = member(node) else { return .memberRefused(.unknown) }
+    guard !member.isLeaving else { return .memberRefused(.leaving) }
+    setGatheringNode(node)
+    advanceEpoch()
+    return .done
+  }
+
+  /// Also stores a choice for each partition, so that clients of earlier releases see the layout.
+  mutating func setGatheringNode(_ node: NodeID?) {
+    gatheringNode = node
+    guard let node else { return }
+    for group in groups(withVoterOn: node) { leaderChoices[group] = node }
+  }
+
+  mutating func updatePreferredLeader(of group: GroupID, movedFrom former: ReplicaSet) {
+    let set = replicaSets[Int(group.rawValue)]
+    if let chosen = leaderChoices[group], !set.hasVoter(on: chosen) { leaderChoices[group] = nil }
+    guard let node = gatheringNode, group != .meta, set.hasVoter(on: node) else { return }
+    // If the node already was a voter, another choice is the operator's exception.
+    if leaderChoices[group] == nil || !former.hasVoter(on: node) { leaderChoices[group] = node }
   }
 }

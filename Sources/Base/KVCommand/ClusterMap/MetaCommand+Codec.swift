@@ -29,6 +29,7 @@ extension MetaCommand {
     case recordBackup = 56
     case setSloppy = 57
     case unlistHolder = 58
+    case gatherLeaders = 59
   }
 
   var kind: Kind {
@@ -59,6 +60,7 @@ extension MetaCommand {
     case .recordBackup: .recordBackup
     case .setSloppy: .setSloppy
     case .unlistHolder: .unlistHolder
+    case .gatherLeaders: .gatherLeaders
     }
   }
 
@@ -74,7 +76,7 @@ extension MetaCommand {
     case .dropKeyspace(let name), .createPinnedKeyspace(let name): writer.append(short: name)
     case .registerMember(let member), .addMember(let member): member.encode(into: &writer)
     case .removeMember(let node), .deleteMember(let node), .drainMember(let node),
-      .undrainMember(let node):
+      .undrainMember(let node), .gatherLeaders(let node):
       writer.append(node.rawValue)
     case .replaceMember(let node, let directoryID):
       writer.append(node.rawValue)
@@ -151,6 +153,7 @@ extension MetaCommand {
     case .drainMember: self = .drainMember(NodeID(try reader.read(UInt32.self)))
     case .undrainMember: self = .undrainMember(NodeID(try reader.read(UInt32.self)))
     case .preferLeaders: self = .preferLeaders(try LeaderChoice.list(from: &reader))
+    case .gatherLeaders: self = .gatherLeaders(NodeID(try reader.read(UInt32.self)))
     case .pauseMoves: self = .pauseMoves(try reader.readBool())
     case .limitMoves:
       let atOnce = try reader.read(UInt16.self)

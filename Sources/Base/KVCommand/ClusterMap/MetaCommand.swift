@@ -37,8 +37,11 @@ package enum MetaCommand: Hashable, Sendable {
   /// Makes a drained or leaving node active again.
   case undrainMember(NodeID)
   /// Sets the preferred leaders of the given groups. Rejected if any of the nodes is not a voter in
-  /// its group.
+  /// its group. Ends `gatherLeaders`, unless it only makes an exception for one group.
   case preferLeaders([LeaderChoice])
+  /// Sets `ClusterMap.gatheringNode`. Rejected if the node is leaving. Requires
+  /// `ClusterVersion.fourth`.
+  case gatherLeaders(NodeID)
   /// Sets `MovePolicy.isPaused`.
   case pauseMoves(Bool)
   /// Sets the limits in `MovePolicy`; 0 selects the default.
@@ -71,7 +74,7 @@ package enum MetaCommand: Hashable, Sendable {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,
       .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves, .access,
       .createPinnedKeyspace, .createHistoryKeyspace, .setDefaultLevel, .setReplication,
-      .recordBackup, .setSloppy:
+      .recordBackup, .setSloppy, .gatherLeaders:
       false
     case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap,
       .unlistHolder:

@@ -36,6 +36,8 @@ package struct ReplicaSet: Hashable, Sendable {
     (voters + learners).first { $0.node == node }
   }
 
+  func hasVoter(on node: NodeID) -> Bool { voters.contains { $0.node == node } }
+
   /// Whether the replica is a current member of the group or is listed in the group's move.
   package func includes(_ replica: ReplicaID) -> Bool {
     voters.contains(replica) || learners.contains(replica) || move?.includes(replica) ?? false

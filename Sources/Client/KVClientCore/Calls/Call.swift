@@ -389,7 +389,7 @@ struct Call: Sendable {
     case .history, .meta(.createHistoryKeyspace), .meta(.setDefaultLevel),
       .meta(.setReplication), .meta(.recordBackup):
       .third
-    case .meta(.setSloppy): .fourth
+    case .meta(.setSloppy), .meta(.gatherLeaders): .fourth
     case .meta(.createKeyspace(_, _, let settings)) where settings.isSloppy: .fourth
     default: lifetime == nil ? options.valueVersion : .second
     }

@@ -27,7 +27,8 @@ enum MetaValidation {
     case .setSloppy(let name, _) where map.keyspace(named: name)?.mode == .cp:
       return Refusals.malformed(
         "keyspace '\(name)' has mode cp, and only an ap keyspace can be sloppy")
-    case .setSloppy: return map.version >= .fourth ? nil : RequestRouter.needs(.fourth)
+    case .setSloppy, .gatherLeaders:
+      return map.version >= .fourth ? nil : RequestRouter.needs(.fourth)
     case .setReplication(let factor) where !MapLimits.replicationFactors.contains(Int(factor)):
       return Refusals.malformed(
         "invalid replication factor \(factor): expected 1 to"

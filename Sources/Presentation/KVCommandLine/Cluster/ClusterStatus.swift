@@ -268,7 +268,22 @@ package struct ClusterStatus: Sendable {
       let list = names.joined(separator: ", ")
       text += "\(without.count) of \(leaders.count) groups have no leader (\(list))."
     }
+    if let gathering { text += " " + gathering }
     return text
+  }
+
+  /// Describes the layout of `kvctl leader gather`, if it is in effect.
+  var gathering: String? {
+    guard let node = view.map.gatheringNode else { return nil }
+    let text = "Leaders are gathered on \(node)"
+    return obstacle(toLeading: node).map { "\(text), which \($0), so other nodes take over." }
+      ?? "\(text) until 'kvctl leader balance'."
+  }
+
+  /// Returns why a member cannot take over leadership, such as "is drained".
+  package func obstacle(toLeading node: NodeID) -> String? {
+    if let state = view.map.member(node)?.state, state != .active { return "is \(state)" }
+    return down.contains(node) ? "is not responding" : nil
   }
 
   // MARK: JSON
@@ -309,6 +324,7 @@ package struct ClusterStatus: Sendable {
       "partitions": .integer(Int64(view.map.partitions)),
       "replication": .integer(Int64(replication)),
       "groups_without_leader": .integer(Int64(leaders.count { $0 == nil })),
+      "leaders_gathered_on": view.map.gatheringNode?.json ?? .null,
       "advice": lostMajority.map { .text($0) } ?? .null,
       "nodes": .array(nodes), "stuck_sagas": .integer(Int64(stuckSagas)),
       "holder_advice": .array(HolderStatus(self).advice.map(JSON.text)),

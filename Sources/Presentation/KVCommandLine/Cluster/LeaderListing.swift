@@ -5,10 +5,12 @@ internal import KVWire
 /// The output of `kvctl leader`: the current and the preferred leader of each group.
 package struct LeaderListing: ClusterListing {
   private let nodes: [NodeID]
+  private let gathering: String?
   private let groups: [(id: GroupID, leader: NodeID?, preferred: NodeID?)]
 
   package init(_ status: ClusterStatus) {
     nodes = status.view.map.members.map(\.node)
+    gathering = status.gathering
     groups = status.leaders.enumerated().map { at, leader in
       let group = GroupID(UInt32(at))
       return (group, leader, status.view.map.preferredLeader(of: group))
@@ -25,9 +27,9 @@ package struct LeaderListing: ClusterListing {
       ])
     }
     let without = led(by: nil).joined(separator: " ")
-    return table.text()
-      + (without.isEmpty
-        ? "" : "\n" + TextLayout.sentences(["Groups without a leader: \(without)"], width: width))
+    var notes = gathering.map { [$0] } ?? []
+    if !without.isEmpty { notes.append("Groups without a leader: \(without)") }
+    return table.text() + (notes.isEmpty ? "" : "\n" + TextLayout.sentences(notes, width: width))
   }
 
   package func json() -> JSON {

@@ -63,7 +63,8 @@ enum TablesScript {
       show('keyspaces',
         rows.length ? html('table', {}, html('tr', {}, titles), rows) : muted('No keyspaces.'),
         muted(status.meta_leader
-          ? `n${status.meta_leader} leads the meta group.`
+          ? `n${status.meta_leader} leads the meta group.` + (status.leaders_gathered_on
+            ? ` Partition leaders are gathered on n${status.leaders_gathered_on}.` : '')
           : 'The meta group has no reachable leader. Keyspaces and members cannot be changed.'));
     }
 

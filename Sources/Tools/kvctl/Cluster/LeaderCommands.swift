@@ -7,7 +7,7 @@ internal import KVWire
 
 /// The `kvctl leader` commands, which list and move Raft leaders.
 enum LeaderCommands {
-  static let all: [Subcommand] = [list, move, balance]
+  static let all: [Subcommand] = [list, move, gather, balance]
 
   static let waitFlag = Flag(
     "wait", value: "TIME", default: "30s", isSetting: false,
@@ -48,11 +48,7 @@ enum LeaderCommands {
     else {
       throw UsageError("invalid partition '\(name)': expected 0 to \(map.partitions - 1), or meta")
     }
-    if let state = map.member(node)?.state, state != .active || status.unresponsive.contains(node) {
-      let why = state == .active ? "is not responding" : "is \(state)"
-      throw KVError(
-        .rejected, .conditionFailed, "cannot transfer leadership: node \(node.rawValue) \(why)")
-    }
+    try requireEligible(node, status)
     try await cluster.change(.preferLeaders([LeaderChoice(GroupID(UInt32(at)), node)]))
     guard try await cluster.wait(wait, until: { $0.leaders[at] == node }) else {
       return reportTransferTimeout(
@@ -62,13 +58,57 @@ enum LeaderCommands {
       "Node \(node.rawValue) leads \(at == 0 ? "the meta group" : "partition \(name)").")
   }
 
-  static let balance = Kvctl.command(
-    "leader balance", "spread the partition leaders evenly over the nodes",
-    examples: [("kvctl leader balance", "rebalance after 'kvctl leader move'")],
-    notes: ["The cluster also rebalances leaders automatically after replica moves."]
+  static let gather = Kvctl.command(
+    "leader gather", "make one node the leader of all its partitions",
+    examples: [("kvctl leader gather 2", "keep the leaders on node 2")],
+    positionals: [
+      Positional(
+        "ID", optional: true,
+        "node ID; by default the node chosen before, or an active one with the most replicas")
+    ],
+    flags: [waitFlag],
+    notes: [
+      "This saves CPU in a small cluster with few partitions. However, the node's failure pauses"
+        + " all of its partitions, and the node serves all of their linearizable reads.",
+      "The layout lasts through restarts, drains and replica moves, until 'kvctl leader balance'."
+        + " It needs cluster version 4.",
+    ]
   ) { context in
     let cluster = Administration(context)
-    let choices = try await cluster.status().view.map.balancedLeaders
+    let named = context.positional(0) == nil ? nil : try cluster.node()
+    let wait = try context.settings.duration("wait") ?? .zero
+    let status = try await cluster.status()
+    let node = try named ?? defaultGatheringNode(status)
+    try requireEligible(node, status)
+    try await cluster.change(.gatherLeaders(node))
+    var map = status.view.map
+    let hasMoved = try await cluster.wait(wait) { latest in
+      map = latest.view.map
+      let leaders = latest.leaders
+      return map.gatheringNode == node
+        && map.gatheredGroups.allSatisfy { leaders[Int($0.rawValue)] == node }
+    }
+    guard hasMoved else {
+      return reportTransferTimeout(
+        "node \(node.rawValue) is now the preferred leader but has not taken over every partition")
+    }
+    let count = map.gatheredGroups.count
+    return cluster.done(
+      "Node \(node.rawValue) leads \(count) of \(Measure.counted(map.partitions, "partition")).",
+      count < map.partitions ? "It has no replica of the others." : "",
+      "Run 'kvctl leader balance' to spread the leaders again.")
+  }
+
+  static let balance = Kvctl.command(
+    "leader balance", "spread the partition leaders evenly over the nodes",
+    examples: [("kvctl leader balance", "spread leaders that were moved or gathered")],
+    notes: ["The cluster also rebalances leaders after replica moves, unless they are gathered."]
+  ) { context in
+    let cluster = Administration(context)
+    let map = try await cluster.status().view.map
+    let choices = map.balancedLeaders
+    // A single choice could count as an exception, but an empty list always ends the layout.
+    if map.gatheringNode != nil, choices.count < 2 { try await cluster.change(.preferLeaders([])) }
     guard !choices.isEmpty else {
       return cluster.done("The preferred leaders are already spread evenly.")
     }
@@ -76,6 +116,23 @@ enum LeaderCommands {
     return cluster.done(
       "Changed the preferred leader of \(Measure.counted(choices.count, "partition")). The"
         + " preferred leaders should take over within a few seconds.")
+  }
+
+  private static func requireEligible(_ node: NodeID, _ status: ClusterStatus) throws(KVError) {
+    guard let obstacle = status.obstacle(toLeading: node) else { return }
+    throw KVError(
+      .rejected, .conditionFailed, "cannot transfer leadership: node \(node.rawValue) \(obstacle)")
+  }
+
+  private static func defaultGatheringNode(_ status: ClusterStatus) throws(KVError) -> NodeID {
+    let map = status.view.map
+    let eligible = map.gatheringCandidates.filter { status.obstacle(toLeading: $0) == nil }
+    guard let node = eligible.first(where: { $0 == map.gatheringNode }) ?? eligible.first else {
+      throw KVError(
+        .rejected, .conditionFailed,
+        "cannot transfer leadership: no active node is responding; see 'kvctl members'")
+    }
+    return node
   }
 
   /// Reports that the cluster map was changed but leadership did not transfer in time, and returns

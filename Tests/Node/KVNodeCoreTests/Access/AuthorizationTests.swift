@@ -132,7 +132,7 @@ import Testing
       .createPinnedKeyspace(name: "pinned"),
       .createHistoryKeyspace(name: "history", retentionSeconds: 0),
       .setDefaultLevel(name: "absent", .one), .setReplication(3), .recordBackup,
-      .setSloppy(name: "absent", true),
+      .setSloppy(name: "absent", true), .gatherLeaders(absent),
     ]
     let internalMeta: [MetaCommand] = [
       .registerMember(member), .abortMove(.meta, number: 1), .deleteMember(absent),

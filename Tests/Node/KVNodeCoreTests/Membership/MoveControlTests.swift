@@ -166,6 +166,35 @@ import Testing
     #expect(leaders().allSatisfy { $0 == 2 })
   }
 
+  @Test(.fullOnly) func gatheredLeadersReturnAfterADrainAndARestart() throws {
+    let cluster = try TestCluster()
+    func expectLeaders(on nodes: Set<Int?>) throws {
+      try cluster.run(milliseconds: 10_000)
+      let leaders: [Int?] = (1...4).map { cluster.leader(of: GroupID($0)) }
+      #expect(Set(leaders) == nodes)
+    }
+    try cluster.run(milliseconds: 3000)
+    try change(cluster, .gatherLeaders(NodeID(3)))
+    try expectLeaders(on: [2])
+    try change(cluster, .drainMember(NodeID(3)))
+    try expectLeaders(on: [0])
+    try change(cluster, .undrainMember(NodeID(3)))
+    try expectLeaders(on: [2])
+    for at in cluster.nodes.indices { try cluster.restart(at, losingPower: true) }
+    try expectLeaders(on: [2])
+    try change(cluster, .preferLeaders(cluster.nodes[0].core.map.balancedLeaders))
+    try expectLeaders(on: [0, 1, 2])
+    #expect(cluster.nodes.allSatisfy { $0.core.map.gatheringNode == nil })
+  }
+
+  @Test func gatheringLeadersNeedsTheFourthVersion() {
+    var map = ClusterMap.empty
+    map.version = .third
+    #expect(MetaValidation.problem(with: .gatherLeaders(NodeID(1)), map)?.reason == .mapBehind)
+    map.version = .fourth
+    #expect(MetaValidation.problem(with: .gatherLeaders(NodeID(1)), map) == nil)
+  }
+
   @Test func aSuspectedReplicaIsQueriedLast() throws {
     let replicas = (1...3).map { ReplicaID(node: NodeID($0)) }
     let set = try #require(QuorumSet(ReplicaSet(epoch: Epoch(1), voters: replicas), own: NodeID(1)))
