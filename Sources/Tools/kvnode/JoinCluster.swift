@@ -12,6 +12,7 @@ import KVWire
 /// cluster, and its initial configuration is taken from the cluster map.
 struct JoinCluster: Sendable {
   struct Problem: Error, CustomStringConvertible { let description: String }
+  typealias Perform = (ClientOperation) async -> Outcome
 
   /// How long to wait for the cluster to assign the node a replica of the meta group.
   private static let joinTimeout = Duration.seconds(30)
@@ -71,7 +72,7 @@ struct JoinCluster: Sendable {
     do { client = try Client(endpoints: overrides + contacts, security: security) } catch {
       return .failure(Problem(description: error.message))
     }
-    let found = await map(client)
+    let found = await map { await client.perform($0, CallOptions()) }
     await client.close()
     return found
   }
@@ -84,15 +85,25 @@ struct JoinCluster: Sendable {
     return Problem(description: error.message + (lacksAccess ? remedy : ""))
   }
 
-  private func map(_ client: Client) async -> Result<ClusterMap, Problem> {
-    let options = CallOptions()
-    let outcome = await client.perform(.changeMembers(.addMember(member)), options)
+  /// Returns the map epoch of any node, if that node has applied the meta group's entry `index`.
+  private static func epoch(after index: LogIndex, _ perform: Perform) async -> Epoch? {
+    guard case .status(let report) = await perform(.admin(.status, to: .anyNode)),
+      report.groups.contains(where: { $0.group == .meta && $0.applied >= index })
+    else { return nil }
+    // A node publishes an applied map only at the end of its event loop iteration.
+    guard case .status(let later) = await perform(.status(report.node)) else { return nil }
+    return max(report.epoch, later.epoch)
+  }
+
+  func map(calling perform: Perform) async -> Result<ClusterMap, Problem> {
+    let outcome = await perform(.changeMembers(.addMember(member)))
+    let addedAt: LogIndex
     switch outcome {
-    case .applied(.done, _): break
-    case .applied(.memberRefused(.exists), _):
+    case .applied(.done, let receipt): addedAt = receipt.index
+    case .applied(.memberRefused(.exists), let receipt):
       // The existing member may be this node, if its first start was interrupted. Continuing is
       // safe because the other nodes check its data directory.
-      break
+      addedAt = receipt.index
     // The outcome is unknown if the contact still led the meta group when it got the request.
     case .rejected(let failure) where failure.has(.lostMajority),
       .unknown(let failure) where failure.has(.lostMajority):
@@ -100,8 +111,13 @@ struct JoinCluster: Sendable {
     default: return .failure(Self.problem(KVError(outcome)))
     }
     let end = ContinuousClock.now + Self.joinTimeout
+    // Any node may return the map. One from before the request can name the replica of an earlier
+    // data directory with this node ID, and peers would take this directory for that one.
+    var minimumEpoch: Epoch?
     while ContinuousClock.now < end {
-      if case .map(let view) = await client.perform(.map, options) {
+      if minimumEpoch == nil { minimumEpoch = await Self.epoch(after: addedAt, perform) }
+      if let minimumEpoch, case .map(let view) = await perform(.map), view.map.epoch >= minimumEpoch
+      {
         if view.map.member(member.node)?.isLeaving ?? false {
           return .failure(
             Problem(
