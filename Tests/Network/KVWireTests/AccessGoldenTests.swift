@@ -73,6 +73,12 @@ import Testing
     let withURLs = writer.take()
     #expect(withURLs.hexadecimal.hasSuffix("0000000100016b000175"))
     #expect(try Hello(decoding: withURLs) == hello)
+    hello.joiningMove = 258
+    hello.encode(into: &writer)
+    let withMove = writer.take()
+    #expect(withMove.load(UInt32.self, at: 5) == withURLs.load(UInt32.self, at: 5) + 0x2000)
+    #expect(withMove.hexadecimal.hasSuffix("0000000100016b00017500000102"))
+    #expect(try Hello(decoding: withMove) == hello)
     for (name, change) in Self.commands {
       let command = Command(session: .none, body: .meta(.access(change)))
       #expect(try Command(decoding: sample(name, command.encode)) == command)
