@@ -41,7 +41,7 @@ package struct Host: Sendable {
     var random = random
     self.configuration = configuration
     membership = Membership(configuration, isBlank: recovery.isBlank, map: map)
-    membership.recoveredReplica = recovery.meta?.identity(on: configuration.node)
+    membership.joiningMove = recovery.joiningMove(of: configuration.node)
     links = NodeLinks(configuration, random: random.fork())
     readiness = Readiness(configuration, recovery: recovery)
     maintenance = Maintenance(configuration, random: random.fork(), now: now)

@@ -13,8 +13,8 @@ struct Membership: Sendable {
   private(set) var bootstrapState: Hello.BootstrapState
   private(set) var map: ClusterMap
   var upgrade: UpgradeState
-  /// The meta group replica that the data directory had at startup.
-  var recoveredReplica: ReplicaID?
+  /// See `NodeRecovery.joiningMove`.
+  var joiningMove: UInt32 = 0
   /// Nodes that have asked for admission, with their data directory ID and the time of their first
   /// request. There is at most one entry per node.
   private var applicants: [(node: NodeID, directoryID: UInt64, isActive: Bool, since: Instant)] = []
@@ -89,10 +89,8 @@ struct Membership: Sendable {
     if upgrade.isHeld { hello.features |= Hello.holdsUpgrade }
     if configuration.security.mode != .off { hello.features |= Hello.lacksDatagrams }
     hello.etcdURLs = configuration.etcdURLs
-    if let move = recoveredReplica?.ordinal, move != 0,
-      map.member(configuration.node)?.directoryID != configuration.directoryID
-    {
-      hello.joiningMove = move
+    if joiningMove != 0, map.member(configuration.node)?.directoryID != configuration.directoryID {
+      hello.joiningMove = joiningMove
     }
     hello.starts = configuration.lineage.starts
     if hello.starts.count > 0 { hello.features |= Hello.comparesStarts }

@@ -71,6 +71,10 @@ package struct NodeRecovery: Sendable {
   package var meta: Group? { groups.first { $0.group == .meta } }
   package var map: ClusterMap { meta?.status.meta ?? .empty }
 
+  /// Returns the number of the move that added this data directory, which is the ordinal of its
+  /// meta group replica. It is 0 for a founder and for a blank directory.
+  package func joiningMove(of node: NodeID) -> UInt32 { meta?.identity(on: node).ordinal ?? 0 }
+
   /// Whether the node holds no replica, because it is new or its disk was lost.
   package var isBlank: Bool { groups.isEmpty }
 }

@@ -57,7 +57,7 @@ struct WorkerCore: Sendable {
     turn = CPTurn(
       configuration, firstTransfer: random.next() >> 1, now: Now(instant: now, wallMilliseconds: 0))
     outboxes = Outboxes(turn.status)
-    addedBy = recovery.meta?.identity(on: configuration.node).ordinal ?? 0
+    addedBy = recovery.joiningMove(of: configuration.node)
     watchRouter = WatchRouter(configuration, recovery: recovery)
     verifier = Verifier(interval: configuration.verifyInterval)
     ap = APEngine(recovery, configuration, random: random.fork())
