@@ -22,6 +22,7 @@ final class ServerIO: NodeIO {
   var transports: [ConnectionID: Transport] = [:]
   var datagrams: DatagramSocket?
   private(set) var eventCounts = EventCounts()
+  private var reads = ReadBatcher()
 
   init(logger: NodeLogger, workers: WorkerLayout) {
     self.logger = logger
@@ -40,12 +41,27 @@ final class ServerIO: NodeIO {
   func stop(_ reason: StopReason) { worker?.assumeIsolated { $0.stop(for: reason) } }
 
   func submit(_ job: BackgroundJob) {
+    let isFirst = reads.isEmpty
+    if reads.add(job) {
+      guard isFirst, let worker else { return }
+      // A post on the loop's own thread cannot fail, and runs before the loop waits again.
+      _ = worker.loop.post { worker.assumeIsolated { $0.io.startReads() } }
+      return
+    }
     // The job goes to the background thread and back, so only one thread uses it at a time.
     let handed = Unchecked(job)
     worker?.inBackground(threads.pool(for: job.kind)) {
       handed.value.run()
     } then: { worker, _ in
       worker.driver.complete(handed.value)
+    }
+  }
+
+  private func startReads() {
+    for batch in reads.takeBatches() {
+      worker?.inBackground(threads.reads, batch) { worker, jobs in
+        for job in jobs.value { worker.driver.complete(job) }
+      }
     }
   }
 

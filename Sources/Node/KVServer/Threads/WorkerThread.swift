@@ -11,7 +11,7 @@ internal import KVRocks
 final class WorkerThread: Sendable {
   fileprivate enum Input: Sendable {
     case message(WorkerMessage, sentAt: Instant)
-    case completed(Unchecked<BackgroundJob>)
+    case completed(Unchecked<[BackgroundJob]>)
     /// The previous iteration has reached its time limit.
     case resume
     case halt
@@ -85,7 +85,7 @@ final class WorkerThread: Sendable {
       for input in inputs {
         switch input {
         case .message(let message, _): driver.receive(message)
-        case .completed(let job): driver.complete(job.value)
+        case .completed(let jobs): for job in jobs.value { driver.complete(job) }
         case .resume: break
         case .halt:
           while !driver.endTurn() {}
@@ -93,6 +93,7 @@ final class WorkerThread: Sendable {
         }
       }
       if !driver.endTurn() { io.queue.append(.resume) }
+      io.startReads()
       let now = SystemClock.instant()
       if let line = pauses.tick(now: now) { io.shared.report(line) }
       guard now >= nextMeasurement else { continue }
@@ -110,6 +111,7 @@ private final class ThreadIO: WorkerIO {
   let shared: WorkerThread.Shared
   /// The reports of the current iteration. They go together, so that the host wakes up only once.
   var reports: [WorkerReport] = []
+  private var reads = ReadBatcher()
 
   init(_ queue: BlockingQueue<WorkerThread.Input>, _ shared: WorkerThread.Shared) {
     self.queue = queue
@@ -121,16 +123,23 @@ private final class ThreadIO: WorkerIO {
     reports = []
   }
 
+  func startReads() {
+    for batch in reads.takeBatches() {
+      shared.threads.reads.run { [queue] in queue.append(.completed(batch())) }
+    }
+  }
+
   var now: Now { SystemClock.now() }
   func enqueue(_ work: LogWriter.Work) { shared.log.append(work) }
   func stop(_ reason: StopReason) { shared.fail(reason) }
 
   func submit(_ job: BackgroundJob) {
+    guard !reads.add(job) else { return }
     // The job goes to the background thread and back, so only one thread uses it at a time.
     let handed = Unchecked(job)
     shared.threads.pool(for: job.kind).run { [queue] in
       handed.value.run()
-      queue.append(.completed(handed))
+      queue.append(.completed(Unchecked([handed.value])))
     }
   }
 }
