@@ -8,8 +8,8 @@ internal import Synchronization
 /// store contains a prefix of the written batches, because memtables are flushed in the order in
 /// which they were filled.
 ///
-/// A `WriteBuffer` and a `RecordCache` are in front of RocksDB. `get` consults both. Every other
-/// method that depends on the latest writes drains the buffer first.
+/// A `WriteBuffer` and a `RecordCache` are in front of RocksDB. Point reads consult both. Every
+/// other method that depends on the latest writes drains the buffer first.
 package final class RocksStore: StateStore, Sendable {
   let database: Database
   let writer: RocksWriter
@@ -18,6 +18,7 @@ package final class RocksStore: StateStore, Sendable {
   private let path: String
   let options: RocksOptions
   private let loaders = Atomic<UInt64>(0)
+  private let misses = Locked(MissPredictor())
 
   /// Opens the store in the directory `path`, creating it if necessary.
   package init(path: String, options: RocksOptions = RocksOptions()) throws(StorageError) {
@@ -37,11 +38,31 @@ package final class RocksStore: StateStore, Sendable {
     if tier == .persisted { return try database.get(key, database.readPersisted) }
     let hash = XXH3.hash(key)
     var ticket: UInt64 = 0
-    let recent = database.recent.withLock { recent in
+    if let recent = recent(key, hash, &ticket) { return recent }
+    return try search(key, hash, tier, ticket: ticket)
+  }
+
+  package func probe(_ key: Bytes) throws(StorageError) -> StateLookup {
+    let hash = XXH3.hash(key)
+    var ticket: UInt64 = 0
+    if let recent = recent(key, hash, &ticket) { return recent }
+    if misses.withLock({ $0.skipsRead() }) { return .incomplete }
+    let found = try search(key, hash, .memory, ticket: ticket)
+    misses.withLock { $0.record(isMiss: found == .incomplete) }
+    return found
+  }
+
+  /// Looks in front of RocksDB, and takes the `RecordCache.ticket` for a `search`.
+  private func recent(_ key: Bytes, _ hash: UInt64, _ ticket: inout UInt64) -> StateLookup? {
+    database.recent.withLock { recent in
       ticket = recent.cache.ticket
       return recent.cache.get(key, hash: hash) ?? recent.buffer.get(key, hash: hash)
     }
-    if let recent { return recent }
+  }
+
+  private func search(
+    _ key: Bytes, _ hash: UInt64, _ tier: ReadTier, ticket: UInt64
+  ) throws(StorageError) -> StateLookup {
     let found =
       try tier == .all
       ? database.get(key, database.readAll) : database.get(key, database.readMemory)

@@ -198,8 +198,8 @@ extension PublishedGroup {
 }
 
 extension StateMachines {
-  /// Reads from the group's current state. Returns `nil` if that needs file I/O, if `command` is
-  /// a multi-get or a scan, or if the group is not open. Call on the apply thread.
+  /// Reads from the group's current state. Returns `nil` if that may need file I/O, if `command`
+  /// is a multi-get or a scan, or if the group is not open. Call on the apply thread.
   package func readInMemory(
     _ group: GroupID, _ command: ReadCommand
   ) throws(StorageError) -> AppliedRead? {
@@ -215,7 +215,7 @@ extension StateMachines {
       let hasLocks = !groups[slot: slot].transactions.parts.isEmpty
       readKey.removeAll()
       stateKey.appendRecord(keyspace, key, to: &readKey)
-      switch try store.get(Bytes(readKey.bytes), tier: .memory) {
+      switch try store.probe(Bytes(readKey.bytes)) {
       case .value(let stored):
         let record = try RecordFormat.record(stored, of: group, key)
         guard record.canExpire || hasLocks else { return AppliedRead(.record(record), at: index) }

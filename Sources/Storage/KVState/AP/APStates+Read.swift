@@ -34,7 +34,8 @@ extension APStates {
     if before?.dropped.contains(name.keyspace) == true {
       return APQueryResponse(.keyspaceDropped, stable: stable)
     }
-    let found = try store.get(StateKey(partition).record(name.keyspace, name.key), tier: tier)
+    let key = StateKey(partition).record(name.keyspace, name.key)
+    let found = try tier == .memory ? store.probe(key) : store.get(key, tier: tier)
     var record = APRecord(policy)
     switch found {
     case .value(let stored): record = try APRecord(stored: stored, name)

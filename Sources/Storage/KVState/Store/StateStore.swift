@@ -58,6 +58,9 @@ package protocol StateStore: AnyObject {
   associatedtype Loader: StateLoader
 
   func get(_ key: Bytes, tier: ReadTier) throws(StorageError) -> StateLookup
+  /// Like `get` with the `memory` tier, but may return `.incomplete` without a full search if the
+  /// key probably needs a file. It suits reads that delay nothing else when they use a thread.
+  func probe(_ key: Bytes) throws(StorageError) -> StateLookup
   /// Applies the batch atomically. Does not modify the batch.
   func write(_ batch: inout Batch) throws(StorageError)
   /// Returns false while a loader is ingesting, because `write` would then wait for file I/O.
@@ -88,6 +91,10 @@ extension StateStore {
   /// The defaults suit a store whose loader does not block writes.
   package func beginWrites() -> Bool { true }
   package func endWrites() {}
+
+  package func probe(_ key: Bytes) throws(StorageError) -> StateLookup {
+    try get(key, tier: .memory)
+  }
 
   package func makeView(forScansOf _: Int) throws(StorageError) -> View { try makeView() }
 }

@@ -64,6 +64,30 @@ import Testing
     #expect(disabled.get("k", hash: 1) == nil)
   }
 
+  @Test func probesSkipRocksDBOnlyWhileMostOfThemNeedAFile() throws {
+    var random = SeededRandom(seed: 1)
+    let fixture = try RocksFixture()
+    try fixture.store.put("cold", "value")
+    try fixture.store.flush()
+    let reopened = try fixture.crashed(&random)
+    defer { withExtendedLifetime(reopened) {} }
+    let store = reopened.store
+    // This row stays in the memtable, because it is too large for the record cache.
+    let large = filled(RecordCache.rowByteLimit)
+    try store.put("large", large)
+    try store.writer.drain()
+    func hits(_ key: Bytes, of count: Int) throws -> Int {
+      try (0..<count).count { _ in try store.probe(key) != .incomplete }
+    }
+    #expect(try hits("cold", of: 1_000) == 0)
+    #expect(try hits("large", of: MissPredictor.samplingInterval) == 1)
+    #expect(try store.get("large", tier: .memory) == .value(large))
+    _ = try store.get("cold", tier: .all)
+    #expect(try hits("cold", of: 10) == 10)
+    _ = try hits("large", of: MissPredictor.threshold * MissPredictor.samplingInterval)
+    #expect(try hits("large", of: 10) == 10)
+  }
+
   /// One thread counts up in two keys. The others read, drain and fill the cache.
   @Test func concurrentReadersNeverSeeAnOlderValue() throws {
     let fixture = try RocksFixture()
