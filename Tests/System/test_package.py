@@ -104,6 +104,16 @@ def install(root: Path, packages: Path) -> None:
     assert code == 0 and not output + errors, f"systemd-analyze verify:\n{output}{errors}"
 
 
+def check_upgrade(root: Path, packages: Path) -> None:
+    note("installing the package over an existing configuration")
+    settings = root / "etc/kvstore/kvnode.conf"
+    assert "\ncache-percent = " in settings.read_text(), "a new installation has fixed caches"
+    settings.write_text("id = 1\n")
+    deb = f"/packages/{only(packages, 'kvstore_*.deb').name}"
+    Container(root, mounts={"/packages": packages}).run("dpkg", "--install", deb)
+    assert settings.read_text() == "id = 1\n", "the upgrade changed the settings"
+
+
 def check_purge(root: Path) -> None:
     note("purging the package")
     data = root / DATA[1:] / "record"
@@ -300,6 +310,7 @@ def test_packages(pytestconfig):
         run("cp", "-a", "--one-file-system", base, host)
         install(host, packages)
         run("cp", "-a", host, container)
+        check_upgrade(container, packages)
         check_purge(container)
         check_tarball(container, packages)
         image = build_image(container, packages)

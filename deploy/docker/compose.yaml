@@ -10,6 +10,8 @@ x-node: &node
   pull_policy: never
   environment:
     KVNODE_PEERS: 1=kv1:7401,2=kv2:7401,3=kv3:7401
+    # The three nodes share the machine's memory.
+    KVNODE_CACHE_PERCENT: "8"
   depends_on:
     certs:
       condition: service_completed_successfully

@@ -13,7 +13,8 @@ data:
   FOUNDERS: "1 2 3"
   # The IDs of the founders whose disks were replaced. They join the cluster like new nodes.
   REPLACED: ""
-  KVNODE_CACHE: 256MiB
+  # The caches take this percentage of the container's memory limit.
+  KVNODE_CACHE_PERCENT: "25"
   # The HTTP API and the Redis port. Both require TLS and a token.
   # KVNODE_HTTP_API: "true"
   # KVNODE_REDIS: 0.0.0.0:9401

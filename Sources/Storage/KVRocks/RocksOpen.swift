@@ -96,12 +96,10 @@ extension OptionsHandle {
     // The table options share ownership of the cache and take ownership of the filter policy.
     let table = unsafe rocksdb_block_based_options_create()
     defer { unsafe rocksdb_block_based_options_destroy(table) }
-    // Use few shards. With the default shard count, each shard would be too small to hold an index
-    // block.
     let cacheOptions = unsafe rocksdb_lru_cache_options_create()
     defer { unsafe rocksdb_lru_cache_options_destroy(cacheOptions) }
     unsafe rocksdb_lru_cache_options_set_capacity(cacheOptions, options.blockCacheBytes)
-    unsafe rocksdb_lru_cache_options_set_num_shard_bits(cacheOptions, 2)
+    unsafe rocksdb_lru_cache_options_set_num_shard_bits(cacheOptions, options.blockCacheShardBits)
     let cache = unsafe rocksdb_cache_create_lru_opts(cacheOptions)
     defer { unsafe rocksdb_cache_destroy(cache) }
     unsafe rocksdb_block_based_options_set_block_cache(table, cache)

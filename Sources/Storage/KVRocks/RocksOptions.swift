@@ -53,6 +53,9 @@ package struct RocksOptions: Sendable, Hashable {
     while mergedMemtables > 1, usualCompactionBytes > room { mergedMemtables -= 1 }
   }
 
+  /// A small block cache has four shards, so that each can hold an index block. A large one has up
+  /// to 256, because a shard is locked while its hash table grows, which delays the event loop.
+  var blockCacheShardBits: Int32 { (2..<8).first { blockCacheBytes >> $0 <= 128 << 20 } ?? 8 }
   /// The size at which the `WriteBuffer` accepts no further batch.
   var writeBufferBytes: Int { memtableBytes / 8 }
   /// The size of a flushed file.

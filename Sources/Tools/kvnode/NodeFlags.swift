@@ -93,6 +93,10 @@ enum NodeFlags {
       "record-cache", value: "BYTES", default: "32MiB",
       "size of the cache for recently read records, at most 4GiB; 0 disables it"),
     Flag(
+      "cache-percent", value: "N", default: "0",
+      "size the two caches to take N percent of the memory of the machine or container, at most"
+        + " 75; 0 keeps their defaults. --cache and --record-cache each override their part"),
+    Flag(
       "workers", value: "N", default: "1",
       "event loops that share the node's partitions, and loops of each front end, at most 16; can"
         + " change at any restart"),

@@ -93,15 +93,23 @@ enum NodeMain {
     for setting in settings.all where setting.name != "config" {
       var value = setting.values.joined(separator: ",")
       var origin = "\(setting.origin)"
-      if setting.values.isEmpty,
-        let derived = try NodeSettings.derived(setting.name, settings)
-      {
+      if let derived = try NodeSettings.derived(setting.name, settings) {
         (value, origin) = derived
       }
       if setting.name == "otlp-endpoint" { value = TracingFlags.withoutCredentials(value) }
       table.add([setting.name, value, origin])
     }
     Console.out(table.text())
+  }
+
+  private static func logResources(of configuration: ServerConfiguration, to log: (String) -> Void)
+  {
+    func size(_ bytes: Int?) -> String { Measure.show(bytes: UInt64(bytes ?? 0)) }
+    log(
+      "block cache \(size(configuration.cacheBytes)), record cache "
+        + "\(size(configuration.recordCacheBytes)), memory limit \(size(MemoryLimit.currentBytes))")
+    let workers = configuration.node.workers.count
+    if workers > 1 { log("running \(workers) workers") }
   }
 
   private static func serve(_ arguments: [String]) throws(UsageError) {
@@ -155,8 +163,7 @@ enum NodeMain {
     frontEnds.nodeStarted(server)
     service.ready("listening on \(server.address)")
     log("listening on \(server.address), data in \(configuration.dataDirectory)")
-    let workers = configuration.node.workers.count
-    if workers > 1 { log("running \(workers) workers") }
+    logResources(of: configuration, to: log)
     var requests = StopRequests()
     stopped.wait {
       server.reopenFiles()

@@ -87,8 +87,10 @@ enum NodeSettings {
       configuration.reservedDescriptors += frontEnds.descriptors(loops: node.workers.count)
       configuration.pooledClients = frontEnds.pooledClients(loops: node.workers.count)
     }
-    configuration.cacheBytes = checked { try settings.bytes("cache", in: 1 << 20...Int.max) }
-    configuration.recordCacheBytes = checked { try settings.bytes("record-cache", in: 0...4 << 30) }
+    configuration.cacheBytes = checked { try cache(settings, "cache", in: 1 << 20...Int.max) }
+    configuration.recordCacheBytes = checked {
+      try cache(settings, "record-cache", in: 0...4 << 30)
+    }
     if settings.isExplicit("partitions") { configuration.givenPartitions = node.partitions }
     if settings.isExplicit("replication") { configuration.givenReplication = node.replication }
     if settings.isExplicit("mode") { configuration.givenMode = node.defaultMode }
@@ -98,6 +100,30 @@ enum NodeSettings {
       throw UsageError((heading + problems.map(\.escaped)).joined(separator: "\n  "))
     }
     return configuration
+  }
+
+  private static func cache(
+    _ settings: Settings, _ name: String, in range: ClosedRange<Int>
+  ) throws(UsageError) -> Int? {
+    let given = try settings.bytes(name, in: range)
+    return try derivedCaches(settings)[name] ?? given
+  }
+
+  /// The record cache allocates its tables at the start, and a range deletion clears one of them on
+  /// the event loop. The block cache therefore gets any memory beyond this.
+  private static let derivedRecordCacheMebibytes = 1024
+
+  /// Returns the sizes that `--cache-percent` determines, by the names of their settings.
+  static func derivedCaches(
+    _ settings: Settings, memoryBytes: @autoclosure () -> Int = MemoryLimit.currentBytes
+  ) throws(UsageError) -> [String: Int] {
+    guard let percent = try settings.integer("cache-percent", in: 0...75), percent > 0 else {
+      return [:]
+    }
+    let mebibytes = max(1, (memoryBytes() >> 20) * percent / 100)
+    let records = min(mebibytes / 2, derivedRecordCacheMebibytes)
+    let sizes = ["cache": (mebibytes - records) << 20, "record-cache": records << 20]
+    return sizes.filter { !settings.isExplicit($0.key) }
   }
 
   /// Returns the addresses of `--join`. An empty variable or config line counts as absent, so that
@@ -179,6 +205,10 @@ enum NodeSettings {
   static func derived(
     _ name: String, _ settings: Settings
   ) throws(UsageError) -> (value: String, origin: String)? {
+    if let bytes = try derivedCaches(settings)[name] {
+      return ("\(bytes >> 20)MiB", "--cache-percent")
+    }
+    guard !settings.has(name) else { return nil }
     guard let id = try settings.integer("id", in: UInt32(1)...65_535) else { return nil }
     switch name {
     case "data-dir": return ("./kvnode-\(id)", "default, from the id")

@@ -15,12 +15,15 @@ import Testing
 
 /// Tests how flags become a node's configuration.
 @Suite struct NodeSettingsTests {
-  private func server(_ arguments: [String]) throws -> ServerConfiguration {
-    let settings = try Settings(
+  private func parsed(_ arguments: [String]) throws -> Settings {
+    try Settings(
       NodeFlags.run, try NodeFlags.run.parse(arguments),
       environmentPrefix: NodeFlags.environmentPrefix, environment: [:],
       read: { (_: String) throws(UsageError) -> String in "" })
-    return try NodeSettings.configuration(settings, version: "test")
+  }
+
+  private func server(_ arguments: [String]) throws -> ServerConfiguration {
+    try NodeSettings.configuration(parsed(arguments), version: "test")
   }
 
   @Test func theHTTPPortIsOffUnlessItHasAnAddressOfItsOwn() throws {
@@ -97,6 +100,23 @@ import Testing
     let stores = try OpenedStores(&configuration, log: { _ in })
     defer { stores.directory.release() }
     #expect(stores.machines.value.store.property("rocksdb.block-cache-capacity") == 5 << 20)
+  }
+
+  @Test(arguments: [(2, 1, 0), (2048, 256, 256), (65_536, 15_360, 1024)])
+  func theCachesShareAPercentageOfTheMemory(mebibytes: Int, blocks: Int, records: Int) throws {
+    let settings = try parsed(["--cache-percent", "25"])
+    let sizes = try NodeSettings.derivedCaches(settings, memoryBytes: mebibytes << 20)
+    #expect(sizes == ["cache": blocks << 20, "record-cache": records << 20])
+  }
+
+  @Test func aCacheIsDerivedOnlyOnRequestAndWithoutAnExplicitSize() throws {
+    let plain = try server(["--id", "1"])
+    #expect(plain.cacheBytes == 32 << 20 && plain.recordCacheBytes == 32 << 20)
+    let flags = ["--id", "1", "--cache-percent", "75", "--record-cache", "0"]
+    let blocks = try #require(try server(flags).cacheBytes)
+    #expect(try blocks > MemoryLimit.currentBytes / 3 && server(flags).recordCacheBytes == 0)
+    #expect(try NodeSettings.derived("cache", parsed(flags))?.value == "\(blocks >> 20)MiB")
+    #expect(try refusal(["--id", "1", "--cache-percent", "76"]).contains("from 0 to 75"))
   }
 
   @Test func theZoneIsKeptIfPeersListsOnlyThisNode() throws {
