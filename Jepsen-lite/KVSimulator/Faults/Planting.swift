@@ -251,6 +251,7 @@ package enum Planting {
     ),
     ([APEngineFault.writeWithoutClocks], "ap", [.realTime, .linearizability]),
     ([APEngineFault.readWithoutWriteBack], "ap", [.linearizability]),
+    ([APEngineFault.readIgnoresMismatch], "ap", [.readContent, .linearizability]),
     ([APEngineFault.scanWithoutWriteBack], "ap-away", [.readContent, .linearizability]),
     ([APEngineFault.readBeforeApplied], "ap-periodic", [.linearizability]),
     (

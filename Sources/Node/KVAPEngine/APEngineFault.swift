@@ -24,6 +24,7 @@ package enum APEngineFault: String, PlantedFault {
     "a quorum write gets its timestamp without first reading the other replicas' clocks"
   case allWithQuorumClocks = "a write at level all reads the clocks of only a majority"
   case readWithoutWriteBack = "a read returns before read repair has reached a majority"
+  case readIgnoresMismatch = "a quorum read returns its local record although another one differs"
   case scanWithoutWriteBack = "a scan returns before read repair has reached a majority"
   case readBeforeApplied = "a read does not wait for acknowledged writes to be applied"
   case updateCountedForever =

@@ -65,11 +65,22 @@ struct PendingTable<Element: Sendable>: Sendable {
 
   @discardableResult
   mutating func remove(_ number: UInt64) -> Element? {
+    guard let at = release(number) else { return nil }
+    return slots[at].element.take()
+  }
+
+  /// Like `remove`, but destroys the element in place.
+  mutating func discard(_ number: UInt64) {
+    if let at = release(number) { slots[at].element = nil }
+  }
+
+  @inline(__always)
+  private mutating func release(_ number: UInt64) -> Int? {
     guard let at = position(number) else { return nil }
     slots[at].isUsed = false
     slots[at].uses = (slots[at].uses + 1) & Self.usesMask
     free.append(UInt16(at))
-    return slots[at].element.take()
+    return at
   }
 
   /// The IDs of all elements in the table, in storage order.

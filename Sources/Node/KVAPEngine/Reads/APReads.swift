@@ -105,6 +105,9 @@ struct APReads: Sendable {
   ) {
     let number = answer.operation
     let set = local.set
+    if let result = keys[number]?.match(answer, at: shared.clocks.expiryTime(), set) {
+      return finish(number, with: result, on: &local, using: &shared, into: &outputs)
+    }
     var next = keys[number]?.responded(
       answer, in: set, peers: status.peers, counting: &shared.usage, reportingTo: &losses)
     local.report(&losses, now: shared.now.instant, into: &outputs)
@@ -134,7 +137,7 @@ struct APReads: Sendable {
   }
 
   mutating func repairAcknowledged(for number: UInt64, by replica: ReplicaID, clock: HybridTime) {
-    keys[number]?.repairAcknowledged(replica)
+    keys[number]?.merge?.repairAcknowledged(replica)
     scans[number]?.repairAcknowledged(replica, clock: clock)
   }
 
@@ -142,78 +145,68 @@ struct APReads: Sendable {
   private mutating func skipRepair(
     of number: UInt64, _ set: QuorumSet, _ message: inout Multicast?
   ) {
-    for replica in set.replicas { keys[number]?.repairAcknowledged(replica) }
+    for replica in set.replicas { keys[number]?.merge?.repairAcknowledged(replica) }
     if case .merge = message?.body { message = nil }
   }
 
   // MARK: Completion
 
-  private enum Outcome {
-    case reply(Requester, Reply)
-    /// One key of a multi-get has finished. Run this query for the next key on behalf of the
-    /// client.
-    case query(APQuery, QueryPurpose, Requester)
-    /// A scan must write its page back before it can reply.
-    case repair([ReplicaAction])
-  }
-
-  /// Finishes the read if it is complete.
+  /// Finishes the read or the scan if it is complete.
   mutating func finish(
     _ number: UInt64, on local: inout LocalReplica, using shared: inout APSharedState,
     given status: NodeStatus, into outputs: inout NodeOutputs
   ) {
-    switch takeOutcome(of: number, for: local.partition, in: local.set, using: &shared) {
-    case .reply(let caller, let reply): shared.reply(to: caller, with: reply, into: &outputs)
-    case .query(let query, let purpose, let caller):
+    let set = local.set
+    let time = shared.clocks.expiryTime()
+    guard !scans.isEmpty, scans[number]?.quorum.epoch == quorumEpoch else {
+      guard let result = keys[number]?.mergedResult(at: time, set) else { return }
+      return finish(number, with: result, on: &local, using: &shared, into: &outputs)
+    }
+    guard let (found, more) = scans[number]?.result(at: time, set), let scan = scans.remove(number)
+    else {
+      let repairs = scans[number]?.dueRepairs(number, now: shared.now.instant) ?? []
+      return local.execute(repairs, using: &shared, given: status, into: &outputs)
+    }
+    shared.usage.heldReadBytes.release(scan.heldBytes)
+    let receipt = APReceipt(
+      level: scan.request.level, node: set.own.node, partition: local.partition, version: .zero,
+      clock: shared.clocks.read(), responders: scan.responders.map(\.node))
+    shared.reply(to: scan.caller, with: .keyPage(found, more: more, receipt), into: &outputs)
+  }
+
+  /// Removes the read of a key, and replies or continues its multi-get.
+  private mutating func finish(
+    _ number: UInt64, with result: FinishedRead, on local: inout LocalReplica,
+    using shared: inout APSharedState, into outputs: inout NodeOutputs
+  ) {
+    keys.discard(number)
+    shared.usage.heldReadBytes.release(result.heldBytes)
+    let own = local.set.own
+    let partition = local.partition
+    let clock = shared.clocks.read()
+    switch result.caller {
+    case .client(let caller):
+      let receipt = APReceipt(
+        level: result.level, node: own.node, partition: partition, version: result.version,
+        clock: clock, responders: result.responders, repaired: result.repaired)
+      shared.reply(to: caller, with: .values(result.found, receipt), into: &outputs)
+    case .part(let number, let position):
+      groups[number]?.add(result, at: position)
+      guard let caller = groups[number]?.caller else { return }
+      let reply = groups[number]?.reply {
+        APReceipt(
+          level: result.level, node: own.node, partition: partition, version: .zero, clock: clock,
+          responders: $0)
+      }
+      if let reply {
+        remove(group: number, counting: &shared.usage)
+        return shared.reply(to: caller, with: reply, into: &outputs)
+      }
+      let next = startNextKey(of: number, at: own, now: shared.now.instant, counting: &shared.usage)
+      guard let (query, purpose) = next else { return }
       // The next key of a multi-get reuses the capacity that the previous key released.
       let client = caller.readingClient(until: .distantFuture, isHeld: false)
       local.submit(query, for: purpose, of: client, using: &shared, into: &outputs)
-    case .repair(let actions): local.execute(actions, using: &shared, given: status, into: &outputs)
-    case nil: break
-    }
-  }
-
-  /// Removes the read if it is complete. Returns `nil` if there is nothing to do yet.
-  private mutating func takeOutcome(
-    of number: UInt64, for partition: PartitionID, in set: QuorumSet,
-    using shared: inout APSharedState
-  ) -> Outcome? {
-    let now = shared.now.instant
-    let clock = shared.clocks.read()
-    let expiryTime = shared.clocks.expiryTime()
-    func receipt(_ level: Consistency, _ version: Version, _ answered: ReplicaList) -> APReceipt {
-      APReceipt(
-        level: level, node: set.own.node, partition: partition, version: version, clock: clock,
-        responders: answered.map(\.node))
-    }
-    if !scans.isEmpty, scans[number]?.quorum.epoch == quorumEpoch {
-      guard let (found, more) = scans[number]?.result(at: expiryTime, set),
-        let scan = scans.remove(number)
-      else { return .repair(scans[number]?.dueRepairs(number, now: now) ?? []) }
-      shared.usage.heldReadBytes.release(scan.heldBytes)
-      let receipt = receipt(scan.request.level, .zero, ReplicaList(scan.responders))
-      return .reply(scan.caller, .keyPage(found, more: more, receipt))
-    }
-    guard let result = keys[number]?.result(at: expiryTime, set), let read = keys.remove(number)
-    else { return nil }
-    shared.usage.heldReadBytes.release(read.heldBytes)
-    let found = result.found(of: read.name, at: expiryTime)
-    switch read.caller {
-    case .client(let caller):
-      var receipt = receipt(read.request.level, result.version, read.responders)
-      if !read.repaired.isEmpty { receipt.repaired = read.repaired.map(\.node) }
-      return .reply(caller, .values(found, receipt))
-    case .part(let number, let position):
-      groups[number]?.add(found, at: position, read)
-      guard let group = groups[number], let reply = group.reply(receipt) else {
-        guard let client = groups[number]?.caller,
-          let (query, purpose) = startNextKey(
-            of: number, at: set.own, now: now, counting: &shared.usage)
-        else { return nil }
-        return .query(query, purpose, client)
-      }
-      remove(group: number, counting: &shared.usage)
-      return .reply(group.caller, reply)
     }
   }
 
@@ -275,13 +268,15 @@ struct APReads: Sendable {
   ) -> (actions: [ReplicaAction], failures: [(Requester, Failure)]) {
     let currentEpoch = quorumEpoch
     let set = local.set
-    func failure(of request: APRequest, in keyspace: KeyspaceID, _ quorum: ReadQuorum) -> Failure? {
+    func failure(
+      in keyspace: KeyspaceID, _ quorum: ReadQuorum, at level: Consistency, until deadline: Instant
+    ) -> Failure? {
       if let obstacle = local.obstacle(in: keyspace, keyspaces) { return obstacle }
       guard quorum.epoch == currentEpoch else { return APRefusals.notStarted(local.partition) }
-      guard now >= request.deadline else { return nil }
+      guard now >= deadline else { return nil }
       let state = peers.describe(set.replicas, own: set.own.node, now: now)
       return APRefusals.tooFewReplicas(
-        local.partition, state, request.level, hasQuorum: set.isReachable(.quorum, peers))
+        local.partition, state, level, hasQuorum: set.isReachable(.quorum, peers))
     }
     var questions: [(APMessage.Body, ReplicaID)] = []
     var actions: [ReplicaAction] = []
@@ -292,7 +287,9 @@ struct APReads: Sendable {
     for number in keys.numbers {
       guard keys[number]?.needsTick(in: quorumEpoch, now: now) == true, var read = keys[number]
       else { continue }
-      if let error = failure(of: read.request, in: read.name.keyspace, read.quorum) {
+      if let error = failure(
+        in: read.name.keyspace, read.quorum, at: read.level, until: read.deadline)
+      {
         keys.remove(number)
         usage.heldReadBytes.release(read.heldBytes)
         switch read.caller {
@@ -310,13 +307,15 @@ struct APReads: Sendable {
       // Query again the replicas whose responses were too far behind to be used. They have probably
       // caught up by now. If not, the request itself carries the newer stable time and clock.
       ask(read.requeryLagging(number))
-      let unconfirmed = keys[number]?.repairsToRetry(now: now) ?? []
+      let unconfirmed = keys[number]?.merge?.repairsToRetry(now: now) ?? []
       guard let repair = read.writeBack(number, to: unconfirmed) else { continue }
       actions += repair.replicas.map { .send(repair.body, to: $0, stable: repair.stable) }
     }
     for number in scans.numbers {
       guard var scan = scans[number] else { continue }
-      if let error = failure(of: scan.request, in: scan.range.keyspace, scan.quorum) {
+      if let error = failure(
+        in: scan.range.keyspace, scan.quorum, at: scan.request.level, until: scan.request.deadline)
+      {
         scans.remove(number)
         usage.heldReadBytes.release(scan.heldBytes)
         failures.append((scan.caller, error))

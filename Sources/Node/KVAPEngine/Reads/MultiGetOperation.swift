@@ -14,7 +14,7 @@ struct MultiGetOperation: Sendable {
   let needed: Int
   private var requested = 0
   private var found: [FoundValues?]
-  private var answered = ReplicaList()
+  private var answered: [NodeID] = []
   private var bytes = 0
 
   init(caller: Requester, request: APRequest, names: [KeyName], needed: Int) {
@@ -34,21 +34,19 @@ struct MultiGetOperation: Sendable {
     return requested
   }
 
-  mutating func add(_ values: FoundValues, at position: Int, _ read: ReadOperation) {
+  mutating func add(_ read: FinishedRead, at position: Int) {
     requireInvariant(
       found[position] == nil, "key \(position) of a multi-get of \(names.count) finished twice")
-    found[position] = values
-    for replica in read.responders where !answered.contains(replica) { answered.append(replica) }
-    bytes += values.encodedSize
+    found[position] = read.found
+    for node in read.responders where !answered.contains(node) { answered.append(node) }
+    bytes += read.found.encodedSize
   }
 
-  func reply(
-    _ receipt: (Consistency, Version, ReplicaList) -> APReceipt
-  ) -> Reply? {
+  func reply(_ receipt: (_ responders: [NodeID]) -> APReceipt) -> Reply? {
     guard bytes <= Limits.multiGetBytes else { return .failed(APRefusals.valuesTooLarge) }
     guard requested == names.count else { return nil }
     let all = found.compactMap { $0 }
     guard all.count == found.count else { return nil }
-    return .valuesOfKeys(all, receipt(request.level, .zero, answered))
+    return .valuesOfKeys(all, receipt(answered))
   }
 }

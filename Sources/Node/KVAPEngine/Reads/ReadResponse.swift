@@ -82,6 +82,13 @@ struct ReadResponse: Sendable {
     }
   }
 
+  /// Returns the latest expiry of a value that has expired at `time`, or zero if there is none.
+  func latestExpiry(through time: HybridTime) -> HybridTime {
+    var end = HybridTime.zero
+    for value in record.live where value.expiry <= time { end = max(end, value.expiry) }
+    return end
+  }
+
   /// The version to report to the client: the latest live version, otherwise the latest superseded
   /// version. If the record has neither, a version is made from the replica's stable time.
   var version: Version {
@@ -91,7 +98,8 @@ struct ReadResponse: Sendable {
 
   /// Returns the values and context for the client. `lastWriteWins` records need no context.
   func found(of name: KeyName, at time: HybridTime) -> FoundValues {
-    guard record.encodedSize <= LeaderlessLimits.recordBytes else {
+    guard record.policy == .lastWriteWins || record.encodedSize <= LeaderlessLimits.recordBytes
+    else {
       return oldestSiblings(of: name, at: time)
     }
     return allValues(of: name, at: time)

@@ -253,7 +253,7 @@ struct APWrites: Sendable {
     _ number: UInt64, on local: inout LocalReplica, using shared: inout APSharedState
   ) {
     open[number]?.close(on: &local, using: &shared)
-    open.remove(number)
+    open.discard(number)
   }
 
   // MARK: Retries and timeouts

@@ -5,6 +5,7 @@ import KVWire
 import Testing
 
 @testable import KVAPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// Tests how one read accumulates the responses of its replicas.
@@ -15,15 +16,41 @@ import Testing
     HybridTime(milliseconds: milliseconds)
   }
 
-  private func read() -> ReadOperation {
+  private func read(at level: Consistency = .quorum) -> ReadOperation {
     let name = KeyName(KeyspaceID(9), "k")
     let request = APRequest(
-      body: .read(name), settings: APSettings(conflict: .siblings), level: .quorum,
+      body: .read(name), settings: APSettings(conflict: .siblings), level: level,
       deadline: Instant(nanoseconds: 9), terms: .none)
     return ReadOperation(
       request, of: name,
-      quorum: ReadQuorum(needed: 2, epoch: Epoch(1), startedAt: Instant(nanoseconds: 1)),
+      quorum: ReadQuorum(
+        needed: level.needed(of: 3), epoch: Epoch(1), startedAt: Instant(nanoseconds: 1)),
       caller: .part(of: 1, position: 0))
+  }
+
+  private func merge() -> ReadMerge { ReadMerge(read().quorum, level: .quorum, seen: nil) }
+
+  /// Returns the result that `other` gives without a merge, after the coordinator has read `own`.
+  private func match(
+    _ own: ReadResponse, _ other: ReadResponse, epoch: UInt64 = 1, level: Consistency = .quorum
+  ) throws -> FinishedRead? {
+    func set(_ epoch: UInt64) throws -> QuorumSet {
+      try #require(
+        QuorumSet(ReplicaSet(epoch: Epoch(epoch), voters: replicas), own: replicas[0].node))
+    }
+    let answers = [own, other].map {
+      ReadOperation.Answer(
+        operation: 1, replica: $0.replica, record: $0.record, stable: $0.stable, clock: $0.clock,
+        purge: $0.purge)
+    }
+    var read = read(at: level)
+    var usage = ResourceUsage()
+    var losses = LostRecords()
+    let alone = read.match(answers[0], at: time(5000), try set(1))
+    #expect(alone == nil)
+    _ = read.responded(
+      answers[0], in: try set(1), peers: PeerTable(), counting: &usage, reportingTo: &losses)
+    return read.match(answers[1], at: time(5000), try set(epoch))
   }
 
   private func answer(
@@ -37,6 +64,31 @@ import Testing
       stable: time(stable))
   }
 
+  @Test func onlyAQuorumOfEqualRecordsInOneEpochNeedsNoMerge() throws {
+    let own = answer(0, "new", version: 3000, stable: 1000)
+    var other = answer(1, "new", version: 3000, stable: 1000)
+    other.stable = time(2000)
+    let result = try match(own, other)
+    let merged = ReadResponse.merged([own, other])
+    #expect(result?.found == merged.found(of: read().name, at: time(5000)))
+    #expect(result?.responders == [NodeID(1), NodeID(2)] && result?.heldBytes == 3)
+    #expect(try match(own, own) == nil)
+    #expect(try match(own, other, epoch: 2) == nil)
+    #expect(try match(own, other, level: .all) == nil)
+    #expect(try match(own, answer(1, "newer", version: 4000, stable: 1000)) == nil)
+  }
+
+  @Test func anExpiredValueMatchesOnlyIfTheOtherClockHasPassedItsExpiry() throws {
+    var own = answer(0, "new", version: 3000, stable: 1000)
+    own.record.live[0].expiry = time(4000)
+    var other = own
+    other.replica = replicas[1]
+    other.clock = time(3999)
+    #expect(try match(own, other) == nil)
+    other.clock = time(4000)
+    #expect(try match(own, other)?.found.values == [])
+  }
+
   /// The shortcut for identical records must give the result of the general merge.
   @Test func identicalRecordsAreMergedWithTheHigherStableTime() throws {
     let set = try #require(
@@ -46,7 +98,7 @@ import Testing
     other.replica = replicas[1]
     other.stable = time(2000)
     other.purge = PurgePoints(impliedBy: other.stable)
-    var read = read()
+    var read = merge()
     #expect(read.add(own, set).isEmpty)
     #expect(read.result(at: time(3000), set) == nil)
     #expect(read.add(other, set).isEmpty)
@@ -61,7 +113,7 @@ import Testing
   @Test func aLaggingReplicaDoesNotBlockARead() throws {
     let set = try #require(
       QuorumSet(ReplicaSet(epoch: Epoch(1), voters: replicas), own: replicas[0].node))
-    var read = read()
+    var read = merge()
     #expect(read.add(answer(0, "new", version: 3000, stable: 2000), set).isEmpty)
     #expect(read.add(answer(1, "old", version: 1000, stable: 500), set).isEmpty)
     #expect(read.merged == nil && read.behind == [replicas[1]])
