@@ -46,6 +46,11 @@ package struct PurgePoints: Hashable, Sendable {
     value.expiry > .zero && includes(Point(stable: value.version.time, wallTime: value.expiry))
   }
 
+  /// Whether these points cover every value that `other` covers.
+  package func includes(_ other: PurgePoints) -> Bool {
+    includes(other.last) && other.earlier.allSatisfy { includes($0) }
+  }
+
   private func includes(_ point: Point) -> Bool {
     last.includes(point) || earlier.contains { $0.includes(point) }
   }

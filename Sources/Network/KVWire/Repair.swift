@@ -138,7 +138,9 @@ extension ByteWriter {
 extension ByteReader {
   mutating func readNodes() throws(WireError) -> [NodeID] {
     var nodes: [NodeID] = []
-    for _ in 0..<(try read(UInt8.self)) { nodes.append(NodeID(try read(UInt32.self))) }
+    let count = Int(try read(UInt8.self))
+    nodes.reserveCapacity(count)
+    for _ in 0..<count { nodes.append(NodeID(try read(UInt32.self))) }
     return nodes
   }
 }

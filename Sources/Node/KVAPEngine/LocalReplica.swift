@@ -186,7 +186,7 @@ struct LocalReplica: Sendable {
   }
 
   mutating func add(_ points: PurgePoints) {
-    guard log.version > .first, points != log.purge else { return }
+    guard log.version > .first, !log.purge.includes(points) else { return }
     if log.purge.union(points) != log.purge { log.append(.purge(points)) }
   }
 

@@ -1,5 +1,5 @@
 /// How an ap keyspace resolves concurrent writes to a key.
-package enum ConflictPolicy: UInt8, Sendable, CaseIterable {
+@usableFromInline package enum ConflictPolicy: UInt8, Sendable, CaseIterable {
   /// The write with the latest version wins.
   case lastWriteWins = 1
   /// All concurrent values are kept until a later write's causal context covers them.

@@ -2,7 +2,7 @@ package import KVBase
 package import KVWire
 
 /// How short of disk space a node is. The host's `SpaceMonitor` has the thresholds.
-package enum DiskLevel: Comparable, Sendable {
+@usableFromInline package enum DiskLevel: Comparable, Sendable {
   case ample
   /// The reserve will soon be reached. The node only warns.
   case low

@@ -6,7 +6,7 @@ internal import KVLeaderless
 /// **Blind writes.** When complete, `RecentKeys` has all versions above the stable time. For a
 /// `lastWriteWins` put above that time, a table lookup thus normally shows whether the put replaces
 /// the stored record, without a read. All other records are merged with the stored record.
-struct APApplier<Store: StateStore> {
+struct APApplier {
   /// Where records may be read from. With `.memory`, an entry that needs a disk read is deferred.
   var tier = ReadTier.all
   /// Limit on the `weight` of one replica's `RecentKeys`.
@@ -18,7 +18,7 @@ struct APApplier<Store: StateStore> {
 
   init(_ limits: ReplicaLimits) { batch.byteLimit = limits.batchBytes }
 
-  mutating func write(to store: Store) throws(StorageError) { try batch.write(to: store) }
+  mutating func write(to store: some StateStore) throws(StorageError) { try batch.write(to: store) }
 
   /// Resets the batch and releases the buffers that it references.
   mutating func end() {
@@ -35,7 +35,7 @@ struct APApplier<Store: StateStore> {
   /// Applies one entry. Returns false if it must be retried in a later batch, because it needs a
   /// record outside `tier` or this batch is full.
   mutating func apply(
-    _ entry: APEntry, to state: inout APState, _ store: Store
+    _ entry: APEntry, to state: inout APState, _ store: some StateStore
   ) throws(StorageError) -> Bool {
     guard !batch.isFull else { return false }
     if StateFault.deletionForgottenByAge.isPlanted { forgetByAge(&state) }
@@ -216,7 +216,7 @@ struct APApplier<Store: StateStore> {
 
   /// Merges a record into the state. Returns false if the stored record is outside `tier`.
   private mutating func merge(
-    _ incoming: Incoming, into state: inout APState, _ store: Store
+    _ incoming: Incoming, into state: inout APState, _ store: some StateStore
   ) throws(StorageError) -> Bool {
     let name = incoming.name
     let position = state.recent.position(of: name, hash: incoming.hash)
@@ -246,7 +246,7 @@ struct APApplier<Store: StateStore> {
 
   /// Returns the key's record, including this batch's writes, or `nil` if it needs a disk read.
   private mutating func find(
-    _ name: KeyName, _ policy: ConflictPolicy, _ state: borrowing APState, _ store: Store
+    _ name: KeyName, _ policy: ConflictPolicy, _ state: borrowing APState, _ store: some StateStore
   ) throws(StorageError) -> APRecord? {
     if let written = writes.lookup(state.partition, name) { return written }
     // The store still has the data from before the partition was cleared in this batch.

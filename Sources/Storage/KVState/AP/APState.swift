@@ -104,6 +104,25 @@ struct APState {
     return status
   }
 
+  /// See `APStates.readInMemory`. It is `mutating` only so that the state is not copied.
+  mutating func readInMemory(
+    _ name: KeyName, _ policy: ConflictPolicy, from store: some StateStore,
+    keyBuffer: inout ByteWriter
+  ) throws(StorageError) -> APQueryResponse? {
+    let stable = progress.stable
+    if isDropped(name.keyspace) { return APQueryResponse(.keyspaceDropped, stable: stable) }
+    keyBuffer.removeAll()
+    key.appendRecord(name.keyspace, name.key, to: &keyBuffer)
+    switch try store.probe(Bytes(keyBuffer.bytes)) {
+    case .value(let stored):
+      var record = try APRecord(stored: stored, name)
+      record.trim(through: stable, purge: progress.purge)
+      return APQueryResponse(.record(record), stable: stable)
+    case .absent: return APQueryResponse(.record(APRecord(policy)), stable: stable)
+    case .incomplete: return nil
+    }
+  }
+
   /// Adds a row to the purge index.
   mutating func schedule<Batch: StateBatch>(
     _ name: KeyName, at rowTime: HybridTime, isDeletion: Bool, _ batch: inout Batch

@@ -3,8 +3,8 @@ package import KVLeaderless
 
 extension APStates {
   /// Runs a query against a replica's current state. Unless `tier` is `.all`, returns `nil` if the
-  /// query needs a store view or data outside `tier`. `.sums` and `.outlines` queries must run on
-  /// the apply thread, regardless of the tier. All other queries may run on any thread.
+  /// query needs a store view or data outside `tier`. `.sums`, `.outlines` and all queries with
+  /// the tier `.memory` must run on the apply thread. The others may run on any thread.
   package func read(
     _ partition: PartitionID, _ query: APQuery, tier: ReadTier,
     until cancellation: ReadCancellation? = nil
@@ -13,6 +13,7 @@ extension APStates {
     case .sums(let through): return recentSums(partition, through: through)
     case .outlines(let slots): return recentKeyDigests(partition, slots)
     case .record(let name, let policy):
+      if tier == .memory { return try readInMemory(partition, name, policy) }
       if let answer = try read(partition, name, policy, tier) { return answer }
     default: break
     }
@@ -25,7 +26,7 @@ extension APStates {
   /// Fast path that reads one record without a store view, which would cost more than the read. The
   /// record must be paired with the stable time that was in effect when it was read. Returns `nil`
   /// if that time may have changed during the read, or if the record is not available in `tier`.
-  private func read(
+  func read(
     _ partition: PartitionID, _ name: KeyName, _ policy: ConflictPolicy, _ tier: ReadTier
   ) throws(StorageError) -> APQueryResponse? {
     let before = published.withLock { $0[partition] }

@@ -26,7 +26,8 @@ package final class APStates<Store: StateStore> {
   package let store: Store
   let limits: ReplicaLimits
   private var states = GroupSlots<APState>()
-  private var applier: APApplier<Store>
+  private var keyBuffer = ByteWriter(capacity: 256)
+  private var applier: APApplier
   /// Partitions that may need a background task, without duplicates.
   private var mayNeedTask: [PartitionID] = []
   /// Partitions with a background task whose result has not been applied yet.
@@ -304,6 +305,19 @@ package final class APStates<Store: StateStore> {
       outcome.backgroundTasks.append(partition)
     }
     mayNeedTask.empty()
+  }
+
+  // MARK: Reading on the apply thread
+
+  /// Returns `nil` if the record is not in memory. No batch is being written while this runs, so
+  /// the record belongs to the state's stable time, and the read needs no lock on `published`.
+  func readInMemory(
+    _ partition: PartitionID, _ name: KeyName, _ policy: ConflictPolicy
+  ) throws(StorageError) -> APQueryResponse? {
+    guard let slot = states.slot(of: GroupID(partition: partition)) else {
+      return try read(partition, name, policy, .memory)
+    }
+    return try states[slot: slot].readInMemory(name, policy, from: store, keyBuffer: &keyBuffer)
   }
 
   // MARK: Recent keys
