@@ -24,6 +24,9 @@ final class QuorumSet: Sendable {
   /// The replicas that receive updates. The first one drives anti-entropy rounds.
   let replicas: [ReplicaID]
   let others: [ReplicaID]
+  /// `others` in the order in which reads ask them: by node ID, starting after this node. A node
+  /// thus asks the same peer for most partitions, and the peers share the load evenly.
+  let readOrder: [ReplicaID]
   /// The cluster map epoch that established this replica set or announced a change to it. Every
   /// message carries this epoch.
   let epoch: Epoch
@@ -47,6 +50,9 @@ final class QuorumSet: Sendable {
     replicas =
       present.live + sides.dropFirst().flatMap(\.live).filter { !present.live.contains($0) }
     others = replicas.filter { $0 != own }
+    readOrder = others.sorted {
+      $0.node.rawValue &- node.rawValue < $1.node.rawValue &- node.rawValue
+    }
     epoch = set.apEpoch
     quorumEpoch = isJoint ? epoch : set.epoch
     if APEngineFault.jointQuorumIgnored.isPlanted, sides.count > 1 { sides[1] = sides[0] }
@@ -59,6 +65,7 @@ final class QuorumSet: Sendable {
     own = ReplicaID(node: node)
     replicas = [own]
     others = []
+    readOrder = []
     epoch = Epoch(.max)
     quorumEpoch = epoch
     stage = nil
@@ -79,6 +86,7 @@ final class QuorumSet: Sendable {
     own = joint.own
     replicas = present.live
     others = present.live
+    readOrder = present.live
     epoch = set.apEpoch
     quorumEpoch = set.epoch
     stage = set.move?.stage

@@ -12,7 +12,7 @@ struct QueriedReplicas: Sendable {
 
   init(timeout: TimeAmount) { self.timeout = timeout }
 
-  /// Selects up to `count` more reachable replicas, in set order from index `start`, wrapping
+  /// Selects up to `count` more reachable replicas, in read order from index `start`, wrapping
   /// around. Replicas that the failure detector suspects come last, because their connections may
   /// stay silent for seconds before they close.
   mutating func next(
@@ -21,7 +21,7 @@ struct QueriedReplicas: Sendable {
     var next = ReplicaList()
     guard replicas.count < set.others.count else { return next }
     for step in 0..<2 * set.others.count where next.count < count {
-      let replica = set.others[(step + start) % set.others.count]
+      let replica = set.readOrder[(step + start) % set.others.count]
       guard !replicas.contains(replica), peers.connection(to: replica.node) != nil,
         step >= set.others.count || !peers.suspected.contains(replica.node)
       else { continue }

@@ -102,9 +102,9 @@ struct ReadOperation: Sendable {
   mutating func queryMore(
     _ count: Int, for number: UInt64, in set: QuorumSet, peers: borrowing PeerTable
   ) -> Multicast? {
-    // Most reads of a partition ask the same replicas, so that fewer nodes need its records in
-    // their caches. Every 16th read moves on, so that read repair reaches the other replicas too.
-    let turn = Int(number >> 16)
+    // Most reads ask the same replicas, so that they share frames and fewer nodes cache a record.
+    // The reads of every 16th millisecond move on, so that read repair reaches the others too.
+    let turn = Int(quorum.startedAt.nanoseconds / 1_000_000)
     let start = turn.isMultiple(of: 16) ? turn / 16 : 0
     let replicas = queried.next(count, of: set, startingAt: start, peers)
     return query(number, to: replicas)

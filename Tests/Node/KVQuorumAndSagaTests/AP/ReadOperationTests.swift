@@ -89,6 +89,14 @@ import Testing
     #expect(try match(own, other)?.found.values == [])
   }
 
+  @Test func eachNodeAsksItsSuccessorFirstInEveryPartition() {
+    for voters in [replicas, Array(replicas.reversed())] {
+      let placed = ReplicaSet(epoch: Epoch(1), voters: voters)
+      let asked = replicas.map { QuorumSet(placed, own: $0.node)?.readOrder.first }
+      #expect(asked == [replicas[1], replicas[2], replicas[0]])
+    }
+  }
+
   /// The shortcut for identical records must give the result of the general merge.
   @Test func identicalRecordsAreMergedWithTheHigherStableTime() throws {
     let set = try #require(
