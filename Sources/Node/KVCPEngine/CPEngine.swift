@@ -189,9 +189,7 @@ package struct CPEngine: Sendable {
     _ message: TwoPhaseMessage, for group: GroupID, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) -> Bool {
-    guard let slot = table.slot(of: group), table[slot].replica.raft.role == .leader else {
-      return false
-    }
+    guard let slot = table.slot(of: group), table[slot].isLeader else { return false }
     _ = touch(slot)
     table[slot].message(message, in: &turn, &outputs)
     return true

@@ -25,6 +25,10 @@ struct RaftGroup: Sendable {
   private var transfers: SnapshotTransfers
   var duties: LeaderDuties
   private var backlog = FollowerBacklog()
+  /// `execute` copies these from the Raft core. A read-only call to the core would copy the whole
+  /// group out of its table.
+  private(set) var isLeader = false
+  private(set) var leader: NodeID?
 
   /// Pass `isDurable: false` for a new replica whose creation is not yet durable in the log. The
   /// replica then holds its Raft messages until it is.
@@ -42,8 +46,6 @@ struct RaftGroup: Sendable {
 
   var group: GroupID { replica.group }
   var handle: ReplicaHandle { replica.handle }
-  var isLeader: Bool { replica.isLeader }
-  var leader: NodeID? { replica.raft.leader?.node }
   var version: ClusterVersion { replica.applying.version }
   var hasOpenProposals: Bool { !writes.isEmpty || transactions.hasCallers }
   var summary: ReplicaSummary { ReplicaSummary(replica.raft, replica.applying) }
@@ -101,6 +103,9 @@ struct RaftGroup: Sendable {
 
   mutating func checkInvariants() {
     replica.raft.checkInvariants()
+    precondition(
+      isLeader == replica.isLeader && leader == replica.raft.leader?.node,
+      "\(group): the cached leader \(leader ?? NodeID(0)) is outdated on a \(replica.raft.role)")
     if !transfers.isResetting { replica.applying.checkInvariants(of: group, replica.raft) }
     precondition(
       isLeader || writes.isEmpty && reads.waitingForRound == 0,
@@ -235,7 +240,7 @@ struct RaftGroup: Sendable {
   mutating func message(
     _ message: TwoPhaseMessage, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    guard isLeader, version >= .fourth else { return }
+    guard version >= .fourth else { return }
     transactions.receive(message, through: &writes, to: &replica, in: &turn, &outputs)
   }
 
@@ -377,6 +382,8 @@ struct RaftGroup: Sendable {
         outputs.events.append(duties.stepDowns.event(for: replica.raft, now: turn.now.instant))
       }
       if replica.raftOutputs.roleChanged {
+        isLeader = replica.isLeader
+        leader = replica.raft.leader?.node
         if isLeader { duties.stepDowns.leadershipBegan(in: replica.raft.term) }
         duties.roleChanged(isLeader: isLeader, leader: leader, now: turn.now.instant)
       }
