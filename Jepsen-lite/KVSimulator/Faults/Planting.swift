@@ -337,7 +337,8 @@ package enum Planting {
       [
         CPEngineFault.redisJobSkipsBarrier, CPEngineFault.writeOvertakesRedisJob,
         CPEngineFault.expiryOvertakesRedisJob, CPEngineFault.redisReadsUncommitted,
-        RedisFault.watchMissesUnapplied,
+        RedisFault.watchMissesUnapplied, RedisFault.priorMissesUnapplied,
+        RedisFault.priorHidesExpiry,
       ], "redis", [.redis]
     ),
     (

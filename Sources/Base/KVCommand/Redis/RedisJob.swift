@@ -30,6 +30,8 @@ package struct RedisJob: Sendable {
     package var unapplied: [RedisEntry] = []
     /// Has the calls with a `popWindow`, from the group's version 4 on. It is never iterated.
     package var replySpace: [SessionStamp: ReplySpace] = [:]
+    /// Whether the group's version permits a `RedisWrites.Prior`.
+    package var allowsPriors = false
     package var isDiskFull = false
     /// Whether the partition has a prepared transaction.
     package var hasLocks = false
@@ -37,6 +39,16 @@ package struct RedisJob: Sendable {
     package var isInline = false
 
     package init() {}
+
+    /// The newest write of a name in `unapplied`, if there is one.
+    package func unappliedWrite(of name: Bytes, isRow: Bool) -> Record?? {
+      for layer in unapplied.indices.reversed() {
+        if let at = unapplied[layer].writes.position(of: name, isRow: isRow) {
+          return .some(unapplied[layer].writes.all[at].record)
+        }
+      }
+      return .none
+    }
   }
 
   package let group: GroupID

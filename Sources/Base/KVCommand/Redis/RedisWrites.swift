@@ -2,6 +2,14 @@ package import KVBase
 
 /// The net changes that Redis commands have made to a database, in the order of first change.
 package struct RedisWrites: Hashable, Sendable {
+  /// The state of a key before the entry, if the leader knows it and no expiry can change it.
+  /// Replicas then do not read the key. Below cluster version 4, it is always `unknown`.
+  package enum Prior: UInt8, Sendable {
+    case unknown, absent
+    /// A record without a deadline, a lease or pages.
+    case plain
+  }
+
   package struct Write: Hashable, Sendable {
     /// A user's key, or the name of a `RedisRow`.
     package let name: Bytes
@@ -10,6 +18,7 @@ package struct RedisWrites: Hashable, Sendable {
     package var record: Record?
     /// Whether only counter commands have changed the key, which a saga's compensation respects.
     package var isAddition = false
+    package fileprivate(set) var prior = Prior.unknown
 
     package init(_ name: Bytes, isRow: Bool, _ record: Record?) {
       self.name = name
@@ -48,6 +57,8 @@ package struct RedisWrites: Hashable, Sendable {
     all[position] = write
   }
 
+  package mutating func setPrior(_ prior: Prior, at position: Int) { all[position].prior = prior }
+
   package mutating func truncate(to count: Int) {
     while all.count > count, let write = all.popLast() {
       if write.isRow { rows[write.name] = nil } else { keys[write.name] = nil }
@@ -66,6 +77,7 @@ package struct RedisWrites: Hashable, Sendable {
 
   /// Encoding: u32 count; then for each write u8 flags and the name (u16 length, bytes). A put
   /// continues with u64 deadline and u64 lease if it has either, and the value (u32 length, bytes).
+  /// The flags have the `Prior` in bits 5 and 6.
   func encode(into writer: inout ByteWriter) {
     writer.append(list: all) { write, writer in
       var flags: Flags = write.isRow ? .row : []
@@ -74,7 +86,7 @@ package struct RedisWrites: Hashable, Sendable {
         flags.insert(record.isCollection ? [.put, .collection] : .put)
         if record.deadline != 0 || record.lease != 0 { flags.insert(.lifetime) }
       }
-      writer.append(flags.rawValue)
+      writer.append(flags.rawValue | write.prior.rawValue << 5)
       writer.append(short: write.name)
       guard let record = write.record else { return }
       if flags.contains(.lifetime) {
@@ -89,9 +101,10 @@ package struct RedisWrites: Hashable, Sendable {
     all = try reader.readList { (reader) throws(WireError) in
       let flags = Flags(rawValue: try reader.read())
       var write = Write(try reader.readKey(), isRow: flags.contains(.row), nil)
-      guard flags.rawValue < 32, !write.isRow || RedisRow.kind(of: write.name) == .page else {
-        throw .invalid("write of a Redis command")
-      }
+      guard let prior = Prior(rawValue: flags.rawValue >> 5),
+        !write.isRow || RedisRow.kind(of: write.name) == .page
+      else { throw .invalid("write of a Redis command") }
+      write.prior = prior
       write.isAddition = flags.contains(.addition)
       guard flags.contains(.put) else { return write }
       var record = Record(version: .zero, value: Bytes())

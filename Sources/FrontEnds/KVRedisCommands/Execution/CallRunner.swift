@@ -71,6 +71,7 @@ struct CallRunner {
     outcome.nextMicroseconds = dataset.nextScriptMicroseconds
     guard !isEntryEmpty || dataset.entry.flushes || dataset.needsEntry else { return outcome }
     var entry = dataset.entry
+    try PriorStates(dataset: dataset).add(to: &entry.writes)
     var writer = ByteWriter()
     entry.replies = recorded
     writer.bytes.reserveCapacity(128 + dataset.effectBytes + recordedBytes)

@@ -339,12 +339,7 @@ package final class Dataset {
     if let at = entry.writes.position(of: name, isRow: isRow) {
       return .some(entry.writes.all[at].record)
     }
-    for layer in context.unapplied.indices.reversed() {
-      if let at = context.unapplied[layer].writes.position(of: name, isRow: isRow) {
-        return .some(context.unapplied[layer].writes.all[at].record)
-      }
-    }
-    return .none
+    return context.unappliedWrite(of: name, isRow: isRow)
   }
 
   func read<Value>(_ body: () throws(ReadFailure) -> Value) throws(CommandError) -> Value {

@@ -60,7 +60,8 @@ struct DecodedEntry {
   var recordsNamed: [KeyName] {
     if case .history(let id, let request) = command.body { return request.recordsNamed(in: id) }
     if case .redis(let entry) = command.body {
-      return entry.writes.all.filter { !$0.isRow }.map { KeyName(entry.keyspace, $0.name) }
+      return entry.writes.all.filter { !$0.isRow && $0.prior == .unknown }
+        .map { KeyName(entry.keyspace, $0.name) }
     }
     guard let transaction = command.body.localTransaction else {
       return recordNeeded.map { [$0] } ?? []

@@ -3,7 +3,7 @@ package import KVCommand
 internal import KVLeaderless
 
 /// The summaries of a group's Redis databases. A keyspace has one from its first `RedisEntry` on.
-/// Every write in it then reads the old record, to count keys and to find lost collections.
+/// Every write in it then needs the old record, to count keys and to find lost collections.
 struct DatabaseTable {
   private struct Entry {
     let keyspace: KeyspaceID

@@ -26,12 +26,15 @@ struct RedisEffects: Sendable {
 
   var isExhausted: Bool { deletedRows.count >= Self.stepRows || reclaimedBytes >= Self.stepBytes }
 
-  /// Puts the entry's keys into the overlay, which reads the records that they replace.
+  /// Puts the entry's keys into the overlay, which reads those without a known prior state.
   static func write<Store>(_ entry: RedisEntry, to overlay: inout RecordOverlay<Store>)
     throws(Interruption)
   {
     for write in entry.writes.all where !write.isRow {
-      let at = try overlay.load(KeyName(entry.keyspace, write.name))
+      let name = KeyName(entry.keyspace, write.name)
+      let at =
+        write.prior == .unknown
+        ? try overlay.load(name) : overlay.addUnread(name, isStored: write.prior == .plain)
       var record = write.record
       record?.version = overlay.context.version
       // The key's lease has ended since the command ran.

@@ -93,6 +93,7 @@ extension StateMachines {
     let progress = groups[slot: slot].progress
     context.summary = groups[slot: slot].databases[keyspace]
     context.isInline = isInline
+    context.allowsPriors = progress.version >= .fourth
     context.appliedMilliseconds = progress.elapsedMilliseconds
     // The job is discarded if entries of a later term have made the difference negative.
     let applied = min(groups[slot: slot].millisecondsInTerm, job.millisecondsInTerm)

@@ -72,6 +72,13 @@ struct RecordOverlay<Store: StateStore> {
     return slots.count - 1
   }
 
+  /// Adds a slot for the only write to a key that is absent, or has no deadline, lease or pages. No
+  /// expiry can concern such a key, so `positions` omits it.
+  mutating func addUnread(_ name: KeyName, isStored: Bool) -> Int {
+    slots.append(OverlaySlot(name: name, record: nil, isStored: isStored, storedDeadline: 0))
+    return slots.count - 1
+  }
+
   /// Returns the position of the record's slot, after expiring the record if it is overdue.
   mutating func load(_ name: KeyName) throws(Interruption) -> Int {
     if let at = position(of: name) { return at }
