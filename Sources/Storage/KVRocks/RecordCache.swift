@@ -1,6 +1,11 @@
 internal import KVBase
 internal import KVState
 
+/// Only a unit test catches this fault, because the simulator has no `RecordCache`.
+package enum RecordCacheFault: String, PlantedFault {
+  case viewSeesCachedWrite = "a view returns a cached value that was written after its creation"
+}
+
 /// The results of recent point reads, including the absence of a key. It is an eight-way
 /// set-associative cache with CLOCK eviction. Reads add entries. Writes only update existing ones.
 ///
@@ -58,9 +63,17 @@ struct RecordCache: Sendable {
     return .value(row[key.count..<row.count])
   }
 
+  /// Like `get`, for a view that was created after `ticket` was taken.
+  mutating func get(_ key: Bytes, hash: UInt64, unchangedSince ticket: UInt64) -> StateLookup? {
+    guard isUnchanged(hash, since: ticket) || RecordCacheFault.viewSeesCachedWrite.isPlanted else {
+      return nil
+    }
+    return get(key, hash: hash)
+  }
+
   /// Adds the result of a read that started after `ticket` was taken. `nil` is an absent key.
   mutating func fill(_ key: Bytes, hash: UInt64, with value: Bytes?, ticket: UInt64) {
-    guard suspensions == 0, ticket >= resumedAt, ticket >= changedAt[stripe(hash)],
+    guard isUnchanged(hash, since: ticket),
       key.count + (value?.count ?? 0) <= largestRow, find(key, hash) == nil
     else { return }
     store(key, hash, value, at: victim(for: hash))
@@ -100,6 +113,10 @@ struct RecordCache: Sendable {
     suspensions -= 1
     ticket += 1
     resumedAt = ticket
+  }
+
+  private func isUnchanged(_ hash: UInt64, since ticket: UInt64) -> Bool {
+    suspensions == 0 && ticket >= resumedAt && ticket >= changedAt[stripe(hash)]
   }
 
   private func stripe(_ hash: UInt64) -> Int { Int(hash % UInt64(Self.stripes)) }

@@ -13,7 +13,7 @@ package final class RocksView: StateView, @unchecked Sendable {
   private let options = ReadOptionsHandle()
   /// For the point reads of scans. A scan's own options would ignore range tombstones.
   private let uncached = ReadOptionsHandle()
-  /// Taken before the snapshot, so the cache accepts only values that are still current.
+  /// Taken before the snapshot, so the view shares only unchanged rows with the cache.
   private let ticket: UInt64
   /// The rows that each scan is expected to read, if the view is for short scans. Only those fill
   /// the block cache, because long scans would evict the blocks that point reads need.
@@ -47,8 +47,14 @@ package final class RocksView: StateView, @unchecked Sendable {
 
   package func get(_ key: Bytes) throws(StorageError) -> Bytes? {
     try cancellation?.check()
+    let hash = XXH3.hash(key)
+    switch database.recent.withLock({ $0.cache.get(key, hash: hash, unchangedSince: ticket) }) {
+    case .value(let value)?: return value
+    case .absent?: return nil
+    case .incomplete?, nil: break
+    }
     let value = try get(key, options)
-    database.cache(key, hash: XXH3.hash(key), value, ticket: ticket)
+    database.cache(key, hash: hash, value, ticket: ticket)
     return value
   }
 

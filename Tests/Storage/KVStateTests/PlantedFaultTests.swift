@@ -45,6 +45,14 @@ import Testing
     #expect(step != nil)
   }
 
+  @Test func aViewThatTrustsTheCacheSeesALaterWrite() throws {
+    var comparison = try StoreComparison(seed: 1)
+    let step = try FaultPlanting.with(fault: RecordCacheFault.viewSeesCachedWrite) {
+      try comparison.firstDifference(steps: 5_000)
+    }
+    #expect(step != nil)
+  }
+
   @Test(arguments: [nil, TombstoneFault.oldTombstonesIgnored])
   func aScanAfterARestartShowsDeletedRows(fault: TombstoneFault?) throws {
     let directory = try TemporaryDirectory()

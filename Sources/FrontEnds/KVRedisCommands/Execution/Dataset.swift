@@ -135,7 +135,7 @@ package final class Dataset {
 
   // MARK: Limits
 
-  /// A read in the background cannot use the record cache.
+  /// A read in the background may need a file.
   private var readWork: Int { context.isInline ? 512 : 4096 }
 
   /// Counts work whose size the arguments and the rows that are read do not bound.

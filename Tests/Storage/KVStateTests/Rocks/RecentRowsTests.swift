@@ -46,7 +46,9 @@ import Testing
       case .value(let second) = try store.get("small", tier: .memory)
     else { throw StorageError.io("the value is not cached") }
     #expect(first.sharesBuffer(with: second))
+    #expect(try view.get("small")?.sharesBuffer(with: first) == true)
     try store.put("small", "new")
+    #expect(try view.get("small") == "old")
     #expect(first == "old" && cached("small") == .value("new"))
   }
 
