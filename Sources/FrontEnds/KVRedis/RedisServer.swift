@@ -61,8 +61,6 @@ package final class RedisServer: Sendable {
 final class SessionTable: ListenerHandler, @unchecked Sendable {
   let frontEnd: FrontEnd
   let store: RedisStore
-  /// Keeps the calls of the client on the event loop.
-  let executor: LoopTaskExecutor
   let requiresTLS: Bool
   let limits: RedisLimits
   let directory: PortDirectory
@@ -90,11 +88,11 @@ final class SessionTable: ListenerHandler, @unchecked Sendable {
     buffers = PortBuffers(frontEnd.budget, seat: seat)
     subscriptions = Subscriptions(
       frontEnd: frontEnd, store: store, buffers: buffers, counts: directory.subscriptions)
-    executor = LoopTaskExecutor(loop: store.loop)
     self.requiresTLS = requiresTLS
     self.limits = limits
   }
 
+  var executor: LoopTaskExecutor { store.executor }
   var port: UInt16 { directory.port.load(ordering: .relaxed) }
   private var connectionLimit: Int { seat.share(of: limits.connections) }
 

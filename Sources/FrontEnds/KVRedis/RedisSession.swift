@@ -39,7 +39,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   /// Runs while a batch waits for working memory.
   private var memoryTimer: LoopTimer?
   private var blocking: BlockingCommand?
-  /// The task of the current call.
+  /// The task of the current call. A call without one ends within its time limit.
   private var task: Task<Void, Never>?
 
   init(_ connection: Connection, table: SessionTable) {
@@ -282,8 +282,9 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private func run(_ current: Batch, on store: isolated RedisStore) {
     isBusy = true
     let caller = caller(current.user, received: current.received, bytes: current.bytes)
+    let mayPublish = current.commands.contains { $0.mayPublish }
+    if !mayPublish, store.start(current.commands, for: caller, { self.batchRan($0) }) { return }
     task = Task(executorPreference: table.executor) { [self] in
-      let mayPublish = current.commands.contains { $0.mayPublish }
       if mayPublish, !current.hasAwaitedSubscriptions {
         batch?.hasAwaitedSubscriptions = true
         await table.directory.pendingSubscriptions.wait(before: current.commands, of: caller)
@@ -292,14 +293,18 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       if mayPublish {
         replies = await runner.countingReceivers(in: replies, of: current.commands, for: caller)
       }
-      if replies.count < current.commands.count {
-        batch?.commands.removeFirst(replies.count)
-      } else {
-        batch = nil
-      }
-      for reply in replies { send(reply) }
-      callEnded(replies)
+      batchRan(replies)
     }
+  }
+
+  private func batchRan(_ replies: [RESPValue]) {
+    if let count = batch?.commands.count, replies.count < count {
+      batch?.commands.removeFirst(replies.count)
+    } else {
+      batch = nil
+    }
+    for reply in replies { send(reply) }
+    callEnded(replies)
   }
 
   private func block(on store: isolated RedisStore, for request: RequestQueue.Request) {

@@ -9,6 +9,10 @@ internal import KVWire
 protocol ClusterAccess: Sendable {
   func perform(_ operation: ClientOperation, _ options: CallOptions, as user: FrontEndUser) async
     -> Outcome
+  /// Like `perform`, without a task. Call it on the store's loop, on which `done` runs too.
+  func start(
+    _ operation: ClientOperation, _ options: CallOptions, as user: FrontEndUser,
+    _ done: @escaping @Sendable (Outcome) -> Void) throws(KVError)
   /// Succeeds if the name is taken.
   func createPinnedKeyspace(_ name: String, for user: FrontEndUser) async throws(KVError)
 }
@@ -26,6 +30,15 @@ struct FrontEndAccess: ClusterAccess {
     } catch {
       return .rejected(Failure(.unavailable, .none, notStarted: true, error.message))
     }
+  }
+
+  func start(
+    _ operation: ClientOperation, _ options: CallOptions, as user: FrontEndUser,
+    _ done: @escaping @Sendable (Outcome) -> Void
+  ) throws(KVError) {
+    let client = try frontEnd.client(for: user, on: loop)
+    // The pool may evict the client, which would then close and cancel the call.
+    client.start(operation, options) { outcome in withExtendedLifetime(client) { done(outcome) } }
   }
 
   func createPinnedKeyspace(_ name: String, for user: FrontEndUser) async throws(KVError) {

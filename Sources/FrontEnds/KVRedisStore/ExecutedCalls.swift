@@ -22,26 +22,28 @@ struct ExecutedCalls {
   // MARK: Commands on keys
 
   /// Returns the replies of at least one command. A thrown error is the first command's reply.
-  func run(_ all: ArraySlice<StoreCommand>) async throws(StoreError) -> [RESPValue] {
+  ///
+  /// - Parameter sent: The outcome of `firstRequest`, if the caller has sent that.
+  func run(_ all: ArraySlice<StoreCommand>, after sent: Outcome? = nil) async throws(StoreError)
+    -> [RESPValue]
+  {
     guard let first = all.first else { return [] }
-    if all.count == 1, let value = try await getNatively(first) { return [value] }
-    if layout.partitionIDs.count > 1, first.spec.name == "script" {
-      return [try await broadcast(first)]
+    var sent = sent
+    if let get = nativeGet(for: all) {
+      let outcome = if let known = sent.take() { known } else { try await database.read(get) }
+      guard case .record = outcome else { throw StoreError(withoutEffect: outcome) }
+      if let replies = Self.finalReplies(in: outcome) { return replies }
     }
+    if isBroadcast(first) { return [try await broadcast(first)] }
     let partition = try layout.partition(ofAll: first)
-    var commands = all
-    if layout.keyspace.pinnedPartition == nil {
-      commands = all.prefix {
-        (try? layout.partition(ofAll: $0)) == partition && $0.spec.name != "script"
-      }
-    }
-    // Only the last command of a batch can be large.
-    if commands.reduce(0, { $0 + $1.bytes }) > RedisCallLimits.requestBytes || commands.isEmpty {
-      commands = all.prefix(1)
-    }
+    let commands = prefix(of: all, in: partition)
     let result: RedisResult
     do {
-      result = try await send(.pipeline, commands, to: partition)
+      if let sent {
+        result = try self.result(of: sent, writes: commands.mayWrite)
+      } else {
+        result = try await send(.pipeline, commands, to: partition)
+      }
     } catch {
       guard error.cause == .unknownOutcome else { throw error }
       return Array(repeating: error.reply, count: commands.count)
@@ -50,14 +52,60 @@ struct ExecutedCalls {
     return try await runOptimistically([first], WatchedKeys(), instead: result) ?? []
   }
 
-  /// A native read is cheaper than a call. Returns `nil` unless the command is `GET` of a string.
-  private func getNatively(_ command: StoreCommand) async throws(StoreError) -> RESPValue? {
-    guard command.spec.name == "get", (1...Limits.keyBytes).contains(command.arguments[1].count)
+  /// The request with which `run` begins, or `nil` if the commands have further rules for sending.
+  func firstRequest(for all: ArraySlice<StoreCommand>) throws(StoreError)
+    -> (ClientOperation, CallOptions)?
+  {
+    var options = try database.requests.options(in: layout.keyspace)
+    if let get = nativeGet(for: all) { return (get, options) }
+    guard let first = all.first, !isBroadcast(first) else { return nil }
+    let partition = try layout.partition(ofAll: first)
+    let commands = prefix(of: all, in: partition)
+    guard !commands.mayPop(isAtomic: false), let call = call(.pipeline, commands) else {
+      return nil
+    }
+    options.onlyReads = !commands.mayWrite
+    return (.redis(call, partition), options)
+  }
+
+  /// Returns the replies to `firstRequest`, or `nil` if `run` must handle its outcome.
+  static func finalReplies(in outcome: Outcome) -> [RESPValue]? {
+    switch outcome {
+    case .record(let record, _):
+      guard let value = record?.value else { return [.null] }
+      return CollectionHead(value) == nil ? [.bulk(value)] : nil
+    case .applied(.redis(let result), _) where result.status == .done:
+      return result.replyList.map(RESPValue.encoded)
+    default: return nil
+    }
+  }
+
+  /// A native read is cheaper than a call. It serves a single `GET` of a string.
+  private func nativeGet(for commands: ArraySlice<StoreCommand>) -> ClientOperation? {
+    guard commands.count == 1, let command = commands.first, command.spec.name == "get",
+      (1...Limits.keyBytes).contains(command.arguments[1].count)
     else { return nil }
-    let outcome = try await database.read(.get(key: command.arguments[1]))
-    guard case .record(let record, _) = outcome else { throw StoreError(withoutEffect: outcome) }
-    guard let value = record?.value else { return .null }
-    return CollectionHead(value) == nil ? .bulk(value) : nil
+    return .get(key: command.arguments[1])
+  }
+
+  private func isBroadcast(_ command: StoreCommand) -> Bool {
+    command.spec.name == "script" && layout.partitionIDs.count > 1
+  }
+
+  /// The commands that share a call with the first one, which belongs to `partition`.
+  private func prefix(of all: ArraySlice<StoreCommand>, in partition: PartitionID)
+    -> ArraySlice<StoreCommand>
+  {
+    guard all.count > 1 else { return all }
+    var commands = all
+    if layout.keyspace.pinnedPartition == nil {
+      commands = all.prefix {
+        (try? layout.partition(ofAll: $0)) == partition && $0.spec.name != "script"
+      }
+    }
+    // Only the last command of a batch can be large.
+    let fits = commands.reduce(0) { $0 + $1.bytes } <= RedisCallLimits.requestBytes
+    return fits && !commands.isEmpty ? commands : all.prefix(1)
   }
 
   /// Returns a reply for each command, or `nil` if a watched key has changed.
@@ -198,16 +246,24 @@ struct ExecutedCalls {
 
   // MARK: Sending
 
+  /// Returns `nil` if the call would be too large.
+  private func call(
+    _ kind: RedisCall.Kind, _ commands: ArraySlice<StoreCommand>,
+    watching watched: [RedisCall.Watch] = []
+  ) -> RedisCall? {
+    var call = RedisCall(kind, commands.lazy.map(\.arguments), isRESP3: isRESP3)
+    call.watched = watched
+    call.isBlocked = database.requests.caller.isBlocked && layout.hasPopRules
+    return call.bytes <= RedisCallLimits.requestBytes ? call : nil
+  }
+
   private func send(
     _ kind: RedisCall.Kind, _ commands: ArraySlice<StoreCommand>,
     watching watched: [RedisCall.Watch] = [], to partition: PartitionID
   ) async throws(StoreError) -> RedisResult {
-    var call = RedisCall(kind, commands.lazy.map(\.arguments), isRESP3: isRESP3)
-    call.watched = watched
-    guard call.bytes <= RedisCallLimits.requestBytes else { return RedisResult(.tooLarge) }
-    call.isBlocked = database.requests.caller.isBlocked && layout.hasPopRules
+    guard let call = call(kind, commands, watching: watched) else { return RedisResult(.tooLarge) }
     guard commands.mayPop(isAtomic: kind == .transaction) else {
-      return try await send(call, to: partition, writes: commands.contains { $0.spec.isWrite })
+      return try await send(call, to: partition, writes: commands.mayWrite)
     }
     do {
       return try await sendPop(call, to: partition)
@@ -261,6 +317,10 @@ struct ExecutedCalls {
     let cluster = database.requests.cluster
     let user = database.requests.caller.user
     let outcome = await cluster.perform(.redis(call, partition), options, as: user)
+    return try result(of: outcome, writes: writes)
+  }
+
+  private func result(of outcome: Outcome, writes: Bool) throws(StoreError) -> RedisResult {
     switch outcome {
     case .applied(.redis(let result), _):
       guard result.status == .stored else { return result }

@@ -28,6 +28,8 @@ package actor RedisStore {
   private let shared: Shared
   private let keyspace: String
   package nonisolated let loop: EventLoop
+  /// Keeps the calls of the client on the event loop.
+  package nonisolated let executor: LoopTaskExecutor
   private var layouts = [DatabaseLayout?](repeating: nil, count: RedisStore.databases)
   private let creator: KeyspaceCreator
 
@@ -42,6 +44,7 @@ package actor RedisStore {
     self.shared = shared
     self.keyspace = keyspace
     self.loop = loop
+    executor = LoopTaskExecutor(loop: loop)
     creator = KeyspaceCreator(cluster, loop: loop)
   }
 
@@ -52,11 +55,43 @@ package actor RedisStore {
   /// Runs one or more of the first `commands` in order, and returns a reply for each that it ran.
   /// The values in the replies of one call total at most 8 MiB.
   package func run(_ commands: ArraySlice<StoreCommand>, for caller: Caller) async -> [RESPValue] {
-    guard let first = commands.first else { return [] }
+    await run(commands, for: caller, after: nil)
+  }
+
+  /// Like `run`, but it needs no task if the first request succeeds. Returns false if it has sent
+  /// nothing, so that the commands need `run`. Otherwise, `done` runs later on the loop.
+  package func start(
+    _ commands: ArraySlice<StoreCommand>, for caller: Caller,
+    _ done: @escaping @Sendable ([RESPValue]) -> Void
+  ) -> Bool {
+    guard let layout = cachedLayout(for: caller), layout.isExecuted else { return false }
     do {
-      let replies = try await withDatabase(of: caller) { database throws(StoreError) in
+      let database = Database(layout: layout, requests: try admit(caller))
+      let request = try ExecutedCalls(database: database).firstRequest(for: commands)
+      guard let (operation, options) = request else { return false }
+      try cluster.start(operation, options, as: caller.user) { outcome in
+        if let replies = ExecutedCalls.finalReplies(in: outcome) { return done(replies) }
+        Task(executorPreference: self.executor) {
+          done(await self.run(commands, for: database.requests.caller, after: (database, outcome)))
+        }
+      }
+      return true
+    } catch {
+      return false
+    }
+  }
+
+  private func run(
+    _ commands: ArraySlice<StoreCommand>, for caller: Caller,
+    after sent: (database: Database, outcome: Outcome)?
+  ) async -> [RESPValue] {
+    guard let first = commands.first else { return [] }
+    var outcome = sent?.outcome
+    do {
+      let replies = try await withDatabase(of: caller, continuingIn: sent?.database) {
+        database throws(StoreError) in
         guard !database.layout.isExecuted else {
-          return try await ExecutedCalls(database: database).run(commands)
+          return try await ExecutedCalls(database: database).run(commands, after: outcome.take())
         }
         var parsed = [try database.parse(first)]
         guard database.layout.keyspace.mode == .cp else {
@@ -369,13 +404,21 @@ package actor RedisStore {
     return Requests(cluster: cluster, caller: caller)
   }
 
+  private func cachedLayout(for caller: Caller) -> DatabaseLayout? {
+    layouts[caller.database]?.hasExpired == false ? layouts[caller.database] : nil
+  }
+
   /// An operator can drop or replace a keyspace at any time. If `body` had no effect because of the
   /// cached layout, it runs again with the current one.
+  ///
+  /// - Parameter used: The database of a request that has been sent. That request may have taken
+  ///   effect, so `body` must get its layout, whatever the cache has by now.
   private func withDatabase<Result>(
-    of caller: Caller, _ body: (Database) async throws(StoreError) -> Result
+    of caller: Caller, continuingIn used: Database? = nil,
+    _ body: (Database) async throws(StoreError) -> Result
   ) async throws(StoreError) -> Result {
-    let requests = try admit(caller)
-    if let cached = layouts[caller.database], !cached.hasExpired {
+    let requests = if let used { used.requests } else { try admit(caller) }
+    if let cached = used?.layout ?? cachedLayout(for: caller) {
       do {
         try cached.requireSingleValues()
         return try await body(Database(layout: cached, requests: requests))

@@ -21,6 +21,8 @@ package struct StoreCommand: Sendable {
 }
 
 extension ArraySlice<StoreCommand> {
+  var mayWrite: Bool { contains { $0.spec.isWrite } }
+
   /// Whether the replies may be the only copy of data that the commands remove.
   func mayPop(isAtomic: Bool) -> Bool {
     contains { $0.spec.removal == .pop || $0.spec.runsScript && $0.spec.isWrite }

@@ -39,6 +39,15 @@ final class FakeCluster: ClusterAccess {
   }
 }
 
+extension ClusterAccess {
+  func start(
+    _ operation: ClientOperation, _ options: CallOptions, as user: FrontEndUser,
+    _ done: @escaping @Sendable (Outcome) -> Void
+  ) {
+    Task { done(await perform(operation, options, as: user)) }
+  }
+}
+
 extension FakeCluster.State {
   private var receipt: KVWire.Receipt {
     KVWire.Receipt(
