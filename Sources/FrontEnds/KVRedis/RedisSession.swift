@@ -51,7 +51,9 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     runner = CommandRunner(client: client, on: connection, table: table)
     memory = RequestBudget.Reservation(in: table.frontEnd.budget)
     connection.pausesWhenCongested = false
-    connection.share = PortBuffers.Share(of: table.buffers) { [weak self] in self?.abort() }
+    // A weak reference would slow down every retain. `abort` ends the share, and the connection
+    // retains this object until it has reported its closing.
+    connection.share = PortBuffers.Share(of: table.buffers) { [unowned self] in abort() }
   }
 
   var hasPendingReply: Bool {

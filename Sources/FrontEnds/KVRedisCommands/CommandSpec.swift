@@ -1,8 +1,8 @@
 package import KVBase
 internal import KVRESP
 
-/// A supported command, as `COMMAND` describes it.
-package struct CommandSpec: Sendable {
+/// A supported command, as `COMMAND` describes it. As a class, it is cheap to pass around.
+package final class CommandSpec: Sendable {
   package enum Kind: Sendable {
     /// Parsed by `DataCommand`. These commands also work without the leader's executor.
     case data

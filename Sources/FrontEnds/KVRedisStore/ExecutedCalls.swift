@@ -251,7 +251,7 @@ struct ExecutedCalls {
     _ kind: RedisCall.Kind, _ commands: ArraySlice<StoreCommand>,
     watching watched: [RedisCall.Watch] = []
   ) -> RedisCall? {
-    var call = RedisCall(kind, commands.lazy.map(\.arguments), isRESP3: isRESP3)
+    var call = RedisCall(kind, commands.map(\.arguments), isRESP3: isRESP3)
     call.watched = watched
     call.isBlocked = database.requests.caller.isBlocked && layout.hasPopRules
     return call.bytes <= RedisCallLimits.requestBytes ? call : nil

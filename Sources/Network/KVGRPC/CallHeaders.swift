@@ -25,7 +25,7 @@ struct CallHeaders {
       let text = unsafe String(decoding: value, as: UTF8.self)
       token = Bytes(text.prefix(7).lowercased() == "bearer " ? String(text.dropFirst(7)) : text)
     case "grpc-timeout":
-      timeout = Self.timeout(unsafe String(decoding: value, as: UTF8.self))
+      timeout = unsafe Self.timeout(value)
       hasMalformedTimeout = timeout == nil
     default: break
     }
@@ -39,9 +39,11 @@ struct CallHeaders {
   }
 
   /// Parses up to eight digits and a unit.
-  private static func timeout(_ text: String) -> TimeAmount? {
-    guard text.utf8.count <= 9, let count = UInt64(text.dropLast()) else { return nil }
-    return switch text.last {
+  private static func timeout(_ text: UnsafeRawBufferPointer) -> TimeAmount? {
+    guard text.count <= 9, let unit = unsafe text.last,
+      let count = UInt64(unsafe String(decoding: text.dropLast(), as: UTF8.self))
+    else { return nil }
+    return switch Unicode.Scalar(unit) {
     case "n": TimeAmount(nanoseconds: count)
     case "u": .microseconds(count)
     case "m": .milliseconds(count)

@@ -38,11 +38,12 @@ package final class GRPCCall: @unchecked Sendable {
   private let headers: CallHeaders
   private let owner: GRPCConnection
   private var handler: (any GRPCHandler)?
-  private var input = Input()
-  private var output = Output()
+  /// No callback runs while one of these is being changed, so they need no run-time checks.
+  @safe @exclusivity(unchecked) private var input = Input()
+  @safe @exclusivity(unchecked) private var output = Output()
   /// When the client must have completed a message or, after the call's end, accepted more output.
-  private var stallDeadline: Instant?
-  private var memory = (service: 0, charged: 0)
+  @safe @exclusivity(unchecked) private var stallDeadline: Instant?
+  @safe @exclusivity(unchecked) private var memory = (service: 0, charged: 0)
 
   init(stream: Int32, _ headers: CallHeaders, on owner: GRPCConnection) {
     self.stream = stream
@@ -249,6 +250,7 @@ package final class GRPCCall: @unchecked Sendable {
   private func recount() {
     let buffered = input.messages.heldBytes + output.messages.heldBytes
     let change = GRPCLimits.callBytes + buffered + memory.service - memory.charged
+    guard change != 0 else { return }
     memory.charged += change
     owner.connection.share?.heldBytes += change
   }

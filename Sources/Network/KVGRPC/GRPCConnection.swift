@@ -13,16 +13,17 @@ final class GRPCConnection: ConnectionHandler, @unchecked Sendable {
   let connection: Connection
   let port: GRPCPort
   let remote: String
-  private(set) var http2: HTTP2Session?
-  private(set) var calls: [Int32: GRPCCall] = [:]
+  /// No callback runs while one of the unchecked properties is being changed.
+  @safe @exclusivity(unchecked) private(set) var http2: HTTP2Session?
+  @safe @exclusivity(unchecked) private(set) var calls: [Int32: GRPCCall] = [:]
   /// The stream whose headers are arriving. Header blocks cannot be interleaved.
-  var opening: (stream: Int32, headers: CallHeaders, since: Instant)?
+  @safe @exclusivity(unchecked) var opening: (stream: Int32, headers: CallHeaders, since: Instant)?
   /// Whether a GOAWAY with an error has been sent.
-  var hasFailed = false
+  @safe @exclusivity(unchecked) var hasFailed = false
   private(set) var lastHeard = SystemClock.instant()
   /// The calls that may have events for their handlers.
-  private var ready: [GRPCCall] = []
-  private var isScheduled = false
+  @safe @exclusivity(unchecked) private var ready: [GRPCCall] = []
+  @safe @exclusivity(unchecked) private var isScheduled = false
   private var isStopping = false
   /// Set between the two GOAWAY frames of a shutdown, to the latest time of the second.
   private var noticeDeadline: Instant?
@@ -37,7 +38,8 @@ final class GRPCConnection: ConnectionHandler, @unchecked Sendable {
     remote = connection.remoteAddress ?? ""
     http2 = HTTP2Session(owner: self)
     guard http2 != nil else { return nil }
-    sweep.timer = LoopTimer(loop: connection.loop) { [weak self] in self?.checkTimeouts() }
+    // Closing breaks this cycle. A weak reference would slow down every retain of this object.
+    sweep.timer = LoopTimer(loop: connection.loop) { self.checkTimeouts() }
     checkTimeouts()
   }
 
@@ -114,8 +116,7 @@ final class GRPCConnection: ConnectionHandler, @unchecked Sendable {
   private func run() {
     // Frames go first, because the library may have queued a GOAWAY that excludes the new calls.
     if !ready.isEmpty { sendFrames() }
-    let due = ready
-    ready = []
+    let due = exchange(&ready, with: [])
     for call in due where connection.isOpen { call.deliver() }
     isScheduled = false
     sendFrames()

@@ -106,7 +106,8 @@ final class SharedPortAcceptor: ListenerHandler, ConnectionHandler, @unchecked S
     if input.hasPrefix(Self.preface) {
       sessions[id] = GRPCConnection(connection, port: port) { [weak self] in self?.forget(id) }
       connection.handler = sessions[id]
-      connection.share = PortBuffers.Share(of: buffers) { [weak connection] in connection?.close() }
+      connection.share = PortBuffers.Share(of: buffers) { [unowned connection] in connection.close()
+      }
     } else {
       http.adopt(connection)
     }

@@ -76,7 +76,7 @@ package struct RingQueue<Element> {
     count = 0
   }
 
-  @usableFromInline
+  @inlinable @inline(never)
   mutating func grow() {
     var wider: [Element?] = []
     wider.reserveCapacity(max(8, slots.count * 2))

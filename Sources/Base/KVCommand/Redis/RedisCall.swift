@@ -66,8 +66,9 @@ package struct RedisCall: Hashable, Sendable {
   /// Whether a native client has recently watched the keyspace.
   package var isWatchedNatively = false
 
-  package init(_ kind: Kind, _ commands: some Sequence<[Bytes]>, isRESP3: Bool = false) {
-    var writer = ByteWriter(capacity: 128)
+  package init(_ kind: Kind, _ commands: [[Bytes]], isRESP3: Bool = false) {
+    let bytes = commands.reduce(0) { $1.reduce($0 + 4) { $0 + 4 + $1.count } }
+    var writer = ByteWriter(capacity: bytes)
     for arguments in commands { writer.append(list: arguments) { $1.append(sized: $0) } }
     self.kind = kind
     self.commands = writer.take()

@@ -37,9 +37,11 @@ final class ClientFront: @unchecked Sendable {
   }
 
   private func makeDriver() -> ClientDriver {
+    // `close` breaks this cycle. A weak reference would slow down every retain of this object.
     let made = ClientDriver(loop: loop, settings: settings, security: security, seed: seed) {
-      [weak self] id, outcome in
-      self?.waiting.removeValue(forKey: id.rawValue)?(outcome)
+      id, outcome in
+      let done = self.waiting.removeValue(forKey: id.rawValue)
+      done?(outcome)
     }
     driver = made
     return made

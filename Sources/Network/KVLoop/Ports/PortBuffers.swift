@@ -31,13 +31,13 @@ package final class PortBuffers {
     /// The bytes that the owner holds, such as an incomplete request.
     package var heldBytes = 0 { didSet { recount() } }
     /// The connection's pending output, apart from `SharedBytes`.
-    private var unsentBytes = 0
+    @safe @exclusivity(unchecked) private var unsentBytes = 0
     /// The `SharedBytes` that the connection keeps in memory. They count only towards its cost.
     private var sharedBytes = 0
 
     private var port: PortBuffers?
     fileprivate let evict: () -> Void
-    private var chargedBytes = 0
+    @safe @exclusivity(unchecked) private var chargedBytes = 0
     /// When the buffers were last empty, or last shrank.
     private var lastProgress = Instant.zero
 
@@ -107,6 +107,8 @@ package final class PortBuffers {
     for victim in shares.values.sorted(by: { $0.cost(at: now) > $1.cost(at: now) }) {
       // The margin spreads the cost of sorting over many charges.
       guard excessBytes > -budget.bufferLimit / 32 else { return }
+      // An earlier eviction may have ended this share, and released its owner.
+      guard shares[ObjectIdentifier(victim)] != nil else { continue }
       budget.evictions.add(1, ordering: .relaxed)
       victim.end()
       victim.evict()

@@ -146,7 +146,7 @@ struct WorkerCore: Sendable {
         of: group, request, successor: successor, isShuttingDown: isShuttingDown)
       {
         outputs.fail(caller, failure)
-      } else if version != .first, cp.leads(group), cp.version(of: group) < version {
+      } else if version != .first, cp.version(of: group) < version, cp.leads(group) {
         outputs.fail(caller, Refusals.notApplied(version, in: group))
       } else if !router.histories.all.isEmpty, !openHistory(for: arrival) {
         outputs.fail(caller, Refusals.historyNotOpen)
