@@ -33,11 +33,13 @@ against the Redis front end, which is compared with the native protocol and with
 that syncs every write. wrk runs against the HTTP front end and against etcd's JSON gateway, and
 rounds --seconds up to whole seconds.
 
---report runs the sections throughput (also named floors), bounds, valkey, ycsb, latency, cache,
-scaling and workers, or the given ones, and saves each when it ends. docs/benchmarks.md describes
-them. --rounds and --seconds apply to every section. Some results are only printed: the project's
-floors and goals, the table of bounds, and the details behind ratios and plots. A missed floor does
-not change the exit code.
+--report runs the given sections, and saves each when it ends. The default is those of
+docs/benchmarks.md: throughput (also named floors), ycsb, cache, valkey, redis-port, etcd-port,
+failures and scaling. Three more are only printed: bounds (other numbers of clients), latency (20%
+to 130% of each system's capacity, with plots in .build-bench) and workers (CPU time with 2 and 4).
+A load lasts 2 s by default. With --against or --against-bin, the other build joins the rounds of
+every section but scaling, latency and workers. The ratios to it are printed, and not published.
+All tables are also appended to .build-bench/report.md.
 
 Builds, etcd and the nodes' data are kept in .build-bench. The exit code is 1 if a program or an
 operation failed, and 2 for a usage error.
@@ -54,8 +56,7 @@ from Benchmarks.instructions import count_instructions, print_metrics_cost
 from Benchmarks.loads import COORDINATION_LOADS, ETCD_OPS, Figures, Load
 from Benchmarks.other_systems import Etcd, build_etcdload, find_etcd
 from Benchmarks.pairs import print_table, time_loads
-from Benchmarks.report import write_report
-from Benchmarks.sections import FORMER_NAMES, SECTIONS
+from Benchmarks.report import FORMER_NAMES, PUBLISHED, SECTIONS, write_report
 from Benchmarks.store import Store
 from Benchmarks.transaction_cost import print_transaction_cost
 from System.builds import build, build_commit
@@ -93,7 +94,7 @@ def parse_arguments() -> argparse.Namespace:
         "deploy/bench", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     add, other = parser.add_argument, parser.add_mutually_exclusive_group().add_argument
-    other("--etcd", type=Path, metavar="PATH", help="use this etcd program, or the one in a folder")
+    add("--etcd", type=Path, metavar="PATH", help="use this etcd program, or the one in a folder")
     other("--against", metavar="COMMIT", help="compare with a commit instead of etcd")
     other("--against-bin", type=Path, metavar="DIR", help="compare with the programs in DIR")
     other("--metrics", action="store_true", help="count the metrics' share of a put's instructions")
@@ -110,7 +111,7 @@ def parse_arguments() -> argparse.Namespace:
     loads(
         "--report",
         nargs="?",
-        const=list(SECTIONS),
+        const=list(PUBLISHED),
         type=parse_sections,
         metavar="SECTION,...",
         help="rewrite these sections of docs/benchmarks.md; default: all",
@@ -140,8 +141,9 @@ def parse_arguments() -> argparse.Namespace:
                 parser.error(f"--cross cannot be used with --{name.replace('_', '-')}")
         return options
     if options.front_ends or options.report:
-        mode, own = ("report", "etcdload") if options.report else ("front-ends", "front_ends")
-        allowed = (mode, own, "bin", "etcd", "valkey", "rounds", "seconds", "allow_failures")
+        mode = "report" if options.report else "front-ends"
+        own = ("etcdload", "against", "against_bin") if options.report else ("front_ends",)
+        allowed = (mode, *own, "bin", "etcd", "valkey", "rounds", "seconds", "allow_failures")
         for name, value in vars(options).items():
             if value and name not in allowed:
                 parser.error(f"--{mode} cannot be used with --{name.replace('_', '-')}")
@@ -160,8 +162,8 @@ def parse_arguments() -> argparse.Namespace:
         parser.error("the loads txn, watch and lock cannot be used with --tls or --instructions")
     if options.with_etcd and any(load.op not in ETCD_OPS for load in options.loads):
         parser.error(f"etcd has only the loads {', '.join(ETCD_OPS)}; use --against for the others")
-    if options.etcdload and not options.with_etcd:
-        parser.error("--etcdload cannot be used with --against, --against-bin or --tls")
+    if (options.etcd or options.etcdload) and not options.with_etcd:
+        parser.error("--etcd and --etcdload cannot be used with --against, --against-bin or --tls")
     if options.instructions:
         if options.with_etcd:
             parser.error("--instructions requires --against, --against-bin or --tls")

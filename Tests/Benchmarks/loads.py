@@ -63,11 +63,14 @@ class Load:
         return [word for name, value in flags.items() for word in (dashes + name, value)]
 
 
+PUT, GET = Load("put", 64, 8), Load("get", 64, 8)
+
+
 def figures(result: Any) -> Figures:
     """Select the figures from the JSON result of a load generator."""
     try:
         names = ["ops_per_s", "p50_us", "p99_us", "failed"]
-        names += [name for name in ("ops", "goodput_per_s") if name in result]
+        names += [name for name in ("ops", "max_us", "goodput_per_s") if name in result]
         return {name: float(result[name]) for name in names}
     except (ValueError, KeyError, TypeError):
         raise Failure(f"the load generator printed '{result}' instead of a result") from None

@@ -28,6 +28,7 @@ class OtherSystem:
     # A regular expression that finds the version in the output of --version.
     version_pattern: str
     generator_flags: tuple[str, ...] = ()
+    cache_warmup_loads = 1
 
     def __init__(self, program: Path, generator: Path | None) -> None:
         self.program, self.generator = executable(program), generator and executable(generator)

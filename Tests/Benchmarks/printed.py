@@ -16,7 +16,7 @@ def read_tables(text: str) -> list[Table]:
         assert rows, block
         for row in rows:
             for _, alignment, cell in zip(heading, rule, row, strict=True):
-                if alignment == "---:" and "Goal" not in heading:
+                if alignment == "---:":
                     assert re.fullmatch(rf"{QUANTITY}(?:(?: to|,) {QUANTITY})?", cell), block
         tables.append([dict(zip(heading, row)) for row in rows])
     return tables

@@ -6,17 +6,46 @@ import os
 import subprocess
 import textwrap
 import time
-from functools import cache
+from collections.abc import Callable
 from pathlib import Path
+from typing import NamedTuple
 
+from Benchmarks import etcd_api, failures, redis_port, sections, sizes
 from Benchmarks.other_systems import Etcd, Valkey, build_etcdload, find_etcd, find_valkey
-from Benchmarks.section_run import Run
-from Benchmarks.sections import SECTIONS
-from System.builds import build
-from System.processes import ROOT, Failure, note, require, run
+from Benchmarks.section_run import BASELINE, CURRENT, Output, Run
+from Benchmarks.store import Store
+from System.builds import build, build_commit
+from System.processes import CACHE, ROOT, Failure, note, require, run
 
 PAGE = ROOT / "docs/benchmarks.md"
 README = ROOT / "README.md"
+# Everything that is printed is also appended to this file.
+LOG = CACHE / "report.md"
+
+
+class Section(NamedTuple):
+    # It takes a Run, and the peer if the section has one.
+    measure: Callable[..., Output]
+    peer: type[Etcd | Valkey] | None = None
+
+
+PUBLISHED = {
+    "throughput": Section(sections.throughput, Etcd),
+    "ycsb": Section(sections.ycsb, Etcd),
+    "cache": Section(sections.cache),
+    "valkey": Section(sections.valkey, Valkey),
+    "redis-port": Section(redis_port.section, Valkey),
+    "etcd-port": Section(etcd_api.section, Etcd),
+    "failures": Section(failures.section),
+    "scaling": Section(sections.scaling),
+}
+SECTIONS = PUBLISHED | {
+    "bounds": Section(sections.bounds, Etcd),
+    "latency": Section(sections.latency, Etcd),
+    "workers": Section(sections.workers),
+}
+# The names that release 0.3.0 accepts.
+FORMER_NAMES = {"floors": "throughput"}
 
 
 def around_region(page: Path, name: str) -> tuple[str, str]:
@@ -33,7 +62,7 @@ def write_region(page: Path, name: str, markdown: str) -> None:
 
 
 def parameters(measured: Run) -> str:
-    version = run(measured.programs / "kvnode", "version").strip()
+    version = run(measured.builds[CURRENT] / "kvnode", "version").strip()
     rounds = "1 round" if measured.rounds == 1 else f"{measured.rounds} rounds"
     text = (
         f"Measured on {time.strftime('%Y-%m-%d')} with {version} on"
@@ -46,49 +75,42 @@ def parameters(measured: Run) -> str:
 
 def write_report(options: argparse.Namespace) -> int:
     """Return the number of failed operations. A section that cannot run does not stop the rest."""
-
-    @cache
-    def generator() -> Path:
-        return options.etcdload or build_etcdload()
-
-    @cache
-    def etcd() -> Etcd:
-        return Etcd(find_etcd(options.etcd), generator())
-
-    @cache
-    def valkey() -> Valkey:
-        return Valkey(find_valkey(options.valkey), generator())
-
     # Report everything that is missing before the first measurement.
-    for name in options.report:
-        if SECTIONS[name].is_published:
-            around_region(PAGE, name)
-    if "valkey" in options.report:
-        valkey()
-    programs = options.bin or build(ROOT, "the working tree")
-    usage = run(programs / "kvbench", "--help")
-    require("--min-scan" in usage, f"{programs}/kvbench is too old for --report; build it again")
-    if {"throughput", "bounds", "ycsb", "latency"} & set(options.report):
-        etcd()
+    for name in PUBLISHED.keys() & options.report:
+        around_region(PAGE, name)
+    kinds = {SECTIONS[name].peer for name in options.report} - {None}
+    generator = (options.etcdload or build_etcdload()) if kinds else None
+    peers: list[Etcd | Valkey] = []
+    if Valkey in kinds:
+        peers.append(Valkey(find_valkey(options.valkey), generator))
+    if Etcd in kinds:
+        peers.append(Etcd(find_etcd(options.etcd), generator))
+    builds = {CURRENT: options.bin or build(ROOT, "the working tree")}
+    if options.against or options.against_bin:
+        builds[BASELINE] = options.against_bin or build_commit(options.against)
+    for name, programs in builds.items():
+        usage = run(Store(name, programs).programs / "kvbench", "--help")
+        require("--min-scan" in usage, f"{programs}/kvbench is too old for --report")
+    rounds, seconds = options.rounds or sizes.REPORT_ROUNDS, options.seconds or sizes.REPORT_SECONDS
 
     failed, unfinished = 0, []
     for name in options.report:
         note(f"== {name}")
         began, section = time.monotonic(), SECTIONS[name]
-        rounds, seconds = options.rounds or section.rounds, options.seconds or section.seconds
-        measured = Run(programs, etcd, valkey, rounds, seconds)
+        measured = Run(builds, rounds, seconds)
         try:
-            output = section.measure(measured)
+            output = section.measure(measured, *(p for p in peers if type(p) is section.peer))
         except (Failure, OSError, subprocess.TimeoutExpired, http.client.HTTPException) as error:
             note(f"the section {name} failed: {error}")
             unfinished.append(name)
             continue
-        for text in filter(None, (output.markdown, output.details)):
-            print(text + "\n", flush=True)
-        for file, contents in output.files.items():
-            (PAGE.parent / file).write_text(contents)
-        if section.is_published:
-            write_region(PAGE, name, f"{output.markdown}\n\n{parameters(measured)}")
+        markdown = f"{output.markdown}\n\n{parameters(measured)}"
+        text = "\n\n".join([f"## {name}", markdown, *measured.details(), ""])
+        print(text, end="", flush=True)
+        with LOG.open("a") as log:
+            log.write(text)
+        if name in PUBLISHED:
+            write_region(PAGE, name, markdown)
         if output.headline:
             write_region(README, name, output.headline)
         failed += measured.failed

@@ -1,31 +1,35 @@
-"""The clusters and measurements of one section of deploy/bench --report."""
+"""The clusters, measurements and tables of one section of deploy/bench --report."""
 
 import os
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from itertools import count
 from pathlib import Path
+from statistics import median
 
 from Benchmarks import sizes
 from Benchmarks.loads import Figures, Load
 from Benchmarks.other_systems import Etcd, Valkey
 from Benchmarks.store import Store
-from Benchmarks.tables import ratios
-from System.processes import Nodes, memory_mib, note
+from Benchmarks.tables import median_and_range, ratios, table
+from System.processes import Nodes, cpu_seconds, note
 
 # The load with which a cluster's caches are filled before its first measurement of gets.
 CACHE_WARMUP_CLIENTS = 256
-CACHE_WARMUP_SECONDS = 3
-# kvstore repeats that load until it has read this many times the keys, which reaches 95% of them.
+CACHE_WARMUP_SECONDS = 2
+# The load repeats until it has read this many times the keys, which reaches 95% of them.
 CACHE_WARMUP_PASSES = 3
-CACHE_WARMUP_LOADS = 10
 # A cluster has settled when no node uses more than this share of a core during one window.
 SETTLED_SHARE = 0.15
-SETTLE_WINDOW_SECONDS = 0.25
+SETTLE_WINDOW_SECONDS = 0.1
 SETTLE_LIMIT_SECONDS = 20
+
+# The names of the measured build and of the build of --against.
+CURRENT, BASELINE = "kvstore", "baseline"
+FIGURES = ["ops/s", "p50 ms", "p99 ms", "CPU µs"]
 
 Side = Store | Etcd | Valkey
 # The figures of each round, by the name of the system and the title of the load.
@@ -35,39 +39,52 @@ Results = dict[tuple[str, str], list[Figures]]
 SEEDS = count(2)
 
 
-def thread_times(nodes: Nodes) -> list[dict[Path, int]]:
-    """Return the nanoseconds of CPU time of each thread, for each node."""
-    # /proc/PID/stat counts in ticks of 10 ms, which is too coarse for an idle node.
-    threads = (Path(f"/proc/{p.pid}/task").glob("*/schedstat") for p in nodes.processes)
-    return [{file: int(file.read_text().split()[0]) for file in files} for files in threads]
+@dataclass
+class Output:
+    markdown: str
+    # Markdown for the README.
+    headline: str = ""
 
 
-def cpu_shares(nodes: Nodes, seconds: float) -> list[float]:
-    """Return the share of one core that each node uses during the next `seconds`."""
-    began, before = time.monotonic_ns(), thread_times(nodes)
+def cpu_meter(nodes: Nodes) -> Callable[[], list[float]]:
+    """Return a function that gives the CPU seconds of each running node since this call."""
+    before = {process.pid: cpu_seconds(process.pid) for process in nodes.processes}
+    return lambda: [cpu_seconds(process.pid) - before[process.pid] for process in nodes.processes]
+
+
+def busiest_share(nodes: Nodes, seconds: float) -> float:
+    """Return the share of one core that the busiest node uses during the next `seconds`."""
+    began, used = time.monotonic(), cpu_meter(nodes)
     time.sleep(seconds)
-    elapsed, after = time.monotonic_ns() - began, thread_times(nodes)
     nodes.check()
-    return [(sum(b.values()) - sum(a.values())) / elapsed for a, b in zip(before, after)]
+    return max(used()) / (time.monotonic() - began)
 
 
-def machine_ticks() -> dict[str, int]:
-    """Return the time that all cores have spent in user space, in the kernel, and idle."""
-    fields = Path("/proc/stat").read_text().split()[1:9]
-    user, nice, system, idle, iowait, irq, softirq, steal = map(int, fields)
-    return {"user": user + nice, "kernel": system + irq + softirq, "idle": idle + iowait + steal}
+def settle(nodes: Nodes) -> None:
+    """Wait for compactions and for the disk's write-back, which would slow the next load."""
+    deadline = time.monotonic() + SETTLE_LIMIT_SECONDS
+    while busiest_share(nodes, SETTLE_WINDOW_SECONDS) > SETTLED_SHARE:
+        if time.monotonic() > deadline:
+            note(f"warning: a node is still busy after {SETTLE_LIMIT_SECONDS} s of rest")
+            break
+    os.sync()
 
 
-def resident_mebibytes(nodes: Nodes) -> float:
-    """Return the resident memory of the largest node."""
-    return max(memory_mib(process.pid) for process in nodes.processes)
+def fill_caches(system: Side, load: Load) -> None:
+    # Redis clients cannot share connections.
+    if load.clients > load.connections:
+        load = replace(load, clients=CACHE_WARMUP_CLIENTS)
+    remaining = CACHE_WARMUP_PASSES * float(str(dict(load.settings).get("keys", sizes.KEYS)))
+    for _ in range(system.cache_warmup_loads):
+        remaining -= system.measure(load.using(seed=next(SEEDS)), CACHE_WARMUP_SECONDS, 0)["ops"]
+        if remaining <= 0:
+            return
 
 
 @dataclass
 class Run:
-    programs: Path
-    etcd: Callable[[], Etcd]
-    valkey: Callable[[], Valkey]
+    # The folders of the programs, by the names CURRENT and optionally BASELINE.
+    builds: dict[str, Path]
     rounds: int
     seconds: float
     failed: int = 0
@@ -76,76 +93,91 @@ class Run:
     # The clusters and modes whose caches have been filled.
     warmed: set[tuple[Nodes, str]] = field(default_factory=set)
 
-    def store(self, size: int = 3, partitions: int | None = None) -> Store:
-        return Store("kvstore", self.programs, size, partitions)
+    def stores(self) -> list[Store]:
+        return [Store(*build) for build in self.builds.items()]
 
     @contextmanager
-    def cluster(self, system: Side, keys: int) -> Iterator[Nodes]:
-        """Start a system and store `keys` keys in it."""
-        with system.started() as nodes:
-            if keys:
-                system.store_keys("cp", keys)
-            self.clusters[system] = nodes
-            yield nodes
-            del self.clusters[system]
+    def started(self, systems: Sequence[Side], keys: int) -> Iterator[None]:
+        """Start the systems, and store `keys` keys in each."""
+        with ExitStack() as stack:
+            for system in systems:
+                note(f"starting {system.name}")
+                self.clusters[system] = stack.enter_context(system.started())
+                if keys:
+                    system.store_keys("cp", keys)
+            for system in systems:
+                if isinstance(system, Store):
+                    system.place_leaders()
+            yield
 
-    def settle(self) -> None:
-        """Wait for compactions and for the disk's write-back, which would slow the next load."""
-        deadline = time.monotonic() + SETTLE_LIMIT_SECONDS
-        for nodes in self.clusters.values():
-            while max(cpu_shares(nodes, SETTLE_WINDOW_SECONDS)) > SETTLED_SHARE:
-                if time.monotonic() > deadline:
-                    note(f"warning: a node is still busy after {SETTLE_LIMIT_SECONDS} s of rest")
-                    break
-        os.sync()
-
-    def fill_caches(self, system: Side, load: Load) -> None:
-        # Valkey's clients cannot share connections.
-        clients = load.clients if isinstance(system, Valkey) else CACHE_WARMUP_CLIENTS
-        reads = 0.0
-        for _ in range(CACHE_WARMUP_LOADS if isinstance(system, Store) else 1):
-            warmup = replace(load, clients=clients).using(seed=next(SEEDS))
-            result = system.measure(warmup, CACHE_WARMUP_SECONDS, sizes.REPORT_WARMUP_SECONDS)
-            reads += result["ops_per_s"] * (CACHE_WARMUP_SECONDS + sizes.REPORT_WARMUP_SECONDS)
-            if reads >= CACHE_WARMUP_PASSES * sizes.KEYS:
-                return
-
-    def measure(self, system: Side, load: Load) -> Figures:
-        """Add the cores' microseconds per operation to the load's figures, as `machine_ticks`."""
+    def record(self, system: Side, title: str, load: Load, may_fail: bool = False) -> None:
+        """Run a load once. Its CPU time includes the background work that follows it."""
         nodes = self.clusters[system]
         if load.op in ("get", "ap-get") and (nodes, load.mode) not in self.warmed:
             self.warmed.add((nodes, load.mode))
-            self.fill_caches(system, load)
-        before = machine_ticks()
-        result = system.measure(
-            load.using(seed=next(SEEDS)), self.seconds, sizes.REPORT_WARMUP_SECONDS
-        )
-        spent = {name: ticks - before[name] for name, ticks in machine_ticks().items()}
-        nodes.check()
-        microseconds = 1e6 * (os.cpu_count() or 1) / max(1, result["ops_per_s"])
-        total = max(1, sum(spent.values()))
-        return result | {name: microseconds * ticks / total for name, ticks in spent.items()}
-
-    def record(self, system: Side, loads: dict[str, Load]) -> None:
-        """Let the clusters settle, run each load once, and add its figures to `results`."""
-        self.settle()
-        for title, load in loads.items():
-            result = self.measure(system, load)
-            self.failed += int(result["failed"])
-            self.results[system.name, title].append(result)
+            fill_caches(system, load)
+        warmup = 0 if load.op == "list" else sizes.REPORT_WARMUP_SECONDS
+        used = cpu_meter(nodes)
+        result = system.measure(load.using(seed=next(SEEDS)), self.seconds, warmup)
+        settle(nodes)
+        # The generators do not count the warm-up, so it is assumed to have had the same rate.
+        result["cpu_us"] = 1e6 * sum(used()) / (result["ops"] * (1 + warmup / self.seconds))
+        self.failed += 0 if may_fail else int(result["failed"])
+        self.results[system.name, title].append(result)
 
     def turns(self, systems: Sequence[Side]) -> Iterator[Side]:
         """Yield each system once per round, in alternating order."""
-        for number in range(1, self.rounds + 1):
-            for system in systems if number % 2 else reversed(systems):
-                note(f"round {number} of {self.rounds}: {system.name}")
-                yield system
+        for number in range(self.rounds):
+            yield from reversed(systems) if number % 2 else systems
 
-    def values(self, system: Side, title: str, figure: str = "ops_per_s") -> list[float]:
-        return [result[figure] for result in self.results[system.name, title]]
+    def compare(self, systems: Sequence[Side], loads: dict[str, Load]) -> None:
+        """Finish each load's rounds before the next, so that paired figures are close in time."""
+        for system in systems:
+            settle(self.clusters[system])
+        for title, load in loads.items():
+            note(f"measuring {title}")
+            for system in self.turns(systems):
+                self.record(system, title, load)
 
-    def ratios(
-        self, ours: tuple[Side, str], theirs: tuple[Side, str], figure: str = "ops_per_s"
-    ) -> list[float]:
-        """Divide the figures of each round. Both arguments are a system and a load's title."""
-        return ratios(self.values(*ours, figure), self.values(*theirs, figure))
+    def values(self, name: str, title: str, figure: str = "ops_per_s") -> list[float]:
+        return [result[figure] for result in self.results[name, title]]
+
+    def ratios(self, ours: str, theirs: str, title: str, figure: str = "ops_per_s") -> list[float]:
+        return ratios(self.values(ours, title, figure), self.values(theirs, title, figure))
+
+    def cells(self, name: str, title: str, rate: str = "ops_per_s") -> list[str]:
+        """Return the cells of the columns FIGURES."""
+        figures = (rate, "p50_us", "p99_us", "cpu_us")
+        speed, p50, p99, cpu = (median(self.values(name, title, each)) for each in figures)
+        latencies = [f"{latency / 1000:,.2f}" for latency in (p50, p99)]
+        return [f"{speed:,.{0 if speed >= 100 else 1}f}", *latencies, f"{cpu:,.0f}"]
+
+    def table(self, titles: Iterable[str], peer: Side | None = None, name: str = CURRENT) -> str:
+        """Return the figures of one system, and its throughput relative to a peer."""
+        heading, rows = ["Load", *FIGURES], [[title, *self.cells(name, title)] for title in titles]
+        if peer:
+            heading += [f"Relative to {peer.name}", "Range"]
+            rows = [row + median_and_range(self.ratios(name, peer.name, row[0])) for row in rows]
+        return table(heading, rows)
+
+    def details(self) -> list[str]:
+        """Return the figures of all systems, and the ratios to the baseline if it was measured."""
+        figures = ([title, name, *self.cells(name, title)] for name, title in self.results)
+        tables = [table(["Load", "System", *FIGURES], figures, labels=2)]
+        heading = ["Relative to the baseline"]
+        rows = [[title] for name, title in self.results if name == BASELINE]
+        columns = {"ops/s": "ops_per_s", "p99": "p99_us", "CPU": "cpu_us", "Slowest call": "max_us"}
+        for column, figure in columns.items():
+            heading += [column, "Range"]
+            for row in rows:
+                row += median_and_range(self.ratios(CURRENT, BASELINE, row[0], figure))
+        return [*tables, table(heading, rows)] if rows else tables
+
+    def print_and_check(self, output: Output, peer: Side, floors: dict[str, float]) -> list[str]:
+        """Return the problems for Tests/Benchmarks/run. A floor is a ratio of throughputs."""
+        print(output.markdown, *self.details(), sep="\n\n")
+        problems = [f"{self.failed} calls failed"] if self.failed else []
+        for title, floor in floors.items():
+            if median(self.ratios(CURRENT, peer.name, title)) < floor:
+                problems.append(f"{title}: the factor is below {floor}")
+        return problems

@@ -1,349 +1,210 @@
-"""The sections of deploy/bench --report. docs/benchmarks.md describes the method of each."""
+"""The sections of deploy/bench --report that use the native protocol on healthy clusters."""
 
 import time
-from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
+from pathlib import Path
 from statistics import mean, median
 
 from Benchmarks import sizes
-from Benchmarks.loads import Figures, Load
+from Benchmarks.loads import GET, PUT, Load
+from Benchmarks.other_systems import Etcd, Valkey
 from Benchmarks.plot import plot
-from Benchmarks.section_run import Run, Side, cpu_shares, resident_mebibytes, thread_times
-from Benchmarks.store import Store
+from Benchmarks.section_run import CURRENT, FIGURES, Output, Run, Side, busiest_share, settle
+from Benchmarks.store import GatheredStore, Store
 from Benchmarks.tables import median_and_range, ratios, table
-from Benchmarks.targets import Target, targets_table
-from System.processes import note
+from System.processes import CACHE, Nodes, note
 
-PUT, GET = Load("put", 64, 8), Load("get", 64, 8)
 ONE_PUT = Load("put", 1, 1)
-FIGURES = ["ops/s", "p50 ms", "p99 ms"]
-TIMES = ["User µs", "Kernel µs", "Idle µs"]
+AP_PUT, AP_GET = Load("ap-put", 64, 8), Load("ap-get", 64, 8)
+SCANS = Load("scan", 64, 8).using(distribution="zipfian", writes=5, min_scan=1)
 
-IDLE_PARTITIONS = 256
-# Enough keys to write to every partition, so that each group has been active before it is idle.
-IDLE_KEYS = 10_000
-# The time for leaderships to reach their preferred nodes, and for the log to be sealed.
+# The time in which a cluster seals its logs and becomes quiescent.
 IDLE_DELAY_SECONDS = 3
 
 # The numbers of clients and of connections with which `bounds` repeats the loads.
 CLIENT_SHAPES = ((64, 8), (64, 1), (512, 8))
 
-OPEN_LOOP_CLIENTS = 512
+SATURATING_CLIENTS = 512
 SHARES_OF_CAPACITY = (0.2, 0.5, 0.7, 0.9, 1.3)
+PLOT_FOLDER = CACHE
 
 # Ten times the 64 MiB of the block cache and the record cache together.
 LARGE_KEYS, LARGE_VALUE_BYTES = 660_000, 1000
-CACHED_KEYS = 8000
 
-# The numbers of nodes and of partitions.
-CLUSTER_SHAPES = ((3, 1), (3, 32), (3, 256), (5, 32), (5, 256))
-DEFAULT_SHAPE = (3, 32)
-
+# The numbers of nodes and of partitions. The first shape is the default.
+CLUSTER_SHAPES = ((3, 32), (3, 1), (3, 256), (5, 32))
 WORKER_COUNTS = (1, 2, 4)
-SATURATING_CLIENTS = 512
-COSTS = ("busiest", "all")
 
 
-@dataclass
-class Output:
-    markdown: str
-    # Markdown that is printed, but not written into the page.
-    details: str = ""
-    # The contents of files next to the page, by name.
-    files: dict[str, str] = field(default_factory=dict)
-    # Markdown for the README.
-    headline: str = ""
-
-
-def medians(results: list[Figures], rate: str = "ops_per_s") -> list[str]:
-    """Return the cells of the columns FIGURES."""
-    latencies = (median(result[name] for result in results) for name in ("p50_us", "p99_us"))
-    throughput = median(result[rate] for result in results)
-    return [f"{throughput:,.0f}", *(f"{latency / 1000:,.2f}" for latency in latencies)]
-
-
-def core_times(results: list[Figures]) -> list[str]:
-    """Return the cells of the columns TIMES."""
-    return [f"{median(r[part] for r in results):,.0f}" for part in ("user", "kernel", "idle")]
-
-
-def all_figures(run: Run) -> str:
-    rows = (
-        [name, title, *medians(results), *core_times(results)]
-        for (name, title), results in run.results.items()
-    )
-    return table(["System", "Load", *FIGURES, *TIMES], rows, labels=2)
-
-
-def idle_percent(run: Run, system: Side, windows: int) -> list[float]:
-    """Return the CPU use of the busiest node in consecutive windows, in percent of one core."""
-    run.settle()
-    time.sleep(IDLE_DELAY_SECONDS)
-    return [100 * max(cpu_shares(run.clusters[system], run.seconds)) for _ in range(windows)]
-
-
-def throughput(run: Run) -> Output:
-    one, put, get = "put, 1 client", "put", "linearizable get"
-    steps, saga = "two additions", "two-step saga"
-    ap_put, ap_get = "ap put at `quorum`", "ap get at `quorum`"
-    store, etcd = run.store(), run.etcd()
-    for system in run.turns([store, etcd]):
-        with run.cluster(system, sizes.KEYS):
-            run.record(system, {one: ONE_PUT, put: PUT, get: GET})
-            if system is store:
-                run.record(store, {steps: Load("steps", 64, 8), saga: Load("saga", 64, 8)})
-                # An ap keyspace adds background work, so it is created after the cp loads.
-                store.store_keys("ap", sizes.KEYS)
-                run.record(store, {ap_put: Load("ap-put", 64, 8), ap_get: Load("ap-get", 64, 8)})
-    note(f"idle CPU with {IDLE_PARTITIONS} partitions")
-    with run.cluster(idle_store := run.store(partitions=IDLE_PARTITIONS), IDLE_KEYS):
-        idle = idle_percent(run, idle_store, run.rounds)
-
-    puts, gets = run.ratios((store, put), (etcd, put)), run.ratios((store, get), (etcd, get))
-    p50 = run.ratios((store, one), (etcd, one), "p50_us")
-    ap = [run.ratios((store, ap_put), (etcd, put)), run.ratios((store, ap_get), (etcd, get))]
-    saga_cost = run.ratios((store, steps), (store, saga))
-    compared = {
-        "Puts, relative to etcd": puts,
-        "Linearizable gets, relative to etcd": gets,
-        "Put p50 with one client, relative to etcd": p50,
-        "ap puts, relative to etcd": ap[0],
-        "ap gets, relative to etcd": ap[1],
-        "Cost of a two-step saga, relative to its writes": saga_cost,
+def throughput(run: Run, etcd: Etcd) -> Output:
+    one, cp = {"put, 1 client": ONE_PUT}, {"put": PUT, "linearizable get": GET}
+    ap = {"ap put at `quorum`": AP_PUT, "ap get at `quorum`": AP_GET}
+    sagas = {"two additions": Load("steps", 64, 8), "two-step saga": Load("saga", 64, 8)}
+    variants = {
+        "transaction on two partitions": Load("cross", 64, 8),
+        "ap put at `one`": AP_PUT.using(level="one"),
+        "ap get at `one`": AP_GET.using(level="one"),
     }
-    targets = [
-        Target("Puts, relative to etcd", 4.5, 10, [puts]),
-        Target("Linearizable gets, relative to etcd", 7, 12, [gets]),
-        Target("Put p50 with one client, relative to etcd", 0.5, 0.4, [p50], is_cost=True),
-        Target("ap puts and gets, relative to etcd", 3.5, 6, ap),
-        Target("Cost of a two-step saga, relative to its writes", 4, 3, [saga_cost], is_cost=True),
-        Target(f"Idle CPU with {IDLE_PARTITIONS} partitions", 1.5, 0.3, [idle], "%", is_cost=True),
-    ]
-    rates = ([name, title, *medians(results)] for (name, title), results in run.results.items())
-    paired = ([title, *median_and_range(values)] for title, values in compared.items())
-    tables = [
-        table(["System", "Load", *FIGURES], rates, labels=2),
-        table(["Comparison", "Ratio", "Range"], paired),
+    stores, gathered = run.stores(), GatheredStore(run.builds[CURRENT])
+    with run.started([*stores, etcd], sizes.KEYS):
+        with run.started([gathered], sizes.KEYS):
+            run.compare([*stores, etcd, gathered], cp)
+        run.compare([*stores, etcd], one)
+        for store in run.turns(stores):
+            for title, load in sagas.items():
+                run.record(store, title, load)
+        # An ap keyspace adds background work, so it is created late.
+        for store in stores:
+            store.store_keys("ap", sizes.KEYS)
+        run.compare([*stores, etcd], ap)
+        # These come last, so that both builds have the same history while they are compared.
+        run.compare(stores[:1], variants)
+    cost, spread = median_and_range(ratios(*(run.values(CURRENT, title) for title in sagas)))
+    parts = [
+        run.table(one | cp | ap, etcd),
+        "With 8 partitions and [gathered leaders](#nodes-and-partitions):",
+        run.table(cp, etcd, gathered.name),
+        f"In the default layout, a two-step saga costs {cost} times its writes ({spread}):",
+        run.table(sagas | variants),
     ]
     headline = (
-        f"With 64 clients, a cp keyspace served {median(puts):.1f} times the puts and"
-        f" {median(gets):.1f} times the linearizable gets\nof {etcd.name}."
+        "With 64 clients, a cp keyspace served {:.1f} times the puts and {:.1f} times the"
+        " linearizable gets\nof {}. With 8 partitions and `kvctl leader gather`, it served"
+        " {:.1f} and {:.1f} times."
     )
-    details = f"{targets_table(targets)}\n\n{all_figures(run)}"
-    return Output("\n\n".join(tables), details, headline=headline)
+    factors = [median(run.ratios(n, etcd.name, t)) for n in (CURRENT, gathered.name) for t in cp]
+    return Output("\n\n".join(parts), headline.format(*factors[:2], etcd.name, *factors[2:]))
 
 
-def bounds(run: Run) -> Output:
-    """Repeat the loads of `throughput`, and change one condition at a time."""
-    store, single, etcd = run.store(), run.store(partitions=1), run.etcd()
-    single.name += " with one partition"
-    shapes = {store: CLIENT_SHAPES, single: CLIENT_SHAPES[:1], etcd: CLIENT_SHAPES}
-    cp_ops, ap_ops = ("put", "get"), ("ap-put", "ap-get")
-
-    def loads(system: Side, ops: tuple[str, str]) -> dict[str, Load]:
-        return {f"{op} {shape}": Load(op, *shape) for op in ops for shape in shapes[system]}
-
-    for system in run.turns([store, single, etcd]):
-        with run.cluster(system, sizes.KEYS):
-            run.record(system, loads(system, cp_ops))
-            if system is not etcd:
-                system.store_keys("ap", sizes.KEYS)
-                run.record(system, loads(system, ap_ops))
-
-    def row(op: str, system: Side, shape: tuple[int, int]) -> list[str]:
-        title, results = f"{op} {shape}", run.results[system.name, f"{op} {shape}"]
-        paired = run.ratios((system, title), (etcd, title.removeprefix("ap-")))
-        setup = [op.replace("-", " "), "1" if system is single else "32", *map(str, shape)]
-        return [*setup, medians(results)[0], *median_and_range(paired), *core_times(results)]
-
-    rows = [
-        row(op, s, shape) for op in cp_ops + ap_ops for s in (store, single) for shape in shapes[s]
-    ]
-    heading = ["Load", "Partitions", "Clients", "Connections", "ops/s", "Relative to etcd", "Range"]
-    return Output(table([*heading, *TIMES], rows))
-
-
-def valkey(run: Run) -> Output:
-    loads = {"put, 1 client": ONE_PUT, "put": Load("put", 64, 64), "get": Load("get", 64, 64)}
-    store, other = run.store(), run.valkey()
-    with run.cluster(store, sizes.KEYS), run.cluster(other, sizes.KEYS):
-        for system in run.turns([store, other]):
-            run.record(system, loads)
-    rows = ([name, *median_and_range(run.ratios((store, name), (other, name)))] for name in loads)
-    heading = ["Load", f"Throughput relative to {other.name}", "Range"]
-    return Output(table(heading, rows), all_figures(run))
-
-
-def ycsb(run: Run) -> Output:
+def ycsb(run: Run, etcd: Etcd) -> Output:
     mixed = Load("mixed", 64, 8).using(distribution="zipfian")
-    scans = Load("scan", 64, 8).using(distribution="zipfian", writes=5, min_scan=1)
-    loads = {name: mixed.using(writes=n) for name, n in (("A", 50), ("B", 5), ("C", 0))}
-    loads["E"] = scans
-    pinned = {"E, pinned keyspace": replace(scans, pinned=True)}
-    store, etcd = run.store(), run.etcd()
-    with run.cluster(store, sizes.KEYS), run.cluster(etcd, sizes.KEYS):
-        store.fill("pinned", keys=0)
-        store.store_keys("pinned", sizes.KEYS)
-        for system in run.turns([store, etcd]):
-            run.record(system, loads | pinned if system is store else loads)
-    rows = []
-    for title in loads | pinned:
-        paired = run.ratios((store, title), (etcd, title[0]))
-        rows.append([title, f"{median(run.values(store, title)):,.0f}", *median_and_range(paired)])
-    heading = ["Load", "ops/s", f"Throughput relative to {etcd.name}", "Range"]
-    spread, single = (median(run.ratios((store, t), (etcd, "E"))) for t in ("E", *pinned))
+    loads = {"A": mixed.using(writes=50), "B": mixed.using(writes=5), "E": SCANS}
+    pinned = {"E, pinned keyspace": replace(SCANS, pinned=True)}
+    stores = run.stores()
+    with run.started([*stores, etcd], sizes.KEYS):
+        run.compare([*stores, etcd], loads)
+        for store in stores:
+            store.fill("pinned", keys=0)
+            store.store_keys("pinned", sizes.KEYS)
+        run.compare([*stores, etcd], pinned)
+    spread, single = (median(run.ratios(CURRENT, etcd.name, title)) for title in ("E", *pinned))
     headline = (
         f"Short scans (YCSB E) query every partition, and reached {spread:.2f} times the throughput"
         f" of\n{etcd.name}. In a keyspace that is pinned to one partition, they reached"
         f" {single:.1f} times."
     )
-    return Output(table(heading, rows), all_figures(run), headline=headline)
+    return Output(run.table(loads | pinned, etcd), headline)
 
 
-def latency(run: Run) -> Output:
-    systems: list[Side] = [run.store(), run.etcd()]
-    ops = {"put": "Puts", "get": "Linearizable gets"}
-    # The closed-loop throughput with the same clients, which is measured in the first round.
-    capacities: dict[tuple[str, str], float] = {}
-
-    def rate(system: Side, op: str, share: float) -> int:
-        return max(1, round(capacities[system.name, op] * share))
-
-    with run.cluster(systems[0], sizes.KEYS), run.cluster(systems[1], sizes.KEYS):
-        for system in run.turns(systems):
-            for op in ops:
-                load = Load(op, OPEN_LOOP_CLIENTS, 8)
-                if (system.name, op) not in capacities:
-                    run.record(system, {op: load})
-                    capacities[system.name, op] = run.values(system, op)[0]
-                run.settle()
-                for share in SHARES_OF_CAPACITY:
-                    # Calls may fail in an overload. The table shows them.
-                    result = run.measure(system, load.using(rate=rate(system, op, share)))
-                    run.results[system.name, f"{op} {share}"].append(result)
-                    run.failed += int(result["failed"]) if share < 1 else 0
-    pictures, tables, files = [], [], {}
-    for op, title in ops.items():
-        rows, curves = [], {}
-        for system in systems:
-            points = [run.results[system.name, f"{op} {share}"] for share in SHARES_OF_CAPACITY]
-            curves[system.name] = [{k: median(r[k] for r in p) for k in p[0]} for p in points]
-            for share, results in zip(SHARES_OF_CAPACITY, points):
-                offered = [f"{share:.0%}", f"{rate(system, op, share):,}"]
-                failed = f"{sum(result['failed'] for result in results):,.0f}"
-                rows.append([system.name, *offered, *medians(results, "goodput_per_s"), failed])
-        files[name := f"latency-{op}.svg"] = plot(f"{title} at a fixed rate", curves)
-        heading = [title, "Share of capacity", "Offered/s", "Completed/s", *FIGURES[1:], "Failed"]
-        pictures.append(f"![{title}: latency against throughput]({name})")
-        tables.append(table(heading, rows))
-    return Output("\n\n".join(pictures), "\n\n".join(tables), files)
+def valkey(run: Run, peer: Valkey) -> Output:
+    loads = {"put, 1 client": ONE_PUT, "put": Load("put", 64, 64)}
+    systems: list[Side] = [*run.stores(), peer]
+    with run.started(systems, sizes.KEYS):
+        run.compare(systems, loads)
+    return Output(run.table(loads, peer))
 
 
 def cache(run: Run) -> Output:
-    def over(load: Load, keys: int, distribution: str = "uniform") -> Load:
-        return load.using(keys=keys, distribution=distribution, value_size=LARGE_VALUE_BYTES)
-
     loads = {
-        "get, cached": over(GET, CACHED_KEYS),
-        "get, zipfian": over(GET, LARGE_KEYS, "zipfian"),
-        "get, uniform": over(GET, LARGE_KEYS),
-        "put, cached": over(PUT, CACHED_KEYS),
-        "put, uniform": over(PUT, LARGE_KEYS),
+        "get, cached": GET.using(keys=sizes.CACHED_KEYS),
+        "get, zipfian": GET.using(keys=LARGE_KEYS, distribution="zipfian"),
+        "get, uniform": GET.using(keys=LARGE_KEYS),
     }
-    with run.cluster(store := run.store(), keys=0) as nodes:
-        note(f"storing {LARGE_KEYS:,} keys")
-        store.store_keys("cp", LARGE_KEYS, LARGE_VALUE_BYTES)
-        for _ in run.turns([store]):
-            run.record(store, loads)
-        memory = f"After the loads, the largest node had {resident_mebibytes(nodes):,.0f} MiB"
-    rates = {title: median(run.values(store, title)) for title in loads}
-    rows = (
-        [title, f"{rates[title] / rates[f'{load.op}, cached']:.2f}"]
-        for title, load in loads.items()
-        if not title.endswith("cached")
-    )
-    relative = table(["Load", "Throughput relative to cached keys"], rows)
-    return Output(f"{relative}\n\n{memory} of resident memory.", all_figures(run))
+    with run.started(stores := run.stores(), keys=0):
+        for store in stores:
+            note(f"storing {LARGE_KEYS:,} keys in {store.name}")
+            store.store_keys("cp", LARGE_KEYS, LARGE_VALUE_BYTES)
+        run.compare(stores, loads)
+        memory = f"After the loads, the largest node had {stores[0].memory()} of resident memory."
+    return Output(f"{run.table(loads)}\n\n{memory}")
 
 
 def scaling(run: Run) -> Output:
-    rates, costs = {}, {}
-    for shape in CLUSTER_SHAPES:
-        note("{} nodes, --partitions {}".format(*shape))
-        loads = {f"{load.op} {shape}": load for load in (PUT, GET)}
-        with run.cluster(store := run.store(*shape), sizes.KEYS) as nodes:
-            [idle] = idle_percent(run, store, windows=1)
-            for _ in range(run.rounds):
-                run.record(store, loads)
-            costs[shape] = [f"{idle:.2f}%", f"{resident_mebibytes(nodes):,.0f} MiB"]
-        rates[shape] = [median(run.values(store, title)) for title in loads]
+    programs, keys = run.builds[CURRENT], sizes.CACHED_KEYS
+    stores = [Store(str(shape), programs, *shape) for shape in CLUSTER_SHAPES]
+    stores.insert(1, GatheredStore(programs))
+    loads = {"Puts": PUT, "Gets": GET, "YCSB E": SCANS}
     rows = []
-    for shape in CLUSTER_SHAPES:
-        relative = (f"{ratio:.2f}" for ratio in ratios(rates[shape], rates[DEFAULT_SHAPE]))
-        rows.append([*map(str, shape), *relative, *costs[shape]])
-    heading = ["Nodes", "Partitions", "Puts", "Gets", "Idle CPU", "Resident memory"]
-    return Output(table(heading, rows, labels=0), all_figures(run))
+    with run.started(stores, keys):
+        run.compare(stores, {title: load.using(keys=keys) for title, load in loads.items()})
+        time.sleep(IDLE_DELAY_SECONDS)
+        for store in stores:
+            leaders = "gathered" if isinstance(store, GatheredStore) else "default"
+            row = [str(store.size), str(store.partitions), leaders]
+            row += [f"{median(run.ratios(store.name, stores[0].name, t)):.2f}" for t in loads]
+            rows.append([*row, f"{busiest_share(store.cluster, run.seconds):.2%}", store.memory()])
+    heading = ["Nodes", "Partitions", "Leaders", *loads, "Idle CPU", "Resident memory"]
+    return Output(table(heading, rows, labels=3))
 
 
-def thread_costs(run: Run, store: Store, load: Load) -> Figures:
-    """Return the microseconds per operation of a node's busiest thread, and of all its threads."""
-    nodes = run.clusters[store]
-    run.settle()
-    before = thread_times(nodes)
-    # Without a warm-up, the load's operations are all that the threads have worked for.
-    result = store.measure(load, run.seconds, warmup=0)
-    used = [[b[t] - a.get(t, 0) for t in b] for a, b in zip(before, thread_times(nodes))]
-    run.failed += int(result["failed"])
-    scale = 1e-3 / max(1, result["ops_per_s"] * run.seconds)
-    return result | {"busiest": scale * mean(map(max, used)), "all": scale * mean(map(sum, used))}
+def bounds(run: Run, etcd: Etcd) -> Output:
+    """Repeat the loads of `throughput` with other numbers of clients and connections."""
+    stores, titles = run.stores(), list[str]()
+    with run.started([*stores, etcd], sizes.KEYS):
+        for ops in (("put", "get"), ("ap-put", "ap-get")):
+            if "ap-put" in ops:
+                for store in stores:
+                    store.store_keys("ap", sizes.KEYS)
+            loads = {f"{op}:{n}:{c}": Load(op, n, c) for op in ops for n, c in CLIENT_SHAPES}
+            run.compare([*stores, etcd], loads)
+            titles += loads
+    return Output(run.table(titles, etcd))
+
+
+def latency(run: Run, etcd: Etcd) -> Output:
+    """Offer each system shares of its closed-loop throughput, in an open loop."""
+    systems: list[Side] = [run.stores()[0], etcd]
+    tables = []
+    with run.started(systems, sizes.KEYS):
+        for op, heading in {"put": "Puts", "get": "Linearizable gets"}.items():
+            load = Load(op, SATURATING_CLIENTS, 8)
+            shares = {f"{op} at {share:.0%}": share for share in SHARES_OF_CAPACITY}
+            run.compare(systems, {op: load})
+            for system in run.turns(systems):
+                for title, share in shares.items():
+                    rate = max(1, round(median(run.values(system.name, op)) * share))
+                    run.record(system, title, load.using(rate=rate), may_fail=share > 1)
+            rows, curves = [], {}
+            for name in (system.name for system in systems):
+                points = [run.results[name, title] for title in shares]
+                curves[name] = [{k: median(r[k] for r in p) for k in p[0]} for p in points]
+                for title in shares:
+                    failed = f"{sum(run.values(name, title, 'failed')):,.0f}"
+                    rows.append([name, title, *run.cells(name, title, "goodput_per_s"), failed])
+            picture = plot(f"{heading} at a fixed rate", curves)
+            (PLOT_FOLDER / f"latency-{op}.svg").write_text(picture)
+            tables.append(table(["System", "Load", *FIGURES, "Failed"], rows, labels=2))
+    return Output("\n\n".join(tables))
+
+
+def thread_times(nodes: Nodes) -> list[dict[Path, int]]:
+    """Return the nanoseconds of CPU time of each thread, for each node."""
+    threads = (Path(f"/proc/{p.pid}/task").glob("*/schedstat") for p in nodes.processes)
+    return [{file: int(file.read_text().split()[0]) for file in files} for files in threads]
 
 
 def workers(run: Run) -> Output:
-    ops = ("put", "get", "ap-put", "ap-get")
-    stores = [Store(str(n), run.programs, flags=["--workers", n]) for n in WORKER_COUNTS]
+    """Compare the CPU time per operation with that of one worker."""
+    ops, keys = ("put", "get", "ap-put", "ap-get"), sizes.CACHED_KEYS
+    stores = [Store(str(n), run.builds[CURRENT], flags=["--workers", n]) for n in WORKER_COUNTS]
+    # Nodes with workers never sleep, so only one cluster runs at a time.
     for store in run.turns(stores):
-        assert isinstance(store, Store)
-        with run.cluster(store, CACHED_KEYS):
+        with run.started([store], keys):
             for op in ops:
-                load = Load(op, SATURATING_CLIENTS, 8).using(keys=CACHED_KEYS)
-                # An ap keyspace adds background work, so it is created after the cp loads.
                 if op == "ap-put":
-                    store.store_keys("ap", CACHED_KEYS)
-                run.results[store.name, op].append(thread_costs(run, store, load))
+                    store.store_keys("ap", keys)
+                settle(nodes := run.clusters[store])
+                before = thread_times(nodes)
+                run.record(store, op, Load(op, SATURATING_CLIENTS, 8).using(keys=keys))
+                used = [
+                    [b[t] - a.get(t, 0) for t in b] for a, b in zip(before, thread_times(nodes))
+                ]
+                result = run.results[store.name, op][-1]
+                result["busiest"] = result["cpu_us"] * mean(map(max, used)) / sum(map(sum, used))
 
-    def row(op: str, store: Store) -> list[str]:
-        paired = (run.ratios((store, op), (stores[0], op), name) for name in COSTS)
-        cells = (cell for values in paired for cell in median_and_range(values))
-        return [op.replace("-", " "), store.name, *cells]
+    def row(op: str, name: str) -> list[str]:
+        busiest, total = (run.ratios(name, stores[0].name, op, k) for k in ("busiest", "cpu_us"))
+        return [op, name, *median_and_range(busiest), *median_and_range(total)]
 
     heading = ["Load", "Workers", "Busiest thread", "Range", "All threads", "Range"]
-    details = (
-        [name, op, medians(results)[0], *(f"{median(r[k] for r in results):.1f}" for k in COSTS)]
-        for (name, op), results in run.results.items()
-    )
-    return Output(
-        table(heading, (row(op, store) for op in ops for store in stores[1:])),
-        table(["Workers", "Load", "ops/s", "Busiest µs", "All µs"], details, labels=2),
-    )
-
-
-@dataclass(frozen=True)
-class Section:
-    measure: Callable[[Run], Output]
-    rounds: int
-    seconds: float
-    is_published: bool = True
-
-
-SECTIONS = {
-    "throughput": Section(throughput, rounds=5, seconds=3),
-    "bounds": Section(bounds, rounds=3, seconds=2, is_published=False),
-    "valkey": Section(valkey, rounds=3, seconds=2),
-    "ycsb": Section(ycsb, rounds=5, seconds=2),
-    "latency": Section(latency, rounds=3, seconds=2),
-    "cache": Section(cache, rounds=3, seconds=2),
-    "scaling": Section(scaling, rounds=3, seconds=2),
-    "workers": Section(workers, rounds=5, seconds=2),
-}
-# The names that release 0.3.0 accepts.
-FORMER_NAMES = {"floors": "throughput"}
+    return Output(table(heading, (row(op, store.name) for op in ops for store in stores[1:])))

@@ -4,8 +4,6 @@ import pytest
 
 from Benchmarks import backup, etcd_api, hints, overload, redis_port, redis_sizes, transfer
 from Benchmarks.costs import Cost, growth_problems
-from Benchmarks.loads import Load
-from Benchmarks.other_systems import Valkey
 from Benchmarks.printed import column, number, read_tables
 from System.processes import ROOT, attempt
 
@@ -18,13 +16,12 @@ def test_backup(programs, capsys):
 
 @pytest.mark.etcd
 def test_etcd_api(programs, capsys, monkeypatch):
-    loads = [Load(op, 2, 1).using(page=50) for op in ("list", "watch")]
-    loads.append(Load("update", 2, 1).using(compact=0.1))
-    monkeypatch.setattr(etcd_api, "CASES", [etcd_api.Case(load.op, load) for load in loads])
-    assert etcd_api.report(programs, None) == []
-    speeds, costs = read_tables(capsys.readouterr().out)
-    assert column(speeds, "Load") == ["list", "watch", "update"]
-    assert all(number(row["Client µs"]) > 0 and number(row["Servers µs"]) > 0 for row in costs)
+    # A list then has two pages.
+    monkeypatch.setattr("Benchmarks.sizes.KEYS", 600)
+    assert [problem for problem in etcd_api.report(programs, None) if "factor" not in problem] == []
+    speeds, details = read_tables(capsys.readouterr().out)
+    assert (len(speeds), len(details)) == (5, 14)
+    assert all(number(cell) > 0 for cell in column(details, "CPU µs"))
 
 
 def test_hints(programs, capsys):
@@ -42,15 +39,13 @@ def test_overload(programs, capsys):
 
 
 @pytest.mark.valkey
-@pytest.mark.release("b4924f01")
 @pytest.mark.debian("golang-go", "golang-etcd-server-dev")
-def test_redis_port(programs, old_programs, valkey, etcdload, capsys, monkeypatch):
-    monkeypatch.setattr(etcd_api, "SECONDS", 0.3)
-    problems = redis_port.measure(programs, old_programs, Valkey(valkey, etcdload), None)
+def test_redis_port(programs, valkey, capsys):
+    problems = redis_port.report(programs, None)
     assert [problem for problem in problems if "factor" not in problem] == []
-    writes, costs, reads, _ = read_tables(capsys.readouterr().out)
-    assert column(writes + reads, "Load") == ["SET", "HSET", "ZADD", "LPUSH, then RPOP", "GET"]
-    assert all(number(row["Client µs"]) > 0 for row in costs)
+    speeds, details = read_tables(capsys.readouterr().out)
+    assert column(speeds, "Load") == [*redis_port.WRITES, "`GET`"]
+    assert all(number(cell) > 0 for cell in column(details, "CPU µs"))
 
 
 def test_redis_sizes(programs, capsys):

@@ -7,8 +7,9 @@ from xml.etree import ElementTree
 
 import pytest
 
-from Benchmarks import report
+from Benchmarks import report, sections
 from Benchmarks.printed import NUMBER, column, read_tables
+from Benchmarks.section_run import BASELINE, CURRENT, Run
 
 PAGE, README = report.PAGE, report.README
 pytestmark = pytest.mark.debian("golang-go", "golang-etcd-server-dev")
@@ -18,6 +19,8 @@ pytestmark = pytest.mark.debian("golang-go", "golang-etcd-server-dev")
 def run_section(bench, etcdload, monkeypatch, tmp_path):
     monkeypatch.setattr(report, "PAGE", Path(shutil.copy(PAGE, tmp_path)))
     monkeypatch.setattr(report, "README", Path(shutil.copy(README, tmp_path)))
+    monkeypatch.setattr(report, "LOG", tmp_path / "report.md")
+    monkeypatch.setattr(sections, "PLOT_FOLDER", tmp_path)
     flags = ("--etcdload", etcdload, "--rounds", 1, "--seconds", 0.3)
     return lambda name, *more: read_tables(bench("--report", name, *flags, *more))
 
@@ -33,41 +36,53 @@ def assert_rewritten(name):
     assert report.PAGE.read_text() != PAGE.read_text()
     assert report.around_region(report.PAGE, name) == report.around_region(PAGE, name)
     assert form(report.PAGE) == form(PAGE)
-
-
-def test_throughput_by_its_former_name(run_section):
-    rates, ratios, targets, _ = run_section("floors")
-    assert (len(rates), len(ratios), len(targets)) == (10, 6, 6)
-    for verdict in column(targets, "Floor is") + column(targets, "Goal is"):
-        assert set(verdict.split(" and ")) <= {"met", "**missed**"}
-    assert_rewritten("throughput")
-    assert report.README.read_text() != README.read_text()
     assert form(report.README) == form(README)
 
 
-def test_bounds_is_only_printed(run_section):
-    [table] = run_section("bounds")
-    assert column(table, "Load")[::2] == ["put", "get", "ap put", "ap get"]
-    assert column(table, "Partitions") == ["32", "1"] * 4
+def test_ratios_to_the_baseline_are_paired_by_round():
+    run = Run({}, rounds=3, seconds=1)
+    figures = ("ops_per_s", "p50_us", "p99_us", "max_us", "cpu_us")
+    for name, values in ((CURRENT, (2, 30, 4)), (BASELINE, (1, 10, 8))):
+        run.results[name, "put"] = [dict.fromkeys(figures, value) for value in values]
+    assert run.details()[1].endswith("| put |" + " 2.00 | 0.50 to 3.00 |" * 4)
+
+
+def test_throughput_by_its_former_name(run_section):
+    assert [len(table) for table in run_section("floors")] == [5, 2, 5, 17]
+    assert_rewritten("throughput")
+    assert report.README.read_text() != README.read_text()
+
+
+@pytest.mark.parametrize("name", ["cache", "failures"])
+def test_the_baseline_is_saved_but_not_published(run_section, programs, name):
+    tables = run_section(name, "--against-bin", programs)
+    assert len(column(tables[-1], "Relative to the baseline")) == 3
+    assert read_tables(report.LOG.read_text()) == tables
+    assert_rewritten(name)
+
+
+@pytest.mark.parametrize("name", ["bounds", "workers"])
+def test_sections_that_are_only_printed(run_section, name):
+    loads = column(run_section(name)[0], "Load")
+    assert [load.partition(":")[0] for load in loads] == ["put", "get", "ap-put", "ap-get"]
     assert report.PAGE.read_text() == PAGE.read_text()
 
 
 @pytest.mark.valkey
-def test_valkey(run_section, valkey):
-    assert len(run_section("valkey", "--valkey", valkey)) == 2
-    assert_rewritten("valkey")
+@pytest.mark.parametrize("name", ["valkey", "redis-port"])
+def test_valkey(run_section, valkey, name):
+    assert len(run_section(name, "--valkey", valkey)) == 2
+    assert_rewritten(name)
 
 
-@pytest.mark.parametrize("name", ["ycsb", "cache", "scaling", "workers"])
+@pytest.mark.parametrize("name", ["ycsb", "etcd-port", "scaling"])
 def test_tables(run_section, name):
     assert len(run_section(name)) == 2
     assert_rewritten(name)
-    assert form(report.README) == form(README)
 
 
 def test_latency(run_section, tmp_path):
-    assert [len(table) for table in run_section("latency")] == [4, 4]
-    assert_rewritten("latency")
+    assert [len(table) for table in run_section("latency")] == [4, 4, 12]
     for op in ("put", "get"):
         # Two systems have two quantiles at two rates.
         assert len(ElementTree.parse(tmp_path / f"latency-{op}.svg").findall("{*}circle")) == 8

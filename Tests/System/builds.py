@@ -26,6 +26,16 @@ def build(source: Path, name: str, programs: Sequence[str] = PROGRAMS, flags: st
     return source / ".build/release"
 
 
+def build_fault_library(output: Path) -> None:
+    """Call the C compiler, because `swift build` links every shared library with libswiftCore."""
+    targets = [ROOT / "Jepsen-lite" / name for name in ("FaultControl", "FaultInjector")]
+    sources = sorted(source for target in targets for source in target.glob("*.c"))
+    includes = [f"-I{target}/include" for target in targets]
+    compiler = shutil.which("clang") or "cc"
+    run(compiler, "-O2", "-s", "-shared", "-fPIC", *includes, *sources, "-o", output)
+    output.chmod(0o644)
+
+
 def build_commit(name: str, is_optimized: bool = True) -> Path:
     """Return the folder with the programs of a commit. Its name starts with the full hash."""
     try:

@@ -3,7 +3,6 @@
 import json
 import signal
 import subprocess
-import time
 from collections.abc import Collection
 from contextlib import closing
 from functools import cached_property
@@ -21,6 +20,7 @@ from System.processes import (
     Command,
     Nodes,
     attempt,
+    cpu_seconds,
     memory_mib,
     note,
     require,
@@ -148,8 +148,7 @@ class Cluster(Nodes):
         Path(f"/proc/{self.running[node].pid}/clear_refs").write_text("5")
 
     def cpu_seconds(self, node: int) -> float:
-        # Linux derives the ID of a process's CPU clock from its process ID.
-        return time.clock_gettime(~self.running[node].pid << 3 | 2)
+        return cpu_seconds(self.running[node].pid)
 
     def audit_records(self) -> list[Any]:
         logs = [(self.folder / f"audit-{node}").read_text() for node in self.ids]

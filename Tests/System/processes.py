@@ -113,6 +113,11 @@ def seconds_until(is_true: Callable[[], object], what: str, limit: float = WAIT_
     return time.monotonic() - began
 
 
+def cpu_seconds(process: int) -> float:
+    # Linux derives the ID of a process's CPU clock from its process ID.
+    return time.clock_gettime(~process << 3 | 2)
+
+
 def memory_mib(process: int, field: str = "VmRSS") -> float:
     """Return the resident memory of a process, or its peak with the field VmHWM."""
     status = Path(f"/proc/{process}/status").read_text()

@@ -2,10 +2,8 @@
 
 import base64
 import json
-import os
 import random
 import re
-import struct
 import threading
 import time
 from collections.abc import Iterable
@@ -15,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from System.cluster import Cluster
+from System.disk_faults import DiskFaults
 from System.processes import (
     STEP_SECONDS,
     seconds_until,
@@ -23,11 +22,6 @@ from System.processes import (
 MIB = 1 << 20
 DROP_SECONDS = 120
 SYNC_DELAY_SECONDS = 0.2
-# The words of the control file; see Jepsen-lite/FaultControl/include/fault_control.h.
-CONTROL_HEADER = struct.pack("<5Q", 0x4B56464C54435452, 3, 0, 0, 256 * MIB)
-SYNC_DELAY_WORD = 10
-DELAYS_WORD = 72
-SLOW_PATTERN_OFFSET = 4096 + 3 * 256
 
 
 @pytest.fixture
@@ -175,15 +169,8 @@ def test_snapshot(cluster, keys, size, slow_paths):
     # The low rate leaves node 3 time to become the leader of other groups.
     cluster.kvctl.run("moves", "limit", "--rate", "1MiB")
 
-    control = cluster.folder / "control"
-    control.write_bytes(
-        (CONTROL_HEADER.ljust(SLOW_PATTERN_OFFSET, b"\0") + slow_paths).ljust(8192, b"\0")
-    )
-    (cluster.folder / "undo").mkdir()
-    library = cluster.programs / "libjepsen-faults.so"
-    faults = ["env", f"LD_PRELOAD={library}", f"JEPSEN_FAULTS_CONTROL={control}"]
-    faults += [f"JEPSEN_FAULTS_ROOT={cluster.data(3)}", f"JEPSEN_FAULTS_UNDO={cluster.folder}/undo"]
-    start(3, *faults)
+    disk = DiskFaults(cluster, 3)
+    start(3, *disk.prepare(cluster.programs / "libjepsen-faults.so", slow_paths))
     cluster.wait_ready()
 
     def is_installed() -> bool:
@@ -198,9 +185,7 @@ def test_snapshot(cluster, keys, size, slow_paths):
     time.sleep(1)
     assert not is_installed() and preferred - {0}, "node 3 leads no group before the snapshot"
     before = terms()
-    with control.open("r+b", buffering=0) as file:
-        delay = struct.pack("<Q", int(SYNC_DELAY_SECONDS * 1e9))
-        os.pwrite(file.fileno(), delay, 8 * SYNC_DELAY_WORD)
+    disk.set("SYNC_DELAY_NS", SYNC_DELAY_SECONDS)
     cluster.kvctl.run("moves", "limit", "--rate", "64MiB")
 
     def write_until_installed() -> bool:
@@ -215,7 +200,7 @@ def test_snapshot(cluster, keys, size, slow_paths):
         finally:
             is_over.set()
     time.sleep(2)
-    delays = struct.unpack_from("<Q", control.read_bytes(), 8 * DELAYS_WORD)[0]
+    delays = disk.count("DELAYS")
     print(f"{delays} delayed syncs; the event loop slept for {stall.result() * 1000:.0f} ms")
     assert delays > 0
     assert not [group for group, term in terms().items() if term != before.get(group)], "elections"
