@@ -113,8 +113,9 @@ package final class RocksStore: StateStore, Sendable {
     RocksView(database, ticket: try writer.drain())
   }
 
-  package func makeView(forScansOf rows: Int) throws(StorageError) -> RocksView {
-    RocksView(database, ticket: try writer.drain(), rowsPerScan: max(1, rows))
+  package func makeView(forScansOf rows: Int, fillsCache: Bool) throws(StorageError) -> RocksView {
+    RocksView(
+      database, ticket: try writer.drain(), rowsPerScan: max(1, rows), fillsCache: fillsCache)
   }
 
   package func makeLoader() -> RocksLoader {

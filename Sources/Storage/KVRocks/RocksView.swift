@@ -15,17 +15,18 @@ package final class RocksView: StateView, @unchecked Sendable {
   private let uncached = ReadOptionsHandle()
   /// Taken before the snapshot, so the view shares only unchanged rows with the cache.
   private let ticket: UInt64
-  /// The rows that each scan is expected to read, if the view is for short scans. Only those fill
-  /// the block cache, because long scans would evict the blocks that point reads need.
+  /// The rows that each scan is expected to read, if rows may share buffers.
   private let rowsPerScan: Int?
-  /// The scanner of the last short scan, unless a scan is using it.
-  private let idleScanner = Locked<ShortScanner?>(nil)
+  private let fillsCache: Bool
+  /// The scanner of the last scan, unless a scan is using it.
+  private let idleScanner = Locked<BlockScanner?>(nil)
   private var cancellation: ReadCancellation?
 
-  init(_ database: Database, ticket: UInt64, rowsPerScan: Int? = nil) {
+  init(_ database: Database, ticket: UInt64, rowsPerScan: Int? = nil, fillsCache: Bool = false) {
     self.database = database
     self.ticket = ticket
     self.rowsPerScan = rowsPerScan
+    self.fillsCache = fillsCache
     unsafe snapshot = rocksdb_create_snapshot(database.handle.raw)
     unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot)
     unsafe rocksdb_readoptions_set_snapshot(uncached.raw, snapshot)
@@ -81,13 +82,16 @@ package final class RocksView: StateView, @unchecked Sendable {
     let isExact = !database.rangeTombstones.withLock { $0.mayCover(from: from, to: to) }
     if let rowsPerScan, isExact, !from.isEmpty {
       let idle = idleScanner.withLock { $0?.descending == descending ? $0.take() : nil }
-      let scanner = unsafe idle ?? ShortScanner(database, at: snapshot, descending: descending)
-      try scanner.scan(from: from, to: to, expectedRows: rowsPerScan, visit: visit)
+      let scanner =
+        unsafe idle
+        ?? BlockScanner(database, at: snapshot, descending: descending, fillsCache: fillsCache)
+      try scanner.scan(
+        from: from, to: to, expectedRows: rowsPerScan, until: cancellation, visit: visit)
       return idleScanner.withLock { $0 = scanner }
     }
     let options = ReadOptionsHandle()
     unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot)
-    unsafe rocksdb_readoptions_set_fill_cache(options.raw, rowsPerScan == nil ? 0 : 1)
+    unsafe rocksdb_readoptions_set_fill_cache(options.raw, fillsCache ? 1 : 0)
     try options.withBounds(from: from, to: to) { () throws(StorageError) in
       var gaps = ScanGaps(database, from..<to, descending: descending, iterators: isExact ? 1 : 2)
       var live = isExact ? LiveKeys.all : LiveKeys(database, options, descending: descending)

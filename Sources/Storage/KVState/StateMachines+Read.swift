@@ -275,11 +275,19 @@ extension StateMachines {
   }
 
   private func makeView(for command: ReadCommand, groups: Int) throws(StorageError) -> Store.View {
-    guard case .scan(let scan) = command, scan.limit <= StateLimits.cachedScanRecords.group,
-      scan.limit * groups <= StateLimits.cachedScanRecords.view
-    else { return try store.makeView() }
-    // One more row shows whether the page is the last.
-    return try store.makeView(forScansOf: scan.limit + 1)
+    switch command {
+    case .scan(let scan):
+      // Long scans would evict the blocks that point reads need.
+      let cached = StateLimits.cachedScanRecords
+      let limit = min(scan.limit, Limits.pageRecords)
+      let isShort = limit <= cached.group && limit * groups <= cached.view
+      // One more row shows whether the page is the last.
+      return try store.makeView(forScansOf: limit + 1, fillsCache: isShort)
+    case .history(_, .operation(.range), _):
+      // The search for a replaced record needs only one row.
+      return try store.makeView(forScansOf: 1, fillsCache: false)
+    default: return try store.makeView()
+    }
   }
 
   /// Performs a whole read and returns the result without the applied index. With the `memory` tier

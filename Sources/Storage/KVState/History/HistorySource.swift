@@ -24,6 +24,9 @@ final class HistorySource<Store: StateStore> {
 
   var keyspace: KeyspaceID { head.keyspace }
 
+  /// The approximate stored size of the rows that the request has read.
+  var visitedBytes: Int { visited.bytes + 64 * visited.rows }
+
   // MARK: Stored rows
 
   private func countVisit(rows: Int = 1, bytes: Int) throws(Interruption) {

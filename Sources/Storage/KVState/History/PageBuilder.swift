@@ -5,6 +5,9 @@ internal import KVCommand
 struct PageBuilder {
   /// The size of the visited values after which a page may end, even if it omits them.
   private static var visitedBytes: Int { 32 << 20 }
+  /// A record keeps the buffer of its neighboring rows alive. After a scan of this size, the page
+  /// therefore copies its records.
+  private static var sharedBytes: Int { 2 * Limits.pageBytes }
 
   private let query: RangeQuery
   private let limit: Int
@@ -26,7 +29,7 @@ struct PageBuilder {
   var expected: Int { min(limit, Limits.pageRecords) + 1 }
 
   /// Returns false if the page needs no further record.
-  mutating func add(_ record: consuming RevisionedRecord) -> Bool {
+  mutating func add(_ record: consuming RevisionedRecord, scannedBytes: Int) -> Bool {
     visited = (visited.records + 1, visited.bytes + record.value.count)
     guard query.content != .countOnly, query.admits(record.stamp) else { return true }
     if query.content == .keysOnly, query.sortField != .value { record.value = Bytes() }
@@ -40,6 +43,10 @@ struct PageBuilder {
     if page.more, !query.precedes(record, page.records[limit - 1]) {
       surplus = (surplus.records + 1, surplus.bytes + record.encodedSize)
     } else {
+      if scannedBytes > Self.sharedBytes {
+        record.key = record.key.detached()
+        if record.value.isSmallPart { record.value = record.value.detached() }
+      }
       page.records.append(record)
     }
     page.count = visited.records

@@ -64,6 +64,16 @@ struct RangeReader<Store: StateStore> {
       return
     }
     var rest = keys.range
+    // A write always reads batches, because the rows that it visits count towards an apply rule.
+    if source.context.isRead, !mayMissDeleted, !seesWrites {
+      try source.scan(source.keyspace, from: rest.from, to: rest.to, descending: descending) {
+        (key, stored) throws(Interruption) in
+        if stored.stamp.modified <= revision { return try body(key, stored) }
+        guard let record = try past(of: key) else { return true }
+        return try body(key, record)
+      }
+      return
+    }
     var size = expected
     while true {
       let (candidates, last) = try candidates(in: rest, descending: descending, limit: size)
@@ -150,7 +160,7 @@ struct RangeReader<Store: StateStore> {
     var builder = PageBuilder(query, mayEndEarly: mayEndEarly)
     let descending = query.sortField == .key && query.descending
     try visit(query.keys, descending: descending, expected: builder.expected) {
-      builder.add($1.revisioned($0))
+      builder.add($1.revisioned($0), scannedBytes: source.visitedBytes)
     }
     guard var page = builder.finish() else { throw source.head.refusal(.tooLarge) }
     if !query.counts {

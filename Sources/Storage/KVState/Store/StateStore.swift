@@ -72,9 +72,9 @@ package protocol StateStore: AnyObject {
   func mayContain(from: Bytes, to: Bytes, tier: ReadTier) throws(StorageError) -> Bool
   /// Returns a point-in-time view of the store. Later writes do not affect the view.
   func makeView() throws(StorageError) -> View
-  /// Returns a view for scans that will read about `rows` rows each. The blocks that they read stay
-  /// in the store's cache, and a key or value may share a buffer with its neighbors.
-  func makeView(forScansOf rows: Int) throws(StorageError) -> View
+  /// Returns a view for scans that will read about `rows` rows each. A key or value may share a
+  /// buffer with its neighbors. With `fillsCache`, the blocks that they read stay in the cache.
+  func makeView(forScansOf rows: Int, fillsCache: Bool) throws(StorageError) -> View
   /// Creates a loader without doing any file I/O.
   func makeLoader() -> Loader
   /// Blocks until all earlier writes are durable.
@@ -96,7 +96,9 @@ extension StateStore {
     try get(key, tier: .memory)
   }
 
-  package func makeView(forScansOf _: Int) throws(StorageError) -> View { try makeView() }
+  package func makeView(forScansOf _: Int, fillsCache _: Bool) throws(StorageError) -> View {
+    try makeView()
+  }
 }
 
 /// A read-only, point-in-time view of a `StateStore`.

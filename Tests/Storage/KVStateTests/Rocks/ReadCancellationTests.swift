@@ -30,6 +30,24 @@ import Testing
     }
   }
 
+  @Test func aScanWithSharedBuffersStopsAtTheNextBlock() throws {
+    let directory = try TemporaryDirectory()
+    let store = try RocksStore(path: directory.url.path)
+    for number in 100..<200 { try store.put(Bytes("k\(number)"), "v") }
+    let view = try store.makeView(forScansOf: 1, fillsCache: false)
+    let cancellation = ReadCancellation()
+    view.observe(cancellation)
+    var rows = 0
+    let result: Void? = try ReadCancellation.attempt { () throws(StorageError) in
+      try view.scan(from: "k", to: "l", descending: false) { _, _ in
+        rows += 1
+        if rows == 4 { cancellation.cancel() }
+        return true
+      }
+    }
+    #expect(result == nil && rows == 1 + 2 + 4)
+  }
+
   @Test func otherErrorsAreNotHidden() {
     #expect(throws: StorageError.io("failed")) {
       try ReadCancellation.attempt { () throws(StorageError) -> Int in throw .io("failed") }

@@ -1,14 +1,15 @@
 internal import CRocksDB
 internal import KVBase
+internal import KVState
 
-/// Runs the short scans of one snapshot, in ranges that no range tombstone covers. A scan of a
-/// hashed keyspace reads a few rows of each partition, so creating an iterator for each partition
-/// and a buffer for each row would cost as much as the seeks.
+/// Runs the scans of one snapshot, in ranges that no range tombstone covers. The scans share an
+/// iterator, and consecutive rows share a buffer. An iterator for each partition and a buffer for
+/// each row would cost as much as reading the rows.
 ///
 /// The iterator refers to the bounds in `options`, which may change before a seek. Only one thread
 /// may use a scanner at a time, and none may use it after an error.
 @safe
-final class ShortScanner: @unchecked Sendable {
+final class BlockScanner: @unchecked Sendable {
   /// Consecutive rows share a buffer up to this size, which one row can therefore keep alive.
   private static let blockBytes = 8 << 10
   private static let emptyBound: StaticString = ""
@@ -20,9 +21,10 @@ final class ShortScanner: @unchecked Sendable {
   /// The end offsets of the keys and values in the current block.
   private var ends: [(key: Int, value: Int)] = []
 
-  init(_ database: Database, at snapshot: OpaquePointer?, descending: Bool) {
+  init(_ database: Database, at snapshot: OpaquePointer?, descending: Bool, fillsCache: Bool) {
     let options = ReadOptionsHandle()
     unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot)
+    unsafe rocksdb_readoptions_set_fill_cache(options.raw, fillsCache ? 1 : 0)
     // The event loop may release the last view, and must not delete the files that it pinned.
     unsafe rocksdb_readoptions_set_background_purge_on_iterator_cleanup(options.raw, 1)
     // An iterator that is created without bounds ignores later ones.
@@ -37,23 +39,28 @@ final class ShortScanner: @unchecked Sendable {
     self.options = options
   }
 
-  /// `from` must not be empty.
+  /// `from` must not be empty. After `expectedRows`, each block has at most twice the rows of the
+  /// previous one, so a scan that stops has copied few rows in vain.
   func scan(
-    from: Bytes, to: Bytes, expectedRows: Int, visit: (_ key: Bytes, _ value: Bytes) -> Bool
+    from: Bytes, to: Bytes, expectedRows: Int, until cancellation: ReadCancellation?,
+    visit: (_ key: Bytes, _ value: Bytes) -> Bool
   ) throws(StorageError) {
     try options.withBounds(from: from, to: to) { () throws(StorageError) in
       var gaps = ScanGaps(database, from..<to, descending: descending, iterators: 1)
       let bound = descending ? from : to
+      var rowLimit = expectedRows
       rows.rewind()
       while try isAtRow() {
-        let block = readBlock(rowLimit: expectedRows)
+        try cancellation?.check()
+        let block = readBlock(rowLimit: rowLimit)
         gaps.reached(try isAtRow() ? rows.key : bound)
         var start = 0
         for end in ends {
           guard visit(block[start..<end.key], block[end.key..<end.value]) else { return }
           start = end.value
         }
-        if ends.count == expectedRows { rows.advance() }
+        if ends.count == rowLimit { rows.advance() }
+        rowLimit = 2 * ends.count
       }
       gaps.reached(bound)
     }
