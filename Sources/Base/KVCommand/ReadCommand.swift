@@ -67,6 +67,8 @@ package struct ScanCommand: Hashable, Sendable {
   package var to: Bytes?
   package var descending: Bool
   package var keysOnly: Bool
+  /// Lets a scan with `otherPartitions` omit the records that this page is unlikely to need.
+  package var mergedPage: MergedPage?
   /// Maximum number of records, at most `Limits.pageRecords`. A page may end earlier, for example
   /// when it reaches `Limits.pageBytes`.
   package var limit: Int
@@ -124,6 +126,11 @@ package struct ScannedRecord: Hashable, Sendable {
 
   /// The record's size in a page (`Limits.pageBytes`). Its lengths and version count as 16 bytes.
   package var pageBytes: Int { key.count + record.value.count + 16 }
+}
+
+extension [ScannedRecord] {
+  /// A sum in another module would copy every record.
+  package var pageBytes: Int { indices.reduce(0) { $0 + self[$1].pageBytes } }
 }
 
 package enum ReadResult: Hashable, Sendable {

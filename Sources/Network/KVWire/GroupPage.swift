@@ -14,7 +14,7 @@ package struct GroupPage: Sendable {
     self.receipt = receipt
   }
 
-  var approximateSize: Int { records.reduce(64) { $0 + $1.pageBytes } }
+  var approximateSize: Int { 64 + records.pageBytes }
 
   func encode(into writer: inout ByteWriter) {
     receipt.encode(into: &writer)

@@ -84,6 +84,7 @@ extension Request {
     case traceparent = 12
     case otherPartitions = 13
     case mayHold = 14
+    case mergedPage = 15
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -113,6 +114,7 @@ extension Request {
       writer.append(UInt16(2 * scan.otherPartitions.count))
       for partition in scan.otherPartitions { writer.append(partition.rawValue) }
       count += 1
+      pair(.mergedPage, scan.mergedPage?.encoded)
     }
     if let apOptions {
       pair(.timeToLive, apOptions.timeToLive?.microseconds)
@@ -155,18 +157,20 @@ extension Request {
     self.init(.map)
     var isPending = false
     var partitions: Bytes?
+    var page: MergedPage?
     for _ in 0..<(try reader.read(UInt8.self)) {
       let tag = try reader.read(UInt8.self)
       let limit = tag == Tag.context.rawValue ? LeaderlessLimits.contextBytes : Limits.metadataBytes
       let value = try reader.readShort(limit: limit, what: "metadata")
       if tag == Tag.pending.rawValue { isPending = true }
       if tag == Tag.otherPartitions.rawValue { partitions = value }
+      if tag == Tag.mergedPage.rawValue { page = try MergedPage(decoding: value) }
       try setMetadata(tag, to: value)
     }
     switch method {
     case .get, .multiGet, .scan:
       var command = try ReadCommand(from: &reader, method: method)
-      if let partitions, !isPending { try command.addPartitions(decoding: partitions) }
+      if let partitions, !isPending { try command.addPartitions(decoding: partitions, for: page) }
       body = .read(isPending ? .pending(command) : command)
     case .mutate:
       let encoded = reader.readRest()
@@ -214,7 +218,7 @@ extension Request {
     case .mayHold:
       let mayHold = try reader.readBool()
       apOptions = updatedAPOptions { $0.mayHold = mayHold }
-    case .pending, .otherPartitions: _ = reader.readRest()
+    case .pending, .otherPartitions, .mergedPage: _ = reader.readRest()
     case .traceparent: traceparent = TraceParent(reader.readRest())
     }
     try reader.finish()
@@ -244,7 +248,9 @@ extension ReadCommand {
     }
   }
 
-  fileprivate mutating func addPartitions(decoding bytes: Bytes) throws(WireError) {
+  fileprivate mutating func addPartitions(decoding bytes: Bytes, for page: MergedPage?)
+    throws(WireError)
+  {
     guard case .scan(var scan) = self else { return }
     var reader = ByteReader(bytes)
     while !reader.isAtEnd {
@@ -254,6 +260,7 @@ extension ReadCommand {
       else { throw .invalid("partitions of a scan: too many, or not in ascending order") }
       scan.otherPartitions.append(partition)
     }
+    if !scan.otherPartitions.isEmpty { scan.mergedPage = page }
     self = .scan(scan)
   }
 

@@ -103,10 +103,10 @@ final class ReadScheduler<IO: WorkerIO> {
   private func serve(_ scans: [NodeOutputs.Read]) throws(StorageError) {
     guard admit(.groups(scans), as: .pageRead) else { return }
     let cancellation = track(.groups(scans), as: .pageRead)
-    let started = try machines.beginReads(scans.map { ($0.group, $0.command) })
-    if let cancellation { for scan in started { scan?.observe(cancellation) } }
+    let started = try machines.beginScans(scans.map { ($0.group, $0.command) })
+    if let cancellation { started.observe(cancellation) }
     runner.inBackground(.pageRead) { () throws(StorageError) -> [AppliedRead?]? in
-      try ReadCancellation.attempt { () throws(StorageError) in try PinnedRead.finish(started) }
+      try ReadCancellation.attempt { () throws(StorageError) in try started.finish() }
     } then: { [self] (results) throws(StorageError) in
       if results == nil { reportStopped(.groups(scans)) }
       let now = runner.io.now

@@ -56,7 +56,6 @@ package struct PinnedRead<Store: StateStore> {
     self.state = state
   }
 
-  /// Also affects the reads that share this one's view.
   package func observe(_ cancellation: ReadCancellation) { view.observe(cancellation) }
 
   package func finish() throws(StorageError) -> AppliedRead {
@@ -74,22 +73,6 @@ package struct PinnedRead<Store: StateStore> {
     } catch {
       throw error.storageError
     }
-  }
-
-  /// Finishes the scans of several groups. Once the pages have `Limits.pageBytes` together, the
-  /// remaining results are `nil`, so that one reply can hold them all.
-  package static func finish(_ scans: [Self?]) throws(StorageError) -> [AppliedRead?] {
-    var results = [AppliedRead?]()
-    var bytes = 0
-    for scan in scans {
-      var found = bytes < Limits.pageBytes ? try scan?.finish() : nil
-      found?.isShared = true
-      if case .page(let records, _)? = found?.result {
-        bytes = records.reduce(bytes) { $0 + $1.pageBytes }
-      }
-      results.append(found)
-    }
-    return results
   }
 
   private func read() throws(StorageError) -> ReadResult {
@@ -124,68 +107,11 @@ package struct PinnedRead<Store: StateStore> {
       }
       return .records(records)
     case .scan(let scan):
-      return try page(scan, stateKey, try pending?.all(in: scan) ?? [])
+      return try RecordPage.read(scan, of: stateKey, in: view, pending?.all(in: scan) ?? [])
     case .pending(let plain): return try read(plain, pending: pending)
     // A transaction cannot read pending values, so it is never wrapped.
     case .transaction, .history: return .transaction(.noSuchKeyspace)
     }
-  }
-
-  /// Reads one page of a scan. `pending` contains the uncommitted saga writes in the range, in scan
-  /// order. They take precedence over the stored records.
-  private func page(
-    _ scan: ScanCommand, _ stateKey: StateKey, _ pending: [PendingRecord]
-  ) throws(StorageError) -> ReadResult {
-    let limit = min(max(scan.limit, 0), Limits.pageRecords)
-    let all = stateKey.records(of: scan.keyspace)
-    let from = scan.from.isEmpty ? all.from : stateKey.record(scan.keyspace, scan.from)
-    let to = scan.to.map { stateKey.record(scan.keyspace, $0) } ?? all.to
-    var page = RecordPage(limit: limit, keysOnly: scan.keysOnly)
-    var left = pending[...]
-    _ = try view.scanResult(from: from, to: to, descending: scan.descending) {
-      (key, stored) throws(StorageError) in
-      let userKey = StateKey.userKey(in: key)
-      while let next = left.first, next.key == userKey || (next.key < userKey) != scan.descending {
-        left.removeFirst()
-        guard page.add(next.key, next.record) else { return false }
-        if next.key == userKey { return true }
-      }
-      return page.add(userKey, try RecordFormat.record(stored, of: group, userKey))
-    }.get()
-    while !page.hasMore, let next = left.popFirst() { _ = page.add(next.key, next.record) }
-    return .page(page.records, more: page.hasMore)
-  }
-}
-
-/// Accumulates one page of a scan.
-private struct RecordPage {
-  let limit: Int
-  let keysOnly: Bool
-  var records: [ScannedRecord] = []
-  /// Whether a record did not fit in the page.
-  var hasMore = false
-  private var bytes = 0
-
-  init(limit: Int, keysOnly: Bool) {
-    self.limit = limit
-    self.keysOnly = keysOnly
-    records.reserveCapacity(min(limit, StateLimits.cachedScanRecords.group))
-  }
-
-  /// Adds a record, or returns false if it does not fit. A `nil` record is skipped: it stands for a
-  /// key that a running saga has deleted.
-  mutating func add(_ key: Bytes, _ found: Record?) -> Bool {
-    guard var record = found else { return true }
-    if keysOnly { record.value = Bytes() }
-    // The key can share a buffer with the value, which this page does not count.
-    let scanned = ScannedRecord(key: keysOnly ? key.detached() : key, record: record)
-    bytes += scanned.pageBytes
-    guard records.count < limit, records.isEmpty || bytes <= Limits.pageBytes else {
-      hasMore = true
-      return false
-    }
-    records.append(scanned)
-    return true
   }
 }
 
@@ -255,22 +181,19 @@ extension StateMachines {
     return nil
   }
 
-  /// Like `beginRead`, but all reads share one view.
-  package func beginReads(
+  /// Like `beginRead`, but all scans share one view. There must be at least one.
+  package func beginScans(
     _ reads: [(group: GroupID, command: ReadCommand)]
-  ) throws(StorageError) -> [PinnedRead<Store>?] {
-    guard let command = reads.first?.command else { return [] }
+  ) throws(StorageError) -> PinnedScans<Store> {
     while true {
-      let states = published.withLock { all in reads.map { all[$0.group] } }
-      let view = try makeView(for: command, groups: reads.count)
+      let scans = published.withLock { all in
+        reads.map { GroupScan($0.group, $0.command, all[$0.group]) }
+      }
+      let view = try makeView(for: reads[0].command, groups: reads.count)
       let isIntact = published.withLock { all in
-        reads.indices.allSatisfy { states[$0]?.isIntact(in: all[reads[$0].group]) ?? true }
+        scans.indices.allSatisfy { scans[$0]?.state.isIntact(in: all[reads[$0].group]) ?? true }
       }
-      guard isIntact else { continue }
-      let history = HistoryRead(store: store, counts: counts)
-      return zip(reads, states).map { read, state in
-        state.map { PinnedRead(view, read.group, read.command, $0, history) }
-      }
+      if isIntact { return PinnedScans(view: view, scans: scans) }
     }
   }
 

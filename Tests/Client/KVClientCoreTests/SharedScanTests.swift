@@ -40,6 +40,56 @@ import Testing
     #expect(keys(ScanQuery(limit: limit)) == Array(cluster.data.keys.sorted().prefix(limit)))
   }
 
+  /// Follows a scan to its end. No page may be empty.
+  private func allKeys(_ first: ScanQuery, keepsReadAhead: Bool) -> [Bytes] {
+    var query = first
+    var found: [Bytes] = []
+    repeat {
+      guard case .page(let page)? = cluster.run(.scan(query)) else { return [] }
+      #expect(!page.records.isEmpty)
+      found += page.records.map(\.key)
+      if keepsReadAhead { query.advance(past: .page(page)) } else { query.token = page.next }
+    } while query.token != nil && found.count <= cluster.data.count
+    return found
+  }
+
+  private func store(_ keys: [Bytes]) {
+    cluster.data = [:]
+    for key in keys { cluster.data[key] = Record(version: LogIndex(1), value: "v") }
+  }
+
+  @Test(arguments: 1...6 as ClosedRange<UInt64>, [false, true])
+  func skewedHashTagsAndANewLeaderGiveTheSortedKeys(seed: UInt64, descending: Bool) {
+    var random = SeededRandom(seed: seed)
+    store((0..<120).map { Bytes("{\(random.below(1 + random.below(20 * seed)))}\($0)") })
+    _ = cluster.run(.map)
+    if seed > 3 { cluster.leaders[32] = cluster.leaders[31] }
+    let query = ScanQuery(descending: descending, limit: 10 * Int(seed))
+    let sorted = cluster.data.keys.sorted { descending ? $0 > $1 : $0 < $1 }
+    #expect(allKeys(query, keepsReadAhead: seed % 2 == 0) == sorted)
+  }
+
+  @Test func aScanContinuesPastTheBoundaryOfANodeThatHasAllKeys() {
+    let own = cluster.data.keys.sorted().filter {
+      cluster.leaders[Int(cluster.group(of: $0).rawValue)] == cluster.leaders[1]
+    }
+    store(own)
+    #expect(keys(ScanQuery(limit: 60)) == Array(own.prefix(60)) && scans.count > 3)
+  }
+
+  @Test func aPageThatEndsAtABoundaryNeedsNoSecondRequest() {
+    #expect(keys(ScanQuery(limit: 1)) == ["k1000"] && scans.count == 3)
+  }
+
+  @Test(
+    .enabled(if: FaultPlanting.isAvailable), arguments: [nil, BoundaryFault.unreadRecordsPassed])
+  func aPartitionWithManyRecordsBeforeTheBoundaryLosesNone(fault: BoundaryFault?) {
+    let tagged = (100..<150).map { Bytes("{tag}\($0)") }
+    store(tagged + cluster.data.keys)
+    let found = FaultPlanting.with(fault: fault) { keys(ScanQuery(descending: true, limit: 50)) }
+    #expect((found == Array(tagged.reversed())) == (fault == nil))
+  }
+
   @Test func aPartitionWithAnotherLeaderIsRequestedAlone() {
     _ = cluster.run(.map)
     cluster.leaders[32] = cluster.leaders[31]

@@ -232,6 +232,15 @@ import Testing
     return scan
   }
 
+  @Test(arguments: [0, 50], [0, 32])
+  func aMergedPageHasRecordsAndPartitions(records: Int, partitions: Int) {
+    var scan = Self.sharedScan
+    scan.mergedPage = MergedPage(records: records, partitions: partitions)
+    let bytes = Self.bytes { Request(.read(.scan(scan))).encode(into: &$0) }
+    #expect(bytes[10..<17].array == [15, 0, 4, 0, UInt8(records), 0, UInt8(partitions)])
+    #expect(((try? Request(decoding: bytes)) != nil) == (records * partitions > 0))
+  }
+
   @Test func thePartitionsOfAScanAreAscendingAndBounded() throws {
     for (numbers, isValid) in [
       ([7, 7], false), ([8, 7], false), (Array(0..<256), false),

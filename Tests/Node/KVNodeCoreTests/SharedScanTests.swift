@@ -63,6 +63,31 @@ import Testing
     expectNothingHeld(cluster.nodes[leader])
   }
 
+  @Test(arguments: [false, true]) func aMergedPageEndsAllPagesAtOneKey(descending: Bool) throws {
+    let cluster = try cluster(nodes: 1)
+    func pages(for page: MergedPage?) throws -> [GroupPage] {
+      var shared = request()
+      guard case .read(.scan(var scan)) = shared.body else { return [] }
+      scan.descending = descending
+      scan.mergedPage = page
+      shared.body = .read(.scan(scan))
+      guard case .pages(let found)? = try cluster.roundTrip(0, shared, timeout: 100) else {
+        return []
+      }
+      return found
+    }
+    func keys(of pages: [GroupPage]) -> [Bytes] {
+      let records = pages.flatMap(\.records).filter { !$0.isBoundary }
+      return records.map(\.key).sorted { descending ? $0 > $1 : $0 < $1 }
+    }
+    let all = keys(of: try pages(for: nil))
+    try #require(all.count == 8)
+    let merged = try pages(for: MergedPage(records: 3, partitions: 8))
+    #expect(merged.count == 8 && keys(of: merged) == Array(all[..<3]))
+    for page in merged { #expect(page.more && page.records.last?.key == all[2]) }
+    expectNothingHeld(cluster.nodes[0])
+  }
+
   @Test func anIsolatedLeaderServesNoPartition() throws {
     let cluster = try cluster(nodes: 3)
     let leader = try #require(cluster.leader(of: groups[0]))

@@ -16,7 +16,7 @@ protocol ScanElement: Sendable {
 
 extension ScannedRecord: ScanElement {
   var size: Int { key.count + record.value.count }
-  var isShown: Bool { true }
+  var isShown: Bool { !isBoundary }
   static func readAhead(of merge: ScanMerge<Self>) -> ScanReadAhead { .records(merge) }
 }
 
@@ -136,12 +136,11 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     guard !needingRequest.isEmpty else { return nil }
     for partition in partitions { cursors[partition - firstPartition].isInFlight = true }
     needingRequest.removeAll { [cursors] in cursors[$0].isInFlight }
-    // Hashing makes a partition's share of the page binomial. Three standard deviations above the
-    // mean leave few partitions that need a second request.
-    let mean = Double(query.limit) / Double(cursors.count)
+    let page = MergedPage(records: query.limit, partitions: cursors.count)
     var command = ScanCommand(
       keyspace: keyspace, from: from, to: to, descending: query.descending,
-      keysOnly: query.keysOnly, limit: min(query.limit, Int(mean + 3 * mean.squareRoot() + 1.5)))
+      keysOnly: query.keysOnly, limit: page.share(of: 1))
+    command.mergedPage = page
     command.otherPartitions = partitions.dropFirst().map { PartitionID(UInt16($0)) }
     return command
   }
@@ -221,8 +220,12 @@ struct ScanMerge<Element: ScanElement>: Sendable {
   }
 
   private mutating func merge() {
-    while drainedCount == 0, !isFull, let partition = heap.first {
+    guard drainedCount == 0 else { return }
+    var drainedAt: Bytes?
+    while !isFull, let partition = heap.first {
       let record = cursors[partition].buffer[cursors[partition].position]
+      // The partitions of one node end at the same key, and are requested again together.
+      guard drainedCount == 0 || record.key == drainedAt else { return }
       cursors[partition].position += 1
       if record.isShown {
         records.append(record)
@@ -234,6 +237,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
         cursors[partition].position = 0
         if cursors[partition].hasMore {
           drainedCount += 1
+          drainedAt = record.key
           needingRequest.append(partition)
         }
       } else {

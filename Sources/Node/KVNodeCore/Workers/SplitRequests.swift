@@ -102,7 +102,7 @@ struct SplitRequests: Sendable {
     for page in pages {
       guard join.bytes < Limits.pageBytes, heldBytes < Self.heldByteLimit || join.waiting == 0
       else { return }
-      let bytes = page.records.reduce(0) { $0 + $1.pageBytes }
+      let bytes = page.records.pageBytes
       join.pages.append(page)
       join.bytes += bytes
       heldBytes += bytes

@@ -54,13 +54,24 @@ extension FakeCluster {
       if !isLocal, let refusal = refusal(node, group, request) { return refusal }
       if sharesScans, case .scan(let scan) = read, !scan.otherPartitions.isEmpty {
         let others = scan.otherPartitions.map(GroupID.init(partition:))
-        return .pages(
-          ([group] + others.filter { refusal(node, $0, request) == nil }).compactMap {
-            guard case .page(let records, let more) = perform(read, $0) else { return nil }
-            return GroupPage(records, more: more, receipt(node, $0, .readIndex))
-          })
+        let served = [group] + others.filter { refusal(node, $0, request) == nil }
+        return .pages(pages(of: scan, in: served, on: node))
       }
       return .read(perform(read, group), receipt(node, group, isLocal ? .stale : .readIndex))
+    }
+  }
+
+  private func pages(of scan: ScanCommand, in groups: [GroupID], on node: NodeID) -> [GroupPage] {
+    var boundary = ScanBoundary(scan)
+    var results: [ReadResult] = []
+    for group in groups {
+      results.append(perform(.scan(boundary.narrowed(scan)), group))
+      if case .page(let records, _)? = results.last { boundary.add(records) }
+    }
+    return groups.indices.compactMap { at in
+      boundary.trim(&results[at])
+      guard case .page(let records, let more) = results[at] else { return nil }
+      return GroupPage(records, more: more, receipt(node, groups[at], .readIndex))
     }
   }
 

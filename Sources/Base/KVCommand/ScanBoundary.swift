@@ -1,0 +1,68 @@
+internal import KVBase
+
+/// The planted fault of `ScanBoundary`. Only unit tests catch it.
+package enum BoundaryFault: String, PlantedFault {
+  case unreadRecordsPassed = "a page that has reached its limit claims to extend to the boundary"
+}
+
+/// Finds the key at which the pages of a node's partitions end, by merging their keys.
+///
+/// The partitions are read one after another. Whenever they have more than their share of the
+/// `MergedPage`, the boundary moves toward the start, and the next partition is read only that far.
+/// The boundary affects only speed, because the client continues each partition where its page
+/// ends. A record always follows the boundary, so the client still recognizes a scan's last page.
+package struct ScanBoundary {
+  private let scan: ScanCommand
+  /// The keys through the boundary, in scan order.
+  private var keys: [Bytes] = []
+  private var partitions = 0
+  private var boundary: Bytes?
+
+  package init(_ scan: ScanCommand) { self.scan = scan }
+
+  /// Returns the scan of the next partition, which cannot contain the boundary's own key.
+  package func narrowed(_ next: ScanCommand) -> ScanCommand {
+    guard let boundary else { return next }
+    var next = next
+    if next.descending {
+      next.from = max(next.from, boundary)
+    } else {
+      next.to = next.to.map { min($0, boundary) } ?? boundary
+    }
+    return next
+  }
+
+  package mutating func add(_ records: [ScannedRecord]) {
+    partitions += 1
+    guard let share = scan.mergedPage?.share(of: partitions) else { return }
+    for record in records {
+      let key = record.key
+      let position = firstPosition(below: keys.count) { comes(key, before: keys[$0]) }
+      keys.insert(key, at: position)
+    }
+    guard keys.count > share else { return }
+    keys.removeLast(keys.count - share)
+    boundary = keys.last
+  }
+
+  /// Ends a page at the boundary, unless it has ended earlier. Must follow the last `add`.
+  package func trim(_ result: inout ReadResult) {
+    guard let boundary, case .page(var records, let more) = result else { return }
+    // This leaves `records` with the only reference to its buffer.
+    result = .tooLarge
+    var reachesBoundary = !more && records.count < scan.limit
+    if BoundaryFault.unreadRecordsPassed.isPlanted { reachesBoundary = true }
+    while let last = records.last?.key, comes(boundary, before: last) {
+      records.removeLast()
+      reachesBoundary = true
+    }
+    if reachesBoundary, records.last?.key != boundary {
+      records.append(ScannedRecord(boundary: boundary))
+    }
+    result = .page(records, more: true)
+  }
+
+  @inline(__always) private func comes(_ a: Bytes, before b: Bytes) -> Bool {
+    scan.descending ? b < a : a < b
+  }
+}

@@ -1,0 +1,69 @@
+package import KVBase
+internal import KVCommand
+
+/// A scan of one group, with the group's state when the scan started.
+struct GroupScan {
+  let key: StateKey
+  let command: ScanCommand
+  let state: PublishedGroup
+
+  /// Returns `nil` if the group is not open, or if `read` is not a scan.
+  init?(_ group: GroupID, _ read: ReadCommand, _ state: PublishedGroup?) {
+    guard let state, case .scan(let command) = read else { return nil }
+    key = StateKey(group, state.generation)
+    self.command = command
+    self.state = state
+  }
+}
+
+/// Like a `PinnedRead`, for the scans of several groups on one view.
+package struct PinnedScans<Store: StateStore> {
+  let view: Store.View
+  let scans: [GroupScan?]
+
+  package func observe(_ cancellation: ReadCancellation) { view.observe(cancellation) }
+
+  /// Once the pages have `Limits.pageBytes` together, the remaining results are `nil`, so that one
+  /// reply can hold them all.
+  package func finish() throws(StorageError) -> [AppliedRead?] {
+    var results = [AppliedRead?](repeating: nil, count: scans.count)
+    guard case let first?? = scans.first(where: { $0 != nil }) else { return results }
+    var boundary = ScanBoundary(first.command)
+    var bytes = 0
+    for at in scans.indices where bytes < Limits.pageBytes {
+      guard let scan = scans[at] else { continue }
+      var found = try read(boundary.narrowed(scan.command), of: scan)
+      found.isShared = true
+      if case .page(let records, _) = found.result {
+        bytes += records.pageBytes
+        boundary.add(records)
+      }
+      results[at] = found
+    }
+    // Locks and deadlines were checked for all that was read, which includes the trimmed pages.
+    for at in results.indices {
+      guard var found = results[at].take() else { continue }
+      boundary.trim(&found.result)
+      results[at] = found
+    }
+    return results
+  }
+
+  private func read(_ command: ScanCommand, of scan: GroupScan) throws(StorageError) -> AppliedRead
+  {
+    let result =
+      scan.state.dropped.contains(command.keyspace)
+      ? .keyspaceDropped : try RecordPage.read(command, of: scan.key, in: view, [])
+    if case .page(let records, _) = result, scan.state.parts.isEmpty,
+      !records.indices.contains(where: { records[$0].record.canExpire })
+    {
+      return AppliedRead(result, at: scan.state.appliedIndex)
+    }
+    do throws(Interruption) {
+      let source = RecordSource<Store>(scan.key, .view(view))
+      return try scan.state.complete(.scan(command), result, from: source)
+    } catch {
+      throw error.storageError
+    }
+  }
+}
