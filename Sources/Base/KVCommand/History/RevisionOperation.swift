@@ -179,7 +179,11 @@ package enum RevisionResult: Hashable, Sendable {
     switch self {
     case .range(let page):
       writer.append(UInt8(0))
-      writer.append(list: page.records) { $0.encode(into: &$1) }
+      // A buffer that doubles until it holds a large page copies that page again.
+      let size = encodedSize
+      if size > writer.count { writer.bytes.reserveCapacity(writer.count + size + 64) }
+      writer.append(UInt32(page.records.count))
+      for at in page.records.indices { page.records[at].encode(into: &writer) }
       writer.append(page.count)
       writer.append(page.more)
     case .put(let previous):
@@ -203,7 +207,11 @@ package enum RevisionResult: Hashable, Sendable {
     }
     switch try reader.read(UInt8.self) {
     case 0:
-      let records = try reader.readList(RevisionedRecord.init(from:))
+      let count = try reader.readCount(
+        limit: .max, minimumSize: RevisionStamp.encodedSize, what: "list")
+      var records: [RevisionedRecord] = []
+      records.reserveCapacity(count)
+      for _ in 0..<count { records.append(try RevisionedRecord(from: &reader)) }
       self = .range(
         RangePage(records: records, count: try reader.read(), more: try reader.readBool()))
     case 1: self = .put(previous: try reader.readBool() ? try RevisionedRecord(from: &reader) : nil)

@@ -64,7 +64,7 @@ package struct RevisionedRecord: Hashable, Sendable {
   package var encodedSize: Int { 6 + RevisionStamp.encodedSize + key.count + value.count }
 
   /// Encoding: key (u16 length, bytes), value (u32 length, bytes), stamp.
-  func encode(into writer: inout ByteWriter) {
+  @inline(__always) func encode(into writer: inout ByteWriter) {
     writer.append(short: key)
     writer.append(sized: value)
     stamp.encode(into: &writer)

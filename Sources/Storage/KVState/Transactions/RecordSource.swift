@@ -81,25 +81,26 @@ struct RecordSource<Store: StateStore> {
     guard case .view(let view) = origin else { throw .needsView }
     let to = range.to.map { stateKey.record(keyspace, $0) } ?? stateKey.records(of: keyspace).to
     let from = stateKey.record(keyspace, range.from)
-    let result: Result<Bool, Interruption>
+    // The closure runs for every row, so it uses nothing that depends on `Store`.
+    let group = stateKey.group
+    var continues = true
+    var failure: Interruption?
     do throws(StorageError) {
-      result = try view.scanResult(from: from, to: to, descending: descending) {
-        (row, stored) throws(Interruption) in
+      try view.scan(from: from, to: to, descending: descending) { row, stored in
         let key = StateKey.userKey(in: row)
-        return try visit(key, record(key, stored: stored))
+        do throws(Interruption) {
+          continues = try visit(key, Record(stored: stored, of: group, key))
+          return continues
+        } catch {
+          failure = error
+          return false
+        }
       }
     } catch {
       throw .storage(error)
     }
-    return try result.get()
-  }
-
-  private func record(_ key: Bytes, stored: Bytes) throws(Interruption) -> Record {
-    do throws(StorageError) {
-      return try RecordFormat.record(stored, of: stateKey.group, key)
-    } catch {
-      throw .storage(error)
-    }
+    if let failure { throw failure }
+    return continues
   }
 
   /// Decodes the value of an internal row.
@@ -142,6 +143,14 @@ struct RecordSource<Store: StateStore> {
 
 extension Record {
   var canExpire: Bool { deadline.rawValue | lease != 0 }
+
+  fileprivate init(stored: Bytes, of group: GroupID, _ key: Bytes) throws(Interruption) {
+    do throws(StorageError) {
+      self = try RecordFormat.record(stored, of: group, key)
+    } catch {
+      throw .storage(error)
+    }
+  }
 }
 
 extension KeyRange {
