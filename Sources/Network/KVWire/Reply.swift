@@ -19,8 +19,9 @@ package enum Reply: Sendable {
   /// The values are in the order of the requested keys.
   case valuesOfKeys([FoundValues], APReceipt)
   case keyPage([FoundKey], more: Bool, APReceipt)
-  case map(ClusterView)
-  case admin(AdminReply)
+  /// This case and the next are boxed, because they would triple the size of every reply.
+  indirect case map(ClusterView)
+  indirect case admin(AdminReply)
   /// Has a part for each cursor of the request, in the same order.
   case watch([WatchProgress])
   case failed(Failure)

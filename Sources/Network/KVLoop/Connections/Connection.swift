@@ -225,13 +225,9 @@ package final class Connection: LoopHandle, @unchecked Sendable {
 
   private func deliver(_ source: UnsafeRawBufferPointer, detectsTLS: Bool = true) {
     guard case .open = state, let handler else { return }
-    let count = source.count
-    let bytes = unsafe [UInt8](unsafeUninitializedCapacity: count) { target, initialized in
-      unsafe UnsafeMutableRawBufferPointer(target).copyMemory(from: source)
-      initialized = count
-    }
-    if bytesRead == count, detectsTLS, TLSLayer.isRecord(Bytes(bytes)) { return rejectTLS() }
-    handler.connection(self, didRead: Bytes(bytes))
+    let bytes = unsafe Bytes(Array(source))
+    if bytesRead == bytes.count, detectsTLS, TLSLayer.isRecord(bytes) { return rejectTLS() }
+    handler.connection(self, didRead: bytes)
   }
 
   /// Closes a plaintext connection whose peer uses TLS.
