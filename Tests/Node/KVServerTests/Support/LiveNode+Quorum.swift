@@ -2,6 +2,7 @@ import KVBase
 import KVCommand
 import KVLeaderless
 import KVPlacement
+import KVRocks
 import KVState
 import Testing
 
@@ -34,25 +35,21 @@ extension LiveNode {
     send(.mutate(keyspace: keyspace.descriptor.id, key: key, .put(value: value)))
   }
 
-  private func read(
-    _ key: Bytes, in keyspace: LiveKeyspace, tier: ReadTier
-  ) throws -> APQueryResponse? {
+  /// Returns the last live value in the replica's record.
+  func value(of key: Bytes, in keyspace: LiveKeyspace) throws -> Bytes? {
     let query = APQuery.record(
       KeyName(keyspace.descriptor.id, key), keyspace.descriptor.apSettings.conflict)
     let partition = Ring.partition(of: key, partitions: keyspace.partitions)
-    return try stores.apStates.value.read(partition, query, tier: tier)
-  }
-
-  /// Returns the last live value in the replica's record.
-  func value(of key: Bytes, in keyspace: LiveKeyspace) throws -> Bytes? {
-    guard case .record(let record)? = try read(key, in: keyspace, tier: .all)?.result else {
-      return nil
-    }
+    let response = try stores.apStates.value.read(partition, query, tier: .all)
+    guard case .record(let record)? = response?.result else { return nil }
     return record.live.last?.value
   }
 
-  /// Returns whether the key can be read without disk access.
+  /// Returns whether the key can be read without disk access. It asks the store, because only the
+  /// event loop may call `APStates.read` with the `memory` tier.
   func isInMemory(_ key: Bytes, in keyspace: LiveKeyspace) throws -> Bool {
-    try read(key, in: keyspace, tier: .memory) != nil
+    let partition = Ring.partition(of: key, partitions: keyspace.partitions)
+    let row = StateKey(partition).record(keyspace.descriptor.id, key)
+    return try stores.apStates.value.store.get(row, tier: .memory) != .incomplete
   }
 }
