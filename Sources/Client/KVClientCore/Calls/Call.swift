@@ -272,6 +272,8 @@ struct Call: Sendable {
   var checksSloppy = false
   /// Whether this is a transaction across partitions, which only a leader serves at any level.
   var spansPartitions = false
+  /// Whether this is an ap get at `quorum`, whose result does not depend on its coordinator.
+  var mayJoinBurst = false
   var route: Route = .unresolved
   var round = RetryRound()
   var attempts = Attempts()
@@ -321,6 +323,7 @@ struct Call: Sendable {
 
   var preference: Preference {
     mutating get {
+      if mayJoinBurst, attempts.count == 0 { return .burst }
       if mode == .ap { return attempts.count == 0 ? .local : .first }
       if checksSloppy { return .local }
       switch options.consistency {
@@ -328,6 +331,11 @@ struct Call: Sendable {
       default: return .leader
       }
     }
+  }
+
+  mutating func isAtQuorum(default level: QuorumLevel) -> Bool {
+    mode == .ap
+      && (options.consistency == .quorum || options.consistency == nil && level == .quorum)
   }
 
   /// Whether this is an ap write at level `one`, given the default level of its keyspace.
