@@ -291,5 +291,6 @@ import Testing
     #expect(status(map()).json().line.contains(#""leaders_gathered_on":null"#))
     #expect(status(map([gather]), down: 1).summary.contains("n1, which is not responding"))
     #expect(status(map([gather, .drainMember(NodeID(1))])).summary.contains("which is drained"))
+    #expect(status(map([.gatherLeaders(NodeID(2))])).summary.contains("leads no partition now"))
   }
 }

@@ -276,8 +276,13 @@ package struct ClusterStatus: Sendable {
   var gathering: String? {
     guard let node = view.map.gatheringNode else { return nil }
     let text = "Leaders are gathered on \(node)"
-    return obstacle(toLeading: node).map { "\(text), which \($0), so other nodes take over." }
-      ?? "\(text) until 'kvctl leader balance'."
+    if let obstacle = obstacle(toLeading: node) {
+      return "\(text), which \(obstacle), so other nodes take over."
+    }
+    guard leaders.dropFirst().contains(node) else {
+      return "\(text), which leads no partition now; if that lasts, check its disk and its log."
+    }
+    return "\(text) until 'kvctl leader balance'."
   }
 
   /// Returns why a member cannot take over leadership, such as "is drained".
