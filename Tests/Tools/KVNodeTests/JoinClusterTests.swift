@@ -2,11 +2,12 @@ import KVBase
 import KVClientCore
 import KVCommand
 import KVWire
+import TestSupport
 import Testing
 
 @testable import kvnode
 
-@Suite struct JoinClusterTests {
+@Suite(.ownProcess) struct JoinClusterTests {
   private let joiner = MemberRecord(node: NodeID(2), directoryID: 0, address: "n2:1")
 
   /// A map in which the move `number` added the joiner. The number is also the epoch.
