@@ -52,7 +52,7 @@ struct ExecutedCalls {
     return try await runOptimistically([first], WatchedKeys(), instead: result) ?? []
   }
 
-  /// The request with which `run` begins, or `nil` if the commands have further rules for sending.
+  /// Returns the first request of `run`, or `nil` for a pop, a broadcast or an oversized call.
   func firstRequest(for all: ArraySlice<StoreCommand>) throws(StoreError)
     -> (ClientOperation, CallOptions)?
   {
