@@ -337,9 +337,15 @@ for target in package.targets {
 }
 
 // KV_OPTIMIZE limits a release build's optimization to some targets. Any other target compiles
-// in about a third of the time.
+// in about a third of the time. KV_OPTIMIZE_EXCEPT names one of their dependencies to leave out.
 if let list = ProcessInfo.processInfo.environment["KV_OPTIMIZE"] {
-  let optimized = targets(in: list)
+  var optimized = targets(in: list)
+  if let exception = ProcessInfo.processInfo.environment["KV_OPTIMIZE_EXCEPT"] {
+    guard optimized.contains(exception) else {
+      fatalError("'\(exception)' is not a dependency of '\(list)'.")
+    }
+    optimized.removeAll { $0 == exception }
+  }
   for target in package.targets where !target.isTest && !optimized.contains(target.name) {
     target.swiftSettings? += unoptimized
   }

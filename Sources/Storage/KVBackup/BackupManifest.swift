@@ -53,9 +53,9 @@ package struct BackupManifest: Hashable, Sendable {
   package var id: UInt64 { XXH3.hash(encoded) }
 
   package var totals: (rows: UInt64, bytes: UInt64) {
-    partitions.flatMap { [$0.cpFile, $0.apFile] }.reduce((0, 0)) {
-      ($0.0 &+ $1.rows, $0.1 &+ $1.bytes)
-    }
+    let files = partitions.flatMap { [$0.cpFile, $0.apFile] }
+    let rows: UInt64 = files.reduce(0) { $0 &+ $1.rows }
+    return (rows, files.reduce(0) { $0 &+ $1.bytes })
   }
 
   package var encoded: Bytes {

@@ -82,14 +82,15 @@ package struct VerificationListing: ClusterListing {
         .init("digest", replica.digest.map { .text(String($0, radix: 16)) } ?? .null),
       ])
     }
+    let result: String = row.differs ? "diverged" : row.isIncomplete ? "incomplete" : "equal"
+    let index: JSON = comparison.map { .unsigned($0.index.rawValue) } ?? .null
+    let differing: JSON = (comparison?.differing ?? []).map(\.node).json
+    let missing: JSON = (comparison?.missing ?? []).map(\.node).json
+    let remedy: JSON = comparison.flatMap { row.differs ? .text($0.remedy) : nil } ?? .null
     return .object([
-      .init("partition", row.group.partitionJSON),
-      .init("result", .text(row.differs ? "diverged" : row.isIncomplete ? "incomplete" : "equal")),
-      .init("index", comparison.map { .unsigned($0.index.rawValue) } ?? .null),
-      .init("differing", (comparison?.differing ?? []).map(\.node).json),
-      .init("missing", (comparison?.missing ?? []).map(\.node).json),
-      .init("replicas", .array(replicas)),
-      .init("remedy", comparison.flatMap { row.differs ? .text($0.remedy) : nil } ?? .null),
+      .init("partition", row.group.partitionJSON), .init("result", .text(result)),
+      .init("index", index), .init("differing", differing), .init("missing", missing),
+      .init("replicas", .array(replicas)), .init("remedy", remedy),
       .init("error", row.failure.map { .text($0) } ?? .null),
     ])
   }
