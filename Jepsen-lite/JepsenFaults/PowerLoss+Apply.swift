@@ -1,10 +1,16 @@
 internal import KVBase
 
 extension PowerLoss {
+  /// No draw can drop a write that the process journaled but never performed.
+  private static var maxDraws: Int { 32 }
+
   /// Simulates a power loss by rolling back unsynced changes in the node's data directory. The
   /// node's process must be dead. Afterward, the file contents count as durable.
+  ///
+  /// A small unsynced write often survives by chance. Such an outcome is drawn again until one of
+  /// the files whose relative paths `mustLose` accepts has lost a write.
   package static func apply(
-    _ handle: FaultHandle, mode: Mode, seed: UInt64
+    _ handle: FaultHandle, mode: Mode, seed: UInt64, mustLose: (String) -> Bool = { _ in false }
   ) throws(FaultError) -> PowerLossReport {
     if let pid = handle.process {
       throw FaultError("can't simulate a power loss: process \(pid) is still running")
@@ -29,8 +35,13 @@ extension PowerLoss {
       // Skip files that have been permanently deleted.
       guard let path = paths[file], let records = changes[file] else { continue }
       let rollback = FileRollback(path: path, records: records, mode: mode)
-      let dropped = try rollback.run(&random)
-      report.add(dropped, path.below(handle.root, or: handle.undo))
+      let name = path.below(handle.root, or: handle.undo)
+      var dropped = try rollback.run(&random)
+      if dropped.pending > 0, mustLose(name), !report.files.contains(where: mustLose) {
+        // A rollback that drops nothing leaves the file unchanged, so it can run again.
+        for _ in 1..<maxDraws where dropped.writes == 0 { dropped = try rollback.run(&random) }
+      }
+      report.add(dropped, name)
     }
     try undo(names, handle, &random, &report)
     try Journal.clear(folder: handle.undo)

@@ -44,7 +44,9 @@ extension FaultInjection {
       handle.endStall()
       let mode = PowerLoss.Mode.allCases[Int(random.below(UInt64(PowerLoss.Mode.allCases.count)))]
       do {
-        let report = try PowerLoss.apply(handle, mode: mode, seed: random.next())
+        let report = try PowerLoss.apply(handle, mode: mode, seed: random.next()) { [cluster] in
+          cluster.holdsServedData([$0])
+        }
         let damagesData = cluster.holdsServedData(report.files)
         if report.tookEffect, damagesData { nodesWithDataLoss += 1 }
         parts.append(

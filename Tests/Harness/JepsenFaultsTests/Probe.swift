@@ -45,9 +45,11 @@ final class Rig {
     ((try? FileManager.default.contentsOfDirectory(atPath: root)) ?? []).sorted()
   }
 
-  func powerLoss(_ mode: PowerLoss.Mode = .loseAll, seed: UInt64 = 1) throws -> PowerLossReport {
+  func powerLoss(_ mode: PowerLoss.Mode = .loseAll, seed: UInt64 = 1, mustLose: String? = nil)
+    throws -> PowerLossReport
+  {
     for probe in probes { probe.kill() }
-    return try PowerLoss.apply(handle, mode: mode, seed: seed)
+    return try PowerLoss.apply(handle, mode: mode, seed: seed) { $0 == mustLose }
   }
 }
 

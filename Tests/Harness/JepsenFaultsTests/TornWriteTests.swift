@@ -46,6 +46,20 @@ import Testing
     #expect(holes > 0)
   }
 
+  @Test(arguments: [PowerLoss.Mode.tornTail, .reordered])
+  func aSingleWriteSurvivesOnlyInOtherFiles(mode: PowerLoss.Mode) throws {
+    var survivors: Set<String> = []
+    for seed: UInt64 in 1...8 {
+      let rig = try Rig()
+      try rig.start().does(
+        "open 1 \(rig.path("a")) c", "open 2 \(rig.path("b")) c", "sync-directory \(rig.root)",
+        "write 1 x 3", "write 2 x 3")
+      _ = try rig.powerLoss(mode, seed: seed, mustLose: "a")
+      survivors.formUnion(rig.names.filter { rig.text($0) == "xxx" })
+    }
+    #expect(survivors == ["b"])
+  }
+
   @Test func oneSeedGivesOneResult() throws {
     for mode in PowerLoss.Mode.allCases {
       let (first, _) = try leftover(mode, seed: 7)
