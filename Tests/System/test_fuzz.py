@@ -1,4 +1,4 @@
-"""Fuzzing finds no failing input for the decoders of the Redis and etcd ports."""
+"""Fuzzing finds no failing input for the decoders of messages and stored formats."""
 
 import random
 import time
@@ -23,6 +23,14 @@ METADATA = [("grpc-timeout", "5m"), ("grpc-timeout", "9H"), ("token", "t"), ("ha
 
 def test_resp_parser(is_short):
     shell('find_swift; "$@"', ROOT / "Tests/System/fuzz-resp", 3 if is_short else 600)
+
+
+def test_every_decoder(programs, is_short, seed):
+    seconds = 10 if is_short else 600
+    flags = ("--seconds", seconds, "--seed", seed)
+    report = run(programs / "wire-fuzz", *flags, seconds=seconds + STEP_SECONDS)
+    counts = dict(line.rsplit(": ", 1) for line in report.splitlines() if line.startswith("  "))
+    assert counts and "0" not in counts.values(), f"a decoder got no well-formed input: {counts}"
 
 
 @pytest.mark.parametrize("decoder", ["protobuf", "json"])

@@ -11,7 +11,9 @@ extension FuzzTarget {
       value(
         "command", samples: commandSamples,
         decode: { (reader: inout ByteReader) throws(WireError) in try Command(from: &reader) },
-        encode: { $0.encode(into: &$1) }),
+        encode: { $0.encode(into: &$1) },
+        // This command contains a map, which can have an earlier format.
+        isNormalized: { if case .meta(.bootstrap) = $0.body { true } else { false } }),
       value(
         "command result", samples: resultSamples,
         decode: { (reader: inout ByteReader) throws(WireError) in try CommandResult(from: &reader)

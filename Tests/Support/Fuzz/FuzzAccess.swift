@@ -8,7 +8,7 @@ extension FuzzTarget {
     FuzzTarget(name: "access hello", seeds: helloSeeds) { bytes in
       guard let hello = try? Hello(decoding: bytes) else { return false }
       let again = try? Hello(decoding: Bytes(encoded(hello) { $0.encode(into: &$1) }))
-      precondition(again == hello, "access hello: \(bytes.hexadecimal) changed")
+      require(again == hello, "access hello: \(bytes.hexadecimal) changed")
       return true
     },
     value(
@@ -38,9 +38,9 @@ extension FuzzTarget {
       run: { bytes in
         let name = String(decoding: bytes.array, as: UTF8.self)
         let subject = CertificateSubject(commonName: name)
-        precondition(subject.commonName.utf8.elementsEqual(name.utf8), "\(name) became \(subject)")
+        require(subject.commonName.utf8.elementsEqual(name.utf8), "\(name) became \(subject)")
         guard case .node = subject else { return false }
-        precondition(AccessTable.problem(withName: name) != nil, "a user can be named \(name)")
+        require(AccessTable.problem(withName: name) != nil, "a user can be named \(name)")
         return true
       }),
   ]
@@ -57,14 +57,14 @@ extension FuzzTarget {
     guard let command = try? Command(from: &reader) else { return false }
     let again = Bytes(FuzzTarget.encoded(command) { $0.encode(into: &$1) })
     guard case .meta(let change) = command.body, case .access = change else { continue }
-    precondition(again == bytes[start..<reader.offset], "\(bytes.hexadecimal) became \(command)")
+    require(again == bytes[start..<reader.offset], "\(bytes.hexadecimal) became \(command)")
     let before = map
     let result = map.apply(change)
-    precondition(result == .done || map == before, "\(change) changed the map but gave \(result)")
+    require(result == .done || map == before, "\(change) changed the map but gave \(result)")
     let table = map.access
     let names = table.users.map(\.name) + table.roles.map(\.name)
     let tokens = table.users.flatMap(\.tokens).map(\.id)
-    precondition(
+    require(
       Set(names).count == names.count && Set(tokens).count == tokens.count
         && names.allSatisfy { AccessTable.problem(withName: $0) == nil }
         && table.users.flatMap(\.roles).allSatisfy { Role.isBuiltIn($0) || table.role($0) != nil }
@@ -80,11 +80,11 @@ extension FuzzTarget {
   guard let entry = try? RestoreEntry(from: &reader) else { return false }
   guard case .install(_, _, _, let restored) = entry.step else { return true }
   let again = Bytes(FuzzTarget.encoded(entry) { $0.encode(into: &$1) })
-  precondition(again == bytes[0..<reader.offset], "\(bytes.hexadecimal) became \(entry)")
+  require(again == bytes[0..<reader.offset], "\(bytes.hexadecimal) became \(entry)")
   var map = restoringMap
   _ = map.apply(RestoreEntry(map.restore?.attempt ?? map.epoch, entry.step))
   // Grants on the keyspaces that the backup lists as dropped are removed.
-  precondition(
+  require(
     map.access.isEnabled
       && map.access.users.starts(with: sampleTable.users) {
         ($0.name, $0.roles, $0.tokens) == ($1.name, $1.roles, $1.tokens)
@@ -98,8 +98,8 @@ extension FuzzTarget {
 /// A node must be able to read every map that it has applied, and must never show its users.
 private func checkIsReadable(_ map: ClusterMap) {
   var reader = ByteReader(Bytes(FuzzTarget.encoded(map) { $0.encode(into: &$1) }))
-  precondition((try? ClusterMap(from: &reader)) == map, "\(map) does not decode from its bytes")
-  precondition(ClusterView(map: map, leaders: []).map.access.isEmpty, "a view has users")
+  require((try? ClusterMap(from: &reader)) == map, "\(map) does not decode from its bytes")
+  require(ClusterView(map: map, leaders: []).map.access.isEmpty, "a view has users")
 }
 
 // MARK: Samples
@@ -133,7 +133,7 @@ private let restoringMap = {
   map.keyspaces = Array(map.keyspaces.prefix(1))
   map.dropped = []
   _ = map.apply(RestoreEntry(map.epoch, .start(backup: 1, versionBase: 3)))
-  precondition(map.restore != nil, "the restore did not start in \(map)")
+  require(map.restore != nil, "the restore did not start in \(map)")
   return map
 }()
 

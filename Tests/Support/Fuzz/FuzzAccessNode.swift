@@ -31,7 +31,7 @@ extension FuzzTarget {
     let isServed =
       !outputs.persists.isEmpty || !outputs.reads.isEmpty || !outputs.replies.isEmpty && !hasFailed
     guard isServed else { return false }
-    precondition(
+    require(
       (try? Request(decoding: payload)).map { mayServe($0, user) } == true,
       "access node: served \(payload.hexadecimal) for \(user)")
     return true
@@ -132,7 +132,7 @@ private final class SecureNode: NodeIO {
   /// A core is a value, so every input gets a fresh copy.
   static let prototype: (NodeCore, Now) = {
     do { return try SecureNode().bootstrap() } catch {
-      preconditionFailure("cannot bootstrap the node: \(error)")
+      fatalError("cannot bootstrap the node: \(error)")
     }
   }()
 
@@ -183,7 +183,7 @@ private final class SecureNode: NodeIO {
       try finishWork(of: driver, log)
     }
     let table = driver.map.access
-    precondition(table.isEnabled && table.user("root") != nil, "the node has the table \(table)")
+    require(table.isEnabled && table.user("root") != nil, "the node has the table \(table)")
     return (driver.withCore { core, _ in core }, now)
   }
 
@@ -208,7 +208,7 @@ private final class SecureNode: NodeIO {
 
   func enqueue(_ work: LogWriter.Work) { logWork.append(work) }
   func submit(_ job: BackgroundJob) { jobs.append(job) }
-  func stop(_ reason: StopReason) { preconditionFailure("the node stopped: \(reason)") }
+  func stop(_ reason: StopReason) { fatalError("the node stopped: \(reason)") }
   func log(_: NodeEvent, at _: Now) {}
   func audit(_: AuditRecord, at _: Now) {}
   func send(_: NodeOutputs.LinkFrame) {}

@@ -21,7 +21,7 @@ extension FuzzTarget {
           try? sample.decode(message)
           var json: [UInt8] = []
           sample.transcoder.write(message, into: &json)
-          precondition(
+          require(
             sample.messages(json) == [message], "etcd json: \(body) became \(Bytes(json))")
         }
         return true
@@ -83,6 +83,6 @@ private struct EtcdSample {
     var writer = ByteWriter()
     request.encode(into: &writer)
     var reader = ByteReader(writer.take())
-    precondition((try? HistoryRequest(from: &reader)) == request, "etcd: a node rejects \(request)")
+    require((try? HistoryRequest(from: &reader)) == request, "etcd: a node rejects \(request)")
   }
 }

@@ -11,9 +11,9 @@ extension FuzzTarget {
     writer.append(writer.checksum(from: 0))
     let payload = writer.take()
     guard let message = try? GossipMessage(decoding: payload) else { return false }
-    precondition(message.encoded == payload, "gossip: \(payload.hexadecimal) became \(message)")
+    require(message.encoded == payload, "gossip: \(payload.hexadecimal) became \(message)")
     for answer in answers(to: payload) {
-      precondition(
+      require(
         (try? GossipMessage(decoding: answer.payload)) != nil
           && (answer.transport == .link || answer.payload.count <= Limits.datagramBytes),
         "gossip: \(message) makes a node send \(answer.payload.hexadecimal)")

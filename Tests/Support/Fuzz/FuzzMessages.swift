@@ -43,6 +43,14 @@ extension FuzzTarget {
       encode: {
         var envelope: PeerEnvelope?
         $0.encode(after: &envelope, into: &$1)
+      },
+      // A replica clamps the limits of a query, and drops redundant purge points.
+      isNormalized: {
+        guard case .partition(let message) = $0 else { return false }
+        return switch message.body {
+        case .page, .sum: true
+        default: message.expiry != nil
+        }
       }),
   ]
 
@@ -314,12 +322,15 @@ private func quorumBodies() -> [APMessage.Body] {
 }
 
 @Sendable private func sessionSeeds() -> [[UInt8]] {
+  let fingerprint: UInt64 = 0xF1
   var writer = ByteWriter()
   writer.append(SessionFormat.formatVersion)
   writer.append(UInt64(3))
+  writer.append(LogIndex(9).rawValue)
   writer.append(UInt32(resultSamples().count))
   for (offset, result) in resultSamples().enumerated() {
     writer.append(UInt64(offset) + 3)
+    writer.append(fingerprint)
     result.encode(into: &writer)
   }
   return [writer.bytes]

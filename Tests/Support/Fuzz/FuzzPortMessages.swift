@@ -15,7 +15,7 @@ extension FuzzTarget {
       return false
     }
     let sent = response.withLock { $0 }
-    precondition(
+    require(
       bytes.count == 8 || sent == bytes, "cursor: \(bytes.hexadecimal) became \(sent.hexadecimal)")
     return true
   }
@@ -24,7 +24,7 @@ extension FuzzTarget {
   static let counts = FuzzTarget(name: "port counts", seeds: countSeeds) { bytes in
     guard let message = try? CountMessage(decoding: bytes) else { return false }
     let again = try? CountMessage(decoding: message.encoded)
-    precondition(again == message, "counts: \(message) became \(String(describing: again))")
+    require(again == message, "counts: \(message) became \(String(describing: again))")
     return true
   }
 

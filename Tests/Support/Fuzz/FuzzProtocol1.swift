@@ -19,7 +19,7 @@ extension FuzzTarget {
       },
       run: { bytes in
         guard let hello = Protocol1Handshake.translate(hello: bytes) else { return false }
-        precondition((try? Hello(decoding: hello)) != nil, "\(bytes.hexadecimal) became invalid")
+        require((try? Hello(decoding: hello)) != nil, "\(bytes.hexadecimal) became invalid")
         return true
       }),
     FuzzTarget(
@@ -33,7 +33,7 @@ extension FuzzTarget {
       },
       run: { bytes in
         guard let request = translate(bytes) else { return false }
-        precondition(request.epoch == nil, "\(bytes.hexadecimal) kept its epoch")
+        require(request.epoch == nil, "\(bytes.hexadecimal) kept its epoch")
         return true
       }),
   ]

@@ -19,13 +19,13 @@ extension FuzzTarget {
       let stream = input[1..<input.count]
       let whole = ParsedStream(stream, chunkBytes: .max, limits: limits)
       let split = ParsedStream(stream, chunkBytes: Int(input[0] >> 1) + 1, limits: limits)
-      precondition(whole == split, "resp: \(whole) became \(split) when the input was split")
+      require(whole == split, "resp: \(whole) became \(split) when the input was split")
       var encoded: [UInt8] = []
       for request in whole.requests {
         RESPValue.array(request.map(RESPValue.bulk)).encode(into: &encoded, isRESP3: false)
       }
       let again = ParsedStream(Bytes(encoded), chunkBytes: .max, limits: limits)
-      precondition(again.requests == whole.requests, "resp: \(whole) became \(again)")
+      require(again.requests == whole.requests, "resp: \(whole) became \(again)")
       return whole.error == nil
     })
 
@@ -46,10 +46,10 @@ private struct ParsedStream: Equatable {
       for start in stride(from: 0, to: stream.count, by: min(chunkBytes, stream.count + 1)) {
         parser.feed(stream[start..<start + min(chunkBytes, stream.count - start)])
         while let request = try parser.next() {
-          precondition((1...limits.arguments).contains(request.count), "resp: \(request)")
+          require((1...limits.arguments).contains(request.count), "resp: \(request)")
           requests.append(request)
         }
-        precondition(parser.bufferedBytes <= bound, "resp: \(parser.bufferedBytes) bytes buffered")
+        require(parser.bufferedBytes <= bound, "resp: \(parser.bufferedBytes) bytes buffered")
       }
     } catch {
       self.error = error

@@ -20,8 +20,8 @@ import KVWire
         check(frame)
       }
     } catch { return false }
-    precondition(decoder.bufferedBytes < 1 << 16, "\(decoder.bufferedBytes) bytes buffered")
-    precondition(
+    require(decoder.bufferedBytes < 1 << 16, "\(decoder.bufferedBytes) bytes buffered")
+    require(
       decoder.reservedBytes <= 4 * decoder.bufferedBytes + 64,
       "\(decoder.reservedBytes) bytes reserved for \(decoder.bufferedBytes)")
   }
@@ -35,7 +35,7 @@ private func check(_ frame: Frame) {
   var decoder = FrameDecoder()
   decoder.feed(writer.take())
   let again = try? decoder.next()
-  precondition(again == frame, "\(frame) became \(String(describing: again))")
+  require(again == frame, "\(frame) became \(String(describing: again))")
 }
 
 @Sendable func frameSeeds() -> [[UInt8]] {

@@ -23,9 +23,9 @@ struct FuzzTarget: Sendable {
         guard let value = try? decode(bytes) else { return false }
         let once = encoded(value, by: encode)
         guard let again = try? decode(Bytes(once)) else {
-          preconditionFailure("\(name): \(value) does not decode from its own bytes")
+          fatalError("\(name): \(value) does not decode from its own bytes")
         }
-        precondition(encoded(again, by: encode) == once, "\(name): \(value) became \(again)")
+        require(encoded(again, by: encode) == once, "\(name): \(value) became \(again)")
         return true
       })
   }
@@ -38,11 +38,13 @@ struct FuzzTarget: Sendable {
     return writer.bytes
   }
 
-  /// A target for a type whose values each have exactly one encoding.
-  static func value<Value: Sendable>(
+  /// A target for a type whose values each have exactly one encoding. `isNormalized` names the
+  /// exceptions, whose encoding may differ from the input but must decode to an equal value.
+  static func value<Value: Equatable & Sendable>(
     _ name: String, samples: @escaping @Sendable () -> [Value],
     decode: @escaping @Sendable (inout ByteReader) throws(WireError) -> Value,
-    encode: @escaping @Sendable (Value, inout ByteWriter) -> Void
+    encode: @escaping @Sendable (Value, inout ByteWriter) -> Void,
+    isNormalized: @escaping @Sendable (Value) -> Bool = { _ in false }
   ) -> FuzzTarget {
     FuzzTarget(
       name: name,
@@ -51,8 +53,10 @@ struct FuzzTarget: Sendable {
         var reader = ByteReader(bytes)
         guard let value = try? decode(&reader) else { return false }
         let consumed = bytes[0..<reader.offset]
-        precondition(
-          Bytes(encoded(value, by: encode)) == consumed,
+        let once = Bytes(encoded(value, by: encode))
+        reader = ByteReader(once)
+        require(
+          once == consumed || isNormalized(value) && (try? decode(&reader)) == value,
           "\(name): \(consumed.hexadecimal) became \(value)")
         return true
       })
@@ -63,4 +67,12 @@ struct FuzzTarget: Sendable {
     guard !input.isEmpty else { return }
     _ = all[Int(input[0]) % all.count].run(input[1..<input.count])
   }
+}
+
+/// Unlike `precondition`, this also prints the finding in an optimized build.
+func require(
+  _ condition: Bool, _ finding: @autoclosure () -> String, file: StaticString = #fileID,
+  line: UInt = #line
+) {
+  if !condition { fatalError(finding(), file: file, line: line) }
 }

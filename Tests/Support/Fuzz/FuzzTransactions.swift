@@ -63,7 +63,7 @@ extension FuzzTarget {
       var reader = ByteReader(bytes)
       guard let transaction = try? Transaction(from: &reader) else { return false }
       do throws(StorageError) { try apply(transaction) } catch {
-        preconditionFailure("applied transaction: \(error) for \(transaction)")
+        fatalError("applied transaction: \(error) for \(transaction)")
       }
       return true
     })
@@ -106,10 +106,10 @@ extension FuzzTarget {
     if case .transaction = result {
     } else {
       let changes = applied.flatMap(\.changes).filter { $0.index == LogIndex(3) }
-      precondition(changes.isEmpty, "\(transaction) returned \(result) and changed \(changes)")
+      require(changes.isEmpty, "\(transaction) returned \(result) and changed \(changes)")
     }
     let live = try machines.stateSnapshot(of: group)
     let stored = try machines.storedSnapshot(of: group)
-    precondition(live == stored, "the stored state differs after \(transaction)")
+    require(live == stored, "the stored state differs after \(transaction)")
   }
 }

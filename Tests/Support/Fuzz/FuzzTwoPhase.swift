@@ -48,10 +48,10 @@ extension FuzzTarget {
         let machines = try duringRun(applying: [body, body])
         let stored = try TwoPhaseTable(stateKey, in: machines.store.makeView())
         let live = machines.transactions(of: GroupID(1))
-        precondition(
+        require(
           live?.runs.count == stored.runs.count && live?.parts.count == stored.parts.count,
           "the stored transactions differ after \(body)")
-      } catch { preconditionFailure("applied two-phase step: \(error) for \(body)") }
+      } catch { fatalError("applied two-phase step: \(error) for \(body)") }
       return true
     })
 
@@ -67,7 +67,7 @@ extension FuzzTarget {
           rows.append(StateKey.userKey(in: $0).array + $1.array)
           return true
         }
-      } catch { preconditionFailure("two-phase row: \(error)") }
+      } catch { fatalError("two-phase row: \(error)") }
       return rows
     },
     run: { bytes in

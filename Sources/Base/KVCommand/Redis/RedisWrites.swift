@@ -103,6 +103,7 @@ package struct RedisWrites: Hashable, Sendable {
       let flags = Flags(rawValue: try reader.read())
       var write = Write(try reader.readKey(), isRow: flags.contains(.row), nil)
       guard let prior = Prior(rawValue: flags.rawValue >> 5),
+        flags.contains(.put) || flags.isDisjoint(with: [.collection, .lifetime]),
         !write.isRow || RedisRow.kind(of: write.name) == .page
           || RedisRow.kind(of: write.name) == .reply
       else { throw .invalid("write of a Redis command") }
@@ -113,6 +114,9 @@ package struct RedisWrites: Hashable, Sendable {
       if flags.contains(.lifetime) {
         record.deadline = try reader.readDeadline()
         record.lease = try reader.read()
+        guard (record.deadline == 0) != (record.lease == 0) else {
+          throw .invalid("lifetime of a Redis write")
+        }
       }
       record.value = try reader.readSized(limit: Limits.valueBytes, what: "value")
       record.isCollection = flags.contains(.collection)
