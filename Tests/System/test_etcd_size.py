@@ -62,7 +62,7 @@ def test_expiry_on_a_full_disk(programs, port, is_short):
 
 
 def test_deletes_that_exceed_the_free_space(programs, port):
-    """A delete is refused and a revocation is divided, so that the partition keeps serving."""
+    """A delete and a revocation are refused whole, so that the partition keeps serving."""
     keys, reserve, ballast = 46, 512, 32
     flags = ("--disk-reserve", f"{reserve}MiB")
     with Cluster(programs, port + 50, size=1, has_etcd=True, has_http=True, flags=flags) as cluster:
@@ -92,11 +92,13 @@ def test_deletes_that_exceed_the_free_space(programs, port):
         leave_free(reserve)
         with pytest.raises(EtcdError, match="database space exceeded"):
             client.call("DeleteRange", **prefix(b"data/"))
-        assert read() == (keys, leased)
         seconds_until(lambda: "refused a delete" in cluster.log_tail(), "the cause in the log")
-        client.call("LeaseRevoke", ID=1)
-        seconds_until(lambda: read() == (0, leased + 2), "the rest of the lease")
+        with pytest.raises(EtcdError, match="database space exceeded"):
+            client.call("LeaseRevoke", ID=1)
+        assert read() == (keys, leased)
         leave_free(2 * reserve)
+        client.call("LeaseRevoke", ID=1)
+        assert read() == (0, leased + 1)
         plain = fill(lease=0)
         assert client.call("DeleteRange", **prefix(b"data/")).deleted == keys
         assert read() == (0, plain + 1)

@@ -45,8 +45,9 @@ import Testing
       FaultPlanting.with(fault: HistoryStepFault.allowanceIgnored) {
         try tests.stepsOfExpiries(allowance: 0).count > 1
       },
+      FaultPlanting.with(fault: HistoryStepFault.revocationDivided, tests.revokesAllOrNothing),
     ]
-    #expect(outcomes == [false, false, false, false])
+    #expect(outcomes == [false, false, false, false, false])
   }
 
   @Test func anIgnoredFingerprintReturnsAnotherCommandsResult() throws {

@@ -22,5 +22,6 @@ package enum HistoryStepFault: String, PlantedFault {
   case laterWritesDropped = "a transaction omits the writes that follow a large delete"
   case laterPrefixesUnchecked = "a revocation checks the permission only for a lease's first key"
   case allowanceIgnored = "a large delete starts although the disk has no space for it"
+  case revocationDivided = "a revocation without disk space succeeds, and leaves some keys"
   case stepsAgeLeases = "leases expire while their renewals wait for a large delete"
 }

@@ -127,8 +127,8 @@ package enum HistoryRefusal: UInt8, Sendable, CaseIterable {
         + "again"
     case .cannotImport: "an import needs a keyspace that was never written: use a new keyspace"
     case .noSpace:
-      "not enough disk space to keep the deleted values in the history: use smaller ranges, and "
-        + "compact the history in between"
+      "not enough disk space to keep the deleted values in the history: delete the keys in "
+        + "smaller ranges, and compact the history in between"
     }
   }
 }

@@ -157,7 +157,8 @@ struct HistoryLeases<Store: StateStore> {
     _ = try end(position.lease, row, from: position.from, isExpiry: isExpiry)
   }
 
-  /// Without steps, a lease with too many keys becomes overdue, and the rest expire.
+  /// A lease that exceeds the entry's space is refused. Below cluster version 4, a lease with too
+  /// many keys becomes overdue, and the rest expire.
   func revoke(_ id: HistoryLeaseID, prefixes: [Bytes]) throws(Interruption) {
     let row = try require(id)
     if source.context.largeWrites != nil || source.context.lacksSpace {
@@ -167,6 +168,9 @@ struct HistoryLeases<Store: StateStore> {
       try scanKeys(of: id, within: prefixes) { _ in true }
     }
     guard try !end(id, row, isExpiry: false) else { return }
+    if source.context.lacksSpace, !HistoryStepFault.revocationDivided.isPlanted {
+      throw source.head.refusal(.noSpace)
+    }
     var overdue = row
     overdue.deadline = ExpiryDeadline(max(1, now))
     source.write(name(id), from: row, to: overdue)

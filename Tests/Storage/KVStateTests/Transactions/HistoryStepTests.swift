@@ -123,6 +123,25 @@ import Testing
     #expect(try stepsOfExpiries(allowance: 3 << 20) == [3, 1, 1, 1])
   }
 
+  /// Revokes a lease with 3 MiB more than one step can hold, first with too little space.
+  func revokesAllOrNothing() throws -> Bool {
+    let replica = try filled()
+    let value = Bytes([UInt8](repeating: 1, count: 1 << 20))
+    for number in 0..<35 {
+      _ = try replica.history(.operation(Self.put(Bytes("b/\(number)"), value, lease: 1)))
+    }
+    let noSpace = HistoryReply(.refused(.noSpace), keyspace: .default, revision: 52, floor: 0)
+    guard try replica.apply(Write.revocation.body, allowance: 34 << 20) == .history(noSpace),
+      try replica.get("a0") != nil
+    else { return false }
+    try replica.apply(Write.revocation.body, allowance: 36 << 20)
+    return try replica.get("b4") == nil && replica.history(.renew([])).revision == 53
+  }
+
+  @Test func aRevocationAboveTheAllowanceChangesNothing() throws {
+    #expect(try revokesAllOrNothing())
+  }
+
   @Test func aRetryWithAnotherAllowanceGetsTheFirstResult() throws {
     let replica = try filled(ReplicaLimits { $0.largeWrites.stepKeys = 2 })
     let client = ClientID(createdMilliseconds: 900, random: 1)
