@@ -231,7 +231,8 @@ def check_lua(root: Path) -> None:
         trap 'kill $!; wait' EXIT
         kvctl health --wait 60s >&2
         exec 3<>/dev/tcp/127.0.0.1/6379
-        echo 'EVAL "return cjson.decode(bit.bor(1, 2))" 0' >&3
+        number='struct.size([[b]]) * cjson.decode(bit.bor(1, 2))'
+        printf 'EVAL "return cmsgpack.unpack(cmsgpack.pack(%s))" 0\\n' "$number" >&3
         head -n 1 <&3
     """
     assert Container(root).run("bash", "-ec", script).strip() == ":3"
@@ -242,7 +243,7 @@ def check_harness(root: Path) -> None:
     user = Container(root, user="nobody:nogroup")
     output = user.run("mktemp", "-d").strip()
     user.run("jepsen-lite", "compare", "isolated-node", "--out", f"{output}/compare")
-    faults = ("--workload", "list", "--nemesis", "power-loss-one", "--seconds", 20)
+    faults = ("--workload", "list", "--nemesis", "power-loss-one", "--seconds", 45)
     load = ("--rate", 150, "--min-rate", 10, "--seed", 1)
     user.run("jepsen-lite", "run", *faults, *load, "--out", f"{output}/run")
 

@@ -54,6 +54,17 @@ import Testing
     #expect(calls == 5 && reason.contains("commands exceeded") && microseconds < 450_000)
   }
 
+  /// The node matches the channel's name against every subscribed pattern.
+  @Test func publishingCostsMoreForALongChannelThanForALongMessage() {
+    func work(publishing arguments: String) -> Int {
+      let database = ScriptedDatabase()
+      #expect(database.eval("return redis.call('publish', \(arguments))") == ":0")
+      return database.dataset.work
+    }
+    #expect(
+      work(publishing: "('c'):rep(1000), 'm'") > work(publishing: "'c', ('m'):rep(1000)") + 400_000)
+  }
+
   @Test func aScriptSeesOneTime() {
     #expect(database.eval("return redis.call('time')[2] - redis.call('time')[2]") == ":0")
   }
