@@ -36,8 +36,9 @@ struct SpaceAllowances: Sendable {
   ) {
     guard let bytes = granted.first(where: { $0.index == index })?.bytes else { return }
     let text =
-      "\(Refusals.name(of: group)) refused a delete that needs more than \(bytes >> 20) MiB, its "
-      + "share of the free space above the reserve: \(HistoryRefusal.noSpace.text)"
+      "\(Refusals.name(of: group)) refused a delete or revocation that needs more than "
+      + "\(bytes >> 20) MiB, its share of the free space above the reserve: "
+      + HistoryRefusal.noSpace.text
     outputs.events.append(.note(.warning, text))
   }
 

@@ -131,10 +131,10 @@ import Testing
       _ = try replica.history(.operation(Self.put(Bytes("b/\(number)"), value, lease: 1)))
     }
     let noSpace = HistoryReply(.refused(.noSpace), keyspace: .default, revision: 52, floor: 0)
-    guard try replica.apply(Write.revocation.body, allowance: 34 << 20) == .history(noSpace),
+    guard try apply(.revocation, to: replica, allowance: 34 << 20).result == .history(noSpace),
       try replica.get("a0") != nil
     else { return false }
-    try replica.apply(Write.revocation.body, allowance: 36 << 20)
+    _ = try apply(.revocation, to: replica, allowance: 36 << 20)
     return try replica.get("b4") == nil && replica.history(.renew([])).revision == 53
   }
 
