@@ -59,7 +59,8 @@ import Testing
     func work(publishing arguments: String) -> Int {
       let database = ScriptedDatabase()
       #expect(database.eval("return redis.call('publish', \(arguments))") == ":0")
-      return database.dataset.work
+      // The script's CPU time also counts as work, and differs from run to run.
+      return database.dataset.work - database.dataset.unitMicroseconds << 10
     }
     #expect(
       work(publishing: "('c'):rep(1000), 'm'") > work(publishing: "'c', ('m'):rep(1000)") + 400_000)

@@ -76,12 +76,29 @@ final class RocksFixture: StoreFixture {
       "rocksdb.num-running-flushes", "rocksdb.num-running-compactions",
       "rocksdb.mem-table-flush-pending", "rocksdb.compaction-pending",
     ]
-    while busy.contains(where: { store.property($0) > 0 }) { usleep(1_000) }
-    let copy = try TemporaryDirectory()
-    // `copyItem` creates the directory itself.
-    try FileManager.default.removeItem(atPath: copy.path)
-    try FileManager.default.copyItem(atPath: temporary.path, toPath: copy.path)
-    return try RocksFixture(copy)
+    // A compaction can start between two of these readings. RocksDB only appends to its files, so
+    // a copy is consistent if their names and sizes have not changed meanwhile.
+    while true {
+      while busy.contains(where: { store.property($0) > 0 }) { usleep(1_000) }
+      let before = try fileSizes()
+      let copy = try TemporaryDirectory()
+      // `copyItem` creates the directory itself.
+      try FileManager.default.removeItem(atPath: copy.path)
+      let copied = Result { try FileManager.default.copyItem(at: directory, to: copy.url) }
+      guard try fileSizes() == before else { continue }
+      try copied.get()
+      return try RocksFixture(copy)
+    }
+  }
+
+  /// A file that is deleted during the listing has the size -1.
+  private func fileSizes() throws -> [String: Int] {
+    var sizes: [String: Int] = [:]
+    for name in try FileManager.default.contentsOfDirectory(atPath: temporary.path) {
+      let values = try? directory.appending(path: name).resourceValues(forKeys: [.fileSizeKey])
+      sizes[name] = values?.fileSize ?? -1
+    }
+    return sizes
   }
 }
 
