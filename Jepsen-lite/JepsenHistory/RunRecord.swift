@@ -11,6 +11,8 @@ package struct RunRecord: Sendable {
   package var rate: Int
   package var clients: Int
   package var nodes: Int
+  /// The number of replicas of each key when the cluster started.
+  package var replication: Int
   /// The command line that repeats the run.
   package var command: String
   /// Additional settings to show in reports, such as `linearizable-reads: lease`.
@@ -49,6 +51,7 @@ package struct RunRecord: Sendable {
     self.rate = rate
     self.clients = clients
     self.nodes = nodes
+    replication = nodes
     self.command = command
     self.startedAt = startedAt
     settings = []

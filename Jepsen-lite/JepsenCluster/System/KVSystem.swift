@@ -34,6 +34,8 @@ package final class KVSystem: SystemUnderTest {
     package var frontEnd: KVFrontEndProtocol?
     /// Whether the Redis port returns the unconfirmed elements of blocking pops to their keys.
     package var redelivers = false
+    /// The replication factor with which the cluster starts. `nil` selects the harness's default.
+    package var replication: Int?
     /// The last replication factor that the run sets. If it sets any, the cluster starts with 1.
     package var finalReplication: Int?
 
@@ -100,8 +102,11 @@ package final class KVSystem: SystemUnderTest {
     return !words.contains("ddress already in use")
   }
 
-  /// The replication factor at the end of the run.
-  private var replicationFactor: Int { settings.finalReplication ?? min(nodes, hasHolders ? 3 : 7) }
+  /// The default grows with the cluster. Otherwise most faults would hit no replica of most keys.
+  package var replication: Int {
+    guard settings.finalReplication == nil else { return 1 }
+    return settings.replication ?? min(nodes, hasHolders ? 3 : 7)
+  }
 
   /// Whether a keyspace is sloppy. That matters only if some nodes lack a replica of a key.
   package var hasHolders: Bool { settings.keyspaces.contains(where: \.isSloppy) }
@@ -129,10 +134,7 @@ package final class KVSystem: SystemUnderTest {
     } else {
       let peers = (1...nodes).map { "\($0)=127.0.0.1:\(layout.peerPorts[$0 - 1])" }
       command += ["--peers", peers.joined(separator: ",")]
-      // Raise the replication factor with the cluster size. Otherwise most faults would hit no
-      // replica of most keys.
-      let factor = settings.finalReplication == nil ? replicationFactor : 1
-      if factor != min(nodes, 3) { command += ["--replication", "\(factor)"] }
+      if replication != min(nodes, 3) { command += ["--replication", "\(replication)"] }
     }
     if usesTLS { command += ["--certs-dir", layout.certificates, "--tls-mode", "require"] }
     command += frontEnds?.flags(of: node) ?? []
@@ -302,7 +304,7 @@ package final class KVSystem: SystemUnderTest {
     let deadline = ContinuousClock.now + HarnessLimits.convergence
     while true {
       let (reports, silent) = await reports()
-      let all = KVReports(reports, copies: replicationFactor)
+      let all = KVReports(reports, copies: settings.finalReplication ?? replication)
       let placed = all.placement(await replicaSets())
       let isLast = ContinuousClock.now >= deadline
       if silent.isEmpty, all.hasUnequalDigests || (all.hasConverged && placed.isPassed) || isLast {

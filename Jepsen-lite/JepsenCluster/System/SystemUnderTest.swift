@@ -10,6 +10,8 @@ package protocol SystemUnderTest: Sendable {
   var name: String { get }
   /// Number of nodes that bootstrap the cluster.
   var nodes: Int { get }
+  /// Number of replicas of each key when the cluster starts. The default is `nodes`.
+  var replication: Int { get }
 
   /// Whether different nodes can be given different addresses for the same peer. If so, each
   /// directed link gets its own proxy port, which identifies the sending node. Otherwise the
@@ -92,6 +94,7 @@ extension SystemUnderTest {
   package func isViolation(ending status: ExitStatus, saying words: String) -> Bool {
     status.isTrap
   }
+  package var replication: Int { nodes }
   package var loadsLibraries: Bool { true }
   package var hasLeaders: Bool { true }
   package var memberControl: (any MemberControl)? { nil }

@@ -32,6 +32,7 @@ enum MachineReport {
       {"system":\(quoted(run.system)),"workload":\(quoted(run.workload)),
       "nemeses":[\(run.nemeses.map(quoted).joined(separator: ","))],"seed":\(run.seed),
       "nodes":\(run.nodes),"clients":\(run.clients),"asked_rate":\(run.rate),
+      "replication":\(run.replication),
       "settings":{\(settings.joined(separator: ","))},"started_at":\(quoted(run.startedAt)),
       "status":\(quoted(run.status.rawValue)),"load_ns":\(run.loadEndNanoseconds),
       "ok":\(total.ok),"unknown":\(total.unknown),"refused":\(total.refused),

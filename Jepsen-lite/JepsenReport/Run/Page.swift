@@ -63,7 +63,8 @@ struct Page {
 
   private var subtitle: String {
     var text =
-      "\(run.system), \(run.nodes) nodes, \(run.clients) clients, seed \(run.seed), "
+      "\(run.system), \(run.nodes) nodes, replication factor \(run.replication), "
+      + "\(run.clients) clients, seed \(run.seed), "
       + "started \(run.startedAt)"
     for setting in run.settings { text += ", \(setting.name) \(setting.value)" }
     return text

@@ -24,7 +24,8 @@ struct TextReport {
     out += "\(run.workload) under \(run.nemeses.joined(separator: ", ")): ".escaped
     out += run.status.rawValue.uppercased() + "\n"
     out += Self.wrapped(
-      "\(run.system), \(run.nodes) nodes, \(run.clients) clients, seed \(run.seed)", by: 2)
+      "\(run.system), \(run.nodes) nodes, replication factor \(run.replication), "
+        + "\(run.clients) clients, seed \(run.seed)", by: 2)
     out += Self.wrapped(
       "\(Numbers.grouped(total.ok)) operations completed in "
         + "\(Numbers.decimal(analysis.seconds, 0)) s (\(Numbers.decimal(analysis.rate, 0))/s), "

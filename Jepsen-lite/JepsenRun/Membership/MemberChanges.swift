@@ -39,10 +39,12 @@ struct MemberChanges: Hashable, Sendable {
 
   /// Number of nodes that bootstrap the cluster.
   let initialNodes: Int
+  private let givenFactor: Int?
   private(set) var all: [MemberChange]
 
   init(_ arguments: RunArguments) {
     initialNodes = arguments.nodes
+    givenFactor = arguments.replication
     all = arguments.faults.compactMap(\.action.change)
     var random = SeededRandom(seed: arguments.seed)
     var members = Array(1...initialNodes)
@@ -79,9 +81,12 @@ struct MemberChanges: Hashable, Sendable {
     guard nodes <= Self.maximumNodes else {
       return "a run supports at most \(Self.maximumNodes) nodes, including those that join"
     }
+    guard factors.isEmpty || givenFactor == nil || givenFactor == 1 else {
+      return "a run that changes the replication factor starts with 1: omit --replication"
+    }
     var members = Array(1...initialNodes)
     var next = initialNodes + 1
-    var factor = factors.isEmpty ? 3 : 1
+    var factor = factors.isEmpty ? givenFactor ?? 3 : 1
     for change in all {
       if change.kind == .replicate {
         guard change.factor != factor else { return "can't \(change): that is already the factor" }

@@ -24,6 +24,7 @@ struct RunArguments: Hashable, Sendable {
   let rate: Int
   var clients: Int
   let nodes: Int
+  var replication: Int?
   let seed: UInt64
   var out: String
   let system: System
@@ -73,6 +74,7 @@ struct RunArguments: Hashable, Sendable {
     rate = try settings.number("rate", 0...1_000_000)
     clients = try settings.number("clients", 1...256)
     nodes = try settings.number("nodes", 1...9)
+    replication = try RunCommand.replication(in: settings, nodes: nodes)
     seed = try settings.number("seed", 0...UInt64(Int.max))
     out = settings.text("out") ?? ""
     system = try settings.choice("system") ?? .kvnode
@@ -188,7 +190,7 @@ struct RunArguments: Hashable, Sendable {
   }
 
   private static let kvnodeFlags = [
-    "reads", "log-keep", "workers", "plant", "mode", "level", "conflict", "tls",
+    "reads", "log-keep", "workers", "plant", "mode", "level", "conflict", "tls", "replication",
   ]
 
   /// Checks the combination of settings. `given` lists the flags on the command line.
@@ -323,6 +325,7 @@ struct RunArguments: Hashable, Sendable {
       "--seconds \(Self.short(seconds))", "--rate \(rate)", "--clients \(clients)",
       "--nodes \(nodes)", "--seed \(seed)",
     ]
+    if let replication, system == .kvnode { words.append("--replication \(replication)") }
     if system != .kvnode { words.append("--system \(system.rawValue)") }
     if let bin { words.append("--bin \(Settings.quoted(bin))") }
     if let groups { words.append("--groups \(NetworkPartition.groups(groups).scheduleText)") }

@@ -2,6 +2,7 @@ internal import JepsenCluster
 internal import JepsenHistory
 internal import JepsenReport
 package import JepsenSupport
+internal import KVCommand
 package import KVCommandLine
 
 /// `jepsen-lite run`: runs a workload against real node processes under faults and prints the
@@ -9,6 +10,19 @@ package import KVCommandLine
 package enum RunCommand: HarnessCommand {
   static let tlsFlag = Flag(
     "tls", "make the nodes require TLS and authentication, with temporary certificates")
+  static let replicationFlag = Flag(
+    "replication", value: "R",
+    "replicas of each key; kvnode itself defaults to 3 (default: one per node, up to 7, or up to 3 "
+      + "with a sloppy keyspace)")
+
+  /// Returns the value of `replicationFlag`.
+  static func replication(in settings: Settings, nodes: Int) throws(UsageError) -> Int? {
+    let factor = try settings.integer("replication", in: MapLimits.replicationFactors)
+    if let factor, factor > nodes {
+      throw UsageError("--replication \(factor) needs \(factor) nodes: add --nodes \(factor)")
+    }
+    return factor
+  }
 
   package static let spec = CommandSpec(
     "jepsen-lite run",
@@ -48,6 +62,7 @@ package enum RunCommand: HarnessCommand {
         "operations per second across all clients; 0 means no limit"),
       Flag("clients", value: "N", default: "10", "number of clients"),
       Flag("nodes", value: "N", default: "3", "number of nodes"),
+      replicationFlag,
       Flag("seed", value: "N", default: "1", "random seed for the load and the faults"),
       Flag("keys", value: "N", "number of keys in use; the default depends on the workload"),
       Flag(
@@ -65,9 +80,7 @@ package enum RunCommand: HarnessCommand {
       Flag("mode", value: "M", default: "cp", "mode of the keyspace under test: cp or ap"),
       Flag("level", value: "L", default: "quorum", "consistency level for ap: one, quorum or all"),
       Flag("conflict", value: "C", default: "lww", "conflict resolution for ap: lww or siblings"),
-      Flag(
-        "sloppy",
-        "with --level one, let any node accept writes; each key then has three replicas"),
+      Flag("sloppy", "with --level one, let any node accept writes"),
       Flag(
         "via", value: "P",
         "send the workload through a front end of kvnode instead of the client library: http, "
@@ -163,6 +176,7 @@ package enum RunCommand: HarnessCommand {
       settings.redelivers = arguments.redelivers
       settings.plant = arguments.plant
       settings.keyspaces = [arguments.keyspace]
+      settings.replication = arguments.replication
       settings.finalReplication = MemberChanges(arguments).factors.last
       // If membership changes are the only faults, let the client library choose the coordinators.
       // The harness then does not retry a refused call on another node, so the cost of replica

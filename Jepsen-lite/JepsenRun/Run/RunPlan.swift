@@ -79,7 +79,7 @@ struct RunPlan {
   }
 
   private func execute(on cluster: LocalCluster) async throws -> RunRecord {
-    log("starting \(arguments.nodes) nodes")
+    log("starting \(arguments.nodes) nodes with replication factor \(system.replication)")
     try await cluster.start(system)
     try await system.prepare()
     var connections: [any SystemClient] = []
@@ -92,6 +92,7 @@ struct RunPlan {
       command: arguments.shortCommand ?? arguments.command,
       startedAt: Console.time("%Y-%m-%d %H:%M:%S UTC"))
     record.settings = settings
+    record.replication = system.replication
     let clock = RunClock()
     let recorder = try Recorder(clock: clock, file: folder.file("history.jsonl"))
     let caller = load.caller(own, arguments.clients, recorder)

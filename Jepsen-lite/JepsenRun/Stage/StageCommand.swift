@@ -10,6 +10,7 @@ package enum StageCommand: HarnessCommand {
     examples: [("jepsen-lite stage --nodes 5", "start five nodes in ./stage")],
     flags: [
       Flag("nodes", value: "N", default: "3", "number of nodes"),
+      RunCommand.replicationFlag,
       Flag(
         "out", value: "DIR", default: "stage",
         "directory for data and logs; files from an earlier run of this command are overwritten"),
@@ -33,7 +34,9 @@ package enum StageCommand: HarnessCommand {
     var settings = KVSystem.Settings()
     settings.bin = flags.text("bin")
     settings.usesTLS = flags.isOn("tls")
-    let system = try KVSystem(nodes: try flags.number("nodes", 1...9), settings: settings)
+    let nodes: Int = try flags.number("nodes", 1...9)
+    settings.replication = try RunCommand.replication(in: flags, nodes: nodes)
+    let system = try KVSystem(nodes: nodes, settings: settings)
     guard !CommandReader.hasReader(pipe: "\(out)/orders") else {
       throw UsageError(
         "jepsen-lite stage is already running in \(out): stop it first"
@@ -63,7 +66,7 @@ package enum StageCommand: HarnessCommand {
     Interrupt.install()
     var code = HarnessExit.passed
     do {
-      Terminal.show("starting \(system.nodes) nodes")
+      Terminal.show("starting \(system.nodes) nodes with replication factor \(system.replication)")
       try await cluster.start(system)
       var console = ClusterConsole(cluster: cluster, system: system)
       try console.writeClientScripts(in: folder, bin: bin)
