@@ -209,8 +209,9 @@ package final class KVSystem: SystemUnderTest {
       }
       return KVSystemClient(library)
     }
-    if hasHolders, let localNode {
-      // The client routes its calls as the node's HTTP port does.
+    if hasHolders || replication < nodes, let localNode {
+      // The client routes its calls as the node's HTTP port does. Without a local replica, the
+      // rotation would keep timing out on replicas that are cut off.
       let client = try Client(ports: ports, preferring: NodeID(UInt32(localNode)), clientSecurity)
       return KVAPClient([client], keyspace) { _ in nil }
     }
