@@ -141,15 +141,19 @@ extension Guarantees {
   }
 
   /// Measures how stale each read of a set was, by counting the elements that the read missed. An
-  /// element counts if it was acknowledged before the read started and is in the final set. The
-  /// final reads, which start at or after `finalFrom`, are not measured.
-  package func setStaleness(finalFrom: UInt64) -> Staleness {
+  /// element counts if it was acknowledged before the read started. The final reads, which start at
+  /// or after `finalFrom`, are not measured.
+  ///
+  /// - Parameter survivorsOnly: Counts only the elements of the final set. A keyspace then looks
+  ///   fresher the more updates it loses.
+  package func setStaleness(finalFrom: UInt64, survivorsOnly: Bool = false) -> Staleness {
     var result = Staleness(versions: [], times: [], unwritten: 0)
     for key in keys where key.isSet(history) {
-      guard let (elements, _) = lastElements(of: key, finalFrom) else { continue }
       let added = key.additions.map { history[$0] }
-      let kept = key.additions.map { history[$0] }.filter {
-        $0.outcome == .ok && ($0.value.map(elements.contains) ?? false)
+      var expected = added
+      if survivorsOnly {
+        guard let (elements, _) = lastElements(of: key, finalFrom) else { continue }
+        expected = added.filter { $0.value.map(elements.contains) ?? false }
       }
       for read in key.reads where history[read].startNanoseconds < finalFrom {
         let start = history[read].startNanoseconds
@@ -157,7 +161,7 @@ extension Guarantees {
         let end = history[read].endNanoseconds ?? .max
         let started = Set(added.lazy.filter { $0.startNanoseconds <= end }.compactMap(\.value))
         if !shown.isSubset(of: started) { result.unwritten += 1 }
-        let missing = kept.filter { addition in
+        let missing = expected.filter { addition in
           addition.isAcknowledged(before: start) && !(addition.value.map(shown.contains) ?? true)
         }
         result.versions.append(missing.count)

@@ -12,6 +12,9 @@ extension Guarantees {
     /// Number of reads that returned a value before any write of that value had started.
     package var unwritten: Int
 
+    /// The number of reads that missed a write.
+    package var staleReads: Int { versions.count { $0 > 0 } }
+
     package init(versions: [Int], times: [UInt64], unwritten: Int) {
       self.versions = versions
       self.times = times
@@ -50,7 +53,7 @@ extension Guarantees {
     stalenessVerdict("k-staleness") { age in
       age.versions > bound
     } text: { staleness in
-      let stale = staleness.versions.count { $0 > 0 }
+      let stale = staleness.staleReads
       return "\(stale) of \(staleness.versions.count) reads were stale; versions behind: "
         + "p50 \(staleness.versions.quantile(0.5) ?? 0), "
         + "p99 \(staleness.versions.quantile(0.99) ?? 0), "

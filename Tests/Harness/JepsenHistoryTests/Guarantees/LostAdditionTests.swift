@@ -98,11 +98,14 @@ import Testing
   }
 
   @Test func aReadIsAsStaleAsTheFirstElementThatItLacks() {
-    let found = Guarantees([
+    let sets = Guarantees([
       add("a", 0, 10), add("b", 20, 30), add("lost", 20, 30), read(["a"], 50),
       read(["a", "b"], 60),
       read(["a", "b"], 100),
-    ]).setStaleness(finalFrom: 100)
-    #expect(found.versions == [0, 1] && found.times == [0, 20])
+    ])
+    let found = sets.setStaleness(finalFrom: 100)
+    #expect(found.versions == [1, 2] && found.times == [20, 30])
+    let survivors = sets.setStaleness(finalFrom: 100, survivorsOnly: true)
+    #expect(survivors.versions == [0, 1] && survivors.times == [0, 20])
   }
 }
