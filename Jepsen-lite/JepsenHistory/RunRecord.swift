@@ -32,6 +32,8 @@ package struct RunRecord: Sendable {
   /// Verdicts that required the live cluster, and so cannot be recomputed from the history. They
   /// are also in `verdicts`.
   package var liveVerdicts: [Verdict] = []
+  /// The nodes that replicate each key at the end of the run, in ascending order, if known.
+  package var replicaSets: [String: [Int]] = [:]
   /// The hint totals over time. Empty unless the run tested an ap keyspace.
   package var hints: [HintTotals] = []
   /// The totals of held writes over time. Empty unless the run tested a sloppy keyspace.

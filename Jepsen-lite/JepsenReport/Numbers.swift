@@ -35,6 +35,8 @@ enum Numbers {
     return share >= 0.9995 && share < 1 ? "99.9 %" : decimal(share * 100, 1) + " %"
   }
 
+  static func json(share: Double?) -> String { share.map { decimal($0, 4) } ?? "null" }
+
   static func seconds(_ nanoseconds: UInt64, _ digits: Int = 1) -> String {
     decimal(Double(nanoseconds) / 1e9, digits) + " s"
   }

@@ -1,4 +1,7 @@
-"""The figures in the reports of `jepsen-lite` agree with those computed here from its histories."""
+"""The figures of `jepsen-lite compare` equal those recomputed from its histories.
+
+The hint totals of `run` fit its history.
+"""
 
 import json
 import math
@@ -39,7 +42,7 @@ class Column:
         self.load_end = summary["load_ns"]
         opening, table = (folder / "report.txt").read_text().split("\n\n")[:2]
         self.opening = " ".join(opening.split())
-        rows = [re.split(r"  +", line) for line in table.splitlines()[1:]]
+        rows = [re.split(r"  +", line.strip()) for line in table.splitlines()[1:]]
         self.cells = {row[0]: row[1 + position] for row in rows}
         lines = (folder / self.figures["name"] / "history.jsonl").read_text().splitlines()
         self.calls, self.reads, self.final, following = [], [], {}, {}
@@ -47,7 +50,8 @@ class Column:
             client = call["client"] = call["process"] % (summary["clients"] + 1)
             call["node"] = client % summary["nodes"] + 1
             call["done"] = call["ok"] != "unknown" and "error" not in call
-            call["end"] = call.get("end_ns") or following.get(client, self.load_end)
+            call["next"] = following.get(client, self.load_end)
+            call["end"] = call.get("end_ns") or call["next"]
             call["latency"] = call["end"] - call["start_ns"]
             following[client] = call["start_ns"]
             if call["op"] == "read" and call["done"]:
@@ -76,6 +80,36 @@ class Column:
             for second in range(first // SECOND, last // SECOND + 1):
                 seconds[call["client"], second].append(call["done"])
         return statistics.fmean(map(statistics.fmean, seconds.values()))
+
+    def served_time(self, nodes):
+        """The outcome of a call counts until its client's next call."""
+        served, measured = defaultdict(int), defaultdict(int)
+        for call in self.during("during", nodes):
+            time = min(call["next"], self.fault.stop) - max(call["start_ns"], self.fault.start)
+            if call["end"] in self.fault:
+                counts = call["start_ns"] in self.fault or call["latency"] > TENTH
+            else:
+                counts = time >= SECOND
+            if counts or not call["done"]:
+                measured[call["client"]] += time
+                served[call["client"]] += time * (call["done"] and call["end"] in self.fault)
+        return statistics.fmean(served[client] / time for client, time in measured.items())
+
+    def ages(self, additions):
+        """For each read of a set, the age of the oldest of these additions that it missed."""
+        sets = {call["key"] for call in self.calls if call["op"] == "add" and "error" not in call}
+        return [
+            max(
+                [0]
+                + [
+                    read["start_ns"] - call["end"]
+                    for call in additions
+                    if call["key"] == read["key"] and call["value"] not in read["value"]
+                ]
+            )
+            for read in self.calls
+            if read["op"] == "read" and read["done"] and read["key"] in sets
+        ]
 
     def end_of(self, addition):
         """An addition with an unknown outcome ends with the first read that returns it."""
@@ -138,16 +172,17 @@ def test_service(column):
             "availability": pytest.approx(share, abs=1e-4),
         }
         if cell["phase"] == "during":
+            share = column.served_time(cell["nodes"])
+            for field in ("node_availability", "client_availability"):
+                assert column.figures[field][3 in cell["nodes"]] == pytest.approx(share, abs=1e-4)
             side = ", ".join(f"n{node}" for node in cell["nodes"])
             assert column.shows(f"availability at {side}", share, share < 0.5)
-            if not column.is_named(rf"at {side} were [^.]*kept waiting in ([^.]*)"):
-                served = rf"at {side} were served in (.*?)(, and |\.)"
-                assert column.is_named(served) == (share >= 0.95)
+            served = rf"at {side} were served in (.*?)(, and |\.)"
+            assert column.is_named(served) == (share >= 0.95)
             unserved = rf"at {side} were [^.]*not served in (.*?)(, and |\.)"
             assert column.is_named(unserved) == (share < 0.05)
     calls = column.during("during")
     assert column.figures["during_p99_ns"] == quantile(latencies(calls), 0.99)
-    assert column.cells["failed calls"] == f"{len(calls) - len(latencies(calls)):,}"
     slow = sum(latency > TENTH for latency in latencies(calls))
     assert column.cells["slow calls (> 100 ms)"] == f"{slow:,}"
 
@@ -222,18 +257,7 @@ def test_sets(column):
         )
         for call in lost
     )
-    ages = [
-        max(
-            [0]
-            + [
-                read["start_ns"] - call["end"]
-                for call in kept
-                if call["key"] == read["key"] and call["value"] not in read["value"]
-            ]
-        )
-        for read in column.calls
-        if read["op"] == "read" and read["done"] and read["key"].startswith("set-")
-    ]
+    ages = column.ages(kept)
     stale = sum(age > 0 for age in ages)
     expected = {
         "additions": len(acknowledged),
@@ -259,4 +283,30 @@ def test_sets(column):
     assert ("to_fault" in causes) == (column.figures["name"] == "one")
     if column.figures["name"] == "quorum":
         assert set(causes) <= {"in_races"}
-    assert column.shows("stale reads", stale / len(ages), stale >= 0.02 * len(ages))
+    ages = column.ages(acknowledged)
+    missed = sum(age > 0 for age in ages)
+    expected = {"reads": len(ages), "stale_reads": missed, "oldest_ns": max(ages)}
+    assert column.figures["staleness"] == expected
+    marked = stale if set(causes) <= {"in_races"} else missed
+    assert column.shows("stale reads", missed / len(ages), marked >= 0.02 * len(ages))
+    answer = "no" if lost or missed else "yes"
+    assert next(iter(column.cells)) == "linearizable"
+    assert column.figures["linearizable"] == column.cells["linearizable"].lstrip("✗ ") == answer
+
+
+def test_paused_nodes_with_fewer_replicas_than_nodes(programs):
+    with tempfile.TemporaryDirectory(None, "paused-", CACHE) as folder:
+        schedule, out = Path(folder) / "faults.txt", Path(folder) / "out"
+        schedule.write_text("at 2 s: pause n4,n5 for 15 s")
+        flags = ("--schedule", schedule, "--nodes", 5, "--replication", 3, "--levels", "one")
+        flags += ("--rate", 40, "--out", out)
+        run(programs / "jepsen-lite", "compare", *flags, seconds=BUILD_SECONDS)
+        summary = json.loads((out / "summary.json").read_text())
+        # A client that is restricted to one node at a time would report the others as closed.
+        assert "connection refused" not in (out / "one/history.jsonl").read_text()
+    cp, one = summary["keyspaces"]
+    assert summary["replication"] == 3
+    # Some partitions have lost their majority, but each still has a replica.
+    assert 0 < cp["client_availability"][0] < 0.95
+    assert one["node_availability"][1] < 0.1 < one["client_availability"][1]
+    assert cp["convergence_ns"] and one["convergence_ns"]

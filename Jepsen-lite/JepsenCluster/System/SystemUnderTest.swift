@@ -90,6 +90,11 @@ package enum FatalFault: Hashable, Sendable, CaseIterable {
 }
 
 extension SystemUnderTest {
+  /// Returns the nodes that replicate each key, in ascending order, if the system reports them.
+  package func replicaSets(of keys: [String]) -> [String: [Int]] {
+    Set(keys).reduce(into: [:]) { $0[$1] = memberControl?.holders(of: $1)?.sorted() }
+  }
+
   package func expectedExits(under fault: FatalFault) -> [ExpectedExit] { [] }
   package func isViolation(ending status: ExitStatus, saying words: String) -> Bool {
     status.isTrap

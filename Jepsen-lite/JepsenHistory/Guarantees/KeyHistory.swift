@@ -141,7 +141,7 @@ struct AcknowledgedBefore {
 extension Array {
   /// Returns the number of leading elements that satisfy `holds`, by binary search. All such
   /// elements must precede all others.
-  func countSorted(_ holds: (Element) -> Bool) -> Int {
+  package func countSorted(_ holds: (Element) -> Bool) -> Int {
     var low = 0
     var high = count
     while low < high {

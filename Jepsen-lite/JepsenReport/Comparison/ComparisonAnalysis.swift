@@ -22,22 +22,26 @@ package struct ComparisonAnalysis: Sendable {
     func has(_ time: UInt64) -> Bool { intervals.contains { $0.contains(time) } }
   }
 
-  /// Availability, weighted by time. A blocked client attempts few operations, so counting
-  /// operations would hide an outage. Instead, every second of every client has equal weight and
-  /// contributes the fraction of its operations that completed.
-  package struct Availability: Hashable, Sendable {
+  /// The shares of the time under faults in which one side was served. `nil` if it made no calls.
+  struct Availability {
+    /// Counts the service by any node.
+    var clients: Double?
+    /// Counts a client as unserved while its own node is down.
+    var nodes: Double?
+  }
+
+  package struct CallCounts: Hashable, Sendable {
     package fileprivate(set) var tried = 0
     package fileprivate(set) var answered = 0
     /// The number of answered calls that were slow.
     package fileprivate(set) var slow = 0
-    /// Whether the clients spent most of the faults in slow calls that `fraction` leaves out.
-    fileprivate(set) var isBlocked = false
     private var seconds = 0
     private var sum = 0.0
 
     var failed: Int { tried - answered }
 
-    /// The availability from 0 to 1, or `nil` if every call was borderline or there was none.
+    /// The share of completed calls, with equal weight for each second of each client. `nil` if
+    /// every call was borderline. It depends on how fast calls fail, so only the JSON reports it.
     package var fraction: Double? { seconds == 0 ? nil : sum / Double(seconds) }
 
     fileprivate mutating func add(secondWith answered: Int, of all: Int) {
@@ -54,10 +58,10 @@ package struct ComparisonAnalysis: Sendable {
   }
 
   package struct Cell: Hashable, Sendable {
-    package var reads = Availability()
-    package var writes = Availability()
+    package var reads = CallCounts()
+    package var writes = CallCounts()
     /// Reads and writes together.
-    package var calls = Availability()
+    package var calls = CallCounts()
     package var median: UInt64 = 0
     package var p99: UInt64 = 0
     fileprivate var latencies: [UInt64] = []
@@ -76,6 +80,11 @@ package struct ComparisonAnalysis: Sendable {
   /// lasts from the end of the last fault until throughput reaches 75 % of its normal level. `nil`
   /// if no recovery was observed, and 0 if the run had no faults.
   package let recoveries: [[UInt64?]]
+  /// Indexed by keyspace and then by entry of `sides`.
+  let timelines: [[ServiceTimeline]]
+  /// Indexed like `timelines`.
+  let availability: [[Availability]]
+  let downtime: Downtime
 
   package init(_ record: ComparisonRecord) {
     let run = record.run
@@ -87,13 +96,25 @@ package struct ComparisonAnalysis: Sendable {
     let during = phases.count / 2
     self.during = during
     duringP99 = cells.map { $0[during].flatMap(\.latencies).sorted().quantile(0.99) }
-    recoveries = record.keyspaces.map { keyspace in
-      sides.map { side in
+    let calls = record.keyspaces.map { keyspace in sides.map { record.calls(in: keyspace, at: $0) }
+    }
+    let downtime = Downtime(run)
+    self.downtime = downtime
+    let periods = phases[during].intervals.map { $0.clamped(to: 0..<run.loadEndNanoseconds) }
+    timelines = calls.map { $0.map { ServiceTimeline($0, run) } }
+    availability = timelines.map { sides in
+      sides.map {
+        Availability(
+          clients: $0.availability(during: periods),
+          nodes: $0.availability(during: periods, downtime: downtime))
+      }
+    }
+    recoveries = calls.map { sides in
+      sides.map { own in
         guard let last = run.faults.max(by: { $0.endNanoseconds < $1.endNanoseconds }) else {
           return 0
         }
-        let own = keyspace.history.filter { side.nodes.contains(record.localNode(of: $0)) }
-        let service = ThroughputTimeline(run.withEnds(own), until: run.loadEndNanoseconds)
+        let service = ThroughputTimeline(own, until: run.loadEndNanoseconds)
         return service.effect(of: last, among: run.faults).recoveryNanoseconds
       }
     }
@@ -135,10 +156,8 @@ package struct ComparisonAnalysis: Sendable {
     _ history: [HistoryOperation], _ record: ComparisonRecord, _ phases: [Phase], _ sides: [Side]
   ) -> [[Cell]] {
     var cells = phases.map { _ in sides.map { _ in Cell() } }
-    var seconds: [Second: (reads: Availability, writes: Availability)] = [:]
+    var seconds: [Second: (reads: CallCounts, writes: CallCounts)] = [:]
     let periods = FaultPeriods(record.run.faults)
-    // By side and client: the time under faults that was spent in slow borderline calls.
-    var waits = sides.map { _ in [Int: Int]() }
     for operation in record.run.withEnds(history) {
       let call = periods.call(operation)
       let place = record.localNode(of: operation)
@@ -149,17 +168,12 @@ package struct ComparisonAnalysis: Sendable {
       if call.isCompleted { cells[phase][side].latencies.append(call.latency) }
       cells[phase][side].calls.add(call)
       if isRead { cells[phase][side].reads.add(call) } else { cells[phase][side].writes.add(call) }
-      if let period = call.period {
-        let wait =
-          call.isBorderline && call.isSlow ? (call.time..<call.end).clamped(to: period) : 0..<0
-        waits[side][record.run.client(of: operation), default: 0] += wait.count
-      }
       guard !call.isBorderline else { continue }
       let last = min(call.end, (call.period?.upperBound ?? .max) - 1)
       for number in call.time / 1_000_000_000...last / 1_000_000_000 {
         let second = Second(
           client: record.run.client(of: operation), number: number, phase: phase, side: side)
-        var counts = seconds[second] ?? (Availability(), Availability())
+        var counts = seconds[second] ?? (CallCounts(), CallCounts())
         if isRead { counts.reads.add(call) } else { counts.writes.add(call) }
         seconds[second] = counts
       }
@@ -171,11 +185,6 @@ package struct ComparisonAnalysis: Sendable {
       cells[phase][side].writes.add(secondWith: writes.answered, of: writes.tried)
       cells[phase][side].calls.add(
         secondWith: reads.answered + writes.answered, of: reads.tried + writes.tried)
-    }
-    let length = periods.intervals.map(\.count).reduce(0, +)
-    for (side, clients) in waits.enumerated() {
-      let waited = clients.values.reduce(0, +)
-      cells[phases.count / 2][side].calls.isBlocked = 2 * waited > length * clients.count
     }
     for phase in cells.indices {
       for side in cells[phase].indices { cells[phase][side].summarize() }

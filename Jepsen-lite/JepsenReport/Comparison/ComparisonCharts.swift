@@ -21,19 +21,6 @@ struct ComparisonCharts {
     var values: [Double]
   }
 
-  /// The measurements of one side in one time interval.
-  private struct Slot {
-    var completed = 0
-    /// The numbers of failed, slow and quick calls that were in flight, by client.
-    var clients: [Int: [Int]] = [:]
-
-    /// Every client has equal weight, as in `ComparisonAnalysis.Availability`.
-    func percent(_ outcome: Int) -> Double {
-      let shares = clients.values.map { Double($0[outcome]) / Double($0.reduce(0, +)) }.sorted()
-      return shares.reduce(0, +) * 100 / Double(max(1, shares.count))
-    }
-  }
-
   /// The set additions that were acknowledged in one time interval.
   private struct Additions {
     var acknowledged = 0
@@ -48,8 +35,9 @@ struct ComparisonCharts {
   private let cuts: [NodeCut]
   private let time: TimeAxis
   private let slotNanoseconds: UInt64
+  private let analysis: ComparisonAnalysis
   /// Indexed by keyspace, then by entry of `ComparisonAnalysis.sides`, then by time interval.
-  private var calls: [[[Slot]]] = []
+  private var completed: [[[Int]]] = []
   /// The set additions, indexed by keyspace and then by time interval.
   private var additions: [[Additions]] = []
 
@@ -57,6 +45,7 @@ struct ComparisonCharts {
     let run = record.run
     faults = run.faults
     cuts = record.cuts
+    self.analysis = analysis
     let end = max(1, run.loadEndNanoseconds)
     let second: UInt64 = 1_000_000_000
     let length = (end / second / Self.maximumSlots + 1) * second
@@ -66,40 +55,43 @@ struct ComparisonCharts {
     func slot(_ time: UInt64) -> Int { min(count - 1, Int(time / length)) }
     let periods = FaultPeriods(faults)
     for keyspace in record.keyspaces {
-      var sides = analysis.sides.map { _ in [Slot](repeating: Slot(), count: count) }
+      var sides = analysis.sides.map { _ in [Int](repeating: 0, count: count) }
       var added = [Additions](repeating: Additions(), count: count)
       for operation in run.withEnds(keyspace.history) {
         let node = record.localNode(of: operation)
         let side = analysis.sides.firstIndex { $0.nodes.contains(node) } ?? 0
         let call = periods.call(operation)
-        if operation.isCompleted { sides[side][slot(call.end)].completed += 1 }
+        if operation.isCompleted { sides[side][slot(call.end)] += 1 }
         if operation.kind == .add, operation.outcome == .ok {
           added[slot(call.end)].acknowledged += 1
-        }
-        guard !call.isBorderline || call.isSlow else { continue }
-        let client = run.client(of: operation)
-        let outcome = !call.isCompleted ? 0 : call.isSlow ? 1 : 2
-        for at in slot(call.time)...slot(call.end) {
-          sides[side][at].clients[client, default: [0, 0, 0]][outcome] += 1
         }
       }
       for lost in keyspace.additions.lost {
         added[slot(lost.write.endNanoseconds ?? lost.write.startNanoseconds)].lost
           .append(lost.cause(among: faults))
       }
-      calls.append(sides)
+      completed.append(sides)
       additions.append(added)
     }
   }
 
-  /// Draws failed, slow and quick calls as shares. Counts would hide an outage, because a blocked
-  /// client makes few calls.
+  /// Draws failed, slow and quick calls as shares of time. Counts would hide an outage, because a
+  /// blocked client makes few calls.
   func availability(_ keyspace: Int, side: Int) -> String {
-    let layers = [("refused", "failed"), ("slow", "slow"), ("good", "quick")].enumerated().map {
-      at, layer in
-      Layer(kind: layer.0, name: layer.1, values: calls[keyspace][side].map { $0.percent(at) })
+    func layer(_ kind: String, _ name: String, has: (FaultPeriods.Call) -> Bool) -> Layer {
+      let shares = completed[keyspace][side].indices.map { at in
+        let start = UInt64(at) * slotNanoseconds
+        return analysis.timelines[keyspace][side].share(of: start..<start + slotNanoseconds) {
+          has($0.call) ? $0.time.count : 0
+        }
+      }
+      return Layer(kind: kind, name: name, values: shares.map { ($0 ?? 0) * 100 })
     }
-    return chart(layers, upTo: 100, label: "Outcomes of calls over time", unit: "% of calls")
+    let layers = [
+      layer("refused", "failed") { !$0.isCompleted }, layer("slow", "slow", has: \.isSlow),
+      layer("good", "quick") { $0.isCompleted && !$0.isSlow },
+    ]
+    return chart(layers, upTo: 100, label: "Outcomes of calls over time", unit: "% of time")
   }
 
   /// Draws kept and lost updates as shares, because keyspaces differ in their number of updates.
@@ -116,8 +108,8 @@ struct ComparisonCharts {
   }
 
   func throughput(_ keyspace: Int, side: Int) -> String {
-    let high = calls.joined().joined().map(\.completed).max() ?? 0
-    let rates = calls[keyspace][side].map { rate($0.completed) }
+    let high = completed.joined().joined().max() ?? 0
+    let rates = completed[keyspace][side].map(rate)
     return chart(
       [Layer(kind: "good", name: "completed", values: rates)], upTo: rate(high),
       label: "Completed calls over time", unit: "calls/s")
@@ -165,12 +157,17 @@ struct ComparisonCharts {
     for period in FaultPeriods(faults).intervals {
       let from = time.x(period.lowerBound)
       let to = time.x(period.upperBound)
-      // Name only the nodes that were isolated for most of the period.
+      // Name only the nodes that were down or isolated for most of the period.
+      let minimum = period.count / 10 * 9
+      let downtime = analysis.downtime
+      let down = downtime.nodes.filter { downtime.nanoseconds(of: $0, in: period) > minimum }
       let isolated = cuts.filter {
-        $0.extent == .isolated && $0.nanoseconds.clamped(to: period).count > period.count / 10 * 9
+        $0.extent == .isolated && $0.nanoseconds.clamped(to: period).count > minimum
       }
-      let names = ComparisonAnalysis.Side(nodes: Set(isolated.map(\.node)).sorted()).name
-      let labels = (isolated.isEmpty ? [] : ["\(names) isolated", names]) + ["fault"]
+      let nodes = down.isEmpty ? Set(isolated.map(\.node)).sorted() : down
+      let names = ComparisonAnalysis.Side(nodes: nodes).name
+      let state = down.isEmpty ? "isolated" : "down"
+      let labels = (nodes.isEmpty ? [] : ["\(names) \(state)", names]) + ["fault"]
       guard let label = labels.first(where: { Double($0.count) * 6 < to - from }) else { continue }
       drawing.text(label, (from + to) / 2, 10.5, anchor: "middle")
     }

@@ -2,7 +2,7 @@ internal import JepsenHistory
 
 /// The table that opens a comparison, with one row per metric and one column per keyspace.
 ///
-/// A mark shows a difference between the modes, so it must not depend on the speed of the machine.
+/// A marked figure shows a difference between the modes, and must not depend on the machine.
 /// Slow calls are never marked, and each limit lies far from the figures that a partition causes.
 struct ComparisonOverview {
   /// An election or a busy machine costs a few seconds, whereas an isolated side stays near zero.
@@ -20,12 +20,13 @@ struct ComparisonOverview {
   }
 
   struct Row {
+    /// Indented if the row qualifies the one above it.
     var name: String
     var cells: [Cell]
   }
 
-  /// The availability, indexed by entry of `ComparisonAnalysis.sides`.
-  let availability: [Row]
+  /// Indexed by entry of `ComparisonAnalysis.sides`. A side has a second row if a node was down.
+  let availability: [[Row]]
   /// The updates that were lost to the fault.
   let lost: Row
   /// The causes of lost updates that have a row. Replica lag has one only if it lost an update.
@@ -36,9 +37,10 @@ struct ComparisonOverview {
 
   init(_ record: ComparisonRecord, _ analysis: ComparisonAnalysis) {
     availability = analysis.sides.enumerated().map { at, side in
-      Row(
-        name: "availability at \(side.name)",
-        cells: analysis.cells.map { Self.availability($0[analysis.during][at].calls) })
+      let shares = analysis.availability.map { $0[at] }
+      let own = Row(name: "availability at \(side.name)", cells: shares.map { Self.cell($0.nodes) })
+      guard side.nodes.contains(where: analysis.downtime.nodes.contains) else { return [own] }
+      return [own, Row(name: "  with failover", cells: shares.map { Self.cell($0.clients) })]
     }
     let losses = record.keyspaces.map { LossCounts($0.additions, record.run.faults) }
     func row(of cause: Guarantees.LossCause) -> Row {
@@ -52,40 +54,60 @@ struct ComparisonOverview {
     }
     lost = row(of: .fault)
     causes = losses.contains { $0[.lag] > 0 } ? [.fault, .lag, .race] : [.fault, .race]
-    let stale = record.keyspaces.map(\.staleness.versions).map { missed in
-      let count = missed.count { $0 > 0 }
-      var cell = Self.cell(count, of: missed.count)
-      cell.isMarked = count > 0 && Double(count) >= Self.markedStaleShare * Double(missed.count)
-      return cell
-    }
-    func counts(_ count: (ComparisonAnalysis.Availability) -> Int) -> [Cell] {
-      analysis.cells.map { cells in
-        let sides = cells[analysis.during].map(\.calls)
-        let all = sides.map(\.tried).reduce(0, +)
-        guard all > 0 else { return Cell(text: "–") }
-        return Cell(text: Numbers.grouped(sides.map(count).reduce(0, +)))
-      }
+    let slow = analysis.cells.map { cells in
+      let sides = cells[analysis.during].map(\.calls)
+      guard sides.contains(where: { $0.tried > 0 }) else { return Cell(text: "–") }
+      return Cell(text: Numbers.grouped(sides.map(\.slow).reduce(0, +)))
     }
     let latencies = analysis.duringP99.map { Cell(text: $0.map(Numbers.duration) ?? "–") }
+    let service = availability.flatMap(\.self) + Self.puts(record, analysis)
     rows =
-      availability + Self.puts(record, analysis) + causes.map(row) + [
-        Row(name: "stale reads", cells: stale),
-        Row(name: "failed calls", cells: counts(\.failed)),
-        Row(name: "slow calls (> \(Numbers.slow))", cells: counts(\.slow)),
+      Self.linearizability(record.keyspaces) + service + causes.map(row) + [
+        Row(name: "stale reads", cells: zip(record.keyspaces, losses).map(Self.staleness)),
+        Row(name: "slow calls (> \(Numbers.slow))", cells: slow),
         Row(name: "p99 latency", cells: latencies),
         Row(name: "time to converge", cells: record.keyspaces.map(Self.convergence)),
       ]
+    note = Self.note(analysis)
+  }
+
+  private static func note(_ analysis: ComparisonAnalysis) -> String {
     let period = analysis.phases.count == 1 ? "the whole run" : "the time under faults"
-    note =
-      "A ✗ marks availability below 50 %, updates lost other than in a race, and 2 % or more stale "
-      + "reads. An update reads a set and writes it back with one more element. In a race, two "
-      + "updates overlap and the last write erases the other, with or without a fault. "
-      + "A stale read misses an earlier update that was not lost. "
-      + "Availability is the share of calls that completed, however slowly, "
-      + "with equal weight for each second of each client. It leaves out completed calls that "
-      + "cross the start or the end of a fault, and shows \"blocked\" if the clients mostly waited "
-      + "in those. The figures on calls cover \(period). "
-      + "Lost updates and stale reads cover the whole run."
+    let failover =
+      analysis.downtime.nodes.isEmpty
+      ? "" : "A dead or paused node has none. With failover, other nodes may serve its clients. "
+    return """
+      A run is linearizable if its calls behaved as if on a single copy of the data. \
+      A register is read or written in one call. \
+      An update reads a set and writes it back with one more element. \
+      In a race, two updates overlap and the last write erases the other, with or without a fault. \
+      A stale read misses an acknowledged update, even one that was lost. \
+      Availability is the share of time in which calls completed, however slowly. \(failover)\
+      Availability, slow calls and latency cover \(period). \
+      A ✗ marks a "no" and availability below 50 %. It also marks lost updates and 2 % or more \
+      stale reads, unless races explain them.
+      """
+  }
+
+  private static func linearizability(_ keyspaces: [ComparedKeyspace]) -> [Row] {
+    func row(_ name: String, _ answers: [Linearizability.Answer?]) -> Row {
+      Row(name: name, cells: answers.map { Cell(text: $0?.rawValue ?? "–", isMarked: $0 == .no) })
+    }
+    // Races break the sets of a last-write-wins keyspace even if each get and put is linearizable.
+    return [
+      row("linearizable", keyspaces.map(\.linearizability.overall)),
+      row("  registers alone", keyspaces.map(\.linearizability.registers)),
+    ]
+  }
+
+  private static func staleness(_ keyspace: ComparedKeyspace, _ losses: LossCounts) -> Cell {
+    let reads = keyspace.staleness.versions.count
+    var cell = cell(keyspace.staleness.staleReads, of: reads)
+    // One race makes all later reads of its set stale, and a busy machine has more races.
+    let hasOnlyRaces = keyspace.lastWriteWins && losses.total == losses[.race]
+    let count = (hasOnlyRaces ? keyspace.survivorStaleness : keyspace.staleness).staleReads
+    cell.isMarked = count > 0 && Double(count) >= markedStaleShare * Double(reads)
+    return cell
   }
 
   /// Returns the rows that set a sloppy keyspace apart, because reads and updates need a replica.
@@ -105,17 +127,9 @@ struct ComparisonOverview {
     }
   }
 
-  private static func availability(_ calls: ComparisonAnalysis.Availability) -> Cell {
-    guard calls.tried > 0 else { return Cell(text: "–") }
-    let detail = "\(Numbers.grouped(calls.failed)) of \(Numbers.grouped(calls.tried)) calls failed"
-    guard let share = calls.fraction else {
-      // No call failed, but none completed within the fault.
-      return Cell(text: calls.slow > 0 ? "blocked" : "–", detail: detail, isMarked: calls.slow > 0)
-    }
-    if calls.isBlocked, share >= minimumAvailability {
-      return Cell(text: "blocked", detail: detail, isMarked: true)
-    }
-    return Cell(text: Numbers.percent(share), detail: detail, isMarked: share < minimumAvailability)
+  private static func cell(_ availability: Double?) -> Cell {
+    guard let availability else { return Cell(text: "–") }
+    return Cell(text: Numbers.percent(availability), isMarked: availability < minimumAvailability)
   }
 
   private static func cell(_ count: Int, of all: Int) -> Cell {

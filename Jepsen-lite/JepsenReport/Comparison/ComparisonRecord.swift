@@ -15,6 +15,9 @@ package struct ComparedKeyspace: Sendable {
   package var additions: Guarantees.AdditionCounts
   /// Staleness of the reads of the shared sets.
   package var staleness: Guarantees.Staleness
+  /// As `staleness`, but a missed update counts only if it was not lost.
+  package var survivorStaleness = Guarantees.Staleness(versions: [], times: [], unwritten: 0)
+  package var linearizability = Linearizability()
   /// Convergence is measured with marker records written during the faults; `probeRecords` is their
   /// number. `convergenceNanoseconds` is the time from the end of the last fault until every node
   /// had all of them. It is `nil` if there were no markers or the wait timed out.
@@ -57,5 +60,11 @@ package struct ComparisonRecord: Sendable {
 
   func localNode(of operation: HistoryOperation) -> Int {
     Self.localNode(of: run.client(of: operation), run.nodes)
+  }
+
+  /// Returns the calls of one side's clients, as `RunRecord.withEnds` does.
+  func calls(in keyspace: ComparedKeyspace, at side: ComparisonAnalysis.Side) -> [HistoryOperation]
+  {
+    run.withEnds(keyspace.history.filter { side.nodes.contains(localNode(of: $0)) })
   }
 }

@@ -20,6 +20,7 @@ struct ComparisonSummary {
     return """
       {"system":\(quoted(run.system)),"status":\(quoted(run.status.rawValue)),
       "nodes":\(run.nodes),"clients":\(run.clients),"asked_rate":\(run.rate),
+      "replication":\(run.replication),
       "started_at":\(quoted(run.startedAt)),"load_ns":\(run.loadEndNanoseconds),
       \(HintReport.heldJSON(of: run)),
       "faults":[\(faults.joined(separator: ",\n"))],
@@ -44,6 +45,23 @@ struct ComparisonSummary {
     }
   }
 
+  private static func overviewFields(
+    _ keyspace: ComparedKeyspace, _ sides: [ComparisonAnalysis.Availability]
+  ) -> String {
+    func list(_ shares: [Double?]) -> String { shares.map(Numbers.json).joined(separator: ",") }
+    let found = keyspace.linearizability
+    let staleness = keyspace.staleness
+    return """
+      "linearizable":\(JSON.quoted(found.overall.rawValue)),\
+      "registers_linearizable":\(found.registers.map { JSON.quoted($0.rawValue) } ?? "null"),
+      "node_availability":[\(list(sides.map(\.nodes)))],\
+      "client_availability":[\(list(sides.map(\.clients)))],
+      "staleness":{"reads":\(staleness.versions.count),"stale_reads":\(staleness.staleReads),\
+      "oldest_ns":\(staleness.times.last ?? 0)},
+
+      """
+  }
+
   private func keyspaceJSON(
     _ at: Int, _ keyspace: ComparedKeyspace, _ analysis: ComparisonAnalysis
   ) -> String {
@@ -53,7 +71,7 @@ struct ComparisonSummary {
     for (phase, about) in analysis.phases.enumerated() {
       for (side, nodes) in analysis.sides.enumerated() {
         let cell = analysis.cells[at][phase][side]
-        let availability = cell.calls.fraction.map { Numbers.decimal($0, 4) } ?? "null"
+        let availability = Numbers.json(share: cell.calls.fraction)
         service.append(
           "{\"phase\":\(quoted(about.name)),\"nodes\":\(nodes.nodes),"
             + "\"reads\":\(cell.reads.tried),\"reads_answered\":\(cell.reads.answered),"
@@ -66,7 +84,7 @@ struct ComparisonSummary {
       "{\"name\":\(quoted(verdict.name)),\"status\":\(quoted(verdict.statusLabel)),"
         + "\"text\":\(quoted(verdict.text))}"
     }
-    let staleness = keyspace.staleness
+    let staleness = keyspace.survivorStaleness
     let losses = LossCounts(keyspace.additions, record.run.faults)
     let lost = keyspace.additions.lost.map(\.jsonLine)
     return "{\"name\":\(quoted(keyspace.name)),\"service\":[\(service.joined(separator: ",\n"))],\n"
@@ -78,8 +96,9 @@ struct ComparisonSummary {
       + "\"lost_to_fault\":\(losses[.fault]),\"lost_to_lag\":\(losses[.lag]),"
       + "\"lost_in_races\":\(losses[.race]),"
       + "\"set_reads\":\(staleness.versions.count),"
-      + "\"stale_set_reads\":\(staleness.versions.count { $0 > 0 }),"
+      + "\"stale_set_reads\":\(staleness.staleReads),"
       + "\"oldest_ns\":\(staleness.times.last ?? 0),\n"
+      + Self.overviewFields(keyspace, analysis.availability[at])
       + "\"lost_additions\":[\(lost.joined(separator: ",\n"))],\n"
       + "\"verdicts\":[\(verdicts.joined(separator: ",\n"))]}"
   }

@@ -43,8 +43,7 @@ struct ComparisonTable {
       staleness.map { found in
         found.versions.isEmpty
           ? "–"
-          : Numbers.percent(
-            Double(found.versions.count { $0 > 0 }) / Double(found.versions.count))
+          : Numbers.percent(Double(found.staleReads) / Double(found.versions.count))
       })
     add(nil, "max adds missed", staleness.map { $0.versions.last.map(Numbers.grouped) ?? "–" })
     add(nil, "max staleness", staleness.map { Self.time($0.times.last ?? 0) })
@@ -54,7 +53,7 @@ struct ComparisonTable {
     lines.append(Line(group: group, name: name, cells: cells))
   }
 
-  private static func share(_ share: ComparisonAnalysis.Availability) -> String {
+  private static func share(_ share: ComparisonAnalysis.CallCounts) -> String {
     share.tried == 0 ? "–" : Numbers.percent(Double(share.answered) / Double(share.tried))
   }
 

@@ -5,6 +5,8 @@ internal import KVBase
 package struct FaultEffect: Hashable, Sendable {
   /// Among the operations that were in flight during the fault, the fraction that completed; `nil`
   /// if there were none. Completed operations that crossed its start or its end are left out.
+  package var completedShare: Double?
+  /// The share of the fault's time in which the clients were served. See `ServiceTimeline`.
   package var availability: Double?
   /// The longest period in which no operation completed. Only periods that overlap the fault count.
   package var longestGapNanoseconds: UInt64
@@ -41,7 +43,7 @@ struct ThroughputTimeline {
       history.lazy.map(periods.call).filter { $0.period != nil && !$0.isBorderline })
     let count = during.count { $0.isCompleted }
     return FaultEffect(
-      availability: during.isEmpty ? nil : Double(count) / Double(during.count),
+      completedShare: during.isEmpty ? nil : Double(count) / Double(during.count),
       longestGapNanoseconds: longestGap(fault),
       recoveryNanoseconds: recovery(fault, faults))
   }

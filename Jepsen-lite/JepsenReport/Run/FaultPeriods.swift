@@ -1,4 +1,4 @@
-internal import JepsenHistory
+package import JepsenHistory
 
 /// The periods in which at least one fault was active. Decides which calls belong to them, so that
 /// all tables and charts treat the start and the end of a fault alike.
@@ -15,7 +15,7 @@ struct FaultPeriods {
     var latency: UInt64
     var isCompleted: Bool
     /// Whether the call completed, but crossed the start or the end of a fault. It may have been
-    /// served outside the fault, so it is no evidence for or against availability.
+    /// served outside the fault, so it is no evidence of availability.
     var isBorderline = false
     /// The first period that the call overlaps.
     var period: Range<UInt64>?
@@ -58,6 +58,13 @@ extension HistoryOperation {
 }
 
 extension RunRecord {
+  /// The share of the load's time in which no fault was active.
+  package var faultFreeShare: Double {
+    let load = 0..<max(1, loadEndNanoseconds)
+    let faulty = FaultPeriods(faults).intervals.reduce(0) { $0 + $1.clamped(to: load).count }
+    return 1 - Double(faulty) / Double(load.count)
+  }
+
   /// Returns the client that issued `operation`. A client continues under a new process number
   /// after each operation with an unknown outcome.
   func client(of operation: HistoryOperation) -> Int { operation.process % (clients + 1) }

@@ -15,12 +15,13 @@ enum MachineReport {
           ?? "null") + "}"
     }
     let faults = zip(run.faults, analysis.effects).map { fault, effect in
-      let availability = effect.availability.map { Numbers.decimal($0, 4) } ?? "null"
+      let availability = Numbers.json(share: effect.completedShare)
       return "{\"nemesis\":\(quoted(fault.nemesis)),\"what\":\(quoted(fault.summary)),"
         + "\"nodes\":\(fault.nodes),\"start_ns\":\(fault.startNanoseconds),"
         + "\"end_ns\":\(fault.endNanoseconds),\"did_bite\":\(fault.tookEffect),"
         + "\"reason\":\(quoted(fault.reason)),"
         + "\"proof\":\(quoted(fault.proof)),\"availability\":\(availability),"
+        + "\"client_availability\":\(Numbers.json(share: effect.availability)),"
         + "\"longest_gap_ns\":\(effect.longestGapNanoseconds),"
         + "\"recovery_ns\":\(optional(effect.recoveryNanoseconds))}"
     }

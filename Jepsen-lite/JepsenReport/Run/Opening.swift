@@ -11,7 +11,7 @@ struct Opening {
     self.init(
       run, success: "The store kept every guarantee that was checked.",
       failure: service.words.failure)
-    paragraphs += service.words.service(0)
+    paragraphs += service.words.failover + service.words.service(0)
     if status == .passed, service.hasFailedCalls {
       paragraphs.append("A failed call got an error or no reply, which breaks no guarantee.")
     }
@@ -29,8 +29,9 @@ struct Opening {
       guard found.count < names.count else { return "every keyspace" }
       return "the keyspaces \(found.dropLast().joined(separator: ", ")) and \(last)"
     }
+    paragraphs += [words.cluster] + words.failover
     for (at, side) in analysis.sides.enumerated() {
-      let levels = analysis.cells.map { Service($0[analysis.during][at].calls) }
+      let levels = analysis.availability.map { Service($0[at].clients) }
       let parts = Service.allCases.compactMap { level in
         keyspaces { levels[$0] == level }.map { "\(level.rawValue) in \($0)" }
       }
@@ -88,15 +89,10 @@ struct Opening {
 private enum Service: String, CaseIterable {
   case full = "served"
   case partial = "served only in part"
-  case blocked = "kept waiting"
   case absent = "not served"
   case unmeasured = "not measured"
 
-  init(_ calls: ComparisonAnalysis.Availability) {
-    guard let share = calls.fraction else {
-      self = calls.slow > 0 ? .blocked : .unmeasured
-      return
-    }
-    self = share < 0.05 ? .absent : calls.isBlocked ? .blocked : share < 0.95 ? .partial : .full
+  init(_ availability: Double?) {
+    self = availability.map { $0 < 0.05 ? .absent : $0 < 0.95 ? .partial : .full } ?? .unmeasured
   }
 }

@@ -143,7 +143,7 @@ struct Page {
     var table =
       "<div class=\"scroll\"><table class=\"long\"><tr><th class=\"w\">fault</th>"
       + "<th>action</th><th class=\"n\">from</th>"
-      + "<th class=\"n\">to</th><th class=\"n\">calls completed</th>"
+      + "<th class=\"n\">to</th><th class=\"n\">availability</th>"
       + "<th class=\"n\">longest gap</th>"
       + "<th class=\"n\">recovery time</th><th>evidence</th></tr>\n"
     for (fault, effect) in zip(run.faults, analysis.effects) {

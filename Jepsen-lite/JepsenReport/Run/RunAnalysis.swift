@@ -62,7 +62,12 @@ package struct RunAnalysis: Sendable {
     seconds = Double(max(1, run.loadEndNanoseconds)) / 1e9
     rate = Double(total.ok) / seconds
     let service = ThroughputTimeline(inLoad, until: end)
-    effects = run.faults.map { service.effect(of: $0, among: run.faults) }
+    let timeline = ServiceTimeline(inLoad, run)
+    effects = run.faults.map { fault in
+      var effect = service.effect(of: fault, among: run.faults)
+      effect.availability = timeline.availability(during: FaultPeriods([fault]).intervals)
+      return effect
+    }
   }
 }
 

@@ -9,16 +9,16 @@ struct ComparisonArguments {
   static let known: [(name: String, keyspace: KVKeyspace, text: String)] = [
     ("cp", .defaultKeyspace, "a leader orders all calls"),
     ("quorum", KVKeyspace("quorum", level: .quorum), "ap; a majority answers; last write wins"),
-    ("one", KVKeyspace("one", level: .one), "ap; one node answers; last write wins"),
+    ("one", KVKeyspace("one", level: .one), "ap; one replica answers; last write wins"),
     (
       "sloppy", KVKeyspace("sloppy", level: .one, isSloppy: true),
       "ap; as one, but any node accepts writes"
     ),
     (
       "siblings", KVKeyspace("siblings", level: .one, keepsSiblings: true),
-      "ap; one node answers; conflicting writes are kept"
+      "ap; one replica answers; conflicting writes are kept"
     ),
-    ("all", KVKeyspace("all", level: .all), "ap; all nodes answer; last write wins"),
+    ("all", KVKeyspace("all", level: .all), "ap; all replicas answer; last write wins"),
   ]
 
   /// The load that is applied to each keyspace, in the form of `jepsen-lite run` arguments.
@@ -56,6 +56,7 @@ struct ComparisonArguments {
     if let scenario { run.append("--schedule=\(scenario.path)") }
     let shared = [
       "schedule", "nemesis", "rate", "clients", "nodes", "seed", "bin", "force", "timeout",
+      "replication",
     ]
     for name in shared {
       if let value = settings.text(name) { run.append("--\(name)=\(value)") }
@@ -79,7 +80,7 @@ struct ComparisonArguments {
     guard load.nodes <= Self.maximumNodes else {
       throw UsageError(
         "compare supports at most \(Self.maximumNodes) nodes, because it stores a replica "
-          + "of every key on every node")
+          + "of every key on every node by default")
     }
     if load.nemeses == ["none"] {
       let text = settings.text("partition") ?? "n\(load.nodes)"
@@ -156,6 +157,7 @@ struct ComparisonArguments {
     let levels = columns.count > 1 ? Array(columns.dropFirst()) : columns
     words.append("--levels \(levels.map(\.name).joined(separator: ","))")
     words.append("--rate \(load.rate) --clients \(load.clients) --nodes \(load.nodes)")
+    if let replication = load.replication { words.append("--replication \(replication)") }
     words.append("--seed \(load.seed)")
     if let timeout = load.timeoutFlag { words.append(timeout) }
     if load.usesTLS { words.append("--tls") }

@@ -40,6 +40,7 @@ package enum ComparisonCommand: HarnessCommand {
         "operations per second in each keyspace; 0 means no limit"),
       Flag("clients", value: "N", "clients per keyspace (default: two per node)"),
       Flag("nodes", value: "N", default: "3", "number of nodes, at most 7"),
+      RunCommand.replicationFlag,
       Flag(
         "timeout", value: "S", default: RunArguments.defaultTimeout, "timeout of each operation"),
       RunCommand.tlsFlag,
@@ -63,6 +64,7 @@ package enum ComparisonCommand: HarnessCommand {
     var settings = KVSystem.Settings()
     settings.bin = parsed.load.bin
     settings.usesTLS = parsed.load.usesTLS
+    settings.replication = parsed.load.replication
     settings.keyspaces = parsed.columns.map(\.keyspace)
     let system = try KVSystem(nodes: parsed.load.nodes, settings: settings)
     if let problem = RunPlan.problem(parsed.load, system) { throw UsageError(problem) }

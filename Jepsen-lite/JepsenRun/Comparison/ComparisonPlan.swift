@@ -42,7 +42,7 @@ struct ComparisonPlan {
   }
 
   private func execute(on cluster: LocalCluster) async throws -> ComparisonRecord {
-    log("starting \(arguments.load.nodes) nodes")
+    log("starting \(arguments.load.nodes) nodes with replication factor \(system.replication)")
     try await cluster.start(system)
     try await system.prepare()
     let clock = RunClock()
@@ -61,6 +61,7 @@ struct ComparisonPlan {
       seed: arguments.load.seed, seconds: arguments.load.seconds, rate: arguments.load.rate,
       clients: arguments.load.clients, nodes: arguments.load.nodes, command: arguments.command,
       startedAt: Console.time("%Y-%m-%d %H:%M:%S UTC"))
+    run.replication = system.replication
     let stop = StopFlag()
     let held = Task { system.hasHolders ? await HintCounter.measure(system, clock).held : [] }
     let (faults, converged, loadEnd) = await runLoadAndFaults(cluster, columns, clock, stop)
@@ -80,13 +81,16 @@ struct ComparisonPlan {
       keyspaces.append(keyspace)
       queried.append(liveVerdicts)
     }
+    run.replicaSets = system.replicaSets(of: keyspaces.flatMap { $0.history.map(\.key) })
     var record = ComparisonRecord(run: run, keyspaces: keyspaces)
     record.cuts = NodeCuts.all(in: run)
     record.run.liveVerdicts = [healed]
     if let ends = RunValidity.verdict(ofEnds: cluster.unexpectedExits()) {
       record.run.liveVerdicts.append(ends)
     }
-    record.run.liveVerdicts += await system.inspect(cluster.layout).map { Verdict($0) }
+    if healed.status == .passed {
+      record.run.liveVerdicts += await system.inspect(cluster.layout).map { Verdict($0) }
+    }
     record.run.verdicts = record.run.liveVerdicts + keyspaces.flatMap(\.verdicts)
     for (column, liveVerdicts) in zip(columns, queried) { store(column, liveVerdicts, record.run) }
     return record
@@ -98,6 +102,8 @@ struct ComparisonPlan {
   ) throws -> Column {
     var run = arguments.asRun(keyspace)
     run.out = folder.file(name)
+    // A sloppy keyspace lowers the default for the others too, which a replay must repeat.
+    if system.replication < run.nodes { run.replication = system.replication }
     guard Scratch.makeDirectory(run.out) else {
       throw ClusterFailure("can't create directory \(run.out)")
     }
@@ -196,17 +202,18 @@ struct ComparisonPlan {
     for client in column.connections + [column.harnessClient] { await client.close() }
     let history = column.recorder.history()
     liveVerdicts.append(validity(column, history, run, stop))
-    let verdicts =
-      RunChecker(history, finalFrom: run.finalNanoseconds).verdicts(of: column.workload.checks)
-      + liveVerdicts
+    let checks = KeyspaceChecks(column.workload.checks, history, finalFrom: run.finalNanoseconds)
     let sets = Guarantees(history.filter(KeyPart.sets.has))
-    let keyspace = ComparedKeyspace(
+    var keyspace = ComparedKeyspace(
       name: column.name, about: column.about,
       lastWriteWins: column.keyspace.level != nil && !column.keyspace.keepsSiblings,
-      history: inLoad, verdicts: verdicts,
+      history: inLoad, verdicts: checks.verdicts + liveVerdicts,
       additions: sets.additions(finalFrom: run.finalNanoseconds),
       staleness: sets.setStaleness(finalFrom: run.finalNanoseconds),
       probeRecords: converged.records, convergenceNanoseconds: converged.nanoseconds)
+    keyspace.survivorStaleness = sets.setStaleness(
+      finalFrom: run.finalNanoseconds, survivorsOnly: true)
+    keyspace.linearizability = checks.linearizability
     return (keyspace, liveVerdicts)
   }
 
@@ -219,7 +226,8 @@ struct ComparisonPlan {
     for operation in inLoad { counts.add(operation) }
     return RunValidity(
       counts: counts, seconds: Double(run.loadEndNanoseconds) / 1e9,
-      requiredRate: column.arguments.requiredRate,
+      // An outage is a result of the comparison, so only the time without faults needs calls.
+      requiredRate: column.arguments.requiredRate * run.faultFreeShare,
       nemeses: arguments.load.faults.isEmpty ? [] : [NemesisCatalog.schedule], faults: run.faults,
       finalReadsFailed: RunPlan.unreadKeyCount(history, from: run.finalNanoseconds),
       wasInterrupted: stop.isSet, wasFull: column.recorder.isFull,

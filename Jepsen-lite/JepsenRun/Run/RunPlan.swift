@@ -127,6 +127,7 @@ struct RunPlan {
     record.heldWrites = await hints.value.held
     for client in connections + [own] { await client.close() }
     record.history = recorder.history()
+    record.replicaSets = system.replicaSets(of: record.history.map(\.key))
     if arguments.mode == .ap, !arguments.keepsSiblings {
       record.lastWriteWinsAdditions = Guarantees(record.history).additions(finalFrom: finalFrom)
     }

@@ -24,6 +24,11 @@ import Testing
     #expect(command.contains("--schedule \"my faults\" --seconds 30.5 "))
   }
 
+  @Test func theCommandRepeatsTheReplicationFactor() throws {
+    #expect(try parse("--nodes=5", "--replication=3").command.contains(" --replication 3 "))
+    #expect(throws: UsageError.self) { try parse("--replication=5") }
+  }
+
   @Test func levelsAreChoices() throws {
     #expect(try parse("--levels", "all, one").columns.map(\.name) == ["cp", "one", "all"])
     let problem = #expect(throws: UsageError.self) { try parse("--levels", "one,sibling") }

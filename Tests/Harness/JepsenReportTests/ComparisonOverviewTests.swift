@@ -13,6 +13,7 @@ import Testing
         """
         PASSED: Each keyspace kept its own guarantees.
           Fault: n3 cut off, for 10 s.
+          Cluster: 3 nodes, replication factor 3.
           Clients at n1, n2 were served in every keyspace.
           Clients at n3 were served in the keyspaces "one" and "siblings", and not
           served in the keyspace "cp".
@@ -20,12 +21,13 @@ import Testing
           last write wins allows such losses.
 
                                               cp         one    siblings
+        linearizable                         yes        ✗ no   undecided
+          registers alone                    yes        ✗ no           –
         availability at n1, n2           100.0 %     100.0 %     100.0 %
         availability at n3               ✗ 0.0 %     100.0 %     100.0 %
         updates lost to the fault           none    ✗ 11.1 %        none
         updates lost in client races        none        none        none
         stale reads                         none    ✗ 25.0 %        none
-        failed calls                         100           0           0
         slow calls (> 100 ms)                  0           0           0
         p99 latency                       2.0 ms      2.0 ms      2.0 ms
         time to converge                  400 ms      400 ms      400 ms
@@ -38,7 +40,7 @@ import Testing
     let opening = page[..<(try #require(page.range(of: "<h2>"))).lowerBound]
     #expect(opening.contains("<b>✗ 11.1 %</b><small>50 of 450</small>"))
     #expect(opening.contains("</h1>\n<div class=\"opening\"><p><span class=\"badge passed\">"))
-    #expect(opening.ranges(of: "<b>✗").count == 3)
+    #expect(opening.ranges(of: "<b>✗").count == 5)
     let body = page[(try #require(page.range(of: "<body>"))).upperBound...]
     #expect(XMLText(String(body).replacing("</body></html>", with: "")).problem == nil)
   }
@@ -50,7 +52,8 @@ import Testing
     record.keyspaces[0].convergenceNanoseconds = nil
     record.keyspaces[1].additions.acknowledged = 1_000_000
     let overview = ComparisonOverview(record, ComparisonAnalysis(record))
-    #expect(overview.rows.map(\.cells[0].text) == Array(repeating: "–", count: 8) + ["timed out"])
+    let cells = overview.rows[2...].map(\.cells[0].text)
+    #expect(cells == Array(repeating: "–", count: 7) + ["timed out"])
     #expect(overview.lost.cells[1].text == "< 0.1 %")
     record.run.faults = []
     record.run.loadEndNanoseconds = 0
@@ -58,26 +61,27 @@ import Testing
   }
 
   /// A busy machine makes calls slow, fails some, and makes read-modify-writes overlap.
-  @Test mutating func aBusyMachineMarksNoCell() {
+  @Test mutating func aBusyMachineMarksNoFigure() {
     for at in record.keyspaces[1].history.indices {
       record.keyspaces[1].history[at].endNanoseconds! += 500_000_000
       if at % 7 == 0 { record.keyspaces[1].history[at].outcome = .refused("overloaded") }
     }
     for at in 0..<50 { record.keyspaces[1].additions.lost[at].isRace = true }
-    record.keyspaces[1].staleness.versions = Array(repeating: 0, count: 99) + [1]
+    record.keyspaces[1].staleness.versions = Array(0..<100)
+    record.keyspaces[1].survivorStaleness.versions = Array(repeating: 0, count: 99) + [1]
     let rows = ComparisonOverview(record, ComparisonAnalysis(record)).rows
-    #expect(rows.allSatisfy { !$0.cells[1].isMarked })
+    #expect(rows[2...].allSatisfy { !$0.cells[1].isMarked })
     #expect(rows.filter { $0.cells[1].text == "none" }.map(\.name) == ["updates lost to the fault"])
     #expect(Report.text(record).contains("  No update was lost to the fault. In the keyspace"))
     record.keyspaces[1].lastWriteWins = false
-    #expect(ComparisonOverview(record, ComparisonAnalysis(record)).rows[3].cells[1].isMarked)
+    #expect(ComparisonOverview(record, ComparisonAnalysis(record)).rows[5].cells[1].isMarked)
   }
 
   @Test mutating func eachCauseOfLostUpdatesHasItsRowItsBarsAndItsField() {
     for at in 0..<9 { record.keyspaces[1].additions.lost[at].isRace = true }
     // The last second of losses now follows the fault.
     record.run.faults = [SampleComparison.fault(10, 19)]
-    let rows = ComparisonOverview(record, ComparisonAnalysis(record)).rows[2...4]
+    let rows = ComparisonOverview(record, ComparisonAnalysis(record)).rows[4...6]
     #expect(
       rows.map { "\($0.name): \($0.cells[1].markedText)" } == [
         "updates lost to the fault: ✗ 8.0 %", "updates lost to replica lag: ✗ 1.1 %",
@@ -141,6 +145,24 @@ import Testing
     let service = try #require(cp["service"] as? [[String: Any]])
     #expect(service.map { $0["availability"] as? Double } == [1, 1, 1, 0, 1, 1])
     #expect(cp["during_p99_ns"] as? Int == 2_000_000)
+    #expect(cp["linearizable"] as? String == "yes")
+  }
+
+  @Test mutating func theReleasedFieldsOnStalenessLeaveOutLostUpdates() {
+    record.keyspaces[1].survivorStaleness.versions = [0, 0, 0, 0]
+    let json = Report.summaryJSON(record)
+    #expect(json.contains(#""set_reads":4,"stale_set_reads":0,"oldest_ns":0"#))
+    #expect(json.contains(#""staleness":{"reads":4,"stale_reads":1,"oldest_ns":1000000000}"#))
+  }
+
+  @Test(arguments: [1, 3, 5]) mutating func everyReportStatesTheReplication(factor: Int) {
+    record.run.nodes = 5
+    record.run.replication = factor
+    for report in [Report.text(record), Report.html(record)] {
+      #expect(report.contains("5 nodes, replication factor \(factor)."))
+      #expect(report.contains("The default of kvnode is 3") == (factor != 3))
+    }
+    #expect(Report.summaryJSON(record).contains("\"replication\":\(factor),"))
   }
 
   @Test mutating func usersTextStaysText() {

@@ -46,19 +46,22 @@ import Testing
   func aCallThatWaitsForTheEndOfAFaultIsNeitherFailedNorServed(start: UInt64, end: UInt64) {
     let record = record(from: start, to: end, .ok)
     #expect(cells(record).allSatisfy { $0.calls.fraction == nil && $0.calls.failed == 0 })
-    #expect(RunAnalysis(record.run).effects[0].availability == nil)
+    #expect(RunAnalysis(record.run).effects[0].availability == 0)
     let overview = ComparisonOverview(record, ComparisonAnalysis(record))
-    #expect(overview.availability[1].cells[0].markedText == "✗ blocked")
+    // The last call is served during the second fault.
+    #expect(overview.availability[1][0].cells[0].text == (end < 25_000 ? "0.0 %" : "16.7 %"))
     let chart = ComparisonCharts(record, ComparisonAnalysis(record)).availability(0, side: 1)
     #expect(chart.contains("bar slow") && !chart.contains("bar good") && !chart.contains("refused"))
   }
 
-  @Test(arguments: [(10_010, "✗ blocked"), (19_000, "100.0 %")] as [(UInt64, String)])
+  @Test(
+    arguments: [(10_010, "✗ < 0.1 %"), (19_000, "90.0 %"), (19_700, "100.0 %")]
+      as [(UInt64, String)])
   func oneQuickCallDoesNotHideALongWait(start: UInt64, expected: String) {
     var waiting = record(from: start, to: 20_100, .ok)
-    waiting.keyspaces[0].history += record(from: 10_001, to: 10_003, .ok).run.history
+    waiting.keyspaces[0].history.insert(record(from: 10_001, to: 10_003, .ok).run.history[0], at: 0)
     let overview = ComparisonOverview(waiting, ComparisonAnalysis(waiting))
-    #expect(overview.availability[1].cells[0].markedText == expected)
+    #expect(overview.availability[1][0].cells[0].markedText == expected)
   }
 
   @Test(arguments: [9_999, 19_999] as [UInt64])

@@ -35,9 +35,11 @@ import Testing
   }
 
   @Test mutating func clientsThatReachEveryNodeFormOneSide() {
-    #expect(Report.text(run).contains("  During the fault, clients completed 200 of 300 calls.\n"))
+    #expect(
+      Report.text(run).contains(
+        "  During the fault, clients completed 200 of 300 calls, for an availability"))
     run.faults = []
-    #expect(Report.text(run).contains("no fault.\n  Clients completed 800 of 900 calls.\n"))
+    #expect(Report.text(run).contains("no fault.\n  Clients completed 800 of 900 calls, for an"))
   }
 
   @Test(arguments: [Verdict.Status.violated, .unknown, .invalid])

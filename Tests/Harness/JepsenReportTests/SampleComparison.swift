@@ -18,9 +18,12 @@ enum SampleComparison {
     for at in cp.history.indices where isIsolated(cp.history[at]) {
       cp.history[at].outcome = .refused("no quorum")
     }
+    cp.linearizability.sets = .yes
+    cp.linearizability.registers = .yes
     var one = keyspace("one")
     one.additions.lost = one.history.filter { isIsolated($0) && $0.kind == .add }
       .map { .init(write: $0, survivor: nil) }
+    one.linearizability.registers = .no
     one.staleness = .init(versions: [0, 0, 0, 2], times: [0, 0, 0, second], unwritten: 0)
     return ComparisonRecord(run: run, keyspaces: [cp, one, keyspace("siblings")])
   }
