@@ -9,7 +9,6 @@ import pytest
 
 from System.cluster import Cluster
 from System.links import Links
-from System.plugin import RELEASES
 from System.processes import attempt, run, seconds_until
 
 CARTS = ("--keyspace", "carts")
@@ -162,7 +161,7 @@ def test_a_backup_has_the_held_writes_or_fails(cluster, port):
 
 
 @pytest.mark.full
-@pytest.mark.release(RELEASES[0])
+@pytest.mark.release("898219cf")
 def test_an_earlier_kvctl_takes_no_backup(programs, old_programs, port):
     with Cluster(programs, port, 1, is_secure=True) as single:
         single.start_all().kvctl.run("keyspace", "create", "carts", *SLOPPY)
