@@ -99,13 +99,13 @@ extension CrashReport {
     times("put and get, connected", "\(phase)_established", lap.established)
     times("put and get, new client", "\(phase)_new_client", lap.fresh)
     if lap.established.count < fewest * 10 || (servesNew && lap.fresh.count < fewest) {
-      violated(
+      tooSlow(
         "\(phase): too few requests served: \(lap.established.count) on an established "
           + "connection, \(lap.fresh.count) from new clients")
     }
     let failures = lap.failures.filter { servesNew || $0.contains("the established") }
     if !failures.isEmpty {
-      violated("\(phase): \(failures.count) client requests failed; first error: \(failures[0])")
+      tooSlow("\(phase): \(failures.count) client requests failed; first error: \(failures[0])")
     }
   }
 }

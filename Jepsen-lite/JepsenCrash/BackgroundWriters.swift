@@ -52,24 +52,32 @@ final class BackgroundWriters {
     await stop()
     let reader = try await cluster.connect()
     var problems: [String] = []
-    func read(_ key: String) async -> CallResult? {
-      let result = await reader.perform(
-        .read(key: key, .linearizable), timeout: HarnessLimits.finalRead)
+    func read(_ key: String) async throws -> CallResult? {
+      let wait = ClusterWait(HarnessLimits.finalRead, cluster.local.stalls)
+      let result = await wait.poll {
+        await reader.perform(.read(key: key, .linearizable), timeout: HarnessLimits.call)
+      } until: {
+        $0.failure == nil
+      }
       guard let failure = result.failure else { return result }
+      if !wait.isConclusive, problems.isEmpty {
+        await reader.close()
+        throw ClusterFailure("can't read \(key) on this busy machine: \(failure)")
+      }
       problems.append("can't read \(key): \(failure)")
       return nil
     }
     for client in ledgers.indices {
       let before = ledgers[client].violations.count
       for key in 0..<Self.keysPerClient {
-        if let result = await read(ledgers[client].name(ofKey: key)) {
+        if let result = try await read(ledgers[client].name(ofKey: key)) {
           ledgers[client].found(key, result)
         }
       }
       problems += ledgers[client].violations[before...]
     }
     for counter in 0..<Self.counters {
-      guard let result = await read(WriterLedger.name(ofCounter: counter)) else { continue }
+      guard let result = try await read(WriterLedger.name(ofCounter: counter)) else { continue }
       let final = result.value.map { Int64($0) ?? -1 } ?? 0
       problems += WriterLedger.problems(withCounter: counter, final: final, ledgers)
     }

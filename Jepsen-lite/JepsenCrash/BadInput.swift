@@ -71,7 +71,7 @@ enum BadInput {
     }
     report.times("catch-up time of restarted peer", "\(kind.rawValue)_peer", [caughtUp])
     if caughtUp > 5_000_000_000 {
-      report.violated(
+      report.tooSlow(
         "a restarted peer took \(DurationSummary.text(caughtUp)) ms to catch up during the "
           + "connection flood")
     }
@@ -111,7 +111,7 @@ enum BadInput {
   private static func check(_ half: HalfOpen, _ report: inout CrashReport) {
     report.times("half-open, until closed", "half_open_closed", half.closedAfter)
     if half.stillOpen > 0 {
-      report.violated(
+      report.tooSlow(
         "\(half.stillOpen) connections with an incomplete handshake were still open after 13 s")
     }
     if let early = half.closedAfter.min(), early < 9_500_000_000 {

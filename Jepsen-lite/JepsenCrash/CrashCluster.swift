@@ -176,10 +176,11 @@ struct CrashCluster {
     _ failure: String, within timeout: Duration = HarnessLimits.recovery,
     every pause: Duration = .milliseconds(5), until isDone: () async -> Bool
   ) async throws {
-    let deadline = ContinuousClock.now + timeout
+    let wait = ClusterWait(timeout, local.stalls)
     while !(await isDone()) {
       try checkRunning()
-      guard ContinuousClock.now < deadline else {
+      guard !wait.isOver else {
+        guard wait.isConclusive else { throw ClusterFailure("\(failure) on this busy machine") }
         throw CrashViolation("\(failure) within \(timeout): see the logs in \(layout.folder)")
       }
       try? await Task.sleep(for: pause)

@@ -91,6 +91,9 @@ package enum CrashCommand: HarnessCommand {
     var cluster = try CrashCluster(arguments, directory: directory, fileLimits: fileLimits)
     do {
       try await cluster.startAll()
+      let stalls = cluster.local.stalls
+      let stalledBefore = stalls.account.stalled
+      defer { report.excuseDelays(after: stalls.account.stalled - stalledBefore) }
       switch report.scenario {
       case .leaderKill, .term: try await LeaderFault.run(arguments, cluster, &report)
       case .killAll: try await KillAll.run(arguments, cluster, &report)
@@ -99,7 +102,7 @@ package enum CrashCommand: HarnessCommand {
       case .badInput: try await BadInput.run(arguments, cluster, &report)
       case .sessions: try await SessionAttack.run(arguments, cluster, &report)
       }
-      if report.verdict == .passed { try cluster.checkRunning() }
+      try cluster.checkRunning()
     } catch {
       await cluster.stopAll()
       throw error

@@ -1,3 +1,4 @@
+internal import JepsenCluster
 internal import JepsenHistory
 internal import JepsenSupport
 internal import KVBase
@@ -8,6 +9,8 @@ struct CrashReport: Sendable {
   private var lines: [String] = []
   private var facts: [JSON.Member] = []
   private var violations: [String] = []
+  /// The violations that a busy machine can cause.
+  private var delays: [String] = []
   /// Reasons why the run was not a valid test.
   private var invalid: [String] = []
 
@@ -23,6 +26,19 @@ struct CrashReport: Sendable {
   mutating func fact(_ name: String, _ number: Int) { fact(name, .integer(Int64(number))) }
   mutating func violated(_ what: String) { violations.append(what) }
   mutating func proves(nothing why: String) { invalid.append(why) }
+
+  /// Records a missed time limit or a failed call.
+  mutating func tooSlow(_ what: String) {
+    violated(what)
+    delays.append(what)
+  }
+
+  /// If the machine stalled the cluster, delays only make the run invalid.
+  mutating func excuseDelays(after stalled: Duration) {
+    guard stalled > .zero else { return }
+    violations.removeAll(where: delays.contains)
+    invalid += delays.map { "\(StallAccount.explanation(stalled)): \($0)" }
+  }
 
   /// Reports durations in milliseconds, both as a line of text and as a JSON value.
   mutating func times(_ title: String, _ name: String, _ nanoseconds: [UInt64]) {

@@ -125,9 +125,11 @@ struct LeaderFault {
     if signal == SIGKILL, status != .signal(SIGKILL) {
       report.proves(nothing: "node \(victim) was sent SIGKILL but did not exit from that signal")
     } else if signal == SIGTERM, status != .code(0) {
-      report.violated(
+      let text =
         "node \(victim) was sent SIGTERM and did not exit with code 0 within 20 s"
-          + (status.map { ": it ended with \($0)" } ?? ""))
+        + (status.map { ": it ended with \($0)" } ?? "")
+      let isLate = status == nil || status == .signal(SIGKILL)
+      if isLate { report.tooSlow(text) } else { report.violated(text) }
     }
   }
 
@@ -144,7 +146,7 @@ struct LeaderFault {
           + "(minimum 90 %)")
     }
     if outage.servedByOthers == 0 {
-      report.violated("round \(round): no surviving node served a probe request after the fault")
+      report.tooSlow("round \(round): no surviving node served a probe request after the fault")
     }
   }
 
@@ -169,12 +171,12 @@ struct LeaderFault {
     for text in times.failures.prefix(4) { report.addLine("  failed probe: \(text)") }
     let failures = times.failures.count + crew.total(\.refused) + crew.total(\.unknown)
     if signal == SIGTERM, failures > 0 {
-      report.violated("\(failures) calls failed: a graceful shutdown must not affect clients")
+      report.tooSlow("\(failures) calls failed: a graceful shutdown must not affect clients")
     }
     let limit = arguments.limitMilliseconds * 1_000_000
     let late = times.worst.count { $0 > limit }
     if late > 0 {
-      report.violated(
+      report.tooSlow(
         "in \(late) of \(rounds) rounds a partition was unavailable for more than "
           + "\(arguments.limitMilliseconds) ms")
     }

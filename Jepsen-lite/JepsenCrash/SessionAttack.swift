@@ -69,7 +69,7 @@ enum SessionAttack {
         }
         times.append((SystemClock.instant() - began).nanoseconds)
       } catch {
-        report.violated("\(when): a well-behaved client was not served: \(error)")
+        report.tooSlow("\(when): a well-behaved client was not served: \(error)")
       }
     }
     report.times("new client, \(when)", field, times)
@@ -134,7 +134,7 @@ enum SessionAttack {
         + "meanwhile, one long-lived client ran \(active.sequence) commands")
     report.fact("short_clients", served)
     if !failures.isEmpty {
-      report.violated(
+      report.tooSlow(
         "\(failures.count) short-lived clients were not served; first error: \(failures[0])")
     }
     var silent = active.raw

@@ -31,7 +31,7 @@ enum Wipe {
     let output = Scratch.read(node.log, from: logAt).split(separator: "\n")
     let advice = output.last { $0.contains("\(DirectoryAdvice.lostDisk)") }
     switch status {
-    case nil: report.violated("the wiped node was still running after 10 s")
+    case nil: report.tooSlow("the wiped node was still running after 10 s")
     case .code(0): report.violated("the wiped node exited with status 0 instead of an error")
     case .some(let status): report.addLine("the wiped node exited with \(status)")
     }
@@ -39,7 +39,7 @@ enum Wipe {
     if let advice {
       report.addLine("advice in its log: \(advice)")
       report.fact("advice", .text(String(advice)))
-    } else {
+    } else if status != nil {
       report.violated(
         "the wiped node logged no recovery advice; last log line: \(output.last ?? "none")")
     }
@@ -49,12 +49,12 @@ enum Wipe {
     try await Task.sleep(for: .seconds(2))
     await crew.stop()
     if crew.total(\.acknowledged) - before < 100 {
-      report.violated("cluster stalled: only \(crew.total(\.acknowledged) - before) writes in 2 s")
+      report.tooSlow("cluster stalled: only \(crew.total(\.acknowledged) - before) writes in 2 s")
     }
     for problem in try await crew.readBack() { report.violated(problem) }
     await crew.finish(&report)
     if crew.total(\.refused) + crew.total(\.unknown) > 0 {
-      report.violated("client calls failed while the wiped node was down: see the failures above")
+      report.tooSlow("client calls failed while the wiped node was down: see the failures above")
     }
   }
 }

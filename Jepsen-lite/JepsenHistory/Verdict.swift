@@ -11,7 +11,7 @@ package struct Verdict: Hashable, Sendable {
   }
 
   /// Name of the check, such as `linearizability of registers`, `no acknowledged write lost` or
-  /// `convergence`.
+  /// `convergence`. Programs read it from JSON and XML, so it never changes. People see `title`.
   package var name: String
   package var status: Status
   /// The algorithm that decided the check, such as `zones`, `depth-first search` or `counting`.
@@ -23,6 +23,8 @@ package struct Verdict: Hashable, Sendable {
   package var witness: Witness?
   /// False if the system does not guarantee this property. The verdict is then informational.
   package var isGuaranteed = true
+  /// Whether the check did not pass because the machine stalled the cluster.
+  package var wasMachineBusy = false
 
   package init(
     _ name: String, _ status: Status, method: String, text: String, witness: Witness? = nil
@@ -33,6 +35,24 @@ package struct Verdict: Hashable, Sendable {
     self.text = text
     self.witness = witness
   }
+
+  /// The name for display.
+  package var title: String { Self.titles[name] ?? name }
+
+  private static let titles = [
+    "all replicas equal": "replicas have the same state",
+    "all replicas know one leader": "replicas agree on their leader",
+    "ap replicas come to rest": "ap replicas have received every write",
+    "at most one leader a term": "each election had at most one winner",
+    "commits only rise": "no commit was undone",
+    "heals": "the cluster recovered after the faults",
+    "members changed": "membership changes completed",
+    "no resurrection of a delete": "no deleted value returned",
+    "nodes end only by faults": "no node exited unexpectedly",
+    "replicas are where the map says": "replicas are on their assigned nodes",
+    "the run is a test": "enough operations and faults took effect",
+    "workflows end whole or undone": "sagas were completed or compensated",
+  ]
 
   /// The status for display. A violation of a property that is not guaranteed reads `allowed`.
   package var statusLabel: String {

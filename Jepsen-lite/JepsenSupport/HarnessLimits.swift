@@ -1,8 +1,8 @@
 package import KVBase
 
 /// Fixed timeouts and polling intervals of the harness. If a request times out, its outcome is
-/// unknown. If a wait for some cluster state times out, the run is invalid. Some waits report a
-/// violation instead.
+/// unknown. If a wait for some cluster state times out, the run is invalid. A wait that reports a
+/// violation instead must be a `ClusterWait`.
 package enum HarnessLimits {
   /// Default time to wait for a process to exit. After it, `ClusterNode.terminate` sends SIGKILL.
   package static let processExit: Duration = .seconds(10)

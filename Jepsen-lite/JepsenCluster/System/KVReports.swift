@@ -1,3 +1,5 @@
+internal import JepsenHistory
+internal import JepsenSupport
 internal import KVBase
 internal import KVWire
 
@@ -17,6 +19,32 @@ struct KVReports {
       for group in report.groups { copies[group.group, default: []].append((report.node, group)) }
     }
     groups = copies.keys.sorted().map { ($0, copies[$0] ?? []) }
+  }
+
+  /// Queries the nodes until each final check has passed once, or replicas have diverged.
+  static func verdicts(
+    _ wait: ClusterWait, query: () async -> (KVReports, silent: [Int], mapped: [[NodeID]])
+  ) async -> [Verdict] {
+    var found: [Verdict] = []
+    let divergence = await wait.poll { () async -> Verdict? in
+      let (all, silent, mapped) = await query()
+      var latest = [all.convergence, all.agreement, all.placement(mapped)].map { Verdict($0) }
+      for at in latest.indices {
+        if !found.isEmpty, found[at].status == .passed {
+          latest[at] = found[at]
+        } else if !silent.isEmpty {
+          latest[at].status = .unknown
+          latest[at].text = "can't check: no status was reported by \(nodeList(silent))"
+        }
+      }
+      found = latest
+      return all.hasUnequalDigests ? Verdict(all.convergence) : nil
+    } until: {
+      $0 != nil || found.allSatisfy { $0.status == .passed }
+    }
+    guard let divergence else { return found.map(wait.conclude) }
+    // The other checks have not had their time, so their failures mean nothing.
+    return [divergence] + found.dropFirst().filter { $0.status == .passed }
   }
 
   /// Describes a leadership problem. `nil` if every group has one leader that all of its replicas
@@ -43,16 +71,6 @@ struct KVReports {
       found[group] = copies.filter { $0.state.role == .leader }.map(\.state.commit).max()
     }
     return found
-  }
-
-  /// Whether every group has all of its replicas, and they have applied the same entries.
-  var hasConverged: Bool {
-    missing == nil
-      && groups.allSatisfy { _, copies in
-        copies.allSatisfy {
-          $0.state.applied == copies[0].state.applied && $0.state.digest == copies[0].state.digest
-        }
-      }
   }
 
   /// Whether two replicas have the same applied index but different state digests. Such replicas
@@ -85,8 +103,7 @@ struct KVReports {
 
   var convergence: Inspection {
     let name = "all replicas equal"
-    if let missing { return Inspection(name, isPassed: false, text: missing) }
-    if let unequal { return Inspection(name, isPassed: false, text: unequal) }
+    if let problem = unequal ?? missing { return Inspection(name, isPassed: false, text: problem) }
     for (group, copies) in groups
     where !copies.allSatisfy({ $0.state.applied == copies[0].state.applied }) {
       let applied = copies.map { "n\($0.node.rawValue): \($0.state.applied.rawValue)" }

@@ -1,4 +1,5 @@
 internal import Glibc
+package import JepsenHistory
 package import JepsenSupport
 package import KVBase
 package import KVClient
@@ -287,45 +288,24 @@ package final class KVSystem: SystemUnderTest {
     return await members.view()?.isStable ?? false ? nil : "replicas are still moving"
   }
 
-  package func inspect(_ layout: Layout) async -> [Inspection] {
-    var found = await inspectRaftReplicas()
+  package func inspect(_ layout: Layout, _ stalls: StallMonitor) async -> [Verdict] {
+    var found = await KVReports.verdicts(ClusterWait(HarnessLimits.convergence, stalls)) {
+      let (reports, silent) = await reports()
+      let copies = settings.finalReplication ?? replication
+      return (KVReports(reports, copies: copies), silent, await replicaSets())
+    }
+    if settings.keyspaces.contains(where: { $0.level != nil }) {
+      let verdict = await ClusterWait(HarnessLimits.convergence, stalls).verdict {
+        Verdict(APReports(await reports().all).inspection(of: members.numbers.count))
+      }
+      found.append(verdict)
+    }
     var events = KVEvents()
     // Include nodes that have been removed, because they may have been leaders in earlier terms.
     for node in 1...layout.nodes where node <= nodes || members.isJoiner(node) {
       events.read(layout.events(of: node), node: node)
     }
-    if settings.keyspaces.contains(where: { $0.level != nil }) {
-      found.append(await inspectAPReplicas())
-    }
-    return found + events.inspections
-  }
-
-  private func inspectRaftReplicas() async -> [Inspection] {
-    let deadline = ContinuousClock.now + HarnessLimits.convergence
-    while true {
-      let (reports, silent) = await reports()
-      let all = KVReports(reports, copies: settings.finalReplication ?? replication)
-      let placed = all.placement(await replicaSets())
-      let isLast = ContinuousClock.now >= deadline
-      if silent.isEmpty, all.hasUnequalDigests || (all.hasConverged && placed.isPassed) || isLast {
-        return [all.convergence, all.agreement, placed]
-      }
-      if isLast {
-        let text =
-          "can't compare the replicas: \(nodeList(silent)) did not report an applied index"
-        return [Inspection("all replicas equal", isPassed: false, couldCheck: false, text: text)]
-      }
-      try? await Task.sleep(for: HarnessLimits.convergencePoll)
-    }
-  }
-
-  private func inspectAPReplicas() async -> Inspection {
-    let deadline = ContinuousClock.now + HarnessLimits.convergence
-    while true {
-      let found = APReports(await reports().all).inspection(of: members.numbers.count)
-      if found.isPassed || ContinuousClock.now >= deadline { return found }
-      try? await Task.sleep(for: HarnessLimits.convergencePoll)
-    }
+    return found + events.inspections.map { Verdict($0) }
   }
 
   /// Closes the connections for status requests. The next request opens new ones. Also deletes

@@ -1,3 +1,4 @@
+package import JepsenHistory
 package import JepsenSupport
 
 /// A system that the harness can start, inject faults into, and query. Implement this protocol to
@@ -65,8 +66,9 @@ package protocol SystemUnderTest: Sendable {
 
   /// Checks the nodes' internal state after healing, when writes have stopped. For example, the
   /// replicas must be equal and have applied the same entries, and no term may have two leaders.
-  /// Returns no results if the system does not expose such state.
-  func inspect(_ layout: Layout) async -> [Inspection]
+  /// Returns no results if the system does not expose such state. A check of a state that the
+  /// cluster may still reach must use a `ClusterWait`.
+  func inspect(_ layout: Layout, _ stalls: StallMonitor) async -> [Verdict]
 
   /// Returns the exit codes and log messages with which a node may exit under this fault.
   func expectedExits(under fault: FatalFault) -> [ExpectedExit]

@@ -25,17 +25,19 @@ extension LocalCluster {
         problems.append("can't start n\(node.number): \(error)")
       }
     }
-    let (_, trouble) = await waitUntilHealthy(within: Self.healthTimeout)
+    let wait = ClusterWait(Self.healthTimeout, stalls)
+    let trouble = await wait.poll(healthProblem) { $0 == nil }
     let elapsed = Tenths.text((ContinuousClock.now - began) / .seconds(1))
     if let trouble { problems.append(trouble) }
     let paused = nodes.filter { $0.processState == "T" }.map(\.number)
     if !paused.isEmpty { problems.append("\(nodeList(paused)) still paused by a signal") }
     let method = "querying every node directly, bypassing the proxies"
     guard problems.isEmpty else {
-      return Verdict(
+      let verdict = Verdict(
         "heals", .invalid, method: method,
         text: "the cluster had not recovered \(elapsed) s after the final healing: "
           + problems.joined(separator: "; "))
+      return wait.conclude(verdict)
     }
     return Verdict(
       "heals", .passed, method: method,

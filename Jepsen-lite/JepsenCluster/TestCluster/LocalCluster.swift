@@ -43,12 +43,15 @@ package final class LocalCluster: Sendable {
   package let spawner: Spawner
   /// Called when a fault starts or ends.
   package let faultObserver = Locked<(@Sendable (FaultNotice) -> Void)?>(nil)
+  /// Runs from `launchAll` until `shutDown`.
+  package let stalls = StallMonitor()
   private let runState = Locked(RunState())
 
   /// State that is set by `start` and `startMonitor`.
   private struct RunState: Sendable {
     var system: (any SystemUnderTest)?
     var monitor: ClusterMonitor?
+    var stallSampling: Task<Void, Never>?
     /// One of the workload's keys. A fault that targets "the leader" hits the leader of this key's
     /// Raft group, or a random node if the system has no leaders.
     var hotKey = ""
@@ -185,7 +188,11 @@ package final class LocalCluster: Sendable {
   /// Starts the processes of the initial nodes. The other nodes stay absent until they join.
   package func launchAll(_ system: any SystemUnderTest) async throws {
     try system.configure(layout)
-    runState.withLock { $0.system = system }
+    let sampling = Task.detached { [stalls, nodes] in await stalls.run { nodes.compactMap(\.pid) } }
+    runState.withLock { state in
+      state.system = system
+      state.stallSampling = sampling
+    }
     for node in nodes { node.isPresent = node.number <= system.nodes }
     for node in nodes { try await launch(node) }
   }
@@ -193,11 +200,12 @@ package final class LocalCluster: Sendable {
   /// Starts the initial nodes and waits until all of them serve requests.
   package func start(_ system: any SystemUnderTest) async throws {
     try await launchAll(system)
-    let deadline = ContinuousClock.now + Self.healthTimeout
+    let wait = ClusterWait(Self.healthTimeout, stalls)
     while let trouble = await system.healthProblem() {
       if let ended = unexpectedExits().first { throw ClusterFailure(ended.text) }
-      guard ContinuousClock.now < deadline else {
-        throw ClusterFailure("the cluster is not ready after \(Self.healthTimeout): \(trouble)")
+      guard !wait.isOver else {
+        let cause = wait.isConclusive ? "after \(Self.healthTimeout)" : "on this busy machine"
+        throw ClusterFailure("the cluster is not ready \(cause): \(trouble)")
       }
       try await Task.sleep(for: HarnessLimits.poll)
     }
@@ -224,6 +232,7 @@ package final class LocalCluster: Sendable {
 
   /// Stops all processes and proxies. `nodeStates` and `unexpectedExits` remain available.
   package func shutDown() async {
+    runState.withLock { $0.stallSampling }?.cancel()
     await runState.withLock { $0.monitor }?.stop()
     for node in nodes {
       _ = await node.terminate(by: SIGKILL)

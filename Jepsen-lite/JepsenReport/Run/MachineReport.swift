@@ -10,7 +10,7 @@ enum MachineReport {
     let verdicts = run.verdicts.map { verdict in
       "{\"name\":\(quoted(verdict.name)),\"status\":\(quoted(verdict.statusLabel)),"
         + "\"method\":\(quoted(verdict.method)),\"text\":\(quoted(verdict.text)),"
-        + "\"witness\":"
+        + "\"title\":\(quoted(verdict.title)),\"witness\":"
         + (verdict.witness.map { "[" + $0.operations.map(\.jsonLine).joined(separator: ",") + "]" }
           ?? "null") + "}"
     }

@@ -57,15 +57,19 @@ struct Opening {
     status = run.status
     var names: [String] = []
     for found in run.verdicts where found.isGuaranteed && found.status == run.status {
-      if !names.contains("\"\(found.name)\"") { names.append("\"\(found.name)\"") }
+      if !names.contains("\"\(found.title)\"") { names.append("\"\(found.title)\"") }
     }
     let checks =
       names.isEmpty
       ? "" : " See the check\(names.count == 1 ? "" : "s") \(names.joined(separator: ", ")) below."
+    let wasBusy = run.verdicts.contains { $0.isGuaranteed && $0.wasMachineBusy }
     verdict =
       switch run.status {
       case .passed: success
       case .violated: "The store broke one of its guarantees.\(checks)"
+      case _ where wasBusy:
+        "The machine was too busy to tell whether the store kept its guarantees. Repeat the run "
+          + "when it has less to do.\(checks)"
       case .unknown: "The checks could not decide whether the store kept its guarantees.\(checks)"
       case .invalid: "This run does not show whether the store keeps its guarantees.\(checks)"
       }

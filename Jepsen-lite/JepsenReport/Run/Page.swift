@@ -93,7 +93,7 @@ struct Page {
       + "<th>details</th></tr>\n"
     for verdict in run.verdicts {
       table +=
-        "<tr><td>\(Markup.escaped(verdict.name))</td><td>\(Self.badge(verdict))</td>"
+        "<tr><td>\(Markup.escaped(verdict.title))</td><td>\(Self.badge(verdict))</td>"
         + "<td>\(Markup.escaped(verdict.method))</td>"
         + "<td>\(Markup.escaped(verdict.text))</td></tr>\n"
     }
@@ -105,7 +105,7 @@ struct Page {
     of verdict: Verdict, in history: [HistoryOperation], heading: String = ""
   ) -> String {
     guard let witness = verdict.witness else { return "" }
-    let name = Markup.escaped(heading + verdict.name)
+    let name = Markup.escaped(heading + verdict.title)
     let isKept = verdict.status == .passed || !verdict.isGuaranteed
     var text = "<h2>\(isKept ? name : "Why \(name) is \(verdict.status.rawValue)")</h2>\n"
     let subject =

@@ -34,7 +34,7 @@ struct TextReport {
         + "median latency \(Numbers.duration(total.median)), p99 \(Numbers.duration(total.p99))",
       by: 2)
     for verdict in run.verdicts {
-      let heading = "\(verdict.statusLabel.uppercased()): \(verdict.name) (\(verdict.method))"
+      let heading = "\(verdict.statusLabel.uppercased()): \(verdict.title) (\(verdict.method))"
       out += "\n\(heading.escaped)\n"
       out += Self.wrapped(verdict.text, by: 2)
       guard let witness = verdict.witness else { continue }

@@ -86,7 +86,7 @@ struct ComparisonPlan {
     if let ends = RunValidity.verdict(ofEnds: cluster.unexpectedExits()) {
       record.run.liveVerdicts.append(ends)
     }
-    record.run.liveVerdicts += await system.inspect(cluster.layout).map { Verdict($0) }
+    record.run.liveVerdicts += await system.inspect(cluster.layout, cluster.stalls)
     record.run.verdicts = record.run.liveVerdicts + keyspaces.flatMap(\.verdicts)
     for (column, liveVerdicts) in zip(columns, queried) { store(column, liveVerdicts, record.run) }
     return record
@@ -184,13 +184,12 @@ struct ComparisonPlan {
     let inLoad = column.recorder.history()
     var liveVerdicts: [Verdict] = []
     if healed.status == .passed {
-      var reads = ReplicaReads(cluster: cluster, firstClient: column.arguments.clients + 1) {
+      let reads = ReplicaReads(cluster: cluster, firstClient: column.arguments.clients + 1) {
         try system.connectToReplica(of: column.keyspace, on: $1, client: $0, cluster.layout)
       }
-      reads.convergenceTimeout = HarnessLimits.convergence
       liveVerdicts.append(await reads.verdict(inLoad))
       let caller = column.load.caller(column.harnessClient, column.load.clients, column.recorder)
-      await column.workload.finish(caller, inLoad)
+      if RunPlan.allowsFinalReads(liveVerdicts) { await column.workload.finish(caller, inLoad) }
     }
     column.recorder.flush()
     for client in column.connections + [column.harnessClient] { await client.close() }

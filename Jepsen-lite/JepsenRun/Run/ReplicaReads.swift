@@ -16,8 +16,6 @@ struct ReplicaReads {
   /// Time limit for reading all keys from one node. It allows for replica lag, and for the client
   /// to find that node while the others are blocked.
   private static let timeout: Duration = .seconds(15)
-  /// Delay before the replicas are read again if they differ.
-  private static let pause: Duration = .seconds(2)
 
   let cluster: LocalCluster
   /// The first unused client number.
@@ -25,9 +23,6 @@ struct ReplicaReads {
   /// Creates a client with the given number. It connects through the proxies that all clients
   /// share.
   let connect: (_ number: Int, _ node: Int) async throws -> any SystemClient
-  /// Time allowed for the replicas to converge. Even with no new writes, a follower applies the
-  /// last committed entries slightly after the leader has responded.
-  var convergenceTimeout = ReplicaReads.pause
   /// Read level. The default, `stale`, returns the node's local data.
   var level = Call.Level.stale
 
@@ -39,18 +34,15 @@ struct ReplicaReads {
     let all = Set(history.lazy.flatMap(Self.recordKeys)).sorted()
     let keys = Array(all.prefix(Self.maximumKeys))
     let began = ContinuousClock.now
-    while true {
-      let isLast = ContinuousClock.now - began >= convergenceTimeout
-      var found = await compareReplicas(at: keys, skipped: all.count - keys.count)
-      guard found.status == .violated, !isLast else {
-        if found.status == .passed {
-          let time = (ContinuousClock.now - began) / .seconds(1)
-          found.text += ", within \(Tenths.text(time)) s after healing"
-        }
-        return found
-      }
-      try? await Task.sleep(for: Self.pause)
+    guard !keys.isEmpty else { return Self.check([], keys: [], skipped: 0) }
+    var found = await ClusterWait(HarnessLimits.convergence, cluster.stalls).verdict {
+      await compareReplicas(at: keys, skipped: all.count - keys.count)
     }
+    if found.status == .passed {
+      let time = (ContinuousClock.now - began) / .seconds(1)
+      found.text += ", within \(Tenths.text(time)) s after healing"
+    }
+    return found
   }
 
   private static func recordKeys(of operation: HistoryOperation) -> [String] {
@@ -84,10 +76,10 @@ struct ReplicaReads {
       return Dictionary(uniqueKeysWithValues: keys.map { ($0, nil) })
     }
     var found: Found = [:]
-    let deadline = ContinuousClock.now + Self.timeout
+    let wait = ClusterWait(Self.timeout, cluster.stalls)
     for key in keys {
       var answer: CallResult?
-      while ContinuousClock.now < deadline {
+      while !wait.isOver {
         let tried = await client.perform(.read(key: key, level), timeout: .seconds(1))
         if tried.outcome == .done, tried.node.map({ Int($0) == node }) ?? true {
           answer = tried

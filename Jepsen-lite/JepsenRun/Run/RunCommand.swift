@@ -215,7 +215,7 @@ package enum RunCommand: HarnessCommand {
   static func line(_ verdict: Verdict, isTerminal: Bool = true) -> String {
     let status = verdict.statusLabel
     let text =
-      status + String(repeating: " ", count: max(1, 9 - status.count)) + verdict.name + ": "
+      status + String(repeating: " ", count: max(1, 9 - status.count)) + verdict.title + ": "
       + verdict.text
     return verdict.status == .passed && !isTerminal ? text : Terminal.wrapped(text, indent: 9)
   }

@@ -102,26 +102,20 @@ struct RunPlan {
       guard arguments.mode == .ap, let system = system as? KVSystem else { return ([], []) }
       return await HintCounter.measure(system, clock)
     }
+    let stalledBefore = cluster.stalls.account.stalled
     record.faults = await runLoadAndFaults(cluster, connections, recorder, stop)
     record.loadEndNanoseconds = clock.now
     let loadCounts = recorder.counts
     log("healing")
     let healed = await cluster.heal()
+    let stalled = cluster.stalls.account.stalled - stalledBefore
     let finalFrom = clock.now
     record.finalNanoseconds = finalFrom
-    var copies: [Verdict] = []
-    if healed.status == .passed {
-      await workload.quiesce(caller)
-      if workload.locksKeys { copies = [await caller.checkLocks()] }
-      // Compare the replicas first, because read repair during quorum reads would hide differences.
-      log("comparing the replicas on all nodes")
-      copies += await checkReplicas(cluster, recorder.history())
-      log("running the final reads")
-      await workload.finish(caller, recorder.history())
-    }
+    let copies = healed.status == .passed ? await readFinalState(cluster, caller, recorder) : []
     recorder.flush()
     record.nodeStates = cluster.nodeStates
-    let inspections = healed.status == .passed ? await system.inspect(cluster.layout) : []
+    let inspections =
+      healed.status == .passed ? await system.inspect(cluster.layout, cluster.stalls) : []
     hints.cancel()
     record.hints = await hints.value.hints
     record.heldWrites = await hints.value.held
@@ -132,7 +126,7 @@ struct RunPlan {
     }
     log("checking \(record.history.count) operations")
     record.verdicts = RunChecker(record.history, finalFrom: finalFrom).verdicts(of: workload.checks)
-    record.liveVerdicts = [healed] + copies + inspections.map { Verdict($0) }
+    record.liveVerdicts = [healed] + copies + inspections
     if let ends = RunValidity.verdict(ofEnds: cluster.unexpectedExits()) {
       record.liveVerdicts.append(ends)
     }
@@ -141,13 +135,34 @@ struct RunPlan {
       record.liveVerdicts.append(members.completion(needsOverlap: arguments.faults.isEmpty))
       // A front end stops with its node, so a removal may fail the calls of its clients.
       if arguments.frontEnd == nil, let service = members.service(record.history) {
-        record.liveVerdicts.insert(service, at: 0)
+        record.liveVerdicts.insert(
+          service.isGuaranteed ? service.undecided(after: stalled) : service, at: 0)
       }
     }
-    record.liveVerdicts.append(
-      validity(recorder, loadCounts, record, finalFrom: finalFrom, stop).verdict)
+    var validity = validity(recorder, loadCounts, record, finalFrom: finalFrom, stop)
+    validity.stalled = stalled
+    record.liveVerdicts.append(validity.verdict)
     record.verdicts += record.liveVerdicts
     return record
+  }
+
+  private func readFinalState(_ cluster: LocalCluster, _ caller: Caller, _ recorder: Recorder) async
+    -> [Verdict]
+  {
+    var found = await workload.awaitQuiescence(caller, cluster.stalls)
+    // Compare the replicas first, because read repair during quorum reads would hide differences.
+    log("comparing the replicas on all nodes")
+    found += await checkReplicas(cluster, recorder.history())
+    guard Self.allowsFinalReads(found) else { return found }
+    log("running the final reads")
+    await workload.finish(caller, recorder.history())
+    return found
+  }
+
+  /// The checks take the final reads for the final state. If the machine kept the cluster from
+  /// reaching that state, a write that is merely late would look lost.
+  static func allowsFinalReads(_ verdicts: [Verdict]) -> Bool {
+    !verdicts.contains(where: \.wasMachineBusy)
   }
 
   /// Connects a client. The last one is the harness's own, which reaches every node.
@@ -166,7 +181,6 @@ struct RunPlan {
       try await system.connectToReplica(on: $1, client: $0, cluster.layout)
     }
     guard arguments.mode == .ap else { return [await reads.verdict(history)] }
-    reads.convergenceTimeout = HarnessLimits.convergence
     let copies = await reads.verdict(history)
     reads.level = .linearizable
     var served = await reads.verdict(history)
@@ -294,13 +308,4 @@ struct RunPlan {
   }
 
   private func log(_ text: String) { Terminal.printError(text) }
-}
-
-extension Verdict {
-  init(_ inspection: Inspection) {
-    self.init(
-      inspection.name,
-      inspection.isPassed ? .passed : inspection.couldCheck ? .violated : .unknown,
-      method: "querying the nodes", text: inspection.text)
-  }
 }

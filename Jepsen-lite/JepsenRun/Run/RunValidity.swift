@@ -21,6 +21,8 @@ struct RunValidity {
   var history: [HistoryOperation] = []
   /// The kinds of operation that the workload performs.
   var kinds: [HistoryOperation.Kind] = []
+  /// The time for which the machine stalled the cluster during the load.
+  var stalled = Duration.zero
 
   /// Minimum percentage of operations that must have a definite outcome.
   static let minimumDefinitePercent = 50
@@ -41,6 +43,7 @@ struct RunValidity {
       problems.append("\(counts.unknown) of \(counts.all) operations have an unknown outcome")
     }
     problems += kindProblems
+    let wasStarved = !problems.isEmpty && !wasInterrupted && stalled > .seconds(seconds / 2)
     problems += faultProblems
     if finalReadsFailed > 0 { problems.append("\(finalReadsFailed) of the final reads failed") }
     problems += otherProblems
@@ -49,7 +52,8 @@ struct RunValidity {
     guard problems.isEmpty else {
       return Verdict(
         name, .invalid, method: "counting",
-        text: problems.joined(separator: "; ") + "." + ineffectiveFaultsText)
+        text: problems.joined(separator: "; ") + "." + ineffectiveFaultsText
+      ).undecided(after: wasStarved ? stalled : .zero)
     }
     let effective = faults.count(where: \.tookEffect)
     let text =

@@ -1,5 +1,6 @@
 internal import JepsenCluster
 internal import JepsenHistory
+internal import JepsenSupport
 internal import KVBase
 internal import KVClient
 
@@ -123,11 +124,15 @@ extension Caller {
 
   /// Checks that no prepared transaction remains. A transaction locks the keys of both branches, so
   /// this one conflicts with every lock of the keyspace, although it changes nothing.
-  func checkLocks() async -> Verdict {
+  func checkLocks(_ stalls: StallMonitor) async -> Verdict {
+    await ClusterWait(HarnessLimits.convergence, stalls).verdict { await lockEveryKey() }
+  }
+
+  private func lockEveryKey() async -> Verdict {
     let answer = await call { client, options in
       _ = try await client.transaction(
         if: [.present("never-written")], then: [.deleteRange(.all)],
-        options: Options(keyspace: options.keyspace, timeout: .seconds(30)))
+        options: Options(keyspace: options.keyspace, timeout: .seconds(10)))
       return CallResult(.done)
     }
     return Verdict(

@@ -48,10 +48,10 @@ struct ExpiryWorkload: Workload {
     }
   }
 
-  func quiesce(_ caller: Caller) async {
-    let deadline = ContinuousClock.now + Self.expiryTime
+  /// Returns a verdict only if the machine was too busy. `ExpiryCheck` decides every other case.
+  func awaitQuiescence(_ caller: Caller, _ stalls: StallMonitor) async -> [Verdict] {
     let kept = permanent.withLock { $0 }
-    while ContinuousClock.now < deadline {
+    let verdict = await ClusterWait(Self.expiryTime, stalls).verdict {
       let answer = await caller.call { client, options in
         let scan = client.scan(.prefix(Self.prefix), consistency: .stale(), options: options)
         for try await entry in scan
@@ -60,9 +60,11 @@ struct ExpiryWorkload: Workload {
         }
         return CallResult(.done)
       }
-      if answer.outcome == .done { return }
-      try? await Task.sleep(for: .milliseconds(200))
+      return Verdict(
+        "overdue records expire", answer.outcome == .done ? .passed : .unknown, method: "scanning",
+        text: answer.failure ?? "some records have not expired yet")
     }
+    return verdict.wasMachineBusy ? [verdict] : []
   }
 
   /// The reads are stale because a linearizable read would itself expire an overdue record.

@@ -14,7 +14,7 @@ protocol Workload: Sendable {
   func step(_ caller: Caller) async
 
   /// Waits, after the cluster has healed, until the records no longer change by themselves.
-  func quiesce(_ caller: Caller) async
+  func awaitQuiescence(_ caller: Caller, _ stalls: StallMonitor) async -> [Verdict]
 
   /// Does the final reads after the cluster has healed, so that the checks can detect lost writes.
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async
@@ -33,7 +33,9 @@ protocol Workload: Sendable {
 extension Workload {
   var locksKeys: Bool { false }
   func prepare(_ caller: Caller) async {}
-  func quiesce(_ caller: Caller) async {}
+  func awaitQuiescence(_ caller: Caller, _ stalls: StallMonitor) async -> [Verdict] {
+    locksKeys ? [await caller.checkLocks(stalls)] : []
+  }
 }
 
 /// A check that can be run on a history.

@@ -25,8 +25,9 @@ enum SelfTestBackend: Hashable, Sendable {
     case .run(let workload, _, _):
       [
         "linearizability of \(workload)s", "no acknowledged write lost",
-        "no resurrection of a delete", "strict serializability", "transactions are strictly",
+        "no deleted value returned", "strict serializability", "transactions are strictly",
         "records expire on time", "watches deliver", "locks exclude and fence",
+        "exact totals with transactions", "no lock remains",
       ]
     }
   }

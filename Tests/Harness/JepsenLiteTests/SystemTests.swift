@@ -1,4 +1,5 @@
 import Foundation
+import JepsenHistory
 import KVBase
 import KVCommandLine
 import KVWire
@@ -135,7 +136,7 @@ import Testing
     let reports = KVReports([
       report(1, leads: true, applied: 9, digest: 5), report(2, leads: false, applied: 9, digest: 5),
     ])
-    #expect(reports.hasConverged && reports.convergence.isPassed && reports.agreement.isPassed)
+    #expect(reports.convergence.isPassed && reports.agreement.isPassed)
     #expect(reports.leaderProblem == nil && reports.committed[GroupID(4)] == LogIndex(9))
   }
 
@@ -147,7 +148,7 @@ import Testing
     let behind = KVReports([
       report(1, leads: true, applied: 9, digest: 5), report(2, leads: false, applied: 8, digest: 5),
     ])
-    #expect(!behind.hasUnequalDigests && !behind.hasConverged && !behind.convergence.isPassed)
+    #expect(!behind.hasUnequalDigests && !behind.convergence.isPassed)
   }
 
   @Test func aMissingCopyIsFound() {
@@ -155,16 +156,49 @@ import Testing
       report(1, leads: true, applied: 9, digest: 5), report(2, leads: false, applied: 9, digest: 5),
     ]
     let short = KVReports(two, copies: 3)
-    #expect(!short.hasConverged && !short.convergence.isPassed)
+    #expect(!short.convergence.isPassed)
     #expect(short.convergence.text.contains("2 of 3 replicas, on n1, n2"))
-    #expect(KVReports(two, copies: 2).hasConverged)
+    #expect(KVReports(two, copies: 2).convergence.isPassed)
     // Compare with the map: all copies match, one is missing, and one is left over.
     let before = [[NodeID]](repeating: [], count: Int(two[0].groups[0].group.rawValue))
     let nodes = two.map(\.node)
     #expect(KVReports(two).placement(before + [nodes]).isPassed)
     #expect(!KVReports(two).placement(before + [nodes + [NodeID(9)]]).isPassed)
     #expect(!KVReports(two).placement(before + [[nodes[0]]]).isPassed)
-    #expect(!KVReports([], copies: 3).hasConverged && !KVReports([]).convergence.isPassed)
+    #expect(!KVReports([], copies: 3).convergence.isPassed && !KVReports([]).convergence.isPassed)
+  }
+
+  /// Runs the final checks with a limit of 3 s. Each query takes a second, and returns the next
+  /// state of node 2. The last state lasts.
+  private func finalChecks(isBusy: Bool = false, _ states: [NodeReport?]) async -> [Verdict.Status]
+  {
+    let monitor = StallMonitor()
+    var states = states
+    let leader = report(1, leads: true, applied: 9, digest: 5)
+    let verdicts = await KVReports.verdicts(ClusterWait(.seconds(3), monitor)) {
+      monitor.add(isBusy ? .stalledSecond : .usableSecond)
+      let state = states.count > 1 ? states.removeFirst() : states[0]
+      let reports = KVReports([leader, state].compactMap(\.self), copies: 2)
+      return (reports, state == nil ? [2] : [], [[], [], [], [], [NodeID(1), NodeID(2)]])
+    }
+    return verdicts.map(\.status)
+  }
+
+  @Test func theFinalChecksWaitForAnElection() async {
+    let electing = report(2, leads: false, applied: 9, digest: 5, leader: 0)
+    let following = report(2, leads: false, applied: 9, digest: 5)
+    #expect(await finalChecks([electing, nil, following]) == [.passed, .passed, .passed])
+    #expect(await finalChecks([electing]) == [.passed, .violated, .passed])
+    #expect(await finalChecks(isBusy: true, [electing]) == [.passed, .unknown, .passed])
+    #expect(await finalChecks([nil]) == [.unknown, .unknown, .unknown])
+  }
+
+  @Test func aBusyMachineExcusesLagButNotDivergence() async {
+    let behind = report(2, leads: false, applied: 8, digest: 4)
+    let diverged = report(2, leads: false, applied: 9, digest: 6, leader: 0)
+    #expect(await finalChecks([behind]) == [.violated, .passed, .passed])
+    #expect(await finalChecks(isBusy: true, [behind]) == [.unknown, .passed, .passed])
+    #expect(await finalChecks(isBusy: true, [diverged]) == [.violated, .passed])
   }
 
   @Test func nodesMustAgreeOnOneLeader() {

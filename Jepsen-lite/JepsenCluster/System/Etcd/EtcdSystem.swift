@@ -1,4 +1,5 @@
 internal import Glibc
+package import JepsenHistory
 internal import JepsenSupport
 internal import KVBase
 internal import KVCommandLine
@@ -150,17 +151,14 @@ package final class EtcdSystem: SystemUnderTest {
     return nil
   }
 
-  package func inspect(_ layout: Layout) async -> [Inspection] {
+  package func inspect(_ layout: Layout, _ stalls: StallMonitor) async -> [Verdict] {
     let endpoints = directEndpoints()
     let comparison = EtcdReplicaComparison(nodes: endpoints.count) { node, body in
       await endpoints[node - 1].request("/v3/kv/range", body, .seconds(2))
     }
-    let deadline = ContinuousClock.now + HarnessLimits.convergence
-    while true {
-      let inspection = await comparison.run()
-      if inspection.couldCheck || ContinuousClock.now >= deadline { return [inspection] }
-      try? await Task.sleep(for: .milliseconds(200))
-    }
+    let wait = ClusterWait(HarnessLimits.convergence, stalls)
+    let found = await wait.poll(comparison.run, until: \.couldCheck)
+    return [found.couldCheck ? Verdict(found) : wait.conclude(Verdict(found))]
   }
 
   package func close() async {

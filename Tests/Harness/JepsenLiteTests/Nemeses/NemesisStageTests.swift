@@ -32,7 +32,7 @@ private struct Sleepers: SystemUnderTest {
   var memberControl: (any MemberControl)?
   func leader(of key: String) async -> Int? { leading }
   func healthProblem() async -> String? { nil }
-  func inspect(_ layout: Layout) async -> [Inspection] { [] }
+  func inspect(_ layout: Layout, _ stalls: StallMonitor) async -> [Verdict] { [] }
   func close() async {}
 }
 
