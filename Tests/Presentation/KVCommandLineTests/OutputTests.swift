@@ -74,6 +74,7 @@ import Testing
 
         1 keyspace, 4 partitions, replication factor 3, map epoch 1. n1 leads 2, n2
         leads 1, n3 leads 0; 2 of 5 groups have no leader (2, 3).
+        Failure tolerance: 0 nodes. The next failure of a node can stop a partition.
         n3 down: start it (n1 lost contact 12 s ago)
 
         """)

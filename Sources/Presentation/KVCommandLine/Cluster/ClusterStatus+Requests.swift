@@ -5,6 +5,21 @@ internal import KVCommand
 package import KVWire
 
 extension ClusterStatus {
+  /// A replica counts for the failure tolerance if it is at most this far behind.
+  private static let catchUpTime = Duration.milliseconds(300)
+
+  /// Under load, simultaneous reports differ even between healthy replicas. Later reports show
+  /// which replicas are really behind. Silent nodes are not asked again.
+  package mutating func refreshIfLagging(_ client: Client, _ options: CallOptions) async throws {
+    guard !CurrentReplicas(self, committed: commits).lagging.joined().isEmpty else { return }
+    earlierCommits = commits
+    try await Task.sleep(for: Self.catchUpTime)
+    var responding = view
+    responding.map.members = rows.filter { $0.report != nil }.map(\.node)
+    let later = await Self.rows(responding, client, options)
+    rows = rows.map { row in later.first { $0.node.node == row.node.node } ?? row }
+  }
+
   /// Like `rows`, but throws if a node has denied the request and none has returned a report.
   package static func permittedRows(
     _ view: ClusterView, _ client: Client, _ options: CallOptions

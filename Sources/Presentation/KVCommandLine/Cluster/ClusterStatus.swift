@@ -15,6 +15,8 @@ package struct ClusterStatus: Sendable {
     package var isDenied = false
     /// The node's alarms about its wall clock and its `--peers`.
     package var alarms: [Alarm] = []
+    /// Whether the node is shutting down, or has a full or stalled disk.
+    package var isUnfit = false
 
     package init(node: MemberRecord, report: NodeReport?, problem: String = "") {
       self.node = node
@@ -25,6 +27,8 @@ package struct ClusterStatus: Sendable {
 
   package var view: ClusterView
   package var rows: [Row]
+  /// The commit indexes before `refreshIfLagging` replaced the reports.
+  var earlierCommits: [LogIndex]?
 
   package init(view: ClusterView, rows: [Row]) {
     self.view = view
@@ -214,6 +218,7 @@ package struct ClusterStatus: Sendable {
     }
     var lines = [""]
     lines += TextLayout.wrapped(summary, width: width)
+    lines += TextLayout.wrapped(FailureTolerance(self).text, width: width)
     if let lastBackup {
       lines.append(Console.time("Last backup: %Y-%m-%dT%H:%M:%SZ.", at: Int(lastBackup / 1000)))
     }
@@ -329,6 +334,7 @@ package struct ClusterStatus: Sendable {
       "partitions": .integer(Int64(view.map.partitions)),
       "replication": .integer(Int64(replication)),
       "groups_without_leader": .integer(Int64(leaders.count { $0 == nil })),
+      "failure_tolerance": FailureTolerance(self).json,
       "leaders_gathered_on": view.map.gatheringNode?.json ?? .null,
       "advice": lostMajority.map { .text($0) } ?? .null,
       "nodes": .array(nodes), "stuck_sagas": .integer(Int64(stuckSagas)),

@@ -52,13 +52,10 @@ package struct StopSafety: ClusterListing {
     let stopped = status.unresponsive.filter { silent in !peers.contains { $0.node == silent } }
     let drained = map.members.filter { $0.state == .drained }.map(\.node)
     let silent = StopFault.silentNodeCounts.isPlanted ? [] : status.unresponsive
-    let absent = silent + drained + unfit
-    // The voters that a leader reports are not those of the partition's ap quorums.
-    let known = map.hasHadAPKeyspace ? [:] : status.fixedVoters
-    let present = map.redundancy(without: stopped, known: known)
+    let current = CurrentReplicas(status, committed: earlier.commits)
+    let present = map.redundancy(without: stopped, known: current.knownVoters)
+    let after = current.redundancy(without: silent + drained + unfit + [node])
     let isSettled = MovePlan.isSettled(map)
-    let lagging = Self.lagging(status, earlier: earlier)
-    var remaining: [[NodeID]: [Redundancy]] = [:]
     var behind = Set<NodeID>()
     var refilling = Set<NodeID>()
     var small = 0
@@ -66,12 +63,9 @@ package struct StopSafety: ClusterListing {
       let replicas = set.voters + set.incoming + (set.move?.leaving ?? [])
       let live = map.members.live(of: replicas)
       guard live.contains(where: { $0.node == node }) else { continue }
-      let missing = absent + (StopFault.laggingReplicaCounts.isPlanted ? [] : lagging[at]) + [node]
-      let after = remaining[missing] ?? map.redundancy(without: missing, known: known)
-      remaining[missing] = after
       guard after[at].failuresSurvived < 0 else { continue }
       groups.append(GroupID(UInt32(at)))
-      behind.formUnion(lagging[at])
+      behind.formUnion(current.lagging[at])
       refilling.formUnion(replicas.filter { !live.contains($0) }.map(\.node))
       if isSettled, set.voters.count < 3 {
         small += 1
@@ -93,25 +87,6 @@ package struct StopSafety: ClusterListing {
     }
     if small > 0 { reasons.append("A group with one or two replicas needs all of them") }
     if !isSettled { reasons.append("Replica moves are unfinished; see 'kvctl moves'") }
-  }
-
-  /// Returns, for each group, the responding nodes whose replica is missing or behind.
-  private static func lagging(_ status: ClusterStatus, earlier: ClusterStatus) -> [[NodeID]] {
-    let commits = earlier.commits
-    let reports = status.rows.compactMap(\.report).map { report in
-      (report.node, Dictionary(report.groups.map { (Int($0.group.rawValue), $0) }) { $1 })
-    }
-    return zip(status.view.map.replicaSets.enumerated(), status.leaders).map { entry, leader in
-      let (at, set) = entry
-      // A leader promotes a new replica only after it has caught up.
-      let voters = reports.first { $0.0 == leader }?.1[at]?.voters ?? []
-      let counted = voters.isEmpty ? set.voters + set.incoming : voters
-      return reports.filter { node, groups in
-        guard counted.contains(where: { $0.node == node }) else { return false }
-        guard let replica = groups[at], replica.leader.rawValue != 0 else { return true }
-        return at < commits.count && replica.commit < commits[at]
-      }.map(\.0)
-    }
   }
 
   package var summary: String {

@@ -33,6 +33,9 @@ enum ClusterCommands {
         + " serving requests yet, and 'refused' if the other nodes reject it because it has the"
         + " wrong data directory. It is 'denied' if only this node rejects your credentials. The"
         + " lines below the table give the cause and the remedy.",
+      "The failure tolerance says how many nodes, or which zone, can fail now while every partition"
+        + " keeps a majority. A replica does not count if it is behind or has no leader, or if its"
+        + " node is down, is shutting down, or has a full or stalled disk.",
       "For ap keyspaces, an extra line appears for each node that needs attention. The line shows"
         + " the anti-entropy lag, the number of tombstones and the pending hints (see 'kvctl"
         + " hints'). The anti-entropy lag is the age of the oldest write that is not yet confirmed"
@@ -49,13 +52,16 @@ enum ClusterCommands {
     case .map(let found): view = found
     case let failure: return try await showEndpoints(context, options, KVError(failure))
     }
-    var rows = try await ClusterStatus.permittedRows(view, client, options)
-    let health = try await Administration(context).health(of: rows)
+    let rows = try await ClusterStatus.permittedRows(view, client, options)
+    var status = ClusterStatus(view: view, rows: rows)
+    try await status.refreshIfLagging(client, options)
+    let health = try await Administration(context).health(of: status.rows)
     for at in rows.indices {
-      let alarms = health[rows[at].node.node]?.alarms ?? []
-      rows[at].alarms = alarms.filter { statusAlarms.contains($0.kind) }
+      guard let report = health[rows[at].node.node] else { continue }
+      status.rows[at].alarms = report.alarms.filter { statusAlarms.contains($0.kind) }
+      status.rows[at].isUnfit = report.isUnfit
     }
-    return Administration(context).show(ClusterStatus(view: view, rows: rows))
+    return Administration(context).show(status)
   }
 
   /// Prints the status of each endpoint, for use when no node returns a cluster map. Throws `error`

@@ -53,10 +53,13 @@ struct SafeToStop {
     }
     let others = status.rows.filter { $0.node.node != node }
     let health = try await Administration(context).health(of: others)
-    let unfit = others.compactMap(\.report?.node).filter {
-      health[$0].map { $0.isShuttingDown || $0.diskProblem != nil } ?? true
-    }
+    let unfit = others.compactMap(\.report?.node).filter { health[$0]?.isUnfit ?? true }
     defer { previous = status }
     return StopSafety(node, status, earlier: previous ?? status, unfit: unfit)
   }
+}
+
+extension HealthReport {
+  /// Whether a quorum cannot rely on the node, although it responds.
+  var isUnfit: Bool { isShuttingDown || diskProblem != nil }
 }

@@ -1,0 +1,58 @@
+import KVBase
+import KVCommand
+import KVWire
+import Testing
+
+@testable import KVCommandLine
+
+@Suite struct FailureToleranceTests: ClusterSamples {
+  /// Five nodes in the zones a, b, c, a and b.
+  private func fiveNodes(_ partitions: [[UInt32]], down: [Int] = []) -> ClusterStatus {
+    var members = (1...5).map(Self.member)
+    for (at, zone) in "abcab".enumerated() { members[at].zone = String(zone) }
+    let sets = ([[1, 2, 3, 4, 5]] + partitions).map { nodes in
+      ReplicaSet(epoch: Epoch(1), voters: nodes.map { ReplicaID(node: NodeID($0)) })
+    }
+    var found = status(
+      ClusterMap(forming: 9, members: members, replicaSets: sets, defaultMode: .cp))
+    for node in down { found.rows[node - 1].report = nil }
+    return found
+  }
+
+  private let spread: [[UInt32]] = [[1, 2, 3], [3, 4, 5], [1, 3, 5], [2, 3, 4]]
+
+  private func tolerance(_ status: ClusterStatus) -> String? {
+    status.json()["failure_tolerance"]?.line
+  }
+
+  private func expected(_ nodes: Int, zones: String = "", stopped: Int = 0) -> String {
+    let names = zones.map { "\"\($0)\"" }.joined(separator: ",")
+    return #"{"nodes":\#(nodes),"zones":[\#(names)],"partitions_without_majority":\#(stopped)}"#
+  }
+
+  @Test func theReplicasDecideAndNotTheNumberOfNodes() {
+    #expect(tolerance(fiveNodes(spread)) == expected(1, zones: "abc"))
+    let everywhere = [[UInt32]](repeating: [1, 2, 3, 4, 5], count: 4)
+    #expect(tolerance(fiveNodes(everywhere)) == expected(2, zones: "abc"))
+    #expect(tolerance(fiveNodes(spread, down: [4])) == expected(0, zones: "a"))
+    #expect(tolerance(fiveNodes(spread, down: [4, 5])) == expected(0, stopped: 1))
+  }
+
+  @Test func aZoneWithTwoReplicasOfAPartitionCannotFail() {
+    #expect(
+      FailureTolerance(fiveNodes([[1, 3, 4]] + spread.dropFirst())).text
+        == "Failure tolerance: any 1 node can fail without stopping a partition. The loss of zone "
+        + "b or c stops no partition. The loss of zone a stops partitions.")
+  }
+
+  @Test func laggingAndUnfitReplicasDoNotCount() {
+    var ahead = status(map())
+    let earlier = ahead.commits
+    for at in 0..<2 { ahead.rows[at].report?.groups[2].commit = LogIndex(7) }
+    #expect(tolerance(ahead) == expected(0))
+    ahead.earlierCommits = earlier
+    #expect(tolerance(ahead) == expected(1))
+    ahead.rows[1].isUnfit = true
+    #expect(tolerance(ahead) == expected(0))
+  }
+}
