@@ -18,7 +18,7 @@ import Testing
     ]
     try check(
       "kvnode", [settings(prefix: NodeFlags.environmentPrefix, example: "data-dir")],
-      specs.flatMap { section($0) })
+      sections(of: specs))
   }
 
   @Test func thePageOfKvctl() throws {
@@ -30,13 +30,13 @@ import Testing
         settings(prefix: Kvctl.environmentPrefix, example: "endpoints"),
         table("Flag", Kvctl.commonFlags.map(row)), "## Exit codes",
         prose(escaped(Overview.exitCodes)),
-      ], Kvctl.commands.flatMap { section($0.spec, omitting: common) })
+      ], sections(of: Kvctl.commands.map(\.spec), omitting: common))
   }
 
   @Test func thePageOfKvbench() throws {
     try check(
       "kvbench", [settings(prefix: Bench.environmentPrefix, example: "clients")],
-      section(Bench.spec))
+      sections(of: [Bench.spec]))
   }
 
   @Test func thePageOfJepsenLite() throws {
@@ -48,7 +48,7 @@ import Testing
     try check(
       "jepsen-lite",
       ["[Jepsen-lite](../../testing/jepsen-lite.md) explains how to run a test.", index(specs)],
-      specs.flatMap { section($0, marksSettings: false) })
+      sections(of: specs, marksSettings: false))
   }
 
   private func check(_ program: String, _ introduction: [String], _ sections: [String]) throws {
@@ -66,20 +66,43 @@ import Testing
   }
 
   private func index(_ specs: [CommandSpec]) -> String {
-    table(
-      "Command", specs.map { ("[`\($0.name)`](#\($0.name.replacing(" ", with: "-")))", $0.summary) }
-    )
+    table("Command", specs.map { (link(to: $0), $0.summary) })
   }
 
-  private func section(
-    _ spec: CommandSpec, omitting common: Set<String> = [], marksSettings: Bool = true
+  private func link(to spec: CommandSpec) -> String {
+    "[`\(spec.name)`](#\(spec.name.replacing(" ", with: "-")))"
+  }
+
+  /// The first command with a flag describes it. A later command whose row would be identical only
+  /// names the flag and links to that description.
+  private func sections(
+    of specs: [CommandSpec], omitting common: Set<String> = [], marksSettings: Bool = true
   ) -> [String] {
-    let examples = spec.examples.map { "# \($0.meaning)\n\($0.line)" }.joined(separator: "\n")
-    let rows =
-      spec.positionals.map { ("`\($0.name)`", $0.help) }
-      + spec.flags.filter { !common.contains($0.name) }.map {
-        marksSettings ? row($0) : ("`\($0.heading)`", $0.explanation)
+    var firstCommands: [String: Int] = [:]
+    var blocks: [String] = []
+    for (position, spec) in specs.enumerated() {
+      var rows: [(String, String)] = spec.positionals.map { ("`\($0.name)`", $0.help) }
+      var sharedFlags: [Int: [String]] = [:]
+      for flag in spec.flags where !common.contains(flag.name) {
+        let heading = marksSettings ? row(flag).0 : "`\(flag.heading)`"
+        let text = heading + flag.explanation
+        if let first = firstCommands[text] {
+          sharedFlags[first, default: []].append("`--\(flag.name)`")
+        } else {
+          firstCommands[text] = position
+          rows.append((heading, flag.explanation))
+        }
       }
+      for (first, names) in sharedFlags.sorted(by: { $0.key < $1.key }) {
+        rows.append((names.joined(separator: ", "), "see \(link(to: specs[first]))"))
+      }
+      blocks += section(spec, rows: rows)
+    }
+    return blocks
+  }
+
+  private func section(_ spec: CommandSpec, rows: [(String, String)]) -> [String] {
+    let examples = spec.examples.map { "# \($0.meaning)\n\($0.line)" }.joined(separator: "\n")
     let summary = spec.summary.prefix(1).uppercased() + spec.summary.dropFirst()
     return [
       "## \(spec.name)", prose(escaped(summary.hasSuffix(".") ? summary : summary + ".")),
