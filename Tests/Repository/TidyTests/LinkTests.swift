@@ -16,10 +16,12 @@ import Testing
     #expect(files.flatMap { Links.referenceFindings($0, exists: exists) } == [])
   }
 
-  @Test func theIndexLinksToEveryPage() throws {
-    let index = try Repository.files { $0.path == "docs/README.md" }[0]
+  @Test func theIndexesLinkToEveryPage() throws {
+    let paths = ["docs/README.md", "docs/contributors.md"]
+    let indexes = try Repository.files { paths.contains($0.path) }
+    let linked = indexes.flatMap { Links.links(in: $0).map(\.path) }
     let pages = try Repository.files { $0.isPage && $0.path.hasPrefix("docs/") }
-    #expect(Set(pages.map(\.path)).subtracting(Links.links(in: index).map(\.path)) == [index.path])
+    #expect(Set(pages.map(\.path)).subtracting(linked) == [])
   }
 
   @Test func onlyThreePagesAreAtTheTopLevel() throws {

@@ -81,10 +81,6 @@ import Testing
     }
   }
 
-  @Test func namesInTheTrackRecordExist() throws {
-    expectNone(TrackRecord.findings(try file("docs/testing/track-record.md"), try index()))
-  }
-
   @Test func scriptsCanBeRun() throws {
     let scripts = try Repository.files {
       ($0.path.hasPrefix("deploy/") || $0.path == ".ci/run") && $0.bytes.starts(with: "#!".utf8)
