@@ -89,7 +89,8 @@ let package = Package(
       description: "Builds in bugs that the checks must catch. Never use it in production.")
   ],
   targets: [
-    // Layer 0: system libraries.
+    // MARK: Layer 0: system libraries
+
     .systemLibrary(
       name: "CRocksDB", path: "Sources/System/CRocksDB", pkgConfig: "rocksdb",
       providers: [.apt(["librocksdb-dev"])]),
@@ -113,104 +114,196 @@ let package = Package(
       providers: [.apt(["libssl-dev"])]),
     .systemLibrary(name: "CMalloc", path: "Sources/System/CMalloc"),
     .systemLibrary(name: "CStatx", path: "Sources/System/CStatx"),
+    // The confined child process that interprets Lua scripts, in C.
     .target(name: "CLuaSandbox", path: "Sources/System/CLuaSandbox", linkerSettings: lua),
+    // A module map for epoll.
     .systemLibrary(name: "CEpoll", path: "Jepsen-lite/CEpoll"),
-    // Layer 1.
+
+    // MARK: Layer 1
+
+    // IDs, bytes, time, limits, log entries.
     library("KVBase", in: .base, ["CXXHash"]),
+    // Decoding of text files, and escaping of text for display.
     library("KVText", in: .base, []),
+    // Latency histograms and the Prometheus text format.
     library("KVMetrics", in: .base, []),
-    // Layer 2.
+
+    // MARK: Layer 2
+
+    // Commands, results, the cluster map.
     library("KVCommand", in: .base, ["KVBase"]),
+    // The Raft core.
     library("KVRaft", in: .algorithms, ["KVBase"]),
+    // The ring and replica placement.
     library("KVPlacement", in: .algorithms, ["KVBase"]),
+    // The failure detector.
     library("KVGossip", in: .algorithms, ["KVBase"]),
+    // Versions, mergeable records, hybrid clocks, ap log entries.
     library("KVLeaderless", in: .algorithms, ["KVBase"]),
+    // Saga definitions, step rules and records.
     library("KVSaga", in: .algorithms, ["KVCommand"]),
-    // Layer 3.
+
+    // MARK: Layer 3
+
+    // Planning and forecasting of replica moves.
     library("KVMoves", in: .algorithms, ["KVCommand", "KVPlacement"]),
+    // Frames, requests, replies.
     library("KVWire", in: .network, ["KVCommand", "KVLeaderless", "KVPlacement"]),
+    // The connection state machine.
     library("KVLink", in: .network, ["KVWire"]),
+    // The adapter for clients that use the oldest version of the protocol.
     library("KVProtocol1", in: .network, ["KVWire"]),
+    // The parser and the encoder of the Redis protocol.
     library("KVRESP", in: .network, ["KVBase"]),
+    // The segmented log and its in-memory implementation.
     library("KVLog", in: .storage, ["KVBase"]),
+    // State machines, client sessions, snapshots, the in-memory store.
     library("KVState", in: .storage, ["KVCommand", "KVLeaderless", "KVSaga"]),
-    // Layer 4.
+
+    // MARK: Layer 4
+
+    // The client's core.
     library("KVClientCore", in: .client, ["KVLink"]),
+    // The types that the host and the engines share.
     library("KVNodeContract", in: .node, ["KVWire", "KVLog", "KVState", "KVRaft"]),
+    // Authentication, authorization, rate limits and audit records.
     library("KVAccess", in: .node, ["KVNodeContract"]),
+    // Links, membership, log writes and maintenance.
     library("KVHost", in: .node, ["KVAccess", "KVLink", "KVGossip", "KVMoves"]),
+    // The Raft groups of a node.
     library("KVCPEngine", in: .node, ["KVNodeContract", "KVMoves"]),
+    // The ap replicas of a node.
     library("KVAPEngine", in: .node, ["KVNodeContract"]),
+    // The change feed and the polls of watches.
     library("KVWatch", in: .node, ["KVNodeContract"]),
+    // The node's core, which composes the host and the engines.
     library("KVNodeCore", in: .node, ["KVHost", "KVCPEngine", "KVAPEngine", "KVWatch"]),
+    // The table of Redis commands, their data types and the runner of their jobs.
     library("KVRedisCommands", in: .frontEnds, ["KVRESP", "KVNodeContract"]),
+    // The state store on RocksDB.
     library("KVRocks", in: .storage, ["KVState", "CRocksDB"]),
+    // POSIX files, the data directory, the on-disk log.
     library("KVFiles", in: .storage, ["KVLog", "CStatx"]),
+    // The files of a backup, the validity of its cut and the merge of ap replicas.
     library("KVBackup", in: .storage, ["KVState", "KVLog", "KVPlacement"]),
+    // TLS contexts and sessions, SHA-256, secure random numbers.
     library("KVTLS", in: .network, ["KVBase", "COpenSSL"]),
+    // The blocking HTTP client of trace exports, object stores and imports.
     library("KVCurl", in: .network, ["KVBase", "CCurl"]),
+    // Event loop, connections, timers, threads.
     library("KVLoop", in: .network, ["KVBase", "KVTLS", "CLibUV"]),
-    // Layer 5.
+
+    // MARK: Layer 5
+
+    // The client's state machines for watches, leases, locks and elections.
     library("KVCoordination", in: .client, ["KVClientCore"]),
+    // The steps of a backup and a restore, for the tools and the simulator.
     library("KVBackupClient", in: .client, ["KVClientCore", "KVBackup"]),
+    // The HTTP server.
     library("KVHTTP", in: .network, ["KVLoop", "CMicroHTTPD"]),
+    // The gRPC server, which shares its port with `KVHTTP`.
     library("KVGRPC", in: .network, ["KVHTTP", "KVWire", "CNGHTTP2"]),
+    // The CA and the certificate directory of `kvctl certs`.
     library("KVCertificates", in: .tools, ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
+    // The driver that the server and the simulator share.
     library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics"]),
+    // The export of spans over OTLP/HTTP.
     library("KVTracing", in: .node, ["KVLoop", "KVMetrics", "KVCurl"]),
+    // The pool of Lua processes, and their time limits.
     library("KVLua", in: .frontEnds, ["KVRedisCommands", "CLuaSandbox", "COpenSSL"]),
+    // The migration of data directories in the oldest format.
     library("KVMigration", in: .storage, ["KVRocks", "KVFiles", "KVPlacement"]),
+    // Sockets, timers and threads for the driver in production.
     library(
       "KVServer", in: .node,
       ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing"]),
+    // Builds a backup from the survivors of a lost majority.
     library("KVRecovery", in: .node, ["KVDriver", "KVBackup"]),
+    // The client library.
     library("KVClient", in: .client, ["KVCoordination", "KVLoop", "KVSaga"]),
-    // Layer 6.
+
+    // MARK: Layer 6
+
+    // The client's support for Foundation types. No tool imports it.
     library("KVClientFoundation", in: .client, ["KVClient"]),
+    // Parsing of arguments, and output as text and JSON.
     library("KVCommandLine", in: .presentation, ["KVClient", "KVMoves", "KVText"]),
+    // The JSON of records, transactions and watch events, for `kvctl` and the HTTP API.
     library("KVJSONForms", in: .presentation, ["KVCommandLine"]),
+    // The dashboard page and the JSON of `/v1/status`.
     library("KVDashboard", in: .tools, ["KVJSONForms"]),
+    // Copies an etcd cluster through its JSON gateway.
     library("KVEtcdImport", in: .tools, ["KVCommandLine", "KVCurl"]),
+    // Runs `KVBackupClient` with a real client, clock and terminal.
     library("KVRestore", in: .tools, ["KVCommandLine", "KVBackupClient", "KVFiles"]),
+    // A backup as one stream, its encryption, and the S3 client.
     library("KVArchive", in: .tools, ["KVCommandLine", "KVBackup", "KVCurl", "COpenSSL"]),
+    // Authentication and clients for the front ends.
     library("KVFrontEnd", in: .frontEnds, ["KVClient", "KVAccess"]),
+    // Sends Redis commands through a client.
     library("KVRedisStore", in: .frontEnds, ["KVRedisCommands", "KVFrontEnd"]),
+    // The Redis port and its connections.
     library("KVRedis", in: .frontEnds, ["KVRedisStore"]),
+    // The protobuf and JSON messages of etcd's API.
     library("KVEtcdWire", in: .frontEnds, ["KVWire"]),
+    // The services of `--etcd`.
     library("KVEtcd", in: .frontEnds, ["KVEtcdWire", "KVFrontEnd", "KVGRPC"]),
+    // The routes of `--http-api`.
     library("KVHTTPAPI", in: .frontEnds, ["KVFrontEnd", "KVHTTP", "KVJSONForms"]),
+    // The server program.
     tool(
       "kvnode",
       [
         "KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis", "KVLua",
         "KVEtcd",
       ]),
+    // The command-line client.
     tool(
       "kvctl",
       ["KVJSONForms", "KVRestore", "KVArchive", "KVCertificates", "KVEtcdImport", "KVRESP"]),
+    // The load generator.
     tool("kvbench", ["KVClient", "KVCommandLine"]),
-    // The harness.
+
+    // MARK: The harness
+
+    // The control interface of `FaultInjector`.
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),
+    // A C library that injects disk and clock faults into a node.
     .target(
       name: "FaultInjector", dependencies: ["FaultControl"], path: "Jepsen-lite/FaultInjector"),
+    // Histories and their checkers.
     harness("JepsenHistory", ["KVBase", "KVText"]),
+    // Proxies that inject network faults.
     harness("JepsenNetwork", ["KVBase", "CEpoll"]),
+    // Controls the fault injection library.
     harness("JepsenFaults", ["KVBase", "FaultControl"]),
+    // The checkers of transactions on lists and registers.
     harness("JepsenTransactions", ["JepsenHistory"]),
+    // Reports as HTML, text and XML.
     harness("JepsenReport", ["JepsenHistory"]),
+    // The simulated driver, faults and checks.
     harness(
       "KVSimulator",
       ["KVRecovery", "KVRedisCommands", "KVCoordination", "KVBackupClient", "JepsenHistory"]),
+    // Child processes, files, and the flags and exit codes that all commands share.
     harness("JepsenSupport", ["KVCommandLine", "JepsenHistory"]),
+    // The commands `check` and `bench`.
     harness("JepsenCheck", ["JepsenSupport", "JepsenTransactions", "JepsenReport"]),
+    // The commands `sim`, `moves`, `gossip` and `self-test`.
     harness("JepsenSimulation", ["JepsenSupport", "KVSimulator"]),
+    // The local cluster, and the adapters for `kvnode` and etcd.
     harness("JepsenCluster", ["JepsenSupport", "KVCertificates", "JepsenNetwork", "JepsenFaults"]),
+    // The scenarios of `crash`.
     harness("JepsenCrash", ["JepsenCluster"]),
+    // Workloads, nemeses, and the commands `run`, `compare`, `stage`, `replay` and `judge`.
     harness("JepsenRun", ["JepsenCluster", "JepsenCheck", "JepsenReport", "KVSimulator"]),
+    // The harness program.
     tool(
       "jepsen-lite", ["JepsenRun", "JepsenCrash", "JepsenCheck", "JepsenSimulation"],
       path: "Jepsen-lite/jepsen-lite"),
-    // Tests.
+
+    // MARK: Tests
+
     .executableTarget(
       name: "wire-fuzz",
       dependencies: ["KVDriver", "KVProtocol1", "KVRedis", "KVEtcdWire"],

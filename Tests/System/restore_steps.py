@@ -11,7 +11,7 @@ from System.processes import HOST, WAIT_SECONDS
 from System.wire import REQUEST, RESPONSE, Reader
 
 RESTORE_METHOD, ENTRY_REQUEST = 0x0209, 1
-# The entries of a replacement in their order, with their numbers in docs/reference/protocol.md.
+# The entries of a replacement in their order, with their numbers in RestoreEntry.swift.
 STEPS = {
     "stage": 17,
     "inspect": 18,

@@ -8,6 +8,12 @@ package import KVBase
 /// A new point normally covers all that earlier points cover, and replaces them. After the clocks
 /// were set back, its wall time is lower, and both points are kept. Purged values then stay purged,
 /// and the old wall time does not affect new values. Replicas can add points in any order.
+///
+/// At cluster version 1, a value's expiry is its write's timestamp plus the time to live, and the
+/// value is purged when the stable time T passes that expiry. This rule equals a point with T in
+/// both places. A replica stores that point when it applies its version record, so the values that
+/// it has purged still count as purged. Timestamps and wall times both count milliseconds since
+/// 1970, so the upgrade rewrites no record.
 package struct PurgePoints: Hashable, Sendable {
   package struct Point: Hashable, Sendable {
     package var stable: HybridTime

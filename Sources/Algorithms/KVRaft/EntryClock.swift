@@ -6,6 +6,9 @@ internal import KVBase
 /// a term carries none. A leader appends its first entry after it has received all earlier entries
 /// of its log. The intervals of a log's entries therefore never overlap, and their sum cannot grow
 /// faster than real time, apart from clock drift.
+///
+/// At cluster version 1, log time also serves as elapsed time and wall time, and stands still while
+/// it is ahead of the leader's clock. Elapsed time counts from the entry for version 2.
 struct EntryClock: Sendable {
   /// A smaller lead of log time over the wall clock is ordinary skew, and entries omit it.
   private static let smallestLeadMilliseconds: UInt64 = 1_000

@@ -50,6 +50,8 @@ struct DatabaseLayout: Sendable {
   /// Whether the leaders execute this database's commands.
   let isExecuted: Bool
   /// Whether calls may have `RedisCall.popWindow`, `isBlocked` and `allowsLarge`.
+  /// Below cluster version 4, no reply is kept, a blocked pop fails if its key has another type,
+  /// and a command does not wait for a busy leader.
   let hasPopRules: Bool
   /// During an upgrade, the layout expires, because the two flags above will soon change.
   private let expiry: ContinuousClock.Instant?

@@ -6,6 +6,10 @@ package import KVLeaderless
 ///
 /// Encoding: u64 attempt, u8 action. A hold, a release and a read add a u32 group. A read then has
 /// u8 plane, u8 whether a start follows, and the start: u32 keyspace, key (u16 length, bytes).
+///
+/// The actions are 1 hold, 2 release, 3 open, 4 renew, 5 close and 6 read. The plane is "c" or "a".
+/// The method needs cluster version 2. A read gets status code 5 if the node lacks the view, and 11
+/// if a record exceeds a frame.
 package struct BackupRequest: Hashable, Sendable {
   package enum Action: Hashable, Sendable {
     /// The group's leader commits a hold entry or a release entry, and replies with its receipt.
@@ -90,6 +94,9 @@ package struct BackupRequest: Hashable, Sendable {
 ///
 /// Encoding: u8 1, u32 count, and a u64 for each epoch (0: none); or u8 2, the state and the rows
 /// (each u32 length, bytes), u8 whether a next row follows, u32 keyspace, key (u16 length, bytes).
+///
+/// A row is a u32 keyspace, a key (u16 length, bytes) and the stored record (u32 length, bytes).
+/// The reply to a close has no epochs.
 package enum BackupReply: Hashable, Sendable {
   /// For each partition, the epoch of the replica set in which the node's ap replica serves reads,
   /// or `nil` if there is no such replica.

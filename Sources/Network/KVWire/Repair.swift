@@ -38,6 +38,8 @@ package struct RepairCommand: Hashable, Sendable {
 /// time, but some hold a value from before that time which the others lack. No later write explains
 /// the difference. Either the other replicas lost the value, or it was deleted and the holders kept
 /// it.
+///
+/// A client resolves it with a put or a delete that has the context of its values.
 package struct UndecidedRecord: Hashable, Sendable {
   /// The record as stored on `holders`.
   package var held: FoundKey

@@ -114,6 +114,8 @@ package struct StateComparison: Hashable, Sendable {
 }
 
 /// The reply to a `verify` request. A comparison can take minutes, so the client polls.
+///
+/// The request goes to the group's leader, and gets status code 9 at cluster version 1.
 package enum VerificationStep: Hashable, Sendable {
   /// The comparison is queued or running. The client repeats the request with this index as
   /// `Request.after`, at whichever node then leads the group.

@@ -1,6 +1,8 @@
 internal import KVBase
 
 /// The body of an upgrade request. It concerns only the node that receives it.
+///
+/// Encoding: u8 0 (report), 1 (hold) or 2 (release).
 package enum UpgradeAction: UInt8, Sendable {
   case report = 0
   /// Keeps the cluster version from rising, also across restarts of the node.
@@ -10,6 +12,9 @@ package enum UpgradeAction: UInt8, Sendable {
 
 /// One node's part in an upgrade. The versions are plain numbers, because the node may know
 /// versions that the client does not.
+///
+/// Encoding: u16 cluster version, u16 lowest version in use on the node, u16 newest supported
+/// version, u8 whether the node has a hold.
 package struct UpgradeReport: Hashable, Sendable {
   /// The version in the node's cluster map.
   package var clusterVersion: UInt16

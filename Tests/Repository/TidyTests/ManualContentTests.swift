@@ -9,12 +9,17 @@ import Testing
     "docs/operating/early-releases.md", "docs/reference/protocol.md", "docs/testing/overview.md",
   ]
 
-  @Test func theTableOfModulesIsComplete() throws {
-    let files = try Repository.files {
-      $0.path.hasPrefix("Sources/") || $0.path.hasPrefix("Jepsen-lite/")
+  @Test func theTableOfGroupsIsComplete() throws {
+    let listed = try names(inSection: "Modules").map { $0.replacing("Sources/", with: "") }
+    #expect(Set(listed) == Set(Manifest.repository.targets.compactMap(\.group)))
+  }
+
+  @Test func theManifestDescribesEveryModule() {
+    let file = Manifest.repository.file
+    for target in Manifest.repository.targets where target.group != nil {
+      guard !file.text(ofLine: target.line).contains(".systemLibrary(") else { continue }
+      #expect(file.text(ofLine: target.line - 1).contains("// "), "describe \(target.name)")
     }
-    let modules = files.filter { $0.isSwift || $0.definesCModule }
-    #expect(try names(inSection: "Modules") == Set(modules.map(\.module)))
   }
 
   @Test func theTableOfThreadsIsComplete() throws {

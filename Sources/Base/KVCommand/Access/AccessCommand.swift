@@ -1,6 +1,23 @@
 package import KVBase
 
 /// A change of the access table.
+///
+/// Command kind 51 needs cluster version 2 and returns `done`. It continues with one of these, in
+/// the notation of docs/reference/protocol.md:
+///
+///     1       set authentication     bool
+///     2       add user               user
+///     3       remove user            short user
+///     4       add token              short user, token
+///     5       revoke token           short user, u64 token ID
+///     6, 7    add, remove role       short role
+///     8, 9    assign, unassign role  short user, short role
+///     10, 11  grant, revoke          short user or role, list(grant)
+///     12      limit rate             short user, u32 requests per second
+///     13      allow scripts          short user, bool; needs cluster version 4
+///
+/// A last role "-scripts" in an encoded user denies scripts. A client below protocol 10 does not
+/// get that role in a report.
 package enum AccessCommand: Hashable, Sendable {
   case setEnabled(Bool)
   case addUser(User)

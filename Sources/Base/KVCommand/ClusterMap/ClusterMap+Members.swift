@@ -83,6 +83,7 @@ extension ClusterMap {
     else { return .done }
     if version >= .second, soleCopies(on: node) > 0 { return .memberRefused(.last) }
     advanceEpoch()
+    // At version 1, declaring a disk lost starts no epoch of the ap replica sets.
     if version >= .second { startEpoch(without: node) }
     members[at].declareDiskLost(firstMove: lastMove + 1)
     return .done
@@ -106,6 +107,7 @@ extension ClusterMap {
   mutating func deleteMember(_ node: NodeID) -> CommandResult {
     guard let member = member(node), canDelete(member) else { return .done }
     members.removeAll { $0.node == node }
+    // The map format of version 1 cannot list the directories of deleted members.
     if version >= .second {
       let removed = (member.lostDirectoryIDs + [member.directoryID]).filter { $0 != 0 }
       removedDirectoryIDs = (removedDirectoryIDs + removed).suffix(MapLimits.removedDirectories)

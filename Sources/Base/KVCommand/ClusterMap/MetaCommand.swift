@@ -1,6 +1,19 @@
 package import KVBase
 
 /// A command that changes the cluster map. The meta group applies it.
+///
+/// The kinds and fields of the commands for members and moves are, in the notation of
+/// docs/reference/protocol.md:
+///
+///     37      add member       a member, as in the cluster map
+///     38      remove member    u32 node
+///     39      replace member   u32 node, u64 lost data directory ID (0 if never registered)
+///     44, 45  drain, undrain   u32 node
+///     46      prefer leaders   list(u32 group, u32 node)
+///     47      pause moves      bool
+///     48      limit moves      u16 concurrent moves, u64 move rate
+///     49      abort moves
+///     59      gather leaders   u32 node; needs cluster version 4
 package enum MetaCommand: Hashable, Sendable {
   /// Creates a keyspace. The settings in `quorum` are used only if the mode is `ap`.
   case createKeyspace(

@@ -12,6 +12,9 @@ enum StreamFault: String, PlantedFault {
 /// An entry's key is its `StreamID`. Its value has the fields and their values, each after its
 /// length as a varint. `StoredCollection.extra` starts with `lastID`. From cluster version 4 on,
 /// `highestDeletedID` and the u64 `added` follow, and the second tree holds each `ConsumerGroup`.
+///
+/// An older head has only the last ID and one tree. The stream's first write at version 4 converts
+/// it, and counts the current entries as all that were ever added.
 final class StoredStream {
   private static var extraBytes: Int { 2 * StreamID.storedBytes + 8 }
 

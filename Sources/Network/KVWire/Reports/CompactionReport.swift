@@ -2,6 +2,9 @@ internal import KVBase
 
 /// The state of a compaction of a node's whole state store. The client chooses its ID, and repeats
 /// the request until the compaction has ended.
+///
+/// A node runs one compaction at a time, and remembers 16 results until it restarts. Any other ID
+/// starts a compaction once none is running.
 package struct CompactionReport: Hashable, Sendable {
   package var id: UInt64
   /// False while the compaction is running or waiting. The remaining fields are then empty.

@@ -1,6 +1,7 @@
 package import KVBase
 internal import KVCommand
 
+/// The body of a usage request, as a u8.
 package enum UsageQuery: UInt8, Sendable, CaseIterable { case load, sizes }
 
 /// A node's estimates of its load or of its data, as far as the caller may see them. The fields

@@ -109,6 +109,7 @@ enum GroupRestore {
       let restored = try? RestoredRows.cpRecords(in: page),
       takesAny || page.rows.allSatisfy({ $0.owner == staged })
     else { return .restoreRefused(.invalidRows) }
+    // Below version 3, only a node's cluster map refuses reads during a restore.
     state.progress.isLoading = isLocked && state.progress.version >= .third
     if StateFault.loadingGroupServesReads.isPlanted { state.progress.isLoading = false }
     for (row, record) in zip(page.rows, restored) {

@@ -240,6 +240,7 @@ extension EntryContext {
     let body = command.body
     context.spaceAllowance = command.spaceAllowance
     if case .expireDueWithHistory(let size) = body { context.replacedBytes = Int(size) << 20 }
+    // Below version 4, an entry has one step, so a larger delete is refused.
     if state.progress.version >= .fourth { context.largeWrites = state.largeWriteLimits }
     if keyspace == nil { context.parts = state.transactions.parts }
     if case .redis = body { context.hasLimits = false }

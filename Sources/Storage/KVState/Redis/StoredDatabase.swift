@@ -94,6 +94,7 @@ extension StateMachines {
     context.summary = groups[slot: slot].databases[keyspace]
     context.allowsStreamGroups = progress.version >= .fourth
     context.isInline = isInline
+    // Without the prior state of a key in the entry, every replica has to read it.
     context.allowsPriors = progress.version >= .fourth
     if progress.version >= .fourth { context.largeWrites = limits.largeWrites }
     context.appliedMilliseconds = progress.elapsedMilliseconds
