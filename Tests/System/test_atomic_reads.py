@@ -1,4 +1,7 @@
-"""Atomic reads and transactions across partitions, as kvctl, HTTP and the shop present them."""
+"""Atomic reads and transactions across partitions, as kvctl, HTTP and the shop present them.
+
+Versions, sessions and fences must work across partitions, and the shop must keep its total.
+"""
 
 import base64
 import sys

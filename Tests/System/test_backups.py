@@ -4,6 +4,8 @@ Each round starts three nodes, takes a backup under load, and restores it into 1
 The restored cluster must have the exact total once its sagas end, must not run a repeated saga ID
 again, and must keep or raise every version. Each round first offers a truncated or damaged copy,
 which must be refused. With three target nodes, the first restore is interrupted.
+
+At full size, there are 50 rounds.
 """
 
 import itertools

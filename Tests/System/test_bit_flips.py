@@ -7,6 +7,8 @@ or a compaction before the scan. The seed selects the flips, but the files diffe
 
 Verdicts: right (all data is correct), error (a node stopped with an error), gap (missing or wrong
 data), crash (a node was killed by a signal) and stall (no result in time). Only the first two pass.
+
+At full size, 300 bits are flipped. Joins and compactions each follow 20 flips.
 """
 
 import base64

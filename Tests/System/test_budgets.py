@@ -3,6 +3,8 @@
 cost-probe must be optimized. It runs three nodes and their clients on one thread with a simulated
 clock, so its counts do not depend on the machine's speed. If a change has a good reason to cost
 more, raise the budget in the same commit.
+
+The check needs no tool other than pytest.
 """
 
 import tempfile

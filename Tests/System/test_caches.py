@@ -1,4 +1,8 @@
-"""Running clients of every port follow the changes of keyspaces, users and grants."""
+"""Running clients of every port follow the changes of keyspaces, users and grants.
+
+After a drop and a creation, a restore, a new grant and a user's return, the first request of a
+running client succeeds on every port, with tokens and certificates.
+"""
 
 import json
 import os

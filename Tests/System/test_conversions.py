@@ -1,4 +1,9 @@
-"""Restores of one keyspace, into other partition counts and into used clusters, and aborts."""
+"""Restores of one keyspace, into other partition counts and into used clusters, and aborts.
+
+These requirements apply at full size. A backup of 32 partitions restores into 8 and 128, into a
+used cluster and after an abort, with equal exports and times to live. Killed restores of one
+keyspace leave the others unchanged.
+"""
 
 import json
 import random

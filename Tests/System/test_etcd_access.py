@@ -1,4 +1,7 @@
-"""Every call of the etcd port has tested permissions, over gRPC and in the gateway."""
+"""Every call of the etcd port has tested permissions, over gRPC and in the gateway.
+
+Streams must end when their permission does.
+"""
 
 import json
 from contextlib import closing

@@ -1,4 +1,8 @@
-"""etcdctl, CoreDNS and Patroni run on the etcd port. Each is configured for loopback only."""
+"""etcdctl, CoreDNS and Patroni run on the etcd port. Each is configured for loopback only.
+
+`etcdctl` works, and CoreDNS answers from the store. Patroni keeps its primary while each node is
+killed, and fails over when the primary is killed.
+"""
 
 import json
 import os

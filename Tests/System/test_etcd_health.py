@@ -1,4 +1,8 @@
-"""The probes of the etcd port, and its reads while replicas lag or the leader is lost."""
+"""The probes of the etcd port, and its reads while replicas lag or the leader is lost.
+
+The probes answer like etcd's, and report a lost leader with and without authentication. An endpoint
+serves every revision that it has returned.
+"""
 
 import signal
 from contextlib import closing

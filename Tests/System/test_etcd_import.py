@@ -1,4 +1,8 @@
-"""`kvctl etcd import` copies a real etcd exactly, or fails and leaves the keyspace unusable."""
+"""`kvctl etcd import` copies a real etcd exactly, or fails and leaves the keyspace unusable.
+
+These requirements apply at full size. 20,000 keys of a real etcd keep their metadata and leases. A
+concurrent write fails the import.
+"""
 
 import json
 from base64 import b64decode

@@ -1,4 +1,9 @@
-"""Kubernetes runs on the etcd port, also through faults, an import and a restore."""
+"""Kubernetes runs on the etcd port, also through faults, an import and a restore.
+
+The control plane runs with mutual TLS. While nodes are killed, isolated and replaced, a watcher
+sees every change once and in order. Kubernetes continues after an import, and lists again after a
+restore.
+"""
 
 import secrets
 import shutil

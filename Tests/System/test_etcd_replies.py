@@ -1,4 +1,9 @@
-"""Random requests get the same replies and watch events from kvstore as from etcd."""
+"""Random requests get the same replies and watch events from kvstore as from etcd.
+
+These requirements apply at full size. 100,000 random gRPC requests, and about 5,000 through the
+gateway, get the same replies and events from etcd. So do random transactions with large replies,
+and deletes and revocations of about 17,000 keys.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Callable

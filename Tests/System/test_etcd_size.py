@@ -1,4 +1,10 @@
-"""A large history keyspace needs neither more memory nor an operator who frees its space."""
+"""A large history keyspace needs neither more memory nor an operator who frees its space.
+
+These requirements apply at full size. From 1 to 10 GiB (`--keyspace-mib`), a node's peak memory
+grows by at most 128 MiB. Deletes and a compaction free 90 % of the space, apart from the log, in
+five minutes. Expiry cannot stop a node on a full disk. A delete or a revocation that exceeds the
+free space is refused, and such a lease expires in several revisions.
+"""
 
 import random
 import time

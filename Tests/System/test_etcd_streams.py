@@ -1,6 +1,9 @@
 """Watches, locks and elections of the etcd port, with slow, cancelled and cut-off callers.
 
 At full size, all large responses exceed the request budget.
+
+These requirements apply at full size. Slow watchers miss no event, progress is ordered with the
+events, and elections skip lost candidates. A revision of 1,000,000 events arrives as one response.
 """
 
 import json

@@ -1,4 +1,8 @@
-"""The etcd port bounds malformed and costly streams, identifies certificates and stops cleanly."""
+"""The etcd port bounds malformed and costly streams, identifies certificates and stops cleanly.
+
+The etcd port refuses oversized, deeply nested, slow and rapidly reset streams in bounded memory. A
+certificate has only the rights of its user, and a stopping node sends GOAWAY.
+"""
 
 import ssl
 from collections.abc import Callable, Iterator

@@ -1,4 +1,8 @@
-"""Fuzzing finds no failing input for the decoders of messages and stored formats."""
+"""Fuzzing finds no failing input for the decoders of messages and stored formats.
+
+These requirements apply at full size. `fuzz-resp`, `BIN/wire-fuzz` on all decoders and on each etcd
+decoder, and mutated gRPC frames find nothing in ten minutes.
+"""
 
 import random
 import time

@@ -1,4 +1,8 @@
-"""History keyspaces through kvctl and the HTTP API, across crashes, restores and versions."""
+"""History keyspaces through kvctl and the HTTP API, across crashes, restores and versions.
+
+Reads and watches at a revision work through `kvctl` and HTTP, after a crash of all nodes, and after
+restores.
+"""
 
 import json
 import re

@@ -3,6 +3,9 @@
 One node without TLS checks the guards against web pages, and the limits. Three nodes with TLS and
 authentication check the behavior of the routes, and the permissions of every route in
 /openapi.json. Finally schemathesis generates requests from that document.
+
+schemathesis must find no deviation, and a client that is generated from the document must read back
+its bytes.
 """
 
 import base64

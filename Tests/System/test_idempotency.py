@@ -1,4 +1,8 @@
-"""`Idempotency-Key` on transactions, counters and appends, and leases in transactions."""
+"""`Idempotency-Key` on transactions, counters and appends, and leases in transactions.
+
+These requirements apply at full size. Requests with an `Idempotency-Key` take effect once per user,
+across nine leader kills and a restore.
+"""
 
 import shutil
 import signal

@@ -1,6 +1,9 @@
 """The runbooks of the Kubernetes page, with the manifests' own command lines.
 
 The pods run in private namespaces, on this machine's /usr. A directory replaces the bucket.
+
+The runbooks, the Jobs and the scrape job work as written, and the `preStop` hook outlasts a refill.
+The short form leaves out the hook.
 """
 
 import json

@@ -1,4 +1,8 @@
-"""`kvctl lock` on a terminal, the waiters of the HTTP API, and the recipes in examples/."""
+"""`kvctl lock` on a terminal, the waiters of the HTTP API, and the recipes in examples/.
+
+`kvctl lock` shares a terminal under every redirection, and a stopping node leaves no waiter.
+Waiters cannot block a renewal, and the Python recipes survive a killed node.
+"""
 
 import os
 import pty

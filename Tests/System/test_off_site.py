@@ -2,6 +2,9 @@
 
 At full size, 5 GB go to the store and back in flat memory, while the store is killed and restarted
 and connections are cut. The other checks use a small cluster.
+
+The transfer must use less than 200 MiB of memory. An interrupted upload, a wrong key and a flipped
+bit must be refused.
 """
 
 import itertools

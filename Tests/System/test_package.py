@@ -6,6 +6,11 @@ namespaces, with the certificates that the commands of the manual create. This n
 neither systemd nor a container engine has to run.
 
 Without --packages, only the linters of the Docker and Kubernetes files run. They do not need root.
+
+Each process has the configured user and a read-only root. For the StatefulSet, the check covers a
+restart at another address, a replaced volume and a fourth pod. In all three clusters, no node may
+have the CA key, and a client without credentials must be refused. The check needs the Debian
+packages debootstrap, docker-compose, iproute2, procps, python3-venv and systemd.
 """
 
 import json

@@ -1,4 +1,8 @@
-"""Changes of the replication factor, the leaders and a default level on running nodes."""
+"""Changes of the replication factor, the leaders and a default level on running nodes.
+
+One node with factor 1 becomes a replicated cluster, leaders stay gathered, a running front end uses
+a new default level, and unsafe changes are refused.
+"""
 
 import signal
 from pathlib import Path

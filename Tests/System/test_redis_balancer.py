@@ -1,4 +1,9 @@
-"""Scans and subscriber counts of a client whose connections end at different nodes."""
+"""Scans and subscriber counts of a client whose connections end at different nodes.
+
+A scan returns every key while it changes nodes, across restarts, and for a reader on full disks.
+Every node counts a confirmed subscription, also in scripts on a leader without a Redis port, and
+forgets those of a dead or paused node.
+"""
 
 import signal
 import time

@@ -1,4 +1,9 @@
-"""Small Redis requests with large writes and replies."""
+"""Small Redis requests with large writes and replies.
+
+These requirements apply at full size. Scripts, commands and transactions move and return 64 MiB of
+jobs, also if the leader dies. 1,000,000 members are removed from a sorted set, a list and a stream
+in bounded memory.
+"""
 
 import signal
 import time

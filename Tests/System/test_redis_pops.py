@@ -1,4 +1,8 @@
-"""Pops on a node that is cut off from the leader, and blocked pops whose key changes its type."""
+"""Pops on a node that is cut off from the leader, and blocked pops whose key changes its type.
+
+A delayed pop serves a client that stays, and takes nothing for one that has left. A blocked pop
+outlasts a key of another type.
+"""
 
 import time
 

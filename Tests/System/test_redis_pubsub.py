@@ -1,4 +1,10 @@
-"""Pub/sub and blocking pops on the Redis ports of three nodes, with raw RESP2 and RESP3 clients."""
+"""Pub/sub and blocking pops on the Redis ports of three nodes, with raw RESP2 and RESP3 clients.
+
+These requirements apply at full size. Subscribers get every message once and in order during six
+leader kills, and a slow one is disconnected. Blocking pops wake across nodes, oldest first, and
+keep waiting through a failover. Consumers of a group share new entries, and polls with `XREAD … $`
+miss none. With `--redis-redeliver`, only an unconfirmed element returns, also after a restore.
+"""
 
 import signal
 import time

@@ -1,4 +1,12 @@
-"""Unmodified job queues lose no acknowledged job while the leader is killed."""
+"""Unmodified job queues lose no acknowledged job while the leader is killed.
+
+These requirements apply at full size. Celery, RQ, Dramatiq, Huey and Sidekiq each run 10,000 jobs
+during six leader kills: exactly once with workers on a surviving node, and at least once with
+`--redis-redeliver` and workers on every node. Their results, schedules and retries work, as do
+Django Channels, Flask-Limiter and django-redis. BullMQ with delays, retries and flows, taskiq's
+stream broker, and Huey's scheduler with jobs of 10 KB pass the run on a surviving node. The short
+form has RQ and Dramatiq, with 200 jobs and one kill.
+"""
 
 import importlib
 import signal

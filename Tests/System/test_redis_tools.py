@@ -1,4 +1,9 @@
-"""Imports, exports, backups and the figures of INFO cover Redis's data types."""
+"""Imports, exports, backups and the figures of INFO cover Redis's data types.
+
+These requirements apply at full size. An import from Valkey and a restored backup keep all types,
+consumer groups and expiry times. Imports and exports report their omissions. `INFO` and `DBSIZE`
+count native writes too, and one `FLUSHDB` deletes 1,000,000 keys.
+"""
 
 import base64
 import json

@@ -1,4 +1,9 @@
-"""Restores that replace a keyspace or take it over while applications keep running."""
+"""Restores that replace a keyspace or take it over while applications keep running.
+
+With TLS and authentication, Kubernetes, RQ and Dramatiq keep running while a restore replaces their
+keyspace. A kill of the command or of a leader at each step leaves the old or the new contents, and
+readers obstruct no restore.
+"""
 
 import json
 import random

@@ -1,4 +1,7 @@
-"""A position that a client holds stays valid or is refused after each kind of restore."""
+"""A position that a client holds stays valid or is refused after each kind of restore.
+
+After each kind of restore, fencing tokens rise and outdated watches end with an error.
+"""
 
 import ctypes
 import shutil

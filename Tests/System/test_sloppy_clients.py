@@ -1,4 +1,8 @@
-"""The clients and ports of node 1, while the other four nodes hang."""
+"""The clients and ports of node 1, while the other four nodes hang.
+
+`kvctl` and the ports of an isolated node accept and mark held writes, also after a restart. A
+session read returns no older value.
+"""
 
 import signal
 import time

@@ -1,4 +1,10 @@
-"""Transfers by sagas and by transactions across partitions make progress and keep the total."""
+"""Transfers by sagas and by transactions across partitions make progress and keep the total.
+
+These requirements apply at full size. 400 clients with opposing sagas make steady progress for 60
+s, and the balances match. So do 64 clients with transactions on 10 accounts. Their total is exact
+in 20 backups after three kinds of restore, beside Redis commands, and after a recovery. The status
+shows a blocked transaction.
+"""
 
 import json
 import random

@@ -11,6 +11,9 @@ an ap keyspace at quorum must be linearizable. The accounts must match the saga 
 must match the client sessions that added to it, and 'kvctl verify' must pass.
 
 After a failure, the nodes' log and the histories are copied to .build-bench/failed-upgrade.
+
+The full size covers every release. The short form starts from unoptimized builds of the last two.
+`--old` selects another commit or a folder of programs.
 """
 
 import itertools

@@ -1,4 +1,8 @@
-"""`keyspace ls`, `top` and the dashboard find known sizes and hot keys, within the grants."""
+"""`keyspace ls`, `top` and the dashboard find known sizes and hot keys, within the grants.
+
+These requirements apply at full size. Sizes of 100 MB are estimated within a factor of two. Hot
+keys are found, within the caller's grants.
+"""
 
 import itertools
 import signal

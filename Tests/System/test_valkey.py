@@ -4,6 +4,8 @@ Several connections take turns, in RESP2 and RESP3, with pipelines, MULTI and WA
 equal byte for byte, errors included. The exceptions are unspecified orders and random choices, and
 times may differ by 5 s. The commands avoid the differences that
 docs/reference/redis-compatibility.md lists. They come from the modules valkey_*.py.
+
+At full size, 1,000,000 commands are compared with Valkey 9.1.
 """
 
 import random

@@ -1,4 +1,7 @@
-"""Nodes with several workers, whose ports spread their connections over as many event loops."""
+"""Nodes with several workers, whose ports spread their connections over as many event loops.
+
+Each port must act as one server, and the data must survive changes of the number of workers.
+"""
 
 import signal
 import subprocess

@@ -1,11 +1,16 @@
 /// Decides in near-linear time whether the history of one register is linearizable, provided that
 /// each value is written only once. Uses the zone algorithm of Gibbons and Korach ("Testing shared
 /// memories", 1997), extended to handle unknown outcomes, successful compare-and-sets (which link
-/// values into chains) and failed compare-and-sets ("mismatches"). docs/testing/checkers.md has the
-/// correctness argument.
+/// values into chains) and failed compare-and-sets ("mismatches").
 ///
 /// The result is `linearizable` only if a concrete order was built and replayed against the
 /// history. It is `violated` only if a condition fails that every linearization must satisfy.
+///
+/// The correctness argument is in the comments of `ZoneChains`, `ZoneBlocks` and `ZoneMismatches`,
+/// in that order. Operation `a` is "before" `b` if `a.end < b.start`, and an order "respects time"
+/// if it keeps all such pairs. The initial value is written at `-∞`. An operation with an unknown
+/// outcome ends at `∞` and may be omitted. A "mismatch" on `e` is a failed cas that expected `e`.
+/// The first two types ignore mismatches.
 enum RegisterZones {
   enum Decision: Hashable, Sendable {
     case linearizable

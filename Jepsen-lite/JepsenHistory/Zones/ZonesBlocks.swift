@@ -1,15 +1,27 @@
 /// Computes the time span of each block, and finds blocks that contradict each other. A block is a
 /// write, the chain of successful compare-and-sets that starts from its value, and the reads of
-/// those values.
+/// those values. Two blocks never interleave in a linearization.
 ///
-/// Two blocks never interleave in a linearization. So if any operation of block A ended before any
-/// operation of block B started, all of A precedes all of B. Two blocks that must each precede the
-/// other are a contradiction. Without such a pair, the blocks can be ordered consistently with real
-/// time (see docs/testing/checkers.md).
+/// Within a block, no operation may end before an earlier one in the sequence starts. This is also
+/// sufficient, once each value's reads are sorted by start.
 ///
-/// A block's "zone" is the interval between the earliest end and the latest start of its
-/// operations. The zone is "forward" if the earliest end comes first, and "backward" if all the
-/// operations overlap in time.
+/// Let `f(B)` be the earliest end and `s(B)` the latest start in block B. If `f(A) < s(B)`, written
+/// `A → B`, some operation of A is before one of B, so all of A precedes all of B. Otherwise B may
+/// precede A. An order of blocks therefore respects time if and only if it respects `→`.
+///
+/// If `→` has a cycle, it has one of length two. A longer shortest cycle `B1 → B2 → … → B1` would
+/// have no chords, so `f(Bi) ≥ s(B(i+2)) > f(B(i+1))`. Then `f` would decrease all the way around
+/// the cycle, which is impossible. It is thus enough to find two blocks with `A → B` and `B → A`.
+///
+/// The interval between `f` and `s` is the block's "zone", which is "forward" if `f < s` and
+/// "backward" otherwise. Two blocks contradict each other if their forward zones overlap, or if a
+/// backward zone lies inside a forward one.
+///
+/// Without a contradiction, sorting the blocks by `max(f, s)`, with forward zones first among
+/// equals, gives a valid order. Suppose that X is next and that a remaining block Y has `Y → X`.
+/// Then `f(Y) < s(X) ≤ max(f(Y), s(Y))`, so Y's zone is forward and ends at `s(Y)`. If
+/// `f(X) < s(Y)`, the blocks contradict each other. Otherwise both zones end together and X's is
+/// backward, so Y would have been sorted first.
 struct ZoneBlocks {
   /// For each block (a write and its chain of compare-and-sets, with their reads), the earliest end
   /// time and the latest start time of its operations. `ZoneMismatches.choose` adjusts both to

@@ -1,10 +1,22 @@
 /// Determines which writes took effect, and links values into chains by successful
 /// compare-and-sets.
 ///
-/// A chain starts with a written value or the initial value. Each further value was written by a
-/// cas on its predecessor. A "block" consists of all operations of one chain: for each value, the
-/// write or cas, followed by the reads. In every linearization, the operations of a block are
-/// contiguous and in chain order. Only failed compare-and-sets can come between them.
+/// Each value has one writer, so observing a value proves that its writer took effect. A read
+/// observes its result, and a cas that took effect observes its expected value. The algorithm
+/// follows this relation backwards from the known outcomes. The remaining unknown operations are
+/// "spares". Omitting one changes no result, because its value is never observed.
+///
+/// It is a violation if a value was observed but never written, if two cas operations replaced the
+/// same value, or if cas operations form a cycle.
+///
+/// If a cas replaced `v` by `w`, no other write can come between the two values, because `v` would
+/// never return. Effective cas operations therefore link values into chains. A "block" consists of
+/// a chain's first write, the reads of that value in any order, the cas to the second value, its
+/// reads, and so on.
+///
+/// In every linearization, each block is contiguous and has this sequence. Only failed
+/// compare-and-sets can come between its operations. Conversely, a register can execute the blocks
+/// in any order that starts with the initial block. Only real time remains to be checked.
 ///
 /// A value's "rank" is its index when all chains are concatenated.
 struct ZoneChains {

@@ -1,11 +1,25 @@
-/// The constraints that failed compare-and-sets ("mismatches") place on the order of the blocks. A
-/// block is a write and its chain of successful compare-and-sets, with their reads.
+/// The constraints that failed compare-and-sets ("mismatches") place on the order of the blocks.
+/// `ZoneBlocks` defines blocks, their zones, `f` and `s`.
 ///
-/// A mismatch that expected `e` must be linearized before `e` is written, or after `e` is replaced.
-/// The times of the operations in the block of `e` often determine which, and the mismatch then
-/// adds no constraint. The exception is a mismatch that must follow the last value of a block. No
-/// operation of that block replaces the value, so a write from outside the block must start before
-/// the mismatch ends.
+/// A mismatch D on a value `e` of block K must either precede the writer of `e` or follow its
+/// replacement. D is "forced late" if an operation of K from that writer onward is before D. It is
+/// "forced early" if D is before an operation of K up to the cas that replaced `e`, or up to the
+/// end of K if there is none.
+///
+/// 1. If both hold, the history is not linearizable.
+/// 2. If D is forced early, it adds no constraint, because every operation before D is also before
+///    an operation of K. By symmetry, the same holds if D is forced late and a cas replaced `e`.
+/// 3. If D is forced late and `e` is K's last value, another block or a spare must replace `e`,
+///    with a write that starts by `D.end`.
+/// 4. If neither holds, placing D early raises `s(K)` to at least `D.start`, and placing it late
+///    lowers `f(K)` to at most `D.end`. If one side contradicts a forward zone, the other is
+///    forced. If both do, the history is not linearizable.
+///
+/// The mismatches that remain open are tried early and then late, and `ZoneSchedule` chooses the
+/// replacing blocks by heuristics. Each mismatch then goes to the earliest valid point of the
+/// order, which leaves the most room for later ones. Some of these choices are arbitrary. A failed
+/// attempt therefore proves a violation only in case 3, if no spare could have replaced `e` and no
+/// block N with `f(N) ≥ s(K)` starts its first write by `D.end`.
 struct ZoneMismatches {
   private struct Open {
     var position: Int32

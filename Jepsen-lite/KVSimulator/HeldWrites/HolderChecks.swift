@@ -23,6 +23,13 @@ package enum HolderFeature: String, Sendable, CaseIterable {
 ///   A sibling can also be refused, and is then never acknowledged or stored.
 /// - No write fence and no mark passes it until the removal is durable, so it is never late.
 /// - A holder's timestamps rise, and are above all of its earlier marks.
+///
+/// Only a lost disk excuses a missing delivery. After healing, nothing may be held, and the stable
+/// time must pass every write. All holders must then be open, or unlisted if the setting is off.
+///
+/// The seed selects the conflict policy, and whether the members, the replication factor or both
+/// change. Every fifth seed has a periodic keyspace, and therefore no crashes or lost disks. Ten or
+/// more runs are invalid if a `HolderFeature` never occurred.
 struct HolderChecks {
   private struct Node {
     /// The logged writes whose removal is not durable.

@@ -15,6 +15,11 @@ package enum HistoryFeature: String, Sendable, CaseIterable {
 
 /// The `ReferenceHistory` of a run's only history keyspace at every log index. The first replica to
 /// apply an entry extends the ledger, and must report the result that the model predicts.
+///
+/// The model takes only the commands and the elapsed time from the log. A read must return the
+/// model's reply for the receipt's log index or a later one. A `CheckedRevisionWatch` may end only
+/// if it is below the floor. After healing, all leases must expire, and all watches must reach the
+/// last revision. The runs are invalid if a `HistoryFeature` never occurred.
 struct HistoryLedger {
   private struct Attempt: Hashable {
     var client: ClientID

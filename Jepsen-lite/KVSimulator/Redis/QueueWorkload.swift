@@ -6,6 +6,8 @@ import KVCommand
 ///
 /// The consumers of `held` confirm each job, unless they die first. No job may be lost there. In
 /// `plain`, no job may be doubled or reordered, and only an unknown outcome may lose one.
+///
+/// Redelivery takes 30 s, so it meets faults only in longer runs.
 struct QueueWorkload: RedisWorkload {
   private static let held = "queue/held"
   private static let plain = "queue/plain"

@@ -19,6 +19,15 @@ package enum RedisFeature: String, Sendable, CaseIterable {
 ///
 /// The model takes the commands and their time from the leader's job, and their order from the
 /// entry's replies. It ignores the entry's writes. Each call has a unique fingerprint.
+///
+/// - A recorded result must be the model's, and no call may run twice or after it has failed.
+/// - Any other result must match a state between the call's start and its reply, and change
+///   nothing.
+/// - Each replica must have the model's keys, a summary that counts them, and the pages that their
+///   heads count. Other pages must be reclaimed.
+///
+/// Half of the jobs miss the cache, some take up to 30 ms, and connections break during slow calls.
+/// The runs are invalid if a `RedisFeature` never occurred.
 struct RedisLedger {
   typealias Finding = (check: Check, what: String)
 

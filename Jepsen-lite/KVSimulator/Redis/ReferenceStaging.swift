@@ -2,6 +2,9 @@ import KVBase
 import KVCommand
 
 /// Joins the parts of staged writes, so that the `RedisLedger` sees each write as one entry.
+///
+/// Any reply or replica with only some of a write's effects therefore fails the checks. No backup
+/// may have a staged row, and none may remain at the end.
 struct ReferenceStaging {
   private var parts: [RedisEntry] = []
   private var term = Term.zero

@@ -12,6 +12,8 @@ import KVWire
 /// Counters that are set after the backup mark the old contents in every partition. A scan must
 /// find all of them or none. Once any node's map shows the swap, no new request may find one, even
 /// on a node that is cut off from the meta group's leader.
+///
+/// A takeover of a pinned keyspace must keep an acknowledged write.
 final class ReplacementRun {
   private enum Kind {
     case sharded

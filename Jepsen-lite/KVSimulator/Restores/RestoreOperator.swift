@@ -8,6 +8,10 @@ import KVNodeContract
 import KVState
 
 /// Restores the whole cluster again and again under a `RestoreWorkload`.
+///
+/// `RestoreWatcher`, `RestoredRevisions`, `RestoreRun`, `ReplacementRun` and `InterruptedSagas`
+/// state further rules. Runs are invalid with fewer restores than runs, or if no restore began
+/// under a held lock.
 struct RestoreOperator {
   enum Method {
     /// From copies of all data directories, which the nodes recognize as copies.

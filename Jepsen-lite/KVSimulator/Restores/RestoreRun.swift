@@ -11,6 +11,8 @@ import KVWire
 ///
 /// Meanwhile, a reader scans one node's replicas, and must find all restored rows or none. That
 /// node is briefly cut off from a leader, so that its map and its replicas differ in age.
+///
+/// Afterwards, the keyspace must have exactly those keys of the workload that the backup has.
 final class RestoreRun {
   private static let timeout = TimeAmount.milliseconds(300)
   /// The time between two pages, in which the reader can see a part of the rows.

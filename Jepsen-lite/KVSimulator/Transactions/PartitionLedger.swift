@@ -8,6 +8,10 @@ import KVSaga
 /// The first replica to apply an entry extends the ledger. The changes that it reports must be
 /// those of a reference execution. Only the state machine decides when it removes an overdue record
 /// and whether a saga's step runs, so the ledger checks these changes and then adopts them.
+///
+/// `ReferenceState` has no write intents, which suspend a record's deadline. For keys that have
+/// both sagas and deadlines, replicas and watches must agree, but the results of transactions are
+/// not predicted.
 struct PartitionLedger {
   typealias Finding = (check: Check, what: String)
 

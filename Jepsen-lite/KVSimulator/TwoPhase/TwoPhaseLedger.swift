@@ -9,6 +9,16 @@ import KVState
 /// records that it uses, and nothing reads those that it may write. All parts are prepared at the
 /// decision, which lies between the call and its reply. Together with the checks of each
 /// `PartitionLedger`, this makes all linearizable operations strictly serializable.
+///
+/// The `two-phase` profiles also require the following:
+///
+/// - No finish precedes the decision, and every write is finished before the reply.
+/// - Each result is that of the undivided transaction on `ReferenceState`.
+/// - A call or an idempotency key commits at most once.
+/// - The balances of the `Bank` add up to 0 in every audit and every backup.
+/// - After healing, no replica has a run or a part.
+///
+/// Ten or more simulations are invalid if a `TwoPhaseFeature` never occurred.
 struct TwoPhaseLedger {
   /// A finish counts as stalled if it follows its decision by this many nanoseconds.
   private static let stall: UInt64 = 500_000_000
