@@ -8,24 +8,26 @@ package import KVLeaderless
 /// Encoding: u8 kind, u64 attempt, then the fields of that kind, in the notation of
 /// docs/reference/protocol.md:
 ///
-///     1  log entry, one of (1 to 5, 12, 13, 16, 17 and 19 are for the meta group):
-///       1        start                   u64 backup ID, u64 version base
-///       2        install                 keyspaces and dropped IDs as in the map,
-///                                        u32 next keyspace ID, access table
-///       3, 4, 5  resume, cancel, finish
-///       6, 9     lock, unlock
-///       7        rows                    sized rows
-///       8        activate                u64 version base, u64 log time, u64 elapsed time, dropped IDs
-///       10 to 12 lock used, clear, abort
-///       13       stage                   a keyspace as in the map
-///       14, 16   open, publish           u32 keyspace ID
-///       15       seal                    u32 keyspace ID, u64 version
-///       17       stage replacement       a keyspace as in the map, u32 ID of the replaced keyspace
-///       18       inspect                 u32 ID of the replaced keyspace
-///       19       begin swap
-///       20       fence                   u32 replaced ID, u32 staged ID, bool refuses reads
-///     2, 4  ap rows, ap writes  sized rows
-///     3  ap end   u64 stable time, u64 clock, list8(u64 stable time, u64 wall time) purge points
+/// ```
+/// 1  log entry, one of (1 to 5, 12, 13, 16, 17 and 19 are for the meta group):
+///   1        start                   u64 backup ID, u64 version base
+///   2        install                 keyspaces and dropped IDs as in the map,
+///                                    u32 next keyspace ID, access table
+///   3, 4, 5  resume, cancel, finish
+///   6, 9     lock, unlock
+///   7        rows                    sized rows
+///   8        activate                u64 version base, u64 log time, u64 elapsed time, dropped IDs
+///   10 to 12 lock used, clear, abort
+///   13       stage                   a keyspace as in the map
+///   14, 16   open, publish           u32 keyspace ID
+///   15       seal                    u32 keyspace ID, u64 version
+///   17       stage replacement       a keyspace as in the map, u32 ID of the replaced keyspace
+///   18       inspect                 u32 ID of the replaced keyspace
+///   19       begin swap
+///   20       fence                   u32 replaced ID, u32 staged ID, bool refuses reads
+/// 2, 4  ap rows, ap writes  sized rows
+/// 3  ap end   u64 stable time, u64 clock, list8(u64 stable time, u64 wall time) purge points
+/// ```
 ///
 /// A step returns `done`, unless `RestoreEntry` names another result. A step of another stage or
 /// attempt gets status code 9 or a `RestoreRefusal`. Below protocol 10, the refusal `hasHolders` is

@@ -4,68 +4,70 @@ package import KVBase
 ///
 /// Encoding, in the notation of docs/reference/protocol.md:
 ///
-///     u8     version            9 with a transaction or 8 with a holder (protocol 10), 7 with stuck
-///                               sagas (protocol 9), 6 with voters (protocol 8), otherwise 5
-///     u32    node ID
-///     u64    data directory ID
-///     u64    cluster ID
-///     u64    map epoch
-///     short  software version
-///     u64    uptime             ms
-///     u64    log bytes
-///     u64    state bytes
-///     u32    client connections
-///     u16    load               event loop utilization, 0 to 1000
-///     list   groups, each:
-///       u32    group
-///       u8     role             0 follower, 1 pre-candidate, 2 candidate, 3 leader, 4 learner
-///       u64    term
-///       u32    leader           0 if unknown
-///       u64    commit index
-///       u64    applied index
-///       u64    last index
-///       u64    base index
-///       u64    digest           of all applied entries
-///       list   voters           from version 6; each: u64 replica ID. Empty on a leader whose
-///                               configuration is uncommitted or joint. Other replicas send
-///                               their smaller voter set
-///     list   peers, each:
-///       u32    node ID
-///       u8     link             0 none, 1 connected, 2 refused data directory
-///       u64    link age         ms since the link changed
-///       u8     liveness         0 unknown, 1 up, 2 suspect, 3 down, 4 stopped
-///       u64    liveness age     ms since the liveness changed
-///       u16    load
-///       bool   clock offset known
-///       i64    clock offset     ms that the peer is ahead
-///       u32    round trip       microseconds
-///       bool   loses datagrams
-///     short  wait reason        empty if the node serves
-///     u64    stable time lag    ms, the largest of any partition
-///     u64    tombstones
-///     u64    alarms
-///     list   hints              each: u32 target node, u64 keys, u64 bytes, u64 age ms
-///     short  quarantine         why the node coordinates no ap writes, or empty
-///     list   partition sizes    each: u64 bytes
-///     u64    free disk bytes
-///     u64    received bytes     of snapshots and ap replica copies, since the start
-///     u64    receive limit      bytes per second currently allowed for them
-///     u32    stuck sagas        from version 7; of the partitions that the node leads
-///     ...    transaction        only in version 9; the oldest in the partitions that the node leads:
-///       u16, u64   run          the coordinator partition, and the version of its first entry
-///       u16        partition    the one that waits
-///       u8, u16    waits for    1 vote, 2 decision or 3 finish, and the partition that must send it
-///       u64        age          ms
-///       bool       whether a holder follows
-///     ...    holder             from version 8:
-///       u8         state        0 off, 1 opening, 2 open, 3 closing
-///       u64        writes       undelivered and possibly acknowledged
-///       u64, u64   bytes        in use, and the limit
-///       u64        age          ms, of the oldest write
-///       u64        late         writes that the replicas have refused as too old
-///       u64        discarded    writes, since the start
-///       u64        generation   changes when a write is acknowledged as held
-///       list(u32)  unconfirmed  the nodes for which an opening holder waits
+/// ```
+/// u8     version            9 with a transaction or 8 with a holder (protocol 10), 7 with stuck
+///                           sagas (protocol 9), 6 with voters (protocol 8), otherwise 5
+/// u32    node ID
+/// u64    data directory ID
+/// u64    cluster ID
+/// u64    map epoch
+/// short  software version
+/// u64    uptime             ms
+/// u64    log bytes
+/// u64    state bytes
+/// u32    client connections
+/// u16    load               event loop utilization, 0 to 1000
+/// list   groups, each:
+///   u32    group
+///   u8     role             0 follower, 1 pre-candidate, 2 candidate, 3 leader, 4 learner
+///   u64    term
+///   u32    leader           0 if unknown
+///   u64    commit index
+///   u64    applied index
+///   u64    last index
+///   u64    base index
+///   u64    digest           of all applied entries
+///   list   voters           from version 6; each: u64 replica ID. Empty on a leader whose
+///                           configuration is uncommitted or joint. Other replicas send
+///                           their smaller voter set
+/// list   peers, each:
+///   u32    node ID
+///   u8     link             0 none, 1 connected, 2 refused data directory
+///   u64    link age         ms since the link changed
+///   u8     liveness         0 unknown, 1 up, 2 suspect, 3 down, 4 stopped
+///   u64    liveness age     ms since the liveness changed
+///   u16    load
+///   bool   clock offset known
+///   i64    clock offset     ms that the peer is ahead
+///   u32    round trip       microseconds
+///   bool   loses datagrams
+/// short  wait reason        empty if the node serves
+/// u64    stable time lag    ms, the largest of any partition
+/// u64    tombstones
+/// u64    alarms
+/// list   hints              each: u32 target node, u64 keys, u64 bytes, u64 age ms
+/// short  quarantine         why the node coordinates no ap writes, or empty
+/// list   partition sizes    each: u64 bytes
+/// u64    free disk bytes
+/// u64    received bytes     of snapshots and ap replica copies, since the start
+/// u64    receive limit      bytes per second currently allowed for them
+/// u32    stuck sagas        from version 7; of the partitions that the node leads
+/// ...    transaction        only in version 9; the oldest in the partitions that the node leads:
+///   u16, u64   run          the coordinator partition, and the version of its first entry
+///   u16        partition    the one that waits
+///   u8, u16    waits for    1 vote, 2 decision or 3 finish, and the partition that must send it
+///   u64        age          ms
+///   bool       whether a holder follows
+/// ...    holder             from version 8:
+///   u8         state        0 off, 1 opening, 2 open, 3 closing
+///   u64        writes       undelivered and possibly acknowledged
+///   u64, u64   bytes        in use, and the limit
+///   u64        age          ms, of the oldest write
+///   u64        late         writes that the replicas have refused as too old
+///   u64        discarded    writes, since the start
+///   u64        generation   changes when a write is acknowledged as held
+///   list(u32)  unconfirmed  the nodes for which an opening holder waits
+/// ```
 package struct NodeReport: Hashable, Sendable {
   package struct Group: Hashable, Sendable {
     package var group: GroupID
