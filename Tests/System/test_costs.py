@@ -1,4 +1,8 @@
-"""Every request has a limit, takes linear CPU time, and stays within the node's memory."""
+"""Every request has a limit, takes linear CPU time, and stays within the node's memory.
+
+This covers every HTTP route, Redis command and native method. With 512 of its most expensive
+requests at once, a node answers probes and stays below the memory limit of the Kubernetes manifest.
+"""
 
 import re
 import reprlib
@@ -20,6 +24,8 @@ from System.credentials import Credentials
 from System.processes import ROOT, Failure, note, seconds_until
 from System.resp import ErrorReply, RESPClient
 from System.wire import Link, frame
+
+pytestmark = pytest.mark.timed
 
 CONCURRENT_REQUESTS = 512
 # These errors depend on the stored value, so the request was within its limits.

@@ -1,4 +1,9 @@
-"""One user's expensive requests do not starve another user, and abandoned reads stop."""
+"""One user's expensive requests do not starve another user, and abandoned reads stop.
+
+At full size, one user runs the most expensive requests of a port on 20 connections for 60 s.
+Meanwhile, 99 % of each kind of another user's writes and scans succeed, and no election starts.
+Abandoned and expired reads stop within 100 ms of CPU time each.
+"""
 
 import json
 import os
@@ -24,13 +29,13 @@ from System.costly_requests import CASES, LARGE_KEYS, LARGE_VALUE, NATIVE, Case,
 from System.credentials import Credentials
 from System.etcd_clients import EtcdClient, EtcdError, EtcdStream, gateway_json, prefix
 from System.http_client import HTTPClient
-from System.pauses import without_pauses
+from System.pauses import repeat_if_paused, require_timely, without_elections
 from System.processes import Failure, note, require, seconds_until
 from System.resp import ErrorReply, encode
 from System.test_costs import connect, read_verdict, request_bytes
 from System.wire import short
 
-pytestmark = pytest.mark.etcd
+pytestmark = [pytest.mark.etcd, pytest.mark.timed]
 
 CONNECTIONS = 20
 KEYS = 100_000
@@ -141,6 +146,11 @@ def user(cluster) -> Credentials:
 @pytest.fixture(scope="module")
 def light(cluster) -> Credentials:
     return new_user(cluster)
+
+
+@pytest.fixture(scope="module")
+def monitor(cluster):
+    return cluster.add_user("watcher", "--role", "monitor")
 
 
 def add_data(cluster: Cluster, user: Credentials) -> None:
@@ -255,17 +265,13 @@ def repeat(request: Callable[[], object], seconds: float) -> tuple[int, list[str
 
 
 @pytest.mark.parametrize("port_name", [*SOCKET_REQUESTS, "etcd"])
-def test_another_user_is_served(cluster, light, port_name, is_short):
-    monitor = cluster.add_user(f"monitor-{port_name}", "--role", "monitor")
+@repeat_if_paused
+def test_another_user_is_served(cluster, light, monitor, port_name, is_short):
     requests = light_requests(cluster, light)
     # One write of the etcd trial takes seconds, so a short run would have a single sample.
     seconds = 4 if is_short and port_name != "etcd" else 60
-
-    def elections() -> float:
-        return sum(cluster.http(n, monitor).metric("kv_raft_elections_total") for n in cluster.ids)
-
-    def find_problem() -> str | None:
-        heavy, before = new_user(cluster), elections()
+    heavy = new_user(cluster)
+    with without_elections(cluster, monitor):
         with HeavyUser(cluster, heavy, port_name), client_threads(len(requests)) as pool:
             time.sleep(1)
             results = pool.map(repeat, requests.values(), cycle([seconds]))
@@ -278,11 +284,7 @@ def test_another_user_is_served(cluster, light, port_name, is_short):
             for name, (count, errors, _) in outcomes.items()
             if len(errors) > count / 100
         ]
-        if started := elections() - before:
-            problems.append(f"{started:.0f} elections started")
-        return "; ".join(problems) or None
-
-    without_pauses(cluster.wait_balanced, find_problem)
+        require_timely(not problems, "; ".join(problems))
 
 
 def scan_seconds(cluster: Cluster) -> float:

@@ -1,4 +1,9 @@
-"""Any node holds the writes of a sloppy keyspace, and no operator's command loses one silently."""
+"""Any node holds the writes of a sloppy keyspace, and no operator's command loses one silently.
+
+One of five nodes accepts every write at level `one` on each port while it is isolated. It delivers
+them after a crash, without reviving a deleted key. Further tests cover backups, limits, exports,
+moves and removals. The short form has only the isolation and the backup.
+"""
 
 import json
 import signal
@@ -9,8 +14,11 @@ import pytest
 
 from System.cluster import Cluster
 from System.links import Links
+from System.pauses import repeat_if_paused, require_timely, timed_trial
 from System.plugin import RELEASES
 from System.processes import attempt, run, seconds_until
+
+pytestmark = pytest.mark.timed
 
 CARTS = ("--keyspace", "carts")
 SLOPPY = ("--mode", "ap", "--level", "one", "--sloppy")
@@ -128,17 +136,19 @@ def test_one_of_five_nodes_accepts_every_write(cluster, is_short):
 
 
 @pytest.mark.full
+@repeat_if_paused
 def test_a_paused_replica_delays_no_write(cluster):
     key = cluster.foreign_tag()
     for replica in cluster.replicas(key):
         cluster.wait_ready()
-        with cluster.paused(replica):
+        with timed_trial(cluster), cluster.paused(replica):
             for node in set(cluster.ids) - {replica}:
                 began = time.monotonic()
                 assert cluster.put(key, node=node).status == 200
                 with cluster.redis(node) as redis:
                     assert redis.call("SET", key, "new") == "OK"
-                assert time.monotonic() - began < 1.5
+                seconds = time.monotonic() - began
+                require_timely(seconds < 1.5, f"two writes on node {node} took {seconds:.2f} s")
 
 
 def test_a_backup_has_the_held_writes_or_fails(cluster, port):

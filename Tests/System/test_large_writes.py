@@ -1,4 +1,10 @@
-"""A large write takes effect completely or not at all, and leaves no staged rows."""
+"""A large write takes effect completely or not at all, and leaves no staged rows.
+
+The write is a large Redis script, or an etcd delete of 1,000,000 keys at full size. A crash, a
+change of leader, a full disk or a backup interrupts it. Without a fault, no election starts, other
+partitions keep serving, and renewed leases survive. The benchmark `etcd-deletes` checks that a
+delete takes linear time.
+"""
 
 import random
 import signal
@@ -15,10 +21,10 @@ from System.cluster import Cluster
 from System.disk_faults import ResizableDisk
 from System.etcd_clients import prefix
 from System.etcd_schema import methods
-from System.pauses import without_pauses
+from System.pauses import repeat_if_paused, require_timely, without_elections
 from System.processes import STEP_SECONDS, Failure, expect, require, seconds_until
 
-pytestmark = pytest.mark.etcd
+pytestmark = [pytest.mark.etcd, pytest.mark.timed]
 
 OPTIONS: dict[str, Any] = {"has_http": True, "has_redis": True, "has_etcd": True}
 DATA = prefix(b"data/")
@@ -232,20 +238,18 @@ def test_full_disk(programs, port, is_short, kind):
 
 
 @on_both_ports
+@repeat_if_paused
 def test_readers_and_other_partitions(cluster, is_short, kind):
     workload = kind(cluster, is_short)
-
-    def prepare() -> None:
-        workload.prepare()
-        cluster.wait_balanced()
+    workload.prepare()
 
     def read_during(write: Future[None]) -> None:
         while not write.done():
             state(workload)
 
-    def find_problem() -> str | None:
-        key, kvctl = (key_of_another_partition(workload), cluster.kvctl.using(timeout="2s"))
-        before, errors = total(cluster, "kv_raft_elections_total"), ""
+    key, kvctl = (key_of_another_partition(workload), cluster.kvctl.using(timeout="2s"))
+    errors = ""
+    with without_elections(cluster):
         with ThreadPoolExecutor(2) as pool:
             write = pool.submit(workload.write)
             reads = pool.submit(read_during, write)
@@ -256,10 +260,7 @@ def test_readers_and_other_partitions(cluster, is_short, kind):
             reads.result()
         assert state(workload) == workload.after
         require_clean_replicas(cluster)
-        elections = total(cluster, "kv_raft_elections_total") - before
-        return f"{elections:.0f} elections started" if elections else errors or None
-
-    without_pauses(prepare, find_problem)
+        require_timely(not errors, errors)
 
 
 @pytest.mark.parametrize("way", ["revocation", "expiry"])
@@ -287,23 +288,17 @@ def test_a_lease_ends_in_one_revision_and_another_survives(cluster, is_short, wa
 
 
 @pytest.mark.full
-def test_a_delete_takes_linear_time_and_bounded_memory(programs, port):
-    def measure(keys: int) -> float:
-        with Cluster(programs, port, size=1, **OPTIONS) as cluster:
-            workload = EtcdDelete(cluster.start_all(), is_short=False)
-            workload.keys = keys
-            workload.prepare()
-            cluster.kvctl.run("compact")
-            cluster.reset_peak_memory(1)
-            memory, began = cluster.memory_mib(1), time.monotonic()
-            workload.write()
-            seconds, growth = (time.monotonic() - began, cluster.memory_mib(1, "VmHWM") - memory)
-            print(f"{keys} keys: {seconds:.2f} s, {growth:.0f} MiB more memory")
-            assert growth <= MEMORY_GROWTH_MIB
-            return seconds
-
-    small, large = (sorted(measure(keys) for _ in range(3))[1] for keys in (100_000, 1_000_000))
-    assert large <= 12 * small
+def test_a_delete_takes_bounded_memory(programs, port):
+    with Cluster(programs, port, size=1, **OPTIONS) as cluster:
+        workload = EtcdDelete(cluster.start_all(), is_short=False)
+        workload.prepare()
+        cluster.kvctl.run("compact")
+        cluster.reset_peak_memory(1)
+        before = cluster.memory_mib(1)
+        workload.write()
+        growth = cluster.memory_mib(1, "VmHWM") - before
+        print(f"{workload.keys} keys: {growth:.0f} MiB more memory")
+        assert growth <= MEMORY_GROWTH_MIB
 
 
 @pytest.mark.full

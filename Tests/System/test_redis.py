@@ -1,4 +1,9 @@
-"""The Redis port of three nodes, with unmodified clients and at its limits."""
+"""The Redis port of three nodes, with unmodified clients and at its limits.
+
+At full size, redis-cli, redis-py with its `Lock`, Django and Flask-Session see no error during six
+leader kills. Further tests cover TLS, the examples and every command's permissions. One node serves
+10,000 connections, which needs a limit of 16,000 open files.
+"""
 
 import importlib
 import json
@@ -30,11 +35,16 @@ from System.redis_access import AccessTable
 from System.resp import ErrorReply, encode
 from System.tools import VIRTUAL_ENVIRONMENT
 
-pytestmark = [pytest.mark.pypi, pytest.mark.debian("redis-tools", "nodejs", "node-redis")]
+pytestmark = [
+    pytest.mark.pypi,
+    pytest.mark.debian("redis-tools", "nodejs", "node-redis"),
+    pytest.mark.timed,
+]
 
 MIB = 1 << 20
-# The maximum times to refuse an invalid request and a slow one.
-REFUSAL_SECONDS, SLOW_SECONDS = 2, 15
+# The maximum time to refuse a slow request, and the reason in that refusal.
+SLOW_SECONDS = 15
+TIMED_OUT = "request incomplete after"
 # The maximum growth of a node's memory under stalled clients, who may buffer 256 MiB together.
 GROWTH_MIB = 512
 CONNECTIONS = 10_000
@@ -206,7 +216,8 @@ def test_slow_request(cluster):
         while not select.select([connection.socket], [], [], 0.7)[0]:
             assert time.monotonic() < began + SLOW_SECONDS, "a slow request was not refused"
             connection.socket.sendall(b"v")
-        assert type(connection.read()) is ErrorReply, "a slow request"
+        reply = connection.read()
+        assert type(reply) is ErrorReply and TIMED_OUT in reply, "a slow request"
 
 
 def expect_closed(
@@ -217,10 +228,10 @@ def expect_closed(
     reply: bytes = b"-ERR Protocol error",
 ) -> None:
     with cluster.redis(1, user) as connection:
-        began = time.monotonic()
         connection.socket.sendall(request)
-        assert connection.read_until_closed()[: len(reply)] == reply, what
-        assert time.monotonic() < began + REFUSAL_SECONDS, f"{what} was refused too late"
+        received = connection.read_until_closed()
+    assert received.startswith(reply), what
+    assert TIMED_OUT.encode() not in received, f"{what} was refused only by the request timeout"
 
 
 def expect_bounded(

@@ -1,4 +1,7 @@
-"""Lua scripts on three nodes: their limits, their processes, grants and failover."""
+"""Lua scripts on three nodes: their limits, their processes, grants and failover.
+
+A script that exceeds a limit or loses its process changes nothing and causes no election.
+"""
 
 import importlib
 import os
@@ -9,10 +12,11 @@ from pathlib import Path
 import pytest
 
 from System.cluster import REDIS, Cluster
+from System.pauses import repeat_if_paused, without_elections
 from System.processes import HOST, seconds_until
 from System.resp import encode
 
-pytestmark = pytest.mark.pypi
+pytestmark = [pytest.mark.pypi, pytest.mark.timed]
 
 WRITE = "redis.call('set', 'written', 1) "
 # Lua's instruction hook does not run during a match.
@@ -32,6 +36,11 @@ def owner(cluster):
     user = cluster.add_user("owner")
     cluster.kvctl.run("grant", "owner", "readwrite", "*")
     return user
+
+
+@pytest.fixture(scope="module")
+def monitor(cluster):
+    return cluster.add_user("watcher", "--role", "monitor")
 
 
 def status(process: int) -> dict[str, str]:
@@ -67,16 +76,11 @@ def busy_interpreter(cluster: Cluster) -> tuple[int, int]:
     return found[0]
 
 
-def elections(cluster: Cluster, monitor) -> list[float]:
-    return [cluster.http(n, monitor).metric("kv_raft_elections_total") for n in cluster.ids]
-
-
-def test_a_stopped_script_changes_nothing_and_causes_no_election(cluster, owner):
-    monitor = cluster.add_user("watcher", "--role", "monitor")
+@repeat_if_paused
+def test_a_stopped_script_changes_nothing_and_causes_no_election(cluster, owner, monitor):
     with cluster.redis(1, owner) as client:
         assert client.call("eval", "return 1", 0) == 1
-        cluster.wait_balanced()
-        before = elections(cluster, monitor)
+    with without_elections(cluster, monitor), cluster.redis(1, owner) as client:
         for source, limit in (
             ("while true do end", "the script exceeded its"),
             (ENDLESS_MATCH, "time limit"),
@@ -90,7 +94,6 @@ def test_a_stopped_script_changes_nothing_and_causes_no_election(cluster, owner)
         os.kill(busy_interpreter(cluster)[1], signal.SIGKILL)
         assert client.read() == "ERR the Lua process ended with signal 9; nothing was changed"
         assert client.call("eval", "return redis.call('exists', 'written')", 0) == 0
-    assert elections(cluster, monitor) == before
 
 
 def test_a_script_has_only_its_users_grants(cluster, owner):

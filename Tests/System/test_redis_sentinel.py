@@ -1,4 +1,8 @@
-"""Sentinel clients find a node that serves, without a load balancer."""
+"""Sentinel clients find a node that serves, without a load balancer.
+
+The clients of redis-py, Ruby and Predis resume within 3 s of their node's death or shutdown, also
+with TLS and a token. The successor of a killed or silent master is announced.
+"""
 
 import select
 import signal
@@ -10,9 +14,12 @@ import pytest
 
 from System.cluster import REDIS, Cluster
 from System.credentials import PLAINTEXT, Credentials
+from System.pauses import repeat_if_paused, require_timely, timed_trial
 from System.processes import HOST, Failure, seconds_until
 from System.resp import encode
 from System.tools import VIRTUAL_ENVIRONMENT
+
+pytestmark = pytest.mark.timed
 
 RESUME_SECONDS = 3
 APPS = Path(__file__).with_name("sentinel_apps")
@@ -48,6 +55,7 @@ def prolong_stop(cluster: Cluster, node: int, user: Credentials = PLAINTEXT) -> 
     [(False, signal.SIGKILL), (True, signal.SIGKILL), (True, signal.SIGTERM)],
     ids=["plaintext", "secure", "stopping"],
 )
+@repeat_if_paused
 def test_clients_resume(programs, port, is_secure, how):
     """The lost node is the leader, the master and the first Sentinel of each client."""
     with Cluster(programs, port, is_secure=is_secure, has_redis=True) as cluster:
@@ -76,17 +84,20 @@ def test_clients_resume(programs, port, is_secure, how):
         await_increments()
         with cluster.redis(1, user) as connection:
             assert connection.call("client", "list").count(" cmd=incr") == len(INTERPRETERS)
-        killed = time.monotonic()
-        cluster.running[1].send_signal(how)
-        successors = [[HOST, str(cluster.port(node, REDIS))] for node in (2, 3)]
-        seconds_until(lambda: master(cluster, 2, user) in successors, "another master")
-        await_increments()
-        seconds = time.monotonic() - killed
-        print(f"the last client resumed after {seconds:.2f} s")
-        assert seconds < RESUME_SECONDS
+        with timed_trial(cluster):
+            killed = time.monotonic()
+            cluster.running[1].send_signal(how)
+            successors = [[HOST, str(cluster.port(node, REDIS))] for node in (2, 3)]
+            seconds_until(lambda: master(cluster, 2, user) in successors, "another master")
+            await_increments()
+            seconds = time.monotonic() - killed
+            result = f"the last client resumed after {seconds:.2f} s"
+            print(result)
+            require_timely(seconds < RESUME_SECONDS, result)
 
 
 @pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "silent"])
+@repeat_if_paused
 def test_announcements(programs, port, how):
     """Jedis changes its node only after an announcement."""
     with Cluster(programs, port, has_redis=True) as cluster:
@@ -97,11 +108,13 @@ def test_announcements(programs, port, how):
             assert matcher.call("psubscribe", "*") == ["psubscribe", "*", 1]
             assert publisher.pipeline("publish +switch-master forged", "publish a b") == [0, 1]
             assert matcher.read() == ["pmessage", "*", "a", "b"]
-        failed = time.monotonic()
-        cluster.running[2].send_signal(how)
-        words = {node: f"{HOST} {cluster.port(node, REDIS)}" for node in cluster.ids}
-        assert subscriber.read()[2] in [f"mymaster {words[2]} {words[n]}" for n in (1, 3)]
-        assert time.monotonic() < failed + RESUME_SECONDS
+        with timed_trial(cluster):
+            failed = time.monotonic()
+            cluster.running[2].send_signal(how)
+            words = {node: f"{HOST} {cluster.port(node, REDIS)}" for node in cluster.ids}
+            assert subscriber.read()[2] in [f"mymaster {words[2]} {words[n]}" for n in (1, 3)]
+            seconds = time.monotonic() - failed
+            require_timely(seconds < RESUME_SECONDS, f"the announcement took {seconds:.2f} s")
         cluster.stop_node(3, signal.SIGKILL)
         seconds_until(lambda: master(cluster, 1) is None, "a node without a majority to refuse")
 

@@ -1,4 +1,8 @@
-"""TLS, authentication and roles on three nodes."""
+"""TLS, authentication and roles on three nodes.
+
+Invalid credentials are refused everywhere, and captured packets contain no secret. The manual's TLS
+migration and CA rotation fail no call.
+"""
 
 import json
 import os
@@ -16,13 +20,14 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from uuid import uuid4
 
 import pytest
 
 from System.cluster import HTTP, Cluster
 from System.credentials import PLAINTEXT, Credentials
 from System.http_client import read_reply
-from System.pauses import without_pauses
+from System.pauses import repeat_if_paused, require_timely, timed_trial, without_elections
 from System.processes import (
     HOST,
     ROOT,
@@ -38,6 +43,8 @@ from System.processes import (
 )
 from System.tools import skip_outside_ci
 from System.wire import GOAWAY, Link
+
+pytestmark = pytest.mark.timed
 
 PROBES = {"/livez": "live\n", "/readyz": "ready\n"}
 ROUTES = ("/", "/metrics", "/v1/status", "/v1/activity")
@@ -393,9 +400,11 @@ def test_each_authority_has_its_own_expiry_warning(programs, port):
         assert re.search("a CA of the node's certificate .* the trusted CA '[^']*users'", health())
 
 
+@repeat_if_paused
 def test_revoke(cluster):
     """A revocation reaches open connections within one second."""
-    user = cluster.add_user("temporary", "--role", "monitor")
+    name = f"temporary-{uuid4().hex[:8]}"
+    user = cluster.add_user(name, "--role", "monitor")
 
     def status(connection) -> int:
         return read_reply(cluster.http(user=user).open("GET /", connection=connection)).status
@@ -409,8 +418,9 @@ def test_revoke(cluster):
             link.greeted()
             assert status(connection) == 200, "the token was refused"
         sockets = [connection.sock for connection in web]
+        stack.enter_context(timed_trial(cluster))
         began = time.monotonic()
-        cluster.revoke_token("temporary", user)
+        cluster.revoke_token(name, user)
         returned = time.monotonic()
         for link in links:
             assert link.receive(GOAWAY)[1].data[1] == UNAUTHENTICATED, (
@@ -420,22 +430,17 @@ def test_revoke(cluster):
         seconds_until(lambda: all(status(c) == 401 for c in web), "status 401")
         refused = time.monotonic() - returned
         assert sockets == [c.sock for c in web], "an HTTP connection was not kept alive"
+        require_timely(refused < 1, f"the revocation took {refused:.2f} s")
     print(
         f"kvctl took {returned - began:.3f} s; after it, all connections were closed within"
         f" {closed:.3f} s, and all open HTTP connections were refused within {refused:.3f} s"
     )
-    assert refused < 1, "the revocation took more than one second"
 
 
-def flood(cluster: Cluster, users: Users) -> str | None:
-    """Flood node 1, and describe the elections that occurred meanwhile."""
+def flood(cluster: Cluster) -> None:
+    """Flood node 1 with handshakes and idle connections, and write meanwhile."""
     ports = [cluster.port(1), cluster.port(1, HTTP)]
     context = cluster.anonymous.context
-
-    def elections() -> list[float]:
-        return [
-            cluster.http(n, users.monitor).metric("kv_raft_elections_total") for n in cluster.ids
-        ]
 
     def shake_hands(port: int, end: float) -> int:
         count = 0
@@ -446,8 +451,6 @@ def flood(cluster: Cluster, users: Users) -> str | None:
                 count += 1
         return count
 
-    before = elections()
-    assert cluster.http(1, users.monitor).metric("kv_raft_groups_led"), "node 1 leads no group"
     with ExitStack() as stack, ThreadPoolExecutor(FLOOD_THREADS + 1) as pool:
         for number in range(IDLE_CONNECTIONS):
             address = (HOST, ports[number % 6 == 0])
@@ -461,16 +464,17 @@ def flood(cluster: Cluster, users: Users) -> str | None:
         while time.monotonic() < end:
             cluster.kvctl.run("put", f"flood/{puts}", VALUE)
             puts += 1
-    after = elections()
     total = sum(count.result() for count in counts)
     print(f"{total} handshakes and {IDLE_CONNECTIONS} idle connections; {puts} puts succeeded")
     assert total, "no handshake completed"
-    return None if after == before else f"the nodes' elections rose from {before} to {after}"
 
 
+@repeat_if_paused
 def test_flood(cluster, users):
     """Handshakes and idle connections cause no election."""
-    without_pauses(cluster.wait_balanced, partial(flood, cluster, users))
+    with without_elections(cluster, users.monitor):
+        assert cluster.http(1, users.monitor).metric("kv_raft_groups_led"), "node 1 leads no group"
+        flood(cluster)
 
 
 def liveness(link: Link, peer: int) -> str:
@@ -488,7 +492,9 @@ def liveness(link: Link, peer: int) -> str:
 
 
 # This is the last test on the shared cluster, because it kills a node.
-def test_detect(cluster, users):
+@pytest.mark.parametrize("how", [signal.SIGSTOP, signal.SIGKILL], ids=["paused", "killed"])
+@repeat_if_paused
+def test_detect(cluster, users, how):
     """A paused or killed node is declared down within two seconds."""
 
     def survivors_report(state: str) -> bool:
@@ -499,15 +505,20 @@ def test_detect(cluster, users):
                     return False
         return True
 
-    for name, how in (("paused", signal.SIGSTOP), ("killed", signal.SIGKILL)):
-        seconds_until(partial(survivors_report, "up"), "node 3 to be up")
-        cluster.running[3].send_signal(how)
-        seconds = seconds_until(partial(survivors_report, "down"), "node 3 to be down")
-        print(f"both other nodes declared a {name} node down within {seconds:.2f} s")
-        assert seconds < 2, "the detection took more than two seconds"
+    if 3 not in cluster.running:
+        cluster.start_node(3)
+    seconds_until(partial(survivors_report, "up"), "node 3 to be up")
+    try:
+        with timed_trial(cluster):
+            cluster.running[3].send_signal(how)
+            seconds = seconds_until(partial(survivors_report, "down"), "node 3 to be down")
+            print(f"both other nodes declared the node down within {seconds:.2f} s")
+            require_timely(seconds < 2, f"the detection took {seconds:.2f} s")
+    finally:
         if how == signal.SIGSTOP:
             cluster.running[3].send_signal(signal.SIGCONT)
-    cluster.stop_node(3, signal.SIGKILL)
+        else:
+            cluster.stop_node(3, signal.SIGKILL)
 
 
 @contextmanager

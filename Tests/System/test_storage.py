@@ -1,4 +1,8 @@
-"""Properties of the state store on real nodes."""
+"""Properties of the state store on real nodes.
+
+A drop frees 90 % of its space in two minutes. The event loop reads no file. Snapshots with slow
+syncs neither block it nor cause elections.
+"""
 
 import base64
 import json
@@ -14,10 +18,13 @@ import pytest
 
 from System.cluster import Cluster
 from System.disk_faults import DiskFaults
+from System.pauses import repeat_if_paused, require_timely, timed_trial
 from System.processes import (
     STEP_SECONDS,
     seconds_until,
 )
+
+pytestmark = pytest.mark.timed
 
 MIB = 1 << 20
 DROP_SECONDS = 120
@@ -140,15 +147,19 @@ def keys(programs, port):
     return found
 
 
-@pytest.mark.cluster(size=3, partitions=8)
 @pytest.mark.parametrize("slow_paths", [b"", b"/state"], ids=["all", "state"])
-def test_snapshot(cluster, keys, size, slow_paths):
+@repeat_if_paused
+def test_snapshot(programs, port, keys, size, slow_paths):
     """With slow syncs, a snapshot causes no election in other groups and does not block the loop.
 
     Node 3 misses the writes to one partition, and leads others while it gets the snapshot. If only
     the state's syncs are slow, writes arrive throughout the ingestion.
     """
+    with Cluster(programs, port, partitions=8) as cluster:
+        check_snapshot(cluster, keys, size, slow_paths)
 
+
+def check_snapshot(cluster: Cluster, keys, size: int, slow_paths: bytes) -> None:
     def start(node: int, *wrapper: str) -> None:
         flags = ["--log-keep", "1MiB", "--events", cluster.folder / f"{node}.events"]
         cluster.start_node(node, *flags, wrapper=wrapper)
@@ -184,24 +195,27 @@ def test_snapshot(cluster, keys, size, slow_paths):
     cluster.wait_balanced(ignored=[0])
     time.sleep(1)
     assert not is_installed() and preferred - {0}, "node 3 leads no group before the snapshot"
-    before = terms()
-    disk.set("SYNC_DELAY_NS", SYNC_DELAY_SECONDS)
-    cluster.kvctl.run("moves", "limit", "--rate", "64MiB")
 
     def write_until_installed() -> bool:
         load(cluster, "default", keys[max(preferred) - 1] * (50 if slow_paths else 1), 16)
         return is_installed()
 
     is_over = threading.Event()
-    with ThreadPoolExecutor(1) as pool:
-        stall = pool.submit(longest_sleep, cluster.running[3].pid, is_over)
-        try:
-            seconds_until(write_until_installed, "the snapshot", STEP_SECONDS)
-        finally:
-            is_over.set()
-    time.sleep(2)
-    delays = disk.count("DELAYS")
-    print(f"{delays} delayed syncs; the event loop slept for {stall.result() * 1000:.0f} ms")
-    assert delays > 0
-    assert not [group for group, term in terms().items() if term != before.get(group)], "elections"
-    assert stall.result() < SYNC_DELAY_SECONDS / 2
+    with timed_trial(cluster):
+        before = terms()
+        disk.set("SYNC_DELAY_NS", SYNC_DELAY_SECONDS)
+        cluster.kvctl.run("moves", "limit", "--rate", "64MiB")
+        with ThreadPoolExecutor(1) as pool:
+            stall = pool.submit(longest_sleep, cluster.running[3].pid, is_over)
+            try:
+                seconds_until(write_until_installed, "the snapshot", STEP_SECONDS)
+            finally:
+                is_over.set()
+        time.sleep(2)
+        delays = disk.count("DELAYS")
+        slept = f"the event loop slept for {stall.result() * 1000:.0f} ms"
+        print(f"{delays} delayed syncs; {slept}")
+        assert delays > 0
+        elected = [group for group, term in terms().items() if term != before.get(group)]
+        require_timely(not elected, f"elections started in the groups {elected}")
+        require_timely(stall.result() < SYNC_DELAY_SECONDS / 2, slept)

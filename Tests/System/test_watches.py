@@ -6,9 +6,13 @@ of node 1 may exceed that of the other nodes by at most 128 MiB.
 
 http_watches: The same holds for HTTP watches on node 1, although a large value reaches all of them
 at once. Their extra memory is limited by the request budget and by a fixed amount for each watch.
+They end if the node loses its majority.
 
 expiry: Transactions write many keys that expire at the same time. A watch must report the expiry of
 every key, and no election may occur.
+
+The full size has 10,000 watchers of each kind and 1,000,000 expiring keys. Its HTTP watches need a
+limit of 20,000 open files.
 """
 
 import random
@@ -25,6 +29,7 @@ import pytest
 
 from System.cluster import Cluster
 from System.http_client import next_event
+from System.pauses import repeat_if_paused, require_timely, timed_trial
 from System.processes import (
     STEP_SECONDS,
     Failure,
@@ -32,6 +37,8 @@ from System.processes import (
     seconds_until,
 )
 from System.wire import Link, Reader, short, sized
+
+pytestmark = pytest.mark.timed
 
 KEYSPACE = 1
 PARTITIONS = 4
@@ -267,6 +274,7 @@ def test_http_watches_end_without_a_majority(cluster):
     )
 
 
+@repeat_if_paused
 def test_expiry(cluster, is_short):
     cluster.wait_balanced()
     # All keys must be written before they expire.
@@ -295,9 +303,9 @@ def test_expiry(cluster, is_short):
             watcher.cursors[partition] = max(watcher.cursors[partition], index)
     note(f"wrote {keys:,} keys, which expire in {deadline - time.monotonic():.0f} s")
     time.sleep(max(0, deadline - time.monotonic() - 0.5))
-    before = count_elections()
     expired = set()
-    with connect(cluster) as connection:
+    with timed_trial(cluster), connect(cluster) as connection:
+        before = count_elections()
         while watcher.seen < keys:
             assert time.monotonic() < deadline + STEP_SECONDS, f"{watcher.seen:,} keys expired"
             connection.send(watcher.poll(), 1)
@@ -305,5 +313,5 @@ def test_expiry(cluster, is_short):
                 assert kind == 3 and key not in expired, f"unexpected change of {key!r}"
                 expired.add(key)
                 watcher.seen += 1
-    print(f"{keys:,} keys expired within {time.monotonic() - deadline:.1f} s")
-    assert count_elections() == before, "an election occurred while the keys expired"
+        print(f"{keys:,} keys expired within {time.monotonic() - deadline:.1f} s")
+        require_timely(count_elections() == before, "an election occurred while the keys expired")
