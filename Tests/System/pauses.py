@@ -41,7 +41,7 @@ class TimingFailure(Failure):
 
 
 class InvalidTrial(Failure):
-    """A `TimingFailure` during which the machine kept a node from running."""
+    """A trial that proves nothing, because the machine kept a node from running."""
 
 
 class PauseProbe:

@@ -29,7 +29,7 @@ import pytest
 
 from System.cluster import Cluster
 from System.http_client import next_event
-from System.pauses import repeat_if_paused, require_timely, timed_trial
+from System.pauses import InvalidTrial, repeat_if_paused, require_timely, timed_trial
 from System.processes import (
     STEP_SECONDS,
     Failure,
@@ -302,6 +302,10 @@ def test_expiry(cluster, is_short):
         for partition, index in pool.map(write, range(WRITERS)):
             watcher.cursors[partition] = max(watcher.cursors[partition], index)
     note(f"wrote {keys:,} keys, which expire in {deadline - time.monotonic():.0f} s")
+    # After an election during the writes, a transfer to the preferred leader may still be due.
+    cluster.wait_balanced()
+    if time.monotonic() > deadline:
+        raise InvalidTrial("the keys began to expire before the leaders were balanced")
     time.sleep(max(0, deadline - time.monotonic() - 0.5))
     expired = set()
     with timed_trial(cluster), connect(cluster) as connection:
