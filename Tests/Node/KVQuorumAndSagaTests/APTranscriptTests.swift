@@ -65,6 +65,36 @@ import Testing
     try test.script.transcript.check(against: "ap-quorum-write")
   }
 
+  @Test func heldWrite() throws {
+    let test = try SloppyCluster()
+    let script = TranscribedCluster(test.cluster)
+    func put(_ value: String) throws -> APReceipt? {
+      var request = test.cluster.mutation(
+        .mutate(keyspace: test.keyspace, key: "cart", .put(value: Bytes(value))))
+      var options = APRequestOptions.none
+      options.mayHold = true
+      request.apOptions = options
+      request.consistency = .one
+      let reply = try script.roundTrip(test.holder, "put cart = \(value) at level one", request)
+      return if case .stored(let receipt) = reply { receipt } else { nil }
+    }
+    let holder = "n\(test.holder + 1)"
+    script.step("n\(test.replica + 1) has the only replica. \(holder) delivers a write at once.")
+    #expect(try put("milk")?.isHeld == false)
+    script.step("\(holder) is cut off, so it holds the next write.")
+    try test.isolate(test.holder)
+    #expect(try put("eggs")?.isHeld == true)
+    script.step("\(holder) loses power and restarts. It still has the write.")
+    try test.cluster.restart(test.holder, losingPower: true)
+    try test.run(seconds: 1)
+    #expect(try test.report?.writes == 1 && test.values("cart") == ["milk"])
+    script.step("The network heals. \(holder) delivers the write with its original version.")
+    test.cluster.cut = []
+    try script.run { test.report?.writes == 0 }
+    #expect(try test.values("cart") == ["eggs"])
+    try script.transcript.check(against: "ap-held-write")
+  }
+
   @Test func hintedHandoff() throws {
     let test = try Scenario()
     test.script.step("n3 is down. Two writes reach a majority, and n1 stores one hint for n3.")

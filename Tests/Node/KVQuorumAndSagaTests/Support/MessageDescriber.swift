@@ -58,6 +58,28 @@ struct MessageDescriber {
     }
   }
 
+  /// Returns `nil` for the messages that a holder exchanges even without a write.
+  mutating func describe(delivery body: HolderMessage.Body) -> String? {
+    switch body {
+    case .deliver(let write, _): "deliver \(describe([write.record]))"
+    case .delivered(let version, let result): "\(describe(version)) \(result)"
+    case .announce, .confirm, .query, .mark, .closed: nil
+    }
+  }
+
+  func describe(_ message: TwoPhaseMessage) -> String {
+    switch message.step {
+    case .prepare: "prepare"
+    case .vote(_, let vote): if case .transaction = vote.then { "vote yes" } else { "vote no" }
+    case .decide(_, let commit): "decide: \(commit == nil ? "abort" : "commit")"
+    case .finish(let commit): "finish: \(commit == nil ? "abort" : "commit")"
+    case .finished: "finished"
+    case .end: "end the transaction"
+    case .inquiry: "inquiry"
+    case .refused, .declined: "\(message.step)"
+    }
+  }
+
   func describe(_ job: LeaderJob) -> String {
     var commands: [String] = []
     for case .redis(let call) in job.calls.map(\.request) {
@@ -76,8 +98,11 @@ struct MessageDescriber {
 
   mutating func describe(_ reply: Reply) -> String {
     switch reply {
-    case .stored(let receipt): return "stored as \(describe(receipt.version))"
+    case .stored(let receipt):
+      return "\(receipt.isHeld ? "held" : "stored") as \(describe(receipt.version))"
     case .values(let found, _): return describe(found.values)
+    case .applied(.transaction, _): return "committed"
+    case .applied(.transactionFailed(_, _, .outOfBounds), _): return "aborted, out of bounds"
     case .applied(.written, _): return "accepted"
     case .applied(.redis(let result), _):
       return result.replyList.compactMap(\.text).joined().filter { !$0.isNewline }

@@ -11,9 +11,10 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// Three nodes whose ap messages, saga messages, leader jobs and client replies go into a
-/// transcript, in the order of their delivery. A Raft entry for a saga, a put or a job appears
-/// once, when it is first replicated. Other Raft messages and periodic clock queries are left out.
+/// Three nodes whose leader jobs, client replies and messages about ap keys, sagas and transactions
+/// go into a transcript, in the order of their delivery. A Raft entry for a saga, a transaction, a
+/// put or a job appears once, when it is first replicated. Other Raft messages and periodic queries
+/// of clocks and holders are left out.
 final class TranscribedCluster {
   let cluster: TestCluster
   private(set) var transcript = Transcript()
@@ -101,6 +102,10 @@ final class TranscribedCluster {
     while !reader.isAtEnd {
       switch try PeerPayload(from: &reader, after: &envelope) {
       case .partition(let message): lines.append(route + describer.describe(message.body))
+      case .holder(let message):
+        if let text = describer.describe(delivery: message.body) { lines.append(route + text) }
+      case .saga(let message) where message.kind == .transaction:
+        lines.append(route + describer.describe(try TwoPhaseMessage(decoding: message.entry)))
       case .saga(let message):
         lines.append(route + describer.describe(try SagaEntry(decoding: message.entry)))
       case .clock(let message) where !pending.isEmpty:
@@ -108,7 +113,7 @@ final class TranscribedCluster {
         lines.append(route + text)
       case .group(let message):
         lines += try newEntries(in: message).map { "n\(from + 1) \($0)" }
-      case .clock, .move, .verification, .disk, .heartbeat, .holder, .port: break
+      case .clock, .move, .verification, .disk, .heartbeat, .port: break
       }
     }
     let isLost = lines.contains(where: loses)
@@ -128,6 +133,8 @@ final class TranscribedCluster {
       case .mutate(keyspace: .sagas, _, _): return "logs \(message.group)   start the saga"
       case .mutate(_, let key, .put(let put)):
         return "logs \(message.group)   put \(key.text ?? "") = \(put.value.text ?? "")"
+      case .begin: return "logs \(message.group)   begin the transaction"
+      case .twoPhase(let step): return "logs \(message.group)   \(describer.describe(step))"
       case .redis(let effects): return "logs \(message.group)   \(describer.describe(effects))"
       default: return nil
       }

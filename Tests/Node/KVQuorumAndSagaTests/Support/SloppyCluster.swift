@@ -8,7 +8,6 @@ import KVWire
 import Testing
 
 @testable import KVNodeCore
-@testable import KVQuorumAndSagaTests
 
 /// Three nodes with one partition, which has one replica. Nodes are named by their positions.
 struct SloppyCluster {
