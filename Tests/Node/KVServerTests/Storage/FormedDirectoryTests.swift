@@ -35,9 +35,10 @@ import Testing
     // Copy only files that the running node does not rename, and the log after the state.
     let files = FileManager.default
     try files.createDirectory(atPath: killed + "/log", withIntermediateDirectories: true)
+    try RunningStore.copy(from: path + "/state", to: killed + "/state")
     let segments = try files.contentsOfDirectory(atPath: path + "/log")
       .filter { !$0.contains("spare") }
-    for name in ["identity", "state"] + segments.map({ "log/" + $0 }) {
+    for name in ["identity"] + segments.map({ "log/" + $0 }) {
       try files.copyItem(atPath: "\(path)/\(name)", toPath: "\(killed)/\(name)")
     }
     var configuration = DataDirectoryTests.configuration(killed, nodes: 3, partitions: 8)

@@ -3,6 +3,7 @@ import KVBase
 import KVRocks
 import KVState
 import TestSupport
+import Testing
 
 /// The stores on which every test of the state runs.
 enum StoreKind: CaseIterable, CustomStringConvertible {
@@ -43,6 +44,9 @@ final class MemoryFixture: StoreFixture {
 
 /// A RocksDB store in its own directory. Its memtables are so small that tests produce files.
 final class RocksFixture: StoreFixture {
+  /// The wait for background work before a crash. The test fails at its end.
+  private static let idleWait = Polling(times: 120_000, every: .milliseconds(1))
+
   var store: RocksStore {
     guard let opened else { preconditionFailure("the fixture is closed") }
     return opened
@@ -76,29 +80,11 @@ final class RocksFixture: StoreFixture {
       "rocksdb.num-running-flushes", "rocksdb.num-running-compactions",
       "rocksdb.mem-table-flush-pending", "rocksdb.compaction-pending",
     ]
-    // A compaction can start between two of these readings. RocksDB only appends to its files, so
-    // a copy is consistent if their names and sizes have not changed meanwhile.
-    while true {
-      while busy.contains(where: { store.property($0) > 0 }) { usleep(1_000) }
-      let before = try fileSizes()
-      let copy = try TemporaryDirectory()
-      // `copyItem` creates the directory itself.
-      try FileManager.default.removeItem(atPath: copy.path)
-      let copied = Result { try FileManager.default.copyItem(at: directory, to: copy.url) }
-      guard try fileSizes() == before else { continue }
-      try copied.get()
-      return try RocksFixture(copy)
-    }
-  }
-
-  /// A file that is deleted during the listing has the size -1.
-  private func fileSizes() throws -> [String: Int] {
-    var sizes: [String: Int] = [:]
-    for name in try FileManager.default.contentsOfDirectory(atPath: temporary.path) {
-      let values = try? directory.appending(path: name).resourceValues(forKeys: [.fileSizeKey])
-      sizes[name] = values?.fileSize ?? -1
-    }
-    return sizes
+    let isIdle = Self.idleWait.block { busy.allSatisfy { store.property($0) == 0 } }
+    try #require(isIdle, "the store's flushes and compactions did not end")
+    let copy = try TemporaryDirectory()
+    try RunningStore.copy(from: temporary.path, to: copy.path)
+    return try RocksFixture(copy)
   }
 }
 
