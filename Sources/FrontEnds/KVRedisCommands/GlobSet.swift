@@ -18,7 +18,7 @@ package struct GlobSet: Sendable {
 
   private var words: [Word] = []
   /// For each value of a byte, the bits whose element lists it.
-  private var listed: [[UInt64]] = []
+  private(set) var listed: [[UInt64]] = []
   private var bits: [Bytes: ClosedRange<Int>] = [:]
   private var patternsByEnd: [Int: Bytes] = [:]
   /// The number of assigned bits, and how many of them belong to removed patterns.

@@ -60,7 +60,7 @@ import Testing
       let database = ScriptedDatabase()
       #expect(database.eval("return redis.call('publish', \(arguments))") == ":0")
       // The script's CPU time also counts as work, and differs from run to run.
-      return database.dataset.work - database.dataset.unitMicroseconds << 10
+      return database.dataset.work - database.dataset.unitMicroseconds * Dataset.workPerMicrosecond
     }
     #expect(
       work(publishing: "('c'):rep(1000), 'm'") > work(publishing: "'c', ('m'):rep(1000)") + 400_000)

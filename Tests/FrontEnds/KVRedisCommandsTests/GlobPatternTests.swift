@@ -1,7 +1,7 @@
 import KVBase
-import KVRedisCommands
-import TestSupport
 import Testing
+
+@testable import KVRedisCommands
 
 @Suite struct GlobPatternTests {
   /// The matches are those of Valkey 9.1.
@@ -54,15 +54,12 @@ import Testing
     #expect(matches > 400)
   }
 
-  @Test func aWildcardCostsASetNoMoreThanALiteral() {
-    let times = ["a", "?"].map { element in
-      let pattern = Bytes(String(repeating: element, count: 4096))
-      var set = GlobSet()
-      let start = threadSeconds()
-      set.insert(pattern)
-      return threadSeconds() - start
-    }
-    #expect(times[1] < 4 * times[0])
+  /// An insertion takes one step for each byte that an element lists.
+  @Test(arguments: [("a", 1), ("?", 0), ("[^a]", 1)])
+  func aWildcardCostsASetNoMoreThanALiteral(element: String, steps: Int) {
+    var set = GlobSet()
+    set.insert(Bytes(String(repeating: element, count: 100)))
+    #expect(set.listed.joined().reduce(0) { $0 + $1.nonzeroBitCount } == 100 * steps)
   }
 
   @Test func thePrefixEndsAtTheFirstWildcard() {

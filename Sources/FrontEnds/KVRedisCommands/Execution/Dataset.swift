@@ -155,13 +155,16 @@ package final class Dataset {
     if context.isInline { throw interrupt(.read(.wouldBlock)) }
   }
 
+  /// The work that a microsecond of a script's CPU time counts as.
+  static var workPerMicrosecond: Int { 1024 }
+
   /// The CPU time of the scripts in the current command or transaction.
   private(set) var unitMicroseconds = 0
 
   /// Counts a script's CPU time. The script has its own limit, so only later commands can fail.
   func count(microseconds: Int) {
     unitMicroseconds += microseconds
-    work += microseconds << 10
+    work += microseconds * Self.workPerMicrosecond
   }
 
   /// Returns a later time than any earlier script has seen, in microseconds since 1970.
