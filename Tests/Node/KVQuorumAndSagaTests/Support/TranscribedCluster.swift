@@ -133,7 +133,7 @@ final class TranscribedCluster {
       case .mutate(keyspace: .sagas, _, _): return "logs \(message.group)   start the saga"
       case .mutate(_, let key, .put(let put)):
         return "logs \(message.group)   put \(key.text ?? "") = \(put.value.text ?? "")"
-      case .begin: return "logs \(message.group)   begin the transaction"
+      case .begin: return "logs \(message.group)   start the transaction"
       case .twoPhase(let step): return "logs \(message.group)   \(describer.describe(step))"
       case .redis(let effects): return "logs \(message.group)   \(describer.describe(effects))"
       default: return nil
