@@ -25,8 +25,6 @@ from System.processes import ROOT, Failure, note, seconds_until
 from System.resp import ErrorReply, RESPClient
 from System.wire import Link, frame
 
-pytestmark = pytest.mark.timed
-
 CONCURRENT_REQUESTS = 512
 # These errors depend on the stored value, so the request was within its limits.
 VALUE_ERRORS = "value is not an integer|not a valid float|no such key"

@@ -35,7 +35,7 @@ from System.resp import ErrorReply, encode
 from System.test_costs import connect, read_verdict, request_bytes
 from System.wire import short
 
-pytestmark = [pytest.mark.etcd, pytest.mark.timed]
+pytestmark = pytest.mark.etcd
 
 CONNECTIONS = 20
 KEYS = 100_000

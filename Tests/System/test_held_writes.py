@@ -17,8 +17,6 @@ from System.links import Links
 from System.pauses import repeat_if_paused, require_timely, timed_trial
 from System.processes import attempt, run, seconds_until
 
-pytestmark = pytest.mark.timed
-
 CARTS = ("--keyspace", "carts")
 SLOPPY = ("--mode", "ap", "--level", "one", "--sloppy")
 # The node that a test isolates or stops. With a single partition, it has no replica.

@@ -24,7 +24,7 @@ from System.etcd_schema import methods
 from System.pauses import repeat_if_paused, require_timely, without_elections
 from System.processes import STEP_SECONDS, Failure, expect, require, seconds_until
 
-pytestmark = [pytest.mark.etcd, pytest.mark.timed]
+pytestmark = pytest.mark.etcd
 
 OPTIONS: dict[str, Any] = {"has_http": True, "has_redis": True, "has_etcd": True}
 DATA = prefix(b"data/")

@@ -38,7 +38,6 @@ from System.tools import VIRTUAL_ENVIRONMENT
 pytestmark = [
     pytest.mark.pypi,
     pytest.mark.debian("redis-tools", "nodejs", "node-redis"),
-    pytest.mark.timed,
 ]
 
 MIB = 1 << 20

@@ -16,7 +16,7 @@ from System.pauses import repeat_if_paused, without_elections
 from System.processes import HOST, seconds_until
 from System.resp import encode
 
-pytestmark = [pytest.mark.pypi, pytest.mark.timed]
+pytestmark = pytest.mark.pypi
 
 WRITE = "redis.call('set', 'written', 1) "
 # Lua's instruction hook does not run during a match.

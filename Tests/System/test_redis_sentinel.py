@@ -19,8 +19,6 @@ from System.processes import HOST, Failure, seconds_until
 from System.resp import encode
 from System.tools import VIRTUAL_ENVIRONMENT
 
-pytestmark = pytest.mark.timed
-
 RESUME_SECONDS = 3
 APPS = Path(__file__).with_name("sentinel_apps")
 INTERPRETERS = {"py": VIRTUAL_ENVIRONMENT / "bin/python", "rb": "ruby", "php": "php"}

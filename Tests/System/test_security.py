@@ -44,8 +44,6 @@ from System.processes import (
 from System.tools import skip_outside_ci
 from System.wire import GOAWAY, Link
 
-pytestmark = pytest.mark.timed
-
 PROBES = {"/livez": "live\n", "/readyz": "ready\n"}
 ROUTES = ("/", "/metrics", "/v1/status", "/v1/activity")
 KEY, VALUE, SAGA = "app/secret-key", "secret-value", "secret-saga"

@@ -24,8 +24,6 @@ from System.processes import (
     seconds_until,
 )
 
-pytestmark = pytest.mark.timed
-
 MIB = 1 << 20
 DROP_SECONDS = 120
 SYNC_DELAY_SECONDS = 0.2

@@ -38,8 +38,6 @@ from System.processes import (
 )
 from System.wire import Link, Reader, short, sized
 
-pytestmark = pytest.mark.timed
-
 KEYSPACE = 1
 PARTITIONS = 4
 WATCHERS_PER_CONNECTION = 100
