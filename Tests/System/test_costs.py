@@ -1,4 +1,8 @@
-"""Every request has a limit, takes linear CPU time, and stays within the node's memory."""
+"""Every request has a limit, takes linear CPU time, and stays within the node's memory.
+
+This covers every HTTP route, Redis command and native method. With 512 of its most expensive
+requests at once, a node answers probes and stays below the memory limit of the Kubernetes manifest.
+"""
 
 import re
 import reprlib
