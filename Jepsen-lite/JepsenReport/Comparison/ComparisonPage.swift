@@ -134,7 +134,7 @@ struct ComparisonPage {
       + record.keyspaces.flatMap { keyspace in keyspace.verdicts.map { (keyspace.name, $0) } }
     for (name, verdict) in all {
       table +=
-        "<tr><td class=\"w\">\(Markup.escaped(name))</td><td>\(Markup.escaped(verdict.name))</td>"
+        "<tr><td class=\"w\">\(Markup.escaped(name))</td><td>\(Markup.escaped(verdict.title))</td>"
         + "<td>\(Page.badge(verdict))</td><td>\(Markup.escaped(verdict.text))</td></tr>\n"
     }
     return table + "</table></div>\n"

@@ -73,6 +73,6 @@ struct ComparisonText {
   }
 
   private static func line(_ verdict: Verdict) -> String {
-    TextReport.wrapped("\(verdict.statusLabel): \(verdict.name): \(verdict.text)", by: 4)
+    TextReport.wrapped("\(verdict.statusLabel): \(verdict.title): \(verdict.text)", by: 4)
   }
 }

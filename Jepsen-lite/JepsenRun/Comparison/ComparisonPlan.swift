@@ -64,9 +64,11 @@ struct ComparisonPlan {
     run.replication = system.replication
     let stop = StopFlag()
     let held = Task { system.hasHolders ? await HintCounter.measure(system, clock).held : [] }
+    let stalledBefore = cluster.stalls.account.stalled
     let (faults, converged, loadEnd) = await runLoadAndFaults(cluster, columns, clock, stop)
     run.faults = faults
     run.loadEndNanoseconds = loadEnd
+    let stalled = cluster.stalls.account.stalled - stalledBefore
     log("healing")
     let healed = await cluster.heal()
     held.cancel()
@@ -77,7 +79,8 @@ struct ComparisonPlan {
     var queried: [[Verdict]] = []
     for (column, result) in zip(columns, converged) {
       log("running the final reads and checks for keyspace \(column.name)")
-      let (keyspace, liveVerdicts) = await conclude(column, result, healed, cluster, run, stop)
+      let (keyspace, liveVerdicts) = await conclude(
+        column, result, healed, cluster, run, stop, stalled)
       keyspaces.append(keyspace)
       queried.append(liveVerdicts)
     }
@@ -185,7 +188,7 @@ struct ComparisonPlan {
   private func conclude(
     _ column: Column, _ converged: ConvergenceProbe.Result, _ healed: Verdict,
     _ cluster: LocalCluster,
-    _ run: RunRecord, _ stop: StopFlag
+    _ run: RunRecord, _ stop: StopFlag, _ stalled: Duration
   ) async -> (ComparedKeyspace, liveVerdicts: [Verdict]) {
     let inLoad = column.recorder.history()
     var liveVerdicts: [Verdict] = []
@@ -200,7 +203,7 @@ struct ComparisonPlan {
     column.recorder.flush()
     for client in column.connections + [column.harnessClient] { await client.close() }
     let history = column.recorder.history()
-    liveVerdicts.append(validity(column, history, run, stop))
+    liveVerdicts.append(validity(column, history, run, stop, stalled))
     let checks = KeyspaceChecks(column.workload.checks, history, finalFrom: run.finalNanoseconds)
     let sets = Guarantees(history.filter(KeyPart.sets.has))
     var keyspace = ComparedKeyspace(
@@ -218,7 +221,8 @@ struct ComparisonPlan {
 
   /// Checks that the run was a meaningful test of the keyspace.
   private func validity(
-    _ column: Column, _ history: [HistoryOperation], _ run: RunRecord, _ stop: StopFlag
+    _ column: Column, _ history: [HistoryOperation], _ run: RunRecord, _ stop: StopFlag,
+    _ stalled: Duration
   ) -> Verdict {
     let inLoad = history.filter { $0.startNanoseconds < run.loadEndNanoseconds }
     var counts = RecordedCounts()
@@ -231,7 +235,7 @@ struct ComparisonPlan {
       finalReadsFailed: RunPlan.unreadKeyCount(history, from: run.finalNanoseconds),
       wasInterrupted: stop.isSet, wasFull: column.recorder.isFull,
       otherProblems: column.recorder.fileProblem.map { [$0] } ?? [], history: inLoad,
-      kinds: column.workload.kinds
+      kinds: column.workload.kinds, stalled: stalled
     ).verdict
   }
 
