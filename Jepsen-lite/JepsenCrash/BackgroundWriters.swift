@@ -85,7 +85,7 @@ final class BackgroundWriters {
     return problems
   }
 
-  /// Closes the clients, and adds the writers' statistics and violations to the report.
+  /// Closes the clients, and adds the writers' statistics to the report.
   func finish(_ report: inout CrashReport) async {
     for client in clients { await client.close() }
     let acknowledged = total(\.acknowledged)
@@ -103,6 +103,10 @@ final class BackgroundWriters {
     report.fact("refused", refused)
     report.fact("unknown", unknown)
     report.fact("failures", .array(failures.map(JSON.text)))
+  }
+
+  /// A scenario must call this even if it ends with an error.
+  func addViolations(to report: inout CrashReport) {
     for violation in ledgers.flatMap(\.violations) { report.violated(violation) }
   }
 }

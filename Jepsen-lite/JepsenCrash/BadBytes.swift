@@ -32,6 +32,7 @@ struct BadBytes: Sendable {
 
   private(set) var tallies = [Tally](repeating: Tally(), count: Kind.allCases.count)
   private(set) var problems: [String] = []
+  private(set) var delays: [String] = []
   private var random: SeededRandom
 
   init(seed: UInt64) { random = SeededRandom(seed: seed) }
@@ -61,7 +62,7 @@ struct BadBytes: Sendable {
         "\(kind.rawValue): the node closed the connection after one bad request; "
           + "it should have kept it open")
     } else if !staysOpen, ending == .stillOpen {
-      problems.append("\(kind.rawValue): the node did not close the bad connection within 3 s")
+      delays.append("\(kind.rawValue): the node did not close the bad connection within 3 s")
     }
   }
 

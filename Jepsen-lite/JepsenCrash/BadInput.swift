@@ -102,6 +102,7 @@ enum BadInput {
       report.fact(kind.rawValue, tally.made)
     }
     for problem in attack.problems { report.violated(problem) }
+    for delay in attack.delays { report.tooSlow(delay) }
     let made = attack.tallies.reduce(0) { $0 + $1.made }
     if made < badConnections * 9 / 10 {
       report.proves(nothing: "only \(made) of \(badConnections) bad connections could be opened")

@@ -172,6 +172,13 @@ struct CrashCluster {
     return found
   }
 
+  /// Waits until every node has applied the entries that are committed now.
+  func waitUntilApplied() async throws {
+    try await wait("the replicas did not apply their entries") {
+      await system.healthProblem() == nil
+    }
+  }
+
   private func wait(
     _ failure: String, within timeout: Duration = HarnessLimits.recovery,
     every pause: Duration = .milliseconds(5), until isDone: () async -> Bool

@@ -9,6 +9,7 @@ enum KillAll {
   ) async throws {
     let rounds = arguments.rounds(of: .killAll)
     let crew = try await BackgroundWriters(arguments, cluster)
+    defer { crew.addViolations(to: &report) }
     var random = SeededRandom(seed: arguments.seed)
     var toServe: [UInt64] = []
     for round in 1...rounds {

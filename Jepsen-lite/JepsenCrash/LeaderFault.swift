@@ -47,6 +47,7 @@ struct LeaderFault {
   ) async throws {
     var fault = try await LeaderFault(report.scenario, arguments, cluster)
     let crew = try await BackgroundWriters(arguments, cluster)
+    defer { crew.addViolations(to: &report) }
     var random = SeededRandom(seed: arguments.seed)
     crew.start()
     for round in 1...fault.rounds {

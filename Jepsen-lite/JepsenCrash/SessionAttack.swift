@@ -149,6 +149,7 @@ enum SessionAttack {
         + "the long-lived client ran \(active.sequence) commands in total")
     report.fact("commands_of_the_active", Int(active.sequence))
     for problem in active.problems { report.violated(problem) }
+    if active.isUnanswered { report.tooSlow("a command of the long-lived client got no reply") }
   }
 }
 
@@ -159,12 +160,19 @@ private struct ActiveClient {
   let client: ClientID
   var sequence: UInt64 = 0
   var problems: [String] = []
+  /// The later sums are unknown once a command has had no reply.
+  var isUnanswered = false
 
   mutating func add() async {
+    guard !isUnanswered else { return }
     sequence += 1
     let stamp = SessionStamp(
       client: client, sequence: sequence, lowestUnacknowledged: sequence)
     let answers = await raw.addEach([stamp])
+    guard answers.replies[0] != nil else {
+      isUnanswered = true
+      return
+    }
     guard case .applied(.added(let sum, _), _)? = answers.replies[0], sum == sequence else {
       problems.append(
         "command \(sequence) of the long-lived client failed: "

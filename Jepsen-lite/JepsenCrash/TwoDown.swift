@@ -20,6 +20,7 @@ enum TwoDown {
     _ arguments: CrashArguments, _ cluster: CrashCluster, _ report: inout CrashReport
   ) async throws {
     let crew = try await BackgroundWriters(arguments, cluster)
+    defer { crew.addViolations(to: &report) }
     crew.start()
     try await Task.sleep(for: .seconds(1))
     var puts: [UInt64] = []
@@ -32,8 +33,7 @@ enum TwoDown {
       let client = try Client(endpoints: cluster.endpoints)
       // Connect the client and write values for the stale reads.
       for key in 0..<32 { try await client.put("two-down-\(key)", "round \(round)") }
-      // Give every node time to learn that the writes are committed.
-      try await Task.sleep(for: .milliseconds(300))
+      try await cluster.waitUntilApplied()
       let killedAt = try await cluster.kill(down)
       let answers = await issueCalls(client, since: killedAt)
       check(answers, round, &puts, &gets, &report)

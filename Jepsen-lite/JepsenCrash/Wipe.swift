@@ -12,6 +12,7 @@ enum Wipe {
     _ arguments: CrashArguments, _ cluster: CrashCluster, _ report: inout CrashReport
   ) async throws {
     let crew = try await BackgroundWriters(arguments, cluster)
+    defer { crew.addViolations(to: &report) }
     crew.start()
     try await Task.sleep(for: .seconds(1))
     let victim = 2

@@ -26,6 +26,9 @@ struct APReports {
     return nil
   }
 
+  /// An alarm reports a wrong state, which no delay excuses.
+  var hasAlarms: Bool { reports.contains { $0.apReport.alarms > 0 } }
+
   /// Checks the ap replicas after writes have stopped. There must be no alarms and no pending
   /// hints, and every write must be known to be on all of its replicas.
   func inspection(of nodes: Int) -> Inspection {

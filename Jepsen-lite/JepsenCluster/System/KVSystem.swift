@@ -296,10 +296,15 @@ package final class KVSystem: SystemUnderTest {
       return (KVReports(reports, copies: copies), silent, await replicaSets())
     }
     if settings.keyspaces.contains(where: { $0.level != nil }) {
-      let verdict = await ClusterWait(HarnessLimits.convergence, stalls).verdict {
-        Verdict(APReports(await reports().all).inspection(of: members.numbers.count))
+      let wait = ClusterWait(HarnessLimits.convergence, stalls)
+      let nodes = members.numbers.count
+      let last = await wait.poll {
+        APReports(await reports().all)
+      } until: {
+        $0.inspection(of: nodes).isPassed
       }
-      found.append(verdict)
+      let verdict = Verdict(last.inspection(of: nodes))
+      found.append(last.hasAlarms ? verdict : wait.conclude(verdict))
     }
     var events = KVEvents()
     // Include nodes that have been removed, because they may have been leaders in earlier terms.

@@ -92,5 +92,11 @@ package final class StallMonitor: Sendable {
     return found
   }
 
-  private static var cores: Int { max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))) }
+  /// The number of cores on which this process may run.
+  private static var cores: Int {
+    let lines = Scratch.read("/proc/self/status").split(separator: "\n")
+    let mask = lines.first { $0.hasPrefix("Cpus_allowed:") }?.drop { $0 != ":" } ?? ""
+    let allowed = mask.compactMap(\.hexDigitValue).reduce(0) { $0 + $1.nonzeroBitCount }
+    return max(1, min(allowed, sysconf(Int32(_SC_NPROCESSORS_ONLN))))
+  }
 }

@@ -82,7 +82,7 @@ struct ComparisonOverview {
       An update reads a set and writes it back with one more element. \
       In a race, two updates overlap and the last write erases the other, with or without a fault. \
       A stale read misses an acknowledged update, even one that was lost. \
-      Availability is the share of time in which calls completed, however slowly. \(failover)\
+      Availability is the share of time in which calls completed within a second. \(failover)\
       Availability, slow calls and latency cover \(period). \
       A ✗ marks a "no" and availability below 50 %. It also marks lost updates and 2 % or more \
       stale reads, unless races explain them.

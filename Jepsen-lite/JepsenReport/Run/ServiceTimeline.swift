@@ -9,8 +9,8 @@ internal import JepsenHistory
 /// call the others, although they are available. Each replica set therefore has its own timeline,
 /// which is weighted by its share of the client's calls.
 struct ServiceTimeline {
-  /// A call that waited this long for the end of a fault was blocked by it. On a busy machine,
-  /// ordinary calls cause shorter waits.
+  /// A call that waited this long during a fault was blocked by it. On a busy machine, ordinary
+  /// calls cause shorter waits.
   private static let blockedNanoseconds = 1_000_000_000
 
   /// The time for which the outcome of one call counts.
@@ -56,6 +56,8 @@ struct ServiceTimeline {
         guard span.call.end < period.upperBound else {
           return span.time.count >= min(Self.blockedNanoseconds, period.count / 2) ? 0 : nil
         }
+        // A client that retries through an outage must not look better than one that is refused.
+        guard span.call.time.distance(to: span.call.end) < Self.blockedNanoseconds else { return 0 }
         return span.time.count - (downtime?.nanoseconds(of: span.node, in: span.time) ?? 0)
       }
     }

@@ -150,6 +150,7 @@ struct RunPlan {
   private func readFinalState(_ cluster: LocalCluster, _ caller: Caller, _ recorder: Recorder) async
     -> [Verdict]
   {
+    caller.stalls = cluster.stalls
     var found = await workload.awaitQuiescence(caller, cluster.stalls)
     // Compare the replicas first, because read repair during quorum reads would hide differences.
     log("comparing the replicas on all nodes")

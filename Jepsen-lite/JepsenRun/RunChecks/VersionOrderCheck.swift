@@ -22,7 +22,12 @@ enum VersionOrderCheck {
         verified.formUnion(try replay(log, transactions))
         try checkRealTime(of: done.filter { $0.result == "completed" }, log, transactions)
       }
-      let last = transactions.last { $0.startNanoseconds >= finalFrom }
+      // A saga that is still running may have debited one account and not credited the other.
+      let unsure = history.filter {
+        $0.kind == .transfer && $0.key != key && $0.outcome == .unknown
+      }
+      let running = Set(unsure.map(\.key)).subtracting(done.map(\.key)).count
+      let last = running > 0 ? nil : transactions.last { $0.startNanoseconds >= finalFrom }
       let sum = last?.result?.mapFields.reduce(0) { $0 &+ ($1.value.integer ?? 0) }
       if let last, let sum, sum != total {
         throw Violation(key, [last], "the final balances add up to \(sum) instead of \(total)")
@@ -33,6 +38,7 @@ enum VersionOrderCheck {
         verified.count * 2 > transactions.count && completed > 0 && undone > 0 && last != nil,
         "\(verified.count) of \(transactions.count) transactions were checked against the watch, "
           + "beside \(completed) completed and \(undone) compensated sagas"
+          + (running > 0 ? "; \(running) sagas have an unknown outcome" : "")
       )
     }
   }

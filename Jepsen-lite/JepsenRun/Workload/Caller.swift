@@ -18,6 +18,8 @@ final class Caller {
   private(set) var process: Int
   private var values = 0
   var random: SeededRandom
+  /// Set for the harness's own caller, whose final steps may wait for the cluster.
+  var stalls: StallMonitor?
 
   init(
     _ client: any SystemClient, number: Int, of clients: Int, recorder: Recorder,

@@ -49,14 +49,17 @@ final class Watchers: Sendable {
       return log.error != nil
         || received.count { versions[$0.key] == $0.version } >= versions.count
     }
-    let deadline = ContinuousClock.now + Self.catchUpTime
+    let wait = caller.stalls.map { ClusterWait(Self.catchUpTime, $0) }
     var found = logs.withLock { $0 }
-    while !found.allSatisfy(hasCaughtUp), ContinuousClock.now < deadline {
+    while !found.allSatisfy(hasCaughtUp), wait?.isOver == false {
       try? await Task.sleep(for: Self.retryDelay)
       found = logs.withLock { $0 }
     }
     for task in tasks.withLock({ $0 }) { task.cancel() }
-    for log in found {
+    for var log in found {
+      // A log without an error must have every change.
+      if log.error == nil, versions.count < keys.count { log.error = "a final write failed" }
+      if !hasCaughtUp(log), wait?.isConclusive == false { log.error = "the machine was too busy" }
       caller.end(caller.begin(.scan, prefix, value: log.historyValue), CallResult(.done))
     }
   }

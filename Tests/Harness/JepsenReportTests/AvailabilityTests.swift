@@ -47,6 +47,12 @@ import Testing
     #expect(abs(share - 0.75) < 0.005)
   }
 
+  @Test mutating func waitingThroughAnOutageLooksLikeBeingRefused() {
+    call(refusedAfter: 3000) { time, _ in time == 12_500 }
+    for at in record.keyspaces[0].history.indices { record.keyspaces[0].history[at].outcome = .ok }
+    #expect(cells(of: 0) == ["70.0 %"])
+  }
+
   @Test mutating func theReleasedFieldsStillCountCalls() {
     call(refusedAfter: 1000) { time, _ in (12_500..<15_500).contains(time) }
     #expect(Report.summaryJSON(record).contains(#""availability":0.7818}"#))

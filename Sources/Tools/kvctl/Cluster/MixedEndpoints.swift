@@ -21,8 +21,10 @@ enum MixedEndpoints {
         continue
       }
       let rows = await ClusterStatus.rows(view, client, options)
+      var status = ClusterStatus(view: view, rows: rows)
+      try await status.refreshIfLagging(client, options)
       Console.out("Cluster \(String(view.map.clusterID, radix: 16)), reached at \(endpoint):\n")
-      Console.out(ClusterStatus(view: view, rows: rows).text(width: Console.outputWidth) + "\n")
+      Console.out(status.text(width: Console.outputWidth) + "\n")
     }
   }
 }

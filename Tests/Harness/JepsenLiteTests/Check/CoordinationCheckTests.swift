@@ -231,6 +231,13 @@ private func expectViolation(
 
   @Test func sagaStepsAreVisible() { #expect(check().status == .passed) }
 
+  @Test mutating func anUnfinishedSagaLeavesTheTotalUndecided() {
+    var saga = operation(.transfer, "running", at: 50, map([:]))
+    saga.outcome = .unknown
+    history.append(saga)
+    #expect(check(total: 11).status == .invalid)
+  }
+
   @Test mutating func aStaleValueIsFound() {
     history[1].result = map(["a": "10"])
     expectViolation(check(), "the watch shows 7")
