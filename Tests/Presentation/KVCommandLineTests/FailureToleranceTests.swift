@@ -45,6 +45,19 @@ import Testing
         + "b or c stops no partition. The loss of zone a stops partitions.")
   }
 
+  @Test func aDeadZoneIsNotSpare() {
+    #expect(tolerance(fiveNodes(spread, down: [1, 4])) == expected(0))
+  }
+
+  @Test func followersWithoutALinkCannotReplaceTheirLeader() {
+    var cut = status(map())
+    cut.rows[1].report?.peers = [.init(node: NodeID(3), link: .lost, sinceMilliseconds: 9000)]
+    #expect(tolerance(cut) == expected(0))
+    #expect(FailureTolerance(cut).text.contains("Without a link"))
+    let safe = (1...3).map { StopSafety(NodeID($0), cut, earlier: cut, unfit: []).isSafe }
+    #expect(safe == [false, true, true])
+  }
+
   @Test func laggingAndUnfitReplicasDoNotCount() {
     var ahead = status(map())
     let earlier = ahead.commits

@@ -3,11 +3,13 @@ internal import KVCommand
 internal import KVMoves
 internal import KVWire
 
-/// The replicas that can form a quorum now, because they have caught up with their leader.
+/// The replicas that can form a quorum now, because they have caught up and reach each other.
 struct CurrentReplicas {
   /// For each group, the responding nodes whose replica is missing or behind.
   let lagging: [[NodeID]]
   let knownVoters: [GroupID: [ReplicaID]]
+  /// The pairs of responding nodes that have no connection.
+  let brokenLinks: [[NodeID]]
   private let map: ClusterMap
 
   /// - Parameter committed: For each group, the commit index that a replica must have reached.
@@ -16,13 +18,26 @@ struct CurrentReplicas {
     // The voters that a leader reports are not those of the partition's ap quorums.
     knownVoters = map.hasHadAPKeyspace ? [:] : status.fixedVoters
     lagging = Self.lagging(status, committed)
+    let reports = status.rows.compactMap(\.report)
+    let responding = Set(reports.map(\.node))
+    brokenLinks = reports.flatMap { report in
+      report.peers.filter { $0.link != .connected && responding.contains($0.node) }
+        .map { [report.node, $0.node] }
+    }
   }
 
   /// Returns the redundancy of each group without its lagging replicas and the given nodes.
   func redundancy(without absent: [NodeID]) -> [Redundancy] {
     var cache: [[NodeID]: [Redundancy]] = [:]
     return lagging.enumerated().map { at, behind in
-      let missing = absent + (StopFault.laggingReplicaCounts.isPlanted ? [] : behind)
+      var missing = absent + (StopFault.laggingReplicaCounts.isPlanted ? [] : behind)
+      let set = map.replicaSets[at]
+      let voters = (set.voters + set.incoming).map(\.node)
+      // Two replicas without a link cannot elect each other, so only one of them counts.
+      for link in brokenLinks
+      where link.allSatisfy({ voters.contains($0) && !missing.contains($0) }) {
+        missing.append(link[1])
+      }
       let groups = cache[missing] ?? map.redundancy(without: missing, known: knownVoters)
       cache[missing] = groups
       return groups[at]

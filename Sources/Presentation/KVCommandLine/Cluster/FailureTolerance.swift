@@ -13,6 +13,8 @@ struct FailureTolerance {
   /// The number of partitions that already lack such a majority.
   private let stopped: Int
   private let partitions: Int
+  /// The causes of a lower tolerance that the table of nodes does not show.
+  private let causes: [(text: String, nodes: [NodeID])]
 
   init(_ status: ClusterStatus) {
     let current = CurrentReplicas(status, committed: status.earlierCommits ?? status.commits)
@@ -25,17 +27,31 @@ struct FailureTolerance {
     stopped = present.count { $0 < 0 }
     partitions = present.count
     let members = status.view.map.members
-    let all = Set(members.map(\.zone)).filter { !$0.isEmpty }.sorted()
+    let all = Set(members.filter { !absent.contains($0.node) }.map(\.zone)).filter { !$0.isEmpty }
+      .sorted()
     let spare = all.filter { zone in
       margins(without: members.filter { $0.zone == zone }.map(\.node)).allSatisfy { $0 >= 0 }
     }
     zones = spare
     otherZones = all.filter { !spare.contains($0) }
+    causes = [
+      (
+        "Shutting down, or with a full or stalled disk",
+        status.rows.filter(\.isUnfit).map(\.node.node)
+      ),
+      ("Without a link to another node", Set(current.brokenLinks.joined()).sorted()),
+    ]
   }
 
   var text: String {
+    summary
+      + causes.filter { !$0.nodes.isEmpty }.map { " \($0.text): \($0.nodes.listed)." }.joined()
+  }
+
+  private var summary: String {
     guard stopped == 0 else {
-      return "Failure tolerance: none. A majority of usable replicas is missing in \(stopped) of "
+      return
+        "Failure tolerance: exceeded. A majority of usable replicas is missing in \(stopped) of "
         + "\(partitions) partitions."
     }
     let text =

@@ -79,6 +79,7 @@ package struct StopSafety: ClusterListing {
       ("Not responding", status.unresponsive), ("Drained", drained),
       ("Shutting down, or with a full or stalled disk", unfit),
       ("Behind or without a leader", Array(behind)),
+      ("Without a link to another node", Array(Set(current.brokenLinks.joined()))),
       ("Lost disk that is not refilled yet", Array(refilling)),
     ]
     for (cause, nodes) in causes {
