@@ -5,12 +5,13 @@ import KVLoop
 import KVRESP
 import KVRedisCommands
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVRedisStore
 
 /// The calls that a store makes for pops that are late, or whose client has left.
-@Suite struct DelayedPopTests {
+@Suite(.ownProcess) struct DelayedPopTests {
   private let leader = PreparedLeader()
   private let fixture: Fixture
   private let store: RedisStore

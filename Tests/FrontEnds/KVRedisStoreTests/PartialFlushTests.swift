@@ -1,10 +1,11 @@
 import KVBase
 import KVRESP
+import TestSupport
 import Testing
 
 @testable import KVRedisStore
 
-@Suite struct PartialFlushTests {
+@Suite(.ownProcess) struct PartialFlushTests {
   /// A restore replaces the keyspace before the second partition's keys are deleted in pages.
   @Test(arguments: [true, false])
   func onlyAFlushWithoutEffectFollowsTheName(hasEmptiedFirst: Bool) async throws {

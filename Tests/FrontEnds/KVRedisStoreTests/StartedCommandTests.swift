@@ -1,12 +1,13 @@
 import KVBase
 import KVClientCore
 import KVRESP
+import TestSupport
 import Testing
 
 @testable import KVRedisStore
 
 /// Commands that start without a task.
-@Suite struct StartedCommandTests {
+@Suite(.ownProcess) struct StartedCommandTests {
   private let leader = PreparedLeader()
   private let fixture: Fixture
   private let store: RedisStore
