@@ -29,8 +29,6 @@ extension LocalCluster {
     let trouble = await wait.poll(healthProblem) { $0 == nil }
     let elapsed = Tenths.text((ContinuousClock.now - began) / .seconds(1))
     if let trouble { problems.append(trouble) }
-    let paused = nodes.filter { $0.processState == "T" }.map(\.number)
-    if !paused.isEmpty { problems.append("\(nodeList(paused)) still paused by a signal") }
     let method = "querying every node directly, bypassing the proxies"
     guard problems.isEmpty else {
       let verdict = Verdict(

@@ -61,6 +61,8 @@ enum MachineReport {
       "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites>\n"
       + "<testsuite name=\"\(escaped(name))\" tests=\"\(run.verdicts.count)\" "
       + "failures=\"\(failures)\" errors=\"\(errors)\" skipped=\"0\" time=\"\(time)\">\n"
+    xml +=
+      "<properties><property name=\"replication\" value=\"\(run.replication)\"/></properties>\n"
     for verdict in run.verdicts {
       xml +=
         "<testcase classname=\"\(escaped(name))\" name=\"\(escaped(verdict.name))\" "

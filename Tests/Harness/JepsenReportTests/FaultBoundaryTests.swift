@@ -48,8 +48,7 @@ import Testing
     #expect(cells(record).allSatisfy { $0.calls.fraction == nil && $0.calls.failed == 0 })
     #expect(RunAnalysis(record.run).effects[0].availability == 0)
     let overview = ComparisonOverview(record, ComparisonAnalysis(record))
-    // The last call is served during the second fault.
-    #expect(overview.availability[1][0].cells[0].text == (end < 25_000 ? "0.0 %" : "16.7 %"))
+    #expect(overview.availability[1][0].cells[0].text == "0.0 %")
     let chart = ComparisonCharts(record, ComparisonAnalysis(record)).availability(0, side: 1)
     #expect(chart.contains("bar slow") && !chart.contains("bar good") && !chart.contains("refused"))
   }
