@@ -53,9 +53,7 @@ enum SelfTestCatalogue {
       .run(workload: "cross-list", nemesis: "none"),
       .run(workload: "cross-register", nemesis: "none"),
     ],
-    TwoPhaseFault.latePartKept.name: [
-      .run(workload: "cross-bank", nemesis: "kill-leader,reset-connections")
-    ],
+    TwoPhaseFault.latePartKept.name: [.run(workload: "cross-bank", nemesis: "reset-connections")],
     StateFault.expiryByLogTime.name: [.run(workload: "expiry", nemesis: "clock-jump")],
     StateFault.oldDeadlineObeyed.name: [.run(workload: "expiry", nemesis: "none")],
     WatchFault.watchRepeatsChange.name: [.run(workload: "watch", nemesis: "none")],

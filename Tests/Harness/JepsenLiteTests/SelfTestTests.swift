@@ -99,6 +99,14 @@ import Testing
     #expect(invalid.finding(.signal(9)).outcome == .inconclusive("killed by signal 9"))
   }
 
+  @Test func everyRunFitsIntoTheDefaultDuration() throws {
+    let seconds = Double(try SelfTestArguments([]).seconds)
+    for case .run(_, let nemesis, _) in SelfTestCatalogue.runs.values.joined() {
+      let names = nemesis.split(separator: ",").map(String.init)
+      #expect(FaultSchedule.problem(names, seconds: seconds) == nil)
+    }
+  }
+
   /// It is not enough that some check fails. It must be a check that is meant to catch the fault.
   @Test func onlyAFaultsOwnChecksCatchIt() throws {
     let simulation = SelfTestBackend.simulation(profile: "lease")
