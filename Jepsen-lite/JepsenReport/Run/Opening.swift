@@ -57,7 +57,10 @@ struct Opening {
   private init(_ run: RunRecord, success: String, failure: String) {
     status = run.status
     var names: [String] = []
-    for found in run.verdicts where found.isGuaranteed && found.status == run.status {
+    for found in run.verdicts where found.isGuaranteed {
+      guard found.status == run.status || found.wasMachineBusy && run.status != .violated else {
+        continue
+      }
       if !names.contains("\"\(found.title)\"") { names.append("\"\(found.title)\"") }
     }
     let checks =
