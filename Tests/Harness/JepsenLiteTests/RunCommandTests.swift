@@ -154,7 +154,7 @@ import Testing
   }
 }
 
-@Suite(.ownProcess) struct RunValidityTests {
+@Suite struct RunValidityTests {
   private let bitten = FaultRecord(
     nemesis: "kill-one", summary: "n1 killed", nodes: [1], startNanoseconds: 0, endNanoseconds: 1,
     proof: "it is gone", tookEffect: true)

@@ -58,6 +58,14 @@ import Testing
     #expect(safe == [false, true, true])
   }
 
+  @Test func aNodeWithSeveralBrokenLinksCountsAsOneFailure() {
+    var cut = fiveNodes([[UInt32]](repeating: [1, 2, 3, 4, 5], count: 4))
+    cut.rows[0].report?.peers = (3...5).map {
+      .init(node: NodeID($0), link: .lost, sinceMilliseconds: 9000)
+    }
+    #expect(tolerance(cut) == expected(1, zones: "ac"))
+  }
+
   @Test func laggingAndUnfitReplicasDoNotCount() {
     var ahead = status(map())
     let earlier = ahead.commits

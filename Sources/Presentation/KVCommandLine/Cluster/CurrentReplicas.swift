@@ -5,6 +5,9 @@ internal import KVWire
 
 /// The replicas that can form a quorum now, because they have caught up and reach each other.
 struct CurrentReplicas {
+  static let unfitCause: String = "Shutting down, or with a full or stalled disk"
+  static let linkCause: String = "Without a link to another node"
+
   /// For each group, the responding nodes whose replica is missing or behind.
   let lagging: [[NodeID]]
   let knownVoters: [GroupID: [ReplicaID]]
@@ -34,13 +37,20 @@ struct CurrentReplicas {
       let set = map.replicaSets[at]
       let voters = (set.voters + set.incoming).map(\.node)
       // Two replicas without a link cannot elect each other, so only one of them counts.
-      for link in brokenLinks
-      where link.allSatisfy({ voters.contains($0) && !missing.contains($0) }) {
-        missing.append(link[1])
+      while let node = leastConnected(among: voters.filter { !missing.contains($0) }) {
+        missing.append(node)
       }
       let groups = cache[missing] ?? map.redundancy(without: missing, known: knownVoters)
       cache[missing] = groups
       return groups[at]
+    }
+  }
+
+  /// Returns the node with the most broken links to the others, or `nil` if all are connected.
+  private func leastConnected(among nodes: [NodeID]) -> NodeID? {
+    let ends = Set(brokenLinks.filter { $0.allSatisfy(nodes.contains) }.map(Set.init)).joined()
+    return nodes.filter(ends.contains).max { a, b in
+      ends.count { $0 == a } < ends.count { $0 == b }
     }
   }
 

@@ -35,11 +35,8 @@ struct FailureTolerance {
     zones = spare
     otherZones = all.filter { !spare.contains($0) }
     causes = [
-      (
-        "Shutting down, or with a full or stalled disk",
-        status.rows.filter(\.isUnfit).map(\.node.node)
-      ),
-      ("Without a link to another node", Set(current.brokenLinks.joined()).sorted()),
+      (CurrentReplicas.unfitCause, status.rows.filter(\.isUnfit).map(\.node.node)),
+      (CurrentReplicas.linkCause, Set(current.brokenLinks.joined()).sorted()),
     ]
   }
 

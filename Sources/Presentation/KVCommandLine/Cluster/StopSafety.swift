@@ -77,9 +77,9 @@ package struct StopSafety: ClusterListing {
     isFinal = small == groups.count
     let causes = [
       ("Not responding", status.unresponsive), ("Drained", drained),
-      ("Shutting down, or with a full or stalled disk", unfit),
+      (CurrentReplicas.unfitCause, unfit),
       ("Behind or without a leader", Array(behind)),
-      ("Without a link to another node", Array(Set(current.brokenLinks.joined()))),
+      (CurrentReplicas.linkCause, Array(Set(current.brokenLinks.joined()))),
       ("Lost disk that is not refilled yet", Array(refilling)),
     ]
     for (cause, nodes) in causes {

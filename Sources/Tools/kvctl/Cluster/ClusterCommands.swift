@@ -33,7 +33,7 @@ enum ClusterCommands {
         + " serving requests yet, and 'refused' if the other nodes reject it because it has the"
         + " wrong data directory. It is 'denied' if only this node rejects your credentials. The"
         + " lines below the table give the cause and the remedy.",
-      "The failure tolerance says how many nodes, or which zone, can fail now while every partition"
+      "The failure tolerance is how many nodes, or which zone, can fail now while every partition"
         + " keeps a majority. A replica does not count if it is behind or has no leader, or if its"
         + " node is down, is shutting down, or has a full or stalled disk.",
       "For ap keyspaces, an extra line appears for each node that needs attention. The line shows"

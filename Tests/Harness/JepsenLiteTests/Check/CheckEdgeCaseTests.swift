@@ -8,7 +8,7 @@ import Testing
 @testable import JepsenCheck
 
 /// `check` must not draw conclusions from histories that prove nothing or are unusual.
-@Suite(.ownProcess) struct CheckEdgeCaseTests {
+@Suite struct CheckEdgeCaseTests {
   private func judge(_ lines: [String], _ flags: [String]) throws -> CheckReport {
     let temporary = try TemporaryDirectory()
     let file = temporary.url.appending(path: "file.jsonl")

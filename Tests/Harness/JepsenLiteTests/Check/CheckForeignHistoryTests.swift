@@ -8,7 +8,7 @@ import Testing
 @testable import JepsenCheck
 
 /// `jepsen-lite check` on the histories of other tools.
-@Suite(.ownProcess) struct CheckForeignHistoryTests {
+@Suite struct CheckForeignHistoryTests {
   private let temporary: TemporaryDirectory
 
   init() throws { temporary = try TemporaryDirectory() }

@@ -5,7 +5,7 @@ import Testing
 @testable import JepsenRun
 @testable import JepsenSimulation
 
-@Suite(.ownProcess) struct FaultShrinkerTests {
+@Suite struct FaultShrinkerTests {
   private func selection(_ numbers: some Sequence<Int>) -> FaultSelection {
     FaultSelection(kept: numbers.map { FaultSelection.Kept(number: $0) })
   }
