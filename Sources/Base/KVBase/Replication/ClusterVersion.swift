@@ -10,9 +10,11 @@
   case third = 3
   /// Protocol 10, and the formats and rules of release 0.5.0.
   case fourth = 4
+  /// Protocol 11, and the formats and rules of release 0.6.0.
+  case fifth = 5
 
   /// The newest version that this build supports.
-  package static var newest: ClusterVersion { .fourth }
+  package static var newest: ClusterVersion { .fifth }
 
   /// The newest version that a build supports whose highest protocol version is `protocol`. Each
   /// cluster version comes with one protocol version.

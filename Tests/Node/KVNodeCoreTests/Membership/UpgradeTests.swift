@@ -202,6 +202,6 @@ import Testing
     _ = try report(cluster, 2, .release)
     try cluster.run(milliseconds: 1000)
     try cluster.restart(1, losingPower: true)
-    #expect(try stored() == [.fourth, .fourth, .fourth])
+    #expect(try stored() == [.newest, .newest, .newest])
   }
 }
