@@ -10,7 +10,7 @@ extension SimulationProfile {
     "keyspace-replaced", "history", "history-full", "redis", "redis-queue", "redis-clocks",
     "redis-members", "redis-full", "two-phase", "two-phase-members", "two-phase-backup",
     "large-redis", "large-history", "scans", "idle", "workers", "ap-workers", "ap-sloppy",
-    "replication",
+    "absences", "discards", "replication",
     "ap-replication", "replication-members", "ap-replication-members", SagaRulesRun.profile,
   ]
 
@@ -22,6 +22,8 @@ extension SimulationProfile {
     case "figure-8": .figure8
     case "lease": .lease
     case "snapshot": .snapshot
+    case "absences": .absences
+    case "discards": .discards
     case "network": .network
     case "disk": .disk
     case "restored": cp.restoring(as: name)
@@ -271,6 +273,8 @@ extension SimulationProfile {
     "ap-aborts": "aborted and paused replica moves in an ap keyspace with siblings",
     "scans": "scans read several cp partitions of a node at once, under all faults",
     "workers": "transactions, watches and sagas; each start has one to four workers",
+    "absences": "nodes miss many writes, and must catch up without a snapshot",
+    "discards": "replicas discard their state to make room for snapshots",
     "ap-workers": "an ap keyspace; each start has one to four workers",
     "idle": "requests are so rare that the nodes become quiescent between them",
     "replication": "the replication factor goes from 1 to 3, 5 and 3, under all faults",

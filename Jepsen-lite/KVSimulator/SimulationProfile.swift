@@ -63,7 +63,9 @@ package struct SimulationProfile: Sendable {
   /// Log bytes written between two flushes of the state store. This value and `logKeepBytes` (the
   /// amount of log kept for lagging followers) are small so that followers need snapshots.
   package var flushBytes = 4 << 10
-  package var logKeepBytes = 16 << 10
+  package var logKeepBytes: Int? = 16 << 10
+  /// The size that the nodes believe each cp replica to have.
+  var reportedReplicaBytes: Int = 0
   package var hintKeepBytes = NodeLimits.hintBytes
   package var segmentBytes = 8 << 10
   /// Maximum size of a follower's committed but unapplied entries, in bytes. Above this limit the

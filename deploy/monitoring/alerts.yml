@@ -129,6 +129,14 @@ groups:
           summary: "{{ $labels.instance }} is low on disk space."
           runbook: docs/operating/monitoring.md#kvdisklow
 
+      - alert: KVCatchUp
+        expr: kv_alarm{kind=~"writes_slowed|snapshot_space"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has raised the alarm {{ $labels.kind }}."
+          runbook: docs/operating/monitoring.md#kvcatchup
+
       - alert: KVDiskFull
         expr: kv_alarm{kind="disk_full"} == 1
         labels: {severity: critical}

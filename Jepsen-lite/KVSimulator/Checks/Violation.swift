@@ -93,6 +93,8 @@ package enum Check: String, Sendable, CaseIterable {
   case leftOver = "left over"
   /// A node holds no more memory, and runs no more disk reads at once, than its limits allow.
   case memory
+  /// No snapshot is sent that the log could have replaced, and no transfer keeps starting again.
+  case cost
   /// Every saga ends completed or compensated. Each of its effects occurs once, and none of its
   /// write intents remain.
   case sagas

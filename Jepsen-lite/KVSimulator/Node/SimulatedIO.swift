@@ -24,6 +24,8 @@ final class SimulatedIO: NodeIO {
   /// Indexed by worker.
   private var bounds: [DriverBounds]
   var memory: [MemoryChecks]
+  var catchUps: CatchUpChecks = CatchUpChecks()
+  let diskUsage: DiskUsage
   /// The worker of each job, unless it is the host's. Used only for lookups.
   private var jobOwners: [ObjectIdentifier: Int] = [:]
 
@@ -31,6 +33,7 @@ final class SimulatedIO: NodeIO {
     let workers = configuration.workers
     self.node = node
     world = node.world
+    diskUsage = node.world.options.profile.diskUsage
     bounds = Array(repeating: DriverBounds(node.limits.share(for: workers)), count: workers.count)
     memory = (0..<workers.count).map {
       MemoryChecks(node, configuration.memory, WorkerLayout(count: workers.count, index: $0))

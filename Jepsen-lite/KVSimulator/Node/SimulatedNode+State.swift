@@ -32,6 +32,12 @@ extension SimulatedNode {
   func didExecute(_ action: NodeOutputs.Snapshot) throws(StorageError) {
     switch action {
     case .read: world.observer.counts.snapshotChunks += 1
+    case .beginInstall(_, let group, _):
+      let problem = process.running?.io.catchUps.beganSnapshot(of: group, world)
+      if let problem { world.violate(.cost, "\(id) \(problem)") }
+    case .discardState where world.time < world.loadEnds && random.chance(1, in: 4):
+      if random.chance(2, in: 3) { try state.machines.store.flush() }
+      world.schedule(.powerLoss(life), at: world.time)
     case .activate(let group, _):
       world.observer.counts.snapshotsInstalled += 1
       try checkState(of: group, isRead: true)
@@ -44,7 +50,9 @@ extension SimulatedNode {
   func checkState(
     of group: GroupID, isRead: Bool
   ) throws(StorageError) {
-    guard let snapshot = try state.machines(of: group).stateSnapshot(of: group) else { return }
+    guard state.machines(of: group).status(of: group)?.isDiscarded != true,
+      let snapshot = try state.machines(of: group).stateSnapshot(of: group)
+    else { return }
     world.observer.states.compare(snapshot, group, "\(id)", world.observer.effects)
     if world.options.profile.workload.hasTransactions {
       world.observer.transactions.compare(snapshot, group, on: id)
@@ -152,7 +160,7 @@ extension SimulatedNode {
           world.observer.holders.repaired(message.partition, in: round, process.map)
         case .holder(let message): world.observer.holders.sends(message, from: index)
         case .verification(let message): world.observer.verification.sent(message)
-        case .clock, .saga, .move, .disk, .heartbeat, .port: continue
+        case .clock, .saga, .move, .disk, .heartbeat, .port, .catchUp: continue
         }
       }
     }

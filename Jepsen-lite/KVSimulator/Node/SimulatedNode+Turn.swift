@@ -156,7 +156,7 @@ extension SimulatedNode {
       driver.tick(
         NodeGauges(
           logRetainedBytes: log.measureRetainedBytes(), logWrittenBytes: log.writtenBytes,
-          volumes: disk.space.volumes, isUnderPressure: disk.isStoreBehind))
+          disk: io.diskUsage, volumes: disk.space.volumes, isUnderPressure: disk.isStoreBehind))
     case .completed(let job):
       io.ended(job)
       chooseCacheMisses()
@@ -287,6 +287,7 @@ extension SimulatedNode {
         if try crashes(afterStep: result) { losesPower = true }
         continue
       }
+      process.running?.io.catchUps.applied(in: result.group)
       guard var request = requests.first(where: { $0.group == result.group }) else { continue }
       request.entries.removeSubrange(result.results.count...)
       let firstApplied = world.observer.raft.applied(request, result, by: id)

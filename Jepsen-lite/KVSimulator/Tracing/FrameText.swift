@@ -35,6 +35,7 @@ extension SimulatedItem {
         parts.append(
           "\(message.partition) stable \(message.stable) \(Self.short("\(message.body)"))")
       case .clock(let message): parts.append("clock \(Self.short("\(message.body)"))")
+      case .catchUp(let notice): parts.append(Self.short("\(notice.demand)"))
       case .port(let message): parts.append("\(message.topic)")
       case .disk(let notice): parts.append(notice.isFull ? "disk full" : "disk has space")
       case .holder(let message): parts.append("holder \(message.body)")
@@ -61,6 +62,7 @@ extension SimulatedItem {
     case .raft(let raft): return Self.short("\(raft)")
     case .snapshot(.chunk(let transfer, let sequence, let isLast, let bytes)):
       return "chunk \(sequence) of \(transfer), \(bytes.count) bytes\(isLast ? ", the last" : "")"
+    case .retain(let index, _): return "retain the entries after \(index)"
     case .snapshot(let other): return Self.short("\(other)")
     }
   }

@@ -5,7 +5,7 @@ internal import KVBase
 extension RaftCore {
   /// Handles an election timeout: no leader was heard from, or no majority responded in time.
   mutating func electionTimedOut(now: Instant, into outputs: inout RaftOutputs) {
-    if case .follower(let leader) = roleState, !persistent.isVoter {
+    if case .follower(let leader) = roleState, !mayCampaign {
       election.rearm(now: now)
       if leader != nil {
         becomeFollower(term: persistent.term, leader: nil, now: now, into: &outputs)
@@ -69,9 +69,11 @@ extension RaftCore {
   mutating func handleTimeoutNow(
     from: ReplicaID, now: Instant, into outputs: inout RaftOutputs
   ) {
-    guard roleState.knownLeader == from, persistent.isVoter, !volatile.isInstalling else { return }
+    guard roleState.knownLeader == from, mayCampaign, !volatile.isInstalling else { return }
     startElection(isTransfer: true, now: now, into: &outputs)
   }
+
+  private var mayCampaign: Bool { persistent.isVoter && !volatile.lacksState }
 
   private func requestVotes(
     isPreVote: Bool, isTransfer: Bool, into outputs: inout RaftOutputs

@@ -27,7 +27,7 @@ extension RaftCore {
     into outputs: inout RaftOutputs
   ) {
     guard follow(from, now: now, into: &outputs), isWellFormed(request) else { return }
-    guard !volatile.isInstalling else {
+    guard !volatile.isInstalling, !volatile.lacksState else {
       outputs.send(
         .heartbeatResponse(.init(round: request.round, condition: volatile.condition)),
         term: persistent.term, to: from)
@@ -152,6 +152,7 @@ extension RaftCore {
   private mutating func respond(
     to heartbeat: RaftMessage.Heartbeat, now: Instant
   ) -> RaftMessage.HeartbeatResponse {
+    volatile.leaderCommit = heartbeat.leaderCommit
     if let stamp = echoed(by: heartbeat, now: now) {
       volatile.noteLeaderCommit(heartbeat.leaderCommit, asOf: stamp, now: now)
     }
@@ -203,18 +204,16 @@ extension RaftCore {
 
   /// Returns whether a snapshot is needed: it ends after the commit index, and the log lacks its
   /// last entry (Raft paper §7).
-  func isNeeded(snapshot index: LogIndex, term: Term) -> Bool {
+  package func isNeeded(snapshot index: LogIndex, term: Term) -> Bool {
     index > volatile.commitIndex && persistent.log.term(at: index) != term
   }
 
-  /// Acknowledges an installed snapshot to its sender, if the sender is still the leader, so that
-  /// replication can continue after `index`.
-  func acknowledgeSnapshot(
-    _ index: LogIndex, from: ReplicaID, into outputs: inout RaftOutputs
-  ) {
-    guard roleState.knownLeader == from else { return }
+  /// Acknowledges an installed snapshot, so that replication can continue after `index`. The leader
+  /// need not be the sender, because its log has every committed entry.
+  func acknowledgeSnapshot(_ index: LogIndex, into outputs: inout RaftOutputs) {
+    guard let leader = roleState.knownLeader else { return }
     outputs.send(
       .appendResponse(.init(outcome: .accepted(match: index), round: 0)), term: persistent.term,
-      to: from, after: persistent.durability.outstandingHardState)
+      to: leader, after: persistent.durability.outstandingHardState)
   }
 }

@@ -379,7 +379,7 @@ package struct RaftCore: Sendable {
 
   /// Reports that a snapshot was installed durably. The log now starts after `index`.
   package mutating func installed(
-    index: LogIndex, term: Term, configuration: GroupConfiguration, from: ReplicaID, now: Instant,
+    index: LogIndex, term: Term, configuration: GroupConfiguration, now: Instant,
     into outputs: inout RaftOutputs
   ) {
     precondition(!roleState.isLeader, "a leader installed a snapshot (index \(index))")
@@ -390,7 +390,7 @@ package struct RaftCore: Sendable {
     volatile.installed(through: index)
     outputs.configurationChanged = true
     if role != before { outputs.roleChanged = true }
-    acknowledgeSnapshot(index, from: from, into: &outputs)
+    acknowledgeSnapshot(index, into: &outputs)
   }
 
   // MARK: - Invariants

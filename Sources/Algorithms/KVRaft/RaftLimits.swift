@@ -12,6 +12,8 @@ package enum RaftLimits {
   package static var appendBytes: Int { 1 << 20 }
   /// Unacknowledged bytes of entries per follower at which replication to that follower pauses.
   package static var inflightBytes: Int { 4 << 20 }
+  /// That limit starts again from this size after a follower has dropped entries.
+  static var restartWindowBytes: Int { 128 << 10 }
   /// Maximum number of unacknowledged appends per follower. Replication to it then pauses.
   package static var inflightAppends: Int { 1024 }
   /// Maximum number of in-flight log writes that a replica tracks individually. At the limit, the

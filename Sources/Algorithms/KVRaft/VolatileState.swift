@@ -15,6 +15,10 @@ struct VolatileState: Sendable {
   /// Whether a snapshot is about to replace the state and the log. No entries are appended or
   /// dispatched meanwhile.
   private(set) var isInstalling = false
+  /// Whether the state was discarded, and no snapshot has replaced it yet.
+  private(set) var lacksState: Bool = false
+  /// The commit index in the last heartbeat. It may be beyond the end of the local log.
+  var leaderCommit: LogIndex = .zero
   private var freshness: Freshness
   private(set) var backlog = ApplyBacklog()
   /// The backpressure and health flags that this replica reports in its responses to the leader.
@@ -40,7 +44,7 @@ struct VolatileState: Sendable {
   /// Returns the next range of entries to dispatch for applying, or `nil` if there is none.
   func readyToApply(stable: LogIndex) -> (from: LogIndex, through: LogIndex)? {
     let through = applicableIndex(stable: stable)
-    guard dispatchedIndex < through, !isInstalling else { return nil }
+    guard dispatchedIndex < through, !isInstalling, !lacksState else { return nil }
     return (dispatchedIndex.next, through)
   }
 
@@ -82,7 +86,15 @@ struct VolatileState: Sendable {
   mutating func beginInstall() { isInstalling = true }
   mutating func abandonInstall() { isInstalling = false }
 
+  mutating func discardState() {
+    lacksState = true
+    condition.insert(.needsSnapshot)
+    backlog = ApplyBacklog()
+  }
+
   mutating func installed(through index: LogIndex) {
+    lacksState = false
+    condition.remove(.needsSnapshot)
     isInstalling = false
     commitIndex = index
     dispatchedIndex = index

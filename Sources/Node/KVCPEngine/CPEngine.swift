@@ -54,7 +54,7 @@ package struct CPEngine: Sendable {
       ),
       random: random.fork(), now: now)
     let handle = table.nextHandle
-    table.add(RaftGroup(recovered, raft: raft, handle: handle, isDurable: isDurable))
+    table.add(RaftGroup(recovered, raft: raft, handle: handle, isDurable: isDurable, now: now))
     timers.add(Int(handle.slot))
     dirty.mark(Int(handle.slot))
   }
@@ -335,6 +335,7 @@ package struct CPEngine: Sendable {
     _ duty: ReplicaDuty, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     if case .checkProgress = duty {
+      turn.shared.catchUps = CatchUpStatus()
       guard !idle.isQuiescent else { return }
     } else {
       wake()

@@ -24,4 +24,6 @@ package enum CPEngineFault: String, PlantedFault {
   case redisReadUnconfirmed = "a leader answers a Redis read without confirming its leadership"
   case redisReadsUncommitted = "a Redis read returns writes that have not committed"
   case redisAttemptsOverlap = "a retry of a Redis call runs while its first attempt is unapplied"
+  case absentVoterForgotten = "only a leader keeps the log that an absent voter needs"
+  case transferLogDropped = "the entries after a snapshot are compacted during its transfer"
 }

@@ -21,6 +21,13 @@ package enum CPLimits {
   package static var heldMessages: Int { 16_384 }
   /// Maximum number of snapshots that a node sends concurrently. Further transfers wait.
   package static var outgoingSnapshots: Int { 4 }
+  /// A further snapshot for the same node waits if their sizes would exceed this. Large snapshots
+  /// then end one after the other, so each of them needs less of the log.
+  static var snapshotBytesPerNode: Int { 1 << 30 }
+  /// A catch-up leaves each node's writers at least the rate that fills its log budget in this time.
+  static var slowestLogSeconds: Int { 16_384 }
+  /// A snapshot transfer or a catch-up after one has stalled after this time without progress.
+  static var catchUpStall: TimeAmount { .seconds(10) }
   /// Maximum number of paused snapshots that a node keeps open so that their transfers can resume
   /// in a later term. Any further snapshot is released, and its transfer restarts.
   package static var pausedSnapshots: Int { 4 }

@@ -35,3 +35,13 @@ package struct ReadConstraints: Sendable {
     self.maximumAge = maximumAge
   }
 }
+
+extension CPRequest {
+  /// The version that a group must have applied, if this request is a transaction or a call.
+  package var transactionVersion: ClusterVersion {
+    if case .call = self { return .third }
+    if case .begin = self { return .fourth }
+    guard case .mutate(let encoded) = self else { return .second }
+    return Command.hasIdempotencyKey(inEncoded: encoded) ? .third : .second
+  }
+}

@@ -16,6 +16,7 @@ package struct CPSharedState: Sendable {
   var reads = OpenReads()
   var logReads = OpenLogReads()
   var snapshots: SnapshotBudget
+  package internal(set) var catchUps: CatchUpStatus = CatchUpStatus()
   /// The number of the last `LeaderJob`.
   var lastJob: UInt64 = 0
   /// Messages for the leaders of partitions. The worker delivers them before its iteration ends.

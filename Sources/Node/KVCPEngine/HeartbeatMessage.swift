@@ -77,7 +77,7 @@ extension HeartbeatMessage {
     switch message.body {
     case .raft(.heartbeat(let heartbeat)): body = .request(heartbeat)
     case .raft(.heartbeatResponse(let response)): body = .response(response)
-    case .raft, .snapshot: return nil
+    case .raft, .snapshot, .retain: return nil
     }
     group = message.group
     from = message.from

@@ -8,6 +8,8 @@ package struct PeerMessage: PeerEncodable, Hashable, Sendable {
   package enum Body: Hashable, Sendable {
     case raft(RaftMessage.Body)
     case snapshot(SnapshotMessage)
+    /// Asks a voter to keep the entries after an index. Needs cluster version 5.
+    case retain(after: LogIndex, followsSnapshot: Bool)
   }
 
   package var group: GroupID
@@ -51,6 +53,7 @@ extension PeerMessage {
     case snapshotRequest = 17
     case snapshotChunk = 18
     case snapshotDone = 19
+    case retain = 20
   }
 
   package var envelope: PeerEnvelope { PeerEnvelope(service: .raft, from: from, to: to) }
@@ -70,6 +73,9 @@ extension PeerMessage {
     switch body {
     case .raft(let raft): Self.encode(raft, into: &writer)
     case .snapshot(let snapshot): Self.encode(snapshot, into: &writer)
+    case .retain(let index, let followsSnapshot):
+      writer.append(index.rawValue)
+      writer.append(followsSnapshot)
     }
   }
 
@@ -86,6 +92,7 @@ extension PeerMessage {
     case .snapshot(.request): .snapshotRequest
     case .snapshot(.chunk): .snapshotChunk
     case .snapshot(.done): .snapshotDone
+    case .retain: .retain
     }
   }
 
@@ -177,6 +184,9 @@ extension PeerMessage {
     case .timeoutNow: body = .raft(.timeoutNow)
     case .snapshotOffer, .snapshotRequest, .snapshotChunk, .snapshotDone:
       body = .snapshot(try Self.snapshot(kind, from: &reader))
+    case .retain:
+      let index = LogIndex(try reader.read(UInt64.self))
+      body = .retain(after: index, followsSnapshot: try reader.readBool())
     }
   }
 

@@ -28,6 +28,7 @@ struct CommitReplay<Store: StateStore, Log: LogStore> {
   }
 
   func replay(_ replica: inout NodeRecovery.Group) throws(StorageError) {
+    guard !replica.status.isDiscarded else { return }
     let log = replica.log.outline
     var committed = marks[replica.group].flatMap { mark in
       mark.index <= log.baseIndex || log.term(at: mark.index) == mark.term ? mark.index : nil

@@ -7,7 +7,7 @@ internal import KVState
 /// Starts the background jobs that need no admission control, because the core has only a few of
 /// them in flight: flushes of the state, and writes of the data directory's small files.
 struct DiskWork<IO: NodeIO> {
-  let runner: CoreRunner<IO>
+  let runner: NodeRunner<IO>
   let configuration: NodeConfiguration
   let stores: NodeStores<IO.Store, IO.Log>
   let files: IO.Files
@@ -20,7 +20,8 @@ struct DiskWork<IO: NodeIO> {
       for (partition, position) in released {
         try stores.log.release(.ap, partition, before: position)
       }
-      runner.step(try configuration.flushed(applied, log: stores.log))
+      let budget = LogBudget(stores.log, configuration, runner.core.gauges)
+      runner.step(.stateFlushed(try budget.flushed(applied)))
     }
   }
 

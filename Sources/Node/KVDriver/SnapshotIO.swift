@@ -49,6 +49,7 @@ final class SnapshotIO<IO: WorkerIO> {
             + "the snapshot is not installed")
       }
       try machines.activate(prepared)
+    case .discardState(let group): try machines.discardState(of: group)
     case .abandonInstall(let group, let generation):
       discardLoader(of: group)
       if prepared[group]?.generation == generation { prepared[group] = nil }

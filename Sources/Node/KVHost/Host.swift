@@ -77,6 +77,7 @@ package struct Host: Sendable {
 
   package var etcdURLs: [(NodeID, EtcdURL)] { links.peers.etcdURLs }
 
+  package mutating func setTransfersUrgent(_ isUrgent: Bool) { transferRate.isUrgent = isUrgent }
   package mutating func redisPortClosed() { membership.hasClosedRedis = true }
 
   /// The peers that have announced a Redis port to this process.

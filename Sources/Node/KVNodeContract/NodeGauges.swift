@@ -55,7 +55,24 @@ package struct Volume: Hashable, Sendable {
 package struct DiskUsage: Sendable {
   package var stateBytes = 0
   package var partitionBytes: [UInt64] = []
+  /// The files of each partition's cp replica, and of the snapshot that it is receiving.
+  package var replicas: GroupSizes = GroupSizes()
+  package var incoming: GroupSizes = GroupSizes()
   package var freeBytes: UInt64 = 0
 
   package init() {}
+}
+
+/// A number of bytes for each partition's group. It is 0 for the meta group, and if it is unknown.
+package struct GroupSizes: Hashable, Sendable {
+  private let bytes: [Int]
+
+  package init(_ bytes: [Int] = []) { self.bytes = bytes }
+
+  package var largest: Int { bytes.max() ?? 0 }
+
+  package subscript(group: GroupID) -> Int {
+    let at = Int(group.rawValue) - 1
+    return bytes.indices.contains(at) ? bytes[at] : 0
+  }
 }

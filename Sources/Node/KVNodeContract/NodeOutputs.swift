@@ -180,6 +180,8 @@ package struct NodeOutputs: Sendable {
     case activate(GroupID, Generation)
     /// Abort the installation of a snapshot and delete its partial data. No response.
     case abandonInstall(GroupID, Generation)
+    /// Delete the current state to make room for the snapshot. No response.
+    case discardState(GroupID)
   }
 
   /// An operation on the view of a group's state that the driver took at a digest entry.

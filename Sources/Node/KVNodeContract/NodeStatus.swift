@@ -24,6 +24,9 @@ package struct NodeStatus: Sendable {
   /// The node's own threshold, which is the time at which it found its directory to be a copy.
   package var copiedAt: UInt64 = 0
   package var historyKeyspaces: [KeyspaceID] = []
+  /// Whether any node is transferring a snapshot that restores redundancy. No other snapshot starts
+  /// meanwhile.
+  package var defersBalancing: Bool = false
   package var isUnderPressure = false
   package var isDiskStalled = false
   package var disk = DiskStatus()

@@ -30,6 +30,9 @@ package enum WorkerInput: Sendable {
   case diskStalled(Bool)
   /// The node's disk space; see `DiskStatus`.
   case disk(DiskLevel, CatchUpRoom, reserveBytes: UInt64, freeBytes: UInt64, stateBytes: UInt64 = 0)
+  case replicaSizes(GroupSizes)
+  /// See `NodeStatus.defersBalancing`.
+  case deferBalancing(Bool)
   case peersWithoutReserve([NodeID])
   /// Whether the state store is about to throttle writes.
   case pressure(Bool)

@@ -38,6 +38,7 @@ package struct NodeCore: Sendable {
   /// The host's pending commands for the worker. The buffer is reused and is empty between inputs.
   private var workerInputs: [WorkerInput] = []
   private var compactions = CompactionRequests()
+  private var catchUpAlarms: CatchUpAlarms = CatchUpAlarms()
 
   package init(
     configuration: NodeConfiguration, recovery: NodeRecovery, random: SeededRandom, now: Now
@@ -118,12 +119,22 @@ package struct NodeCore: Sendable {
     // so that copy must be equally recent.
     updateMap(now: now, &outputs)
     gate.tick(now: now, &outputs)
+    if now.instant >= worker.catchUps.nextUpdate { updateCatchUps(now: now.instant, &outputs) }
     host.tick(
       gauges, meta: worker.metaStatus(now: now.instant), now: now, &workerInputs, &outputs)
     if NodeCoreFault.gossipDecidesOwnership.isPlanted { disownMembersDown(now: now.instant) }
     deliverWorkerInputs(now: now, &outputs)
     if others.exist { others.tick(&worker, isRunning: host.isAdmitted, now: now.instant, &outputs) }
     if host.isAdmitted { worker.tick(now: now, &outputs) }
+  }
+
+  @inline(never) private mutating func updateCatchUps(now: Instant, _ outputs: inout NodeOutputs) {
+    let own = others.summaries.reduce(into: worker.turn.shared.catchUps) { $0.add($1.catchUps) }
+    catchUpAlarms.update(own.behind, host.gauges.disk, now: now)
+    worker.catchUps.update(own: own.demand, host.map, worker.turn.status, now: now, &outputs)
+    host.setTransfersUrgent(worker.catchUps.demand.priority != .low)
+    let defers = worker.catchUps.demand.priority == .redundancy
+    if defers != worker.turn.status.defersBalancing { workerInputs.append(.deferBalancing(defers)) }
   }
 
   @inline(never) private mutating func receive(
@@ -208,6 +219,13 @@ package struct NodeCore: Sendable {
     {
       outputs.arrivals.append(RequestArrival(request, from: caller, at: now.instant))
       return outputs.fail(caller, failure)
+    }
+    if worker.catchUps.demand.writeRate != nil,
+      case let arrival = RequestArrival(request, from: caller, at: now.instant),
+      !worker.catchUps.admits(request, arrival, bytes: bytes)
+    {
+      outputs.arrivals.append(arrival)
+      return outputs.fail(caller, worker.turn.status.overloaded("a replica is catching up"))
     }
     guard others.exist else { return serveOnHost(request, from: caller, now: now, &outputs) }
     let own = others.forward(
@@ -389,6 +407,7 @@ package struct NodeCore: Sendable {
   /// the result in `NodeGauges.compactions`.
   package var requestedCompaction: UInt64? { compactions.admitted }
 
+  package var gauges: NodeGauges { host.gauges }
   /// The size that the driver should give the ballast file, or `nil` to leave it as it is.
   package var ballastBytes: UInt64? { host.ballastBytes }
 
@@ -410,6 +429,8 @@ package struct NodeCore: Sendable {
   package var health: HealthReport {
     let isRestoring = host.map.restore != nil
     let counts = replicas.counts
+    var alarms = [divergenceAlarm, stallAlarm].compactMap { $0 }
+    alarms += catchUpAlarms.all(worker.catchUps.demand, worker.turn.status.disk, host.map)
     return HealthReport(
       node: node,
       groupsWithLeader: host.holdsPartitions && !isRestoring && others.areKnown
@@ -417,7 +438,7 @@ package struct NodeCore: Sendable {
       groups: UInt32(counts.all), isShuttingDown: host.isShuttingDown,
       waitsFor: isRestoring ? RestoreRefusal.inProgress.text : host.waitsFor,
       alarms: host.diskAlarms + host.gauges.compactions.alarms + worker.ap.alarms
-        + host.gauges.alarms + [divergenceAlarm, stallAlarm].compactMap { $0 })
+        + host.gauges.alarms + alarms)
   }
 
   private var stallAlarm: Alarm? {

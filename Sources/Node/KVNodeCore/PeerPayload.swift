@@ -17,6 +17,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
   case heartbeat(SharedHeartbeat)
   case holder(HolderMessage)
   case port(PortMessage)
+  case catchUp(CatchUpNotice)
 
   package var envelope: PeerEnvelope {
     switch self {
@@ -30,6 +31,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .heartbeat(let message): message.envelope
     case .holder(let message): message.envelope
     case .port(let message): message.envelope
+    case .catchUp(let notice): notice.envelope
     }
   }
 
@@ -45,6 +47,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .heartbeat(let message): message.encode(into: &writer)
     case .holder(let message): message.encode(into: &writer)
     case .port(let message): message.encode(into: &writer)
+    case .catchUp(let notice): notice.encode(into: &writer)
     }
   }
 
@@ -71,10 +74,11 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .disk: self = .disk(try DiskNotice(from: &reader, between: envelope))
     case .holder: self = .holder(try HolderMessage(from: &reader, between: envelope))
     case .port: self = .port(try PortMessage(from: &reader, between: envelope))
+    case .catchUp: self = .catchUp(try CatchUpNotice(from: &reader, between: envelope))
     case .heartbeat: self = .heartbeat(try SharedHeartbeat(from: &reader, between: envelope))
     }
     switch envelope.service {
-    case .disk, .holder, .port, .heartbeat:
+    case .disk, .holder, .port, .heartbeat, .catchUp:
       // These messages keep only the nodes of their envelope, so any other bits would be lost.
       guard self.envelope == envelope else { throw .invalid("envelope of a message between nodes") }
     case .raft, .ap, .clock, .saga, .move, .verification: break

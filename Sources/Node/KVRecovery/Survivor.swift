@@ -33,9 +33,9 @@ package final class Survivor<Store: StateStore, Log: LogStore> {
     }
   }
 
-  /// The replica as it was before `applyWholeLog`.
+  /// The replica as it was before `applyWholeLog`, or `nil` if it has no state.
   func replica(of group: GroupID) -> NodeRecovery.Group? {
-    recovery.groups.first { $0.group == group }
+    recovery.groups.first { $0.group == group && !$0.status.isDiscarded }
   }
 
   // MARK: Raft groups

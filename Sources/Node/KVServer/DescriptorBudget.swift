@@ -22,7 +22,7 @@ struct DescriptorBudget {
     .StartError)
   {
     // Every retained log segment is open.
-    let logBytes = max(node.logKeepBytes, NodeLimits.transferLogBytes)
+    let logBytes = max(node.recentLogBytes, NodeLimits.transferLogBytes)
     let segments = [logBytes, node.flushBytes].reduce(0) {
       $0 + $1 / ServerConfiguration.defaultSegmentBytes
     }

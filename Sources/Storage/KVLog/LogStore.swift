@@ -164,4 +164,7 @@ package protocol LogStore: AnyObject {
 
   /// Bytes of the log that cannot be recycled yet.
   var retainedBytes: Int { get }
+
+  /// The number of retained records with Raft entries. The log keeps their locations in memory.
+  var retainedRecords: Int { get }
 }

@@ -73,6 +73,7 @@ struct EntriesLocations: Sendable {
   /// Total size of the retained records.
   private(set) var bytes = 0
   private var locations = RingQueue<EntriesLocation>(limit: .max)
+  private var peakCount: Int = 0
 
   init(baseIndex: LogIndex, lastIndex: LogIndex, keptFrom: LogPosition) {
     self.baseIndex = baseIndex
@@ -81,6 +82,8 @@ struct EntriesLocations: Sendable {
   }
 
   var neededFrom: LogPosition? { locations.first?.position }
+  var count: Int { locations.count }
+
   /// Whether every retained entry has a location.
   var isComplete: Bool {
     lastIndex == baseIndex || locations.first.map { $0.firstIndex <= baseIndex.next } ?? false
@@ -106,8 +109,17 @@ struct EntriesLocations: Sendable {
   mutating func compact(through index: LogIndex, end: LogPosition) {
     guard index > baseIndex else { return }
     baseIndex = index
+    peakCount = max(peakCount, count)
     removeCompacted()
+    if peakCount > LogLimits.readRecords, count < peakCount / 8 { shrink() }
     keptFrom = neededFrom ?? end
+  }
+
+  /// Frees the memory of a log that was long.
+  private mutating func shrink() {
+    var old = exchange(&locations, with: RingQueue(limit: .max))
+    while let location = old.popFirst() { locations.append(location) }
+    peakCount = count
   }
 
   private mutating func removeCompacted() {

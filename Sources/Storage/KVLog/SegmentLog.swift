@@ -194,6 +194,10 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
     index.inspect { $0.retention(of: replica) }
   }
 
+  package var retainedRecords: Int {
+    index.inspect { state in state.groups.values.reduce(0) { $0 + $1.count } }
+  }
+
   package var retainedBytes: Int { index.inspect { $0.retainedBytes() } }
 
   package var statistics: LogStatistics {

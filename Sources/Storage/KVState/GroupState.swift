@@ -156,6 +156,7 @@ struct GroupState {
     status.lineage = progress.lineage
     status.isLoading = progress.isLoading
     status.stagedKeyspace = progress.stagedKeyspace
+    status.isDiscarded = progress.isDiscarded
     status.fence = progress.fence
     return status
   }

@@ -39,4 +39,5 @@ package enum StateFault: String, PlantedFault {
   case sealedGroupTakesRows = "delayed rows change a keyspace after its restore"
   case redisReplyForgotten = "a retry of a Redis call runs again, because no session has its result"
   case orphanKept = "the pages of a deleted Redis collection are never reclaimed"
+  case discardForgotten = "a replica takes its discarded state for an empty one after a restart"
 }

@@ -122,6 +122,7 @@ package struct GroupStatus: Sendable, Hashable {
   package var isLoading = false
   package var stagedKeyspace: KeyspaceID?
   package var fence: KeyspaceFence?
+  package var isDiscarded: Bool = false
   /// See `ApplyResult.nextDeadline`.
   package var nextDeadline: ExpiryDeadline?
 

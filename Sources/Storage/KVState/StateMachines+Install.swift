@@ -67,6 +67,26 @@ extension StateMachines {
     installs[group] = Installation(generation: generation, loader: store.makeLoader())
   }
 
+  /// Deletes the group's current rows to make room for a snapshot. The same batch marks the state
+  /// as discarded, so a crash leaves either all rows or that mark.
+  package func discardState(of group: GroupID) throws(StorageError) {
+    guard let old = groups[group] else { return }
+    var state = GroupState(
+      group: group, generation: old.generation, configuration: old.configuration, meta: old.meta,
+      limits: limits)
+    state.progress = old.progress
+    state.progress.isDiscarded = true
+    state.dropped = old.dropped
+    state.markAllChanged()
+    var batch = Store.Batch()
+    batch.deleteRange(from: state.key.range.from, to: state.key.range.to)
+    state.writeRows(into: &batch)
+    groups.set(group, to: state)
+    // As in `activate`, readers must learn of the change before the rows are gone.
+    publish(state)
+    try store.write(&batch)
+  }
+
   /// Returns the bulk loader of the group's snapshot installation, if there is one. The caller must
   /// call its `ingest` between `sealInstall` and the flush, or `discard` if the installation ends
   /// in any other way.

@@ -15,7 +15,8 @@ package struct AppliedRead: Sendable {
   package var lacksHead = false
   /// Whether the state that was read has a prepared transaction that may write one of the keys.
   package var meetsLock = false
-  /// Whether the read did not run, because the group was between two steps of a large write.
+  /// Whether the read did not run, because the group was between two steps of a large write, or
+  /// had discarded its state.
   package var meetsLargeWrite = false
 
   /// Returns the keys for the `CommandBody.expire` entry that a linearizable read must wait for,
@@ -120,7 +121,9 @@ package struct PinnedRead<Store: StateStore> {
 
 extension PublishedGroup {
   var refusalOfReads: AppliedRead? {
-    guard isInSteps, !LargeWriteFault.readBetweenSteps.isPlanted else { return nil }
+    guard progress.isDiscarded || isInSteps && !LargeWriteFault.readBetweenSteps.isPlanted else {
+      return nil
+    }
     var refusal = AppliedRead(.transaction(.busy), at: appliedIndex)
     refusal.meetsLargeWrite = true
     return refusal
@@ -131,7 +134,7 @@ extension PublishedGroup {
   /// Likewise, it may have only some steps of a large write.
   fileprivate func isIntact(in later: PublishedGroup?) -> Bool {
     later?.generation == generation && later?.dropped.count == dropped.count
-      && later?.steps == steps
+      && later?.steps == steps && later?.progress.isDiscarded == progress.isDiscarded
   }
 }
 
@@ -142,7 +145,7 @@ extension StateMachines {
     _ group: GroupID, _ command: ReadCommand
   ) throws(StorageError) -> AppliedRead? {
     guard let slot = groups.slot(of: group) else { return nil }
-    guard !groups[slot: slot].largeWrite.isInSteps else {
+    guard !groups[slot: slot].largeWrite.isInSteps, !groups[slot: slot].progress.isDiscarded else {
       return published.withLock { $0[group]?.refusalOfReads }
     }
     let stateKey = groups[slot: slot].key

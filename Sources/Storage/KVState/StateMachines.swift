@@ -279,6 +279,12 @@ package final class StateMachines<Store: StateStore> {
     }
   }
 
+  /// Approximate size of the cp data alone.
+  package func approximateBytes(of group: GroupID) -> Int {
+    let range = StateKey.range(of: group)
+    return store.approximateBytes(from: range.from, to: range.to)
+  }
+
   func load(
     _ group: GroupID, _ generation: Generation, from view: Store.View
   ) throws(StorageError) -> GroupState? {

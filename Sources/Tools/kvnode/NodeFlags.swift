@@ -60,8 +60,9 @@ enum NodeFlags {
       "log-level", value: "LEVEL", default: "info",
       "lowest level of the messages on standard error: info, warning or error"),
     Flag(
-      "log-keep", value: "BYTES", default: "64MiB",
-      "size of the log retained for lagging followers; a follower further behind gets a snapshot"),
+      "log-keep", value: "BYTES",
+      "fixed size of the log retained for lagging followers (default: as much as they need, while "
+        + "that is cheaper than a snapshot and the disk has room)"),
     Flag(
       "disk-reserve", value: "BYTES",
       "refuse writes that add data while less disk space than this is free; 0 disables the reserve"

@@ -60,7 +60,7 @@ enum NodeSettings {
     let reads = [("read-index", NodeConfiguration.LinearizableReads.readIndex), ("lease", .lease)]
     node.linearizableReads =
       checked { try settings.choice("linearizable-reads", reads) } ?? .readIndex
-    node.logKeepBytes = checked { try settings.bytes("log-keep") } ?? node.logKeepBytes
+    node.logKeepBytes = checked { try settings.bytes("log-keep") }
     node.diskReserveBytes = checked { try settings.bytes("disk-reserve") }
     node.hintKeepBytes = checked { try settings.bytes("hint-keep") } ?? node.hintKeepBytes
     node.heldLimitBytes = checked { try settings.bytes("held-limit") } ?? node.heldLimitBytes

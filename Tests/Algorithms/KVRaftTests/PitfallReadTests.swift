@@ -103,7 +103,7 @@ import Testing
     _ = solo.core.beginInstall(
       index: LogIndex(9), term: Term(3), now: solo.now, into: &solo.out)
     solo.core.installed(
-      index: LogIndex(9), term: Term(3), configuration: GroupConfiguration(1...4), from: r(2),
+      index: LogIndex(9), term: Term(3), configuration: GroupConfiguration(1...4),
       now: solo.now, into: &solo.out)
     solo.turn()
     #expect(solo.core.configuration == GroupConfiguration(1...4))
@@ -132,7 +132,7 @@ import Testing
       index: LogIndex(20), term: Term(2), now: solo.now, into: &solo.out)
     #expect(later)
     solo.core.installed(
-      index: LogIndex(20), term: Term(2), configuration: GroupConfiguration(1...3), from: r(2),
+      index: LogIndex(20), term: Term(2), configuration: GroupConfiguration(1...3),
       now: solo.now, into: &solo.out)
     solo.turn()
     let earlier = solo.core.beginInstall(

@@ -200,7 +200,7 @@ import Testing
     _ = solo.core.beginInstall(
       index: LogIndex(9), term: Term(3), now: solo.now, into: &solo.out)
     solo.core.installed(
-      index: LogIndex(9), term: Term(3), configuration: GroupConfiguration(1...3), from: r(2),
+      index: LogIndex(9), term: Term(3), configuration: GroupConfiguration(1...3),
       now: solo.now, into: &solo.out)
     let out = solo.turn()
     #expect(out.persists[0].hardState == HardState(term: Term(4)))

@@ -16,13 +16,13 @@ import Testing
   @discardableResult
   private func install(
     _ solo: inout Solo, index: UInt64, term: UInt64,
-    _ configuration: GroupConfiguration = GroupConfiguration(1...3), from: UInt32 = 2
+    _ configuration: GroupConfiguration = GroupConfiguration(1...3)
   ) -> RaftOutputs {
     let isRight = solo.core.beginInstall(
       index: LogIndex(index), term: Term(term), now: solo.now, into: &solo.out)
     #expect(isRight)
     solo.core.installed(
-      index: LogIndex(index), term: Term(term), configuration: configuration, from: r(from),
+      index: LogIndex(index), term: Term(term), configuration: configuration,
       now: solo.now, into: &solo.out)
     return solo.turn()
   }
@@ -165,6 +165,35 @@ import Testing
     #expect(reads <= 10)
   }
 
+  @Test func aReplicaWithoutAStateOnlyVotes() {
+    var solo = Solo(log: [1, 1])
+    solo.core.stateDiscarded()
+    let out = solo.receive(.append(after: 2, 1, entries([3], from: 3)), term: 3, from: 2)
+    #expect(out.appendResponses.isEmpty && solo.core.lastIndex == LogIndex(2))
+    _ = solo.receive(.timeoutNow, term: 3, from: 2)
+    solo.core.tick(now: solo.now + .seconds(5), into: &solo.out)
+    #expect(solo.core.role == .follower && solo.core.term == Term(3))
+    install(&solo, index: 10, term: 3)
+    #expect(!solo.core.lacksState)
+  }
+
+  @Test func theWindowStartsSmallAfterAFollowerHasDroppedEntries() {
+    var peer = Progress(replica: r(2), next: LogIndex(1), now: .zero)
+    _ = peer.acknowledge(upTo: .zero, base: .zero, at: .zero)
+    func fillWindow() -> Int {
+      while peer.maySend(upTo: LogIndex(9_999), windowBytes: .max) {
+        peer.sent(upTo: peer.next, bytes: 16 << 10, at: .zero)
+      }
+      return peer.inflightBytes >> 10
+    }
+    #expect(fillWindow() == 4_096)
+    peer.noteCondition(.refusesEntries)
+    peer.noteCondition([])
+    #expect(fillWindow() == 128)
+    _ = peer.acknowledge(upTo: peer.next.previous, base: .zero, at: .zero)
+    #expect(fillWindow() == 160)
+  }
+
   @Test func compactedEntriesRequireASnapshot() {
     var solo = Solo(log: [1, 1, 1])
     solo.lead()
@@ -242,8 +271,8 @@ import Testing
       index: LogIndex(10), term: Term(3), now: solo.now, into: &solo.out)
     #expect(isBegun)
     solo.core.installed(
-      index: LogIndex(10), term: Term(3), configuration: GroupConfiguration(1...3),
-      from: r(2), now: solo.now, into: &solo.out)
+      index: LogIndex(10), term: Term(3), configuration: GroupConfiguration(1...3), now: solo.now,
+      into: &solo.out)
     solo.core.noteLogTime(7_000)
     solo.turn()
     solo.core.noteLogTime(5_000)

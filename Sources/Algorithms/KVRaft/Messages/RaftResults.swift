@@ -80,6 +80,7 @@ extension RaftCore {
     package enum State: Sendable, Hashable { case probe, replicate, snapshot }
     package var replica: ReplicaID
     package var match: LogIndex
+    package var next: LogIndex
     package var state: State
     package var isLearner: Bool
     /// Whether the peer is a voter that is not being removed or demoted, is replicating normally,
@@ -106,7 +107,8 @@ extension RaftCore {
         case .snapshot: .snapshot
         }
       return PeerProgress(
-        replica: peers[position].replica, match: peers[position].match, state: state,
+        replica: peers[position].replica, match: peers[position].match, next: peers[position].next,
+        state: state,
         isLearner: !peers[position].isVoter, isReadyToLead: peers[position].isReadyToLead,
         lastContact: peers[position].lastContact)
     }

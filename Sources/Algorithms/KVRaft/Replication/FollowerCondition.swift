@@ -24,7 +24,9 @@ internal import KVBase
   @inlinable package static var refusesEntries: Self { Self(rawValue: 1) }
   /// The follower's disk is stalled or full, or its state store cannot keep up. It should not lead.
   @inlinable package static var unhealthy: Self { Self(rawValue: 2) }
-  @inlinable package static var all: Self { [.refusesEntries, .unhealthy] }
+  /// The follower has discarded its state, so no entry can help it. Needs cluster version 5.
+  @inlinable package static var needsSnapshot: Self { Self(rawValue: 4) }
+  @inlinable package static var all: Self { [.refusesEntries, .unhealthy, .needsSnapshot] }
 }
 
 /// Tracks the size of the entries received from a leader but not yet applied. Sizes are stored per
@@ -78,8 +80,17 @@ struct ApplyBacklog: Sendable {
 extension RaftCore {
   /// Sets the backpressure and health flags that this replica reports to the leader from now on.
   package mutating func report(as condition: FollowerCondition) {
-    volatile.condition = condition
+    volatile.condition = lacksState ? condition.union(.needsSnapshot) : condition
   }
+
+  /// Reports that a follower's state is gone. Until it has installed a snapshot, it neither
+  /// appends, applies nor campaigns. It keeps its log and still votes, so every entry that it has
+  /// acknowledged remains protected by the election restriction (Raft paper §5.4.1).
+  package mutating func stateDiscarded() { volatile.discardState() }
+  package var lacksState: Bool { volatile.lacksState }
+
+  /// The number of entries that a leader has reported as committed, and that are not applied here.
+  package var missingEntries: Int { max(0, volatile.leaderCommit - volatile.appliedIndex) }
 
   /// Approximate size in bytes of the entries received from a leader but not yet applied.
   package var backlogBytes: Int { volatile.backlog.bytes }

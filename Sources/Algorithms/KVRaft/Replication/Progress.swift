@@ -55,6 +55,9 @@ struct Progress: Sendable {
   var echo = StampEcho()
   private var inflight = RingQueue<Inflight>(limit: RaftLimits.inflightAppends)
   private(set) var inflightBytes = 0
+  /// Limits the bytes in flight after the peer has dropped entries. It grows by a quarter of the
+  /// acknowledged bytes, which bounds the share that is sent in vain when the peer drops more.
+  private(set) var window: Int = RaftLimits.inflightBytes
   /// The time from which the wait for the peer's next acknowledgement is measured. It is reset, for
   /// example, when a probe is sent and when `match` advances.
   private var lastProgress: Instant
@@ -95,7 +98,10 @@ struct Progress: Sendable {
     self.condition = condition
     isStrained =
       condition.contains(.unhealthy) && (isStrained || condition.contains(.refusesEntries))
-    guard condition.contains(.refusesEntries), state == .replicate else { return }
+    guard !condition.isDisjoint(with: [.refusesEntries, .needsSnapshot]), state == .replicate
+    else { return }
+    if condition.contains(.needsSnapshot) { state = .probe }
+    window = RaftLimits.restartWindowBytes
     clearInflight()
     next = match.next
   }
@@ -104,7 +110,8 @@ struct Progress: Sendable {
     guard !condition.contains(.refusesEntries) else { return false }
     return switch state {
     case .probe: !isPaused
-    case .replicate: next <= lastIndex && inflightBytes < windowBytes && !inflight.isFull
+    case .replicate:
+      next <= lastIndex && inflightBytes < min(window, windowBytes) && !inflight.isFull
     case .snapshot: false
     }
   }
@@ -144,6 +151,7 @@ struct Progress: Sendable {
     case .replicate:
       while let first = inflight.first, first.lastIndex <= index {
         inflightBytes -= first.bytes
+        window = min(window + first.bytes / 4, RaftLimits.inflightBytes)
         _ = inflight.popFirst()
       }
     }
@@ -164,6 +172,7 @@ struct Progress: Sendable {
     state = .probe
     isPaused = false
     next = lower
+    window = RaftLimits.restartWindowBytes
     return true
   }
 
@@ -173,7 +182,9 @@ struct Progress: Sendable {
   mutating func resume(at now: Instant, after interval: TimeAmount) -> Bool {
     switch state {
     case .probe:
-      if now - lastProgress >= interval { isPaused = false }
+      guard isPaused, now - lastProgress >= interval else { return false }
+      isPaused = false
+      window = RaftLimits.restartWindowBytes
       return false
     case .replicate:
       guard !inflight.isEmpty, now - lastProgress >= interval * 2 else { return false }
@@ -201,6 +212,7 @@ struct Progress: Sendable {
   /// failed. Returns true if `match` advanced.
   mutating func snapshotEnded(at index: LogIndex?, now: Instant) -> Bool {
     var hasRisen = false
+    if index != nil { condition.remove(.needsSnapshot) }
     if let index, index > match {
       match = index
       hasRisen = true

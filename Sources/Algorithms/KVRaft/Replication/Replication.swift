@@ -168,7 +168,7 @@ struct Replication: Sendable {
   /// Records the backpressure and health flags that the peer reported in a response.
   mutating func noteCondition(_ condition: FollowerCondition, ofPeerAt position: Int) {
     let before = peers[position].condition
-    guard condition != before || condition.contains(.refusesEntries) else { return }
+    guard condition != before || !condition.isEmpty else { return }
     peers[position].noteCondition(condition)
     if condition != before { noteConditions() }
   }
@@ -225,7 +225,8 @@ struct Replication: Sendable {
     let lastIndex = log.lastIndex
     while peers[position].maySend(upTo: lastIndex, windowBytes: settings.inflightBytes) {
       let next = peers[position].next
-      guard next > log.baseIndex else {
+      let maxBytes = min(settings.appendBytes, peers[position].window)
+      guard next > log.baseIndex, !peers[position].condition.contains(.needsSnapshot) else {
         requestSnapshot(forPeerAt: position, now: now, into: &outputs)
         return
       }
@@ -234,12 +235,12 @@ struct Replication: Sendable {
         continue
       }
       if next < log.tailFirst {
-        readLog(from: next, through: log.tailFirst.previous, into: &outputs)
+        readLog(from: next, through: log.tailFirst.previous, maxBytes: maxBytes, into: &outputs)
         return
       }
-      if !batch.isReusable(from: next, maxBytes: settings.appendBytes) {
+      if !batch.isReusable(from: next, maxBytes: maxBytes) {
         batch = EntryBatch(
-          log.entries(from: next, through: lastIndex, maxBytes: settings.appendBytes))
+          log.entries(from: next, through: lastIndex, maxBytes: maxBytes))
       }
       sendAppend(
         batch.entries, bytes: batch.bytes, toPeerAt: position, of: log, header, now: now,
@@ -283,11 +284,11 @@ struct Replication: Sendable {
   /// Requests entries that were evicted from memory. Only one read is pending at a time. Other
   /// peers wait for it, and can usually use its result.
   private mutating func readLog(
-    from: LogIndex, through: LogIndex, into outputs: inout RaftOutputs
+    from: LogIndex, through: LogIndex, maxBytes: Int, into outputs: inout RaftOutputs
   ) {
     guard openLogRead == nil else { return }
     openLogRead = from
-    outputs.readLogs.append(.init(from: from, through: through, maxBytes: settings.appendBytes))
+    outputs.readLogs.append(.init(from: from, through: through, maxBytes: maxBytes))
   }
 
   // MARK: Responses

@@ -70,6 +70,8 @@ struct ApplyProgress: Sendable {
       index <= commit, "\(group): applied index \(index) exceeds commit index \(commit)")
   }
 
+  var isIdle: Bool { !isApplying && logRead == nil }
+
   mutating func ticked() { mayApply = true }
 
   /// Starts the next batch, or the log read that fetches it, if a batch may start now. `isUrgent`
@@ -78,6 +80,7 @@ struct ApplyProgress: Sendable {
     from raft: inout RaftCore, of replica: ReplicaHandle, isUrgent: Bool, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
+    guard !raft.lacksState else { return }
     guard unfinished.isEmpty else {
       guard hasRoomForStep(on: turn.status.disk) else { return }
       let entries = exchange(&unfinished, with: [])

@@ -22,7 +22,7 @@ struct FollowerBacklog: Sendable {
     // Computing the committed part scans the whole backlog, so skip it if the backlog is small.
     let mayBeFull = bytes >= small
     let committed = mayBeFull ? raft.committedBacklogBytes : 0
-    let isNodeFull = turn.shared.backlogBytes > turn.status.sharedBacklogLimit
+    let isNodeFull = turn.shared.backlogBytes > turn.status.sharedBacklogLimit / (isFull ? 2 : 1)
     let bound = isFull ? limit / 2 : limit
     isFull = committed > bound || isNodeFull && committed >= small
     if CPEngineFault.backlogUnbounded.isPlanted { isFull = false }

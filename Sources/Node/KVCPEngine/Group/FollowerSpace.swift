@@ -91,7 +91,7 @@ struct FollowerSpace: Sendable {
       replica.send(
         .done(transfer: transfer, succeeded: false), to: message.from, in: &turn, &outputs)
       return false
-    case .raft, .snapshot: return true
+    case .raft, .snapshot, .retain: return true
     }
   }
 

@@ -59,6 +59,7 @@ struct GroupReads: Sendable {
       }
       waitForRound(read, on: &replica, in: &turn, &outputs)
     case .stale where isIncomplete(replica.raft, applied: applied),
+      .session where replica.raft.lacksState,
       .session
     where (constraints.after == nil || constraints.after == .zero)
       && isIncomplete(replica.raft, applied: applied):
@@ -87,8 +88,9 @@ struct GroupReads: Sendable {
   }
 
   /// Whether the replica has yet to replay its log after a restart, or is new to its group and
-  /// still empty.
+  /// still empty, or has discarded its state.
   private func isIncomplete(_ raft: borrowing RaftCore, applied: LogIndex) -> Bool {
+    if raft.lacksState { return true }
     if applied == .zero, raft.role == .learner { return true }
     guard let unconfirmedTail else { return false }
     return !unconfirmedTail.isReplayed(byIndex: applied, term: raft.term(at: applied) ?? .zero)

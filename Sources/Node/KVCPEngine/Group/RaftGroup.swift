@@ -23,6 +23,7 @@ struct RaftGroup: Sendable {
   var reads: GroupReads
   private(set) var transactions = GroupTransactions()
   private var transfers: SnapshotTransfers
+  private var retention: LogRetention
   var duties: LeaderDuties
   private var backlog = FollowerBacklog()
   /// `execute` copies these from the Raft core. A read-only call to the core would copy the whole
@@ -32,10 +33,15 @@ struct RaftGroup: Sendable {
 
   /// Pass `isDurable: false` for a new replica whose creation is not yet durable in the log. The
   /// replica then holds its Raft messages until it is.
-  init(_ recovered: NodeRecovery.Group, raft: RaftCore, handle: ReplicaHandle, isDurable: Bool) {
+  init(
+    _ recovered: NodeRecovery.Group, raft: RaftCore, handle: ReplicaHandle, isDurable: Bool,
+    now: Instant
+  ) {
     let generation = recovered.log.generation
     replica = RaftReplica(
       handle: handle, raft: raft, applying: ApplyProgress(recovered.status, generation: generation))
+    if recovered.status.isDiscarded { replica.raft.stateDiscarded() }
+    retention = LogRetention(now: now)
     held = HeldMessages(holdsAll: !isDurable)
     reads = GroupReads(unconfirmedTail: recovered.unconfirmedTail)
     transfers = SnapshotTransfers(of: replica.identity, generation: generation)
@@ -174,7 +180,10 @@ struct RaftGroup: Sendable {
       return read.fail(Refusals.restoreInProgress, &turn.shared.readBudget, &outputs)
     }
     guard !found.meetsLargeWrite else {
-      return read.fail(Refusals.applyingLargeWrite(in: group), &turn.shared.readBudget, &outputs)
+      let failure =
+        replica.raft.lacksState
+        ? Refusals.incomplete(group, turn.status.node) : Refusals.applyingLargeWrite(in: group)
+      return read.fail(failure, &turn.shared.readBudget, &outputs)
     }
     guard !found.lacksHead else {
       return read.fail(Refusals.historyNotOpen, &turn.shared.readBudget, &outputs)
@@ -260,6 +269,9 @@ struct RaftGroup: Sendable {
       replica.raft.receive(
         RaftMessage(term: message.term, body: turn.status.isLogFull ? body.withoutEntries : body),
         from: message.from, now: turn.now.instant, into: &replica.raftOutputs)
+    case .retain(let index, let followsSnapshot):
+      retention.retain(
+        after: index, followsSnapshot: followsSnapshot, for: message.from, now: turn.now.instant)
     // Replies to snapshot messages bypass `held`. The sender repeats an offer that is ignored.
     case .snapshot where held.holdsAll: return
     case .snapshot(let body):
@@ -481,8 +493,20 @@ struct RaftGroup: Sendable {
     _ duty: ReplicaDuty, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Bool {
     defer { execute(in: &turn, &outputs) }
+    if case .checkProgress = duty { checkCatchUps(in: &turn, &outputs) }
     let hasScanningWrites = writes.scanning.hasWrites
     return duties.perform(duty, on: &replica, hasScanningWrites: hasScanningWrites, in: &turn)
+  }
+
+  private mutating func checkCatchUps(in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
+    retention.maintain(&transfers, on: &replica, in: &turn, &outputs)
+    turn.shared.catchUps.demand.add(retention.demand)
+    if transfers.restoresRedundancy(replica.raft, in: &turn) {
+      turn.shared.catchUps.demand.raise(to: .redundancy)
+    }
+    guard !isLeader, replica.raft.missingEntries > 0, replica.raft.role != .learner else { return }
+    if let age = replica.raft.age(now: turn.now.instant), age <= CPLimits.voterLag { return }
+    turn.shared.catchUps.behind.append((group, replica.raft.missingEntries))
   }
 
   /// Transfers leadership to the preferred node, if due. Returns true if a transfer started.
@@ -520,7 +544,7 @@ struct RaftGroup: Sendable {
     // Keep the entries after a snapshot until the follower that receives it has caught up.
     let needed = transfers.lowestIndexNeeded(
       replica.raft, share: flushed.firstForFollowers, now: turn.now.instant)
-    LogRetention.compact(flushed, keepingAfter: needed, on: &replica, in: &turn, &outputs)
+    retention.compact(flushed, keepingAfter: needed, on: &replica, in: &turn, &outputs)
   }
 
   /// Fails all waiting requests when the replica is removed. Its proposals may still take effect.

@@ -6,12 +6,9 @@ internal import KVRaft
 /// A group normally retains only a limited window of its log for lagging followers. Under load, the
 /// entries written during a snapshot transfer may exceed that window. The leader keeps them anyway,
 /// within the separate limit `FlushedGroup.firstForTransfers`, until the follower has caught up
-/// into the window or has stalled. A former leader keeps them for up to `stallLimit`, so that its
+/// into the window or has stalled. A former leader keeps them for that time too, so that its
 /// followers can continue from the log if it is re-elected by then.
 struct CatchUps: Sendable {
-  /// Entries are no longer retained for a follower that makes no progress for this long.
-  private static let stallLimit = TimeAmount.seconds(10)
-
   private struct CatchUp: Sendable {
     let follower: ReplicaID
     var match: LogIndex
@@ -23,6 +20,14 @@ struct CatchUps: Sendable {
   mutating func installed(_ follower: ReplicaID, through index: LogIndex, now: Instant) {
     open.removeAll { $0.follower == follower }
     open.append(CatchUp(follower: follower, match: index, advancedAt: now))
+  }
+
+  /// Continues the catch-ups that have followed a former leader's snapshot through `index`.
+  mutating func adopt(after index: LogIndex, _ raft: borrowing RaftCore, now: Instant) {
+    for peer in raft.progress
+    where peer.match >= index && !open.contains(where: { $0.follower == peer.replica }) {
+      installed(peer.replica, through: peer.match, now: now)
+    }
   }
 
   /// Returns the lowest match index of the followers that are catching up after a snapshot, or
@@ -44,7 +49,7 @@ struct CatchUps: Sendable {
         open[at].advancedAt = now
       }
       let isWithinShare = share.map { open[at].match >= $0.previous } ?? false
-      guard !isWithinShare, now - open[at].advancedAt < Self.stallLimit else {
+      guard !isWithinShare, now - open[at].advancedAt < CPLimits.catchUpStall else {
         open.remove(at: at)
         continue
       }

@@ -6,11 +6,14 @@ internal import KVNodeContract
 struct SnapshotBudget: Sendable {
   private enum Use: Sendable { case incoming, outgoing, paused }
 
+  /// The receiver of an outgoing snapshot, and the snapshot's estimated size.
+  typealias Load = (node: NodeID, bytes: Int)
+
   private let limits: (outgoing: Int, paused: Int)
   private var nextTransfer: UInt64
   private var bytesLeft = 0
   /// The replica that owns each transfer.
-  private var owners: [(id: TransferID, replica: ReplicaHandle, use: Use)] = []
+  private var owners: [(id: TransferID, replica: ReplicaHandle, use: Use, load: Load?)] = []
 
   /// `firstTransfer` must be random, so that IDs from before a restart of this node are not reused.
   init(firstTransfer: UInt64, workers: WorkerLayout = WorkerLayout()) {
@@ -21,13 +24,20 @@ struct SnapshotBudget: Sendable {
   }
 
   var hasTransfers: Bool { owners.contains { $0.use != .paused } }
-  var maySend: Bool { owners.count { $0.use == .outgoing } < limits.outgoing }
 
-  mutating func open(_ replica: ReplicaHandle, isOutgoing: Bool) -> TransferID {
+  func maySend(_ load: Load) -> Bool {
+    let sending = owners.filter { $0.use == .outgoing }.compactMap(\.load)
+    let bytes = sending.reduce(0) { $0 + ($1.node == load.node ? $1.bytes : 0) }
+    return sending.count < limits.outgoing
+      && (bytes == 0 || load.bytes == 0 || bytes + load.bytes <= CPLimits.snapshotBytesPerNode)
+  }
+
+  mutating func open(_ replica: ReplicaHandle, sending load: Load?) -> TransferID {
+    let isOutgoing = load != nil
     nextTransfer += 1
     let id = TransferID(nextTransfer)
     if !isOutgoing { owners.removeAll { $0.replica == replica && $0.use == .incoming } }
-    owners.append((id, replica, isOutgoing ? .outgoing : .incoming))
+    owners.append((id, replica, isOutgoing ? .outgoing : .incoming, load))
     return id
   }
 

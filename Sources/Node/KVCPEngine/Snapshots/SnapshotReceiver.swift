@@ -77,6 +77,8 @@ struct SnapshotReceiver: Sendable {
   }
 
   private static let keepLimit = TimeAmount.seconds(60)
+  /// Another sender may replace one that has been silent for this long.
+  private static let silenceLimit: TimeAmount = .seconds(3)
 
   private let group: GroupID
   private var incoming: Incoming?
@@ -91,6 +93,14 @@ struct SnapshotReceiver: Sendable {
   var isResetting: Bool { incoming?.phase == .resetting }
   var isReceiving: Bool { incoming?.phase != nil }
   func isReceiving(_ id: TransferID) -> Bool { incoming?.id == id }
+
+  /// The offer of the transfer in progress, unless its sender has fallen silent.
+  func activeOffer(now: Instant) -> Offer? {
+    guard let incoming,
+      incoming.phase != .receiving || now - incoming.lastContact < Self.silenceLimit
+    else { return nil }
+    return incoming.offer
+  }
 
   // MARK: Messages from the sender
 

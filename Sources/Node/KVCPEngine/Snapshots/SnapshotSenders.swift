@@ -12,8 +12,11 @@ internal import KVState
 /// position) and `sending` (chunks are read and sent). The follower reports when the transfer is
 /// complete.
 ///
-/// **Pausing.** A transfer is paused if this replica is no longer the leader of the transfer's
-/// term, or if the follower has been silent for `silenceLimit`. Nothing is sent while it is paused,
+/// **Changes of leader.** From cluster version 5, a transfer that is advancing continues in later
+/// terms. A large one might otherwise never end.
+///
+/// **Pausing.** Any other transfer is paused if this replica is no longer the leader of its term.
+/// So is one whose follower has been silent for `silenceLimit`. Nothing is sent while it is paused,
 /// but the snapshot stays open for `pauseLimit`, and the log after it is retained. If the node
 /// already has `CPLimits.pausedSnapshots` paused transfers, the transfer ends instead.
 ///
@@ -44,6 +47,13 @@ struct SnapshotSenders: Sendable {
     /// only to skip past it. `after` is that chunk's size in bytes, which must be charged first.
     var delayedRead: (cursor: Bytes, after: Int)?
     var pausedAt: Instant?
+    /// The chunk that the follower last requested, and when it first did.
+    var requested: (sequence: UInt64, at: Instant)?
+
+    func isAdvancing(now: Instant) -> Bool {
+      guard pausedAt == nil, let requested else { return false }
+      return now - requested.at < CPLimits.catchUpStall
+    }
   }
 
   /// The result of a transfer, for the Raft core. `index` is the snapshot's last index, or `nil` if
@@ -69,6 +79,27 @@ struct SnapshotSenders: Sendable {
   /// A follower will need the log entries after this index once it has installed the snapshot.
   var lowestInFlightIndex: LogIndex? {
     transfers.filter { $0.phase != .opening }.map(\.index).min()
+  }
+
+  func advancing(now: Instant) -> [(to: ReplicaID, index: LogIndex)] {
+    transfers.filter { $0.isAdvancing(now: now) }.map { ($0.to, $0.index) }
+  }
+
+  /// Ends the leader's transfers that have become useless: the log no longer continues the
+  /// snapshot, or the follower has got one from a former leader. Returns their followers.
+  mutating func endUseless(
+    _ raft: RaftCore, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) -> [ReplicaID] {
+    var followers: [ReplicaID] = []
+    for peer in raft.progress {
+      guard let at = transfers.firstIndex(where: { $0.to == peer.replica }) else { continue }
+      let isOutdated = transfers[at].phase != .opening && transfers[at].index < raft.baseIndex
+      guard isOutdated || transfers[at].requested == nil && peer.state == .replicate else {
+        continue
+      }
+      followers.append(end(at, succeeded: false, in: &turn, &outputs).to)
+    }
+    return followers
   }
 
   func isSending(to follower: ReplicaID) -> Bool {
@@ -133,6 +164,9 @@ struct SnapshotSenders: Sendable {
   ) {
     guard let at = find(id, follower), transfers[at].pausedAt == nil else { return }
     transfers[at].lastContact = turn.now.instant
+    if transfers[at].requested?.sequence != position.sequence {
+      transfers[at].requested = (position.sequence, turn.now.instant)
+    }
     let isFirst = transfers[at].phase == .offered
     transfers[at].phase = .sending
     let step =
@@ -196,13 +230,15 @@ struct SnapshotSenders: Sendable {
   }
 
   /// Pauses the transfers that belong to an earlier leadership. `term` is the term in which this
-  /// replica is now the leader. If it is `nil`, the replica is not the leader and all transfers are
-  /// paused.
+  /// replica is now the leader, if any.
   mutating func updateLeaderTerm(
     to term: Term?, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     for at in transfers.indices.reversed()
     where transfers[at].pausedAt == nil && transfers[at].term != term {
+      if turn.status.clusterVersion >= .fifth, transfers[at].isAdvancing(now: turn.now.instant) {
+        continue
+      }
       pause(at, in: &turn, &outputs)
     }
   }

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVLog
 internal import KVNodeContract
 internal import KVRaft
@@ -20,9 +21,13 @@ struct SnapshotTransfers: Sendable {
     var term: Term
   }
 
-  private var senders: SnapshotSenders
+  private static let retryDelay: TimeAmount = .milliseconds(250)
+
+  private(set) var senders: SnapshotSenders
   private var receiver: SnapshotReceiver
-  private var catchUps = CatchUps()
+  var catchUps = CatchUps()
+  /// The follower that has last declined a snapshot, and the time of its next offer.
+  private var declined: (follower: ReplicaID, until: Instant)?
   /// The receive budget's ticket for the last incoming chunk. The request for the next chunk is
   /// delayed (`isRequestDelayed`) until the node's rate limit makes this ticket due.
   private var ticket = ReceiveBudget.Ticket()
@@ -47,6 +52,22 @@ struct SnapshotTransfers: Sendable {
     guard let inFlight, let after else { return inFlight ?? after }
     return min(inFlight, after)
   }
+  /// Whether a transfer is advancing without which the group lacks a voter.
+  func restoresRedundancy(_ raft: borrowing RaftCore, in turn: inout CPTurn) -> Bool {
+    guard !senders.isEmpty || receiver.isReceiving else { return false }
+    var receivers = senders.advancing(now: turn.now.instant).map(\.to)
+    if receiver.activeOffer(now: turn.now.instant) != nil { receivers.append(raft.id) }
+    let configuration = raft.configuration
+    return receivers.contains { !Self.onlyBalances($0, in: configuration, turn.status) }
+  }
+
+  private static func onlyBalances(
+    _ receiver: ReplicaID, in configuration: GroupConfiguration, _ status: NodeStatus
+  ) -> Bool {
+    !configuration.isVoter(receiver)
+      && status.peers.members.live(of: configuration.voters).count == configuration.voters.count
+  }
+
   var highestGeneration: Generation { receiver.highestGeneration }
   /// The snapshots that the driver keeps open.
   var openSnapshots: [TransferID] { senders.ids }
@@ -59,7 +80,7 @@ struct SnapshotTransfers: Sendable {
   // MARK: Sending
 
   /// Starts or resumes a snapshot transfer to a follower that needs compacted entries. Reports a
-  /// failure to the core instead if the node already has too many outgoing transfers.
+  /// failure to the core instead if the transfer has to wait.
   mutating func begin(
     to follower: ReplicaID, from replica: inout RaftReplica, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
@@ -71,13 +92,19 @@ struct SnapshotTransfers: Sendable {
     let term = replica.raft.term
     senders.updateLeaderTerm(to: term, in: &turn, &outputs)
     guard !senders.isSending(to: follower) else { return }
-    guard turn.shared.snapshots.maySend else {
+    let load = (node: follower.node, bytes: turn.status.disk.replicas[replica.group])
+    let isDeferred =
+      turn.status.defersBalancing && replica.group != .meta
+      && Self.onlyBalances(follower, in: replica.raft.configuration, turn.status)
+    let isDeclined =
+      declined.map { $0.follower == follower && turn.now.instant < $0.until } ?? false
+    guard !isDeferred, !isDeclined, turn.shared.snapshots.maySend(load) else {
       return report(.init(to: follower, index: nil), to: &replica, now: turn.now.instant)
     }
     let isResumed = senders.resume(
       to: follower, term: term, base: replica.raft.baseIndex, in: &turn, &outputs)
     guard !isResumed else { return }
-    let id = turn.shared.snapshots.open(replica.handle, isOutgoing: true)
+    let id = turn.shared.snapshots.open(replica.handle, sending: load)
     senders.begin(id, to: follower, term: term, now: turn.now.instant)
     outputs.snapshots.append(.open(id, replica.group))
   }
@@ -89,7 +116,8 @@ struct SnapshotTransfers: Sendable {
     if isRequestDelayed { requestChunk(for: replica, in: &turn, &outputs) }
     guard !senders.isEmpty else { return }
     senders.updateLeaderTerm(to: replica.isLeader ? replica.raft.term : nil, in: &turn, &outputs)
-    for follower in senders.tick(in: &turn, &outputs) {
+    let useless = senders.endUseless(replica.raft, in: &turn, &outputs)
+    for follower in useless + senders.tick(in: &turn, &outputs) {
       report(.init(to: follower, index: nil), to: &replica, now: turn.now.instant)
     }
   }
@@ -123,6 +151,7 @@ struct SnapshotTransfers: Sendable {
     case .done(let transfer, let succeeded):
       let ended = senders.finished(
         transfer, succeeded: succeeded, by: sender.id, in: &turn, &outputs)
+      if ended != nil, !succeeded { declined = (sender.id, turn.now.instant + Self.retryDelay) }
       if let ended { report(ended, to: &replica, now: turn.now.instant) }
     }
   }
@@ -132,6 +161,13 @@ struct SnapshotTransfers: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     let now = turn.now.instant
+    if turn.status.clusterVersion >= .fifth, let active = receiver.activeOffer(now: now),
+      active.from != offer.from, active.index != offer.index,
+      turn.status.peers.connection(to: active.from.node) != nil
+    {
+      let done = SnapshotMessage.done(transfer: offer.remote, succeeded: false)
+      return replica.send(done, to: offer.from, in: &turn, &outputs)
+    }
     switch receiver.offered(offer, now: now) {
     case .none: return
     case .requestNext: return requestChunk(for: replica, in: &turn, &outputs)
@@ -148,7 +184,7 @@ struct SnapshotTransfers: Sendable {
     guard !receiver.resume(offer, now: now) else {
       return requestChunk(for: replica, in: &turn, &outputs)
     }
-    let id = turn.shared.snapshots.open(replica.handle, isOutgoing: false)
+    let id = turn.shared.snapshots.open(replica.handle, sending: nil)
     receiver.begin(offer, id, now: now, &outputs)
   }
 
@@ -174,11 +210,13 @@ struct SnapshotTransfers: Sendable {
       replica.send(.done(transfer: chunk.remote, succeeded: false), to: sender, in: &turn, &outputs)
     case .none: return
     case .confirm(let offer):
-      guard Self.isWanted(offer, by: &replica, now: now) else {
-        // If the offer is from an earlier term, keep the data so that the next leader can resume.
-        guard offer.term >= replica.raft.term else { return }
-        return abandon(on: replica, in: &turn, &outputs)
-      }
+      // A former leader's snapshot is still committed state, but is no sign of a live leader.
+      let isWanted =
+        offer.term < replica.raft.term
+        ? replica.raft.isNeeded(snapshot: offer.index, term: offer.snapshotTerm)
+        : Self.isWanted(offer, by: &replica, now: now)
+      guard isWanted else { return abandon(on: replica, in: &turn, &outputs) }
+      SnapshotRoom.make(for: chunk, on: &replica, in: &turn, &outputs)
       ticket = turn.receiveBudget.received(chunk.bytes.count)
       let isNext = receiver.install(chunk, now: now, &outputs)
       if !isNext { requestChunk(for: replica, in: &turn, &outputs) }
@@ -266,7 +304,7 @@ struct SnapshotTransfers: Sendable {
     outputs.snapshots.append(.activate(replica.group, snapshot.generation))
     replica.raft.installed(
       index: snapshot.appliedIndex, term: snapshot.appliedTerm,
-      configuration: snapshot.configuration, from: sender, now: turn.now.instant,
+      configuration: snapshot.configuration, now: turn.now.instant,
       into: &replica.raftOutputs)
     replica.raft.noteLogTime(snapshot.logTimeMilliseconds, version: snapshot.version)
     replica.send(done, to: sender, in: &turn, &outputs)

@@ -1,17 +1,17 @@
-internal import KVBase
+package import KVBase
 internal import KVCommand
 internal import KVRaft
 
 /// The room above the limits on proposals that keeps leases alive while a group is overloaded. See
 /// `CPLimits.reservedProposals`.
-enum LeaseReserve {
+package enum LeaseReserve {
   /// The uncommitted bytes by which a proposal may exceed its group's limit.
   static func bytes(of raft: borrowing RaftCore) -> Int {
     CPLimits.reservedBytes(above: raft.settings.uncommittedBytes)
   }
 
   /// Whether a client's command may use the reserve: it must be small and only maintain leases.
-  static func admits(_ encoded: Bytes) -> Bool {
+  package static func admits(_ encoded: Bytes) -> Bool {
     guard encoded.count <= CPLimits.reservedBytes / 16 else { return false }
     let body = (try? Command(decoding: encoded))?.body
     if case .history(_, .renew)? = body { return true }

@@ -2,7 +2,8 @@ internal import KVBase
 internal import KVNodeContract
 
 /// Shrinks the log after much data has been deleted. A busy node soon overwrites its log, but a
-/// quiet one would keep the deleted values in it indefinitely.
+/// quiet one would keep the deleted values in it indefinitely. The same holds for the entries that
+/// it has retained for a replica that was behind.
 ///
 /// The node waits until the log is quiet, flushes the state, lets the groups compact their entries,
 /// and then recycles the segments.
@@ -16,14 +17,20 @@ struct LogTrimming: Sendable {
   /// The log is quiet if it grows by less than `quietBytes` in `quietTime`.
   private static let quietTime = TimeAmount.seconds(2)
   private static let quietBytes: UInt64 = 1 << 20
+  /// Covers the entries since the last flush, and the segments at both ends of the log.
+  private static let slackBytes: Int = 64 << 20
 
   private let thresholdBytes: UInt64
+  private let usualBytes: Int
   private var state = State.idle
+  /// Whether the current flush follows a deletion.
+  private var isTrimming: Bool = false
   private var trimmedAtBytes: UInt64 = 0
   private var trimmedAtRanges: UInt64 = 0
 
   init(_ configuration: NodeConfiguration) {
     thresholdBytes = UInt64(max(1, configuration.flushBytes))
+    usualBytes = min(configuration.recentLogBytes, .max / 2) + Self.slackBytes
   }
 
   /// Returns true if the state store must be flushed.
@@ -32,15 +39,17 @@ struct LogTrimming: Sendable {
     let written = gauges.logWrittenBytes
     // Dropped data that compresses well frees few bytes, but has its full size in the log.
     let ranges = gauges.compactions.compactedRanges
+    let hasDeleted = reclaimed >= trimmedAtBytes + thresholdBytes || ranges > trimmedAtRanges
     switch state {
     case .idle:
-      guard reclaimed >= trimmedAtBytes + thresholdBytes || ranges > trimmedAtRanges else { break }
+      guard hasDeleted || gauges.logRetainedBytes > usualBytes else { break }
       state = .waiting(since: now, writtenBytes: written)
     case .waiting(let since, let before):
       guard now - since >= Self.quietTime else { break }
       guard written >= before + Self.quietBytes else {
         state = .awaitingFlush
-        trimmedAtBytes = reclaimed
+        isTrimming = hasDeleted
+        if hasDeleted { trimmedAtBytes = reclaimed }
         trimmedAtRanges = ranges
         return true
       }
@@ -60,7 +69,7 @@ struct LogTrimming: Sendable {
     guard case .flushing = state else { return groups }
     state = .compacted
     var groups = groups
-    for at in groups.indices { groups[at].isTrimming = true }
+    for at in groups.indices { groups[at].isTrimming = isTrimming }
     return groups
   }
 }

@@ -131,7 +131,7 @@ struct FlushSchedule: Sendable {
 
   init(_ configuration: NodeConfiguration) {
     flushBytes = UInt64(configuration.flushBytes)
-    compactionThresholdBytes = configuration.logKeepBytes / 2
+    compactionThresholdBytes = configuration.recentLogBytes / 2
   }
 
   /// Requests a flush regardless of how much has been written.

@@ -19,6 +19,9 @@ struct ResourceMonitor: Sendable {
     if let input = space.measured(gauges.volumes, stateBytes: gauges.disk.stateBytes, &outputs) {
       workerInputs.append(input)
     }
+    if gauges.disk.replicas != self.gauges.disk.replicas {
+      workerInputs.append(.replicaSizes(gauges.disk.replicas))
+    }
     self.gauges = gauges
   }
 

@@ -10,7 +10,7 @@ package struct DiskReserve: Sendable {
   private static let largestBallast: UInt64 = 32 << 20
 
   package let bytes: UInt64
-  private let warningBytes: UInt64
+  package let warningBytes: UInt64
 
   /// A `configured` size of 0 disables all thresholds.
   package init(totalBytes: UInt64, configured: Int?) {

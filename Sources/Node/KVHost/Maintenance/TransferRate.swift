@@ -10,10 +10,8 @@ internal import KVNodeContract
 /// the nodes report therefore predicts the rate of a move. The second factor is the share of recent
 /// ticks in which this node was delayed, which protects a node with a slow disk or a busy CPU.
 ///
-/// The rate never drops to zero, because a snapshot transfer may have to start over if the leader's
-/// log advances by `NodeLimits.transferLogBytes` before the transfer finishes. A large partition
-/// could still start over forever at a low rate. The load therefore stops reducing the rate while a
-/// move is overdue. That rule depends on time, because a joining node cannot see the leader's log.
+/// Neither factor applies while a transfer is urgent (`CatchUpDemand`). The load also stops
+/// reducing the rate while a move is overdue, and the rate never drops to zero.
 struct TransferRate: Sendable {
   /// A tick counts as delayed if it or a log write is late by more than this, because clients see
   /// the same delay. For a log write, the delay is counted beyond twice the fastest write seen,
@@ -32,6 +30,7 @@ struct TransferRate: Sendable {
   private static let averagedLoads = 32.0
 
   private(set) var bytesPerSecond = MapLimits.transferBytesPerSecond
+  var isUrgent: Bool = false
   private var lastTick: Instant?
   /// Moving averages, from 0 to 1.
   private var load = 0.0
@@ -65,7 +64,7 @@ struct TransferRate: Sendable {
     delayedShare += ((isDelayed ? 1 : 0) - delayedShare) / Self.averagedTicks
     let isOverdue = moves.contains { now - $0.since >= HostLimits.throttledMoveTime }
     let lightness = isOverdue ? 1 : Self.lightLoad / max(Self.lightLoad, load)
-    let share = lightness * lightness * (1 - delayedShare / Self.saturatedShare)
+    let share = isUrgent ? 1 : lightness * lightness * (1 - delayedShare / Self.saturatedShare)
     // The minimum rate grows with the configured limit, so that an operator can speed up transfers
     // on a node that is always busy.
     let lowest = max(HostLimits.busyTransferBytesPerSecond, limit / 10)

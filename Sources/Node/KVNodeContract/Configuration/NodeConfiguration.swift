@@ -85,8 +85,13 @@ package struct NodeConfiguration: Sendable {
   /// The state store is flushed after this many bytes have been written to the log since the last
   /// flush.
   package var flushBytes: Int = 32 << 20
-  /// Bytes of log retained for lagging followers. A follower that lags further may need a snapshot.
-  package var logKeepBytes: Int = 64 << 20
+  /// Bytes of log retained for lagging followers. If it is `nil`, the node retains their entries
+  /// while that is cheaper than a snapshot.
+  package var logKeepBytes: Int?
+  /// Maximum bytes of log that the node retains for catch-ups by itself.
+  package var catchUpLogBytes: Int = NodeLimits.catchUpLogBytes
+  /// The end of the log that a follower retains even if it knows of no lagging replica.
+  package var recentLogBytes: Int { logKeepBytes ?? 2 * flushBytes }
   /// Maximum bytes of hints stored for an unreachable node. Above this, repair is left to
   /// anti-entropy.
   package var hintKeepBytes: Int = NodeLimits.hintBytes

@@ -24,8 +24,11 @@ package enum NodeLimits {
   /// Default maximum bytes of hints kept for one node. Above this, all hints for an affected
   /// replica are dropped, and anti-entropy repairs that replica.
   package static var hintBytes: Int { 1 << 30 }
-  /// Maximum bytes of log kept for a follower that is receiving or has just received a snapshot,
-  /// even if the limit for other followers is lower. Without this log, the entries that follow the
-  /// snapshot could be gone once it is installed, and the follower would need another snapshot.
+  /// Maximum size of the log that is retained for replicas that are behind, which a start reads
+  /// completely, and its number of records, each of which takes 24 bytes of memory.
+  package static var catchUpLogBytes: Int { 8 << 30 }
+  package static var catchUpLogRecords: Int { 8 << 20 }
+  /// This much log may be kept for the receiver of a snapshot even if disk space is short. It would
+  /// otherwise need another snapshot as soon as it had installed this one.
   package static var transferLogBytes: Int { 1 << 30 }
 }

@@ -12,6 +12,7 @@ package enum PeerService: UInt8, Sendable {
   case heartbeat = 8
   case holder = 9
   case port = 10
+  case catchUp = 11
 }
 
 /// The header that consecutive messages in a PEER frame share, so that it is encoded only once: u8

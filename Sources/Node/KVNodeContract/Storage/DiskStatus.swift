@@ -46,6 +46,7 @@ package struct DiskStatus: Sendable {
   /// The free space of that file system, including the reserve.
   package var freeBytes: UInt64 = 0
   package var stateBytes: UInt64 = 0
+  package var replicas: GroupSizes = GroupSizes()
   /// The number of dropped keyspaces in the cluster map.
   package var droppedKeyspaces = 0
   /// The connected peers whose builds keep no disk reserve. Their `FollowerCondition` never
@@ -54,6 +55,10 @@ package struct DiskStatus: Sendable {
   private var fullPeers: [(node: NodeID, until: Instant)] = []
 
   package var isFull: Bool { level >= .full }
+  /// The free space above the reserve, or `nil` if there is no reserve.
+  package var spareBytes: Int? {
+    reserveBytes == 0 ? nil : Int(clamping: freeBytes - min(freeBytes, reserveBytes))
+  }
   /// Whether this node or any peer is known to be full.
   package var isAnyFull: Bool { isFull || !fullPeers.isEmpty }
 

@@ -41,6 +41,7 @@ struct WorkerCore: Sendable {
   private var abandoned = AbandonedRequests()
   /// Only the host's worker uses these.
   var outboxes: Outboxes
+  var catchUps: CatchUpControl = CatchUpControl()
   /// The move that added this data directory, which is the ordinal of its meta group replica.
   var addedBy: UInt32
   /// The total of `turn.receiveBudget`, and when it last grew.
@@ -271,6 +272,7 @@ struct WorkerCore: Sendable {
     case .verification(let message):
       verifier.receive(message, now: now.instant, turn.status, cp, &outputs)
     case .heartbeat(let message): cp.receive(message, in: &turn, &outputs)
+    case .catchUp(let notice): catchUps.receive(notice, now: now.instant)
     case .port(let message): outputs.portMessages.append(message)
     case .disk(let notice):
       turn.status.disk.noticed(notice.from, isFull: notice.isFull, now: now.instant)
@@ -406,6 +408,8 @@ struct WorkerCore: Sendable {
       turn.status.disk.reserveBytes = reserveBytes
       turn.status.disk.freeBytes = freeBytes
       turn.status.disk.stateBytes = stateBytes
+    case .replicaSizes(let sizes): turn.status.disk.replicas = sizes
+    case .deferBalancing(let isDeferred): turn.status.defersBalancing = isDeferred
     case .peersWithoutReserve(let nodes): turn.status.disk.peersWithoutReserve = nodes
     case .pressure(let isUnderPressure): turn.status.isUnderPressure = isUnderPressure
     case .budget(let total):
@@ -580,15 +584,5 @@ struct WorkerCore: Sendable {
   /// Whether the node is shutting down and has no work left.
   var isDrained: Bool {
     turn.status.isShuttingDown && cp.isDrained(in: turn) && ap.isDrained
-  }
-}
-
-extension CPRequest {
-  /// The version that a group must have applied, if this request is a transaction or a call.
-  fileprivate var transactionVersion: ClusterVersion {
-    if case .call = self { return .third }
-    if case .begin = self { return .fourth }
-    guard case .mutate(let encoded) = self else { return .second }
-    return Command.hasIdempotencyKey(inEncoded: encoded) ? .third : .second
   }
 }

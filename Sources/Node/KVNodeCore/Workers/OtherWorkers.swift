@@ -115,7 +115,7 @@ struct OtherWorkers: Sendable {
       .reconcileWithMap, .maintainKeyspaces:
       own.outboxes.offerToAll(.control(input))
     case .admitted, .fenced, .waiting, .peer, .peerRemoved, .diskStalled, .disk,
-      .peersWithoutReserve, .pressure, .flushed, .shutdown:
+      .peersWithoutReserve, .pressure, .flushed, .shutdown, .replicaSizes, .deferBalancing:
       own.outboxes.appendForAll(.control(input))
     }
     return true

@@ -111,7 +111,7 @@ extension PeerPayload {
     case .verification(let message): layout.owner(of: message.group)
     case .clock(let message): message.worker
     case .holder(let message): message.worker(in: layout)
-    case .move, .heartbeat, .port: 0
+    case .move, .heartbeat, .port, .catchUp: 0
     case .disk: nil
     }
   }

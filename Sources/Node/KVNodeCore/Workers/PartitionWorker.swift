@@ -119,7 +119,8 @@ package struct PartitionWorker: Sendable {
       statistics: worker.cp.statistics, ap: worker.ap.summary,
       divergences: worker.verifier.divergences,
       receivedBytes: worker.turn.receiveBudget.receivedBytes,
-      hasBulkWork: worker.hasBulkWork(now: now), load: worker.load)
+      hasBulkWork: worker.hasBulkWork(now: now), load: worker.load,
+      catchUps: worker.turn.shared.catchUps)
   }
 
   // MARK: Status

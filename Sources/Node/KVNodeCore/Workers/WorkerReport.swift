@@ -61,4 +61,5 @@ struct WorkerSummary: Sendable {
   var receivedBytes: UInt64
   var hasBulkWork: Bool
   var load: LoadSampler
+  var catchUps: CatchUpStatus
 }

@@ -16,7 +16,8 @@ struct NodeMetrics: Sendable {
   /// These alarms are exported even while they are not raised.
   private static let alarmKinds: [Alarm.Kind] = [
     .diskLow, .diskFull, .clockSkew, .clockStep, .divergence, .compactionFailed, .certificateExpiry,
-    .certificateUnusable, .auditDropping, .diskStalled, .lateHeldWrites,
+    .certificateUnusable, .auditDropping, .diskStalled, .lateHeldWrites, .replicasBehind,
+    .writesSlowed, .snapshotSpace,
   ]
 
   private let core: NodeMeasurements

@@ -25,6 +25,11 @@ struct DiskSpace: Sendable {
       isCurrent
       ? storedBytes : loaded.indices.map { machines.approximateBytes(of: PartitionID(UInt16($0))) }
     next.usage.partitionBytes = zip(loaded, next.storedBytes).map { UInt64($0 + $1) }
+    next.usage.incoming = GroupSizes(loaded)
+    next.usage.replicas =
+      isCurrent
+      ? usage.replicas
+      : GroupSizes(loaded.indices.map { machines.approximateBytes(of: GroupID(UInt32($0 + 1))) })
     return next
   }
 }

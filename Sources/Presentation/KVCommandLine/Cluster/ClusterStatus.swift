@@ -13,7 +13,7 @@ package struct ClusterStatus: Sendable {
     package var problem: String
     /// Whether the node denied the request or the client's credentials.
     package var isDenied = false
-    /// The node's alarms about its wall clock and its `--peers`.
+    /// The node's alarms about its wall clock, its `--peers` and catch-ups.
     package var alarms: [Alarm] = []
     /// Whether the node is shutting down, or has a full or stalled disk.
     package var isUnfit = false

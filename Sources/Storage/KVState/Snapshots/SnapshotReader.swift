@@ -161,7 +161,7 @@ extension StateMachines {
         if state.largeWrite.isInSteps, !LargeWriteFault.snapshotBetweenSteps.isPlanted {
           return nil
         }
-        return SnapshotReader(state, view: view)
+        return state.progress.isDiscarded ? nil : SnapshotReader(state, view: view)
       }
       // The view lacks the group's state. That is expected if the group's generation changed in the
       // meantime, because a snapshot was installed or the replica was removed, so retry. Otherwise

@@ -21,6 +21,9 @@ package struct GroupProgress: Hashable, Sendable {
   package var isRestoring = false
   /// Whether the locked group has received rows. Always false before `ClusterVersion.third`.
   package var isLoading = false
+  /// Whether this replica has deleted its rows to make room for a snapshot. It is local to the
+  /// replica, and needs `ClusterVersion.fifth`.
+  package var isDiscarded: Bool = false
   /// The keyspace whose rows the group accepts from that restore, if it restores only one.
   package var stagedKeyspace: KeyspaceID?
   /// Always `nil` before `ClusterVersion.fourth`.
@@ -76,7 +79,7 @@ package struct ProgressRow: Hashable, Sendable {
 ///   session cutoff. After a restore, the first byte is 4, and the u64 attempt, the u8 lock flag
 ///   and the u64 version base follow the elapsed time. From the third cluster version on, the u32
 ///   lineage mark and a u8 (bit 0: no command in the term, bit 1: loading, bit 2: a u32 staged
-///   keyspace follows, bit 3: a `KeyspaceFence` follows) come last.
+///   keyspace follows, bit 3: a `KeyspaceFence` follows, bit 4: discarded) come last.
 /// - configuration: see `GroupConfiguration`
 /// - dropped keyspaces: u8 2, `KeyspaceIDSet`
 /// - cluster map: see `ClusterMap`
@@ -112,7 +115,7 @@ package enum GroupMetaFormat {
     writer.append(progress.lineage)
     let flags: UInt8 = (progress.awaitsCommand ? 1 : 0) | (progress.isLoading ? 2 : 0)
     let fields: UInt8 = (progress.stagedKeyspace == nil ? 0 : 4) | (progress.fence == nil ? 0 : 8)
-    writer.append(flags | fields)
+    writer.append(flags | fields | (progress.isDiscarded ? 16 : 0))
     if let staged = progress.stagedKeyspace { writer.append(staged.rawValue) }
     progress.fence?.encode(into: &writer)
   }
@@ -141,6 +144,7 @@ package enum GroupMetaFormat {
     let flags = try reader.read(UInt8.self)
     progress.awaitsCommand = flags & 1 != 0
     progress.isLoading = flags & 2 != 0
+    progress.isDiscarded = flags & 16 != 0 && !StateFault.discardForgotten.isPlanted
     if flags & 4 != 0 { progress.stagedKeyspace = KeyspaceID(try reader.read(UInt32.self)) }
     if flags & 8 != 0 { progress.fence = try KeyspaceFence(from: &reader) }
     return progress

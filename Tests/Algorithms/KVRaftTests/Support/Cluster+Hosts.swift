@@ -75,7 +75,7 @@ extension Cluster {
         hosts[host].isReceivingSnapshot = false
         input(host) {
           $0.installed(
-            index: index, term: term, configuration: configuration, from: from, now: self.now,
+            index: index, term: term, configuration: configuration, now: self.now,
             into: &$1)
         }
       }

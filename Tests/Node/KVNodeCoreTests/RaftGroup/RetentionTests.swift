@@ -124,7 +124,7 @@ struct RetentionTests {
     #expect(try firstKept(&bench, followers: LogIndex(1)) == LogIndex(7))
   }
 
-  @Test func aSilentFollowerIsNotWaitedFor() throws {
+  @Test func aSilentLearnerIsNotWaitedFor() throws {
     var bench = try leaderWithLearner()
     for _ in 0..<500 {
       bench.tick()
@@ -177,16 +177,34 @@ struct RetentionTests {
     #expect(try firstKept(&bench, followers: nil, transfers: LogIndex(1)) > first)
   }
 
-  /// A transfer retains a bounded amount of log, however long it takes.
-  @Test func aSnapshotTransferRetainsOneGibibyteOfLog() {
+  @Test func theBudgetsDependOnTheFreeSpace() throws {
+    let log = try TestCluster.makeLog(node: 1)
     var configuration = WorkerBench.configuration
-    let end = LogPosition(5 << 30)
-    #expect(
-      configuration.firstKept(before: end).forFollowers == LogPosition((5 << 30) - (64 << 20)))
-    #expect(configuration.firstKept(before: end).forTransfers == LogPosition(4 << 30))
-    configuration.logKeepBytes = 2 << 30
-    #expect(configuration.firstKept(before: end).forTransfers == LogPosition(3 << 30))
-    #expect(configuration.firstKept(before: LogPosition(9)).forTransfers == LogPosition(0))
+    func budgets(freeGiB: UInt64) -> [Int] {
+      let volume = Volume(.state, totalBytes: 100 << 30, freeBytes: freeGiB << 30)
+      let budget = LogBudget(log, configuration, NodeGauges(volumes: [volume]))
+      return [budget.catchUpBytes >> 30, budget.transferBytes >> 30]
+    }
+    #expect(budgets(freeGiB: 90) == [8, 8])
+    #expect(budgets(freeGiB: 11) == [3, 3])
+    #expect(budgets(freeGiB: 4) == [0, 1])
+    configuration.logKeepBytes = 20 << 30
+    #expect(budgets(freeGiB: 90)[1] == 20)
+  }
+
+  @Test func aQuietNodeShortensALongLog() {
+    var trimming = LogTrimming(WorkerBench.configuration)
+    var outputs = NodeOutputs()
+    func flushes(_ retained: Int, second: UInt64) -> Bool {
+      trimming.tick(NodeGauges(logRetainedBytes: retained), now: .zero + .seconds(second), &outputs)
+    }
+    #expect(!flushes(100 << 20, second: 0) && !flushes(100 << 20, second: 5))
+    #expect(!flushes(1 << 30, second: 6) && flushes(1 << 30, second: 8))
+    trimming.flushStarted()
+    let flushed = FlushedGroup(
+      group: group, index: .zero, firstForFollowers: nil, firstForTransfers: nil)
+    #expect(trimming.flushEnded([flushed]).map(\.isTrimming) == [false])
+    #expect(!flushes(1 << 30, second: 9) && outputs.recyclesLog)
   }
 
   /// An entry that cannot be committed must be kept, while ap keyspaces continue to write.
@@ -245,13 +263,8 @@ struct RetentionTests {
     var configuration = WorkerBench.configuration
     configuration.logKeepBytes =
       log.end - (try #require(try log.position(of: busy, LogIndex(18))))
-    guard
-      case .stateFlushed(let flushed) = try configuration.flushed(
-        [(busy, LogIndex(25)), (quiet, LogIndex(2)), (GroupID(9), LogIndex(1))], log: log)
-    else {
-      Issue.record("expected a stateFlushed input")
-      return
-    }
+    let flushed = try LogBudget(log, configuration, NodeGauges())
+      .flushed([(busy, LogIndex(25)), (quiet, LogIndex(2)), (GroupID(9), LogIndex(1))])
     #expect(flushed.map(\.firstForFollowers) == [LogIndex(18), LogIndex(2), nil])
     #expect(flushed.map(\.firstForTransfers) == [LogIndex(1), LogIndex(1), nil])
   }

@@ -240,7 +240,8 @@ final class TestCluster {
             .init(
               logRetainedBytes: nodes[at].log.retainedBytes,
               logWrittenBytes: UInt64(nodes[at].log.statistics.bytesWritten),
-              volumes: nodes[at].volumes, isUnderPressure: nodes[at].isUnderPressure)), now)
+              disk: nodes[at].disk, volumes: nodes[at].volumes,
+              isUnderPressure: nodes[at].isUnderPressure)), now)
       }
       try deliver()
     }

@@ -49,6 +49,7 @@ final class TestNode {
   /// The pressure that the node's state store reports.
   var isUnderPressure = false
   var volumes: [Volume] = []
+  var disk = DiskUsage()
   var stuck: [UInt64] = []
   /// The total size of the writes that the stuck disk has held back.
   var stuckBytes = 0
@@ -105,6 +106,7 @@ final class TestNode {
   var begun: [GroupID] = []
   /// The number of installed snapshot chunks, by group.
   var chunksInstalled: [GroupID: Int] = [:]
+  var snapshotsBegun: [GroupID] = []
   /// Called with each request that takes 10 ms or longer.
   var onSlowRequest: ((FinishedRequest, StageClock) -> Void)?
 
@@ -390,6 +392,7 @@ extension TestNode: DriverObserver {
   }
 
   func didExecute(_ operation: NodeOutputs.Snapshot) {
+    if case .beginInstall(_, let group, _) = operation { snapshotsBegun.append(group) }
     if case .installChunk(_, let group, _, _) = operation {
       chunksInstalled[group, default: 0] += 1
     }

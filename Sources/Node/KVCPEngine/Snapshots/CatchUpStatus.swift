@@ -1,0 +1,58 @@
+package import KVBase
+internal import KVNodeContract
+
+/// The concessions that snapshot transfers need from all nodes, so that they end.
+package struct CatchUpDemand: Hashable, Sendable {
+  package enum Priority: UInt8, Sendable {
+    /// Transfers slow down under load.
+    case low = 0
+    /// Transfers run at the full rate limit.
+    case urgent = 1
+    /// In addition, no snapshot starts that only balances the cluster.
+    case redundancy = 2
+  }
+
+  package var priority: Priority = .low
+  /// The bytes per second that each node may accept from writers, if they have to slow down.
+  package var writeRate: Int?
+
+  package init() {}
+
+  /// Derives the demand of a catch-up that needs the entries after `index`.
+  ///
+  /// It is urgent once they take an eighth of the budget. From half of the budget on, the rest must
+  /// last as long again as the catch-up has taken so far. That limit starts near the writers'
+  /// average rate, and falls for as long as necessary. It needs no estimate of the snapshot's size.
+  init(after index: LogIndex, in budget: TransferBudget, elapsed: TimeAmount, voters: Int) {
+    let parts = TransferBudget.parts
+    let used = budget.usedParts(after: index)
+    if used >= parts / 8 { priority = .urgent }
+    guard used >= parts / 2 else { return }
+    // One part is partly used, and the log has grown since it was measured.
+    let room = budget.bytes / parts * max(0, parts - used - 2)
+    // A node's log gets the writes of as many nodes as a group has voters.
+    let rate = room / max(1, Int(elapsed.milliseconds / 1000)) / max(1, voters)
+    writeRate = max(rate, budget.bytes / CPLimits.slowestLogSeconds)
+  }
+
+  package mutating func raise(to other: Priority) {
+    if other.rawValue > priority.rawValue { priority = other }
+  }
+
+  package mutating func add(_ other: CatchUpDemand) {
+    raise(to: other.priority)
+    if let rate = other.writeRate { writeRate = min(writeRate ?? rate, rate) }
+  }
+}
+
+/// The catch-ups in which a worker's replicas take part, as of the last maintenance pass.
+package struct CatchUpStatus: Sendable {
+  package var demand: CatchUpDemand = CatchUpDemand()
+  /// The local voters that are behind their leaders.
+  package var behind: [(group: GroupID, entries: Int)] = []
+
+  package mutating func add(_ other: CatchUpStatus) {
+    demand.add(other.demand)
+    behind += other.behind
+  }
+}

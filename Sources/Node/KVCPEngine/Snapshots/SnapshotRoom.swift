@@ -1,0 +1,31 @@
+internal import KVBase
+internal import KVNodeContract
+internal import KVRaft
+
+/// Discards a follower's outdated state if the disk cannot hold it beside an incoming snapshot.
+///
+/// This risks no acknowledged write. The replica lacks the snapshot's last entry, so a majority of
+/// other replicas has committed that entry, and has everything that the discarded state had.
+enum SnapshotRoom {
+  /// The Raft core must have confirmed that the chunk's snapshot is needed.
+  static func make(
+    for chunk: SnapshotReceiver.Chunk, on replica: inout RaftReplica, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
+  ) {
+    let bytes = turn.status.disk.replicas[replica.group]
+    // The old state's size predicts that of the snapshot. If the snapshot is larger, or others
+    // arrive beside it, the space runs short during the transfer.
+    guard let spare = turn.status.disk.spareBytes, bytes > spare,
+      chunk.sequence == 0 || spare < turn.status.disk.reserveBytes / 2,
+      turn.status.clusterVersion >= .fifth, replica.applying.version >= .third,
+      replica.raft.role == .follower || replica.raft.role == .learner,
+      !replica.raft.lacksState, replica.applying.isIdle
+    else { return }
+    replica.raft.stateDiscarded()
+    outputs.snapshots.append(.discardState(replica.group))
+    let text =
+      "discarding the outdated state of \(Refusals.name(of: replica.group)) to make room for its "
+      + "snapshot: it has \(bytes >> 20) MiB, and \(spare >> 20) MiB are free above the reserve"
+    outputs.events.append(.note(.warning, text))
+  }
+}
