@@ -17,13 +17,15 @@ enum Bench {
       ("kvbench --op mixed --distribution zipfian", "run half puts and half gets, with hot keys"),
       ("kvbench --op mixed --writes 5 --distribution zipfian", "run YCSB workload B"),
       ("kvbench --op scan --writes 5 --min-scan 1 --distribution zipfian", "run YCSB workload E"),
+      ("kvbench --op fill --keys 5000000 --distinct-values", "store a large data set"),
       ("kvbench --mode ap --level one", "run puts at level one in ap mode"),
       ("kvbench --op saga --steps 2 --clients 1", "run sagas that each increment two counters"),
     ],
     flags: [
       Flag(
         "op", value: "OP", default: "put",
-        "workload: put, get, mixed (half puts, half gets), scan, saga (increment several counters"
+        "workload: put, get, mixed (half puts, half gets), scan, fill (put every key once, in a"
+          + " scattered order), saga (increment several counters"
           + " in a saga), steps (increment them one by one, without a saga), transfer (sagas that"
           + " move 1 between two accounts, half of the clients in each direction), txn (compare a"
           + " version, then put two keys), cross (a transaction that puts two keys in two"
@@ -55,6 +57,10 @@ enum Bench {
       Flag("warmup", value: "TIME", default: "2", "warm-up time before measuring; 0 disables it"),
       Flag("keys", value: "N", default: "100000", "number of distinct keys"),
       Flag("value-size", value: "BYTES", default: "256", "size of each value"),
+      Flag(
+        "distinct-values",
+        "generate a new value for each write, which compresses to about half of its size. By"
+          + " default all values are equal"),
       Flag(
         "consistency", value: "LEVEL",
         "with --mode cp, the consistency level: linearizable, quorum, session or stale. The last"
@@ -157,6 +163,7 @@ enum Bench {
     if let problem = try phase(Array(threads.prefix(1)), .prepare).firstProblem {
       throw UsageError(problem)
     }
+    if plan.op == .fill { return try fill(threads, plan) }
     if plan.loads {
       let clock = Progress("load")
       let failed = try phase(threads, .load).failed
@@ -170,6 +177,15 @@ enum Bench {
     let result = try phase(threads, .measure)
     Console.out(result.line(plan) + "\n")
     return result.histogram.count > 0 ? .ok : .unavailable
+  }
+
+  private static func fill(_ threads: [LoadThread], _ plan: Plan) throws -> ExitCode {
+    let began: ContinuousClock.Instant = .now
+    let result: LoadResult = try phase(threads, .load)
+    var measured: Plan = plan
+    measured.seconds = began.duration(to: .now) / .seconds(1)
+    Console.out(result.line(measured) + "\n")
+    return result.failed == 0 ? .ok : .unavailable
   }
 
   private static func phase(_ threads: [LoadThread], _ kind: Phase) throws -> LoadResult {

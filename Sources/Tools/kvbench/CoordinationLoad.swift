@@ -62,7 +62,8 @@ private final class CoordinationWorker: Sendable {
   private let client: Client
   private let peer: Client
   private let name: String
-  private let value: [UInt8]
+  private let values: Values
+  private let random: Locked<SeededRandom>
   private let options: Options
   private let window: Range<Time>
   private let result = Locked(LoadResult())
@@ -76,7 +77,8 @@ private final class CoordinationWorker: Sendable {
     self.peer = peer
     self.window = window
     name = "\(plan.op.name)-\(number)"
-    value = Array(repeating: UInt8(ascii: "v"), count: plan.valueSize)
+    values = Values(plan)
+    random = Locked(SeededRandom(seed: plan.seed &* 1_000_003 &+ UInt64(number)))
     options = Options(keyspace: plan.options.keyspace, timeout: plan.timeout)
   }
 
@@ -103,6 +105,8 @@ private final class CoordinationWorker: Sendable {
 
   private var isRunning: Bool { .now < window.upperBound }
 
+  private func nextValue() -> [UInt8] { random.withLock { values.next(&$0).array } }
+
   private func record(from start: Time, to end: Time) {
     guard window.contains(end) else { return }
     result.withLock { $0.histogram.record(UInt64(max(.zero, end - start) / .nanoseconds(1))) }
@@ -112,11 +116,12 @@ private final class CoordinationWorker: Sendable {
     // The hash tag keeps both keys in one partition of a keyspace that is not pinned.
     let first = "{\(name)}a"
     let second = "{\(name)}b"
-    var version = try await client.put(first, value, options: options).version
+    var version = try await client.put(first, nextValue(), options: options).version
     while isRunning {
       let start = Time.now
       let response = try await client.transaction(
-        if: [.version(first, .equal, version)], then: [.put(first, value), .put(second, value)],
+        if: [.version(first, .equal, version)],
+        then: [.put(first, nextValue()), .put(second, nextValue())],
         options: options)
       guard response.succeeded else { throw Problem(text: "another client has changed \(first)") }
       version = response.version
@@ -140,7 +145,7 @@ private final class CoordinationWorker: Sendable {
     var iterator = arrivals.makeAsyncIterator()
     while isRunning {
       let start = Time.now
-      _ = try await client.put(name, value, options: options)
+      _ = try await client.put(name, nextValue(), options: options)
       guard let end = try await iterator.next(isolation: #isolation) else {
         throw Problem(text: "no event arrived for a put of \(name)")
       }

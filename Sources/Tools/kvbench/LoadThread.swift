@@ -16,7 +16,7 @@ final class LoadThread: @unchecked Sendable {
   private let plan: Plan
   private let keys: KeyTable
   private let index: Int
-  private let value: Bytes
+  private let values: Values
   private let zipfian: Zipfian?
   private let finished = Mailbox()
 
@@ -47,8 +47,7 @@ final class LoadThread: @unchecked Sendable {
     self.plan = plan
     keys = KeyTable(count: plan.keys, threads: plan.threads)
     random = SeededRandom(seed: plan.seed &* 1_000_003 &+ UInt64(index))
-    var filler = SeededRandom(seed: plan.seed)
-    value = Bytes((0..<plan.valueSize).map { _ in UInt8(97 + filler.below(26)) })
+    values = Values(plan)
     zipfian = plan.distribution == .zipfian && plan.keys > 2 ? Zipfian(count: plan.keys) : nil
     let loop = try EventLoop()
     self.loop = loop
@@ -88,8 +87,8 @@ final class LoadThread: @unchecked Sendable {
     switch phase {
     case .prepare: clients = 1
     case .load:
-      // Loading is not measured, so speed it up with extra clients if the values are small.
-      clients = max(clients, min(256, (4 << 20) / max(1, plan.valueSize)))
+      // Preloading is not measured, so speed it up with extra clients if the values are small.
+      if plan.loads { clients = max(clients, min(256, (4 << 20) / max(1, plan.valueSize))) }
       nextToLoad = index
     case .measure:
       measureFrom = now.instant + TimeAmount(nanoseconds: UInt64(plan.warmup * 1e9))
@@ -173,12 +172,14 @@ final class LoadThread: @unchecked Sendable {
     drivers[0].call(CallID(0), create, options: options)
   }
 
+  private func nextPut() -> KeyMutation { .put(value: values.next(&random)) }
+
   private func loadNext(_ client: Int) {
     guard nextToLoad < plan.keys else { return end() }
-    let key = nextToLoad
+    let key = plan.loadedKey(at: nextToLoad)
     nextToLoad += plan.threads
     startTimes[client] = now.instant
-    call(client, .mutate(key: keys[key], .put(value: value)))
+    call(client, .mutate(key: keys[key], nextPut()))
   }
 
   private func measureNext(_ client: Int, at time: Instant) {
@@ -186,20 +187,20 @@ final class LoadThread: @unchecked Sendable {
     let choice = zipfian?.next(&random) ?? Int(random.below(UInt64(plan.keys)))
     let key = keys[choice]
     switch plan.op {
-    case .put: call(client, .mutate(key: key, .put(value: value)))
+    case .put, .fill: call(client, .mutate(key: key, nextPut()))
     case .get: call(client, .get(key: key))
     case .mixed:
       call(
-        client, plan.mix.isWrite(&random) ? .mutate(key: key, .put(value: value)) : .get(key: key))
+        client, plan.mix.isWrite(&random) ? .mutate(key: key, nextPut()) : .get(key: key))
     case .scan where plan.mix.isWrite(&random):
-      call(client, .mutate(key: Mix.newKey(among: plan.keys, &random), .put(value: value)))
+      call(client, .mutate(key: Mix.newKey(among: plan.keys, &random), nextPut()))
     case .scan: call(client, .scan(ScanQuery(from: key, limit: plan.mix.scanLength(&random))))
     case .cross:
       // A thread has no map before its first response.
       let map = drivers[0].map?.map
       let other = map.flatMap { plan.partner(of: choice, in: $0) { keys[$0] } } ?? key
       let puts = [key, other].map {
-        TransactionOperation.mutate($0, .put(value: value), .permanent)
+        TransactionOperation.mutate($0, nextPut(), .permanent)
       }
       call(client, .transaction(Transaction(keyspace: .default, then: puts)))
     // `SagaLoad` and `CoordinationLoad` run these operations.

@@ -9,8 +9,9 @@ internal import KVWire
 /// The workload, as configured by the command-line flags.
 struct Plan: Sendable {
   enum Operation: String, Sendable, CaseIterable {
-    case put, get, mixed, scan, saga, steps, transfer, txn, watch, lock, cross
+    case put, get, mixed, scan, saga, steps, transfer, txn, watch, lock, cross, fill
     var readsKeys: Bool { self == .get || self == .mixed || self == .scan }
+    var onlyPuts: Bool { self == .put || self == .fill }
     /// Whether each operation changes several records.
     var hasSteps: Bool { self == .saga || self == .steps || self == .transfer }
     var isCoordination: Bool { self == .txn || self == .watch || self == .lock }
@@ -33,6 +34,7 @@ struct Plan: Sendable {
   var warmup: Double
   var keys: Int
   var valueSize: Int
+  var hasDistinctValues: Bool
   var distribution: Distribution
   var seed: UInt64
   var loads: Bool
@@ -57,13 +59,16 @@ struct Plan: Sendable {
     mix = try Mix(settings, op: op)
     clients = try settings.integer("clients", in: 1...100_000) ?? 64
     rate = try settings.integer("rate", in: 1...10_000_000)
-    if rate != nil, op.usesTasks { throw UsageError("--rate cannot be used with --op \(op.name)") }
+    if rate != nil, op.usesTasks || op == .fill {
+      throw UsageError("--rate cannot be used with --op \(op.name)")
+    }
     conns = min(try settings.integer("conns", in: 1...1000) ?? 8, clients)
     threads = min(try settings.integer("threads", in: 1...64) ?? 1, conns)
     seconds = try settings.duration("seconds").map { $0 / .seconds(1) } ?? 10
     warmup = try settings.duration("warmup", allowsZero: true).map { $0 / .seconds(1) } ?? 2
     keys = try settings.integer("keys", in: 1...1_000_000_000) ?? 100_000
     valueSize = try settings.bytes("value-size", in: 0...Limits.valueBytes) ?? 256
+    hasDistinctValues = settings.isOn("distinct-values")
     distribution =
       try settings.choice("distribution", [("uniform", .uniform), ("zipfian", .zipfian)])
       ?? .uniform
@@ -93,12 +98,12 @@ struct Plan: Sendable {
     if !isAP, let level = options.consistency, level != .linearizable, level != .quorum {
       guard level.isReadOnly || op.hasSteps else {
         throw UsageError(
-          level.refusal(in: .cp, isWrite: op == .put)
+          level.refusal(in: .cp, isWrite: op.onlyPuts)
             + "; for an ap keyspace, use --mode ap --level LEVEL")
       }
       writeOptions.consistency = nil
       // The result reports this level, and a workload without reads does not use it.
-      if op == .put { options.consistency = nil }
+      if op.onlyPuts { options.consistency = nil }
     }
     if let apSettings {
       guard options.consistency == nil else {
@@ -133,15 +138,24 @@ struct Plan: Sendable {
       ignored.add(variable, "kvbench reads --\(name) or \(own)")
     }
     let hasCounters = op == .saga || op == .steps
-    let isUsed = [
+    let hasValues: Bool = !op.hasSteps && op != .lock
+    let isUsed: [String: Bool] = [
       "steps": hasCounters, "keys": hasCounters || !op.usesTasks,
-      "seed": hasCounters || !op.usesTasks, "value-size": !op.hasSteps && op != .lock,
-      "distribution": !op.usesTasks, "threads": !op.usesTasks,
+      "seed": hasCounters || !op.usesTasks || hasValues && hasDistinctValues,
+      "value-size": hasValues, "distinct-values": hasValues,
+      "seconds": op != .fill, "warmup": op != .fill,
+      "distribution": !op.usesTasks && op != .fill, "threads": !op.usesTasks,
       "no-load": op.readsKeys,
       "consistency": !op.hasSteps && options.consistency != nil,
     ]
     ignored.add(flags: isUsed.filter { !$0.value }.map(\.key), "--op \(op.name) does not use it")
     return reduced + ignored.warnings
+  }
+
+  /// Returns the index of the key that is loaded at `position`. Ascending keys need little
+  /// compaction, so `fill` permutes them with a prime that exceeds the maximum of `--keys`.
+  func loadedKey(at position: Int) -> Int {
+    op == .fill ? position * 2_654_435_761 % keys : position
   }
 
   /// Returns the first of the next 64 keys that is in another partition than the key at `index`.

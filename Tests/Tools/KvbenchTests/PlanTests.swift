@@ -49,6 +49,23 @@ import Testing
     for index in 10..<30 { #expect(table[index] == Bytes("key-0000000000\(index)")) }
   }
 
+  @Test(arguments: [0, 1, 15, 400])
+  func valuesDifferOnlyWithTheFlag(_ size: Int) throws {
+    var random = SeededRandom(seed: 1)
+    for flags in [[], ["--distinct-values"]] {
+      let values = Values(try plan(["--value-size", "\(size)"] + flags))
+      let written = Set((0..<100).map { _ in values.next(&random) })
+      #expect(written.allSatisfy { $0.count == size })
+      if size > 1 { #expect(written.count == (flags.isEmpty ? 1 : 100)) }
+    }
+  }
+
+  @Test(arguments: [1000, 1024])
+  func aFillScattersAllKeys(_ keys: Int) throws {
+    let order = (0..<keys).map(try plan(["--op", "fill", "--keys", "\(keys)"]).loadedKey)
+    #expect(order.sorted() == Array(0..<keys) && order != order.sorted())
+  }
+
   @Test func insertsUseNewKeys() {
     var random = SeededRandom(seed: 1)
     let keys = Set((0..<1000).map { _ in Mix.newKey(among: 1, &random) })
