@@ -1,12 +1,15 @@
 """The loads that the generators run, and the figures that they report."""
 
 import argparse
+import os
 import re
+from base64 import b64encode
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any
 
 from Benchmarks import sizes
-from System.processes import Failure
+from System.processes import Failure, attempt
 
 COORDINATION_OPS = ("txn", "watch", "lock")
 COORDINATION_LOADS = "txn:64,watch:1,lock:1"
@@ -14,6 +17,8 @@ ETCD_OPS = ("put", "get", "get-lease", *COORDINATION_OPS)
 OPS = (*ETCD_OPS, "ap-put", "ap-get", "scan")
 # The default of kvbench and etcdload.
 DEFAULT_KEYS = 100_000
+# Both generators accept this flag.
+DISTINCT_VALUES = "--distinct-values"
 
 Figures = dict[str, float]
 
@@ -64,6 +69,16 @@ class Load:
 
 
 PUT, GET = Load("put", 64, 8), Load("get", 64, 8)
+
+
+def offers_distinct_values(generator: Path | None) -> bool:
+    _, output, errors = attempt(generator, "--help")
+    return DISTINCT_VALUES.lstrip("-") in output + errors
+
+
+def distinct_value(size: int) -> str:
+    """Return a value that compresses like those of the generators."""
+    return b64encode(os.urandom(size // 2))[: size // 2].decode().ljust(size, "v")
 
 
 def figures(result: Any) -> Figures:

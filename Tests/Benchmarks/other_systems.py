@@ -15,7 +15,18 @@ from Benchmarks import sizes
 from Benchmarks.loads import Figures, Load, figures
 from System.builds import executable
 from System.http_client import HTTPClient
-from System.processes import CACHE, HOST, STEP_SECONDS, Failure, Nodes, note, require, run, shell
+from System.processes import (
+    CACHE,
+    HOST,
+    STEP_SECONDS,
+    Command,
+    Failure,
+    Nodes,
+    note,
+    require,
+    run,
+    shell,
+)
 from System.resp import RESPClient
 
 VALKEY_DURABILITY = ("--appendonly", "yes", "--appendfsync", "always", "--save", "")
@@ -28,6 +39,7 @@ class OtherSystem:
     # A regular expression that finds the version in the output of --version.
     version_pattern: str
     generator_flags: tuple[str, ...] = ()
+    value_flags: Command = ()
     cache_warmup_loads = 1
 
     def __init__(self, program: Path, generator: Path | None) -> None:
@@ -41,7 +53,13 @@ class OtherSystem:
 
     def generate(self, *flags: object, seconds: float = 0) -> str:
         endpoints = ",".join(f"{HOST}:{port}" for port in self.ports)
-        command = [self.generator, *self.generator_flags, "-endpoints", endpoints]
+        command = [
+            self.generator,
+            *self.generator_flags,
+            *self.value_flags,
+            "-endpoints",
+            endpoints,
+        ]
         return run(*command, *flags, seconds=seconds + STEP_SECONDS)
 
     def store_keys(self, mode: str, keys: int) -> None:
@@ -82,25 +100,44 @@ class Valkey(OtherSystem):
 
 class Etcd(OtherSystem):
     title, version_pattern = "etcd", r"etcd Version: (\S+)"
+    flags: Command = ()
 
     @contextmanager
     def started(self, reads: str = "read-index") -> Iterator[Nodes]:
         """etcd has no leader leases, so it ignores `reads`."""
         with Nodes() as nodes:
-            self.ports = [nodes.reserve_port() for _ in range(3)]
-            peers = [f"http://{HOST}:{nodes.reserve_port()}" for _ in self.ports]
-            cluster = ",".join(f"e{n}={peer}" for n, peer in enumerate(peers))
-            for n, (port, peer) in enumerate(zip(self.ports, peers)):
-                client = f"http://{HOST}:{port}"
-                nodes.start(
-                    *(self.program, f"--name=e{n}", f"--data-dir={nodes.folder / str(n)}"),
-                    *(f"--{use}-client-urls={client}" for use in ("listen", "advertise")),
-                    *(f"--{use}-peer-urls={peer}" for use in ("listen", "initial-advertise")),
-                    *(f"--initial-cluster={cluster}", "--logger=zap", "--log-level=error"),
-                )
-            for port in self.ports:
-                nodes.wait_until(partial(self.post, port, "kv/range", {"key": "AA=="}))
+            self.ports = []
+            self.peers: list[str] = []
+            for member in [self.reserve_member(nodes) for _ in range(3)]:
+                self.start_member(nodes, member)
+            self.wait_ready(nodes)
             yield nodes
+
+    def reserve_member(self, nodes: Nodes) -> int:
+        self.ports.append(nodes.reserve_port())
+        self.peers.append(f"http://{HOST}:{nodes.reserve_port()}")
+        return len(self.ports) - 1
+
+    def identity(self, nodes: Nodes, member: int) -> Command:
+        """Return the flags that etcd shares with `etcdutl snapshot restore`."""
+        return (
+            f"--name=e{member}",
+            f"--data-dir={nodes.folder / str(member)}",
+            f"--initial-advertise-peer-urls={self.peers[member]}",
+            "--initial-cluster=" + ",".join(f"e{n}={peer}" for n, peer in enumerate(self.peers)),
+        )
+
+    def start_member(self, nodes: Nodes, member: int, *flags: object) -> None:
+        client = f"http://{HOST}:{self.ports[member]}"
+        nodes.start(
+            *(self.program, *self.identity(nodes, member), *self.flags, *flags),
+            *(f"--{use}-client-urls={client}" for use in ("listen", "advertise")),
+            *(f"--listen-peer-urls={self.peers[member]}", "--logger=zap", "--log-level=error"),
+        )
+
+    def wait_ready(self, nodes: Nodes) -> None:
+        for port in self.ports:
+            nodes.wait_until(partial(self.post, port, "kv/range", {"key": "AA=="}))
 
     def post(self, port: int, method: str, body: dict[str, Any]) -> Any:
         reply = HTTPClient(port).send(f"POST /v3/{method}", body)

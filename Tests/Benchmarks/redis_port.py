@@ -37,7 +37,7 @@ def section(run: Run, valkey: Valkey, port: int | None = None) -> Output:
     with run.started([*stores, valkey], sizes.KEYS):
         for side in [*(store.client for store in stores), valkey]:
             with RESPClient(side.ports[0]) as client:
-                fill(client, "hash", "hash", sizes.KEYS, "v" * sizes.VALUE_BYTES)
+                fill(client, "hash", "hash", sizes.KEYS, sizes.VALUE_BYTES)
                 fill(client, "zset", "zset", sizes.KEYS)
         run.compare([*stores, valkey], loads)
     return Output(run.table(loads, valkey))

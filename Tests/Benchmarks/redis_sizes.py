@@ -13,6 +13,7 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
+from Benchmarks.loads import distinct_value
 from Benchmarks.tables import table
 from System.cluster import Cluster
 from System.processes import expect, note, require
@@ -45,12 +46,13 @@ def run_all(client: RESPClient, requests: Sequence[Sequence[object]]) -> None:
         require(reply is not None and not isinstance(reply, ErrorReply), f"{request[0]}: {reply}")
 
 
-def fill(client: RESPClient, kind: str, key: str, size: int, value: str = "v") -> None:
+def fill(client: RESPClient, kind: str, key: str, size: int, value_bytes: int = 1) -> None:
     for first in range(0, size, ELEMENTS_PER_COMMAND):
         words: list[object] = [ADDING[kind], key]
         for index in range(first, min(size, first + ELEMENTS_PER_COMMAND)):
             words += [index] if kind == "zset" else []
-            words += [member(index), value] if kind == "hash" else [member(index)]
+            words += [member(index)]
+            words += [distinct_value(value_bytes)] if kind == "hash" else []
         run_all(client, [words])
 
 

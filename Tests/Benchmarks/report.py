@@ -68,6 +68,8 @@ def parameters(measured: Run) -> str:
         f"Measured on {time.strftime('%Y-%m-%d')} with {version} on"
         f" {len(os.sched_getaffinity(0))} cores, in {rounds} of {measured.seconds:g} s."
     )
+    if not measured.has_distinct_values:
+        text += " **All values were equal, because a generator lacks `--distinct-values`.**"
     if measured.failed:
         text += f" **Failed operations: {measured.failed:,}.**"
     return textwrap.fill(text, 100, break_on_hyphens=False)

@@ -11,7 +11,7 @@ from pathlib import Path
 from statistics import median
 
 from Benchmarks import sizes
-from Benchmarks.loads import Figures, Load
+from Benchmarks.loads import DISTINCT_VALUES, Figures, Load, offers_distinct_values
 from Benchmarks.other_systems import Etcd, Valkey
 from Benchmarks.store import Store
 from Benchmarks.tables import median_and_range, ratios, table
@@ -88,6 +88,8 @@ class Run:
     rounds: int
     seconds: float
     failed: int = 0
+    # If one generator is too old for distinct values, all sides write equal ones.
+    has_distinct_values: bool = True
     results: Results = field(default_factory=lambda: defaultdict(list))
     clusters: dict[Side, Nodes] = field(default_factory=dict)
     # The clusters and modes whose caches have been filled.
@@ -99,8 +101,10 @@ class Run:
     @contextmanager
     def started(self, systems: Sequence[Side], keys: int) -> Iterator[None]:
         """Start the systems, and store `keys` keys in each."""
+        self.has_distinct_values &= all(offers_distinct_values(s.generator) for s in systems)
         with ExitStack() as stack:
             for system in systems:
+                system.value_flags = [DISTINCT_VALUES] if self.has_distinct_values else []
                 note(f"starting {system.name}")
                 self.clusters[system] = stack.enter_context(system.started())
                 if keys:

@@ -24,6 +24,7 @@ class Store:
 
     has_redis = has_etcd = False
     first_port: int | None = None
+    value_flags: Command = ()
     # The limit on the loads that fill the caches.
     cache_warmup_loads = 15
 
@@ -40,6 +41,7 @@ class Store:
             executable(programs / program)
         self.name, self.programs, self.is_secure = name, programs.absolute(), is_secure
         self.size, self.partitions, self.flags = size, partitions, flags
+        self.generator: Path | None = self.programs / "kvbench"
 
     @contextmanager
     def started(
@@ -85,6 +87,7 @@ class Store:
 
     def bench(self, mode: str, *flags: object, seconds: float = 0) -> Figures:
         keyspace = ["--keyspace", PINNED_KEYSPACE] if mode == "pinned" else ["--mode", mode]
+        flags = (*flags, *self.value_flags)
         limit = seconds + STEP_SECONDS
         return figures(self.cluster.kvbench(*keyspace, *flags, user=self.user, seconds=limit))
 
@@ -132,6 +135,7 @@ class PortStore(Store):
     def __init__(self, name: str, programs: Path, peer: OtherSystem, port: int | None) -> None:
         super().__init__(name, programs)
         self.client, self.first_port = copy(peer), port
+        self.generator = peer.generator
 
     def connect(self) -> None:
         """Wait until the port serves requests, and point `client` at it."""
@@ -139,6 +143,7 @@ class PortStore(Store):
 
     def store_keys(self, mode: str, keys: int, value_bytes: int = sizes.VALUE_BYTES) -> None:
         self.connect()
+        self.client.value_flags = self.value_flags
         self.client.store_keys(mode, keys)
 
     def measure(self, load: Load, seconds: float, warmup: float) -> Figures:

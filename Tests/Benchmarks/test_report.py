@@ -61,6 +61,18 @@ def test_the_baseline_is_saved_but_not_published(run_section, programs, name):
     assert_rewritten(name)
 
 
+def test_an_old_generator_gives_all_sides_equal_values(run_section, programs, tmp_path):
+    for name in ("kvnode", "kvctl"):
+        (tmp_path / name).symlink_to(programs / name)
+    (tmp_path / "kvbench").write_text(
+        '#!/bin/sh\ncase "$*" in *distinct-values*) exit 2 ;; --help) echo --min-scan ;;\n'
+        f'*) exec "{programs}/kvbench" "$@" ;; esac\n'
+    )
+    (tmp_path / "kvbench").chmod(0o755)
+    run_section("cache", "--against-bin", tmp_path)
+    assert "`--distinct-values`.**" in report.PAGE.read_text()
+
+
 @pytest.mark.parametrize("name", ["bounds", "workers"])
 def test_sections_that_are_only_printed(run_section, name):
     loads = column(run_section(name)[0], "Load")

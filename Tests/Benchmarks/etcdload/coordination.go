@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"strings"
 	"sync"
 	"time"
 
@@ -21,7 +20,8 @@ const holdTime = 20 * time.Millisecond
 // worker is one client. Its watcher and its second contender use peer, a separate connection.
 type worker struct {
 	client, peer *clientv3.Client
-	key, value   string
+	key          string
+	value        values
 	from, until  time.Time
 	measured     result
 }
@@ -32,13 +32,13 @@ var coordination = map[string]func(*worker, context.Context) error{
 }
 
 // runCoordination ends at the first error, which counts as one failure.
-func runCoordination(client, peer *clientv3.Client, number int, from, until time.Time) result {
+func runCoordination(client, peer *clientv3.Client, number int, load workload) result {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	time.AfterFunc(time.Until(until)+timeout, cancel)
+	time.AfterFunc(time.Until(load.until)+timeout, cancel)
 	w := worker{
 		client: client, peer: peer, key: fmt.Sprintf("%s-%d", *op, number),
-		value: strings.Repeat("v", *valueSize), from: from, until: until,
+		value: load.value, from: load.from, until: load.until,
 	}
 	if err := coordination[*op](&w, ctx); err != nil {
 		log.Println("etcdload:", err)
@@ -55,7 +55,7 @@ func (w *worker) record(start, end time.Time) {
 
 func (w *worker) transact(ctx context.Context) error {
 	first, second := "{"+w.key+"}a", "{"+w.key+"}b"
-	put, err := w.client.Put(ctx, first, w.value)
+	put, err := w.client.Put(ctx, first, w.value())
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func (w *worker) transact(ctx context.Context) error {
 	for start := time.Now(); start.Before(w.until); start = time.Now() {
 		response, err := w.client.Txn(ctx).
 			If(clientv3.Compare(clientv3.ModRevision(first), "=", version)).
-			Then(clientv3.OpPut(first, w.value), clientv3.OpPut(second, w.value)).Commit()
+			Then(clientv3.OpPut(first, w.value()), clientv3.OpPut(second, w.value())).Commit()
 		if err != nil {
 			return err
 		}
@@ -90,7 +90,7 @@ func (w *worker) watch(ctx context.Context) error {
 		}
 	}()
 	for start := time.Now(); start.Before(w.until); start = time.Now() {
-		if _, err := w.client.Put(ctx, w.key, w.value); err != nil {
+		if _, err := w.client.Put(ctx, w.key, w.value()); err != nil {
 			return err
 		}
 		end, ok := <-arrivals

@@ -28,7 +28,7 @@ func (w *worker) update(ctx context.Context) error {
 		object := fmt.Sprintf("%s/%d", w.key, n%objectsPerClient)
 		response, err := w.client.Txn(ctx).
 			If(clientv3.Compare(clientv3.ModRevision(object), "=", revisions[object])).
-			Then(clientv3.OpPut(object, w.value)).Else(clientv3.OpGet(object)).Commit()
+			Then(clientv3.OpPut(object, w.value())).Else(clientv3.OpGet(object)).Commit()
 		if err != nil {
 			return err
 		}

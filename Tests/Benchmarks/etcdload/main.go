@@ -12,7 +12,6 @@ import (
 	"math/rand"
 	"os"
 	"sort"
-	"strings"
 	"time"
 
 	"go.etcd.io/etcd/clientv3"
@@ -29,6 +28,7 @@ var (
 		" list, fill, hset, zadd or queue")
 	keys      = flag.Int("keys", 100000, "number of distinct keys")
 	valueSize = flag.Int("value-size", 256, "size of each value in bytes")
+	distinct  = flag.Bool("distinct-values", false, "write distinct values that compress by half")
 	writes    = flag.Int("writes", 0, "percentage of puts with mixed, or of inserts with scan")
 	minScan   = flag.Int("min-scan", longestScan, "smallest number of records that a scan reads")
 	skew      = flag.String("distribution", "uniform", "key distribution: uniform or zipfian")
@@ -81,7 +81,7 @@ func duration(seconds float64) time.Duration {
 }
 
 func runClients() (total result) {
-	load := workload{value: strings.Repeat("v", *valueSize)}
+	var load workload
 	load.choose = func(random *rand.Rand) int { return random.Intn(*keys) }
 	if *skew == "zipfian" && *keys > 2 {
 		load.choose = zipfian(*keys)
@@ -111,7 +111,9 @@ func runClients() (total result) {
 	}
 	results := make(chan result)
 	for i := 0; i < *clients; i++ {
-		go func(i int, target store) {
+		go func(i int, target store, load workload) {
+			random := rand.New(rand.NewSource(*seed*1_000_003 + int64(i)))
+			load.value = newValues(random)
 			ctx, cancel := context.WithCancel(context.Background())
 			// A context with a deadline would add a timer to every call on the server.
 			time.AfterFunc(limit, cancel)
@@ -119,11 +121,11 @@ func runClients() (total result) {
 			case *op == "fill":
 				results <- load.fill(target, i)
 			case coordination[*op] != nil:
-				results <- runCoordination(target.(etcd).client, peers[i%*conns], i, load.from, load.until)
+				results <- runCoordination(target.(etcd).client, peers[i%*conns], i, load)
 			default:
-				results <- load.run(ctx, target, rand.New(rand.NewSource(*seed*1_000_003+int64(i))))
+				results <- load.run(ctx, target, random)
 			}
-		}(i, stores[i%*conns])
+		}(i, stores[i%*conns], load)
 	}
 	for i := 0; i < *clients; i++ {
 		total.merge(<-results)

@@ -17,8 +17,8 @@ import (
 
 // store is a connection to the system under test.
 type store interface {
-	// put stores the value under all keys in one request, and returns when that is durable.
-	put(ctx context.Context, value string, keys ...string) error
+	// put stores a value under each key in one request, and returns when that is durable.
+	put(ctx context.Context, value values, keys ...string) error
 	// get fails if the key is missing, as in kvbench.
 	get(ctx context.Context, key string) error
 	// scan reads up to limit records from the range [from, to).
@@ -41,14 +41,14 @@ func connect(rotation int) *clientv3.Client {
 	return client
 }
 
-func (e etcd) put(ctx context.Context, value string, keys ...string) error {
+func (e etcd) put(ctx context.Context, value values, keys ...string) error {
 	if len(keys) == 1 {
-		_, err := e.client.Put(ctx, keys[0], value)
+		_, err := e.client.Put(ctx, keys[0], value())
 		return err
 	}
 	puts := make([]clientv3.Op, len(keys))
 	for i, key := range keys {
-		puts[i] = clientv3.OpPut(key, value)
+		puts[i] = clientv3.OpPut(key, value())
 	}
 	_, err := e.client.Txn(ctx).Then(puts...).Commit()
 	return err
@@ -120,10 +120,10 @@ func (v valkey) exchange(prefixes ...string) (rest string, err error) {
 	return rest, nil
 }
 
-func (v valkey) put(_ context.Context, value string, keys ...string) error {
+func (v valkey) put(_ context.Context, value values, keys ...string) error {
 	var prefixes []string
 	for _, key := range keys {
-		v.queue("SET", key, value)
+		v.queue("SET", key, value())
 		prefixes = append(prefixes, "+OK")
 	}
 	return v.commit(prefixes...)
@@ -143,9 +143,9 @@ func (v valkey) changeCollection(member, value string, score int) error {
 	if err := v.commit(":"); err != nil {
 		return err
 	}
-	// Every client pushes first, so no pop finds the queue empty.
+	// Every client pushes first, so no pop finds the queue empty. It may get any client's value.
 	v.queue("RPOP", "queue")
-	return v.commit("$"+strconv.Itoa(len(value)), value)
+	return v.commit("$"+strconv.Itoa(len(value)), "")
 }
 
 // commit sends the queued writes, and waits until a majority has synced them. kvstore replies only

@@ -44,7 +44,7 @@ func zipfian(count int) func(*rand.Rand) int {
 }
 
 type workload struct {
-	value       string
+	value       values
 	choose      func(*rand.Rand) int
 	from, until time.Time
 	// The times at which calls are due. Nil without -rate.
@@ -57,7 +57,7 @@ func (w *workload) call(ctx context.Context, target store, random *rand.Rand) er
 	case *op == "put" || *op == "mixed" && isWrite:
 		return target.put(ctx, w.value, key(index))
 	case changesCollection():
-		return target.(valkey).changeCollection(key(index), w.value, random.Intn(*keys))
+		return target.(valkey).changeCollection(key(index), w.value(), random.Intn(*keys))
 	case *op != "scan":
 		return target.get(ctx, key(index))
 	case isWrite:
