@@ -11,6 +11,7 @@ from Benchmarks import (
     etcd_api,
     etcd_deletes,
     hints,
+    large_data,
     overload,
     redis_port,
     redis_sizes,
@@ -25,6 +26,7 @@ MEASUREMENTS = {
     "etcd-api": (etcd_api, {}),
     "etcd-deletes": (etcd_deletes, {"keys": 100_000}),
     "hints": (hints, {"keys": 100_000}),
+    "large-data": (large_data, {}),
     "overload": (overload, {}),
     "redis-port": (redis_port, {}),
     "redis-sizes": (redis_sizes, {"elements": 1000}),
@@ -55,6 +57,7 @@ def main() -> None:
         add("--port", type=int, help="use PORT + 1 to PORT + 33; default: any free ports")
         for flag, n in sizes.items():
             add(f"--{flag}", type=size, default=n, metavar="N", help=f"smaller size; default: {n}")
+    large_data.add_arguments(commands.choices["large-data"])
     options = vars(parser.parse_args())
     for program in PROGRAMS:
         executable(options["programs"] / program)
