@@ -24,10 +24,10 @@ package enum CPLimits {
   /// A further snapshot for the same node waits if their sizes would exceed this. Large snapshots
   /// then end one after the other, so each of them needs less of the log.
   static var snapshotBytesPerNode: Int { 1 << 30 }
-  /// A catch-up leaves each node's writers at least the rate that fills its log budget in this time.
-  static var slowestLogSeconds: Int { 16_384 }
-  /// A snapshot transfer or a catch-up after one has stalled after this time without progress.
+  /// A catch-up after a snapshot has stalled after this time without progress. A transfer gets
+  /// longer, because its receiver may be waiting for a compaction.
   static var catchUpStall: TimeAmount { .seconds(10) }
+  static var transferStall: TimeAmount { .seconds(60) }
   /// Maximum number of paused snapshots that a node keeps open so that their transfers can resume
   /// in a later term. Any further snapshot is released, and its transfer restarts.
   package static var pausedSnapshots: Int { 4 }

@@ -1,4 +1,5 @@
 package import KVBase
+internal import KVCommand
 internal import KVRaft
 package import KVWire
 
@@ -45,6 +46,15 @@ package struct NodeStatus: Sendable {
     workers = configuration.workers
     memory = configuration.memory.share(for: workers)
     sharedBacklogLimit = workers.share(of: NodeLimits.nodeBacklogBytes)
+  }
+
+  /// Whether one of the voters has lost its disk, or is being removed while it is unreachable.
+  package func hasLostAny(of voters: [ReplicaID]) -> Bool {
+    peers.members.live(of: voters).count < voters.count
+      || peers.members.contains { member in
+        member.isLeaving && member.node != node && peers.connection(to: member.node) == nil
+          && voters.contains { $0.node == member.node }
+      }
   }
 
   /// Sets `isLogFull` from the size of the log records that are not durable yet.

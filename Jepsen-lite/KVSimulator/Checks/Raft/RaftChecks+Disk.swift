@@ -65,7 +65,7 @@ extension RaftChecks {
         "\(name(node)) acknowledged entry \(match) of g\(group) in term \(message.term) too early: "
           + "its disk has entries up to \(disk.last) and term \(disk.hardState.term)")
     case .raft(.append(let append)): sends(append, from: node, of: group)
-    case .raft, .snapshot: break
+    case .raft, .snapshot, .retain: break
     }
   }
 

@@ -71,7 +71,7 @@ struct LogRetention: Sendable {
     var needed = transfers.catchUps.lowestIndex(replica.raft, share: commit.next, now: now)
     for (_, index) in transfers.senders.advancing(now: now) { needed = min(needed ?? index, index) }
     guard let needed, needed >= replica.raft.baseIndex else {
-      transferringSince = nil
+      if transfers.senders.isEmpty { transferringSince = nil }
       demand = CatchUpDemand()
       return
     }

@@ -28,11 +28,11 @@ package struct CatchUpDemand: Hashable, Sendable {
     let used = budget.usedParts(after: index)
     if used >= parts / 8 { priority = .urgent }
     guard used >= parts / 2 else { return }
-    // One part is partly used, and the log has grown since it was measured.
-    let room = budget.bytes / parts * max(0, parts - used - 2)
+    // One part is partly used, and the log has grown since it was measured. At a quarter of a part,
+    // one more part lasts until the elapsed time has grown fiftyfold.
+    let room = budget.bytes / parts * max(1, 4 * (parts - used - 2)) / 4
     // A node's log gets the writes of as many nodes as a group has voters.
-    let rate = room / max(1, Int(elapsed.milliseconds / 1000)) / max(1, voters)
-    writeRate = max(rate, budget.bytes / CPLimits.slowestLogSeconds)
+    writeRate = max(1 << 10, room / max(1, Int(elapsed.milliseconds / 1000)) / max(1, voters))
   }
 
   package mutating func raise(to other: Priority) {

@@ -7,6 +7,13 @@ internal import KVRaft
 /// This risks no acknowledged write. The replica lacks the snapshot's last entry, so a majority of
 /// other replicas has committed that entry, and has everything that the discarded state had.
 enum SnapshotRoom {
+  /// Whether further chunks would fill the disk before the store has freed the discarded state.
+  static func isAwaited(by replica: borrowing RaftReplica, in turn: inout CPTurn) -> Bool {
+    guard replica.raft.lacksState, !turn.status.disk.isFull, let spare = turn.status.disk.spareBytes
+    else { return false }
+    return spare < turn.status.disk.reserveBytes / 4
+  }
+
   /// The Raft core must have confirmed that the chunk's snapshot is needed.
   static func make(
     for chunk: SnapshotReceiver.Chunk, on replica: inout RaftReplica, in turn: inout CPTurn,

@@ -52,7 +52,7 @@ struct SnapshotSenders: Sendable {
 
     func isAdvancing(now: Instant) -> Bool {
       guard pausedAt == nil, let requested else { return false }
-      return now - requested.at < CPLimits.catchUpStall
+      return now - requested.at < CPLimits.transferStall
     }
   }
 

@@ -1,5 +1,4 @@
 internal import KVBase
-internal import KVCommand
 internal import KVLog
 internal import KVNodeContract
 internal import KVRaft
@@ -26,6 +25,8 @@ struct SnapshotTransfers: Sendable {
   private(set) var senders: SnapshotSenders
   private var receiver: SnapshotReceiver
   var catchUps = CatchUps()
+  /// Until this time, a snapshot that restores redundancy counts as waiting for its turn.
+  private var waitsUntil: Instant = .zero
   /// The follower that has last declined a snapshot, and the time of its next offer.
   private var declined: (follower: ReplicaID, until: Instant)?
   /// The receive budget's ticket for the last incoming chunk. The request for the next chunk is
@@ -52,11 +53,15 @@ struct SnapshotTransfers: Sendable {
     guard let inFlight, let after else { return inFlight ?? after }
     return min(inFlight, after)
   }
-  /// Whether a transfer is advancing without which the group lacks a voter.
+  /// Whether a transfer is waiting or advancing without which the group lacks a voter.
   func restoresRedundancy(_ raft: borrowing RaftCore, in turn: inout CPTurn) -> Bool {
+    if turn.now.instant < waitsUntil { return true }
     guard !senders.isEmpty || receiver.isReceiving else { return false }
     var receivers = senders.advancing(now: turn.now.instant).map(\.to)
-    if receiver.activeOffer(now: turn.now.instant) != nil { receivers.append(raft.id) }
+    // From cluster version 5, the sender reports the transfer to this node.
+    if turn.status.clusterVersion < .fifth, receiver.activeOffer(now: turn.now.instant) != nil {
+      receivers.append(raft.id)
+    }
     let configuration = raft.configuration
     return receivers.contains { !Self.onlyBalances($0, in: configuration, turn.status) }
   }
@@ -65,7 +70,7 @@ struct SnapshotTransfers: Sendable {
     _ receiver: ReplicaID, in configuration: GroupConfiguration, _ status: NodeStatus
   ) -> Bool {
     !configuration.isVoter(receiver)
-      && status.peers.members.live(of: configuration.voters).count == configuration.voters.count
+      && !status.hasLostAny(of: configuration.voters)
   }
 
   var highestGeneration: Generation { receiver.highestGeneration }
@@ -93,12 +98,12 @@ struct SnapshotTransfers: Sendable {
     senders.updateLeaderTerm(to: term, in: &turn, &outputs)
     guard !senders.isSending(to: follower) else { return }
     let load = (node: follower.node, bytes: turn.status.disk.replicas[replica.group])
-    let isDeferred =
-      turn.status.defersBalancing && replica.group != .meta
-      && Self.onlyBalances(follower, in: replica.raft.configuration, turn.status)
+    let onlyBalances = Self.onlyBalances(follower, in: replica.raft.configuration, turn.status)
+    let isDeferred = onlyBalances && turn.status.defersBalancing && replica.group != .meta
     let isDeclined =
       declined.map { $0.follower == follower && turn.now.instant < $0.until } ?? false
     guard !isDeferred, !isDeclined, turn.shared.snapshots.maySend(load) else {
+      if !onlyBalances, !isDeclined { waitsUntil = turn.now.instant + Self.retryDelay }
       return report(.init(to: follower, index: nil), to: &replica, now: turn.now.instant)
     }
     let isResumed = senders.resume(
@@ -201,8 +206,9 @@ struct SnapshotTransfers: Sendable {
     in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     let now = turn.now.instant
+    let mustWait = turn.status.isUnderPressure || SnapshotRoom.isAwaited(by: replica, in: &turn)
     switch receiver.receivedChunk(
-      chunk.remote, from: sender, isUnderPressure: turn.status.isUnderPressure, now: now)
+      chunk.remote, from: sender, isUnderPressure: mustWait, now: now)
     {
     case .unknownTransfer:
       // The transfer was completed, abandoned, or lost in a restart, and the sender does not know.

@@ -17,6 +17,7 @@ struct LogTrimming: Sendable {
   /// The log is quiet if it grows by less than `quietBytes` in `quietTime`.
   private static let quietTime = TimeAmount.seconds(2)
   private static let quietBytes: UInt64 = 1 << 20
+  private static let retryDelay: TimeAmount = .seconds(30)
   /// Covers the entries since the last flush, and the segments at both ends of the log.
   private static let slackBytes: Int = 64 << 20
 
@@ -25,6 +26,9 @@ struct LogTrimming: Sendable {
   private var state = State.idle
   /// Whether the current flush follows a deletion.
   private var isTrimming: Bool = false
+  /// The log's size before the last flush. Unless it has shrunk since, a replica still needs the
+  /// entries, and the next attempt waits.
+  private var attempt: (bytes: Int, next: Instant) = (0, .zero)
   private var trimmedAtBytes: UInt64 = 0
   private var trimmedAtRanges: UInt64 = 0
 
@@ -42,13 +46,15 @@ struct LogTrimming: Sendable {
     let hasDeleted = reclaimed >= trimmedAtBytes + thresholdBytes || ranges > trimmedAtRanges
     switch state {
     case .idle:
-      guard hasDeleted || gauges.logRetainedBytes > usualBytes else { break }
+      let mayShrink = gauges.logRetainedBytes < attempt.bytes || now >= attempt.next
+      guard hasDeleted || mayShrink && gauges.logRetainedBytes > usualBytes else { break }
       state = .waiting(since: now, writtenBytes: written)
     case .waiting(let since, let before):
       guard now - since >= Self.quietTime else { break }
       guard written >= before + Self.quietBytes else {
         state = .awaitingFlush
         isTrimming = hasDeleted
+        attempt = (gauges.logRetainedBytes, now + Self.retryDelay)
         if hasDeleted { trimmedAtBytes = reclaimed }
         trimmedAtRanges = ranges
         return true

@@ -36,7 +36,7 @@ struct CatchUpControl: Sendable {
     if demand.writeRate == nil { paidUntil = .zero }
     // This also covers the copies of ap replicas.
     let replacesLostReplica = map.replicaSets.contains {
-      $0.move != nil && map.members.live(of: $0.voters).count < $0.voters.count
+      $0.move != nil && status.hasLostAny(of: $0.voters)
     }
     if replacesLostReplica { demand.raise(to: .urgent) }
     guard own.priority != .low, status.clusterVersion >= .fifth else { return }

@@ -58,7 +58,9 @@ package struct LogBudget<Log: LogStore> {
       firstForFollowers: try first(within: configuration.recentLogBytes),
       firstForTransfers: try first(within: transferBytes))
     guard let held = log.retention(of: .cp(group)) else { return flushed }
-    if configuration.logKeepBytes == nil, held.ownBytes <= max(sizes[group], Self.smallLogBytes) {
+    // The state's files are compressed, whereas a snapshot is not.
+    if configuration.logKeepBytes == nil, held.ownBytes <= max(2 * sizes[group], Self.smallLogBytes)
+    {
       flushed.firstForCatchUps = try first(within: catchUpBytes)
     }
     flushed.isSparse = held.ownBytes <= min(Self.smallLogBytes, held.heldBytes / 1024)

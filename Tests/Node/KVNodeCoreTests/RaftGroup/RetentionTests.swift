@@ -205,6 +205,8 @@ struct RetentionTests {
       group: group, index: .zero, firstForFollowers: nil, firstForTransfers: nil)
     #expect(trimming.flushEnded([flushed]).map(\.isTrimming) == [false])
     #expect(!flushes(1 << 30, second: 9) && outputs.recyclesLog)
+    #expect(!flushes(1 << 30, second: 10) && !flushes(1 << 30, second: 20))
+    #expect(!flushes(1 << 29, second: 21) && flushes(1 << 29, second: 23))
   }
 
   /// An entry that cannot be committed must be kept, while ap keyspaces continue to write.
