@@ -1,9 +1,10 @@
 internal import KVBase
 internal import KVState
 
-/// Only a unit test catches this fault, because the simulator has no `RecordCache`.
+/// Only a unit test catches these faults, because the simulator has no `RecordCache`.
 package enum RecordCacheFault: String, PlantedFault {
   case viewSeesCachedWrite = "a view returns a cached value that was written after its creation"
+  case deletedRangeStaysCached = "the record cache returns rows that a range deletion has removed"
 }
 
 /// The results of recent point reads, including the absence of a key. It is an eight-way
@@ -12,9 +13,14 @@ package enum RecordCacheFault: String, PlantedFault {
 /// A thread reads RocksDB without holding the cache's lock, so its result may be outdated when it
 /// arrives. The thread therefore takes a `ticket` before it reads, and `fill` ignores the result if
 /// the key may have changed since then.
+///
+/// Finding the rows of a key range would take a pass over the whole cache. The cache instead keeps
+/// the latest changed ranges, and a hit checks those that are newer than the row's last check.
 struct RecordCache: Sendable {
   /// Maximum size of a cached key and value together. Larger rows bypass the cache.
   static let rowByteLimit = 4096
+  /// Number of changed ranges that are kept. A row without a hit during all of them is dropped.
+  static let rangeLimit: Int = 256
   private static let ways = 8
   /// The cache has one slot for this many bytes of its capacity.
   private static let bytesPerSlot = 256
@@ -25,6 +31,8 @@ struct RecordCache: Sendable {
   private struct Slot {
     /// The key, followed by the value. A hit returns a slice of this array.
     var row: [UInt8] = []
+    /// The value of `rangeCount` at which the row was last known to be current.
+    var checkedRanges: UInt32 = 0
     var keyCount: UInt16 = 0
     var isAbsent = false
     var isReferenced = false
@@ -46,6 +54,9 @@ struct RecordCache: Sendable {
   private var changedAt = [UInt64](repeating: 0, count: stripes)
   private var suspensions = 0
   private var resumedAt: UInt64 = 0
+  /// A ring buffer with the last of `rangeCount` changed ranges.
+  private var ranges: [Range<Bytes>] = Array(repeating: Bytes()..<Bytes(), count: rangeLimit)
+  private var rangeCount: UInt32 = 0
 
   init(capacityBytes: Int) {
     let count = max(1, capacityBytes / Self.bytesPerSlot / Self.ways) * Self.ways
@@ -94,19 +105,31 @@ struct RecordCache: Sendable {
   }
 
   /// Call before a change that goes directly to RocksDB, and call `resume` after it. In between,
-  /// the cache has none of the affected keys and accepts no results. A `nil` batch is an ingestion.
-  mutating func suspend(for batch: MemoryBatch?) {
+  /// the cache has none of the affected keys and accepts no results.
+  mutating func suspend(for batch: MemoryBatch) {
     suspensions += 1
-    guard let batch, !batch.deletesRanges else {
-      // Finding the keys of a range would take a pass over all rows.
-      return unsafe tags.withUnsafeMutableBufferPointer { unsafe $0.update(repeating: 0) }
-    }
     for position in 0..<batch.count {
       switch batch[position] {
       case .put(let key, _), .delete(let key): update(key, hash: XXH3.hash(key), to: nil)
-      case .deleteRange: break
+      case .deleteRange(let from, let to): invalidate(from: from, to: to)
       }
     }
+  }
+
+  /// Like `suspend(for:)`, for an ingestion of `keys`.
+  mutating func suspend(ingesting keys: ClosedRange<Bytes>) {
+    suspensions += 1
+    invalidate(from: keys.lowerBound, to: Bytes(keys.upperBound.array + [0]))
+  }
+
+  private mutating func invalidate(from: Bytes, to: Bytes) {
+    guard from < to, !RecordCacheFault.deletedRangeStaysCached.isPlanted else { return }
+    if rangeCount == .max {
+      tags = Array(repeating: 0, count: tags.count)
+      rangeCount = 0
+    }
+    ranges[Int(rangeCount) % Self.rangeLimit] = from.detached()..<to.detached()
+    rangeCount += 1
   }
 
   mutating func resume() {
@@ -127,13 +150,27 @@ struct RecordCache: Sendable {
     Int(hash.multipliedFullWidth(by: UInt64(tags.count / Self.ways)).high) * Self.ways
   }
 
-  private func find(_ key: Bytes, _ hash: UInt64) -> Int? {
+  private mutating func find(_ key: Bytes, _ hash: UInt64) -> Int? {
     let first = firstSlot(hash)
     let tag = tag(hash)
     for at in first..<first + Self.ways where tags[at] == tag {
-      if Bytes(slots[at].row)[0..<Int(slots[at].keyCount)] == key { return at }
+      guard Bytes(slots[at].row)[0..<Int(slots[at].keyCount)] == key else { continue }
+      return slots[at].checkedRanges == rangeCount || revalidate(key, at: at) ? at : nil
     }
     return nil
+  }
+
+  /// Evicts the row and returns false if a range that has changed may contain it.
+  private mutating func revalidate(_ key: Bytes, at: Int) -> Bool {
+    let unchecked: Range<Int> = Int(slots[at].checkedRanges)..<Int(rangeCount)
+    guard unchecked.count <= Self.rangeLimit,
+      !unchecked.contains(where: { ranges[$0 % Self.rangeLimit].contains(key) })
+    else {
+      evict(at)
+      return false
+    }
+    slots[at].checkedRanges = rangeCount
+    return true
   }
 
   /// Prefers an invalid slot of the key's set, and then one without a recent hit.
@@ -156,7 +193,9 @@ struct RecordCache: Sendable {
       unsafe key.copy(to: target, at: 0)
       unsafe value?.copy(to: target, at: key.count)
     }
-    let slot = Slot(row: row.bytes, keyCount: UInt16(key.count), isAbsent: value == nil)
+    let slot = Slot(
+      row: row.bytes, checkedRanges: rangeCount, keyCount: UInt16(key.count), isAbsent: value == nil
+    )
     // This ends within two passes, because `largestRow` fits in an empty cache.
     while freeBytes < slot.cost {
       hand = hand + 1 == slots.count ? 0 : hand + 1

@@ -1,6 +1,7 @@
 internal import CRocksDB
 internal import Glibc
 internal import KVBase
+internal import KVState
 
 extension DatabaseHandle {
   /// Opens the database in the directory `path`, creating it if necessary.
@@ -25,16 +26,21 @@ extension DatabaseHandle {
   ) throws(StorageError) -> DatabaseHandle {
     let chosen = OptionsHandle()
     chosen.set(options, compresses: compresses)
+    chosen.setCompactions(options)
     chosen.setTables(options)
-    // Disable retries of failed background writes. The C API has no setter for this option, so it
-    // is set from a string.
+    // Disable retries of failed background writes. The C API has no setter for these options, so
+    // they are set from a string.
     //
     // Do not add `memtable_insert_with_hint_prefix_extractor` here. RocksDB would apply the insert
     // hints of ordinary keys to range deletions too, although it stores those in a separate table.
+    var text: String = "max_bgerror_resume_count=0"
+    if options.separatesReplicas {
+      text += ";sst_partitioner_factory={id=SstPartitionerFixedPrefixFactory;"
+      text += "length=\(StateKey.prefixSize)}"
+    }
     let complete = OptionsHandle()
     try unsafe RocksError.check("options") { message in
-      unsafe rocksdb_get_options_from_string(
-        chosen.raw, "max_bgerror_resume_count=0", complete.raw, message)
+      unsafe rocksdb_get_options_from_string(chosen.raw, text, complete.raw, message)
     }
     let opened = try unsafe RocksError.check("open of the \"state\" directory") { message in
       unsafe rocksdb_open(complete.raw, path, message)
@@ -42,7 +48,9 @@ extension DatabaseHandle {
     guard let opened = unsafe opened else {
       throw .io("RocksDB open: returned neither a database nor an error")
     }
-    return unsafe DatabaseHandle(opened, complete)
+    let handle: DatabaseHandle = unsafe DatabaseHandle(opened, complete)
+    if options.overrides[.logLevel] != nil { try InfoLog.takeOver(in: path) }
+    return handle
   }
 }
 
@@ -56,22 +64,14 @@ extension OptionsHandle {
     // A read checks every memtable. A Bloom filter lets it skip the search in most of them.
     unsafe rocksdb_options_set_memtable_prefix_bloom_size_ratio(raw, options.memtableFilterRatio)
     unsafe rocksdb_options_set_memtable_whole_key_filtering(raw, 1)
-    let fileBytes = UInt64(options.fileBytes)
-    unsafe rocksdb_options_set_target_file_size_base(raw, 2 * fileBytes)
-    unsafe rocksdb_options_set_max_bytes_for_level_base(raw, UInt64(options.baseLevelBytes))
-    unsafe rocksdb_options_set_level_compaction_dynamic_level_bytes(raw, 1)
-    unsafe rocksdb_options_set_level0_file_num_compaction_trigger(
-      raw, Int32(options.levelZeroCompactionTrigger))
-    unsafe rocksdb_options_set_level0_slowdown_writes_trigger(
-      raw, Int32(options.levelZeroSlowdown))
-    unsafe rocksdb_options_set_level0_stop_writes_trigger(raw, Int32(options.levelZeroStop))
     unsafe rocksdb_options_set_compression(
       raw, Int32(compresses ? rocksdb_lz4_compression : rocksdb_no_compression))
     // RocksDB can move a file to the next level without rewriting it only if both levels have the
     // same compression. Level 0 is compacted again soon, so compressing it is not worthwhile.
     unsafe rocksdb_options_set_min_level_to_compress(raw, 1)
-    unsafe rocksdb_options_set_max_compaction_bytes(raw, UInt64(options.compactionStepBytes))
-    unsafe rocksdb_options_set_max_background_jobs(raw, Int32(options.backgroundJobs))
+    if compresses, let compression = options.overrides[.lastCompression] {
+      unsafe rocksdb_options_set_bottommost_compression(raw, Int32(compression))
+    }
     unsafe rocksdb_options_set_max_open_files(raw, Int32(options.maximumOpenFiles))
     // With the default of 64 table cache shards, each shard would keep only four files open and
     // evict long before the overall limit is reached.
@@ -83,13 +83,33 @@ extension OptionsHandle {
     unsafe rocksdb_options_set_enable_write_thread_adaptive_yield(raw, 0)
     // Write files back to disk incrementally instead of all at once at the end.
     unsafe rocksdb_options_set_bytes_per_sync(raw, 1 << 20)
-    // Keep RocksDB's info log empty. After a write to it has failed on a full disk, the next line
-    // fails an assertion in `WritableFileWriter`. Level 5 is above all messages. A size limit must
-    // not be set, because the logger that enforces it writes its headers at any level.
-    unsafe rocksdb_options_set_info_log_level(raw, 5)
+    // Level 5 is above all messages, so the info log stays empty. A size limit must not be set,
+    // because the logger that enforces it writes its headers at any level and bypasses `InfoLog`.
+    let logLevel: Int? = options.overrides[.logLevel]
+    unsafe rocksdb_options_set_info_log_level(raw, Int32(logLevel ?? 5))
     unsafe rocksdb_options_set_keep_log_file_num(raw, 2)
-    unsafe rocksdb_options_set_stats_dump_period_sec(raw, 0)
+    unsafe rocksdb_options_set_stats_dump_period_sec(raw, logLevel == nil ? 0 : 600)
     unsafe rocksdb_options_set_stats_persist_period_sec(raw, 0)
+  }
+
+  fileprivate func setCompactions(_ options: RocksOptions) {
+    unsafe rocksdb_options_set_target_file_size_base(raw, UInt64(options.targetFileBytes))
+    unsafe rocksdb_options_set_max_bytes_for_level_base(raw, UInt64(options.baseLevelBytes))
+    unsafe rocksdb_options_set_level_compaction_dynamic_level_bytes(raw, 1)
+    unsafe rocksdb_options_set_level0_file_num_compaction_trigger(
+      raw, Int32(options.levelZeroCompactionTrigger))
+    unsafe rocksdb_options_set_level0_slowdown_writes_trigger(raw, Int32(options.levelZeroLimit))
+    unsafe rocksdb_options_set_level0_stop_writes_trigger(raw, Int32(2 * options.levelZeroLimit))
+    unsafe rocksdb_options_set_soft_pending_compaction_bytes_limit(
+      raw, RocksOptions.pendingByteLimit)
+    unsafe rocksdb_options_set_max_compaction_bytes(raw, UInt64(options.compactionStepBytes))
+    // RocksDB can lose the output of a flush if a concurrent one fails.
+    unsafe rocksdb_options_set_max_background_flushes(raw, 1)
+    unsafe rocksdb_options_set_max_background_compactions(raw, Int32(options.compactions))
+    unsafe rocksdb_options_set_max_subcompactions(raw, UInt32(options.subcompactions))
+    if let bytes = options.overrides[.readahead] {
+      unsafe rocksdb_options_compaction_readahead_size(raw, bytes)
+    }
   }
 
   fileprivate func setTables(_ options: RocksOptions) {
@@ -106,6 +126,9 @@ extension OptionsHandle {
     unsafe rocksdb_block_based_options_set_filter_policy(
       table, rocksdb_filterpolicy_create_bloom_full(options.filterBitsPerKey))
     unsafe rocksdb_block_based_options_set_format_version(table, 5)
+    if let bytes = options.overrides[.block] {
+      unsafe rocksdb_block_based_options_set_block_size(table, bytes)
+    }
     // Keep indexes and filters in the block cache, so that its size bounds their memory. Partition
     // them, so that looking up one key does not load a large file's whole index and filter.
     unsafe rocksdb_block_based_options_set_index_type(

@@ -1,5 +1,4 @@
 internal import CRocksDB
-internal import Glibc
 package import KVBase
 package import KVState
 internal import Synchronization
@@ -27,7 +26,7 @@ package final class RocksStore: StateStore, Sendable {
     self.path = path
     self.options = options
     RocksLoader.removeLeftoverFiles(in: path)
-    pressure = PressureGauge(waitingMemtables: UInt64(max(1, options.maximumMemtables / 2)))
+    pressure = PressureGauge(options)
   }
 
   /// Disables RocksDB's performance counters on the calling thread. They cost a thread-local lookup
@@ -79,9 +78,10 @@ package final class RocksStore: StateStore, Sendable {
 
   package func write(_ batch: inout MemoryBatch) throws(StorageError) {
     try writer.write(batch, mayBuffer: !pressure.cached)
+    pressure.charge(bytes: batch.byteCount)
   }
 
-  package func beginWrites() -> Bool { gate.beginWrites() }
+  package func beginWrites() -> Bool { !pressure.isDelaying && gate.beginWrites() }
   package func endWrites() { gate.endWrites() }
 
   /// Returns the first key in the range, even if a range tombstone covers it.
@@ -179,6 +179,16 @@ package final class RocksStore: StateStore, Sendable {
     return true
   }
 
+  /// The bytes per second to which the `WriteThrottle` limits writes, or 0 without a limit.
+  package var writeRateLimit: Int { pressure.rateLimit }
+
+  /// The number of SST files in each level. May block on RocksDB's lock.
+  package var filesByLevel: [Int] {
+    var counts: [Int] = []
+    while let count = database.fileCount(inLevel: counts.count) { counts.append(count) }
+    return counts
+  }
+
   /// Returns an integer property of RocksDB, such as "rocksdb.block-cache-usage", or 0 if the
   /// property does not exist.
   package func property(_ name: String) -> UInt64 { database.property(name) }
@@ -260,37 +270,17 @@ final class Database: @unchecked Sendable {
     recent.withLock { $0.cache.fill(key, hash: hash, with: value, ticket: ticket) }
   }
 
+  /// Returns `nil` beyond the last level. RocksDB offers this property only as text.
+  func fileCount(inLevel level: Int) -> Int? {
+    let name: String = "rocksdb.num-files-at-level\(level)"
+    guard let text = unsafe rocksdb_property_value(handle.raw, name) else { return nil }
+    defer { unsafe rocksdb_free(text) }
+    return Int(unsafe String(cString: text))
+  }
+
   /// Returns an integer property of RocksDB, or 0 if the property does not exist.
   func property(_ name: String) -> UInt64 {
     var value: UInt64 = 0
     return unsafe rocksdb_property_int(handle.raw, name, &value) == 0 ? value : 0
-  }
-}
-
-/// Detects whether writes are stalled or about to stall. Queries RocksDB at most once every few
-/// milliseconds.
-private final class PressureGauge: Sendable {
-  private static let intervalMilliseconds: UInt64 = 4
-  private let waitingMemtables: UInt64
-  /// The cached result: the time of the last query in milliseconds, shifted left by one, with the
-  /// low bit set if the store was under pressure.
-  private let last = Atomic<UInt64>(0)
-
-  init(waitingMemtables: UInt64) { self.waitingMemtables = waitingMemtables }
-
-  var cached: Bool { last.load(ordering: .relaxed) & 1 == 1 }
-
-  func read(_ database: Database) -> Bool {
-    var time = timespec()
-    unsafe clock_gettime(CLOCK_MONOTONIC_COARSE, &time)
-    let now = UInt64(time.tv_sec) * 1000 + UInt64(time.tv_nsec) / 1_000_000
-    let seen = last.load(ordering: .relaxed)
-    if seen != 0, now < seen >> 1 + Self.intervalMilliseconds { return seen & 1 == 1 }
-    let isHigh =
-      database.property("rocksdb.is-write-stopped") != 0
-      || database.property("rocksdb.actual-delayed-write-rate") != 0
-      || database.property("rocksdb.num-immutable-mem-table") >= waitingMemtables
-    last.store(now << 1 | (isHigh ? 1 : 0), ordering: .relaxed)
-    return isHigh
   }
 }

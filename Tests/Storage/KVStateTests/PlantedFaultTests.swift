@@ -63,9 +63,10 @@ import Testing
     #expect(step != nil)
   }
 
-  @Test func aViewThatTrustsTheCacheSeesALaterWrite() throws {
+  @Test(arguments: [RecordCacheFault.viewSeesCachedWrite, .deletedRangeStaysCached])
+  func aFaultyRecordCacheReturnsWrongValues(fault: RecordCacheFault) throws {
     var comparison = try StoreComparison(seed: 1)
-    let step = try FaultPlanting.with(fault: RecordCacheFault.viewSeesCachedWrite) {
+    let step = try FaultPlanting.with(fault: fault) {
       try comparison.firstDifference(steps: 5_000)
     }
     #expect(step != nil)

@@ -66,6 +66,23 @@ import Testing
     #expect(disabled.get("k", hash: 1) == nil)
   }
 
+  @Test(arguments: [1, RecordCache.rangeLimit, RecordCache.rangeLimit + 1])
+  func aRangeDeletionDropsOnlyItsOwnRows(deletions: Int) {
+    var cache: RecordCache = RecordCache(capacityBytes: 64 << 10)
+    for key: Bytes in ["a", "b", "c"] {
+      cache.fill(key, hash: XXH3.hash(key), with: key, ticket: cache.ticket)
+    }
+    for number in 0..<deletions {
+      var batch: MemoryBatch = MemoryBatch()
+      batch.deleteRange(from: number == 0 ? "b" : "x", to: number == 0 ? "c" : "y")
+      cache.suspend(for: batch)
+      cache.resume()
+      #expect(cache.get("c", hash: XXH3.hash("c" as Bytes)) == .value("c"))
+    }
+    let kept: [Bytes] = ["a", "b"].filter { cache.get($0, hash: XXH3.hash($0)) != nil }
+    #expect(kept == (deletions > RecordCache.rangeLimit ? [] : ["a"]))
+  }
+
   @Test func probesSkipRocksDBOnlyWhileMostOfThemNeedAFile() throws {
     var random = SeededRandom(seed: 1)
     let fixture = try RocksFixture()

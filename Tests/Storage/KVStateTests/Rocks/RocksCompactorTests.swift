@@ -262,7 +262,6 @@ import Testing
   func everyRunOfDeletionsInAnAreaIsRemoved(runs: [Int]) throws {
     var options = RocksOptions()
     options.levelZeroCompactionTrigger = 30
-    options.levelZeroSlowdown = 30
     let store = try RocksStore(path: directory.path, options: options)
     var compactor = RocksCompactor(store)
     try compactor.runPass(Self.everything)
@@ -356,7 +355,7 @@ import Testing
     var options = RocksOptions()
     options.fitCompactions(in: mebibytes << 20)
     #expect(options.usualCompactionBytes <= Int(mebibytes << 20) / 2)
-    #expect((options == RocksOptions()) == (mebibytes >= 640))
+    #expect((options == RocksOptions()) == (mebibytes == 640))
     _ = try RocksStore(path: directory.path, options: options)
     let saved = try #require(RocksFiles.matching("OPTIONS-*", in: directory.path).max())
     let text = try String(contentsOfFile: saved, encoding: .utf8)

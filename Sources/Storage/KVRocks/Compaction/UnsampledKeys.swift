@@ -11,6 +11,7 @@ struct UnsampledKeys: Sendable {
   /// Sampling continues here and wraps around, so that new deletions cannot starve higher keys.
   private var cursor = Bytes()
 
+  init() { ranges = [] }
   init(_ key: Bytes) { ranges = [key..<Bytes(key.array + [0])] }
 
   var isEmpty: Bool { ranges.isEmpty }

@@ -26,6 +26,16 @@ struct DeletedSpan: Sendable {
   /// The first key that was noted since the last pass. It is sampled before the other keys, which
   /// may take many passes.
   var priorityKey: Bytes?
+  /// The work that scans and samples have spent on the deleted rows (`CompactionBudget`).
+  var skipCost: Int = 0
+  /// The first keys of the garbage that was not worth its compaction. Further deletions or scans
+  /// in the area cause another sample.
+  var deferred: UnsampledKeys = UnsampledKeys()
+
+  mutating func resumeDeferred() {
+    unsampled.formUnion(deferred)
+    deferred = UnsampledKeys()
+  }
 }
 
 /// Remembers where rows were deleted, for `RocksCompactor`. The spans are only hints, so losing one
@@ -74,14 +84,16 @@ struct DeletedSpans: Sendable {
     note(from.count < Self.areaBytes ? .replica : .range, from: from, to: to, sequence: sequence)
   }
 
-  mutating func note(_ kind: DeletedSpan.Kind, from: Bytes, to: Bytes, sequence: UInt64) {
+  mutating func note(
+    _ kind: DeletedSpan.Kind, from: Bytes, to: Bytes, sequence: UInt64, skipCost: Int = 0
+  ) {
     guard from < to else { return }
     // Copy the keys, because a slice would keep its whole buffer alive.
     let from = from.detached()
     add(
       DeletedSpan(
         kind: kind, from: from, to: to.detached(), unsampled: UnsampledKeys(from),
-        sequence: sequence, lastSequence: sequence, priorityKey: from))
+        sequence: sequence, lastSequence: sequence, priorityKey: from, skipCost: skipCost))
   }
 
   /// Adds a span, or merges it with the span that starts in the same area.
@@ -104,7 +116,14 @@ struct DeletedSpans: Sendable {
     known.lastSequence = max(known.lastSequence, span.lastSequence)
     known.priorityKey = known.priorityKey ?? span.priorityKey
     known.unsampled.formUnion(span.unsampled)
+    known.deferred.formUnion(span.deferred)
+    known.skipCost += span.skipCost
     spans[area] = known
+  }
+
+  /// Makes the deferred garbage of these areas due again, or that of all areas.
+  mutating func resumeDeferred(in areas: [Bytes]? = nil) {
+    for area in areas ?? Array(spans.keys) { spans[area]?.resumeDeferred() }
   }
 
   /// Removes and returns, in any order, the spans with unsampled keys that `isDue` accepts.

@@ -1,4 +1,3 @@
-internal import CRocksDB
 package import KVBase
 internal import Synchronization
 
@@ -20,6 +19,8 @@ package struct RocksCompactor: Sendable {
     package var compresses: Bool
     /// Whether to merge the memtables and level 0 if they slow down frequent scans.
     package var merges: Bool
+    /// Whether space is so short that the `CompactionBudget` does not apply.
+    package var isUrgent: Bool = false
 
     package init(rows: Bool, replicas: Bool, compresses: Bool, merges: Bool = false) {
       self.rows = rows
@@ -29,7 +30,7 @@ package struct RocksCompactor: Sendable {
     }
   }
 
-  /// The share of garbage from which a span is compacted. It bounds the write amplification.
+  /// The share of garbage from which a span is compacted.
   private static let minimumShare = 0.2
   /// The least garbage that is worth a compaction is a thousandth of the store, within this range.
   private static let minimumBytes = (64 << 10)...(4 << 20)
@@ -46,6 +47,9 @@ package struct RocksCompactor: Sendable {
 
   private let store: RocksStore
   private var database: Database { store.database }
+  private var budget: CompactionBudget = CompactionBudget()
+  /// The result of `files`, until the next pass or compaction.
+  private var listedFiles: LiveFiles?
   private var seenErrors: UInt64 = 0
   /// The cost of recent seeks in full memtables and level 0, in compacted bytes.
   private var seekCost = 0
@@ -54,7 +58,7 @@ package struct RocksCompactor: Sendable {
   private var resets: (sequence: UInt64, count: Int)?
   /// Total bytes by which compactions have shrunk the store's files.
   package private(set) var reclaimedBytes: UInt64 = 0
-  /// The number of range deletions within a replica that have been compacted.
+  /// The number of range deletions within a replica that have been compacted or deferred.
   package private(set) var compactedRanges: UInt64 = 0
 
   package init(_ store: RocksStore) { self.store = store }
@@ -68,6 +72,8 @@ package struct RocksCompactor: Sendable {
   package mutating func runPass(_ scope: Scope) throws(StorageError) {
     var failure: StorageError?
     var failedAt: UInt64?
+    defer { listedFiles = nil }
+    if scope.isUrgent { database.deleted.withLock { $0.resumeDeferred() } }
     do throws(StorageError) {
       // Deletions become spans when they leave the write buffer.
       try store.writer.drain()
@@ -77,7 +83,7 @@ package struct RocksCompactor: Sendable {
     }
     for span in takeDueSpans(scope) {
       do throws(StorageError) {
-        try reclaim(span)
+        try reclaim(span, isUrgent: scope.isUrgent)
       } catch {
         database.deleted.withLock { $0.add(span) }
         failure = failure ?? error
@@ -87,7 +93,9 @@ package struct RocksCompactor: Sendable {
     // The reset comes last, so that the first spans of the next pass benefit from it.
     if let failedAt { try resetSpaceEstimate(deletedAt: failedAt) }
     if let failure { throw failure }
-    if scope.compresses, levelZero.bytes >= max(Self.minimumCompressedBytes, Int(fileBytes / 2)) {
+    if scope.compresses, fileBytes <= 2 * store.options.usualCompactionBytes,
+      files().levelZeroBytes >= max(Self.minimumCompressedBytes, Int(fileBytes / 2))
+    {
       try compactStore(deletedAt: 0)
     }
     try mergeForScans(isAllowed: scope.merges)
@@ -105,14 +113,16 @@ package struct RocksCompactor: Sendable {
     seekCost -= seekCost / 16
     guard scans > 0, isAllowed else { return }
     let memtables = Int(database.property("rocksdb.num-immutable-mem-table"))
-    seekCost += scans * (memtables + levelZero.files) * Self.bytesPerSeek
+    let levelZeroFiles: Int = database.fileCount(inLevel: 0) ?? 0
+    seekCost += scans * (memtables + levelZeroFiles) * Self.bytesPerSeek
     let input = Int(fileBytes) + (memtables + 1) * store.options.memtableBytes
     guard seekCost >= min(input, store.options.usualCompactionBytes) else { return }
     seekCost = 0
     try store.flush()
     // The files of level 0 overlap, so one key selects all of them, but few files of other levels.
     // RocksDB skips a level in which the key does not exist.
-    if let key = levelZero.key { try compact(from: key, to: Bytes(key.array + [0])) }
+    guard let key: Bytes = LiveFiles(database).levels[0].last?.keys.lowerBound else { return }
+    try compact(from: key, to: Bytes(key.array + [0]))
   }
 
   /// Compacts the whole store. `bytesBefore` is set to the size of its files, once they include the
@@ -157,27 +167,37 @@ package struct RocksCompactor: Sendable {
 
   /// Compacts the parts of the span that have enough garbage, and queues the remainder again. The
   /// first sample is at the span's start, where the garbage of earlier passes may have added up.
-  private mutating func reclaim(_ span: DeletedSpan) throws(StorageError) {
+  private mutating func reclaim(_ span: DeletedSpan, isUrgent: Bool) throws(StorageError) {
     var rest = span
-    rest.priorityKey = nil
+    if rest.priorityKey.take() != nil { rest.resumeDeferred() }
     // The keys of compactions that may have kept deleted rows for an open view.
     var retained: [Range<Bytes>] = []
     var start = span.from
     for _ in 0..<Self.samplesPerSpan {
-      let (end, garbage) = try examine(rest, at: start)
+      let (sample, garbage, bytes) = try examine(rest, at: start)
       if let garbage {
+        rest.skipCost += sample.deletedRows * CompactionBudget.bytesPerSkippedRow
+        rest.deferred.remove(garbage)
+      }
+      // A replica has its own files, so removing it rewrites little.
+      if let garbage, !isUrgent, span.kind != .replica,
+        !budget.admits(garbage, garbageBytes: bytes, of: rest, files(), in: database)
+      {
+        rest.deferred.formUnion(UnsampledKeys(start))
+      } else if let garbage {
+        rest.skipCost = 0
         if oldestViewSequence < span.lastSequence {
           retained += [start..<Bytes(start.array + [0])] + rest.unsampled.ranges(in: garbage)
         }
         try compact(from: garbage.lowerBound, to: garbage.upperBound)
-        if span.kind == .range { compactedRanges += 1 }
         if garbage.lowerBound == rest.from {
           rest.from = garbage.upperBound
         } else if garbage.upperBound == rest.to {
           rest.to = garbage.lowerBound
         }
       }
-      rest.unsampled.remove(garbage ?? start..<end)
+      if garbage != nil, span.kind == .range { compactedRanges += 1 }
+      rest.unsampled.remove(garbage ?? start..<sample.end)
       guard let next = rest.unsampled.next else { break }
       start = span.priorityKey.flatMap { rest.unsampled.contains($0) ? $0 : nil } ?? next
     }
@@ -191,11 +211,15 @@ package struct RocksCompactor: Sendable {
     }
     // Later deletions in the area add to the remaining garbage. The survey's spans are not kept.
     let accumulates = span.kind == .rows && span.sequence > 0 && rest.from < rest.to
-    if accumulates || !rest.unsampled.isEmpty { database.deleted.withLock { $0.add(rest) } }
+    guard accumulates || !rest.unsampled.isEmpty || !rest.deferred.isEmpty else { return }
+    // A deferred range deletion must not pass its priority on to later deletions of single rows.
+    if rest.unsampled.isEmpty { rest.kind = .rows }
+    database.deleted.withLock { $0.add(rest) }
   }
 
   private mutating func compact(from: Bytes, to: Bytes) throws(StorageError) {
     let before = fileBytes
+    listedFiles = nil
     defer { reclaimedBytes += before - min(before, fileBytes) }
     try store.compact(from: from, to: to)
   }
@@ -218,31 +242,40 @@ package struct RocksCompactor: Sendable {
     try store.makeLoader().resetSpaceEstimate()
   }
 
-  /// Samples the span from `start`. Returns the end of the sample, and the keys that are worth a
-  /// compaction, if any.
-  private func examine(
+  /// Samples the span from `start`. Returns the keys with a significant amount of garbage, if any,
+  /// and an estimate of that amount.
+  private mutating func examine(
     _ span: DeletedSpan, at start: Bytes
-  ) throws(StorageError) -> (end: Bytes, garbage: Range<Bytes>?) {
+  ) throws(StorageError) -> (sample: GarbageSample, garbage: Range<Bytes>?, bytes: Int) {
     guard !database.isClosing else { throw RocksError.compactionCancelled }
     let bounds = Self.minimumBytes
     let least = min(max(Int(fileBytes / 1000), bounds.lowerBound), bounds.upperBound)
     let (sample, share) = try measure(from: start, to: span.to)
     // This many deleted rows slow down scans, however small they are.
     let isDense = sample.deletedRows >= GarbageSample.rowLimit / 2
-    guard isDense || share >= Self.minimumShare else { return (sample.end, nil) }
-    var from = span.from
-    var to = span.to
-    // A span of rows can join a few distant deletions. A sample therefore represents it only if the
-    // garbage continues after the sample.
-    if span.kind == .rows {
-      let following = sample.end < to ? try measure(from: sample.end, to: to).share : 0
-      if following < Self.minimumShare / 2 {
-        from = start
-        to = sample.end
-      }
+    guard isDense || share >= Self.minimumShare else { return (sample, nil, 0) }
+    let keys: Range<Bytes> =
+      try span.kind == .replica ? span.from..<span.to : extent(of: start..<sample.end, in: span)
+    let size: Int = store.approximateBytes(from: keys.lowerBound, to: keys.upperBound)
+    let bytes: Int = Int(share * Double(size))
+    return (sample, isDense || bytes >= least ? keys : nil, bytes)
+  }
+
+  /// A span can join distant deletions. A sample therefore represents it only as far as the garbage
+  /// continues, which is checked after the sample and once in each file of the last level.
+  private mutating func extent(
+    of sampled: Range<Bytes>, in span: DeletedSpan
+  ) throws(StorageError) -> Range<Bytes> {
+    guard sampled.upperBound < span.to else { return sampled }
+    let fileStarts: [Bytes] = files().lastLevel.map(\.keys.lowerBound)
+    let ends: [Bytes] = fileStarts.filter { sampled.upperBound < $0 && $0 < span.to } + [span.to]
+    var end: Bytes = sampled.upperBound
+    for next in ends where !database.isClosing {
+      let (sample, share) = try measure(from: end, to: next)
+      if sample.liveRows > 0, share < Self.minimumShare / 2 { break }
+      end = next
     }
-    let bytes = Double(store.approximateBytes(from: from, to: to))
-    return (sample.end, isDense || share * bytes >= Double(least) ? from..<to : nil)
+    return sampled.lowerBound..<end
   }
 
   private func measure(
@@ -266,21 +299,9 @@ package struct RocksCompactor: Sendable {
     }
   }
 
-  /// `key` is the smallest key of one of the files.
-  private var levelZero: (files: Int, bytes: Int, key: Bytes?) {
-    let files = unsafe rocksdb_livefiles(database.handle.raw)
-    defer { unsafe rocksdb_livefiles_destroy(files) }
-    var count = 0
-    var bytes = 0
-    var key = Bytes?.none
-    for at in unsafe 0..<rocksdb_livefiles_count(files) {
-      guard unsafe rocksdb_livefiles_level(files, at) == 0 else { continue }
-      count += 1
-      bytes += unsafe rocksdb_livefiles_size(files, at)
-      var length = 0
-      let start = unsafe rocksdb_livefiles_smallestkey(files, at, &length)
-      key = unsafe Bytes(copying: start, count: length)
-    }
-    return (count, bytes, key)
+  private mutating func files() -> LiveFiles {
+    let files: LiveFiles = listedFiles ?? LiveFiles(database)
+    listedFiles = files
+    return files
   }
 }
