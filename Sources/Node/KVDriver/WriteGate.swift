@@ -3,7 +3,8 @@ internal import KVNodeContract
 internal import KVState
 
 /// Holds back the event loop's work on the state store while the store ingests a snapshot. A write
-/// would otherwise block the loop, and thus every group, for several syncs.
+/// would otherwise block the loop, and thus every group, for several syncs. The store also closes
+/// the gate briefly to slow writes down while its compactions are behind.
 ///
 /// Held work runs later in its original order. The core bounds its amount, because it has only a
 /// limited number of applies, reads and snapshot steps in flight.
@@ -27,7 +28,7 @@ final class WriteGate<Store: StateStore> {
     if try !runNow(work) { held.append(work) }
   }
 
-  /// Runs the held work if the ingestion has ended.
+  /// Runs the held work if the store accepts writes again.
   func resume() throws(StorageError) {
     guard !held.isEmpty, store.beginWrites() else { return }
     defer { store.endWrites() }

@@ -40,7 +40,7 @@ package protocol StateLoader: AnyObject {
   /// Adds a key-value pair. Keys must be in ascending order. Nothing is visible in the store until
   /// `ingest`.
   func append(key: Bytes, value: Bytes) throws(StorageError)
-  /// Atomically adds the appended pairs to the store.
+  /// Adds the appended pairs to the store. A reader or a crash may see only the first of them.
   func ingest() throws(StorageError)
   /// Discards the pairs that have not been ingested.
   func discard()
@@ -63,8 +63,9 @@ package protocol StateStore: AnyObject {
   func probe(_ key: Bytes) throws(StorageError) -> StateLookup
   /// Applies the batch atomically. Does not modify the batch.
   func write(_ batch: inout Batch) throws(StorageError)
-  /// Returns false while a loader is ingesting, because `write` would then wait for file I/O.
-  /// Otherwise no ingestion starts until `endWrites`. Each worker calls these two methods.
+  /// Returns false while a loader is ingesting, because `write` would then wait for file I/O,
+  /// and briefly when the store limits the rate of writes. Otherwise no ingestion starts until
+  /// `endWrites`. Each worker calls these two methods.
   func beginWrites() -> Bool
   func endWrites()
   /// Returns false only if the store has no key with `from` ≤ key < `to`. With the `memory` tier,
