@@ -102,7 +102,9 @@ class Specimen(Cluster):
     wait_seconds = DEADLINE_SECONDS
 
     def __init__(self, programs: Path, port: int) -> None:
-        super().__init__(programs, port, size=1, flags=["--log-keep", "1MiB"])
+        # The reserve determines the sizes of the levels.
+        flags = ["--log-keep", "1MiB", "--disk-reserve", "640MiB"]
+        super().__init__(programs, port, size=1, flags=flags)
 
     def check(self) -> None:
         for process in self.processes:

@@ -10,6 +10,10 @@ struct DescriptorBudget {
   private static let others = 96
   private static let fewestClients = 16
   private static let fewestTables = 64
+  /// Enough for 2 TiB in files of the usual size.
+  private static let mostTables: Int = 65_536
+  /// SST files get an eighth of the spare descriptors, or half of those beyond this number.
+  private static let ampleClients: Int = 16_384
   private static let highestLimit: rlim_t = 1 << 20
 
   /// The number of SST files that RocksDB may keep open.
@@ -18,9 +22,11 @@ struct DescriptorBudget {
 
   /// Throws if `limit` leaves no room for clients. `reserved` descriptors are left unused.
   /// The front ends' own clients, `pooled`, may take at most half of the clients' descriptors.
-  init(limit: Int, _ node: NodeConfiguration, reserved: Int = 0, pooled: Int = 0) throws(Server
-    .StartError)
-  {
+  /// `requested` overrides the number of SST files.
+  init(
+    limit: Int, _ node: NodeConfiguration, reserved: Int = 0, pooled: Int = 0,
+    tables requested: Int? = nil
+  ) throws(Server.StartError) {
     // Every retained log segment is open.
     let logBytes = max(node.logKeepBytes, NodeLimits.transferLogBytes)
     let segments = [logBytes, node.flushBytes].reduce(0) {
@@ -30,16 +36,20 @@ struct DescriptorBudget {
     let fixed = Self.others + reserved + segments + 2 * ServerLimits.connectionsForNodes
     let spare = limit - fixed
     func tables(beside clients: Int) -> Int {
-      min(RocksOptions().maximumOpenFiles, max(Self.fewestTables, clients))
+      requested ?? min(RocksOptions().maximumOpenFiles, max(Self.fewestTables, clients))
     }
-    self.tables = tables(beside: spare / 2)
-    clients = spare - self.tables
     let fewest = max(Self.fewestClients, 2 * pooled)
+    let share: Int = max(spare / 8, (spare - Self.ampleClients) / 2)
+    let derived: Int = max(tables(beside: spare / 2), min(share, Self.mostTables, spare - fewest))
+    self.tables = requested ?? derived
+    clients = spare - self.tables
     guard clients >= fewest else {
+      let workers: String = pooled > 0 ? ", or use fewer --workers" : ""
+      let files: String = requested == nil ? "" : ", or lower max_open_files in --rocksdb-options"
       throw Server.StartError(
         "the limit of open files is \(limit), but the node needs at least "
           + "\(fixed + tables(beside: fewest) + fewest): raise it with 'ulimit -n'"
-          + (pooled > 0 ? ", or use fewer --workers" : ""))
+          + workers + files)
     }
   }
 
@@ -47,7 +57,7 @@ struct DescriptorBudget {
   init(_ configuration: ServerConfiguration) throws(Server.StartError) {
     try self.init(
       limit: Self.raiseLimit(), configuration.node, reserved: configuration.reservedDescriptors,
-      pooled: configuration.pooledClients)
+      pooled: configuration.pooledClients, tables: configuration.rocksOverrides[.openFiles])
   }
 
   /// Raises the soft limit of open files to the hard limit, and returns the resulting limit.

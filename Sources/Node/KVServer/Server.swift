@@ -240,7 +240,6 @@ struct OpenedStores: Sendable {
     let digest = directory.identity.creationDigest
     var options = LogOptions.randomlySalted
     options.segmentBytes = configuration.segmentBytes
-    let state = RocksOptions(configuration, openTables: openTables)
     if directory.isNew {
       log = try FileLog.create(
         directory: path + "/log", nodeID: node, creationDigest: digest, options: options)
@@ -248,6 +247,7 @@ struct OpenedStores: Sendable {
       let members = configuration.node.members.map {
         MemberRecord(node: $0.node, directoryID: 0, address: $0.address, zone: $0.zone)
       }
+      let state = RocksOptions(configuration, openTables: openTables, replicas: 0)
       try Migration(directory, members: members, options: options, stateOptions: state)
         .run(holdsUpgrade: configuration.node.holdsUpgrade, report: report)
       log = try FileLog.open(
@@ -259,6 +259,7 @@ struct OpenedStores: Sendable {
     // RocksDB would let every user read its files, and earlier releases let it create the folder.
     try Files.makeDirectory(path + "/state")
     try PosixDirectory(path + "/state").makePrivate()
+    let state = RocksOptions(configuration, openTables: openTables, replicas: log.recovered.count)
     // `NodeStores` explains why the stores may be shared between threads.
     machines = Unchecked(
       StateMachines(store: try RocksStore(path: path + "/state", options: state)))
@@ -316,15 +317,21 @@ struct OpenedStores: Sendable {
 }
 
 extension RocksOptions {
-  fileprivate init(_ configuration: ServerConfiguration, openTables: Int?) {
+  /// `replicas` counts those in the log. A new node may get one of each partition.
+  fileprivate init(_ configuration: ServerConfiguration, openTables: Int?, replicas: Int) {
     self.init()
     if let openTables { maximumOpenFiles = openTables }
     if let bytes = configuration.cacheBytes { blockCacheBytes = bytes }
     if let bytes = configuration.recordCacheBytes { recordCacheBytes = bytes }
-    guard let space = FileSystemSpace(at: configuration.dataDirectory) else { return }
+    overrides = configuration.rocksOverrides
+    // Without a reserve, the default one still indicates the size of the disk.
     let reserve = DiskReserve(
-      totalBytes: space.totalBytes, configured: configuration.node.diskReserveBytes)
-    if reserve.bytes > 0 { fitCompactions(in: reserve.bytes) }
+      totalBytes: FileSystemSpace(at: configuration.dataDirectory)?.totalBytes ?? .max,
+      configured: configuration.node.diskReserveBytes.flatMap { $0 > 0 ? $0 : nil })
+    fit(
+      roomBytes: reserve.bytes > 0 ? reserve.bytes : .max,
+      processors: ProcessorLimit.count(MemoryLimit.system),
+      replicas: max(replicas, configuration.node.partitions))
   }
 }
 

@@ -2,6 +2,7 @@ internal import KVBase
 package import KVCommand
 package import KVLoop
 package import KVNodeContract
+package import KVRocks
 package import KVTLS
 internal import KVWire
 
@@ -37,6 +38,7 @@ package struct ServerConfiguration: Sendable {
   package var cacheBytes: Int?
   /// Size of the state store's record cache in bytes, or `nil` for the default.
   package var recordCacheBytes: Int?
+  package var rocksOverrides: RocksOverrides = RocksOverrides()
   /// Bootstrap settings that the operator specified explicitly, or `nil` if not specified. They
   /// have no effect once the cluster is bootstrapped.
   package var givenPartitions: Int?

@@ -3,6 +3,7 @@ internal import KVBase
 internal import KVCommand
 internal import KVDriver
 internal import KVFiles
+internal import KVHost
 internal import KVLog
 internal import KVLoop
 internal import KVNodeContract
@@ -357,9 +358,13 @@ actor Worker {
   }
 
   private func compactIfDue() {
+    let reserve: DiskReserve = DiskReserve(
+      totalBytes: volumeMeter.volumes.first { $0.contents == .state }?.totalBytes ?? 0,
+      configured: configuration.node.diskReserveBytes)
     let job = compactions.next(
       requested: driver.withCore { core, _ in core.requestedCompaction }, space.usage,
-      load: load, isChangingMembers: map.isChangingMembers, now: SystemClock.instant())
+      load: load, isChangingMembers: map.isChangingMembers, reserveBytes: reserve.bytes,
+      now: SystemClock.instant())
     guard let job, !hasStopped else { return }
     inBackground(io.threads.compactions) { [compactor, path = stores.directory.path] in
       var compactor = compactor

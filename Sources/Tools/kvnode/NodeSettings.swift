@@ -91,6 +91,7 @@ enum NodeSettings {
     configuration.recordCacheBytes = checked {
       try cache(settings, "record-cache", in: 0...4 << 30)
     }
+    _ = checked { configuration.rocksOverrides = try RocksFlag.overrides(settings) }
     if settings.isExplicit("partitions") { configuration.givenPartitions = node.partitions }
     if settings.isExplicit("replication") { configuration.givenReplication = node.replication }
     if settings.isExplicit("mode") { configuration.givenMode = node.defaultMode }
@@ -109,8 +110,8 @@ enum NodeSettings {
     return try derivedCaches(settings)[name] ?? given
   }
 
-  /// The record cache allocates its tables at the start, and a range deletion clears one of them on
-  /// the event loop. The block cache therefore gets any memory beyond this.
+  /// The record cache allocates its tables at the start. The block cache therefore gets any memory
+  /// beyond this.
   private static let derivedRecordCacheMebibytes = 1024
 
   /// Returns the sizes that `--cache-percent` determines, by the names of their settings.

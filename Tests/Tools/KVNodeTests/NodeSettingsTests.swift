@@ -109,6 +109,19 @@ import Testing
     #expect(sizes == ["cache": blocks << 20, "record-cache": records << 20])
   }
 
+  @Test func onlySafeRocksDBOptionsCanBeSet() throws {
+    let flags: [String] = ["--id", "1", "--rocksdb-options"]
+    let given: RocksOverrides =
+      try server(flags + ["block_size=16KiB,info_log_level=info"]).rocksOverrides
+    #expect(given[.block] == 16 << 10 && given[.logLevel] == 1)
+    #expect(try refusal(flags + ["paranoid_checks=false"]).contains("cannot set"))
+    #expect(try refusal(flags + ["block_size=4k,block_size=8k"]).contains("twice"))
+    for item in ["max_open_files=-1", "block_size", "block_size=4k;checksum=0", "info_log_level=1"]
+    {
+      #expect(try refusal(flags + [item]).contains("invalid value"))
+    }
+  }
+
   @Test func aCacheIsDerivedOnlyOnRequestAndWithoutAnExplicitSize() throws {
     let plain = try server(["--id", "1"])
     #expect(plain.cacheBytes == 32 << 20 && plain.recordCacheBytes == 32 << 20)

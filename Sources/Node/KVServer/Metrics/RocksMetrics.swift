@@ -25,9 +25,11 @@ struct RocksMetrics: Sendable {
   init(_ store: RocksStore) {
     values = Self.gauges.map { store.property("rocksdb." + $0.property) }
     filesByLevel = store.filesByLevel
-    isStalled = ["rocksdb.is-write-stopped", "rocksdb.actual-delayed-write-rate"].contains {
+    let isDelayed: Bool = ["rocksdb.is-write-stopped", "rocksdb.actual-delayed-write-rate"].contains
+    {
       store.property($0) != 0
     }
+    isStalled = isDelayed || store.writeRateLimit > 0
     backgroundErrors = store.property("rocksdb.background-errors")
   }
 

@@ -42,9 +42,10 @@ struct CompactionSchedule: Sendable {
   private var retryAt = Instant.zero
 
   /// Compactions compete with clients and replica moves for the disk. A busy node therefore limits
-  /// the time for deleted rows. Unless space is short, it also postpones replicas that have left.
+  /// the time for deleted rows. Unless space is short, that includes replicas that have left.
   mutating func next(
-    requested: UInt64?, _ usage: DiskUsage, load: UInt16, isChangingMembers: Bool, now: Instant
+    requested: UInt64?, _ usage: DiskUsage, load: UInt16, isChangingMembers: Bool,
+    reserveBytes: UInt64 = 0, now: Instant
   ) -> Job? {
     let isIdle = load < Self.idleLoad && !isChangingMembers
     let idleSince = isIdle ? self.idleSince ?? now : now
@@ -60,10 +61,12 @@ struct CompactionSchedule: Sendable {
     let isQuiet = now - idleSince >= Self.compressionDelay
     let factor = isShort ? Self.shortPauseFactor : Self.pauseFactor
     let rowsAt = lastRows.end + .milliseconds(lastRows.milliseconds * factor)
-    return .pass(
-      RocksCompactor.Scope(
-        rows: isQuiet || now >= rowsAt || status.problem != nil,
-        replicas: isIdle || isShort, compresses: isQuiet && !isShort, merges: !isShort))
+    let rows: Bool = isQuiet || now >= rowsAt || status.problem != nil
+    var scope: RocksCompactor.Scope = RocksCompactor.Scope(
+      rows: rows, replicas: rows || isIdle || isShort, compresses: isQuiet && !isShort,
+      merges: !isShort)
+    scope.isUrgent = usage.freeBytes / 2 < reserveBytes
+    return .pass(scope)
   }
 
   /// Executes a job on the store of the data directory `path`. Blocks.

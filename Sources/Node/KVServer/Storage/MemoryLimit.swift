@@ -10,11 +10,12 @@ package struct MemoryLimit {
   /// Returns an empty text for a file that cannot be read.
   let read: (_ path: String) -> String
 
+  static var system: MemoryLimit {
+    MemoryLimit { String(decoding: (try? Files.read($0, limit: fileBytes)) ?? [], as: UTF8.self) }
+  }
+
   package static var currentBytes: Int {
-    let limit = MemoryLimit {
-      String(decoding: (try? Files.read($0, limit: fileBytes)) ?? [], as: UTF8.self)
-    }
-    return limit.bytes(physical: sysconf(Int32(_SC_PHYS_PAGES)) * Int(getpagesize()))
+    system.bytes(physical: sysconf(Int32(_SC_PHYS_PAGES)) * Int(getpagesize()))
   }
 
   func bytes(physical: Int) -> Int {
@@ -32,7 +33,7 @@ package struct MemoryLimit {
   }
 
   /// The directories of the process's cgroups and of their visible ancestors.
-  private var cgroupDirectories: [String] {
+  var cgroupDirectories: [String] {
     var directories: [String] = []
     for line in lines(of: "/proc/self/mountinfo") {
       let fields = line.split(separator: " ")

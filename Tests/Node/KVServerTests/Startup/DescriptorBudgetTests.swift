@@ -14,6 +14,16 @@ import Testing
     #expect(budget.tables == tables && budget.clients == clients)
   }
 
+  @Test(arguments: [(4096, 400...512), (65_536, 24_000...25_000), (1 << 20, 65_536...65_536)])
+  func aHigherLimitKeepsMoreFilesOpen(limit: Int, tables: ClosedRange<Int>) throws {
+    let node: NodeConfiguration = DataDirectoryTests.configuration("unused").node
+    #expect(tables.contains(try DescriptorBudget(limit: limit, node).tables))
+    #expect(try DescriptorBudget(limit: limit, node, tables: 100).tables == 100)
+    #expect(throws: Server.StartError.self) {
+      try DescriptorBudget(limit: limit, node, tables: limit)
+    }
+  }
+
   @Test func reservedDescriptorsAreNotGivenToClients() throws {
     let configuration = DataDirectoryTests.configuration("unused").node
     #expect(try DescriptorBudget(limit: 1024, configuration, reserved: 208).clients == 478 - 208)

@@ -12,6 +12,15 @@ import Testing
     return MemoryLimit { [files] in files[$0, default: ""] }.bytes(physical: 9_000)
   }
 
+  @Test(arguments: [("max 100000\n", 12), ("450000 100000\n", 4), ("500 100000\n", 1)])
+  func processorsAreLimitedByAffinityAndQuota(quota: String, count: Int) {
+    let files: [String: String] = [
+      "/proc/self/mountinfo": version2, "/proc/self/cgroup": "0::/a\n", "/cg/a/cpu.max": quota,
+      "/proc/self/status": "Name:\tkvnode\nCpus_allowed:\tf,000000ff\n",
+    ]
+    #expect(ProcessorLimit.count(MemoryLimit { files[$0, default: ""] }) == count)
+  }
+
   @Test func withoutALowerLimitTheMachineCounts() {
     #expect(limit("- cgroup2 a b\n" + version2, "0\n", [:]) == 9_000)
     #expect(limit("", "", ["/proc/meminfo": "MemTotal:   4 kB\nMemFree: 1 kB\n"]) == 4_096)

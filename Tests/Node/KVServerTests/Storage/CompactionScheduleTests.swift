@@ -21,7 +21,8 @@ import Testing
     requested: UInt64? = nil, load: UInt16, isChangingMembers: Bool = false, problem: String? = nil
   ) -> RocksCompactor.Scope? {
     let job = schedule.next(
-      requested: requested, usage, load: load, isChangingMembers: isChangingMembers, now: now)
+      requested: requested, usage, load: load, isChangingMembers: isChangingMembers,
+      reserveBytes: 1 << 30, now: now)
     now = now + .seconds(1)
     guard let job else { return nil }
     #expect(
@@ -33,6 +34,8 @@ import Testing
 
   @Test(arguments: [false, true])
   mutating func replicasThatLeftAreCompactedWhenTheNodeIsIdleOrItsDiskIsShort(isShort: Bool) {
+    // A busy node compacts them only in its share of time for deleted rows.
+    #expect(run(load: 300)?.replicas == true)
     #expect(run(load: 300)?.replicas == false)
     #expect(run(load: 20, isChangingMembers: true)?.replicas == false)
     if isShort { usage.freeBytes = 1 << 30 }
@@ -48,6 +51,12 @@ import Testing
   @Test mutating func aBusyNodeThatIsShortOfSpaceStillPauses() {
     usage.freeBytes = 1 << 30
     #expect((0..<20).compactMap { _ in run(load: 900) }.count(where: \.rows) == 5)
+  }
+
+  @Test mutating func reclaimingIsUrgentNearTheReserve() {
+    #expect(run(load: 900)?.isUrgent == false)
+    usage.freeBytes = 3 << 29
+    #expect(run(load: 900)?.isUrgent == true)
   }
 
   @Test mutating func onlyANodeThatStaysIdleCompresses() {

@@ -96,6 +96,7 @@ enum NodeFlags {
       "cache-percent", value: "N", default: "0",
       "size the two caches to take N percent of the memory of the machine or container, at most"
         + " 75; 0 keeps their defaults. --cache and --record-cache each override their part"),
+    RocksFlag.flag,
     Flag(
       "workers", value: "N", default: "1",
       "event loops that share the node's partitions, and loops of each front end, at most 16; can"
