@@ -138,7 +138,7 @@ import Testing
     for group: UInt32 in [1, 2] {
       try delete(0..<40, of: group, in: store)
       try compactor.runPass(scope)
-      #expect((compactor.reclaimedBytes > 300_000) == (group == 2))
+      #expect(group == 1 ? compactor.reclaimedBytes == 0 : compactor.reclaimedBytes > 300_000)
     }
   }
 
