@@ -27,7 +27,7 @@ package enum CPLimits {
   /// A catch-up after a snapshot has stalled after this time without progress. A transfer gets
   /// longer, because its receiver may be waiting for a compaction.
   static var catchUpStall: TimeAmount { .seconds(10) }
-  static var transferStall: TimeAmount { .seconds(60) }
+  static var transferStall: TimeAmount { .seconds(120) }
   /// Maximum number of paused snapshots that a node keeps open so that their transfers can resume
   /// in a later term. Any further snapshot is released, and its transfer restarts.
   package static var pausedSnapshots: Int { 4 }

@@ -19,6 +19,8 @@ struct DescriptorBudget {
   /// The number of SST files that RocksDB may keep open.
   let tables: Int
   let clients: Int
+  /// See `NodeConfiguration.catchUpLogBytes`.
+  let catchUpLogBytes: Int
 
   /// Throws if `limit` leaves no room for clients. `reserved` descriptors are left unused.
   /// The front ends' own clients, `pooled`, may take at most half of the clients' descriptors.
@@ -28,7 +30,9 @@ struct DescriptorBudget {
     tables requested: Int? = nil
   ) throws(Server.StartError) {
     // Every retained log segment is open.
-    let logBytes = max(node.recentLogBytes, NodeLimits.transferLogBytes)
+    let hasSpare = limit - reserved - 2 * pooled >= Self.ampleClients
+    catchUpLogBytes = min(node.catchUpLogBytes, hasSpare ? .max : NodeLimits.transferLogBytes)
+    let logBytes = max(node.recentLogBytes, catchUpLogBytes)
     let segments = [logBytes, node.flushBytes].reduce(0) {
       $0 + $1 / ServerConfiguration.defaultSegmentBytes
     }

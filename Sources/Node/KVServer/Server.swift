@@ -54,6 +54,7 @@ package final class Server: Sendable {
     address = listen.description
     let descriptors = try DescriptorBudget(configuration)
     configuration.node.clientLimit = descriptors.clients
+    configuration.node.catchUpLogBytes = descriptors.catchUpLogBytes
     configuration.clientDescriptors.setLimit(descriptors.clients)
     let opened = try OpenedStores(&configuration, openTables: descriptors.tables, log: log)
     if configuration.isJoinGiven, let map = opened.map,

@@ -14,6 +14,7 @@ package final class RocksLoader: StateLoader {
   private struct File {
     let path: String
     var keys: ClosedRange<Bytes>
+    var bytes: Int = 0
   }
 
   private static let namePrefix = "loading-"
@@ -34,6 +35,8 @@ package final class RocksLoader: StateLoader {
 
   deinit { discard() }
 
+  package var fileBytes: Int { files.reduce(0) { $0 + $1.bytes } }
+
   /// Deletes loader files that a crash left in the store's directory.
   static func removeLeftoverFiles(in directory: String) {
     for path in RocksFiles.matching(namePrefix + "*", in: directory) { unsafe unlink(path) }
@@ -51,6 +54,7 @@ package final class RocksLoader: StateLoader {
     files[files.count - 1].keys = files[files.count - 1].keys.lowerBound...key
     var bytes: UInt64 = 0
     unsafe rocksdb_sstfilewriter_file_size(writer?.raw, &bytes)
+    files[files.count - 1].bytes = Int(bytes)
     if bytes >= store.options.targetFileBytes { try finish() }
   }
 

@@ -7,6 +7,8 @@ struct Installation<Loader: StateLoader> {
   let loader: Loader
   /// Total size of the accepted chunks.
   var bytes = 0
+  /// The size of the loader's files before the last accepted chunk.
+  var fileBytes: Int = 0
   var header: SnapshotHeader?
   var index = LogIndex.zero
   var term = Term.zero
@@ -92,10 +94,10 @@ extension StateMachines {
   /// in any other way.
   package func loader(of group: GroupID) -> Store.Loader? { installs[group]?.loader }
 
-  /// Bytes of the group's incoming snapshot that went to the bulk loader. The store's size
+  /// The size of the files of the group's incoming snapshot. The store's size
   /// estimates do not include them yet.
   package func loadedBytes(of group: GroupID) -> Int {
-    max(0, installedBytes.withLock { $0[group] ?? 0 } - batchedSnapshotBytes)
+    installedBytes.withLock { $0[group] ?? 0 }
   }
 
   /// For tests: accepts a snapshot chunk and writes it at once, which the driver does in two steps.
@@ -122,6 +124,7 @@ extension StateMachines {
       guard try install.accept(chunk, group: group) else { return nil }
       let prefix = StateKey(group, generation).prefix
       install.bytes += bytes.count
+      install.fileBytes = install.loader.fileBytes
       installs[group] = install
       guard install.bytes <= batchedSnapshotBytes else {
         return PendingRows(loader: install.loader, prefix: prefix, records: chunk.records)

@@ -70,7 +70,7 @@ package final class StateMachines<Store: StateStore> {
     didSet {
       installedBytes.withLock { bytes in
         for group in oldValue.keys.sorted() { bytes[group] = nil }
-        for group in installs.keys.sorted() { bytes[group] = installs[group]?.bytes }
+        for group in installs.keys.sorted() { bytes[group] = installs[group]?.fileBytes }
       }
     }
   }

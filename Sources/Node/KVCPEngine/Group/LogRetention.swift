@@ -69,7 +69,7 @@ struct LogRetention: Sendable {
       transfers.catchUps.adopt(after: index, replica.raft, now: now)
     }
     var needed = transfers.catchUps.lowestIndex(replica.raft, share: commit.next, now: now)
-    for (_, index) in transfers.senders.advancing(now: now) { needed = min(needed ?? index, index) }
+    for (_, index) in transfers.senders.advancing { needed = min(needed ?? index, index) }
     guard let needed, needed >= replica.raft.baseIndex else {
       if transfers.senders.isEmpty { transferringSince = nil }
       demand = CatchUpDemand()

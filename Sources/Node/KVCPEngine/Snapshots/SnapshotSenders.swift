@@ -47,13 +47,10 @@ struct SnapshotSenders: Sendable {
     /// only to skip past it. `after` is that chunk's size in bytes, which must be charged first.
     var delayedRead: (cursor: Bytes, after: Int)?
     var pausedAt: Instant?
-    /// The chunk that the follower last requested, and when it first did.
+    /// The chunk that the follower last requested, and when the transfer last advanced.
     var requested: (sequence: UInt64, at: Instant)?
 
-    func isAdvancing(now: Instant) -> Bool {
-      guard pausedAt == nil, let requested else { return false }
-      return now - requested.at < CPLimits.transferStall
-    }
+    var isAdvancing: Bool { pausedAt == nil && requested != nil }
   }
 
   /// The result of a transfer, for the Raft core. `index` is the snapshot's last index, or `nil` if
@@ -81,22 +78,30 @@ struct SnapshotSenders: Sendable {
     transfers.filter { $0.phase != .opening }.map(\.index).min()
   }
 
-  func advancing(now: Instant) -> [(to: ReplicaID, index: LogIndex)] {
-    transfers.filter { $0.isAdvancing(now: now) }.map { ($0.to, $0.index) }
+  var advancing: [(to: ReplicaID, index: LogIndex)] {
+    transfers.filter(\.isAdvancing).map { ($0.to, $0.index) }
   }
 
-  /// Ends the leader's transfers that have become useless: the log no longer continues the
-  /// snapshot, or the follower has got one from a former leader. Returns their followers.
+  /// Ends the transfers that have become useless, and returns their followers. The follower may
+  /// have left, stalled, or got a snapshot from a former leader, or the leader's log may no longer
+  /// continue the snapshot.
   mutating func endUseless(
     _ raft: RaftCore, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> [ReplicaID] {
-    var followers: [ReplicaID] = []
-    for peer in raft.progress {
-      guard let at = transfers.firstIndex(where: { $0.to == peer.replica }) else { continue }
-      let isOutdated = transfers[at].phase != .opening && transfers[at].index < raft.baseIndex
-      guard isOutdated || transfers[at].requested == nil && peer.state == .replicate else {
-        continue
+    func isUseless(_ transfer: Transfer, now: Instant) -> Bool {
+      // An open snapshot keeps this node from freeing space, for which the follower's own outgoing
+      // transfer may be waiting.
+      if let requested = transfer.requested, now - requested.at >= CPLimits.transferStall {
+        return true
       }
+      guard let peer = raft.progress.first(where: { $0.replica == transfer.to }) else {
+        return !raft.configuration.contains(transfer.to)
+      }
+      return transfer.phase != .opening && transfer.index < raft.baseIndex
+        || transfer.requested == nil && peer.state == .replicate
+    }
+    var followers: [ReplicaID] = []
+    for at in transfers.indices.reversed() where isUseless(transfers[at], now: turn.now.instant) {
       followers.append(end(at, succeeded: false, in: &turn, &outputs).to)
     }
     return followers
@@ -181,6 +186,7 @@ struct SnapshotSenders: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     guard let at = transfers.firstIndex(where: { $0.id == id }) else { return }
+    transfers[at].requested?.at = turn.now.instant
     let step = transfers[at].reader.read(bytes, next: next)
     // The chunk was read only to reach the point at which the follower resumes, and is not sent.
     // Charge it to the rate limit anyway, because there may be thousands of such chunks.
@@ -236,7 +242,7 @@ struct SnapshotSenders: Sendable {
   ) {
     for at in transfers.indices.reversed()
     where transfers[at].pausedAt == nil && transfers[at].term != term {
-      if turn.status.clusterVersion >= .fifth, transfers[at].isAdvancing(now: turn.now.instant) {
+      if turn.status.clusterVersion >= .fifth, transfers[at].isAdvancing {
         continue
       }
       pause(at, in: &turn, &outputs)
@@ -256,7 +262,11 @@ struct SnapshotSenders: Sendable {
         }
         continue
       }
-      if now - transfers[at].lastContact > Self.silenceLimit {
+      // A follower does not respond while it ingests the snapshot.
+      let mayBeIngesting =
+        transfers[at].reader.wantedChunk?.isLast == true
+        && turn.status.peers.connection(to: transfers[at].to.node) != nil
+      if now - transfers[at].lastContact > Self.silenceLimit, !mayBeIngesting {
         silent.append(transfers[at].to)
         pause(at, in: &turn, &outputs)
         continue

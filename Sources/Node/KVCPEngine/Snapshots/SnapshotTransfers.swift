@@ -57,7 +57,7 @@ struct SnapshotTransfers: Sendable {
   func restoresRedundancy(_ raft: borrowing RaftCore, in turn: inout CPTurn) -> Bool {
     if turn.now.instant < waitsUntil { return true }
     guard !senders.isEmpty || receiver.isReceiving else { return false }
-    var receivers = senders.advancing(now: turn.now.instant).map(\.to)
+    var receivers = senders.advancing.map(\.to)
     // From cluster version 5, the sender reports the transfer to this node.
     if turn.status.clusterVersion < .fifth, receiver.activeOffer(now: turn.now.instant) != nil {
       receivers.append(raft.id)

@@ -80,7 +80,8 @@ package struct SizeSurvey: Sendable {
       }
       let partition = partitions[next.begunPartitions - 1]
       let group = GroupID(partition: partition)
-      guard let generation = machines.published.withLock({ $0[group]?.generation }) else {
+      let state = machines.published.withLock { $0[group] }
+      guard let generation = state?.generation, state?.progress.isDiscarded == false else {
         next.partitions = []
         next.pending = []
         break

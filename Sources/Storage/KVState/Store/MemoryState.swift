@@ -133,6 +133,7 @@ extension MemoryState {
 }
 
 package final class MemoryLoader: StateLoader {
+  package var fileBytes: Int { 0 }
   private let store: MemoryState
   private var batch = MemoryBatch()
 

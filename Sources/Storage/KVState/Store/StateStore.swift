@@ -42,6 +42,8 @@ package protocol StateLoader: AnyObject {
   func append(key: Bytes, value: Bytes) throws(StorageError)
   /// Adds the appended pairs to the store. A reader or a crash may see only the first of them.
   func ingest() throws(StorageError)
+  /// The disk space that the appended pairs take.
+  var fileBytes: Int { get }
   /// Discards the pairs that have not been ingested.
   func discard()
 }

@@ -31,6 +31,8 @@ import Testing
 
   @Test func aLongerLogNeedsMoreDescriptors() throws {
     var configuration = DataDirectoryTests.configuration("unused").node
+    let lengths = try [16_383, 16_384].map { try DescriptorBudget(limit: $0, configuration) }
+    #expect(lengths.map(\.catchUpLogBytes) == [1 << 30, 8 << 30])
     configuration.logKeepBytes = 16 << 30
     #expect(throws: Server.StartError.self) { try DescriptorBudget(limit: 1024, configuration) }
     #expect(try DescriptorBudget(limit: 2048, configuration).clients == 542)
