@@ -29,6 +29,8 @@ package struct BulkDeletion: Sendable {
     package var isHeld = false
     /// An unknown outcome takes precedence over a rejection.
     package var failure: KVError?
+    /// The size of the siblings that were read.
+    package var readBytes: Int = 0
 
     /// The number of confirmed deletes, without those that are known to have found no key.
     package var deleted: Int {
@@ -41,7 +43,7 @@ package struct BulkDeletion: Sendable {
   private let client: Client
   private let options: CallOptions
   private let keepsSiblings: Bool
-  private let keysInFlight: Int
+  package var keysInFlight: Int
 
   /// If in doubt, set `keepsSiblings`. In other keyspaces, it only costs a read for each key.
   package init(_ client: Client, _ options: CallOptions, keepsSiblings: Bool, keysInFlight: Int) {
@@ -60,6 +62,7 @@ package struct BulkDeletion: Sendable {
       for await one in group {
         total.confirmed += one.confirmed
         total.partlyDeleted += one.partlyDeleted
+        total.readBytes += one.readBytes
         if one.isHeld { total.isHeld = true }
         if !one.isComplete { total.isComplete = false }
         if total.failure?.outcome != .unknown { total.failure = one.failure ?? total.failure }
@@ -88,6 +91,7 @@ package struct BulkDeletion: Sendable {
         case .values(let found, _):
           guard !found.values.isEmpty else { return report }
           siblings = found.values.count
+          for sibling in found.values { report.readBytes += sibling.value?.count ?? 0 }
           superseding.context = found.context.isEmpty ? nil : found.context
         case .record: break
         case let outcome: return unfinished(KVError(outcome))

@@ -65,3 +65,12 @@ import Testing
     #expect(await remainingKeys == 1)
   }
 }
+
+@Suite struct DeletionWindowTests {
+  @Test(arguments: [(0, 0, 1024), (0, 4, 256), (0, 60, 64), (128 << 20, 1, 128)])
+  func slowOrLargePagesGetFewerKeysInFlight(bytes: Int, seconds: Int, expected: Int) {
+    let window: Int = PrefixDeletion.window(
+      afterKeys: 1024, bytes: bytes, in: .seconds(seconds), timeout: .seconds(5))
+    #expect(window == expected)
+  }
+}

@@ -8,8 +8,11 @@ internal import KVWire
 
 /// `kvctl del --prefix`, which scans the keys with a prefix and deletes each one separately.
 enum PrefixDeletion {
-  /// The maximum number of keys that are being deleted at a time.
-  private static let keysInFlight = 64
+  /// The number of keys that are being deleted at a time. Nodes batch the writes of each
+  /// partition, so a delete is cheap only if its partition has many in flight.
+  private static let keysInFlight: ClosedRange<Int> = 64...Limits.pageRecords
+  /// The keys in flight are reduced so that their reads return about this size of siblings.
+  private static let bytesInFlight: Int = 16 << 20
   /// The maximum number of deletes for one key with siblings. After that, the command fails.
   private static let siblingPasses = 16
 
@@ -19,9 +22,9 @@ enum PrefixDeletion {
     let keyspace = try await context.keyspaceDescriptor()
     // The keys of one keyspace must not be deleted in another that has taken its name.
     options.plannedKeyspace = keyspace?.id
-    let deletion = BulkDeletion(
+    var deletion: BulkDeletion = BulkDeletion(
       context.client, options, keepsSiblings: keyspace?.keepsSiblings ?? false,
-      keysInFlight: keysInFlight)
+      keysInFlight: keysInFlight.lowerBound)
     var pages = KeyPages(
       ScanQuery(prefix: prefix, limit: Limits.pageRecords), options, context.client)
     var progress = Progress("del")
@@ -38,7 +41,11 @@ enum PrefixDeletion {
     }
     do {
       while let keys = try await pages.next() {
+        let start: ContinuousClock.Instant = .now
         let report = await deletion.delete(keys, within: .passes(siblingPasses))
+        deletion.keysInFlight = window(
+          afterKeys: keys.count, bytes: report.readBytes, in: .now - start, timeout: context.timeout
+        )
         deleted += report.deleted
         if report.isHeld { isHeld = true }
         try context.remember(writes: report.confirmed, options)
@@ -65,6 +72,14 @@ enum PrefixDeletion {
     progress.clear()
     Console.out(context.form == .json ? json(isComplete: true) : "\(deleted)\n")
     return .ok
+  }
+
+  /// Returns the keys in flight for the next page. At the last page's rate, they take a fifth of
+  /// the timeout, so that large values or a slow disk cause no timeouts.
+  static func window(afterKeys keys: Int, bytes: Int, in time: Duration, timeout: Duration) -> Int {
+    let pages: Double = min(
+      timeout / 5 / max(time, .milliseconds(1)), Double(bytesInFlight) / Double(max(bytes, 1)))
+    return min(max(Int(pages * Double(keys)), keysInFlight.lowerBound), keysInFlight.upperBound)
   }
 
   private static func prefix(_ context: Context, in keyspace: String) throws(UsageError) -> Bytes {
