@@ -27,6 +27,7 @@ final class ApplyScheduler<IO: WorkerIO> {
     self.backups = backups
     self.gate = gate
     lookups = ApplyLookups(byteLimit: limits.lookupBytes)
+    apStates.pacesPurges = true
   }
 
   // MARK: Raft entries
@@ -83,8 +84,16 @@ final class ApplyScheduler<IO: WorkerIO> {
         }
       }
     }
-    // A maintenance step, such as purging old tombstones, reads files.
-    for partition in outcome.backgroundTasks {
+    runTasks(of: outcome.backgroundTasks)
+  }
+
+  var needsTicks: Bool { apStates.hasWaitingPurges }
+
+  func tick() { runTasks(of: apStates.startPurge()) }
+
+  /// A maintenance step, such as purging old tombstones, reads files.
+  private func runTasks(of partitions: [PartitionID]) {
+    for partition in partitions {
       runner.inBackground(.apScan) { [apStates] () throws(StorageError) in
         try apStates.runBackgroundTask(partition)
       } then: { [self] () throws(StorageError) in

@@ -194,7 +194,7 @@ package final class NodeDriver<IO: NodeIO> {
   /// The timers of requests and of background work are set while outputs show that work.
   /// `outputs` is `inout` only for speed.
   private func noteWork(_ outputs: inout NodeOutputs, now: Instant) {
-    if !outputs.arrivals.isEmpty || !outputs.onlySendsMessages || state.reads.needsTicks {
+    if !outputs.arrivals.isEmpty || !outputs.onlySendsMessages || state.needsTicks {
       workedAt = now
     }
     sleepsUntil = now - workedAt < DriverLimits.sleepDelay ? nil : runner.core.nextTickIfIdle

@@ -53,11 +53,14 @@ final class StateWork<IO: WorkerIO> {
     gate.discard()
   }
 
+  var needsTicks: Bool { reads.needsTicks || applies.needsTicks }
+
   /// Retries the deferred work. The work that blocked it may have ended without causing a retry.
   func tick(now: Instant) throws(StorageError) {
     try gate.resume()
     try resumeReads()
     reads.stopExpired(now: now)
+    _ = try gate.runNow { () throws(StorageError) in applies.tick() }
     snapshots.openDelayed()
     backups.expire(now: now)
     jobThreads.expire(now: now)

@@ -340,6 +340,7 @@ struct APApplier {
     let time = due.rowTime(at: state.progress.version)
     if isPresent {
       state.schedule(name, at: time, isDeletion: due.isDeletion, &batch)
+      state.due.credit += 2
     } else {
       batch.delete(key: state.key.due(name.keyspace, time, name.key))
     }

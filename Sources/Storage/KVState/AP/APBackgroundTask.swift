@@ -26,6 +26,7 @@ struct APBackgroundTask: Sendable {
   let partition: PartitionID
   private let key: StateKey
   private let limits: ReplicaLimits
+  private let allowance: Int
   /// The replica's progress when the task was created. Records due by then can be purged.
   private let progress: APProgress
   var stable: HybridTime { progress.stable }
@@ -47,6 +48,7 @@ struct APBackgroundTask: Sendable {
     self.limits = limits
     partition = state.partition
     key = state.key
+    allowance = state.due.allowance
     progress = state.progress
     emptied = state.recent.emptied
     self.requested = requested
@@ -65,7 +67,7 @@ struct APBackgroundTask: Sendable {
     var problem: WireError?
     var found: [Due] = []
     var next: PurgeSchedule.Next?
-    let room = limits.dueRows - due.count
+    let room = min(allowance, limits.dueRows) - due.count
     let through = requested.section.dueThrough(progress)
     try view.scan(
       from: key.due(requested.keyspace, requested.time, Bytes()),

@@ -32,6 +32,9 @@ package final class APStates<Store: StateStore> {
   private var mayNeedTask: [PartitionID] = []
   /// Partitions with a background task whose result has not been applied yet.
   private var runningTasks: [PartitionID] = []
+  /// Whether purges wait for `startPurge`. The driver sets this, because it has ticks.
+  package var pacesPurges: Bool = false
+  private var purges: PurgeQueue = PurgeQueue()
   private let steps = Locked<[PartitionID: APBackgroundTask]>([:])
   /// Whether the store is known to have no partition other than the open ones.
   private var areAllOpen = false
@@ -215,6 +218,7 @@ package final class APStates<Store: StateStore> {
     var hasRows = false
     // Takes the state `inout`, because reading it from `states` would copy it.
     func prepare(_ state: inout APState, at slot: Int) {
+      if pacesPurges { purges.update(&state, taskRows: limits.dueRows) }
       results.append(state.status)
       if state.needsBackgroundTask, !mayNeedTask.contains(state.partition) {
         mayNeedTask.append(state.partition)
@@ -269,6 +273,21 @@ package final class APStates<Store: StateStore> {
   }
 
   // MARK: Background tasks
+
+  package var hasWaitingPurges: Bool { !purges.isEmpty }
+
+  /// Gives the next partition its turn, and returns the tasks to run. Call this once per tick.
+  package func startPurge() -> [PartitionID] {
+    guard let (partition, rows) = purges.nextTurn(isTaskRunning: !runningTasks.isEmpty),
+      let slot: Int = states.slot(of: GroupID(partition: partition)),
+      !states[slot: slot].hasBackgroundTask
+    else { return [] }
+    states[slot: slot].due.allow(rows, upTo: limits.dueRows)
+    if !mayNeedTask.contains(partition) { mayNeedTask.append(partition) }
+    var outcome: APApplyOutcome = APApplyOutcome()
+    scheduleTasks(&outcome)
+    return outcome.backgroundTasks
+  }
 
   /// Performs the disk reads for a partition listed in `APApplyOutcome.backgroundTasks`. May be
   /// called on any thread. The next `apply` uses the result.

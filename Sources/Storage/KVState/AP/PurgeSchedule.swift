@@ -44,6 +44,11 @@ struct PurgeSchedule {
 
   /// Sorted by keyspace and time, with at most one element per section.
   private var next: [Next] = []
+  /// The rows that the next task may purge. It is 0 while the partition waits in the `PurgeQueue`.
+  var allowance: Int = .max
+  /// The rows to purge in addition to those of a turn. During a backlog, each write that schedules
+  /// a purge adds two, so that purging outpaces the writers.
+  var credit: Int = 0
 
   init() {}
 
@@ -95,10 +100,19 @@ struct PurgeSchedule {
     next.lazy.filter { $0.section == section }.map { Section.time(of: $0.time) }.min()
   }
 
-  func isAnyDue(_ progress: APProgress) -> Bool { next.contains { $0.isDue(progress) } }
+  func hasBacklog(_ progress: APProgress) -> Bool { next.contains { $0.isDue(progress) } }
+
+  func isAnyDue(_ progress: APProgress) -> Bool { allowance > 0 && hasBacklog(progress) }
+
+  /// Lets the next task purge `rows` and the credit.
+  mutating func allow(_ rows: Int, upTo limit: Int) {
+    allowance = min(rows + credit, limit)
+    credit -= min(credit, allowance)
+  }
 
   /// Removes and returns the sections that may have due records.
   mutating func takeDue(_ progress: APProgress) -> [Next] {
+    guard allowance > 0 else { return [] }
     let due = next.filter { $0.isDue(progress) }
     next.removeAll { $0.isDue(progress) }
     return due
