@@ -36,6 +36,7 @@ extension Command {
     case twoPhase = 133
     case stage = 134
     case stagedRedis = 135
+    case sweep = 137
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -71,6 +72,9 @@ extension Command {
     case .expireDueWithHistory(let mebibytes):
       encodeHeader(Kind.expireDueWithHistory.rawValue, into: &writer)
       writer.append(mebibytes)
+    case .sweep(let records):
+      encodeHeader(Kind.sweep.rawValue, into: &writer)
+      writer.append(records)
     case .expire(let keyspace, let keys):
       encodeHeader(Kind.expire.rawValue, into: &writer)
       writer.append(keyspace.rawValue)
@@ -185,6 +189,7 @@ extension Command {
         throw .invalid("size of an expiry")
       }
       body = .expireDueWithHistory(mebibytes: size)
+    case .sweep: body = .sweep(records: try reader.read(UInt16.self))
     case .raiseVersions: body = .raiseVersions(above: try reader.read(UInt64.self))
     case .history:
       body = .history(KeyspaceID(try reader.read(UInt32.self)), try HistoryRequest(from: &reader))

@@ -75,6 +75,9 @@ package enum CommandBody: Hashable, Sendable {
   /// entry needs disk space. It stops at about the given size, which is within
   /// `HistoryLimits.expiryMebibytes`. Requires `ClusterVersion.third`.
   case expireDueWithHistory(mebibytes: UInt8)
+  /// Like `expireDue`, but deletes at most this many records of each keyspace. Reads omit the other
+  /// overdue records from then on. Requires `ClusterVersion.fifth`.
+  case sweep(records: UInt16)
   /// Expires those of these records whose deadlines have passed, because a read waits for them.
   /// Requires `ClusterVersion.second`.
   indirect case expire(KeyspaceID, keys: [Bytes])

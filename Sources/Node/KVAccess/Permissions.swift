@@ -92,7 +92,7 @@ struct Permissions: Hashable, Sendable {
     case .endSession: true
     case .meta(let command): permits(command)
     case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .backupHold,
-      .backupRelease, .restore, .expireDue, .expireDueWithHistory, .expire, .raiseVersions,
+      .backupRelease, .restore, .expireDue, .expireDueWithHistory, .sweep, .expire, .raiseVersions,
       .openHistory, .raiseRevisions, .redis, .begin, .twoPhase, .stage:
       false
     }

@@ -81,7 +81,7 @@ struct RequestSummary: Hashable, Sendable {
     case .endSession: return Self("end_session", "", .ordinary)
     case .meta(let command): return of(command, map)
     case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .backupHold,
-      .backupRelease, .restore, .expireDue, .expireDueWithHistory, .expire, .raiseVersions,
+      .backupRelease, .restore, .expireDue, .expireDueWithHistory, .sweep, .expire, .raiseVersions,
       .openHistory, .raiseRevisions, .redis, .begin, .twoPhase, .stage:
       return Self("internal_command")
     }

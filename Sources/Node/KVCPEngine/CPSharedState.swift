@@ -16,6 +16,8 @@ package struct CPSharedState: Sendable {
   var reads = OpenReads()
   var logReads = OpenLogReads()
   var snapshots: SnapshotBudget
+  /// The first free slot of `SweepPace`.
+  var nextSweepSlot: Instant = .zero
   /// The number of the last `LeaderJob`.
   var lastJob: UInt64 = 0
   /// Messages for the leaders of partitions. The worker delivers them before its iteration ends.

@@ -129,19 +129,22 @@ struct GroupState {
   }
 
   /// See `ApplyResult.nextDeadline`. Nothing expires during a restore.
-  var nextDeadlines: (plain: ExpiryDeadline?, history: ExpiryDeadline?) {
-    guard !progress.isRestoring else { return (nil, nil) }
+  var nextDeadlines: (plain: ExpiryDeadline?, unpaced: ExpiryDeadline?, history: ExpiryDeadline?) {
+    guard !progress.isRestoring else { return (nil, nil, nil) }
     var plain = histories.isEmpty ? nil : histories.nextToTrim?.trimAt
     var history: ExpiryDeadline?
     if !databases.isEmpty, databases.nextToCount != nil { plain = 0 }
+    var unpaced: ExpiryDeadline? = plain
     for bound in activeDeadlines.bounds {
       if histories.copiesExpiries(of: bound.first.queue) {
         history = min(history ?? .distantFuture, bound.first.deadline)
       } else {
         plain = min(plain ?? .distantFuture, bound.first.deadline)
+        guard bound.first.queue.kind != .record else { continue }
+        unpaced = min(unpaced ?? .distantFuture, bound.first.deadline)
       }
     }
-    return (plain, history)
+    return (plain, unpaced, history)
   }
 
   var status: GroupStatus {

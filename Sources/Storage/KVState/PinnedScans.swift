@@ -52,9 +52,11 @@ package struct PinnedScans<Store: StateStore> {
   private func read(_ command: ScanCommand, of scan: GroupScan) throws(StorageError) -> AppliedRead
   {
     if let refusal = scan.state.refusalOfReads { return refusal }
+    let expired: ExpiredRecords = .init(in: command.keyspace, of: scan.key, scan.state)
     let result =
       scan.state.dropped.contains(command.keyspace)
-      ? .keyspaceDropped : try RecordPage.read(command, of: scan.key, in: view, [])
+      ? .keyspaceDropped
+      : try RecordPage.read(command, of: scan.key, in: view, [], omitting: expired)
     if case .page(let records, _) = result, scan.state.parts.isEmpty,
       !records.indices.contains(where: { records[$0].record.canExpire })
     {

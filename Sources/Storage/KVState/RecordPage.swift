@@ -17,7 +17,8 @@ struct RecordPage {
   /// `pending` contains the uncommitted saga writes in the range, in scan order. They take
   /// precedence over the stored records.
   static func read(
-    _ scan: ScanCommand, of stateKey: StateKey, in view: some StateView, _ pending: [PendingRecord]
+    _ scan: ScanCommand, of stateKey: StateKey, in view: some StateView, _ pending: [PendingRecord],
+    omitting expired: ExpiredRecords
   ) throws(StorageError) -> ReadResult {
     let from = stateKey.record(scan.keyspace, scan.from)
     let to = scan.to.map { stateKey.record(scan.keyspace, $0) }
@@ -27,21 +28,25 @@ struct RecordPage {
     page.records.reserveCapacity(min(page.limit, StateLimits.cachedScanRecords.group))
     try view.scan(
       from: from, to: to ?? stateKey.records(of: scan.keyspace).to, descending: scan.descending
-    ) { page.add(StateKey.userKey(in: $0), stored: $1) }
+    ) { page.add(StateKey.userKey(in: $0), stored: $1, expired, view) }
     if let failure = page.failure { throw failure }
     while !page.hasMore, let next = page.pending.popFirst() { _ = page.add(next.key, next.record) }
     return .page(page.records, more: page.hasMore)
   }
 
   /// Returns whether the scan continues.
-  private mutating func add(_ key: Bytes, stored: Bytes) -> Bool {
+  private mutating func add(
+    _ key: Bytes, stored: Bytes, _ expired: ExpiredRecords, _ view: some StateView
+  ) -> Bool {
     while let next = pending.first, next.key == key || (next.key < key) != descending {
       pending.removeFirst()
       guard add(next.key, next.record) else { return false }
       if next.key == key { return true }
     }
     do throws(StorageError) {
-      return add(key, try RecordFormat.record(stored, of: group, key))
+      let record: Record = try RecordFormat.record(stored, of: group, key)
+      if record.canExpire, try expired.contains(record, at: key, in: view) { return true }
+      return add(key, record)
     } catch {
       failure = error
       return false

@@ -74,6 +74,10 @@ package struct ApplyResult: Sendable {
   package var nextDeadline: ExpiryDeadline?
   /// The same for the additional work of `CommandBody.expireDueWithHistory`.
   package var nextHistoryDeadline: ExpiryDeadline?
+  /// Like `nextDeadline`, for the work that the size of a `CommandBody.sweep` does not limit.
+  package var nextUnpacedDeadline: ExpiryDeadline?
+  /// The number of deadlines that these entries have given to records.
+  package var newDeadlines: Int = 0
 
   /// Whether the remaining entries wait only until the caller has taken a view.
   package var awaitsView: Bool { endsAtDigestEntry || backupAttempt != nil }

@@ -91,10 +91,13 @@ package struct PinnedRead<Store: StateStore> {
     _ command: ReadCommand, pending: PendingRecords<Store.View>?
   ) throws(StorageError) -> ReadResult {
     let stateKey = StateKey(group, state.generation)
+    let expired: ExpiredRecords = .init(in: command.keyspace, of: stateKey, state)
     func record(_ keyspace: KeyspaceID, _ key: Bytes) throws(StorageError) -> Record? {
       if let pending, let record = try pending.record(keyspace, key) { return record }
       let stored = try view.get(stateKey.record(keyspace, key))
-      return try RecordFormat.record(ifStored: stored, of: group, key)
+      let found: Record? = try RecordFormat.record(ifStored: stored, of: group, key)
+      guard let found, try !expired.contains(found, at: key, in: view) else { return nil }
+      return found
     }
     switch command {
     case .get(let keyspace, let key): return .record(try record(keyspace, key))
@@ -110,7 +113,8 @@ package struct PinnedRead<Store: StateStore> {
       }
       return .records(records)
     case .scan(let scan):
-      return try RecordPage.read(scan, of: stateKey, in: view, pending?.all(in: scan) ?? [])
+      return try RecordPage.read(
+        scan, of: stateKey, in: view, pending?.all(in: scan) ?? [], omitting: expired)
     case .pending(let plain): return try read(plain, pending: pending)
     // A transaction cannot read pending values, so it is never wrapped.
     case .transaction, .history: return .transaction(.noSuchKeyspace)
@@ -160,6 +164,8 @@ extension StateMachines {
       case .value(let stored):
         let record = try RecordFormat.record(stored, of: group, key)
         guard record.canExpire || hasLocks else { return AppliedRead(.record(record), at: index) }
+        // `ExpiredRecords` needs a view.
+        if record.isCovered(bySweepAt: groups[slot: slot].progress.expiredThrough) { return nil }
         result = .record(record)
       case .absent where hasLocks: result = .record(nil)
       case .absent: return AppliedRead(.record(nil), at: index)

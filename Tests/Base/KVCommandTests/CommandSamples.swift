@@ -92,6 +92,7 @@ enum Samples {
     step(.declined(mark.partition, reply: "k"), "08", "0003", "00000001", "6b"),
     step(.finished(mark, version: LogIndex(8)), "09", "00030000000000000009", "0000000000000008"),
     (.expireDue, head("1a")),
+    (.sweep(records: 4), head("89") + "0004"),
     (.raiseVersions(above: 0x0102), head("1c") + "0000000000000102"),
     (.expireDueWithHistory(mebibytes: 3), head("82") + "03"),
     (

@@ -79,7 +79,7 @@ let sampleKeyspace = KeyspaceDescriptor(id: KeyspaceID(5), name: "carts", mode: 
     .meta(.createPinnedKeyspace(name: "locks")), .expireDue, .expire(.default, keys: ["a", "b"]),
     .raiseVersions(above: 1 << 50), .raiseRevisions(copiedAt: 1 << 50),
     .openHistory(.default, HistorySettings(retentionSeconds: 9)),
-    .expireDueWithHistory(mebibytes: 2),
+    .expireDueWithHistory(mebibytes: 2), .sweep(records: 4),
   ]
   var entry = RedisEntry(keyspace: .default)
   entry.writes.append(.init("k", isRow: false, Record(version: .zero, value: "v")))

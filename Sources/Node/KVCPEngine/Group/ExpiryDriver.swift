@@ -26,11 +26,12 @@ struct ExpiryDriver: Sendable {
   /// The earlier of the two deadlines of an `ApplyResult`.
   private var earliestExpiry: ExpiryDeadline?
   private var historyDeadline: ExpiryDeadline?
-  private var inFlight: (index: LogIndex, since: Instant)?
+  private var inFlight: (index: LogIndex, since: Instant, elapsed: UInt64)?
+  private var sweeps: SweepPace = SweepPace()
   private var pausedUntil = Instant.zero
   /// Whether the group has a prepared transaction.
   var hasLocks = false
-  /// When to propose the next `expireDue` entry.
+  /// When to propose the next expiry entry.
   private(set) var nextDeadline = Instant.distantFuture
 
   /// A lower bound on the elapsed time of an entry that is proposed at `now`. It is `nil` unless
@@ -77,7 +78,11 @@ struct ExpiryDriver: Sendable {
     if let historyDeadline {
       earliestExpiry = min(historyDeadline, earliestExpiry ?? .distantFuture)
     }
+    sweeps.noteWrites(result)
     if let batch = inFlight, batch.index <= result.index {
+      if result.version >= .fifth {
+        sweeps.swept(result, proposedAt: batch.elapsed, hasLocks: hasLocks, in: &turn)
+      }
       // Pausing for as long as the batch took leaves half of the time to the clients' entries.
       pausedUntil = now + min(now - batch.since, Self.longestPause)
       // A batch skips the keys that transactions have locked, so their deadline stays due.
@@ -91,15 +96,17 @@ struct ExpiryDriver: Sendable {
       pausedUntil = max(pausedUntil, now + min(pace, Self.tickInterval))
       inFlight = nil
     }
-    guard inFlight == nil, let earliestExpiry, let elapsed = elapsed(at: now) else {
+    guard inFlight == nil, earliestExpiry != nil, let elapsed = elapsed(at: now) else {
       nextDeadline = .distantFuture
       return
     }
-    let due =
-      historyMayExpire(raft, in: &turn) ? earliestExpiry : result.nextDeadline ?? .distantFuture
+    var due: ExpiryDeadline =
+      (sweeps.slot == nil ? result.nextDeadline : result.nextUnpacedDeadline) ?? .distantFuture
+    if let historyDeadline, historyMayExpire(raft, in: &turn) { due = min(due, historyDeadline) }
     var remaining = min(due.remainingMilliseconds(at: elapsed), Self.tickInterval.milliseconds)
     if CPEngineFault.overdueHiddenLocally.isPlanted { remaining = Self.tickInterval.milliseconds }
-    nextDeadline = max(pausedUntil, now + .milliseconds(remaining))
+    let next: Instant = min(now + .milliseconds(remaining), sweeps.slot ?? .distantFuture)
+    nextDeadline = max(pausedUntil, next)
   }
 
   /// The size of an entry's copies. The default reserve of a large disk allows the maximum.
@@ -114,8 +121,8 @@ struct ExpiryDriver: Sendable {
     return LeaderSpace.refusalOfExpiry(by: raft, in: &turn) == nil
   }
 
-  /// Proposes an `expireDue` entry unless one is in flight. Returns the entry's index, or `nil` if
-  /// it cannot be proposed now.
+  /// Proposes a batch of expiry entries unless one is in flight. Returns its last index, or `nil`
+  /// if it cannot be proposed now.
   @discardableResult
   mutating func proposeBatch(
     through writes: inout GroupWrites, to replica: inout RaftReplica, in turn: inout CPTurn
@@ -123,21 +130,31 @@ struct ExpiryDriver: Sendable {
     if let inFlight { return inFlight.index }
     // The deadline stays due, so the entry follows the job.
     if writes.mustWait(.expireDue) { return replica.raft.lastIndex.next }
-    // A full follower declines the larger entry, and must still get the ticks and the trimming.
-    let isDue = historyDeadline?.isDue(at: elapsed(at: turn.now.instant) ?? 0) == true
-    let includesHistory =
-      historyMayExpire(replica.raft, in: &turn) && (isDue || !turn.status.disk.isAnyFull)
-    let body: CommandBody =
-      includesHistory
-      ? .expireDueWithHistory(mebibytes: Self.mebibytes(turn.status.disk)) : .expireDue
-    guard !turn.status.isRestoring, !turn.status.isShuttingDown,
-      let index = writes.proposeExpiry(body, to: &replica, in: &turn)
-    else {
-      nextDeadline = turn.now.instant + Self.retryInterval
-      return nil
+    let now: Instant = turn.now.instant
+    if !turn.status.isRestoring, !turn.status.isShuttingDown {
+      for body in takeBatch(for: replica, in: &turn) {
+        guard let index: LogIndex = writes.proposeExpiry(body, to: &replica, in: &turn) else {
+          break
+        }
+        inFlight = (index, now, elapsed(at: now) ?? 0)
+      }
     }
-    inFlight = (index, turn.now.instant)
-    nextDeadline = .distantFuture
-    return index
+    nextDeadline = inFlight == nil ? now + Self.retryInterval : .distantFuture
+    return inFlight?.index
+  }
+
+  private mutating func takeBatch(for replica: borrowing RaftReplica, in turn: inout CPTurn)
+    -> [CommandBody]
+  {
+    let now: Instant = turn.now.instant
+    let time: UInt64 = elapsed(at: now) ?? 0
+    let canSweep: Bool = replica.applying.version >= .fifth
+    let needsSweep: Bool = canSweep && earliestExpiry?.isDue(at: time) == true
+    // A full follower declines the larger entry, and must still get the ticks and the trimming.
+    guard historyMayExpire(replica.raft, in: &turn),
+      historyDeadline?.isDue(at: time) == true || !turn.status.disk.isAnyFull && !needsSweep
+    else { return canSweep ? sweeps.takeSweeps(now: now) : [.expireDue] }
+    let history: CommandBody = .expireDueWithHistory(mebibytes: Self.mebibytes(turn.status.disk))
+    return [history] + (sweeps.slot == nil ? [] : sweeps.takeSweeps(now: now))
   }
 }

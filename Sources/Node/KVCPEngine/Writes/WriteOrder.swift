@@ -104,7 +104,7 @@ struct WriteOrder: Sendable {
   private func conflict(with body: CommandBody) -> Conflict {
     var keyspace: KeyspaceID?
     switch body {
-    case .expireDue, .expireDueWithHistory, .expire:
+    case .expireDue, .expireDueWithHistory, .sweep, .expire:
       return CPEngineFault.expiryOvertakesRedisJob.isPlanted ? .none : .expiry
     case .restore: return .write
     case .mutate(let id, _, _): keyspace = id

@@ -220,7 +220,9 @@ struct BatchApplier {
     if !state.sessions.released.isEmpty {
       RedisApplier.deleteReleasedReplies(of: &state, &commands.records)
     }
-    (result.nextDeadline, result.nextHistoryDeadline) = state.nextDeadlines
+    (result.nextDeadline, result.nextUnpacedDeadline, result.nextHistoryDeadline) =
+      state.nextDeadlines
+    swap(&result.newDeadlines, &commands.records.newDeadlines)
     result.lineage = state.progress.lineage
     result.isLoading = state.progress.isLoading
     result.stagedKeyspace = state.progress.stagedKeyspace

@@ -48,6 +48,8 @@ struct BatchRecords {
 
   var batch = ApplyBatch<Record>()
   var reader = BatchReader()
+  /// See `ApplyResult.newDeadlines`.
+  var newDeadlines: Int = 0
   private var changes: [Change] = []
   private var history = HistoryWriter()
   private var row = ByteWriter(capacity: 64)
@@ -136,6 +138,7 @@ struct BatchRecords {
     let row = DeadlineRow(name, deadline: new)
     store(DeadlineRow.record, .deadlines, row.encoded, of: state.key, isBlind: true)
     state.deadlines.inserted(row)
+    if row.queue.kind == .record { newDeadlines += 1 }
   }
 
   mutating func writeSagas(of state: inout GroupState) {

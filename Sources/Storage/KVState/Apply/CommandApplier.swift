@@ -98,6 +98,7 @@ struct CommandApplier {
       state.changeHistories(by: decoded.command.body, wallMilliseconds: wallTime(at: position))
       return .done
     case .transaction, .expireDue, .expireDueWithHistory, .expire: return commitEffects(to: &state)
+    case .sweep: return commitSweep(to: &state)
     case .history: return commitHistoryRequest(to: &state)
     case .redis(let entry): return execute(entry, on: &state)
     case .stage(let part):
@@ -174,6 +175,16 @@ struct CommandApplier {
     guard let effects = prepared?.effects else { return .done }
     records.commit(effects, to: &state)
     return effects.result
+  }
+
+  private mutating func commitSweep(to state: inout GroupState) -> CommandResult {
+    // A prepared transaction relies on the records that it has found alive.
+    if state.progress.version >= .fifth, !state.progress.isRestoring,
+      state.transactions.parts.isEmpty || SweepFault.lockedRecordHidden.isPlanted
+    {
+      state.progress.expiredThrough = state.progress.elapsedMilliseconds
+    }
+    return commitEffects(to: &state)
   }
 
   /// `HistoryJob` has predicted the revision for its reply, and `HistoryTable` assigns it now.

@@ -156,6 +156,7 @@ enum GroupRestore {
       state.progress.logTimeMilliseconds, activation.logTimeMilliseconds)
     // The restored deadlines and the end times of sagas are on the backup's scale.
     state.progress.elapsedMilliseconds = activation.elapsedMilliseconds
+    state.progress.expiredThrough = 0
     state.histories.restore(at: activation.versionBase, now: activation.elapsedMilliseconds)
     try state.sagas.replace(by: state.stagedSagaRows.rows, dropped: activation.dropped)
     state.stagedSagaRows = StagedSagaRows()

@@ -154,7 +154,7 @@ struct PreparedEntry {
       guard let job = twoPhaseJob(of: decoded, at: entry, state) else { return nil }
       work = .twoPhase(job)
       keyspace = job.keyspace
-    case .expireDue:
+    case .expireDue, .sweep:
       let queues = state.activeDeadlines.excluding(state.histories.copiesExpiries)
       work = .expireDue(queues, state.histories)
       keyspace = nil
@@ -240,6 +240,7 @@ extension EntryContext {
     let body = command.body
     context.spaceAllowance = command.spaceAllowance
     if case .expireDueWithHistory(let size) = body { context.replacedBytes = Int(size) << 20 }
+    if case .sweep(let records) = body { context.sweptRecords = Int(records) }
     // Below version 4, an entry has one step, so a larger delete is refused.
     if state.progress.version >= .fourth { context.largeWrites = state.largeWriteLimits }
     if keyspace == nil { context.parts = state.transactions.parts }

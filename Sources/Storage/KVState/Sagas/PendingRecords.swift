@@ -26,7 +26,13 @@ struct PendingRecords<View: StateView> {
   func record(_ keyspace: KeyspaceID, _ key: Bytes) throws(StorageError) -> Record?? {
     let name = SagaRowName.of(keyspace, key)
     guard let stored = try view.get(stateKey.record(.sagaState, name)) else { return nil }
-    return try pending(in: stored, key)
+    return try state(in: stored, key).pending
+  }
+
+  func hasIntent(_ keyspace: KeyspaceID, _ key: Bytes) throws(StorageError) -> Bool {
+    let name: Bytes = SagaRowName.of(keyspace, key)
+    guard let stored: Bytes = try view.get(stateKey.record(.sagaState, name)) else { return false }
+    return try !state(in: stored, key).intents.isEmpty
   }
 
   /// Returns the pending writes in the scan's range, in scan order.
@@ -47,17 +53,17 @@ struct PendingRecords<View: StateView> {
     }
     var records: [PendingRecord] = []
     for row in rows {
-      guard let record = try pending(in: row.stored, row.key) else { continue }
+      guard let record = try state(in: row.stored, row.key).pending else { continue }
       records.append(PendingRecord(key: row.key, record: record))
     }
     return records
   }
 
-  private func pending(in stored: Bytes, _ key: Bytes) throws(StorageError) -> Record?? {
+  private func state(in stored: Bytes, _ key: Bytes) throws(StorageError) -> SagaKey {
     let row = try RecordFormat.record(stored, of: stateKey.group, key)
     do throws(WireError) {
       var reader = ByteReader(row.value)
-      return try SagaKey(from: &reader).pending
+      return try SagaKey(from: &reader)
     } catch {
       throw .damaged("cannot decode the saga state for key \(key) of \(stateKey.group): \(error)")
     }

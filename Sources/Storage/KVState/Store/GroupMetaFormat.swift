@@ -10,6 +10,9 @@ package struct GroupProgress: Hashable, Sendable {
   /// The sum of `LogEntry.elapsedDelta` since the version entry of `ClusterVersion.second`. Apply
   /// rules measure durations with it, because log time jumps with the leaders' wall clocks.
   package var elapsedMilliseconds: UInt64 = 0
+  /// The elapsed time through which a sweep has expired records (`ExpiredRecords`). Always 0 before
+  /// `ClusterVersion.fifth`.
+  package var expiredThrough: UInt64 = 0
   package var digest: UInt64 = 0
   package var sessionCutoffMilliseconds: UInt64 = 0
   /// The version of the last applied version entry. Apply rules may depend on it, but never on the
@@ -76,7 +79,8 @@ package struct ProgressRow: Hashable, Sendable {
 ///   session cutoff. After a restore, the first byte is 4, and the u64 attempt, the u8 lock flag
 ///   and the u64 version base follow the elapsed time. From the third cluster version on, the u32
 ///   lineage mark and a u8 (bit 0: no command in the term, bit 1: loading, bit 2: a u32 staged
-///   keyspace follows, bit 3: a `KeyspaceFence` follows) come last.
+///   keyspace follows, bit 3: a `KeyspaceFence` follows, bit 4: the u64 time of the last sweep
+///   follows) come last.
 /// - configuration: see `GroupConfiguration`
 /// - dropped keyspaces: u8 2, `KeyspaceIDSet`
 /// - cluster map: see `ClusterMap`
@@ -112,9 +116,10 @@ package enum GroupMetaFormat {
     writer.append(progress.lineage)
     let flags: UInt8 = (progress.awaitsCommand ? 1 : 0) | (progress.isLoading ? 2 : 0)
     let fields: UInt8 = (progress.stagedKeyspace == nil ? 0 : 4) | (progress.fence == nil ? 0 : 8)
-    writer.append(flags | fields)
+    writer.append(flags | fields | (progress.expiredThrough == 0 ? 0 : 16))
     if let staged = progress.stagedKeyspace { writer.append(staged.rawValue) }
     progress.fence?.encode(into: &writer)
+    if progress.expiredThrough != 0 { writer.append(progress.expiredThrough) }
   }
 
   package static func progress(from reader: inout ByteReader) throws(WireError) -> GroupProgress {
@@ -143,6 +148,7 @@ package enum GroupMetaFormat {
     progress.isLoading = flags & 2 != 0
     if flags & 4 != 0 { progress.stagedKeyspace = KeyspaceID(try reader.read(UInt32.self)) }
     if flags & 8 != 0 { progress.fence = try KeyspaceFence(from: &reader) }
+    if flags & 16 != 0 { progress.expiredThrough = try reader.read(UInt64.self) }
     return progress
   }
 

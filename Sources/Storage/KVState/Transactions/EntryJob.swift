@@ -24,6 +24,8 @@ struct EntryContext: Sendable {
   /// `nil` in a read, and if the group's version does not permit an `EntryEffects.remainder`.
   var largeWrites: LargeWriteLimits?
   var spaceAllowance: UInt64?
+  /// The limit of a `CommandBody.sweep`.
+  var sweptRecords: Int?
   /// Whether the entry has only one step, because its `DryRun` has exceeded the allowance.
   var lacksSpace = false
   /// Only a read of a view has these two, because they differ between replicas.
@@ -98,9 +100,8 @@ struct EntryJob: Sendable {
     }
   }
 
-  /// An `expireDue` entry starts no further row once it has visited this number of records,
+  /// An `expireDue` entry starts no further row once it has visited `StateLimits.expiryRecords`,
   /// deleted this size of keys, or read `TransactionLimits.visitedBytes`. All replicas must agree.
-  private static var dueRecords: Int { 1024 }
   private static var dueKeyBytes: Int { 1 << 20 }
 
   let stateKey: StateKey
@@ -198,7 +199,7 @@ struct EntryJob: Sendable {
   }
 
   private func isExhausted<Store>(_ overlay: borrowing RecordOverlay<Store>) -> Bool {
-    overlay.visitedRecords >= Self.dueRecords || overlay.writtenBytes >= Self.dueKeyBytes
+    overlay.visitedRecords >= StateLimits.expiryRecords || overlay.writtenBytes >= Self.dueKeyBytes
       || overlay.source.valueBytes >= min(TransactionLimits.visitedBytes, context.replacedBytes)
   }
 
@@ -207,7 +208,9 @@ struct EntryJob: Sendable {
     from first: DeadlineRow, _ overlay: inout RecordOverlay<Store>, _ effects: inout EntryEffects
   ) throws(Interruption) -> DeadlineRow? {
     var rest = KeyRange(from: first.encoded, to: first.queue.end)
-    var chunk = 4
+    var remaining: Int? = first.queue.kind == .record ? context.sweptRecords : nil
+    // One more row supplies the queue's new bound.
+    var chunk: Int = remaining.map { min($0, StateLimits.expiryRecords) + 1 } ?? 4
     var skipped: [DeadlineRow] = []
     while true {
       let (rows, isComplete) = try overlay.source.records(
@@ -215,13 +218,14 @@ struct EntryJob: Sendable {
       for scanned in rows {
         let row = try overlay.source.decode(scanned.key, DeadlineRow.init(from:))
         guard row.deadline.isDue(at: context.elapsedMilliseconds), !isExhausted(overlay),
-          effects.redis?.isExhausted != true
+          effects.redis?.isExhausted != true, remaining != 0
         else { return skipped.first ?? row }
         if try overlay.isHeldByTransaction(row.target) {
           skipped.append(row)
-          if skipped.count == Self.dueRecords { return skipped.first }
+          if skipped.count == StateLimits.expiryRecords { return skipped.first }
           continue
         }
+        remaining? -= 1
         let hasExpired = try overlay.remove(row.target, isExpiry: true) {
           $0.deadline == row.deadline || StateFault.oldDeadlineObeyed.isPlanted
         }
@@ -231,7 +235,7 @@ struct EntryJob: Sendable {
       }
       guard !isComplete, let last = rows.last else { return skipped.first }
       rest.advance(past: last.key, descending: false)
-      chunk = min(4 * chunk, Self.dueRecords / 2)
+      chunk = min(4 * chunk, StateLimits.expiryRecords / 2)
     }
   }
 }

@@ -147,7 +147,7 @@ import Testing
       .version(.second), .digestState, .backupHold(attempt: 1), .backupRelease(attempt: 1),
       .restore(RestoreEntry(Epoch(1), .lock)), .expireDue, .expire(.default, keys: ["a/k"]),
       .raiseVersions(above: 1), .raiseRevisions(copiedAt: 1), .stage(.abort), .redis(staged),
-      .openHistory(.default, HistorySettings(retentionSeconds: 0)),
+      .openHistory(.default, HistorySettings(retentionSeconds: 0)), .sweep(records: 4),
       .expireDueWithHistory(mebibytes: 2), .redis(RedisEntry(keyspace: .default)),
       .begin(TransactionPlan(Transaction(then: [.get("a/k")]), partitions: 1) { _ in nil }),
       .twoPhase(

@@ -41,7 +41,7 @@ import Testing
   }
 
   private func entries() throws -> Int {
-    try cluster.nodes[leader].commands(of: group).count { $0.body == .expireDue }
+    try cluster.nodes[leader].commands(of: group).count { $0.body == .sweep(records: 4) }
   }
 
   /// Makes a batch take about 100 ms, so that the leader pauses for that long.
@@ -89,6 +89,43 @@ import Testing
     #expect(try count(cluster.get("k")) == 1)
     try cluster.run(milliseconds: 2000)
     #expect(try count(cluster.get("k", .stale)) == 0)
+  }
+
+  private func put(_ numbers: Range<Int>, for milliseconds: UInt64) throws {
+    for first in stride(from: numbers.lowerBound, to: numbers.upperBound, by: 100) {
+      let puts: [TransactionOperation] = (first..<first + 100).map {
+        .mutate(Bytes("k\($0)"), .put(value: "1"), .timeToLive(milliseconds: milliseconds))
+      }
+      let request: Request = cluster.mutation(.transaction(Transaction(then: puts)))
+      try #require(try cluster.askLeader(request)?.transactionResult != nil)
+    }
+  }
+
+  /// The number of records in the leader's store, including those that reads omit.
+  private func storedRecords() throws -> Int? {
+    try cluster.nodes[leader].machines.beginBackup(of: group)?.page(from: nil).0.rows
+      .count { $0.keyspace == .default }
+  }
+
+  @Test func aMassExpiryIsSpreadOutAndDelaysNoScanOrLease() throws {
+    try put(0..<500, for: 100)
+    let lease: LeaseID = try grant(for: 150)
+    try cluster.run(milliseconds: 150)
+    #expect(try count(cluster.get(lease.memberKey, .stale)) == 0)
+    let scan: ScanCommand = ScanCommand(
+      keyspace: .default, from: "", to: nil, descending: false, keysOnly: true, limit: 9)
+    #expect(try count(Request(.read(.scan(scan)), group: group)) == 0)
+    #expect((350..<500).contains(try storedRecords() ?? 0))
+    try cluster.run(milliseconds: 300)
+    #expect(try storedRecords() == 0)
+  }
+
+  @Test func expiryKeepsUpWithWritesThatExceedItsPace() throws {
+    for step in 0..<20 {
+      try put(100 * step..<100 * (step + 1), for: 10)
+      try cluster.run(milliseconds: 10)
+    }
+    #expect(try #require(try storedRecords()) <= 400)
   }
 
   @Test func oneBatchIsInFlight() throws {
