@@ -209,10 +209,12 @@ struct RaftGroup: Sendable {
       {
         return read.fail(failure, &turn.shared.readBudget, &outputs)
       }
+      let canSweep: Bool = version >= .fifth && !duties.expiry.hasLocks
+      let entry: CommandBody = OverdueReads.entry(expiring: keys, for: read, canSweep: canSweep)
       let index =
         keys.isEmpty
         ? duties.expiry.proposeBatch(through: &writes, to: &replica, in: &turn)
-        : writes.proposeInternal(.expire(read.keyspace, keys: keys), to: &replica, now: turn.now)
+        : writes.proposeInternal(entry, to: &replica, now: turn.now)
       guard let index, !found.isShared else { fallthrough }
       reads.serve(repeated, at: index, on: replica, in: &turn, &outputs)
     case .refuse: read.fail(Refusals.notExpired(in: group), &turn.shared.readBudget, &outputs)
