@@ -54,7 +54,7 @@ struct HistoryLedger {
     defer { states.append((entry.index, latest)) }
     guard let command else { return nil }
     switch command.body {
-    case .expireDue: latest.trim(retentionSeconds: retention)
+    case .expireDue, .sweep: latest.trim(retentionSeconds: retention)
     case .expireDueWithHistory:
       latest.trim(retentionSeconds: retention)
       latest.expire()

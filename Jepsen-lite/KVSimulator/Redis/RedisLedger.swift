@@ -70,7 +70,7 @@ struct RedisLedger {
     latest.version = entry.index
     switch staging.append(entry) {
     case .redis(let effects)?: return run(effects, of: entry, at: time)
-    case .expire?, .expireDue?, .expireDueWithHistory?: break
+    case .expire?, .expireDue?, .expireDueWithHistory?, .sweep?: break
     case .mutate(id, let key, let mutation)?:
       guard case .effective(entry.index) = batch.results[at].conclusion else { break }
       latest[key.string] =

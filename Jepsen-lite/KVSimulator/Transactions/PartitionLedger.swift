@@ -29,6 +29,8 @@ struct PartitionLedger {
   private(set) var state = ReferenceState()
   /// The state and the elapsed time after each entry, starting with index 0.
   private var states = [(state: ReferenceState(), elapsed: UInt64(0))]
+  /// The sweeps that met no known lock, in log order.
+  var sweeps: [ReferenceState.Moment] = []
   /// The latest result of each client command, which a retry may return again.
   private var results: [Attempt: CommandResult] = [:]
   /// The first use of each idempotency key, by keyspace, user and key.
@@ -47,6 +49,16 @@ struct PartitionLedger {
   /// Returns `nil` if no replica has applied the entry.
   subscript(index: LogIndex) -> (state: ReferenceState, elapsed: UInt64)? {
     index.rawValue < UInt64(states.count) ? states[Int(index.rawValue)] : nil
+  }
+
+  /// Whether reads at `index` may omit the stored record, because a sweep has covered its deadline.
+  /// The deadline of an unmodeled key is unknown.
+  func isSwept(_ name: KeyName, at index: LogIndex) -> Bool {
+    guard let record: Record = self[index]?.state.records[name],
+      let elapsed: UInt64 = sweeps.last(where: { $0.version <= index })?.elapsed
+    else { return false }
+    return TransactionKeys.isUnmodeled(name.key)
+      || record.deadline != 0 && record.deadline.isDue(at: elapsed)
   }
 
   func changes(after: LogIndex, through: LogIndex) -> ArraySlice<Change> {

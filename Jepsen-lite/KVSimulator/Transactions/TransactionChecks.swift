@@ -118,6 +118,9 @@ struct TransactionChecks {
     }
     let moment = ReferenceState.Moment(version: entry.index, elapsed: elapsed)
     let body = entry.kind == .command ? try? Command(decoding: entry.payload).body : nil
+    if case .sweep? = body, !twoPhase.hasLocks(in: partition) {
+      ledgers[group].sweeps.append(moment)
+    }
     var part: ReferencePart?
     if case .twoPhase(let message)? = body {
       let step = twoPhase.willApply(
@@ -250,6 +253,7 @@ struct TransactionChecks {
     twoPhase.checkRead(
       [KeyRange(key: name.key)], in: name.keyspace, receipt.group.partition, at: receipt.index)
     let ledger = ledgers[Int(receipt.group.rawValue)]
+    if record == nil, ledger.isSwept(name, at: receipt.index) { return }
     let state = ledger[receipt.index]?.state
     let expected = state?.records[name]
     let what = "a read of key \(name.key) at entry \(receipt.index) of \(receipt.group)"

@@ -78,7 +78,9 @@ struct WatchChecks {
       return isFirst && record?.version == item.version && record?.value == item.value
         ? nil : "the key was listed before, or the ledger has \(record as Any)"
     }
-    if hasListing, isFirst, ledger[item.index.previous]?.state.records[name] != nil {
+    if hasListing, isFirst, ledger[item.index.previous]?.state.records[name] != nil,
+      !ledger.isSwept(name, at: item.index.previous)
+    {
       return "the listing has skipped its key"
     }
     // The watch has started, so it must also deliver the later changes of all other keys.
@@ -98,6 +100,7 @@ struct WatchChecks {
     for (ledger, partition) in zip(ledgers, partitions) {
       for scanned in ledger.state.records(in: range, of: keyspace)
       where seen[scanned.key] == nil && scanned.record.version <= partition.earliestStart {
+        if ledger.isSwept(KeyName(keyspace, scanned.key), at: ledger.lastIndex) { continue }
         return "the listing has skipped key \(scanned.key)"
       }
     }

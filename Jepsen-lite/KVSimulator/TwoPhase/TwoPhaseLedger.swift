@@ -119,6 +119,8 @@ struct TwoPhaseLedger {
     holders[partition, default: [[]]].append(open)
   }
 
+  func hasLocks(in partition: PartitionID) -> Bool { holders[partition]?.last?.isEmpty == false }
+
   // MARK: Clients
 
   /// Returns a run whose part may write one of the keys, and is prepared at this log index.
