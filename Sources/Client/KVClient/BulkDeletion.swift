@@ -1,6 +1,7 @@
 package import KVBase
 package import KVClientCore
 internal import KVCommand
+internal import KVLeaderless
 internal import KVWire
 
 /// Deletes many keys concurrently, each with all of its siblings. It is not atomic.
