@@ -253,7 +253,6 @@ struct TransactionChecks {
     twoPhase.checkRead(
       [KeyRange(key: name.key)], in: name.keyspace, receipt.group.partition, at: receipt.index)
     let ledger = ledgers[Int(receipt.group.rawValue)]
-    if record == nil, ledger.isSwept(name, at: receipt.index) { return }
     let state = ledger[receipt.index]?.state
     let expected = state?.records[name]
     let what = "a read of key \(name.key) at entry \(receipt.index) of \(receipt.group)"

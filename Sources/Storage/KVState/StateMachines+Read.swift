@@ -65,31 +65,32 @@ package struct PinnedRead<Store: StateStore> {
     if let refusal = state.refusalOfReads { return refusal }
     let source = RecordSource<Store>(StateKey(group, state.generation), .view(view))
     var result: ReadResult?
+    var swept: [Bytes] = []
     switch command {
     case .transaction, .history: break
-    case .get, .multiGet, .scan, .pending: result = try read()
+    case .get, .multiGet, .scan, .pending: result = try read(&swept)
     }
     do throws(Interruption) {
       if case .history(let id, let request, let settings) = command, !state.dropped.contains(id) {
         return try history.run(request, in: id, settings, state.progress, on: source)
       }
-      return try state.complete(command, result, from: source)
+      return try state.complete(command, result, swept: swept, from: source)
     } catch {
       throw error.storageError
     }
   }
 
-  private func read() throws(StorageError) -> ReadResult {
+  private func read(_ swept: inout [Bytes]) throws(StorageError) -> ReadResult {
     if state.dropped.contains(command.keyspace) { return .keyspaceDropped }
-    guard case .pending(let plain) = command else { return try read(command, pending: nil) }
+    guard case .pending(let plain) = command else { return try read(command, pending: nil, &swept) }
     let pending = PendingRecords(view, StateKey(group, state.generation))
-    return try read(plain, pending: pending)
+    return try read(plain, pending: pending, &swept)
   }
 
   /// If `pending` is not `nil`, the read also sees the uncommitted values that sagas have written
   /// to keys that they have locked.
   private func read(
-    _ command: ReadCommand, pending: PendingRecords<Store.View>?
+    _ command: ReadCommand, pending: PendingRecords<Store.View>?, _ swept: inout [Bytes]
   ) throws(StorageError) -> ReadResult {
     let stateKey = StateKey(group, state.generation)
     let expired: ExpiredRecords = .init(in: command.keyspace, of: stateKey, state)
@@ -97,8 +98,9 @@ package struct PinnedRead<Store: StateStore> {
       if let pending, let record = try pending.record(keyspace, key) { return record }
       let stored = try view.get(stateKey.record(keyspace, key))
       let found: Record? = try RecordFormat.record(ifStored: stored, of: group, key)
-      guard let found, try !expired.contains(found, at: key, in: view) else { return nil }
-      return found
+      guard let found, try expired.contains(found, at: key, in: view) else { return found }
+      swept.append(key)
+      return nil
     }
     switch command {
     case .get(let keyspace, let key): return .record(try record(keyspace, key))
@@ -116,7 +118,7 @@ package struct PinnedRead<Store: StateStore> {
     case .scan(let scan):
       return try RecordPage.read(
         scan, of: stateKey, in: view, pending?.all(in: scan) ?? [], omitting: expired)
-    case .pending(let plain): return try read(plain, pending: pending)
+    case .pending(let plain): return try read(plain, pending: pending, &swept)
     // A transaction cannot read pending values, so it is never wrapped.
     case .transaction, .history: return .transaction(.noSuchKeyspace)
     }

@@ -32,6 +32,8 @@ enum GroupRestore {
     let isNew = entry.attempt > state.progress.restoreAttempt
     let isCurrent = entry.attempt == state.progress.restoreAttempt
     let isLocked = state.progress.isRestoring
+    // A group that looks empty can still have expired rows, which the restored time would revive.
+    let hasSweptRows = isLocked && state.progress.expiredThrough != 0
     switch entry.step {
     case .lock where isNew, .lockUsed where isNew:
       let isUnused = !state.sagas.hasRows && state.databases.isEmpty
@@ -54,8 +56,11 @@ enum GroupRestore {
       guard case let rows = state.stagedSagaRows.rows, !rows.isEmpty else { break }
       try state.sagas.replace(by: rows, dropped: [])
       state.stagedSagaRows = StagedSagaRows()
-    case .rows(let encoded) where isCurrent: return store(encoded, in: &state, &records)
+    case .rows(let encoded) where isCurrent:
+      if hasSweptRows { try clear(&state, &records) }
+      return store(encoded, in: &state, &records)
     case .activate(let activation) where isCurrent:
+      if hasSweptRows { try clear(&state, &records) }
       if isLocked { try activate(&state, activation) }
     case .open(let keyspace) where !isLocked && !state.isDropped(keyspace):
       guard isNew || isCurrent && state.progress.stagedKeyspace == keyspace else {
@@ -134,6 +139,7 @@ enum GroupRestore {
     state.progress.isLoading = false
     state.progress.stagedKeyspace = nil
     state.progress.fence = nil
+    state.progress.expiredThrough = 0
     state.deadlines = DeadlineBounds()
     state.largeWrite = LargeWrite()
     state.stagedSagaRows = StagedSagaRows()
@@ -156,7 +162,6 @@ enum GroupRestore {
       state.progress.logTimeMilliseconds, activation.logTimeMilliseconds)
     // The restored deadlines and the end times of sagas are on the backup's scale.
     state.progress.elapsedMilliseconds = activation.elapsedMilliseconds
-    state.progress.expiredThrough = 0
     state.histories.restore(at: activation.versionBase, now: activation.elapsedMilliseconds)
     try state.sagas.replace(by: state.stagedSagaRows.rows, dropped: activation.dropped)
     state.stagedSagaRows = StagedSagaRows()

@@ -12,6 +12,9 @@ struct EntryContext: Sendable {
   var parts: [PreparedPart] = []
   /// A read expires nothing. It reports the deadlines instead (`AppliedRead.deadlines`).
   var isRead = false
+  /// Only a read has these two, with which it omits the records that a sweep has expired.
+  var expiredThrough: UInt64 = 0
+  var mayHaveIntents: Bool = false
   var idempotencyKeyLimit = 0
   /// False for a `RedisEntry`, whose size the leader has checked.
   var hasLimits = true

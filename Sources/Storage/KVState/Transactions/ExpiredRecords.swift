@@ -18,8 +18,7 @@ struct ExpiredRecords: Sendable {
   init(in keyspace: KeyspaceID, of stateKey: StateKey, _ state: PublishedGroup) {
     self.keyspace = keyspace
     self.stateKey = stateKey
-    // A restore must find every row, because it replaces the elapsed time.
-    through = keyspace.isInternal || state.progress.isRestoring ? 0 : state.progress.expiredThrough
+    through = keyspace.isInternal ? 0 : state.progress.expiredThrough
     mayHaveIntents = state.mayHaveIntents
   }
 

@@ -5,26 +5,36 @@ internal import KVLeaderless
 extension PublishedGroup {
   /// Adds the deadlines to the `result` of a plain read. If `command` is a transaction, it has no
   /// result yet and runs here.
+  ///
+  /// `swept` has the requested keys whose records the result omits. They count as overdue, so a
+  /// linearizable read waits for their deletion. Watchers then get the `expire` event even if the
+  /// reader puts the key again.
   func complete<Store>(
-    _ command: ReadCommand, _ result: ReadResult?, from source: RecordSource<Store>
+    _ command: ReadCommand, _ result: ReadResult?, swept: [Bytes] = [],
+    from source: RecordSource<Store>
   ) throws(Interruption) -> AppliedRead {
     var source = source
+    var swept = swept
     var read = AppliedRead(result ?? .keyspaceDropped, at: appliedIndex)
     var met = result?.expiringRecords(of: command) ?? []
     if case .transaction(let transaction) = command, !dropped.contains(transaction.keyspace) {
-      read.result = .transaction(try run(transaction, on: source, met: &met))
+      read.result = .transaction(try run(transaction, on: source, met: &met, swept: &swept))
     }
     read.deadlines = try source.deadlines(
       of: met, in: command.keyspace, mayHaveIntents: mayHaveIntents)
+    for key in swept { read.deadlines.append((key, 1)) }
     read.meetsLock = !parts.isEmpty && parts.conflict(with: Footprint(command, read.result))
     return read
   }
 
   private func run<Store>(
-    _ transaction: Transaction, on source: RecordSource<Store>, met: inout [ScannedRecord]
+    _ transaction: Transaction, on source: RecordSource<Store>, met: inout [ScannedRecord],
+    swept: inout [Bytes]
   ) throws(Interruption) -> CommandResult {
     if let refusal = progress.transactionRefusal { return refusal }
-    let context = progress.readContext
+    var context = progress.readContext
+    context.expiredThrough = progress.expiredThrough
+    context.mayHaveIntents = mayHaveIntents
     var overlay = RecordOverlay(source, context)
     var executor = TransactionExecutor<Store>(transaction, context)
     let result: CommandResult
@@ -35,6 +45,7 @@ extension PublishedGroup {
       result = failure
     }
     for slot in overlay.slots where slot.name.keyspace == transaction.keyspace {
+      if slot.hasExpired { swept.append(slot.name.key) }
       guard let record = slot.record, record.canExpire else { continue }
       met.append(ScannedRecord(key: slot.name.key, record: record))
     }

@@ -88,6 +88,10 @@ struct RecordOverlay<Store: StateStore> {
   private mutating func admit(_ name: KeyName, stored: Record?) throws(Interruption) -> Int {
     try countVisit(name.key, stored)
     let at = add(name, stored: stored)
+    if try isSwept(name, stored) {
+      slots[at].record = nil
+      slots[at].hasExpired = true
+    }
     guard let stored, stored.canExpire, !context.isRead, !context.intents.contains(name) else {
       return at
     }
@@ -99,6 +103,15 @@ struct RecordOverlay<Store: StateStore> {
     }
     try checkLimits()
     return at
+  }
+
+  private mutating func isSwept(_ name: KeyName, _ stored: Record?) throws(Interruption) -> Bool {
+    guard context.expiredThrough != 0, !name.keyspace.isInternal, let stored,
+      stored.isCovered(bySweepAt: context.expiredThrough)
+    else { return false }
+    let met = [ScannedRecord(key: name.key, record: stored)]
+    return try !source.deadlines(of: met, in: name.keyspace, mayHaveIntents: context.mayHaveIntents)
+      .isEmpty
   }
 
   mutating func set(_ at: Int, to record: Record?, _ write: OverlaySlot.Write) {
@@ -204,6 +217,7 @@ struct RecordOverlay<Store: StateStore> {
       if keys.count > stored.count { keys.sort { descending ? $1.key < $0.key : $0.key < $1.key } }
       for (key, record) in keys {
         let name = KeyName(keyspace, key)
+        if try isSwept(name, record) { continue }
         let known = position(of: name)
         if known != nil { try countVisit(key, record) }
         let at = if let known { known } else { try admit(name, stored: record) }

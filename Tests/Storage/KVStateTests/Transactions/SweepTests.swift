@@ -35,6 +35,14 @@ import Testing
     for read in try shared + [replica.read(scan), replica.read(.pending(scan))] {
       #expect(read?.result == .page(found, more: false))
     }
+    let all = KeyRange(from: "", to: nil)
+    let range = TransactionOperation.range(all, limit: 9, descending: false, keysOnly: false)
+    let read = try replica.read(.transaction(Transaction(then: [range] + keys.map { .get($0) })))
+    if case .transaction(.transaction(let result)) = read.result {
+      #expect(result.results == [.page(found, more: false)] + records.map { .record($0) })
+    } else {
+      #expect(read.result == .transaction(.restoreRefused(.inProgress)))
+    }
     return found.map(\.key)
   }
 
@@ -70,11 +78,25 @@ import Testing
     #expect(try visible(in: replica) == keys)
   }
 
-  @Test func aRestoreFindsTheRemainingRows() throws {
+  @Test func aRestoreDeletesTheRemainingRows() throws {
     try write()
     try replica.apply(.sweep(records: 4), after: 30)
     try replica.apply(.restore(RestoreEntry(Epoch(1), .lock)))
-    #expect(try visible(in: replica) == ["e"])
+    #expect(try visible(in: replica).isEmpty && !replica.rows().isEmpty)
+    let activation = RestoreEntry.Activation(
+      versionBase: 0, logTimeMilliseconds: 0, elapsedMilliseconds: 0, dropped: [])
+    try replica.apply(.restore(RestoreEntry(Epoch(1), .activate(activation))))
+    #expect(try replica.rows().isEmpty)
+  }
+
+  @Test func aReadByKeyStillRequestsTheDeletion() throws {
+    try write()
+    try replica.apply(.sweep(records: 1), after: 10)
+    for read: ReadCommand in [
+      .get(keyspace: .default, key: "b"), .transaction(Transaction(then: [.get("b")])),
+    ] {
+      #expect(try replica.read(read).overdueKeys(at: 1) == ["b"])
+    }
   }
 
   @Test func leasesAreNotLimited() throws {
