@@ -50,6 +50,10 @@ package enum APEntry: Hashable, Sendable {
   case release(HybridTime)
   /// The holder may accept writes under this listing, with timestamps above the clock.
   case open(listing: Epoch, clock: HybridTime)
+  /// Saves the progress of a scrub. This entry and the next require the fifth cluster version.
+  indirect case scrubbed(ScrubCursor)
+  /// The key journal may omit the versions up to this time. Precedes the rows of a restore.
+  case skipJournal(HybridTime)
 }
 
 /// A batch of entries that one replica appended, normally in one event loop iteration. The batch is
@@ -88,6 +92,8 @@ extension APEntries {
     case hold = 16
     case release = 17
     case open = 18
+    case scrubbed = 19
+    case skipJournal = 20
   }
 
   /// Encodes the header. The caller then appends each entry with `encode(_:into:)`.
@@ -150,6 +156,10 @@ extension APEntries {
     case .open(let listing, let clock):
       time(.open, clock)
       writer.append(listing.rawValue)
+    case .scrubbed(let cursor):
+      writer.append(Kind.scrubbed.rawValue)
+      cursor.encode(into: &writer)
+    case .skipJournal(let through): time(.skipJournal, through)
     }
   }
 
@@ -202,6 +212,8 @@ extension APEntries {
     case .open:
       let clock = HybridTime(try reader.read(UInt64.self))
       return .open(listing: Epoch(try reader.read(UInt64.self)), clock: clock)
+    case .scrubbed: return .scrubbed(try ScrubCursor(from: &reader))
+    case .skipJournal: return .skipJournal(HybridTime(try reader.read(UInt64.self)))
     }
   }
 }

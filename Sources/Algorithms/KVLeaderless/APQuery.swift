@@ -210,10 +210,13 @@ package enum APQueryResult: Hashable, Sendable {
   case page([KeyedRecord], more: Bool)
   /// One checksum per anti-entropy bucket, sorted by bucket.
   ///
-  /// `nil` means that the replica's table of recently written keys (`RecentKeys`) is incomplete, or
-  /// that the result does not fit in one message. A scrub must then compare all records instead. An
-  /// `outlines` query returns `.sums(nil)` in the same two cases.
+  /// `nil` means that the replica cannot complete its table of recently written keys
+  /// (`RecentKeys`), or that the result does not fit in one message. A scrub must then compare all
+  /// records instead. An `outlines` query returns `.sums(nil)` in the same two cases.
   case sums([SlotSum]?)
+  /// The replica can answer `sums` and `outlines` only up to this time, until its stable time has
+  /// risen. Zero means that it is still loading keys, and that the query should be repeated.
+  case limited(through: HybridTime)
   case outlines([KeyDigest])
   case hints([KeyName], more: Bool)
   case digests(RangeSums)

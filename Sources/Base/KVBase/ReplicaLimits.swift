@@ -48,8 +48,8 @@ package struct ReplicaLimits: Sendable {
   /// anti-entropy round or a move. A page has at least one record, and the rest follow.
   package var apPageBytes = Limits.pageBytes
   /// Maximum number of recently changed keys that a node tracks in memory for anti-entropy, split
-  /// equally among its ap replicas. A replica that exceeds its share drops its list. Anti-entropy
-  /// then scans that replica until all replicas are known to agree on those changes.
+  /// equally among its ap replicas. A replica that exceeds its share drops its list, and later
+  /// reloads it in parts from its key journal.
   package var recentKeys = 1 << 20
   /// Maximum number of tombstones and expired values that one background step selects for purging.
   /// The next apply purges them, and a later step selects the rest.

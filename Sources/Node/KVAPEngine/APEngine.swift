@@ -377,7 +377,15 @@ package struct APEngine: Sendable {
 
   package var report: APReport { APReport(including(summaries), clocks: shared.clocks) }
 
-  package var summary: APSummary { APSummary(replicas: summaries, mapEpoch: shared.holders.epoch) }
+  package var summary: APSummary {
+    APSummary(
+      replicas: summaries, mapEpoch: shared.holders.epoch, scrubbedRecords: shared.scrubbedRecords)
+  }
+
+  /// The records that the scrubs of all workers have compared since the node started.
+  package var scrubbedRecords: UInt64 {
+    otherWorkers.reduce(shared.scrubbedRecords) { $0 + $1.scrubbedRecords }
+  }
 
   /// It is `mutating` only so that a caller in another module does not copy the engine first.
   package mutating func isScrubbing(now: Instant) -> Bool { shared.scrub.isHeld(now: now) }

@@ -96,6 +96,9 @@ package enum AntiEntropyMessage: Hashable, Sendable {
   /// written keys. `nil` means that the replica cannot provide these checksums (see
   /// `APQueryResult.sums`). In response to `list`, `nil` means that it cannot list all the keys.
   case fenced(round: UInt64, [SlotSum]?)
+  /// Replaces `fenced` or `listed` if the replica cannot cover the round's target time yet. See
+  /// `APQueryResult.limited`. Requires the fifth cluster version.
+  case limited(round: UInt64, through: HybridTime)
   /// Requests the keys in these buckets, each with a digest of its record.
   case list(round: UInt64, [RecentSlot])
   case listed(round: UInt64, [KeyDigest])
@@ -134,6 +137,7 @@ extension APMessage {
     case markWithHolders = 31
     case compare = 32
     case repaired = 33
+    case limited = 34
   }
 
   private static let expiryHeaderKind: UInt8 = 27
@@ -159,6 +163,7 @@ extension APMessage {
     case .round(.repaired): .repaired
     case .round(.fence): .fence
     case .round(.fenced): .fenced
+    case .round(.limited): .limited
     case .round(.list): .list
     case .round(.listed): .listed
     case .round(.fetch): .fetch
@@ -277,6 +282,7 @@ extension APMessage {
     case .fence: return .round(.fence(round: number, through: try time()))
     case .compare: return .round(.compare(round: number, through: try time()))
     case .repaired: return .round(.repaired(round: number, through: try time()))
+    case .limited: return .round(.limited(round: number, through: try time()))
     case .fenced:
       guard try reader.readBool() else { return .round(.fenced(round: number, nil)) }
       return .round(.fenced(round: number, try [SlotSum](from: &reader)))
@@ -299,7 +305,8 @@ extension AntiEntropyMessage {
       writer.append(round)
       writer.append(time.rawValue)
       if let holders { writer.append(holders.rawValue) }
-    case .fence(let round, let time), .compare(let round, let time), .repaired(let round, let time):
+    case .fence(let round, let time), .compare(let round, let time), .repaired(let round, let time),
+      .limited(let round, let time):
       writer.append(round)
       writer.append(time.rawValue)
     case .fenced(let round, let sums):
@@ -352,6 +359,9 @@ extension APMessage.Body {
       return (.round(.listed(round: round, outlines)), replica)
     case (.outlines(let round, let replica), .sums(nil)):
       return (.round(.fenced(round: round, nil)), replica)
+    case (.sums(let round, let replica), .limited(let through)),
+      (.outlines(let round, let replica), .limited(let through)):
+      return (.round(.limited(round: round, through: through)), replica)
     case (.digests(let scrub, let replica), .digests(let sums)):
       return (.summed(scrub: scrub, sums), replica)
     case (.records(let round, let replica), .records(let records, let count)):

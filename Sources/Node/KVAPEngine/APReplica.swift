@@ -24,7 +24,7 @@ struct APReplica: Sendable {
     writes = APWrites(recovered.partition, since: since, &random)
     reads = APReads(&random)
     local = LocalReplica(recovered, set, &random)
-    antiEntropy = AntiEntropyMember(recovered.partition)
+    antiEntropy = AntiEntropyMember(recovered)
     reads.quorumEpoch = set.quorumEpoch
   }
 

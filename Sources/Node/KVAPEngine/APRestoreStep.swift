@@ -27,7 +27,7 @@ package enum APRestoreStep: Sendable {
     to local: borrowing LocalReplica, using shared: inout APSharedState, given status: NodeStatus
   ) throws(Failure) -> [APEntry] {
     let latest: HybridTime
-    let entries: [APEntry]
+    var entries: [APEntry]
     switch self {
     case .writes(let records) where Self.earliest(of: records) <= local.log.fence:
       throw Failure(
@@ -36,6 +36,10 @@ package enum APRestoreStep: Sendable {
     case .rows(let records), .writes(let records):
       latest = records.map(\.record.latest).max() ?? .zero
       entries = records.isEmpty ? [] : [.merge(records, stableTime: .zero)]
+      // Nearly all rows are below the stable time that `end` commits.
+      if case .rows = self, !records.isEmpty, local.log.version >= .fifth {
+        entries.insert(.skipJournal(latest), at: 0)
+      }
     case .end(let stable, let clock, let purge):
       latest = max(stable, clock)
       // A higher fence would reject the versions that running sagas have reserved.

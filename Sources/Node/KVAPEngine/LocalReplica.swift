@@ -115,6 +115,9 @@ struct LocalReplica: Sendable {
     case .alarm(let message):
       alarms += 1
       outputs.events.append(.note(.error, message))
+    case .scrubAdvanced(let cursor):
+      // A blank replica is not cleared when it leaves, so it must store nothing.
+      if log.version >= .fifth, !appliedStatus.isBlank { log.append(.scrubbed(cursor)) }
     case .scrubEnded: break  // Handled by `AntiEntropyMember`.
     }
   }
@@ -130,6 +133,7 @@ struct LocalReplica: Sendable {
     case .query(let query, let purpose, let client):
       let isSubmitted = shared.queries.submit(
         query, to: partition, for: purpose, of: client, into: &outputs)
+      if !isSubmitted, case .hints(let replica) = purpose { hints.endLookup(replica) }
       if !isSubmitted, case .hintRecords(let replica, _) = purpose { hints.endLookup(replica) }
     case .restored(let caller):
       let receipt = Receipt(

@@ -12,9 +12,10 @@ enum ReplicaAction: Sendable {
   case reply(Requester, Reply)
   /// Log an error that needs an operator's attention.
   case alarm(String)
-  /// The full comparison (scrub) that an anti-entropy round was waiting for has ended. `isEqual` is
-  /// true if the replicas now agree on all writes that the round covers.
-  case scrubEnded(round: UInt64, isEqual: Bool)
+  /// The full comparison (scrub) that an anti-entropy round is waiting for has finished a step.
+  case scrubAdvanced(ScrubCursor)
+  /// That scrub has ended. Unless it failed, the replicas agree on all writes up to `equalThrough`.
+  case scrubEnded(round: UInt64, equalThrough: HybridTime?)
 }
 
 /// The destination of a message that may hold data that was read earlier.

@@ -28,6 +28,7 @@ package struct APSummary: Sendable {
   let replicas: [ReplicaSummary]
   /// See `HolderMarks.epoch`.
   let mapEpoch: Epoch
+  let scrubbedRecords: UInt64
 }
 
 extension APReport {

@@ -19,6 +19,7 @@ package enum StateFault: String, PlantedFault {
   case digestCoversGeneration = "a state digest includes a number that is local to the node"
   case deleteLostOnRestart = "deletes are skipped when a node replays its log"
   case deletionForgottenByAge = "tombstones are purged after two seconds, even if not replicated"
+  case journalIgnored = "a restarted ap replica does not reload its recent keys, and needs a scrub"
   case sagaStepRepeated = "a participant forgets which saga steps it has executed"
   case transactionTorn = "a failed transaction keeps the writes of its earlier operations"
   case comparisonsIgnored = "a transaction runs its first branch without evaluating its comparisons"
@@ -39,4 +40,10 @@ package enum StateFault: String, PlantedFault {
   case sealedGroupTakesRows = "delayed rows change a keyspace after its restore"
   case redisReplyForgotten = "a retry of a Redis call runs again, because no session has its result"
   case orphanKept = "the pages of a deleted Redis collection are never reclaimed"
+}
+
+/// The planted faults of an ap replica's catch-up that only unit tests catch.
+package enum CatchUpFault: String, PlantedFault {
+  case journalRowNotWritten = "the key journal lacks the latest keys after a restart"
+  case resumedScrubCommitsTooMuch = "a resumed scrub commits writes that its first part never saw"
 }

@@ -23,6 +23,9 @@ package enum StateLimits {
   package static var readThreads: Int { 4 }
   /// Bytes after which one step of a background scan or scrub stops. The rest follow.
   package static var scannedBytes: Int { 4 << 20 }
+  /// The size limit of a replica's `KeyJournal`, for each key that its `RecentKeys` may hold. That
+  /// is 2 GiB per node. Beyond it, the oldest rows are deleted, and the next round needs a scrub.
+  static var journalBytesPerRecentKey: Int { 2048 }
   /// Bytes of keys after which a lookup of hints stops, so that the keys fit in one log record.
   package static var hintPageBytes: Int { 256 << 10 }
   /// A client's scan fills the store's block cache if it asks for at most this many records.

@@ -206,7 +206,7 @@ struct APLogChecks {
       nodes[node].replicas[at].isFilling = true
     case .join: nodes[node].replicas[at].isFilling = false
     case .purge, .ceiling, .hint, .hintsDone, .dropHints, .dropKeyspace, .version, .hold, .release,
-      .open:
+      .open, .scrubbed, .skipJournal:
       return
     }
   }

@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVCommand
 internal import KVLeaderless
+internal import KVState
 
 /// Drives the anti-entropy rounds of a partition. A round reconciles all writes up to a time T and
 /// then makes T the *stable time*, up to which all replicas agree. The first replica of the set
@@ -22,6 +23,9 @@ internal import KVLeaderless
 ///
 /// T is also at most the lowest mark of a holder. If that keeps the stable time from rising, the
 /// round becomes a *repair round*, which has only the exchange.
+///
+/// A round may commit any time below T for which its exchange is complete. It does so if a replica
+/// cannot hold all keys up to T in memory, if the exchange is long, or if it resumes a scrub.
 struct AntiEntropyDriver: Sendable {
   /// An action for the replica to execute.
   enum Action: Sendable {
@@ -78,6 +82,9 @@ struct AntiEntropyDriver: Sendable {
   /// A round is abandoned after this long without progress. Lost messages are not retransmitted,
   /// because starting the next round is quicker.
   private static let timeout = TimeAmount.seconds(2)
+  /// After this long, a round commits the seconds that it has exchanged. That makes room in the
+  /// replicas' tables of recent keys, which new writes are filling.
+  private static let longestExchange: TimeAmount = .seconds(2)
 
   private var phase = Phase.idle
   private var round: UInt64 = 0
@@ -92,7 +99,7 @@ struct AntiEntropyDriver: Sendable {
   /// number is reduced if a replica's keys do not fit in one message.
   private var listed: [RecentSlot] = []
   private var slotsAtOnce = Self.maxSlotsAtOnce
-  private var startedAt = Instant.zero
+  private(set) var startedAt = Instant.zero
   private var progressedAt = Instant.zero
   private var cost = Cost()
   /// The start time of the last round that committed, less the time that it has left to holders.
@@ -110,6 +117,10 @@ struct AntiEntropyDriver: Sendable {
   private var lag = TimeAmount.zero
   /// Whether this round may become a repair round.
   private var mayRepair = false
+  /// This replica's stable time when the round chose its target.
+  private var stable: HybridTime = .zero
+  /// Whether the last round stopped short of its target, so that the next should follow soon.
+  private(set) var isPartial: Bool = false
 
   var isIdle: Bool { if case .idle = phase { true } else { false } }
 
@@ -133,6 +144,7 @@ struct AntiEntropyDriver: Sendable {
     purgeTime = HybridTime(.max)
     holders = HybridTime(.max)
     self.mayRepair = mayRepair
+    isPartial = false
     phase = .preparing(ReplicaResponses())
     return [.request(.prepare(round: round), replicas)]
   }
@@ -153,6 +165,18 @@ struct AntiEntropyDriver: Sendable {
   /// otherwise `nil`.
   var roundAwaitingScrub: UInt64? { if case .scrubbing = phase { round } else { nil } }
 
+  /// Returns the position from which the awaited scrub proceeds: `last` if that scrub can still
+  /// raise the stable time, or `repaired` in a repair round, and otherwise the first key.
+  func scrubCursor(resuming last: ScrubCursor?, in epoch: Epoch, repaired: HybridTime)
+    -> ScrubCursor?
+  {
+    guard case .scrubbing(let through) = phase else { return nil }
+    guard let last, last.epoch == epoch, last.isRepair == isRepair,
+      last.through > (isRepair ? max(stable, repaired) : stable)
+    else { return ScrubCursor(epoch: epoch, through: through, isRepair: isRepair) }
+    return last
+  }
+
   /// Whether the round's scrub should wait for hinted handoff. Until the hints are delivered, the
   /// scrub would compare and send the same records again.
   func defersScrub(lastHintBatchAt: Instant?, now: Instant) -> Bool {
@@ -162,24 +186,29 @@ struct AntiEntropyDriver: Sendable {
 
   /// Handles the end of the scrub (a comparison of all records) that this round was waiting for.
   ///
-  /// If `isEqual` is true, every replica has durably stored all writes up to the round's target
-  /// time, and the round commits. Otherwise the round is abandoned. A scrub that was started for an
-  /// earlier round is ignored, because it did not cover this round's writes.
-  mutating func scrubEnded(_ round: UInt64, isEqual: Bool, now: Instant) -> [Action] {
+  /// Every replica has durably stored all writes up to `equalThrough`, and the round commits no
+  /// later time. If it is `nil`, the scrub has failed and the round is abandoned. A step that was
+  /// started for an earlier round is ignored, because the replicas may have changed.
+  mutating func scrubEnded(_ round: UInt64, equalThrough: HybridTime?, now: Instant) -> [Action] {
     guard case .scrubbing(let through) = phase, round == self.round else { return [] }
     progressedAt = now
     phase = .idle
-    return isEqual ? commit(through) : []
+    guard let equalThrough else { return [] }
+    guard equalThrough < through, !CatchUpFault.resumedScrubCommitsTooMuch.isPlanted else {
+      return commit(through)
+    }
+    isPartial = true
+    return commit(equalThrough)
   }
 
   private mutating func commit(_ through: HybridTime) -> [Action] {
     phase = .idle
     cost.duration = progressedAt - startedAt
     guard !isRepair else {
-      lastRepair = (startedAt, cost.duration)
+      if !isPartial { lastRepair = (startedAt, cost.duration) }
       return [.request(.repaired(round: round, through: through), replicas), .committed(cost)]
     }
-    lastCommittedStart = startedAt.earlier(by: lag)
+    if !isPartial { lastCommittedStart = startedAt.earlier(by: lag) }
     return [.request(.commit(through: through), replicas), .committed(cost)]
   }
 
@@ -219,6 +248,9 @@ struct AntiEntropyDriver: Sendable {
       return proceed(through)
     // In response to `list`, this means that the replica's keys do not fit in one message.
     case (.listing(let through, _), .fenced(_, nil)): return listFewer(through)
+    case (.fencing(let through, _), .limited(_, let limit)),
+      (.listing(let through, _), .limited(_, let limit)):
+      return lower(through, to: limit)
     case (.fetching(let through, var held), .fetched(_, let records, let count)):
       held.add(FetchedRecords(records: records, count: count, stable: sender.stable), of: replica)
       cost.bytes += records.encodedSize
@@ -230,6 +262,7 @@ struct AntiEntropyDriver: Sendable {
   }
 
   private mutating func fence(_ least: HybridTime, stableTime: HybridTime) -> [Action] {
+    stable = stableTime
     isRepair = mayRepair && holders.wholeSecond <= stableTime
     let through = (isRepair ? least : min(least, holders)).wholeSecond
     guard through > stableTime else {
@@ -242,6 +275,23 @@ struct AntiEntropyDriver: Sendable {
     let request: AntiEntropyMessage =
       isRepair ? .compare(round: round, through: through) : .fence(round: round, through: through)
     return [.request(request, replicas)]
+  }
+
+  /// Handles a replica that can list its recent keys only up to `limit`.
+  private mutating func lower(_ through: HybridTime, to limit: HybridTime) -> [Action] {
+    // A repair round commits nothing, so the replica would never get past its limit.
+    if isRepair, limit > stable {
+      phase = .scrubbing(through)
+      return []
+    }
+    isPartial = true
+    guard limit > stable, limit < through else {
+      phase = .idle
+      return []
+    }
+    round += 1
+    phase = .fencing(limit, ReplicaResponses())
+    return [.request(.fence(round: round, through: limit), replicas)]
   }
 
   private mutating func compare(_ sums: [[SlotSum]?], _ through: HybridTime) -> [Action] {
@@ -282,7 +332,15 @@ struct AntiEntropyDriver: Sendable {
       phase = .fetching(through, ReplicaResponses())
       return [.request(.fetch(round: round, Array(names.prefix(Self.keysAtOnce))), replicas)]
     }
-    if !slots.isEmpty {
+    if let next = slots.first {
+      let second: UInt64 = min(max(1, next.second) - 1, through.seconds)
+      let exchanged: HybridTime = HybridTime(milliseconds: second * 1000)
+      if !isRepair, exchanged > stable, progressedAt - startedAt > Self.longestExchange,
+        cost.keys > 0
+      {
+        isPartial = true
+        return commit(exchanged)
+      }
       listed = Array(slots.prefix(slotsAtOnce))
       slots.removeFirst(listed.count)
       phase = .listing(through, ReplicaResponses())
@@ -339,7 +397,7 @@ extension AntiEntropyMessage {
   var round: UInt64 {
     switch self {
     case .prepare(let round), .mark(let round, _, _), .fence(let round, _), .compare(let round, _),
-      .repaired(let round, _), .fenced(let round, _),
+      .repaired(let round, _), .fenced(let round, _), .limited(let round, _),
       .list(let round, _), .listed(let round, _), .fetch(let round, _), .fetched(let round, _, _):
       round
     case .commit: 0

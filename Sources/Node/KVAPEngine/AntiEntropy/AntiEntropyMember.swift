@@ -44,7 +44,9 @@ struct AntiEntropyMember: Sendable {
   private var nextAt = Instant.zero
   private var wereAllReachable = false
 
-  init(_ partition: PartitionID) { scrubs = ScrubMember(partition) }
+  init(_ recovered: APStatus) {
+    scrubs = ScrubMember(recovered.partition, resuming: recovered.scrub)
+  }
 
   var isScrubbing: Bool { !scrubs.isIdle }
   var hasScrubWork: Bool { isScrubbing || driver.roundAwaitingScrub != nil }
@@ -110,7 +112,7 @@ struct AntiEntropyMember: Sendable {
       let action = handleRequest(
         message, by: from, of: envelope.epoch, clock: shared.clocks.read(), on: &local)
       if let action { local.run(action, using: &shared, given: status, into: &outputs) }
-    case .mark, .fenced, .listed, .fetched:
+    case .mark, .fenced, .limited, .listed, .fetched:
       let trustedTime = envelope.expiry?.isTrusted == true ? envelope.expiryTime : .zero
       let sender = AntiEntropyDriver.Sender(replica: from, stable: stable, trustedTime: trustedTime)
       let actions = driver.receive(
@@ -146,7 +148,7 @@ struct AntiEntropyMember: Sendable {
     case .commit(let through):
       if through > local.log.stable, local.log.fence >= through { local.append(.commit(through)) }
       return nil
-    case .mark, .fenced, .listed, .fetched: return nil
+    case .mark, .fenced, .limited, .listed, .fetched: return nil
     }
   }
 
@@ -163,6 +165,10 @@ struct AntiEntropyMember: Sendable {
     given status: NodeStatus, into outputs: inout NodeOutputs
   ) {
     guard let request = pendingMark else { return }
+    // The round would find the hinted keys, and send their records a second time.
+    guard !local.hints.isCatchingUp(local.appliedStatus.hints, now: shared.now.instant) else {
+      return
+    }
     let earliest = writes.earliestInFlight(now: shared.now.instant)
     let bound = APEngineFault.markAboveOpenWrite.isPlanted ? nil : earliest
     let mark = shared.clocks.hybrid.mark
@@ -246,6 +252,7 @@ struct AntiEntropyMember: Sendable {
       local.send(
         UnconfirmedCommit.probe, to: replica, using: &shared, given: status, into: &outputs)
     }
+    if driver.isPartial { nextAt = min(nextAt, driver.startedAt + Self.urgentInterval) }
     guard isDue, areAllReachable, driver.isIdle, now.instant >= nextAt || !wereAllReachable else {
       return
     }
@@ -297,7 +304,9 @@ struct AntiEntropyMember: Sendable {
     let waits = driver.defersScrub(
       lastHintBatchAt: local.hints.lastBatchAt, now: shared.now.instant)
     let round = waits ? nil : driver.roundAwaitingScrub
-    let actions = scrubs.tick(for: round, in: local.set, using: &shared)
+    let cursor: ScrubCursor? = driver.scrubCursor(
+      resuming: scrubs.cursor, in: local.set.epoch, repaired: repaired)
+    let actions = scrubs.tick(for: round, at: cursor, in: local.set, using: &shared)
     execute(actions, on: &local, using: &shared, given: status, into: &outputs)
   }
 
@@ -306,8 +315,8 @@ struct AntiEntropyMember: Sendable {
     given status: NodeStatus, into outputs: inout NodeOutputs
   ) {
     for action in actions {
-      if case .scrubEnded(let round, let isEqual) = action {
-        let actions = driver.scrubEnded(round, isEqual: isEqual, now: shared.now.instant)
+      if case .scrubEnded(let round, let through) = action {
+        let actions = driver.scrubEnded(round, equalThrough: through, now: shared.now.instant)
         execute(actions, on: &local, using: &shared, given: status, into: &outputs)
       } else {
         local.execute(action, using: &shared, given: status, into: &outputs)

@@ -9,19 +9,7 @@ internal import KVWire
 struct ScrubMember: Sendable {
   private enum Purpose: Sendable {
     case client(Requester, absent: [NodeID])
-    case round
-  }
-
-  /// Progress of a scrub that runs for an anti-entropy round.
-  ///
-  /// The scrub visits, in ID order, every keyspace in which any replica has records, even one that
-  /// this node does not know. None may be skipped, because after the round any record that a
-  /// replica still lacks counts as deleted.
-  private struct RoundScrub: Sendable {
-    var round: UInt64
-    /// Starts at the system keyspace, which has no records, to discover the first real keyspace.
-    var keyspace = KeyspaceID.system
-    var after: Bytes?
+    case round(UInt64)
   }
 
   /// Minimum interval between two consecutive alarms about the same nodes.
@@ -30,11 +18,19 @@ struct ScrubMember: Sendable {
   private let partition: PartitionID
   private var driver = ScrubDriver()
   private var purpose: Purpose?
-  private var scrub: RoundScrub?
+  /// Progress of the last scrub for an anti-entropy round. It outlives a round that is abandoned.
+  ///
+  /// The scrub visits, in ID order, every keyspace in which any replica has records, even one that
+  /// this node does not know. None may be skipped, because after the round any record that a
+  /// replica still lacks counts as deleted.
+  private(set) var cursor: ScrubCursor?
   private var alarmed: [NodeID] = []
   private var alarmedAt = Instant.zero
 
-  init(_ partition: PartitionID) { self.partition = partition }
+  init(_ partition: PartitionID, resuming cursor: ScrubCursor?) {
+    self.partition = partition
+    self.cursor = cursor
+  }
 
   var isIdle: Bool { driver.isIdle }
 
@@ -60,16 +56,15 @@ struct ScrubMember: Sendable {
   }
 
   /// Advances the scrub step in progress. If there is none and an anti-entropy round (`round`) is
-  /// waiting for a scrub, starts the next step of that scrub.
+  /// waiting for a scrub, starts a step of that scrub at `next`.
   mutating func tick(
-    for round: UInt64?, in set: QuorumSet, using shared: inout APSharedState
+    for round: UInt64?, at next: ScrubCursor?, in set: QuorumSet, using shared: inout APSharedState
   ) -> [ReplicaAction] {
     let now = shared.now.instant
     guard isIdle else { return translate(driver.tick(now: now), using: &shared) }
-    guard let round, shared.scrub.reserve(for: partition, now: now) else { return [] }
-    let next = scrub.flatMap { $0.round == round ? $0 : nil } ?? RoundScrub(round: round)
-    scrub = next
-    purpose = .round
+    guard let round, let next, shared.scrub.reserve(for: partition, now: now) else { return [] }
+    cursor = next
+    purpose = .round(round)
     let command = RepairCommand(keyspace: next.keyspace, after: next.after, isDryRun: false)
     return begin(command, own: set.own, comparing: set.replicas, using: &shared)
   }
@@ -132,6 +127,7 @@ struct ScrubMember: Sendable {
   ) {
     defer { purpose = nil }
     shared.scrub.release(by: partition)
+    shared.scrubbedRecords += step.compared
     if let message = alarm(step, now: shared.now.instant) { actions.append(.alarm(message)) }
     if case .client(let caller, let absent)? = purpose {
       var step = step
@@ -144,10 +140,12 @@ struct ScrubMember: Sendable {
     guard step.repaired + step.undecided == step.differing else {
       return endRound(isEqual: false, into: &actions)
     }
-    scrub?.after = step.next
-    guard step.next == nil else { return }
-    guard let keyspace = driver.nextKeyspace else { return endRound(isEqual: true, into: &actions) }
-    scrub?.keyspace = keyspace
+    if step.next == nil {
+      guard let next = driver.nextKeyspace else { return endRound(isEqual: true, into: &actions) }
+      cursor?.keyspace = next
+    }
+    cursor?.after = step.next?.detached()
+    if let cursor { actions.append(.scrubAdvanced(cursor)) }
   }
 
   private mutating func end(
@@ -161,11 +159,11 @@ struct ScrubMember: Sendable {
     endRound(isEqual: false, into: &actions)
   }
 
-  private mutating func endRound(isEqual: Bool, into actions: inout [ReplicaAction]) {
+  private func endRound(isEqual: Bool, into actions: inout [ReplicaAction]) {
     // The anti-entropy round may have been abandoned since the scrub started. `AntiEntropyDriver`
     // detects that by the round ID.
-    if let scrub { actions.append(.scrubEnded(round: scrub.round, isEqual: isEqual)) }
-    scrub = nil
+    guard case .round(let round)? = purpose else { return }
+    actions.append(.scrubEnded(round: round, equalThrough: isEqual ? cursor?.through : nil))
   }
 
   /// Returns an alarm message if the step found differences that a merge must not resolve, unless

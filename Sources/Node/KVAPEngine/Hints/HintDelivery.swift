@@ -30,6 +30,11 @@ struct HintDelivery: Sendable {
     var last: KeyName?
     /// Whether this pass has skipped a record that is too large to send.
     var hasSkipped = false
+    /// Set from the time at which the target is unreachable until the end of the next pass. It is
+    /// the last time at which the target was unreachable or had acknowledged a batch.
+    var catchUpAt: Instant?
+    /// Whether the target has acknowledged the last batch, and was reachable since.
+    var isResponsive: Bool = false
 
     mutating func note(_ record: KeyedRecord) {
       switch phase {
@@ -45,6 +50,11 @@ struct HintDelivery: Sendable {
   }
 
   private static let timeout = TimeAmount.seconds(2)
+  /// A catch-up without progress for this long no longer delays anti-entropy.
+  private static let catchUpTimeout: TimeAmount = .seconds(10)
+  /// The size of a batch that may well be sent twice. For example, a node that has just started
+  /// cannot respond until it has dialed back.
+  private static let probeKeys: Int = 16
 
   private var targets: [Target] = []
   /// ID of the last transfer that was sent.
@@ -62,10 +72,15 @@ struct HintDelivery: Sendable {
     _ backlogs: [HintBacklog], _ isUp: (ReplicaID) -> Bool, now: Instant
   ) -> [(ReplicaID, after: KeyName?)] {
     var started: [(ReplicaID, after: KeyName?)] = []
-    for backlog in backlogs where backlog.keys > 0 && isUp(backlog.replica) {
+    for backlog in backlogs where backlog.keys > 0 {
       let at = position(of: backlog.replica)
+      guard isUp(backlog.replica) else {
+        targets[at].catchUpAt = now
+        targets[at].isResponsive = false
+        continue
+      }
       switch targets[at].phase {
-      case .idle: break
+      case .idle: if targets[at].catchUpAt != nil { targets[at].catchUpAt = now }
       // Let the current lookup finish. Its result lacks the writes made since it started. Only
       // `changed` tracks those writes, and a new lookup would reset `changed`.
       case .lookingUp: continue
@@ -78,6 +93,21 @@ struct HintDelivery: Sendable {
       started.append((backlog.replica, targets[at].after))
     }
     return started
+  }
+
+  /// The number of keys for the next batch to `replica`.
+  func batchKeys(for replica: ReplicaID, limit: Int) -> Int {
+    let isResponsive: Bool = targets.contains { $0.replica == replica && $0.isResponsive }
+    return isResponsive ? limit : min(limit, Self.probeKeys)
+  }
+
+  /// Whether a replica that was unreachable is receiving its first pass of hints. Later passes do
+  /// not count, because a slow replica can receive hints indefinitely.
+  func isCatchingUp(_ backlogs: [HintBacklog], now: Instant) -> Bool {
+    targets.contains { target in
+      guard let at = target.catchUpAt, now - at < Self.catchUpTimeout else { return false }
+      return backlogs.contains { $0.replica == target.replica }
+    }
   }
 
   private mutating func position(of replica: ReplicaID) -> Int {
@@ -102,6 +132,7 @@ struct HintDelivery: Sendable {
     let at = position(of: replica)
     transfer += 1
     lastBatchAt = now
+    targets[at].isResponsive = false
     targets[at].phase = .sent(transfer: transfer, names, records)
     targets[at].since = now
     let limit = LeaderlessLimits.sentRecordBytes(at: version)
@@ -126,6 +157,7 @@ struct HintDelivery: Sendable {
   mutating func delivered(_ transfer: UInt64, to replica: ReplicaID) -> [KeyName] {
     let at = position(of: replica)
     guard case .sent(transfer, let names, _) = targets[at].phase else { return [] }
+    targets[at].isResponsive = true
     defer { advance(at, past: names.last) }
     return names.filter { !targets[at].changed.contains($0) }
   }
@@ -152,6 +184,7 @@ struct HintDelivery: Sendable {
 
   private mutating func endPass(_ at: Int) {
     targets[at].after = nil
+    targets[at].catchUpAt = nil
     guard targets[at].hasSkipped else { return end(at) }
     // Retry the oversized records, but only after `timeout`.
     targets[at].hasSkipped = false

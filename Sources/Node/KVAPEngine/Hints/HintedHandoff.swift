@@ -20,10 +20,12 @@ enum HintedHandoff {
     let due = local.hints.begin(
       backlogs, { peers.connection(to: $0.node) != nil }, now: shared.now.instant)
     for (replica, after) in due {
-      let query = APQuery.hints(replica, after: after, limit: shared.limits.hintBatchKeys)
-      let isSubmitted = shared.queries.submit(
-        query, to: local.partition, for: .hints(replica), into: &outputs)
-      if !isSubmitted { local.hints.endLookup(replica) }
+      let limit: Int = local.hints.batchKeys(for: replica, limit: shared.limits.hintBatchKeys)
+      let query = APQuery.hints(replica, after: after, limit: limit)
+      let lookup: APLog.DeferredAction = .query(query, .hints(replica))
+      // A new pass would find the last batch of the previous one until its removal is applied.
+      guard let ready = after == nil ? local.whenApplied(lookup) : lookup else { continue }
+      local.run(ready, using: &shared, given: status, into: &outputs)
     }
   }
 

@@ -13,6 +13,8 @@ struct APSharedState: Sendable {
   var usage = ResourceUsage()
   var inFlight: UpdatesInFlight
   var scrub = ScrubReservation()
+  /// The records that the scrubs of this worker have compared since the node started.
+  var scrubbedRecords: UInt64 = 0
   var mailbox = LocalMailbox()
   var fragments = MessageFragments()
   var keyspaces = APKeyspaces()

@@ -50,6 +50,8 @@ struct APApplier {
       }
       forgetTooManyRecentKeys(&state)
     case .merge(let records, let stableTime):
+      // A new replica commits its source's stable time only at the end of the copy.
+      state.progress.skipJournal(through: stableTime)
       for record in records.dropFirst(state.mergedRecords) {
         if !state.isDropped(record.name.keyspace) {
           let incoming = Incoming(
@@ -60,12 +62,10 @@ struct APApplier {
       }
       state.mergedRecords = 0
       forgetTooManyRecentKeys(&state)
-    case .fence(let through): state.progress.fence = max(state.progress.fence, through)
-    case .commit(let through):
-      guard through > state.progress.stable else { return true }
-      state.progress.stable = through
-      state.recent.raise(to: through, &digests)
-      if state.knowsRecentKeys { state.scanCursor = nil }
+    case .fence(let through):
+      state.progress.fence = max(state.progress.fence, through)
+      state.loadRecentKeys()
+    case .commit(let through): commit(through, &state)
     case .purge(let points): state.progress.add(points)
     case .ceiling(let through): state.progress.ceiling = max(state.progress.ceiling, through)
     case .hint(let replica, let names):
@@ -86,7 +86,7 @@ struct APApplier {
     case .dropKeyspace(let keyspace): drop(keyspace, &state)
     case .join(let epoch):
       state.progress.joined = max(state.progress.joined, epoch)
-      state.findRecentKeys()
+      state.loadRecentKeys()
     case .version(let version): state.progress.raise(to: version)
     case .clear:
       writes.clear(state.partition)
@@ -96,8 +96,20 @@ struct APApplier {
     case .open(let listing, let clock):
       HolderRows.put(opened: listing, into: &batch)
       state.progress.ceiling = max(state.progress.ceiling, clock)
+    case .scrubbed(let cursor):
+      state.scrub = cursor
+      batch.put(key: state.key.antiEntropy, header: Bytes(), value: APRowFormat.scrub(cursor))
+    case .skipJournal(let through): state.progress.skipJournal(through: through)
     }
     return true
+  }
+
+  private mutating func commit(_ through: HybridTime, _ state: inout APState) {
+    guard through > state.progress.stable else { return }
+    state.progress.stable = through
+    state.recent.raise(to: through, &digests)
+    state.journalLoad.stableTimeRose()
+    state.loadRecentKeys()
   }
 
   private func forgetTooManyRecentKeys(_ state: inout APState) {
@@ -170,19 +182,30 @@ struct APApplier {
         state.due.note(requested.keyspace, requested.time)
       }
     }
-    guard let scanned = step.scanCursor, scanned == state.scanCursor,
-      step.emptied == state.recent.emptied
-    else { return }
-    for recent in step.recent where !state.isDropped(recent.name.keyspace) {
+    guard step.emptied == state.recent.emptied else { return }
+    if let load = step.load { add(load, to: &state) }
+    if let trim = step.trim, state.journal.apply(trim, &state.progress, into: &batch) {
+      state.isTouched = true
+    }
+  }
+
+  private mutating func add(_ load: JournalLoad.Step, to state: inout APState) {
+    // The journal may have lost rows since the load started.
+    state.loadRecentKeys()
+    guard state.journalLoad.isActive else { return }
+    for recent in load.found where !state.isDropped(recent.name.keyspace) {
       let hash = digests.hash(of: recent.name)
       guard state.recent.position(of: recent.name, hash: hash) == nil else { continue }
-      guard state.recent.weight < maxRecentKeys else { return state.forgetRecentKeys() }
+      guard state.recent.weight < maxRecentKeys else {
+        state.forgetRecentKeys()
+        return state.loadRecentKeys()
+      }
       let record = recent.record.raised(
         to: state.progress.stable, recent.name, hash: hash, &digests)
       state.recent.set(recent.name, hash: hash, at: nil, to: record)
     }
-    state.scanCursor = step.nextScanCursor
-    if state.scanCursor == nil { state.recent.complete() }
+    state.journalLoad.advance(past: load)
+    if !state.journalLoad.isActive { state.recent.complete() }
   }
 
   private mutating func remove(_ due: APBackgroundTask.Due, of state: inout APState) {
@@ -322,6 +345,8 @@ struct APApplier {
       batch.put(key: Bytes(scratch.key.bytes), record)
     }
     writes.note(state.partition, name, record)
+    let replaced: HybridTime = position.map { state.recent.version(at: $0).time } ?? .zero
+    state.journal.add(name, record, replacing: replaced, &state.progress, into: &batch)
     state.isTouched = true
     state.progress.latest = max(state.progress.latest, record.latest)
     let due = PurgeTime(record)

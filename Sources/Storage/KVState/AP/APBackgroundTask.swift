@@ -2,9 +2,8 @@ internal import KVBase
 internal import KVLeaderless
 
 /// Disk reads for an ap replica that must not block the apply thread. The task finds the records
-/// that are due to be purged. After a restart or an `APEntry.join`, it also rebuilds the table of
-/// recently written keys if necessary. Another thread calls `find`, and the next `APStates.apply`
-/// uses the result.
+/// that are due to be purged. It also takes a step of trimming the `KeyJournal` and of loading
+/// recent keys from it. Another thread calls `find`, and the next `APStates.apply` uses the result.
 struct APBackgroundTask: Sendable {
   /// An entry of the store's purge index (see `PurgeSchedule`) that is due.
   struct Due: Sendable {
@@ -18,11 +17,6 @@ struct APBackgroundTask: Sendable {
     var retry: HybridTime?
   }
 
-  struct Recent: Sendable {
-    var name: KeyName
-    var record: RecentRecord
-  }
-
   let partition: PartitionID
   private let key: StateKey
   private let limits: ReplicaLimits
@@ -31,31 +25,33 @@ struct APBackgroundTask: Sendable {
   var stable: HybridTime { progress.stable }
   let emptied: Int
   let requested: [PurgeSchedule.Next]
-  /// The store key at which the scan for recently written keys continues, or `nil` if no scan is
-  /// needed.
-  let scanCursor: Bytes?
 
   private(set) var isDone = false
   private(set) var due: [Due] = []
   /// The next purge time of each requested keyspace that still has records to purge.
   private(set) var next: [PurgeSchedule.Next] = []
-  private(set) var recent: [Recent] = []
-  /// Where the next task continues the scan, or `nil` if the scan is complete.
-  private(set) var nextScanCursor: Bytes?
+  private(set) var load: JournalLoad.Step?
+  private(set) var trim: KeyJournal.Trim?
 
-  init(_ state: borrowing APState, requested: [PurgeSchedule.Next], _ limits: ReplicaLimits) {
+  init(
+    _ state: borrowing APState, requested: [PurgeSchedule.Next], _ limits: ReplicaLimits,
+    capacity: Int
+  ) {
     self.limits = limits
     partition = state.partition
     key = state.key
     progress = state.progress
     emptied = state.recent.emptied
     self.requested = requested
-    scanCursor = state.scanCursor
+    load = state.journalLoad.nextStep(
+      state.recent, stable: progress.stable, capacity: capacity, limit: limits.scannedRecords)
+    trim = state.journal.nextTrim(progress, capacity: capacity)
   }
 
   mutating func find<View: StateView>(in view: View) throws(StorageError) {
     for keyspace in requested { try findDue(keyspace, view) }
-    if let scanCursor { try findRecent(from: scanCursor, view) }
+    try load?.find(in: key, view)
+    try trim?.find(upTo: limits.dueRows, in: key, view)
     isDone = true
   }
 
@@ -104,24 +100,6 @@ struct APBackgroundTask: Sendable {
         max(time.expiry, progress.expiredThrough.next))
     }
     due += found
-  }
-
-  private mutating func findRecent<View: StateView>(
-    from: Bytes, _ view: View
-  ) throws(StorageError) {
-    var digests = APDigests()
-    var recent: [Recent] = []
-    let stable = stable
-    nextScanCursor = try view.scanRecords(
-      from: from, to: key.start(of: .hint), limit: limits.scannedRecords
-    ) { name, record in
-      let hash = digests.hash(of: name)
-      let trimmed = record.trimmed(through: stable)
-      if let known = RecentRecord(name, hash: hash, trimmed, after: stable, &digests) {
-        recent.append(Recent(name: name, record: known))
-      }
-    }
-    self.recent = recent
   }
 }
 

@@ -27,6 +27,10 @@ package struct APProgress: Hashable, Sendable {
 
   /// The purge points from the second cluster version on. See `purge`.
   private var storedPurge = PurgePoints()
+  /// The `KeyJournal` may lack the versions up to this time.
+  fileprivate var unjournaled: HybridTime = .zero
+  /// The number of bytes that were ever added to the journal.
+  var journalBytes: UInt64 = 0
 
   package init() {}
 
@@ -40,12 +44,20 @@ package struct APProgress: Hashable, Sendable {
     storedPurge.last.stable >= stable ? storedPurge.last.wallTime : .zero
   }
 
+  /// The `KeyJournal` names every record with a later timestamp.
+  var journalFloor: HybridTime { version >= .fifth ? max(stable, unjournaled) : HybridTime(.max) }
+
+  mutating func skipJournal(through time: HybridTime) {
+    if time > journalFloor { unjournaled = time }
+  }
+
   mutating func add(_ points: PurgePoints) { storedPurge = storedPurge.union(points) }
 
   /// Raises the cluster version. Values that the old rule has purged stay purged.
   mutating func raise(to new: ClusterVersion) {
     guard new > version else { return }
     storedPurge = purge
+    if version < .fifth, new >= .fifth { unjournaled = latest }
     version = new
   }
 
@@ -74,8 +86,10 @@ package struct APProgress: Hashable, Sendable {
 ///
 /// - `APProgress`: u8 1, u64 sequence, u32 entries, u64 stable, u64 fence, u64 ceiling, u64 latest,
 ///   u64 joined epoch, u32 number of keyspaces with tombstones, and for each: u32 keyspace, u64
-///   count. Above the first cluster version, the `ClusterVersion` follows, and then the
-///   `PurgePoints` if there are any.
+///   count. Above the first cluster version, the `ClusterVersion` follows. From the fifth on, so
+///   do u64 unjournaled and u64 journal bytes. The `PurgePoints` come last, if there are any.
+/// - progress of a scrub: u8 1, `ScrubCursor`
+/// - key journal: see `JournalRow`
 /// - dropped keyspaces: as in `GroupMetaFormat`
 /// - header of a replica's hints: u8 1, u64 `HintBacklog.since`
 /// - hint for a key: u8 1, u32 record size
@@ -99,6 +113,10 @@ package enum APRowFormat {
     }
     guard progress.version != .first else { return }
     writer.append(progress.version.rawValue)
+    if progress.version >= .fifth {
+      writer.append(progress.unjournaled.rawValue)
+      writer.append(progress.journalBytes)
+    }
     if !progress.purge.isEmpty { progress.purge.encode(into: &writer) }
   }
 
@@ -120,6 +138,10 @@ package enum APRowFormat {
       progress.tombstones.append(.init(keyspace: keyspace, count: try reader.read(UInt64.self)))
     }
     if !reader.isAtEnd { progress.version = try ClusterVersion(from: &reader) }
+    if progress.version >= .fifth {
+      progress.unjournaled = HybridTime(try reader.read(UInt64.self))
+      progress.journalBytes = try reader.read(UInt64.self)
+    }
     if !reader.isAtEnd { progress.add(try PurgePoints(from: &reader)) }
     try reader.finish()
     return progress
@@ -167,7 +189,22 @@ package enum APRowFormat {
     return isDeletion
   }
 
-  private static func checkVersion(_ reader: inout ByteReader) throws(WireError) {
+  static func scrub(_ cursor: ScrubCursor) -> Bytes {
+    var writer: ByteWriter = ByteWriter()
+    writer.append(formatVersion)
+    cursor.encode(into: &writer)
+    return writer.take()
+  }
+
+  static func scrub(of row: Bytes) throws(WireError) -> ScrubCursor {
+    var reader: ByteReader = ByteReader(row)
+    try checkVersion(&reader)
+    let cursor: ScrubCursor = try ScrubCursor(from: &reader)
+    try reader.finish()
+    return cursor
+  }
+
+  static func checkVersion(_ reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
     guard format == formatVersion else {
       throw .unknownValue(what: "ap metadata format version", value: UInt64(format))

@@ -12,9 +12,9 @@ struct APState {
   var hints: HintTable
   var recent: RecentKeys
   var due: PurgeSchedule
-  /// The store key at which the background scan for recently written keys continues. The scan
-  /// rebuilds `recent`. `nil` if the scan is complete or was abandoned.
-  var scanCursor: Bytes?
+  var journal: KeyJournal
+  var journalLoad: JournalLoad = JournalLoad()
+  var scrub: ScrubCursor?
 
   /// Whether a background task has been requested and its result is not applied yet.
   var hasBackgroundTask = false
@@ -44,6 +44,7 @@ struct APState {
     dropped = KeyspaceIDSet()
     hints = HintTable()
     recent = RecentKeys(unknownThrough: .zero)
+    journal = KeyJournal(key)
     due = PurgeSchedule()
   }
 
@@ -55,7 +56,7 @@ struct APState {
   /// replica set epoch, the cluster version and the set of dropped keyspaces are kept, because they
   /// must never move back.
   mutating func clear<Batch: StateBatch>(in batch: inout Batch) {
-    batch.deleteRange(from: key.start(of: .record), to: key.end)
+    batch.deleteRange(from: key.antiEntropy, to: key.end)
     var kept = APProgress()
     kept.sequence = progress.sequence
     kept.entries = progress.entries
@@ -66,24 +67,39 @@ struct APState {
     hints = HintTable()
     recent.removeAll(latest: .zero)
     due = PurgeSchedule()
-    scanCursor = nil
+    journal = KeyJournal(key)
+    journalLoad = JournalLoad()
+    scrub = nil
     records = LookedUpRecords()
     isTouched = true
   }
 
-  /// Starts a background scan of the store if the table of recently written keys is incomplete, as
-  /// it can be on a newly copied replica.
-  mutating func findRecentKeys() {
-    guard !knowsRecentKeys, scanCursor == nil else { return }
-    recent.removeAll(latest: progress.latest)
-    scanCursor = key.start(of: .record)
+  /// Loads the table of recently written keys in the background, if it is incomplete and the
+  /// journal names all of them. Otherwise stops any load.
+  mutating func loadRecentKeys() {
+    guard !knowsRecentKeys, progress.journalFloor <= progress.stable else {
+      return journalLoad.stop()
+    }
+    journalLoad.start()
   }
 
-  /// Empties the table of recently written keys and abandons any scan. Called when the table is
+  /// Empties the table of recently written keys and abandons any load. Called when the table is
   /// full. See `RecentKeys` for when it is complete again.
   mutating func forgetRecentKeys() {
     recent.removeAll(latest: progress.latest)
-    scanCursor = nil
+    journalLoad.stop()
+  }
+
+  /// Returns `nil` if `recent` is complete for all buckets up to `second`. Otherwise starts to load
+  /// it if possible, and returns the result for a query of those buckets.
+  mutating func requireRecentKeys(through second: UInt64, capacity: Int) -> APQueryResult? {
+    guard !knowsRecentKeys else { return nil }
+    loadRecentKeys()
+    guard journalLoad.isActive else { return .sums(nil) }
+    guard let through = journalLoad.completeThrough else { return .limited(through: .zero) }
+    guard through.seconds < second else { return nil }
+    let isPaused: Bool = journalLoad.isPaused(recent, stable: progress.stable, capacity: capacity)
+    return .limited(through: isPaused ? through : .zero)
   }
 
   var status: APStatus {
@@ -100,7 +116,7 @@ struct APState {
     status.nextPurge = due.earliest(by: .stableTime)
     status.nextExpiry = due.earliest(by: .wallTime)
     status.hints = hints.backlogs
-    status.knowsRecentKeys = knowsRecentKeys
+    status.scrub = scrub
     return status
   }
 
@@ -132,22 +148,27 @@ struct APState {
     return rowTime > PurgeSchedule.Section(of: rowTime).dueThrough(progress)
   }
 
-  var needsBackgroundTask: Bool {
-    !hasBackgroundTask && (scanCursor != nil || due.isAnyDue(progress))
+  /// `capacity` is the limit of `recent`.
+  func needsBackgroundTask(capacity: Int) -> Bool {
+    guard !hasBackgroundTask else { return false }
+    return due.isAnyDue(progress) || journal.nextTrim(progress, capacity: capacity) != nil
+      || journalLoad.isActive
+        && !journalLoad.isPaused(recent, stable: progress.stable, capacity: capacity)
   }
 
   /// Returns the next background task, or `nil` if one is already running or none is needed.
-  mutating func nextBackgroundTask(_ limits: ReplicaLimits) -> APBackgroundTask? {
-    guard needsBackgroundTask else { return nil }
+  mutating func nextBackgroundTask(_ limits: ReplicaLimits, capacity: Int) -> APBackgroundTask? {
+    guard needsBackgroundTask(capacity: capacity) else { return nil }
     hasBackgroundTask = true
     let requested = due.takeDue(progress)
-    return APBackgroundTask(self, requested: requested, limits)
+    return APBackgroundTask(self, requested: requested, limits, capacity: capacity)
   }
 
   /// Adds the changed metadata to a write batch, so that it is written atomically with the data
   /// that it describes.
   mutating func writeRows<Batch: StateBatch>(into batch: inout Batch, scratch: inout RowScratch) {
     isTouched = false
+    journal.write(into: &batch)
     scratch.value.removeAll()
     APRowFormat.encode(progress, into: &scratch.value)
     batch.put(key: progressKey, header: Bytes(), value: Bytes(scratch.value.bytes))
@@ -167,9 +188,15 @@ struct APState {
   ) throws(StorageError) -> APState {
     var state = try loadHead(partition, from: view)
     state.due = try PurgeSchedule(of: state.key, from: view)
-    // Scan for recently written keys only if there are writes that anti-entropy has not covered.
     state.recent = RecentKeys(unknownThrough: state.progress.latest)
-    if !state.knowsRecentKeys { state.scanCursor = state.key.start(of: .record) }
+    state.loadRecentKeys()
+    if let row = try view.get(state.key.antiEntropy) {
+      do throws(WireError) {
+        state.scrub = try APRowFormat.scrub(of: row)
+      } catch {
+        throw .damaged("damaged progress of a scrub in partition \(partition): \(error)")
+      }
+    }
     try state.loadHints(from: view)
     return state
   }

@@ -45,9 +45,8 @@ package struct APStatus: Sendable, Hashable {
   /// Keyspaces that had records after the log was replayed at node startup. Empty in later
   /// statuses.
   package var keyspaces: [KeyspaceID] = []
-  /// Whether the in-memory table of recently written keys is complete. If not, `APQuery.sums`
-  /// cannot return checksums for anti-entropy.
-  package var knowsRecentKeys = true
+  /// The saved progress of the last scrub that this replica has driven for a round.
+  package var scrub: ScrubCursor?
 
   package init(partition: PartitionID) { self.partition = partition }
 

@@ -216,7 +216,7 @@ package final class APStates<Store: StateStore> {
     // Takes the state `inout`, because reading it from `states` would copy it.
     func prepare(_ state: inout APState, at slot: Int) {
       results.append(state.status)
-      if state.needsBackgroundTask, !mayNeedTask.contains(state.partition) {
+      if state.needsBackgroundTask(capacity: capacity), !mayNeedTask.contains(state.partition) {
         mayNeedTask.append(state.partition)
       }
       guard state.isTouched else { return }
@@ -299,7 +299,9 @@ package final class APStates<Store: StateStore> {
   private func scheduleTasks(_ outcome: inout APApplyOutcome) {
     for partition in mayNeedTask {
       guard let slot = states.slot(of: GroupID(partition: partition)) else { continue }
-      guard let step = states[slot: slot].nextBackgroundTask(limits) else { continue }
+      guard let step = states[slot: slot].nextBackgroundTask(limits, capacity: capacity) else {
+        continue
+      }
       steps.withLock { $0[partition] = step }
       runningTasks.append(partition)
       outcome.backgroundTasks.append(partition)
@@ -322,26 +324,42 @@ package final class APStates<Store: StateStore> {
 
   // MARK: Recent keys
 
-  /// Returns the anti-entropy checksums of the recently written keys, one per bucket. Returns
-  /// `.sums(nil)` if the table of those keys is incomplete or the checksums do not fit in one
-  /// message. Call on the apply thread.
+  /// The limit of each replica's table of recently written keys.
+  private var capacity: Int { applier.maxRecentKeys }
+
+  /// Returns the anti-entropy checksums of the recently written keys, one per bucket. Call on the
+  /// apply thread.
   func recentSums(_ partition: PartitionID, through: HybridTime) -> APQueryResponse {
-    let state = states[GroupID(partition: partition)] ?? APState(partition)
-    let sums = state.knowsRecentKeys ? state.recent.sums(through: through) : nil
-    return APQueryResponse(.sums(sums), stable: state.progress.stable)
+    readRecentKeys(partition, through: through.seconds) { state in
+      let sums: [SlotSum] = state.recent.sums(through: through)
+      guard sums.count > RecentKeys.maxSums else { return .sums(sums) }
+      guard state.progress.version >= .fifth else { return .sums(nil) }
+      let second: UInt64 = sums[RecentKeys.maxSums].slot.second - 1
+      return .limited(through: HybridTime(milliseconds: second * 1000))
+    }
   }
 
-  /// Returns the recently written keys in the given anti-entropy buckets, with their digests. Call
-  /// on the apply thread.
-  ///
-  /// Returns `.sums(nil)` if the keys do not fit in one message or their table has become
-  /// incomplete. With a partial list, anti-entropy would assume that the omitted keys are equal on
-  /// all replicas.
+  /// Returns the recently written keys in the given anti-entropy buckets, with their digests, or
+  /// `.sums(nil)` if they do not fit in one message. Call on the apply thread.
   func recentKeyDigests(_ partition: PartitionID, _ slots: [RecentSlot]) -> APQueryResponse {
-    let state = states[GroupID(partition: partition)] ?? APState(partition)
-    let known = state.knowsRecentKeys ? state.recent.outlines(slots) : nil
-    return APQueryResponse(
-      known.map { .outlines($0) } ?? .sums(nil), stable: state.progress.stable)
+    readRecentKeys(partition, through: slots.max()?.second ?? 0) { state in
+      state.recent.outlines(slots).map { .outlines($0) } ?? .sums(nil)
+    }
+  }
+
+  /// Calls `read` only if the table is complete up to `second`. With a partial result, anti-entropy
+  /// would assume that the omitted keys are equal on all replicas.
+  private func readRecentKeys(
+    _ partition: PartitionID, through second: UInt64, _ read: (APState) -> APQueryResult
+  ) -> APQueryResponse {
+    guard let slot = states.slot(of: GroupID(partition: partition)) else {
+      return APQueryResponse(read(APState(partition)), stable: .zero)
+    }
+    let refusal: APQueryResult? = states[slot: slot].requireRecentKeys(
+      through: second, capacity: capacity)
+    if refusal != nil, !mayNeedTask.contains(partition) { mayNeedTask.append(partition) }
+    let state: APState = states[slot: slot]
+    return APQueryResponse(refusal ?? read(state), stable: state.progress.stable)
   }
 }
 

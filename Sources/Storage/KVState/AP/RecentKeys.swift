@@ -8,8 +8,8 @@ internal import KVLeaderless
 ///
 /// **Completeness.** The table has every recent key that changed since the table was last emptied.
 /// Versions that were written before then are at or below `unknownThrough`. The table is therefore
-/// complete once the stable time reaches `unknownThrough`, or once a scan has added the missing
-/// keys. Even while the table is incomplete, a key that is not in it has no version above both the
+/// complete once the stable time reaches `unknownThrough`, or once `JournalLoad` has added the
+/// rest. Even while the table is incomplete, a key that is not in it has no version above both the
 /// stable time and `unknownThrough`.
 ///
 /// When the table is full, it is emptied and becomes incomplete.
@@ -35,6 +35,8 @@ struct RecentKeys {
   /// Upper bounds on the encoded sizes of a `KeyDigest` without its key, and of a `SlotSum`.
   private static let outlineBytes = 24
   private static let sumBytes = 33
+  /// The number of checksums that fit in one message.
+  static let maxSums: Int = Limits.pageBytes / sumBytes
 
   private var index = NameIndex()
   private var nameBytes = 0
@@ -213,13 +215,11 @@ struct RecentKeys {
 
   // MARK: Queries
 
-  /// Returns the checksum of each nonempty bucket up to the second that contains `through`. Returns
-  /// `nil` if the checksums do not fit in one message.
-  func sums(through: HybridTime) -> [SlotSum]? {
-    let sums = slots.prefix { $0.id.second <= through.seconds }.filter { $0.first >= 0 }.map {
+  /// Returns the checksum of each nonempty bucket up to the second that contains `through`.
+  func sums(through: HybridTime) -> [SlotSum] {
+    slots.prefix { $0.id.second <= through.seconds }.filter { $0.first >= 0 }.map {
       SlotSum($0.id, $0.sum)
     }
-    return sums.count * Self.sumBytes <= Limits.pageBytes ? sums : nil
   }
 
   /// Returns the keys in the buckets `ids` with their digests, or `nil` if they do not fit in one

@@ -18,8 +18,8 @@ internal import KVLeaderless
 ///
 /// The plane is `c` for a cp replica and `a` for an ap replica. Each installed copy of a replica's
 /// state has its own generation number. A row of kind `due` schedules the purge of a record. An ap
-/// replica uses its partition's group ID and a single generation, and has no session rows. A cp
-/// replica has no `hint` rows and no `due` rows.
+/// replica uses its partition's group ID and a single generation, and has the rows of
+/// `antiEntropy` in place of sessions. A cp replica has no `hint` rows and no `due` rows.
 ///
 /// Each replica's state is one contiguous key range. The part of a key after the generation is its
 /// suffix. Snapshots contain only suffixes, because generations differ between nodes. The plane
@@ -171,6 +171,10 @@ package struct StateKey: Hashable, Sendable {
   }
 
   // MARK: Keys of ap replicas
+
+  /// The key of the `ScrubCursor`, and the prefix of each `JournalRow`. Like sessions, these rows
+  /// are short-lived and bounded, so deleting them starts no compaction.
+  var antiEntropy: Bytes { start(of: .session) }
 
   /// Extracts the keyspace and user key from a key of kind `record`.
   static func recordName(in key: Bytes) throws(StorageError) -> KeyName {

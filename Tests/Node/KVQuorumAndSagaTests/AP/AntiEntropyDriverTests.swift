@@ -45,12 +45,52 @@ import Testing
     driver.tick(areAllReachable: false, now: now)
     #expect(driver.isIdle)
     scrubs(&driver, 2)
-    #expect(driver.scrubEnded(1, isEqual: true, now: now).isEmpty)
+    let end: HybridTime = HybridTime(milliseconds: 9000)
+    #expect(driver.scrubEnded(1, equalThrough: end, now: now).isEmpty)
     #expect(driver.roundAwaitingScrub == 2)
-    guard case .request(.commit, _)? = driver.scrubEnded(2, isEqual: true, now: now).first else {
+    guard case .request(.commit, _)? = driver.scrubEnded(2, equalThrough: end, now: now).first
+    else {
       Issue.record("not committed")
       return
     }
+  }
+
+  @Test func aScrubResumesOnlyForTheSameReplicasAndKindOfRound() {
+    var driver: AntiEntropyDriver = AntiEntropyDriver()
+    scrubs(&driver, 1)
+    func resumes(epoch: UInt64 = 2, through: UInt64 = 5, isRepair: Bool = false) -> Bool {
+      let last: ScrubCursor = ScrubCursor(
+        epoch: Epoch(epoch), through: HybridTime(through), isRepair: isRepair)
+      return driver.scrubCursor(resuming: last, in: Epoch(2), repaired: .zero) == last
+    }
+    #expect(resumes())
+    #expect(!resumes(epoch: 1) && !resumes(through: 0) && !resumes(isRepair: true))
+  }
+
+  /// One bucket differs in each second, and the first request lists the seconds 1 to 16.
+  @Test func aLongExchangeCommitsTheSecondsThatItHasFinished() {
+    var driver: AntiEntropyDriver = AntiEntropyDriver()
+    func respond(at time: Instant, _ response: (UInt64) -> AntiEntropyMessage)
+      -> [AntiEntropyDriver.Action]
+    {
+      replicas.flatMap {
+        driver.receive(
+          response($0.rawValue), from: .init(replica: $0), stableTime: .zero, now: time)
+      }
+    }
+    _ = driver.begin(1, replicas, now: now)
+    _ = respond(at: now) { _ in .mark(round: 1, HybridTime(milliseconds: 40_000)) }
+    _ = respond(at: now) { replica in
+      let sum: RecordSum = RecordSum(low: replica, high: 0, count: 1)
+      return .fenced(round: 1, (1...40).map { SlotSum(RecentSlot(second: $0, bucket: 0), sum) })
+    }
+    let key: KeyDigest = KeyDigest(KeyName(.default, "key"), RecordDigest(low: 1, high: 1))
+    let actions: [AntiEntropyDriver.Action] = respond(at: now + .seconds(3)) { _ in
+      .listed(round: 2, [key])
+    }
+    let commit: APMessage.Body = .round(.commit(through: HybridTime(milliseconds: 16_000)))
+    #expect(actions.first?.messages.first?.0 == commit)
+    #expect(driver.isPartial && driver.lastCommittedStart == .zero)
   }
 
   /// A hybrid clock that is ahead of the wall clock stands still, so two rounds can start at the

@@ -41,7 +41,7 @@ struct NaiveQuorum {
       dropped.insert(keyspace)
       records = records.filter { $0.key.keyspace != keyspace }
       hints = hints.mapValues { $0.filter { $0.keyspace != keyspace } }
-    case .join, .hold, .release, .open: break
+    case .join, .hold, .release, .open, .scrubbed, .skipJournal: break
     case .clear:
       stable = .zero
       fence = .zero
