@@ -26,6 +26,7 @@ struct Observer {
   var elapsed: ElapsedTimeChecks
   var ap: APChecks
   var apLogs: APLogChecks
+  var scrubs: ScrubChecks = ScrubChecks()
   var holders: HolderChecks
   var access: AccessChecks
   var transactions: TransactionChecks

@@ -87,6 +87,8 @@ package enum Check: String, Sendable, CaseIterable {
   /// An acknowledged ap write is present, unless it was superseded or has expired. A write at level
   /// `one` may be lost with the disks that held it.
   case acknowledgedWrite = "acknowledged write"
+  /// An anti-entropy round compares all records only if the key journals cannot replace that.
+  case needlessScrub = "needless scrub"
   /// Nothing leaks. A finished operation releases everything that it counted against a limit,
   /// because a leak would lower the limit permanently. A replica that has moved away leaves no data
   /// behind.

@@ -68,6 +68,7 @@ package enum Planting {
     APEngineFault.commitNotTakenFirst.name: 5, LeaderlessFault.versionTimeStalls.name: 4,
     APEngineFault.writeWithoutClocks.name: 14, APEngineFault.scanWithoutWriteBack.name: 3,
     TwoPhaseFault.participantTimesOut.name: 3, TwoPhaseFault.cutSplitsTransaction.name: 5,
+    StateFault.journalIgnored.name: 8,
   ]
 
   /// Faults that share a profile and checks. A test verifies that each fault is listed once.
@@ -229,6 +230,7 @@ package enum Planting {
       ], "ap-away", [.stableTime]
     ),
     ([APEngineFault.purgedBeforeExpiry], "ap", [.acknowledgedWrite]),
+    ([StateFault.journalIgnored], "ap", [.needlessScrub]),
     ([APEngineFault.markAboveOpenWrite], "ap", [.stableTime]),
     ([APEngineFault.fencedBeforeDurable], "ap", [.sentBeforeDurable]),
     (

@@ -27,6 +27,7 @@ extension SimulatedNode {
     guard partition != .holder else { return world.observer.holders.applied(entries, by: index) }
     world.observer.ap.applied(entries, partition, by: index)
     world.observer.apLogs.applied(entries, partition, by: index)
+    world.observer.scrubs.applied(entries, partition, by: index)
   }
 
   /// Passes the node's ap log writes to the checks. Must run before the writes are executed.

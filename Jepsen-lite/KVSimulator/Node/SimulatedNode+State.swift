@@ -148,6 +148,9 @@ extension SimulatedNode {
           world.observer.votes.sent(message)
         case .partition(let message):
           world.observer.apLogs.sends(message, from: index)
+          if let problem = world.observer.scrubs.problem(with: message, world.limits.replica) {
+            world.violate(.needlessScrub, problem)
+          }
           guard case .round(.repaired(let round, _)) = message.body else { continue }
           world.observer.holders.repaired(message.partition, in: round, process.map)
         case .holder(let message): world.observer.holders.sends(message, from: index)
