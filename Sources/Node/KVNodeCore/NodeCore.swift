@@ -455,7 +455,8 @@ package struct NodeCore: Sendable {
       report: report(now: now, statistics: statistics), health: health, gauges: host.gauges,
       map: host.map,
       cp: statistics, isDiskStalled: worker.turn.status.isDiskStalled,
-      watchPolls: watches.pollCount, watchFeedBytes: watches.feedBytes)
+      watchPolls: watches.pollCount, watchFeedBytes: watches.feedBytes,
+      scrubbedRecords: worker.ap.scrubbedRecords)
   }
 
   /// Bytes of values that ap reads hold while they wait for other replicas. At

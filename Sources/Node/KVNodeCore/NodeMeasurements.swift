@@ -13,4 +13,5 @@ package struct NodeMeasurements: Sendable {
   package let isDiskStalled: Bool
   package let watchPolls: Int
   package let watchFeedBytes: Int
+  package let scrubbedRecords: UInt64
 }

@@ -176,6 +176,9 @@ struct NodeMetrics: Sendable {
     writer.single(
       "ap_repaired_records_total", .counter, "Records that those rounds sent to replicas.",
       events.repairedRecords)
+    writer.single(
+      "ap_scrubbed_records_total", .counter, "Records that this node compared in full scans.",
+      core.scrubbedRecords)
   }
 
   private func writeHolder(to writer: inout MetricsWriter) {

@@ -10,7 +10,7 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// Tests what it costs an ap replica to catch up.
+/// Tests the cost of an ap replica's catch-up.
 @Suite struct CatchUpTests {
   /// Three replicas of one partition. The first of `nodes` drives the rounds.
   private final class Bench {
