@@ -131,6 +131,9 @@ package struct NodeCore: Sendable {
   @inline(never) private mutating func updateCatchUps(now: Instant, _ outputs: inout NodeOutputs) {
     let own = others.summaries.reduce(into: worker.turn.shared.catchUps) { $0.add($1.catchUps) }
     catchUpAlarms.update(own.behind, host.gauges.disk, now: now)
+    if host.map.hasHadAPKeyspace {
+      catchUpAlarms.update(worker.ap.report.hints, worker.turn.status.peers, now: now)
+    }
     worker.catchUps.update(own: own.demand, host.map, worker.turn.status, now: now, &outputs)
     host.setTransfersUrgent(worker.catchUps.demand.priority != .low)
     let defers = worker.catchUps.demand.priority == .redundancy

@@ -332,7 +332,7 @@ extension RocksOptions {
     fit(
       roomBytes: reserve.bytes > 0 ? reserve.bytes : .max,
       processors: ProcessorLimit.count(MemoryLimit.system),
-      replicas: max(replicas, configuration.node.partitions))
+      replicas: replicas > 1 ? replicas : configuration.node.partitions)
   }
 }
 

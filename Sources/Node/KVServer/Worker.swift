@@ -360,7 +360,7 @@ actor Worker {
   private func compactIfDue() {
     let reserve: DiskReserve = DiskReserve(
       totalBytes: volumeMeter.volumes.first { $0.contents == .state }?.totalBytes ?? 0,
-      configured: configuration.node.diskReserveBytes)
+      configured: configuration.node.diskReserveBytes.flatMap { $0 > 0 ? $0 : nil })
     let job = compactions.next(
       requested: driver.withCore { core, _ in core.requestedCompaction }, space.usage,
       load: load, isChangingMembers: map.isChangingMembers, reserveBytes: reserve.bytes,

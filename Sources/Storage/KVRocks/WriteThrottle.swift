@@ -8,6 +8,7 @@ struct WriteThrottle: Sendable {
   private static let highestRate: Int = 128 << 20
   private static let steps: Double = 8
   private static let shortDelayMicroseconds: UInt64 = 100_000
+  private static let longestDelayMicroseconds: UInt64 = 2_000_000
 
   /// Bytes per second, or `nil` if writes are not limited.
   private(set) var rate: Int?
@@ -25,6 +26,7 @@ struct WriteThrottle: Sendable {
     // Held work resumes only at a tick, so some unused time must carry over to reach the rate.
     let earliest: UInt64 = now - min(now, Self.shortDelayMicroseconds)
     resumesAt = max(resumesAt, earliest) + UInt64(bytes * 1_000_000 / rate)
+    resumesAt = min(resumesAt, now + Self.longestDelayMicroseconds)
   }
 
   func isDelaying(now: UInt64) -> Bool { resumesAt > now }

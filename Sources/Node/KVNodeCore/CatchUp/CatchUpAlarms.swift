@@ -2,6 +2,7 @@ package import KVBase
 internal import KVCPEngine
 internal import KVCommand
 internal import KVNodeContract
+internal import KVWire
 
 extension Alarm.Kind {
   package static var replicasBehind: Self { Self("replicas_behind") }
@@ -26,12 +27,16 @@ struct CatchUpAlarms: Sendable {
   /// Used only for lookups.
   private var replicas: [GroupID: Replica] = [:]
   private var totalBytes: Int = 0
-  private var progress: Alarm?
+  private var progress: String?
+  private var delivery: (since: Instant, mostKeys: UInt64, text: String?)?
 
   mutating func update(_ behind: [(group: GroupID, entries: Int)], _ disk: DiskUsage, now: Instant)
   {
     guard !behind.isEmpty else {
-      if since != nil { self = CatchUpAlarms() }
+      guard since.take() != nil else { return }
+      replicas = [:]
+      totalBytes = 0
+      progress = nil
       return
     }
     var remaining = 0.0
@@ -46,22 +51,36 @@ struct CatchUpAlarms: Sendable {
     let began = since ?? now
     since = began
     guard now - began >= Self.delay else { return }
-    let done = 1 - remaining / Double(totalBytes)
-    var estimate = "no estimate yet"
-    if done >= 0.01 {
-      let seconds = Int(Double((now - began).milliseconds) / 1000 * (1 - done) / done) + 1
-      estimate = "about \(seconds < 120 ? "\(seconds) s" : "\(seconds / 60) min") left"
-    }
+    let estimate = Self.estimate(remaining / Double(totalBytes), after: now - began)
     let subject = behind.count == 1 ? "1 replica lacks" : "\(behind.count) replicas lack"
     let entries = behind.reduce(0) { $0 + min($1.entries, 1 << 48) }
-    progress = Alarm(
-      .replicasBehind,
-      "catching up: \(subject) \(entries) entries; \(Int(done * 100)) % done, \(estimate); "
-        + "keep the other nodes running")
+    progress = "\(subject) \(entries) entries; \(estimate); keep the other nodes running"
+  }
+
+  /// An ap replica does not know which writes it has missed, so the nodes with its hints report it.
+  mutating func update(_ hints: [APReport.Hints], _ peers: PeerTable, now: Instant) {
+    let due = hints.filter { peers.connection(to: $0.node) != nil && $0.ageMilliseconds > 5000 }
+    let keys = due.reduce(0) { $0 + $1.keys }
+    guard keys > 0 else { return delivery = nil }
+    let began = delivery?.since ?? now
+    let most = max(keys, delivery?.mostKeys ?? 0)
+    let nodes = due.map { "\($0.node)" }.joined(separator: ", ")
+    let estimate = Self.estimate(Double(keys) / Double(most), after: now - began)
+    let text = "the ap replicas of \(nodes) lack \(keys) records from this node; \(estimate)"
+    delivery = (began, most, now - began >= Self.delay ? text : nil)
+  }
+
+  private static func estimate(_ remaining: Double, after elapsed: TimeAmount) -> String {
+    let done = 1 - remaining
+    guard done >= 0.01 else { return "0 % done, no estimate yet" }
+    let seconds = Int(Double(elapsed.milliseconds) / 1000 * remaining / done) + 1
+    let left = seconds < 120 ? "\(seconds) s" : "\(seconds / 60) min"
+    return "\(Int(done * 100)) % done, about \(left) left"
   }
 
   func all(_ demand: CatchUpDemand, _ disk: DiskStatus, _ map: ClusterMap) -> [Alarm] {
-    var alarms = progress.map { [$0] } ?? []
+    let behind = [progress, delivery?.text].compactMap { $0 }.joined(separator: "; ")
+    var alarms = behind.isEmpty ? [] : [Alarm(.replicasBehind, "catching up: " + behind)]
     if let rate = demand.writeRate {
       let text =
         "writes are limited to \(rate >> 10) KiB/s, so that a snapshot transfer can end; speed it "

@@ -108,7 +108,7 @@ struct APApplier {
     guard through > state.progress.stable else { return }
     state.progress.stable = through
     state.recent.raise(to: through, &digests)
-    state.journalLoad.stableTimeRose()
+    state.journalLoad.forgetAttempts()
     state.loadRecentKeys()
   }
 

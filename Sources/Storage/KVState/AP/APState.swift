@@ -87,6 +87,10 @@ struct APState {
   /// full. See `RecentKeys` for when it is complete again.
   mutating func forgetRecentKeys() {
     recent.removeAll(latest: progress.latest)
+    // The earliest keys did fit, so new writes have caused the overflow.
+    if let through = journalLoad.completeThrough, through > progress.stable {
+      journalLoad.forgetAttempts()
+    }
     journalLoad.stop()
   }
 
@@ -99,7 +103,8 @@ struct APState {
     guard let through = journalLoad.completeThrough else { return .limited(through: .zero) }
     guard through.seconds < second else { return nil }
     let isPaused: Bool = journalLoad.isPaused(recent, stable: progress.stable, capacity: capacity)
-    return .limited(through: isPaused ? through : .zero)
+    // A round with a fence can commit a part. A repair round would scrub, so it waits for the load.
+    return .limited(through: isPaused || progress.fence.seconds >= second ? through : .zero)
   }
 
   var status: APStatus {

@@ -53,7 +53,7 @@ struct JournalLoad {
     }
   }
 
-  /// Maximum number of loads between two commits. Each overflow of the table ends a load. At the
+  /// Maximum number of loads without progress. Each overflow of the table ends a load. At the
   /// limit, the keys of the earliest seconds evidently do not fit, and the round needs a scrub.
   private static let maxAttempts: Int = 4
 
@@ -77,7 +77,7 @@ struct JournalLoad {
   }
 
   mutating func stop() { next = nil }
-  mutating func stableTimeRose() { attempts = 0 }
+  mutating func forgetAttempts() { attempts = 0 }
   mutating func advance(past step: Step) { next = step.next }
 
   /// Whether the load waits for a commit. The rest of the table is left to new writes.

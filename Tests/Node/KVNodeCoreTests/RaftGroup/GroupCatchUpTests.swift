@@ -76,7 +76,7 @@ private struct Absence {
   }
 }
 
-@Suite struct CatchUpTests {
+@Suite struct GroupCatchUpTests {
   @Test(arguments: [false, true]) func anAbsentVoterCatchesUpFromTheLog(leaderFails: Bool) throws {
     let absence = try Absence()
     try absence.write(50)
@@ -184,6 +184,21 @@ private struct Absence {
     disk.incoming = GroupSizes([100 << 20])
     #expect(text([99], second: 600)?.contains("50 % done, about 10 min left") == true)
     #expect(text([], second: 601) == nil)
+  }
+
+  @Test func theAlarmShowsTheHintsOfAConnectedNode() {
+    var alarms = CatchUpAlarms()
+    var peers = PeerTable()
+    func text(keys: UInt64, second: UInt64) -> String? {
+      let hints = APReport.Hints(node: NodeID(3), keys: keys, bytes: 0, ageMilliseconds: 9_000)
+      alarms.update([hints], peers, now: .zero + .seconds(second))
+      return alarms.all(CatchUpDemand(), DiskStatus(), .empty).first?.message
+    }
+    #expect(text(keys: 80, second: 0) == nil && text(keys: 80, second: 9) == nil)
+    peers.set(NodeID(3), ConnectionID(1), isRefusing: false, now: .zero)
+    #expect(text(keys: 80, second: 10) == nil)
+    #expect(text(keys: 20, second: 40)?.hasSuffix("75 % done, about 11 s left") == true)
+    #expect(text(keys: 0, second: 50) == nil)
   }
 
   @Test func largeSnapshotsForOneNodeTakeTurns() {
