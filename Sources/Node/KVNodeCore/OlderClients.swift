@@ -90,7 +90,7 @@ enum OlderClients {
       reply = .applied(.keyspace(adapted(keyspace, to: version)), receipt)
     case .applied(.keyspaceExists(let keyspace), let receipt):
       reply = .applied(.keyspaceExists(adapted(keyspace, to: version)), receipt)
-    case .applied(.restoreRefused(.hasHolders), let receipt):
+    case .applied(.restoreRefused(.hasHolders), let receipt) where version < .fourth:
       reply = .applied(.restoreRefused(.notEmpty), receipt)
     default: break
     }

@@ -15,7 +15,7 @@ enum ReadReplies {
   ) {
     if hasSagas, case .read(var result, let receipt) = reply {
       let denial = gate.authorize(sagaRecords: result, for: caller.connection, now: now, &outputs)
-      if case let version = host.newestVersion(of: caller.connection), version < .newest {
+      if case let version = host.newestVersion(of: caller.connection), version < .fourth {
         result.replaceValues { SagaRecord.adapted($0, to: version) }
       }
       reply = denial.map(Reply.failed) ?? .read(result, receipt)

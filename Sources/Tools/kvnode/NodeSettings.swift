@@ -88,9 +88,8 @@ enum NodeSettings {
       configuration.pooledClients = frontEnds.pooledClients(loops: node.workers.count)
     }
     configuration.cacheBytes = checked { try cache(settings, "cache", in: 1 << 20...Int.max) }
-    configuration.recordCacheBytes = checked {
-      try cache(settings, "record-cache", in: 0...4 << 30)
-    }
+    configuration.recordCacheBytes =
+      checked { try cache(settings, "record-cache", in: 0...4 << 30) }
     _ = checked { configuration.rocksOverrides = try RocksFlag.overrides(settings) }
     if settings.isExplicit("partitions") { configuration.givenPartitions = node.partitions }
     if settings.isExplicit("replication") { configuration.givenReplication = node.replication }

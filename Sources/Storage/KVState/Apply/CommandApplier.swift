@@ -108,8 +108,7 @@ struct CommandApplier {
     case .begin, .twoPhase: return try executeTwoPhase(decoded.command, position, on: &state)
     case .digestState, .backupHold, .backupRelease: return .done
     case .meta(let command):
-      // Only the meta group has a cluster map. In any other group the command has nothing to act
-      // on.
+      // Only the meta group has a cluster map. In any other group, the command has no effect.
       guard let before = state.meta?.epoch else { return .noSuchKeyspace }
       let time = state.progress.logTimeMilliseconds
       let wall = wallTime(at: position)
