@@ -66,6 +66,8 @@ package struct SimulationProfile: Sendable {
   package var logKeepBytes: Int? = 16 << 10
   /// The size that the nodes believe each cp replica to have.
   var reportedReplicaBytes: Int = 0
+  /// Added to each read and write of a snapshot, so that transfers meet compactions and elections.
+  var snapshotStepNanoseconds: UInt64 = 0
   package var hintKeepBytes = NodeLimits.hintBytes
   package var segmentBytes = 8 << 10
   /// Maximum size of a follower's committed but unapplied entries, in bytes. Above this limit the

@@ -12,6 +12,8 @@ struct SimulationSummary: Sendable {
     repeating: FaultCount(), count: FaultKind.allCases.count)
   private var slowestRecovery: UInt64 = 0
   private var changesMembers = false
+  /// A profile without a fixed log size permits no snapshot.
+  private var expectsSnapshots = false
   private var abortsMoves = false
   private var takesBackups = false
   private var hasLargeWrites = false
@@ -47,6 +49,7 @@ struct SimulationSummary: Sendable {
     kinds = OperationKind.issued(in: report.profile)
     abortsMoves = SimulationProfile.named(report.profile)?.interferesWithMoves ?? false
     changesMembers = SimulationProfile.named(report.profile)?.changesMembers ?? false
+    expectsSnapshots = SimulationProfile.named(report.profile)?.logKeepBytes != nil
     hasLargeWrites = SimulationProfile.named(report.profile)?.hasLargeWrites ?? false
     takesBackups = SimulationProfile.named(report.profile)?.takesBackups ?? false
     restoresCluster = SimulationProfile.named(report.profile)?.restoresCluster ?? false
@@ -82,7 +85,9 @@ struct SimulationSummary: Sendable {
       // snapshots.
       if counts.compactions == 0 {
         found.append("compaction is untested: none occurred in \(counts.definite) operations")
-      } else if counts.snapshotsInstalled == 0, faults.contains(where: { $0.injected > 0 }) {
+      } else if expectsSnapshots, counts.snapshotsInstalled == 0,
+        faults.contains(where: { $0.injected > 0 })
+      {
         // A snapshot is expected only with faults, because otherwise no follower falls behind.
         found.append("snapshots are untested: none was installed in \(counts.definite) operations")
       }

@@ -89,7 +89,7 @@ package enum Planting {
     ([RaftFault.appliedBeforeDurable], "crash-votes", [.applyOrder]),
     ([CPEngineFault.backlogUnbounded], "pressure", [.applyBacklog]),
     ([CPEngineFault.absentVoterForgotten], "absences", [.cost]),
-    ([CPEngineFault.transferLogDropped], "snapshot", [.cost]),
+    ([CPEngineFault.transferLogDropped], "discards", [.cost]),
     ([StateFault.discardForgotten], "discards", [.equalState, .readContent]),
     ([CPEngineFault.fullDiskPausesForever], "full", [.convergence, .liveness]),
     ([DriverFault.diskReadsUnbounded, StateFault.batchesUnbounded], "cp", [.memory]),

@@ -114,6 +114,7 @@ final class SimulatedIO: NodeIO {
     case .snapshot:
       start = max(world.time, snapshotThreadIdleAt)
       end = node.disk.readEnds(start)
+      end += world.options.profile.snapshotStepNanoseconds
       snapshotThreadIdleAt = end
       snapshotJobs.append((job, nil))
     case .applyLookup, .apLookup:

@@ -35,6 +35,7 @@ extension SimulatedNode {
     case .beginInstall(_, let group, _):
       let problem = process.running?.io.catchUps.beganSnapshot(of: group, world)
       if let problem { world.violate(.cost, "\(id) \(problem)") }
+      if world.options.profile.reportedReplicaBytes > 0 { try checkState(of: group, isRead: false) }
     case .discardState where world.time < world.loadEnds && random.chance(1, in: 4):
       if random.chance(2, in: 3) { try state.machines.store.flush() }
       world.schedule(.powerLoss(life), at: world.time)

@@ -42,11 +42,12 @@ extension SimulationProfile {
     return profile
   }
 
-  /// No disk has room for a second copy of a replica.
+  /// No disk has room for a second copy of a replica, and snapshots are slow.
   static var discards: SimulationProfile {
     var profile = snapshot
     profile.name = "discards"
     profile.reportedReplicaBytes = 50 << 30
+    profile.snapshotStepNanoseconds = 30_000_000
     return profile
   }
 

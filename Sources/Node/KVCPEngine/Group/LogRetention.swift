@@ -156,7 +156,9 @@ struct LogRetention: Sendable {
     }
     // A replica that is itself waiting for a snapshot has no entry that another one can use.
     let helps = !turn.status.disk.isFull && !replica.raft.lacksState
-    let isAsked = helps && !CPEngineFault.absentVoterForgotten.isPlanted
+    let isAsked =
+      helps && (forCatchUps.from != nil || !flushed.isTrimming)
+      && !CPEngineFault.absentVoterForgotten.isPlanted
     let known = neededByFollowers(replica.raft, isTrimming: flushed.isTrimming, in: &turn)
     keep(
       after: known ?? (isAsked ? forCatchUps.index(now: now) : nil), from: flushed.firstForCatchUps)

@@ -113,7 +113,12 @@ struct APApplier {
   }
 
   private func forgetTooManyRecentKeys(_ state: inout APState) {
-    if state.recent.weight > maxRecentKeys { state.forgetRecentKeys() }
+    guard state.recent.weight > maxRecentKeys else { return }
+    // The earliest keys did fit, so only new writes have made the load fail.
+    if let through = state.journalLoad.completeThrough, through > state.progress.stable {
+      state.journalLoad.forgetAttempts()
+    }
+    state.forgetRecentKeys()
   }
 
   /// Planted fault: purges the tombstones that are older than two seconds.

@@ -87,10 +87,6 @@ struct APState {
   /// full. See `RecentKeys` for when it is complete again.
   mutating func forgetRecentKeys() {
     recent.removeAll(latest: progress.latest)
-    // The earliest keys did fit, so new writes have caused the overflow.
-    if let through = journalLoad.completeThrough, through > progress.stable {
-      journalLoad.forgetAttempts()
-    }
     journalLoad.stop()
   }
 

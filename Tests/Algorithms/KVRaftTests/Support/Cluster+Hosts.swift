@@ -71,7 +71,7 @@ extension Cluster {
         hosts[host].held.removeAll { $0.after.map { $0 <= persist.token } ?? true }
         for send in free { transmit(send.message, from: hosts[host].id, to: send.to) }
         input(host) { $0.persisted(persist.token, now: self.now, into: &$1) }
-      case .reset(let index, let term, let configuration, let from):
+      case .reset(let index, let term, let configuration, _):
         hosts[host].isReceivingSnapshot = false
         input(host) {
           $0.installed(

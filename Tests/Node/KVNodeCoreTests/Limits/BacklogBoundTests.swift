@@ -51,7 +51,7 @@ import Testing
     #expect(backlog.condition(of: behind, in: &turn) == .refusesEntries)
     #expect(backlog.condition(of: follower(1, holding: 0), in: &turn) == .unhealthy)
     turn.status.disk.level = .full
-    #expect(backlog.condition(of: behind, in: &turn) == .all)
+    #expect(backlog.condition(of: behind, in: &turn) == [.refusesEntries, .unhealthy])
   }
 
   @Test func theNodeLimitAppliesEvenIfNoGroupHasReachedItsOwn() {
@@ -77,6 +77,9 @@ import Testing
     let last = backlogs.count - 1
     #expect(
       backlogs[last].condition(of: follower(groups, holding: each), in: &turn) == .refusesEntries)
+    // The node's backlog must fall to half of its limit too.
+    #expect(!backlogs[last].condition(of: follower(groups, holding: 1), in: &turn).isEmpty)
+    for at in 1..<last / 2 { backlogs[at].close(in: &turn) }
     #expect(backlogs[last].condition(of: follower(groups, holding: 1), in: &turn).isEmpty)
   }
 }

@@ -60,8 +60,9 @@ import Testing
     try slow.releaseDisk(cluster.now)
     let third = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "third", at: 0, .all))
     let partition = try #require(cluster.group(of: QuorumTests.key).partition)
-    for _ in 0..<1000 {
-      try cluster.run(milliseconds: 10)
+    // Opening the state empties its table of recent keys, so a round needs time in between.
+    for _ in 0..<2 {
+      try cluster.run(milliseconds: 5000)
       if try slow.quorums.open(partition).stable > third.version.time { break }
     }
     #expect(try slow.quorums.open(partition).stable > third.version.time)
