@@ -37,7 +37,7 @@ class DiskFaults:
 
 
 class ResizableDisk:
-    """Starts the only node of a cluster on a file system in its own mount namespace."""
+    """Starts node 1 of a cluster, after any others, on a file system in its own namespace."""
 
     def __init__(self, cluster: Cluster, mib: int) -> None:
         # A symbolic link below /proc/PID/root would lead out of the namespace.
