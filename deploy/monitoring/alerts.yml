@@ -130,7 +130,7 @@ groups:
           runbook: docs/operating/monitoring.md#kvdisklow
 
       - alert: KVCatchUp
-        expr: kv_alarm{kind=~"writes_slowed|snapshot_space"} == 1
+        expr: kv_alarm{kind=~"replicas_behind|writes_slowed|snapshot_space"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
