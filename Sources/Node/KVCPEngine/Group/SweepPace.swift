@@ -12,9 +12,9 @@ struct SweepPace: Sendable {
   /// The size of a sweep without a slot. All groups may propose one at the same moment.
   static let unpacedRecords: UInt16 = 4
   /// The size of a slot's sweep. It doubles as the backlog ages, so that a large one also ends.
-  private static let slotRecords: Int = 32
-  private static let doublingMilliseconds: UInt64 = 10_000
-  private static let maximumDoublings: UInt64 = 5
+  private static let slotRecords: Int = 16
+  private static let doublingMilliseconds: UInt64 = 30_000
+  private static let maximumDoublings: UInt64 = 6
   /// The maximum number of entries in one slot. The remaining records wait for the next slot.
   private static let slotEntries: Int = 64
 

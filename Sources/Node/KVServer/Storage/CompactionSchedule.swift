@@ -66,6 +66,7 @@ struct CompactionSchedule: Sendable {
       rows: rows, replicas: rows || isIdle || isShort, compresses: isQuiet && !isShort,
       merges: !isShort)
     scope.isUrgent = usage.freeBytes / 2 < reserveBytes
+    scope.waitsForDeletions = !isShort && !scope.isUrgent && status.problem == nil
     return .pass(scope)
   }
 

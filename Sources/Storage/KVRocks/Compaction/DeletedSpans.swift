@@ -13,6 +13,10 @@ struct DeletedSpan: Sendable {
     case rows
   }
 
+  /// The deletions of a queue never end, so these two limit the wait for them.
+  static let mostWaitedPasses: Int = 60
+  static let mostSkippedRows: Int = 100_000
+
   var kind: Kind
   var from: Bytes
   var to: Bytes
@@ -31,6 +35,18 @@ struct DeletedSpan: Sendable {
   /// The first keys of the garbage that was not worth its compaction. Further deletions or scans
   /// in the area cause another sample.
   var deferred: UnsampledKeys = UnsampledKeys()
+  /// The number of passes that have waited for the end of the deletions.
+  var waitedPasses: Int = 0
+
+  /// Returns whether the span waits for another pass, because it has grown since the sequence number
+  /// `previous`. A bulk deletion would otherwise have its files rewritten several times.
+  mutating func waitsForDeletions(after previous: UInt64) -> Bool {
+    let waits: Bool =
+      kind == .rows && lastSequence > previous && waitedPasses < Self.mostWaitedPasses
+      && skipCost < Self.mostSkippedRows * CompactionBudget.bytesPerSkippedRow
+    waitedPasses = waits ? waitedPasses + 1 : 0
+    return waits
+  }
 
   mutating func resumeDeferred() {
     unsampled.formUnion(deferred)
@@ -118,6 +134,7 @@ struct DeletedSpans: Sendable {
     known.unsampled.formUnion(span.unsampled)
     known.deferred.formUnion(span.deferred)
     known.skipCost += span.skipCost
+    known.waitedPasses = max(known.waitedPasses, span.waitedPasses)
     spans[area] = known
   }
 

@@ -21,6 +21,8 @@ package struct RocksCompactor: Sendable {
     package var merges: Bool
     /// Whether space is so short that the `CompactionBudget` does not apply.
     package var isUrgent: Bool = false
+    /// Whether to postpone the spans in which rows are still being deleted.
+    package var waitsForDeletions: Bool = false
 
     package init(rows: Bool, replicas: Bool, compresses: Bool, merges: Bool = false) {
       self.rows = rows
@@ -50,6 +52,8 @@ package struct RocksCompactor: Sendable {
   private var budget: CompactionBudget = CompactionBudget()
   /// The result of `files`, until the next pass or compaction.
   private var listedFiles: LiveFiles?
+  /// RocksDB's sequence number at the last pass over deleted rows.
+  private var passSequence: UInt64 = 0
   private var seenErrors: UInt64 = 0
   /// The cost of recent seeks in full memtables and level 0, in compacted bytes.
   private var seekCost = 0
@@ -81,11 +85,17 @@ package struct RocksCompactor: Sendable {
     } catch {
       failure = error
     }
-    for span in takeDueSpans(scope) {
+    let previous: UInt64 = passSequence
+    if scope.rows { passSequence = database.sequence }
+    for var span in takeDueSpans(scope) {
+      if scope.waitsForDeletions, span.waitsForDeletions(after: previous) {
+        database.deleted.withLock { [span] in $0.add(span) }
+        continue
+      }
       do throws(StorageError) {
         try reclaim(span, isUrgent: scope.isUrgent)
       } catch {
-        database.deleted.withLock { $0.add(span) }
+        database.deleted.withLock { [span] in $0.add(span) }
         failure = failure ?? error
         failedAt = max(failedAt ?? 0, span.sequence)
       }

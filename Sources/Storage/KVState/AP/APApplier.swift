@@ -179,12 +179,12 @@ struct APApplier {
     // only if the stable time has not advanced and the table was not emptied.
     if step.stable == state.progress.stable, step.emptied == state.recent.emptied {
       for next in step.next where !state.isDropped(next.keyspace) {
-        state.due.note(next.keyspace, next.time)
+        state.due.note(next.keyspace, next.time, key: next.key)
       }
       for due in step.due where !state.isDropped(due.name.keyspace) { remove(due, of: &state) }
     } else {
       for requested in step.requested where !state.isDropped(requested.keyspace) {
-        state.due.note(requested.keyspace, requested.time)
+        state.due.note(requested.keyspace, requested.time, key: requested.key)
       }
     }
     guard step.emptied == state.recent.emptied else { return }

@@ -66,7 +66,7 @@ struct APBackgroundTask: Sendable {
     let room = min(allowance, limits.dueRows) - due.count
     let through = requested.section.dueThrough(progress)
     try view.scan(
-      from: key.due(requested.keyspace, requested.time, Bytes()),
+      from: key.due(requested.keyspace, requested.time, requested.key),
       to: key.due(requested.keyspace).to,
       descending: false
     ) { row, value in
@@ -74,7 +74,7 @@ struct APBackgroundTask: Sendable {
         let (name, time) = try StateKey.due(inSuffix: StateKey.suffix(of: row))
         guard PurgeSchedule.Section(of: time) == requested.section else { return false }
         guard time <= through, found.count < room else {
-          next = PurgeSchedule.Next(keyspace: requested.keyspace, time: time)
+          next = PurgeSchedule.Next(keyspace: name.keyspace, time: time, key: name.key.detached())
           return false
         }
         let isDeletion = try APRowFormat.isDeletion(due: value)

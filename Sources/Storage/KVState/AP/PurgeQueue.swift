@@ -5,9 +5,9 @@ internal import KVBase
 /// (`PurgeSchedule.credit`).
 struct PurgeQueue: Sendable {
   /// The rows of a turn. They double as the backlog ages, so that a large one also ends.
-  private static let turnRows: Int = 32
-  private static let doublingTurns: Int = 1000
-  private static let maximumDoublings: Int = 4
+  private static let turnRows: Int = 16
+  private static let doublingTurns: Int = 3000
+  private static let maximumDoublings: Int = 5
 
   private var waiting: [PartitionID] = []
   /// Used only for lookups, never iterated.

@@ -34,8 +34,11 @@ struct PurgeSchedule {
 
   struct Next: Sendable {
     var keyspace: KeyspaceID
-    /// This section of the keyspace's index has no row before this row time.
+    /// This section of the keyspace's index has no row before this row time and `key`.
     var time: HybridTime
+    /// Records that expire together share a time. Without the key, each task would skip the deleted
+    /// rows of all earlier tasks.
+    var key: Bytes = Bytes()
 
     var section: Section { Section(of: time) }
 
@@ -85,14 +88,15 @@ struct PurgeSchedule {
     }
   }
 
-  mutating func note(_ keyspace: KeyspaceID, _ time: HybridTime) {
+  mutating func note(_ keyspace: KeyspaceID, _ time: HybridTime, key: Bytes = Bytes()) {
     let section = Section(of: time)
     let start = (keyspace, section.rowTime(.zero))
     let at = next.firstIndex { ($0.keyspace, $0.time) >= start } ?? next.count
     if at < next.count, next[at].keyspace == keyspace, next[at].section == section {
-      next[at].time = min(next[at].time, time)
+      guard (time, key) < (next[at].time, next[at].key) else { return }
+      next[at] = Next(keyspace: keyspace, time: time, key: key)
     } else {
-      next.insert(Next(keyspace: keyspace, time: time), at: at)
+      next.insert(Next(keyspace: keyspace, time: time, key: key), at: at)
     }
   }
 

@@ -59,6 +59,12 @@ import Testing
     #expect(run(load: 900)?.isUrgent == true)
   }
 
+  @Test mutating func onlyANodeWithRoomWaitsForTheEndOfDeletions() {
+    #expect(run(load: 900)?.waitsForDeletions == true)
+    usage.freeBytes = 3 << 29
+    #expect(run(load: 900)?.waitsForDeletions == false)
+  }
+
   @Test mutating func onlyANodeThatStaysIdleCompresses() {
     let compresses = (0..<12).map { _ in run(load: 20)?.compresses }
     #expect(compresses.first == false && compresses.last == true)

@@ -1,9 +1,12 @@
 import KVBase
 import KVLeaderless
 import KVState
+import TestSupport
 import Testing
 
-/// Each test starts with 100 tombstones that are due.
+@testable import KVRocks
+
+/// `states` starts with 100 tombstones that are due.
 @Suite final class PurgeQueueTests {
   private let states: APStates<MemoryState> = APStates(store: MemoryState())
   private var sequence: UInt64 = 0
@@ -19,17 +22,18 @@ import Testing
     try states.run([APEntries(sequence: sequence, entries: entries)])
   }
 
+  private static func tombstone(_ key: String, at time: UInt64) -> KeyedRecord {
+    let version: Version = Version(time: HybridTime(time), replica: ReplicaID(rawValue: 1))
+    let record: APRecord = APRecord(.lastWriteWins, live: [VersionedValue(version, nil)])
+    return KeyedRecord(KeyName(.default, Bytes(key)), record)
+  }
+
   private func delete(_ times: ClosedRange<UInt64>) throws {
-    let records: [KeyedRecord] = times.map {
-      let version: Version = Version(time: HybridTime($0), replica: ReplicaID(rawValue: 1))
-      let record: APRecord = APRecord(.lastWriteWins, live: [VersionedValue(version, nil)])
-      return KeyedRecord(KeyName(.default, Bytes("k\($0)")), record)
-    }
-    try apply([.merge(records, stableTime: .zero)])
+    try apply([.merge(times.map { Self.tombstone("k\($0)", at: $0) }, stableTime: .zero)])
   }
 
   /// Returns the number of tombstones afterward.
-  private func tick() throws -> Int? {
+  private func tick(_ states: APStates<some StateStore>) throws -> Int? {
     for partition in states.startPurge() { try states.runBackgroundTask(partition) }
     let query: APApplyRequest = .init(
       partition: QuorumTestCluster.partition, batches: [], end: .zero)
@@ -38,13 +42,27 @@ import Testing
 
   @Test func eachTickDeletesAFewRows() throws {
     #expect(states.hasWaitingPurges)
-    #expect(try [tick(), tick(), tick(), tick()] == [68, 36, 4, 0])
+    #expect(try (1...7).map { _ in try tick(states) } == [84, 68, 52, 36, 20, 4, 0])
     #expect(!states.hasWaitingPurges)
   }
 
-  @Test(arguments: [(10, 58), (512, 512)])
+  @Test func rowsWithTheSameTimeAreVisitedOnce() throws {
+    let directory = try TemporaryDirectory()
+    let states = APStates(store: try RocksStore(path: directory.url.path))
+    states.pacesPurges = true
+    let records = (0..<1600).map { Self.tombstone("k\($0)", at: 1) }
+    let entries: [APEntry] = [.merge(records, stableTime: .zero), .commit(HybridTime(1))]
+    try states.run([APEntries(sequence: 1, entries: entries)])
+    var skipped = TombstoneCounter()
+    let remaining = try (1...100).map { _ in try tick(states) }
+    let skippedRows = skipped.take()
+    #expect(remaining.suffix(2) == [16, 0] && skippedRows < 4 * records.count)
+    withExtendedLifetime(directory) {}
+  }
+
+  @Test(arguments: [(10, 74), (512, 512)])
   func newTombstonesSpeedItUp(added: Int, remaining: Int) throws {
     try delete(101...UInt64(100 + added))
-    #expect(try tick() == remaining)
+    #expect(try tick(states) == remaining)
   }
 }

@@ -123,6 +123,25 @@ import Testing
     #expect(compactor.fileBytes == before)
   }
 
+  @Test(arguments: [3, 100], [false, true])
+  func aCompactionWaitsForTheEndOfDeletions(deletingPasses: Int, slowsScans: Bool) throws {
+    let (store, surveyed) = try filled()
+    var compactor = surveyed
+    var scope = Self.everything
+    scope.waitsForDeletions = true
+    let cost = slowsScans ? DeletedSpan.mostSkippedRows * CompactionBudget.bytesPerSkippedRow : 0
+    let (from, to) = (key(0), key(32))
+    store.database.deleted.withLock {
+      $0.note(.rows, from: from, to: to, sequence: 1, skipCost: cost)
+    }
+    let freeingPass = try (0..<100).first { pass in
+      if pass < deletingPasses { try removeJunk(store, isDrop: false) }
+      try compactor.runPass(scope)
+      return compactor.fileBytes < 10_000
+    }
+    #expect(freeingPass == (slowsScans ? 0 : min(deletingPasses, DeletedSpan.mostWaitedPasses)))
+  }
+
   @Test func aCompactionWaitsForOlderViews() throws {
     let (store, surveyed) = try filled()
     var compactor = surveyed
