@@ -131,7 +131,7 @@ package struct NodeCore: Sendable {
   @inline(never) private mutating func updateCatchUps(now: Instant, _ outputs: inout NodeOutputs) {
     let own = others.summaries.reduce(into: worker.turn.shared.catchUps) { $0.add($1.catchUps) }
     catchUpAlarms.update(own.behind, host.gauges.disk, now: now)
-    if host.map.hasHadAPKeyspace {
+    if host.map.hasHadAPKeyspace, now >= catchUpAlarms.nextHintUpdate {
       catchUpAlarms.update(worker.ap.report.hints, worker.turn.status.peers, now: now)
     }
     worker.catchUps.update(own: own.demand, host.map, worker.turn.status, now: now, &outputs)

@@ -325,12 +325,11 @@ extension RocksOptions {
     if let bytes = configuration.cacheBytes { blockCacheBytes = bytes }
     if let bytes = configuration.recordCacheBytes { recordCacheBytes = bytes }
     overrides = configuration.rocksOverrides
-    // Without a reserve, the default one still indicates the size of the disk.
-    let reserve = DiskReserve(
+    let room: UInt64 = DiskReserve.compactionBytes(
       totalBytes: FileSystemSpace(at: configuration.dataDirectory)?.totalBytes ?? .max,
-      configured: configuration.node.diskReserveBytes.flatMap { $0 > 0 ? $0 : nil })
+      configured: configuration.node.diskReserveBytes)
     fit(
-      roomBytes: reserve.bytes > 0 ? reserve.bytes : .max,
+      roomBytes: room > 0 ? room : .max,
       processors: ProcessorLimit.count(MemoryLimit.system),
       replicas: replicas > 1 ? replicas : configuration.node.partitions)
   }

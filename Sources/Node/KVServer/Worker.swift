@@ -358,12 +358,12 @@ actor Worker {
   }
 
   private func compactIfDue() {
-    let reserve: DiskReserve = DiskReserve(
+    let reserve: UInt64 = DiskReserve.compactionBytes(
       totalBytes: volumeMeter.volumes.first { $0.contents == .state }?.totalBytes ?? 0,
-      configured: configuration.node.diskReserveBytes.flatMap { $0 > 0 ? $0 : nil })
+      configured: configuration.node.diskReserveBytes)
     let job = compactions.next(
       requested: driver.withCore { core, _ in core.requestedCompaction }, space.usage,
-      load: load, isChangingMembers: map.isChangingMembers, reserveBytes: reserve.bytes,
+      load: load, isChangingMembers: map.isChangingMembers, reserveBytes: reserve,
       now: SystemClock.instant())
     guard let job, !hasStopped else { return }
     inBackground(io.threads.compactions) { [compactor, path = stores.directory.path] in

@@ -6,13 +6,13 @@ struct CatchUpChecks {
   /// A lost message can cause a second snapshot, but not a series.
   private static let mostAttempts: Int = 4
 
-  /// The snapshots that each replica has begun in one term without applying an entry in between.
+  /// The snapshots that each replica has started in one term without applying an entry in between.
   /// Used only for lookups.
   private var attempts: [GroupID: (count: Int, term: UInt64)] = [:]
 
   mutating func applied(in group: GroupID) { if !attempts.isEmpty { attempts[group] = nil } }
 
-  /// Describes why the snapshot that a replica begins to receive is wasteful, if it is.
+  /// Describes why the snapshot that a replica starts to receive is wasteful, if it is.
   mutating func beganSnapshot(of group: GroupID, _ world: World) -> String? {
     let profile = world.options.profile
     guard profile.logKeepBytes != nil else {
@@ -25,7 +25,7 @@ struct CatchUpChecks {
     let count = attempts[group].map { $0.term == term ? $0.count + 1 : 1 } ?? 1
     attempts[group] = (count, term)
     guard count > Self.mostAttempts else { return nil }
-    return "has begun \(count) snapshots of \(group) in term \(term) without catching up"
+    return "has started \(count) snapshots of \(group) in term \(term) without catching up"
   }
 }
 

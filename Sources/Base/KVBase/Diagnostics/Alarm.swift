@@ -15,6 +15,9 @@ package struct Alarm: Hashable, Sendable {
     package static var compactionFailed: Kind { Kind("compaction_failed") }
     package static var certificateExpiry: Kind { Kind("certificate_expiry") }
     package static var lateHeldWrites: Kind { Kind("late_held_writes") }
+    package static var replicasBehind: Kind { Kind("replicas_behind") }
+    package static var writesSlowed: Kind { Kind("writes_slowed") }
+    package static var snapshotSpace: Kind { Kind("snapshot_space") }
   }
 
   package var kind: Kind

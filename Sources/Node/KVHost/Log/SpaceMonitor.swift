@@ -20,6 +20,12 @@ package struct DiskReserve: Sendable {
     warningBytes = bytes == 0 ? 0 : max(bytes + bytes / 2, totalBytes / 20)
   }
 
+  /// The space by which compactions are sized. If the reserve is disabled, the default one still
+  /// indicates the size of the disk.
+  package static func compactionBytes(totalBytes: UInt64, configured: Int?) -> UInt64 {
+    Self(totalBytes: totalBytes, configured: configured == 0 ? nil : configured).bytes
+  }
+
   var ballastBytes: UInt64 { min(bytes / 4, Self.largestBallast) }
 
   /// A level is left only once a quarter of the reserve is free beyond its threshold. Flushes and

@@ -11,7 +11,8 @@ internal import KVNodeContract
 /// ticks in which this node was delayed, which protects a node with a slow disk or a busy CPU.
 ///
 /// Neither factor applies while a transfer is urgent (`CatchUpDemand`). The load also stops
-/// reducing the rate while a move is overdue, and the rate never drops to zero.
+/// reducing the rate while a move is overdue, because a move freezes its partition's ap stable time
+/// and delays the next moves. The rate never drops to zero.
 struct TransferRate: Sendable {
   /// A tick counts as delayed if it or a log write is late by more than this, because clients see
   /// the same delay. For a log write, the delay is counted beyond twice the fastest write seen,

@@ -95,10 +95,9 @@ extension NodeStatus {
   /// The free space above the reserve, which limits the copies of large deletes in a history. It is
   /// `nil` if they need no limit, because even a delete of the whole state would fit.
   package var spaceForCopies: UInt64? {
-    guard disk.reserveBytes > 0, clusterVersion >= .fourth else { return nil }
-    let spare = disk.freeBytes - min(disk.freeBytes, disk.reserveBytes)
+    guard let spare: Int = disk.spareBytes, clusterVersion >= .fourth else { return nil }
     // A delete adds several rows for each record, and the state's size is an outdated estimate.
-    return spare / 4 > disk.stateBytes + (512 << 20) ? nil : spare
+    return UInt64(spare) / 4 > disk.stateBytes + (512 << 20) ? nil : UInt64(spare)
   }
 
   package func isFull(_ replica: ReplicaID) -> Bool {

@@ -4,12 +4,6 @@ internal import KVCommand
 internal import KVNodeContract
 internal import KVWire
 
-extension Alarm.Kind {
-  package static var replicasBehind: Self { Self("replicas_behind") }
-  package static var writesSlowed: Self { Self("writes_slowed") }
-  package static var snapshotSpace: Self { Self("snapshot_space") }
-}
-
 /// Follows the progress of this node's voters from the moment at which the first one is behind
 /// until the last one has caught up, and describes it for operators.
 struct CatchUpAlarms: Sendable {
@@ -29,6 +23,8 @@ struct CatchUpAlarms: Sendable {
   private var totalBytes: Int = 0
   private var progress: String?
   private var delivery: (since: Instant, mostKeys: UInt64, text: String?)?
+  /// Collecting the hints visits every ap replica, so it happens only once per second.
+  private(set) var nextHintUpdate: Instant = .zero
 
   mutating func update(_ behind: [(group: GroupID, entries: Int)], _ disk: DiskUsage, now: Instant)
   {
@@ -59,6 +55,7 @@ struct CatchUpAlarms: Sendable {
 
   /// An ap replica does not know which writes it has missed, so the nodes with its hints report it.
   mutating func update(_ hints: [APReport.Hints], _ peers: PeerTable, now: Instant) {
+    nextHintUpdate = now + .seconds(1)
     let due = hints.filter { peers.connection(to: $0.node) != nil && $0.ageMilliseconds > 5000 }
     let keys = due.reduce(0) { $0 + $1.keys }
     guard keys > 0 else { return delivery = nil }

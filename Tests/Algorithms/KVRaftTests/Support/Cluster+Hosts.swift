@@ -71,7 +71,7 @@ extension Cluster {
         hosts[host].held.removeAll { $0.after.map { $0 <= persist.token } ?? true }
         for send in free { transmit(send.message, from: hosts[host].id, to: send.to) }
         input(host) { $0.persisted(persist.token, now: self.now, into: &$1) }
-      case .reset(let index, let term, let configuration, _):
+      case .reset(let index, let term, let configuration):
         hosts[host].isReceivingSnapshot = false
         input(host) {
           $0.installed(
@@ -182,8 +182,8 @@ extension Cluster {
     }
     write(
       .reset(
-        index: snapshot.index, term: snapshot.indexTerm, configuration: snapshot.configuration,
-        from: snapshot.from), on: host)
+        index: snapshot.index, term: snapshot.indexTerm, configuration: snapshot.configuration),
+      on: host)
     schedule(.snapshotEnds(snapshot, index: snapshot.index), at: now + .milliseconds(200))
   }
 }

@@ -82,7 +82,7 @@ struct DiskImage {
 struct Host {
   enum Write {
     case persist(RaftOutputs.Persist)
-    case reset(index: LogIndex, term: Term, configuration: GroupConfiguration, from: ReplicaID)
+    case reset(index: LogIndex, term: Term, configuration: GroupConfiguration)
   }
 
   let id: ReplicaID
@@ -114,7 +114,7 @@ struct Host {
   static func apply(_ write: Write, to image: inout DiskImage) {
     switch write {
     case .persist(let persist): image.write(persist)
-    case .reset(let index, let term, let configuration, _):
+    case .reset(let index, let term, let configuration):
       image.reset(index: index, term: term, configuration: configuration)
     }
   }
