@@ -7,8 +7,8 @@ Each result is printed at once, and a failed step does not end the run. The step
   cold-gets      * the same, while the SST files are continually evicted from the page cache
   restart          kill a node, and start it again
   backup           back up all data
-  delete         * import further records, and remove them with del --prefix
   expiry         * let further records expire together, during puts and scans
+  delete         * import further records, and remove them with del --prefix
   rolling        * stop each node for 30 s, during puts at a third of the capacity
   replace        * replace a node's disk, during puts at half of the capacity
   busy-join      * add a node, during puts at half of the capacity
@@ -31,7 +31,7 @@ from Benchmarks.large_system import LargeSystem
 from System.processes import note
 
 STEPS = (
-    *("puts", "gets", "cold-gets", "restart", "backup", "delete", "expiry"),
+    *("puts", "gets", "cold-gets", "restart", "backup", "expiry", "delete"),
     *("rolling", "replace", "busy-join", "join", "restore"),
 )
 DEFAULT_STEPS = "puts,gets,cold-gets,restart,backup,join,restore"
@@ -51,6 +51,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         ("--records", 5_000_000, "records with values of 400 bytes"),
         ("--bulk-megabytes", 0, "further data in large values, which load faster; not for etcd"),
         ("--partitions", 32, "partitions of the cluster; not for etcd"),
+        ("--move-rate", 0, "limit of a join in MiB/s, or 0 for that of kvnode; not for etcd"),
         ("--limit", 900, "seconds after which a load, a command or a wait fails"),
     ):
         add(flag, type=int, default=default, metavar="N", help=f"{text}; default: {default}")
@@ -86,10 +87,13 @@ def report(
     bulk_megabytes: int,
     partitions: int,
     limit: int,
+    move_rate: int = 0,
 ) -> list[str]:
     with (
         LargeEtcd(records, limit)
         if system == "etcd"
-        else LargeStore(system, records, limit, programs, port, partitions, bulk_megabytes)
+        else LargeStore(
+            system, records, limit, programs, port, partitions, bulk_megabytes, move_rate
+        )
     ) as measured:
         return run_steps(measured, steps)

@@ -23,9 +23,9 @@ BULK_VALUE_BYTES = 32_000
 # The records that are deleted or expire.
 REMOVED_RECORDS = 100_000
 STOP_SECONDS = 30.0
-# The period over which a latency or the traffic of new writes is sampled.
+# The period over which the traffic of new writes is sampled.
 WINDOW_SECONDS = 3.0
-EXPIRY_WINDOWS, EXPIRY_PUT_RATE = 4, 500
+EXPIRY_WINDOWS, EXPIRY_SCANS, EXPIRY_PUT_RATE = 10, 3, 500
 POLL_SECONDS, EVICTION_SECONDS = 0.25, 0.1
 
 
@@ -43,12 +43,13 @@ class LargeStore(LargeSystem):
         port: int | None,
         partitions: int,
         bulk_megabytes: int,
+        move_rate: int,
     ) -> None:
         super().__init__(mode, records, limit)
         self.programs, self.port, self.partitions = programs, port, partitions
         self.bulk_records = bulk_megabytes * 10**6 // BULK_VALUE_BYTES
         self.bytes = records * RECORD_BYTES + self.bulk_records * (KEY_BYTES + BULK_VALUE_BYTES)
-        self.import_seconds = 0.0
+        self.move_rate = move_rate
         self.members = [1, 2, 3]
 
     def start_cluster(self) -> None:
@@ -129,30 +130,34 @@ class LargeStore(LargeSystem):
 
     # --- Removing many records ---
 
-    def import_records(self, prefix: str, **fields: int) -> None:
+    def import_records(self, prefix: str, **fields: int) -> float:
+        """Return the duration of the import in seconds."""
         with open(path := self.nodes.folder / "import.jsonl", "w") as file:
             for n in range(REMOVED_RECORDS):
                 record = {"key": f"{prefix}{n:09}", "value": distinct_value(VALUE_BYTES), **fields}
                 print(json.dumps(record), file=file)
-        self.import_seconds = timed(lambda: self.kvctl("import", path, "-k", "data"))
+        return timed(lambda: self.kvctl("import", path, "-k", "data"))
 
     def delete(self) -> None:
-        self.import_records("delete/")
+        import_seconds = self.import_records("delete/")
         began = time.monotonic()
         count = int(self.kvctl("del", "--prefix", "delete/", "-k", "data"))
-        deletes, imports = count / (time.monotonic() - began), count / self.import_seconds
+        deletes, imports = count / (time.monotonic() - began), count / import_seconds
         expect(count, REMOVED_RECORDS, "deleted records")
         self.show(f"{deletes:,.0f} keys/s, {deletes / imports:.2f} × the import's {imports:,.0f}")
 
-    def put_p99(self) -> float:
+    def put_latency(self) -> tuple[float, str]:
+        """Return the p99 in milliseconds, and a description."""
         puts = self.workload("put").using(keys=min(self.records, 10_000), rate=EXPIRY_PUT_RATE)
-        result = self.measure(puts, WINDOW_SECONDS)
+        result = self.measure(puts, EXPIRY_WINDOWS * WINDOW_SECONDS)
         require(not result["failed"], f"{result['failed']:.0f} puts failed")
-        return result["p99_us"] / 1000
+        p50, p99, slowest = (result[f"{name}_us"] / 1000 for name in ("p50", "p99", "max"))
+        return p99, f"p50 {p50:.1f} ms, p99 {p99:.1f} ms, slowest {slowest:.0f} ms"
 
     def expiry(self) -> None:
-        before = self.put_p99()
-        delay, deadline = 2 * (self.import_seconds or 2 * WINDOW_SECONDS) + WINDOW_SECONDS, 0.0
+        before, description = self.put_latency()
+        self.show(f"puts before: {description}")
+        delay, deadline = EXPIRY_WINDOWS * WINDOW_SECONDS, 0.0
         # An import that outlasts the deadline is repeated.
         while (remaining := deadline - time.time()) < 0:
             deadline = time.time() + delay
@@ -160,17 +165,19 @@ class LargeStore(LargeSystem):
             delay *= 2
         time.sleep(remaining)
         # The scans have kvctl's default timeout.
-        kvctl, failures = self.nodes.kvctl.using(timeout="5s"), ""
-        for _ in range(EXPIRY_WINDOWS):
-            with ThreadPoolExecutor() as pool:
-                puts, began = pool.submit(self.put_p99), time.time()
-                code, count, errors = kvctl.attempt("scan", "expire/", "--count", "-k", "data")
-                outcome = "failed" if code else f"found {count.strip()} keys"
-                scan = f"a scan {outcome} in {time.time() - began:.2f} s"
-            failures += errors if code else ""
-            p99 = f"put p99 {puts.result():.1f} ms, {puts.result() / before:.2f} × {before:.1f} ms"
-            self.show(f"after {began - deadline:.0f} s", p99, scan)
-        require(not failures, failures)
+        kvctl, scans = self.nodes.kvctl.using(timeout="5s"), []
+        with ThreadPoolExecutor() as pool:
+            puts = pool.submit(self.put_latency)
+            while True:
+                scans.append(timed(lambda: kvctl.run("scan", "expire/", "--count", "-k", "data")))
+                if wait([puts], EXPIRY_WINDOWS * WINDOW_SECONDS / EXPIRY_SCANS).done:
+                    break
+        during, description = puts.result()
+        self.show(
+            f"puts meanwhile: {description}",
+            f"{during / before:.2f} × the p99",
+            f"the slowest of {len(scans)} scans took {max(scans):.2f} s",
+        )
 
     # --- Restarts and moves ---
 
@@ -278,6 +285,8 @@ class LargeStore(LargeSystem):
 
     def join(self) -> None:
         node = max(self.members) + 1
+        if self.move_rate:
+            self.kvctl("moves", "limit", "--rate", f"{self.move_rate}MiB")
         self.kvctl("members", "add", node, self.nodes.address(node))
         self.members.append(node)
         self.fill_node(node)

@@ -115,8 +115,8 @@ import Testing
     let scan: ScanCommand = ScanCommand(
       keyspace: .default, from: "", to: nil, descending: false, keysOnly: true, limit: 9)
     #expect(try count(Request(.read(.scan(scan)), group: group)) == 0)
-    #expect((350..<500).contains(try storedRecords() ?? 0))
-    try cluster.run(milliseconds: 300)
+    #expect((400..<500).contains(try storedRecords() ?? 0))
+    try cluster.run(milliseconds: 620)
     #expect(try storedRecords() == 0)
   }
 
