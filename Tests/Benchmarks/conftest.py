@@ -44,7 +44,7 @@ SHORT_SIZES = {
     "large_store.REMOVED_RECORDS": 100,
     "large_store.STOP_SECONDS": 0.5,
     "large_store.WINDOW_SECONDS": 0.3,
-    "large_store.EXPIRY_WINDOWS": 1,
+    "large_store.EXPIRY_SECONDS": 0.6,
     "large_system.CLIENTS": 8,
     "large_system.PUT_SECONDS": 0.5,
     "large_system.GET_SECONDS": 0.5,

@@ -25,7 +25,8 @@ REMOVED_RECORDS = 100_000
 STOP_SECONDS = 30.0
 # The period over which the traffic of new writes is sampled.
 WINDOW_SECONDS = 3.0
-EXPIRY_WINDOWS, EXPIRY_SCANS, EXPIRY_PUT_RATE = 10, 3, 500
+# The period covers the deletion of the expired records, and the start of their compaction.
+EXPIRY_SECONDS, EXPIRY_SCANS, EXPIRY_PUT_RATE = 60.0, 6, 500
 POLL_SECONDS, EVICTION_SECONDS = 0.25, 0.1
 
 
@@ -149,7 +150,7 @@ class LargeStore(LargeSystem):
     def put_latency(self) -> tuple[float, str]:
         """Return the p99 in milliseconds, and a description."""
         puts = self.workload("put").using(keys=min(self.records, 10_000), rate=EXPIRY_PUT_RATE)
-        result = self.measure(puts, EXPIRY_WINDOWS * WINDOW_SECONDS)
+        result = self.measure(puts, EXPIRY_SECONDS)
         require(not result["failed"], f"{result['failed']:.0f} puts failed")
         p50, p99, slowest = (result[f"{name}_us"] / 1000 for name in ("p50", "p99", "max"))
         return p99, f"p50 {p50:.1f} ms, p99 {p99:.1f} ms, slowest {slowest:.0f} ms"
@@ -157,7 +158,7 @@ class LargeStore(LargeSystem):
     def expiry(self) -> None:
         before, description = self.put_latency()
         self.show(f"puts before: {description}")
-        delay, deadline = EXPIRY_WINDOWS * WINDOW_SECONDS, 0.0
+        delay, deadline = EXPIRY_SECONDS / 2, 0.0
         # An import that outlasts the deadline is repeated.
         while (remaining := deadline - time.time()) < 0:
             deadline = time.time() + delay
@@ -170,7 +171,7 @@ class LargeStore(LargeSystem):
             puts = pool.submit(self.put_latency)
             while True:
                 scans.append(timed(lambda: kvctl.run("scan", "expire/", "--count", "-k", "data")))
-                if wait([puts], EXPIRY_WINDOWS * WINDOW_SECONDS / EXPIRY_SCANS).done:
+                if wait([puts], EXPIRY_SECONDS / EXPIRY_SCANS).done:
                     break
         during, description = puts.result()
         self.show(

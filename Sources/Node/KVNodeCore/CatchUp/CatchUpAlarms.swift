@@ -1,4 +1,4 @@
-package import KVBase
+internal import KVBase
 internal import KVCPEngine
 internal import KVCommand
 internal import KVNodeContract

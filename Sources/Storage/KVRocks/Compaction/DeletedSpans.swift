@@ -13,7 +13,7 @@ struct DeletedSpan: Sendable {
     case rows
   }
 
-  /// The deletions of a queue never end, so these two limit the wait for them.
+  /// The deletions of a queue never end, so these two constants limit the wait for them.
   static let mostWaitedPasses: Int = 60
   static let mostSkippedRows: Int = 100_000
 
@@ -38,13 +38,14 @@ struct DeletedSpan: Sendable {
   /// The number of passes that have waited for the end of the deletions.
   var waitedPasses: Int = 0
 
-  /// Returns whether the span waits for another pass, because it has grown since the sequence number
-  /// `previous`. A bulk deletion would otherwise have its files rewritten several times.
+  /// Returns whether the span waits for another pass, because a deletion or a scan has noted it
+  /// after the sequence number `previous`. A bulk deletion would otherwise have its files rewritten
+  /// several times.
   mutating func waitsForDeletions(after previous: UInt64) -> Bool {
     let waits: Bool =
       kind == .rows && lastSequence > previous && waitedPasses < Self.mostWaitedPasses
       && skipCost < Self.mostSkippedRows * CompactionBudget.bytesPerSkippedRow
-    waitedPasses = waits ? waitedPasses + 1 : 0
+    if waits { waitedPasses += 1 }
     return waits
   }
 

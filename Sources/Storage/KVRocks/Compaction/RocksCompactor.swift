@@ -222,8 +222,11 @@ package struct RocksCompactor: Sendable {
     // Later deletions in the area add to the remaining garbage. The survey's spans are not kept.
     let accumulates = span.kind == .rows && span.sequence > 0 && rest.from < rest.to
     guard accumulates || !rest.unsampled.isEmpty || !rest.deferred.isEmpty else { return }
-    // A deferred range deletion must not pass its priority on to later deletions of single rows.
-    if rest.unsampled.isEmpty { rest.kind = .rows }
+    // Later deletions of single rows must not inherit a range deletion's priority or an ended wait.
+    if rest.unsampled.isEmpty {
+      rest.kind = .rows
+      rest.waitedPasses = 0
+    }
     database.deleted.withLock { $0.add(rest) }
   }
 

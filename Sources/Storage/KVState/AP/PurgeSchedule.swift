@@ -36,8 +36,8 @@ struct PurgeSchedule {
     var keyspace: KeyspaceID
     /// This section of the keyspace's index has no row before this row time and `key`.
     var time: HybridTime
-    /// Records that expire together share a time. Without the key, each task would skip the deleted
-    /// rows of all earlier tasks.
+    /// Records that expire together share a time. Without the key, each task would have to scan
+    /// past the rows that earlier tasks have deleted.
     var key: Bytes = Bytes()
 
     var section: Section { Section(of: time) }

@@ -59,9 +59,11 @@ import Testing
     #expect(run(load: 900)?.isUrgent == true)
   }
 
-  @Test mutating func onlyANodeWithRoomWaitsForTheEndOfDeletions() {
+  @Test(arguments: [(9, 8), (0, 1)] as [(UInt64, UInt64)])
+  mutating func onlyANodeWithRoomWaitsForTheEndOfDeletions(stateGiB: UInt64, freeGiB: UInt64) {
     #expect(run(load: 900)?.waitsForDeletions == true)
-    usage.freeBytes = 3 << 29
+    usage.stateBytes = stateGiB << 30
+    usage.freeBytes = freeGiB << 30
     #expect(run(load: 900)?.waitsForDeletions == false)
   }
 
@@ -74,7 +76,8 @@ import Testing
   @Test mutating func aFailureIsReportedUntilARetrySucceeds() {
     #expect(run(load: 20, problem: "no space") != nil)
     for _ in 0..<6 { #expect(run(load: 20) == nil && schedule.status.problem == "no space") }
-    #expect(run(load: 900)?.rows == true)
+    let retry = run(load: 900)
+    #expect(retry?.rows == true && retry?.waitsForDeletions == false)
     #expect(schedule.status.problem == nil)
   }
 
