@@ -62,7 +62,7 @@ extension SimulatedItem {
     case .raft(let raft): return Self.short("\(raft)")
     case .snapshot(.chunk(let transfer, let sequence, let isLast, let bytes)):
       return "chunk \(sequence) of \(transfer), \(bytes.count) bytes\(isLast ? ", the last" : "")"
-    case .retain(let index, _): return "retain the entries after \(index)"
+    case .retain(let index, _, _): return "retain the entries after \(index)"
     case .snapshot(let other): return Self.short("\(other)")
     }
   }

@@ -8,8 +8,9 @@ package struct PeerMessage: PeerEncodable, Hashable, Sendable {
   package enum Body: Hashable, Sendable {
     case raft(RaftMessage.Body)
     case snapshot(SnapshotMessage)
-    /// Asks a voter to keep the entries after an index. Needs cluster version 5.
-    case retain(after: LogIndex, followsSnapshot: Bool)
+    /// Asks a voter to keep the entries after an index. `stateBytes` is the size of the sender's
+    /// state on disk. Needs cluster version 5.
+    case retain(after: LogIndex, followsSnapshot: Bool, stateBytes: UInt64)
   }
 
   package var group: GroupID
@@ -73,9 +74,10 @@ extension PeerMessage {
     switch body {
     case .raft(let raft): Self.encode(raft, into: &writer)
     case .snapshot(let snapshot): Self.encode(snapshot, into: &writer)
-    case .retain(let index, let followsSnapshot):
+    case .retain(let index, let followsSnapshot, let stateBytes):
       writer.append(index.rawValue)
       writer.append(followsSnapshot)
+      writer.append(stateBytes)
     }
   }
 
@@ -186,7 +188,9 @@ extension PeerMessage {
       body = .snapshot(try Self.snapshot(kind, from: &reader))
     case .retain:
       let index = LogIndex(try reader.read(UInt64.self))
-      body = .retain(after: index, followsSnapshot: try reader.readBool())
+      body = .retain(
+        after: index, followsSnapshot: try reader.readBool(),
+        stateBytes: try reader.read(UInt64.self))
     }
   }
 

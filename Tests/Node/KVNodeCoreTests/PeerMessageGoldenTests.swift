@@ -60,7 +60,7 @@ import Testing
     ),
     ("snapshot-done", .snapshot(.done(transfer: 8, succeeded: true))),
     ("snapshot-given-up", .snapshot(.done(transfer: 8, succeeded: false))),
-    ("retain", .retain(after: LogIndex(9), followsSnapshot: false)),
+    ("retain", .retain(after: LogIndex(9), followsSnapshot: false, stateBytes: 7)),
   ]
 
   private static func vote(isPreVote: Bool, isTransfer: Bool) -> PeerMessage.Body {

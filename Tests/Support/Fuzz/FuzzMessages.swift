@@ -212,7 +212,7 @@ extension FuzzTarget {
     .snapshot(.request(transfer: 8, SnapshotPosition(sequence: 1, digest: 5))),
     .snapshot(.chunk(transfer: 8, sequence: 1, isLast: true, bytes: "chunk")),
     .snapshot(.done(transfer: 8, succeeded: false)),
-    .retain(after: LogIndex(9), followsSnapshot: true),
+    .retain(after: LogIndex(9), followsSnapshot: true, stateBytes: 7),
   ]
   let from = ReplicaID(node: NodeID(1))
   let to = ReplicaID(node: NodeID(3))

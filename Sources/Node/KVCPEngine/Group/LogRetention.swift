@@ -37,6 +37,8 @@ struct LogRetention: Sendable {
   private var budget: TransferBudget = TransferBudget()
   private var transferringSince: Instant?
   private(set) var demand: CatchUpDemand = CatchUpDemand()
+  /// The size of the state of the last request's sender, which predicts that of its snapshot.
+  var peerStateBytes: Int?
 
   /// A restart has lost the requests, so the replica retains its entries until they are repeated.
   init(now: Instant) { forCatchUps = Request(after: .zero, until: now + Self.requestLifetime) }
@@ -93,9 +95,11 @@ struct LogRetention: Sendable {
       forCatchUps = Request(after: index, until: turn.now.instant + Self.requestLifetime)
     }
     guard turn.status.clusterVersion >= .fifth else { return }
+    let bytes: UInt64 = UInt64(turn.status.disk.replicas[replica.group])
     for voter in replica.raft.configuration.voters where voter != own.id {
       own.send(
-        .retain(after: index, followsSnapshot: followsSnapshot), to: voter, term: replica.raft.term,
+        .retain(after: index, followsSnapshot: followsSnapshot, stateBytes: bytes), to: voter,
+        term: replica.raft.term,
         in: &turn, &outputs)
     }
   }

@@ -271,7 +271,8 @@ struct RaftGroup: Sendable {
       replica.raft.receive(
         RaftMessage(term: message.term, body: turn.status.isLogFull ? body.withoutEntries : body),
         from: message.from, now: turn.now.instant, into: &replica.raftOutputs)
-    case .retain(let index, let followsSnapshot):
+    case .retain(let index, let followsSnapshot, let stateBytes):
+      retention.peerStateBytes = Int(clamping: stateBytes)
       retention.retain(
         after: index, followsSnapshot: followsSnapshot, for: message.from, now: turn.now.instant)
     // Replies to snapshot messages bypass `held`. The sender repeats an offer that is ignored.
@@ -508,7 +509,8 @@ struct RaftGroup: Sendable {
     }
     guard !isLeader, replica.raft.missingEntries > 0, replica.raft.role != .learner else { return }
     if let age = replica.raft.age(now: turn.now.instant), age <= CPLimits.voterLag { return }
-    turn.shared.catchUps.behind.append((group, replica.raft.missingEntries))
+    let bytes: Int = retention.peerStateBytes ?? turn.status.disk.replicas[group]
+    turn.shared.catchUps.behind.append((group, replica.raft.missingEntries, bytes))
   }
 
   /// Transfers leadership to the preferred node, if due. Returns true if a transfer started.

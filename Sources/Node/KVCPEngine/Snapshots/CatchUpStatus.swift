@@ -48,8 +48,8 @@ package struct CatchUpDemand: Hashable, Sendable {
 /// The catch-ups in which a worker's replicas take part, as of the last maintenance pass.
 package struct CatchUpStatus: Sendable {
   package var demand: CatchUpDemand = CatchUpDemand()
-  /// The local voters that are behind their leaders.
-  package var behind: [(group: GroupID, entries: Int)] = []
+  /// The local voters that are behind their leaders, with the expected size of a snapshot.
+  package var behind: [(group: GroupID, entries: Int, bytes: Int)] = []
 
   package mutating func add(_ other: CatchUpStatus) {
     demand.add(other.demand)

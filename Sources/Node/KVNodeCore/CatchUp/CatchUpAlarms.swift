@@ -10,8 +10,8 @@ struct CatchUpAlarms: Sendable {
   private struct Replica: Sendable {
     /// The largest number of entries that it has lacked.
     var mostEntries: Int = 1
-    /// The size of its outdated state, which predicts that of a snapshot.
-    var bytes: Int
+    /// The latest estimate of its snapshot's size.
+    var bytes: Double = 0
   }
 
   /// An ordinary restart catches up within this time, and raises no alarm.
@@ -20,14 +20,15 @@ struct CatchUpAlarms: Sendable {
   private var since: Instant?
   /// Used only for lookups.
   private var replicas: [GroupID: Replica] = [:]
-  private var totalBytes: Int = 0
+  private var totalBytes: Double = 0
   private var progress: String?
   private var delivery: (since: Instant, mostKeys: UInt64, text: String?)?
   /// Collecting the hints visits every ap replica, so it happens only once per second.
   private(set) var nextHintUpdate: Instant = .zero
 
-  mutating func update(_ behind: [(group: GroupID, entries: Int)], _ disk: DiskUsage, now: Instant)
-  {
+  mutating func update(
+    _ behind: [(group: GroupID, entries: Int, bytes: Int)], _ disk: DiskUsage, now: Instant
+  ) {
     guard !behind.isEmpty else {
       guard since.take() != nil else { return }
       replicas = [:]
@@ -36,18 +37,20 @@ struct CatchUpAlarms: Sendable {
       return
     }
     var remaining = 0.0
-    for (group, entries) in behind {
-      var replica = replicas[group] ?? Replica(bytes: max(1 << 20, disk.replicas[group]))
+    for (group, entries, expected) in behind {
+      var replica: Replica = replicas[group] ?? Replica()
+      let bytes: Double = Double(max(1 << 20, expected))
+      totalBytes += bytes - replica.bytes
+      replica.bytes = bytes
       replica.mostEntries = max(replica.mostEntries, entries)
-      if replicas.updateValue(replica, forKey: group) == nil { totalBytes += replica.bytes }
-      let bytes = Double(replica.bytes)
+      replicas[group] = replica
       let ofLog = bytes * Double(entries) / Double(replica.mostEntries)
       remaining += min(ofLog, max(bytes / 100, bytes - Double(disk.incoming[group])))
     }
     let began = since ?? now
     since = began
     guard now - began >= Self.delay else { return }
-    let estimate = Self.estimate(remaining / Double(totalBytes), after: now - began)
+    let estimate = Self.estimate(remaining / totalBytes, after: now - began)
     let subject = behind.count == 1 ? "1 replica lacks" : "\(behind.count) replicas lack"
     let entries = behind.reduce(0) { $0 + min($1.entries, 1 << 48) }
     progress = "\(subject) \(entries) entries; \(estimate); keep the other nodes running"
@@ -69,7 +72,7 @@ struct CatchUpAlarms: Sendable {
 
   private static func estimate(_ remaining: Double, after elapsed: TimeAmount) -> String {
     let done = 1 - remaining
-    guard done >= 0.01 else { return "0 % done, no estimate yet" }
+    guard (0.01...1).contains(done) else { return "0 % done, no estimate yet" }
     let seconds = Int(Double(elapsed.milliseconds) / 1000 * remaining / done) + 1
     let left = seconds < 120 ? "\(seconds) s" : "\(seconds / 60) min"
     return "\(Int(done * 100)) % done, about \(left) left"

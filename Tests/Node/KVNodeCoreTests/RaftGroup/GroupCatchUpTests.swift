@@ -125,6 +125,16 @@ private struct Absence {
     #expect(absence.snapshots == 1 && absence.alarms.isEmpty)
   }
 
+  @Test func theProgressOfASnapshotIsRelativeToTheSendersState() throws {
+    let absence = try Absence { $0.logKeepBytes = 512 << 10 }
+    try absence.write(100)
+    try absence.cluster.setUp(absence.absent)
+    absence.node.disk.replicas = GroupSizes([0])
+    absence.node.disk.incoming = GroupSizes([25 << 20])
+    try absence.write(40)
+    #expect(absence.alarms.first?.message.contains("25 % done") == true)
+  }
+
   /// The transfer takes 10 s, in which the writers would add more than 6 MiB.
   @Test func writersSlowDownUntilATransferHasEnded() throws {
     let absence = try Absence {
@@ -172,9 +182,11 @@ private struct Absence {
   @Test func theAlarmEstimatesTheRemainingTime() {
     var alarms = CatchUpAlarms()
     var disk = DiskUsage()
-    disk.replicas = GroupSizes([300 << 20, 100 << 20])
+    let sizes = GroupSizes([300 << 20, 100 << 20])
     func text(_ entries: [Int], second: UInt64) -> String? {
-      let behind = zip(UInt32(1)..., entries).map { (group: GroupID($0), entries: $1) }
+      let behind = zip(UInt32(1)..., entries).map {
+        (group: GroupID($0), entries: $1, bytes: sizes[GroupID($0)])
+      }
       alarms.update(behind, disk, now: .zero + .seconds(second))
       return alarms.all(CatchUpDemand(), DiskStatus(), .empty).first?.message
     }
@@ -216,7 +228,7 @@ private struct Absence {
     demand.writeRate = 70_000
     let retain = PeerMessage(
       group: GroupID(2), from: WorkerBench.own, to: WorkerBench.other, term: Term(3),
-      body: .retain(after: LogIndex(9), followsSnapshot: true))
+      body: .retain(after: LogIndex(9), followsSnapshot: true, stateBytes: 7))
     let notice = CatchUpNotice(from: NodeID(1), to: NodeID(2), demand: demand)
     let messages: [(String, PeerPayload)] = [
       ("retain", .group(retain)), ("notice", .catchUp(notice)),
