@@ -166,8 +166,9 @@ struct SnapshotTransfers: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     let now = turn.now.instant
+    // Even for the same snapshot, another sender would first have to read the received part.
     if turn.status.clusterVersion >= .fifth, let active = receiver.activeOffer(now: now),
-      active.from != offer.from, active.index != offer.index,
+      active.from != offer.from,
       turn.status.peers.connection(to: active.from.node) != nil
     {
       let done = SnapshotMessage.done(transfer: offer.remote, succeeded: false)

@@ -125,6 +125,21 @@ private struct Absence {
     #expect(absence.snapshots == 1 && absence.alarms.isEmpty)
   }
 
+  /// Without writes, the next leader offers the same snapshot.
+  @Test func aChangeOfLeaderDoesNotPauseATransfer() throws {
+    let absence = try Absence { $0.logKeepBytes = 512 << 10 }
+    try absence.write(160)
+    try absence.cluster.setUp(absence.absent)
+    try absence.cluster.run(milliseconds: 4_000)
+    try absence.change(.drainMember(NodeID(UInt32(absence.leader + 1))))
+    try absence.run { absence.cluster.leader(of: absence.group) == absence.other }
+    for _ in 0..<3 {
+      let before = absence.node.chunksInstalled[absence.group, default: 0]
+      try absence.cluster.run(milliseconds: 1_000)
+      #expect(absence.node.chunksInstalled[absence.group, default: 0] > before)
+    }
+  }
+
   @Test func theProgressOfASnapshotIsRelativeToTheSendersState() throws {
     let absence = try Absence { $0.logKeepBytes = 512 << 10 }
     try absence.write(100)
