@@ -13,7 +13,7 @@ import Testing
 @testable import Loopback
 @testable import kvctl
 
-/// A restore replaces the keyspace after the first of two keys has been deleted.
+/// A restore replaces the keyspace of `server` after the first of two keys has been deleted.
 @Suite(.ownProcess) final class PrefixDeletionTests: Sendable {
   private let server: LoopbackServer
 
@@ -47,6 +47,28 @@ import Testing
   @Test func kvctlDeletesNothingInTheSuccessor() async {
     #expect(await Kvctl.run(["del", "--prefix", "k", "--endpoints", server.endpoint]) != .ok)
     #expect(await remainingKeys == 1)
+  }
+
+  @Test func kvctlRetriesARefusedDeleteWithFewerKeysInFlight() async throws {
+    let busy = try await LoopbackServer.start()
+    defer { busy.stop() }
+    _ = await busy.loop.result {
+      for key in 0..<1200 { busy.data[Bytes("k\(key)")] = Record(version: LogIndex(1), value: "v") }
+    }
+    let deletes = Locked(0)
+    busy.shared.withLock {
+      $0.failure = { request in
+        guard case .mutate = request.body else { return nil }
+        let number = deletes.withLock { (count: inout Int) -> Int in
+          count += 1
+          return count
+        }
+        return number == 1100 ? Failure(.invalidArgument, .malformed, notStarted: true, "no") : nil
+      }
+    }
+    let words = ["del", "--prefix", "k", "--endpoints", busy.endpoint, "--timeout", "1m"]
+    #expect(await Kvctl.run(words) == .ok)
+    #expect(await busy.loop.result { busy.data.count } == 0)
   }
 
   @Test func theHTTPAPIDeletesNothingInTheSuccessor() async {

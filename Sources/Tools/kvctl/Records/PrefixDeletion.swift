@@ -40,16 +40,26 @@ enum PrefixDeletion {
       return JSON.object(members + JSONForm.members(isHeld: isHeld)).line + "\n"
     }
     do {
-      while let keys = try await pages.next() {
+      var refused: [Bytes] = []
+      while let keys: [Bytes] = try await refused.isEmpty ? pages.next() : refused {
+        refused = []
         let start: ContinuousClock.Instant = .now
         let report = await deletion.delete(keys, within: .passes(siblingPasses))
-        deletion.keysInFlight = window(
-          afterKeys: keys.count, bytes: report.readBytes, in: .now - start, timeout: context.timeout
-        )
         deleted += report.deleted
         if report.isHeld { isHeld = true }
         try context.remember(writes: report.confirmed, options)
-        if let failure = report.failure { throw failure }
+        if let failure: KVError = report.failure {
+          guard failure.outcome == .rejected, deletion.keysInFlight > keysInFlight.lowerBound
+          else { throw failure }
+          // The window may have caused the refusal, for example after the cluster has slowed down.
+          deletion.keysInFlight = keysInFlight.lowerBound
+          let done: Set<Bytes> = Set(report.confirmed.map(\.key))
+          refused = keys.filter { !done.contains($0) }
+          continue
+        }
+        deletion.keysInFlight = window(
+          afterKeys: keys.count, bytes: report.readBytes, in: .now - start, timeout: context.timeout
+        )
         if let key = report.partlyDeleted.last {
           throw KVError(
             .rejected, .unavailable,
