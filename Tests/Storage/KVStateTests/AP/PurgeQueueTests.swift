@@ -48,7 +48,7 @@ import Testing
 
   @Test func rowsWithTheSameTimeAreVisitedOnce() throws {
     let directory = try TemporaryDirectory()
-    let states = APStates(store: try RocksStore(path: directory.url.path))
+    let states = APStates(store: try RocksStore(path: directory.path))
     states.pacesPurges = true
     let records = (0..<1600).map { Self.tombstone("k\($0)", at: 1) }
     let entries: [APEntry] = [.merge(records, stableTime: .zero), .commit(HybridTime(1))]
