@@ -59,8 +59,8 @@ import Testing
     #expect(run(load: 900)?.isUrgent == true)
   }
 
-  @Test(arguments: [(9, 8), (0, 1)] as [(UInt64, UInt64)])
-  mutating func onlyANodeWithRoomWaitsForTheEndOfDeletions(stateGiB: UInt64, freeGiB: UInt64) {
+  @Test(arguments: [(9, 8), (0, 1)] as [(Int, UInt64)])
+  mutating func onlyANodeWithRoomWaitsForTheEndOfDeletions(stateGiB: Int, freeGiB: UInt64) {
     #expect(run(load: 900)?.waitsForDeletions == true)
     usage.stateBytes = stateGiB << 30
     usage.freeBytes = freeGiB << 30
