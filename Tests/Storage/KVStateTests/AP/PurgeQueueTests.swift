@@ -51,12 +51,13 @@ import Testing
     let states = APStates(store: try RocksStore(path: directory.path))
     states.pacesPurges = true
     let records = (0..<1600).map { Self.tombstone("k\($0)", at: 1) }
-    let entries: [APEntry] = [.merge(records, stableTime: .zero), .commit(HybridTime(1))]
-    try states.run([APEntries(sequence: 1, entries: entries)])
+    try states.run([APEntries(sequence: 1, entries: [.merge(records, stableTime: .zero)])])
+    try states.run([APEntries(sequence: 2, entries: [.commit(HybridTime(1))])])
     var skipped = TombstoneCounter()
     let remaining = try (1...100).map { _ in try tick(states) }
     let skippedRows = skipped.take()
-    #expect(remaining.suffix(2) == [16, 0] && skippedRows < 4 * records.count)
+    #expect(remaining.suffix(2) == [16, 0])
+    #expect(skippedRows < 4 * records.count)
     withExtendedLifetime(directory) {}
   }
 

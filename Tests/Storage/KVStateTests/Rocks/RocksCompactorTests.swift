@@ -130,9 +130,8 @@ import Testing
     var scope = Self.everything
     scope.waitsForDeletions = true
     let cost = slowsScans ? DeletedSpan.mostSkippedRows * CompactionBudget.bytesPerSkippedRow : 0
-    let (from, to) = (key(0), key(32))
     store.database.deleted.withLock {
-      $0.note(.rows, from: from, to: to, sequence: 1, skipCost: cost)
+      $0.note(.rows, from: key(0), to: key(32), sequence: 1, skipCost: cost)
     }
     let freeingPass = try (0..<100).first { pass in
       if pass < deletingPasses { try removeJunk(store, isDrop: false) }
