@@ -18,7 +18,7 @@ package enum CPLimits {
   /// The reserve at most doubles a limit, such as the small ones of a simulation.
   package static func reservedBytes(above limit: Int) -> Int { min(reservedBytes, limit) }
   /// Maximum number of messages per replica that wait for a log write. Further ones are dropped.
-  package static var heldMessages: Int { 16_384 }
+  package static var unsyncedMessages: Int { 16_384 }
   /// Maximum number of snapshots that a node sends concurrently. Further transfers wait.
   package static var outgoingSnapshots: Int { 4 }
   /// A further snapshot for the same node waits if their sizes would exceed this. Large snapshots
@@ -33,7 +33,7 @@ package enum CPLimits {
   package static var pausedSnapshots: Int { 4 }
   /// Maximum number of writes per group that wait for a backup's hold to end, and for a job.
   /// Further writes get RESOURCE_EXHAUSTED.
-  package static var heldWrites: Int { 4096 }
+  package static var waitingWrites: Int { 4096 }
   /// Maximum number and size of a group's calls that wait for a job. Further calls get
   /// RESOURCE_EXHAUSTED. No job starts while this size of replies waits either.
   package static var jobCalls: Int { 8192 }

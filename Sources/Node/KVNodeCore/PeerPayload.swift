@@ -10,7 +10,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
   case group(PeerMessage)
   case partition(APMessage)
   case clock(ClockMessage)
-  case saga(SagaEnvelope)
+  case saga(LeaderEnvelope)
   case move(MoveReport)
   case verification(VerificationMessage)
   case disk(DiskNotice)
@@ -67,7 +67,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .raft: self = .group(try PeerMessage(from: &reader, between: envelope))
     case .ap: self = .partition(try APMessage(from: &reader, between: envelope))
     case .clock: self = .clock(try ClockMessage(from: &reader, between: envelope))
-    case .saga: self = .saga(try SagaEnvelope(from: &reader, between: envelope))
+    case .saga: self = .saga(try LeaderEnvelope(from: &reader, between: envelope))
     case .move: self = .move(try MoveReport(from: &reader, between: envelope))
     case .verification:
       self = .verification(try VerificationMessage(from: &reader, between: envelope))

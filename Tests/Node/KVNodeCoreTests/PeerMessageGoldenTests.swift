@@ -89,9 +89,10 @@ import Testing
     #expect(problems.isEmpty, "\(problems.joined(separator: "\n"))")
   }
 
-  @Test(arguments: [(SagaEnvelope.Kind.saga, "01"), (.transaction, "02")])
-  func anEnvelopeHasItsGoldenBytes(kind: SagaEnvelope.Kind, first: String) {
-    var post = SagaEnvelope(from: NodeID(1), to: NodeID(2), group: GroupID(3), hops: 1, entry: "k")
+  @Test(arguments: [(LeaderEnvelope.Kind.saga, "01"), (.transaction, "02")])
+  func anEnvelopeHasItsGoldenBytes(kind: LeaderEnvelope.Kind, first: String) {
+    var post = LeaderEnvelope(
+      from: NodeID(1), to: NodeID(2), group: GroupID(3), hops: 1, entry: "k")
     var writer = ByteWriter()
     post.kind = kind
     post.encode(into: &writer)

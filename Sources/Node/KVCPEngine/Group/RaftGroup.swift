@@ -13,12 +13,12 @@ internal import KVWire
 /// lease) and then for its index to be applied. `transfers` sends and receives snapshots. While the
 /// log record that installs a snapshot is being written, no messages reach the Raft core.
 ///
-/// `execute` runs the core's outputs. Messages are sent immediately, or `held` until the write that
+/// `execute` runs the core's outputs. Messages are sent immediately, or kept until the write that
 /// they depend on is durable. `finishTurn` adds the core's writes to the log batch, and passes
 /// committed, durable entries to the driver one batch at a time (`ApplyProgress`).
 struct RaftGroup: Sendable {
   private(set) var replica: RaftReplica
-  private var held: HeldMessages
+  private var unsynced: UnsyncedMessages
   private var writes = GroupWrites()
   var reads: GroupReads
   private(set) var transactions = GroupTransactions()
@@ -42,7 +42,7 @@ struct RaftGroup: Sendable {
       handle: handle, raft: raft, applying: ApplyProgress(recovered.status, generation: generation))
     if recovered.status.isDiscarded { replica.raft.stateDiscarded() }
     retention = LogRetention(now: now)
-    held = HeldMessages(holdsAll: !isDurable)
+    unsynced = UnsyncedMessages(delaysAll: !isDurable)
     reads = GroupReads(unconfirmedTail: recovered.unconfirmedTail)
     transfers = SnapshotTransfers(of: replica.identity, generation: generation)
     duties = LeaderDuties(dropped: recovered.status.droppedKeyspaces)
@@ -62,7 +62,7 @@ struct RaftGroup: Sendable {
   /// How far this replica has bootstrapped, which the HELLO handshake reports for the meta group.
   /// Terms change in memory first, so the reported state is never behind the state on disk.
   var bootstrapState: Hello.BootstrapState {
-    guard !held.holdsAll else { return .empty }
+    guard !unsynced.delaysAll else { return .empty }
     return replica.raft.term > .zero || replica.raft.lastIndex > .zero ? .active : .initialized
   }
 
@@ -88,7 +88,7 @@ struct RaftGroup: Sendable {
 
   /// Whether the replica needs no timer but that of its heartbeats or its election.
   mutating func isSettled() -> Bool {
-    replica.raft.isSettled && writes.isEmpty && !held.holdsAll && !transfers.isResetting
+    replica.raft.isSettled && writes.isEmpty && !unsynced.delaysAll && !transfers.isResetting
       && !backlog.space.needsReset && otherDeadline() == .distantFuture
       && !(isLeader && duties.prefers(leaderOtherThan: replica.raft.id.node))
   }
@@ -275,8 +275,8 @@ struct RaftGroup: Sendable {
       retention.peerStateBytes = Int(clamping: stateBytes)
       retention.retain(
         after: index, followsSnapshot: followsSnapshot, for: message.from, now: turn.now.instant)
-    // Replies to snapshot messages bypass `held`. The sender repeats an offer that is ignored.
-    case .snapshot where held.holdsAll: return
+    // Replies to snapshot messages bypass `unsynced`. The sender repeats an offer that is ignored.
+    case .snapshot where unsynced.delaysAll: return
     case .snapshot(let body):
       let sender = SnapshotTransfers.Sender(id: message.from, term: message.term)
       transfers.receive(body, from: sender, on: &replica, in: &turn, &outputs)
@@ -287,7 +287,7 @@ struct RaftGroup: Sendable {
   mutating func heartbeat(
     _ message: HeartbeatMessage, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> HeartbeatShortcut.Outcome {
-    guard !transfers.isResetting, !held.holdsAll else { return .notHandled }
+    guard !transfers.isResetting, !unsynced.delaysAll else { return .notHandled }
     let outcome = HeartbeatShortcut.handle(message, on: &replica, &backlog, in: &turn, &outputs)
     if case .needsTurn = outcome { execute(in: &turn, &outputs) }
     return outcome
@@ -317,8 +317,8 @@ struct RaftGroup: Sendable {
     switch completion {
     case .removed, .partition, .batch: break
     case .created:
-      held.replicaIsDurable()
-      held.release(from: replica.identity, in: &turn, &outputs)
+      unsynced.replicaIsDurable()
+      unsynced.release(from: replica.identity, in: &turn, &outputs)
     case .reset:
       guard let state = transfers.finishReset(of: &replica, in: &turn, &outputs) else { return nil }
       replica.applying.replace(by: state)
@@ -328,9 +328,9 @@ struct RaftGroup: Sendable {
       reads.applied(on: replica, in: &turn, &outputs)
       return state.meta
     case .raft(let token):
-      held.persisted(token)
+      unsynced.persisted(token)
       replica.raft.persisted(token, now: turn.now.instant, into: &replica.raftOutputs)
-      held.release(from: replica.identity, in: &turn, &outputs)
+      unsynced.release(from: replica.identity, in: &turn, &outputs)
     }
     return nil
   }
@@ -388,7 +388,7 @@ struct RaftGroup: Sendable {
     // Executing outputs can produce more, for example if a snapshot transfer cannot be started.
     while !replica.raftOutputs.isEmpty {
       for at in replica.raftOutputs.sends.indices {
-        held.send(replica.raftOutputs.sends[at], from: replica.identity, in: &turn, &outputs)
+        unsynced.send(replica.raftOutputs.sends[at], from: replica.identity, in: &turn, &outputs)
       }
       for round in replica.raftOutputs.reads {
         reads.advance(round, on: replica, in: &turn, &outputs)
@@ -442,7 +442,7 @@ struct RaftGroup: Sendable {
     {
       replica.raft.tick(now: now, into: &replica.raftOutputs)
     }
-    if now >= writes.holdDeadline { writes.endHold(on: &replica, in: &turn, &outputs) }
+    if now >= writes.pauseDeadline { writes.endPause(on: &replica, in: &turn, &outputs) }
     transfers.tick(on: &replica, in: &turn, &outputs)
     reads.tick(on: replica, in: &turn, &outputs)
     if now >= duties.sagas.nextDeadline {
@@ -457,7 +457,7 @@ struct RaftGroup: Sendable {
     if version < turn.status.clusterVersion {
       duties.raiseVersion(to: turn.status.clusterVersion, through: &writes, on: &replica, now: now)
     }
-    if turn.status.versionThreshold > 0, !writes.isHeld {
+    if turn.status.versionThreshold > 0, !writes.isPaused {
       _ = writes.raiseVersions(on: &replica, in: &turn)
     }
     if now.instant >= duties.expiry.nextDeadline {
@@ -469,7 +469,7 @@ struct RaftGroup: Sendable {
       reads.mayMeetLocks = !transactions.queue.isEmpty
       for read in unlocked { reads.serve(read, at: .zero, on: replica, in: &turn, &outputs) }
     }
-    if writes.usesJobs { writes.startJob(on: &replica, in: &turn, &outputs) }
+    if writes.usesLeaderJobs { writes.startJob(on: &replica, in: &turn, &outputs) }
     if replica.raft.needsFlush, !transfers.isResetting { replica.flush(in: &turn) }
     execute(in: &turn, &outputs)
     // A write to a state store that is under pressure would block the whole node.
@@ -527,7 +527,7 @@ struct RaftGroup: Sendable {
   mutating func advanceMove(
     _ move: ReplicaMove, verified: [ReplicaID], in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> MoveStep {
-    guard replica.raft.hasCommittedInOwnTerm, !replica.raft.isTransferring, !writes.isHeld else {
+    guard replica.raft.hasCommittedInOwnTerm, !replica.raft.isTransferring, !writes.isPaused else {
       return .wait
     }
     let step = duties.moves.advance(move, verified: verified, on: &replica, in: &turn)

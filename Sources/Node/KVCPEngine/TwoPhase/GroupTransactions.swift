@@ -40,7 +40,7 @@ struct GroupTransactions: Sendable {
     let caller = write.caller
     if let step = Command.backupStep(inEncoded: command) {
       // A release without a hold announces the cut.
-      if step.isHold || writes.holdAttempt != step.attempt {
+      if step.isHold || writes.pausingAttempt != step.attempt {
         driver.pauseCommits(now: now)
         guard mayCut(replica) else {
           guard backupSteps.count < CPLimits.waitingBackupSteps else {
@@ -258,7 +258,7 @@ struct GroupTransactions: Sendable {
     for request in queue.removeExpired(now: now) {
       Self.fail(request, with: Refusals.busy(in: replica.group), in: &turn, &outputs)
     }
-    for takingLocks in [false, true] where !writes.isHeld {
+    for takingLocks in [false, true] where !writes.isPaused {
       var cursor = 0
       while let next = queue.next(from: &cursor, takingLocks: takingLocks) {
         if case .read(let read) = next.request { reads.append(read) }

@@ -9,13 +9,13 @@ internal import KVWire
 ///
 /// A command goes to the `ProposalQueue` once the `WriteOrder` permits it. A command that is
 /// refused for overload gets a second attempt if the `LeaseReserve` admits it. A call goes to the
-/// `JobQueue`, and only the entry of its job is proposed, by a `StagingJob` if it is large.
+/// `LeaderJobs`, and only the entry of its job is proposed, by a `PartProposer` if it is large.
 struct GroupWrites: Sendable {
   private var proposals = ProposalQueue()
   private var order = WriteOrder()
-  private var jobs = JobQueue()
+  private var jobs = LeaderJobs()
   /// Has at most one element. An array keeps the group small.
-  private var staging: [StagingJob] = []
+  private var staging: [PartProposer] = []
   var scanning = ScanningWrites()
   private var uncommitted = UncommittedBytes.Share()
   /// The last version threshold that this replica has proposed, and the term in which it did.
@@ -24,22 +24,22 @@ struct GroupWrites: Sendable {
   private var opened = (keyspaces: KeyspaceIDSet(), term: Term.zero)
 
   var isEmpty: Bool { proposals.isEmpty && order.isEmpty && jobs.isEmpty && !scanning.hasWrites }
-  var isHeld: Bool { order.isHeld }
+  var isPaused: Bool { order.isPaused }
   /// Whether a write may be waiting for a hold or a job.
   var hasWaiting: Bool { !order.isEmpty }
-  var holdAttempt: UInt64? { order.holdAttempt }
+  var pausingAttempt: UInt64? { order.pausingAttempt }
   /// Whether the group has had a call in this term.
-  var usesJobs: Bool { order.hasClaims }
+  var usesLeaderJobs: Bool { order.hasClaims }
 
   func hasOpenedHistory(of keyspace: KeyspaceID, in term: Term) -> Bool {
     opened.term == term && opened.keyspaces.contains(keyspace)
   }
 
-  var holdDeadline: Instant { order.holdDeadline }
+  var pauseDeadline: Instant { order.pauseDeadline }
   var nextDeadline: Instant {
     // A refused part is proposed again on the next tick. No deadline makes that tick come earlier.
     guard staging.isEmpty else { return .zero }
-    return scanning.isEmpty ? holdDeadline : min(holdDeadline, scanning.nextDeadline)
+    return scanning.isEmpty ? pauseDeadline : min(pauseDeadline, scanning.nextDeadline)
   }
   var proposalCount: Int { proposals.count }
 
@@ -51,9 +51,9 @@ struct GroupWrites: Sendable {
     if let step = Command.backupStep(inEncoded: command) {
       let isProposed = propose(command, from: caller, to: &replica, in: &turn, &outputs)
       if step.isHold {
-        if isProposed { order.beginHold(step.attempt, now: turn.now.instant) }
-      } else if order.holdAttempt == step.attempt {
-        endHold(on: &replica, in: &turn, &outputs)
+        if isProposed { order.beginPause(step.attempt, now: turn.now.instant) }
+      } else if order.pausingAttempt == step.attempt {
+        endPause(on: &replica, in: &turn, &outputs)
       }
     } else if order.isUnrestricted {
       propose(command, from: caller, to: &replica, in: &turn, &outputs)
@@ -81,7 +81,7 @@ struct GroupWrites: Sendable {
   ) {
     let now = turn.now.instant
     // A history keyspace has no jobs, so only a hold can make these writes wait.
-    while !order.isHeld, let write = scanning.next(in: &turn, &outputs) {
+    while !order.isPaused, let write = scanning.next(in: &turn, &outputs) {
       if propose(write.command, from: write.caller, to: &replica, in: &turn, &outputs) {
         scanning.proposed(by: write.caller.user, at: replica.raft.lastIndex, now: now)
       }
@@ -89,10 +89,10 @@ struct GroupWrites: Sendable {
   }
 
   /// Ends the hold, and proposes the commands that waited for it.
-  mutating func endHold(
+  mutating func endPause(
     on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    let waiting = order.endHold()
+    let waiting = order.endPause()
     countUncommitted(replica.raft.unappliedBytes, in: &turn)
     for case .command(let command, let caller) in waiting {
       submit(command, from: caller, to: &replica, in: &turn, &outputs)
@@ -166,7 +166,7 @@ struct GroupWrites: Sendable {
     _ body: CommandBody, usesReserve: Bool = false, mayDefer: Bool = true,
     to replica: inout RaftReplica, now: Now
   ) -> LogIndex? {
-    guard !order.isHeld else { return nil }
+    guard !order.isPaused else { return nil }
     if mayDefer, mustWait(body) { return order.keep(body) ? replica.raft.lastIndex.next : nil }
     let index = proposals.proposeInternal(body, usesReserve: usesReserve, to: &replica, now: now)
     if let index { order.proposed(body, at: index) }
@@ -177,7 +177,7 @@ struct GroupWrites: Sendable {
   mutating func proposeExpiry(
     _ body: CommandBody, to replica: inout RaftReplica, in turn: inout CPTurn
   ) -> LogIndex? {
-    guard !order.isHeld else { return nil }
+    guard !order.isPaused else { return nil }
     let space = turn.status.spaceForCopies
     let index = proposals.proposeInternal(
       body, usesReserve: true, spaceForCopies: space, to: &replica, now: turn.now)
@@ -225,7 +225,7 @@ struct GroupWrites: Sendable {
   mutating func startJob(
     on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    if !staging.isEmpty, !order.isHeld { stage(on: &replica, in: &turn, &outputs) }
+    if !staging.isEmpty, !order.isPaused { stage(on: &replica, in: &turn, &outputs) }
     if order.mayStartJob(applied: replica.appliedIndex) {
       jobs.startJob(on: replica, in: &turn, &outputs)
     }
@@ -239,14 +239,14 @@ struct GroupWrites: Sendable {
   ) {
     guard jobs.isRunning(job) else { return }
     if let entry = outcome.entry {
-      if order.isHeld {
+      if order.isPaused {
         jobs.discardJob(nil, &outputs)
       } else if !raiseVersions(on: &replica, in: &turn) {
         jobs.discardJob(Refusals.overloaded(replica.group, turn.status), &outputs)
       } else if !outcome.parts.isEmpty {
         let bytes = outcome.parts.reduce(0) { $0 + $1.count }
         if turn.shared.staging.reserve(bytes, for: job, of: jobs.runningUser) {
-          return staging.append(StagingJob(job, outcome, commit: entry.command))
+          return staging.append(PartProposer(job, outcome, commit: entry.command))
         }
         jobs.discardJob(turn.status.overloaded("large writes"), &outputs)
       } else if let failure = proposals.propose(entry.command, from: nil, to: &replica, in: &turn) {
@@ -308,7 +308,7 @@ struct GroupWrites: Sendable {
   mutating func advance(
     _ round: RaftOutputs.Read, on replica: borrowing RaftReplica, _ outputs: inout NodeOutputs
   ) {
-    if usesJobs { jobs.advance(round, on: replica, &outputs) }
+    if usesLeaderJobs { jobs.advance(round, on: replica, &outputs) }
   }
 
   // MARK: Completion
@@ -324,7 +324,7 @@ struct GroupWrites: Sendable {
   ) {
     let receipt = replica.receipt(forCommitOf: result.index)
     proposals.replyToApplied(result, from: firstIndex, receipt: receipt, into: &outputs)
-    if usesJobs { jobs.reply(on: replica, &outputs) }
+    if usesLeaderJobs { jobs.reply(on: replica, &outputs) }
   }
 
   /// Fails all writes. The proposed ones may still take effect, but this node no longer controls

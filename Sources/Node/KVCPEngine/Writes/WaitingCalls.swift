@@ -7,7 +7,7 @@ struct WaitingCalls: Sendable {
   typealias OpenCall = (call: LeaderJob.Call, caller: Caller)
 
   private struct Lane: Sendable {
-    let user: String
+    let user: UserID
     var calls: [OpenCall]
   }
 
@@ -17,15 +17,15 @@ struct WaitingCalls: Sendable {
 
   var isEmpty: Bool { count == 0 }
 
-  func calls(of user: String) -> [OpenCall] { lanes.first { $0.user == user }?.calls ?? [] }
+  func calls(of user: UserID) -> [OpenCall] { lanes.first { $0.user == user }?.calls ?? [] }
   var all: [OpenCall] { lanes.flatMap(\.calls) }
 
   mutating func append(_ open: OpenCall) {
     count += 1
-    if let at = lanes.firstIndex(where: { $0.user == open.call.user }) {
+    if let at = lanes.firstIndex(where: { $0.user == open.caller.user }) {
       lanes[at].calls.append(open)
     } else {
-      lanes.append(Lane(user: open.call.user, calls: [open]))
+      lanes.append(Lane(user: open.caller.user, calls: [open]))
     }
   }
 
@@ -46,7 +46,7 @@ struct WaitingCalls: Sendable {
       }
     }
     count -= next.count + late.count
-    lanes.removeFirst(lanes.firstIndex { $0.user == next.first?.call.user } ?? lanes.count)
+    lanes.removeFirst(lanes.firstIndex { $0.user == next.first?.caller.user } ?? lanes.count)
     return (next, late)
   }
 
@@ -55,7 +55,7 @@ struct WaitingCalls: Sendable {
     count += calls.count
     var rest = calls
     for at in lanes.indices {
-      let own = rest.prefix { $0.call.user == lanes[at].user }
+      let own = rest.prefix { $0.caller.user == lanes[at].user }
       guard let keyspace = own.first?.call.keyspace else { continue }
       rest.removeFirst(own.count)
       lanes[at].calls.insert(contentsOf: own, at: 0)

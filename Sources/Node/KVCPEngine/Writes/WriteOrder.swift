@@ -30,33 +30,33 @@ struct WriteOrder: Sendable {
   private enum Conflict: Equatable { case none, expiry, write, drop(KeyspaceID) }
 
   /// The time after which a hold ends without its release, for example because the client died.
-  private static let holdTimeout = TimeAmount.seconds(1)
+  private static let pauseTimeout = TimeAmount.seconds(1)
 
-  private(set) var holdAttempt: UInt64?
-  private(set) var holdDeadline = Instant.distantFuture
+  private(set) var pausingAttempt: UInt64?
+  private(set) var pauseDeadline = Instant.distantFuture
   private var held = WaitingWrites()
   private var deferred = WaitingWrites()
   private var claimed: [KeyspaceID] = []
   private var barrier = LogIndex.zero
 
-  var isHeld: Bool { holdAttempt != nil }
+  var isPaused: Bool { pausingAttempt != nil }
   var hasClaims: Bool { !claimed.isEmpty }
   /// Whether a write can be proposed without asking or reporting.
-  var isUnrestricted: Bool { !isHeld && !hasClaims }
-  var isEmpty: Bool { !isHeld && deferred.writes.isEmpty }
+  var isUnrestricted: Bool { !isPaused && !hasClaims }
+  var isEmpty: Bool { !isPaused && deferred.writes.isEmpty }
   /// The size of the clients' commands that wait.
   var bytes: Int { held.bytes + deferred.bytes }
 
   // MARK: Before a proposal
 
   /// A client's command does not overtake the deferred ones.
-  func mustWait(_ command: Bytes, for jobs: JobQueue.Activity) -> Bool {
-    guard !isHeld else { return true }
+  func mustWait(_ command: Bytes, for jobs: LeaderJobs.Activity) -> Bool {
+    guard !isPaused else { return true }
     return (jobs != .idle || !deferred.writes.isEmpty) && conflict(with: command) == .write
       && !CPEngineFault.writeOvertakesRedisJob.isPlanted
   }
 
-  func mustWait(_ body: CommandBody, for jobs: JobQueue.Activity) -> Bool {
+  func mustWait(_ body: CommandBody, for jobs: LeaderJobs.Activity) -> Bool {
     guard jobs != .idle else { return false }
     switch conflict(with: body) {
     case .none: return false
@@ -70,7 +70,7 @@ struct WriteOrder: Sendable {
   /// Keeps a client's command that must wait. Returns a failure if there is no room.
   mutating func keep(_ command: Bytes, of caller: Caller, in turn: inout CPTurn) -> Failure? {
     let limits = turn.shared.uncommitted
-    if isHeld {
+    if isPaused {
       guard held.hasRoom, !limits.isFull else {
         return turn.status.overloaded("writes that wait for a backup")
       }
@@ -93,8 +93,8 @@ struct WriteOrder: Sendable {
   }
 
   /// Returns the deferred writes if they may be proposed now. They must not be deferred again.
-  mutating func takeDeferred(beside jobs: JobQueue.Activity) -> [Write] {
-    isHeld || jobs.isRunning ? [] : deferred.removeAll()
+  mutating func takeDeferred(beside jobs: LeaderJobs.Activity) -> [Write] {
+    isPaused || jobs.isRunning ? [] : deferred.removeAll()
   }
 
   private func conflict(with command: Bytes) -> Conflict {
@@ -146,20 +146,20 @@ struct WriteOrder: Sendable {
     if !CPEngineFault.redisJobSkipsBarrier.isPlanted { barrier = index }
   }
 
-  func mayStartJob(applied: LogIndex) -> Bool { !isHeld && applied >= barrier }
+  func mayStartJob(applied: LogIndex) -> Bool { !isPaused && applied >= barrier }
 
   // MARK: Holds
 
   /// A hold that replaces another keeps its deadline, so that no write waits beyond the timeout.
-  mutating func beginHold(_ attempt: UInt64, now: Instant) {
-    holdAttempt = attempt
-    holdDeadline = min(holdDeadline, now + Self.holdTimeout)
+  mutating func beginPause(_ attempt: UInt64, now: Instant) {
+    pausingAttempt = attempt
+    pauseDeadline = min(pauseDeadline, now + Self.pauseTimeout)
   }
 
   /// Returns the commands that have waited for the hold. They may still have to wait for a job.
-  mutating func endHold() -> [Write] {
-    holdAttempt = nil
-    holdDeadline = .distantFuture
+  mutating func endPause() -> [Write] {
+    pausingAttempt = nil
+    pauseDeadline = .distantFuture
     return held.removeAll()
   }
 
@@ -175,8 +175,8 @@ private struct WaitingWrites: Sendable {
   private(set) var writes: [WriteOrder.Write] = []
   private(set) var bytes = 0
 
-  var hasRoom: Bool { writes.count < CPLimits.heldWrites }
-  var hasRoomInReserve: Bool { writes.count < CPLimits.heldWrites + CPLimits.reservedProposals }
+  var hasRoom: Bool { writes.count < CPLimits.waitingWrites }
+  var hasRoomInReserve: Bool { writes.count < CPLimits.waitingWrites + CPLimits.reservedProposals }
 
   mutating func append(_ write: WriteOrder.Write) {
     writes.append(write)

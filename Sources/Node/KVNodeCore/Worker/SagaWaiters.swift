@@ -6,10 +6,10 @@ internal import KVSaga
 internal import KVState
 internal import KVWire
 
-/// Holds reads of running sagas on the coordinator's leader, so that clients need not poll. A
+/// Keeps reads of running sagas on the coordinator's leader, so that clients need not poll. A
 /// client asks for this with a linearizable get of pending values in the sagas keyspace.
 ///
-/// A read is passed to the engine when its saga ends or is stuck, or when its hold expires.
+/// A read is passed to the engine when its saga ends or is stuck, or when its wait ends.
 struct SagaWaiters: Sendable {
   private struct Waiter: Sendable {
     var group: GroupID
@@ -22,23 +22,23 @@ struct SagaWaiters: Sendable {
   /// Further reads are served without waiting.
   static let limit = 1024
   /// Shorter than the time after which a client tries another node.
-  static let longestHold = TimeAmount.milliseconds(250)
+  static let longestWait = TimeAmount.milliseconds(250)
 
   private var waiters: [Waiter] = []
 
   /// Returns false if the request must be executed now.
-  mutating func hold(
+  mutating func add(
     _ request: CPRequest, of group: GroupID, caller: Caller, now: Instant, _ cp: borrowing CPEngine
   ) -> Bool {
     guard case .read(.pending(let read), let constraints) = request,
       case .get(.sagas, let saga) = read, constraints.level == .linearizable,
-      constraints.deadline > now + Self.longestHold * 2, waiters.count < Self.limit,
+      constraints.deadline > now + Self.longestWait * 2, waiters.count < Self.limit,
       cp.drives(saga, in: group)
     else { return false }
     waiters.append(
       Waiter(
         group: group, saga: saga.detached(), caller: caller, constraints: constraints,
-        until: now + Self.longestHold))
+        until: now + Self.longestWait))
     return true
   }
 
@@ -60,7 +60,7 @@ struct SagaWaiters: Sendable {
     }
   }
 
-  /// Executes the reads whose hold has expired, and those that this node can no longer serve.
+  /// Executes the reads whose wait has ended, and those that this node can no longer serve.
   mutating func tick(_ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
     let now = turn.now.instant
     let isShuttingDown = turn.status.isShuttingDown

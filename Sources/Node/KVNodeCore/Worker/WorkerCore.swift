@@ -12,8 +12,9 @@ internal import KVWatch
 internal import KVWire
 
 /// The part of a node that one worker runs: the two engines, and the parts that connect them to
-/// clients (`RequestRouter`), to sagas (`SagaRouter`), to watches (`WatchRouter`), to replica moves
-/// (`MoveCoordinator`) and to comparisons of cp replicas (`Verifier`).
+/// clients (`RequestRouter`), to the leaders of other groups (`LeaderRouter`), to watches
+/// (`WatchRouter`), to replica moves (`MoveCoordinator`) and to comparisons of cp replicas
+/// (`Verifier`).
 ///
 /// The engines do not know each other. They read the node's status and append to one log batch,
 /// both of which the worker keeps in `turn`. An input that reaches the cp engine first sets
@@ -22,7 +23,7 @@ struct WorkerCore: Sendable {
   private(set) var cp: CPEngine
   var ap: APEngine
   private var router: RequestRouter
-  private var sagas = SagaRouter()
+  private var leaders = LeaderRouter()
   var watchRouter: WatchRouter
   private var moves = MoveCoordinator()
   private(set) var verifier: Verifier
@@ -151,7 +152,7 @@ struct WorkerCore: Sendable {
         outputs.fail(caller, Refusals.notApplied(version, in: group))
       } else if !router.histories.all.isEmpty, !openHistory(for: arrival) {
         outputs.fail(caller, Refusals.historyNotOpen)
-      } else if sagas.waiters.hold(cpRequest, of: group, caller: caller, now: now.instant, cp) {
+      } else if leaders.waiters.add(cpRequest, of: group, caller: caller, now: now.instant, cp) {
         return true
       } else if arrival.operation == .scan, case .read(.scan(let scan), let limits) = cpRequest {
         start(scan, limits, of: group, from: caller, &outputs)
@@ -209,7 +210,7 @@ struct WorkerCore: Sendable {
     abandoned.disconnected.insert(client)
     cp.clientDisconnected(client, in: &turn)
     sharedScans.clientDisconnected(client)
-    sagas.waiters.clientDisconnected(client)
+    leaders.waiters.clientDisconnected(client)
     watchRouter.watches.clientDisconnected(client)
   }
 
@@ -262,10 +263,11 @@ struct WorkerCore: Sendable {
     case .clock(let message): ap.message(message, now: now, turn.status, &outputs)
     case .saga(let post) where post.kind == .transaction:
       let message = try TwoPhaseMessage(decoding: post.entry)
-      sagas.deliver(message, to: post.group, hops: post.hops, router.map, &cp, in: &turn, &outputs)
+      leaders.deliver(
+        message, to: post.group, hops: post.hops, router.map, &cp, in: &turn, &outputs)
     case .saga(let post):
       let entry = try SagaEntry(decoding: post.entry)
-      sagas.deliver(post, entry, router.map, &cp, &ap, in: &turn, &outputs)
+      leaders.deliver(post, entry, router.map, &cp, &ap, in: &turn, &outputs)
     case .holder(let message):
       HolderRouter.receive(message, router.map, &cp, &ap, in: &turn, &outputs)
     case .move(let report): moves.receive(report, &cp, in: &turn)
@@ -322,10 +324,10 @@ struct WorkerCore: Sendable {
         verifier.viewTaken(of: result.group, at: result.index, now: now.instant)
       }
       if turn.status.workers.isHost { watchRouter.watches.applied(result) }
-      if let map = cp.applied(result, in: &turn, &sagas.outbox, &outputs) {
+      if let map = cp.applied(result, in: &turn, &leaders.outbox, &outputs) {
         appliedMap = map
       }
-      sagas.waiters.applied(result, &cp, in: &turn, &outputs)
+      leaders.waiters.applied(result, &cp, in: &turn, &outputs)
     }
   }
 
@@ -476,8 +478,8 @@ struct WorkerCore: Sendable {
     turn.now = now
     turn.status.disk.expireNotices(now: now.instant)
     if turn.status.workers.isHost { diskNotifier.tick(now: now.instant, turn.status, &outputs) }
-    cp.tick(in: &turn, &sagas.outbox, &outputs)
-    sagas.waiters.tick(&cp, in: &turn, &outputs)
+    cp.tick(in: &turn, &leaders.outbox, &outputs)
+    leaders.waiters.tick(&cp, in: &turn, &outputs)
     ap.tick(now: now, turn.status, &outputs)
     watchRouter.tick(now: now.instant, turn.status, &cp)
     verifier.tick(router.map, &cp, in: &turn, &outputs)
@@ -507,17 +509,17 @@ struct WorkerCore: Sendable {
   }
 
   private mutating func finishGroups(_ outputs: inout NodeOutputs) {
-    if ap.hasFinishedSagaSteps { sagas.outbox += ap.takeSagaResponses().map { .init(to: $0) } }
-    if !sagas.outbox.isEmpty { sagas.deliverOutbox(router, &cp, &ap, in: &turn, &outputs) }
+    if ap.hasFinishedSagaSteps { leaders.outbox += ap.takeSagaResponses().map { .init(to: $0) } }
+    if !leaders.outbox.isEmpty { leaders.deliverOutbox(router, &cp, &ap, in: &turn, &outputs) }
     cp.finishTurn(in: &turn, &outputs)
     // Only now has the engine counted the room that this iteration's applied entries have freed.
-    if sagas.proposeDeferred(&cp, in: &turn) {
+    if leaders.proposeDeferred(&cp, in: &turn) {
       cp.finishTurn(in: &turn, &outputs)
     }
     while !turn.shared.twoPhaseOutbox.isEmpty {
       for (message, partition) in exchange(&turn.shared.twoPhaseOutbox, with: []) {
         let group = GroupID(partition: partition)
-        sagas.deliver(message, to: group, hops: 0, router.map, &cp, in: &turn, &outputs)
+        leaders.deliver(message, to: group, hops: 0, router.map, &cp, in: &turn, &outputs)
       }
       cp.finishTurn(in: &turn, &outputs)
     }
@@ -526,13 +528,13 @@ struct WorkerCore: Sendable {
 
   /// Removes and returns the messages for other workers.
   mutating func takeMail() -> [PeerPayload] {
-    guard !sagas.mail.isEmpty || !moves.mail.isEmpty || !holders.mail.isEmpty else { return [] }
+    guard !leaders.mail.isEmpty || !moves.mail.isEmpty || !holders.mail.isEmpty else { return [] }
     defer {
-      sagas.mail = []
+      leaders.mail = []
       moves.mail = []
       holders.mail = []
     }
-    return sagas.mail.map(PeerPayload.saga) + moves.mail.map(PeerPayload.move)
+    return leaders.mail.map(PeerPayload.saga) + moves.mail.map(PeerPayload.move)
       + holders.mail.map(PeerPayload.holder)
   }
 

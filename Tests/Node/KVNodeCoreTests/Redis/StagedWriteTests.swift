@@ -123,7 +123,9 @@ import Testing
   @Test func oneUserLeavesMemoryForAnother() {
     var budget = StagingBudget()
     let writes = [("a", 64), ("a", 64), ("a", 4), ("b", 240), ("c", 4)]
-    let admitted = zip(UInt64(0)..., writes).map { budget.reserve($1.1 << 20, for: $0, of: $1.0) }
+    let admitted = zip(UInt64(0)..., writes).map {
+      budget.reserve($1.1 << 20, for: $0, of: UserID(name: $1.0))
+    }
     #expect(admitted == [true, true, false, true, false])
     budget.release(3)
     #expect(budget.bytes == 128 << 20)

@@ -22,8 +22,8 @@ final class TwoPhaseCluster {
   let participant: Int
   private(set) var coordinator: Int
   var holds: [Kind] = []
-  var held: [SagaEnvelope] = []
-  private(set) var delivered: [SagaEnvelope] = []
+  var held: [LeaderEnvelope] = []
+  private(set) var delivered: [LeaderEnvelope] = []
   /// The node that exchanges nothing but the messages of transactions.
   private var isolated: Int?
 
@@ -68,7 +68,7 @@ final class TwoPhaseCluster {
     return true
   }
 
-  static func kind(of post: SagaEnvelope) throws -> Kind {
+  static func kind(of post: LeaderEnvelope) throws -> Kind {
     switch try TwoPhaseMessage(decoding: post.entry).step {
     case .prepare: .prepare
     case .finish: .finish
@@ -90,7 +90,7 @@ final class TwoPhaseCluster {
     try cluster.nodes[to].feed(.frame(try #require(link).value.connection, frame), cluster.now)
   }
 
-  func deliver(_ posts: [SagaEnvelope]) throws {
+  func deliver(_ posts: [LeaderEnvelope]) throws {
     for post in posts {
       try feed(.saga(post))
       try cluster.deliver()

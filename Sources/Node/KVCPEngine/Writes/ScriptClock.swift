@@ -5,7 +5,7 @@ internal import KVNodeContract
 /// names, so it must rise from each script to the next, although the wall clock counts only
 /// milliseconds and can step back. Like log time, it advances at half speed while it is ahead of
 /// the wall clock.
-struct JobClock: Sendable {
+struct ScriptClock: Sendable {
   /// Beyond this lead, the time returns to the wall clock, so a wrong clock has no lasting effect.
   private static var longestLead: TimeAmount { .seconds(60) }
 

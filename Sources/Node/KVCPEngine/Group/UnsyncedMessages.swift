@@ -2,20 +2,20 @@ internal import KVBase
 internal import KVNodeContract
 internal import KVRaft
 
-/// Holds a replica's outgoing Raft messages until the persist requests that they depend on are
-/// durable. Snapshot messages are not held.
+/// Keeps a replica's outgoing Raft messages until the persist requests that they depend on are
+/// durable. Snapshot messages never wait.
 ///
 /// Every message from a new replica implies that the replica exists. All of its Raft messages
 /// therefore wait until the log record that creates it is durable, and it ignores snapshot messages
 /// until then. Bootstrap relies on this; see `BootstrapProtocol`.
-struct HeldMessages: Sendable {
+struct UnsyncedMessages: Sendable {
   /// The replica's latest persist request that is durable.
   private var durable = PersistToken(0)
   /// True until the log record that creates the replica is durable.
-  private(set) var holdsAll: Bool
-  private var queue = RingQueue<RaftOutputs.Send>(limit: CPLimits.heldMessages)
+  private(set) var delaysAll: Bool
+  private var queue = RingQueue<RaftOutputs.Send>(limit: CPLimits.unsyncedMessages)
 
-  init(holdsAll: Bool) { self.holdsAll = holdsAll }
+  init(delaysAll: Bool) { self.delaysAll = delaysAll }
 
   /// Sends the message if it may be sent now, and queues it otherwise. If the queue is full, the
   /// message is dropped, which is equivalent to a loss in the network.
@@ -35,9 +35,9 @@ struct HeldMessages: Sendable {
   }
 
   mutating func persisted(_ token: PersistToken) { if token > durable { durable = token } }
-  mutating func replicaIsDurable() { holdsAll = false }
+  mutating func replicaIsDurable() { delaysAll = false }
 
-  /// Sends held messages, oldest first, up to the first one that must still wait.
+  /// Sends queued messages, oldest first, up to the first one that must still wait.
   mutating func release(
     from own: ReplicaIdentity, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
@@ -48,7 +48,7 @@ struct HeldMessages: Sendable {
   }
 
   private func isReleased(_ send: borrowing RaftOutputs.Send) -> Bool {
-    guard !holdsAll else { return false }
+    guard !delaysAll else { return false }
     guard let after = send.after else { return true }
     return after <= durable
   }

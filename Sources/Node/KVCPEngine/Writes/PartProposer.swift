@@ -8,7 +8,7 @@ internal import KVWire
 ///
 /// Its job counts as running throughout, so `WriteOrder` keeps every conflicting write out of the
 /// log until the commit or the abort is proposed.
-struct StagingJob: Sendable {
+struct PartProposer: Sendable {
   enum Progress {
     case waiting
     /// The commit is the last entry in the log.
@@ -80,13 +80,13 @@ struct StagingJob: Sendable {
 
 /// The memory of the large writes that a worker's leaders are staging.
 struct StagingBudget: Sendable {
-  private var writes: [(job: UInt64, user: String, bytes: Int)] = []
+  private var writes: [(job: UInt64, user: UserID, bytes: Int)] = []
 
   var bytes: Int { writes.reduce(0) { $0 + $1.bytes } }
 
   /// A user gets half of the budget, or a single write. No write is as large as the budget, so one
   /// user always leaves room for another.
-  mutating func reserve(_ size: Int, for job: UInt64, of user: String) -> Bool {
+  mutating func reserve(_ size: Int, for job: UInt64, of user: UserID) -> Bool {
     let own = writes.reduce(0) { $0 + ($1.user == user ? $1.bytes : 0) }
     let limit = CPLimits.stagingBytes
     guard bytes < limit, own == 0 || own + size <= limit / 2 else { return false }

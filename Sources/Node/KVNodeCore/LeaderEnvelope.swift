@@ -3,7 +3,7 @@ package import KVNodeContract
 
 /// Carries a saga log entry or a `TwoPhaseMessage` to the current leader of a group, or a step in
 /// an ap keyspace to one of the group's replicas. Delivery is unreliable, so the sender retries.
-package struct SagaEnvelope: PeerEncodable, Hashable, Sendable {
+package struct LeaderEnvelope: PeerEncodable, Hashable, Sendable {
   package enum Kind: UInt8, Sendable { case saga = 1, transaction }
 
   package var kind = Kind.saga

@@ -9,14 +9,14 @@ internal import KVWire
 
 /// Routes a saga entry to the log of a group that this node leads, to a local ap replica, or to
 /// another worker or node. The messages of transactions across partitions take the same routes.
-struct SagaRouter: Sendable {
+struct LeaderRouter: Sendable {
   /// If several nodes could handle a saga message, the choice of node changes at this interval.
   private static let rotationInterval = TimeAmount.seconds(3)
 
   /// Saga entries to deliver at the end of this event loop iteration.
   var outbox: [SagaOutboxEntry] = []
   /// Entries for the groups of other workers.
-  var mail: [SagaEnvelope] = []
+  var mail: [LeaderEnvelope] = []
   var waiters = SagaWaiters()
   private var deferred = DeferredSagaEntries()
 
@@ -59,7 +59,7 @@ struct SagaRouter: Sendable {
         case .key(let keyspace, let key): Self.group(of: key, in: keyspace, router.map)
         }
       guard let group else { continue }
-      let post = SagaEnvelope(
+      let post = LeaderEnvelope(
         from: node, to: node, group: group, hops: 0, entry: item.entry.encoded)
       deliver(post, item.entry, router.map, &cp, &ap, in: &turn, &outputs)
     }
@@ -89,7 +89,7 @@ struct SagaRouter: Sendable {
   /// Delivers a saga entry on this node or forwards it to another. The entry is dropped if neither
   /// is possible. `entry` is the decoded content of the envelope `post`.
   mutating func deliver(
-    _ post: SagaEnvelope, _ entry: SagaEntry, _ map: ClusterMap, _ cp: inout CPEngine,
+    _ post: LeaderEnvelope, _ entry: SagaEntry, _ map: ClusterMap, _ cp: inout CPEngine,
     _ ap: inout APEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     guard turn.status.workers.owns(post.group) else { return mail.append(post) }
@@ -137,7 +137,8 @@ struct SagaRouter: Sendable {
     // A decision rests on the votes that its own leader has collected.
     if case .decide = message.step { return }
     let node = turn.status.node
-    var post = SagaEnvelope(from: node, to: node, group: group, hops: hops, entry: message.encoded)
+    var post = LeaderEnvelope(
+      from: node, to: node, group: group, hops: hops, entry: message.encoded)
     post.kind = .transaction
     guard turn.status.workers.owns(group) else { return mail.append(post) }
     // A vote is due sooner than a saga's response, so each repetition tries another replica.
@@ -160,14 +161,14 @@ struct SagaRouter: Sendable {
 
   /// Forwards an envelope to the group's `leader` or, if that is `nil`, to any reachable replica.
   private static func forward(
-    _ post: SagaEnvelope, to leader: NodeID?, rotation: Int, _ map: ClusterMap,
+    _ post: LeaderEnvelope, to leader: NodeID?, rotation: Int, _ map: ClusterMap,
     _ status: NodeStatus, _ outputs: inout NodeOutputs
   ) {
     let reached = reachable(post.group, map, status)
-    guard post.hops < SagaEnvelope.maximumHops, !reached.isEmpty else { return }
+    guard post.hops < LeaderEnvelope.maximumHops, !reached.isEmpty else { return }
     let node = leader ?? reached[rotation % reached.count]
     guard let connection = status.peers.connection(to: node) else { return }
-    var next = SagaEnvelope(
+    var next = LeaderEnvelope(
       from: status.node, to: node, group: post.group, hops: post.hops + 1, entry: post.entry)
     next.kind = post.kind
     outputs.peerFrames.append(next, on: connection)

@@ -10,7 +10,7 @@ internal import KVWire
 /// A call is *waiting* until a job takes it. Its result then waits in a `Batch` until the job's
 /// entry is applied. The results of a job without an entry wait until a heartbeat round or a lease
 /// has confirmed the leadership, and until all entries whose effects the job saw are applied.
-struct JobQueue: Sendable {
+struct LeaderJobs: Sendable {
   enum Activity: Equatable {
     case idle, waiting
     case running(KeyspaceID)
@@ -57,7 +57,7 @@ struct JobQueue: Sendable {
   /// The size of the waiting and running calls.
   private(set) var bytes = 0
   private var isFirstJobOfTerm = true
-  private var clock = JobClock()
+  private var clock = ScriptClock()
   private var overtaking = OvertakingWrites()
   /// The calls of the last job that have met a transaction's lock, and have had no effect.
   var lockedCalls: [WaitingCalls.OpenCall] = []
@@ -69,7 +69,7 @@ struct JobQueue: Sendable {
 
   func isRunning(_ number: UInt64) -> Bool { running?.number == number }
   /// The user whose turn the running job is.
-  var runningUser: String { running?.calls.first?.call.user ?? "" }
+  var runningUser: UserID { running?.calls.first?.caller.user ?? .anonymous }
 
   private var hasRoomForBatch: Bool {
     batches.count < CPLimits.jobBatches
@@ -79,7 +79,7 @@ struct JobQueue: Sendable {
 
   /// Returns a failure if there is no room, or if another attempt of the call is in progress.
   mutating func add(_ call: LeaderJob.Call, of caller: Caller, in turn: inout CPTurn) -> Failure? {
-    guard hasRoom(for: call, turn.shared.uncommitted),
+    guard hasRoom(for: call, of: caller.user, turn.shared.uncommitted),
       call.stamp.client == .none || stamps.insert(Identity(call.stamp)).inserted
         || CPEngineFault.redisAttemptsOverlap.isPlanted
     else { return turn.status.overloaded("Redis calls") }
@@ -90,16 +90,18 @@ struct JobQueue: Sendable {
 
   /// A full queue still admits the calls of a user who has few, so that no user can shut the others
   /// out. The same applies if calls take half of the node's memory for writes.
-  private func hasRoom(for call: LeaderJob.Call, _ memory: UncommittedBytes) -> Bool {
+  private func hasRoom(for call: LeaderJob.Call, of user: UserID, _ memory: UncommittedBytes)
+    -> Bool
+  {
     guard !memory.isFull else { return false }
     if waiting.count < CPLimits.jobCalls, bytes < CPLimits.jobBytes, !memory.isHalfFullOfCalls {
       return true
     }
-    let own = waiting.calls(of: call.user)
+    let own = waiting.calls(of: user)
     guard waiting.count < 2 * CPLimits.jobCalls, bytes < 2 * CPLimits.jobBytes,
       own.count < CPLimits.reservedCalls
     else { return false }
-    let started = running?.calls.filter { $0.call.user == call.user } ?? []
+    let started = running?.calls.filter { $0.caller.user == user } ?? []
     return (own + started).reduce(call.bytes) { $0 + $1.call.bytes } <= CPLimits.reservedCallBytes
   }
 
@@ -247,7 +249,7 @@ struct JobQueue: Sendable {
       outputs.fail(caller, result.isRecorded ? unknown : notStarted)
     }
     let clock = self.clock
-    self = JobQueue()
+    self = LeaderJobs()
     self.clock = clock
   }
 }
