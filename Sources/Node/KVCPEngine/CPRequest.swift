@@ -5,12 +5,7 @@ package import KVWire
 
 /// A request that the router passes to the cp engine.
 package enum CPRequest: Sendable {
-  /// An encoded command, exactly as the client sent it.
-  case mutate(Bytes)
-  /// An encoded `CommandBody.begin`.
-  case begin(Bytes)
-  /// An encoded history operation that both writes and reads ranges. See `ScanningWrites`.
-  indirect case scanningWrite(Bytes, deadline: Instant)
+  case write(PendingWrite)
   case read(ReadCommand, ReadConstraints)
   /// A request that the leader executes in a job.
   indirect case call(LeaderJob.Call)
@@ -33,15 +28,5 @@ package struct ReadConstraints: Sendable {
     self.deadline = deadline
     self.after = after
     self.maximumAge = maximumAge
-  }
-}
-
-extension CPRequest {
-  /// The version that a group must have applied, if this request is a transaction or a call.
-  package var transactionVersion: ClusterVersion {
-    if case .call = self { return .third }
-    if case .begin = self { return .fourth }
-    guard case .mutate(let encoded) = self else { return .second }
-    return Command.hasIdempotencyKey(inEncoded: encoded) ? .third : .second
   }
 }

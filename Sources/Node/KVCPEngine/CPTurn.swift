@@ -10,8 +10,6 @@ package import KVNodeContract
 package struct CPTurn: Sendable {
   /// The time of the current input. The worker sets it before it calls the engine.
   package var now: Now
-  /// The time for which the client waits, if the current input is its request.
-  package var requestTimeout: TimeAmount?
   /// Only the worker changes the status.
   package var status: NodeStatus
   /// The log records of both engines that have not been submitted for writing yet.

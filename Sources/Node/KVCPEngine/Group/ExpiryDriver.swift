@@ -121,26 +121,26 @@ struct ExpiryDriver: Sendable {
     return LeaderSpace.refusalOfExpiry(by: raft, in: &turn) == nil
   }
 
-  /// Proposes a batch of expiry entries unless one is in flight. Returns its last index, or `nil`
-  /// if it cannot be proposed now.
+  /// Proposes a batch of expiry entries unless one is in flight. The result has its last index.
   @discardableResult
   mutating func proposeBatch(
     through writes: inout GroupWrites, to replica: inout RaftReplica, in turn: inout CPTurn
-  ) -> LogIndex? {
-    if let inFlight { return inFlight.index }
+  ) -> Proposal {
+    if let inFlight { return .proposed(at: inFlight.index) }
     // The deadline stays due, so the entry follows the job.
-    if writes.mustWait(.expireDue) { return replica.raft.lastIndex.next }
+    if writes.mustWait(.expiry) { return .waiting }
     let now: Instant = turn.now.instant
     if !turn.status.isRestoring, !turn.status.isShuttingDown {
       for body in takeBatch(for: replica, in: &turn) {
-        guard let index: LogIndex = writes.proposeExpiry(body, to: &replica, in: &turn) else {
-          break
-        }
+        let proposal: Proposal = writes.proposeUpkeep(
+          PendingWrite(body, usesReserve: true, now: turn.now),
+          spaceForCopies: turn.status.spaceForCopies, to: &replica, now: turn.now)
+        guard let index: LogIndex = proposal.index else { break }
         inFlight = (index, now, elapsed(at: now) ?? 0)
       }
     }
     nextDeadline = inFlight == nil ? now + Self.retryInterval : .distantFuture
-    return inFlight?.index
+    return inFlight.map { .proposed(at: $0.index) } ?? .refused(nil)
   }
 
   private mutating func takeBatch(for replica: borrowing RaftReplica, in turn: inout CPTurn)

@@ -141,8 +141,9 @@ struct LeaderDuties: Sendable {
     to version: ClusterVersion, through writes: inout GroupWrites, on replica: inout RaftReplica,
     now: Now
   ) {
-    guard version > proposedVersion,
-      writes.proposeInternal(.version(version), to: &replica, now: now) != nil
+    guard version > proposedVersion, replica.isLeader,
+      !writes.proposeUpkeep(PendingWrite(.version(version), now: now), to: &replica, now: now)
+        .isRefused
     else { return }
     proposedVersion = version
   }
@@ -154,9 +155,9 @@ struct LeaderDuties: Sendable {
   ) -> Bool {
     var hasProposed = false
     // A deferred proposal could be dropped, and would still count as in flight.
-    for keyspace in drops.due(dropped) where !writes.mustWait(.dropKeyspaceRecords(keyspace)) {
-      let body = CommandBody.dropKeyspaceRecords(keyspace)
-      guard let index = writes.proposeInternal(body, to: &replica, now: now) else { break }
+    for keyspace in drops.due(dropped) where !writes.mustWait(.drop, in: keyspace) {
+      let write: PendingWrite = PendingWrite(.dropKeyspaceRecords(keyspace), now: now)
+      guard let index = writes.proposeUpkeep(write, to: &replica, now: now).index else { break }
       drops.noteProposed(keyspace, at: index)
       hasProposed = true
     }

@@ -126,17 +126,19 @@ struct RaftGroup: Sendable {
   ) {
     if !writes.scanning.isEmpty { writes.scanning.requested(by: caller.user) }
     switch request {
-    case .begin(let command) where isLeader,
-      .mutate(let command)
-    where (transactions.isActive || Command.backupStep(inEncoded: command) != nil) && isLeader:
-      transactions.submit(
-        (command, caller), through: &writes, to: &replica, in: &turn, &outputs)
-    case .scanningWrite(let command, let deadline) where isLeader:
-      let write = ScanningWrites.Write(
-        command: command.detached(), caller: caller, deadline: deadline)
-      writes.scanning.add(write, in: &turn, &outputs)
-    case .mutate(let command), .begin(let command), .scanningWrite(let command, _):
-      writes.submit(command, from: caller, to: &replica, in: &turn, &outputs)
+    case .write(var write):
+      write.caller = caller
+      if write.kind == .scanning, isLeader {
+        let scanning = ScanningWrites.Write(
+          command: write.command.detached(), caller: caller,
+          deadline: write.deadline ?? .distantFuture)
+        writes.scanning.add(scanning, in: &turn, &outputs)
+      } else if transactions.isActive || write.kind == .begin || write.kind == .backupStep, isLeader
+      {
+        transactions.submit(write, through: &writes, to: &replica, in: &turn, &outputs)
+      } else {
+        writes.submit(write, to: &replica, in: &turn, &outputs)
+      }
     case .read(let command, let constraints):
       let mayMeetOverdue = duties.expiry.mayHaveOverdue(at: turn.now.instant)
       let read = PendingRead(command, from: caller, constraints, mayMeetOverdue: mayMeetOverdue)
@@ -220,11 +222,12 @@ struct RaftGroup: Sendable {
       }
       let canSweep: Bool = version >= .fifth && !duties.expiry.hasLocks
       let entry: CommandBody = OverdueReads.entry(expiring: keys, for: read, canSweep: canSweep)
-      let index =
+      let proposal: Proposal =
         keys.isEmpty
         ? duties.expiry.proposeBatch(through: &writes, to: &replica, in: &turn)
-        : writes.proposeInternal(entry, to: &replica, now: turn.now)
-      guard let index, !found.isShared else { fallthrough }
+        : writes.proposeUpkeep(PendingWrite(entry, now: turn.now), to: &replica, now: turn.now)
+      guard !proposal.isRefused, !found.isShared else { fallthrough }
+      let index: LogIndex = proposal.index ?? replica.raft.lastIndex.next
       reads.serve(repeated, at: index, on: replica, in: &turn, &outputs)
     case .refuse: read.fail(Refusals.notExpired(in: group), &turn.shared.readBudget, &outputs)
     }
@@ -234,7 +237,9 @@ struct RaftGroup: Sendable {
     guard !transactions.isActive || !transactions.delays(body, in: &turn) else {
       return replica.raft.lastIndex.next
     }
-    return writes.propose(body, to: &replica, in: &turn)
+    let proposal: Proposal = writes.propose(
+      PendingWrite(body, now: turn.now), to: &replica, in: &turn)
+    return proposal.isRefused ? nil : proposal.index ?? replica.raft.lastIndex.next
   }
 
   mutating func mustOpenHistory(of keyspace: KeyspaceID) -> Bool {

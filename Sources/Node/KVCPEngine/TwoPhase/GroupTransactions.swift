@@ -12,7 +12,7 @@ struct GroupTransactions: Sendable {
   private(set) var queue = LockQueue()
   private(set) var driver = RunDriver()
   /// The steps of backups that wait until no run is committing.
-  private var backupSteps: [(command: Bytes, caller: Caller, deadline: Instant)] = []
+  private var backupSteps: [(write: PendingWrite, caller: Caller, deadline: Instant)] = []
   /// The runs with an entry in flight. Their repeated messages must not fill the reserve.
   private var unapplied: [(run: RunID, index: LogIndex)] = []
   /// False only if there is nothing to wait for or to drive. It spares other requests the checks.
@@ -32,13 +32,13 @@ struct GroupTransactions: Sendable {
 
   /// Proposes a client's command on a leader, or keeps it until its keys are unlocked.
   mutating func submit(
-    _ write: (command: Bytes, caller: Caller), through writes: inout GroupWrites,
+    _ write: PendingWrite, through writes: inout GroupWrites,
     to replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     let now = turn.now.instant
-    let command = write.command.detached()
-    let caller = write.caller
-    if let step = Command.backupStep(inEncoded: command) {
+    var write = write
+    write.command = write.command.detached()
+    if let step = Command.backupStep(inEncoded: write.command), let caller = write.caller {
       // A release without a hold announces the cut.
       if step.isHold || writes.pausingAttempt != step.attempt {
         driver.pauseCommits(now: now)
@@ -47,21 +47,20 @@ struct GroupTransactions: Sendable {
             return outputs.fail(caller, Refusals.busy(in: replica.group))
           }
           isActive = true
-          return backupSteps.append((command, caller, now + TwoPhaseLimits.wait))
+          return backupSteps.append((write, caller, now + TwoPhaseLimits.wait))
         }
       } else {
         driver.resumeCommits()
       }
-    } else if let body = (try? Command(decoding: command))?.body, let keys = body.footprint {
-      var request = LockQueue.Request.command(command, caller)
-      if case .begin = body { request = .begin(command, caller) }
+    } else if write.kind == .begin || !queue.locks.isEmpty, let keys = write.footprint {
+      let request: LockQueue.Request = write.kind == .begin ? .begin(write) : .command(write)
       guard queue.blocks(request, keys) else {
         let claim = Self.claim(keys, for: request, in: &turn)
         return start(claim, through: &writes, to: &replica, in: &turn, &outputs)
       }
       return wait(request, for: keys, of: replica.group, in: &turn, &outputs)
     }
-    writes.submit(command, from: caller, to: &replica, in: &turn, &outputs)
+    writes.submit(write, to: &replica, in: &turn, &outputs)
   }
 
   /// A leader knows all runs once it has applied an entry of its term.
@@ -95,7 +94,7 @@ struct GroupTransactions: Sendable {
     var arrival = turn.now.instant
     var deadline: Instant?
     switch request {
-    case .command, .begin: deadline = turn.requestTimeout.map { arrival + $0 }
+    case .command(let write), .begin(let write): deadline = write.timeout.map { arrival + $0 }
     case .read(let read): deadline = read.hasClientDeadline ? read.deadline : nil
     case .call(let call, _): deadline = call.deadline
     case .prepare(let message):
@@ -121,15 +120,18 @@ struct GroupTransactions: Sendable {
   ) {
     let before = replica.raft.lastIndex
     switch next.request {
-    case .command(let command, let caller), .begin(let command, let caller):
-      writes.submit(command, from: caller, to: &replica, in: &turn, &outputs)
+    case .command(let write), .begin(let write):
+      writes.submit(write, to: &replica, in: &turn, &outputs)
     case .saga where turn.shared.isUncommittedFull: return
-    case .saga(let entry): _ = writes.propose(.saga(entry), to: &replica, in: &turn)
+    case .saga(let entry):
+      _ = writes.propose(PendingWrite(.saga(entry), now: turn.now), to: &replica, in: &turn)
     case .prepare(let message):
       var failure = LeaderSpace.refusal(of: message, by: replica.raft, in: &turn)
       if failure == nil,
         turn.status.isUnderPressure || turn.shared.isUncommittedFull
-          || writes.propose(.twoPhase(message), to: &replica, in: &turn) == nil
+          || writes.propose(
+            PendingWrite(.twoPhase(message), now: turn.now), to: &replica, in: &turn
+          ).isRefused
       {
         failure = Refusals.overloaded(replica.group, turn.status)
       }
@@ -205,8 +207,10 @@ struct GroupTransactions: Sendable {
     let applied = replica.appliedIndex
     unapplied.removeAll { $0.index <= applied }
     guard !unapplied.contains(where: { $0.run == entry.run }) else { return }
-    let index = writes.propose(.twoPhase(entry), usesReserve: true, to: &replica, in: &turn)
-    if let index, index == replica.raft.lastIndex { unapplied.append((entry.run, index)) }
+    let write: PendingWrite = PendingWrite(.twoPhase(entry), usesReserve: true, now: turn.now)
+    if let index = writes.propose(write, to: &replica, in: &turn).index {
+      unapplied.append((entry.run, index))
+    }
   }
 
   /// Call this on the leader, before `writes` replies to the same entries.
@@ -268,7 +272,7 @@ struct GroupTransactions: Sendable {
     while let step = backupSteps.first, mayCut(replica) || step.deadline <= now {
       backupSteps.removeFirst()
       if mayCut(replica) {
-        writes.submit(step.command, from: step.caller, to: &replica, in: &turn, &outputs)
+        writes.submit(step.write, to: &replica, in: &turn, &outputs)
       } else {
         outputs.fail(step.caller, Refusals.busy(in: replica.group))
       }

@@ -32,8 +32,8 @@ struct RequestTimes: Sendable {
 /// not stop the puts of its whole range.
 struct LockQueue: Sendable {
   enum Request: Sendable {
-    case command(Bytes, Caller)
-    case begin(Bytes, Caller)
+    case command(PendingWrite)
+    case begin(PendingWrite)
     case prepare(TwoPhaseMessage)
     case saga(Bytes)
     case read(PendingRead)
@@ -58,7 +58,8 @@ struct LockQueue: Sendable {
 
     var caller: Caller? {
       switch self {
-      case .command(_, let caller), .begin(_, let caller), .call(_, let caller): caller
+      case .command(let write), .begin(let write): write.caller
+      case .call(_, let caller): caller
       case .read(let read): read.caller
       case .prepare, .saga: nil
       }
@@ -66,7 +67,8 @@ struct LockQueue: Sendable {
 
     var bytes: Int {
       switch self {
-      case .command(let bytes, _), .begin(let bytes, _), .saga(let bytes): bytes.count
+      case .command(let write), .begin(let write): write.command.count
+      case .saga(let bytes): bytes.count
       case .prepare(let message): message.encoded.count
       case .read(let read): read.bytes
       case .call(let call, _): call.bytes

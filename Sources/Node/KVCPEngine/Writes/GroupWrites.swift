@@ -44,85 +44,76 @@ struct GroupWrites: Sendable {
   var proposalCount: Int { proposals.count }
 
   /// Proposes a client's command, keeps it until its turn, or replies with a failure.
-  mutating func submit(
-    _ command: Bytes, from caller: Caller, to replica: inout RaftReplica, in turn: inout CPTurn,
+  @discardableResult mutating func submit(
+    _ write: PendingWrite, to replica: inout RaftReplica, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
-  ) {
-    if let step = Command.backupStep(inEncoded: command) {
-      let isProposed = propose(command, from: caller, to: &replica, in: &turn, &outputs)
+  ) -> Proposal {
+    if let step = Command.backupStep(inEncoded: write.command) {
+      let proposal: Proposal = append(write, to: &replica, in: &turn, &outputs)
       if step.isHold {
-        if isProposed { order.beginPause(step.attempt, now: turn.now.instant) }
+        if !proposal.isRefused { order.beginPause(step.attempt, now: turn.now.instant) }
       } else if order.pausingAttempt == step.attempt {
         endPause(on: &replica, in: &turn, &outputs)
       }
-    } else if order.isUnrestricted {
-      propose(command, from: caller, to: &replica, in: &turn, &outputs)
-    } else {
-      submitInOrder(command, from: caller, to: &replica, in: &turn, &outputs)
+      return proposal
     }
+    guard !order.isUnrestricted, order.mustWait(write, for: jobs.activity) else {
+      return append(write, to: &replica, in: &turn, &outputs)
+    }
+    if let failure = order.keep(write, in: &turn) { return Self.refuse(write, failure, &outputs) }
+    countUncommitted(replica.raft.unappliedBytes, in: &turn)
+    return .waiting
   }
 
-  @inline(never) private mutating func submitInOrder(
-    _ command: Bytes, from caller: Caller, to replica: inout RaftReplica, in turn: inout CPTurn,
-    _ outputs: inout NodeOutputs
-  ) {
-    if order.mustWait(command, for: jobs.activity) {
-      if let failure = order.keep(command, of: caller, in: &turn) {
-        return outputs.fail(caller, failure)
-      }
-      countUncommitted(replica.raft.unappliedBytes, in: &turn)
-    } else if propose(command, from: caller, to: &replica, in: &turn, &outputs) {
-      order.proposed(command, at: replica.raft.lastIndex)
-    }
+  private static func refuse(
+    _ write: PendingWrite, _ failure: Failure, _ outputs: inout NodeOutputs
+  ) -> Proposal {
+    if let caller = write.caller { outputs.fail(caller, failure) }
+    return .refused(failure)
   }
 
   mutating func proposeScanningWrites(
     to replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     let now = turn.now.instant
-    // A history keyspace has no jobs, so only a hold can make these writes wait.
-    while !order.isPaused, let write = scanning.next(in: &turn, &outputs) {
-      if propose(write.command, from: write.caller, to: &replica, in: &turn, &outputs) {
-        scanning.proposed(by: write.caller.user, at: replica.raft.lastIndex, now: now)
+    // A history keyspace has no jobs, so only a pause can make these writes wait.
+    while !order.isPaused, let next = scanning.next(in: &turn, &outputs) {
+      var write = PendingWrite(next.command, in: nil, arrival: now, timeout: nil)
+      write.caller = next.caller
+      if let index = append(write, to: &replica, in: &turn, &outputs).index {
+        scanning.proposed(by: next.caller.user, at: index, now: now)
       }
     }
   }
 
-  /// Ends the hold, and proposes the commands that waited for it.
+  /// Ends a backup's pause, and proposes the commands that waited for it.
   mutating func endPause(
     on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     let waiting = order.endPause()
     countUncommitted(replica.raft.unappliedBytes, in: &turn)
-    for case .command(let command, let caller) in waiting {
-      submit(command, from: caller, to: &replica, in: &turn, &outputs)
-    }
+    for write in waiting { submit(write, to: &replica, in: &turn, &outputs) }
   }
 
-  /// Returns false if the command was refused, in which case the caller has its reply.
-  @discardableResult
-  private mutating func propose(
-    _ command: Bytes, from caller: Caller, to replica: inout RaftReplica, in turn: inout CPTurn,
+  private mutating func append(
+    _ write: PendingWrite, to replica: inout RaftReplica, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
-  ) -> Bool {
+  ) -> Proposal {
     guard raiseVersions(on: &replica, in: &turn) else {
-      outputs.fail(caller, Refusals.overloaded(replica.group, turn.status))
-      return false
+      return Self.refuse(write, Refusals.overloaded(replica.group, turn.status), &outputs)
     }
-    var failure = proposals.propose(command, from: caller, to: &replica, in: &turn)
-    // The command is decoded only after a refusal, which keeps that work off the usual path.
-    if failure?.reason == .overloaded, LeaseReserve.admits(command) {
-      failure = proposals.propose(command, from: caller, usesReserve: true, to: &replica, in: &turn)
+    var failure = proposals.propose(write.command, from: write.caller, to: &replica, in: &turn)
+    if failure?.reason == .overloaded, write.usesReserve {
+      failure = proposals.propose(
+        write.command, from: write.caller, usesReserve: true, to: &replica, in: &turn)
     }
-    if let failure {
-      outputs.fail(caller, failure)
-      return false
-    }
+    if let failure { return Self.refuse(write, failure, &outputs) }
     countUncommitted(replica.raft.unappliedBytes, in: &turn)
     if CPEngineFault.acknowledgeBeforeCommit.isPlanted {
-      proposals.acknowledgeEarly(command, on: replica, into: &outputs)
+      proposals.acknowledgeEarly(write.command, on: replica, into: &outputs)
     }
-    return true
+    order.proposed(write, at: replica.raft.lastIndex)
+    return .proposed(at: replica.raft.lastIndex)
   }
 
   /// Makes a leader propose the node's version threshold, which must precede every command of its
@@ -136,8 +127,8 @@ struct GroupWrites: Sendable {
     if CPEngineFault.restoreKeepsVersions.isPlanted { bodies = [] }
     if turn.status.copiedAt > 0 { bodies.append(.raiseRevisions(copiedAt: turn.status.copiedAt)) }
     for body in bodies {
-      guard proposals.proposeInternal(body, usesReserve: true, to: &replica, now: turn.now) != nil
-      else { return false }
+      let write: PendingWrite = PendingWrite(body, usesReserve: true, now: turn.now)
+      if proposals.proposeInternal(write, to: &replica, now: turn.now).isRefused { return false }
     }
     raised = (threshold, replica.raft.term)
     return true
@@ -149,53 +140,43 @@ struct GroupWrites: Sendable {
     of keyspace: KeyspaceID, _ settings: HistorySettings, on replica: inout RaftReplica, now: Now
   ) -> Bool {
     if opened.term != replica.raft.term { opened = (KeyspaceIDSet(), replica.raft.term) }
-    let body = CommandBody.openHistory(keyspace, settings)
+    let write: PendingWrite = PendingWrite(
+      .openHistory(keyspace, settings), usesReserve: true, now: now)
     guard replica.applying.version >= .third,
-      proposeInternal(body, usesReserve: true, to: &replica, now: now) != nil
+      !proposeUpkeep(write, to: &replica, now: now).isRefused
     else { return false }
     opened.keyspaces.insert(keyspace)
     return true
   }
 
-  /// Whether `proposeInternal` would defer the command until a job has ended.
-  func mustWait(_ body: CommandBody) -> Bool { order.mustWait(body, for: jobs.activity) }
-
-  /// Proposes an internal command. Returns its index, or `nil` if it cannot be proposed now. For a
-  /// command that has to wait for a job, the index is a lower bound.
-  mutating func proposeInternal(
-    _ body: CommandBody, usesReserve: Bool = false, mayDefer: Bool = true,
-    to replica: inout RaftReplica, now: Now
-  ) -> LogIndex? {
-    guard !order.isPaused else { return nil }
-    if mayDefer, mustWait(body) { return order.keep(body) ? replica.raft.lastIndex.next : nil }
-    let index = proposals.proposeInternal(body, usesReserve: usesReserve, to: &replica, now: now)
-    if let index { order.proposed(body, at: index) }
-    return index
+  /// Whether such a write would have to wait until a job has ended.
+  func mustWait(_ kind: PendingWrite.Kind, in keyspace: KeyspaceID? = nil) -> Bool {
+    order.mustWait(kind, in: keyspace, for: jobs.activity)
   }
 
-  /// Like `proposeInternal`, for an expiry entry that does not have to wait for a job.
-  mutating func proposeExpiry(
-    _ body: CommandBody, to replica: inout RaftReplica, in turn: inout CPTurn
-  ) -> LogIndex? {
-    guard !order.isPaused else { return nil }
-    let space = turn.status.spaceForCopies
-    let index = proposals.proposeInternal(
-      body, usesReserve: true, spaceForCopies: space, to: &replica, now: turn.now)
-    if let index { order.proposed(body, at: index) }
-    return index
+  /// Proposes an internal command that assigns no version and ignores locks.
+  mutating func proposeUpkeep(
+    _ write: PendingWrite, spaceForCopies: UInt64? = nil, to replica: inout RaftReplica, now: Now
+  ) -> Proposal {
+    guard !order.isPaused else { return .refused(nil) }
+    if mustWait(write.kind, in: write.keyspace) {
+      return order.keep(write) ? .waiting : .refused(nil)
+    }
+    let proposal: Proposal = proposals.proposeInternal(
+      write, spaceForCopies: spaceForCopies, to: &replica, now: now)
+    if let index = proposal.index { order.proposed(write, at: index) }
+    return proposal
   }
 
-  /// Like `proposeInternal`, for a command that can assign a version.
-  mutating func propose(
-    _ body: CommandBody, usesReserve: Bool = false, to replica: inout RaftReplica,
-    in turn: inout CPTurn
-  ) -> LogIndex? {
-    guard !usesReserve || !turn.shared.uncommitted.isReserveFull,
+  /// Proposes an internal command that can assign a version.
+  mutating func propose(_ write: PendingWrite, to replica: inout RaftReplica, in turn: inout CPTurn)
+    -> Proposal
+  {
+    guard !write.usesReserve || !turn.shared.uncommitted.isReserveFull,
       raiseVersions(on: &replica, in: &turn)
-    else { return nil }
-    let index = proposeInternal(body, usesReserve: usesReserve, to: &replica, now: turn.now)
-    countUncommitted(replica.raft.unappliedBytes, in: &turn)
-    return index
+    else { return .refused(nil) }
+    defer { countUncommitted(replica.raft.unappliedBytes, in: &turn) }
+    return proposeUpkeep(write, to: &replica, now: turn.now)
   }
 
   mutating func takeCaller(at index: LogIndex) -> Caller? { proposals.takeCaller(at: index) }
@@ -285,23 +266,20 @@ struct GroupWrites: Sendable {
   ) {
     let due = order.takeDeferred(beside: jobs.activity)
     if !due.isEmpty { countUncommitted(replica.raft.unappliedBytes, in: &turn) }
-    for next in due {
-      switch next {
-      case .command(let command, let caller):
-        guard propose(command, from: caller, to: &replica, in: &turn, &outputs) else { continue }
-        order.proposed(command, at: replica.raft.lastIndex)
+    for write in due {
+      guard write.caller == nil else {
+        if append(write, to: &replica, in: &turn, &outputs).isRefused { continue }
         jobs.otherWriteProposed(at: turn.now.instant)
-      case .internal(let body):
-        switch body {
-        case .saga, .twoPhase: jobs.otherWriteProposed(at: turn.now.instant)
-        default: break
-        }
-        let usesReserve = if case .twoPhase = body { body.localTransaction == nil } else { false }
-        if usesReserve, turn.shared.uncommitted.isReserveFull { continue }
-        _ = proposeInternal(
-          body, usesReserve: usesReserve, mayDefer: false, to: &replica, now: turn.now)
-        countUncommitted(replica.raft.unappliedBytes, in: &turn)
+        continue
       }
+      if [.saga, .prepare, .transactionEnd].contains(write.kind) {
+        jobs.otherWriteProposed(at: turn.now.instant)
+      }
+      if write.usesReserve, turn.shared.uncommitted.isReserveFull { continue }
+      if let index = proposals.proposeInternal(write, to: &replica, now: turn.now).index {
+        order.proposed(write, at: index)
+      }
+      countUncommitted(replica.raft.unappliedBytes, in: &turn)
     }
   }
 
@@ -338,6 +316,6 @@ struct GroupWrites: Sendable {
     jobs.failAll(unknown: failure, notStarted: notStarted, &outputs)
     if let job = staging.popLast() { turn.shared.staging.release(job.number) }
     scanning.endTerm(with: notStarted, in: &turn, &outputs)
-    for case .command(_, let caller) in order.endTerm() { outputs.fail(caller, notStarted) }
+    for case let caller? in order.endTerm().map(\.caller) { outputs.fail(caller, notStarted) }
   }
 }

@@ -12,10 +12,13 @@ package enum LeaseReserve {
 
   /// Whether a client's command may use the reserve: it must be small and only maintain leases.
   package static func admits(_ encoded: Bytes) -> Bool {
-    guard encoded.count <= CPLimits.reservedBytes / 16 else { return false }
-    let body = (try? Command(decoding: encoded))?.body
-    if case .history(_, .renew)? = body { return true }
-    guard case .transaction(let transaction)? = body,
+    (try? Command(decoding: encoded)).map { admits($0.body, bytes: encoded.count) } ?? false
+  }
+
+  static func admits(_ body: CommandBody, bytes: Int) -> Bool {
+    guard bytes <= CPLimits.reservedBytes / 16 else { return false }
+    if case .history(_, .renew) = body { return true }
+    guard case .transaction(let transaction) = body,
       !transaction.isReadOnly, transaction.idempotencyKey == nil
     else { return false }
     return [transaction.then, transaction.otherwise].joined().allSatisfy {

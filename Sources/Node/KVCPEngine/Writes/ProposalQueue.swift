@@ -74,25 +74,23 @@ struct ProposalQueue: Sendable {
     }
   }
 
-  /// Proposes an internal command. Returns its index, or `nil` if it cannot be proposed now.
+  /// Proposes an internal command, to which only the group's own limits apply.
   mutating func proposeInternal(
-    _ body: CommandBody, usesReserve: Bool, spaceForCopies: UInt64? = nil,
-    to replica: inout RaftReplica, now: Now
-  ) -> LogIndex? {
-    guard replica.isLeader, usesReserve ? !pending.isFull : !isFull else { return nil }
-    var payload = body.encoded()
+    _ write: PendingWrite, spaceForCopies: UInt64? = nil, to replica: inout RaftReplica, now: Now
+  ) -> Proposal {
+    let usesReserve: Bool = write.usesReserve
+    guard replica.isLeader, usesReserve ? !pending.isFull : !isFull else { return .refused(nil) }
+    var payload: Bytes = write.command
     if let spaceForCopies {
       payload = allowances.add(to: payload, from: spaceForCopies, on: replica)
     }
-    // If an undecodable entry were committed, it would stop every node that applies it, and would
-    // do so again after each restart.
-    precondition((try? Command(decoding: payload)) != nil, "proposal cannot be decoded: \(body)")
     let index = try? replica.raft.propose(
       .command, payload: payload, wallMilliseconds: now.wallMilliseconds, now: now.instant,
       reservedBytes: usesReserve ? LeaseReserve.bytes(of: replica.raft) : 0,
       into: &replica.raftOutputs)
-    if let index { pending.append(Pending(index: index, caller: nil)) }
-    return index
+    guard let index else { return .refused(nil) }
+    pending.append(Pending(index: index, caller: nil))
+    return .proposed(at: index)
   }
 
   /// Replies to the callers of the applied commands. All replies use `receipt`, each with its own

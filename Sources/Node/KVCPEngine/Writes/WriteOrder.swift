@@ -1,7 +1,6 @@
 internal import KVBase
 internal import KVCommand
 internal import KVNodeContract
-internal import KVSaga
 internal import KVWire
 
 /// Decides when a group's leader may propose a write or start a job, and keeps the writes that must
@@ -22,11 +21,6 @@ internal import KVWire
 /// nothing. `GroupWrites` asks `mustWait` about a write, and then either has it kept or proposes it
 /// and reports its index.
 struct WriteOrder: Sendable {
-  enum Write: Sendable {
-    case command(Bytes, Caller)
-    case `internal`(CommandBody)
-  }
-
   private enum Conflict: Equatable { case none, expiry, write, drop(KeyspaceID) }
 
   /// The time after which a hold ends without its release, for example because the client died.
@@ -50,15 +44,18 @@ struct WriteOrder: Sendable {
   // MARK: Before a proposal
 
   /// A client's command does not overtake the deferred ones.
-  func mustWait(_ command: Bytes, for jobs: LeaderJobs.Activity) -> Bool {
+  func mustWait(_ write: PendingWrite, for jobs: LeaderJobs.Activity) -> Bool {
     guard !isPaused else { return true }
-    return (jobs != .idle || !deferred.writes.isEmpty) && conflict(with: command) == .write
+    return (jobs != .idle || !deferred.writes.isEmpty)
+      && conflict(with: write.kind, in: write.keyspace) == .write
       && !CPEngineFault.writeOvertakesRedisJob.isPlanted
   }
 
-  func mustWait(_ body: CommandBody, for jobs: LeaderJobs.Activity) -> Bool {
+  func mustWait(_ kind: PendingWrite.Kind, in keyspace: KeyspaceID?, for jobs: LeaderJobs.Activity)
+    -> Bool
+  {
     guard jobs != .idle else { return false }
-    switch conflict(with: body) {
+    switch conflict(with: kind, in: keyspace) {
     case .none: return false
     case .write: return true
     // A later job has a later time, so it treats everything that the expiry deletes as absent.
@@ -68,69 +65,46 @@ struct WriteOrder: Sendable {
   }
 
   /// Keeps a client's command that must wait. Returns a failure if there is no room.
-  mutating func keep(_ command: Bytes, of caller: Caller, in turn: inout CPTurn) -> Failure? {
+  mutating func keep(_ write: PendingWrite, in turn: inout CPTurn) -> Failure? {
     let limits = turn.shared.uncommitted
     if isPaused {
       guard held.hasRoom, !limits.isFull else {
         return turn.status.overloaded("writes that wait for a backup")
       }
-      held.append(.command(command, caller))
+      held.append(write)
     } else {
       guard
         deferred.hasRoom && !limits.isFull
-          || deferred.hasRoomInReserve && !limits.isReserveFull && LeaseReserve.admits(command)
+          || deferred.hasRoomInReserve && !limits.isReserveFull && write.usesReserve
       else { return turn.status.overloaded("writes that wait for Redis commands") }
-      deferred.append(.command(command, caller))
+      deferred.append(write)
     }
     return nil
   }
 
   /// Keeps an internal command until a job has ended. Returns false if there is no room.
-  mutating func keep(_ body: CommandBody) -> Bool {
+  mutating func keep(_ write: PendingWrite) -> Bool {
     guard deferred.hasRoom else { return false }
-    deferred.append(.internal(body))
+    deferred.append(write)
     return true
   }
 
   /// Returns the deferred writes if they may be proposed now. They must not be deferred again.
-  mutating func takeDeferred(beside jobs: LeaderJobs.Activity) -> [Write] {
+  mutating func takeDeferred(beside jobs: LeaderJobs.Activity) -> [PendingWrite] {
     isPaused || jobs.isRunning ? [] : deferred.removeAll()
   }
 
-  private func conflict(with command: Bytes) -> Conflict {
-    (try? Command(decoding: command)).map { conflict(with: $0.body) } ?? .none
-  }
-
-  private func conflict(with body: CommandBody) -> Conflict {
-    var keyspace: KeyspaceID?
-    switch body {
-    case .expireDue, .expireDueWithHistory, .sweep, .expire:
-      return CPEngineFault.expiryOvertakesRedisJob.isPlanted ? .none : .expiry
-    case .restore: return .write
-    case .mutate(let id, _, _): keyspace = id
-    case .dropKeyspaceRecords(let id): return claimed.contains(id) ? .drop(id) : .none
-    case .transaction(let transaction): keyspace = transaction.keyspace
-    case .begin(let plan): keyspace = plan.transaction.keyspace
-    case .twoPhase(let message): keyspace = message.keyspace
-    case .saga(let entry):
-      if case .message(let message, _)? = try? SagaEntry(decoding: entry) {
-        keyspace = message.operation.keyspace
-      }
-    case .expireSessions, .endSession, .version, .digestState, .backupHold, .backupRelease,
-      .raiseVersions, .history, .openHistory, .raiseRevisions, .meta, .redis, .stage:
-      break
-    }
-    return keyspace.map(claimed.contains) == true ? .write : .none
+  private func conflict(with kind: PendingWrite.Kind, in keyspace: KeyspaceID?) -> Conflict {
+    if kind == .expiry { return CPEngineFault.expiryOvertakesRedisJob.isPlanted ? .none : .expiry }
+    if kind == .restore { return .write }
+    guard let keyspace, claimed.contains(keyspace) else { return .none }
+    return kind == .drop ? .drop(keyspace) : .write
   }
 
   // MARK: Barriers
 
-  mutating func proposed(_ command: Bytes, at index: LogIndex) {
-    if conflict(with: command) == .write { setBarrier(at: index) }
-  }
-
-  mutating func proposed(_ body: CommandBody, at index: LogIndex) {
-    switch hasClaims ? conflict(with: body) : .none {
+  mutating func proposed(_ write: PendingWrite, at index: LogIndex) {
+    switch hasClaims ? conflict(with: write.kind, in: write.keyspace) : .none {
     case .write, .drop: setBarrier(at: index)
     case .none, .expiry: break
     }
@@ -157,14 +131,14 @@ struct WriteOrder: Sendable {
   }
 
   /// Returns the commands that have waited for the hold. They may still have to wait for a job.
-  mutating func endPause() -> [Write] {
+  mutating func endPause() -> [PendingWrite] {
     pausingAttempt = nil
     pauseDeadline = .distantFuture
     return held.removeAll()
   }
 
   /// Forgets everything, and returns the writes that were waiting.
-  mutating func endTerm() -> [Write] {
+  mutating func endTerm() -> [PendingWrite] {
     defer { self = WriteOrder() }
     return held.writes + deferred.writes
   }
@@ -172,18 +146,18 @@ struct WriteOrder: Sendable {
 
 /// Writes in the order of their arrival.
 private struct WaitingWrites: Sendable {
-  private(set) var writes: [WriteOrder.Write] = []
+  private(set) var writes: [PendingWrite] = []
   private(set) var bytes = 0
 
   var hasRoom: Bool { writes.count < CPLimits.waitingWrites }
   var hasRoomInReserve: Bool { writes.count < CPLimits.waitingWrites + CPLimits.reservedProposals }
 
-  mutating func append(_ write: WriteOrder.Write) {
+  mutating func append(_ write: PendingWrite) {
     writes.append(write)
-    if case .command(let command, _) = write { bytes += command.count }
+    if write.caller != nil { bytes += write.command.count }
   }
 
-  mutating func removeAll() -> [WriteOrder.Write] {
+  mutating func removeAll() -> [PendingWrite] {
     defer { self = WaitingWrites() }
     return writes
   }

@@ -13,7 +13,8 @@ struct RequestRouter: Sendable {
   enum Route: Sendable {
     /// The request is about the node as a whole, and `NodeCore` answers it.
     case node
-    case engine(GroupID, CPRequest)
+    /// The group's leader must have applied the version.
+    case engine(GroupID, CPRequest, needs: ClusterVersion = .first)
     case partition(PartitionID, APRequest)
     /// A write for the node's holder.
     case hold(PartitionID, APRequest)
@@ -37,7 +38,7 @@ struct RequestRouter: Sendable {
     /// Also completes `arrival`, as `WorkerCore` does for the requests that it serves.
     init(_ route: Route, _ arrival: inout RequestArrival) {
       switch route {
-      case .engine(let group, let request):
+      case .engine(let group, let request, _):
         arrival.mode = .cp
         arrival.group = group
         arrival.level = arrival.level ?? .linearizable
@@ -136,7 +137,8 @@ struct RequestRouter: Sendable {
       guard request.consistency == nil || request.consistency == .linearizable,
         case .mutate(let id, let key, _) = command.body, let group = plainGroup(of: key, in: id)
       else { break }
-      return .engine(group, .mutate(encoded))
+      return .engine(
+        group, .write(PendingWrite(encoded, in: id, arrival: now, timeout: request.deadline)))
     default: break
     }
     return validateAndRoute(request, now: now)
@@ -196,30 +198,28 @@ struct RequestRouter: Sendable {
     if let problem = level.problem(in: .cp, isWrite: true) {
       return .refused(Refusals.wrongMode(problem))
     }
+    let write: CPRequest = .write(
+      PendingWrite(encoded, body: command.body, arrival: now, timeout: request.deadline))
     if let target {
-      return .engine(group(of: target.key, in: target.keyspace), .mutate(encoded))
+      let version: ClusterVersion = SagaValidation.requiredVersion(of: request)
+      return .engine(group(of: target.key, in: target.keyspace), write, needs: version)
     }
     switch command.body {
     case .transaction(let transaction):
-      return route(transaction, of: command.session, as: .mutate(encoded))
+      return route(transaction, of: request, as: write, now: now)
     case .history where command.spaceAllowance != nil: return .refused(Self.internalCommand)
     case .history(_, let request) where request.isReadOnly:
       return .refused(
         Refusals.malformed("a history request without a write must be sent as a read"))
-    case .history(let keyspace, let history):
-      guard case .operation = history, history.scans else {
-        return route(history: keyspace, as: .mutate(encoded))
-      }
-      let deadline = request.deadline.map { now + $0 } ?? .distantFuture
-      return route(history: keyspace, as: .scanningWrite(encoded, deadline: deadline))
+    case .history(let keyspace, _): return route(history: keyspace, as: write)
     case .meta(let change):
       return MetaValidation.problem(with: change, map).map(Route.refused)
-        ?? .engine(.meta, .mutate(encoded))
+        ?? .engine(.meta, write)
     case .endSession:
       guard let group = request.group else {
         return .refused(Refusals.malformed("an end-session request must specify its group"))
       }
-      return .engine(group, .mutate(encoded))
+      return .engine(group, write)
     default: return .refused(Self.internalCommand)
     }
   }
@@ -246,11 +246,17 @@ struct RequestRouter: Sendable {
   }
 
   private func route(
-    _ transaction: Transaction, of session: SessionStamp = .none, as request: CPRequest
+    _ transaction: Transaction, of request: Request, as local: CPRequest, now: Instant
   ) -> Route {
+    var session: SessionStamp = .none
+    var version: ClusterVersion = .second
+    if case .mutate(let command, let encoded) = request.body {
+      if !transaction.isReadOnly { session = command.session }
+      if Command.hasIdempotencyKey(inEncoded: encoded) { version = .third }
+    }
     let keyspace = map.keyspace(transaction.keyspace) ?? .sagas
     if let partition = keyspace.partition(of: transaction, partitions: partitions) {
-      return .engine(GroupID(partition: partition), request)
+      return .engine(GroupID(partition: partition), local, needs: version)
     }
     let plan = keyspace.plan(of: transaction, partitions: partitions)
     if let failure = plan.problem.map(Refusals.malformed) ?? problem(reaching: .fourth) {
@@ -258,9 +264,11 @@ struct RequestRouter: Sendable {
     }
     // A read takes locks too, so it is served by the leaders at every level.
     var writer = ByteWriter()
-    Command(session: transaction.isReadOnly ? .none : session, body: .begin(plan)).encode(
-      into: &writer)
-    return .engine(plan.coordinator, .begin(writer.take()))
+    let body: CommandBody = .begin(plan)
+    Command(session: session, body: body).encode(into: &writer)
+    let write: PendingWrite = PendingWrite(
+      writer.take(), body: body, arrival: now, timeout: request.deadline)
+    return .engine(plan.coordinator, .write(write), needs: .fourth)
   }
 
   private func route(history id: KeyspaceID, as request: CPRequest) -> Route {
@@ -268,7 +276,7 @@ struct RequestRouter: Sendable {
       let message = (map.keyspace(id) ?? .sagas).noHistoryMessage
       return .refused(problem(withKeyspace: id) ?? Refusals.wrongMode(message))
     }
-    return .engine(GroupID(partition: partition), request)
+    return .engine(GroupID(partition: partition), request, needs: .second)
   }
 
   private func route(_ call: RedisCall, _ request: Request, now: Instant) -> Route {
@@ -287,7 +295,7 @@ struct RequestRouter: Sendable {
     if keyspace.pinnedPartition == nil, partitions > 1 { queued.shard = (partition, partitions) }
     queued.arrival = now
     queued.deadline = now + (request.deadline ?? readTimeout)
-    return .engine(GroupID(partition: partition), .call(queued))
+    return .engine(GroupID(partition: partition), .call(queued), needs: .third)
   }
 
   // MARK: Reads
@@ -317,7 +325,9 @@ struct RequestRouter: Sendable {
       group = named
     case .transaction(let transaction):
       return problem(using: "transactions", in: transaction.keyspace).map(Route.refused)
-        ?? route(transaction, as: .read(command, constraints(of: request, now: now)))
+        ?? route(
+          transaction, of: request, as: .read(command, constraints(of: request, now: now)), now: now
+        )
     case .history(let keyspace, let history, _):
       let read = ReadCommand.history(keyspace, history, histories.agreedSettings(of: keyspace))
       return route(history: keyspace, as: .read(read, constraints(of: request, now: now)))
@@ -325,8 +335,10 @@ struct RequestRouter: Sendable {
       let route = route(plain, request, now: now)
       // Only cp keyspaces have values that are pending under a saga's lock. In an ap keyspace,
       // route the request as a plain read.
-      guard case .engine(let group, .read(_, let constraints)) = route else { return route }
-      return .engine(group, .read(command, constraints))
+      guard case .engine(let group, .read(_, let constraints), let version) = route else {
+        return route
+      }
+      return .engine(group, .read(command, constraints), needs: version)
     }
     if let keyspace = map.keyspace(command.keyspace), keyspace.mode == .ap {
       guard let partition = group.partition else {
@@ -357,7 +369,7 @@ struct RequestRouter: Sendable {
     return switch call {
     case .repair(let command): route(command, request, now: now)
     case .verify: routeVerification(of: request.group)
-    case .backup(let backup): route(backup)
+    case .backup(let backup): route(backup, request, now: now)
     case .restore(let step): RestoreRoute.route(step, of: request.group, map, behind: mapBehind)
     default: .node
     }
@@ -385,7 +397,7 @@ struct RequestRouter: Sendable {
     return .verify(group)
   }
 
-  private func route(_ backup: BackupRequest) -> Route {
+  private func route(_ backup: BackupRequest, _ request: Request, now: Instant) -> Route {
     guard map.version >= .second else {
       return .refused(
         Failure(.failedPrecondition, .none, notStarted: true, BackupRequest.versionMessage))
@@ -393,9 +405,9 @@ struct RequestRouter: Sendable {
     guard let (group, body) = backup.entry else {
       return isAdmitted ? .backup(backup) : .notServing
     }
-    var writer = ByteWriter()
-    Command(session: .none, body: body).encode(into: &writer)
-    return .engine(group, .mutate(writer.take()))
+    let write: PendingWrite = PendingWrite(
+      body.encoded(), body: body, arrival: now, timeout: request.deadline)
+    return .engine(group, .write(write), needs: .second)
   }
 
   // MARK: Errors

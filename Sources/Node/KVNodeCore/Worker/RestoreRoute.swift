@@ -117,7 +117,7 @@ enum RestoreRoute {
       default: []
       }
     let histories = raised.filter { $0.hasHistory && $0.pinnedPartition == group.partition }
-    return .restore(group, .entry(writer.take(), version, histories: histories))
+    return .restore(group, .entry(writer.take(), .restore(entry), version, histories: histories))
   }
 
   /// Rejects a step that would let clients write to the internal keyspaces, or would drop them.
@@ -202,16 +202,18 @@ enum RestoreRoute {
 enum RoutedRestore: Sendable {
   /// An encoded command for the group's log, and the version that the group must have applied.
   /// The command raises the revisions of `histories`, which the backup may not have opened.
-  case entry(Bytes, ClusterVersion, histories: [KeyspaceDescriptor])
+  case entry(Bytes, CommandBody, ClusterVersion, histories: [KeyspaceDescriptor])
   case ap(APRestoreStep)
 
   /// Passes the step to its engine. Returns false if this node has no replica of the group.
   func start(
-    in group: GroupID, caller: Caller, _ cp: inout CPEngine, _ ap: inout APEngine,
+    in group: GroupID, _ arrival: RequestArrival, timeout: TimeAmount?, _ cp: inout CPEngine,
+    _ ap: inout APEngine,
     in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Bool {
+    let caller: Caller = arrival.caller
     switch self {
-    case .entry(let command, let version, let histories):
+    case .entry(let command, let body, let version, let histories):
       guard !cp.leads(group) || cp.version(of: group) >= version else {
         let message =
           "a restore needs cluster version \(version), which \(Refusals.name(of: group)) has not "
@@ -223,7 +225,9 @@ enum RoutedRestore: Sendable {
         outputs.fail(caller, Refusals.historyNotOpen)
         return true
       }
-      return cp.request(.mutate(command), of: group, from: caller, in: &turn, &outputs)
+      let write: PendingWrite = PendingWrite(
+        command, body: body, arrival: arrival.time, timeout: timeout)
+      return cp.request(.write(write), of: group, from: caller, in: &turn, &outputs)
     case .ap(let step):
       guard let partition = group.partition else { return false }
       let call = APCall(from: caller, to: partition)

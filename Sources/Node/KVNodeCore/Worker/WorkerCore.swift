@@ -82,7 +82,6 @@ struct WorkerCore: Sendable {
     _ outputs: inout NodeOutputs
   ) -> Bool {
     turn.now = now
-    turn.requestTimeout = request.deadline
     var arrival = RequestArrival(request, from: caller, at: arrivedAt ?? now.instant)
     defer { outputs.arrivals.append(arrival) }
     let replies = outputs.replies.count
@@ -113,7 +112,9 @@ struct WorkerCore: Sendable {
     case .restore(let group, let step):
       if let failure = router.refusal(of: group, request, isShuttingDown: isShuttingDown) {
         outputs.fail(caller, failure)
-      } else if !step.start(in: group, caller: caller, &cp, &ap, in: &turn, &outputs) {
+      } else if !step.start(
+        in: group, arrival, timeout: request.deadline, &cp, &ap, in: &turn, &outputs)
+      {
         outputs.fail(caller, router.notReplica(of: group))
       }
     case .partition(let partition, let apRequest):
@@ -131,7 +132,7 @@ struct WorkerCore: Sendable {
     case .hold(let partition, let write):
       let failure = HolderRouter.hold(write, in: partition, &arrival, router, &ap, in: turn)
       if let failure { outputs.fail(caller, failure) }
-    case .engine(let group, var cpRequest):
+    case .engine(let group, var cpRequest, let version):
       if case .call(var call) = cpRequest, turn.status.workers.isHost {
         noteNativeWatchers(in: &call.request, now: now.instant)
         cpRequest = .call(call)
@@ -139,10 +140,6 @@ struct WorkerCore: Sendable {
       arrival.mode = .cp
       arrival.group = group
       arrival.level = arrival.level ?? .linearizable
-      var version = ClusterVersion.first
-      if arrival.operation == .admin, request.method == .backup { version = .second }
-      if arrival.operation == .transaction { version = cpRequest.transactionVersion }
-      if arrival.operation == .saga { version = SagaValidation.requiredVersion(of: request) }
       let successor = isShuttingDown ? cp.leader(of: group) : nil
       if let failure = router.refusal(
         of: group, request, successor: successor, isShuttingDown: isShuttingDown)
