@@ -69,8 +69,7 @@ package enum CommandResult: Hashable, Sendable {
   case transactionRefused(TransactionRefusal)
   indirect case history(HistoryReply)
   indirect case redis(RedisResult)
-  /// The command has no result yet, because of a transaction across partitions. No session keeps
-  /// this value, and no client receives it.
+  /// The command has no final result. No session keeps this value, and no client receives it.
   case busy
 }
 

@@ -53,13 +53,13 @@ struct BatchApplier {
             + "\(request.generation))")
       }
       let count = request.entries.count
-      var result =
+      var (result, next) =
         try groups[slot: slot].largeWrite.isInSteps && count > 0
         ? resume(request.entries, of: number, in: &groups[slot: slot], store)
         : apply(request.entries, of: number, to: &groups[slot: slot], store)
       let applied = result.results.count
       defer { commands.discardReads() }
-      if applied == 0, let remainder = commands.remainder {
+      if applied == 0, case .step(let remainder) = next {
         try commands.executeStep(
           of: request.entries[0], remainder: remainder, on: &groups[slot: slot])
         stepped.append(request.group)
@@ -75,7 +75,7 @@ struct BatchApplier {
       if applied > 0 || count == 0 { outcome.results.append(result) }
       if applied < count {
         let state = groups[slot: slot]
-        outcome.parked.append(try ParkedApply(request, after: applied, state, commands.obstacle))
+        outcome.parked.append(try ParkedApply(request, after: applied, state, next))
       }
     }
     for slot in touched {
@@ -101,14 +101,14 @@ struct BatchApplier {
   /// Prepares the next step of the first entry, and applies it if it is the last one.
   @inline(never) private mutating func resume(
     _ entries: [LogEntry], of request: Int, in state: inout GroupState, _ store: some StateStore
-  ) throws(StorageError) -> ApplyResult {
+  ) throws(StorageError) -> (ApplyResult, next: Preparation) {
     try state.largeWrite.checkResumption(by: entries[0], in: state.group)
-    var result = try apply([entries[0]], of: request, to: &state, store)
-    guard !result.results.isEmpty else { return result }
+    var (result, next) = try apply([entries[0]], of: request, to: &state, store)
+    guard !result.results.isEmpty else { return (result, next) }
     let key = state.key
     state.largeWrite.finish(&result, in: &commands.records, of: key)
     result.isComplete = entries.count == 1
-    return result
+    return (result, next)
   }
 
   /// Whether `applyOnce` will execute the command. Otherwise none of its steps may run.
@@ -127,22 +127,20 @@ struct BatchApplier {
   }
 
   /// Applies a group's entries until the batch is full, an entry must be parked, or the caller
-  /// needs a view of the state.
+  /// needs a view of the state. `next` is `ready` unless an entry's preparation ended the batch.
   private mutating func apply(
     _ entries: [LogEntry], of request: Int, to state: inout GroupState, _ store: some StateStore
-  ) throws(StorageError) -> ApplyResult {
+  ) throws(StorageError) -> (ApplyResult, next: Preparation) {
     let indexBefore = state.progress.index
     let epochBefore = state.meta?.epoch
-    let count = entries.count
+    var next = Preparation.ready
     var results: [CommandResult] = []
-    results.reserveCapacity(count)
+    results.reserveCapacity(entries.count)
     var endsAtDigestEntry = false
     var backupAttempt: UInt64?
-    for position in 0..<count {
+    for position in entries.indices {
       let entry = entries[position]
-      guard entry.index == state.progress.index.next, entry.term >= state.progress.term else {
-        throw Self.outOfOrder(entry, state)
-      }
+      guard state.progress.isFollowed(by: entry) else { throw Self.outOfOrder(entry, state) }
       guard !commands.records.batch.isFull else { break }
       guard var decoded = try DecodedEntry.of(entry, in: state.group) else {
         advance(&state, to: entry, isOfSaga: false, isImported: false)
@@ -163,15 +161,16 @@ struct BatchApplier {
       }
       let isBlindPut = decoded.isBlindPut
       commands.discardReads()
-      if !isBlindPut, try !commands.prepare(decoded, at, state, store, tier: tier) { break }
-      if !isBlindPut, commands.remainder != nil, willExecute(decoded.command, of: entry, state) {
-        break
+      if !isBlindPut {
+        next = try commands.prepare(decoded, at, state, store, tier: tier)
+        if case .step = next, !willExecute(decoded.command, of: entry, state) { next = .ready }
+        guard case .ready = next else { break }
       }
       advance(&state, to: entry, isOfSaga: decoded.isOfSaga, isImported: decoded.isImported)
       if StateFault.appliedTwice.isPlanted, entry.index.rawValue % 8 == 0 {
         _ = try commands.execute(decoded, at, on: &state)
       }
-      results.append(try applyOnce(decoded, of: entry, at, to: &state))
+      results.append(try applyOnce(decoded, of: entry, at, to: &state).reported)
       // Only `applyInMemory` stops at the entries that need a view.
       guard !isBlindPut, tier == .memory else { continue }
       // Only the last digest entry matters, because its view would replace the earlier ones.
@@ -191,12 +190,13 @@ struct BatchApplier {
       term: state.progress.term, results: results, digest: state.progress.digest,
       meta: state.meta?.epoch == epochBefore ? nil : state.meta,
       droppedKeyspaces: state.changed.contains(.dropped) ? state.dropped : nil,
-      isComplete: results.count == count, logTimeMilliseconds: state.progress.logTimeMilliseconds)
+      isComplete: results.count == entries.count,
+      logTimeMilliseconds: state.progress.logTimeMilliseconds)
     result.endsAtDigestEntry = endsAtDigestEntry
     result.backupAttempt = backupAttempt
     if !results.isEmpty || !state.largeWrite.isInSteps { moveEffects(of: &state, into: &result) }
     result.checkInvariants(after: indexBefore)
-    return result
+    return (result, next)
   }
 
   private static func outOfOrder(_ entry: LogEntry, _ state: GroupState) -> StorageError {
@@ -287,11 +287,11 @@ struct BatchApplier {
   private mutating func applyOnce(
     _ decoded: DecodedEntry, of entry: LogEntry, _ position: BatchWrites.Position,
     to state: inout GroupState
-  ) throws(StorageError) -> CommandResult {
+  ) throws(StorageError) -> Execution {
     // No session records this refusal, so that a retry can run once the lock is released.
     if !state.transactions.isEmpty, commands.isBlocked(decoded.command, by: state.transactions) {
       TwoPhaseApplier.refuse(decoded.command.body, in: &state)
-      return .busy
+      return .retryableRefusal
     }
     let index = entry.index
     let stamp = decoded.command.session
@@ -300,7 +300,7 @@ struct BatchApplier {
     }
     if case .endSession = decoded.command.body {
       state.sessions.end(stamp.client, at: index)
-      return .done
+      return .result(.done)
     }
     let use =
       decoded.isImported
@@ -310,14 +310,20 @@ struct BatchApplier {
         index: index, logTimeMilliseconds: state.progress.logTimeMilliseconds)
     switch state.sessions.admit(use) {
     case .respond(let result):
-      return result
+      return .result(result)
     case .execute(let admitted):
-      let result = try commands.execute(decoded, position, on: &state)
-      // The last entry of a transaction across partitions caches its result.
-      if case .busy = result { return result }
-      state.sessions.cache(result.forSession, of: use, admittedAt: admitted)
-      return result
+      let execution = try commands.execute(decoded, position, on: &state)
+      if case .result(let result) = execution {
+        state.sessions.cache(result.forSession, of: use, admittedAt: admitted)
+      }
+      return execution
     }
+  }
+}
+
+extension GroupProgress {
+  @inline(__always) fileprivate func isFollowed(by entry: LogEntry) -> Bool {
+    entry.index == index.next && entry.term >= term
   }
 }
 

@@ -18,22 +18,18 @@ struct CommandApplier {
 
   // MARK: Reads
 
-  /// Performs the reads of a command. Returns false if the entry must be parked.
+  /// Performs the reads of a command.
   mutating func prepare(
     _ command: DecodedEntry, _ position: BatchWrites.Position, _ state: GroupState,
     _ store: some StateStore, tier: ReadTier
-  ) throws(StorageError) -> Bool {
+  ) throws(StorageError) -> Preparation {
     prepared = try .of(command, at: position, state, &records.reader, store, tier: tier)
     records.batch.noteRead(bytes: records.reader.readBytes)
     records.reader.readBytes = 0
-    return prepared?.obstacle == nil
+    if let obstacle = prepared?.obstacle { return .parked(obstacle) }
+    if let remainder = prepared?.effects?.remainder { return .step(remainder: remainder) }
+    return .ready
   }
-
-  /// The reason why the last `prepare` has returned false.
-  var obstacle: PreparedEntry.Obstacle? { prepared?.obstacle }
-
-  /// The cursor after the prepared step, unless that step completes its entry.
-  var remainder: Bytes? { prepared?.effects?.remainder }
 
   /// Whether the prepared command meets a lock or a limit of the transactions across partitions.
   func isBlocked(_ command: Command, by table: TwoPhaseTable) -> Bool {
@@ -49,27 +45,27 @@ struct CommandApplier {
   /// Executes the entry to which the group's progress has just advanced.
   mutating func execute(
     _ decoded: DecodedEntry, _ position: BatchWrites.Position, on state: inout GroupState
-  ) throws(StorageError) -> CommandResult {
+  ) throws(StorageError) -> Execution {
     // Records and sagas know an entry only by this number, which includes the version base.
     let index = state.progress.recordVersion
     switch decoded.command.body {
     case .mutate where state.progress.isRestoring, .saga where state.progress.isRestoring:
-      return .restoreRefused(.inProgress)
-    case .restore(let entry): return try restore(entry, position, on: &state)
+      return .result(.restoreRefused(.inProgress))
+    case .restore(let entry): return .result(try restore(entry, position, on: &state))
     case .mutate(.sagas, let name, let mutation):
-      return try executeSagaRequest(name, mutation, at: index, on: &state)
+      return .result(try executeSagaRequest(name, mutation, at: index, on: &state))
     case .mutate(let keyspace, let key, let mutation):
-      guard !state.isDropped(keyspace) else { return .keyspaceDropped }
+      guard !state.isDropped(keyspace) else { return .result(.keyspaceDropped) }
       // The first test avoids a copy of the saga table.
       if !state.sagas.intents.isEmpty, let saga = state.sagas.lock(keyspace, key) {
-        return .locked(saga: saga.name)
+        return .result(.locked(saga: saga.name))
       }
       if mutation.needsRecord || decoded.alwaysReads {
-        return execute(mutation, KeyName(keyspace, key), on: &state)
+        return .result(execute(mutation, KeyName(keyspace, key), on: &state))
       }
       let effect = mutation.effect(on: nil, at: index)
       guard case .put(let value) = effect.change, !isLost(effect.change, state) else {
-        return effect.result
+        return .result(effect.result)
       }
       // The old record is not read, so its row in the deadline index stays until it is due.
       let record = Record(version: index, value: value)
@@ -77,45 +73,51 @@ struct CommandApplier {
       records.reader.writes.note(position, version: index)
       records.publish(.put, keyspace, key, value: value, at: state.progress, isFirst: true)
       noteWrite(mutation, keyspace, key, on: &state)
-      return effect.result
+      return .result(effect.result)
     case .dropKeyspaceRecords(let keyspace):
-      guard state.drop(keyspace) else { return .tooManyKeyspaces }
+      guard state.drop(keyspace) else { return .result(.tooManyKeyspaces) }
       records.drop(keyspace, of: &state)
       state.sagas.drop(keyspace)
       records.writeSagas(of: &state)
-      return .done
+      return .result(.done)
     case .saga:
       if let saga = decoded.saga { execute(saga, at: index, on: &state) }
-      return .done
+      return .result(.done)
     case .expireSessions(let time):
       state.sessions.expire(
         throughMilliseconds: time, logTimeMilliseconds: state.progress.logTimeMilliseconds)
-      return .done
+      return .result(.done)
     // Only reached if the command has no client, so there is no session to end.
-    case .endSession: return .done
-    case .version, .raiseVersions: return raise(&state, by: decoded.command.body)
+    case .endSession: return .result(.done)
+    case .version, .raiseVersions: return .result(raise(&state, by: decoded.command.body))
     case .openHistory, .raiseRevisions:
       state.changeHistories(by: decoded.command.body, wallMilliseconds: wallTime(at: position))
-      return .done
-    case .transaction, .expireDue, .expireDueWithHistory, .expire: return commitEffects(to: &state)
-    case .sweep: return commitSweep(to: &state)
-    case .history: return commitHistoryRequest(to: &state)
+      return .result(.done)
+    case .transaction, .expireDue, .expireDueWithHistory, .expire:
+      return .result(commitEffects(to: &state))
+    case .sweep: return .result(commitSweep(to: &state))
+    case .history: return .result(commitHistoryRequest(to: &state))
     case .redis(let entry): return execute(entry, on: &state)
     case .stage(let part):
       let key = state.key
       state.largeWrite.stage(part, in: &records, of: key)
-      return .done
+      return .result(.done)
     case .begin, .twoPhase: return try executeTwoPhase(decoded.command, position, on: &state)
-    case .digestState, .backupHold, .backupRelease: return .done
-    case .meta(let command):
-      // Only the meta group has a cluster map. In any other group, the command has no effect.
-      guard let before = state.meta?.epoch else { return .noSuchKeyspace }
-      let time = state.progress.logTimeMilliseconds
-      let wall = wallTime(at: position)
-      let result = state.meta?.apply(command, logTimeMilliseconds: time, wallMilliseconds: wall)
-      if state.meta?.epoch != before { state.changed.insert(.map) }
-      return result ?? .noSuchKeyspace
+    case .digestState, .backupHold, .backupRelease: return .result(.done)
+    case .meta(let command): return .result(executeMeta(command, position, on: &state))
     }
+  }
+
+  private func executeMeta(
+    _ command: MetaCommand, _ position: BatchWrites.Position, on state: inout GroupState
+  ) -> CommandResult {
+    // Only the meta group has a cluster map. In any other group, the command has no effect.
+    guard let before = state.meta?.epoch else { return .noSuchKeyspace }
+    let time = state.progress.logTimeMilliseconds
+    let wall = wallTime(at: position)
+    let result = state.meta?.apply(command, logTimeMilliseconds: time, wallMilliseconds: wall)
+    if state.meta?.epoch != before { state.changed.insert(.map) }
+    return result ?? .noSuchKeyspace
   }
 
   /// Commits the prepared step of the group's next entry. The applied index and the sessions change
@@ -197,27 +199,27 @@ struct CommandApplier {
     return result
   }
 
-  private mutating func execute(_ entry: RedisEntry, on state: inout GroupState) -> CommandResult {
+  private mutating func execute(_ entry: RedisEntry, on state: inout GroupState) -> Execution {
     if entry.stagedParts > 0 {
       let isComplete = state.largeWrite.hasParts(of: entry)
       discardParts(of: &state)
-      guard isComplete else { return .busy }
+      guard isComplete else { return .retryableRefusal }
     }
-    if let refusal = prepared?.effects?.result, refusal != .done { return refusal }
+    if let refusal = prepared?.effects?.result, refusal != .done { return .result(refusal) }
     RedisApplier.open(entry, in: &state)
     commitEffects(to: &state)
     RedisApplier.apply(entry, to: &state, &records)
-    return .done
+    return .result(.done)
   }
 
   private mutating func executeTwoPhase(
     _ command: Command, _ position: BatchWrites.Position, on state: inout GroupState
-  ) throws(StorageError) -> CommandResult {
+  ) throws(StorageError) -> Execution {
     commitEffects(to: &state)
     if case .twoPhase(let message) = command.body {
       try TwoPhaseApplier.apply(message, prepared?.effects, in: &state, &records)
     }
-    guard case .begin(let plan) = command.body else { return .done }
+    guard case .begin(let plan) = command.body else { return .result(.done) }
     let encoded = records.reader.requests[position.request].entries[position.entry].payload
     let request = (command.session, Command.fingerprint(ofEncoded: encoded))
     return try TwoPhaseApplier.begin(plan, by: request, prepared?.effects, in: &state, &records)

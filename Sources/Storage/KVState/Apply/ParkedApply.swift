@@ -33,7 +33,7 @@ package struct ParkedApply: Sendable {
   /// the lookups are the records that the entries name, up to about `StateLimits.applyLookups`.
   init(
     _ whole: ApplyRequest, after applied: Int, _ state: GroupState,
-    _ obstacle: PreparedEntry.Obstacle?
+    _ next: Preparation
   ) throws(StorageError) {
     let key = state.key
     request = whole
@@ -43,7 +43,7 @@ package struct ParkedApply: Sendable {
     for entry in request.entries where lookups.count < StateLimits.applyLookups {
       var decoded = try DecodedEntry.of(entry, in: key.group)
       decoded?.check(against: state.histories, state.databases)
-      if case .job(let job)? = obstacle {
+      if case .parked(.job(let job)) = next {
         let row = decoded?.recordNeeded.map { key.record($0.keyspace, $0.key) }
         lookups = [ApplyLookup(row: row, job: job)]
         return

@@ -4,12 +4,14 @@ internal import KVCommand
 /// The apply rules of transactions across partitions. They run after the entry's `TwoPhaseJob` has
 /// been committed. See docs/internals/two-phase-commit.md.
 enum TwoPhaseApplier {
-  /// Returns `busy` if the entry creates a run. Any other result is final.
+  /// Creates a run, unless the entry already has its final result.
   static func begin(
     _ plan: TransactionPlan, by request: (session: SessionStamp, fingerprint: UInt64),
     _ effects: EntryEffects?, in state: inout GroupState, _ records: inout BatchRecords
-  ) throws(StorageError) -> CommandResult {
-    guard case .prepared(let part, _)? = effects?.vote else { return effects?.result ?? .done }
+  ) throws(StorageError) -> Execution {
+    guard case .prepared(let part, _)? = effects?.vote else {
+      return .result(effects?.result ?? .done)
+    }
     let new = TransactionRun(
       part.run, of: plan, session: request.session, fingerprint: request.fingerprint)
     let key = state.key
@@ -17,7 +19,7 @@ enum TwoPhaseApplier {
     let run = try state.transactions.store(new, in: &records, of: key)
     state.transactions.events.append(.begun(run, plan, at: index))
     try vote(on: run.id, in: run.keyspace, effects, &state, &records)
-    return .busy
+    return .repliesLater
   }
 
   static func apply(
