@@ -64,11 +64,11 @@ final class SimulatedIO: NodeIO {
     try node.willExecute(&outputs, now: now)
   }
 
-  func didApply(_ requests: [ApplyRequest], _ results: [ApplyResult]) throws(StorageError) {
-    if results.contains(where: { !$0.results.isEmpty }) {
+  func didApply(_ requests: [ApplyRequest], _ reports: [ApplyReport]) throws(StorageError) {
+    if reports.contains(where: { $0.appliedEntries > 0 }) {
       memory[0].applied(.cp, node.state.machines)
     }
-    try node.didApply(requests, results)
+    try node.didApply(requests, reports)
   }
 
   func didApply(_ requests: [APApplyRequest], _ results: [APStatus]) throws(StorageError) {
@@ -227,5 +227,11 @@ struct SimulatedFiles: DirectoryFiles {
   func save(_ marks: CommitMarks) -> Bool {
     if node.copies.restored == nil { node.configuration.commitMarks = marks }
     return true
+  }
+}
+
+extension ApplyReport {
+  var appliedEntries: Int {
+    if case .entries(let result) = self { result.results.count } else { 0 }
   }
 }

@@ -262,15 +262,15 @@ extension SimulatedNode {
   }
 
   /// Counts a step of a large write, and decides whether the node loses power before the next one.
-  private func crashes(afterStep result: ApplyResult) throws(StorageError) -> Bool {
+  private func crashes(after step: ApplyStep) throws(StorageError) -> Bool {
     let losesPower = world.time < world.loadEnds && random.chance(1, in: 128)
-    let term = world.leader(of: Int(result.group.rawValue))?.term ?? 0
-    let delaysHold = result.unfinished.contains {
+    let term = world.leader(of: Int(step.group.rawValue))?.term ?? 0
+    let delaysHold = step.entries.contains {
       $0.kind == .command && Command.backupStep(inEncoded: $0.payload)?.isHold == true
     }
     let events: [(LargeWriteFeature, Bool)] = [
       (.steps, true), (.crashes, losesPower), (.fullDisks, machine.disk.space.isFull),
-      (.laterLeaders, term > result.unfinished[0].term.rawValue), (.backups, delaysHold),
+      (.laterLeaders, term > step.entries[0].term.rawValue), (.backups, delaysHold),
     ]
     for case (let event, true) in events {
       world.observer.counts.largeWrites[event, default: 0] += 1
@@ -280,13 +280,11 @@ extension SimulatedNode {
     return losesPower
   }
 
-  func didApply(_ requests: [ApplyRequest], _ results: [ApplyResult]) throws(StorageError) {
+  func didApply(_ requests: [ApplyRequest], _ reports: [ApplyReport]) throws(StorageError) {
     var losesPower = false
-    for result in results {
-      guard result.unfinished.isEmpty else {
-        if try crashes(afterStep: result) { losesPower = true }
-        continue
-      }
+    for report in reports {
+      if case .step(let step) = report, try crashes(after: step) { losesPower = true }
+      guard case .entries(let result) = report else { continue }
       process.running?.io.catchUps.applied(in: result.group)
       guard var request = requests.first(where: { $0.group == result.group }) else { continue }
       request.entries.removeSubrange(result.results.count...)
@@ -330,7 +328,7 @@ extension SimulatedNode {
     }
     world.collectFindings()
     let before = world.observer.counts.entriesApplied
-    let after = results.reduce(before) { $0 + UInt64($1.results.count) }
+    let after = reports.reduce(before) { $0 + UInt64($1.appliedEntries) }
     world.observer.counts.entriesApplied = after
     if let entry = world.options.powerLossAtEntry, before < entry, entry <= after {
       losesPower = true

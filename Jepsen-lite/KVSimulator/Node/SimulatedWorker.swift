@@ -121,8 +121,8 @@ final class SimulatedWorker: WorkerIO {
     node.willUseState(&outputs, machines) { driver?.withCore { $0.groups } ?? [] }
   }
 
-  func didApply(_ requests: [ApplyRequest], _ results: [ApplyResult]) throws(StorageError) {
-    try host.didApply(requests, results)
+  func didApply(_ requests: [ApplyRequest], _ reports: [ApplyReport]) throws(StorageError) {
+    try host.didApply(requests, reports)
   }
 
   func didApply(_ requests: [APApplyRequest], _ results: [APStatus]) throws(StorageError) {

@@ -209,6 +209,10 @@ package struct CPEngine: Sendable {
     return table[slot].persisted(completion.kind, in: &turn, &outputs)
   }
 
+  package mutating func stepApplied(_ step: ApplyStep, now: Instant) {
+    if let slot = touch(table.slot(of: step.group)) { table[slot].stepApplied(step, now: now) }
+  }
+
   /// Handles applied entries, and appends the saga messages that they cause to `outbox`. Returns
   /// the cluster map if the entries changed it.
   package mutating func applied(

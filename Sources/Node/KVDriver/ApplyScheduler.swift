@@ -34,16 +34,15 @@ final class ApplyScheduler<IO: WorkerIO> {
 
   func apply(_ requests: [ApplyRequest]) throws(StorageError) {
     let outcome = try machines.applyInMemory(requests)
-    try runner.io.didApply(requests, outcome.results)
+    try runner.io.didApply(requests, outcome.reports)
     // The entries after a digest or hold entry wait only for the view, so they continue at once.
     var resumed: [ApplyRequest] = []
-    for at in outcome.results.indices where outcome.results[at].awaitsView {
-      let result = outcome.results[at]
+    for result in outcome.awaitsView ? outcome.results : [] where result.awaitsView {
       if result.endsAtDigestEntry { try digests.takeView(of: result.group) }
       if let attempt = result.backupAttempt { try backups.takeView(of: result.group, for: attempt) }
       resumed += outcome.parked.map(\.request).filter { $0.group == result.group }
     }
-    if !outcome.results.isEmpty { runner.step(.applied(outcome.results)) }
+    if !outcome.reports.isEmpty { runner.step(.applied(outcome.reports)) }
     for parked in outcome.parked
     where !resumed.contains(where: { $0.group == parked.request.group }) {
       lookups.append(parked)

@@ -94,7 +94,7 @@ package protocol DriverObserver: AnyObject {
   /// Called before the driver executes `outputs`, which the observer may change to inject a fault.
   func willExecute(_ outputs: inout NodeOutputs, now: Now) throws(StorageError)
   /// Called after entries have been applied and before the core learns the results.
-  func didApply(_ requests: [ApplyRequest], _ results: [ApplyResult]) throws(StorageError)
+  func didApply(_ requests: [ApplyRequest], _ reports: [ApplyReport]) throws(StorageError)
   func didApply(_ requests: [APApplyRequest], _ results: [APStatus]) throws(StorageError)
   /// Called after the driver has started or completed a snapshot operation.
   func didExecute(_ operation: NodeOutputs.Snapshot) throws(StorageError)
@@ -104,7 +104,7 @@ package protocol DriverObserver: AnyObject {
 
 extension DriverObserver {
   package func willExecute(_: inout NodeOutputs, now _: Now) {}
-  package func didApply(_: [ApplyRequest], _: [ApplyResult]) {}
+  package func didApply(_: [ApplyRequest], _: [ApplyReport]) {}
   package func didApply(_: [APApplyRequest], _: [APStatus]) {}
   package func didExecute(_: NodeOutputs.Snapshot) {}
   package func didRejectSnapshot(of _: GroupID, _: String) {}

@@ -284,7 +284,7 @@ package struct NodeCore: Sendable {
     return UsageRequest(subject, for: caller, gate.usageRights(of: caller.connection))
   }
 
-  private mutating func applied(_ results: [ApplyResult], now: Now, _ outputs: inout NodeOutputs) {
+  private mutating func applied(_ results: [ApplyReport], now: Now, _ outputs: inout NodeOutputs) {
     let earlier = outputs.replies.count
     worker.applied(results, now: now, &outputs)
     if results.contains(where: { $0.group == .meta }) { adaptReplies(from: earlier, &outputs) }

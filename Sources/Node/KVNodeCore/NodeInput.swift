@@ -34,7 +34,7 @@ package enum NodeInput: Sendable {
   /// are durable. `end` is the byte offset at which the log ends after that write.
   case persisted(UInt64, end: LogPosition = LogPosition(0))
   /// Response to `NodeOutputs.applies`.
-  case applied([ApplyResult])
+  case applied([ApplyReport])
   /// Response to `NodeOutputs.apApplies`.
   case apApplied([APStatus])
   /// Response to `NodeOutputs.apReads`.

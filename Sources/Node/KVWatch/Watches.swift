@@ -66,6 +66,17 @@ package struct Watches: Sendable {
 
   // MARK: The feed
 
+  package mutating func applied(_ report: ApplyReport) {
+    switch report {
+    case .entries(let result): applied(result)
+    case .step(let step):
+      guard let partition = step.group.partition else { return }
+      let at = include(partition)
+      skip(partition, to: step.index, lineage: step.lineage)
+      feed.append([], to: at, through: step.index, term: step.term)
+    }
+  }
+
   package mutating func applied(_ result: borrowing ApplyResult) {
     guard let partition = result.group.partition else { return }
     let at = include(partition)

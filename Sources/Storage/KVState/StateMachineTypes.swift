@@ -20,6 +20,31 @@ package struct ApplyRequest: Sendable {
   }
 }
 
+/// The progress of one `ApplyRequest` in one batch.
+package enum ApplyReport: Sendable {
+  case entries(ApplyResult)
+  case step(ApplyStep)
+
+  package var group: GroupID {
+    switch self {
+    case .entries(let result): result.group
+    case .step(let step): step.group
+    }
+  }
+}
+
+/// A step of a large write, other than its last one. It changes nothing that readers can see.
+package struct ApplyStep: Sendable {
+  package var group: GroupID
+  package var generation: Generation
+  /// The request's entries, which the caller must pass again. The first is the large write.
+  package var entries: [LogEntry]
+  /// The index, term and lineage mark of the last applied entry, which precedes the large write.
+  package var index: LogIndex
+  package var term: Term
+  package var lineage: UInt32
+}
+
 package struct ApplyResult: Sendable {
   package var group: GroupID
   package var generation: Generation
@@ -37,9 +62,6 @@ package struct ApplyResult: Sendable {
   /// False if some of the request's entries were not applied yet. Their results come in a later
   /// `ApplyResult`.
   package var isComplete: Bool
-  /// The request's entries, if the batch was only a step of the first one. The result then reports
-  /// nothing else, and the caller must pass these entries again.
-  package var unfinished: [LogEntry] = []
   /// The group's log time (the latest leader timestamp in its log) after these entries.
   package var logTimeMilliseconds: UInt64
   /// See `GroupProgress.elapsedMilliseconds`.

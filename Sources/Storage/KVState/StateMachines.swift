@@ -121,7 +121,7 @@ package final class StateMachines<Store: StateStore> {
     var outcome = try apply(requests, tier: .all)
     while !outcome.parked.isEmpty {
       let next = try apply(outcome.parked.map(\.request), tier: .all)
-      outcome.results += next.results
+      outcome.reports += next.reports
       outcome.parked = next.parked
     }
     return outcome.results
@@ -143,10 +143,10 @@ package final class StateMachines<Store: StateStore> {
     }
     // Publish keyspace drops before writing the batch, so that a reader never finds a dropped
     // keyspace's records missing without knowing about the drop.
-    for at in outcome.results.indices {
-      guard let dropped = outcome.results[at].droppedKeyspaces else { continue }
+    for result in outcome.dropsKeyspaces ? outcome.results : [] {
+      guard let dropped = result.droppedKeyspaces else { continue }
       published.withLock { published in
-        guard let slot = published.slot(of: outcome.results[at].group) else { return }
+        guard let slot = published.slot(of: result.group) else { return }
         published[slot: slot].dropped = dropped
       }
     }

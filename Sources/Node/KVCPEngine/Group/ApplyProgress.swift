@@ -168,9 +168,8 @@ struct ApplyProgress: Sendable {
     return first
   }
 
-  /// Records a result that has `ApplyResult.unfinished` entries.
-  mutating func stepApplied(_ result: ApplyResult) {
-    if result.generation == generation, isApplying { unfinished = result.unfinished }
+  mutating func stepApplied(_ step: ApplyStep) {
+    if step.generation == generation, isApplying { unfinished = step.entries }
   }
 
   /// Resets the progress to that of an installed snapshot.

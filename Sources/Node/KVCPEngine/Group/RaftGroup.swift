@@ -356,17 +356,17 @@ struct RaftGroup: Sendable {
     }
   }
 
+  mutating func stepApplied(_ step: ApplyStep, now: Instant) {
+    replica.applying.stepApplied(step)
+    duties.stepApplied(now: now)
+    duties.expiry.stepApplied(of: step.entries[0], by: &replica.raft, now: now)
+  }
+
   /// Returns the cluster map if the entries have changed it.
   mutating func applied(
     _ result: ApplyResult, in turn: inout CPTurn, _ outbox: inout [SagaOutboxEntry],
     _ outputs: inout NodeOutputs
   ) -> ClusterMap? {
-    guard result.unfinished.isEmpty else {
-      replica.applying.stepApplied(result)
-      duties.stepApplied(now: turn.now.instant)
-      duties.expiry.stepApplied(of: result.unfinished[0], by: &replica.raft, now: turn.now.instant)
-      return nil
-    }
     guard let first = replica.applying.applied(result) else { return nil }
     replica.raft.setElapsedTimePaused(false, now: turn.now.instant)
     if result.index >= first, !writes.scanning.isEmpty {

@@ -314,17 +314,21 @@ struct WorkerCore: Sendable {
     turn.status.update(undurableBytes: turn.log.bytes + inFlightLogBytes)
   }
 
-  mutating func applied(_ results: [ApplyResult], now: Now, _ outputs: inout NodeOutputs) {
+  mutating func applied(_ reports: [ApplyReport], now: Now, _ outputs: inout NodeOutputs) {
     turn.now = now
-    for result in results {
-      if result.endsAtDigestEntry {
-        verifier.viewTaken(of: result.group, at: result.index, now: now.instant)
+    for report in reports {
+      switch report {
+      case .step(let step):
+        if turn.status.workers.isHost { watchRouter.watches.applied(.step(step)) }
+        cp.stepApplied(step, now: now.instant)
+      case .entries(let result):
+        if result.endsAtDigestEntry {
+          verifier.viewTaken(of: result.group, at: result.index, now: now.instant)
+        }
+        if turn.status.workers.isHost { watchRouter.watches.applied(result) }
+        if let map = cp.applied(result, in: &turn, &leaders.outbox, &outputs) { appliedMap = map }
+        leaders.waiters.applied(result, &cp, in: &turn, &outputs)
       }
-      if turn.status.workers.isHost { watchRouter.watches.applied(result) }
-      if let map = cp.applied(result, in: &turn, &leaders.outbox, &outputs) {
-        appliedMap = map
-      }
-      leaders.waiters.applied(result, &cp, in: &turn, &outputs)
     }
   }
 

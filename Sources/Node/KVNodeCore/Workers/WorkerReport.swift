@@ -26,7 +26,7 @@ package struct WorkerReport: Sendable {
   var mail: [PeerPayload] = []
   var violations: [(connection: ConnectionID, error: WireError)] = []
   var events: [NodeEvent] = []
-  var applied: [ApplyResult] = []
+  var applied: [ApplyReport] = []
   var latestTimestamp = HybridTime.zero
   var isDrained = false
   var summary: WorkerSummary?

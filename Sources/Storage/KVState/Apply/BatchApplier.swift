@@ -42,7 +42,7 @@ struct BatchApplier {
     commands.records.reader.requests = requests
     self.tier = tier
     var outcome = ApplyOutcome()
-    outcome.results.reserveCapacity(requests.count)
+    outcome.reports.reserveCapacity(requests.count)
     for number in requests.indices {
       let request = requests[number]
       guard let slot = groups.slot(of: request.group),
@@ -53,7 +53,7 @@ struct BatchApplier {
             + "\(request.generation))")
       }
       let count = request.entries.count
-      var (result, next) =
+      let (result, next) =
         try groups[slot: slot].largeWrite.isInSteps && count > 0
         ? resume(request.entries, of: number, in: &groups[slot: slot], store)
         : apply(request.entries, of: number, to: &groups[slot: slot], store)
@@ -65,14 +65,15 @@ struct BatchApplier {
         stepped.append(request.group)
         // The engine decides when to continue. A caller that may block continues at once.
         if tier == .memory {
-          result.lineage = groups[slot: slot].progress.lineage
-          result.unfinished = request.entries
-          outcome.results.append(result)
+          let step = ApplyStep(
+            group: request.group, generation: request.generation, entries: request.entries,
+            index: result.index, term: result.term, lineage: groups[slot: slot].progress.lineage)
+          outcome.reports.append(.step(step))
           continue
         }
       }
       if applied > 0, groups[slot: slot].beginBatch() { touched.append(slot) }
-      if applied > 0 || count == 0 { outcome.results.append(result) }
+      if applied > 0 || count == 0 { outcome.append(result) }
       if applied < count {
         let state = groups[slot: slot]
         outcome.parked.append(try ParkedApply(request, after: applied, state, next))

@@ -63,11 +63,26 @@ package struct ApplyLookup: Sendable {
   var job: EntryJob?
 }
 
-/// The outcome of `applyInMemory`. `results` covers the entries that were applied, and `parked`
+/// The outcome of `applyInMemory`. `reports` covers the entries that were applied, and `parked`
 /// holds the entries that must wait for a disk read. A request can appear in both.
 package struct ApplyOutcome: Sendable {
-  package var results: [ApplyResult] = []
+  package var reports: [ApplyReport] = []
   package var parked: [ParkedApply] = []
+  /// Whether any result has `ApplyResult.awaitsView`.
+  package private(set) var awaitsView: Bool = false
+  /// Whether any result has `ApplyResult.droppedKeyspaces`.
+  private(set) var dropsKeyspaces: Bool = false
+
+  /// Copies of the reports that are not steps. The flags above spare most batches these copies.
+  package var results: [ApplyResult] {
+    reports.compactMap { if case .entries(let result) = $0 { result } else { nil } }
+  }
+
+  @inline(__always) mutating func append(_ result: ApplyResult) {
+    if result.awaitsView { awaitsView = true }
+    if case .some = result.droppedKeyspaces { dropsKeyspaces = true }
+    reports.append(.entries(result))
+  }
 }
 
 /// Records that were read from disk for entries that are waiting to be applied, indexed by store

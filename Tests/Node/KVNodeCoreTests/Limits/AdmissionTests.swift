@@ -127,7 +127,7 @@ struct AdmissionTests {
     try cluster.run(milliseconds: 1_000)
     #expect(cluster.nodes[leader].map.member(NodeID(4))?.directoryID == 4000)
     #expect(node.map.member(NodeID(4))?.directoryID == 0)
-    let results = try node.machines.apply(node.heldApplies)
+    let results = try node.machines.apply(node.heldApplies).map(ApplyReport.entries)
     node.holdsApplies = false
 
     let flags = cluster.nodes[3].configuration
@@ -161,7 +161,7 @@ struct AdmissionTests {
       $0.propose(.createKeyspace(name: "new", mode: .cp), now: cluster.now, into: &$1)
     }
     try cluster.run(milliseconds: 1_000)
-    let results = try node.machines.apply(node.heldApplies)
+    let results = try node.machines.apply(node.heldApplies).map(ApplyReport.entries)
     node.holdsApplies = false
     #expect(node.map.keyspace(named: "new") == nil)
     node.step(.applied(results), cluster.now)

@@ -127,11 +127,12 @@ struct WorkerBench {
     Issue.record("group 1 has no leader: \(String(describing: report))")
   }
 
-  static func result(_ request: ApplyRequest) -> ApplyResult {
-    ApplyResult(
+  static func result(_ request: ApplyRequest) -> ApplyReport {
+    let result = ApplyResult(
       group: request.group, generation: request.generation,
       index: request.entries.last?.index ?? .zero, term: request.entries.last?.term ?? .zero,
       results: request.entries.map { _ in .done }, digest: 9, meta: nil)
+    return .entries(result)
   }
 }
 

@@ -35,9 +35,9 @@ final class TransactionReplica {
     timesParked = 0
     while let request = next.take() {
       let outcome = try machines.applyInMemory([request])
-      if let unfinished = outcome.results.first?.unfinished, !unfinished.isEmpty {
+      if case .step(let step)? = outcome.reports.first {
         try betweenSteps(self)
-        next = ApplyRequest(group: Self.group, generation: generation, entries: unfinished)
+        next = ApplyRequest(group: Self.group, generation: generation, entries: step.entries)
         timesParked = 0
         continue
       }

@@ -89,7 +89,7 @@ import Testing
     let held = node.heldApplies
     node.heldApplies = []
     node.holdsApplies = false
-    try node.feed(.applied(try node.machines.apply(held)), cluster.now)
+    try node.feed(.applied(try node.machines.apply(held).map(ApplyReport.entries)), cluster.now)
     try cluster.run(milliseconds: 1000)
     #expect(node.map.dropped.contains(short))
     for node in 0..<3 { #expect(try !Self.holdsAny(cluster, short, at: node), "n\(node + 1)") }
