@@ -71,6 +71,7 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
   public var revisionFloor: Int64?
   /// Whether the cause of an `aborted` error does not pass by itself.
   package var isPermanentConflict = false
+  package var remedy: Remedy?
 
   /// Creates an error, for example in a test double.
   public init(
@@ -109,9 +110,15 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
       case .ok, .unknown, .internal, .dataLoss: .internal
       }
     self.init(outcome, kind, failure.message, isNoQuorum: failure.reason == .noQuorum)
+    remedy = failure.remedy
     isAtFixedLimit =
       failure.code == .resourceExhausted && failure.reason == .none && failure.retryAfter == .zero
     if failure.reason == .rateLimited { retryAfter = .nanoseconds(failure.retryAfter.nanoseconds) }
+  }
+
+  /// The message for a caller that accepts only the consistency `levels`.
+  package func message(forLevels levels: [String]) -> String {
+    remedy?.fitting(message, toLevels: levels) ?? message
   }
 
   /// The same text as `message`.

@@ -80,6 +80,7 @@ struct Problem: Error {
   private var isPermanent = false
   /// The consistency levels that the request could have chosen.
   private var levels: [String] = []
+  private var remedy: Remedy?
   private var floor: Int64?
   var currentVersion: UInt64?
   /// The saga that the request tried to start.
@@ -108,6 +109,7 @@ struct Problem: Error {
     outcome = error.outcome
     isPermanent = error.isAtFixedLimit || error.isPermanentConflict
     currentVersion = error.currentVersion
+    remedy = error.remedy
     floor = error.revisionFloor
     if outcome == .unknown {
       // Clients and proxies assume that a request with status 4xx or 503 had no effect.
@@ -130,24 +132,9 @@ struct Problem: Error {
     levels = Consistency.allCases.map(\.name).filter(route.accepts)
   }
 
-  /// The client and the nodes word their advice for kvctl.
   private var fittedDetail: String {
-    guard detail.utf8.contains(UInt8(ascii: "-")) else { return detail }
-    return Self.wordings.reduce(FailureCause.fitting(detail, toLevels: levels.contains)) {
-      $0.replacing($1.kvctl, with: $1.http)
-    }
+    remedy?.fitting(detail, toLevels: levels, forHTTP: true) ?? detail
   }
-
-  private static let wordings = [
-    (kvctl: "(kvctl: --consistency ", http: "(consistency="),
-    (kvctl: " --consistency stale", http: " consistency=stale"),
-    (kvctl: " --max-age", http: " max_age"),
-    (
-      kvctl: "--after to an index from a receipt that this cluster issued, or start a new session",
-      http: "KV-Session to 'new'"
-    ),
-    (kvctl: "(in kvctl, the token from 'kvctl get --context')", http: "in the header KV-Context"),
-  ]
 
   /// Whether the same request may succeed later. `outcome` tells whether repeating it is safe.
   private var isRetryable: Bool {

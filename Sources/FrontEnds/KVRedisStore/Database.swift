@@ -79,7 +79,7 @@ struct DatabaseLayout: Sendable {
       keyspace.hasHistory
       ? "the history keyspace '\(keyspace.name)' holds only strings"
       : "it needs cluster version 3; finish the upgrade, which 'kvctl upgrade status' shows"
-    throw StoreError(.keyspace, "ERR unsupported command '\(name)': \(reason)")
+    throw StoreError(.keyspace, .generic, "unsupported command '\(name)': \(reason)")
   }
 
   func partition(of key: Bytes) -> PartitionID {
@@ -93,23 +93,23 @@ struct DatabaseLayout: Sendable {
   func requireOnePartition(_ keys: [Bytes]) throws(StoreError) {
     guard keys.count > 1, !holds(keys, in: partition(of: keys[0])) else { return }
     throw StoreError(
-      .keyspace,
-      "CROSSSLOT the keys are in several partitions of the sharded keyspace '\(keyspace.name)', so"
+      .keyspace, .crossSlot,
+      "the keys are in several partitions of the sharded keyspace '\(keyspace.name)', so"
         + " the operation cannot be atomic; give them the same hash tag, as in '{user1}:a' and"
         + " '{user1}:b', or use a pinned keyspace")
   }
 
   func needsConsensus(_ feature: String) -> StoreError {
     StoreError(
-      .keyspace,
-      "ERR \(feature) cannot be atomic in the ap keyspace '\(keyspace.name)'; use a cp keyspace")
+      .keyspace, .generic,
+      "\(feature) cannot be atomic in the ap keyspace '\(keyspace.name)'; use a cp keyspace")
   }
 
   func requireSingleValues() throws(StoreError) {
     guard keyspace.keepsSiblings else { return }
     throw StoreError(
-      .keyspace,
-      "ERR the ap keyspace '\(keyspace.name)' keeps siblings, which Redis commands cannot return or"
+      .keyspace, .generic,
+      "the ap keyspace '\(keyspace.name)' keeps siblings, which Redis commands cannot return or"
         + " replace; use a cp keyspace")
   }
 }
@@ -139,14 +139,14 @@ struct Database: Sendable {
   func parse(_ command: StoreCommand) throws(StoreError) -> DataCommand {
     guard command.spec.kind == .data else {
       try layout.requireExecution(of: command.spec.name)
-      throw StoreError(.refused, CommandError.syntax.message)
+      throw StoreError(errorReply: CommandError.syntax.message)
     }
     do {
       return try DataCommand(
         command.spec.name, arguments: command.arguments, database: requests.caller.database,
         wallMilliseconds: SystemClock.wallMilliseconds())
     } catch {
-      throw StoreError(.refused, error.message)
+      throw StoreError(errorReply: error.message)
     }
   }
 
@@ -171,9 +171,10 @@ struct Database: Sendable {
       switch result.conclusion {
       case .effective, .conditionFailed, .outOfRange: return result
       case .refused, .keyspaceDropped: throw StoreError(withoutEffect: outcome)
-      case .sessionRefused, .misuse, .other: throw unknownOutcome(KVError(outcome).message)
+      case .sessionRefused, .misuse, .other:
+        throw unknownOutcome(KVError(outcome).message(forLevels: []))
       }
-    default: throw unknownOutcome(KVError(outcome).message)
+    default: throw unknownOutcome(KVError(outcome).message(forLevels: []))
     }
   }
 
@@ -188,6 +189,6 @@ struct Database: Sendable {
 
   func unknownOutcome(_ reason: String) -> StoreError {
     requests.caller.order.recordUnknownOutcome()
-    return StoreError(.unknownOutcome, "UNKNOWN the command may have taken effect: \(reason)")
+    return StoreError(.unknownOutcome, .unknown, "the command may have taken effect: \(reason)")
   }
 }

@@ -237,7 +237,7 @@ struct ExecutedCalls {
     while !rest.isEmpty {
       for reply in try await run(rest.prefix(256)) {
         let key = rest.removeFirst().arguments[1]
-        if let message = reply.errorMessage { throw StoreError(.refused, message) }
+        if let message = reply.errorMessage { throw StoreError(errorReply: message) }
         if reply == .encoded(Bytes("+\(type)\r\n")) { matching.append(key) }
       }
     }
@@ -327,7 +327,8 @@ struct ExecutedCalls {
     case .applied(.redis(let result), _):
       guard result.status == .stored else { return result }
       throw database.unknownOutcome("its reply is no longer stored")
-    case .unknown where writes: throw database.unknownOutcome(KVError(outcome).message)
+    case .unknown where writes:
+      throw database.unknownOutcome(KVError(outcome).message(forLevels: []))
     default: throw StoreError(withoutEffect: outcome)
     }
   }
@@ -351,6 +352,6 @@ extension StoreError {
   fileprivate init(_ result: RedisResult) {
     let message = result.replyList.first.flatMap { RESPValue.encoded($0).errorMessage }
     let limit = RedisCallLimits.requestBytes >> 10
-    self.init(.refused, message ?? "ERR command or transaction too large (limit \(limit) KiB)")
+    self.init(errorReply: message ?? "ERR command or transaction too large (limit \(limit) KiB)")
   }
 }

@@ -90,7 +90,7 @@ struct Flush: Sendable {
 extension StoreError {
   /// Other error codes state that the command had no effect.
   func afterPartialFlush(in database: Database) -> StoreError {
-    if cause == .unknownOutcome || message.hasPrefix("NOPERM") { return self }
+    if cause == .unknownOutcome || code == .noPermission { return self }
     return database.unknownOutcome(
       "some keys may remain; repeat the command to continue (\(message.prefix { $0 != ";" }))")
   }

@@ -74,7 +74,8 @@ struct KeyScanner {
       }
       guard bytes <= StoreLimits.replyBytes else {
         throw StoreError(
-          .refused, "ERR reply too large (limit \(StoreLimits.replyBytes >> 20) MiB); use SCAN")
+          .refused, .generic,
+          "reply too large (limit \(StoreLimits.replyBytes >> 20) MiB); use SCAN")
       }
     } while query.token != nil
     return found

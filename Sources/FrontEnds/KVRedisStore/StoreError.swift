@@ -21,19 +21,37 @@ struct StoreError: Error {
     case unavailable
   }
 
+  /// The first word of a RESP error.
+  enum Code: String {
+    case generic = "ERR"
+    case tryAgain = "TRYAGAIN"
+    case noPermission = "NOPERM"
+    case crossSlot = "CROSSSLOT"
+    case unknown = "UNKNOWN"
+  }
+
   let cause: Cause
+  /// `nil` for any other code in a command's reply.
+  let code: Code?
   /// Starts with the error code.
   var message: String
 
   var reply: RESPValue { .error(message) }
   /// Whether the request had no effect and may succeed later. The cause does not decide this:
   /// `refused` covers both a key that a saga uses and a missing permission.
-  var isRetryable: Bool { message.hasPrefix("TRYAGAIN") }
+  var isRetryable: Bool { code == .tryAgain }
 
-  init(_ cause: Cause, _ message: String) {
+  init(_ cause: Cause, _ code: Code, _ detail: String) {
     self.cause = cause
-    // A Redis client cannot choose a consistency level.
-    self.message = FailureCause.fitting(message) { _ in false }
+    self.code = code
+    message = "\(code.rawValue) \(detail)"
+  }
+
+  /// Decodes the RESP error with which a command was refused.
+  init(errorReply: String) {
+    cause = .refused
+    code = Code(rawValue: String(errorReply.prefix { $0 != " " }))
+    message = errorReply
   }
 
   /// The error for a read that has failed, or for a write that is known to have had no effect.
@@ -42,56 +60,58 @@ struct StoreError: Error {
     case .applied(.transactionRefused(.tooLarge), _): self = .valuesTooLarge
     case .values, .valuesOfKeys, .record: self = .modeChanged
     case .rejected(let failure) where failure.reason == .unknownKeyspace:
-      self.init(.dropped, "TRYAGAIN \(failure.message)")
+      self.init(.dropped, .tryAgain, "\(failure.message)")
     default: self.init(withoutEffect: KVError(outcome))
     }
   }
 
   init(withoutEffect error: KVError) {
-    let (cause, code): (Cause, String) =
+    let (cause, code): (Cause, Code) =
       switch error.kind {
-      case .permissionDenied: (.refused, "NOPERM")
-      case .invalidArgument: (.keyspace, "ERR")
-      case .notFound: (.keyspace, "TRYAGAIN")
-      case .aborted: (.refused, "TRYAGAIN")
+      case .permissionDenied: (.refused, .noPermission)
+      case .invalidArgument: (.keyspace, .generic)
+      case .notFound: (.keyspace, .tryAgain)
+      case .aborted: (.refused, .tryAgain)
       case .unavailable, .resourceExhausted, .deadlineExceeded, .cancelled:
-        (.unavailable, "TRYAGAIN")
+        (.unavailable, .tryAgain)
       case .alreadyExists, .conditionFailed, .outOfRange, .unimplemented, .internal:
-        (.refused, "ERR")
+        (.refused, .generic)
       }
-    self.init(cause, "\(code) \(error.message)")
+    // A Redis client cannot choose a consistency level.
+    self.init(cause, code, error.message(forLevels: []))
   }
 
   static let timedOut = Self(
-    .unavailable, "TRYAGAIN the command timed out after 3 s; nothing was changed")
+    .unavailable, .tryAgain, "the command timed out after 3 s; nothing was changed")
   static let contended = Self(
-    .unavailable,
-    "TRYAGAIN the command timed out after 3 s because other clients kept changing its keys;"
+    .unavailable, .tryAgain,
+    "the command timed out after 3 s because other clients kept changing its keys;"
       + " nothing was changed")
   static let afterUnknownOutcome = Self(
-    .unavailable,
-    "TRYAGAIN the command was not run, because the outcome of an earlier command in the pipeline"
+    .unavailable, .tryAgain,
+    "the command was not run, because the outcome of an earlier command in the pipeline"
       + " is unknown")
   static let popDelayed = Self(
-    .unavailable, "TRYAGAIN the pop took too long to reach the leader; nothing was changed")
+    .unavailable, .tryAgain, "the pop took too long to reach the leader; nothing was changed")
   static let outOfMemory = Self(
-    .unavailable, "TRYAGAIN overloaded: too many large commands are running; nothing was changed")
-  static let modeChanged = Self(.keyspace, "TRYAGAIN the keyspace was replaced; retry")
+    .unavailable, .tryAgain, "overloaded: too many large commands are running; nothing was changed")
+  static let modeChanged = Self(.keyspace, .tryAgain, "the keyspace was replaced; retry")
   static let valuesTooLarge = Self(
-    .tooLarge,
-    "ERR values too large: one command or transaction can read"
+    .tooLarge, .generic,
+    "values too large: one command or transaction can read"
       + " \(TransactionLimits.returnedBytes >> 20) MiB and replace"
       + " \(TransactionLimits.visitedBytes >> 20) MiB; use fewer keys")
   static let writesTooLarge = Self(
-    .refused,
-    "ERR values too large: one transaction can write \(TransactionLimits.writtenBytes >> 20) MiB;"
+    .refused, .generic,
+    "values too large: one transaction can write \(TransactionLimits.writtenBytes >> 20) MiB;"
       + " use fewer keys")
   static let replyTooLarge = Self(
-    .refused, "ERR reply too large (limit \(StoreLimits.replyBytes >> 20) MiB); request fewer keys")
+    .refused, .generic,
+    "reply too large (limit \(StoreLimits.replyBytes >> 20) MiB); request fewer keys")
 
   static func tooManyKeys(_ count: Int, limit: Int) -> Self {
     Self(
-      .refused,
-      "ERR too many keys for one atomic operation: \(count) (limit \(limit)); use fewer keys")
+      .refused, .generic,
+      "too many keys for one atomic operation: \(count) (limit \(limit)); use fewer keys")
   }
 }

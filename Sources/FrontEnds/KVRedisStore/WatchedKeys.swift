@@ -30,7 +30,7 @@ package struct WatchedKeys: Sendable {
     }
     try requireDatabase(database.requests.caller.database)
     guard added.allSatisfy({ (1...Limits.keyBytes).contains($0.count) }) else {
-      throw StoreError(.refused, CommandError.keySize.message)
+      throw StoreError(errorReply: CommandError.keySize.message)
     }
     var all = KeyList()
     for key in keys + added { all.add(key) }
@@ -52,8 +52,8 @@ package struct WatchedKeys: Sendable {
   func requireDatabase(_ number: Int) throws(StoreError) {
     guard let place, place.database != number else { return }
     throw StoreError(
-      .refused,
-      "ERR a transaction cannot span databases: the watched keys are in database \(place.database)")
+      .refused, .generic,
+      "a transaction cannot span databases: the watched keys are in database \(place.database)")
   }
 
   /// Returns the versions that the leader must compare, or `nil` if a key has already changed.

@@ -6,7 +6,8 @@ package import KVCommand
 /// - For OK, a u8 kind and the result follow.
 /// - For an error, the fields of `Failure` follow: u8 reason, u32 leader (0: unknown), u32
 ///   retry-after in milliseconds, u64 `renewAt` (0: none), message (u16 length, bytes), u8 whether
-///   a `GroupRoute` follows, and the route.
+///   a `GroupRoute` follows, and the route. Protocol 11 adds u8 cause, u8 remedy (0: none), and the
+///   u16 length of the message without the remedy.
 package enum Reply: Sendable {
   /// The command was applied, and the result describes its effect.
   case applied(CommandResult, Receipt)
@@ -224,6 +225,11 @@ extension Failure {
     writer.append(message: message)
     writer.append(route != nil)
     route?.encode(into: &writer)
+    guard encodesCause else { return }
+    let length = message.utf8.count - (remedy?.phrase.utf8.count ?? 0)
+    writer.append(cause?.rawValue ?? 0)
+    writer.append(remedy?.rawValue ?? 0)
+    writer.append(UInt16(clamping: min(length, WireLimits.errorMessageBytes)))
   }
 
   init(
@@ -239,5 +245,15 @@ extension Failure {
       code, Reason(rawValue: rawReason) ?? .none, notStarted: notStarted, message,
       leader: leader == 0 ? nil : NodeID(leader),
       retryAfter: .milliseconds(UInt64(retryAfter)), renewAt: renewAt, route: route)
+    guard !reader.isAtEnd else {
+      cause = .recognized(inOlderMessage: message)
+      remedy = .recognized(inOlderMessage: message)
+      return
+    }
+    cause = FailureCause(rawValue: try reader.read(UInt8.self))
+    remedy = Remedy(rawValue: try reader.read(UInt8.self))
+    let length = Int(try reader.read(UInt16.self))
+    guard let remedy else { return }
+    self.message = String(decoding: message.utf8.prefix(length), as: UTF8.self) + remedy.phrase
   }
 }

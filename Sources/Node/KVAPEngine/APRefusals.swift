@@ -8,12 +8,12 @@ enum APRefusals {
   static func tooFewReplicas(
     _ partition: PartitionID, _ state: String, _ level: Consistency, hasQuorum: Bool
   ) -> Failure {
-    let cause = FailureCause.needsWeakerLevel(level == .all && hasQuorum ? .quorum : .one)
-    return Failure(
+    Failure(
       .unavailable, .noQuorum, notStarted: true,
       "not enough replicas of partition \(partition.rawValue) for level \(level.name) (\(state)): "
-        + "nothing was changed; retry\(cause.phrase)",
-      retryAfter: .milliseconds(200))
+        + "nothing was changed; retry",
+      retryAfter: .milliseconds(200)
+    ).advising(level == .all && hasQuorum ? .useLevelQuorum : .useLevelOne)
   }
 
   /// The write was sent but too few replicas acknowledged it. It may still take effect on all

@@ -348,6 +348,7 @@ package struct NodeCore: Sendable {
     worker.sharedScans.finishTurn(&outputs)
     if others.exist { others.joinOwnReplies(&worker, &outputs) }
     gate.finishTurn(now: now.instant, &outputs)
+    OlderClients.encodeCauses(in: &outputs, &host)
   }
 
   /// Returns the next message for another worker. The driver must call this for each of them after

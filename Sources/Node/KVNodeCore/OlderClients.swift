@@ -1,5 +1,7 @@
 internal import KVBase
 internal import KVCommand
+internal import KVHost
+internal import KVNodeContract
 internal import KVSaga
 internal import KVWire
 
@@ -62,6 +64,21 @@ enum OlderClients {
       case .start(let plan)? = try? SagaRequest(decoding: put.value)
     else { return [keyspace] }
     return plan.steps.map(\.keyspace)
+  }
+
+  /// Includes the cause in the failures for clients of protocol 11. It must follow the last reply of
+  /// an event loop iteration.
+  static func encodeCauses(in outputs: inout NodeOutputs, _ host: inout Host) {
+    for at in outputs.replies.indices where isFailure(&outputs.replies[at].reply) {
+      guard case .failed(var failure) = outputs.replies[at].reply else { continue }
+      failure.encodesCause = host.decodesCauses(outputs.replies[at].caller.connection)
+      outputs.replies[at].reply = .failed(failure)
+    }
+  }
+
+  /// `reply` is `inout` only for speed, because the caller would otherwise copy it from its array.
+  @inline(never) private static func isFailure(_ reply: inout Reply) -> Bool {
+    if case .failed = reply { true } else { false }
   }
 
   static func adapt(_ reply: inout Reply, to version: ClusterVersion) {

@@ -137,7 +137,8 @@ enum Kvctl {
       let hasAfter = command?.spec.flags.contains { $0.name == "after" } ?? false
       let isRead = hasAfter && command?.name != TransactionCommand.command.name
       let prefix = error.outcome == .unknown && !isRead ? "outcome unknown: " : ""
-      let message = command.map { Levels.fitting(error.message, to: $0.spec) } ?? error.message
+      let levels = command.map { Levels.names(acceptedBy: $0.spec) } ?? []
+      let message = error.message(forLevels: levels)
       Console.reportError("kvctl", "\(prefix)\(message.escaped)")
       return ExitCode(error)
     } catch {

@@ -105,8 +105,8 @@ struct JoinCluster: Sendable {
       // safe because the other nodes check its data directory.
       addedAt = receipt.index
     // The outcome is unknown if the contact still led the meta group when it got the request.
-    case .rejected(let failure) where failure.has(.lostMajority),
-      .unknown(let failure) where failure.has(.lostMajority):
+    case .rejected(let failure) where failure.cause == .lostMajority,
+      .unknown(let failure) where failure.cause == .lostMajority:
       return .failure(Problem(description: "\(failure.message). \(DirectoryAdvice.lostMajority)"))
     default: return .failure(Self.problem(KVError(outcome)))
     }

@@ -27,9 +27,31 @@ import Testing
     #expect(cluster.completions[id] != nil && cluster.cancellations.count == 1)
   }
 
-  @Test(arguments: [true, false]) func onlyALargeWriteProlongsARefusedRead(isLargeWrite: Bool) {
-    let message = isLargeWrite ? FailureCause.largeWrite.phrase : "too many reads"
-    let refusal = Failure(.resourceExhausted, .overloaded, notStarted: true, message)
+  /// The text of a typed refusal contradicts its cause. An older node sends only the text.
+  private func refusal(_ cause: FailureCause, applies: Bool, isTyped: Bool) -> Failure {
+    var failure = Failure(
+      .resourceExhausted, .overloaded, notStarted: true, applies == isTyped ? "busy" : cause.phrase,
+      cause: applies ? cause : nil)
+    failure.encodesCause = isTyped
+    return failure
+  }
+
+  @Test(arguments: [FailureCause.diskFull, .lostMajority])
+  func aTimeoutKeepsTheCauseUnlessItIsALostMajority(cause: FailureCause) {
+    let refusal = refusal(cause, applies: true, isTyped: true).advising(.freeSpace)
+    cluster.script = { _, _ in .reply(.failed(refusal)) }
+    let id = cluster.call(put, options)
+    cluster.advance(milliseconds: 61_000)
+    guard case .rejected(let failure) = cluster.completions[id] else {
+      Issue.record("not rejected")
+      return
+    }
+    #expect(failure.cause == (cause == .diskFull ? cause : nil) && failure.remedy == .freeSpace)
+  }
+
+  @Test(arguments: [true, false], [true, false])
+  func onlyALargeWriteProlongsARefusedRead(isLargeWrite: Bool, isTyped: Bool) {
+    let refusal = refusal(.largeWrite, applies: isLargeWrite, isTyped: isTyped)
     cluster.script = { _, _ in .reply(.failed(refusal)) }
     var stale = options
     stale.consistency = .stale
@@ -40,12 +62,12 @@ import Testing
     #expect(cluster.completions[id] != nil)
   }
 
-  @Test(arguments: [true, false]) func onlyALockEndsACallAfterALongWait(isLock: Bool) throws {
+  @Test(arguments: [true, false], [true, false])
+  func onlyALockEndsACallAfterALongWait(isLock: Bool, isTyped: Bool) throws {
     cluster.script = { _, _ in .silence }
     let id = cluster.call(put, options)
     cluster.advance(milliseconds: 4900)
-    let message = isLock ? FailureCause.lock.phrase : "full apply backlog"
-    let refusal = Failure(.resourceExhausted, .overloaded, notStarted: true, message)
+    let refusal = refusal(.lock, applies: isLock, isTyped: isTyped)
     cluster.deliver(.failed(refusal), try #require(cluster.held.last).send)
     cluster.advance(milliseconds: 5000)
     #expect((cluster.completions[id] != nil) == isLock)

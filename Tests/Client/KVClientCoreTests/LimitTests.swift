@@ -39,7 +39,7 @@ import Testing
     #expect(failure.message.contains("(1 of 3 replicas responded; "))
     #expect(failure.message.contains("connection refused for 12 s"))
     #expect(failure.message.contains("--consistency stale"))
-    #expect(failure.has(.lostMajority) && failure.has(.needsWeakerLevel(.stale)))
+    #expect(failure.cause == .lostMajority && failure.remedy == .useLevelStale)
   }
 
   @Test(arguments: [true, false])

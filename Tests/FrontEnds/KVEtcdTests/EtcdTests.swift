@@ -89,7 +89,7 @@ private func event(_ revision: Revision) -> RevisionEvent {
 
   @Test func onlyAFullDiskExceedsTheDatabaseSpace() {
     let full = Refusals.diskFull(on: [NodeID(1)], in: GroupID(1), retry: .shortly)
-    #expect(full.has(.diskFull))
+    #expect(full.cause == .diskFull)
     #expect(EtcdError(.rejected(full)).message == "etcdserver: mvcc: database space exceeded")
     let busy = Failure(full.code, full.reason, notStarted: true, "overloaded")
     #expect(EtcdError(.rejected(busy)) == .tooManyRequests)

@@ -183,25 +183,26 @@ private func status<Value>(_ body: () throws -> Value) -> UInt32 {
     ("GET /v1/kv/a/b", true), ("PUT /v1/kv/a/b", false), ("GET /v1/locks/a/b", false),
   ])
   func aLevelIsRecommendedOnlyOnRoutesThatAcceptIt(line: String, isKept: Bool) throws {
-    let advice = "retry" + FailureCause.needsWeakerLevel(.stale).phrase
+    let failure = Failure(.unavailable, .noQuorum, notStarted: true, "retry")
     let kept = "retry, or use level stale (consistency=stale)"
-    var problem = Problem(KVError(.rejected, .unavailable, advice, isNoQuorum: true))
+    var problem = Problem(KVError(.rejected, failure.advising(.useLevelStale)))
     problem.fitAdvice(to: try Route.select(request(line), from: HTTPAPI.routes).0)
     #expect(problem.json["detail"] == .text(isKept ? kept : "retry"))
   }
 
   @Test(arguments: [
-    ("raise --max-age, or use --consistency stale", "raise max_age, or use consistency=stale"),
+    (Remedy.raiseMaximumAge, "raise max_age, or omit it and use consistency=stale"),
+    (.omitMaximumAge, "omit max_age and use consistency=stale, or retry once there is a leader"),
+    (.startSession, "set KV-Session to 'new'"),
     (
-      "set --after to an index from a receipt that this cluster issued, or start a new session",
-      "set KV-Session to 'new'"
-    ),
-    (
-      "pass it (in kvctl, the token from 'kvctl get --context')",
-      "pass it in the header KV-Context"
+      .passContext,
+      "to supersede only the values that you have read, pass the context of that read in the"
+        + " header KV-Context"
     ),
   ])
-  func adviceNamesParametersInsteadOfFlags(given: String, expected: String) {
-    #expect(Problem(KVError(.rejected, .unavailable, given)).json["detail"] == .text(expected))
+  func onlyTheRemedyNamesParametersInsteadOfFlags(remedy: Remedy, expected: String) {
+    let failure = Failure(.unavailable, .none, notStarted: true, "key ' --max-age'")
+    let problem = Problem(KVError(.rejected, failure.advising(remedy)))
+    #expect(problem.json["detail"] == .text("key ' --max-age'; \(expected)"))
   }
 }

@@ -6,8 +6,14 @@ import Testing
 
 @Suite struct StoreErrorTests {
   @Test func anErrorRecommendsNoConsistencyLevel() {
-    let advice = "no quorum; retry" + FailureCause.needsWeakerLevel(.stale).phrase
-    let error = StoreError(withoutEffect: KVError(.rejected, .unavailable, advice))
-    #expect(error.message == "TRYAGAIN no quorum; retry")
+    let failure = Failure(.unavailable, .noQuorum, notStarted: true, "no quorum; retry")
+    let error = StoreError(withoutEffect: KVError(.rejected, failure.advising(.useLevelStale)))
+    #expect(error.message == "TRYAGAIN no quorum; retry" && error.isRetryable)
+  }
+
+  @Test(arguments: [("TRYAGAIN later", true), ("ERR TRYAGAIN", false), ("WRONGTYPE key", false)])
+  func theCodeOfAReplyDecidesOnARetry(reply: String, isRetryable: Bool) {
+    let error = StoreError(errorReply: reply)
+    #expect(error.isRetryable == isRetryable && error.message == reply)
   }
 }

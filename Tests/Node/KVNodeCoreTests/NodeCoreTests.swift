@@ -71,7 +71,7 @@ import Testing
     #expect(failure.code == .unavailable)
     #expect(failure.reason == .noQuorum)
     #expect(failure.notStarted)
-    #expect(failure.has(.lostMajority))
+    #expect(failure.cause == .lostMajority)
     #expect(failure.message.contains("1 of 3 replicas reachable"))
     #expect(failure.message.hasSuffix("retry when more nodes are up"))
     guard

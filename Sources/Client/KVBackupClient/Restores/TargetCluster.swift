@@ -191,9 +191,8 @@ struct TargetCluster: Sendable {
         guard [.unavailable, .deadlineExceeded, .resourceExhausted].contains(failure.code) else {
           return outcome
         }
-        let isDiskFull = failure.has(.diskFull)
-        guard waitsForSpace || !isDiskFull, host.now.instant < deadline else {
-          throw OperatorError(interruptedBy: failure.message, isDiskFull: isDiskFull)
+        guard waitsForSpace || failure.cause != .diskFull, host.now.instant < deadline else {
+          throw OperatorError(interruptedBy: failure)
         }
         try await host.sleep(for: .milliseconds(100))
       default: return outcome
@@ -212,9 +211,12 @@ extension OperatorError {
     self = staged.map { .failed(.failedPrecondition, $0.text) } ?? .restoreRefused(refusal)
   }
 
-  /// On a full disk, the node's advice to delete keys is omitted, because a restore blocks deletes.
-  init(interruptedBy message: String, isDiskFull: Bool = false) {
-    let cause = isDiskFull ? String(message.prefix { $0 != ";" }) : message
+  /// Omits the node's remedy, because a restore blocks deletes and has no consistency level.
+  init(interruptedBy failure: Failure) {
+    self.init(interruptedBy: failure.messageWithoutRemedy, isDiskFull: failure.cause == .diskFull)
+  }
+
+  init(interruptedBy cause: String, isDiskFull: Bool = false) {
     let advice = isDiskFull ? "add disk space, and run the restore again" : TargetCluster.advice
     self = .failed(.unavailable, "restore interrupted (\(cause)); \(advice)")
   }

@@ -40,11 +40,10 @@ struct CallDiagnosis {
         call.work.isMutation
         ? "the write may have taken effect or may still do so; \(call.work.adviceIfUnknown)"
         : "retry"
-      let earlier = call.lastFailure.flatMap {
-        $0.reason == .overloaded ? " (an earlier attempt was refused: \($0.message))" : nil
-      }
+      let quoted = call.lastFailure?.reason == .overloaded ? call.lastFailure : nil
+      let earlier = quoted.map { " (an earlier attempt was refused: \($0.message))" }
       let message = "\(what) with no response\(earlier ?? ""); \(advice)"
-      return .unknown(Failure(.deadlineExceeded, .none, notStarted: false, message))
+      return .unknown(Failure(.deadlineExceeded, .none, notStarted: false, message).quoting(quoted))
     }
     if let denial { return call.outcome(failingWith: denial) }
     let refusal = call.state == .waitingForMap ? mapRefusal : call.lastFailure
@@ -52,7 +51,8 @@ struct CallDiagnosis {
     let code: StatusCode =
       call.lastFailure?.code == .resourceExhausted ? .resourceExhausted : .unavailable
     let message = "\(what)\(cause(refusal)); nothing was changed; \(advice(refusal))"
-    return .rejected(Failure(code, call.lastFailure?.reason ?? .none, notStarted: true, message))
+    let failure = Failure(code, call.lastFailure?.reason ?? .none, notStarted: true, message)
+    return .rejected(failure.quoting(call.lastFailure ?? refusal).advising(remedy))
   }
 
   /// The error for a call that fails before its deadline, because no candidate node could serve it
@@ -76,15 +76,18 @@ struct CallDiagnosis {
       let others = list.isEmpty ? "" : "; \(list)"
       // If the outcome of a write is unknown, `Call.outcome` appends the advice instead.
       let isUnknown = call.work.isMutation && call.attempts.uncertain > 0
-      let advice = isUnknown ? "" : "; \(call.staleReadAdvice ?? "retry when more nodes are up")"
+      let retry = call.staleReadRemedy == nil ? "; retry when more nodes are up" : "; retry"
+      let advice = isUnknown ? "" : retry
       message =
         "\(FailureCause.lostMajority.phrase) for \(Self.name(ofGroup: group))"
         + " (\(answered) of \(candidates.count) replicas responded\(others))\(advice)"
+      return Failure(.unavailable, .noQuorum, notStarted: true, message, cause: .lostMajority)
+        .advising(call.staleReadRemedy)
     case .group(let group):
       message = "no replica of \(Self.name(ofGroup: group)) is reachable (\(list)); \(advice())"
     default: message = "\(list); \(advice())"
     }
-    return Failure(.unavailable, .noQuorum, notStarted: true, message)
+    return Failure(.unavailable, .noQuorum, notStarted: true, message).advising(remedy)
   }
 
   /// The error for the calls that wait for the cluster map, if this call could not fetch it from
@@ -112,9 +115,10 @@ struct CallDiagnosis {
     }
   }
 
-  /// Returns the remedy for the failed call, based on the state of its candidate nodes.
+  private var remedy: Remedy? { call.lastFailure?.reason == .noQuorum ? call.staleReadRemedy : nil }
+
+  /// Returns the advice for the failed call, based on the state of its candidate nodes.
   private func advice(_ refusal: Failure? = nil) -> String {
-    if call.lastFailure?.reason == .noQuorum, let advice = call.staleReadAdvice { return advice }
     // If a node responded, its error message already explains the problem.
     let isExplained = call.lastFailure != nil || refusal != nil || call.state == .waitingForSession
     guard !isExplained else { return "retry" }
@@ -146,5 +150,16 @@ struct CallDiagnosis {
 
   private func describe(_ candidates: [Int32]) -> String {
     candidates.map { peers.describe(Int($0), now) }.joined(separator: ", ")
+  }
+}
+
+extension Failure {
+  /// Adopts the cause and the remedy of a refusal that the message quotes. A lost majority does not
+  /// count, because only one replica may have reported it.
+  fileprivate func quoting(_ refusal: Failure?) -> Failure {
+    var failure = self
+    failure.cause = refusal?.cause == .lostMajority ? nil : refusal?.cause
+    failure.remedy = refusal?.remedy
+    return failure
   }
 }

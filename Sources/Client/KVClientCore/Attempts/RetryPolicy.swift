@@ -152,9 +152,10 @@ struct RetryPolicy: Sendable {
     in cluster: inout KnownCluster, _ now: Instant
   ) -> CallStep {
     let isDefinite = failure.notStarted || !call.work.isMutation
-    if failure.reason == .overloaded, call.attempts.busyPeer == peer || failure.has(.largeWrite) {
+    if failure.reason == .overloaded, call.attempts.busyPeer == peer || failure.cause == .largeWrite
+    {
       // The node limits the wait for a lock, so retries must not prolong it.
-      if failure.has(.lock) { call.options.timeoutIfBusy = nil }
+      if failure.cause == .lock { call.options.timeoutIfBusy = nil }
       call.extendDeadline(to: now + call.options.timeout)
     }
     call.attempts.end(at: peer, stream: stream, isCertain: isDefinite)
@@ -176,7 +177,7 @@ struct RetryPolicy: Sendable {
       if !call.isMapFetch { cluster.routes.needsMap = true }
       return denied(&call, failure, by: peer, cluster.routes)
     }
-    if call.mode == .ap, failure.has(.diskFull) {
+    if call.mode == .ap, failure.cause == .diskFull {
       cluster.routes.putAnswered(by: peer, isFull: true)
       if call.route.mayHold { return call.skip(peer, cluster.routes) }
     }

@@ -5,14 +5,11 @@ internal import KVWire
 extension Call {
   /// An error message if the call or its options are invalid in the keyspace's mode, or `nil`
   /// otherwise. Most of the messages suggest an alternative.
-  mutating func problem(in keyspace: KeyspaceDescriptor) -> String? {
+  mutating func problemWithMode() -> String? {
     if mode == .ap, case .mutate(_, let mutation) = work,
       let problem = mutation.problemWithoutConsensus
     {
-      guard keyspace.apSettings.conflict == .siblings, [.put, .delete].contains(mutation.kind)
-      else { return problem }
-      return problem + "; to supersede only the values that you have read, pass the context of that"
-        + " read (in kvctl, the token from 'kvctl get --context')"
+      return problem
     }
     if let problem = problemWithWork { return problem }
     if let problem = options.consistency?.problem(in: mode, isWrite: work.isMutation) {
@@ -21,14 +18,21 @@ extension Call {
     return mode == .ap ? problemWithAPOptions : problemWithCPOptions
   }
 
+  /// The alternative to a conditional write in a keyspace that keeps siblings.
+  func contextRemedy(in keyspace: KeyspaceDescriptor) -> Remedy? {
+    guard mode == .ap, keyspace.apSettings.conflict == .siblings,
+      case .mutate(_, let mutation) = work, mutation.problemWithoutConsensus != nil
+    else { return nil }
+    return [.put, .delete].contains(mutation.kind) ? .passContext : nil
+  }
+
   /// The advice for a read that failed without a quorum, or `nil` if a stale read is no option.
-  var staleReadAdvice: String? {
+  var staleReadRemedy: Remedy? {
     guard mode == .cp, keyspace != .sagas, options.consistency != .stale, options.after == nil,
       !spansPartitions
     else { return nil }
     switch work {
-    case .get, .gets, .page, .readTransaction, .history(_, writes: false):
-      return "retry" + FailureCause.needsWeakerLevel(.stale).phrase
+    case .get, .gets, .page, .readTransaction, .history(_, writes: false): return .useLevelStale
     default: return nil
     }
   }

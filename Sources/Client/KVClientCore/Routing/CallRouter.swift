@@ -64,9 +64,7 @@ enum CallRouter {
     guard call.keyspace == keyspace.id || call.keyspace == .system else { return .switchKeyspace }
     call.keyspace = keyspace.id
     call.mode = keyspace.mode
-    if let problem = call.problem(in: keyspace) {
-      return unsuitable(call, .wrongMode, problem + advice(for: keyspace))
-    }
+    if let problem = call.problemWithMode() { return wrongMode(call, problem, in: keyspace) }
     if let step = checkVersion(&call, cluster.routes.clusterVersion) { return step }
     if let planned = call.options.plannedKeyspace, planned != keyspace.id,
       !ClientFault.plannedCallFollowsName.isPlanted
@@ -186,6 +184,16 @@ enum CallRouter {
   /// can reveal that another keyspace has taken the name.
   private static func unsuitable(_ call: Call, _ reason: Reason, _ problem: String) -> CallStep {
     call.hasAwaitedMap ? .refuse(.invalidArgument, reason, problem) : .awaitMap
+  }
+
+  private static func wrongMode(_ call: Call, _ problem: String, in keyspace: KeyspaceDescriptor)
+    -> CallStep
+  {
+    guard call.hasAwaitedMap else { return .awaitMap }
+    var failure = Failure(.invalidArgument, .wrongMode, notStarted: true, problem)
+      .advising(call.contextRemedy(in: keyspace))
+    failure.message += advice(for: keyspace)
+    return .fail(failure)
   }
 
   /// The caller may have forgotten to name a keyspace, so this explains how to select one.

@@ -27,7 +27,7 @@ extension EtcdError {
       switch (failure.code, failure.reason) {
       case (.permissionDenied, _): .permissionDenied
       case (.unauthenticated, _): .invalidToken
-      case (.resourceExhausted, _) where failure.has(.diskFull): Self(.noSpace)
+      case (.resourceExhausted, _) where failure.cause == .diskFull: Self(.noSpace)
       case (.resourceExhausted, _): .tooManyRequests
       case (_, .noLeader), (_, .notLeader), (_, .noQuorum): .noLeader
       case (.deadlineExceeded, _): .timedOut

@@ -127,6 +127,12 @@ package struct Failure: Error, Hashable, Sendable {
   /// True if the request has had no effect and never will, so that any kind of request is safe to
   /// retry.
   package var notStarted: Bool
+  package var cause: FailureCause?
+  /// The advice in `message` that a caller may have to adapt.
+  package var remedy: Remedy?
+  /// Whether the encoding includes `cause` and `remedy`. The sender sets this once it knows that the
+  /// recipient has protocol 11, because older decoders reject trailing bytes.
+  package var encodesCause: Bool = false
   /// A human-readable description of what failed, why, and what to do about it.
   package var message: String
   package var leader: NodeID?
@@ -142,7 +148,7 @@ package struct Failure: Error, Hashable, Sendable {
   package init(
     _ code: StatusCode, _ reason: Reason, notStarted: Bool, _ message: String,
     leader: NodeID? = nil, retryAfter: TimeAmount = .zero, renewAt: UInt64 = 0,
-    route: GroupRoute? = nil
+    route: GroupRoute? = nil, cause: FailureCause? = nil
   ) {
     self.code = code
     self.reason = reason
@@ -152,5 +158,17 @@ package struct Failure: Error, Hashable, Sendable {
     self.retryAfter = retryAfter
     self.renewAt = renewAt
     self.route = route
+    self.cause = cause
   }
+
+  /// Returns this failure with the remedy appended to its message.
+  package func advising(_ remedy: Remedy?) -> Failure {
+    guard let remedy else { return self }
+    var failure = self
+    failure.remedy = remedy
+    failure.message += remedy.phrase
+    return failure
+  }
+
+  package var messageWithoutRemedy: String { remedy?.removed(from: message) ?? message }
 }

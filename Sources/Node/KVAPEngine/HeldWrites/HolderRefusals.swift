@@ -28,7 +28,7 @@ enum HolderRefusals {
     refusal(
       .resourceExhausted,
       "\(FailureCause.diskFull.phrase) on node \(node.rawValue): it holds no new writes; "
-        + "add disk space, or write through another node")
+        + "add disk space, or write through another node", cause: .diskFull)
   }
 
   static var tooManySiblings: Failure {
@@ -45,7 +45,9 @@ enum HolderRefusals {
         + "replicas refused it as too old")
   }
 
-  private static func refusal(_ code: StatusCode, _ message: String) -> Failure {
-    Failure(code, .tooOld, notStarted: true, message, retryAfter: .milliseconds(50))
+  private static func refusal(_ code: StatusCode, _ message: String, cause: FailureCause? = nil)
+    -> Failure
+  {
+    Failure(code, .tooOld, notStarted: true, message, retryAfter: .milliseconds(50), cause: cause)
   }
 }

@@ -46,7 +46,7 @@ extension Refusals {
       .unavailable, .noQuorum, notStarted: true,
       "\(FailureCause.lostMajority.phrase) for \(name) (\(reachable)): "
         + "retry when more nodes are up",
-      retryAfter: .milliseconds(200))
+      retryAfter: .milliseconds(200), cause: .lostMajority)
   }
 
   static func overloaded(_ group: GroupID, _ status: NodeStatus) -> Failure {
@@ -97,12 +97,11 @@ extension Refusals {
   static func tooOld(age: TimeAmount?, limit: TimeAmount, node: NodeID) -> Failure {
     let reason =
       age.map {
-        "the data on node \(node.rawValue) may be \($0) old, but the maximum age is \(limit); "
-          + "raise --max-age, or omit it and use --consistency stale"
+        "the data on node \(node.rawValue) may be \($0) old, but the maximum age is \(limit)"
       } ?? "the data on node \(node.rawValue) has an unknown age, because the node has not heard "
-      + "from a leader since it started; omit --max-age and use --consistency stale, or retry once "
-      + "there is a leader"
+      + "from a leader since it started"
     return Failure(.unavailable, .tooOld, notStarted: true, "replica is too stale: \(reason)")
+      .advising(age == nil ? .omitMaximumAge : .raiseMaximumAge)
   }
 
   static func incomplete(_ group: GroupID, _ node: NodeID) -> Failure {
@@ -142,7 +141,7 @@ extension Refusals {
     Failure(
       .resourceExhausted, .overloaded, notStarted: true,
       "\(name(of: group)) is \(FailureCause.largeWrite.phrase); retry later",
-      retryAfter: .milliseconds(20))
+      retryAfter: .milliseconds(20), cause: .largeWrite)
   }
 
   static var callExpired: Failure {
@@ -156,7 +155,7 @@ extension Refusals {
     Failure(
       .outOfRange, .malformed, notStarted: true,
       "entry \(required) of \(name(of: group)) does not exist: the leader's log on "
-        + "node \(node.rawValue) ends at entry \(last); set --after to an index from a receipt "
-        + "that this cluster issued, or start a new session")
+        + "node \(node.rawValue) ends at entry \(last)"
+    ).advising(.startSession)
   }
 }

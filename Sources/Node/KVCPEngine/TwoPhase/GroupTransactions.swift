@@ -138,6 +138,7 @@ struct GroupTransactions: Sendable {
       guard var failure, let own = replica.group.partition else { break }
       var reply = ByteWriter()
       failure.leader = nil
+      failure.encodesCause = turn.status.clusterVersion >= .fifth
       Reply.failed(failure).encode(into: &reply)
       return Self.respond(.declined(own, reply: reply.take()), to: message, in: &turn)
     case .call(var call, let caller):

@@ -201,7 +201,7 @@ extension Refusals {
   static func busy(in group: GroupID) -> Failure {
     retry(
       "\(name(of: group)) is \(FailureCause.lock.phrase) that block this request",
-      after: .milliseconds(5))
+      after: .milliseconds(5), cause: .lock)
   }
 
   /// Each attempt locks the keys in the lower partitions, so the client must leave them a pause.
@@ -211,9 +211,12 @@ extension Refusals {
       after: .seconds(1))
   }
 
-  private static func retry(_ condition: String, after pause: TimeAmount) -> Failure {
+  private static func retry(
+    _ condition: String, after pause: TimeAmount, cause: FailureCause? = nil
+  ) -> Failure {
     Failure(
       .resourceExhausted, .overloaded, notStarted: true,
-      "\(condition); retry, and see 'kvctl status' if this persists", retryAfter: pause)
+      "\(condition); retry, and see 'kvctl status' if this persists", retryAfter: pause,
+      cause: cause)
   }
 }

@@ -34,10 +34,7 @@ package struct DiskStatus: Sendable {
   /// otherwise use up the reserve between two measurements.
   package static var undurableBytesWhenFull: Int { 1 << 20 }
 
-  package static var remedy: String {
-    "delete keys, drop a keyspace or add disk space; in a history keyspace, compact instead of "
-      + "deleting"
-  }
+  package static var remedy: String { String(Remedy.freeSpace.phrase.drop { !$0.isLetter }) }
 
   package var level = DiskLevel.ample
   package var catchUpRoom = CatchUpRoom.anyPurpose
@@ -156,7 +153,8 @@ extension Refusals {
     return Failure(
       .resourceExhausted, reason, notStarted: true,
       "\(FailureCause.diskFull.phrase) on \(nodes.count == 1 ? "node" : "nodes") \(list): "
-        + "\(name(of: group)) refuses writes that add data; \(DiskStatus.remedy)",
-      retryAfter: retry == .never ? .zero : .milliseconds(50))
+        + "\(name(of: group)) refuses writes that add data",
+      retryAfter: retry == .never ? .zero : .milliseconds(50), cause: .diskFull
+    ).advising(.freeSpace)
   }
 }

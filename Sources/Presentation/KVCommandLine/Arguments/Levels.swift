@@ -14,10 +14,8 @@ package enum Levels {
     levels.map { (name: $0.name, value: $0) }
   }
 
-  /// Removes from an error message the advice to use a level that `command` does not accept.
-  package static func fitting(_ message: String, to command: CommandSpec) -> String {
-    let accepted = command.flags.first { $0.name == "consistency" }?.choices ?? []
-    return FailureCause.fitting(message, toLevels: accepted.contains)
+  package static func names(acceptedBy command: CommandSpec) -> [String] {
+    command.flags.first { $0.name == "consistency" }?.choices ?? []
   }
 
   /// Describes the guarantees and costs of `level` in a keyspace of `mode`, as a heading and five

@@ -31,7 +31,8 @@ enum FailedComparison {
         error.message +=
           ", and its value is '\(shown)\(shown.endIndex < value.endIndex ? "…" : "")'"
       case .record: error.message += "; the record has changed again since then"
-      case let outcome: error.message += "; its value cannot be read: \(KVError(outcome).message)"
+      case let outcome:
+        error.message += "; its value cannot be read: \(KVError(outcome).message(forLevels: []))"
       }
     }
     if context.form == .json { Console.out(JSON.object(members).line + "\n") }

@@ -157,6 +157,24 @@ import Testing
     #expect(view.map.version == expected)
   }
 
+  /// `nil` stands for a client whose link has ended before the reply is sent.
+  @Test(arguments: [nil, 7, 10, 11] as [UInt16?])
+  func onlyAClientOfProtocol11GetsCauses(highest: UInt16?) throws {
+    let cluster = try TestCluster()
+    try cluster.run(milliseconds: 2000)
+    let caller = Caller(connection: ConnectionID(77), stream: 1)
+    if let highest { _ = try greet(cluster, as: .client, on: caller.connection, highest: highest) }
+    var core = cluster.nodes[0].core
+    var outputs = NodeOutputs()
+    let request = Request(.read(.get(keyspace: KeyspaceID(99), key: "a")))
+    core.step(.request(request, from: caller), now: cluster.now, into: &outputs)
+    core.finishTurn(now: cluster.now, into: &outputs)
+    guard case .failed(let failure)? = outputs.replies.first?.reply else {
+      throw WireError.invalid("failure")
+    }
+    #expect(failure.encodesCause == (highest == 11))
+  }
+
   @Test(arguments: [false, true]) func anOlderClientStaysInOnePartition(isRead: Bool) throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 2000)

@@ -6,6 +6,7 @@ import KVRedisCommands
 import KVState
 import KVWire
 import TestSupport
+import Testing
 
 @testable import KVDriver
 @testable import KVNodeContract
@@ -322,6 +323,10 @@ extension TestNode: NodeIO {
     guard !closed.contains(caller.connection) else { return false }
     var writer = ByteWriter()
     reply.encode(into: &writer)
+    if case .failed(let refusal) = reply {
+      // Older clients must find the same cause in the message.
+      #expect(refusal.cause == FailureCause.allCases.first { refusal.message.contains($0.phrase) })
+    }
     do { replies.append((caller.stream, try Reply(decoding: writer.take()))) } catch {
       failure = error
     }

@@ -7,6 +7,7 @@ import KVFiles
 import KVLeaderless
 import KVSaga
 import KVState
+import KVWire
 import TestSupport
 import Testing
 
@@ -79,7 +80,9 @@ import Testing
 
   @Test func errorsGiveOnlyAdviceThatApplies() {
     #expect(OperatorError.restoreRefused(.notEmpty).clientError.message.contains("earlier restore"))
-    let full = OperatorError(interruptedBy: "disk full on node 1; delete keys", isDiskFull: true)
+    let refusal = Failure(
+      .resourceExhausted, .malformed, notStarted: true, "disk full on node 1", cause: .diskFull)
+    let full = OperatorError(interruptedBy: refusal.advising(.freeSpace))
     #expect(
       full.clientError.message
         == "restore interrupted (disk full on node 1); add disk space, and run the restore again")

@@ -24,7 +24,7 @@ import Testing
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: 0, .quorum))
     let refused = try QuorumTests.failure(try QuorumTests.put(cluster, carts, "x", at: 0, .all))
     #expect(refused.notStarted && refused.reason == .noQuorum, "\(refused)")
-    #expect(refused.has(.needsWeakerLevel(.quorum)) && !refused.has(.lostMajority))
+    #expect(refused.remedy == .useLevelQuorum && refused.cause == nil)
     try cluster.setDown(1)
     try cluster.setUp(2)
     try cluster.run(milliseconds: 1000)
