@@ -50,7 +50,7 @@ struct QueueWorkload: RedisWorkload {
     }
     if queue == Self.plain { return calls.step(.pipeline, [["LPOP", queue, "\(Self.popCount)"]]) }
     // The executor ignores the timeout.
-    let pop = RedisCall(.heldPop, [["BLPOP", Bytes(queue), Bytes(calls.unique())]])
+    let pop = RedisCall(.trackedPop, [["BLPOP", Bytes(queue), Bytes(calls.unique())]])
     return RedisStep(operation: .redis(pop, calls.partition))
   }
 
@@ -68,12 +68,12 @@ struct QueueWorkload: RedisWorkload {
     let jobs = reply.string.split(separator: "\r\n").filter { $0.first?.isNumber == true }
     if command[0] == "RPUSH" { pushes[command[2].string]?.end = world.time }
     if command[0] == "LPOP" { for job in jobs { receive(String(job), since: step.start, world) } }
-    guard call.kind == .heldPop, let job = jobs.first,
+    guard call.kind == .trackedPop, let job = jobs.first,
       world.time >= world.loadEnds || calls.below(16) > 0
     else { return nil }
     processed.insert(String(job))
     var number = ByteWriter()
-    number.append(result.hold)
+    number.append(result.delivery)
     return RedisStep(
       operation: .redis(RedisCall(.confirmation, [[number.take()]]), calls.partition))
   }

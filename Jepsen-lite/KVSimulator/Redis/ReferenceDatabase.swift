@@ -77,7 +77,8 @@ struct ReferenceDatabase {
     }
     if call.kind == .pipeline { commands = Array(commands.prefix(max(1, replies.count))) }
     let expected = commands.enumerated().map { at, command in
-      run(command.map(\.string), hold: result.hold, reply: at < replies.count ? replies[at] : "")
+      run(
+        command.map(\.string), hold: result.delivery, reply: at < replies.count ? replies[at] : "")
     }
     return result.status == .done && replies == expected ? nil : "\(expected)"
   }

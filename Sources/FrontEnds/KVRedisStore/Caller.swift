@@ -37,7 +37,7 @@ package struct Caller: Sendable {
 
   /// Reserves memory for the request, and for `bytes` that the call keeps while it waits. The call
   /// must have had no effect yet.
-  func hold(_ bytes: Int) throws(StoreError) {
+  func reserveMemory(_ bytes: Int) throws(StoreError) {
     guard memory.resize(to: requestBytes + bytes) else { throw .outOfMemory }
   }
 }

@@ -4,6 +4,6 @@ internal import KVBase
 package struct Delivery: Sendable {
   let keyspace: KeyspaceID
   let partition: PartitionID
-  /// See `RedisResult.hold`.
+  /// See `RedisResult.delivery`.
   let number: UInt64
 }

@@ -128,12 +128,13 @@ struct ExecutedCalls {
   }
 
   /// Runs a blocking pop once, and keeps its element until the delivery is confirmed.
-  func popHeld(_ command: StoreCommand) async throws(StoreError) -> (RESPValue, Delivery?) {
+  func popTracked(_ command: StoreCommand) async throws(StoreError) -> (RESPValue, Delivery?) {
     let partition = try layout.partition(ofAll: command)
-    let result = try await send(.heldPop, [command], to: partition)
+    let result = try await send(.trackedPop, [command], to: partition)
     guard let reply = result.replyList.first else { throw StoreError(result) }
-    let delivery = Delivery(keyspace: layout.keyspace.id, partition: partition, number: result.hold)
-    return (.encoded(reply), result.hold == 0 ? nil : delivery)
+    let delivery = Delivery(
+      keyspace: layout.keyspace.id, partition: partition, number: result.delivery)
+    return (.encoded(reply), result.delivery == 0 ? nil : delivery)
   }
 
   /// Runs a command of `UnreceivedPop.undo`. The client session repeats an uncertain attempt.
@@ -254,8 +255,8 @@ struct ExecutedCalls {
     var call = RedisCall(kind, commands.map(\.arguments), isRESP3: isRESP3)
     call.watched = watched
     call.isBlocked = database.requests.caller.isBlocked && layout.hasPopRules
-    // Any job must be able to return the elements of a held pop.
-    call.allowsLarge = layout.hasPopRules && kind != .heldPop
+    // Any job must be able to return the elements of a tracked pop.
+    call.allowsLarge = layout.hasPopRules && kind != .trackedPop
     return call.bytes <= RedisCallLimits.requestBytes ? call : nil
   }
 

@@ -116,15 +116,15 @@ package actor RedisStore {
     }
   }
 
-  /// Runs a blocking command once. If `isHeld`, a popped element returns unless it is confirmed.
-  package func pop(_ command: StoreCommand, isHeld: Bool, for caller: Caller) async
+  /// Runs a blocking command once. If `isTracked`, a popped element returns unless it is confirmed.
+  package func pop(_ command: StoreCommand, isTracked: Bool, for caller: Caller) async
     -> (RESPValue, Delivery?)
   {
-    guard isHeld else { return (await run([command], for: caller).first ?? .null, nil) }
+    guard isTracked else { return (await run([command], for: caller).first ?? .null, nil) }
     do {
       return try await withDatabase(of: caller) { database throws(StoreError) in
         try database.layout.requireExecution(of: command.spec.name)
-        return try await ExecutedCalls(database: database).popHeld(command)
+        return try await ExecutedCalls(database: database).popTracked(command)
       }
     } catch {
       return (error.reply, nil)
@@ -397,7 +397,7 @@ package actor RedisStore {
 
   private func admit(_ caller: Caller) throws(StoreError) -> Requests {
     guard caller.order.admitsCommand(received: caller.received) else { throw .afterUnknownOutcome }
-    try caller.hold(0)
+    try caller.reserveMemory(0)
     return Requests(cluster: cluster, caller: caller)
   }
 

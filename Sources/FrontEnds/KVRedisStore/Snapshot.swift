@@ -105,7 +105,7 @@ struct Snapshot {
         keys[start...].prefix(TransactionLimits.operations), keysOnly: false, database)
       bytes = part.records.values.reduce(bytes) { $0 + $1.value.count }
       guard bytes <= TransactionLimits.returnedBytes else { throw .valuesTooLarge }
-      try database.requests.caller.hold(bytes)
+      try database.requests.caller.reserveMemory(bytes)
       earlier.merge(part.records) { $1 }
       elapsed = part.elapsedMilliseconds
     }

@@ -6,39 +6,39 @@ internal import KVState
 /// would otherwise block the loop, and thus every group, for several syncs. The store also closes
 /// the gate briefly to slow writes down while its compactions are behind.
 ///
-/// Held work runs later in its original order. The core bounds its amount, because it has only a
-/// limited number of applies, reads and snapshot steps in flight.
+/// Deferred work runs later in its original order. The core bounds its amount, because it has only
+/// a limited number of applies, reads and snapshot steps in flight.
 final class WriteGate<Store: StateStore> {
   typealias Work = () throws(StorageError) -> Void
 
   private let store: Store
-  private var held: [Work] = []
+  private var deferred: [Work] = []
 
   init(_ store: Store) { self.store = store }
 
   /// Runs `work` and returns true, unless it has to wait.
   func runNow(_ work: () throws(StorageError) -> Void) throws(StorageError) -> Bool {
-    guard held.isEmpty, store.beginWrites() else { return false }
+    guard deferred.isEmpty, store.beginWrites() else { return false }
     defer { store.endWrites() }
     try work()
     return true
   }
 
   func run(_ work: @escaping Work) throws(StorageError) {
-    if try !runNow(work) { held.append(work) }
+    if try !runNow(work) { deferred.append(work) }
   }
 
-  /// Runs the held work if the store accepts writes again.
+  /// Runs the deferred work if the store accepts writes again.
   func resume() throws(StorageError) {
-    guard !held.isEmpty, store.beginWrites() else { return }
+    guard !deferred.isEmpty, store.beginWrites() else { return }
     defer { store.endWrites() }
-    let due = held
-    held = []
+    let due = deferred
+    deferred = []
     for work in due { try work() }
   }
 
-  /// Releases the held work without running it.
-  func discard() { held = [] }
+  /// Releases the deferred work without running it.
+  func discard() { deferred = [] }
 }
 
 extension NodeOutputs {

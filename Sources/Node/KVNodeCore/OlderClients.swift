@@ -66,8 +66,8 @@ enum OlderClients {
     return plan.steps.map(\.keyspace)
   }
 
-  /// Includes the cause in the failures for clients of protocol 11. It must follow the last reply of
-  /// an event loop iteration.
+  /// Includes the cause in the failures for clients of protocol 11. It must follow the last reply
+  /// of an event loop iteration.
   static func encodeCauses(in outputs: inout NodeOutputs, _ host: inout Host) {
     for at in outputs.replies.indices where isFailure(&outputs.replies[at].reply) {
       guard case .failed(var failure) = outputs.replies[at].reply else { continue }

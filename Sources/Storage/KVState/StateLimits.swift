@@ -18,7 +18,7 @@ package enum StateLimits {
   package static var nodeLookupBytes: Int { 16 << 20 }
   /// Maximum size of the changes of keys that an entry's steps collect for watchers. Beyond it, the
   /// keyspace's watchers get `tooOld`.
-  static var heldChangeBytes: Int { 8 << 20 }
+  static var pendingChangeBytes: Int { 8 << 20 }
   /// The records after which an expiry entry starts no further row. All replicas must agree.
   package static var expiryRecords: Int { 1024 }
   /// Number of threads per pool for state store reads. Further jobs are queued.

@@ -88,7 +88,7 @@ enum TransactionSamples {
     all += HistorySamples.results.enumerated().map { ("history-\($0)", $1) }
     var redis = RedisResult(.done, replies: Bytes([0, 0, 0, 4] + ":1\r\n".utf8))
     redis.isRecorded = true
-    redis.hold = 9
+    redis.delivery = 9
     all.append(("redis", .redis(redis)))
     redis.keptSince = 258
     all.append(("redis-kept", .redis(redis)))

@@ -8,8 +8,8 @@ package struct RedisCall: Hashable, Sendable {
     /// The commands run atomically, unless a watched key has changed.
     case transaction
     /// One blocking pop, whose element returns to its key unless the delivery is confirmed.
-    case heldPop
-    /// One list of arguments, each a u64 from `RedisResult.hold`.
+    case trackedPop
+    /// One list of arguments, each a u64 from `RedisResult.delivery`.
     case confirmation
     /// No commands. The reply is the encoded `DatabaseSummary` and the u64 elapsed time.
     case summary

@@ -28,7 +28,7 @@ package struct RedisResult: Hashable, Sendable {
   /// *kept reply* does not expire, and protects its session from eviction.
   package var keptSince: UInt64?
   /// The number with which to confirm the delivery of a popped element, or 0.
-  package var hold: UInt64 = 0
+  package var delivery: UInt64 = 0
   /// Each reply is a u32 length and its RESP encoding.
   package var replies: Bytes
 
@@ -48,7 +48,7 @@ package struct RedisResult: Hashable, Sendable {
   }
 
   /// Encoding: u8 status, u8 0 (unrecorded), 1 (recorded) or 2 (kept, followed by the u64 time),
-  /// u64 hold, replies (u32 length, bytes).
+  /// u64 delivery, replies (u32 length, bytes).
   package func encode(into writer: inout ByteWriter) {
     writer.append(status.rawValue)
     if let keptSince {
@@ -57,7 +57,7 @@ package struct RedisResult: Hashable, Sendable {
     } else {
       writer.append(isRecorded)
     }
-    writer.append(hold)
+    writer.append(delivery)
     writer.append(sized: replies)
   }
 
@@ -67,7 +67,7 @@ package struct RedisResult: Hashable, Sendable {
     guard recording <= 2 else { throw .invalid("result of a Redis call") }
     isRecorded = recording > 0
     if recording == 2 { keptSince = try reader.read(UInt64.self) }
-    hold = try reader.read()
+    delivery = try reader.read()
     replies = try reader.readSized(limit: RedisCallLimits.largeReplyBytes, what: "Redis replies")
   }
 }

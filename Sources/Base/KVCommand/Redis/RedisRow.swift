@@ -19,7 +19,7 @@ package enum RedisRow {
 
   /// The collections that belong to no key. The head of each is its page 0.
   package static var scripts: UInt64 { 1 }
-  package static var heldElements: UInt64 { 2 }
+  package static var unconfirmedPops: UInt64 { 2 }
   package static var firstCollection: UInt64 { 3 }
 
   package static var summary: Bytes { Bytes([Kind.summary.rawValue]) }

@@ -30,7 +30,7 @@ struct UnfinishedWork: Sendable {
     if row.keyspace == .leases, !record.deadline.isDue(at: elapsed) {
       name = "lease \(row.key.load(UInt64.self, at: 4)) of key \(try row.anchor(ofLease: record))"
     } else if row.keyspace == .redis,
-      row.key == row.owner.redisRow(RedisRow.page(0, of: RedisRow.heldElements))
+      row.key == row.owner.redisRow(RedisRow.page(0, of: RedisRow.unconfirmedPops))
     {
       name = "unconfirmed Redis pops"
     } else {

@@ -69,7 +69,7 @@ final class BlockingCommand {
       waiter.beginAttempt()
       let (reply, delivery) = await attempt(for: caller, on: store)
       guard !waiter.isCancelled else {
-        // A held element returns by itself.
+        // An unconfirmed element returns by itself.
         if delivery == nil { await store.putBack(reply, of: command, for: caller) }
         return (.nullArray, nil)
       }
@@ -95,9 +95,10 @@ final class BlockingCommand {
     -> (RESPValue, Delivery?)
   {
     guard var current = poll else {
-      // The entries of a group stay pending, and a batch of them exceeds the limits of a held pop.
-      let isHeld = table.redelivers && !onlyReads && command.spec.name != "xreadgroup"
-      return await store.pop(command, isHeld: isHeld, for: caller)
+      // The entries of a group stay pending, and a batch of them exceeds the limits of a tracked
+      // pop.
+      let isTracked = table.redelivers && !onlyReads && command.spec.name != "xreadgroup"
+      return await store.pop(command, isTracked: isTracked, for: caller)
     }
     defer { poll = current }
     return (await current.attempt { await store.run($0, for: caller) }, nil)

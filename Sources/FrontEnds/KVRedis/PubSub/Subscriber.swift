@@ -9,7 +9,7 @@ internal import KVRedisStore
 final class Subscriber {
   private let all: Subscriptions
   private let client: ClientState
-  private let hold: ReplyHold
+  private let barrier: ReplyBarrier
   private var channels: [Bytes: Subscription] = [:] { didSet { updateClient() } }
   private var patterns: [Bytes: Subscription] = [:] { didSet { updateClient() } }
   /// Whether the connection counts in `pubsub_clients`.
@@ -18,7 +18,7 @@ final class Subscriber {
   private var lastStart: Subscription.Start?
 
   init(_ all: Subscriptions, of client: ClientState, on connection: Connection) {
-    hold = ReplyHold(connection, counts: all.peers.own)
+    barrier = ReplyBarrier(connection, counts: all.peers.own)
     self.all = all
     self.client = client
   }
@@ -66,7 +66,7 @@ final class Subscriber {
           activate(new, isPattern: arePatterns)
           session.send(confirmation(command, new.name))
         }
-        hold.extend()
+        barrier.extend()
       }
       return nil
     } catch {
@@ -96,7 +96,7 @@ final class Subscriber {
         .sorted()
     }
     guard !names.isEmpty else { return [confirmation(command, nil)] }
-    defer { hold.extend() }
+    defer { barrier.extend() }
     return names.map { name in
       if !arePatterns { client.sentinelChannels.remove(name) }
       let old =
@@ -113,7 +113,7 @@ final class Subscriber {
     client.sentinelChannels = []
     channels = [:]
     patterns = [:]
-    if !isClosing { hold.extend() }
+    if !isClosing { barrier.extend() }
   }
 
   private func confirmation(_ command: String, _ name: Bytes?) -> RESPValue {

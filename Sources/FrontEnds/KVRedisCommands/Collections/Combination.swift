@@ -27,7 +27,7 @@ struct Combination {
     self.dataset = dataset
     for key in keys {
       let record = try dataset.record(key)
-      try dataset.hold(512 + (record?.value.count ?? 0))
+      try dataset.chargeMemory(512 + (record?.value.count ?? 0))
       let isSorted = name.hasPrefix("z") && record?.head?.kind == .zset
       operands.append(Operand(table: try .openOrEmpty(key, isSorted ? .zset : .set, in: dataset)))
     }
@@ -52,7 +52,7 @@ struct Combination {
         guard (value != nil) == (operation == .inter) else { return true }
         if let value { score = merge(score, other.score(value)) }
       }
-      try dataset.hold(MemberTable.entryOverhead + entry.member.count)
+      try dataset.chargeMemory(MemberTable.entryOverhead + entry.member.count)
       result.append((entry.member, score))
       return result.count != limit
     }
@@ -69,7 +69,7 @@ struct Combination {
         if let index = indexes[entry.member] {
           result[index].score = merge(result[index].score, score)
         } else {
-          try dataset.hold(MemberTable.entryOverhead + entry.member.count)
+          try dataset.chargeMemory(MemberTable.entryOverhead + entry.member.count)
           indexes[entry.member] = result.count
           result.append((entry.member, score))
         }

@@ -109,7 +109,7 @@ enum HashCommands {
     let table = try Shared.table(arguments, dataset)
     let values = try arguments[4...].map { field throws(CommandError) in
       let value = try table.remove(field)
-      try dataset.hold(value?.count ?? 0)
+      try dataset.chargeMemory(value?.count ?? 0)
       return value
     }
     if values.contains(where: { $0 != nil }) { try table.save() }

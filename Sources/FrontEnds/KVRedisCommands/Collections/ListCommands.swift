@@ -170,7 +170,7 @@ enum ListCommands {
       guard element.value == value else { return true }
       matches += 1
       guard matches > skipping else { return true }
-      try dataset.hold(MemoryLayout<RESPValue>.stride)
+      try dataset.chargeMemory(MemoryLayout<RESPValue>.stride)
       ranks.append(rank)
       return ranks.count != limit
     }

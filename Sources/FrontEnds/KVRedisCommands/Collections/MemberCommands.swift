@@ -40,7 +40,7 @@ enum MemberCommands {
     return .array(
       try arguments[2...].map { member throws(CommandError) in
         let value = try table.value(of: member)
-        try dataset.hold(value?.count ?? 0)
+        try dataset.chargeMemory(value?.count ?? 0)
         return try reply(to: value, table.kind, dataset)
       })
   }

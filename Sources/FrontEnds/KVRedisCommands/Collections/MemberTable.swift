@@ -191,7 +191,7 @@ struct MemberTable {
         next = position
         return false
       }
-      try hold(entry)
+      try chargeMemory(entry)
       if try !isStale(entry) { entries.append(entry) }
       last = position
       bytes += Self.size(of: entry)
@@ -214,7 +214,7 @@ struct MemberTable {
       let slot = first + Int(dataset.random.below(UInt64(count - first)))
       let entry = exactEntry(try exactTree.element(at: displaced[slot] ?? slot))
       if amount > 0 { displaced[slot] = displaced[first] ?? first }
-      try hold(entry)
+      try chargeMemory(entry)
       entries.append(entry)
     }
     return entries
@@ -287,8 +287,8 @@ struct MemberTable {
 
   // MARK: Keys of the trees
 
-  private func hold(_ entry: Entry) throws(CommandError) {
-    try dataset.hold(Self.size(of: entry))
+  private func chargeMemory(_ entry: Entry) throws(CommandError) {
+    try dataset.chargeMemory(Self.size(of: entry))
   }
 
   private static func size(of entry: Entry) -> Int {

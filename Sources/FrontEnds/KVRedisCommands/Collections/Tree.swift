@@ -108,7 +108,8 @@ final class Tree {
   func elements(_ ranks: Range<Int>, descending: Bool = false) throws(CommandError) -> [Element] {
     var elements: [Element] = []
     try visit(ranks, descending: descending) { element throws(CommandError) in
-      try rows.dataset.hold(MemoryLayout<Element>.size + element.key.count + element.value.count)
+      try rows.dataset.chargeMemory(
+        MemoryLayout<Element>.size + element.key.count + element.value.count)
       elements.append(element)
       return true
     }

@@ -60,7 +60,7 @@ struct CallRunner {
     var outcome = LeaderJob.Outcome()
     if !dataset.context.isInline { try confirmLargeResults() }
     // A group that refuses all calls would also refuse the entry.
-    if answers.contains(nil) { try HeldElements(dataset: dataset).returnOverdue() }
+    if answers.contains(nil) { try UnconfirmedPops(dataset: dataset).returnOverdue() }
     for (call, answer) in zip(calls, answers) {
       isTurnOfCaller = call.rights?.user == calls[0].rights?.user
       guard outcome.results.isEmpty || !isFull, isTurnOfCaller || dataset.context.isInline else {
@@ -246,12 +246,12 @@ struct CallRunner {
         while result.status == .done, !commands.isAtEnd, dataset.interruption == nil {
           append(runNext(&commands, flush: nil))
         }
-      case .heldPop:
+      case .trackedPop:
         append(runNext(&commands, flush: nil))
-        result.hold = try HeldElements(dataset: dataset).hold(dataset.undo)
+        result.delivery = try UnconfirmedPops(dataset: dataset).track(dataset.undo)
       case .confirmation:
         let numbers = (try? RedisCall.arguments(from: &commands)) ?? []
-        try HeldElements(dataset: dataset).confirm(numbers)
+        try UnconfirmedPops(dataset: dataset).confirm(numbers)
       case .summary:
         output.append(sized: try WholeDatabase(dataset: dataset).storedSummary().encoded)
         output.append(UInt32(8))

@@ -144,7 +144,7 @@ package final class Dataset {
   }
 
   /// Counts memory that the current command keeps until it returns.
-  func hold(_ bytes: Int) throws(CommandError) {
+  func chargeMemory(_ bytes: Int) throws(CommandError) {
     command.memory += bytes
     guard command.memory <= limits.memoryBytes else { throw interrupt(.tooLarge(.tooMuchWork)) }
     try charge(bytes)
@@ -231,7 +231,7 @@ package final class Dataset {
     try admit(.read, key)
     if mayWrite, reader.claim(on: key) == .lock { throw interrupt(.refused(.usedBySaga)) }
     let record = try current(key)
-    try hold(record?.value.count ?? 0)
+    try chargeMemory(record?.value.count ?? 0)
     return record
   }
 

@@ -84,7 +84,7 @@ struct WholeDatabase {
     guard keys.count > most || keys.reduce(0, { $0 + $1.count }) > 128 * most
     else {
       for key in keys { try dataset.delete(key) }
-      return try HeldElements(dataset: dataset).removeAll()
+      return try UnconfirmedPops(dataset: dataset).removeAll()
     }
     if dataset.context.hasLocks {
       let all = Footprint(dataset.context.keyspace, writes: [KeyRange(from: Bytes(), to: nil)])
@@ -108,7 +108,7 @@ struct WholeDatabase {
       guard let record = dataset.live(key, record), pattern?.matches(key) != false,
         type == nil || type == record.head?.kind.rawValue ?? "string"
       else { return }
-      try dataset.hold(key.count + 64)
+      try dataset.chargeMemory(key.count + 64)
       found.append(key.detached())
     }
     for key in unappliedKeys() where found.count < limit {

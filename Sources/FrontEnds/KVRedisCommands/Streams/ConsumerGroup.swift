@@ -76,7 +76,7 @@ final class ConsumerGroup {
 
   static func all(in stream: StoredStream) throws(CommandError) -> [ConsumerGroup] {
     try stream.groups.elements(0..<count(in: stream)).map { group throws(CommandError) in
-      try stream.dataset.hold(1024)
+      try stream.dataset.chargeMemory(1024)
       return try ConsumerGroup(group.key.rest(from: 1), stored: group.value, in: stream)
     }
   }
@@ -125,7 +125,7 @@ final class ConsumerGroup {
   func consumers() throws(CommandError) -> [Consumer] {
     let start = key(.consumers).count
     return try tree.elements(consumerRanks()).map { consumer throws(CommandError) in
-      try stream.dataset.hold(512)
+      try stream.dataset.chargeMemory(512)
       return try Self.consumer(consumer.key.rest(from: start), stored: consumer.value)
     }
   }
@@ -193,7 +193,7 @@ final class ConsumerGroup {
     var entries: [PendingEntry] = []
     try visitPending(limit > 0 ? ranks : 0..<0) { entry throws(CommandError) in
       guard milliseconds(since: entry.deliveredAt) >= minimum else { return true }
-      try stream.dataset.hold(256 + entry.consumer.count)
+      try stream.dataset.chargeMemory(256 + entry.consumer.count)
       entries.append(entry)
       return entries.count < limit
     }

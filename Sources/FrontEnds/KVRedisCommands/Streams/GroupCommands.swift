@@ -160,7 +160,7 @@ enum GroupCommands {
     var replies: [RESPValue] = []
     var existing: [PendingEntry] = []
     try group.visitPending(ranks) { entry throws(CommandError) in
-      try group.stream.dataset.hold(256 + entry.consumer.count)
+      try group.stream.dataset.chargeMemory(256 + entry.consumer.count)
       let reply = try group.stream.reply(for: entry.id)
       replies.append(reply ?? .array([.bulk(entry.id.text), .nullArray]))
       if reply != nil { existing.append(entry) }

@@ -121,7 +121,7 @@ enum PendingCommands {
     try group.visitPending(unvisited.prefix(10 * count)) { entry throws(CommandError) in
       unvisited = unvisited.dropFirst()
       if !claim.isDue(entry, in: group), try group.stream.contains(entry.id) { return true }
-      try dataset.hold(128)
+      try dataset.chargeMemory(128)
       claim.ids.append(entry.id)
       let reply = claim.returnsOnlyIDs ? nil : try group.stream.reply(for: entry.id)
       return claim.ids.count < count && budget.spend(on: reply, for: arguments[3], of: group)

@@ -108,7 +108,8 @@ final class StoredStream {
     while offset < entry.value.count {
       fields.append(.bulk(try entry.value.counted(at: &offset)))
     }
-    try dataset.hold(entry.value.count + (fields.count + 10) * MemoryLayout<RESPValue>.stride)
+    try dataset.chargeMemory(
+      entry.value.count + (fields.count + 10) * MemoryLayout<RESPValue>.stride)
     return .array([.bulk(try StreamID(stored: entry.key).text), .array(fields)])
   }
 

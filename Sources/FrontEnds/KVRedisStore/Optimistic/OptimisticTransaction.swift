@@ -74,7 +74,7 @@ struct OptimisticTransaction {
       if !readKeys.isEmpty {
         let snapshot = try await Snapshot.read(readKeys, Snapshot.Needs(commands), from: database)
         readBytes = snapshot.valueBytes
-        try database.requests.caller.hold(readBytes)
+        try database.requests.caller.reserveMemory(readBytes)
         guard try await watched.areUnchanged(at: snapshot, in: database) else { return nil }
         view = try snapshot.view(in: database.layout)
         comparisons = readKeys.map { Comparison($0, .equal, .version(snapshot.version(of: $0))) }
@@ -122,7 +122,7 @@ struct OptimisticTransaction {
       bytes += reply.valueBytes
       guard bytes <= StoreLimits.replyBytes else { throw .replyTooLarge }
       guard view.writtenBytes <= StoreLimits.evaluatedBytes else { throw .writesTooLarge }
-      try database.requests.caller.hold(readBytes + bytes + view.writtenBytes)
+      try database.requests.caller.reserveMemory(readBytes + bytes + view.writtenBytes)
       try database.requests.checkDeadline()
       replies.append(reply)
     }

@@ -130,8 +130,8 @@ package struct Failure: Error, Hashable, Sendable {
   package var cause: FailureCause?
   /// The advice in `message` that a caller may have to adapt.
   package var remedy: Remedy?
-  /// Whether the encoding includes `cause` and `remedy`. The sender sets this once it knows that the
-  /// recipient has protocol 11, because older decoders reject trailing bytes.
+  /// Whether the encoding includes `cause` and `remedy`. The sender sets this once it knows that
+  /// the recipient has protocol 11, because older decoders reject trailing bytes.
   package var encodesCause: Bool = false
   /// A human-readable description of what failed, why, and what to do about it.
   package var message: String

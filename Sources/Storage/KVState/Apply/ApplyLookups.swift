@@ -21,8 +21,9 @@ package struct ApplyLookups: Sendable {
   /// Approximately the most bytes that one `StateMachines.lookUp` call can return. The call stops
   /// after the record that reaches its limit, so it can exceed that limit by one record.
   package static let partBytes = StateLimits.applyLookupBytes + Limits.valueBytes
-  /// Approximately the most bytes that the effects of an `EntryJob` hold.
-  private static let jobBytes = TransactionLimits.returnedBytes + TransactionLimits.writtenBytes
+  /// Approximately the most bytes that the effects of an `EntryEvaluation` hold.
+  private static let evaluationBytes =
+    TransactionLimits.returnedBytes + TransactionLimits.writtenBytes
 
   private var waiting: [ParkedApply] = []
   private var reading: [Reading] = []
@@ -50,7 +51,7 @@ package struct ApplyLookups: Sendable {
     let parts = stride(from: 0, to: max(1, keys.count), by: size).map {
       keys[$0..<min($0 + size, keys.count)]
     }
-    let bytes = keys.first?.job == nil ? parts.count * Self.partBytes : Self.jobBytes
+    let bytes = keys.first?.evaluation == nil ? parts.count * Self.partBytes : Self.evaluationBytes
     let fits = reading.isEmpty || reading.reduce(bytes) { $0 + $1.bytes } <= byteLimit
     guard fits || StateFault.lookupsUnbounded.isPlanted else { return nil }
     let request = waiting.remove(at: at).request

@@ -188,7 +188,8 @@ struct CommandApplier {
     return commitEffects(to: &state)
   }
 
-  /// `HistoryJob` has predicted the revision for its reply, and `HistoryTable` assigns it now.
+  /// `HistoryEvaluation` has predicted the revision for its reply, and `HistoryTable` assigns it
+  /// now.
   private mutating func commitHistoryRequest(to state: inout GroupState) -> CommandResult {
     let result = commitEffects(to: &state)
     if case .history(let reply) = result, let head = state.histories[reply.keyspace] {

@@ -18,7 +18,7 @@ internal import KVLeaderless
 /// one group is parked.
 ///
 /// A transaction or an expiry that scans a range, or that still lacks a record after one such
-/// round, is itself run by `lookUp` (`EntryJob`). The applier then only commits its effects.
+/// round, is itself run by `lookUp` (`EntryEvaluation`). The applier then only commits its effects.
 ///
 /// Entries are also parked when the batch is full (`ApplyBatch`), even if they need no record. They
 /// continue in the same way, so the apply thread does other work between the batches.
@@ -29,8 +29,9 @@ package struct ParkedApply: Sendable {
   /// entry (`ApplyResult.endsAtDigestEntry`).
   package private(set) var lookups: [ApplyLookup] = []
 
-  /// Defers the entries of a request after the first `applied`. Unless the next entry has a job,
-  /// the lookups are the records that the entries name, up to about `StateLimits.applyLookups`.
+  /// Defers the entries of a request after the first `applied`. Unless the next entry has an
+  /// evaluation, the lookups are the records that the entries name, up to about
+  /// `StateLimits.applyLookups`.
   init(
     _ whole: ApplyRequest, after applied: Int, _ state: GroupState,
     _ next: Preparation
@@ -43,9 +44,9 @@ package struct ParkedApply: Sendable {
     for entry in request.entries where lookups.count < StateLimits.applyLookups {
       var decoded = try DecodedEntry.of(entry, in: key.group)
       decoded?.check(against: state.histories, state.databases)
-      if case .parked(.job(let job)) = next {
+      if case .parked(.evaluation(let evaluation)) = next {
         let row = decoded?.recordNeeded.map { key.record($0.keyspace, $0.key) }
-        lookups = [ApplyLookup(row: row, job: job)]
+        lookups = [ApplyLookup(row: row, evaluation: evaluation)]
         return
       }
       for name in decoded?.recordsNamed ?? [] {
@@ -59,8 +60,8 @@ package struct ParkedApply: Sendable {
 package struct ApplyLookup: Sendable {
   /// The store key of a record.
   var row: Bytes?
-  /// The job of the first parked entry.
-  var job: EntryJob?
+  /// The evaluation of the first parked entry.
+  var evaluation: EntryEvaluation?
 }
 
 /// The outcome of `applyInMemory`. `reports` covers the entries that were applied, and `parked`
@@ -90,7 +91,7 @@ package struct ApplyOutcome: Sendable {
 package struct LookedUpRecords: Sendable {
   /// The stored bytes, or `nil` if the record is absent. Used only for lookups, never iterated.
   private var records: [Bytes: Bytes?] = [:]
-  /// The effects of the first waiting entry's job.
+  /// The effects of the first waiting entry's evaluation.
   var effects: EntryEffects?
 
   package init() {}
@@ -117,7 +118,7 @@ extension StateMachines {
   /// Performs the reads of a `ParkedApply`, or a part of them. May be called on any thread.
   package func lookUp(_ lookups: ArraySlice<ApplyLookup>) throws(StorageError) -> LookedUpRecords {
     var found = try lookUp(lookups.compactMap(\.row)[...])
-    found.effects = try lookups.first?.job?.run(in: store)
+    found.effects = try lookups.first?.evaluation?.run(in: store)
     return found
   }
 

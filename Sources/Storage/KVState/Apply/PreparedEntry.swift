@@ -95,7 +95,7 @@ struct PreparedEntry {
   enum Obstacle {
     /// The entry waits for the next batch, and for the records that it names.
     case records
-    case job(EntryJob)
+    case evaluation(EntryEvaluation)
   }
 
   /// The value of `DecodedEntry.recordNeeded`, after `effects`.
@@ -119,12 +119,14 @@ struct PreparedEntry {
     return .transactionRefused(.idempotencyKeysUnsupported)
   }
 
-  private static func twoPhaseJob(of decoded: DecodedEntry, at entry: LogEntry, _ state: GroupState)
-    -> TwoPhaseJob?
+  private static func twoPhaseEvaluation(
+    of decoded: DecodedEntry, at entry: LogEntry, _ state: GroupState
+  )
+    -> TwoPhaseEvaluation?
   {
     guard let own = state.group.partition else { return nil }
     let version = GroupProgress.recordVersion(at: entry.index, base: state.progress.versionBase)
-    return TwoPhaseJob(decoded.command.body, at: version, state.transactions, in: own)
+    return TwoPhaseEvaluation(decoded.command.body, at: version, state.transactions, in: own)
   }
 
   /// Returns `nil` if the entry at `position` reads nothing.
@@ -135,7 +137,7 @@ struct PreparedEntry {
     let entry = reader.requests[position.request].entries[position.entry]
     let now = state.progress.elapsedMilliseconds(at: entry)
     var prepared = PreparedEntry()
-    let work: EntryJob.Work
+    let work: EntryEvaluation.Work
     let keyspace: KeyspaceID?
     switch decoded.command.body {
     case .transaction(let transaction):
@@ -151,9 +153,9 @@ struct PreparedEntry {
       work = .redis(effects)
       keyspace = effects.keyspace
     case .begin, .twoPhase:
-      guard let job = twoPhaseJob(of: decoded, at: entry, state) else { return nil }
-      work = .twoPhase(job)
-      keyspace = job.keyspace
+      guard let evaluation = twoPhaseEvaluation(of: decoded, at: entry, state) else { return nil }
+      work = .twoPhase(evaluation)
+      keyspace = evaluation.keyspace
     case .expireDue, .sweep:
       let queues = state.activeDeadlines.excluding(state.histories.copiesExpiries)
       work = .expireDue(queues, state.histories)
@@ -190,15 +192,16 @@ struct PreparedEntry {
     }
     let context = EntryContext.of(decoded.command, in: keyspace, at: entry, state)
     let step = state.largeWrite.nextStep(of: decoded.command.body, usual: work, at: entry, state)
-    let job = EntryJob(stateKey: state.key, context: context, work: step ?? work)
+    let evaluation = EntryEvaluation(stateKey: state.key, context: context, work: step ?? work)
     let isStoreCurrent = position.entry == 0 && !state.isTouched
-    try prepared.run(job, position, &reader, store, tier: tier, isStoreCurrent: isStoreCurrent)
+    try prepared.run(
+      evaluation, position, &reader, store, tier: tier, isStoreCurrent: isStoreCurrent)
     if prepared.effects?.writes.isEmpty == false { prepared.record = nil }
     return prepared
   }
 
   private mutating func run(
-    _ job: EntryJob, _ position: BatchWrites.Position, _ reader: inout BatchReader,
+    _ evaluation: EntryEvaluation, _ position: BatchWrites.Position, _ reader: inout BatchReader,
     _ store: some StateStore, tier: ReadTier, isStoreCurrent: Bool
   ) throws(StorageError) {
     let records = reader.requests[position.request].records
@@ -209,20 +212,20 @@ struct PreparedEntry {
     // An entry waits for prefetched records only once, so that it cannot be parked forever.
     let mayPrefetch = position.entry > 0 || !reader.requests[position.request].wasParked
     var overlay = RecordOverlay(
-      RecordSource(job.stateKey, .batch(records, store, tier)), job.context)
+      RecordSource(evaluation.stateKey, .batch(records, store, tier)), evaluation.context)
     swap(&overlay.source.reader, &reader)
     defer { swap(&overlay.source.reader, &reader) }
     do throws(Interruption) {
-      if job.work.isStep { throw .needsView }
-      effects = try job.run(on: &overlay)
+      if evaluation.work.isStep { throw .needsView }
+      effects = try evaluation.run(on: &overlay)
     } catch {
       if case .storage(let error) = error { throw error }
       if tier != .memory {
-        if isStoreCurrent { effects = try job.run(in: store) } else { obstacle = .records }
-      } else if case .needsRow = error, job.work.namesRecords, mayPrefetch {
+        if isStoreCurrent { effects = try evaluation.run(in: store) } else { obstacle = .records }
+      } else if case .needsRow = error, evaluation.work.namesRecords, mayPrefetch {
         obstacle = .records
       } else {
-        obstacle = .job(job)
+        obstacle = .evaluation(evaluation)
       }
     }
   }

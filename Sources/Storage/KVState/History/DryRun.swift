@@ -5,16 +5,17 @@ internal import KVLeaderless
 /// Measures an entry with a `Command.spaceAllowance` before it changes anything, because it could
 /// not stop afterwards. The entry's steps run without their effects, and then it starts again.
 enum DryRun {
-  /// Runs the job of any step of such an entry.
+  /// Runs the evaluation of any step of such an entry.
   static func run<Store>(
-    _ job: EntryJob, within allowance: UInt64, on overlay: inout RecordOverlay<Store>
+    _ evaluation: EntryEvaluation, within allowance: UInt64, on overlay: inout RecordOverlay<Store>
   ) throws(Interruption) -> EntryEffects {
-    var context = job.context
+    var context = evaluation.context
     context.spaceAllowance = nil
-    let step = EntryJob(stateKey: job.stateKey, context: context, work: job.work)
+    let step = EntryEvaluation(
+      stateKey: evaluation.stateKey, context: context, work: evaluation.work)
     let effects = try step.run(on: &overlay)
     var bytes = size(of: effects.writes)
-    if case .remainder(let cursor, _, _, let firstStep) = job.work {
+    if case .remainder(let cursor, _, _, let firstStep) = evaluation.work {
       let earlier = try overlay.source.decode(cursor, StepCursor.init(from:)).measuredBytes
       guard earlier > 0 else { return effects }
       bytes += earlier
@@ -24,7 +25,8 @@ enum DryRun {
       }
       if context.lacksSpace || effects.remainder == nil {
         // A later step leaves nothing in the overlay.
-        let start = EntryJob(stateKey: job.stateKey, context: context, work: firstStep)
+        let start = EntryEvaluation(
+          stateKey: evaluation.stateKey, context: context, work: firstStep)
         return try start.run(on: &overlay)
       }
     }

@@ -13,7 +13,7 @@ struct HistoryRead<Store: StateStore> {
   ) throws(StorageError) -> AppliedRead? {
     var source = RecordSource(key, .batch(LookedUpRecords(), store, .memory))
     do throws(Interruption) {
-      let effects = try HistoryJob.run(request, head, progress.readContext, on: &source)
+      let effects = try HistoryEvaluation.run(request, head, progress.readContext, on: &source)
       return AppliedRead(.transaction(effects.result), at: progress.index)
     } catch {
       if case .storage(let error) = error { throw error }
@@ -48,7 +48,7 @@ struct HistoryRead<Store: StateStore> {
         store.approximateBytes(from: records.from, to: records.to)
         + store.approximateBytes(from: key.record(.history, first), to: key.record(.history, end))
     }
-    let effects = try HistoryJob.run(request, head, context, on: &source)
+    let effects = try HistoryEvaluation.run(request, head, context, on: &source)
     return AppliedRead(.transaction(effects.result), at: progress.index)
   }
 }

@@ -71,16 +71,16 @@ struct HistoryTable {
     entries[at].isChanged = true
   }
 
-  /// Stores the head of a job, which must have run on the current one. Only an import lets a job
-  /// set the revision or lower the floor. Writes get their revisions from `assign`.
+  /// Stores the head of an evaluation, which must have run on the current one. Only an import lets
+  /// an evaluation set the revision or lower the floor. Writes get their revisions from `assign`.
   mutating func commit(_ head: HistoryHead) {
     if !head.isImporting, let old = self[head.keyspace] {
       requireInvariant(
         head.revision == old.revision,
-        "a job moves \(head.keyspace) from revision \(old.revision) to \(head.revision)")
+        "an evaluation moves \(head.keyspace) from revision \(old.revision) to \(head.revision)")
       requireInvariant(
         head.floor >= old.floor,
-        "a job lowers the floor of \(head.keyspace) from \(old.floor) to \(head.floor)")
+        "an evaluation lowers the floor of \(head.keyspace) from \(old.floor) to \(head.floor)")
     }
     set(head)
   }

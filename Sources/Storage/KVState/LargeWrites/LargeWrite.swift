@@ -18,7 +18,7 @@ struct LargeWrite {
   private(set) var parts: UInt32 = 0
   /// Belongs to the entry after the applied index.
   private var cursor: (term: Term, remainder: Bytes)?
-  private var changes = HeldChanges()
+  private var changes = PendingChanges()
 
   /// Whether the store has only some effects of an entry, so that nothing may read the group.
   var isInSteps: Bool { cursor != nil }
@@ -85,8 +85,10 @@ struct LargeWrite {
   // MARK: Steps
 
   /// Returns the work of the entry's next step, unless that is the command's `usual` work.
-  func nextStep(of body: CommandBody, usual: EntryJob.Work, at entry: LogEntry, _ state: GroupState)
-    -> EntryJob.Work?
+  func nextStep(
+    of body: CommandBody, usual: EntryEvaluation.Work, at entry: LogEntry, _ state: GroupState
+  )
+    -> EntryEvaluation.Work?
   {
     guard case .redis(let commit) = body else {
       return cursor.map { .remainder($0.remainder, body, state.histories, firstStep: usual) }
@@ -112,7 +114,7 @@ struct LargeWrite {
   ) {
     cursor = (entry.term, remainder)
     changes.append(records.takeChanges())
-    if LargeWriteFault.earlierStepsUnreported.isPlanted { changes = HeldChanges() }
+    if LargeWriteFault.earlierStepsUnreported.isPlanted { changes = PendingChanges() }
     guard !LargeWriteFault.stepCursorLost.isPlanted else { return }
     var value = ByteWriter(capacity: 8 + remainder.count)
     value.append(entry.term.rawValue)

@@ -153,7 +153,7 @@ enum RedisApplier {
     let range = state.key.records(of: keyspace)
     records.batch.deleteRange(from: range.from, to: range.to)
     records.batch.deleteRange(
-      from: key.record(.redis, keyspace.redisRow(RedisRow.page(0, of: RedisRow.heldElements))),
+      from: key.record(.redis, keyspace.redisRow(RedisRow.page(0, of: RedisRow.unconfirmedPops))),
       to: key.record(.redis, keyspace.redisRow(RedisRow.page(0, of: .max))))
     records.clear(DeadlineRow.Queue(kind: .record, keyspace: keyspace), of: &state)
     state.databases[keyspace]?.removeAllKeys()

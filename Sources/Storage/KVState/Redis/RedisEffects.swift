@@ -2,7 +2,7 @@ internal import KVBase
 internal import KVCommand
 internal import KVLeaderless
 
-/// The part of an `EntryJob` that concerns Redis databases.
+/// The part of an `EntryEvaluation` that concerns Redis databases.
 struct RedisEffects: Sendable {
   struct Collection: Hashable {
     let keyspace: KeyspaceID

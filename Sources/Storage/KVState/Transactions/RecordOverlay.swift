@@ -132,7 +132,7 @@ struct RecordOverlay<Store: StateStore> {
   }
 
   /// Whether a prepared transaction has locked the record, or a key of the lease.
-  mutating func isHeldByTransaction(_ name: KeyName) throws(Interruption) -> Bool {
+  mutating func isLockedByTransaction(_ name: KeyName) throws(Interruption) -> Bool {
     guard !context.parts.isEmpty, !TwoPhaseFault.lockedKeyExpires.isPlanted else { return false }
     var keys = Footprint(name.keyspace, writing: name.key)
     if name.keyspace == .leases, let lease = try source.record(.leases, name.key) {

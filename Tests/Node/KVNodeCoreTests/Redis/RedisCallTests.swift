@@ -308,8 +308,8 @@ import Testing
   func aHeldElementReturnsUnlessItIsConfirmed(isConfirmed: Bool) throws {
     try run("rpush q a b c")
     var number = ByteWriter()
-    number.append(try send(call(["blpop q 0"], .heldPop)).hold)
-    _ = try send(call(["blpop q 0"], .heldPop))
+    number.append(try send(call(["blpop q 0"], .trackedPop)).delivery)
+    _ = try send(call(["blpop q 0"], .trackedPop))
     if isConfirmed {
       var confirmation = RedisCall(.confirmation, [[number.take()]])
       confirmation.stamp = call([]).stamp

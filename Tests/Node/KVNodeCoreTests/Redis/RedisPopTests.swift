@@ -81,7 +81,7 @@ import Testing
     return try send(retry) == first
   }
 
-  @Test(arguments: [RedisCall.Kind.pipeline, .heldPop])
+  @Test(arguments: [RedisCall.Kind.pipeline, .trackedPop])
   func aLargeReplyOutlastsAPartitionAndARestart(kind: RedisCall.Kind) throws {
     try run(call("rpush q \(large)"))
     #expect(try isRepeatedAfterAMinute(call("blpop q 0", kind: kind)))
@@ -152,11 +152,11 @@ import Testing
     return (try send(pop), try run(call("llen q", client: 2)))
   }
 
-  @Test(arguments: [RedisCall.Kind.pipeline, .transaction, .heldPop])
+  @Test(arguments: [RedisCall.Kind.pipeline, .transaction, .trackedPop])
   func aDelayedPopTakesNothing(kind: RedisCall.Kind) throws {
     let pop = call("blpop q 0", kind: kind)
     let (result, length) = try delay(pop)
-    #expect(result.status == .late && result.hold == 0 && length == ":1")
+    #expect(result.status == .late && result.delivery == 0 && length == ":1")
     let arrival = try #require(result.replyList.first).load(UInt64.self, at: 0)
     #expect(pop.popWindow?.contains(arrival) == false && arrival <= cluster.now.wallMilliseconds)
     #expect(try run(call("blpop q 0", kind: kind)) == "job")

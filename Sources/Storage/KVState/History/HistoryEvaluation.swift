@@ -12,8 +12,9 @@ struct HistoryEffects: Sendable {
   var lastChange: (isExpiry: Bool, ordinal: UInt32)?
 }
 
-/// Runs a `HistoryRequest`, for a log entry or for a read. Like any `EntryJob`, it changes nothing.
-enum HistoryJob<Store: StateStore> {
+/// Runs a `HistoryRequest`, for a log entry or for a read. Like any `EntryEvaluation`, it changes
+/// nothing.
+enum HistoryEvaluation<Store: StateStore> {
   /// Throws any `Interruption` other than `failed`.
   static func run(
     _ request: HistoryRequest, _ head: HistoryHead, _ context: EntryContext,

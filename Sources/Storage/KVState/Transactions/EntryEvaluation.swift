@@ -42,7 +42,7 @@ struct EntryContext: Sendable {
   }
 }
 
-/// The effects of an `EntryJob`, which the applier commits.
+/// The effects of an `EntryEvaluation`, which the applier commits.
 struct EntryEffects: Sendable {
   enum Vote {
     case absent
@@ -71,17 +71,17 @@ struct EntryEffects: Sendable {
 
 /// The part of a log entry that can depend on many records: a transaction or an expiry.
 ///
-/// A job changes nothing, and its effects are a function of the group's state before the entry. It
-/// first runs on the event loop. If that would block, the entry is parked and the job runs again
-/// on another thread, while the group's state cannot change.
-struct EntryJob: Sendable {
+/// An evaluation changes nothing, and its effects are a function of the group's state before the
+/// entry. It first runs on the event loop. If that would block, the entry is parked and the
+/// evaluation runs again on another thread, while the group's state cannot change.
+struct EntryEvaluation: Sendable {
   enum Work: Sendable {
     case transaction(Transaction)
     case expire(KeyspaceID, keys: [Bytes])
     case expireDue(DeadlineBounds, HistoryTable)
     indirect case history(HistoryRequest, HistoryHead)
     indirect case redis(RedisEntry)
-    indirect case twoPhase(TwoPhaseJob)
+    indirect case twoPhase(TwoPhaseEvaluation)
     /// A later step of an entry in a history keyspace, with the last `EntryEffects.remainder`.
     indirect case remainder(Bytes, CommandBody, HistoryTable, firstStep: Work)
     case stagedPart(UInt32)
@@ -149,11 +149,12 @@ struct EntryJob: Sendable {
       case .expire(let keyspace, let keys):
         for key in keys { _ = try overlay.load(KeyName(keyspace, key)) }
       case .history(let request, let head):
-        return try HistoryJob.run(request, head, context, on: &overlay.source)
+        return try HistoryEvaluation.run(request, head, context, on: &overlay.source)
       case .remainder(let cursor, let command, let histories, _):
-        return try HistoryJob.resume(command, at: cursor, histories, context, on: overlay.source)
-      case .twoPhase(let job):
-        var own = try job.run(on: &overlay)
+        return try HistoryEvaluation.resume(
+          command, at: cursor, histories, context, on: overlay.source)
+      case .twoPhase(let evaluation):
+        var own = try evaluation.run(on: &overlay)
         effects.redis?.findOrphans(after: own.writes, nil)
         own.redis = effects.redis
         return own
@@ -168,7 +169,7 @@ struct EntryJob: Sendable {
         if let entry { try RedisEffects.write(entry, isPart: true, to: &overlay) }
       case .expireDue(let index, let histories):
         try effects.redis?.count(in: context.databases ?? DatabaseTable(), from: overlay.source)
-        try HistoryJob.expireDue(index, histories, context, on: overlay.source, &effects)
+        try HistoryEvaluation.expireDue(index, histories, context, on: overlay.source, &effects)
         for bound in index.bounds
         where bound.isLoose || bound.first.deadline.isDue(at: context.elapsedMilliseconds) {
           guard !isExhausted(overlay), bound.first.queue.kind != .historyLease else { break }
@@ -191,7 +192,7 @@ struct EntryJob: Sendable {
     return effects
   }
 
-  /// Runs the job on the store, which must contain all earlier entries of the group. Blocks.
+  /// Runs the evaluation on the store, which must contain all earlier entries of the group. Blocks.
   func run<Store: StateStore>(in store: Store) throws(StorageError) -> EntryEffects {
     var overlay = RecordOverlay<Store>(RecordSource(stateKey, .view(try store.makeView())), context)
     do throws(Interruption) {
@@ -223,7 +224,7 @@ struct EntryJob: Sendable {
         guard row.deadline.isDue(at: context.elapsedMilliseconds), !isExhausted(overlay),
           effects.redis?.isExhausted != true, remaining != 0
         else { return skipped.first ?? row }
-        if try overlay.isHeldByTransaction(row.target) {
+        if try overlay.isLockedByTransaction(row.target) {
           skipped.append(row)
           if skipped.count == StateLimits.expiryRecords { return skipped.first }
           continue

@@ -2,12 +2,12 @@ internal import KVBase
 internal import KVCommand
 
 /// The changes of an entry's steps, which watchers must get together or not at all.
-struct HeldChanges {
+struct PendingChanges {
   /// Whether a restart has lost the changes of the first steps.
   var isIncomplete = false
   private var changes: [Change] = []
   private var bytes = 0
-  /// The keyspaces that have exceeded `StateLimits.heldChangeBytes`.
+  /// The keyspaces that have exceeded `StateLimits.pendingChangeBytes`.
   private var overflowed: [KeyspaceID] = []
   /// The history keyspaces with changes. Their events contain the deleted values, so watchers read
   /// them from the store instead.
@@ -21,7 +21,7 @@ struct HeldChanges {
       if change.kind != .message {
         guard !overflowed.contains(keyspace) else { continue }
         bytes += MemoryLayout<Change>.stride + change.key.count + change.value.count
-        if bytes > StateLimits.heldChangeBytes {
+        if bytes > StateLimits.pendingChangeBytes {
           overflowed.append(keyspace)
           changes.removeAll { $0.keyspace == keyspace && $0.kind != .message }
           change.kind = .flush
@@ -41,6 +41,6 @@ struct HeldChanges {
     result.changes = isIncomplete ? [] : changes
     result.hasUnlistedChanges = isIncomplete
     result.historyGaps += histories.filter { !result.historyGaps.contains($0) }
-    self = HeldChanges()
+    self = PendingChanges()
   }
 }

@@ -3,7 +3,7 @@ internal import KVLoop
 
 /// Holds back a connection's output until the other nodes have counted its subscriptions. A client
 /// that has read a confirmation is then counted on every node. Its commands keep running meanwhile.
-final class ReplyHold {
+final class ReplyBarrier {
   private let connection: Connection
   private let counts: Locked<OwnCounts>
   private var timer: LoopTimer?

@@ -2,8 +2,8 @@ internal import KVBase
 internal import KVCommand
 internal import KVLeaderless
 
-/// The reads of an entry of a transaction across partitions. It runs as an `EntryJob`.
-enum TwoPhaseJob: Sendable {
+/// The reads of an entry of a transaction across partitions. It runs as an `EntryEvaluation`.
+enum TwoPhaseEvaluation: Sendable {
   /// Only the coordinator's part has the transaction's idempotency key.
   case prepare(RunID, Transaction, isReadOnly: Bool)
   /// Stores the writes of a committed part, and the result under an idempotency key.
