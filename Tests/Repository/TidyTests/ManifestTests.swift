@@ -15,7 +15,7 @@ import Testing
   @Test func continuousIntegrationTreatsWarningsAsErrors() throws {
     let condition = /environment\["(\w+)"\] != nil\s+\? \[[.]treatAllWarnings/
     let variable = try #require(try text(of: "Package.swift").firstMatch(of: condition)?.1)
-    for script in [".ci/run", "deploy/build", "deploy/test-full"] {
+    for script in [".ci/run", "deploy/build", "Tests/test-full"] {
       #expect(try text(of: script).contains(" \(variable)=1\n"), "\(script)")
     }
   }
