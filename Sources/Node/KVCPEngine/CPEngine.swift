@@ -85,16 +85,16 @@ package struct CPEngine: Sendable {
     return true
   }
 
-  /// Fails the reads that wait for a heartbeat round or an index, and the waiting `ScanningWrites`.
+  /// Fails the reads that wait for a heartbeat round or an index, and the `WaitingWrites`.
   package mutating func cancel(
     _ abandoned: AbandonedRequests, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    abandonCalls(in: &turn, where: abandoned.cancelled.contains)
-    let hasReads =
-      abandoned.cancelled.contains { turn.shared.readBudget.isHeld(by: $0.connection) }
-      || abandoned.disconnected.contains { turn.shared.readBudget.isHeld(by: $0) }
+    for slot in table.live where table[slot].cancelWrites(abandoned, in: &turn, &outputs) {
+      _ = touch(slot)
+    }
+    let hasReads = abandoned.cancelled.contains { turn.shared.readBudget.isHeld(by: $0.connection) }
     guard hasReads else { return }
-    for slot in table.live { table[slot].cancel(abandoned, in: &turn, &outputs) }
+    for slot in table.live { table[slot].reads.cancel(abandoned.cancelled, in: &turn, &outputs) }
   }
 
   /// Returns a replica's status for watches, and briefly makes it apply entries without delay.
@@ -114,7 +114,6 @@ package struct CPEngine: Sendable {
 
   /// Discards the waiting reads of a closed client connection.
   package mutating func clientDisconnected(_ connection: ConnectionID, in turn: inout CPTurn) {
-    abandonCalls(in: &turn) { $0.connection == connection }
     guard turn.shared.readBudget.isHeld(by: connection) else { return }
     for slot in table.live { table[slot].reads.remove(of: connection, in: &turn) }
   }
@@ -251,11 +250,6 @@ package struct CPEngine: Sendable {
   ) {
     guard let slot = touch(table.slot(of: group)) else { return }
     table[slot].executed(job, outcome, in: &turn, &outputs)
-  }
-
-  private mutating func abandonCalls(in turn: inout CPTurn, where hasLeft: (Caller) -> Bool) {
-    guard turn.shared.uncommitted.hasCalls else { return }
-    for slot in table.live { table[slot].abandonCalls(where: hasLeft) }
   }
 
   package mutating func logRead(
@@ -427,6 +421,15 @@ package struct CPEngine: Sendable {
       timers.rearm(slot, table[slot].finishTurn(in: &turn, &outputs))
     }
     dirty.removeAll()
+  }
+
+  /// Offers the room that `finishTurn` has freed in the log to the groups that wait for it.
+  package mutating func offerLogSpace(in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
+    guard !turn.shared.awaitingLogSpace.isEmpty, turn.hasLogSpace else { return }
+    for replica in exchange(&turn.shared.awaitingLogSpace, with: []) {
+      _ = touch(table.slot(of: replica))
+    }
+    finishTurn(in: &turn, &outputs)
   }
 
   /// Renews the apply budget for the next event loop iteration.

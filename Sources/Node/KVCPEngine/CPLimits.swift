@@ -31,16 +31,21 @@ package enum CPLimits {
   /// Maximum number of paused snapshots that a node keeps open so that their transfers can resume
   /// in a later term. Any further snapshot is released, and its transfer restarts.
   package static var pausedSnapshots: Int { 4 }
-  /// Maximum number of writes per group that wait for a backup's hold to end, and for a job.
-  /// Further writes get RESOURCE_EXHAUSTED.
+  /// The number and size of a group's writes that wait for a backup, and of those that wait for a
+  /// job. Further writes get RESOURCE_EXHAUSTED.
   package static var waitingWrites: Int { 4096 }
-  /// Maximum number and size of a group's calls that wait for a job. Further calls get
-  /// RESOURCE_EXHAUSTED. No job starts while this size of replies waits either.
+  static var waitingBytes: Int { 32 << 20 }
+  /// The number and size of a group's saga entries that wait for room in the log. Further entries
+  /// are dropped, and their coordinators resend them.
+  static var waitingSagaEntries: Int { 256 }
+  static var waitingSagaBytes: Int { 1 << 20 }
+  /// The number and size of a group's waiting calls, and of its waiting `ScanningWrites`. Further
+  /// ones get RESOURCE_EXHAUSTED. No job starts while this size of replies waits either.
   package static var jobCalls: Int { 8192 }
   package static var jobBytes: Int { 32 << 20 }
-  /// The number and size of calls that each user may have in a full queue, until it has doubled.
-  package static var reservedCalls: Int { 256 }
-  package static var reservedCallBytes: Int { 2 << 20 }
+  /// The number and size of requests that each user may have in a full queue, until it has doubled.
+  package static var reservedPlaces: Int { 256 }
+  package static var reservedPlaceBytes: Int { 2 << 20 }
   /// Maximum number of a group's jobs whose replies wait, and of those with an entry. The
   /// next job waits.
   package static var jobBatches: Int { 64 }

@@ -10,6 +10,8 @@ package struct CPSharedState: Sendable {
   var backlogBytes = 0
   var uncommitted: UncommittedBytes
   var staging = StagingBudget()
+  /// The replicas with entries that wait for room in the log, which any group can free.
+  var awaitingLogSpace: [ReplicaHandle] = []
   let partsInFlight: Int
   var applyBudget: ApplyBudget
   var readBudget: ReadBudget
@@ -36,6 +38,9 @@ package struct CPSharedState: Sendable {
 
   /// Whether the entries that are proposed but not yet applied have reached the node's limit.
   package var isUncommittedFull: Bool { uncommitted.isFull }
+
+  /// The bytes of waiting and staged writes, which only a leader may have.
+  package var leaderBytes: Int { uncommitted.waitingBytes + staging.bytes }
 
   /// Returns the caller of an open read, if it reads saga records.
   package func sagaReader(_ number: UInt64) -> Caller? { reads.caller(of: number, reading: .sagas) }

@@ -64,7 +64,7 @@ package struct CPStatistics: Sendable {
         }
       note(WaitingTransaction(run.stored.id, in: own, for: step, of: run.awaited), since: run.since)
     }
-    for lock in leader.transactions.queue.locks where lock.proposedAt == nil {
+    for lock in leader.writes.waiting.locks.locks where lock.isTaken {
       guard let run = lock.run, run.coordinator != own else { continue }
       let waiting = WaitingTransaction(run, in: own, for: .decision, of: run.coordinator)
       note(waiting, since: lock.since)

@@ -18,6 +18,11 @@ package struct CPTurn: Sendable {
   package var receiveBudget = ReceiveBudget()
   package var shared: CPSharedState
 
+  /// Whether the node accepts the entry of a saga or a prepare.
+  var hasLogSpace: Bool {
+    mutating get { !status.isUnderPressure && !shared.uncommitted.isFullWithoutWaiting }
+  }
+
   /// `firstTransfer` must be random; see `SnapshotBudget`.
   package init(_ configuration: NodeConfiguration, firstTransfer: UInt64, now: Now) {
     self.now = now

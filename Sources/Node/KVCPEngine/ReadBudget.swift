@@ -56,9 +56,6 @@ struct ReadBudget: Sendable {
     return bytes
   }
 
-  /// Returns the bytes to charge for a write that waits in `ScanningWrites`.
-  static func cost(ofWrite command: Bytes) -> Int { overhead + command.count }
-
   /// Charges a read. Returns false if that would exceed the node's limit, the connection's limit or
   /// the user's share. A limit does not apply if no other read counts against it.
   mutating func reserve(_ cost: Int, for caller: Caller) -> Bool {

@@ -4,28 +4,27 @@
 struct UncommittedBytes: Sendable {
   private let limit: Int
   private var bytes = 0
-  /// The part of `bytes` that is in the calls of jobs.
-  private var callBytes = 0
+  /// The part of `bytes` that is in `WaitingWrites` or in running calls.
+  private(set) var waitingBytes: Int = 0
 
   init(limit: Int) { self.limit = limit }
 
   var isFull: Bool { bytes >= limit }
-  /// If calls counted against their own entries, a full queue of calls would make every job fail.
-  var isFullWithoutCalls: Bool { bytes - callBytes >= limit }
-  var hasCalls: Bool { callBytes > 0 }
-  var isHalfFullOfCalls: Bool { callBytes >= limit / 2 }
-  var isReserveFull: Bool { bytes - CPLimits.reservedBytes(above: limit) >= limit }
+  /// The limit for the entries of jobs and sagas, which full queues must not keep out of the log.
+  var isFullWithoutWaiting: Bool { bytes - waitingBytes >= limit }
+  var isHalfFullOfWaiting: Bool { waitingBytes >= limit / 2 }
+  var isReserveFull: Bool { bytes - waitingBytes - CPLimits.reservedBytes(above: limit) >= limit }
 
   /// One group's contribution to the total.
   struct Share: Sendable {
     private var bytes = 0
-    private var callBytes = 0
+    private var waitingBytes = 0
 
-    mutating func update(_ otherBytes: Int, calls: Int, in all: inout UncommittedBytes) {
-      all.bytes += otherBytes + calls - bytes
-      all.callBytes += calls - callBytes
-      bytes = otherBytes + calls
-      callBytes = calls
+    mutating func update(_ otherBytes: Int, waiting: Int, in all: inout UncommittedBytes) {
+      all.bytes += otherBytes + waiting - bytes
+      all.waitingBytes += waiting - waitingBytes
+      bytes = otherBytes + waiting
+      waitingBytes = waiting
     }
   }
 }

@@ -19,7 +19,7 @@ internal import KVWire
 struct RaftGroup: Sendable {
   private(set) var replica: RaftReplica
   private var unsynced: UnsyncedMessages
-  private var writes = GroupWrites()
+  private(set) var writes = GroupWrites()
   var reads: GroupReads
   private(set) var transactions = GroupTransactions()
   private var transfers: SnapshotTransfers
@@ -83,7 +83,8 @@ struct RaftGroup: Sendable {
   private mutating func otherDeadline() -> Instant {
     let own = min(
       reads.nextDeadline, transfers.nextDeadline, duties.nextDeadline, writes.nextDeadline)
-    return transactions.isActive ? min(own, transactions.nextDeadline) : own
+    guard transactions.isActive else { return own }
+    return min(own, transactions.driver.nextDeadline, writes.waiting.locks.nextInquiry)
   }
 
   /// Whether the replica needs no timer but that of its heartbeats or its election.
@@ -102,7 +103,7 @@ struct RaftGroup: Sendable {
   mutating func measure(into held: inout HeldItems) {
     held.groups.append((group, replica.raft.heldEntries))
     held.reads += reads.all.map { ($0.caller.connection, ReadBudget.cost(of: $0.command)) }
-    for case .read(let read) in transactions.queue.requests {
+    for read in writes.waiting.reads {
       held.reads.append((read.caller.connection, read.bytes))
     }
   }
@@ -114,7 +115,9 @@ struct RaftGroup: Sendable {
       "\(group): the cached leader \(leader ?? NodeID(0)) is outdated on a \(replica.raft.role)")
     if !transfers.isResetting { replica.applying.checkInvariants(of: group, replica.raft) }
     precondition(
-      isLeader || writes.isEmpty && reads.waitingForRound == 0,
+      isLeader
+        || writes.isEmpty && writes.waiting.locks.isEmpty && !transactions.isActive
+          && reads.waitingForRound == 0,
       "\(group): \(replica.raft.role) with \(writes.proposalCount) proposals, "
         + "\(reads.waitingForRound) reads")
   }
@@ -128,14 +131,8 @@ struct RaftGroup: Sendable {
     switch request {
     case .write(var write):
       write.caller = caller
-      if write.kind == .scanning, isLeader {
-        let scanning = ScanningWrites.Write(
-          command: write.command.detached(), caller: caller,
-          deadline: write.deadline ?? .distantFuture)
-        writes.scanning.add(scanning, in: &turn, &outputs)
-      } else if transactions.isActive || write.kind == .begin || write.kind == .backupStep, isLeader
-      {
-        transactions.submit(write, through: &writes, to: &replica, in: &turn, &outputs)
+      if write.kind == .backupStep, isLeader {
+        transactions.submit(backupStep: write, through: &writes, to: &replica, in: &turn, &outputs)
       } else {
         writes.submit(write, to: &replica, in: &turn, &outputs)
       }
@@ -147,31 +144,17 @@ struct RaftGroup: Sendable {
     }
   }
 
-  /// Fails the requests that have not started.
-  mutating func cancel(
+  /// Fails the requests in `WaitingWrites` that are abandoned. Returns false if it was empty.
+  mutating func cancelWrites(
     _ abandoned: AbandonedRequests, in turn: inout CPTurn, _ outputs: inout NodeOutputs
-  ) {
-    reads.cancel(abandoned.cancelled, in: &turn, &outputs)
-    transactions.cancel(abandoned, in: &turn, &outputs)
-    writes.scanning.fail(where: abandoned.contains, with: Refusals.cancelled, in: &turn, &outputs)
+  ) -> Bool {
+    writes.cancel(abandoned, in: &turn, &outputs)
   }
 
   mutating func executed(
     _ job: UInt64, _ outcome: LeaderJob.Outcome, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     writes.executed(job, outcome, on: &replica, in: &turn, &outputs)
-    for ((call, caller), keys) in zip(writes.takeLockedCalls(), outcome.lockedKeys) {
-      // The charge makes the engine report it if the caller leaves.
-      guard turn.shared.readBudget.reserve(call.bytes, for: caller) else {
-        outputs.fail(caller, Refusals.busy(in: group))
-        continue
-      }
-      transactions.wait(.call(call, caller), for: keys, of: group, in: &turn, &outputs)
-    }
-  }
-
-  mutating func abandonCalls(where hasLeft: (Caller) -> Bool) {
-    writes.abandonCalls(where: hasLeft)
   }
 
   mutating func readDone(
@@ -200,7 +183,7 @@ struct RaftGroup: Sendable {
         return read.fail(Refusals.busy(in: group), &turn.shared.readBudget, &outputs)
       }
       let keys = Footprint(again.command, found.result)
-      return transactions.wait(.read(again), for: keys, of: group, in: &turn, &outputs)
+      return wait(again, for: .lock, keys: keys, in: &turn, &outputs)
     }
     var read = read
     var found = found
@@ -227,19 +210,27 @@ struct RaftGroup: Sendable {
         ? duties.expiry.proposeBatch(through: &writes, to: &replica, in: &turn)
         : writes.proposeUpkeep(PendingWrite(entry, now: turn.now), to: &replica, now: turn.now)
       guard !proposal.isRefused, !found.isShared else { fallthrough }
-      let index: LogIndex = proposal.index ?? replica.raft.lastIndex.next
+      guard let index = proposal.index else {
+        return wait(repeated, for: .expiry, in: &turn, &outputs)
+      }
       reads.serve(repeated, at: index, on: replica, in: &turn, &outputs)
     case .refuse: read.fail(Refusals.notExpired(in: group), &turn.shared.readBudget, &outputs)
     }
   }
 
+  private mutating func wait(
+    _ read: PendingRead, for reason: WaitReason, keys: Footprint? = nil, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
+  ) {
+    let result: Proposal = writes.wait(.read(read), for: reason, keys: keys, on: replica, in: &turn)
+    guard case .refused(let failure?) = result else { return }
+    writes.waiting.fail(.read(read), with: failure, in: &turn, &outputs)
+  }
+
+  /// Returns the index of the entry, or `nil` if the command is not in the log.
   mutating func propose(_ body: CommandBody, in turn: inout CPTurn) -> LogIndex? {
-    guard !transactions.isActive || !transactions.delays(body, in: &turn) else {
-      return replica.raft.lastIndex.next
-    }
-    let proposal: Proposal = writes.propose(
-      PendingWrite(body, now: turn.now), to: &replica, in: &turn)
-    return proposal.isRefused ? nil : proposal.index ?? replica.raft.lastIndex.next
+    guard replica.isLeader else { return nil }
+    return writes.propose(PendingWrite(body, now: turn.now), to: &replica, in: &turn).index
   }
 
   mutating func mustOpenHistory(of keyspace: KeyspaceID) -> Bool {
@@ -378,8 +369,8 @@ struct RaftGroup: Sendable {
     _ = backlog.condition(of: replica.raft, in: &turn)
     if transactions.isActive || !result.transactions.isEmpty, isLeader {
       transactions.applied(result, through: &writes, on: replica, in: &turn, &outputs)
-      reads.mayMeetLocks = !transactions.queue.isEmpty
-      duties.expiry.hasLocks = transactions.queue.locks.contains { $0.proposedAt == nil }
+      reads.mayMeetLocks = !writes.waiting.locks.isEmpty
+      duties.expiry.hasLocks = writes.waiting.locks.locks.contains { $0.isTaken }
     }
     duties.applied(result, on: replica, in: &turn, &outbox)
     writes.applied(result, from: first, on: replica, &outputs)
@@ -431,7 +422,8 @@ struct RaftGroup: Sendable {
   private mutating func endTerm(in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
     let failure = Refusals.leadershipLost(replica.raft, turn.status)
     writes.failAll(with: failure, in: &turn, &outputs)
-    transactions.endTerm(with: failure, in: &turn, &outputs)
+    writes.countUncommitted(replica.raft.unappliedBytes, in: &turn)
+    transactions.endTerm(with: failure, &outputs)
     reads.mayMeetLocks = false
   }
 
@@ -447,7 +439,7 @@ struct RaftGroup: Sendable {
     {
       replica.raft.tick(now: now, into: &replica.raftOutputs)
     }
-    if now >= writes.pauseDeadline { writes.endPause(on: &replica, in: &turn, &outputs) }
+    writes.tick(on: &replica, in: &turn, &outputs)
     transfers.tick(on: &replica, in: &turn, &outputs)
     reads.tick(on: replica, in: &turn, &outputs)
     if now >= duties.sagas.nextDeadline {
@@ -468,10 +460,10 @@ struct RaftGroup: Sendable {
     if now.instant >= duties.expiry.nextDeadline {
       duties.expiry.proposeBatch(through: &writes, to: &replica, in: &turn)
     }
-    if !writes.scanning.isEmpty { writes.proposeScanningWrites(to: &replica, in: &turn, &outputs) }
-    if transactions.isActive {
+    if !writes.waiting.isEmpty || !writes.scanning.isEmpty { resumeWaiting(in: &turn, &outputs) }
+    if transactions.isActive || !writes.waiting.locks.isEmpty {
       let unlocked = transactions.advance(through: &writes, to: &replica, in: &turn, &outputs)
-      reads.mayMeetLocks = !transactions.queue.isEmpty
+      reads.mayMeetLocks = !writes.waiting.locks.isEmpty
       for read in unlocked { reads.serve(read, at: .zero, on: replica, in: &turn, &outputs) }
     }
     if writes.usesLeaderJobs { writes.startJob(on: &replica, in: &turn, &outputs) }
@@ -489,6 +481,15 @@ struct RaftGroup: Sendable {
     return nextDeadline()
   }
 
+  private mutating func resumeWaiting(in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
+    writes.resume(on: &replica, in: &turn, &outputs)
+    guard writes.waiting.has(.expiry), !writes.isPaused, !writes.activity.isRunning else { return }
+    // If the expiry entry was refused, the repeated read proposes another one.
+    for case .read(let read) in writes.takeAll(.expiry, on: replica, in: &turn, &outputs) {
+      reads.serve(read, at: replica.raft.lastIndex, on: replica, in: &turn, &outputs)
+    }
+  }
+
   // MARK: Commands from the host
 
   /// Campaigns at once if the group never had a leader. Called on a new group's preferred leader.
@@ -502,7 +503,7 @@ struct RaftGroup: Sendable {
   ) -> Bool {
     defer { execute(in: &turn, &outputs) }
     if case .checkProgress = duty { checkCatchUps(in: &turn, &outputs) }
-    let hasScanningWrites = writes.scanning.hasWrites
+    let hasScanningWrites = writes.scanning.hasProposals || writes.waiting.has(.window)
     return duties.perform(duty, on: &replica, hasScanningWrites: hasScanningWrites, in: &turn)
   }
 

@@ -1,26 +1,7 @@
 internal import KVBase
 internal import KVCommand
-internal import KVNodeContract
 
-/// When a request has reached its first leader, and when it must stop waiting for locks or votes.
-struct RequestTimes: Sendable {
-  let arrival: Instant
-  private let cutoff: Instant
-
-  init(arrival: Instant, deadline: Instant? = nil) {
-    self.arrival = arrival
-    guard let deadline, deadline > arrival else {
-      cutoff = deadline ?? .distantFuture
-      return
-    }
-    // The refusal must arrive in time, or the client would report an unknown outcome.
-    cutoff = deadline.earlier(by: .milliseconds(min(50, (deadline - arrival).milliseconds / 4)))
-  }
-
-  func endOfWait(from now: Instant) -> Instant { min(now + TwoPhaseLimits.wait, cutoff) }
-}
-
-/// A leader's copy of its group's locks, and the requests that wait for them.
+/// A leader's copy of its group's locks, and the order of the requests that wait for them.
 ///
 /// The apply rules enforce the locks. This queue only keeps the leader from proposing entries that
 /// they would refuse, and lets requests proceed in their order of arrival. For a prepare, the
@@ -31,101 +12,51 @@ struct RequestTimes: Sendable {
 /// Any other request waits only for locks. A scan that waits for one unavailable key therefore does
 /// not stop the puts of its whole range.
 struct LockQueue: Sendable {
-  enum Request: Sendable {
-    case command(PendingWrite)
-    case begin(PendingWrite)
-    case prepare(TwoPhaseMessage)
-    case saga(Bytes)
-    case read(PendingRead)
-    indirect case call(LeaderJob.Call, Caller)
-
-    var takesLocks: Bool {
-      switch self {
-      case .begin, .prepare: true
-      case .command, .saga, .read, .call: false
-      }
-    }
-
-    /// These requests count against the `ReadBudget`.
-    var isCancellable: Bool {
-      switch self {
-      case .read, .call: true
-      case .command, .begin, .prepare, .saga: false
-      }
-    }
-
-    var run: RunID? { if case .prepare(let message) = self { message.run } else { nil } }
-
-    var caller: Caller? {
-      switch self {
-      case .command(let write), .begin(let write): write.caller
-      case .call(_, let caller): caller
-      case .read(let read): read.caller
-      case .prepare, .saga: nil
-      }
-    }
-
-    var bytes: Int {
-      switch self {
-      case .command(let write), .begin(let write): write.command.count
-      case .saga(let bytes): bytes.count
-      case .prepare(let message): message.encoded.count
-      case .read(let read): read.bytes
-      case .call(let call, _): call.bytes
-      }
-    }
-  }
-
   struct Lock: Sendable {
     fileprivate let ticket: UInt64
     /// `nil` until the run's first entry is applied.
     let run: RunID?
     let keys: Footprint
-    /// The index of the entry that will take the lock, or `nil` once it is held.
-    fileprivate(set) var proposedAt: LogIndex?
-    /// The proposed request, or `nil` once the lock is held.
+    /// The index of the entry that will take the lock, or `nil` if no such entry is in flight.
+    fileprivate var proposedAt: LogIndex?
+    /// The request for which the lock is reserved, or `nil` once the lock is taken.
     fileprivate let claim: Claim?
     /// When the lock was taken, or when the proposed request arrived.
     let since: Instant
     fileprivate var inquiryAt = Instant.distantFuture
+
+    var isTaken: Bool { claim == nil }
   }
 
   struct Claim: Sendable {
-    let request: Request
+    let request: Waiter.Request
     let keys: Footprint
     let times: RequestTimes
   }
 
-  private struct Waiter: Sendable {
+  private struct Entry: Sendable {
     let ticket: UInt64
-    let claim: Claim
-    let bytes: Int
-    let deadline: Instant
+    let waiter: Waiter
+    let keys: Footprint
+    let takesLocks: Bool
     /// The waiter is not examined again while this ticket exists.
-    var blocker: UInt64
-
-    var request: Request { claim.request }
+    var blocker: UInt64 = 0
   }
 
-  /// Stands for the index of an entry that `WriteOrder` has kept.
-  static var deferred: LogIndex { LogIndex(.max) }
   /// A participant asks the coordinator about a lock at this interval.
   private static var inquiryInterval: TimeAmount { .milliseconds(500) }
 
   private(set) var locks: [Lock] = []
-  private var waiters: [Waiter] = []
+  private var entries: [Entry] = []
   /// The tickets of all locks and waiters. Used only for lookups, never iterated.
   private var tickets: Set<UInt64> = []
   private var lastTicket: UInt64 = 0
-  private var users = UserShares()
-  private var bytes = 0
 
-  var isEmpty: Bool { locks.isEmpty && waiters.isEmpty }
-  var requests: [Request] { waiters.map(\.request) }
-  var nextDeadline: Instant {
-    let first = waiters.indices.reduce(Instant.distantFuture) { min($0, waiters[$1].deadline) }
-    return locks.indices.reduce(first) { min($0, locks[$1].inquiryAt) }
-  }
+  var isEmpty: Bool { locks.isEmpty && entries.isEmpty }
+  var hasLocks: Bool { !locks.isEmpty }
+  var hasWaiters: Bool { !entries.isEmpty }
+  var waiters: [Waiter] { entries.map(\.waiter) }
+  var nextInquiry: Instant { locks.indices.reduce(.distantFuture) { min($0, locks[$1].inquiryAt) } }
 
   private mutating func takeTicket() -> UInt64 {
     lastTicket += 1
@@ -135,14 +66,25 @@ struct LockQueue: Sendable {
 
   // MARK: Locks
 
-  mutating func lock(_ claim: Claim, proposedAt index: LogIndex) {
+  /// Reserves the keys for a write, and returns the ticket with which to `update` the lock.
+  mutating func reserve(_ claim: Claim) -> UInt64 {
+    let ticket: UInt64 = takeTicket()
     locks.append(
       Lock(
-        ticket: takeTicket(), run: claim.request.run, keys: claim.keys, proposedAt: index,
-        claim: claim, since: claim.times.arrival))
+        ticket: ticket, run: claim.request.run, keys: claim.keys, claim: claim,
+        since: claim.times.arrival))
+    return ticket
   }
 
-  mutating func hold(_ keys: Footprint, for run: RunID, now: Instant) {
+  mutating func update(_ ticket: UInt64, after proposal: Proposal) {
+    if proposal.isRefused { return unlock { $0.ticket == ticket } }
+    if let at = locks.lastIndex(where: { $0.ticket == ticket }) {
+      locks[at].proposedAt = proposal.index
+    }
+  }
+
+  /// Records a lock that an applied entry has taken.
+  mutating func lock(_ keys: Footprint, for run: RunID, now: Instant) {
     unlock { $0.run == run }
     locks.append(
       Lock(
@@ -150,10 +92,7 @@ struct LockQueue: Sendable {
         inquiryAt: now + Self.inquiryInterval))
   }
 
-  /// The index cannot identify a proposed request, because that of a deferred one is an estimate.
-  func claim(of caller: Caller) -> Claim? {
-    locks.last { $0.claim?.request.caller == caller }?.claim
-  }
+  func claim(at index: LogIndex) -> Claim? { locks.first { $0.proposedAt == index }?.claim }
 
   mutating func unlock(where matches: (Lock) -> Bool) {
     for lock in locks where matches(lock) { tickets.remove(lock.ticket) }
@@ -161,11 +100,7 @@ struct LockQueue: Sendable {
   }
 
   /// Removes the locks of applied entries, which have either been refused or reported their own.
-  /// `last` is the end of the log if no entry is still deferred.
-  mutating func removeProposed(applied: LogIndex, last: LogIndex?) {
-    for at in locks.indices where locks[at].proposedAt == Self.deferred {
-      locks[at].proposedAt = last ?? Self.deferred
-    }
+  mutating func removeProposed(applied: LogIndex) {
     unlock { $0.proposedAt.map { $0 <= applied } == true }
   }
 
@@ -181,70 +116,50 @@ struct LockQueue: Sendable {
 
   // MARK: Waiters
 
-  func isWaiting(_ run: RunID) -> Bool { waiters.contains { $0.request.run == run } }
+  func isWaiting(_ run: RunID) -> Bool { entries.contains { $0.waiter.request.run == run } }
 
-  func blocks(_ request: Request, _ keys: Footprint) -> Bool {
-    blocker(of: keys, behind: request.takesLocks ? waiters.count : 0) != nil
+  func blocks(_ keys: Footprint, takingLocks: Bool) -> Bool {
+    blocker(of: keys, behind: takingLocks ? entries.count : 0) != nil
   }
 
   private func blocker(of keys: Footprint, behind count: Int) -> UInt64? {
-    if let at = (0..<count).last(where: { waiters[$0].claim.keys.conflicts(with: keys) }) {
-      return waiters[at].ticket
+    if let at = (0..<count).last(where: { entries[$0].keys.conflicts(with: keys) }) {
+      return entries[at].ticket
     }
     return locks.last { $0.keys.conflicts(with: keys) }?.ticket
   }
 
-  /// Returns false if the queue, or the user's share of it, is full.
-  mutating func add(_ claim: Claim, until deadline: Instant) -> Bool {
-    let user = claim.request.caller?.user ?? .anonymous
-    guard users.admits(user, free: CPLimits.lockWaiters - waiters.count),
-      bytes < CPLimits.lockWaiterBytes
-    else { return false }
-    let waiter = Waiter(
-      ticket: takeTicket(), claim: claim, bytes: claim.request.bytes, deadline: deadline, blocker: 0
-    )
-    let previous = waiters.indices.last { waiters[$0].claim.times.arrival <= claim.times.arrival }
-    waiters.insert(waiter, at: (previous ?? -1) + 1)
-    users.add(1, for: user)
-    bytes += waiter.bytes
-    return true
+  /// Only `WaitingWrites` adds and removes waiters, because it counts their places.
+  mutating func add(_ waiter: Waiter, keys: Footprint) {
+    let entry: Entry = Entry(
+      ticket: takeTicket(), waiter: waiter, keys: keys, takesLocks: waiter.request.takesLocks)
+    let previous = entries.indices.last { entries[$0].waiter.times.arrival <= waiter.times.arrival }
+    entries.insert(entry, at: (previous ?? -1) + 1)
   }
 
   /// Removes the first waiter from `cursor` on that may proceed, among those that take locks or
-  /// among the others. Report its lock before the next call.
-  mutating func next(from cursor: inout Int, takingLocks: Bool) -> Claim? {
-    while cursor < waiters.count {
-      if !tickets.contains(waiters[cursor].blocker),
-        waiters[cursor].request.takesLocks == takingLocks
-      {
-        let keys = waiters[cursor].claim.keys
+  /// among the others. Reserve its lock before the next call.
+  mutating func next(from cursor: inout Int, takingLocks: Bool) -> (Waiter, Footprint)? {
+    while cursor < entries.count {
+      if entries[cursor].takesLocks == takingLocks, !tickets.contains(entries[cursor].blocker) {
+        let keys = entries[cursor].keys
         guard let found = blocker(of: keys, behind: takingLocks ? cursor : 0) else {
-          return remove(at: cursor)
+          return (remove(at: cursor), keys)
         }
-        waiters[cursor].blocker = found
+        entries[cursor].blocker = found
       }
       cursor += 1
     }
     return nil
   }
 
-  mutating func removeExpired(now: Instant) -> [Request] {
-    remove(waiters.indices.filter { waiters[$0].deadline <= now })
+  mutating func removeAll(where matches: (Waiter) -> Bool) -> [Waiter] {
+    let positions: [Int] = entries.indices.filter { matches(entries[$0].waiter) }
+    return positions.reversed().map { remove(at: $0) }.reversed()
   }
 
-  mutating func removeAll(where matches: (Request) -> Bool) -> [Request] {
-    remove(waiters.indices.filter { matches(waiters[$0].request) })
-  }
-
-  private mutating func remove(_ positions: [Int]) -> [Request] {
-    positions.reversed().map { remove(at: $0).request }.reversed()
-  }
-
-  private mutating func remove(at position: Int) -> Claim {
-    let waiter = waiters.remove(at: position)
-    tickets.remove(waiter.ticket)
-    users.add(-1, for: waiter.request.caller?.user ?? .anonymous)
-    bytes -= waiter.bytes
-    return waiter.claim
+  private mutating func remove(at position: Int) -> Waiter {
+    tickets.remove(entries[position].ticket)
+    return entries.remove(at: position).waiter
   }
 }

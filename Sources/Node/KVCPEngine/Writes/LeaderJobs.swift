@@ -4,10 +4,10 @@ internal import KVNodeContract
 internal import KVRaft
 internal import KVWire
 
-/// The calls of a group from their arrival until their replies. One `LeaderJob` runs at a time, and
+/// The jobs of a group from their start until their replies. One `LeaderJob` runs at a time, and
 /// `WriteOrder` decides when it may start.
 ///
-/// A call is *waiting* until a job takes it. Its result then waits in a `Batch` until the job's
+/// A job takes its calls from `WaitingCalls`. Their results then wait in a `Batch` until the job's
 /// entry is applied. The results of a job without an entry wait until a heartbeat round or a lease
 /// has confirmed the leadership, and until all entries whose effects the job saw are applied.
 struct LeaderJobs: Sendable {
@@ -19,16 +19,6 @@ struct LeaderJobs: Sendable {
   }
 
   private typealias OpenCall = WaitingCalls.OpenCall
-
-  private struct Identity: Hashable {
-    let client: ClientID
-    let sequence: UInt64
-
-    init(_ stamp: SessionStamp) {
-      client = stamp.client
-      sequence = stamp.sequence
-    }
-  }
 
   private struct Running: Sendable {
     let number: UInt64
@@ -49,22 +39,17 @@ struct LeaderJobs: Sendable {
     var bytes = 0
   }
 
-  private var waiting = WaitingCalls()
   private var running: Running?
   private var batches: [Batch] = []
-  /// The stamps of all these calls. The session table knows only those that are applied.
-  private var stamps: Set<Identity> = []
-  /// The size of the waiting and running calls.
-  private(set) var bytes = 0
   private var isFirstJobOfTerm = true
   private var clock = ScriptClock()
   private var overtaking = OvertakingWrites()
   /// The calls of the last job that have met a transaction's lock, and have had no effect.
   var lockedCalls: [WaitingCalls.OpenCall] = []
 
-  var isEmpty: Bool { running == nil && waiting.isEmpty && batches.isEmpty }
-  var activity: Activity {
-    running.map { .running($0.keyspace) } ?? (waiting.isEmpty ? .idle : .waiting)
+  var isEmpty: Bool { running == nil && batches.isEmpty }
+  func activity(hasWaitingCalls: Bool) -> Activity {
+    running.map { .running($0.keyspace) } ?? (hasWaitingCalls ? .waiting : .idle)
   }
 
   func isRunning(_ number: UInt64) -> Bool { running?.number == number }
@@ -77,37 +62,8 @@ struct LeaderJobs: Sendable {
       && batches.reduce(0) { $0 + $1.bytes } < CPLimits.jobBytes
   }
 
-  /// Returns a failure if there is no room, or if another attempt of the call is in progress.
-  mutating func add(_ call: LeaderJob.Call, of caller: Caller, in turn: inout CPTurn) -> Failure? {
-    guard hasRoom(for: call, of: caller.user, turn.shared.uncommitted),
-      call.stamp.client == .none || stamps.insert(Identity(call.stamp)).inserted
-        || CPEngineFault.redisAttemptsOverlap.isPlanted
-    else { return turn.status.overloaded("Redis calls") }
-    waiting.append((call, caller))
-    bytes += call.bytes
-    return nil
-  }
-
-  /// A full queue still admits the calls of a user who has few, so that no user can shut the others
-  /// out. The same applies if calls take half of the node's memory for writes.
-  private func hasRoom(for call: LeaderJob.Call, of user: UserID, _ memory: UncommittedBytes)
-    -> Bool
-  {
-    guard !memory.isFull else { return false }
-    if waiting.count < CPLimits.jobCalls, bytes < CPLimits.jobBytes, !memory.isHalfFullOfCalls {
-      return true
-    }
-    let own = waiting.calls(of: user)
-    guard waiting.count < 2 * CPLimits.jobCalls, bytes < 2 * CPLimits.jobBytes,
-      own.count < CPLimits.reservedCalls
-    else { return false }
-    let started = running?.calls.filter { $0.caller.user == user } ?? []
-    return (own + started).reduce(call.bytes) { $0 + $1.call.bytes } <= CPLimits.reservedCallBytes
-  }
-
-  /// Keeps the calls of these callers from any further job. They fail like late calls.
+  /// Makes the running job's abandoned calls late, in case they return to the queue.
   mutating func abandon(where hasLeft: (Caller) -> Bool) {
-    waiting.expire(where: hasLeft)
     guard var job = running.take() else { return }
     for at in job.calls.indices where hasLeft(job.calls[at].caller) {
       job.calls[at].call.deadline = .zero
@@ -120,13 +76,13 @@ struct LeaderJobs: Sendable {
 
   // MARK: Jobs
 
-  /// Starts a job with the calls whose turn it is, and fails the late calls.
+  /// Starts a job with the calls whose turn it is.
   mutating func startJob(
-    on replica: borrowing RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    on replica: borrowing RaftReplica, _ waiting: inout WaitingCalls, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
   ) {
     guard running == nil, !waiting.isEmpty, hasRoomForBatch else { return }
-    let (next, late) = waiting.take(now: turn.now.instant)
-    for open in late { fail(open, Refusals.callExpired, &outputs) }
+    let next: [OpenCall] = waiting.take()
     guard let keyspace = next.first?.call.keyspace else { return }
     turn.shared.lastJob += 1
     let lackOfSpace = LeaderSpace.refusalOfAnyData(by: replica.raft, in: &turn)
@@ -143,24 +99,30 @@ struct LeaderJobs: Sendable {
     running = Running(number: job.number, keyspace: keyspace, calls: next, lackOfSpace: lackOfSpace)
     let isFenced = replica.applying.fence?.keyspace == keyspace
     guard !isFenced || CPEngineFault.replacedDatabaseServed.isPlanted else {
-      discardJob(Refusals.keyspaceFenced, &outputs)
+      discardJob(Refusals.keyspaceFenced, &waiting, &outputs)
       // The job had all calls of the fenced keyspace, so this recurses only once.
-      return startJob(on: replica, in: &turn, &outputs)
+      return startJob(on: replica, &waiting, in: &turn, &outputs)
     }
     outputs.jobs.append(job)
   }
 
   /// Ends the running job without an effect. Its calls fail, or run again if there is no failure.
-  mutating func discardJob(_ failure: Failure?, _ outputs: inout NodeOutputs) {
+  mutating func discardJob(
+    _ failure: Failure?, _ waiting: inout WaitingCalls, _ outputs: inout NodeOutputs
+  ) {
     guard let job = running.take() else { return }
     waiting.endTurn(returning: failure == nil ? job.calls[...] : [])
     guard let failure else { return }
-    for open in job.calls { fail(open, failure, &outputs) }
+    for open in job.calls {
+      waiting.release(open)
+      outputs.fail(open.caller, failure)
+    }
   }
 
   /// Ends the running job. If it has an entry, that must be the last one in the log.
   mutating func finishJob(
-    _ outcome: LeaderJob.Outcome, on replica: inout RaftReplica, in turn: inout CPTurn,
+    _ outcome: LeaderJob.Outcome, on replica: inout RaftReplica, _ waiting: inout WaitingCalls,
+    in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
     guard var job = running.take() else { return }
@@ -187,16 +149,16 @@ struct LeaderJobs: Sendable {
     }
     for (open, result) in zip(job.calls, outcome.results) {
       guard let result else {
-        fail(open, job.lackOfSpace ?? Refusals.callExpired, &outputs)
+        waiting.release(open)
+        outputs.fail(open.caller, job.lackOfSpace ?? Refusals.callExpired)
         continue
       }
       if case .busy = result.value {
-        bytes -= open.call.bytes
-        stamps.remove(Identity(open.call.stamp))
+        waiting.release(open)
         lockedCalls.append(open)
         continue
       }
-      bytes -= open.call.bytes
+      waiting.release(open, hasResult: true)
       batch.results.append((open.caller, open.call.stamp, result))
       batch.bytes += result.bytes
       if result.isRecorded { overtaking.add(open.call) }
@@ -204,48 +166,48 @@ struct LeaderJobs: Sendable {
     waiting.endTurn(returning: job.calls.dropFirst(outcome.results.count))
     if waiting.isEmpty { overtaking = OvertakingWrites() }
     batches.append(batch)
-    if batch.effects == nil { reply(on: replica, &outputs) }
+    if batch.effects == nil { reply(on: replica, &waiting, &outputs) }
   }
 
   // MARK: Replies
 
   mutating func advance(
-    _ round: RaftOutputs.Read, on replica: borrowing RaftReplica, _ outputs: inout NodeOutputs
+    _ round: RaftOutputs.Read, on replica: borrowing RaftReplica, _ waiting: inout WaitingCalls,
+    _ outputs: inout NodeOutputs
   ) {
     guard case .ready(let through, _) = round else { return }
     for at in batches.indices where batches[at].ticket.map({ $0 <= through }) == true {
       batches[at].ticket = nil
     }
-    reply(on: replica, &outputs)
+    reply(on: replica, &waiting, &outputs)
   }
 
   /// Sends the results that wait for nothing.
-  mutating func reply(on replica: borrowing RaftReplica, _ outputs: inout NodeOutputs) {
+  mutating func reply(
+    on replica: borrowing RaftReplica, _ waiting: inout WaitingCalls, _ outputs: inout NodeOutputs
+  ) {
     let applied = replica.appliedIndex
     for batch in batches where batch.ticket == nil && batch.index <= applied {
       var receipt = replica.receipt(forCommitOf: batch.effects == nil ? applied : batch.index)
       receipt.served = batch.served
       if batch.served == .lease { receipt.replicas = 1 }
       for (caller, stamp, result) in batch.results {
-        if stamp.client != .none { stamps.remove(Identity(stamp)) }
+        waiting.release(stamp)
         outputs.reply(caller, .applied(result.value, receipt))
       }
     }
     batches.removeAll { $0.ticket == nil && $0.index <= applied }
   }
 
-  /// Fails a call that has left `waiting` and has had no effect.
-  private mutating func fail(_ open: OpenCall, _ failure: Failure, _ outputs: inout NodeOutputs) {
-    bytes -= open.call.bytes
-    stamps.remove(Identity(open.call.stamp))
-    outputs.fail(open.caller, failure)
-  }
-
   /// Ends the term. Only a recorded result can still take effect, and the outcome of a running job
   /// will be ignored.
-  mutating func failAll(unknown: Failure, notStarted: Failure, _ outputs: inout NodeOutputs) {
-    for open in (running?.calls ?? []) + waiting.all { outputs.fail(open.caller, notStarted) }
-    for (caller, _, result) in batches.flatMap(\.results) {
+  mutating func failAll(
+    unknown: Failure, notStarted: Failure, _ waiting: inout WaitingCalls,
+    _ outputs: inout NodeOutputs
+  ) {
+    discardJob(notStarted, &waiting, &outputs)
+    for (caller, stamp, result) in batches.flatMap(\.results) {
+      waiting.release(stamp)
       outputs.fail(caller, result.isRecorded ? unknown : notStarted)
     }
     let clock = self.clock

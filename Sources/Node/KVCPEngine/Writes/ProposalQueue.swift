@@ -50,7 +50,8 @@ struct ProposalQueue: Sendable {
         return turn.status.overloaded("state store")
       }
       let isLogFull =
-        caller == nil ? turn.shared.uncommitted.isFullWithoutCalls : turn.shared.uncommitted.isFull
+        caller == nil
+        ? turn.shared.uncommitted.isFullWithoutWaiting : turn.shared.uncommitted.isFull
       guard !isLogFull else { return turn.status.overloaded("Raft log") }
     }
     var command = command

@@ -32,11 +32,11 @@ internal import KVWire
 /// and is asked again.
 ///
 /// **Liveness: every node is admitted if no disk was lost.** A replica sends nothing before the
-/// record that creates it is durable (`UnsyncedMessages`), and a term starts only with pre-votes from a
-/// majority. So if any voter is active, `q` voters durably hold replicas, regardless of crashes.
-/// These voters need no admission, so they elect a leader, commit the first map, and decide on the
-/// other nodes. If no voter is active, every voter vouches. Only the meta group matters here,
-/// because partition replicas are created after the map exists (`makeReplicas`).
+/// record that creates it is durable (`UnsyncedMessages`), and a term starts only with pre-votes
+/// from a majority. So if any voter is active, `q` voters durably hold replicas, regardless of
+/// crashes. These voters need no admission, so they elect a leader, commit the first map, and
+/// decide on the other nodes. If no voter is active, every voter vouches. Only the meta group
+/// matters here, because partition replicas are created after the map exists (`makeReplicas`).
 ///
 /// **Safety: a node with a lost disk is not admitted.** Suppose that X lost its disk after it voted
 /// or acknowledged, that it returned empty, and that no other disk is lost.

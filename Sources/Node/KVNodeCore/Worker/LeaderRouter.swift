@@ -18,31 +18,6 @@ struct LeaderRouter: Sendable {
   /// Entries for the groups of other workers.
   var mail: [LeaderEnvelope] = []
   var waiters = SagaWaiters()
-  private var deferred = DeferredSagaEntries()
-
-  /// Proposes the entries that found their group's log full, as far as there is room by now. Drops
-  /// the entries of groups that this node no longer leads. Returns whether any entry was removed.
-  mutating func proposeDeferred(_ cp: inout CPEngine, in turn: inout CPTurn) -> Bool {
-    guard !deferred.isEmpty else { return false }
-    var hasRemoved = false
-    for group in deferred.groups {
-      while let entry = deferred.first(for: group),
-        !cp.leads(group) || Self.propose(entry, to: group, &cp, in: &turn)
-      {
-        deferred.removeFirst(for: group)
-        hasRemoved = true
-      }
-    }
-    return hasRemoved
-  }
-
-  /// Returns false if the log has no room for the entry.
-  private static func propose(
-    _ entry: Bytes, to group: GroupID, _ cp: inout CPEngine, in turn: inout CPTurn
-  ) -> Bool {
-    !turn.status.isUnderPressure && !turn.shared.isUncommittedFull
-      && cp.propose(.saga(entry), to: group, in: &turn) != nil
-  }
 
   /// Routes each entry in the outbox to its destination group.
   mutating func deliverOutbox(
@@ -122,9 +97,7 @@ struct LeaderRouter: Sendable {
       {
         return
       }
-      if !Self.propose(post.entry, to: post.group, &cp, in: &turn) {
-        deferred.append(post.entry, for: post.group)
-      }
+      cp.propose(.saga(post.entry), to: post.group, in: &turn)
     }
   }
 

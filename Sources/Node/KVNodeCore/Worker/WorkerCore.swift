@@ -513,10 +513,7 @@ struct WorkerCore: Sendable {
     if ap.hasFinishedSagaSteps { leaders.outbox += ap.takeSagaResponses().map { .init(to: $0) } }
     if !leaders.outbox.isEmpty { leaders.deliverOutbox(router, &cp, &ap, in: &turn, &outputs) }
     cp.finishTurn(in: &turn, &outputs)
-    // Only now has the engine counted the room that this iteration's applied entries have freed.
-    if leaders.proposeDeferred(&cp, in: &turn) {
-      cp.finishTurn(in: &turn, &outputs)
-    }
+    cp.offerLogSpace(in: &turn, &outputs)
     while !turn.shared.twoPhaseOutbox.isEmpty {
       for (message, partition) in exchange(&turn.shared.twoPhaseOutbox, with: []) {
         let group = GroupID(partition: partition)
@@ -581,6 +578,9 @@ struct WorkerCore: Sendable {
 
   mutating func checkInvariants() {
     cp.checkInvariants()
+    precondition(
+      turn.shared.leaderBytes == 0 || !cp.ledGroups.isEmpty,
+      "a worker that leads no group has \(turn.shared.leaderBytes) bytes of waiting writes")
     ap.checkInvariants()
   }
 

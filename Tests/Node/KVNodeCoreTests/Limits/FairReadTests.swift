@@ -220,19 +220,31 @@ import Testing
     #expect(answered == [1, 3, 7, 15])
   }
 
+  @discardableResult
+  private func enqueue(
+    from caller: Caller, timeout: TimeAmount? = nil, in waiting: inout WaitingWrites
+  ) -> PendingWrite {
+    var write = PendingWrite("", in: Self.history, arrival: cluster.now.instant, timeout: timeout)
+    write.caller = caller
+    let isAdded = waiting.add(Waiter(.write(write), for: .window, now: write.arrival), memory: nil)
+    #expect(isAdded)
+    return write
+  }
+
   /// Returns the size of each window, given the milliseconds in which each entry of it is applied.
   private func windows(costs: [UInt64], commitTime: TimeAmount) -> [Int] {
     var turn = CPTurn(node.configuration, firstTransfer: 1, now: cluster.now)
     var outputs = NodeOutputs()
     var writes = ScanningWrites()
+    var waiting = WaitingWrites()
     var index = LogIndex.zero
     for stream in 0..<UInt32(200) {
       let caller = Caller(connection: ConnectionID(1), stream: stream)
-      writes.add(.init(command: "", caller: caller, deadline: .distantFuture), in: &turn, &outputs)
+      enqueue(from: caller, in: &waiting)
     }
     return costs.map { cost -> Int in
       let before = index
-      while writes.next(in: &turn, &outputs) != nil {
+      while writes.next(from: &waiting, of: GroupID(1), in: &turn, &outputs) != nil {
         index = index.next
         writes.proposed(by: .anonymous, at: index, now: .zero)
       }
@@ -255,22 +267,22 @@ import Testing
     var turn = CPTurn(node.configuration, firstTransfer: 1, now: cluster.now)
     var outputs = NodeOutputs()
     var writes = ScanningWrites()
+    var waiting = WaitingWrites()
     let began = turn.now.instant
     let end = began + .milliseconds(cost)
     var caller = Caller(connection: ConnectionID(1), stream: 1)
     caller.user = UserID(name: "user1")
-    writes.add(.init(command: "", caller: caller, deadline: .distantFuture), in: &turn, &outputs)
-    let late = ScanningWrites.Write(command: "", caller: caller, deadline: end + .seconds(1))
-    writes.add(late, in: &turn, &outputs)
+    enqueue(from: caller, in: &waiting)
+    let late = enqueue(from: caller, timeout: .milliseconds(cost + 1000), in: &waiting)
     writes.proposed(by: caller.user, at: LogIndex(1), now: began)
     writes.requested(by: UserID(name: "user\(sender)"))
     writes.applied(through: LogIndex(1), began: began, now: end)
     turn.now = Now(instant: end, wallMilliseconds: 0)
-    if writes.next(in: &turn, &outputs) == nil {
-      writes.add(late, in: &turn, &outputs)
-      #expect(outputs.replies.map { $0.reply.refusal?.notStarted } == [true, true])
+    if writes.next(from: &waiting, of: GroupID(1), in: &turn, &outputs) == nil {
+      #expect(!writes.admits(late))
+      #expect(outputs.replies.map { $0.reply.refusal?.notStarted } == [true])
       turn.now = Now(instant: writes.nextDeadline, wallMilliseconds: 0)
-      #expect(writes.next(in: &turn, &outputs) != nil)
+      #expect(writes.next(from: &waiting, of: GroupID(1), in: &turn, &outputs) != nil)
     }
     #expect(turn.now.instant - end == .milliseconds(pause))
   }

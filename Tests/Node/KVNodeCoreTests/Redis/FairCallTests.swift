@@ -137,7 +137,7 @@ import Testing
       .pipeline, [["eval", "ping", "0", Bytes(String(repeating: "x", count: 170))]])
     let request = Request(.redis(call), deadline: .seconds(3), group: GroupID(1))
     let admitted = try (0..<340).count { _ in try users[0].roundTrip(request) == nil }
-    #expect(admitted == CPLimits.reservedCalls + 1)
+    #expect(admitted == CPLimits.reservedPlaces + 1)
     #expect(try users[1].roundTrip(small.redisCall(["incr n"])) == nil)
     #expect(try users[1].roundTrip(small.put("a", "1")) == nil)
   }
@@ -174,6 +174,43 @@ import Testing
       try overtakenPop(by: write, after: 110)
     }
     #expect(status == .done)
+  }
+
+  @Test func aUserWhoFillsThePlacesBehindAScriptStopsNoOtherWrite() throws {
+    let key = Bytes(try key())
+    let grant = cluster.write(.grantLease(anchor: key, milliseconds: 60_000, member: nil))
+    let version = try #require(try greedy.roundTrip(grant)?.transactionResult).version
+    let lease = LeaseID(anchor: key, number: version.rawValue)
+    _ = try greedy.send(script())
+    var put = cluster.put(key, "greedy")
+    put.deadline = .milliseconds(200)
+    let connections = try (0..<8).map { _ in try TestConnection(cluster, token: "token-greedy") }
+    let before = node.replies.count
+    for number in 0..<CPLimits.waitingWrites { _ = try connections[number % 8].send(put) }
+    #expect(node.replies.count == before)
+    #expect(try greedy.roundTrip(put)?.refusal?.reason == .overloaded)
+    let renewal = try greedy.send(cluster.write(.renewLease(lease)))
+    let other = try modest.send(
+      cluster.mutation(.mutate(keyspace: .default, key: key, .add(delta: 1))))
+    try cluster.run(milliseconds: 190)
+    let refusals = node.replies.dropFirst(before).count { $0.reply.refusal?.notStarted == true }
+    #expect(refusals == CPLimits.waitingWrites + 1)
+    try endOldestScript()
+    #expect(greedy.reply(to: renewal)?.transactionResult?.succeeded == true)
+    #expect(modest.reply(to: other)?.commandResult != nil)
+    #expect(TwoPhaseCluster.describe(try modest.roundTrip(cluster.get(key))) == "1")
+  }
+
+  @Test func aReadOfAnOverdueRecordWaitsForTheScript() throws {
+    let key = Bytes(try key())
+    _ = try modest.send(
+      cluster.write(.mutate(key, .put(value: "1"), .timeToLive(milliseconds: 20))))
+    for _ in 0..<2 { _ = try greedy.send(script()) }
+    try cluster.run(milliseconds: 50)
+    let read = try modest.send(cluster.get(key))
+    #expect(modest.reply(to: read) == nil)
+    try endOldestScript()
+    #expect(modest.reply(to: read)?.recordCount == 0)
   }
 
   @Test func aFullQueueAdmitsAnotherUser() throws {

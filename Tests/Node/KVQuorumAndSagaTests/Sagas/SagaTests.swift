@@ -151,24 +151,6 @@ import Testing
     guard case .ended = record.state else { throw QuorumTests.TestFailure("\(record.state)") }
   }
 
-  @Test func deferredEntriesAreBoundedByGroupAndInBytes() {
-    var deferred = DeferredSagaEntries()
-    func drain(_ group: GroupID) -> Int {
-      var count = 0
-      while deferred.first(for: group) != nil {
-        deferred.removeFirst(for: group)
-        count += 1
-      }
-      return count
-    }
-    for _ in 0...DeferredSagaEntries.entriesPerGroup { deferred.append("e", for: Self.home) }
-    deferred.append("e", for: GroupID(2))
-    #expect(drain(Self.home) == DeferredSagaEntries.entriesPerGroup && drain(GroupID(2)) == 1)
-    let half = Bytes([UInt8](repeating: 0, count: DeferredSagaEntries.nodeBytes / 2))
-    for _ in 0..<3 { deferred.append(half, for: Self.home) }
-    #expect(drain(Self.home) == 2 && deferred.isEmpty)
-  }
-
   @Test func aClientOfProtocol7GetsRecordsOfFormat1() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 2000)

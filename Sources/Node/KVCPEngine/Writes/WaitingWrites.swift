@@ -1,0 +1,168 @@
+internal import KVBase
+internal import KVCommand
+internal import KVNodeContract
+internal import KVWire
+
+/// Owns every write that waits on a group's leader, and the reads that wait for such writes. Other
+/// types only decide when a wait is over. See docs/internals/waiting-writes.md.
+///
+/// The same rules apply for every `WaitReason`. A request needs one of the `WaitingPlaces`. It
+/// fails as not started shortly before its deadline, when its caller leaves, or when the term ends.
+/// Call `expire` before taking requests out, so that a late one does no work.
+struct WaitingWrites: Sendable {
+  /// The requests that leave in their order of arrival, by reason. The other three reasons have the
+  /// queues below, because each has its own order.
+  private var lists: [[Waiter]] = Array(repeating: [], count: WaitReason.lock.rawValue)
+  var locks: LockQueue = LockQueue()
+  private var scanning: FairQueue<Waiter> = FairQueue()
+  var calls: WaitingCalls = WaitingCalls()
+  private var places: WaitingPlaces = WaitingPlaces()
+  /// A lower bound on the ends of all waits, apart from those of `calls`.
+  private var earliestEnd: Instant = .distantFuture
+
+  var isEmpty: Bool { places.isEmpty && calls.isEmpty }
+  /// The size of the requests that count as `UncommittedBytes`.
+  var bytes: Int { places.logBytes + calls.bytes }
+  var nextDeadline: Instant { isEmpty ? .distantFuture : min(earliestEnd, calls.earliestEnd) }
+  var reads: [PendingRead] {
+    (lists[WaitReason.expiry.rawValue] + locks.waiters).compactMap(\.request.read)
+  }
+
+  func has(_ reason: WaitReason) -> Bool {
+    switch reason {
+    case .lock: locks.hasWaiters
+    case .window: !scanning.isEmpty
+    case .execution: !calls.isEmpty
+    default: !places.isEmpty && !lists[reason.rawValue].isEmpty
+    }
+  }
+
+  // MARK: Starting a wait
+
+  /// Returns false if the request gets no place. Only a wait for a lock has `keys`. A call that
+  /// waits for its execution goes directly to `calls`, which saves an allocation.
+  mutating func add(_ waiter: Waiter, keys: Footprint? = nil, memory: UncommittedBytes?) -> Bool {
+    precondition(
+      (waiter.reason == .lock) == (keys != nil) && waiter.reason != .execution,
+      "invalid wait for \(waiter.reason) with the keys \(keys as Any)")
+    guard places.reserve(for: waiter, memory: memory) else { return false }
+    var waiter: Waiter = waiter
+    waiter.detach()
+    earliestEnd = min(earliestEnd, waiter.end)
+    if let keys {
+      locks.add(waiter, keys: keys)
+    } else if waiter.reason == .window {
+      scanning.append(waiter, for: waiter.user)
+    } else {
+      lists[waiter.reason.rawValue].append(waiter)
+    }
+    return true
+  }
+
+  // MARK: Requests that proceed
+
+  mutating func takeAll(_ reason: WaitReason) -> [Waiter.Request] {
+    exchange(&lists[reason.rawValue], with: []).map {
+      places.release($0)
+      return $0.request
+    }
+  }
+
+  func first(_ reason: WaitReason) -> PendingWrite? { lists[reason.rawValue].first?.request.write }
+
+  mutating func removeFirst(_ reason: WaitReason) {
+    places.release(lists[reason.rawValue].removeFirst())
+  }
+
+  /// Removes the oldest scanning write of the next eligible user. It needs no call of `expire`,
+  /// which would examine the whole queue for every few writes.
+  mutating func takeScanning(
+    of group: GroupID, in turn: inout CPTurn, _ outputs: inout NodeOutputs,
+    where isEligible: (UserID) -> Bool
+  ) -> PendingWrite? {
+    while let waiter = scanning.popFirst(where: isEligible) {
+      places.release(waiter)
+      if turn.now.instant < waiter.end { return waiter.request.write }
+      fail(waiter.request, with: waiter.reason.refusal(in: group, turn.status), in: &turn, &outputs)
+    }
+    return nil
+  }
+
+  /// See `LockQueue.next`.
+  mutating func takeUnlocked(from cursor: inout Int, takingLocks: Bool) -> LockQueue.Claim? {
+    guard let (waiter, keys) = locks.next(from: &cursor, takingLocks: takingLocks) else {
+      return nil
+    }
+    places.release(waiter)
+    return LockQueue.Claim(request: waiter.request, keys: keys, times: waiter.times)
+  }
+
+  // MARK: Requests that fail
+
+  /// Drops the part of an aborted run, if it still waits for its keys.
+  mutating func removePrepare(of run: RunID) {
+    for waiter in locks.removeAll(where: { $0.request.run == run }) { places.release(waiter) }
+  }
+
+  mutating func expire(of group: GroupID, in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
+    let now: Instant = turn.now.instant
+    guard now >= nextDeadline else { return }
+    let status: NodeStatus = turn.status
+    failAll(with: { $0.refusal(in: group, status) }, in: &turn, &outputs) { _, _, end in end <= now
+    }
+  }
+
+  mutating func cancel(
+    _ abandoned: AbandonedRequests, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    failAll(with: { _ in Refusals.cancelled }, in: &turn, &outputs) { _, caller, _ in
+      caller.map(abandoned.contains) == true
+    }
+  }
+
+  /// The calls that jobs have taken must already be released.
+  mutating func endTerm(with failure: Failure, in turn: inout CPTurn, _ outputs: inout NodeOutputs)
+  {
+    failAll(with: { _ in failure }, in: &turn, &outputs) { _, _, _ in true }
+    precondition(
+      isEmpty && bytes == 0 && !calls.hasStamps, "a term has ended with \(places) and \(calls)")
+    self = WaitingWrites()
+  }
+
+  /// Fails the requests that match by their reason, their caller and the end of their wait. The
+  /// senders of internal commands repeat them.
+  mutating func failAll(
+    with failure: (WaitReason) -> Failure, in turn: inout CPTurn, _ outputs: inout NodeOutputs,
+    where matches: (WaitReason, Caller?, Instant) -> Bool
+  ) {
+    var earliest: Instant = .distantFuture
+    func fails(_ waiter: Waiter) -> Bool {
+      if matches(waiter.reason, waiter.caller, waiter.end) { return true }
+      earliest = min(earliest, waiter.end)
+      return false
+    }
+    var failed: [Waiter] = locks.removeAll(where: fails) + scanning.removeAll(where: fails)
+    for at in lists.indices where lists[at].contains(where: fails) {
+      failed += lists[at].filter(fails)
+      lists[at].removeAll(where: fails)
+    }
+    earliestEnd = earliest
+    for waiter in failed {
+      places.release(waiter)
+      fail(waiter.request, with: failure(waiter.reason), in: &turn, &outputs)
+    }
+    for caller in calls.removeAll(where: { matches(.execution, $0, $1) }) {
+      outputs.fail(caller, failure(.execution))
+    }
+  }
+
+  /// Fails a request that has no place, and releases its lock or its charge.
+  mutating func fail(
+    _ request: Waiter.Request, with failure: Failure, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
+  ) {
+    if let ticket = request.write?.lock { locks.update(ticket, after: .refused(nil)) }
+    if let read = request.read { turn.shared.readBudget.release(read.bytes, of: read.caller) }
+    if let caller = request.caller { outputs.fail(caller, failure) }
+  }
+}
