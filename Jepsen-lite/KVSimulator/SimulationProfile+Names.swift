@@ -10,7 +10,7 @@ extension SimulationProfile {
     "keyspace-replaced", "history", "history-full", "redis", "redis-queue", "redis-clocks",
     "redis-members", "redis-full", "two-phase", "two-phase-members", "two-phase-backup",
     "large-redis", "large-history", "scans", "idle", "workers", "ap-workers", "ap-sloppy",
-    "absences", "discards", "replication",
+    "absences", "discards", "two-phase-redis", "replication",
     "ap-replication", "replication-members", "ap-replication-members", SagaRulesRun.profile,
   ]
 
@@ -86,6 +86,8 @@ extension SimulationProfile {
     case "two-phase-members": sagaMembers.changingWorkers(as: name).spanningPartitions(as: name)
     case "two-phase-backup":
       sagas.fillingDisks(as: name).takingBackups(as: name).spanningPartitions(as: name)
+    case "two-phase-redis":
+      sagas.takingBackups(as: name).spanningPartitions(as: name, withRedis: true)
     case "history": cp.keepingHistory(as: name)
     case "history-full": cp.keepingHistory(as: name).fillingDisks(as: name, alone: true)
     case "redis": cp.takingBackups(as: name).callingRedis(.keys, as: name)
@@ -208,9 +210,10 @@ extension SimulationProfile {
 
   /// Faults are further apart than usual, because `StepCrashes` adds its own. Many of them deliver
   /// a message again after its run has ended.
-  private func spanningPartitions(as name: String) -> SimulationProfile {
+  private func spanningPartitions(as name: String, withRedis: Bool = false) -> SimulationProfile {
     var profile = runningTransactions(as: name)
     profile.spansPartitions = true
+    profile.sharesBankWithRedis = withRedis
     profile.diskSlowness = 4
     profile.faults.append((.unruly, faults.reduce(0) { $0 + $1.weight } / 3))
     profile.meanGapNanoseconds = 1_500_000_000
@@ -248,6 +251,7 @@ extension SimulationProfile {
     "two-phase": "transactions across partitions, with a crash after each kind of entry",
     "two-phase-members": "transactions across partitions during moves, with several workers",
     "two-phase-backup": "transactions across partitions during backups, while disks fill up",
+    "two-phase-redis": "transactions across partitions, Redis calls and backups on the same keys",
     "history": "revisions, compaction, leases and watches by revision, under all faults",
     "history-full": "a history keyspace; disks fill up and get space again",
     "redis": "Redis calls beside native writes, expiry and backups, under all faults",

@@ -38,6 +38,8 @@ package struct SimulationProfile: Sendable {
   package var hasHistory = false
   /// Whether transactions span partitions, with `StepCrashes`. Requires `workload.hasTransactions`.
   package var spansPartitions = false
+  /// Whether Redis calls use the accounts of the `Bank` too. Requires `spansPartitions`.
+  var sharesBankWithRedis: Bool = false
   /// The workload of further clients, which make Redis calls (see `RedisRunner`).
   var redis: RedisCalls?
   /// Whether the `LargeWriteLimits` are so low that the workload's writes count as large.

@@ -79,6 +79,12 @@ struct CheckedCalls {
         minimumIndex: call.minimumIndexes[Int(receipt.group.rawValue)])
       checkOrder(of: call, receipt)
     case (.mutate, .applied(_, let receipt)): checkOrder(of: call, receipt)
+    case (.redis(let request, _), .applied(.redis(let result), let receipt))
+    where result.status == .done:
+      world.observer.redis.counts[.reply, default: 0] += 1
+      world.observer.transactions.rewrote(
+        request.commandList[0][1], replies: result.replyList, in: receipt.group,
+        minimumIndex: call.minimumIndexes[Int(receipt.group.rawValue)])
     default: break
     }
     return true

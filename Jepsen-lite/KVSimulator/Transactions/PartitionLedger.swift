@@ -96,6 +96,11 @@ struct PartitionLedger {
       _ = after.run(
         Transaction(keyspace: message.keyspace, then: part.branch),
         at: .init(version: entry.index, elapsed: part.prepared.elapsed))
+    case .redis:
+      for change in observed where Bank.range.contains(change.key) {
+        let rewrite: TransactionOperation = .mutate(change.key, .add(delta: 0), .standard)
+        _ = after.run(Transaction(keyspace: change.keyspace, then: [rewrite]), at: moment)
+      }
     case .saga(let encoded):
       for change in observed where change.kind != .expire {
         check(change, ofSaga: try? SagaEntry(decoding: encoded))

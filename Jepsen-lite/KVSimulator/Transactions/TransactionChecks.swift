@@ -246,6 +246,16 @@ struct TransactionChecks {
     }
   }
 
+  /// Checks the reply to `Bank.redisCall`, which must be a balance since the start of the call.
+  mutating func rewrote(_ key: Bytes, replies: [Bytes], in group: GroupID, minimumIndex: UInt64) {
+    let ledger: PartitionLedger = ledgers[Int(group.rawValue)]
+    let isValid: Bool = (minimumIndex...ledger.lastIndex.rawValue).contains {
+      let balance: Bytes? = ledger[LogIndex($0)]?.state.records[KeyName(.default, key)]?.value
+      return replies == [Bytes(":\(balance?.string ?? "")\r\n")]
+    }
+    if !isValid { findings.append((.transactions, "a Redis call returned \(replies) for \(key)")) }
+  }
+
   /// Checks a plain linearizable read. It misses a record only after the record's expiry entry, and
   /// returns none that was already overdue at `minimumIndex`.
   mutating func read(_ record: Record?, _ name: KeyName, _ receipt: Receipt, minimumIndex: UInt64) {

@@ -126,8 +126,7 @@ struct TransactionThread: ClientThread {
 
   mutating func wake() {
     guard calls.isLoadRunning else { return }
-    let call = workload.next(
-      time: calls.world.time, spansPartitions: calls.world.options.profile.spansPartitions)
+    let call = workload.next(time: calls.world.time, in: calls.world.options.profile)
     current = call
     _ = calls.start(call.operation, CallOptions(keyspace: call.keyspace.name, timeout: .seconds(2)))
   }

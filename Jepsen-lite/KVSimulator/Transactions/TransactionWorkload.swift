@@ -56,11 +56,15 @@ struct TransactionWorkload {
     keyspace = keyspaces[0]
   }
 
-  mutating func next(time: UInt64, spansPartitions: Bool) -> Call {
+  mutating func next(time: UInt64, in profile: SimulationProfile) -> Call {
+    let spansPartitions: Bool = profile.spansPartitions
     if let call = planned.popLast() { return call }
     keyspace = pick(keyspaces)
     tag = pick(TransactionKeys.tags)
     if spansPartitions { keyspace = keyspaces.first { $0.id == .default } ?? keyspace }
+    if profile.sharesBankWithRedis, random.chance(1, in: 4) {
+      return call(Bank.redisCall(partitions: profile.partitions, &random))
+    }
     isSpanning = spansPartitions && random.chance(3, in: 5)
     if isSpanning, random.chance(1, in: 2) { return call(Bank.operation(&random)) }
     // The cases from 10 on are the transactions with several keys.

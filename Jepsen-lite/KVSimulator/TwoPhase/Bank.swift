@@ -2,6 +2,7 @@ import KVBase
 import KVClientCore
 import KVCommand
 import KVLeaderless
+import KVPlacement
 
 /// Accounts in several partitions of the default keyspace, whose balances always add up to 0.
 enum Bank {
@@ -14,6 +15,13 @@ enum Bank {
 
   static func total(of records: [Record]) -> Int64 {
     records.reduce(0) { $0 &+ (DecimalText.parse($1.value) ?? .min) }
+  }
+
+  /// Rewrites a balance. If the call's job misses a transfer, it restores an earlier balance.
+  static func redisCall(partitions: Int, _ random: inout SeededRandom) -> ClientOperation {
+    let key: Bytes = accounts[Int(random.below(UInt64(accounts.count)))]
+    return .redis(
+      RedisCall(.pipeline, [["INCRBY", key, "0"]]), Ring.partition(of: key, partitions: partitions))
   }
 
   static func operation(_ random: inout SeededRandom) -> ClientOperation {

@@ -18,6 +18,14 @@ import Testing
       TransactionFeature.allCases.filter { report.counts.transactions[$0, default: 0] == 0 } == [])
   }
 
+  @Test(.fullOnly) func redisCallsMeetTransactionsAcrossPartitions() throws {
+    let profile = try #require(SimulationProfile.named("two-phase-redis"))
+    let report = try Simulation(SimulationOptions(seed: 1, profile: profile, seconds: 16)).run()
+    #expect(report.violations == [])
+    #expect(report.counts.redis[.reply, default: 0] > 0)
+    #expect(report.counts.twoPhase[.commit, default: 0] > 0)
+  }
+
   @Test(.fullOnly) func aNodeCrashesAfterEachKindOfTwoPhaseEntry() throws {
     let profile = try #require(SimulationProfile.named("two-phase"))
     var missing = TwoPhaseFeature.allCases
