@@ -110,7 +110,7 @@ package enum Planting {
     ([LogFault.rewriteCutShort], "snapshot", [.durability, .nodeStopped]),
     (
       [
-        RaftFault.leaseReadAfterLease, RaftFault.readWithoutMajority,
+        RaftFault.leaseReadAfterLease, RaftFault.pauseExtendsLease, RaftFault.readWithoutMajority,
         RaftFault.readBeforeOwnTermCommit, CPEngineFault.readFromFollower,
       ], "lease", [.realTime]
     ),

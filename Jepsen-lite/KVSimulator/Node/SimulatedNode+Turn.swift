@@ -86,6 +86,7 @@ extension SimulatedNode {
   func resume() -> Bool {
     process.resume()
     let hasWork = !process.turns.isEmpty
+    if isRunning, world.options.profile.reads == .lease { process.turns.servePeersLast() }
     startLogWork()
     scheduleTurn()
     for worker in process.workers { worker.scheduleTurn() }

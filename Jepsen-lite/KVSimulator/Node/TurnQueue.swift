@@ -1,3 +1,6 @@
+internal import KVNodeCore
+internal import KVWire
+
 /// The input queue of a node's event loop. Each iteration takes all queued inputs at once.
 struct TurnQueue {
   private var waiting: [LoopInput] = []
@@ -8,6 +11,15 @@ struct TurnQueue {
   var isEmpty: Bool { waiting.isEmpty }
 
   mutating func append(_ input: consuming LoopInput) { waiting.append(input) }
+
+  /// Chooses the worst order for a lease after a pause. The timer fires first, and the clients are
+  /// served before any peer's message can report a later term.
+  mutating func servePeersLast() {
+    func isFromPeer(_ input: LoopInput) -> Bool {
+      if case .core(.frame(_, let frame)) = input { frame.type == .peer } else { false }
+    }
+    waiting = [.tick] + waiting.filter { !isFromPeer($0) } + waiting.filter(isFromPeer)
+  }
 
   mutating func scheduled() { isScheduled = true }
   /// Records that the scheduled iteration is about to run.

@@ -340,9 +340,12 @@ package struct GossipCore: Sendable {
   /// With Lifeguard, extends the deadlines if this process was paused. It could not receive
   /// responses during the pause and must not suspect members for that.
   private mutating func compensateForPause(now: Instant) {
-    let late = now - max(nextDeadline, lastInput)
+    let gap: TimeAmount? = settings.longestTickGap
+    let late: TimeAmount = now - (gap.map { lastInput + $0 } ?? max(nextDeadline, lastInput))
     lastInput = now
-    guard settings.usesLifeguard, late > settings.probeInterval else { return }
+    guard settings.usesLifeguard, late > (gap == nil ? settings.probeInterval : .zero) else {
+      return
+    }
     table.postponeSuspicions(by: late)
     prober.postpone(by: late)
   }

@@ -40,6 +40,9 @@ package struct GossipSettings: Sendable {
   /// others, and a suspicion times out sooner as more members confirm it. Disable only to measure
   /// the effect.
   package var usesLifeguard = true
+  /// The longest regular gap between two ticks. The rest of a longer gap is a pause. It is `nil` if
+  /// the owner ticks only at `GossipCore.nextDeadline`, so that only long pauses can be detected.
+  package var longestTickGap: TimeAmount?
 
   package init() {}
 }

@@ -126,7 +126,7 @@ extension RaftCore {
       if roleState == .preCandidate {
         becomeFollower(term: persistent.term, leader: nil, now: now, into: &outputs)
       }
-      election.rearm(now: now)
+      election.beginWaiting(now: now)
     }
     outputs.send(
       .voteResponse(.init(isPreVote: false, granted: granted)), term: persistent.term, to: from,

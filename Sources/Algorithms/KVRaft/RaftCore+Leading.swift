@@ -42,7 +42,7 @@ extension RaftCore {
     leadership.abortExpiredTransfer(now: now)
     // Check-quorum (dissertation §6.2): a leader that cannot reach a majority steps down. This lets
     // another replica be elected and gives the waiting clients a response.
-    if now - majorityContact(now: now) >= settings.electionTimeout {
+    if now - replication.majoritySilentSince(now: now) >= settings.electionTimeout {
       becomeFollower(term: persistent.term, leader: nil, now: now, into: &outputs)
       return
     }
@@ -70,7 +70,7 @@ extension RaftCore {
     recordResponse(fromPeerAt: position, round: response.round, now: now, into: &outputs)
     let hasAdvanced = replication.receive(
       response.outcome, fromPeerAt: position, log: persistent.log, now: now)
-    replication.noteCondition(response.condition, ofPeerAt: position)
+    replication.noteCondition(response.condition, ofPeerAt: position, now: now)
     if hasAdvanced { matchAdvanced(ofPeerAt: position, now: now, into: &outputs) }
   }
 
@@ -86,7 +86,7 @@ extension RaftCore {
       let round = RaftFault.echoBeforeConfirmation.isPlanted ? 0 : rounds.current
       replication.received(stamp, fromPeerAt: position, during: round, confirmed: rounds.confirmed)
     }
-    replication.noteCondition(response.condition, ofPeerAt: position)
+    replication.noteCondition(response.condition, ofPeerAt: position, now: now)
     if RaftFault.lostAppendNotRepeated.isPlanted, isReplicating(toPeerAt: position) { return }
     // A heartbeat response triggers the check for lost appends.
     replication.receiveHeartbeatResponse(

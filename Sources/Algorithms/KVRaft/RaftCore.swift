@@ -184,6 +184,53 @@ package struct RaftCore: Sendable {
     }
   }
 
+  /// Excludes a pause from the election timer and from check-quorum. The pause still counts against
+  /// the lease and the age of the state. Call it before the next `tick`.
+  package mutating func exclude(_ pause: LocalPause) {
+    if RaftFault.pauseExtendsLease.isPlanted { rounds.extendLease(by: pause.length) }
+    election.exclude(pause)
+    replication.exclude(pause)
+  }
+
+  /// Reports that bulk data from `node` arrived at `time`, so that its heartbeats or responses may
+  /// be queued. This delays elections and check-quorum, and confirms no read, lease or freshness.
+  package mutating func noteBulkData(
+    from node: NodeID, at time: Instant, into outputs: inout RaftOutputs
+  ) {
+    if roleState.isLeader { return replication.noteBulkData(from: node, at: time) }
+    guard case .follower(let leader) = roleState,
+      let awaited = leader ?? persistent.hardState.vote, awaited.node == node,
+      let since = election.waitingSince,
+      (settings.heartbeatInterval * 2..<settings.longestQueueDelay).contains(time - since)
+    else { return }
+    election.restartTimeout(at: time)
+    // The leader gets no responses while its heartbeats are queued. Round 0 confirms nothing.
+    outputs.send(
+      .heartbeatResponse(.init(round: 0, condition: volatile.condition)), term: persistent.term,
+      to: awaited, after: persistent.durability.outstandingHardState)
+  }
+
+  /// Reports that any bytes from `node` arrived at `time`. A candidate then resends its request
+  /// instead of starting a new term, because the request or the vote may be queued.
+  package mutating func noteSignOfLife(of node: NodeID, at time: Instant) {
+    guard case .candidate = roleState, let since = election.waitingSince,
+      time - since < settings.longestQueueDelay,
+      (configuration.voters + configuration.outgoing).contains(where: { $0.node == node })
+    else { return }
+    election.awaitVote(of: node, heardAt: time)
+  }
+
+  /// Whether a responsive follower has yet to acknowledge bulk data. It is `mutating` only so that
+  /// a caller in another module does not copy the core first.
+  package mutating func isSendingBulkData(now: Instant) -> Bool {
+    replication.isSendingBulkData(now: now)
+  }
+
+  /// Sets the limit on each follower's unacknowledged bytes, up to `RaftSettings.inflightBytes`.
+  package mutating func limitInflight(to bytes: Int) {
+    replication.windowBytes = min(bytes, settings.inflightBytes)
+  }
+
   /// Schedules an early election. Called on the preferred leader of a group that never had one.
   package mutating func campaignSoon(now: Instant) {
     guard !roleState.isLeader, persistent.isVoter else { return }

@@ -20,6 +20,7 @@ package enum RaftFault: String, PlantedFault {
   case lostAppendNotRepeated = "a leader does not resend lost append requests"
   case appliedBeforeDurable = "entries are applied before they are durable in the local log"
   case leaseReadAfterLease = "lease reads are served after the lease has expired"
+  case pauseExtendsLease = "the time in which a leader was paused does not count against its lease"
   case readWithoutMajority = "a leader serves reads without confirming leadership with a majority"
   case readBeforeOwnTermCommit = "a new leader serves reads before committing an entry of its term"
   case ageFromArrival = "a follower ignores network delay when it computes how stale its data is"

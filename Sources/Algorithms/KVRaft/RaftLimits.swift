@@ -14,6 +14,11 @@ package enum RaftLimits {
   package static var inflightBytes: Int { 4 << 20 }
   /// That limit starts again from this size after a follower has dropped entries.
   static var restartWindowBytes: Int { 128 << 10 }
+  /// Unacknowledged bytes per follower that the busy groups of a node share. Each group may exceed
+  /// its share by one append. Replication in that group then pauses.
+  package static var nodeInflightBytes: Int { 24 << 20 }
+  /// The size from which a frame or an append is bulk data, which can delay other messages.
+  package static var bulkBytes: Int { 16 << 10 }
   /// Maximum number of unacknowledged appends per follower. Replication to it then pauses.
   package static var inflightAppends: Int { 1024 }
   /// Maximum number of in-flight log writes that a replica tracks individually. At the limit, the

@@ -27,6 +27,10 @@ package struct RaftSettings: Sendable {
 
   package init() {}
 
+  /// How long a node's other traffic can replace a message of this group. The node may be
+  /// alive without serving the group, so the usual timeouts apply afterwards.
+  var longestQueueDelay: TimeAmount { electionTimeout * 6 }
+
   /// Returns the settings for one of `groups` groups on a node. Each group's budgets for in-memory
   /// entries are capped at an equal share of the node's budgets. A share is at least
   /// `RaftLimits.minimumTailBytes`.

@@ -292,6 +292,22 @@ package struct Link: Sendable {
 
   // MARK: Timers
 
+  /// Excludes a pause of the owner from the wait for a connection, a HELLO or a sign of life.
+  package mutating func exclude(_ pause: LocalPause) {
+    switch state {
+    case .connecting(let giveUpAt):
+      let latest: Instant = pause.end + settings.connectTimeout
+      state = .connecting(giveUpAt: min(giveUpAt + pause.length, latest))
+    case .greeting(var greeting):
+      greeting.giveUpAt = min(greeting.giveUpAt + pause.length, pause.end + settings.helloTimeout)
+      state = .greeting(greeting)
+    case .ready(var ready):
+      ready.silentSince = pause.shift(ready.silentSince)
+      state = .ready(ready)
+    case .idle, .draining, .backingOff: break
+    }
+  }
+
   package mutating func tick(now: Instant) -> LinkAction {
     switch state {
     case .idle: return .none

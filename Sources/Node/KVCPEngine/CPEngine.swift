@@ -22,6 +22,8 @@ package struct CPEngine: Sendable {
   private var timers = GroupTimers()
   private var totals = CPStatistics()
   private var idle: IdleGroups
+  private var pauses: PauseDetector
+  private var traffic: PeerTraffic
 
   package init(
     _ configuration: NodeConfiguration, recovery: NodeRecovery, partitions: Int,
@@ -33,6 +35,8 @@ package struct CPEngine: Sendable {
     settings.stampOffset = copy.next()
     raftSettings = settings
     idle = IdleGroups(settings)
+    pauses = PauseDetector(settings)
+    traffic = PeerTraffic(settings)
     for orphan in recovery.orphanedStates { table.note(orphan.generation, of: orphan.group) }
     for recovered in recovery.groups where configuration.workers.owns(recovered.group) {
       add(recovered, id: recovered.identity(on: configuration.node), now: now)
@@ -333,6 +337,7 @@ package struct CPEngine: Sendable {
     _ duty: ReplicaDuty, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     if case .checkProgress = duty {
+      excludePause(now: turn.now.instant)
       turn.shared.catchUps = CatchUpStatus()
       guard !idle.isQuiescent else { return }
     } else {
@@ -390,8 +395,10 @@ package struct CPEngine: Sendable {
   package mutating func tick(
     in turn: inout CPTurn, _ outbox: inout [SagaOutboxEntry], _ outputs: inout NodeOutputs
   ) {
+    excludePause(now: turn.now.instant)
     idle.tick(&table, &dirty, in: &turn, &outputs)
     guard idle.nextTick == nil else { return }
+    traffic.tick(&table, &dirty, idle, in: &turn)
     var next = 0
     while let slot = timers.popDue(turn.now.instant, from: next) {
       next = slot + 1
@@ -400,6 +407,17 @@ package struct CPEngine: Sendable {
       idle.catchUp(slot, &table)
       table[slot].tick(in: &turn, &outbox, &outputs)
       if idle.isQuiescent, !table[slot].isSettled() { idle.wake(&table, &dirty) }
+    }
+  }
+
+  /// Must precede every check of a timeout that can end a leadership. Each worker finds its own
+  /// pauses, because its thread can be delayed without the host's.
+  private mutating func excludePause(now: Instant) {
+    guard let pause = pauses.tick(now: now) else { return }
+    for slot in table.live {
+      idle.catchUp(slot, &table)
+      table[slot].replica.raft.exclude(pause)
+      table[slot].duties.exclude(pause)
     }
   }
 

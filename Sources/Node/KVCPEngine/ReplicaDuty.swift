@@ -4,5 +4,6 @@ package import KVBase
 package enum ReplicaDuty: Sendable {
   /// The node refuses connections.
   case nodeUnreachable(NodeID)
-  case stepDown, transferLeadership, checkProgress, shedLeadership
+  case checkProgress(grace: TimeAmount)
+  case stepDown, transferLeadership, shedLeadership
 }

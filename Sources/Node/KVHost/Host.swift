@@ -31,6 +31,7 @@ package struct Host: Sendable {
   private var log: NodeLog
   private var resources: ResourceMonitor
   private var transferRate = TransferRate()
+  private var pauses: PauseDetector
   private var shutdownAt: Instant?
   private var hasStarted = false
 
@@ -48,6 +49,7 @@ package struct Host: Sendable {
     members = MemberMonitor(configuration, random: random)
     log = NodeLog(configuration)
     resources = ResourceMonitor(configuration)
+    pauses = PauseDetector(configuration.raft)
     transferRate.setMoves(map.moveNumbers, now: now)
   }
 
@@ -133,6 +135,12 @@ package struct Host: Sendable {
     _ gauges: NodeGauges, meta: MetaStatus, now: Now, _ workerInputs: inout [WorkerInput],
     _ outputs: inout NodeOutputs
   ) {
+    if let pause = pauses.tick(now: now.instant) {
+      links.peers.exclude(pause)
+      links.inbound.exclude(pause)
+      log.exclude(pause)
+      maintenance.exclude(pause)
+    }
     if !hasStarted {
       hasStarted = true
       setPeers(now: now.instant, &workerInputs, &outputs)
@@ -144,7 +152,9 @@ package struct Host: Sendable {
     resources.observe(gauges, &workerInputs, &outputs)
     let older = map.version == .first ? links.inbound.nodes(olderThan: .second) : []
     resources.observe(peersWithoutReserve: older, &workerInputs)
-    maintenance.tick(isUnderPressure: gauges.isUnderPressure, now: now.instant, &outputs)
+    maintenance.tick(
+      isUnderPressure: gauges.isUnderPressure, grace: log.load.grace(now: now.instant),
+      now: now.instant, &outputs)
     tickLinks(mapAsOf: meta.currentAsOf, now: now.instant, &workerInputs, &outputs)
 
     guard readiness.participation.runsReplicas else { return }
@@ -356,8 +366,14 @@ package struct Host: Sendable {
     links.secured(connection, channel)
   }
 
-  package mutating func progressed(_ connection: ConnectionID, now: Instant) {
+  package mutating func progressed(
+    _ connection: ConnectionID, now: Instant, _ workerInputs: inout [WorkerInput]
+  ) {
     links.progressed(connection, now: now)
+    // A peer's messages arrive only on the connection that it has opened.
+    if let node = links.inbound.node(at: connection) {
+      workerInputs.append(.peerContact(node, isBulk: true))
+    }
     if let node = links.node(at: connection) { members.transferProgressed(with: node, links.peers) }
   }
 

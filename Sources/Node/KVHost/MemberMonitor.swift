@@ -26,10 +26,12 @@ struct MemberMonitor: Sendable {
   init(_ configuration: NodeConfiguration, random: SeededRandom) {
     hasDatagrams = configuration.security.mode == .off
     seeds = hasDatagrams ? SeedAddresses() : SeedAddresses(configuration)
+    var settings: GossipSettings = GossipSettings()
+    settings.longestTickGap = PauseDetector(configuration.raft).longestGap
     core = GossipCore(
       node: configuration.node, directoryID: configuration.directoryID,
       address: configuration.address, software: configuration.software,
-      incarnation: configuration.incarnation, random: random)
+      incarnation: configuration.incarnation, settings: settings, random: random)
   }
 
   /// Returns the failure detector's view of `node`.

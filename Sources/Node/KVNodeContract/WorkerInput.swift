@@ -21,8 +21,8 @@ package enum WorkerInput: Sendable {
   /// The connection for sending to a node, or `nil` if the node is unreachable. `isRefusing` means
   /// that connections to its address are refused.
   case peer(NodeID, ConnectionID?, isRefusing: Bool)
-  /// The host received a frame from the node.
-  case peerContact(NodeID)
+  /// The host received a frame from the node, or part of one, which counts as bulk data.
+  case peerContact(NodeID, isBulk: Bool = false)
   case peerRemoved(NodeID)
   /// The nodes that the failure detector considers suspect, down or stopped.
   case suspected([NodeID])
@@ -43,8 +43,8 @@ package enum WorkerInput: Sendable {
   case balance(transfers: Int)
   /// Transfer the leadership of every group that this node leads.
   case transferAllLeadership
-  /// Make each stalled leader step down (see `ProgressMonitor`).
-  case checkProgress
+  /// Make each stalled leader step down (see `ProgressMonitor`). `grace` lengthens the timeouts.
+  case checkProgress(grace: TimeAmount)
   /// Transfer leadership to healthy followers, because the local state store cannot keep up or the
   /// disk is full.
   case shedLeadership

@@ -72,7 +72,7 @@ package struct NodeCore: Sendable {
     case .frame(let connection, let frame):
       receive(frame, on: connection, now: now, &outputs)
     case .request(let request, let caller): serve(request, from: caller, now: now, &outputs)
-    case .progressed(let connection): host.progressed(connection, now: now.instant)
+    case .progressed(let connection): host.progressed(connection, now: now.instant, &workerInputs)
     case .unreadable(let connection, let error):
       host.unreadable(connection, error, now: now.instant, &workerInputs, &outputs)
     case .closed(let connection, let isRefused, let because):

@@ -77,14 +77,15 @@ import Testing
   }
 
   /// A leader is cut off. The others learn that it is unreachable, and elect a new leader before it
-  /// notices.
-  private func readAfterTheLease() -> Cluster {
+  /// notices. With `wasPaused`, the leader attributes that time to a pause.
+  private func readAfterTheLease(wasPaused: Bool) -> Cluster {
     let cluster = Cluster(GroupConfiguration(1...3))
     cluster.startAll()
     cluster.hosts[0].core?.campaignSoon(now: cluster.now)
     cluster.input(0) { _, _ in }
     _ = cluster.converges(within: 1000)
     cluster.isolate(1)
+    let isolatedAt = cluster.now
     for host in [1, 2] {
       cluster.input(host) { core, _ in core.nodeUnreachable(NodeID(1), now: cluster.now) }
     }
@@ -93,6 +94,8 @@ import Testing
     }
     #expect(elected)
     #expect(cluster.hosts[0].core?.role == .leader)
+    let pause = LocalPause(length: cluster.now - isolatedAt, end: cluster.now)
+    if wasPaused { cluster.hosts[0].core?.exclude(pause) }
     cluster.askToRead(0)
     return cluster
   }
@@ -100,7 +103,7 @@ import Testing
   @Test func everyScenarioPassesWithoutAFault() {
     for cluster in [
       crashBetweenTwoVotes(), leaderLosesWhatItCounted(), figure8(),
-      readAfterTheLease(),
+      readAfterTheLease(wasPaused: false), readAfterTheLease(wasPaused: true),
     ] {
       #expect(cluster.findings == [])
     }
@@ -125,9 +128,13 @@ import Testing
     #expect(found.findings.first?.hasPrefix("leader completeness") ?? false)
   }
 
-  @Test(.enabled(if: FaultPlanting.isAvailable))
-  func leaseReadAfterLeaseIsFound() {
-    let found = FaultPlanting.with(fault: RaftFault.leaseReadAfterLease, readAfterTheLease)
+  @Test(
+    .enabled(if: FaultPlanting.isAvailable),
+    arguments: [RaftFault.leaseReadAfterLease, .pauseExtendsLease])
+  func aReadAfterTheLeaseIsFound(fault: RaftFault) {
+    let found = FaultPlanting.with(fault: fault) {
+      readAfterTheLease(wasPaused: fault == .pauseExtendsLease)
+    }
     #expect(found.findings.first?.hasPrefix("stale lease read") ?? false)
   }
 }

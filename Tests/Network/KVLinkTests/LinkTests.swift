@@ -49,6 +49,23 @@ import Testing
     #expect(end(link.tick(now: later + link.settings.silenceLimit))?.cause == .silence)
   }
 
+  @Test func aPauseOfTheOwnerPostponesTheTimeouts() {
+    var connecting = dialed()
+    _ = connecting.dial(now: now)
+    let settings = connecting.settings
+    let pause = LocalPause(length: .seconds(60), end: now + .seconds(60))
+    for (original, timeout) in [
+      (connecting, settings.connectTimeout), (ready(), settings.silenceLimit),
+      (Link(acceptedAt: now, settings: settings), settings.helloTimeout),
+    ] {
+      var link = original
+      link.exclude(pause)
+      #expect(link.brokenInvariant(now: pause.end) == nil)
+      #expect(end(link.tick(now: (pause.end + timeout).earlier(by: .milliseconds(1)))) == nil)
+      #expect(end(link.tick(now: pause.end + timeout)) != nil)
+    }
+  }
+
   @Test func thePeersHelloIsPassedOnForValidation() throws {
     var link = dialed()
     #expect(link.dial(now: now) == .open)

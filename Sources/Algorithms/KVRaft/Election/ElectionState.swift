@@ -28,6 +28,11 @@ struct ElectionState: Sendable {
   /// The time at which a follower campaigns, or a candidate resends its vote requests or starts
   /// over.
   private(set) var deadline: Instant
+  /// The time from which the random timeout until `deadline` is measured.
+  private var armedAt: Instant = .zero
+  /// Since when this replica has awaited its leader, the candidate that it voted for, or the votes
+  /// for itself. It is `nil` once the replica has stopped waiting for them.
+  private(set) var waitingSince: Instant?
   private(set) var voteWithheldUntil: Instant
   /// The time of the last contact with a leader or, while this replica was the leader, a majority.
   /// Startup and a voluntary step-down also count as contact.
@@ -64,7 +69,25 @@ struct ElectionState: Sendable {
     voteWithheldUntil = now + leaseGuard
     lastQuorumContact = now
     fastUntil = .zero
+    beginWaiting(now: now)
+  }
+
+  mutating func beginWaiting(now: Instant) {
+    waitingSince = now
     rearm(now: now)
+  }
+
+  /// Restarts the current timeout at `time`. Votes are withheld no longer than before.
+  mutating func restartTimeout(at time: Instant) {
+    deadline = deadline + (time - armedAt)
+    armedAt = max(armedAt, time)
+  }
+
+  /// A pause does not delay a replica that has stopped waiting for a leader.
+  mutating func exclude(_ pause: LocalPause) {
+    guard let since = waitingSince else { return }
+    waitingSince = pause.shift(since)
+    restartTimeout(at: pause.shift(armedAt))
   }
 
   /// Records when a majority was last heard from. Called when this replica steps down as leader.
@@ -77,6 +100,7 @@ struct ElectionState: Sendable {
   /// Sets the deadline to a random time in [timeout, 2 × timeout) from now, so that two replicas
   /// rarely campaign at once (Raft paper §5.2).
   mutating func rearm(now: Instant) {
+    armedAt = now
     deadline = now + timeout + TimeAmount(nanoseconds: random.below(max(1, timeout.nanoseconds)))
   }
 
@@ -96,7 +120,7 @@ struct ElectionState: Sendable {
   /// Records that this replica became a candidate and started to write its own vote.
   mutating func campaignBegan(now: Instant) {
     beginCount()
-    rearm(now: now)
+    beginWaiting(now: now)
     ownVoteSince = now
     termKeptUntil = .zero
   }
@@ -114,6 +138,15 @@ struct ElectionState: Sendable {
   /// vote requests, because a request or a response may have been lost.
   func keepsTerm(now: Instant) -> Bool { now < termKeptUntil }
 
+  /// Keeps a candidate in its term for a live voter that has not responded. After a refusal the
+  /// vote may be split, which only a new term resolves.
+  mutating func awaitVote(of node: NodeID, heardAt time: Instant) {
+    guard ownVoteSince == nil, votes.refused.isEmpty,
+      !votes.granted.contains(where: { $0.node == node })
+    else { return }
+    termKeptUntil = max(termKeptUntil, time + timeout)
+  }
+
   /// Handles a refused vote. If the leader is known to be down, retries a possible split vote soon.
   mutating func voteRefused(now: Instant) {
     guard isFast(now: now) else { return }
@@ -130,6 +163,7 @@ struct ElectionState: Sendable {
   /// down or the group never had one.
   mutating func startFastElection(now: Instant, delayUpTo: TimeAmount) {
     fastUntil = now + timeout * 2
+    waitingSince = nil
     let soon = max(now, voteWithheldUntil) + random.amount(from: .zero, to: delayUpTo)
     deadline = min(deadline, soon)
   }
@@ -141,7 +175,10 @@ struct ElectionState: Sendable {
   // MARK: Votes
 
   /// Starts a new count of votes or pre-votes, discarding earlier responses.
-  mutating func beginCount() { votes.reset() }
+  mutating func beginCount() {
+    votes.reset()
+    waitingSince = nil
+  }
 
   mutating func record(_ granted: Bool, from voter: ReplicaID) {
     votes.record(granted, from: voter)

@@ -16,6 +16,8 @@ package struct Successor: Sendable {
     case afterCatchUp
   }
 
+  fileprivate static var steadyTime: TimeAmount { .seconds(10) }
+
   package let replica: ReplicaID
   private let isCaughtUp: Bool
   private let isHealthy: Bool
@@ -41,6 +43,21 @@ package struct Successor: Sendable {
 }
 
 extension RaftCore {
+  /// Returns the best ready successor among the peers that have been healthy for a while. If load
+  /// overwhelms all nodes in turn, a peer that is healthy at the moment would be no better leader.
+  package func steadySuccessor(
+    _ mode: Successor.Mode, now: Instant, where isReachable: (NodeID) -> Bool = { _ in true }
+  ) -> Successor? {
+    let best: Successor? = bestSuccessor(mode, now: now) { node in
+      isReachable(node)
+        && replication.peers.allSatisfy { peer in
+          guard peer.replica.node == node, let time = peer.lastUnhealthy else { return true }
+          return now - time >= Successor.steadyTime
+        }
+    }
+    return best?.isReady == true ? best : nil
+  }
+
   /// Returns the best successor among the peers that responded recently and satisfy `isReachable`.
   /// Leader only.
   package func bestSuccessor(

@@ -114,6 +114,9 @@ struct ReadRounds: Sendable {
     !isLeaseRevoked && (now < leaseUntil || RaftFault.leaseReadAfterLease.isPlanted)
   }
 
+  /// Only a planted fault calls this.
+  mutating func extendLease(by amount: TimeAmount) { leaseUntil = leaseUntil + amount }
+
   mutating func revokeLease() { isLeaseRevoked = true }
 
   /// Describes the first violated invariant, or is `nil` if all invariants hold.

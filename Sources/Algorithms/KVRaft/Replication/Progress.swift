@@ -35,11 +35,19 @@ struct Progress: Sendable {
   /// Whether probing is paused until the peer responds. Set when a probe is sent, when a snapshot
   /// transfer fails, and when a peer that needs a snapshot is out of contact.
   private(set) var isPaused = false
+  /// Whether a probe with bulk data is unanswered.
+  private var hasBulkProbe: Bool = false
   /// The time of the peer's last response; `nil` if it has not responded in this term. A vote for
   /// this leader counts as a response at the time that it won the election.
   private(set) var lastContact: Instant?
   /// The time at which this leader promoted the peer to voter; `nil` if it has not done so.
   private var voterSince: Instant?
+  /// An earlier `contactForQuorum`, moved forward by the leader's pauses.
+  private var shiftedContact: Instant = .zero
+  /// The last arrival of bulk data that may have delayed a response.
+  private var lastBulkData: Instant = .zero
+  /// The last time in this term at which `condition` had a flag.
+  var lastUnhealthy: Instant?
   /// The backpressure and health flags that the peer last reported.
   private(set) var condition: FollowerCondition = []
   /// Whether the peer has reported both flags, which indicates a full disk, and has been unhealthy
@@ -73,10 +81,23 @@ struct Progress: Sendable {
 
   var isVoter: Bool { isIncomingVoter || isOutgoingVoter }
 
-  /// The time at which check-quorum considers the peer last heard from. Promotion to voter counts
+  /// The time at which the peer was last heard from as a voter. Promotion to voter counts
   /// as contact, which gives a new voter one election timeout to respond. Any other peer that has
   /// never responded counts as out of contact.
   var contactForQuorum: Instant { max(lastContact ?? .zero, voterSince ?? .zero) }
+
+  /// The time from which check-quorum counts the peer's silence.
+  var silentSince: Instant { max(max(contactForQuorum, shiftedContact), lastBulkData) }
+
+  mutating func exclude(_ pause: LocalPause) {
+    shiftedContact = pause.shift(max(contactForQuorum, shiftedContact))
+    lastBulkData = pause.shift(lastBulkData)
+  }
+
+  mutating func noteBulkData(at time: Instant, limit: TimeAmount) {
+    guard time - max(contactForQuorum, shiftedContact) < limit else { return }
+    lastBulkData = max(lastBulkData, time)
+  }
 
   mutating func setVoter(incoming: Bool, outgoing: Bool, since: Instant?) {
     if !isVoter, incoming || outgoing { voterSince = since }
@@ -121,6 +142,7 @@ struct Progress: Sendable {
     switch state {
     case .probe:
       isPaused = true
+      if bytes >= RaftLimits.bulkBytes { hasBulkProbe = true }
       lastProgress = now
     case .replicate:
       guard last >= next else { return }
@@ -183,9 +205,10 @@ struct Progress: Sendable {
     switch state {
     case .probe:
       guard isPaused, now - lastProgress >= interval else { return false }
-      isPaused = false
       window = RaftLimits.restartWindowBytes
-      return false
+      // The probe may only be queued, and a copy for each heartbeat would flood the connection.
+      isPaused = hasBulkProbe && condition.isDisjoint(with: [.refusesEntries, .needsSnapshot])
+      return isPaused
     case .replicate:
       guard !inflight.isEmpty, now - lastProgress >= interval * 2 else { return false }
       lastProgress = now
@@ -238,6 +261,7 @@ struct Progress: Sendable {
   private mutating func clearInflight() {
     inflight.removeAll()
     inflightBytes = 0
+    hasBulkProbe = false
   }
 
   /// Describes the first violated invariant, or returns `nil` if all invariants hold.

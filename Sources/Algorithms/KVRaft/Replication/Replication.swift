@@ -32,8 +32,13 @@ struct Replication: Sendable {
   /// Whether a majority accepts entries, so that proposals can be committed.
   private(set) var majorityAcceptsEntries = true
   private(set) var isMajorityStrained = false
+  /// The limit on each peer's unacknowledged bytes.
+  var windowBytes: Int
 
-  init(settings: RaftSettings) { self.settings = settings }
+  init(settings: RaftSettings) {
+    self.settings = settings
+    windowBytes = settings.inflightBytes
+  }
 
   // MARK: Peers
 
@@ -108,6 +113,11 @@ struct Replication: Sendable {
     Instant(nanoseconds: majority(own: now.nanoseconds) { $0.contactForQuorum.nanoseconds })
   }
 
+  /// Like `majorityContact`, but without the silence that pauses and bulk data explain.
+  func majoritySilentSince(now: Instant) -> Instant {
+    Instant(nanoseconds: majority(own: now.nanoseconds) { $0.silentSince.nanoseconds })
+  }
+
   /// Returns the highest value that a majority of every set of voters has reached.
   @inline(__always)
   private func majority(own: UInt64, _ value: (borrowing Progress) -> UInt64) -> UInt64 {
@@ -156,6 +166,16 @@ struct Replication: Sendable {
     }
   }
 
+  mutating func exclude(_ pause: LocalPause) {
+    for position in peers.indices { peers[position].exclude(pause) }
+  }
+
+  mutating func noteBulkData(from node: NodeID, at time: Instant) {
+    for position in peers.indices where peers[position].replica.node == node {
+      peers[position].noteBulkData(at: time, limit: settings.longestQueueDelay)
+    }
+  }
+
   /// Marks the peers that have confirmed `round` as the prompt ones. They must be a majority.
   mutating func notePromptPeers(round: UInt64) {
     for position in peers.indices {
@@ -165,11 +185,20 @@ struct Replication: Sendable {
 
   // MARK: Flow control
 
+  func isSendingBulkData(now: Instant) -> Bool {
+    peers.indices.contains {
+      peers[$0].inflightBytes >= RaftLimits.bulkBytes
+        && now - peers[$0].silentSince < settings.electionTimeout
+    }
+  }
+
   /// Records the backpressure and health flags that the peer reported in a response.
-  mutating func noteCondition(_ condition: FollowerCondition, ofPeerAt position: Int) {
+  mutating func noteCondition(_ condition: FollowerCondition, ofPeerAt position: Int, now: Instant)
+  {
     let before = peers[position].condition
     guard condition != before || !condition.isEmpty else { return }
     peers[position].noteCondition(condition)
+    peers[position].lastUnhealthy = now
     if condition != before { noteConditions() }
   }
 
@@ -202,7 +231,7 @@ struct Replication: Sendable {
   /// Returns whether `sendEntries` has anything to do.
   func hasEntriesToSend(lastIndex: LogIndex) -> Bool {
     peers.indices.contains {
-      peers[$0].maySend(upTo: lastIndex, windowBytes: settings.inflightBytes)
+      peers[$0].maySend(upTo: lastIndex, windowBytes: windowBytes)
     }
   }
 
@@ -223,7 +252,7 @@ struct Replication: Sendable {
     now: Instant, into outputs: inout RaftOutputs
   ) {
     let lastIndex = log.lastIndex
-    while peers[position].maySend(upTo: lastIndex, windowBytes: settings.inflightBytes) {
+    while peers[position].maySend(upTo: lastIndex, windowBytes: windowBytes) {
       let next = peers[position].next
       let maxBytes = min(settings.appendBytes, peers[position].window)
       guard next > log.baseIndex, !peers[position].condition.contains(.needsSnapshot) else {
@@ -369,7 +398,7 @@ struct Replication: Sendable {
     for position in peers.indices {
       let next = peers[position].next
       guard next >= from, next <= last.index, next > log.baseIndex,
-        peers[position].maySend(upTo: log.lastIndex, windowBytes: settings.inflightBytes)
+        peers[position].maySend(upTo: log.lastIndex, windowBytes: windowBytes)
       else { continue }
       if batch.entries[0].index != next { batch = EntryBatch(Array(entries[(next - from)...])) }
       sendAppend(

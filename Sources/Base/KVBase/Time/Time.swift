@@ -79,3 +79,18 @@ package struct Now: Sendable {
     self.wallMilliseconds = wallMilliseconds
   }
 }
+
+/// A period in which a node or a worker did not run. Timers that detect failures exclude it. Leases
+/// and the age of stale reads must include it, because the other nodes may have kept running.
+package struct LocalPause: Sendable {
+  package let length: TimeAmount
+  package let end: Instant
+
+  package init(length: TimeAmount, end: Instant) {
+    self.length = length
+    self.end = end
+  }
+
+  /// Moves the start of a wait forward by the part of the pause that followed it.
+  package func shift(_ start: Instant) -> Instant { start + min(length, end - start) }
+}

@@ -40,6 +40,8 @@ struct LeaderDuties: Sendable {
   /// The time in which progress was not monitored does not count as a stall.
   mutating func resumeMonitoring(now: Instant) { progress.restart(now: now) }
 
+  mutating func exclude(_ pause: LocalPause) { progress.exclude(pause) }
+
   /// Reports a step of a large write, which does not advance the applied index.
   mutating func stepApplied(now: Instant) { progress.stepApplied(now: now) }
 
@@ -72,9 +74,10 @@ struct LeaderDuties: Sendable {
       guard !replica.isLeader else { return false }
       replica.raft.nodeUnreachable(node, now: now)
     case .stepDown: stepDowns.stepDown(.diskStalled, &replica, now: now)
-    case .checkProgress:
+    case .checkProgress(let grace):
+      progress.grace = grace
       // The monitor must be consulted in every role.
-      let isReady = replica.raft.bestSuccessor(.immediate, now: now)?.isReady ?? false
+      let isReady = replica.raft.steadySuccessor(.immediate, now: now) != nil
       let cause = progress.causeToStepDown(
         replica.raft, applied: replica.appliedIndex, hasScanningWrites: hasScanningWrites,
         hasHealthySuccessor: isReady, now: now)
@@ -86,8 +89,15 @@ struct LeaderDuties: Sendable {
     case .shedLeadership:
       // Only a healthy, nearly caught-up follower would do better than this node.
       guard now >= nextTransferAttempt,
-        let best = successor(in: replica.raft, turn.status, now: now), best.isReady
+        var best = successor(in: replica.raft, turn.status, now: now), best.isReady
       else { return false }
+      if !turn.status.disk.isFull {
+        let steady: Successor? = replica.raft.steadySuccessor(.afterCatchUp, now: now) {
+          turn.status.peers.connection(to: $0) != nil
+        }
+        guard let steady else { return false }
+        best = steady
+      }
       nextTransferAttempt = now + Self.transferRetryInterval
       let cause: StepDownCause = turn.status.disk.isFull ? .diskFull : .overloaded
       stepDowns.transfer(to: best.replica, cause, &replica, now: now)

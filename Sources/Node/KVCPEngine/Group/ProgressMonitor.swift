@@ -14,10 +14,13 @@ private struct StallDetector: Sendable {
   /// Restarts the timer at the start of a term, so that earlier time does not count.
   mutating func restart(now: Instant) { since = now }
 
+  mutating func exclude(_ pause: LocalPause) { since = pause.shift(since) }
+
   /// Records the current index. Returns true if it has been stalled for longer than both the
-  /// timeout and `minimum`.
+  /// timeout plus `grace`, and `minimum`.
   mutating func isStalled(
-    at index: LogIndex, isWaitedFor: Bool, minimum: TimeAmount = .zero, now: Instant
+    at index: LogIndex, isWaitedFor: Bool, minimum: TimeAmount = .zero, grace: TimeAmount,
+    now: Instant
   ) -> Bool {
     if index != self.index {
       if index > self.index { timeout.stepDone(after: now - since, now: now) }
@@ -26,7 +29,7 @@ private struct StallDetector: Sendable {
     } else if !isWaitedFor {
       since = now
     }
-    return now - since > max(timeout.limit, minimum)
+    return now - since > max(timeout.limit + grace, minimum)
   }
 
   mutating func timedOut(now: Instant) {
@@ -50,15 +53,19 @@ private struct LagDetector: Sendable {
   /// Restarts the timer at the start of a term, so that earlier time does not count.
   mutating func restart(now: Instant) { since = now }
 
+  mutating func exclude(_ pause: LocalPause) { since = pause.shift(since) }
+
   /// Records both indexes. Returns true if `index` has been behind for longer than the timeout.
-  mutating func isLagging(at index: LogIndex, behind leading: LogIndex, now: Instant) -> Bool {
+  mutating func isLagging(
+    at index: LogIndex, behind leading: LogIndex, grace: TimeAmount, now: Instant
+  ) -> Bool {
     if index >= goal {
       if index > self.index { timeout.stepDone(after: now - since, now: now) }
       self.index = index
       goal = leading
       since = now
     }
-    return now - since > timeout.limit
+    return now - since > timeout.limit + grace
   }
 
   mutating func timedOut(now: Instant) {
@@ -89,6 +96,15 @@ struct ProgressMonitor: Sendable {
   private var commit = StallDetector(AdaptiveTimeout(from: commitLimit, to: longest))
   private var stable = LagDetector(AdaptiveTimeout(from: .seconds(1), to: longest))
   private var applied = StallDetector(AdaptiveTimeout(from: .seconds(2), to: longest))
+  /// Added to the timeouts while the node writes heavily. A commit gets it twice, because it waits
+  /// for both the connection and the log of a follower.
+  var grace: TimeAmount = .zero
+
+  mutating func exclude(_ pause: LocalPause) {
+    commit.exclude(pause)
+    stable.exclude(pause)
+    applied.exclude(pause)
+  }
 
   mutating func restart(now: Instant) {
     commit.restart(now: now)
@@ -107,11 +123,13 @@ struct ProgressMonitor: Sendable {
     let isCommitDue =
       raft.lastIndex > raft.commitIndex && raft.majorityAcceptsEntries
       && !Self.isSendingSnapshot(raft, now: now)
-    let commits = !commit.isStalled(at: raft.commitIndex, isWaitedFor: isCommitDue, now: now)
-    let stores = !stable.isLagging(at: raft.stableIndex, behind: raft.commitIndex, now: now)
+    let commits = !commit.isStalled(
+      at: raft.commitIndex, isWaitedFor: isCommitDue, grace: grace * 2, now: now)
+    let stores = !stable.isLagging(
+      at: raft.stableIndex, behind: raft.commitIndex, grace: grace, now: now)
     let applies = !applied.isStalled(
       at: index, isWaitedFor: index < min(raft.commitIndex, raft.stableIndex),
-      minimum: hasScanningWrites ? Self.longest : .zero, now: now)
+      minimum: hasScanningWrites ? Self.longest : .zero, grace: grace, now: now)
     if commits, stores, applies { return nil }
     guard raft.role == .leader, raft.configuration.voters.count > 1 else { return nil }
     if !commits { commit.timedOut(now: now) }

@@ -17,7 +17,7 @@ internal import KVWire
 /// they depend on is durable. `finishTurn` adds the core's writes to the log batch, and passes
 /// committed, durable entries to the driver one batch at a time (`ApplyProgress`).
 struct RaftGroup: Sendable {
-  private(set) var replica: RaftReplica
+  var replica: RaftReplica
   private var unsynced: UnsyncedMessages
   private(set) var writes = GroupWrites()
   var reads: GroupReads

@@ -174,6 +174,10 @@ struct InboundLinks: Sendable {
     (links[connection]?.channel ?? ChannelSecurity(), links[connection]?.remote ?? "")
   }
 
+  mutating func exclude(_ pause: LocalPause) {
+    for connection in timedConnections { links[connection]?.link.exclude(pause) }
+  }
+
   mutating func progressed(_ connection: ConnectionID, now: Instant) {
     links[connection]?.link.progressed(now: now)
   }

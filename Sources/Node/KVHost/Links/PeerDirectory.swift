@@ -233,6 +233,10 @@ struct PeerDirectory: Sendable {
     if let at = find(connection) { peers[at].channel = channel }
   }
 
+  mutating func exclude(_ pause: LocalPause) {
+    for at in peers.indices { peers[at].link.exclude(pause) }
+  }
+
   /// Records that part of a frame was transferred on `connection`, which shows that the peer is
   /// alive. Returns false if `connection` is not an outbound connection to a peer.
   mutating func progressed(_ connection: ConnectionID, now: Instant) -> Bool {

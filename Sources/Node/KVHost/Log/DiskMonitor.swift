@@ -8,14 +8,14 @@ internal import KVRaft
 ///
 /// The disk is stalled if a write is in flight and no write has completed within the
 /// `AdaptiveTimeout`. A write that waits behind many others does not count, because a busy disk
-/// still makes progress.
+/// still makes progress. Heavy writes lengthen the timeout (`WriteLoad`).
 struct DiskMonitor: Sendable {
   private static let longestLimit = TimeAmount.seconds(10)
 
   private var timeout: AdaptiveTimeout
   /// The sequence number of the stalled write, or `nil` if the disk is not stalled.
   private var stalled: UInt64?
-  /// When the most recent write completed.
+  /// When the most recent write completed, moved forward by the node's pauses.
   private var lastDoneAt = Instant.zero
 
   init(_ settings: RaftSettings) {
@@ -28,15 +28,19 @@ struct DiskMonitor: Sendable {
     timeout.stepDone(after: now - since, now: now)
   }
 
+  mutating func exclude(_ pause: LocalPause, oldestWrite: Instant) {
+    lastDoneAt = pause.shift(max(lastDoneAt, oldestWrite))
+  }
+
   /// Returns true if the disk has just stalled, false if it has just recovered, and `nil` if
   /// nothing changed.
   mutating func tick(
-    oldest: (number: UInt64, since: Instant)?, now: Instant, _ outputs: inout NodeOutputs
+    oldest: (number: UInt64, since: Instant)?, grace: TimeAmount = .zero, now: Instant,
+    _ outputs: inout NodeOutputs
   ) -> Bool? {
     if let stalled, oldest?.number == stalled { return nil }
-    let late = oldest.flatMap {
-      now - max($0.since, lastDoneAt) > timeout.limit ? $0.number : nil
-    }
+    let limit: TimeAmount = timeout.limit + grace
+    let late = oldest.flatMap { now - max($0.since, lastDoneAt) > limit ? $0.number : nil }
     guard (late != nil) != (stalled != nil) else {
       stalled = late
       return nil
@@ -49,7 +53,7 @@ struct DiskMonitor: Sendable {
     outputs.events.append(
       .note(
         .warning,
-        "disk stalled: no log write completed in \(timeout.limit); stepping down in all groups "
+        "disk stalled: no log write completed in \(limit); stepping down in all groups "
           + "until one completes"))
     timeout.expired()
     return true
@@ -77,20 +81,26 @@ struct PressureMonitor: Sendable {
   private var state = State.calm(since: .zero)
   private var limit = PressureMonitor.shortestLimit
 
-  mutating func tick(isUnderPressure: Bool, now: Instant, _ outputs: inout NodeOutputs) {
+  mutating func exclude(_ pause: LocalPause) {
+    if case .pressure(let since) = state { state = .pressure(since: pause.shift(since)) }
+  }
+
+  mutating func tick(
+    isUnderPressure: Bool, grace: TimeAmount = .zero, now: Instant, _ outputs: inout NodeOutputs
+  ) {
     switch state {
     case .calm(let since):
       if now - since >= Self.calmTime { limit = Self.shortestLimit }
       if isUnderPressure { state = .pressure(since: now) }
     case .pressure(let since):
       guard isUnderPressure else { return state = .calm(since: now) }
-      guard now - since >= limit else { return }
+      guard now - since >= limit + grace else { return }
       state = .sustained
       outputs.events.append(
         .note(
           .warning,
-          "state store overloaded: RocksDB has been behind the writes for \(limit); transferring "
-            + "leaderships to any healthy followers"))
+          "state store overloaded: RocksDB has been behind the writes for \(limit + grace); "
+            + "transferring leaderships to any healthy followers"))
     case .sustained:
       guard !isUnderPressure else { return }
       limit = min(limit * 2, Self.longestLimit)

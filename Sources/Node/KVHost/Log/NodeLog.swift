@@ -13,6 +13,7 @@ struct NodeLog: Sendable {
   /// The shortest write latency seen, which estimates the latency of an idle disk. `nil` before the
   /// first write completes.
   private(set) var fastestWrite: TimeAmount?
+  private(set) var load: WriteLoad = WriteLoad()
   private var writes = LogWrites()
   private var disk: DiskMonitor
   private var flushes: FlushSchedule
@@ -31,6 +32,7 @@ struct NodeLog: Sendable {
 
   mutating func write(_ batch: LogBatch, now: Instant, _ outputs: inout NodeOutputs) {
     let number = writes.begin(batch, now: now)
+    load.began(bytes: batch.bytes, now: now)
     sealing.written(now: now)
     outputs.persists.append(
       NodeOutputs.Persist(number: number, records: batch.records, bytes: batch.bytes))
@@ -40,6 +42,7 @@ struct NodeLog: Sendable {
   /// durable.
   mutating func nextPersisted(through number: UInt64, now: Instant) -> FinishedWrite? {
     guard let write = writes.popFinished(through: number) else { return nil }
+    load.finished(bytes: write.done.bytes, now: now)
     disk.finished(since: write.since, now: now)
     fastestWrite = min(fastestWrite ?? now - write.since, now - write.since)
     return write.done
@@ -51,7 +54,11 @@ struct NodeLog: Sendable {
   /// Returns true if the disk has just stalled, false if it has just recovered, and `nil` if
   /// nothing changed.
   mutating func checkDisk(now: Instant, _ outputs: inout NodeOutputs) -> Bool? {
-    disk.tick(oldest: writes.oldest, now: now, &outputs)
+    disk.tick(oldest: writes.oldest, grace: load.grace(now: now), now: now, &outputs)
+  }
+
+  mutating func exclude(_ pause: LocalPause) {
+    if let oldestWrite { disk.exclude(pause, oldestWrite: oldestWrite) }
   }
 
   mutating func sealIfDue(now: Instant, _ outputs: inout NodeOutputs) {

@@ -14,6 +14,8 @@ struct Maintenance: Sendable {
   private var nextPass: Instant
   private var duties: MetaDuties
   private var pressure = PressureMonitor()
+  /// See `WriteLoad`.
+  private var grace: TimeAmount = .zero
 
   init(_ configuration: NodeConfiguration, random: SeededRandom, now: Instant) {
     self.configuration = configuration
@@ -22,8 +24,13 @@ struct Maintenance: Sendable {
     duties = MetaDuties(random: random)
   }
 
-  mutating func tick(isUnderPressure: Bool, now: Instant, _ outputs: inout NodeOutputs) {
-    pressure.tick(isUnderPressure: isUnderPressure, now: now, &outputs)
+  mutating func exclude(_ pause: LocalPause) { pressure.exclude(pause) }
+
+  mutating func tick(
+    isUnderPressure: Bool, grace: TimeAmount, now: Instant, _ outputs: inout NodeOutputs
+  ) {
+    self.grace = grace
+    pressure.tick(isUnderPressure: isUnderPressure, grace: grace, now: now, &outputs)
   }
 
   /// Returns true if a pass should run, and schedules the next one.
@@ -41,7 +48,7 @@ struct Maintenance: Sendable {
     let map = membership.map
     workerInputs.append(
       isShuttingDown ? .transferAllLeadership : .balance(transfers: Self.transfersPerPass))
-    workerInputs.append(.checkProgress)
+    workerInputs.append(.checkProgress(grace: grace))
     if pressure.isSustained, !isShuttingDown { workerInputs.append(.shedLeadership) }
     if !meta.leads { duties.leadershipEnded() }
     if meta.leads, meta.isIdle, !isShuttingDown {

@@ -1,5 +1,6 @@
 package import KVBase
 package import KVCommand
+internal import KVRaft
 
 /// The worker's view of the other nodes: which are reachable, and since when. The host keeps it up
 /// to date.
@@ -14,7 +15,9 @@ package struct PeerTable: Sendable {
     var since: Instant
     /// When contact with the peer was last recorded. Even an idle node responds to a PING every
     /// `LinkLimits.peerPingInterval`.
-    var lastContact = Instant.zero
+    package var lastContact = Instant.zero
+    /// When a large frame or part of a frame last arrived. Other messages may be queued behind it.
+    package var lastBulkData: Instant = .zero
   }
 
   package private(set) var peers: [Peer] = []
@@ -58,14 +61,22 @@ package struct PeerTable: Sendable {
     peers[at].isRefusing = isRefusing
   }
 
-  package mutating func recordContact(_ node: NodeID, now: Instant) {
-    for at in peers.indices where peers[at].node == node { peers[at].lastContact = now }
+  package mutating func recordContact(_ node: NodeID, isBulk: Bool = false, now: Instant) {
+    for at in peers.indices where peers[at].node == node {
+      peers[at].lastContact = now
+      if isBulk { peers[at].lastBulkData = now }
+    }
+  }
+
+  package mutating func recordFrame(from node: NodeID, bytes: Int, now: Instant) {
+    recordContact(node, isBulk: bytes >= RaftLimits.bulkBytes, now: now)
   }
 
   package mutating func recordContacts(of host: PeerTable) {
     for at in peers.indices {
       guard let known = host.peers.first(where: { $0.node == peers[at].node }) else { continue }
       peers[at].lastContact = max(peers[at].lastContact, known.lastContact)
+      peers[at].lastBulkData = max(peers[at].lastBulkData, known.lastBulkData)
     }
   }
 

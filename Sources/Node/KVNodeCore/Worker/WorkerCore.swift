@@ -220,7 +220,7 @@ struct WorkerCore: Sendable {
     _ outputs: inout NodeOutputs
   ) throws(WireError) {
     turn.now = now
-    turn.status.peers.recordContact(peer, now: now.instant)
+    turn.status.peers.recordFrame(from: peer, bytes: payload.count, now: now.instant)
     var reader = ByteReader(payload)
     var last: PeerEnvelope?
     while !reader.isAtEnd {
@@ -394,9 +394,9 @@ struct WorkerCore: Sendable {
     case .map(let map): update(map)
     case .peer(let node, let connection, let isRefusing):
       turn.status.peers.set(node, connection, isRefusing: isRefusing, now: now.instant)
-      guard isRefusing, router.isAdmitted else { return }
-      cp.perform(.nodeUnreachable(node), in: &turn, &outputs)
-    case .peerContact(let node): turn.status.peers.recordContact(node, now: now.instant)
+      if isRefusing, router.isAdmitted { cp.perform(.nodeUnreachable(node), in: &turn, &outputs) }
+    case .peerContact(let node, let isBulk):
+      turn.status.peers.recordContact(node, isBulk: isBulk, now: now.instant)
     case .peerRemoved(let node): turn.status.peers.remove(node)
     case .suspected(let nodes):
       guard nodes != turn.status.peers.suspected else { return }
@@ -424,7 +424,7 @@ struct WorkerCore: Sendable {
     case .balance(let transfers):
       cp.balance(turn.status.workers.share(of: transfers), in: &turn, &outputs)
     case .transferAllLeadership: cp.perform(.transferLeadership, in: &turn, &outputs)
-    case .checkProgress: cp.perform(.checkProgress, in: &turn, &outputs)
+    case .checkProgress(let grace): cp.perform(.checkProgress(grace: grace), in: &turn, &outputs)
     case .shedLeadership: cp.perform(.shedLeadership, in: &turn, &outputs)
     case .reconcileWithMap(let isCurrent):
       guard router.map.isBootstrapped, !turn.status.isShuttingDown else { return }

@@ -89,6 +89,19 @@ import Testing
     #expect(try cluster.staysUp(milliseconds: 1000))
   }
 
+  /// Each gap is too short to miss a deadline by much. Together they exceed a probe's timeout.
+  @Test func shortPausesDelayASuspicionButDoNotPreventIt() throws {
+    let cluster = try cluster(nodes: 2)
+    cluster.loses = { _, _, frame in frame.type == .gossip }
+    var ticks = 0
+    while cluster.areAllUp, ticks < 100 {
+      cluster.milliseconds += 190
+      try cluster.run(milliseconds: 10)
+      ticks += 1
+    }
+    #expect((8...20).contains(ticks))
+  }
+
   @Test func aResumedNodeWaitsForItsLinks() throws {
     let cluster = try cluster()
     cluster.isDown[2] = true

@@ -94,12 +94,23 @@ final class TestCluster {
       node: NodeID(node), options: LogOptions(segmentBytes: 1 << 20, saltSeed: UInt64(node)))
   }
 
+  /// The connections that `setDown` has closed on the other side only. A node that resumes takes
+  /// its absence for a pause, so it learns of them through a delayed reset.
+  private var resets: [(node: TestNode, connection: ConnectionID, at: UInt64)] = []
+
+  private func deliverResets(to node: TestNode) throws {
+    while let at = resets.firstIndex(where: { $0.node === node && $0.at <= milliseconds }) {
+      try node.feed(.closed(resets.remove(at: at).connection, isRefused: false), now)
+    }
+  }
+
   func setDown(_ at: Int) throws {
     isDown[at] = true
     nodes[at].frames = []
     nodes[at].connections = []
     for end in transports.ends(of: at) {
       guard let other = transports.close(end) else { continue }
+      resets.append((nodes[at], end.connection, milliseconds + 2_500))
       try nodes[other.node].feed(.closed(other.connection, isRefused: false), now)
     }
     clientsOf = clientsOf.filter { $0.node != at }
@@ -235,6 +246,7 @@ final class TestCluster {
     for _ in 0..<count / 10 {
       milliseconds += 10
       for at in nodes.indices where !isDown[at] {
+        try deliverResets(to: nodes[at])
         try nodes[at].feed(
           .tick(
             .init(
