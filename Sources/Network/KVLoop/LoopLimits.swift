@@ -9,6 +9,8 @@ package enum LoopLimits {
   package static var jobRoundsPerTurn: Int { 64 }
   /// Output bytes above which a connection is flushed before the event loop iteration ends.
   package static var flushBytes: Int { 256 << 10 }
+  /// The size from which a read is offered to its handler without a copy.
+  static var largeReadBytes: Int { 16 << 10 }
   /// Maximum bytes of output buffer that an idle connection keeps. A larger buffer is released.
   package static var idleOutputBytes: Int { 64 << 10 }
   /// Unsent bytes up to which a connection copies shared bytes instead of referring to them.

@@ -64,12 +64,14 @@ struct FeedChunk: Sendable {
     return MemoryLayout<Header>.stride + buffer.count - offset
   }
 
-  /// Returns a copy without spare capacity.
+  /// Returns a copy with almost no spare capacity. The buffer of a large value has little anyway.
   func compacted() -> FeedChunk {
     var copy = FeedChunk()
     copy.segment = segment
     copy.headers.reserveCapacity(headers.count)
     copy.headers.append(contentsOf: headers)
+    copy.buffer = buffer
+    if buffer.bytes.capacity - buffer.count <= buffer.count / 32 { return copy }
     copy.buffer = ByteWriter(capacity: buffer.count)
     copy.buffer.append(raw: buffer.bytes)
     return copy

@@ -62,7 +62,7 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     // A rejected record fails the log permanently, so the records applied before it need no
     // rollback.
     for record in records { try groups.apply(record) }
-    encode(records)
+    encode(records, size: size)
     precondition(buffer.count == size, "encoded batch has \(buffer.count) bytes, expected \(size)")
     try active.file.write(buffer.bytes, at: active.end)
     try publish(records)
@@ -79,8 +79,9 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     }
   }
 
-  private mutating func encode(_ records: [LogRecord]) {
+  private mutating func encode(_ records: [LogRecord], size: Int) {
     buffer.removeAll()
+    buffer.bytes.reserveCapacity(size)
     locations.removeAll(keepingCapacity: true)
     BatchHeader.begin(into: &buffer)
     for record in records {

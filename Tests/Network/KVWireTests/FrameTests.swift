@@ -250,6 +250,24 @@ func encoded(_ frames: [Frame]) -> [UInt8] {
     #expect((whole.1 == nil) == (cut.1 == nil))
   }
 
+  @Test func onlyTheMiddleOfAFrameBypassesTheChunk() throws {
+    let payload = Bytes((0..<4000).map { UInt8(truncatingIfNeeded: $0) })
+    let frame = Frame(type: .request, stream: 1, payload: payload)
+    var writer = ByteWriter()
+    FrameEncoder.append(frame, into: &writer)
+    let bytes = writer.take()
+    var decoder = FrameDecoder()
+    var fed: [Frame?] = []
+    for range in [0..<6, 6..<100, 100..<2000, 2000..<3000, 3000..<bytes.count] {
+      if unsafe bytes[range].withUnsafeBytes({ unsafe decoder.continueFrame(with: $0) }) {
+        continue
+      }
+      decoder.feed(bytes[range])
+      fed.append(try decoder.next())
+    }
+    #expect(fed == [nil, nil, frame])
+  }
+
   /// A frame that announces the maximum length and arrives slowly uses memory only as it arrives.
   @Test func memoryGrowsOnlyWithTheReceivedBytes() throws {
     var decoder = FrameDecoder()

@@ -91,6 +91,15 @@ import Testing
     }
   }
 
+  @Test func aLargeMessageSharesItsFrameOnlyWithEarlierSmallOnes() throws {
+    let bytes = Bytes(Array(repeating: 1, count: NodeLimits.peerFrameBytes))
+    let large = Self.message(
+      .snapshot(.chunk(transfer: 1, sequence: 1, isLast: false, bytes: bytes)))
+    let small = Self.message(.snapshot(.done(transfer: 1, succeeded: true)))
+    let payloads = Self.payloads([small, large, large, small])
+    #expect(try payloads.dropFirst().map { try Self.decoded($0) } == [large, small])
+  }
+
   /// Returns the payloads of the frames that one turn sends on a connection.
   private static func payloads(_ messages: [PeerMessage]) -> [Bytes] {
     var frames = PeerFrames()

@@ -55,7 +55,14 @@ package struct ByteWriter: Sendable {
 
   @usableFromInline
   package mutating func append(raw: UnsafeRawBufferPointer) {
+    if raw.count >= 32 << 10 { makeRoom(forLarge: raw.count) }
     unsafe append(fixed: raw.count) { unsafe $0.copyMemory(from: raw) }
+  }
+
+  /// An array grows to just the size of a large value, so a checksum that follows would move it.
+  @inline(never) private mutating func makeRoom(forLarge added: Int) {
+    guard count + added > bytes.capacity else { return }
+    bytes.reserveCapacity(max(2 * count, count + added) + 1024)
   }
 
   /// Appends `count` bytes that `fill` writes. Intended for headers with many fields.

@@ -236,6 +236,10 @@ package final class Connection: LoopHandle, @unchecked Sendable {
 
   private func deliver(_ source: UnsafeRawBufferPointer, detectsTLS: Bool = true) {
     guard case .open = state, let handler else { return }
+    if source.count >= LoopLimits.largeReadBytes, unsafe handler.connection(self, consumes: source)
+    {
+      return
+    }
     let bytes = unsafe Bytes(Array(source))
     if bytesRead == bytes.count, detectsTLS, TLSLayer.isRecord(bytes) { return rejectTLS() }
     handler.connection(self, didRead: bytes)

@@ -34,6 +34,9 @@ package protocol ConnectionHandler: AnyObject {
   func connectionDidOpen(_ connection: Connection)
   /// Called with the bytes of one read, in a newly allocated buffer.
   func connection(_ connection: Connection, didRead bytes: Bytes)
+  /// Offers a large plaintext read in the loop's own buffer, which is valid only during the call.
+  /// If the handler returns false, it gets a copy through `didRead`.
+  func connection(_ connection: Connection, consumes bytes: UnsafeRawBufferPointer) -> Bool
   /// Called when an open connection stops being congested.
   func connectionDidDrain(_ connection: Connection)
   /// Called when the connection has closed. No further calls follow.
@@ -43,4 +46,5 @@ package protocol ConnectionHandler: AnyObject {
 extension ConnectionHandler {
   package func connectionDidOpen(_ connection: Connection) {}
   package func connectionDidDrain(_ connection: Connection) {}
+  package func connection(_: Connection, consumes _: UnsafeRawBufferPointer) -> Bool { false }
 }

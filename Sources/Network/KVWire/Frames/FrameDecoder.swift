@@ -36,6 +36,20 @@ package struct FrameDecoder: Sendable {
   /// Memory reserved for a frame that spans chunks. For tests: checks that it is bounded.
   package var reservedBytes: Int { partial.capacity }
 
+  /// The bytes that an incomplete frame lacks, or 0 if its header is incomplete too.
+  package var missingBytes: Int {
+    guard partial.count >= Frame.headerSize else { return 0 }
+    return Frame.lengthSize + Int(Bytes(partial).load(UInt32.self, at: 0)) - partial.count
+  }
+
+  /// Takes the place of `feed` for bytes from the middle of a frame, which then need no buffer of
+  /// their own. Returns false for any other bytes.
+  package mutating func continueFrame(with bytes: UnsafeRawBufferPointer) -> Bool {
+    guard bytes.count < missingBytes else { return false }
+    unsafe append(bytes, total: partial.count + missingBytes)
+    return true
+  }
+
   /// Supplies the next chunk read from the socket. All frames of the previous chunk must have been
   /// consumed.
   package mutating func feed(_ bytes: Bytes) {
@@ -67,7 +81,7 @@ package struct FrameDecoder: Sendable {
     let rest = chunk[offset..<chunk.count]
     guard let size = try checkedSize(of: rest), rest.count >= size else {
       // Copy the remainder, so that a few bytes do not keep the whole chunk alive.
-      if !rest.isEmpty { partial.append(contentsOf: rest.array) }
+      unsafe rest.withUnsafeBytes { unsafe partial.append(contentsOf: $0) }
       releaseChunk()
       return nil
     }
@@ -93,10 +107,16 @@ package struct FrameDecoder: Sendable {
     let moved = min(count - partial.count, chunk.count - offset)
     guard moved > 0 else { return }
     unsafe chunk[offset..<offset + moved].withUnsafeBytes {
-      unsafe partial.append(contentsOf: $0)
+      unsafe append($0, total: count)
     }
     offset += moved
     if offset == chunk.count { releaseChunk() }
+  }
+
+  /// The buffer gets its final size once a third has arrived, so that most bytes move only once.
+  private mutating func append(_ bytes: UnsafeRawBufferPointer, total: Int) {
+    if 3 * (partial.count + bytes.count) >= total { partial.reserveCapacity(total) }
+    unsafe partial.append(contentsOf: bytes)
   }
 
   private mutating func releaseChunk() {

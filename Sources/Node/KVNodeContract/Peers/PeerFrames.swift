@@ -14,9 +14,17 @@ package struct PeerFrames: Sendable {
 
     mutating func append(_ message: some PeerEncodable) {
       let mark = writer.count
+      var start = boundaries.last ?? 0
+      if mark - start >= NodeLimits.peerFrameBytes {
+        boundaries.append(mark)
+        start = mark
+        envelope = nil
+      }
       message.encode(after: &envelope, into: &writer)
-      let start = boundaries.last ?? 0
-      guard writer.count - start > NodeLimits.peerFrameBytes, mark > start else { return }
+      let size = writer.count - start
+      guard size > NodeLimits.peerFrameBytes, mark > start else { return }
+      // A few small messages do not justify a second copy of a large one.
+      if mark - start < size / 16, size <= 2 * NodeLimits.peerFrameBytes { return }
       // The message makes this frame too long, so encode it again in a new frame. The first message
       // of a frame needs a full header.
       boundaries.append(mark)
