@@ -220,6 +220,14 @@ extension Command {
     bytes.load(UInt64.self, at: 2)
   }
 
+  /// Returns the kind and the keyspace if the bytes start like a mutation of a single key.
+  package static func keyMutation(inEncoded bytes: Bytes) -> (KeyMutation.Kind, KeyspaceID)? {
+    guard bytes.count >= headerSize + 4, let kind = KeyMutation.Kind(rawValue: bytes[1]) else {
+      return nil
+    }
+    return (kind, KeyspaceID(bytes.load(UInt32.self, at: headerSize)))
+  }
+
   /// Whether a valid encoded command is a transaction with an idempotency key.
   package static func hasIdempotencyKey(inEncoded bytes: Bytes) -> Bool {
     bytes[1] == Kind.idempotentTransaction.rawValue

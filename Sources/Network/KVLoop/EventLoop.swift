@@ -42,6 +42,9 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   @safe @exclusivity(unchecked) private var toFlush: [Connection] = []
   @safe @exclusivity(unchecked) private var flushing: [Connection] = []
 
+  /// The number of times that the loop has polled its sockets.
+  @safe @exclusivity(unchecked) package private(set) var polls: UInt64 = 0
+
   /// Called at the end of each iteration that did any work, before connections are flushed. If the
   /// closure enqueues more work, that work runs in the same iteration and the closure is called
   /// again, within the limit of `LoopLimits.jobRoundsPerTurn`.
@@ -286,7 +289,9 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   }
 
   private static func afterPoll(_ handle: UnsafeMutablePointer<uv_check_t>?) {
-    unsafe of(handle?.pointee.loop)?.endTurn()
+    guard let loop = unsafe of(handle?.pointee.loop) else { return }
+    loop.polls += 1
+    loop.endTurn()
   }
 
   private static func closeUserHandle(

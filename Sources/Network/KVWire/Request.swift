@@ -192,6 +192,25 @@ extension Request {
     try reader.finish()
   }
 
+  /// Decodes only the parts that a node needs to queue a request. `body` remains encoded.
+  package static func head(of bytes: Bytes) throws(WireError)
+    -> (method: Method?, deadline: TimeAmount?, body: Bytes)
+  {
+    var reader: ByteReader = ByteReader(bytes)
+    let method: Method? = Method(rawValue: try reader.read(UInt16.self))
+    var deadline: TimeAmount?
+    for _ in 0..<(try reader.read(UInt8.self)) {
+      let tag: UInt8 = try reader.read(UInt8.self)
+      let count: Int = Int(try reader.read(UInt16.self))
+      if tag == Tag.deadline.rawValue, count == 8 {
+        deadline = try microseconds(&reader)
+      } else {
+        _ = try reader.read(count: count)
+      }
+    }
+    return (method, deadline, reader.readRest())
+  }
+
   private mutating func setMetadata(_ tag: UInt8, to value: Bytes) throws(WireError) {
     guard let tag = Tag(rawValue: tag) else { return }
     var reader = ByteReader(value)

@@ -141,6 +141,12 @@ package struct AccessGate: Sendable {
 
   // MARK: Requests
 
+  /// Returns `nil` unless the connection is that of an admitted client.
+  package mutating func user(of connection: ConnectionID) -> UserID? {
+    guard let at = clients.index(forKey: connection) else { return nil }
+    return policy.enforcement == .off ? .anonymous : clients.values[at].user
+  }
+
   /// Must be called for each request frame, before it is decoded. Returns its caller.
   package mutating func requestArrived(on connection: ConnectionID, stream: UInt32) -> Caller {
     guard policy.enforcement != .off, let at = clients.index(forKey: connection) else {

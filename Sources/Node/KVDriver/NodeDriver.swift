@@ -4,7 +4,7 @@ package import KVNodeContract
 package import KVNodeCore
 internal import KVState
 internal import KVWatch
-internal import KVWire
+package import KVWire
 
 /// Runs a `NodeCore`: passes inputs to it and executes its outputs, in the order that `NodeOutputs`
 /// specifies. The server, the simulator and the tests all use this driver and differ only in the
@@ -20,6 +20,7 @@ internal import KVWire
 /// | `UsageIO` | reports the load and the sizes of keyspaces |
 /// | `DiskWork` | flushes the state and writes the small files |
 /// | `CommitMarker` | saves how far each group has been applied |
+/// | `AdmissionControl` | queues client requests, and sheds load |
 /// | `RequestTracker` | counts and times client requests |
 ///
 /// After a storage error the memory may be ahead of the disk, so the driver stops at once.
@@ -38,6 +39,7 @@ package final class NodeDriver<IO: NodeIO> {
   /// No access to the tracker can start another, and the run-time checks for that would add much
   /// to its cost per request.
   @safe @exclusivity(unchecked) private var requests: RequestTracker
+  @safe @exclusivity(unchecked) private var admission: AdmissionControl<IO>
   /// The outputs that are being executed. Otherwise empty, and kept so that its capacity is reused.
   private var executing = NodeOutputs()
   package private(set) var hasStopped = false
@@ -64,6 +66,7 @@ package final class NodeDriver<IO: NodeIO> {
       runner, stores.machines, files: files, configuration, recovery, limits: limits)
     turnLength = limits.turnLength
     requests = RequestTracker(limit: limits.trackedRequests, reporting)
+    admission = AdmissionControl(runner, configuration)
   }
 
   /// Starts any background work that the ap replicas need after log replay.
@@ -90,7 +93,12 @@ package final class NodeDriver<IO: NodeIO> {
   package var map: ClusterMap { runner.core.map }
   package var mapEpoch: Epoch { runner.core.mapEpoch }
 
-  package var requestMetrics: RequestMetrics { requests.metrics }
+  package var requestMetrics: RequestMetrics {
+    var metrics: RequestMetrics = requests.metrics
+    metrics.waiting = admission.queue.waiting.count
+    metrics.shedCount = admission.shedCount
+    return metrics
+  }
 
   // MARK: Inputs
 
@@ -109,6 +117,31 @@ package final class NodeDriver<IO: NodeIO> {
     if case .closed(let connection, _, _) = input { drained(connection) }
   }
 
+  /// Handles a frame that reached its socket at `arrival`. Unlike `step`, this may queue a request,
+  /// so the caller must also use `startWaitingRequests` and `canStartRequests`.
+  package func receive(_ frame: Frame, on connection: ConnectionID, arrival: Instant, now: Now) {
+    guard !hasStopped else { return }
+    if frame.type == .request {
+      let startsNow: Bool =
+        arrival == now.instant
+        && admission.queue.bypass(bytes: frame.payload.count, inFlight: requests.inFlightCount)
+      if !startsNow, admission.enqueue(frame, on: connection, arrival: arrival, now: now.instant) {
+        return
+      }
+    } else if frame.type == .cancel {
+      admission.queue.cancel(Caller(connection: connection, stream: frame.stream))
+    }
+    runner.step(.frame(connection, frame), now: now)
+  }
+
+  /// Must be called once after each poll of the sockets, and before `endTurn`.
+  package func startWaitingRequests() {
+    if !hasStopped { admission.endIteration(&requests) }
+  }
+
+  /// If this is true after `endTurn`, the next poll must not block.
+  package var canStartRequests: Bool { admission.queue.canStart }
+
   /// Must be called every `NodeConfiguration.tickInterval`, except before `sleepsUntil`.
   package func tick(_ gauges: NodeGauges) {
     guard !hasStopped else { return }
@@ -123,6 +156,7 @@ package final class NodeDriver<IO: NodeIO> {
     }
     orStop { () throws(StorageError) in try state.tick(now: io.now.instant) }
     commits.saveIfDue(now: io.now.instant)
+    if admission.queue.needsTicks { admission.queue.tick(now: io.now.instant) }
     step(.tick(gauges))
   }
 
@@ -183,6 +217,7 @@ package final class NodeDriver<IO: NodeIO> {
       swap(&executing, &runner.outputs)
       noteWork(&executing, now: now.instant)
       requests.observe(&executing, now: now.instant)
+      if !requests.finished.isEmpty { releaseFinishedRequests(now: now.instant) }
       orStop { () throws(StorageError) in try execute(&executing, now: now) }
       for at in workers.indices where !hasStopped {
         if let message = runner.core.takeMessage(for: at + 1) { workers[at](message) }
@@ -191,10 +226,19 @@ package final class NodeDriver<IO: NodeIO> {
     return true
   }
 
+  private func releaseFinishedRequests(now: Instant) {
+    for (ticket, wasServed) in requests.finished {
+      admission.queue.finish(ticket, wasServed: wasServed, now: now)
+    }
+    requests.finished.empty()
+  }
+
   /// The timers of requests and of background work are set while outputs show that work.
   /// `outputs` is `inout` only for speed.
   private func noteWork(_ outputs: inout NodeOutputs, now: Instant) {
-    if !outputs.arrivals.isEmpty || !outputs.onlySendsMessages || state.needsTicks {
+    if !outputs.arrivals.isEmpty || !outputs.onlySendsMessages || state.needsTicks
+      || admission.queue.needsTicks
+    {
       workedAt = now
     }
     sleepsUntil = now - workedAt < DriverLimits.sleepDelay ? nil : runner.core.nextTickIfIdle

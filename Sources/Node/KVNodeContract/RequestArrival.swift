@@ -18,6 +18,8 @@ package struct RequestArrival: Sendable {
 
   package var time: Instant
   package var caller: Caller
+  /// The driver's ID for a request that has passed its queue, or 0.
+  package var ticket: UInt64 = 0
   package var keyspace: KeyspaceID?
   /// The group and the mode are `nil` if the router did not select an engine.
   package var group: GroupID?

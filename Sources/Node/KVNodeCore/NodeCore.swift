@@ -151,8 +151,10 @@ package struct NodeCore: Sendable {
     }
   }
 
-  private mutating func receive(
-    _ frame: Frame, on connection: ConnectionID, now: Now, _ outputs: inout NodeOutputs
+  /// The driver calls this instead of `step` for a client's request that has waited.
+  package mutating func receive(
+    _ frame: Frame, on connection: ConnectionID, waited: TimeAmount = .zero, now: Now,
+    _ outputs: inout NodeOutputs
   ) {
     switch host.receive(frame, on: connection, now: now.instant, &workerInputs, &outputs) {
     case .none, .report: return
@@ -166,7 +168,7 @@ package struct NodeCore: Sendable {
     case .request:
       let caller = gate.requestArrived(on: connection, stream: frame.stream)
       do throws(Failure) {
-        let request = try Request(framePayload: frame.payload)
+        let request = try Request(framePayload: frame.payload, waited: waited)
         serve(request, bytes: frame.payload.count, from: caller, now: now, &outputs)
       } catch {
         outputs.reject(caller, error, now: now.instant)
@@ -513,6 +515,8 @@ package struct NodeCore: Sendable {
   package func map(visibleTo connection: ConnectionID) -> ClusterMap {
     gate.isAdmitted(connection) ? host.map : .empty
   }
+
+  package mutating func user(of client: ConnectionID) -> UserID? { gate.user(of: client) }
 
   /// For front ends that authenticate their own clients, such as the HTTP port.
   package var accessPolicy: AccessPolicy { gate.policy }

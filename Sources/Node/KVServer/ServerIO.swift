@@ -21,6 +21,8 @@ final class ServerIO: NodeIO {
   let threads: FileThreads
   var transports: [ConnectionID: Transport] = [:]
   var datagrams: DatagramSocket?
+  /// It calls no handler of a connection, so it needs no run-time checks.
+  @safe @exclusivity(unchecked) var clientReads: ClientReads = ClientReads()
   private(set) var eventCounts = EventCounts()
   private var reads = ReadBatcher()
 

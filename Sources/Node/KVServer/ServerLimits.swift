@@ -35,8 +35,15 @@ enum ServerLimits {
   /// The log's next segment file is created ahead of time only if the disk has room for this many
   /// segments. Otherwise it is created when it is needed.
   static var freeSegmentsForSpare: Int { 8 }
-  /// A large read with this many requests indicates a backlog. The connection is then read once per
-  /// event loop iteration, and at most `backlogReadBytes` at a time.
-  static var backlogRequests: Int { 64 }
-  static var backlogReadBytes: Int { 32 << 10 }
+  /// The requests and bytes of backlogs that one event loop iteration reads from clients. After
+  /// that, it reads each connection only once.
+  static var turnReadRequests: Int { 2048 }
+  static var turnReadBytes: Int { 8 << 20 }
+  /// The connections with a backlog divide `backlogReadBytes` into reads within this range.
+  static var clientReadBytes: ClosedRange<Int> { (4 << 10)...(64 << 10) }
+  static var backlogReadBytes: Int { 1 << 20 }
+  /// After this time without a poll, the node asks the kernel how long requests have waited.
+  static var latePoll: TimeAmount { .milliseconds(50) }
+  /// Maximum bytes of output buffer that a connection to another node keeps.
+  static var idlePeerOutputBytes: Int { 2 << 20 }
 }

@@ -20,6 +20,10 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
   /// The worker's driver, which is used without `assumeIsolated` because that is slow for a call
   /// that every read makes.
   private let driver: NodeDriver<ServerIO>
+  private let io: ServerIO
+  @safe @exclusivity(unchecked) private var arrivals: ArrivalTimes = ArrivalTimes()
+  /// Whether the other side has sent a HELLO as a client. Only then are its reads limited.
+  @safe @exclusivity(unchecked) private var isClient: Bool = false
   /// The host name or numeric address that this node dialed, or `nil` for an inbound connection.
   let dialed: HostPort?
   /// Whether the other side sent a HELLO of protocol 1, so that all frames are translated.
@@ -35,6 +39,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     self.connection = connection
     self.worker = worker
     driver = worker.assumeIsolated { Unchecked($0.driver) }.value
+    io = worker.assumeIsolated { Unchecked($0.io) }.value
     dialed = nil
     source = connection.remoteAddress
     decoder = FrameDecoder(limit: ServerLimits.helloFrameBytes)
@@ -50,6 +55,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     self.id = id
     self.worker = worker
     driver = worker.assumeIsolated { Unchecked($0.driver) }.value
+    io = worker.assumeIsolated { Unchecked($0.io) }.value
     dialed = target
     source = nil
     decoder = FrameDecoder(requiresChecksums: true)
@@ -58,6 +64,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
       loop: worker.loop, to: target, timeout: .seconds(10), tls: worker.configuration.outboundTLS,
       handler: self)
     connection.outputLimit = ServerLimits.peerOutputBytes
+    connection.idleOutputBytes = ServerLimits.idlePeerOutputBytes
     self.connection = connection
   }
 
@@ -136,35 +143,58 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     guard self.connection != nil else { return }
     if !isDescribed { describe(connection) }
     decoder.feed(bytes)
-    defer { connection.share?.heldBytes = decoder.bufferedBytes }
-    do throws(WireError) {
-      guard let first = try decoder.next() else { return driver.step(.progressed(id)) }
-      deliver(first)
-      var requests = 0
-      while let frame = try decoder.next() {
-        if frame.type == .request { requests += 1 }
-        deliver(frame)
+    var requests: Int = 0
+    defer { endRead(of: connection, requests: requests, bytes: bytes.count) }
+    let now: Now = SystemClock.now()
+    var arrival: Instant = now.instant
+    if isClient {
+      if mayHaveBacklog(connection, after: bytes.count) || io.clientReads.isLate(now: now.instant) {
+        arrivals.sample(connection, now: now.instant)
       }
-      paceReads(of: connection, requests: requests, bytes: bytes.count)
+      if let time = arrivals.ofLastRead(connection) { arrival = min(arrival, time) }
+    }
+    do throws(WireError) {
+      var hasFrame: Bool = false
+      while let frame = try decoder.next() {
+        hasFrame = true
+        if frame.type == .request { requests += 1 }
+        deliver(frame, arrival: arrival, now: now)
+      }
+      if !hasFrame { driver.step(.progressed(id)) }
     } catch {
       driver.step(.unreadable(id, error))
     }
   }
 
-  /// Reads a client's backlog of small requests in portions, one per event loop iteration. Reading
-  /// all of it at once would delay heartbeats until the other nodes start elections.
-  private func paceReads(of connection: Connection, requests: Int, bytes: Int) {
-    let hasBacklog =
-      requests >= ServerLimits.backlogRequests && bytes >= ServerLimits.backlogReadBytes / 2
-    connection.readLimit = hasBacklog ? ServerLimits.backlogReadBytes : Limits.readBytes
-    guard hasBacklog, worker.loop.post({ connection.resumeReading() }) else { return }
-    connection.pauseReading()
+  func connection(_ connection: Connection, consumes bytes: UnsafeRawBufferPointer) -> Bool {
+    guard self.connection != nil, unsafe decoder.continueFrame(with: bytes) else { return false }
+    driver.step(.progressed(id))
+    endRead(of: connection, requests: 0, bytes: bytes.count)
+    return true
   }
 
-  private func deliver(_ frame: Frame) {
+  /// With TLS, a read that has reached its limit yields fewer bytes than that.
+  private func mayHaveBacklog(_ connection: Connection, after bytes: Int) -> Bool {
+    bytes >= connection.readLimit / 2
+  }
+
+  private func endRead(of connection: Connection, requests: Int, bytes: Int) {
+    if isClient {
+      if mayHaveBacklog(connection, after: bytes) {
+        io.clientReads.count(connection, requests: requests, bytes: bytes)
+      }
+      connection.readLimit = min(io.clientReads.portion + decoder.missingBytes, Limits.readBytes)
+    }
+    connection.share?.heldBytes = decoder.bufferedBytes
+  }
+
+  /// `now` follows the arrival of the frame, so it is late enough for the check of a read lease.
+  private func deliver(_ frame: Frame, arrival: Instant, now: Now) {
     // Client load must not disconnect a node. The core closes a client that sends this type.
     if frame.type == .peer { connection?.share.take()?.end() }
-    guard usesProtocol1 || frame.type == .hello else { return driver.step(.frame(id, frame)) }
+    guard usesProtocol1 || frame.type == .hello else {
+      return driver.receive(frame, on: id, arrival: arrival, now: now)
+    }
     var frame = frame
     if frame.type == .hello, let hello = Protocol1Handshake.translate(hello: frame.payload) {
       usesProtocol1 = true
@@ -175,15 +205,14 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
       case .success(let request): frame.payload = request
       case .failure(let failure):
         let caller = Caller(connection: id, stream: frame.stream)
-        return driver.withCore { $1.reject(caller, failure, now: SystemClock.instant()) }
+        return driver.withCore { $1.reject(caller, failure, now: now.instant) }
       }
     }
-    if frame.type == .hello, dialed == nil, worker.configuration.clientDescriptors.excess > 0,
-      (try? Hello(decoding: frame.payload))?.role == .client
-    {
-      return refuseClient()
+    if frame.type == .hello, dialed == nil, (try? Hello(decoding: frame.payload))?.role == .client {
+      guard worker.configuration.clientDescriptors.excess <= 0 else { return refuseClient() }
+      isClient = true
     }
-    driver.step(.frame(id, frame))
+    driver.receive(frame, on: id, arrival: arrival, now: now)
   }
 
   /// The core knows only the fixed client limit, which a loan to the HTTP port lowers.

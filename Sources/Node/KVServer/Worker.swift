@@ -66,6 +66,8 @@ actor Worker {
   /// Triggers another event loop iteration for the remaining work if the previous one hit its time
   /// limit.
   private var nextTurn: LoopTimer?
+  /// The value of `EventLoop.polls` at the end of the last iteration.
+  private var polls: UInt64 = 0
   private var shutdownDeadline: Instant?
   private var hasStopped = false
 
@@ -286,7 +288,12 @@ actor Worker {
 
   /// Called after the event loop has read all available input.
   private func endTurn() {
-    if !driver.endTurn() { nextTurn?.start(after: .zero) }
+    if loop.polls != polls {
+      polls = loop.polls
+      io.clientReads.endIteration(now: SystemClock.instant())
+      driver.startWaitingRequests()
+    }
+    if !driver.endTurn() || driver.canStartRequests { nextTurn?.start(after: .zero) }
     if driver.sleepsUntil != sleepsUntil { rescheduleTicks() }
     publishPolicy()
     configuration.clientDescriptors.setConnections(listener?.connections ?? 0)

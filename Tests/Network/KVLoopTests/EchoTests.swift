@@ -49,6 +49,24 @@ import Testing
     }
   }
 
+  @Test func theKernelReportsHowLongBytesHaveWaited() async throws {
+    try await withLoop { loop in
+      let worker = EchoWorker(loop)
+      let client = try await TestClient.open(loop, try await worker.listen())
+      let sentAt = SystemClock.instant()
+      await client.send([Frame(type: .request, stream: 1, payload: "x")])
+      _ = try await client.nextFrame()
+      let receivedAt = SystemClock.instant()
+      try await Task.sleep(for: .milliseconds(500))
+      let estimate = await loop.on {
+        var times = ArrivalTimes()
+        times.sample(client.connection, now: SystemClock.instant())
+        return times.ofLastRead(client.connection)
+      }
+      #expect((sentAt...receivedAt + .milliseconds(400)).contains(try #require(estimate)))
+    }
+  }
+
   @Test func clientAndServerCanUseSeparateLoops() async throws {
     try await withLoop { serverLoop in
       let worker = EchoWorker(serverLoop)

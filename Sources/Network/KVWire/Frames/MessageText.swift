@@ -4,7 +4,12 @@ internal import KVBase
 /// never causes the enclosing payload to be rejected.
 extension ByteWriter {
   mutating func append(message text: String) {
-    append(short: Bytes(Array(text.utf8.prefix(WireLimits.errorMessageBytes))))
+    var text: String = text
+    text.withUTF8 { all in
+      let count: Int = min(all.count, WireLimits.errorMessageBytes)
+      append(UInt16(count))
+      unsafe append(raw: UnsafeRawBufferPointer(start: all.baseAddress, count: count))
+    }
   }
 }
 

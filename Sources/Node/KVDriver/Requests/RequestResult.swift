@@ -21,7 +21,7 @@ package struct RequestResult: Sendable {
 
   init(_ kind: Kind) { self.kind = kind }
 
-  private init(error code: StatusCode) {
+  init(error code: StatusCode) {
     kind = .error
     self.code = code
   }

@@ -40,6 +40,8 @@ struct RequestTracker {
   /// Separate from the core's generator, so that sampling changes none of its draws.
   private var random: SeededRandom
   private var slowCount: UInt64 = 0
+  /// The answered requests that have tickets. The driver passes them to the `RequestQueue`.
+  var finished: [(ticket: UInt64, wasServed: Bool)] = []
 
   init(limit: Int, _ reporting: RequestReporting?) {
     self.reporting = reporting
@@ -68,6 +70,10 @@ struct RequestTracker {
       if count(inFlight[position].arrival, result, now: now) {
         reportIfSelected(at: position, result, now: now)
       }
+      let ticket: UInt64 = inFlight[position].arrival.ticket
+      if ticket != 0 {
+        finished.append((ticket, result.wasStarted || result.code == .deadlineExceeded))
+      }
       inFlight.remove(at: position)
     }
     // This follows the replies, which belong to the previous batch of their group.
@@ -75,6 +81,15 @@ struct RequestTracker {
     for at in outputs.reads.indices { inFlight.readReleased(outputs.reads[at].caller, at: now) }
     for scans in outputs.sharedScans { inFlight.readReleased(scans[0].caller, at: now) }
     if !outputs.endedClients.isEmpty { endRequests(of: &outputs.endedClients, now: now) }
+  }
+
+  var inFlightCount: Int { inFlight.count }
+
+  /// Counts a request that never reaches the core.
+  mutating func countRefusal(of request: borrowing WaitingRequest, _ code: StatusCode) {
+    var arrival: RequestArrival = RequestArrival(from: request.caller, at: request.arrival)
+    arrival.operation = request.operation
+    counters.count(arrival, RequestResult(error: code), nil)
   }
 
   /// Adds the stages that another worker has started.

@@ -15,7 +15,7 @@ import Testing
       Request(.health).encode(into: &writer)
       let request = writer.take()
       // Even without their frame headers, the requests fill several portions.
-      let streams = 1...UInt32(2 * ServerLimits.backlogReadBytes / request.count)
+      let streams = 1...UInt32(2 * ServerLimits.clientReadBytes.upperBound / request.count)
       for _ in 1...2 {
         try socket.write(streams.map { Frame(type: .request, stream: $0, payload: request) })
         var answered: [UInt32] = []

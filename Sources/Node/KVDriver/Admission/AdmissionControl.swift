@@ -1,0 +1,84 @@
+internal import KVBase
+internal import KVNodeContract
+internal import KVNodeCore
+internal import KVWire
+
+/// Connects the `RequestQueue` to the core. It starts the requests that the queue releases, and
+/// answers those that the queue refuses, which never reach the core.
+struct AdmissionControl<IO: WorkerIO> {
+  private static var warningInterval: TimeAmount { .seconds(10) }
+
+  var queue: RequestQueue = RequestQueue()
+  private(set) var shedCount: UInt64 = 0
+  private let runner: NodeRunner<IO>
+  private let overloaded: Failure
+  /// The connection of the last request in this iteration. Requests arrive in runs.
+  private var lastClient: (connection: ConnectionID, user: UserID)?
+  private var nextWarning: Instant = .zero
+
+  init(_ runner: NodeRunner<IO>, _ configuration: NodeConfiguration) {
+    self.runner = runner
+    overloaded = NodeStatus(configuration).overloaded("request queue")
+  }
+
+  /// Returns false if the connection is not that of an admitted client.
+  @inline(never) mutating func enqueue(
+    _ frame: Frame, on connection: ConnectionID, arrival: Instant, now: Instant
+  ) -> Bool {
+    if lastClient?.connection != connection {
+      lastClient = runner.core.user(of: connection).map { (connection, $0) }
+    }
+    guard let user = lastClient?.user else { return false }
+    let caller: Caller = Caller(connection: connection, stream: frame.stream, user: user)
+    queue.append(WaitingRequest(frame.payload, from: caller, arrival: arrival, now: now))
+    return true
+  }
+
+  mutating func endIteration(_ tracker: inout RequestTracker) {
+    lastClient = nil
+    if queue.waiting.count > 0 {
+      let now: Now = runner.io.now
+      while let next = queue.next(now: now.instant) { start(next, now: now) }
+    }
+    queue.endIteration()
+    if !queue.refused.isEmpty { refuse(&tracker, now: runner.io.now.instant) }
+  }
+
+  private func start(_ next: RequestQueue.Start, now: Now) {
+    let caller: Caller = next.request.caller
+    let position: Int = runner.outputs.arrivals.count
+    let replies: Int = runner.outputs.replies.count
+    runner.core.receive(
+      Frame(type: .request, stream: caller.stream, payload: next.request.payload),
+      on: caller.connection, waited: now.instant - next.request.arrival, now: now, &runner.outputs)
+    runner.needsTurn = true
+    // The core ignores the requests of a connection that has closed.
+    guard position < runner.outputs.arrivals.count else { return }
+    runner.outputs.arrivals[position].time = next.request.arrival
+    if runner.outputs.replies.count == replies {
+      runner.outputs.arrivals[position].ticket = next.ticket
+      queue.awaitReply(to: next, now: now.instant)
+    }
+    guard next.isCancelled else { return }
+    let cancel: Frame = Frame(type: .cancel, stream: caller.stream, payload: Bytes())
+    runner.step(.frame(caller.connection, cancel), now: now)
+  }
+
+  private mutating func refuse(_ tracker: inout RequestTracker, now: Instant) {
+    let earlier: UInt64 = shedCount
+    for request in queue.refused {
+      let isExpired: Bool = now - request.arrival >= request.timeout
+      if !isExpired { shedCount += 1 }
+      runner.outputs.fail(request.caller, isExpired ? Refusals.expired : overloaded)
+      tracker.countRefusal(of: request, isExpired ? .deadlineExceeded : .resourceExhausted)
+    }
+    queue.refused.empty()
+    runner.needsTurn = true
+    guard shedCount > earlier, now >= nextWarning else { return }
+    nextWarning = now + Self.warningInterval
+    let text: String =
+      "overloaded: requests arrive faster than this node completes them, so it has refused "
+      + "\(shedCount) since it started; reduce the load or add capacity"
+    runner.outputs.events.append(.note(.warning, text))
+  }
+}

@@ -1,0 +1,38 @@
+internal import KVBase
+
+/// The limits of the `RequestQueue`. The cost of a request is its size plus `requestCost`.
+enum AdmissionLimits {
+  static var requestCost: Int { 256 }
+  /// Maximum number and cost of the requests that one event loop iteration starts. Others wait.
+  static var turnRequests: Int { 256 }
+  static var turnCost: Int { 1 << 20 }
+  /// While fewer requests are in flight and none waits, a request of at most `smallBytes` starts
+  /// without any accounting.
+  static var fewRequests: Int { 128 }
+  static var smallBytes: Int { 8 << 10 }
+  /// Maximum cost of the waiting requests. A lane can use half. Further requests are refused.
+  static var queuedCost: Int { 128 << 20 }
+  /// Maximum number of lanes of named users. Further users share the lanes of the anonymous user.
+  static var lanes: Int { 1024 }
+  /// Maximum number of cancellations that wait for their requests. Further ones have no effect.
+  static var cancellations: Int { 65_536 }
+
+  /// A lane is overloaded once its requests have waited longer than `targetDelay` for `burstTime`.
+  /// It has recovered once none has done so for `recoveryTime`.
+  static var targetDelay: TimeAmount { .milliseconds(100) }
+  static var burstTime: TimeAmount { .milliseconds(500) }
+  static var recoveryTime: TimeAmount { .milliseconds(500) }
+  /// A request with a longer timeout waits during an overload, instead of being refused.
+  static var longTimeout: TimeAmount { .seconds(45) }
+
+  /// The cost that a lane may have in flight beyond its recent throughput. See `StartWindow`.
+  static var spareCost: Int { 2 << 20 }
+  /// The same for reads that take more than half of their timeout.
+  static var spareCostOfSlowReads: Int { 16 * requestCost }
+  /// The longest time for which a lane starts work in advance.
+  static var horizon: TimeAmount { .milliseconds(500) }
+  /// The time after which an unanswered request no longer counts as in flight.
+  static var longestFlight: TimeAmount { .seconds(1) }
+  /// A full window lets one small request start at this interval.
+  static var probeInterval: TimeAmount { .milliseconds(20) }
+}

@@ -1,0 +1,143 @@
+internal import KVBase
+internal import KVNodeContract
+
+/// The waiting requests of one user and kind. Connections take turns, and the lane sheds load if
+/// the delay stays high (RFC 8290, "The Flow Queue CoDel Packet Scheduler").
+final class RequestLane {
+  struct Key: Hashable {
+    var user: UserID
+    let kind: WaitingRequest.Kind
+    /// Requests that are never shed have their own lane, because they would displace the others.
+    let sheds: Bool
+
+    init(_ request: borrowing WaitingRequest) {
+      user = request.caller.user
+      kind = request.kind
+      sheds = request.timeout <= AdmissionLimits.longTimeout && kind != .essential && kind != .watch
+    }
+  }
+
+  /// The requests of one connection. `AdmissionLimits.queuedCost` bounds all queues of a lane.
+  private final class Flow {
+    let connection: ConnectionID
+    @safe @exclusivity(unchecked) var requests: RingQueue<WaitingRequest> = RingQueue(limit: .max)
+
+    init(_ connection: ConnectionID) { self.connection = connection }
+  }
+
+  let key: Key
+  /// The lane's position in the `RequestQueue`.
+  let slot: Int
+  /// The lane calls nothing outside itself, so its properties need no run-time checks.
+  @safe @exclusivity(unchecked) var window: StartWindow
+  @safe @exclusivity(unchecked) private(set) var cost: Int = 0
+  /// Each flow is in both collections. An empty one is removed at its turn.
+  @safe @exclusivity(unchecked) private var turns: RingQueue<Flow> = RingQueue(limit: .max)
+  private var flows: [ConnectionID: Flow] = [:]
+  @safe @exclusivity(unchecked) private var lastFlow: Flow?
+  /// The first and the latest time at which a request had waited too long, since the last recovery.
+  @safe @exclusivity(unchecked) private var delayed: (since: Instant, until: Instant)?
+
+  init(_ key: Key, slot: Int) {
+    self.key = key
+    self.slot = slot
+    window = StartWindow(isForReads: key.kind == .get || key.kind == .otherRead)
+  }
+
+  var isOverloaded: Bool {
+    delayed.map { $0.until - $0.since >= AdmissionLimits.burstTime } == true
+  }
+  var isIdle: Bool { cost == 0 && window.isEmpty && delayed == nil }
+
+  /// Returns false if the request is refused. `free` is the unused part of the queue's memory.
+  func append(_ request: inout WaitingRequest, free: Int) -> Bool {
+    guard request.cost <= free else { return false }
+    let flow: Flow = flow(of: request.caller.connection)
+    request.addsToOverload = isOverloaded
+    let oldest: Instant? = flow.requests.first?.readAt
+    // A full lane still has some room for the connections that have not filled it.
+    let isModest: Bool = oldest == nil && request.payload.count <= AdmissionLimits.smallBytes
+    guard cost < (isModest ? 2 : 1) * free else { return false }
+    if request.addsToOverload, let oldest, request.readAt - oldest > AdmissionLimits.targetDelay * 2
+    {
+      return false
+    }
+    if request.payload.isSmallPart { request.payload = request.payload.detached() }
+    cost += request.cost
+    return flow.requests.append(request)
+  }
+
+  private func flow(of connection: ConnectionID) -> Flow {
+    if let lastFlow, lastFlow.connection == connection { return lastFlow }
+    let flow: Flow = flows[connection] ?? Flow(connection)
+    if flows.updateValue(flow, forKey: connection) == nil { turns.append(flow) }
+    lastFlow = flow
+    return flow
+  }
+
+  /// Removes the next request that may start, and those before it that have waited too long.
+  func next(now: Instant, refused: inout [WaitingRequest]) -> WaitingRequest? {
+    guard window.isOpen || window.needsProbe(now: now) else { return nil }
+    while let flow = turns.first {
+      trim(flow, now: now, into: &refused)
+      guard let size = flow.requests.first?.payload.count else {
+        _ = turns.popFirst()
+        remove(flow)
+        continue
+      }
+      guard window.isOpen || size <= AdmissionLimits.smallBytes else { return nil }
+      _ = turns.popFirst()
+      turns.append(flow)
+      let request: WaitingRequest? = flow.requests.popFirst()
+      cost -= size + AdmissionLimits.requestCost
+      // A backlog that ends by itself was only a burst.
+      if cost == 0, !isOverloaded { delayed = nil }
+      return request
+    }
+    return nil
+  }
+
+  /// Removes the requests that have waited too long. Returns the lowest number of the others.
+  func tick(now: Instant, refused: inout [WaitingRequest]) -> UInt64 {
+    window.tick(now: now)
+    if let delayed, now - delayed.until >= AdmissionLimits.recoveryTime { self.delayed = nil }
+    var oldest: UInt64 = .max
+    for _ in 0..<turns.count {
+      guard let flow = turns.popFirst() else { break }
+      trim(flow, now: now, into: &refused)
+      if let number = flow.requests.first?.number { oldest = min(oldest, number) }
+      // While others wait, a connection whose requests were all refused keeps its turn.
+      if cost > 0 { turns.append(flow) } else { remove(flow) }
+    }
+    return oldest
+  }
+
+  private func remove(_ flow: Flow) {
+    flows[flow.connection] = nil
+    lastFlow = nil
+  }
+
+  private func trim(_ flow: Flow, now: Instant, into refused: inout [WaitingRequest]) {
+    while let first = flow.requests.first, mustRefuse(first, now: now) {
+      _ = flow.requests.popFirst()
+      cost -= first.cost
+      refused.append(first)
+    }
+  }
+
+  private func mustRefuse(_ request: borrowing WaitingRequest, now: Instant) -> Bool {
+    let waited: TimeAmount = now - request.arrival
+    if key.sheds, waited > AdmissionLimits.targetDelay || waited * 2 > request.timeout {
+      // A pause of the process must not turn two observations into a lasting delay.
+      if let earlier = delayed, now - earlier.until < AdmissionLimits.recoveryTime {
+        delayed = (earlier.since, now)
+      } else {
+        delayed = (now, now)
+      }
+    }
+    guard isOverloaded else { return waited >= request.timeout }
+    // If the time in the socket counted here, a backlog there would let no request start.
+    return waited * 2 > request.timeout
+      || request.addsToOverload && now - request.readAt > AdmissionLimits.targetDelay
+  }
+}

@@ -1,0 +1,144 @@
+internal import KVBase
+internal import KVNodeContract
+
+/// Decides when the requests of clients start, and which ones are refused. See
+/// docs/internals/overload.md.
+///
+/// An event loop iteration starts a bounded amount of work. Further requests wait in lanes, which
+/// take turns after the messages of peers have been handled.
+struct RequestQueue {
+  /// A request that must start now. Its reply must be reported with the ticket.
+  struct Start {
+    let request: WaitingRequest
+    let ticket: UInt64
+    /// Whether a CANCEL has overtaken the request, and must be repeated.
+    let isCancelled: Bool
+  }
+
+  /// The low bits of a ticket are the slot of its lane.
+  private static var slotBits: UInt64 { 16 }
+
+  private var slots: [RequestLane?] = []
+  private var lanes: [RequestLane.Key: RequestLane] = [:]
+  private var lastLane: RequestLane?
+  /// The slot whose turn is next.
+  private var cursor: Int = 0
+  /// The last number that an arrival or a ticket has used.
+  private var number: UInt64 = 0
+  /// The value of `number` at each recent CANCEL. A later request may reuse the stream.
+  private var cancelled: [Caller: UInt64] = [:]
+  /// The work that this iteration has started, and the work that waits.
+  private var started: (count: Int, cost: Int) = (0, 0)
+  private(set) var waiting: (count: Int, cost: Int) = (0, 0)
+  /// The owner must answer and remove these requests.
+  var refused: [WaitingRequest] = []
+
+  var needsTicks: Bool { !slots.isEmpty }
+
+  /// Whether the next iteration could start a request without any further input.
+  var canStart: Bool {
+    waiting.count > 0 && slots.contains { $0.map { $0.cost > 0 && $0.window.isOpen } == true }
+  }
+
+  private var hasBudget: Bool {
+    started.count < AdmissionLimits.turnRequests && started.cost < AdmissionLimits.turnCost
+  }
+
+  /// Returns true if the load is so low that the request can start without being queued.
+  @inline(__always) mutating func bypass(bytes: Int, inFlight: Int) -> Bool {
+    guard waiting.count == 0, bytes <= AdmissionLimits.smallBytes,
+      inFlight + started.count < AdmissionLimits.fewRequests
+    else { return false }
+    started.count += 1
+    return true
+  }
+
+  mutating func append(_ request: consuming WaitingRequest) {
+    number += 1
+    request.number = number
+    let lane: RequestLane = lane(for: RequestLane.Key(request))
+    guard lane.append(&request, free: AdmissionLimits.queuedCost - waiting.cost) else {
+      return refused.append(request)
+    }
+    waiting.count += 1
+    waiting.cost += request.cost
+  }
+
+  private mutating func lane(for key: RequestLane.Key) -> RequestLane {
+    if let lastLane, lastLane.key == key { return lastLane }
+    var key: RequestLane.Key = key
+    if lanes.count >= AdmissionLimits.lanes, lanes[key] == nil { key.user = .anonymous }
+    lastLane = lanes[key]
+    if let lastLane { return lastLane }
+    let lane: RequestLane = RequestLane(key, slot: slots.firstIndex { $0 == nil } ?? slots.count)
+    if lane.slot == slots.count { slots.append(lane) } else { slots[lane.slot] = lane }
+    lanes[key] = lane
+    return lane
+  }
+
+  mutating func cancel(_ caller: Caller) {
+    guard waiting.count > 0, cancelled.count < AdmissionLimits.cancellations else { return }
+    cancelled[caller] = number
+  }
+
+  mutating func endIteration() { started = (0, 0) }
+
+  /// Returns the next request that may start in this iteration.
+  mutating func next(now: Instant) -> Start? {
+    guard hasBudget else { return nil }
+    let earlier: Int = refused.count
+    defer { release(refusedFrom: earlier) }
+    for _ in slots.indices {
+      cursor = cursor + 1 < slots.count ? cursor + 1 : 0
+      guard let lane = slots[cursor], lane.cost > 0,
+        let request = lane.next(now: now, refused: &refused)
+      else { continue }
+      waiting.count -= 1
+      waiting.cost -= request.cost
+      started.count += 1
+      started.cost += request.cost
+      number += 1
+      return Start(
+        request: request, ticket: number << Self.slotBits | UInt64(lane.slot),
+        isCancelled: !cancelled.isEmpty && cancelled[request.caller, default: 0] >= request.number)
+    }
+    return nil
+  }
+
+  private mutating func release(refusedFrom first: Int) {
+    waiting.count -= refused.count - first
+    for at in first..<refused.count { waiting.cost -= refused[at].cost }
+  }
+
+  /// Reports that the core has not answered a request at once.
+  func awaitReply(to start: borrowing Start, now: Instant) {
+    guard start.request.kind != .essential, start.request.kind != .watch else { return }
+    lane(of: start.ticket)?.window.start(start.request, ticket: start.ticket, now: now)
+  }
+
+  /// A later lane in the same slot ignores the ticket, because all of its own are higher.
+  func finish(_ ticket: UInt64, wasServed: Bool, now: Instant) {
+    lane(of: ticket)?.window.finish(ticket, wasServed: wasServed, now: now)
+  }
+
+  private func lane(of ticket: UInt64) -> RequestLane? {
+    let slot: Int = Int(ticket & (1 << Self.slotBits - 1))
+    return slot < slots.count ? slots[slot] : nil
+  }
+
+  mutating func tick(now: Instant) {
+    let earlier: Int = refused.count
+    var oldest: UInt64 = .max
+    for at in slots.indices {
+      guard let lane = slots[at] else { continue }
+      oldest = min(oldest, lane.tick(now: now, refused: &refused))
+      guard lane.isIdle else { continue }
+      slots[at] = nil
+      lanes[lane.key] = nil
+      lastLane = nil
+    }
+    while case .some(nil) = slots.last { slots.removeLast() }
+    release(refusedFrom: earlier)
+    if !cancelled.isEmpty { cancelled = cancelled.filter { $0.value >= oldest } }
+  }
+}

@@ -1,0 +1,75 @@
+internal import KVBase
+
+/// Limits the started requests of a lane, so that a backlog stays where it can still be refused.
+///
+/// The window is the work that completes in a fifth of the requests' timeout, plus a constant
+/// (Wei et al., "FAST TCP"). It therefore keeps growing while the latency is below that time,
+/// whatever causes the latency. Lanes that share a bottleneck converge to equal throughput.
+///
+/// A reply also releases all requests that started earlier. A request that has been overtaken waits
+/// for something else than capacity, such as a lock or a partition without a majority.
+struct StartWindow {
+  private struct Started {
+    let ticket: UInt64
+    let time: Instant
+    let timeout: TimeAmount
+    let cost: Int
+    /// The cost in flight, including this request's.
+    let inFlight: Int
+  }
+
+  /// The size of a read does not show how much work it causes.
+  private let isForReads: Bool
+  /// `limit` and `AdmissionLimits.longestFlight` bound this queue.
+  private var started: RingQueue<Started> = RingQueue(limit: .max)
+  private var inFlight: Int = 0
+  private var limit: Int = AdmissionLimits.spareCost
+
+  init(isForReads: Bool) { self.isForReads = isForReads }
+
+  var isEmpty: Bool { started.isEmpty }
+  var isOpen: Bool { inFlight < limit }
+
+  /// Whether a request should start despite a full window, to find out if it overtakes the others.
+  func needsProbe(now: Instant) -> Bool {
+    started.last.map { now - $0.time >= AdmissionLimits.probeInterval } ?? true
+  }
+
+  /// Tickets must increase.
+  mutating func start(_ request: borrowing WaitingRequest, ticket: UInt64, now: Instant) {
+    inFlight += request.cost
+    started.append(
+      Started(
+        ticket: ticket, time: now, timeout: request.timeout, cost: request.cost, inFlight: inFlight)
+    )
+  }
+
+  /// The latency of a request that the core has refused is no measure of throughput.
+  mutating func finish(_ ticket: UInt64, wasServed: Bool, now: Instant) {
+    while let first = started.first, first.ticket <= ticket {
+      _ = started.popFirst()
+      inFlight -= first.cost
+      if first.ticket == ticket, wasServed { resize(after: first, now: now) }
+    }
+  }
+
+  mutating func tick(now: Instant) {
+    while let first = started.first, now - first.time >= AdmissionLimits.longestFlight {
+      finish(first.ticket, wasServed: true, now: now)
+    }
+  }
+
+  private mutating func resize(after request: Started, now: Instant) {
+    let latency: UInt64 = max(1000, (now - request.time).microseconds)
+    let timeout: UInt64 = request.timeout.microseconds
+    func completed(in microseconds: UInt64) -> Int {
+      request.inFlight * Int(min(microseconds, AdmissionLimits.horizon.microseconds)) / Int(latency)
+    }
+    var next: Int = AdmissionLimits.spareCost + completed(in: timeout / 5)
+    if isForReads {
+      let timely: Int = AdmissionLimits.spareCostOfSlowReads + completed(in: timeout / 2)
+      next = min(next, latency > timeout / 2 ? timely : max(limit, timely))
+    }
+    limit = next
+  }
+}

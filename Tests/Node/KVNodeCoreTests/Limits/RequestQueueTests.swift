@@ -1,0 +1,207 @@
+import KVBase
+import KVCommand
+import KVNodeContract
+import KVSaga
+import KVWire
+import Testing
+
+@testable import KVDriver
+
+/// A `RequestQueue` in front of a server that completes requests in order, at a fixed rate.
+private struct QueueModel {
+  struct Source {
+    var payload: Bytes
+    var perSecond: Int
+    var user = ""
+    /// Whether the server never answers these requests, as if they waited for a lock.
+    var isStuck = false
+    var timely = 0
+    var refused = 0
+    var slowest: UInt64 = 0
+  }
+
+  var capacity: Int
+  var latency: UInt64 = 0
+  var sources: [Source]
+  var queue = RequestQueue()
+  var time = 0
+  var busyUntil = Instant.zero
+  var running = RingQueue<(RequestQueue.Start, end: Instant)>(limit: .max)
+
+  var now: Instant { .zero + .milliseconds(UInt64(time)) }
+
+  mutating func offer(_ count: Int, from at: Int) {
+    let user = UserID(name: sources[at].user)
+    let caller = Caller(connection: ConnectionID(UInt64(at)), stream: 0, user: user)
+    let request = WaitingRequest(sources[at].payload, from: caller, arrival: now, now: now)
+    for _ in 0..<count { queue.append(request) }
+  }
+
+  /// Resets the sources' counts first.
+  mutating func run(milliseconds: Int) {
+    sources = sources.map {
+      Source(payload: $0.payload, perSecond: $0.perSecond, user: $0.user, isStuck: $0.isStuck)
+    }
+    for _ in 0..<milliseconds / 5 {
+      for (at, source) in sources.enumerated() {
+        offer((time + 5) * source.perSecond / 1000 - time * source.perSecond / 1000, from: at)
+      }
+      iterate()
+      time += 5
+    }
+  }
+
+  private mutating func iterate() {
+    while let (start, end) = running.first, end <= now {
+      _ = running.popFirst()
+      queue.finish(start.ticket, wasServed: true, now: now)
+      let at = Int(start.request.caller.connection.rawValue)
+      let duration = now - start.request.arrival
+      if duration <= start.request.timeout { sources[at].timely += 1 }
+      sources[at].slowest = max(sources[at].slowest, duration.milliseconds)
+    }
+    queue.tick(now: now)
+    while let start = queue.next(now: now) {
+      queue.awaitReply(to: start, now: now)
+      if sources[Int(start.request.caller.connection.rawValue)].isStuck { continue }
+      busyUntil = max(busyUntil, now) + .microseconds(UInt64(1_000_000 / capacity))
+      running.append((start, busyUntil + .milliseconds(latency)))
+    }
+    queue.endIteration()
+    for request in queue.refused { sources[Int(request.caller.connection.rawValue)].refused += 1 }
+    queue.refused = []
+  }
+}
+
+@Suite struct RequestQueueTests {
+  private static func encoded(_ body: Request.Body, seconds: UInt64? = 1) -> Bytes {
+    var writer = ByteWriter()
+    Request(body, deadline: seconds.map(TimeAmount.seconds)).encode(into: &writer)
+    return writer.take()
+  }
+
+  private static func write(_ body: CommandBody, seconds: UInt64? = 1) -> Bytes {
+    var writer = ByteWriter()
+    let command = Command(session: .none, body: body)
+    command.encode(into: &writer)
+    return encoded(.mutate(command, encoded: writer.take()), seconds: seconds)
+  }
+
+  private static func put(_ size: Int = 8000, seconds: UInt64? = 1) -> Bytes {
+    let value = Bytes([UInt8](repeating: 1, count: size))
+    return write(.mutate(keyspace: .default, key: "k", .put(value: value)), seconds: seconds)
+  }
+
+  private static let get = encoded(.read(.get(keyspace: .default, key: "k")))
+
+  @Test(arguments: [(8000, 2000), (1 << 20, 20), (0, 200)], [2, 10])
+  func goodputHoldsAndLatencyRecovers(load: (size: Int, capacity: Int), factor: Int) {
+    let payload = load.size == 0 ? Self.get : Self.put(load.size)
+    var model = QueueModel(
+      capacity: load.capacity,
+      sources: [.init(payload: payload, perSecond: factor * load.capacity)])
+    model.run(milliseconds: load.size == 0 ? 12_000 : 2000)
+    model.run(milliseconds: 2000)
+    #expect(model.sources[0].timely * 10 >= 2 * load.capacity * 9)
+    #expect(model.sources[0].refused > 0)
+    model.sources[0].perSecond = load.capacity / 10
+    model.run(milliseconds: 1000)
+    model.run(milliseconds: 1000)
+    #expect(model.sources[0].refused == 0 && model.sources[0].slowest <= 60)
+    model.sources[0].perSecond = 0
+    model.run(milliseconds: 1000)
+    #expect(!model.queue.needsTicks && model.queue.waiting == (0, 0))
+  }
+
+  @Test func aBurstIsServedCompletely() {
+    var model = QueueModel(
+      capacity: 2000, sources: [.init(payload: Self.put(seconds: 5), perSecond: 0)])
+    model.offer(4000, from: 0)
+    model.run(milliseconds: 3000)
+    #expect(model.sources[0].timely == 4000)
+  }
+
+  @Test(arguments: [50, 200, 400, 900] as [UInt64])
+  func latencyAloneRefusesNothing(milliseconds: UInt64) {
+    var model = QueueModel(
+      capacity: 10_000, sources: [.init(payload: Self.put(256, seconds: 5), perSecond: 3000)])
+    model.run(milliseconds: 500)
+    model.latency = milliseconds
+    model.run(milliseconds: 3000)
+    #expect(model.sources[0].refused == 0 && model.sources[0].slowest <= milliseconds + 20)
+  }
+
+  @Test func modestClientsAndEssentialRequestsPassAFlood() {
+    var model = QueueModel(
+      capacity: 2000,
+      sources: [
+        .init(payload: Self.put(), perSecond: 10_000), .init(payload: Self.put(), perSecond: 50),
+        .init(payload: Self.write(.history(.default, .renew([]))), perSecond: 50),
+      ])
+    model.run(milliseconds: 3000)
+    #expect(model.sources.map { $0.refused > 0 } == [true, false, false])
+    #expect(model.sources.allSatisfy { $0.timely > 100 })
+  }
+
+  @Test func moreConnectionsGiveAUserNoLargerShare() {
+    let users = ["few", "many", "many", "many", "many"]
+    var model = QueueModel(
+      capacity: 2000, sources: users.map { .init(payload: Self.put(), perSecond: 2000, user: $0) })
+    model.run(milliseconds: 2000)
+    model.run(milliseconds: 2000)
+    #expect((1700...2300).contains(model.sources[0].timely))
+  }
+
+  @Test func requestsThatAreStuckDoNotBlockOthers() {
+    var model = QueueModel(
+      capacity: 2000,
+      sources: [
+        .init(payload: Self.put(), perSecond: 2000, isStuck: true),
+        .init(payload: Self.put(), perSecond: 0),
+      ])
+    model.run(milliseconds: 300)
+    model.sources[1].perSecond = 100
+    model.run(milliseconds: 2000)
+    #expect(model.sources[1].refused == 0 && model.sources[1].slowest < 100)
+    #expect(model.sources[1].timely > 190)
+  }
+
+  @Test(arguments: [60, nil] as [UInt64?])
+  func aLongTimeoutWaitsUntilItsLaneIsFull(seconds: UInt64?) {
+    var model = QueueModel(
+      capacity: 1000, sources: [.init(payload: Self.put(seconds: seconds), perSecond: 4000)])
+    model.run(milliseconds: 2000)
+    #expect(model.sources[0].refused == 0)
+    model.sources.append(.init(payload: Self.put(), perSecond: 10, user: "other"))
+    model.run(milliseconds: 2000)
+    #expect(model.sources.map { $0.refused > 0 } == [true, false])
+    #expect(model.queue.waiting.cost <= AdmissionLimits.queuedCost / 2 + 16_000)
+  }
+
+  @Test func anIterationStartsBoundedWork() {
+    for (size, limit) in [(1, AdmissionLimits.turnRequests), (1 << 19, 2)] {
+      var model = QueueModel(capacity: 1, sources: [.init(payload: Self.put(size), perSecond: 0)])
+      model.offer(2 * limit, from: 0)
+      model.run(milliseconds: 5)
+      #expect(model.running.count == limit && model.queue.canStart)
+    }
+  }
+
+  @Test func onlyRequestsThatEndOrSustainWorkAreEssential() {
+    let saga = { (request: SagaRequest) in
+      Self.write(.mutate(keyspace: .sagas, key: "s", .put(value: request.encoded)))
+    }
+    let caller = Caller(connection: ConnectionID(1), stream: 1)
+    let kinds: [(Bytes, WaitingRequest.Kind)] = [
+      (Self.put(), .write), (Self.get, .get), (Self.write(.history(.default, .compact(1))), .write),
+      (saga(.start(SagaPlan(createdMilliseconds: 1, title: "t", steps: []))), .write),
+      (saga(.command(.retry)), .essential), (Self.write(.endSession), .essential),
+      (Self.write(.history(.default, .renew([]))), .essential),
+      (Self.encoded(.read(.get(keyspace: .sagas, key: "s"))), .essential),
+      (Self.encoded(.admin(.status)), .essential), (Self.encoded(.map), .essential),
+    ]
+    for (payload, kind) in kinds {
+      #expect(WaitingRequest(payload, from: caller, arrival: .zero, now: .zero).kind == kind)
+    }
+  }
+}
