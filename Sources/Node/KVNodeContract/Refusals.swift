@@ -78,5 +78,5 @@ package enum Refusals {
     "deadline expired before the request was started")
 
   package static let cancelled = Failure(
-    .cancelled, .none, notStarted: true, "the read was cancelled by the client")
+    .cancelled, .none, notStarted: true, "the request was cancelled by the client")
 }

@@ -35,11 +35,11 @@ enum ServerLimits {
   /// The log's next segment file is created ahead of time only if the disk has room for this many
   /// segments. Otherwise it is created when it is needed.
   static var freeSegmentsForSpare: Int { 8 }
-  /// The requests and bytes of backlogs that one event loop iteration reads from clients. After
+  /// The requests and bytes that one event loop iteration reads from clients. After
   /// that, it reads each connection only once.
   static var turnReadRequests: Int { 2048 }
   static var turnReadBytes: Int { 8 << 20 }
-  /// The connections with a backlog divide `backlogReadBytes` into reads within this range.
+  /// The connections then divide `backlogReadBytes` into reads within this range.
   static var clientReadBytes: ClosedRange<Int> { (4 << 10)...(64 << 10) }
   static var backlogReadBytes: Int { 1 << 20 }
   /// After this time without a poll, the node asks the kernel how long requests have waited.

@@ -148,7 +148,9 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     let now: Now = SystemClock.now()
     var arrival: Instant = now.instant
     if isClient {
-      if mayHaveBacklog(connection, after: bytes.count) || io.clientReads.isLate(now: now.instant) {
+      if ClientReads.mayHaveBacklog(connection, after: bytes.count)
+        || io.clientReads.isLate(now: now.instant)
+      {
         arrivals.sample(connection, now: now.instant)
       }
       if let time = arrivals.ofLastRead(connection) { arrival = min(arrival, time) }
@@ -173,17 +175,10 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     return true
   }
 
-  /// With TLS, a read that has reached its limit yields fewer bytes than that.
-  private func mayHaveBacklog(_ connection: Connection, after bytes: Int) -> Bool {
-    bytes >= connection.readLimit / 2
-  }
-
   private func endRead(of connection: Connection, requests: Int, bytes: Int) {
     if isClient {
-      if mayHaveBacklog(connection, after: bytes) {
-        io.clientReads.count(connection, requests: requests, bytes: bytes)
-      }
-      connection.readLimit = min(io.clientReads.portion + decoder.missingBytes, Limits.readBytes)
+      io.clientReads.count(
+        connection, requests: requests, bytes: bytes, missing: decoder.missingBytes)
     }
     connection.share?.heldBytes = decoder.bufferedBytes
   }

@@ -29,6 +29,18 @@ package struct Transaction: Hashable, Sendable {
     idempotencyKey == nil && then.allSatisfy(\.isRead) && otherwise.allSatisfy(\.isRead)
   }
 
+  /// Whether this only renews or revokes leases. It may also look up the first key of a lock.
+  package var onlyMaintainsLeases: Bool {
+    guard !isReadOnly, idempotencyKey == nil else { return false }
+    return [then, otherwise].joined().allSatisfy {
+      switch $0 {
+      case .renewLease, .revokeLease, .readLease: true
+      case .range(_, let limit, _, let keysOnly): limit == 1 && keysOnly
+      case .get, .mutate, .deleteRange, .setLifetime, .grantLease: false
+      }
+    }
+  }
+
   /// Whether an operation can write or delete a key.
   package var changesKeys: Bool {
     [then, otherwise].joined().contains {

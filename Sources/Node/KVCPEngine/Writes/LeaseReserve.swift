@@ -1,5 +1,4 @@
-package import KVBase
-internal import KVCommand
+package import KVCommand
 internal import KVRaft
 
 /// The room above the limits on proposals that keeps leases alive while a group is overloaded. See
@@ -11,21 +10,10 @@ package enum LeaseReserve {
   }
 
   /// Whether a client's command may use the reserve: it must be small and only maintain leases.
-  package static func admits(_ encoded: Bytes) -> Bool {
-    (try? Command(decoding: encoded)).map { admits($0.body, bytes: encoded.count) } ?? false
-  }
-
-  static func admits(_ body: CommandBody, bytes: Int) -> Bool {
+  package static func admits(_ body: CommandBody, bytes: Int) -> Bool {
     guard bytes <= CPLimits.reservedBytes / 16 else { return false }
     if case .history(_, .renew) = body { return true }
-    guard case .transaction(let transaction) = body,
-      !transaction.isReadOnly, transaction.idempotencyKey == nil
-    else { return false }
-    return [transaction.then, transaction.otherwise].joined().allSatisfy {
-      switch $0 {
-      case .renewLease, .revokeLease, .readLease: true
-      case .get, .range, .mutate, .deleteRange, .setLifetime, .grantLease: false
-      }
-    }
+    guard case .transaction(let transaction) = body else { return false }
+    return transaction.onlyMaintainsLeases
   }
 }

@@ -33,6 +33,8 @@ enum AdmissionLimits {
   static var horizon: TimeAmount { .milliseconds(500) }
   /// The time after which an unanswered request no longer counts as in flight.
   static var longestFlight: TimeAmount { .seconds(1) }
-  /// A full window lets one small request start at this interval.
+  /// A full window lets one request start after this time, and after as much again for each
+  /// `probeBytes` of its size.
   static var probeInterval: TimeAmount { .milliseconds(20) }
+  static var probeBytes: Int { 64 << 10 }
 }

@@ -77,7 +77,7 @@ final class RequestLane {
 
   /// Removes the next request that may start, and those before it that have waited too long.
   func next(now: Instant, refused: inout [WaitingRequest]) -> WaitingRequest? {
-    guard window.isOpen || window.needsProbe(now: now) else { return nil }
+    guard window.isOpen || window.allowsProbe(bytes: 0, now: now) else { return nil }
     while let flow = turns.first {
       trim(flow, now: now, into: &refused)
       guard let size = flow.requests.first?.payload.count else {
@@ -85,9 +85,10 @@ final class RequestLane {
         remove(flow)
         continue
       }
-      guard window.isOpen || size <= AdmissionLimits.smallBytes else { return nil }
       _ = turns.popFirst()
       turns.append(flow)
+      // The next attempt tries another connection, whose request may be smaller.
+      guard window.isOpen || window.allowsProbe(bytes: size, now: now) else { return nil }
       let request: WaitingRequest? = flow.requests.popFirst()
       cost -= size + AdmissionLimits.requestCost
       // A backlog that ends by itself was only a burst.
@@ -100,6 +101,8 @@ final class RequestLane {
   /// Removes the requests that have waited too long. Returns the lowest number of the others.
   func tick(now: Instant, refused: inout [WaitingRequest]) -> UInt64 {
     window.tick(now: now)
+    // The capacity is unknown while the window grows, which takes several round trips.
+    if window.takeGrowth(), !isOverloaded { delayed = nil }
     if let delayed, now - delayed.until >= AdmissionLimits.recoveryTime { self.delayed = nil }
     var oldest: UInt64 = .max
     for _ in 0..<turns.count {

@@ -24,6 +24,7 @@ struct StartWindow {
   private var started: RingQueue<Started> = RingQueue(limit: .max)
   private var inFlight: Int = 0
   private var limit: Int = AdmissionLimits.spareCost
+  private var largest: Int = AdmissionLimits.spareCost
 
   init(isForReads: Bool) { self.isForReads = isForReads }
 
@@ -31,8 +32,16 @@ struct StartWindow {
   var isOpen: Bool { inFlight < limit }
 
   /// Whether a request should start despite a full window, to find out if it overtakes the others.
-  func needsProbe(now: Instant) -> Bool {
-    started.last.map { now - $0.time >= AdmissionLimits.probeInterval } ?? true
+  func allowsProbe(bytes: Int, now: Instant) -> Bool {
+    let intervals: UInt64 = UInt64(1 + bytes / AdmissionLimits.probeBytes)
+    return started.last.map { now - $0.time >= AdmissionLimits.probeInterval * intervals } ?? true
+  }
+
+  /// Whether the window has exceeded its earlier sizes by a quarter since this was last true.
+  mutating func takeGrowth() -> Bool {
+    guard 4 * limit >= 5 * largest else { return false }
+    largest = limit
+    return true
   }
 
   /// Tickets must increase.

@@ -1,5 +1,4 @@
 internal import KVBase
-internal import KVCPEngine
 internal import KVCommand
 internal import KVNodeContract
 internal import KVSaga
@@ -9,10 +8,8 @@ internal import KVWire
 struct WaitingRequest {
   /// The requests of one kind compete for the same resources.
   enum Kind: UInt8 {
-    /// All writes are of one kind, so that those of a connection start in order.
-    case write
-    case get, otherRead, redis, watch
-    /// Lease renewals, operators' commands, and requests about sagas that have started.
+    case write, get, otherRead, redis, watch
+    /// Lease renewals, probes, operators' commands, and requests about sagas that have started.
     case essential
   }
 
@@ -51,6 +48,8 @@ struct WaitingRequest {
     case .get: (.get, .get)
     case .multiGet: (.otherRead, .multiGet)
     case .scan: (.otherRead, .scan)
+    // The probes of an etcd port read the head or the size, which have no fields but the keyspace.
+    case .readHistory where body.count == 5: (.essential, .transaction)
     case .readTransaction, .readHistory: (.otherRead, .transaction)
     case .redis: (.redis, .transaction)
     case .watch: (.watch, .watch)
@@ -74,9 +73,10 @@ struct WaitingRequest {
     case .mutate(_, _, .put(let put)):
       if case .command? = try? SagaRequest(decoding: put.value) { return (.essential, .saga) }
       return (.write, .saga)
-    case .history(_, .revoke): return (.essential, .transaction)
-    case .transaction, .history:
-      return (LeaseReserve.admits(encoded) ? .essential : .write, .transaction)
+    case .history(_, .renew), .history(_, .revoke): return (.essential, .transaction)
+    case .history: return (.write, .transaction)
+    case .transaction(let transaction):
+      return (transaction.onlyMaintainsLeases ? .essential : .write, .transaction)
     default: return (.essential, .admin)
     }
   }

@@ -51,8 +51,8 @@ struct CatchUpControl: Sendable {
   mutating func admits(_ request: Request, _ arrival: RequestArrival, bytes: Int) -> Bool {
     guard let rate = demand.writeRate, arrival.isWrite else { return true }
     var bytes = bytes
-    if case .mutate(_, let encoded) = request.body {
-      if LeaseReserve.admits(encoded) { return true }
+    if case .mutate(let command, let encoded) = request.body {
+      if LeaseReserve.admits(command.body, bytes: encoded.count) { return true }
       bytes = max(bytes, encoded.count)
     }
     guard paidUntil <= arrival.time + Self.interval else { return false }

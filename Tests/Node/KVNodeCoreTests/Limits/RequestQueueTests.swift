@@ -152,11 +152,19 @@ private struct QueueModel {
     #expect((1700...2300).contains(model.sources[0].timely))
   }
 
-  @Test func requestsThatAreStuckDoNotBlockOthers() {
+  @Test func aWindowThatIsStillGrowingRefusesNothing() {
+    var model = QueueModel(
+      capacity: 1000, latency: 400,
+      sources: [.init(payload: Self.put(1 << 20, seconds: 5), perSecond: 20)])
+    model.run(milliseconds: 5000)
+    #expect(model.sources[0].refused == 0 && model.sources[0].timely > 90)
+  }
+
+  @Test(arguments: [8000, 1 << 20]) func requestsThatAreStuckDoNotBlockOthers(size: Int) {
     var model = QueueModel(
       capacity: 2000,
       sources: [
-        .init(payload: Self.put(), perSecond: 2000, isStuck: true),
+        .init(payload: Self.put(size), perSecond: 16_000_000 / size, isStuck: true),
         .init(payload: Self.put(), perSecond: 0),
       ])
     model.run(milliseconds: 300)
@@ -192,7 +200,16 @@ private struct QueueModel {
       Self.write(.mutate(keyspace: .sagas, key: "s", .put(value: request.encoded)))
     }
     let caller = Caller(connection: ConnectionID(1), stream: 1)
+    let renewal = { (limit: Int) in
+      let range = TransactionOperation.range(
+        KeyRange(prefix: "a"), limit: limit, descending: false, keysOnly: true)
+      var transaction = Transaction(then: [.renewLease(LeaseID(anchor: "a", number: 1)), range])
+      transaction.keyspace = .default
+      return Self.write(.transaction(transaction))
+    }
     let kinds: [(Bytes, WaitingRequest.Kind)] = [
+      (renewal(1), .essential), (renewal(2), .write),
+      (Self.encoded(.read(.history(.default, .head))), .essential),
       (Self.put(), .write), (Self.get, .get), (Self.write(.history(.default, .compact(1))), .write),
       (saga(.start(SagaPlan(createdMilliseconds: 1, title: "t", steps: []))), .write),
       (saga(.command(.retry)), .essential), (Self.write(.endSession), .essential),
