@@ -115,8 +115,9 @@ package struct ClientCore: Sendable {
       return
     }
     let work = operation.work(onlyReads: options.onlyReads)
-    // A get of pending values may wait for a saga, so its latency does not indicate overload.
-    let isLimited = work.isSingleKey && !options.includesPending
+    // A get of pending values may wait for a saga, so its latency does not indicate overload. A
+    // call with `timeoutIfBusy` waits in the node's queue instead of being rejected here.
+    let isLimited = work.isSingleKey && !options.includesPending && options.timeoutIfBusy == nil
     if isLimited, concurrency.rejects(timeout: options.timeout) {
       outputs.completions.append(.init(call: id, outcome: .rejected(ConcurrencyLimit.rejection)))
       return
@@ -237,6 +238,12 @@ package struct ClientCore: Sendable {
       attemptLost(call, stream, at: peer, now, &outputs)
       let problem = "cannot decode the response: \(error)"
       return cluster.peers.violatedProtocol(peer, error, problem, now.instant, &outputs)
+    }
+    // The refusal of a call that has timed out meanwhile counts too.
+    if case .failed(let failure) = reply, failure.cause == .requestQueue,
+      !calls.isLive(call) || calls[call.slot].isCounted
+    {
+      concurrency.shed(now: now.instant)
     }
     if calls.isLive(call) {
       let slot = call.slot

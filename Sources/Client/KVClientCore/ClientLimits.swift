@@ -15,6 +15,8 @@ package enum ClientLimits {
   /// The lowest limit on a client's single-key calls in flight while the cluster is overloaded.
   /// Further calls are queued, and get RESOURCE_EXHAUSTED if they cannot start in time.
   package static var callsUnderOverload: Int { 64 }
+  /// The same while nodes refuse the client's calls to shed load.
+  package static var callsWhileShed: Int { 2 }
   /// Maximum number of a client's mutations queued for one group while `resultsPerSession` are in
   /// flight. Further mutations get RESOURCE_EXHAUSTED. The sum leaves room for a write from each of
   /// a port's 10,000 connections, which can share one client.

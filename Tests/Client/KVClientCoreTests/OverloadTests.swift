@@ -66,6 +66,52 @@ import Testing
     #expect(ids.count(where: succeeded) >= 100 * 10 * 8 / 10)
   }
 
+  private static let shed = Failure(
+    .resourceExhausted, .overloaded, notStarted: true, "node 1 is overloaded (request queue)",
+    retryAfter: .milliseconds(50), cause: .requestQueue)
+
+  @Test func refusalsLowerTheLimitUntilTheyEnd() {
+    let silent = cluster.script
+    cluster.script = { _, _ in .reply(.failed(Self.shed)) }
+    cluster.call(.get(key: "a"))
+    cluster.script = silent
+    for _ in 0..<20 { cluster.call(.get(key: "a")) }
+    cluster.advance(milliseconds: 100)
+    #expect(cluster.held.count == ClientLimits.callsWhileShed)
+    #expect(offer(1, steps: 400, timeout: .seconds(5)).allSatisfy(succeeded))
+    for _ in 0..<100 { cluster.call(.get(key: "a")) }
+    #expect(cluster.held.count == 100)
+  }
+
+  @Test func aCallThatMayWaitForABusyNodeOutlastsRefusals() {
+    cluster.script = { _, _ in .reply(.failed(Self.shed)) }
+    var options = CallOptions(timeout: .seconds(3))
+    options.timeoutIfBusy = .seconds(60)
+    let id = cluster.call(.get(key: "a"), options)
+    for _ in 0..<100 { cluster.advance(milliseconds: 100) }
+    cluster.script = { _, _ in nil }
+    cluster.advance(milliseconds: 2000)
+    #expect(succeeded(id))
+  }
+
+  @Test func aRenewalPrecedesTheWritesThatWaitForTheSession() {
+    let cluster = FakeCluster(partitions: 1)
+    cluster.view.map.version = .second
+    _ = cluster.run(.get(key: "a"))
+    var renewals = 0
+    cluster.script = { _, request in
+      if case .mutate(let command, _) = request.body, command.target == nil { renewals += 1 }
+      return .silence
+    }
+    let put = ClientOperation.mutate(key: "a", .put(value: "v"))
+    cluster.call(put, CallOptions(timeout: .milliseconds(10)))
+    for _ in 0..<Limits.resultsPerSession + 10 { cluster.call(put) }
+    cluster.call(.transaction(Transaction(then: [.renewLease(LeaseID(anchor: "a", number: 1))])))
+    #expect(renewals == 0)
+    cluster.advance(milliseconds: 20)
+    #expect(renewals == 1)
+  }
+
   @Test func queuedCallsSucceedIfTheirTimeoutAllowsIt() {
     let ids = offer(30, steps: 100, timeout: .seconds(5))
     _ = offer(0, steps: 400, timeout: .seconds(5))

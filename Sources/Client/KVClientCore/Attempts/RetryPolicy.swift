@@ -152,8 +152,8 @@ struct RetryPolicy: Sendable {
     in cluster: inout KnownCluster, _ now: Instant
   ) -> CallStep {
     let isDefinite = failure.notStarted || !call.work.isMutation
-    if failure.reason == .overloaded, call.attempts.busyPeer == peer || failure.cause == .largeWrite
-    {
+    let isBusy: Bool = failure.cause == .largeWrite || failure.cause == .requestQueue
+    if failure.reason == .overloaded, call.attempts.busyPeer == peer || isBusy {
       // The node limits the wait for a lock, so retries must not prolong it.
       if failure.cause == .lock { call.options.timeoutIfBusy = nil }
       call.extendDeadline(to: now + call.options.timeout)

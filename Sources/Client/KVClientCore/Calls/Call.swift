@@ -45,6 +45,14 @@ enum Work: Sendable {
     }
   }
 
+  var maintainsLeases: Bool {
+    switch self {
+    case .transaction(let transaction): transaction.onlyMaintainsLeases
+    case .history(.renew, _): true
+    default: false
+    }
+  }
+
   /// Whether `ConcurrencyLimit` applies. It must not delay lease renewals, which are transactions.
   var isSingleKey: Bool {
     switch self {

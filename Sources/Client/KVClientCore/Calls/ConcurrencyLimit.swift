@@ -3,13 +3,14 @@ internal import KVWire
 
 /// Limits a client's single-key calls in flight while the cluster is overloaded.
 ///
-/// A node cannot tell how long a request has waited in a socket buffer. Without a limit, it would
-/// spend its time on requests that have already timed out. The excess therefore waits in the
-/// client, which can reject it at no cost to the cluster.
+/// The excess waits in the client, which can reject it at no cost to the cluster.
 ///
 /// The limit follows the queueing delay, which is the mean latency beyond twice the `baseline`.
 /// Only calls that succeed at their first attempt are measured, so a partial outage does not lower
 /// the limit. Timeouts lower it only while no call succeeds. It starts at its maximum.
+///
+/// After a node has shed a call, the limit follows only those refusals for a while. It can then
+/// fall much lower, because the delay may come from hundreds of clients with a few calls each.
 struct ConcurrencyLimit: Sendable {
   /// The limit falls if the delay is above this, and rises if it is below half of this.
   private static let targetDelay = TimeAmount.milliseconds(100)
@@ -22,6 +23,17 @@ struct ConcurrencyLimit: Sendable {
   /// The time that a queued call reserves for its attempts, or half of its timeout if that is less.
   private static let reservedTime = TimeAmount.milliseconds(500)
 
+  /// How long after a refusal the limit follows the refusals, unless calls are fast again.
+  private static let sheddingTime: TimeAmount = .seconds(2)
+
+  private struct Shedding: Sendable {
+    var loweredAt: Instant = .zero
+    var risesAt: Instant = .zero
+    /// The limit stays above this for `stallInterval` after `loweredAt`.
+    var lowest: Int = 0
+  }
+
+  private var shedding: Shedding?
   private var limit = ClientLimits.calls
   private var inFlight = 0
   /// The highest value of `inFlight` since `adjustedAt`.
@@ -57,7 +69,9 @@ struct ConcurrencyLimit: Sendable {
     guard queue.count > 0 else { return false }
     let longest = Self.longestWait(timeout: timeout).nanoseconds
     let margin = (timeout.nanoseconds - longest) / 2
-    return queue.isFull || UInt64(queue.count) * nanosecondsPerCall + margin > longest
+    // A node that sheds load lets calls wait, and a few calls give no usable average.
+    let least: UInt64 = shedding == nil ? 0 : Self.targetDelay.nanoseconds / 2 / UInt64(limit)
+    return queue.isFull || UInt64(queue.count) * max(nanosecondsPerCall, least) + margin > longest
   }
 
   /// Counts a new call that `rejects` has let through as in flight, or queues it.
@@ -99,6 +113,19 @@ struct ConcurrencyLimit: Sendable {
     adjust(now: now)
   }
 
+  /// Records that a node's request queue has refused an attempt.
+  mutating func shed(now: Instant) {
+    // Each refusal lowers the limit by one, but a short stall must not take all of it at once.
+    var state: Shedding = shedding ?? Shedding()
+    if shedding == nil || now - state.loweredAt >= Self.stallInterval {
+      limit = min(limit, max(inFlight, mostInFlight)) * 3 / 4
+      state = Shedding(loweredAt: now, risesAt: now + Self.stallInterval * 2, lowest: limit / 3)
+    }
+    shedding = state
+    limit = max(limit - 1, max(state.lowest, ClientLimits.callsWhileShed))
+    probes = 0
+  }
+
   mutating func finished(_ outcome: Outcome, after attempts: Attempts, now: Instant) {
     inFlight -= 1
     switch outcome {
@@ -113,7 +140,33 @@ struct ConcurrencyLimit: Sendable {
   private mutating func adjust(now: Instant) {
     let interval = latencies.count > 0 ? Self.adjustmentInterval : Self.stallInterval
     guard now >= adjustedAt + interval else { return }
+    let isFast: Bool = latencies.nanoseconds < latencies.count * Self.targetDelay.nanoseconds / 4
+    if let earlier = shedding,
+      now - earlier.loweredAt < (isFast ? Self.stallInterval : Self.sheddingTime)
+    {
+      if now >= earlier.risesAt {
+        limit += max(1, limit / 4)
+        shedding?.risesAt = now + Self.stallInterval
+      }
+    } else {
+      shedding = nil
+      followDelay(now: now)
+    }
+    if latencies.count > 0 {
+      let spacing = (now - adjustedAt).nanoseconds / latencies.count
+      let isSaturated = wasQueuedThroughout && !queue.isEmpty
+      nanosecondsPerCall = isSaturated ? (7 * nanosecondsPerCall + spacing) / 8 : 0
+    }
+    latencies = (0, 0)
+    hasTimedOut = false
+    adjustedAt = now
+    mostInFlight = inFlight
+    wasQueuedThroughout = !queue.isEmpty
+  }
+
+  private mutating func followDelay(now: Instant) {
     let isBusy = mostInFlight > ClientLimits.callsUnderOverload
+    let lowest: Int = min(limit, ClientLimits.callsUnderOverload)
     probes = latencies.count == 0 ? Self.probesPerStall : 0
     if latencies.count == 0 {
       let isExcessive = hasTimedOut && isBusy
@@ -129,17 +182,9 @@ struct ConcurrencyLimit: Sendable {
         // While calls are queued, the limit must not grow faster than its effect can be measured.
         let elapsed = (now - adjustedAt).nanoseconds
         let step = max(1, limit * Int(elapsed * 100 / max(mean, elapsed)) / 400)
-        limit = queue.isEmpty ? max(limit, inFlight) * 5 / 4 : limit + step
+        limit = queue.isEmpty ? max(limit, inFlight, 4) * 5 / 4 : limit + step
       }
-      let spacing = (now - adjustedAt).nanoseconds / latencies.count
-      let isSaturated = wasQueuedThroughout && !queue.isEmpty
-      nanosecondsPerCall = isSaturated ? (7 * nanosecondsPerCall + spacing) / 8 : 0
     }
-    limit = min(max(limit, ClientLimits.callsUnderOverload), ClientLimits.calls)
-    latencies = (0, 0)
-    hasTimedOut = false
-    adjustedAt = now
-    mostInFlight = inFlight
-    wasQueuedThroughout = !queue.isEmpty
+    limit = min(max(limit, lowest), ClientLimits.calls)
   }
 }

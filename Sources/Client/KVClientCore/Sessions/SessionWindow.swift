@@ -26,6 +26,8 @@ struct SessionWindow: Sendable {
   private var firstOrdinal: UInt64 = 0
   /// The calls that are waiting for room in the window.
   var waiting = RingQueue<CallRef>(limit: ClientLimits.waitingMutations)
+  /// These precede the other waiting calls, so that a backlog of writes ends no lease.
+  var waitingRenewals: RingQueue<CallRef> = RingQueue(limit: ClientLimits.waitingMutations)
 
   init(client: ClientID) { self.client = client }
 

@@ -57,7 +57,10 @@ struct Sessions: Sendable {
       call.ticket = nextTicket(in: group)
       return nil
     }
-    if windows[group].waiting.append(ref) { return .wait(.waitingForSession) }
+    let isQueued: Bool =
+      call.work.maintainsLeases
+      ? windows[group].waitingRenewals.append(ref) : windows[group].waiting.append(ref)
+    if isQueued { return .wait(.waitingForSession) }
     return .refuse(
       .resourceExhausted, .overloaded,
       "client overloaded: \(ClientLimits.waitingMutations) writes are queued for "
@@ -76,7 +79,9 @@ struct Sessions: Sendable {
   mutating func release(_ ticket: SessionTicket, _ calls: inout CallTable) {
     let group = ticket.group
     windows[group].close(ticket.ordinal)
-    while !windows[group].isFull, let call = windows[group].waiting.popFirst() {
+    while !windows[group].isFull,
+      let call = windows[group].waitingRenewals.popFirst() ?? windows[group].waiting.popFirst()
+    {
       guard calls.isLive(call, in: .waitingForSession) else { continue }
       calls[call.slot].ticket = nextTicket(in: group)
       calls.makeReady(call.slot)

@@ -10,6 +10,8 @@ package enum FailureCause: UInt8, Sendable, CaseIterable {
   /// A Raft group has lost its majority. The reason `noQuorum` is broader: it also covers ap
   /// keyspaces, and a client that reaches no replica.
   case lostMajority = 4
+  /// A node sheds load, because its requests keep waiting too long.
+  case requestQueue = 5
 
   /// Below protocol 11, this part of the message identifies the cause, so it must not change.
   package var phrase: String {
@@ -18,6 +20,7 @@ package enum FailureCause: UInt8, Sendable, CaseIterable {
     case .largeWrite: "applying a large write"
     case .lock: "waiting for unfinished transactions"
     case .lostMajority: "no quorum"
+    case .requestQueue: "request queue"
     }
   }
 

@@ -18,7 +18,9 @@ struct AdmissionControl<IO: WorkerIO> {
 
   init(_ runner: NodeRunner<IO>, _ configuration: NodeConfiguration) {
     self.runner = runner
-    overloaded = NodeStatus(configuration).overloaded("request queue")
+    var failure: Failure = NodeStatus(configuration).overloaded(FailureCause.requestQueue.phrase)
+    failure.cause = .requestQueue
+    overloaded = failure
   }
 
   /// Returns false if the connection is not that of an admitted client.
