@@ -115,7 +115,11 @@ struct WaitingWrites: Sendable {
   mutating func cancel(
     _ abandoned: AbandonedRequests, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    failAll(with: { _ in Refusals.cancelled }, in: &turn, &outputs) { _, caller, _ in
+    // The protocol specifies that a cancelled Redis call fails as expired.
+    func failure(_ reason: WaitReason) -> Failure {
+      reason == .execution ? Refusals.callExpired : Refusals.cancelled
+    }
+    failAll(with: failure, in: &turn, &outputs) { _, caller, _ in
       caller.map(abandoned.contains) == true
     }
   }

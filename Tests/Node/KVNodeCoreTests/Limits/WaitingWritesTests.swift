@@ -133,10 +133,11 @@ import Testing
     for at in 0..<3 where at != pair.participant { cluster.isDown[at] = rule == .endOfTerm }
     try cluster.run(milliseconds: rule == .endOfTerm ? 950 : 190)
     let failure = try #require(client.reply(to: stream)?.refusal)
+    let isCancelled = reason == .execution ? failure.reason == .expired : failure.code == .cancelled
     let expected =
       rule == .deadline
       ? failure.reason == .overloaded
-      : rule == .endOfTerm ? failure.reason == .notLeader : failure.code == .cancelled
+      : rule == .endOfTerm ? failure.reason == .notLeader : isCancelled
     #expect(failure.notStarted && expected, "\(failure)")
     for at in 0..<3 { cluster.isDown[at] = false }
     while let job = node.heldLeaderJobs.popLast() { node.driver.complete(job) }
