@@ -31,14 +31,15 @@ package struct Transaction: Hashable, Sendable {
 
   /// Whether this only renews or revokes leases. It may also look up the first key of a lock.
   package var onlyMaintainsLeases: Bool {
-    guard !isReadOnly, idempotencyKey == nil else { return false }
-    return [then, otherwise].joined().allSatisfy {
-      switch $0 {
+    func isUpkeep(_ operation: TransactionOperation) -> Bool {
+      switch operation {
       case .renewLease, .revokeLease, .readLease: true
       case .range(_, let limit, _, let keysOnly): limit == 1 && keysOnly
       case .get, .mutate, .deleteRange, .setLifetime, .grantLease: false
       }
     }
+    return then.allSatisfy(isUpkeep) && otherwise.allSatisfy(isUpkeep) && !isReadOnly
+      && idempotencyKey == nil
   }
 
   /// Whether an operation can write or delete a key.

@@ -127,7 +127,8 @@ extension Client {
       for try await saga in states { last = saga }
     } catch {
       throw KVError(
-        .unknown, error.kind, "saga '\(id)' started, but waiting for it failed: \(error.message)")
+        .unknown, error.kind,
+        "saga '\(id)' started, but waiting for it failed: " + error.message(forLevels: []))
     }
     guard let last else {
       throw KVError(

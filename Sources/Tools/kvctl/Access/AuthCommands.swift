@@ -53,7 +53,7 @@ enum AuthCommands {
       // The error's own exit code could mean that nothing was changed.
       throw KVError(
         .rejected, .internal,
-        "authentication is on, but reading its status failed: \(error.message)")
+        "authentication is on, but reading its status failed: " + error.message(forLevels: []))
     }
   }
 

@@ -45,7 +45,8 @@ enum UpgradeCommands {
     guard case .applied = barrier else {
       throw KVError(
         .unknown, .unavailable,
-        "the hold is stored, but the version may already be rising: \(KVError(barrier).message)")
+        "the hold is stored, but the version may already be rising: "
+          + KVError(barrier).message(forLevels: []))
     }
     let listing = try await listing(.report, context)
     try requireOldVersion(listing)

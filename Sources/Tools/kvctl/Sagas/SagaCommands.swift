@@ -47,7 +47,8 @@ enum SagaCommands {
       if error.kind == .permissionDenied || error.retryAfter != nil {
         // The error's own exit code would mean that nothing was changed.
         error = KVError(
-          .unknown, error.kind, "saga '\(id)' started, but waiting for it failed: \(error.message)")
+          .unknown, error.kind,
+          "saga '\(id)' started, but waiting for it failed: " + error.message(forLevels: []))
       }
       showFailure(error, of: id, existed: existed, context)
       throw error

@@ -203,8 +203,7 @@ private struct QueueModel {
     let renewal = { (limit: Int) in
       let range = TransactionOperation.range(
         KeyRange(prefix: "a"), limit: limit, descending: false, keysOnly: true)
-      var transaction = Transaction(then: [.renewLease(LeaseID(anchor: "a", number: 1)), range])
-      transaction.keyspace = .default
+      let transaction = Transaction(then: [.renewLease(LeaseID(anchor: "a", number: 1)), range])
       return Self.write(.transaction(transaction))
     }
     let kinds: [(Bytes, WaitingRequest.Kind)] = [
