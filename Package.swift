@@ -273,8 +273,8 @@ let package = Package(
       name: "FaultInjector", dependencies: ["FaultControl"], path: "Jepsen-lite/FaultInjector"),
     // Histories and their checkers.
     harness("JepsenHistory", ["KVBase", "KVText"]),
-    // Proxies that inject network faults.
-    harness("JepsenNetwork", ["KVBase", "CEpoll"]),
+    // Proxies that inject network faults, and a flood of requests.
+    harness("JepsenNetwork", ["KVWire", "CEpoll"]),
     // Controls the fault injection library.
     harness("JepsenFaults", ["KVBase", "FaultControl"]),
     // The checkers of transactions on lists and registers.
@@ -310,6 +310,10 @@ let package = Package(
       path: "Tests/Support/Fuzz", swiftSettings: settings + fuzzing),
     // A program on which the tests inject disk and clock faults.
     .executableTarget(name: "fault-probe", path: "Tests/Support/FaultProbe"),
+    // A program that overloads real nodes.
+    .executableTarget(
+      name: "flood-probe", dependencies: ["JepsenNetwork"], path: "Tests/Support/FloodProbe",
+      swiftSettings: settings),
     // A program that counts the allocations and messages of an operation.
     .target(name: "AllocationCounter", path: "Tests/Support/AllocationCounter"),
     .executableTarget(

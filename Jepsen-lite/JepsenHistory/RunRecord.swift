@@ -103,6 +103,8 @@ package struct FaultRecord: Hashable, Sendable {
   package var scheduleLine = ""
   /// Whether the fault is a membership change: a node joined, left or was replaced.
   package var changesMembers = false
+  /// The rates over time. Empty unless the fault is a flood.
+  package var flood: [FloodSample] = []
 
   package init(
     nemesis: String, summary: String, nodes: [Int], reason: String = "", startNanoseconds: UInt64,
@@ -116,6 +118,23 @@ package struct FaultRecord: Hashable, Sendable {
     self.endNanoseconds = endNanoseconds
     self.proof = proof
     self.tookEffect = tookEffect
+  }
+}
+
+/// A flood's calls per second around some time.
+package struct FloodSample: Hashable, Sendable {
+  package var nanoseconds: UInt64
+  package var offered: Int
+  /// The calls that succeeded within their deadline.
+  package var completed: Int
+  /// The calls that a node rejected as overloaded and not started.
+  package var refused: Int
+
+  package init(nanoseconds: UInt64, offered: Int, completed: Int, refused: Int) {
+    self.nanoseconds = nanoseconds
+    self.offered = offered
+    self.completed = completed
+    self.refused = refused
   }
 }
 

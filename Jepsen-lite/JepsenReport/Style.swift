@@ -89,7 +89,9 @@ enum Style {
     .cut.isolated { fill: url(#refused); } .cut.partial { fill: url(#unknown); }
     .line { fill: none; stroke-width: 1.4; } .line.median { stroke: var(--ok); }
     .line.high { stroke: var(--unknown); stroke-dasharray: 5 2; }
-    .line.longest { stroke: var(--refused); stroke-dasharray: 1.5 2; }
+    .line.longest, .line.shed { stroke: var(--refused); stroke-dasharray: 1.5 2; }
+    .line.offered { stroke: var(--leader); stroke-width: 2; stroke-dasharray: 5 2; }
+    .line.completed { stroke: var(--ok); stroke-width: 3; }
     .line.stored { stroke: var(--unknown); stroke-width: 4; }
     .line.delivered { stroke: var(--leader); stroke-width: 2; stroke-dasharray: 5 2; }
     .state { rx: 3; } .state.leader { fill: var(--leader); }

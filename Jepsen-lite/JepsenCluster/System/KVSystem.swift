@@ -178,6 +178,16 @@ package final class KVSystem: SystemUnderTest {
     }
   }
 
+  /// Creates the keyspace for floods if it is missing, and returns its name. It has the workload's
+  /// mode, but the workload's scans and watches do not see its keys.
+  package func prepareFloodKeyspace() async throws -> String {
+    let keyspace = KVKeyspace("flood", level: settings.keyspaces[0].level)
+    if await members.map()?.keyspace(named: keyspace.name) == nil {
+      try await members.admin().createKeyspace(keyspace.name, mode: keyspace.mode)
+    }
+    return keyspace.name
+  }
+
   package func connect(client number: Int, _ layout: Layout) async throws -> any SystemClient {
     try frontEnds?.connect(client: number, clientSecurity)
       ?? connect(client: number, to: settings.keyspaces[0], layout)

@@ -21,6 +21,7 @@ struct ComparisonPage {
     page += Opening(record, analysis).html
     let charts = ComparisonCharts(record, analysis)
     page += overviewTable
+    page += FloodReport(run)?.html(Charts(run, RunAnalysis(run))) ?? ""
     for report in HintReport.all(of: run) { page += report.html(Charts(run, RunAnalysis(run))) }
     page += outcomes(charts) + "<h2>Results by keyspace</h2>\n"
     for (at, keyspace) in record.keyspaces.enumerated() {

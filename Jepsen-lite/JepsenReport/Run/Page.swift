@@ -21,6 +21,7 @@ struct Page {
     var page = Self.head(title: "\(run.status.rawValue): \(title) – \(run.system)")
     let service = SideService(run, network)
     page += "<h1>\(Markup.escaped(title))</h1>\n" + Opening(run, service).html + service.html
+    page += FloodReport(run)?.html(charts) ?? ""
     page += HintReport.all(of: run).map { $0.html(charts) }.joined()
     page += "<h2>The run</h2>\n<p class=\"soft\">\(Markup.escaped(subtitle))</p>\n" + cards
     page += "<h2>Verdicts</h2>\n" + verdicts

@@ -14,6 +14,7 @@ struct TextReport {
 
   var opening: String {
     Opening(run, SideService(run, network)).text
+      + (FloodReport(run).map { Self.wrapped($0.text, by: 2) } ?? "")
       + HintReport.all(of: run).map { Self.wrapped($0.text, by: 2) }.joined()
   }
 

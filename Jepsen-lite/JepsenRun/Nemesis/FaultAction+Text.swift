@@ -46,7 +46,7 @@ extension FaultAction {
     case .partition(let partition): .partition(named(partition))
     case .flapping(let partition, let period):
       .flapping(named(partition), periodMilliseconds: period)
-    case .swizzle, .traffic, .members: self
+    case .swizzle, .traffic, .members, .flood: self
     case .kill(let choice): .kill(named(choice))
     case .pause(let choice): .pause(named(choice))
     case .clock(let choice, let fault): .clock(named(choice), fault)
@@ -69,6 +69,7 @@ extension FaultAction {
         + "heal \(NetworkPartition.links(heal).scheduleText)"
     case .traffic(let fault): fault.scheduleText
     case .members(let change): "\(change)"
+    case .flood(let factor): "flood \(factor)"
     case .kill(let choice): "kill \(choice.scheduleText)"
     case .pause(let choice): "pause \(choice.scheduleText)"
     case .clock(let choice, .jump(let amount)): "clock \(choice.scheduleText) by \(amount) ms"
@@ -111,6 +112,7 @@ extension FaultAction {
     ("slow-disk n1 by 20 ms", "delay each sync by this time"),
     ("stalled-disk n1", "block syncs until the fault ends"),
     ("flip-bits 3 on n1", "stop the node gracefully and flip bits in its files"),
+    ("flood 5", "measure the capacity, then offer puts at up to 5 times that rate"),
     ("join n4", "add a node; join, remove and replace last until all replicas have moved"),
     ("remove n1", "move the node's replicas away, after which it exits"),
     ("replace n1", "kill -9, erase the data directory, and rejoin with an empty one"),
@@ -182,6 +184,7 @@ extension FaultAction {
       let bits = try words.number(1...1000)
       try words.expect("on")
       self = .flipBits(try NodeChoice(scheduleText: &words), bits: bits)
+    case "flood": self = .flood(factor: try words.number(2...20))
     case "replicate":
       self = .members(MemberChange(kind: .replicate, factor: try words.number(1...7)))
     default:

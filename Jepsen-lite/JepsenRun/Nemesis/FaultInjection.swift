@@ -10,6 +10,7 @@ struct FaultEffect: Sendable {
   var nodes: [Int]
   var proof: String
   var tookEffect: Bool
+  var flood: [FloodSample] = []
 }
 
 /// The leader at the start of a fault, with a description of how it was determined.
@@ -80,6 +81,9 @@ struct FaultInjection: Sendable {
     case .flapping(let partition, let period):
       effect = await flap(partition.resolved(among: present, leader: leader), leader, period)
     case .traffic(let fault): effect = await degradeLinks(fault)
+    case .flood(let factor):
+      let fault = FloodFault(factor: factor, milliseconds: plan.lengthMilliseconds)
+      effect = await fault.inject(into: cluster, clock)
     case .kill(let choice): effect = await kill(nodes(choice, leader))
     case .pause(let choice): effect = await pause(nodes(choice, leader))
     case .clock(let choice, let fault): effect = await skewWallClocks(nodes(choice, leader), fault)
@@ -98,6 +102,7 @@ struct FaultInjection: Sendable {
       reason: reason(effect, sighting),
       startNanoseconds: startNanoseconds, endNanoseconds: endNanoseconds, proof: effect.proof,
       tookEffect: effect.tookEffect)
+    record.flood = effect.flood
     record.changesMembers = plan.action.change != nil
     let lasted = 1 + Int((endNanoseconds - startNanoseconds) / 1_000_000)
     record.scheduleLine =

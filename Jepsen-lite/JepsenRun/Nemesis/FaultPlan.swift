@@ -43,6 +43,8 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
   case disk(NodeChoice, DiskFault)
   case flipBits(NodeChoice, bits: Int)
   case members(MemberChange)
+  /// Additional calls rise to this multiple of the cluster's capacity.
+  case flood(factor: Int)
 
   var change: MemberChange? {
     if case .members(let change) = self { change } else { nil }
@@ -57,7 +59,7 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
       .disk(let choice, _), .flipBits(let choice, _), .rates(_, let choice),
       .slowClocks(let choice, _):
       choice
-    case .swizzle, .traffic, .members: nil
+    case .swizzle, .traffic, .members, .flood: nil
     }
   }
 
@@ -79,7 +81,7 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
     case .partition, .swizzle, .flapping, .traffic: [.network]
     case .kill, .pause, .powerLoss, .disk, .flipBits: [.process]
     case .clock: [.clock]
-    case .members: []
+    case .members, .flood: []
     case .rates, .slowClocks: [.clock, .network]
     }
   }
@@ -93,6 +95,7 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
     case .flapping(let partition, let period): "\(partition), toggled every \(period) ms"
     case .traffic(let fault): "\(fault)"
     case .members(let change): "\(change)"
+    case .flood(let factor): "a flood of puts that rises to \(factor) times the capacity"
     case .kill(let choice): "kill \(choice)"
     case .pause(let choice): "pause \(choice)"
     case .clock(let choice, let fault): "\(choice): \(fault)"

@@ -96,6 +96,8 @@ enum NemesisCatalog {
       }
     case .swizzle(let cut, let heal): links = cut + heal
     case .members where !abilities.changesMembers: return membershipUnsupported
+    case .flood where !abilities.hasFramedLinks:
+      return "a flood uses the native protocol in plaintext: omit --tls and --system etcd"
     case .disk, .slowClocks:
       if named.count > 1 { return "this kind of fault can target only one node" }
     case .rates(let rates, _) where rates.count != abilities.nodes && !abilities.changesMembers:

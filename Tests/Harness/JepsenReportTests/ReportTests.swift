@@ -19,6 +19,18 @@ import Testing
     #expect(analysis.effects[1].availability == 1)
   }
 
+  @Test func onlyARunWithAFloodPlotsItsCalls() {
+    var run = SampleRun.make(isViolated: false)
+    #expect(FloodReport(run) == nil)
+    run.faults[0].flood = [10, 18].map {
+      FloodSample(nanoseconds: $0 * SampleRun.second, offered: 5000, completed: 2500, refused: 0)
+    }
+    let paths = Page(run).html.split(separator: "<path ").map { $0.prefix { $0 != ">" } }
+    for (kind, y) in [("offered", 20), ("completed", 119), ("shed", 218)] {
+      #expect(paths.contains { $0.contains("\"line \(kind)\"") && $0.contains(" \(y)\"") })
+    }
+  }
+
   @Test func recoveryIsLateIfServiceStaysUnavailable() throws {
     var run = SampleRun.make()
     // No call succeeds until 2.3 s after the end of the first fault.
