@@ -1,14 +1,15 @@
-"""Draws latency against throughput as SVG, for deploy/bench --report."""
+"""Draws latency against throughput, and goodput against the offered load, as SVG."""
 
 import math
 from collections.abc import Iterator
+from itertools import count
 
 from Benchmarks.loads import Figures
 
 WIDTH, HEIGHT = 720, 400
 LEFT, RIGHT, TOP, BOTTOM = 70, 690, 70, 345
 # These colors are also distinct for readers with a color vision deficiency.
-COLORS = ("#0072b2", "#d55e00")
+COLORS = ("#0072b2", "#d55e00", "#009e73")
 DASHES = {"p50": "none", "p99": "6 4"}
 
 
@@ -22,6 +23,20 @@ def line(
     path = " ".join(f"{x:.0f},{y:.0f}" for x, y in points)
     style = f'stroke="{color}" stroke-width="{width}" stroke-dasharray="{dashes}"'
     return f'<polyline points="{path}" fill="none"\n  {style}/>'
+
+
+def grid(
+    x_title: str, xs: list[tuple[float, str]], y_title: str, ys: list[tuple[float, str]]
+) -> Iterator[str]:
+    """Draw both axes, given the coordinate and the label of each tick."""
+    for x, label in xs:
+        yield line([(x, TOP), (x, BOTTOM)], "#ddd", width=1)
+        yield text(x, BOTTOM + 18, label)
+    for y, label in ys:
+        yield line([(LEFT, y), (RIGHT, y)], "#ddd", width=1)
+        yield text(LEFT - 8, y + 4, label, "end")
+    yield text((LEFT + RIGHT) / 2, BOTTOM + 42, x_title)
+    yield text(-(TOP + BOTTOM) / 2, 18, y_title, more=' transform="rotate(-90)"')
 
 
 class Axes:
@@ -43,39 +58,57 @@ class Axes:
         return BOTTOM - (BOTTOM - TOP) * share
 
     def draw(self) -> Iterator[str]:
-        for n in range(self.steps + 1):
-            x = self.x(n * self.step)
-            yield line([(x, TOP), (x, BOTTOM)], "#ddd", width=1)
-            yield text(x, BOTTOM + 18, f"{n * self.step:,.0f}")
-        for exponent in range(self.lowest, self.highest + 1):
-            y = self.y(10**exponent)
-            yield line([(LEFT, y), (RIGHT, y)], "#ddd", width=1)
-            yield text(LEFT - 8, y + 4, f"{10**exponent / 1000:,g}", "end")
-        yield text((LEFT + RIGHT) / 2, BOTTOM + 42, "Completed operations per second")
-        yield text(-(TOP + BOTTOM) / 2, 18, "Latency in ms", more=' transform="rotate(-90)"')
+        xs = [(self.x(n * self.step), f"{n * self.step:,.0f}") for n in range(self.steps + 1)]
+        ys = [(self.y(10**n), f"{10**n / 1000:,g}") for n in range(self.lowest, self.highest + 1)]
+        return grid("Completed operations per second", xs, "Latency in ms", ys)
 
 
-def plot(title: str, systems: dict[str, list[Figures]]) -> str:
-    """Connect the results of each system in the order of their offered rates."""
-    axes = Axes([result for results in systems.values() for result in results])
+def curve(
+    position: int, name: str, points: list[tuple[float, float]], color: str, dashes: str = "none"
+) -> Iterator[str]:
+    """Draw a line with its points, and its entry at `position` in the legend."""
+    yield line(points, color, dashes)
+    yield from (f'<circle cx="{x:.0f}" cy="{y:.0f}" r="3" fill="{color}"/>' for x, y in points)
+    legend = LEFT + 155 * position
+    yield line([(legend, 48), (legend + 26, 48)], color, dashes)
+    yield text(legend + 32, 52, name, "start")
+
+
+def picture(title: str, parts: list[str]) -> str:
     size = f'width="{WIDTH}" height="{HEIGHT}" viewBox="0 0 {WIDTH} {HEIGHT}"'
-    parts = [
+    head = [
         f'<svg xmlns="http://www.w3.org/2000/svg" {size}',
         '  font-family="sans-serif" font-size="13">',
         f"<title>{title}</title>",
         '<rect width="100%" height="100%" fill="white"/>',
         text(LEFT, 24, title, "start", ' font-size="16"'),
-        *axes.draw(),
     ]
-    legend = LEFT
+    return "\n".join([*head, *parts, "</svg>\n"])
+
+
+def plot(title: str, systems: dict[str, list[Figures]]) -> str:
+    """Connect the results of each system in the order of their offered rates."""
+    axes = Axes([result for results in systems.values() for result in results])
+    parts = list(axes.draw())
+    positions = count()
     for (name, results), color in zip(systems.items(), COLORS):
         for quantile, dashes in DASHES.items():
             points = [(axes.x(r["goodput_per_s"]), axes.y(r[f"{quantile}_us"])) for r in results]
-            parts.append(line(points, color, dashes))
-            parts += [
-                f'<circle cx="{x:.0f}" cy="{y:.0f}" r="3" fill="{color}"/>' for x, y in points
-            ]
-            parts.append(line([(legend, 48), (legend + 26, 48)], color, dashes))
-            parts.append(text(legend + 32, 52, f"{name} {quantile}", "start"))
-            legend += 155
-    return "\n".join([*parts, "</svg>\n"])
+            parts += curve(next(positions), f"{name} {quantile}", points, color, dashes)
+    return picture(title, parts)
+
+
+def plot_goodput(title: str, loads: dict[str, list[tuple[float, float]]]) -> str:
+    """Each point has the offered and the completed rate, as multiples of the capacity."""
+    offered, completed = zip(*(point for points in loads.values() for point in points))
+    columns, rows = math.ceil(max(1, *offered)), math.ceil(4 * max(1, *completed))
+
+    def place(x: float, y: float) -> tuple[float, float]:
+        return LEFT + (RIGHT - LEFT) * x / columns, BOTTOM - (BOTTOM - TOP) * 4 * y / rows
+
+    xs = [(place(n, 0)[0], str(n)) for n in range(columns + 1)]
+    ys = [(place(0, n / 4)[1], f"{n / 4:g}") for n in range(rows + 1)]
+    parts = list(grid("Offered calls / capacity", xs, "Calls completed in time / capacity", ys))
+    for position, (name, points) in enumerate(loads.items()):
+        parts += curve(position, name, [place(*point) for point in points], COLORS[position])
+    return picture(title, parts)

@@ -47,11 +47,13 @@ def test_hints(programs, capsys):
     assert all(number(row["Hints delivered"]) <= number(row["Converged"]) for row in table)
 
 
-def test_overload(programs, capsys):
+def test_overload(programs, capsys, monkeypatch, tmp_path):
+    monkeypatch.setattr(overload, "PLOT", tmp_path / "overload.svg")
     overload.report(programs, None)
     [table] = read_tables(capsys.readouterr().out)
-    assert column(table, "Load") == ["cp put", "cp get", "ap put"]
-    assert all(number(cell) > 0 for cell in column(table, "Peak/s"))
+    assert column(table, "Load")[::2] == ["cp put", "cp get", "ap put"]
+    assert all(number(cell) > 0 for cell in column(table, "Capacity/s"))
+    assert overload.PLOT.read_text().count("<circle") == len(table) == 6
 
 
 @pytest.mark.valkey
