@@ -19,7 +19,7 @@ import Testing
     try cluster.run(milliseconds: 3_000)
     cluster.nodes[0].congested = [client]
     let reply = try cluster.roundTrip(0, cluster.put("k", "v"), timeout: 200)
-    guard case .applied? = reply else { throw QuorumTests.TestFailure("\(reply as Any)") }
+    guard case .applied? = reply else { throw TestCluster.TestFailure("\(reply as Any)") }
     return (cluster, cluster.nodes[0])
   }
 

@@ -133,9 +133,9 @@ import Testing
     let served = try cluster.key(ofWorker: 0)
     cluster.nodes[0].workers[0].isStalled = true
     let streams = try FaultPlanting.with(fault: fault) {
-      try QuorumTests.send(cluster, (0..<100).map { _ in cluster.get(stalled) }, at: 0)
+      try cluster.send((0..<100).map { _ in cluster.get(stalled) }, at: 0)
     }
-    let refusals = QuorumTests.replies(cluster, streams, at: 0).compactMap(\.refusal)
+    let refusals = cluster.replies(streams, at: 0).compactMap(\.refusal)
     #expect(refusals.count == (fault == nil ? 68 : 0) && refusals.allSatisfy(\.notStarted))
     try cluster.store(served)
     // Ticks and maintenance stop at twice the limit.
@@ -171,18 +171,18 @@ import Testing
   @Test(arguments: [nil, WorkerFault.clockOfOneWorker])
   func aLaterQuorumWriteLoses(fault: WorkerFault?) throws {
     let cluster = try TestCluster.withWorkers(2)
-    let carts = try QuorumTests.keyspace(cluster, "carts", APSettings())
+    let carts = try cluster.createAPKeyspace("carts", APSettings())
     let key = try cluster.key(ofWorker: 1)
     cluster.nodes[0].wallAhead = 200
     try FaultPlanting.with(fault: fault) {
       for (node, value) in [(0, Bytes("first")), (1, Bytes("second"))] {
         cluster.loses = { from, to, _ in from == 1 - node || to == 1 - node }
-        _ = try QuorumTests.receipt(
-          QuorumTests.put(cluster, carts, value, at: node, .quorum, key: key))
+        _ = try TestCluster.receipt(
+          cluster.apPut(carts, value, at: node, .quorum, key: key))
       }
     }
-    let reply = try QuorumTests.get(cluster, carts, at: 2, .quorum, key: key)
-    #expect(try QuorumTests.values(reply) == [fault == nil ? "second" : "first"])
+    let reply = try cluster.apGet(carts, at: 2, .quorum, key: key)
+    #expect(try TestCluster.values(reply) == [fault == nil ? "second" : "first"])
   }
 
   @Test(arguments: [nil, UnwrittenHistoryFault.restoreSkipsUnwritten], [false, true])

@@ -24,7 +24,7 @@ import Testing
 
   private func expectCancelled(_ replies: [Reply]) throws {
     #expect(replies.count == 1)
-    let failure = try QuorumTests.failure(replies.first)
+    let failure = try TestCluster.failure(replies.first)
     #expect(failure.code == .cancelled && failure.notStarted)
   }
 
@@ -68,14 +68,14 @@ import Testing
   @Test func cancellingAReadThatWaitsForAMajorityKeepsTheOthersInOrder() throws {
     let (cluster, leader) = try cpCluster()
     cluster.loses = { _, _, _ in true }
-    let sent = try QuorumTests.send(
-      cluster, Array(repeating: cluster.get("a"), count: 4), at: leader)
+    let sent = try cluster.send(
+      Array(repeating: cluster.get("a"), count: 4), at: leader)
     try cancel(cluster, sent[2], at: leader)
     try cancel(cluster, sent[2], at: leader)
     try cluster.run(milliseconds: 10)
     cluster.loses = { _, _, _ in false }
     try cluster.run(milliseconds: 300)
-    try expectCancelled(QuorumTests.replies(cluster, [sent[2]], at: leader))
+    try expectCancelled(cluster.replies([sent[2]], at: leader))
     let served = cluster.nodes[leader].replies.filter {
       if case .read = $0.reply { true } else { false }
     }
@@ -89,9 +89,9 @@ import Testing
     read.after = LogIndex(1_000_000)
     // Together these reads exceed the connection's budget.
     for _ in 0...MemoryLimits().connectionReadBytes / Limits.keyBytes {
-      let sent = try QuorumTests.send(cluster, [read], at: follower)
+      let sent = try cluster.send([read], at: follower)
       try cancel(cluster, sent[0], at: follower)
-      try expectCancelled(QuorumTests.replies(cluster, sent, at: follower))
+      try expectCancelled(cluster.replies(sent, at: follower))
       cluster.nodes[follower].replies = []
     }
     try cluster.run(milliseconds: 2000)
@@ -99,10 +99,10 @@ import Testing
   }
 
   @Test(.fullOnly, arguments: 0..<3) func cancellingAnAPReadFreesItsValues(kind: Int) throws {
-    let (cluster, carts) = try QuorumTests.cluster(partitions: 1)
-    let keys = QuorumTests.keys(cluster, of: 0, 40)
-    _ = try QuorumTests.receipt(
-      try QuorumTests.put(cluster, carts, "milk", at: 0, .all, key: keys[0]))
+    let (cluster, carts) = try TestCluster.withAPKeyspace(partitions: 1)
+    let keys = cluster.keys(of: 0, 40)
+    _ = try TestCluster.receipt(
+      try cluster.apPut(carts, "milk", at: 0, .all, key: keys[0]))
     let scan = ScanCommand(
       keyspace: carts, from: Bytes(), to: nil, descending: false, keysOnly: false, limit: 10)
     let commands: [ReadCommand] = [
@@ -110,30 +110,30 @@ import Testing
     ]
     let read = Request(.read(commands[kind]), consistency: .quorum, group: GroupID(1))
     cluster.loses = { _, _, _ in true }
-    let sent = try QuorumTests.send(cluster, [read, read], at: 0)
+    let sent = try cluster.send([read, read], at: 0)
     let held = cluster.nodes[0].heldReadBytes
     try cancel(cluster, sent[0], at: 0)
     #expect(held > 0 && cluster.nodes[0].heldReadBytes == held / 2)
     cluster.loses = { _, _, _ in false }
     try cluster.run(milliseconds: 3000)
-    try expectCancelled(QuorumTests.replies(cluster, [sent[0]], at: 0))
-    let other = try #require(QuorumTests.replies(cluster, [sent[1]], at: 0).first)
+    try expectCancelled(cluster.replies([sent[0]], at: 0))
+    let other = try #require(cluster.replies([sent[1]], at: 0).first)
     if case .failed(let failure) = other { Issue.record("the other read failed: \(failure)") }
     #expect(cluster.nodes[0].core.heldAPResources == nil)
   }
 
   @Test func aWriteIsNotCancelledAndOtherStreamsAreIgnored() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     let leader = try #require(cluster.leader(of: "a"))
     let apPut = cluster.mutation(.mutate(keyspace: carts, key: "a", .put(value: "1")))
-    let sent = try QuorumTests.send(cluster, [cluster.put("a", "1"), apPut], at: leader)
-    #expect(QuorumTests.replies(cluster, sent, at: leader).isEmpty)
+    let sent = try cluster.send([cluster.put("a", "1"), apPut], at: leader)
+    #expect(cluster.replies(sent, at: leader).isEmpty)
     // The streams are cancelled once in progress and once finished. Stream 999 was never used.
     for _ in 0..<2 {
       for stream in sent + [999] { try cancel(cluster, stream, at: leader) }
       try cluster.run(milliseconds: 100)
     }
-    let replies = QuorumTests.replies(cluster, sent + [999], at: leader)
+    let replies = cluster.replies(sent + [999], at: leader)
     #expect(replies.count == 2)
     for case .failed(let failure) in replies { Issue.record("a write failed: \(failure)") }
   }
@@ -146,7 +146,7 @@ import Testing
   func onlyAnUnknownMethodIsUnimplemented(payload: [UInt8], code: StatusCode) throws {
     let cluster = try TestCluster(nodes: 1)
     try cluster.send(0, stream: 99, Bytes(payload))
-    let failure = try QuorumTests.failure(QuorumTests.replies(cluster, [99], at: 0).first)
+    let failure = try TestCluster.failure(cluster.replies([99], at: 0).first)
     #expect(failure.code == code && failure.notStarted)
     #expect(try cluster.roundTrip(0, Request(.health)) != nil)
   }

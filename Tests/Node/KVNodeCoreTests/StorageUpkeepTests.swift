@@ -37,7 +37,7 @@ import Testing
     node.machines.store.isIngesting = false
     try cluster.run(milliseconds: 50)
     guard case .applied? = node.replies.first(where: { $0.stream == stream })?.reply else {
-      throw QuorumTests.TestFailure("the put was not applied: \(node.replies)")
+      throw TestCluster.TestFailure("the put was not applied: \(node.replies)")
     }
     #expect(node.report(GroupID(1), cluster.now)?.term == term)
   }
@@ -106,12 +106,12 @@ import Testing
   }
 
   @Test(.fullOnly) func anIdleClusterPurgesExpiredValues() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
-    let key = QuorumTests.key
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
+    let key = TestCluster.apKey
     var put = cluster.mutation(.mutate(keyspace: carts, key: key, .put(value: "v")))
     put.consistency = .all
     put.apOptions = APRequestOptions(timeToLive: .seconds(6))
-    _ = try QuorumTests.receipt(try cluster.roundTrip(0, put, timeout: 2_000))
+    _ = try TestCluster.receipt(try cluster.roundTrip(0, put, timeout: 2_000))
     let row = StateKey(try #require(cluster.group(of: key).partition)).record(carts, key)
     func holders() throws -> Int {
       try cluster.nodes.count { try $0.machines.store.get(row, tier: .all) != .absent }

@@ -19,10 +19,10 @@ struct Survivor {
 
   /// Writes "a" to a cp keyspace and "cart" to an ap keyspace, and waits for one second.
   init() throws {
-    (cluster, carts) = try QuorumTests.cluster(partitions: 1)
+    (cluster, carts) = try TestCluster.withAPKeyspace(partitions: 1)
     at = try #require(cluster.leader(of: group))
     _ = try cluster.roundTrip(at, cluster.put("a", "1"), timeout: 100)
-    _ = try QuorumTests.put(cluster, carts, "1", at: at, .quorum, key: "cart")
+    _ = try cluster.apPut(carts, "1", at: at, .quorum, key: "cart")
     try cluster.run(milliseconds: 1000)
   }
 

@@ -51,7 +51,7 @@ import Testing
     cluster.nodes[0].isDiskStuck = true
     let value = Bytes([UInt8](repeating: 1, count: 1024))
     for at in 0..<400 {
-      _ = try QuorumTests.send(cluster, [cluster.put(Bytes("k\(at)"), value)], at: 0)
+      _ = try cluster.send([cluster.put(Bytes("k\(at)"), value)], at: 0)
     }
     let refused = cluster.nodes[0].replies.count { $0.reply.refusal?.reason == .overloaded }
     #expect((32...64).contains(400 - refused))
@@ -85,12 +85,12 @@ import Testing
     let worker = cluster.nodes[0].workers[0]
     try cluster.store(key, Bytes([UInt8](repeating: 1, count: 1 << 20)))
     worker.holdsReports = true
-    let streams = try QuorumTests.send(cluster, (0..<20).map { _ in cluster.get(key) }, at: 0)
+    let streams = try cluster.send((0..<20).map { _ in cluster.get(key) }, at: 0)
     try cluster.run(milliseconds: 50)
     #expect(worker.reports.flatMap(\.replies).count == 2)
     worker.holdsReports = false
     try cluster.nodes[0].endTurn(cluster.now)
-    #expect(QuorumTests.replies(cluster, streams, at: 0).count { $0.refusal == nil } == 20)
+    #expect(cluster.replies(streams, at: 0).count { $0.refusal == nil } == 20)
   }
 
   @Test func aCongestedClientGetsNoReadsFromAnotherWorker() throws {
@@ -103,7 +103,7 @@ import Testing
     node.congested = []
     node.driver.drained(ConnectionID(1))
     try node.endTurn(cluster.now)
-    guard case .read? = node.replies.last?.reply else { throw QuorumTests.TestFailure("no read") }
+    guard case .read? = node.replies.last?.reply else { throw TestCluster.TestFailure("no read") }
     #expect(node.workers[0].driver?.hasReads == false)
   }
 
@@ -125,10 +125,10 @@ import Testing
     #expect(node.core.workersReportedAt == stalledAt)
     #expect(try cluster.roundTrip(new, cluster.put(key, "new"), timeout: 100)?.refusal == nil)
     // The read reaches the worker together with the messages of the new leader.
-    let stream = try QuorumTests.send(cluster, [cluster.get(key)], at: old)
+    let stream = try cluster.send([cluster.get(key)], at: old)
     node.workers[0].isStalled = false
     try cluster.run(milliseconds: 100)
-    #expect(QuorumTests.replies(cluster, stream, at: old).first?.refusal?.reason == .notLeader)
+    #expect(cluster.replies(stream, at: old).first?.refusal?.reason == .notLeader)
   }
 
   @Test func aStalledWorkerIsLoggedOnce() throws {
@@ -150,8 +150,8 @@ import Testing
     cluster.nodes[0].workers[0].isStalled = true
     // Each of the five messages has four puts.
     let streams = try (0..<5).flatMap { message in
-      try QuorumTests.send(
-        cluster, (0..<4).map { cluster.put(key, Bytes("\(message).\($0)")) }, at: 0)
+      try cluster.send(
+        (0..<4).map { cluster.put(key, Bytes("\(message).\($0)")) }, at: 0)
     }
     cluster.nodes[0].workers[0].isStalled = false
     try cluster.run(milliseconds: 50)
@@ -172,9 +172,9 @@ import Testing
     let puts = keys.map {
       cluster.mutation(.mutate(keyspace: pinned.id, key: $0, .put(value: "v")))
     }
-    let streams = try QuorumTests.send(cluster, puts, at: 0)
+    let streams = try cluster.send(puts, at: 0)
     try cluster.run(milliseconds: 50)
-    let refusals = QuorumTests.replies(cluster, streams, at: 0).map(\.refusal)
+    let refusals = cluster.replies(streams, at: 0).map(\.refusal)
     #expect(refusals == Array(repeating: nil, count: owner == stalled ? 0 : 8))
   }
 
@@ -182,13 +182,13 @@ import Testing
     let cluster = try TestCluster.withWorkers(2, nodes: 1)
     let node = cluster.nodes[0]
     node.workers[0].isStalled = true
-    let stream = try QuorumTests.send(cluster, [cluster.put(cluster.key(ofWorker: 1), "v")], at: 0)
+    let stream = try cluster.send([cluster.put(cluster.key(ofWorker: 1), "v")], at: 0)
     try node.feed(.shutdown, cluster.now)
     try cluster.run(milliseconds: 100)
     #expect(node.sentAway.isEmpty)
     node.workers[0].isStalled = false
     try cluster.run(milliseconds: 100)
-    #expect(QuorumTests.replies(cluster, stream, at: 0).map(\.refusal) == [nil])
+    #expect(cluster.replies(stream, at: 0).map(\.refusal) == [nil])
     #expect(node.sentAway == [ConnectionID(1)])
   }
 
@@ -240,13 +240,13 @@ import Testing
 
   @Test func flushedDataSurvivesAChangeOfTheWorkers() throws {
     let cluster = try TestCluster.withWorkers(2, nodes: 1) { $0.logKeepBytes = 1 }
-    let carts = try QuorumTests.keyspace(cluster, "carts", APSettings())
+    let carts = try cluster.createAPKeyspace("carts", APSettings())
     let keys = try groups.map(cluster.key(in:))
     for (round, count) in [4, 1, 3].enumerated() {
       let text = Bytes("v\(round)")
       for key in keys {
         try cluster.store(key, text)
-        _ = try QuorumTests.receipt(QuorumTests.put(cluster, carts, text, at: 0, .one, key: key))
+        _ = try TestCluster.receipt(cluster.apPut(carts, text, at: 0, .one, key: key))
       }
       try cluster.nodes[0].flushState(cluster.now)
       try cluster.run(milliseconds: 200)
@@ -256,17 +256,17 @@ import Testing
       try cluster.run(milliseconds: 2_000)
       for key in keys {
         #expect(try value(cluster, key, at: 0) == text)
-        let reply = try QuorumTests.get(cluster, carts, at: 0, .one, key: key)
-        #expect(try QuorumTests.values(reply) == [text])
+        let reply = try cluster.apGet(carts, at: 0, .one, key: key)
+        #expect(try TestCluster.values(reply) == [text])
       }
     }
   }
 
   @Test func everyWorkerStartsAboveTheTimestampsOfTheEarlierWorkers() throws {
     let cluster = try TestCluster.withWorkers(2, nodes: 1)
-    let carts = try QuorumTests.keyspace(cluster, "carts", APSettings())
+    let carts = try cluster.createAPKeyspace("carts", APSettings())
     func version(of key: Bytes) throws -> Version {
-      try QuorumTests.receipt(QuorumTests.put(cluster, carts, "v", at: 0, .one, key: key)).version
+      try TestCluster.receipt(cluster.apPut(carts, "v", at: 0, .one, key: key)).version
     }
     cluster.nodes[0].wallAhead = 10_000
     let first = try version(of: cluster.key(ofWorker: 1))
@@ -294,37 +294,37 @@ import Testing
     let cluster = try TestCluster.withWorkers(3, nodes: 1)
     let puts = try [1, 2].map { cluster.put(try cluster.key(ofWorker: $0), "v") }
     cluster.nodes[0].machines.store.isIngesting = true
-    let streams = try QuorumTests.send(cluster, puts, at: 0)
+    let streams = try cluster.send(puts, at: 0)
     try cluster.run(milliseconds: 100)
-    #expect(QuorumTests.replies(cluster, streams, at: 0).isEmpty)
+    #expect(cluster.replies(streams, at: 0).isEmpty)
     cluster.nodes[0].machines.store.isIngesting = false
     try cluster.run(milliseconds: 20)
-    #expect(QuorumTests.replies(cluster, streams, at: 0).map(\.refusal) == [nil, nil])
+    #expect(cluster.replies(streams, at: 0).map(\.refusal) == [nil, nil])
   }
 
   // MARK: Requests for several workers
 
   @Test(arguments: [2, 4]) func aBackupOpensTheAPViewsOfAllWorkers(count: Int) throws {
     let cluster = try TestCluster.withWorkers(count, nodes: 1)
-    let carts = try QuorumTests.keyspace(cluster, "carts", APSettings())
+    let carts = try cluster.createAPKeyspace("carts", APSettings())
     func roundTrip(_ action: BackupRequest.Action) throws -> Reply? {
       try cluster.roundTrip(0, Request(.backup(BackupRequest(attempt: 1, action))), timeout: 100)
     }
     let keys = try groups.map(cluster.key(in:))
-    for key in keys { _ = try QuorumTests.put(cluster, carts, "v", at: 0, .one, key: key) }
+    for key in keys { _ = try cluster.apPut(carts, "v", at: 0, .one, key: key) }
     cluster.nodes[0].workers[0].isStalled = true
     #expect(try roundTrip(.open) == nil)
     cluster.nodes[0].workers[0].isStalled = false
     try cluster.run(milliseconds: 10)
     guard case .admin(.backup(.replicas(let epochs)))? = cluster.nodes[0].replies.last?.reply else {
-      throw QuorumTests.TestFailure("the view was not opened")
+      throw TestCluster.TestFailure("the view was not opened")
     }
     #expect(epochs.compactMap { $0 }.count == 8)
     for (group, key) in zip(groups, keys) {
       guard
         case .admin(.backup(.page(_, let rows, _)))? = try roundTrip(.read(group, .ap, from: nil))
       else {
-        throw QuorumTests.TestFailure("no view of \(group)")
+        throw TestCluster.TestFailure("no view of \(group)")
       }
       #expect(try BackupPage(decoding: rows).rows.map(\.key) == [key])
     }
@@ -348,7 +348,7 @@ import Testing
     guard
       case .pages(let pages)? = try cluster.roundTrip(
         0, Request(.read(.scan(scan)), group: groups[0]))
-    else { throw QuorumTests.TestFailure("no pages") }
+    else { throw TestCluster.TestFailure("no pages") }
     try cluster.run(milliseconds: 100)
     #expect(cluster.nodes[0].replies.count == replies + 1)
     #expect(Set(pages.map(\.receipt.group)).count == (bytes == 1 ? 8 : 2))

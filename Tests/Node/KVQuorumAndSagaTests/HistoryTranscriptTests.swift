@@ -133,14 +133,14 @@ private struct WatchScenario {
     throws
   {
     note("watch > n\(node + 1)", text)
-    for stream in try QuorumTests.send(cluster, [request], at: node) {
+    for stream in try cluster.send([request], at: node) {
       pending.append((id, node, stream))
     }
   }
 
   private mutating func completeCalls() {
     for call in pending {
-      guard let reply = QuorumTests.replies(cluster, [call.stream], at: call.node).first else {
+      guard let reply = cluster.replies([call.stream], at: call.node).first else {
         continue
       }
       pending.removeAll { $0.stream == call.stream }

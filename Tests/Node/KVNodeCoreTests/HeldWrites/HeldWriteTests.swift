@@ -140,7 +140,7 @@ import Testing
     #expect(try test.cluster.roundTrip(test.replica, get, timeout: 5000)?.refusal != nil)
     try test.heal()
     guard case .values(let found, _)? = try test.cluster.roundTrip(test.replica, get) else {
-      throw QuorumTests.TestFailure("the read failed after the delivery")
+      throw TestCluster.TestFailure("the read failed after the delivery")
     }
     #expect(found.values.map(\.value) == ["new"])
   }

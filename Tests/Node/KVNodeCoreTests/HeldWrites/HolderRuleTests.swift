@@ -127,7 +127,7 @@ import Testing
     let cluster = test.cluster
     let leader = try #require(cluster.leader(of: .meta))
     let change = cluster.mutation(.meta(.setSloppy(name: "carts", true)))
-    _ = try QuorumTests.send(cluster, [change], at: leader)
+    _ = try cluster.send([change], at: leader)
     cluster.nodes[leader].isDiskStuck = true
     try cluster.run(milliseconds: 250)
     let other = cluster.nodes[(leader + 1) % 3]

@@ -85,7 +85,7 @@ import Testing
       #expect(try roundTrip(request, cluster)?.diskFullReason == .malformed)
     }
     guard case .read(.record(_?), _)? = try roundTrip(cluster.get("old"), cluster) else {
-      throw QuorumTests.TestFailure("the read failed")
+      throw TestCluster.TestFailure("the read failed")
     }
     #expect(try isApplied(delete(cluster), cluster))
     try createAndDropKeyspace(cluster)
@@ -153,7 +153,7 @@ import Testing
     let (cluster, _, followers) = try cluster(isHeld: true)
     try cluster.fill(followers, to: .full)
     #expect(try isApplied(cluster.put("new", "1"), cluster))
-    let failure = try QuorumTests.failure(try roundTrip(cluster.put("new", "2"), cluster))
+    let failure = try TestCluster.failure(try roundTrip(cluster.put("new", "2"), cluster))
     #expect(failure.code == .resourceExhausted && failure.notStarted)
     #expect(try isApplied(delete(cluster), cluster))
     try cluster.fill(followers, to: .ample)
@@ -228,7 +228,7 @@ import Testing
     try cluster.setDown(followers[1])
     #expect(try cluster.roundTrip(leader, cluster.put("new", "2"))?.diskFullReason == .overloaded)
     guard case .applied? = try cluster.roundTrip(leader, delete(cluster), timeout: 1_000) else {
-      throw QuorumTests.TestFailure("the delete failed")
+      throw TestCluster.TestFailure("the delete failed")
     }
   }
 
@@ -248,7 +248,7 @@ import Testing
     try cluster.nodes[leader].releaseDisk(cluster.now)
     try cluster.run(milliseconds: 10_000)
     guard case .read(.record(let record?), _)? = try roundTrip(cluster.get("b"), cluster) else {
-      throw QuorumTests.TestFailure("the last step did not take effect")
+      throw TestCluster.TestFailure("the last step did not take effect")
     }
     #expect(record.value == "1")
   }

@@ -21,7 +21,7 @@ import Testing
     for _ in 0..<milliseconds / 10 {
       try cluster.run(milliseconds: 10)
       for at in nodes {
-        failures.append(try QuorumTests.failure(try cluster.roundTrip(at, cluster.put("a", "1"))))
+        failures.append(try TestCluster.failure(try cluster.roundTrip(at, cluster.put("a", "1"))))
       }
     }
     return failures
@@ -74,7 +74,7 @@ import Testing
   }
 
   @Test func aWriteIsResentOnlyToTheOverloadedReplicaAndAtALimitedRate() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     cluster.nodes[1].isUnderPressure = true
     cluster.nodes[2].isDiskStuck = true
     try cluster.run(milliseconds: 10)
@@ -83,48 +83,48 @@ import Testing
       for case .update in frame.quorumMessages { updates[to] += 1 }
       return false
     }
-    _ = try QuorumTests.sendPuts(cluster, carts, [("a", "milk")], at: 0, .quorum)
+    _ = try cluster.sendPuts(carts, [("a", "milk")], at: 0, .quorum)
     try cluster.run(milliseconds: 900)
     #expect(updates[2] == 1 && (4...8).contains(updates[1]), "\(updates)")
   }
 
   @Test(.fullOnly, arguments: [Consistency.quorum, .all])
   func anApWriteWaitsForReplicasThatAreOverloaded(level: Consistency) throws {
-    let (cluster, carts) = try QuorumTests.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     for at in [1, 2] { cluster.nodes[at].isUnderPressure = true }
     try cluster.run(milliseconds: 10)
     var put = cluster.mutation(.mutate(keyspace: carts, key: "a", .put(value: "milk")))
     put.consistency = level
     put.deadline = .seconds(5)
-    let sent = try QuorumTests.send(cluster, [put], at: 0)
+    let sent = try cluster.send([put], at: 0)
     try cluster.run(milliseconds: 2_300)
-    #expect(QuorumTests.replies(cluster, sent, at: 0).isEmpty)
+    #expect(cluster.replies(sent, at: 0).isEmpty)
 
     for at in [1, 2] { cluster.nodes[at].isUnderPressure = false }
     try cluster.run(milliseconds: 300)
-    let receipt = try QuorumTests.receipt(QuorumTests.replies(cluster, sent, at: 0).first)
+    let receipt = try TestCluster.receipt(cluster.replies(sent, at: 0).first)
     #expect(receipt.responders.count == (level == .all ? 3 : 2))
     try QuorumBoundsTests.expectNothingLeftOver(cluster)
   }
 
   @Test(.fullOnly, arguments: [Consistency.quorum, .all])
   func aReplicaThatStaysOverloadedGetsTheWriteLater(level: Consistency) throws {
-    let (cluster, carts) = try QuorumTests.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     cluster.nodes[2].isUnderPressure = true
     try cluster.run(milliseconds: 10)
-    let sent = try QuorumTests.sendPuts(cluster, carts, [("a", "milk")], at: 0, level)
+    let sent = try cluster.sendPuts(carts, [("a", "milk")], at: 0, level)
     try cluster.run(milliseconds: level == .all ? 15_000 : 20)
-    let reply = QuorumTests.replies(cluster, sent, at: 0).first
+    let reply = cluster.replies(sent, at: 0).first
     if level == .all {
-      #expect(try !QuorumTests.failure(reply).notStarted)
+      #expect(try !TestCluster.failure(reply).notStarted)
     } else {
-      #expect(try QuorumTests.receipt(reply).responders.count == 2)
+      #expect(try TestCluster.receipt(reply).responders.count == 2)
     }
     #expect(cluster.nodes[0].core.heldAPResources == nil)
 
     cluster.nodes[2].isUnderPressure = false
     try QuorumBoundsTests.expectNothingLeftOver(cluster)
-    let read = try QuorumTests.get(cluster, carts, at: 2, .one, key: "a")
-    #expect(try QuorumTests.values(read) == ["milk"])
+    let read = try cluster.apGet(carts, at: 2, .one, key: "a")
+    #expect(try TestCluster.values(read) == ["milk"])
   }
 }

@@ -30,7 +30,7 @@ import Testing
 
     // Requests in flight still get a reply, but new clients are refused.
     guard case .failed(let failure)? = try cluster.roundTrip(3, cluster.put("a", "1")) else {
-      throw QuorumTests.TestFailure("not refused")
+      throw TestCluster.TestFailure("not refused")
     }
     #expect(failure.notStarted)
     let late = ConnectionID(2)

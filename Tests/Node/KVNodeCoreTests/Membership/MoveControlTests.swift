@@ -17,7 +17,7 @@ import Testing
     let meta = try #require(cluster.leader(of: .meta, seenBy: up))
     let reply = try cluster.roundTrip(meta, cluster.mutation(.meta(command)), timeout: 500)
     guard case .applied(.done, _) = reply else {
-      throw QuorumTests.TestFailure("\(String(describing: reply))")
+      throw TestCluster.TestFailure("\(String(describing: reply))")
     }
   }
 
@@ -75,7 +75,7 @@ import Testing
     cluster.nodes[late].holdsApplies = true
     for _ in 0..<1000 where set.move != nil { try cluster.run(milliseconds: 10) }
     let before = rounds
-    _ = try QuorumTests.receipt(try cluster.roundTrip(leader, cluster.put("a", "1"), timeout: 500))
+    _ = try TestCluster.receipt(try cluster.roundTrip(leader, cluster.put("a", "1"), timeout: 500))
     try cluster.run(milliseconds: 5000)
     #expect(set.move == nil && cluster.nodes[late].core.map.replicaSets[1].move != nil)
     #expect(rounds == before)
@@ -111,7 +111,7 @@ import Testing
     for at in cluster.nodes.indices where at != leader { try cluster.setDown(at) }
     try cluster.restart(leader, losingPower: true)
     try cluster.run(milliseconds: 3000)
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, .default, "1", at: leader, .one))
+    _ = try TestCluster.receipt(try cluster.apPut(.default, "1", at: leader, .one))
   }
 
   /// The restart finds neither a flushed cluster map nor commit marks that cover the move.
@@ -119,7 +119,7 @@ import Testing
   func anApReplicaThatCrashesInAMoveServesLevelOneAlone(stage: MoveStage?) throws {
     let (cluster, leader, leaver, _) = try cluster(.ap, flushBytes: 1 << 30)
     var move: ReplicaMove? { cluster.nodes[leader].core.map.replicaSets[1].move }
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, .default, "1", at: leader, .all))
+    _ = try TestCluster.receipt(try cluster.apPut(.default, "1", at: leader, .all))
     try change(cluster, .removeMember(leaver))
     for _ in 0..<1000 where move == nil { try cluster.run(milliseconds: 10) }
     for _ in 0..<1000 where move?.stage != stage { try cluster.run(milliseconds: 10) }
@@ -128,8 +128,8 @@ import Testing
     try cluster.run(milliseconds: 300)
     try cluster.restart(leader, losingPower: true)
     try cluster.run(milliseconds: 3000)
-    #expect(try QuorumTests.values(QuorumTests.get(cluster, .default, at: leader, .one)) == ["1"])
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, .default, "2", at: leader, .one))
+    #expect(try TestCluster.values(cluster.apGet(.default, at: leader, .one)) == ["1"])
+    _ = try TestCluster.receipt(try cluster.apPut(.default, "2", at: leader, .one))
   }
 
   /// See the Raft dissertation, §4.2.1. The move is aborted at its deadline.

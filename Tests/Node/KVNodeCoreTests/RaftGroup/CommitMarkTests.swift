@@ -19,8 +19,8 @@ import Testing
       #expect(survivor.node.map.keyspace(named: "carts")?.id == survivor.carts)
       #expect(try survivor.read("a") == .found)
       #expect(try survivor.read("b") == .missing)
-      let cart = try QuorumTests.get(survivor.cluster, survivor.carts, at: survivor.at, .one)
-      #expect(try QuorumTests.values(cart) == ["1"])
+      let cart = try survivor.cluster.apGet(survivor.carts, at: survivor.at, .one)
+      #expect(try TestCluster.values(cart) == ["1"])
     }
   }
 
@@ -120,7 +120,7 @@ import Testing
     let set = ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other], learners: [WorkerBench.own])
     bench.feed(.addReplica(GroupID(1), WorkerBench.own, set))
     let stream = bench.get(.stale)
-    let failure = try QuorumTests.failure(bench.endTurn().asked.answers()[stream])
+    let failure = try TestCluster.failure(bench.endTurn().asked.answers()[stream])
     #expect(failure.message.hasPrefix("replica is incomplete"))
   }
 

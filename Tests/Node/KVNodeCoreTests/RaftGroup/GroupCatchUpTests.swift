@@ -187,7 +187,7 @@ private struct Absence {
     for level in [Consistency.stale, .session] {
       let reply = try cluster.roundTrip(absence.absent, cluster.get("k0", level))
       guard case .failed(let failure)? = reply, failure.reason == .tooOld else {
-        throw QuorumTests.TestFailure("\(reply as Any)")
+        throw TestCluster.TestFailure("\(reply as Any)")
       }
     }
     try absence.expectEqualStates()

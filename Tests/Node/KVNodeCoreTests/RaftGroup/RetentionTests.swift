@@ -211,7 +211,7 @@ struct RetentionTests {
 
   /// An entry that cannot be committed must be kept, while ap keyspaces continue to write.
   @Test(.fullOnly) func aGroupWithoutQuorumDoesNotHoldBackTheLog() throws {
-    let (cluster, carts) = try QuorumTests.cluster {
+    let (cluster, carts) = try TestCluster.withAPKeyspace {
       $0.flushBytes = 1 << 20
       $0.logKeepBytes = 1 << 20
     }
@@ -221,7 +221,7 @@ struct RetentionTests {
     _ = try cluster.roundTrip(alone, cluster.put("a", "kept"))
     let value = Bytes([UInt8](repeating: 7, count: 256 << 10))
     for _ in 0..<60 {
-      _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, value, at: alone, .one))
+      _ = try TestCluster.receipt(try cluster.apPut(carts, value, at: alone, .one))
       try cluster.run(milliseconds: 100)
     }
     #expect(cluster.nodes[alone].log.retainedBytes < 5 << 20)
@@ -232,7 +232,7 @@ struct RetentionTests {
     try cluster.run(milliseconds: 3_000)
     let reply = try cluster.roundTrip(alone, cluster.get("a", .stale))
     guard case .read(.record(let record), _)? = reply else {
-      throw QuorumTests.TestFailure("\(reply as Any)")
+      throw TestCluster.TestFailure("\(reply as Any)")
     }
     #expect(record?.value == "kept")
   }

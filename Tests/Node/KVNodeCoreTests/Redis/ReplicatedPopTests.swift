@@ -28,7 +28,7 @@ import Testing
   {
     let reply = try cluster.askLeader(Request(.redis(call), group: group))
     guard case .redis(let result)? = reply?.commandResult, result.status == .done else {
-      throw QuorumTests.TestFailure("\(String(describing: reply))")
+      throw TestCluster.TestFailure("\(String(describing: reply))")
     }
     return result
   }
@@ -51,11 +51,11 @@ import Testing
       switch try cluster.askLeader(Request(.verify, after: after, group: group)) {
       case .admin(.verify(.done(let comparison))): return comparison.matching.count
       case .admin(.verify(.running(let index))): after = index
-      case let reply: throw QuorumTests.TestFailure("\(String(describing: reply))")
+      case let reply: throw TestCluster.TestFailure("\(String(describing: reply))")
       }
       try cluster.run(milliseconds: 10)
     }
-    throw QuorumTests.TestFailure("the comparison did not end")
+    throw TestCluster.TestFailure("the comparison did not end")
   }
 
   @Test func aSnapshotCarriesKeptReplies() throws {

@@ -129,7 +129,7 @@ import Testing
     try cluster.admin().addUser("ann", Grant(.write, nil, prefix: "a/"))
     let ann = try TestConnection(cluster, token: "token-ann")
     func put(_ prefix: String, in partition: UInt16) -> TransactionOperation {
-      .mutate(QuorumTests.keys(cluster, of: partition, 1, prefix)[0], .put(value: "1"), .standard)
+      .mutate(cluster.keys(of: partition, 1, prefix)[0], .put(value: "1"), .standard)
     }
     for other in [put("b/", in: 1), Self.all] {
       let reply = try ann.roundTrip(cluster.write(put("a/", in: 0), other))

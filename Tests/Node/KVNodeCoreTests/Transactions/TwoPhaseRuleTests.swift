@@ -123,9 +123,9 @@ final class TwoPhaseCluster {
   /// Sends a request, by default to the participant. The result looks for the reply.
   @discardableResult func send(_ request: Request, to node: Int? = nil) throws -> () -> Reply? {
     let at = node ?? participant
-    let streams = try QuorumTests.send(cluster, [request], at: at)
+    let streams = try cluster.send([request], at: at)
     try cluster.deliver()
-    return { [cluster] in QuorumTests.replies(cluster, streams, at: at).first }
+    return { [cluster] in cluster.replies(streams, at: at).first }
   }
 
   @discardableResult

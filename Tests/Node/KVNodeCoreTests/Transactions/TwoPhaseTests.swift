@@ -119,7 +119,7 @@ import Testing
     let cancellation = Frame(type: .cancel, stream: 10_000, payload: "")
     try node.feed(.frame(ConnectionID(2), cancellation), cluster.now)
     try pair.release()
-    let replies = QuorumTests.replies(cluster, [10_000], at: pair.participant)
+    let replies = cluster.replies([10_000], at: pair.participant)
     #expect(replies.map(\.refusal?.code) == [.cancelled] && node.heldReadBytes == 0)
     try expect(stored: "2 2")
   }
@@ -201,7 +201,7 @@ import Testing
 
   @Test func onlyLinearizableRequestsForALockedKeyWait() throws {
     try pair.begin(holding: .finish)
-    let other = QuorumTests.keys(cluster, of: 1, 1)[0]
+    let other = cluster.keys(of: 1, 1)[0]
     let requests = [
       pair.scan, cluster.put(pair.b, "7"), cluster.get(pair.b, .stale),
       cluster.get(pair.b, .session), cluster.put(other, "8"), cluster.get(other),
@@ -228,7 +228,7 @@ import Testing
     let put = writer.take()
     let streams = (0..<count).map { UInt32(10_000 + $0) }
     try cluster.send(pair.participant, streams.map { (ConnectionID(UInt64(2 + $0 % 8)), $0, put) })
-    #expect(QuorumTests.replies(cluster, streams, at: pair.participant).isEmpty)
+    #expect(cluster.replies(streams, at: pair.participant).isEmpty)
     let refusal = try pair.send(cluster.put(pair.b, "7"))()?.refusal
     #expect(refusal?.message == Refusals.busy(in: GroupID(2)).message)
   }

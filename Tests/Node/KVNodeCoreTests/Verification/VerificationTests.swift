@@ -53,11 +53,11 @@ import Testing
       switch try cluster.roundTrip(try leader(cluster, of: group), request) {
       case .admin(.verify(.done(let comparison))): return comparison
       case .admin(.verify(.running(let index))): after = index
-      case let reply: throw QuorumTests.TestFailure("\(String(describing: reply))")
+      case let reply: throw TestCluster.TestFailure("\(String(describing: reply))")
       }
       try cluster.run(milliseconds: 10)
     }
-    throw QuorumTests.TestFailure("the comparison did not end")
+    throw TestCluster.TestFailure("the comparison did not end")
   }
 
   private func loseVerificationMessages(from sender: Int, _ cluster: TestCluster) {

@@ -7,7 +7,7 @@ import Testing
 @Suite struct APSagaStepTests {
   /// The replicas take turns of 3 s at executing ap steps. The sagas start in several turns.
   @Test func anOnlyReplicaExecutesStepsInEveryTurn() throws {
-    let (cluster, carts) = try QuorumTests.cluster(nodes: 1, partitions: 1)
+    let (cluster, carts) = try TestCluster.withAPKeyspace(nodes: 1, partitions: 1)
     for number in 0..<7 {
       var steps = [
         SagaOperation(.default, "count", .add(delta: 1), role: .pivot),

@@ -21,7 +21,7 @@ import Testing
     var drops: (APMessage.Body) -> Bool = { _ in false }
 
     init(recentKeys: Int = 1000, keepsHints: Bool = false) throws {
-      (cluster, keyspace) = try QuorumTests.cluster(partitions: 1, recentKeys: recentKeys) {
+      (cluster, keyspace) = try TestCluster.withAPKeyspace(partitions: 1, recentKeys: recentKeys) {
         if !keepsHints { $0.hintKeepBytes = 0 }
       }
       let set: ReplicaSet? = cluster.nodes[0].map.replicaSet(of: GroupID(1))
@@ -45,7 +45,7 @@ import Testing
 
     func put(_ keys: Range<Int>, in other: KeyspaceID? = nil, at node: Int) throws {
       let puts: [(key: Bytes, value: Bytes)] = keys.map { (Bytes("\($0)"), "value") }
-      _ = try QuorumTests.sendPuts(cluster, other ?? keyspace, puts, at: node, .quorum)
+      _ = try cluster.sendPuts(other ?? keyspace, puts, at: node, .quorum)
       try cluster.run(milliseconds: 1000)
     }
 
@@ -124,7 +124,7 @@ import Testing
   private func resumesScrub(restarting position: Int) throws -> Bool {
     let bench: Bench = try Bench(recentKeys: 16)
     let node: Int = bench.nodes[position]
-    let second: KeyspaceID = try QuorumTests.keyspace(bench.cluster, "second", APSettings())
+    let second: KeyspaceID = try bench.cluster.createAPKeyspace("second", APSettings())
     bench.drops = { if case .sum(_, let range) = $0 { range.keyspace == second } else { false } }
     try bench.put(0..<1, at: node)
     try bench.cluster.setDown(bench.nodes[2])

@@ -22,7 +22,7 @@ import Testing
     private let key = StateKey(PartitionID(0))
 
     init(_ settings: APSettings = APSettings(), holdsUpgrade: Bool = false) throws {
-      (cluster, keyspace) = try QuorumTests.cluster(settings, partitions: 1) {
+      (cluster, keyspace) = try TestCluster.withAPKeyspace(settings, partitions: 1) {
         $0.purgeHold = .seconds(30)
         $0.holdsUpgrade = holdsUpgrade
         $0.replicaLimits.siblings = 4
@@ -31,15 +31,15 @@ import Testing
 
     func put(_ key: Bytes, _ value: Bytes = "v", seconds: UInt64? = nil) throws -> Reply? {
       let terms = APRequestOptions(timeToLive: seconds.map { .seconds($0) })
-      return try QuorumTests.put(cluster, keyspace, value, at: 0, .all, key: key, terms: terms)
+      return try cluster.apPut(keyspace, value, at: 0, .all, key: key, terms: terms)
     }
 
     func write(_ key: Bytes, _ value: Bytes = "v", seconds: UInt64? = nil) throws {
-      _ = try QuorumTests.receipt(try put(key, value, seconds: seconds))
+      _ = try TestCluster.receipt(try put(key, value, seconds: seconds))
     }
 
     func read(_ key: Bytes, at node: Int = 0) throws -> [Bytes] {
-      try QuorumTests.values(try QuorumTests.get(cluster, keyspace, at: node, .all, key: key))
+      try TestCluster.values(try cluster.apGet(keyspace, at: node, .all, key: key))
     }
 
     func holders(_ name: Bytes) throws -> Int {
@@ -119,7 +119,7 @@ import Testing
     try bench.write("live", seconds: 3600)
     bench.cluster.nodes[0].wallAhead = Self.year
     try bench.pass(seconds: 45)
-    _ = try QuorumTests.put(bench.cluster, bench.keyspace, "v", at: 1, .quorum)
+    _ = try bench.cluster.apPut(bench.keyspace, "v", at: 1, .quorum)
     try bench.pass(seconds: 5)
     #expect(try bench.holders("live") == 3)
   }
@@ -184,7 +184,7 @@ import Testing
     let request = Request(.repair(command), group: GroupID(partition: PartitionID(0)))
     guard case .admin(.repair(let step))? = try bench.cluster.roundTrip(0, request, timeout: 2000)
     else {
-      throw QuorumTests.TestFailure("no repair step")
+      throw TestCluster.TestFailure("no repair step")
     }
     #expect(step.records.flatMap(\.held.found.values).map(\.value) == ["v"])
     #expect(try bench.holders("live") == 2)
@@ -214,7 +214,7 @@ import Testing
     if isHeld { try bench.setClocks(ahead: 5000) }
     try bench.pass(seconds: 3)
     for _ in 0..<4 { try bench.write("key", seconds: 5) }
-    _ = try QuorumTests.failure(try bench.put("key"))
+    _ = try TestCluster.failure(try bench.put("key"))
     try bench.pass(seconds: 6)
     try bench.write("key", "fresh")
     #expect(try bench.read("key") == ["fresh"])
@@ -232,6 +232,6 @@ import Testing
     try bench.write("key", large, seconds: 5)
     try bench.pass(seconds: 6)
     let reply = try bench.put("key", large)
-    #expect((try? QuorumTests.failure(reply)) == (isHeld ? APRefusals.expiredSiblingsAreHeld : nil))
+    #expect((try? TestCluster.failure(reply)) == (isHeld ? APRefusals.expiredSiblingsAreHeld : nil))
   }
 }

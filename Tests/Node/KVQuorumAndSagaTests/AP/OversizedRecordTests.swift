@@ -17,7 +17,7 @@ import Testing
   private static let partition = PartitionID(0)
 
   private func versions(_ node: TestNode, _ keyspace: KeyspaceID) throws -> [Version] {
-    let query = APQuery.record(KeyName(keyspace, QuorumTests.key), .siblings)
+    let query = APQuery.record(KeyName(keyspace, TestCluster.apKey), .siblings)
     guard
       case .record(let record)? = try node.quorums.read(Self.partition, query, tier: .all)?.result
     else { return [] }
@@ -25,7 +25,7 @@ import Testing
   }
 
   @Test(.fullOnly) func anOversizedRecordBlocksNeitherRoundsNorMovesAndSurvivesACrash() throws {
-    let (cluster, carts) = try QuorumTests.cluster(
+    let (cluster, carts) = try TestCluster.withAPKeyspace(
       APSettings(conflict: .siblings), nodes: 4, partitions: 1
     ) { $0.flushBytes = 1 << 30 }
     var holders: [Int] {
@@ -40,11 +40,11 @@ import Testing
     }
     var batch = MemoryBatch()
     batch.put(
-      key: StateKey(Self.partition).record(carts, QuorumTests.key), header: Bytes(),
+      key: StateKey(Self.partition).record(carts, TestCluster.apKey), header: Bytes(),
       value: APRecord(.siblings, live: live, seen: SeenVersions(live.map(\.version))).encoded)
     try cluster.nodes[old[1]].machines.store.write(&batch)
     try cluster.run(milliseconds: 10)
-    let added = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "6", at: old[0], .all))
+    let added = try TestCluster.receipt(try cluster.apPut(carts, "6", at: old[0], .all))
     let all = live.map(\.version) + [added.version]
 
     try cluster.run(milliseconds: 5000)

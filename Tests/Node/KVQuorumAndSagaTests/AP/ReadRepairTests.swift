@@ -13,10 +13,10 @@ import Testing
   /// Only n1 has the new value of "x" and the tombstone of "y". n3 is down, so no anti-entropy
   /// round runs, and hints are disabled.
   private func diverged() throws -> (TestCluster, KeyspaceID) {
-    let (cluster, carts) = try QuorumTests.cluster(partitions: 1) { $0.hintKeepBytes = 0 }
+    let (cluster, carts) = try TestCluster.withAPKeyspace(partitions: 1) { $0.hintKeepBytes = 0 }
     func put(_ key: Bytes, _ value: Bytes?, _ level: Consistency) throws {
-      _ = try QuorumTests.receipt(
-        try QuorumTests.put(cluster, carts, value, at: 0, level, key: key))
+      _ = try TestCluster.receipt(
+        try cluster.apPut(carts, value, at: 0, level, key: key))
     }
     try put("x", "old", .all)
     try put("y", "old", .all)

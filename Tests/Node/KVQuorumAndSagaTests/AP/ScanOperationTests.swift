@@ -46,7 +46,7 @@ import Testing
     scan.add(page(2, keys, "old", version: 1000, more: false))
     #expect(scan.result(at: HybridTime(milliseconds: 3000), set) == nil)
     guard case .send(.merge(_, let records), voters[1], _)? = scan.dueRepairs(1, now: later).first
-    else { throw QuorumTests.TestFailure("the second replica is not repaired") }
+    else { throw TestCluster.TestFailure("the second replica is not repaired") }
     #expect(records.map(\.name.key) == Array(keys[..<2]))
     scan.repairAcknowledged(voters[1], clock: .zero)
     let result = scan.result(at: HybridTime(milliseconds: 3000), set)

@@ -20,9 +20,9 @@ import Testing
     _ cluster: TestCluster, _ keyspace: KeyspaceID, _ value: Bytes, at node: Int,
     _ level: Consistency, seen: HybridTime? = nil
   ) throws -> APReceipt {
-    try QuorumTests.receipt(
-      try QuorumTests.put(
-        cluster, keyspace, value, at: node, level, terms: APRequestOptions(clock: seen)))
+    try TestCluster.receipt(
+      try cluster.apPut(
+        keyspace, value, at: node, level, terms: APRequestOptions(clock: seen)))
   }
 
   /// Writes while all clocks are a year ahead, and then corrects them.
@@ -37,7 +37,7 @@ import Testing
 
   @Test(.fullOnly, arguments: [false, true])
   func writesAndAntiEntropyResumeAfterAllClocksWereAhead(restarts: Bool) throws {
-    let (cluster, carts) = try QuorumTests.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     let ahead = try Self.jump(cluster, carts)
     for node in 0..<3 where restarts { try cluster.restart(node, losingPower: true) }
     try cluster.run(milliseconds: 500)
@@ -53,7 +53,7 @@ import Testing
   }
 
   @Test(.fullOnly) func theLagIsMeasuredInVersionTime() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     _ = try Self.jump(cluster, carts)
     try cluster.run(milliseconds: 3000)
     try cluster.setDown(2)
@@ -65,7 +65,7 @@ import Testing
   }
 
   @Test func aWriteAtAllSupersedesAVersionThatOnlyOneReplicaKnows() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     var isMuted = true
     cluster.loses = { from, _, frame in isMuted && from == 2 && frame.type == .peer }
     cluster.nodes[2].wallAhead = 200
@@ -76,7 +76,7 @@ import Testing
   }
 
   @Test func aNodeThatStartedAloneWithAWrongClockRejoins() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     for node in [1, 2] { try cluster.setDown(node) }
     try QuorumClockTests.start(cluster, 0, downFor: 100, wallAhead: Self.year)
     try cluster.run(milliseconds: 2500)
@@ -90,13 +90,13 @@ import Testing
   }
 
   @Test func aForgedTimestampIsNotAdopted() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     let forged = HybridTime(.max)
     let receipt = try Self.put(cluster, carts, "x", at: 0, .one, seen: forged)
     #expect(receipt.clock.milliseconds <= cluster.now.wallMilliseconds)
     try cluster.setDown(2)
-    let refused = try QuorumTests.failure(
-      try QuorumTests.put(cluster, carts, "y", at: 0, .one, terms: APRequestOptions(clock: forged)))
+    let refused = try TestCluster.failure(
+      try cluster.apPut(carts, "y", at: 0, .one, terms: APRequestOptions(clock: forged)))
     #expect(refused.reason == .clock && refused.message.contains("ms ahead of the clock of node 1"))
   }
 
@@ -115,7 +115,7 @@ import Testing
   }
 
   @Test(.fullOnly) func alarmsNameTheOffsetAndTheStep() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     try QuorumClockTests.start(cluster, 0, downFor: 100, wallAhead: 60_000)
     try cluster.run(milliseconds: 2000)
     let health = cluster.nodes[0].core.health
@@ -129,7 +129,7 @@ import Testing
   }
 
   @Test func measurementsAreDiscardedWhenClocksAreNoLongerCompared() throws {
-    let (cluster, _) = try QuorumTests.cluster()
+    let (cluster, _) = try TestCluster.withAPKeyspace()
     let meta = try #require(cluster.leader(of: .meta))
     _ = try cluster.roundTrip(
       meta, cluster.mutation(.meta(.dropKeyspace(name: "carts"))), timeout: 2000)
@@ -142,9 +142,9 @@ import Testing
   /// At the first cluster version, a node refuses writes while its clock is behind its stored
   /// timestamps.
   @Test(.fullOnly) func raisingTheClusterVersionEndsTheRefusals() throws {
-    let (cluster, carts) = try QuorumTests.cluster { $0.holdsUpgrade = true }
+    let (cluster, carts) = try TestCluster.withAPKeyspace { $0.holdsUpgrade = true }
     let ahead = try Self.jump(cluster, carts)
-    let refused = try QuorumTests.failure(try QuorumTests.put(cluster, carts, "x", at: 0, .one))
+    let refused = try TestCluster.failure(try cluster.apPut(carts, "x", at: 0, .one))
     #expect(refused.reason == .clock && refused.message.contains("ms behind timestamps"))
     for node in 0..<3 { try cluster.restart(node) { $0.holdsUpgrade = false } }
     try cluster.run(milliseconds: 5000)

@@ -145,10 +145,10 @@ import Testing
     try cluster.run(milliseconds: 100)
     let reply = try cluster.roundTrip(leader, Request(.read(.get(keyspace: .sagas, key: "x"))))
     guard case .read(.record(let stored?), _)? = reply else {
-      throw QuorumTests.TestFailure("unexpected reply: \(String(describing: reply))")
+      throw TestCluster.TestFailure("unexpected reply: \(String(describing: reply))")
     }
     let record = try SagaRecord(decoding: stored.value)
-    guard case .ended = record.state else { throw QuorumTests.TestFailure("\(record.state)") }
+    guard case .ended = record.state else { throw TestCluster.TestFailure("\(record.state)") }
   }
 
   @Test func aClientOfProtocol7GetsRecordsOfFormat1() throws {

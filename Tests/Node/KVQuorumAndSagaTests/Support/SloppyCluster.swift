@@ -22,7 +22,7 @@ struct SloppyCluster {
     _ settings: APSettings = APSettings(isSloppy: true),
     adjust: (inout NodeConfiguration) -> Void = { _ in }
   ) throws {
-    (cluster, keyspace) = try QuorumTests.cluster(settings, partitions: 1) {
+    (cluster, keyspace) = try TestCluster.withAPKeyspace(settings, partitions: 1) {
       $0.replication = 1
       adjust(&$0)
     }
@@ -30,7 +30,7 @@ struct SloppyCluster {
     var plan = MovePlan()
     _ = map.apply(.setReplication(2))
     guard case .move(GroupID(1), let voters, _)? = plan.next(map) else {
-      throw QuorumTests.TestFailure("the partition does not move first")
+      throw TestCluster.TestFailure("the partition does not move first")
     }
     let first = map.replicaSets[1].voters[0].node
     replica = Int(first.rawValue) - 1
@@ -72,8 +72,8 @@ struct SloppyCluster {
   ) throws -> Reply? {
     var terms = terms
     terms.mayHold = true
-    return try QuorumTests.put(
-      cluster, keyspace, value, at: node ?? holder, level, key: key, terms: terms, timeout: timeout)
+    return try cluster.apPut(
+      keyspace, value, at: node ?? holder, level, key: key, terms: terms, timeout: timeout)
   }
 
   @discardableResult
@@ -82,7 +82,7 @@ struct SloppyCluster {
   {
     let reply = try write(key, value, at: node, terms: terms)
     guard case .stored(let receipt)? = reply else {
-      throw QuorumTests.TestFailure("\(reply as Any)")
+      throw TestCluster.TestFailure("\(reply as Any)")
     }
     return receipt
   }
@@ -91,7 +91,7 @@ struct SloppyCluster {
     let get = Request(.read(.get(keyspace: keyspace, key: key)), consistency: .one)
     let reply = try cluster.roundTrip(node ?? replica, get, timeout: 500)
     guard case .values(let found, _)? = reply else {
-      throw QuorumTests.TestFailure("\(reply as Any)")
+      throw TestCluster.TestFailure("\(reply as Any)")
     }
     return found
   }
@@ -125,6 +125,6 @@ struct SloppyCluster {
     for case .mark(_, let time) in try inject(.query(clock: clock), from: replica, to: holder) {
       return time
     }
-    throw QuorumTests.TestFailure("the holder sent no mark")
+    throw TestCluster.TestFailure("the holder sent no mark")
   }
 }

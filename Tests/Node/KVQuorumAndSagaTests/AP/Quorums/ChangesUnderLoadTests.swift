@@ -40,7 +40,7 @@ import Testing
         guard staying.contains(node) || cluster.nodes[node].fatal == nil else { continue }
         let busy = pending.filter { $0.node == node }.map(\.kind)
         let kinds = (0..<6).filter { !busy.contains($0) }
-        let streams = try QuorumTests.send(cluster, kinds.map(request), at: node)
+        let streams = try cluster.send(kinds.map(request), at: node)
         pending += zip(kinds, streams).map { (node, $1, $0, cluster.milliseconds) }
       }
       try cluster.run(milliseconds: 10)
@@ -69,7 +69,9 @@ import Testing
   func everyRequestGetsAPromptReply(
     _ test: (factor: Int, change: MetaCommand), _ conflict: ConflictPolicy
   ) throws {
-    let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: conflict), partitions: 1) {
+    let (cluster, carts) = try TestCluster.withAPKeyspace(
+      APSettings(conflict: conflict), partitions: 1
+    ) {
       $0.replication = test.factor
     }
     cluster.hasLatency = true
@@ -78,13 +80,13 @@ import Testing
     for _ in 0..<10 { try load.step() }
     let meta = try #require(cluster.leader(of: .meta))
     if case .abortMoves = test.change {
-      _ = try QuorumTests.send(cluster, [cluster.mutation(.meta(.setReplication(3)))], at: meta)
+      _ = try cluster.send([cluster.mutation(.meta(.setReplication(3)))], at: meta)
       var isJoint: Bool { cluster.nodes[meta].map.replicaSets[1].move?.stage == .joint }
       for _ in 0..<2000 where !isJoint { try load.step() }
       try #require(isJoint)
     }
     let before = cluster.nodes[meta].map.epoch
-    _ = try QuorumTests.send(cluster, [cluster.mutation(.meta(test.change))], at: meta)
+    _ = try cluster.send([cluster.mutation(.meta(test.change))], at: meta)
     var quietSteps = 0
     for _ in 0..<2000 where quietSteps < 30 {
       try load.step()
@@ -105,7 +107,9 @@ import Testing
 
   /// One replica is down when the update is sent, and the other one never receives it.
   @Test func aNewEpochSendsAWriteToASkippedReplica() throws {
-    let (cluster, carts) = try QuorumTests.cluster(nodes: 4, partitions: 1) { $0.replication = 3 }
+    let (cluster, carts) = try TestCluster.withAPKeyspace(nodes: 4, partitions: 1) {
+      $0.replication = 3
+    }
     let meta = try #require(cluster.leader(of: .meta))
     var replicas = cluster.nodes[meta].map.replicaSets[1].voters.map { Int($0.node.rawValue) - 1 }
     let skipped = replicas.remove(at: replicas[0] == meta ? 1 : 0)
@@ -116,22 +120,22 @@ import Testing
       if isUpdate { receivers.insert(to) }
       return isUpdate
     }
-    var put = cluster.mutation(.mutate(keyspace: carts, key: QuorumTests.key, .put(value: "tea")))
+    var put = cluster.mutation(.mutate(keyspace: carts, key: TestCluster.apKey, .put(value: "tea")))
     put.consistency = .quorum
     put.deadline = .seconds(10)
-    _ = try QuorumTests.send(cluster, [put], at: replicas[0])
+    _ = try cluster.send([put], at: replicas[0])
     try cluster.run(milliseconds: 50)
     try cluster.setUp(skipped)
     try cluster.run(milliseconds: 1500)
     try #require(receivers == [replicas[1]])
-    _ = try QuorumTests.send(cluster, [cluster.mutation(.meta(.setReplication(4)))], at: meta)
+    _ = try cluster.send([cluster.mutation(.meta(.setReplication(4)))], at: meta)
     for _ in 0..<800 where !receivers.contains(skipped) { try cluster.run(milliseconds: 10) }
     #expect(receivers.contains(skipped))
   }
 
   /// The factor falls from 3 to 1, and the messages of the old epoch are lost.
   @Test(arguments: [true, false]) func aWriteFinishesOnTheLastReplica(isLeaving: Bool) throws {
-    let (cluster, carts) = try QuorumTests.cluster(partitions: 1)
+    let (cluster, carts) = try TestCluster.withAPKeyspace(partitions: 1)
     let meta = try #require(cluster.leader(of: .meta))
     _ = try cluster.roundTrip(meta, cluster.mutation(.meta(.setReplication(1))), timeout: 100)
     func move(at node: Int) -> ReplicaMove? { cluster.nodes[node].map.replicaSets[1].move }
@@ -149,14 +153,14 @@ import Testing
       }
     }
     defer { cluster.loses = { _, _, _ in false } }
-    let get = Request(.read(.get(keyspace: carts, key: QuorumTests.key)))
-    let read = try QuorumTests.send(cluster, [get], at: coordinator)
-    let reply = try QuorumTests.put(cluster, carts, "tea", at: coordinator, .quorum, timeout: 900)
+    let get = Request(.read(.get(keyspace: carts, key: TestCluster.apKey)))
+    let read = try cluster.send([get], at: coordinator)
+    let reply = try cluster.apPut(carts, "tea", at: coordinator, .quorum, timeout: 900)
     #expect(move(at: coordinator) == nil)
-    #expect(try QuorumTests.receipt(reply).responders.contains(NodeID(UInt32(last + 1))))
-    let reasons = QuorumTests.replies(cluster, read, at: coordinator).map(\.refusal?.reason)
+    #expect(try TestCluster.receipt(reply).responders.contains(NodeID(UInt32(last + 1))))
+    let reasons = cluster.replies(read, at: coordinator).map(\.refusal?.reason)
     #expect(reasons == [isLeaving ? .notReplica : .noQuorum])
-    #expect(try QuorumTests.values(QuorumTests.get(cluster, carts, at: last, .one)) == ["tea"])
+    #expect(try TestCluster.values(cluster.apGet(carts, at: last, .one)) == ["tea"])
   }
 
   /// The writes have not read the clocks of any other set, so their versions could be too low.

@@ -14,23 +14,23 @@ import Testing
   /// A hybrid clock never decreases. If it adopted a reading that is an hour ahead, it would pass
   /// that time to clients, and the node could assign no versions for an hour.
   @Test(.fullOnly) func aClockThatIsBrieflyAheadHasNoLastingEffect() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .all))
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "old", at: 0, .all))
     try cluster.run(milliseconds: 2000)
     cluster.nodes[0].wallAhead = 3_600_000
-    let refused = try QuorumTests.failure(try QuorumTests.put(cluster, carts, "x", at: 0, .quorum))
+    let refused = try TestCluster.failure(try cluster.apPut(carts, "x", at: 0, .quorum))
     #expect(refused.notStarted && refused.message.contains("ahead of the clocks"), "\(refused)")
-    let read = try QuorumTests.receipt(try QuorumTests.get(cluster, carts, at: 0, .quorum))
+    let read = try TestCluster.receipt(try cluster.apGet(carts, at: 0, .quorum))
     try cluster.run(milliseconds: 3000)
     // A client that has read from that node can still write through another.
     let terms = APRequestOptions(clock: read.clock)
-    let elsewhere = try QuorumTests.put(cluster, carts, "new", at: 1, .quorum, terms: terms)
-    _ = try QuorumTests.receipt(elsewhere)
+    let elsewhere = try cluster.apPut(carts, "new", at: 1, .quorum, terms: terms)
+    _ = try TestCluster.receipt(elsewhere)
     cluster.nodes[0].wallAhead = 0
     try cluster.run(milliseconds: 20)
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "newer", at: 0, .quorum))
-    let last = try QuorumTests.get(cluster, carts, at: 2, .quorum)
-    #expect(try QuorumTests.values(last) == ["newer"])
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "newer", at: 0, .quorum))
+    let last = try cluster.apGet(carts, at: 2, .quorum)
+    #expect(try TestCluster.values(last) == ["newer"])
   }
 
   /// With one peer's clock, a node cannot tell which of the two is wrong. It can still notice a
@@ -78,47 +78,47 @@ import Testing
   /// A node that has just started has not yet measured its clock's offset.
   @Test(arguments: [false, true])
   func aClockThatIsAheadAtStartupHasNoLastingEffect(afterwards: Bool) throws {
-    let (cluster, carts) = try QuorumTests.cluster()
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .all))
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "old", at: 0, .all))
     try Self.start(cluster, 0, downFor: 300, wallAhead: afterwards ? 0 : 9000)
     try cluster.run(milliseconds: 100)
     cluster.nodes[0].wallAhead = 9000
-    let read = try QuorumTests.receipt(try QuorumTests.get(cluster, carts, at: 0, .one))
+    let read = try TestCluster.receipt(try cluster.apGet(carts, at: 0, .one))
     try cluster.run(milliseconds: 100)
     cluster.nodes[0].wallAhead = 0
     try cluster.run(milliseconds: 20)
     // A client that has read from that node can write through another, and through the node itself.
     let terms = APRequestOptions(clock: read.clock)
     for node in [1, 0] {
-      _ = try QuorumTests.receipt(
-        try QuorumTests.put(cluster, carts, "new", at: node, .quorum, terms: terms))
+      _ = try TestCluster.receipt(
+        try cluster.apPut(carts, "new", at: node, .quorum, terms: terms))
     }
   }
 
   /// The node's clock is far ahead of its stored timestamps, and it has no peer to compare it with.
   @Test func aNodeThatStartsAloneUsesItsOwnClock() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     for other in [1, 2] { try cluster.setDown(other) }
     try Self.start(cluster, 0, downFor: 60_000)
-    let refused = try QuorumTests.failure(try QuorumTests.put(cluster, carts, "x", at: 0, .one))
+    let refused = try TestCluster.failure(try cluster.apPut(carts, "x", at: 0, .one))
     #expect(refused.notStarted && refused.reason == .starting, "\(refused)")
     try cluster.run(milliseconds: 2000)
-    let receipt = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "x", at: 0, .one))
+    let receipt = try TestCluster.receipt(try cluster.apPut(carts, "x", at: 0, .one))
     #expect(receipt.version.time.milliseconds + 100 > cluster.now.wallMilliseconds)
   }
 
   @Test func aSingleNodeClusterDoesNotWaitForClocks() throws {
-    let (cluster, carts) = try QuorumTests.cluster(nodes: 1)
+    let (cluster, carts) = try TestCluster.withAPKeyspace(nodes: 1)
     try Self.start(cluster, 0, downFor: 60_000)
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "x", at: 0, .one))
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "x", at: 0, .one))
   }
 
   /// One peer is enough if the two clocks agree.
   @Test(.fullOnly) func aNodeThatWasDownForLongServesOnceItReachesAPeer() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     try cluster.setDown(2)
     try Self.start(cluster, 0, downFor: 60_000)
     try cluster.run(milliseconds: 20)
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "x", at: 0, .quorum))
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "x", at: 0, .quorum))
   }
 }

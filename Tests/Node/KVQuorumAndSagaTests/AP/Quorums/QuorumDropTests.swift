@@ -15,14 +15,14 @@ import Testing
     let reply = try cluster.roundTrip(
       meta, cluster.mutation(.meta(.dropKeyspace(name: name))), timeout: 2000)
     guard case .applied(.keyspace, _)? = reply else {
-      throw QuorumTests.TestFailure("\(String(describing: reply))")
+      throw TestCluster.TestFailure("\(String(describing: reply))")
     }
   }
 
   private static func holdsAny(
     _ cluster: TestCluster, _ keyspace: KeyspaceID, at node: Int
   ) throws -> Bool {
-    let partition = try #require(cluster.group(of: QuorumTests.key).partition)
+    let partition = try #require(cluster.group(of: TestCluster.apKey).partition)
     let rows = StateKey(partition).records(of: keyspace)
     var isAny = false
     try cluster.nodes[node].machines.store.makeView()
@@ -35,12 +35,12 @@ import Testing
 
   /// One node is down during the drop. Its own log and its peers' hints still have earlier writes.
   @Test func aDroppedKeyspaceIsAlsoDeletedOnANodeThatWasDown() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .all))
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "old", at: 0, .all))
     let away = try #require((0..<3).last { $0 != cluster.leader(of: .meta) })
     let others = (0..<3).filter { $0 != away }
     try cluster.setDown(away)
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: others[0], .quorum))
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "new", at: others[0], .quorum))
     try Self.drop(cluster)
     try cluster.run(milliseconds: 500)
     for node in others { #expect(try !Self.holdsAny(cluster, carts, at: node)) }
@@ -53,12 +53,12 @@ import Testing
 
   /// The node's map records the drop, but the log of its ap replica does not.
   @Test func aNodeThatCrashesBeforeItDropsAKeyspaceDropsItAtStartup() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .all))
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "old", at: 0, .all))
     let at = try #require((0..<3).last { $0 != cluster.leader(of: .meta) })
     // Restoring the record below simulates the loss of the log entry that dropped it.
-    let partition = try #require(cluster.group(of: QuorumTests.key).partition)
-    let row = StateKey(partition).record(carts, QuorumTests.key)
+    let partition = try #require(cluster.group(of: TestCluster.apKey).partition)
+    let row = StateKey(partition).record(carts, TestCluster.apKey)
     let record = try #require(try cluster.nodes[at].machines.store.makeView().get(row))
     try Self.drop(cluster)
     try cluster.run(milliseconds: 500)
@@ -74,15 +74,15 @@ import Testing
 
   /// The node learns of the keyspace's creation and of its drop at the same time.
   @Test func aKeyspaceCreatedAndDroppedBetweenTwoMapsIsDeleted() throws {
-    let (cluster, _) = try QuorumTests.cluster()
+    let (cluster, _) = try TestCluster.withAPKeyspace()
     let meta = try #require(cluster.leader(of: .meta))
     let late = (meta + 1) % 3
     let node = cluster.nodes[late]
     node.holdsApplies = true
     // The changes after this first one are applied in a single batch.
-    _ = try QuorumTests.keyspace(cluster, "first", APSettings(), seenBy: meta)
-    let short = try QuorumTests.keyspace(cluster, "short", APSettings(), seenBy: meta)
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, short, "value", at: meta, .all))
+    _ = try cluster.createAPKeyspace("first", APSettings(), seenBy: meta)
+    let short = try cluster.createAPKeyspace("short", APSettings(), seenBy: meta)
+    _ = try TestCluster.receipt(try cluster.apPut(short, "value", at: meta, .all))
     try Self.drop(cluster, "short")
     try cluster.run(milliseconds: 500)
     #expect(try Self.holdsAny(cluster, short, at: late))
@@ -97,7 +97,7 @@ import Testing
 
   /// The read is refused promptly. The write was sent, and times out because its updates are lost.
   @Test func requestsToTheLastKeyspaceGetAReplyAfterItIsDropped() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     cluster.loses = { _, _, frame in
       frame.quorumMessages.contains {
         switch $0 {
@@ -107,20 +107,20 @@ import Testing
       }
     }
     let get = Request(
-      .read(.get(keyspace: carts, key: QuorumTests.key)), deadline: .seconds(1),
+      .read(.get(keyspace: carts, key: TestCluster.apKey)), deadline: .seconds(1),
       consistency: .quorum)
     var put = cluster.mutation(
-      .mutate(keyspace: carts, key: QuorumTests.key, .put(value: "value")))
+      .mutate(keyspace: carts, key: TestCluster.apKey, .put(value: "value")))
     put.consistency = .quorum
     put.deadline = .seconds(1)
-    let sent = try QuorumTests.send(cluster, [get, put], at: 0)
+    let sent = try cluster.send([get, put], at: 0)
     try Self.drop(cluster)
     try cluster.run(milliseconds: 200)
-    #expect(QuorumTests.replies(cluster, sent, at: 0).map(\.refusal?.reason) == [.unknownKeyspace])
+    #expect(cluster.replies(sent, at: 0).map(\.refusal?.reason) == [.unknownKeyspace])
     try cluster.run(milliseconds: 2000)
-    let replies = QuorumTests.replies(cluster, sent, at: 0)
+    let replies = cluster.replies(sent, at: 0)
     #expect(replies.count == 2)
-    for reply in replies { _ = try QuorumTests.failure(reply) }
+    for reply in replies { _ = try TestCluster.failure(reply) }
   }
 
   /// Two replicas have dropped a keyspace, and the third needs several steps to scan it. The scrub

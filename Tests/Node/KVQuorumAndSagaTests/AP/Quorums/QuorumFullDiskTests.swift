@@ -9,74 +9,73 @@ import Testing
 
 /// The replicas of an ap keyspace on full disks.
 @Suite struct QuorumFullDiskTests {
-  private typealias Quorum = QuorumTests
 
   @Test(.fullOnly) func aFullReplicaGetsItsHintsOnceItHasSpace() throws {
-    let (cluster, carts) = try Quorum.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     try cluster.fill([2], to: .full)
-    #expect(try Quorum.put(cluster, carts, "x", at: 0, .all)?.diskFullReason == .malformed)
-    #expect(try Quorum.put(cluster, carts, "x", at: 2, .quorum)?.diskFullReason == .tooOld)
-    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "new", at: 0, .quorum))
+    #expect(try cluster.apPut(carts, "x", at: 0, .all)?.diskFullReason == .malformed)
+    #expect(try cluster.apPut(carts, "x", at: 2, .quorum)?.diskFullReason == .tooOld)
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "new", at: 0, .quorum))
     try cluster.run(milliseconds: 15_000)
-    #expect(try Quorum.values(try Quorum.get(cluster, carts, at: 2, .one)) == [])
+    #expect(try TestCluster.values(try cluster.apGet(carts, at: 2, .one)) == [])
     try cluster.fill([2], to: .ample)
     try cluster.run(milliseconds: 5_000)
-    #expect(try Quorum.values(try Quorum.get(cluster, carts, at: 2, .one)) == ["new"])
+    #expect(try TestCluster.values(try cluster.apGet(carts, at: 2, .one)) == ["new"])
   }
 
   @Test(arguments: [DiskLevel.full, .critical])
   func aQuorumReadThroughAFullReplicaFindsTheLatestValue(_ level: DiskLevel) throws {
-    let (cluster, carts) = try Quorum.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     try cluster.fill([2], to: level)
-    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "new", at: 0, .quorum))
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "new", at: 0, .quorum))
     for node in [2, 1, 0] {
-      #expect(try Quorum.values(try Quorum.get(cluster, carts, at: node, .quorum)) == ["new"])
+      #expect(try TestCluster.values(try cluster.apGet(carts, at: node, .quorum)) == ["new"])
     }
   }
 
   @Test(arguments: [DiskLevel.full, .critical], [false, true])
   func fullReplicasRefusePutsAndStoreDeletes(_ level: DiskLevel, isHeld: Bool) throws {
-    let (cluster, carts) = try Quorum.cluster { $0.holdsUpgrade = isHeld }
-    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "old", at: 0, .all))
+    let (cluster, carts) = try TestCluster.withAPKeyspace { $0.holdsUpgrade = isHeld }
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "old", at: 0, .all))
     try cluster.fill([0, 1, 2], to: level)
-    let reason = try Quorum.put(cluster, carts, "new", at: 0, .one)?.diskFullReason
+    let reason = try cluster.apPut(carts, "new", at: 0, .one)?.diskFullReason
     #expect(reason == (isHeld ? .tooOld : .malformed))
-    #expect(try Quorum.values(try Quorum.get(cluster, carts, at: 1, .quorum)) == ["old"])
-    _ = try Quorum.receipt(try Quorum.put(cluster, carts, nil, at: 0, .all))
+    #expect(try TestCluster.values(try cluster.apGet(carts, at: 1, .quorum)) == ["old"])
+    _ = try TestCluster.receipt(try cluster.apPut(carts, nil, at: 0, .all))
     try cluster.fill([0, 1, 2], to: .ample)
-    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "new", at: 0, .all))
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "new", at: 0, .all))
   }
 
   @Test func aFullAndAnUnreachableReplicaDoNotStopPutsAtLevelOne() throws {
-    let (cluster, carts) = try Quorum.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     try cluster.setDown(1)
     try cluster.fill([2], to: .full)
-    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "new", at: 0, .one))
-    #expect(try Quorum.put(cluster, carts, "x", at: 0, .quorum)?.diskFullReason == .overloaded)
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "new", at: 0, .one))
+    #expect(try cluster.apPut(carts, "x", at: 0, .quorum)?.diskFullReason == .overloaded)
   }
 
   @Test(.fullOnly) func putsAtLevelOneDoNotUseTheReserveOfAFullMajority() throws {
-    let (cluster, carts) = try Quorum.cluster()
-    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "old", at: 0, .all, key: "other"))
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "old", at: 0, .all, key: "other"))
     try cluster.fill([1, 2], to: .full)
-    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "new", at: 0, .one))
-    _ = try Quorum.receipt(try Quorum.put(cluster, carts, nil, at: 0, .one, key: "other"))
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "new", at: 0, .one))
+    _ = try TestCluster.receipt(try cluster.apPut(carts, nil, at: 0, .one, key: "other"))
     try cluster.run(milliseconds: 2_000)
-    #expect(try Quorum.values(try Quorum.get(cluster, carts, at: 2, .one)) == [])
-    #expect(try Quorum.values(try Quorum.get(cluster, carts, at: 2, .one, key: "other")) == [])
+    #expect(try TestCluster.values(try cluster.apGet(carts, at: 2, .one)) == [])
+    #expect(try TestCluster.values(try cluster.apGet(carts, at: 2, .one, key: "other")) == [])
     try cluster.fill([1, 2], to: .ample)
     try cluster.run(milliseconds: 5_000)
-    #expect(try Quorum.values(try Quorum.get(cluster, carts, at: 2, .one)) == ["new"])
+    #expect(try TestCluster.values(try cluster.apGet(carts, at: 2, .one)) == ["new"])
   }
 
   @Test func withoutNoticesAFullReplicaKeepsAPartOfItsReserveForDrops() throws {
-    let (cluster, carts) = try Quorum.cluster { $0.holdsUpgrade = true }
+    let (cluster, carts) = try TestCluster.withAPKeyspace { $0.holdsUpgrade = true }
     try cluster.fill([2], freeMiB: 80)
-    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "old", at: 0, .all))
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "old", at: 0, .all))
     try cluster.fill([2], freeMiB: 70)
-    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "new", at: 0, .one))
-    #expect(try Quorum.values(try Quorum.get(cluster, carts, at: 2, .one)) == ["old"])
-    _ = try Quorum.receipt(try Quorum.put(cluster, carts, nil, at: 0, .all))
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "new", at: 0, .one))
+    #expect(try TestCluster.values(try cluster.apGet(carts, at: 2, .one)) == ["old"])
+    _ = try TestCluster.receipt(try cluster.apPut(carts, nil, at: 0, .all))
   }
 
   @Test(.fullOnly, arguments: [KeyspaceMode.cp, .ap])

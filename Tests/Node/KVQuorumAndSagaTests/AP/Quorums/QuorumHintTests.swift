@@ -18,17 +18,17 @@ import Testing
   }
 
   @Test func aNodeThatWasDownReceivesItsHints() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .all))
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "old", at: 0, .all))
     try cluster.setDown(2)
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: 0, .quorum))
-    let refused = try QuorumTests.failure(try QuorumTests.put(cluster, carts, "x", at: 0, .all))
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "new", at: 0, .quorum))
+    let refused = try TestCluster.failure(try cluster.apPut(carts, "x", at: 0, .all))
     #expect(refused.notStarted && refused.reason == .noQuorum, "\(refused)")
     #expect(refused.remedy == .useLevelQuorum && refused.cause == nil)
     try cluster.setDown(1)
     try cluster.setUp(2)
     try cluster.run(milliseconds: 1000)
-    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["new"])
+    #expect(try TestCluster.values(try cluster.apGet(carts, at: 2, .one)) == ["new"])
     // Hints that the node could not acknowledge before it had dialed back are resent.
     try cluster.run(milliseconds: 5000)
     #expect(Self.pendingHints(cluster) == 0)
@@ -36,12 +36,12 @@ import Testing
 
   /// The keys are so long that they need several batches.
   @Test func theBatchesOfAPassDoNotWaitForTicks() throws {
-    let (cluster, carts) = try QuorumTests.cluster(partitions: 1)
+    let (cluster, carts) = try TestCluster.withAPKeyspace(partitions: 1)
     try cluster.setDown(2)
     let puts = (0..<300).map {
       (key: Bytes("\($0)" + String(repeating: "k", count: 4000)), value: Bytes("v"))
     }
-    _ = try QuorumTests.sendPuts(cluster, carts, puts, at: 0, .quorum)
+    _ = try cluster.sendPuts(carts, puts, at: 0, .quorum)
     try cluster.run(milliseconds: 1000)
     try cluster.setDown(1)
     try cluster.setUp(2)
@@ -55,37 +55,37 @@ import Testing
 
   /// The hint's record is read and sent before a newer write is durable.
   @Test func aHintIsKeptIfAWriteIsUnappliedWhenItsRecordIsRead() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     try cluster.setDown(1)
     try cluster.setDown(2)
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .one))
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "old", at: 0, .one))
     cluster.nodes[0].isDiskStuck = true
-    #expect(try QuorumTests.put(cluster, carts, "new", at: 0, .one, timeout: 0) == nil)
+    #expect(try cluster.apPut(carts, "new", at: 0, .one, timeout: 0) == nil)
     // Wait well beyond the time that the nodes need to reconnect.
     try cluster.setUp(2)
     try cluster.run(milliseconds: 5000)
     try cluster.nodes[0].releaseDisk(cluster.now)
     try cluster.run(milliseconds: 5000)
-    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 0, .one)) == ["new"])
-    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["new"])
+    #expect(try TestCluster.values(try cluster.apGet(carts, at: 0, .one)) == ["new"])
+    #expect(try TestCluster.values(try cluster.apGet(carts, at: 2, .one)) == ["new"])
   }
 
   @Test func aReplicaUnderPressureReceivesItsHintsLater() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .all))
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "old", at: 0, .all))
     try cluster.setDown(2)
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: 0, .quorum))
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "new", at: 0, .quorum))
     try cluster.setDown(1)
     cluster.nodes[2].isUnderPressure = true
     try cluster.setUp(2)
     try cluster.run(milliseconds: 5000)
-    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["old"])
+    #expect(try TestCluster.values(try cluster.apGet(carts, at: 2, .one)) == ["old"])
     // A quorum read does not wait for the handoff.
-    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 0, .quorum)) == ["new"])
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "newer", at: 0, .one))
+    #expect(try TestCluster.values(try cluster.apGet(carts, at: 0, .quorum)) == ["new"])
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "newer", at: 0, .one))
     cluster.nodes[2].isUnderPressure = false
     try cluster.run(milliseconds: 3000)
-    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["newer"])
+    #expect(try TestCluster.values(try cluster.apGet(carts, at: 2, .one)) == ["newer"])
   }
 
   /// Otherwise the replica's hints would never be looked up again.

@@ -28,16 +28,16 @@ import Testing
   private static func lateDriver() throws -> (
     TestCluster, carts: KeyspaceID, late: KeyspaceID, driver: Int
   ) {
-    let (cluster, carts) = try QuorumTests.cluster(partitions: 1, recentKeys: 16)
+    let (cluster, carts) = try TestCluster.withAPKeyspace(partitions: 1, recentKeys: 16)
     let set = try #require(cluster.nodes[0].map.replicaSet(of: GroupID(partition: PartitionID(0))))
     let driver = Int(set.voters[0].node.rawValue) - 1
     let other = (driver + 1) % 3
     try cluster.setDown(driver)
     try cluster.run(milliseconds: 2000)
-    let late = try QuorumTests.keyspace(cluster, "late", APSettings(), seenBy: other)
+    let late = try cluster.createAPKeyspace("late", APSettings(), seenBy: other)
     for key in keys {
-      _ = try QuorumTests.receipt(
-        try QuorumTests.put(cluster, late, "value", at: other, .quorum, key: key))
+      _ = try TestCluster.receipt(
+        try cluster.apPut(late, "value", at: other, .quorum, key: key))
     }
     cluster.milliseconds += ReplicaLimits().hintAgeMilliseconds
     try cluster.run(milliseconds: 3000)
@@ -73,8 +73,8 @@ import Testing
     // These writes overflow the list of recent keys, which forces another full comparison. A
     // keyspace that only some replicas have dropped must not be reported as data loss.
     for key in Self.keys {
-      _ = try QuorumTests.receipt(
-        try QuorumTests.put(cluster, carts, "value", at: driver, .all, key: key))
+      _ = try TestCluster.receipt(
+        try cluster.apPut(carts, "value", at: driver, .all, key: key))
     }
     try cluster.run(milliseconds: 10_000)
     let report = cluster.nodes[driver].core.report(now: cluster.now).apReport
@@ -97,10 +97,10 @@ import Testing
     let meta = try #require(cluster.leader(of: .meta))
     let late = (meta + 1) % 3
     cluster.nodes[late].holdsApplies = true
-    let notes = try QuorumTests.keyspace(
-      cluster, "notes", APSettings(isPeriodic: true), seenBy: meta)
-    _ = try QuorumTests.receipt(
-      try QuorumTests.put(cluster, notes, "value", at: meta, .all, key: Self.keys[0]))
+    let notes = try cluster.createAPKeyspace(
+      "notes", APSettings(isPeriodic: true), seenBy: meta)
+    _ = try TestCluster.receipt(
+      try cluster.apPut(notes, "value", at: meta, .all, key: Self.keys[0]))
     try cluster.run(milliseconds: 20)
     #expect(cluster.nodes[late].map.keyspace(notes) == nil)
     #expect(try Self.holds(cluster, notes, Self.keys[0], at: late))

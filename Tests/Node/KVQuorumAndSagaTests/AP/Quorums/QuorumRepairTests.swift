@@ -23,7 +23,7 @@ import Testing
       let reply = try cluster.roundTrip(
         node, Request(.repair(command), group: group), timeout: 5000)
       guard case .admin(.repair(let step)) = reply else {
-        throw QuorumTests.TestFailure("\(String(describing: reply))")
+        throw TestCluster.TestFailure("\(String(describing: reply))")
       }
       #expect(step.next == nil)
       total.compared += step.compared
@@ -47,10 +47,10 @@ import Testing
   }
 
   @Test(.fullOnly) func recordsLostFromTheStoreAreDetectedAndAnAlarmNamesTheNode() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     for number in 0..<100 {
-      _ = try QuorumTests.receipt(
-        try QuorumTests.put(cluster, carts, "value", at: 0, .all, key: Self.key(number)))
+      _ = try TestCluster.receipt(
+        try cluster.apPut(carts, "value", at: 0, .all, key: Self.key(number)))
     }
     // Wait until the stable time has passed the writes.
     try cluster.run(milliseconds: 5000)
@@ -67,11 +67,11 @@ import Testing
     for number in 0..<5 {
       let key = Self.key(number)
       #expect(
-        try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one, key: key)) == [
+        try TestCluster.values(try cluster.apGet(carts, at: 2, .one, key: key)) == [
           "value"
         ])
-      _ = try QuorumTests.receipt(
-        try QuorumTests.put(cluster, carts, "value", at: 0, .all, key: key))
+      _ = try TestCluster.receipt(
+        try cluster.apPut(carts, "value", at: 0, .all, key: key))
     }
     #expect(try Self.repair(cluster, carts, at: 2, isDryRun: true).differing == 0)
   }
@@ -82,24 +82,24 @@ import Testing
   func aRecordThatOneReplicaHasLostIsReadAndNotDeleted(
     _ policy: ConflictPolicy, isCoordinator: Bool
   ) throws {
-    let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: policy))
+    let (cluster, carts) = try TestCluster.withAPKeyspace(APSettings(conflict: policy))
     for value: Bytes in ["old", "older"] {
-      _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, value, at: 0, .all))
+      _ = try TestCluster.receipt(try cluster.apPut(carts, value, at: 0, .all))
     }
-    let values = try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 0, .all))
+    let values = try TestCluster.values(try cluster.apGet(carts, at: 0, .all))
     try cluster.run(milliseconds: 5000)
-    try Self.remove(cluster, carts, QuorumTests.key, at: 1)
+    try Self.remove(cluster, carts, TestCluster.apKey, at: 1)
     let reader = isCoordinator ? 1 : 0
     for _ in 0..<4 {
-      let read = try QuorumTests.get(cluster, carts, at: reader, .all)
-      #expect(try QuorumTests.values(read) == values)
-      #expect(try QuorumTests.receipt(read).repaired.isEmpty)
+      let read = try cluster.apGet(carts, at: reader, .all)
+      #expect(try TestCluster.values(read) == values)
+      #expect(try TestCluster.receipt(read).repaired.isEmpty)
     }
     for node in [0, 2] {
-      let copy = try QuorumTests.get(cluster, carts, at: node, .one)
-      #expect(try QuorumTests.values(copy) == values, "n\(node + 1)")
+      let copy = try cluster.apGet(carts, at: node, .one)
+      #expect(try TestCluster.values(copy) == values, "n\(node + 1)")
     }
-    let partition = try #require(cluster.group(of: QuorumTests.key).partition)
+    let partition = try #require(cluster.group(of: TestCluster.apKey).partition)
     let alarms = cluster.nodes[reader].errors
     #expect(
       alarms.count == 1 && alarms[0].hasPrefix("\(partition): possible data loss on n2: a record"),
@@ -112,21 +112,21 @@ import Testing
     var context = held.context.isEmpty ? nil : held.context
     for value in held.values {
       let terms = APRequestOptions(context: context)
-      _ = try QuorumTests.receipt(
-        try QuorumTests.put(cluster, carts, value.value, at: 0, .all, terms: terms))
+      _ = try TestCluster.receipt(
+        try cluster.apPut(carts, value.value, at: 0, .all, terms: terms))
       context = nil
     }
     #expect(try Self.repair(cluster, carts, at: 0, isDryRun: true).differing == 0)
-    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 1, .one)) == values)
+    #expect(try TestCluster.values(try cluster.apGet(carts, at: 1, .one)) == values)
   }
 
   @Test func aRepairMakesTwoReplicasConvergeWhileTheThirdIsDown() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     // The stable time cannot advance while a replica is down.
     try cluster.setDown(1)
     for number in 0..<50 {
-      _ = try QuorumTests.receipt(
-        try QuorumTests.put(cluster, carts, "value", at: 0, .quorum, key: Self.key(number)))
+      _ = try TestCluster.receipt(
+        try cluster.apPut(carts, "value", at: 0, .quorum, key: Self.key(number)))
     }
     for number in 0..<7 { try Self.remove(cluster, carts, Self.key(number), at: 2) }
     try cluster.restart(2)
@@ -134,20 +134,20 @@ import Testing
     let found = try Self.repair(cluster, carts, at: 0, isDryRun: false)
     #expect(found.differing == 7 && found.repaired == 7 && found.absent == [NodeID(2)])
     for number in 0..<50 {
-      let read = try QuorumTests.get(cluster, carts, at: 2, .one, key: Self.key(number))
-      #expect(try QuorumTests.values(read) == ["value"])
+      let read = try cluster.apGet(carts, at: 2, .one, key: Self.key(number))
+      #expect(try TestCluster.values(read) == ["value"])
     }
   }
 
   /// After their lists of recent keys overflow, the replicas compare all keys, and the stable time
   /// rises.
   @Test(.fullOnly) func aRoundComparesAllKeysIfTooManyHaveChanged() throws {
-    let (cluster, carts) = try QuorumTests.cluster(recentKeys: 16)
+    let (cluster, carts) = try TestCluster.withAPKeyspace(recentKeys: 16)
     try cluster.setDown(2)
     for number in 0..<100 {
-      _ = try QuorumTests.receipt(
-        try QuorumTests.put(
-          cluster, carts, number < 50 ? "value" : nil, at: 0, .quorum, key: Self.key(number)))
+      _ = try TestCluster.receipt(
+        try cluster.apPut(
+          carts, number < 50 ? "value" : nil, at: 0, .quorum, key: Self.key(number)))
     }
     cluster.milliseconds += ReplicaLimits().hintAgeMilliseconds
     try cluster.run(milliseconds: 3000)
@@ -155,8 +155,8 @@ import Testing
     try cluster.setUp(2)
     try cluster.run(milliseconds: 20_000)
     for number in 0..<100 {
-      let read = try QuorumTests.get(cluster, carts, at: 2, .one, key: Self.key(number))
-      #expect(try QuorumTests.values(read) == (number < 50 ? ["value"] : []))
+      let read = try cluster.apGet(carts, at: 2, .one, key: Self.key(number))
+      #expect(try TestCluster.values(read) == (number < 50 ? ["value"] : []))
     }
     let report = cluster.nodes[2].core.report(now: cluster.now).apReport
     #expect(report.tombstones == 0 && report.stableLagMilliseconds < 10_000)
@@ -164,14 +164,14 @@ import Testing
 
   /// The names of the keys that differ are too long for one message.
   @Test(.fullOnly) func aRoundComparesMoreKeysThanFitInOneMessage() throws {
-    let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
+    let (cluster, carts) = try TestCluster.withAPKeyspace(APSettings(conflict: .siblings))
     let keys = (0..<700).map { number in
       Bytes([UInt8](repeating: 1, count: Limits.keyBytes - 4) + Array("\(1000 + number)".utf8))
     }
     // This keeps the keys above the stable time of one partition, and in the slots of one second.
     try cluster.setDown(2)
     for key in keys {
-      _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "v", at: 0, .one, key: key))
+      _ = try TestCluster.receipt(try cluster.apPut(carts, "v", at: 0, .one, key: key))
     }
     cluster.milliseconds += ReplicaLimits().hintAgeMilliseconds
     try cluster.run(milliseconds: 3000)
@@ -181,17 +181,17 @@ import Testing
     #expect(cluster.largestFrame <= Limits.pageBytes + (1 << 16))
     for key in keys {
       #expect(
-        try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one, key: key)) == ["v"])
+        try TestCluster.values(try cluster.apGet(carts, at: 2, .one, key: key)) == ["v"])
     }
     let report = cluster.nodes[2].core.report(now: cluster.now).apReport
     #expect(report.stableLagMilliseconds < 10_000)
   }
 
   @Test func aRepairOfACPKeyspaceIsRefused() throws {
-    let (cluster, _) = try QuorumTests.cluster()
+    let (cluster, _) = try TestCluster.withAPKeyspace()
     let command = RepairCommand(keyspace: .default, after: nil, isDryRun: true)
     let reply = try cluster.roundTrip(0, Request(.repair(command), group: GroupID(1)))
-    #expect(try QuorumTests.failure(reply).reason == .wrongMode)
+    #expect(try TestCluster.failure(reply).reason == .wrongMode)
   }
 
   /// This can happen to a rolled-back replica. With that stable time, it could discard live
@@ -217,9 +217,9 @@ import Testing
   // MARK: Hints
 
   @Test func expiredHintsAreLeftToAntiEntropy() throws {
-    let (cluster, carts) = try QuorumTests.cluster()
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
     try cluster.setDown(2)
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: 0, .quorum))
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "new", at: 0, .quorum))
     try cluster.run(milliseconds: 2000)
     #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.hints.first?.node == NodeID(3))
     #expect(cluster.nodes[0].notes.contains { $0.hasPrefix("storing hints for node 3") })
@@ -234,7 +234,7 @@ import Testing
       })
     try cluster.setUp(2)
     try cluster.run(milliseconds: 10_000)
-    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["new"])
+    #expect(try TestCluster.values(try cluster.apGet(carts, at: 2, .one)) == ["new"])
     #expect(cluster.nodes[0].notes.contains("tombstone purging in ap keyspaces has resumed"))
   }
 
@@ -244,28 +244,28 @@ import Testing
   )
     throws
   {
-    let (cluster, carts) = try QuorumTests.cluster { $0.hintKeepBytes = 0 }
+    let (cluster, carts) = try TestCluster.withAPKeyspace { $0.hintKeepBytes = 0 }
     try cluster.run(milliseconds: 5000)
     cluster.nodes[at].isUnderPressure = true
     try cluster.run(milliseconds: 20)
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: (at + 1) % 3, .one))
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "new", at: (at + 1) % 3, .one))
     try cluster.run(milliseconds: 3000)
     cluster.nodes[at].isUnderPressure = false
     try cluster.run(milliseconds: 10_000)
-    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: at, .one)) == ["new"])
+    #expect(try TestCluster.values(try cluster.apGet(carts, at: at, .one)) == ["new"])
   }
 
   @Test func withoutHintsARoundDeliversMissedWrites() throws {
-    let (cluster, carts) = try QuorumTests.cluster { $0.hintKeepBytes = 0 }
+    let (cluster, carts) = try TestCluster.withAPKeyspace { $0.hintKeepBytes = 0 }
     try cluster.setDown(2)
-    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: 0, .quorum))
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "new", at: 0, .quorum))
     try cluster.run(milliseconds: 3000)
     #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.hints.isEmpty)
     #expect(!cluster.nodes[0].warnings.contains { $0.contains("anti-entropy will repair") })
     let rounds = cluster.nodes.flatMap(\.rounds).count
     try cluster.setUp(2)
     try cluster.run(milliseconds: 10_000)
-    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["new"])
+    #expect(try TestCluster.values(try cluster.apGet(carts, at: 2, .one)) == ["new"])
     // Two replicas list the key, and the third receives the record.
     let later = cluster.nodes.flatMap(\.rounds).dropFirst(rounds)
     #expect(later.reduce(0) { $0 + $1.keys } == 2 && later.reduce(0) { $0 + $1.records } == 1)
@@ -330,7 +330,7 @@ import Testing
   }
 
   @Test(.fullOnly) func aWrongClockIsLoggedOnceWhenItStartsAndOnceWhenItEnds() throws {
-    let (cluster, _) = try QuorumTests.cluster()
+    let (cluster, _) = try TestCluster.withAPKeyspace()
     let node = cluster.nodes[0]
     func logged() -> [String] {
       (node.errors + node.warnings + node.notes).filter { $0.hasPrefix("clock skew") }

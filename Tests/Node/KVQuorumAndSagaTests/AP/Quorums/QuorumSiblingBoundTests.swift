@@ -20,11 +20,11 @@ import Testing
 
   private static func resolve(_ cluster: TestCluster, _ carts: KeyspaceID, _ read: Reply?) throws {
     guard case .values(let found, _) = read else {
-      throw QuorumTests.TestFailure("\(String(describing: read))")
+      throw TestCluster.TestFailure("\(String(describing: read))")
     }
     let terms = APRequestOptions(context: found.context)
-    let stored = try QuorumTests.put(cluster, carts, "all", at: 0, .one, terms: terms)
-    _ = try QuorumTests.receipt(stored)
+    let stored = try cluster.apPut(carts, "all", at: 0, .one, terms: terms)
+    _ = try TestCluster.receipt(stored)
   }
 
   /// All writes look up the record before any of them is applied.
@@ -34,73 +34,73 @@ import Testing
   func aBurstOfWritesRespectsTheLimits(
     _ level: Consistency, _ burst: (bytes: Int, puts: Int, stored: Int)
   ) throws {
-    let (cluster, carts) = try QuorumTests.cluster(Self.settings)
-    let put = (key: QuorumTests.key, value: Self.value(7, burst.bytes))
+    let (cluster, carts) = try TestCluster.withAPKeyspace(Self.settings)
+    let put = (key: TestCluster.apKey, value: Self.value(7, burst.bytes))
     let puts = Array(repeating: put, count: burst.puts)
-    let sent = try QuorumTests.sendPuts(cluster, carts, puts, at: 0, level)
+    let sent = try cluster.sendPuts(carts, puts, at: 0, level)
     try cluster.run(milliseconds: 500)
-    let replies = QuorumTests.replies(cluster, sent, at: 0)
+    let replies = cluster.replies(sent, at: 0)
     #expect(replies.count == burst.puts)
     let refused = replies.compactMap { if case .failed(let failure) = $0 { failure } else { nil } }
     #expect(refused.count == burst.puts - burst.stored)
     #expect(refused.allSatisfy { $0.notStarted && $0.message.contains("siblings") })
     for node in 0..<3 {
-      let read = try QuorumTests.get(cluster, carts, at: node, .quorum)
-      #expect(try QuorumTests.values(read).count == burst.stored)
+      let read = try cluster.apGet(carts, at: node, .quorum)
+      #expect(try TestCluster.values(read).count == burst.stored)
     }
   }
 
   /// The second write's lookup starts before the first write is applied, and completes after it.
   @Test func aWriteAppliedDuringALookupCountsAsASibling() throws {
-    let (cluster, carts) = try QuorumTests.cluster(Self.settings)
+    let (cluster, carts) = try TestCluster.withAPKeyspace(Self.settings)
     let node = cluster.nodes[0]
     // Renew the clock ceiling, so that the node can assign versions for a while.
-    let before = try QuorumTests.put(cluster, carts, "before", at: 0, .one, key: "other")
-    _ = try QuorumTests.receipt(before)
+    let before = try cluster.apPut(carts, "before", at: 0, .one, key: "other")
+    _ = try TestCluster.receipt(before)
     try cluster.run(milliseconds: 50)
-    let puts = [(key: QuorumTests.key, value: Self.value(1))]
+    let puts = [(key: TestCluster.apKey, value: Self.value(1))]
     node.isDiskStuck = true
-    let first = try QuorumTests.sendPuts(cluster, carts, puts, at: 0, .one)
+    let first = try cluster.sendPuts(carts, puts, at: 0, .one)
     node.quorumHolds.reads = true
-    let second = try QuorumTests.sendPuts(cluster, carts, puts, at: 0, .one)
+    let second = try cluster.sendPuts(carts, puts, at: 0, .one)
     try node.releaseDisk(cluster.now)
     try node.releaseReads(cluster.now)
     try cluster.run(milliseconds: 100)
-    _ = try QuorumTests.receipt(QuorumTests.replies(cluster, first, at: 0).first)
-    let refused = try QuorumTests.failure(QuorumTests.replies(cluster, second, at: 0).first)
+    _ = try TestCluster.receipt(cluster.replies(first, at: 0).first)
+    let refused = try TestCluster.failure(cluster.replies(second, at: 0).first)
     #expect(refused.notStarted && refused.message.contains("siblings"), "\(refused)")
   }
 
   /// These writes never get a version, so no lookup will ever return them.
   @Test(.fullOnly) func abandonedWritesDoNotCountAsSiblings() throws {
-    let (cluster, carts) = try QuorumTests.cluster(Self.settings)
+    let (cluster, carts) = try TestCluster.withAPKeyspace(Self.settings)
     cluster.loses = { _, _, _ in true }
-    let puts = [(key: QuorumTests.key, value: Self.value(1))]
-    let sent = try QuorumTests.sendPuts(cluster, carts, puts, at: 0, .quorum)
+    let puts = [(key: TestCluster.apKey, value: Self.value(1))]
+    let sent = try cluster.sendPuts(carts, puts, at: 0, .quorum)
     try cluster.run(milliseconds: 700)
-    let refused = try QuorumTests.failure(QuorumTests.replies(cluster, sent, at: 0).first)
+    let refused = try TestCluster.failure(cluster.replies(sent, at: 0).first)
     #expect(refused.notStarted && !refused.message.contains("siblings"), "\(refused)")
     cluster.loses = { _, _, _ in false }
     try cluster.run(milliseconds: 3000)
-    let next = try QuorumTests.put(cluster, carts, Self.value(2), at: 0, .quorum)
-    _ = try QuorumTests.receipt(next)
+    let next = try cluster.apPut(carts, Self.value(2), at: 0, .quorum)
+    _ = try TestCluster.receipt(next)
     try QuorumBoundsTests.expectNothingLeftOver(cluster)
   }
 
   /// Counting the siblings may need a slow disk lookup, which must not use up the clock timeout.
   @Test func theClockTimeoutStartsAfterTheSiblingsAreCounted() throws {
-    let (cluster, carts) = try QuorumTests.cluster(Self.settings)
+    let (cluster, carts) = try TestCluster.withAPKeyspace(Self.settings)
     let node = cluster.nodes[0]
     node.quorumHolds.reads = true
-    let puts = [(key: QuorumTests.key, value: Bytes("milk"))]
-    let sent = try QuorumTests.sendPuts(cluster, carts, puts, at: 0, .quorum)
+    let puts = [(key: TestCluster.apKey, value: Bytes("milk"))]
+    let sent = try cluster.sendPuts(carts, puts, at: 0, .quorum)
     try cluster.run(milliseconds: 600)
     cluster.loses = { _, _, _ in true }
     try node.releaseReads(cluster.now)
     try cluster.run(milliseconds: 50)
     cluster.loses = { _, _, _ in false }
     try cluster.run(milliseconds: 400)
-    _ = try QuorumTests.receipt(QuorumTests.replies(cluster, sent, at: 0).first)
+    _ = try TestCluster.receipt(cluster.replies(sent, at: 0).first)
   }
 
   /// Each isolated replica accepts siblings up to its limit. They then merge into one record, which
@@ -109,13 +109,13 @@ import Testing
   func theSiblingsOfIsolatedReplicasFitIntoOneRecord(_ count: Int) throws {
     let cluster = try TestCluster(nodes: count, partitions: 1) { $0.replication = count }
     try cluster.run(milliseconds: 1500)
-    let carts = try QuorumTests.keyspace(cluster, "carts", Self.settings)
+    let carts = try cluster.createAPKeyspace("carts", Self.settings)
     cluster.loses = { _, _, _ in true }
     for node in 0..<count {
       let value = Self.value(node, 3 * MapLimits.siblingBytes(ofReplicas: 3) / count)
-      _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, value, at: node, .one))
-      let more = try QuorumTests.put(cluster, carts, "more", at: node, .one)
-      #expect(try QuorumTests.failure(more).notStarted)
+      _ = try TestCluster.receipt(try cluster.apPut(carts, value, at: node, .one))
+      let more = try cluster.apPut(carts, "more", at: node, .one)
+      #expect(try TestCluster.failure(more).notStarted)
     }
     cluster.loses = { _, _, _ in false }
     try cluster.run(milliseconds: 5000)
@@ -123,13 +123,13 @@ import Testing
     try cluster.run(milliseconds: 5000)
     for node in 0..<count {
       for level in [Consistency.one, .quorum] {
-        let read = try QuorumTests.get(cluster, carts, at: node, level)
-        #expect(try QuorumTests.values(read).count == count, "n\(node + 1) \(level)")
+        let read = try cluster.apGet(carts, at: node, level)
+        #expect(try TestCluster.values(read).count == count, "n\(node + 1) \(level)")
       }
     }
-    try Self.resolve(cluster, carts, try QuorumTests.get(cluster, carts, at: 0, .all))
-    let read = try QuorumTests.get(cluster, carts, at: 0, .all)
-    #expect(try QuorumTests.values(read) == ["all"])
+    try Self.resolve(cluster, carts, try cluster.apGet(carts, at: 0, .all))
+    let read = try cluster.apGet(carts, at: 0, .all)
+    #expect(try TestCluster.values(read) == ["all"])
     #expect(cluster.largestFrame <= Frame.payloadLimit)
     #expect(cluster.nodes.allSatisfy { $0.errors.isEmpty && $0.fatal == nil })
   }
@@ -137,8 +137,8 @@ import Testing
   /// The first cluster version cannot replicate such a record. The node raises an alarm, and
   /// clients resolve the record in steps.
   @Test(.fullOnly) func aRecordLargerThanAMessageStopsNoNode() throws {
-    let (cluster, carts) = try QuorumTests.cluster(Self.settings) { $0.holdsUpgrade = true }
-    let partition = try #require(cluster.group(of: QuorumTests.key).partition)
+    let (cluster, carts) = try TestCluster.withAPKeyspace(Self.settings) { $0.holdsUpgrade = true }
+    let partition = try #require(cluster.group(of: TestCluster.apKey).partition)
     let live = (1...6).map { number in
       let time = HybridTime(milliseconds: cluster.now.wallMilliseconds + UInt64(number))
       return VersionedValue(
@@ -148,23 +148,23 @@ import Testing
       .siblings, live: live, seen: SeenVersions(live.map(\.version)))
     var batch = MemoryBatch()
     batch.put(
-      key: StateKey(partition).record(carts, QuorumTests.key), header: Bytes(),
+      key: StateKey(partition).record(carts, TestCluster.apKey), header: Bytes(),
       value: record.encoded)
     try cluster.nodes[0].machines.store.write(&batch)
     try cluster.run(milliseconds: 10)
-    _ = try QuorumTests.get(cluster, carts, at: 0, .quorum)
+    _ = try cluster.apGet(carts, at: 0, .quorum)
     #expect(cluster.largestFrame <= Frame.payloadLimit)
     #expect(cluster.nodes[0].errors.contains { $0.contains("siblings") })
     for _ in 0..<3 {
-      let read = try QuorumTests.get(cluster, carts, at: 0, .one)
-      let bytes = try QuorumTests.values(read).reduce(0) { $0 + $1.count }
+      let read = try cluster.apGet(carts, at: 0, .one)
+      let bytes = try TestCluster.values(read).reduce(0) { $0 + $1.count }
       #expect(bytes <= 3 * MapLimits.siblingBytes(ofReplicas: 3))
       try Self.resolve(cluster, carts, read)
     }
     try cluster.run(milliseconds: 5000)
     for node in 0..<3 {
-      let read = try QuorumTests.get(cluster, carts, at: node, .quorum)
-      #expect(try QuorumTests.values(read) == ["all"])
+      let read = try cluster.apGet(carts, at: node, .quorum)
+      #expect(try TestCluster.values(read) == ["all"])
     }
   }
 
