@@ -38,7 +38,7 @@ from System.wire import Link, frame, short, sized
 FACTOR = 5
 KEYSPACE_IDS = {"cp": 2, "ap": 3}
 # The status code, the flag "not started" and the reason of a refusal.
-OVERLOADED = (8, True, 7)
+OVERLOADED, EXPIRED = (8, True, 7), (4, True, 6)
 
 both_modes = pytest.mark.parametrize("mode", KEYSPACE_IDS)
 
@@ -179,6 +179,22 @@ def test_a_common_pause_causes_no_election(cluster):
                 node.send_signal(signal.SIGCONT)
         _, afterwards = steps
         require_timely(afterwards.completed, "no put completed after the pause")
+
+
+def test_a_put_that_expires_in_the_socket_buffer_is_not_started(programs):
+    with Cluster(programs, None, size=1) as single:
+        single.start_all()
+        single.kvctl.run("keyspace", "create", "cp")
+        with Link(single.port(1), PLAINTEXT).greeted() as link:
+            try:
+                single.running[1].send_signal(signal.SIGSTOP)
+                time.sleep(0.2)
+                link.socket.sendall(frame(RawPuts(single, "cp").request("late"), 1))
+                time.sleep(1.2)
+            finally:
+                single.running[1].send_signal(signal.SIGCONT)
+            assert link.receive()[1].take("B?B") == EXPIRED
+        assert single.kvctl.run("scan", "late", "--keys-only", "-k", "cp") == ""
 
 
 @pytest.mark.debian("redis-tools", "etcd-client")
