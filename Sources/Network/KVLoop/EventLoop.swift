@@ -37,6 +37,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   @safe @exclusivity(unchecked) var running: [LoopItem] = []
   @safe @exclusivity(unchecked) var taken: [LoopItem] = []
   @safe @exclusivity(unchecked) var inboxSignalled = false
+  @safe @exclusivity(unchecked) var isFiringTimers: Bool = false
   @safe @exclusivity(unchecked) private var stopRequested = false
   @safe @exclusivity(unchecked) private var turnHasWork = false
   @safe @exclusivity(unchecked) private var toFlush: [Connection] = []
@@ -285,7 +286,12 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
 
   /// Handles the work produced by timers and close callbacks before the loop may block in poll.
   private static func beforePoll(_ handle: UnsafeMutablePointer<uv_prepare_t>?) {
-    unsafe of(handle?.pointee.loop)?.endTurn()
+    guard let loop = unsafe of(handle?.pointee.loop) else { return }
+    if loop.isFiringTimers {
+      loop.isFiringTimers = false
+      unsafe uv_update_time(loop.raw)
+    }
+    loop.endTurn()
   }
 
   private static func afterPoll(_ handle: UnsafeMutablePointer<uv_check_t>?) {

@@ -21,10 +21,17 @@ package final class LoopTimer: LoopHandle, @unchecked Sendable {
   package func start(after delay: TimeAmount, every interval: TimeAmount = .zero) {
     loop.checkCurrent()
     guard let timer = unsafe rawAs(uv_timer_t.self) else { return }
-    // Refresh the loop's cached time, which dates from the start of this iteration.
-    unsafe uv_update_time(loop.raw)
+    // The loop's cached time dates from the start of this iteration. libuv fires timers until none
+    // is due by that time, so slow timers that refreshed it could keep the loop from polling.
+    var milliseconds: UInt64 = delay.milliseconds
+    if loop.isFiringTimers {
+      let cached: UInt64 = unsafe uv_now(loop.raw)
+      milliseconds += max(cached, uv_hrtime() / 1_000_000) - cached
+    } else {
+      unsafe uv_update_time(loop.raw)
+    }
     let status = unsafe uv_timer_start(
-      timer, { unsafe LoopTimer.fired($0) }, delay.milliseconds, interval.milliseconds)
+      timer, { unsafe LoopTimer.fired($0) }, milliseconds, interval.milliseconds)
     precondition(status == 0, "uv_timer_start returned \(status)")
   }
 
@@ -46,6 +53,7 @@ package final class LoopTimer: LoopHandle, @unchecked Sendable {
     guard let data = unsafe handle?.pointee.data else { return }
     let timer = unsafe Unmanaged<LoopTimer>.fromOpaque(data).takeUnretainedValue()
     timer.loop.noteWork()
+    timer.loop.isFiringTimers = true
     timer.body?()
   }
 }

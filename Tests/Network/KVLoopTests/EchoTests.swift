@@ -67,6 +67,31 @@ import Testing
     }
   }
 
+  /// Each timer is due again by the time that the other one has run.
+  @Test func slowTimersDoNotKeepTheLoopFromPolling() async throws {
+    try await withLoop { loop in
+      let (polls, report) = AsyncStream<UInt64>.makeStream()
+      await loop.on {
+        var timers: [LoopTimer] = []
+        for at in 0..<2 {
+          var runs = 0
+          let timer = LoopTimer(loop: loop) {
+            let end = SystemClock.instant() + .milliseconds(3)
+            while SystemClock.instant() < end {}
+            runs += 1
+            if at == 0 { report.yield(loop.polls) }
+            if runs < 10 { timers[at].start(after: .milliseconds(1)) }
+          }
+          timers.append(timer)
+          timer.start(after: .milliseconds(1))
+        }
+      }
+      var seen: Set<UInt64> = []
+      for await count in polls.prefix(10) { seen.insert(count) }
+      #expect(seen.count == 10)
+    }
+  }
+
   @Test func clientAndServerCanUseSeparateLoops() async throws {
     try await withLoop { serverLoop in
       let worker = EchoWorker(serverLoop)
