@@ -136,7 +136,7 @@ package final class NodeDriver<IO: NodeIO> {
 
   /// Must be called once after each poll of the sockets, and before `endTurn`.
   package func startWaitingRequests() {
-    if !hasStopped { admission.endIteration(&requests) }
+    if !hasStopped { admission.endIteration() }
   }
 
   /// If this is true after `endTurn`, the next poll must not block.
@@ -175,6 +175,11 @@ package final class NodeDriver<IO: NodeIO> {
     orStop(state.resumeReads)
   }
 
+  private func beginCongestion(of client: ConnectionID, now: Instant) {
+    state.reads.queue.congested(client, now: now)
+    runner.core.setCongested(client, true)
+  }
+
   private func endCongestion(of connection: ConnectionID) {
     state.reads.queue.release(connection)
     runner.core.setCongested(connection, false)
@@ -206,6 +211,8 @@ package final class NodeDriver<IO: NodeIO> {
   /// those outputs immediately produce new inputs. Returns false if that took too long, as after a
   /// stall. The caller must then service its timers and sockets and call this again without delay.
   @discardableResult package func endTurn() -> Bool {
+    // The refusals come last, because they must not overtake the HELLO of their connection.
+    defer { if !admission.queue.refused.isEmpty, !hasStopped { sendRefusals() } }
     var began: Instant?
     while runner.needsTurn, !hasStopped {
       let now = runner.io.now
@@ -224,6 +231,11 @@ package final class NodeDriver<IO: NodeIO> {
       }
     }
     return true
+  }
+
+  private func sendRefusals() {
+    let now: Instant = runner.io.now.instant
+    admission.sendRefusals(&requests, now: now) { beginCongestion(of: $0, now: now) }
   }
 
   private func releaseFinishedRequests(now: Instant) {
@@ -288,8 +300,7 @@ package final class NodeDriver<IO: NodeIO> {
     for at in outputs.replies.indices {
       let caller = outputs.replies[at].caller
       guard Self.send(&outputs.replies[at].reply, to: caller, through: io) else { continue }
-      state.reads.queue.congested(caller.connection, now: now)
-      runner.core.setCongested(caller.connection, true)
+      beginCongestion(of: caller.connection, now: now)
     }
     for action in outputs.connections { execute(action) }
     for datagram in outputs.datagrams { io.send(datagram) }

@@ -43,11 +43,19 @@ package protocol NodeTransport: AnyObject {
   /// Encodes a reply in the caller's protocol and sends it. Returns whether the connection is
   /// congested.
   func send(_ reply: Reply, to caller: Caller) -> Bool
+  /// Sends the same reply on several streams, and returns whether the connection is congested.
+  func send(_ reply: Reply, to streams: [UInt32], on connection: ConnectionID) -> Bool
   func send(_ datagram: NodeOutputs.Datagram)
   /// Returns false if the address of a connection to open is invalid.
   func execute(_ action: NodeOutputs.ConnectionAction) -> Bool
   /// Whether the other side has consumed part of a large backlog since the previous call.
   func hasProgressed(_ connection: ConnectionID) -> Bool
+}
+
+extension NodeTransport {
+  package func send(_ reply: Reply, to streams: [UInt32], on connection: ConnectionID) -> Bool {
+    streams.map { send(reply, to: Caller(connection: connection, stream: $0)) }.contains(true)
+  }
 }
 
 package protocol BackgroundExecutor: AnyObject {

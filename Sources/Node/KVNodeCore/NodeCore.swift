@@ -517,6 +517,7 @@ package struct NodeCore: Sendable {
   }
 
   package mutating func user(of client: ConnectionID) -> UserID? { gate.user(of: client) }
+  package mutating func decodesCauses(_ client: ConnectionID) -> Bool { host.decodesCauses(client) }
 
   /// For front ends that authenticate their own clients, such as the HTTP port.
   package var accessPolicy: AccessPolicy { gate.policy }

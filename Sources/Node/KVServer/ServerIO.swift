@@ -79,6 +79,10 @@ final class ServerIO: NodeIO {
     transports[caller.connection]?.send(reply, stream: caller.stream) ?? false
   }
 
+  func send(_ reply: Reply, to streams: [UInt32], on connection: ConnectionID) -> Bool {
+    transports[connection]?.send(reply, streams: streams) ?? false
+  }
+
   /// If the destination is a host name, uses the IP address that the TCP connection to the same
   /// destination resolved.
   func send(_ datagram: NodeOutputs.Datagram) {

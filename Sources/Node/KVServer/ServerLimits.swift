@@ -37,7 +37,7 @@ enum ServerLimits {
   static var freeSegmentsForSpare: Int { 8 }
   /// The requests and bytes that one event loop iteration reads from clients. After
   /// that, it reads each connection only once.
-  static var turnReadRequests: Int { 2048 }
+  static var turnReadRequests: Int { 8192 }
   static var turnReadBytes: Int { 8 << 20 }
   /// The connections then divide `backlogReadBytes` into reads within this range.
   static var clientReadBytes: ClosedRange<Int> { (4 << 10)...(64 << 10) }

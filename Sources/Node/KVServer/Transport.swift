@@ -79,10 +79,21 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
 
   /// Returns whether the connection is congested.
   func send(_ reply: Reply, stream: UInt32) -> Bool {
-    send(.response, stream: stream) { writer in
-      guard usesProtocol1 else { return reply.encode(into: &writer) }
-      Protocol1Reply.encode(reply, into: &writer)
+    send(.response, stream: stream) { encode(reply, into: &$0) }
+  }
+
+  func send(_ reply: Reply, streams: [UInt32]) -> Bool {
+    var encoded: ByteWriter = ByteWriter(capacity: 128)
+    encode(reply, into: &encoded)
+    let payload: Bytes = encoded.take()
+    return streams.reduce(false) { _, stream in
+      send(.response, stream: stream) { $0.append(raw: payload) }
     }
+  }
+
+  @inline(__always) private func encode(_ reply: Reply, into writer: inout ByteWriter) {
+    guard usesProtocol1 else { return reply.encode(into: &writer) }
+    Protocol1Reply.encode(reply, into: &writer)
   }
 
   /// Sends a frame whose payload `write` appends. Returns whether the connection is congested.

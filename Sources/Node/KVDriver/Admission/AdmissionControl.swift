@@ -5,7 +5,7 @@ internal import KVWire
 
 /// Connects the `RequestQueue` to the core. It starts the requests that the queue releases, and
 /// answers those that the queue refuses, which never reach the core.
-struct AdmissionControl<IO: WorkerIO> {
+struct AdmissionControl<IO: NodeIO> {
   private static var warningInterval: TimeAmount { .seconds(10) }
 
   var queue: RequestQueue = RequestQueue()
@@ -36,14 +36,13 @@ struct AdmissionControl<IO: WorkerIO> {
     return true
   }
 
-  mutating func endIteration(_ tracker: inout RequestTracker) {
+  mutating func endIteration() {
     lastClient = nil
     if queue.waiting.count > 0 {
       let now: Now = runner.io.now
       while let next = queue.next(now: now.instant) { start(next, now: now) }
     }
     queue.endIteration()
-    if !queue.refused.isEmpty { refuse(&tracker, now: runner.io.now.instant) }
   }
 
   private func start(_ next: RequestQueue.Start, now: Now) {
@@ -66,21 +65,30 @@ struct AdmissionControl<IO: WorkerIO> {
     runner.step(.frame(caller.connection, cancel), now: now)
   }
 
-  private mutating func refuse(_ tracker: inout RequestTracker, now: Instant) {
+  /// Answers the refused requests. Consecutive ones of a connection share one encoded reply.
+  @inline(never) mutating func sendRefusals(
+    _ tracker: inout RequestTracker, now: Instant, congested: (ConnectionID) -> Void
+  ) {
     let earlier: UInt64 = shedCount
-    for request in queue.refused {
-      let isExpired: Bool = now - request.arrival >= request.timeout
-      if !isExpired { shedCount += 1 }
-      runner.outputs.fail(request.caller, isExpired ? Refusals.expired : overloaded)
-      tracker.countRefusal(of: request, isExpired ? .deadlineExceeded : .resourceExhausted)
+    var rest: ArraySlice<RefusedRequest> = exchange(&queue.refused, with: [])[...]
+    for request in rest { tracker.count(request) }
+    while let first = rest.first {
+      let connection: ConnectionID = first.caller.connection
+      let streams: [UInt32] = rest.prefix {
+        $0.caller.connection == connection && $0.isExpired == first.isExpired
+      }.map { $0.caller.stream }
+      rest = rest.dropFirst(streams.count)
+      if !first.isExpired { shedCount += UInt64(streams.count) }
+      var failure: Failure = first.isExpired ? Refusals.expired : overloaded
+      failure.encodesCause = runner.core.decodesCauses(connection)
+      if runner.io.send(.failed(failure), to: streams, on: connection) { congested(connection) }
     }
-    queue.refused.empty()
-    runner.needsTurn = true
     guard shedCount > earlier, now >= nextWarning else { return }
     nextWarning = now + Self.warningInterval
     let text: String =
       "overloaded: requests arrive faster than this node completes them, so it has refused "
       + "\(shedCount) since it started; reduce the load or add capacity"
     runner.outputs.events.append(.note(.warning, text))
+    runner.needsTurn = true
   }
 }

@@ -21,8 +21,20 @@ final class RequestLane {
   private final class Flow {
     let connection: ConnectionID
     @safe @exclusivity(unchecked) var requests: RingQueue<WaitingRequest> = RingQueue(limit: .max)
+    /// Whether one of its requests has waited in vain.
+    @safe @exclusivity(unchecked) var hasExcess: Bool = false
+    /// The requests that have started in this period of `targetDelay`, and in the previous one.
+    @safe @exclusivity(unchecked) var starts: (current: Int, previous: Int) = (0, 0)
 
     init(_ connection: ConnectionID) { self.connection = connection }
+
+    /// Whether a further request would wait in vain too. To refuse it at once costs much less.
+    func isHopeless(now: Instant) -> Bool {
+      if hasExcess, requests.count > max(starts.current, starts.previous) * 5 / 4 + 16 {
+        return true
+      }
+      return requests.first.map { now - $0.readAt > AdmissionLimits.targetDelay * 2 } == true
+    }
   }
 
   let key: Key
@@ -37,6 +49,7 @@ final class RequestLane {
   @safe @exclusivity(unchecked) private var lastFlow: Flow?
   /// The first and the latest time at which a request had waited too long, since the last recovery.
   @safe @exclusivity(unchecked) private var delayed: (since: Instant, until: Instant)?
+  private var periodEnd: Instant = .zero
 
   init(_ key: Key, slot: Int) {
     self.key = key
@@ -54,14 +67,11 @@ final class RequestLane {
     guard request.cost <= free else { return false }
     let flow: Flow = flow(of: request.caller.connection)
     request.addsToOverload = isOverloaded
-    let oldest: Instant? = flow.requests.first?.readAt
+    if request.addsToOverload, flow.isHopeless(now: request.readAt) { return false }
     // A full lane still has some room for the connections that have not filled it.
-    let isModest: Bool = oldest == nil && request.payload.count <= AdmissionLimits.smallBytes
+    let isModest: Bool =
+      flow.requests.isEmpty && request.payload.count <= AdmissionLimits.smallBytes
     guard cost < (isModest ? 2 : 1) * free else { return false }
-    if request.addsToOverload, let oldest, request.readAt - oldest > AdmissionLimits.targetDelay * 2
-    {
-      return false
-    }
     if request.payload.isSmallPart { request.payload = request.payload.detached() }
     cost += request.cost
     return flow.requests.append(request)
@@ -76,7 +86,7 @@ final class RequestLane {
   }
 
   /// Removes the next request that may start, and those before it that have waited too long.
-  func next(now: Instant, refused: inout [WaitingRequest]) -> WaitingRequest? {
+  func next(now: Instant, refused: inout [RefusedRequest]) -> WaitingRequest? {
     guard window.isOpen || window.allowsProbe(bytes: 0, now: now) else { return nil }
     while let flow = turns.first {
       trim(flow, now: now, into: &refused)
@@ -90,6 +100,7 @@ final class RequestLane {
       // The next attempt tries another connection, whose request may be smaller.
       guard window.isOpen || window.allowsProbe(bytes: size, now: now) else { return nil }
       let request: WaitingRequest? = flow.requests.popFirst()
+      flow.starts.current += 1
       cost -= size + AdmissionLimits.requestCost
       // A backlog that ends by itself was only a burst.
       if cost == 0, !isOverloaded { delayed = nil }
@@ -99,15 +110,18 @@ final class RequestLane {
   }
 
   /// Removes the requests that have waited too long. Returns the lowest number of the others.
-  func tick(now: Instant, refused: inout [WaitingRequest]) -> UInt64 {
+  func tick(now: Instant, refused: inout [RefusedRequest]) -> UInt64 {
     window.tick(now: now)
     // The capacity is unknown while the window grows, which takes several round trips.
     if window.takeGrowth(), !isOverloaded { delayed = nil }
     if let delayed, now - delayed.until >= AdmissionLimits.recoveryTime { self.delayed = nil }
+    let endsPeriod: Bool = now >= periodEnd
+    if endsPeriod { periodEnd = now + AdmissionLimits.targetDelay }
     var oldest: UInt64 = .max
     for _ in 0..<turns.count {
       guard let flow = turns.popFirst() else { break }
       trim(flow, now: now, into: &refused)
+      if endsPeriod { flow.starts = (0, flow.starts.current) }
       if let number = flow.requests.first?.number { oldest = min(oldest, number) }
       // While others wait, a connection whose requests were all refused keeps its turn.
       if cost > 0 { turns.append(flow) } else { remove(flow) }
@@ -120,11 +134,12 @@ final class RequestLane {
     lastFlow = nil
   }
 
-  private func trim(_ flow: Flow, now: Instant, into refused: inout [WaitingRequest]) {
+  private func trim(_ flow: Flow, now: Instant, into refused: inout [RefusedRequest]) {
     while let first = flow.requests.first, mustRefuse(first, now: now) {
       _ = flow.requests.popFirst()
       cost -= first.cost
-      refused.append(first)
+      refused.append(RefusedRequest(first, now: now))
+      flow.hasExcess = true
     }
   }
 

@@ -31,7 +31,7 @@ struct RequestQueue {
   private var started: (count: Int, cost: Int) = (0, 0)
   private(set) var waiting: (count: Int, cost: Int) = (0, 0)
   /// The owner must answer and remove these requests.
-  var refused: [WaitingRequest] = []
+  var refused: [RefusedRequest] = []
 
   var needsTicks: Bool { !slots.isEmpty }
 
@@ -58,7 +58,7 @@ struct RequestQueue {
     request.number = number
     let lane: RequestLane = lane(for: RequestLane.Key(request))
     guard lane.append(&request, free: AdmissionLimits.queuedCost - waiting.cost) else {
-      return refused.append(request)
+      return refused.append(RefusedRequest(request, now: request.readAt))
     }
     waiting.count += 1
     waiting.cost += request.cost

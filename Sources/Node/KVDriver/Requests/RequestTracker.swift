@@ -86,9 +86,10 @@ struct RequestTracker {
   var inFlightCount: Int { inFlight.count }
 
   /// Counts a request that never reaches the core.
-  mutating func countRefusal(of request: borrowing WaitingRequest, _ code: StatusCode) {
-    var arrival: RequestArrival = RequestArrival(from: request.caller, at: request.arrival)
+  mutating func count(_ request: RefusedRequest) {
+    var arrival: RequestArrival = RequestArrival(from: request.caller, at: .zero)
     arrival.operation = request.operation
+    let code: StatusCode = request.isExpired ? .deadlineExceeded : .resourceExhausted
     counters.count(arrival, RequestResult(error: code), nil)
   }
 
