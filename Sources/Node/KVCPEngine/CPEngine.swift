@@ -336,7 +336,8 @@ package struct CPEngine: Sendable {
   package mutating func perform(
     _ duty: ReplicaDuty, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    if case .checkProgress = duty {
+    if case .checkProgress(let grace) = duty {
+      if grace > .zero { traffic.noteStrain(now: turn.now.instant) }
       excludePause(now: turn.now.instant)
       turn.shared.catchUps = CatchUpStatus()
       guard !idle.isQuiescent else { return }
@@ -414,6 +415,7 @@ package struct CPEngine: Sendable {
   /// pauses, because its thread can be delayed without the host's.
   private mutating func excludePause(now: Instant) {
     guard let pause = pauses.tick(now: now) else { return }
+    traffic.noteStrain(now: now)
     for slot in table.live {
       idle.catchUp(slot, &table)
       table[slot].replica.raft.exclude(pause)

@@ -7,8 +7,13 @@ internal import KVRaft
 struct PeerTraffic: Sendable {
   private let interval: TimeAmount
   private var nextPass: Instant = .zero
+  private var strainedUntil: Instant = .zero
 
   init(_ settings: RaftSettings) { interval = settings.heartbeatInterval }
+
+  /// Reports that this node writes heavily or has missed ticks. Peers that share its load probably
+  /// miss ticks too, so their bulk data counts as a sign of life for two more election timeouts.
+  mutating func noteStrain(now: Instant) { strainedUntil = now + .seconds(5) }
 
   /// Must precede the timers of the groups.
   mutating func tick(
@@ -20,9 +25,13 @@ struct PeerTraffic: Sendable {
     // Other workers learn of an arrival only with the host's next tick, so the passes overlap.
     let recently: Instant = nextPass.earlier(by: interval * 2)
     nextPass = now + interval
-    for peer in turn.status.peers.peers where peer.lastBulkData > recently {
+    let margin: TimeAmount = now < strainedUntil ? turn.status.electionTimeout * 2 : .zero
+    for peer in turn.status.peers.peers where peer.lastBulkData > recently.earlier(by: margin) {
+      let time: Instant = min(now, peer.lastBulkData + margin)
       for slot in table.live where !idle.covers(groupLedBy: table[slot].leader) {
-        if Self.noteBulkData(from: peer, on: &table[slot].replica) { dirty.mark(slot) }
+        if Self.noteBulkData(from: peer.node, at: time, on: &table[slot].replica) {
+          dirty.mark(slot)
+        }
       }
     }
     for slot in table.live where table[slot].leader == nil {
@@ -34,9 +43,10 @@ struct PeerTraffic: Sendable {
   }
 
   /// Returns whether the replica has a message to send.
-  private static func noteBulkData(from peer: PeerTable.Peer, on replica: inout RaftReplica) -> Bool
-  {
-    replica.raft.noteBulkData(from: peer.node, at: peer.lastBulkData, into: &replica.raftOutputs)
+  private static func noteBulkData(
+    from node: NodeID, at time: Instant, on replica: inout RaftReplica
+  ) -> Bool {
+    replica.raft.noteBulkData(from: node, at: time, into: &replica.raftOutputs)
     return !replica.raftOutputs.isEmpty
   }
 

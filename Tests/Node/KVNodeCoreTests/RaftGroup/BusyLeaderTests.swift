@@ -111,6 +111,17 @@ import Testing
     #expect(bench.isReplaced)
   }
 
+  @Test func nodesThatMissTicksWaitLongerForABusyLeader() throws {
+    let bench = try Bench()
+    try bench.pause(milliseconds: 100)
+    try bench.stream(milliseconds: 100)
+    bench.cluster.loses = { [old = bench.leader] from, _, _ in from == old }
+    try bench.cluster.run(milliseconds: 800)
+    #expect(bench.stepDowns == [])
+    try bench.cluster.run(milliseconds: 500)
+    #expect(bench.isReplaced)
+  }
+
   @Test(arguments: [false, true]) func aHungWorkerOfALiveNodeIsReplaced(sendsData: Bool) throws {
     let bench = try Bench(workers: 2)
     bench.cluster.nodes[bench.leader].workers[0].isStalled = true
