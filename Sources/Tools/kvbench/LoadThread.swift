@@ -37,6 +37,8 @@ final class LoadThread: @unchecked Sendable {
   /// With `--rate`, the clients that are waiting for their next call to become due.
   @safe @exclusivity(unchecked) private var idle: [Int] = []
   @safe @exclusivity(unchecked) private var result = LoadResult()
+  /// With `--rate`, the calls that have started since the loop last polled its sockets.
+  @safe @exclusivity(unchecked) private var started: (poll: UInt64, calls: Int) = (0, 0)
   private var nextToLoad = 0
   private var preparationStep = 0
   private var running = 0
@@ -139,7 +141,11 @@ final class LoadThread: @unchecked Sendable {
     }
     // Completions advance `now`, so this loop needs its own bound.
     let began = now.instant
-    while let client = idle.last, let since = pace?.next(now: began) {
+    if started.poll != loop.polls { started = (loop.polls, 0) }
+    while started.calls < Pace.callsPerPoll, let client = idle.last,
+      let since = pace?.next(now: began)
+    {
+      started.calls += 1
       idle.removeLast()
       // Set this first, because a rejected call can free the client before `measureNext` returns.
       startTimes[client] = since

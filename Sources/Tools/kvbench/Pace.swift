@@ -9,6 +9,9 @@ struct Pace {
   /// The period of the timer that starts calls. The timer itself can delay a call by up to one
   /// period. This much delay is therefore not counted as latency.
   static let resolution = TimeAmount.milliseconds(1)
+  /// Further calls wait for the next iteration, and that wait counts as latency. A generator that
+  /// is behind would otherwise read its responses only after the calls have timed out.
+  static let callsPerPoll: Int = 4096
 
   private let interval: TimeAmount
   private var due: Instant
