@@ -100,7 +100,8 @@ private struct QueueModel {
     var model = QueueModel(
       capacity: load.capacity,
       sources: [.init(payload: payload, perSecond: factor * load.capacity)])
-    model.run(milliseconds: load.size == 0 ? 12_000 : 2000)
+    // Slow reads fill the initial window, and this server completes even the expired ones.
+    model.run(milliseconds: load.size == 0 ? 16_000 : 2000)
     model.run(milliseconds: 2000)
     #expect(model.sources[0].timely * 10 >= 2 * load.capacity * 9)
     #expect(model.sources[0].refused > 0)

@@ -143,6 +143,8 @@ import Testing
     while let job = node.heldLeaderJobs.popLast() { node.driver.complete(job) }
     try pair.release()
     try cluster.run(milliseconds: 3_000)
+    // The read may get the stream number of the failed write.
+    node.replies = []
     let value = TwoPhaseCluster.describe(try pair.send(cluster.get(pair.b, .stale))())
     #expect(value == (reason == .lock ? "2" : "1"))
   }

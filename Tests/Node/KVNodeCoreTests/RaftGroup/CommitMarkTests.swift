@@ -105,7 +105,10 @@ import Testing
     }
     try survivor.cluster.setDown(survivor.at)
     for other in survivor.others { try survivor.cluster.setUp(other) }
-    try survivor.cluster.run(milliseconds: 2000)
+    // The other two nodes must notice their closed connections, and elect a leader.
+    try survivor.cluster.run(milliseconds: 4000)
+    let leader = survivor.cluster.leader(of: survivor.group, seenBy: survivor.others[0])
+    try #require(survivor.others.contains { $0 == leader })
     let tail = try #require(survivor.node.report(survivor.group, survivor.cluster.now)).last
     try survivor.crash { $0.commitMarks = nil }
     try survivor.cluster.run(milliseconds: 2000)

@@ -110,7 +110,11 @@ import Testing
     try cluster.setDown(transfer.other)
     try cluster.setDown(transfer.leader)
     try cluster.run(milliseconds: 3_000)
+    // The time in which it was down is a pause, so it must also run without hearing a follower.
+    cluster.loses = { _, _, frame in frame.type == .peer }
     try cluster.setUp(transfer.leader)
+    try cluster.run(milliseconds: 350)
+    cluster.loses = { _, _, _ in false }
     let installed = try finish(transfer, from: transfer.leader)
     if !isHeld { try cluster.run(milliseconds: 1_000) }
     #expect(try term(transfer, at: transfer.leader) > before)
