@@ -176,11 +176,13 @@ package final class NodeDriver<IO: NodeIO> {
   }
 
   private func beginCongestion(of client: ConnectionID, now: Instant) {
+    admission.queue.congested.insert(client)
     state.reads.queue.congested(client, now: now)
     runner.core.setCongested(client, true)
   }
 
   private func endCongestion(of connection: ConnectionID) {
+    admission.queue.congested.remove(connection)
     state.reads.queue.release(connection)
     runner.core.setCongested(connection, false)
     if runner.core.hasReadyPolls || !workers.isEmpty { runner.needsTurn = true }
@@ -235,7 +237,9 @@ package final class NodeDriver<IO: NodeIO> {
 
   private func sendRefusals() {
     let now: Instant = runner.io.now.instant
-    admission.sendRefusals(&requests, now: now) { beginCongestion(of: $0, now: now) }
+    var congested: [ConnectionID] = []
+    admission.sendRefusals(&requests, now: now) { congested.append($0) }
+    for client in congested { beginCongestion(of: client, now: now) }
   }
 
   private func releaseFinishedRequests(now: Instant) {

@@ -49,6 +49,8 @@ final class RequestLane {
   @safe @exclusivity(unchecked) private var lastFlow: Flow?
   /// The first and the latest time at which a request had waited too long, since the last recovery.
   @safe @exclusivity(unchecked) private var delayed: (since: Instant, until: Instant)?
+  /// Whether the last call of `next` found only the reads of congested connections.
+  @safe @exclusivity(unchecked) private(set) var isBlocked: Bool = false
   private var periodEnd: Instant = .zero
 
   init(_ key: Key, slot: Int) {
@@ -86,9 +88,13 @@ final class RequestLane {
   }
 
   /// Removes the next request that may start, and those before it that have waited too long.
-  func next(now: Instant, refused: inout [RefusedRequest]) -> WaitingRequest? {
+  func next(now: Instant, congested: Set<ConnectionID>, refused: inout [RefusedRequest])
+    -> WaitingRequest?
+  {
+    isBlocked = false
     guard window.isOpen || window.allowsProbe(bytes: 0, now: now) else { return nil }
-    while let flow = turns.first {
+    for _ in 0..<turns.count {
+      guard let flow = turns.first else { break }
       trim(flow, now: now, into: &refused)
       guard let size = flow.requests.first?.payload.count else {
         _ = turns.popFirst()
@@ -97,6 +103,8 @@ final class RequestLane {
       }
       _ = turns.popFirst()
       turns.append(flow)
+      // These reads could not be answered, and would use up the node's limit of open reads.
+      if window.isForReads, congested.contains(flow.connection) { continue }
       // The next attempt tries another connection, whose request may be smaller.
       guard window.isOpen || window.allowsProbe(bytes: size, now: now) else { return nil }
       let request: WaitingRequest? = flow.requests.popFirst()
@@ -106,6 +114,7 @@ final class RequestLane {
       if cost == 0, !isOverloaded { delayed = nil }
       return request
     }
+    isBlocked = cost > 0
     return nil
   }
 

@@ -30,6 +30,8 @@ struct RequestQueue {
   /// The work that this iteration has started, and the work that waits.
   private var started: (count: Int, cost: Int) = (0, 0)
   private(set) var waiting: (count: Int, cost: Int) = (0, 0)
+  /// The clients that do not read their replies.
+  var congested: Set<ConnectionID> = []
   /// The owner must answer and remove these requests.
   var refused: [RefusedRequest] = []
 
@@ -37,7 +39,8 @@ struct RequestQueue {
 
   /// Whether the next iteration could start a request without any further input.
   var canStart: Bool {
-    waiting.count > 0 && slots.contains { $0.map { $0.cost > 0 && $0.window.isOpen } == true }
+    waiting.count > 0
+      && slots.contains { $0.map { $0.cost > 0 && $0.window.isOpen && !$0.isBlocked } == true }
   }
 
   private var hasBudget: Bool {
@@ -91,7 +94,7 @@ struct RequestQueue {
     for _ in slots.indices {
       cursor = cursor + 1 < slots.count ? cursor + 1 : 0
       guard let lane = slots[cursor], lane.cost > 0,
-        let request = lane.next(now: now, refused: &refused)
+        let request = lane.next(now: now, congested: congested, refused: &refused)
       else { continue }
       waiting.count -= 1
       waiting.cost -= request.cost

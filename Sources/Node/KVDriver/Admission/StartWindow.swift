@@ -19,7 +19,7 @@ struct StartWindow {
   }
 
   /// The size of a read does not show how much work it causes.
-  private let isForReads: Bool
+  let isForReads: Bool
   /// `limit` and `AdmissionLimits.longestFlight` bound this queue.
   private var started: RingQueue<Started> = RingQueue(limit: .max)
   private var inFlight: Int = 0

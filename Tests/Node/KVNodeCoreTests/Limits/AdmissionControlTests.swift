@@ -84,6 +84,19 @@ import Testing
     #expect(node.replies.map(\.stream).elementsEqual(streams) && failures.isEmpty)
   }
 
+  @Test func theReadsOfACongestedConnectionStayInTheQueue() throws {
+    node.congested = [client]
+    for stream in UInt32(100)...101 {
+      receive(cluster.get("a"), stream: stream)
+      try iterate()
+    }
+    #expect(node.driver.requestMetrics.waiting == 1 && !node.driver.canStartRequests)
+    node.congested = []
+    node.driver.drained(client)
+    try iterate()
+    #expect(node.replies.map(\.stream) == [100, 101] && failures.isEmpty)
+  }
+
   @Test func repliesOpenTheWindow() throws {
     let value = Bytes([UInt8](repeating: 1, count: 1 << 20))
     for stream in UInt32(100)..<106 { receive(cluster.put("a", value), stream: stream) }
