@@ -108,7 +108,7 @@ def plot_goodput(title: str, loads: dict[str, list[tuple[float, float]]]) -> str
 
     xs = [(place(n, 0)[0], str(n)) for n in range(columns + 1)]
     ys = [(place(0, n / 4)[1], f"{n / 4:g}") for n in range(rows + 1)]
-    parts = list(grid("Offered calls / capacity", xs, "Calls completed in time / capacity", ys))
+    parts = list(grid("Offered calls / capacity", xs, "Goodput / capacity", ys))
     for position, (name, points) in enumerate(loads.items()):
         parts += curve(position, name, [place(*point) for point in points], COLORS[position])
     return picture(title, parts)
