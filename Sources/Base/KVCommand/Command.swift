@@ -100,6 +100,14 @@ package enum CommandBody: Hashable, Sendable {
   indirect case stage(StagedPart)
   /// Meta group only.
   case meta(MetaCommand)
+
+  package var onlyMaintainsLeases: Bool {
+    switch self {
+    case .transaction(let transaction): transaction.onlyMaintainsLeases
+    case .history(_, let request): request.onlyMaintainsLeases
+    default: false
+    }
+  }
 }
 
 /// The payload of a Raft log entry: an operation and the client session that issued it.

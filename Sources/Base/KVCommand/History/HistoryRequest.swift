@@ -47,6 +47,14 @@ package enum HistoryRequest: Hashable, Sendable {
     }
   }
 
+  /// Whether this renews or revokes leases. Such a request must pass an overload.
+  package var onlyMaintainsLeases: Bool {
+    switch self {
+    case .renew, .revoke: true
+    default: false
+    }
+  }
+
   /// Whether the fields are within their limits. Other requests cannot be encoded or decoded.
   package var isValid: Bool {
     func fits(_ keys: KeySelector, _ value: Bytes?) -> Bool {

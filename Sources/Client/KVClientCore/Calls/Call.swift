@@ -48,7 +48,7 @@ enum Work: Sendable {
   var maintainsLeases: Bool {
     switch self {
     case .transaction(let transaction): transaction.onlyMaintainsLeases
-    case .history(.renew, _): true
+    case .history(let request, _): request.onlyMaintainsLeases
     default: false
     }
   }

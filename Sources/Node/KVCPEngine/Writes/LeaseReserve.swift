@@ -11,9 +11,6 @@ package enum LeaseReserve {
 
   /// Whether a client's command may use the reserve: it must be small and only maintain leases.
   package static func admits(_ body: CommandBody, bytes: Int) -> Bool {
-    guard bytes <= CPLimits.reservedBytes / 16 else { return false }
-    if case .history(_, .renew) = body { return true }
-    guard case .transaction(let transaction) = body else { return false }
-    return transaction.onlyMaintainsLeases
+    bytes <= CPLimits.reservedBytes / 16 && body.onlyMaintainsLeases
   }
 }
