@@ -175,8 +175,9 @@ package struct NodeCore: Sendable {
       }
     case .cancel:
       let caller = Caller(connection: connection, stream: frame.stream)
-      worker.cancel(caller, &outputs)
-      worker.outboxes.offerToAll(.cancel(caller))
+      let isOlder: Bool = host.newestVersion(of: connection) < .fifth
+      worker.cancel(caller, isOlderClient: isOlder, &outputs)
+      worker.outboxes.offerToAll(.cancel(caller, isOlderClient: isOlder))
     case .gossip:
       do throws(WireError) {
         try host.receive(gossip: frame.payload, by: .link, now: now, &workerInputs, &outputs)

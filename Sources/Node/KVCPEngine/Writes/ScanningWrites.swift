@@ -75,8 +75,8 @@ struct ScanningWrites: Sendable {
     }
     if exchange(&mayHaveLateWrites, with: false) {
       let failure = WaitReason.window.refusal(in: group, turn.status)
-      waiting.failAll(with: { _ in failure }, in: &turn, &outputs) { reason, caller, end in
-        reason == .window && isPaused(caller?.user, at: end)
+      waiting.failAll(with: { _ in failure }, in: &turn, &outputs) {
+        $0.reason == .window && isPaused($0.caller?.user, at: $0.end)
       }
     }
     if let write = waiting.takeScanning(of: group, in: &turn, &outputs, where: { hasRoom($0) }) {

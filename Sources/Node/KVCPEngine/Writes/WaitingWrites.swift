@@ -108,8 +108,7 @@ struct WaitingWrites: Sendable {
     let now: Instant = turn.now.instant
     guard now >= nextDeadline else { return }
     let status: NodeStatus = turn.status
-    failAll(with: { $0.refusal(in: group, status) }, in: &turn, &outputs) { _, _, end in end <= now
-    }
+    failAll(with: { $0.refusal(in: group, status) }, in: &turn, &outputs) { $0.end <= now }
   }
 
   mutating func cancel(
@@ -119,29 +118,33 @@ struct WaitingWrites: Sendable {
     func failure(_ reason: WaitReason) -> Failure {
       reason == .execution ? Refusals.callExpired : Refusals.cancelled
     }
-    failAll(with: failure, in: &turn, &outputs) { _, caller, _ in
-      caller.map(abandoned.contains) == true
+    failAll(with: failure, in: &turn, &outputs) { wait in
+      guard let caller = wait.caller, abandoned.contains(caller) else { return false }
+      return !wait.isWrite || wait.reason == .window
+        || !abandoned.cancelledByOlderClients.contains(caller)
     }
   }
 
   /// The calls that jobs have taken must already be released.
   mutating func endTerm(with failure: Failure, in turn: inout CPTurn, _ outputs: inout NodeOutputs)
   {
-    failAll(with: { _ in failure }, in: &turn, &outputs) { _, _, _ in true }
+    failAll(with: { _ in failure }, in: &turn, &outputs) { _ in true }
     precondition(
       isEmpty && bytes == 0 && !calls.hasStamps, "a term has ended with \(places) and \(calls)")
     self = WaitingWrites()
   }
 
-  /// Fails the requests that match by their reason, their caller and the end of their wait. The
-  /// senders of internal commands repeat them.
+  typealias Wait = (reason: WaitReason, caller: Caller?, end: Instant, isWrite: Bool)
+
+  /// Fails the requests that match. The senders of internal commands repeat them.
   mutating func failAll(
     with failure: (WaitReason) -> Failure, in turn: inout CPTurn, _ outputs: inout NodeOutputs,
-    where matches: (WaitReason, Caller?, Instant) -> Bool
+    where matches: (Wait) -> Bool
   ) {
     var earliest: Instant = .distantFuture
     func fails(_ waiter: Waiter) -> Bool {
-      if matches(waiter.reason, waiter.caller, waiter.end) { return true }
+      let isWrite: Bool = waiter.request.write != nil
+      if matches((waiter.reason, waiter.caller, waiter.end, isWrite)) { return true }
       earliest = min(earliest, waiter.end)
       return false
     }
@@ -155,7 +158,7 @@ struct WaitingWrites: Sendable {
       places.release(waiter)
       fail(waiter.request, with: failure(waiter.reason), in: &turn, &outputs)
     }
-    for caller in calls.removeAll(where: { matches(.execution, $0, $1) }) {
+    for caller in calls.removeAll(where: { matches((.execution, $0, $1, false)) }) {
       outputs.fail(caller, failure(.execution))
     }
   }

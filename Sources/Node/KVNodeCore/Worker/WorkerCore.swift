@@ -198,8 +198,9 @@ struct WorkerCore: Sendable {
 
   var restrictsOlderClients: Bool { router.restrictsOlderClients }
 
-  mutating func cancel(_ caller: Caller, _ outputs: inout NodeOutputs) {
+  mutating func cancel(_ caller: Caller, isOlderClient: Bool, _ outputs: inout NodeOutputs) {
     abandoned.cancelled.insert(caller)
+    if isOlderClient { abandoned.cancelledByOlderClients.insert(caller) }
     watchRouter.watches.cancel(caller, &outputs)
   }
 

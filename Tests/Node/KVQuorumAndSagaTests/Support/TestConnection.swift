@@ -26,7 +26,8 @@ struct TestConnection {
   /// Sends a client's HELLO, or that of the node at position `peer`.
   init(
     _ cluster: TestCluster, at node: Int = 0, token: String? = nil, certificate: String? = nil,
-    channel: ChannelSecurity = ChannelSecurity(isEncrypted: true), asPeer peer: Int? = nil
+    channel: ChannelSecurity = ChannelSecurity(isEncrypted: true), asPeer peer: Int? = nil,
+    version: UInt16 = Hello.protocols.upperBound
   ) throws {
     self.cluster = cluster
     self.node = node
@@ -41,6 +42,7 @@ struct TestConnection {
       hello.directoryID = configuration.directoryID
       hello.creationDigest = configuration.creationDigest
     }
+    hello.highestVersion = version
     hello.token = token.flatMap { AccessToken(Bytes($0)) }
     var channel = channel
     var writer = ByteWriter()
