@@ -124,7 +124,7 @@ package final class NodeDriver<IO: NodeIO> {
     if frame.type == .request {
       let startsNow: Bool =
         arrival == now.instant
-        && admission.queue.bypass(bytes: frame.payload.count, inFlight: requests.inFlightCount)
+        && admission.queue.bypass(frame.payload, inFlight: requests.inFlightCount)
       if !startsNow, admission.enqueue(frame, on: connection, arrival: arrival, now: now.instant) {
         return
       }
@@ -136,7 +136,7 @@ package final class NodeDriver<IO: NodeIO> {
 
   /// Must be called once after each poll of the sockets, and before `endTurn`.
   package func startWaitingRequests() {
-    if !hasStopped { admission.endIteration() }
+    if !hasStopped { admission.endIteration { state.reads.queue.isCongested($0) } }
   }
 
   /// If this is true after `endTurn`, the next poll must not block.
@@ -176,13 +176,11 @@ package final class NodeDriver<IO: NodeIO> {
   }
 
   private func beginCongestion(of client: ConnectionID, now: Instant) {
-    admission.queue.congested.insert(client)
     state.reads.queue.congested(client, now: now)
     runner.core.setCongested(client, true)
   }
 
   private func endCongestion(of connection: ConnectionID) {
-    admission.queue.congested.remove(connection)
     state.reads.queue.release(connection)
     runner.core.setCongested(connection, false)
     if runner.core.hasReadyPolls || !workers.isEmpty { runner.needsTurn = true }
@@ -237,15 +235,13 @@ package final class NodeDriver<IO: NodeIO> {
 
   private func sendRefusals() {
     let now: Instant = runner.io.now.instant
-    var congested: [ConnectionID] = []
-    admission.sendRefusals(&requests, now: now) { congested.append($0) }
-    for client in congested { beginCongestion(of: client, now: now) }
+    for client in admission.sendRefusals(&requests, now: now) {
+      beginCongestion(of: client, now: now)
+    }
   }
 
   private func releaseFinishedRequests(now: Instant) {
-    for (ticket, wasServed) in requests.finished {
-      admission.queue.finish(ticket, wasServed: wasServed, now: now)
-    }
+    for reply in requests.finished { admission.queue.finish(reply, now: now) }
     requests.finished.empty()
   }
 

@@ -149,6 +149,10 @@ struct ReadQueue {
     if congestions[connection] == nil { congestions[connection] = Congestion(since: now) }
   }
 
+  func isCongested(_ connection: ConnectionID) -> Bool {
+    !congestions.isEmpty && congestions[connection] != nil
+  }
+
   /// Returns the connections that have been congested without progress for too long. Their clients
   /// are not reading and would otherwise hold their reads forever. `hasDrained` returns whether a
   /// connection has made progress since the last call.
@@ -167,8 +171,7 @@ struct ReadQueue {
 
   /// Defers the read if its connection is congested, and returns whether it did.
   mutating func holdIfCongested(_ read: Read) -> Bool {
-    guard !congestions.isEmpty, let connection = read.caller?.connection,
-      congestions[connection] != nil
+    guard !congestions.isEmpty, let connection = read.caller?.connection, isCongested(connection)
     else { return false }
     congestions[connection]?.reads.append(read.detached)
     return true

@@ -36,11 +36,13 @@ struct AdmissionControl<IO: NodeIO> {
     return true
   }
 
-  mutating func endIteration() {
+  mutating func endIteration(isCongested: (ConnectionID) -> Bool) {
     lastClient = nil
     if queue.waiting.count > 0 {
       let now: Now = runner.io.now
-      while let next = queue.next(now: now.instant) { start(next, now: now) }
+      while let next = queue.next(now: now.instant, isCongested: isCongested) {
+        start(next, now: now)
+      }
     }
     queue.endIteration()
   }
@@ -65,10 +67,12 @@ struct AdmissionControl<IO: NodeIO> {
     runner.step(.frame(caller.connection, cancel), now: now)
   }
 
-  /// Answers the refused requests. Consecutive ones of a connection share one encoded reply.
-  @inline(never) mutating func sendRefusals(
-    _ tracker: inout RequestTracker, now: Instant, congested: (ConnectionID) -> Void
-  ) {
+  /// Answers the refused requests, and returns the connections that are congested afterwards.
+  /// Consecutive requests of a connection share one encoded reply.
+  @inline(never) mutating func sendRefusals(_ tracker: inout RequestTracker, now: Instant)
+    -> [ConnectionID]
+  {
+    var congested: [ConnectionID] = []
     let earlier: UInt64 = shedCount
     var rest: ArraySlice<RefusedRequest> = exchange(&queue.refused, with: [])[...]
     for request in rest { tracker.count(request) }
@@ -81,9 +85,15 @@ struct AdmissionControl<IO: NodeIO> {
       if !first.isExpired { shedCount += UInt64(streams.count) }
       var failure: Failure = first.isExpired ? Refusals.expired : overloaded
       failure.encodesCause = runner.core.decodesCauses(connection)
-      if runner.io.send(.failed(failure), to: streams, on: connection) { congested(connection) }
+      if runner.io.send(.failed(failure), to: streams, on: connection) {
+        congested.append(connection)
+      }
     }
-    guard shedCount > earlier, now >= nextWarning else { return }
+    if shedCount > earlier, now >= nextWarning { warn(now: now) }
+    return congested
+  }
+
+  private mutating func warn(now: Instant) {
     nextWarning = now + Self.warningInterval
     let text: String =
       "overloaded: requests arrive faster than this node completes them, so it has refused "

@@ -1,13 +1,14 @@
 internal import KVBase
 
-/// The limits of the `RequestQueue`. The cost of a request is its size plus `requestCost`.
+/// The limits of the `RequestQueue`. The cost of a request is its size plus `requestCost`. Once it
+/// has started, the expected size of its reply counts too.
 enum AdmissionLimits {
   static var requestCost: Int { 256 }
   /// Maximum number and cost of the requests that one event loop iteration starts. Others wait.
   static var turnRequests: Int { 256 }
   static var turnCost: Int { 1 << 20 }
-  /// While fewer requests are in flight and none waits, a request of at most `smallBytes` starts
-  /// without any accounting.
+  /// While fewer requests are in flight, none waits and no lane has had a delay, a cheap request of
+  /// at most `smallBytes` starts without any accounting.
   static var fewRequests: Int { 128 }
   static var smallBytes: Int { 8 << 10 }
   /// Maximum cost of the waiting requests. A lane can use half. Further requests are refused.

@@ -40,6 +40,8 @@ final class RequestLane {
   let key: Key
   /// The lane's position in the `RequestQueue`.
   let slot: Int
+  /// The number of the lane's first request.
+  let firstArrival: UInt64
   /// The lane calls nothing outside itself, so its properties need no run-time checks.
   @safe @exclusivity(unchecked) var window: StartWindow
   @safe @exclusivity(unchecked) private(set) var cost: Int = 0
@@ -52,17 +54,23 @@ final class RequestLane {
   /// Whether the last call of `next` found only the reads of congested connections.
   @safe @exclusivity(unchecked) private(set) var isBlocked: Bool = false
   private var periodEnd: Instant = .zero
+  /// A moving average of the size of successful replies.
+  @safe @exclusivity(unchecked) private var replyBytes: Int = 0
 
-  init(_ key: Key, slot: Int) {
+  init(_ key: Key, slot: Int, firstArrival: UInt64) {
     self.key = key
     self.slot = slot
+    self.firstArrival = firstArrival
     window = StartWindow(isForReads: key.kind == .get || key.kind == .otherRead)
   }
 
   var isOverloaded: Bool {
     delayed.map { $0.until - $0.since >= AdmissionLimits.burstTime } == true
   }
-  var isIdle: Bool { cost == 0 && window.isEmpty && delayed == nil }
+  var isDelayed: Bool { delayed != nil }
+  var isIdle: Bool { cost == 0 && window.isEmpty && !isDelayed }
+
+  func noteReply(bytes: Int) { replyBytes += (bytes - replyBytes) / 8 }
 
   /// Returns false if the request is refused. `free` is the unused part of the queue's memory.
   func append(_ request: inout WaitingRequest, free: Int) -> Bool {
@@ -88,26 +96,27 @@ final class RequestLane {
   }
 
   /// Removes the next request that may start, and those before it that have waited too long.
-  func next(now: Instant, congested: Set<ConnectionID>, refused: inout [RefusedRequest])
+  func next(now: Instant, isCongested: (ConnectionID) -> Bool, refused: inout [RefusedRequest])
     -> WaitingRequest?
   {
     isBlocked = false
     guard window.isOpen || window.allowsProbe(bytes: 0, now: now) else { return nil }
     for _ in 0..<turns.count {
-      guard let flow = turns.first else { break }
+      guard let flow = turns.popFirst() else { break }
       trim(flow, now: now, into: &refused)
       guard let size = flow.requests.first?.payload.count else {
-        _ = turns.popFirst()
         remove(flow)
         continue
       }
-      _ = turns.popFirst()
       turns.append(flow)
       // These reads could not be answered, and would use up the node's limit of open reads.
-      if window.isForReads, congested.contains(flow.connection) { continue }
+      if window.isForReads, isCongested(flow.connection) { continue }
       // The next attempt tries another connection, whose request may be smaller.
-      guard window.isOpen || window.allowsProbe(bytes: size, now: now) else { return nil }
-      let request: WaitingRequest? = flow.requests.popFirst()
+      guard window.isOpen || window.allowsProbe(bytes: size + replyBytes, now: now) else {
+        return nil
+      }
+      var request: WaitingRequest? = flow.requests.popFirst()
+      request?.expectedReplyBytes = replyBytes
       flow.starts.current += 1
       cost -= size + AdmissionLimits.requestCost
       // A backlog that ends by itself was only a burst.

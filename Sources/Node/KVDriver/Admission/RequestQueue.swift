@@ -15,6 +15,14 @@ struct RequestQueue {
     let isCancelled: Bool
   }
 
+  /// The reply to a request that has a ticket.
+  struct Completion {
+    let ticket: UInt64
+    let wasServed: Bool
+    /// The size of the reply, unless it is an error.
+    let bytes: Int?
+  }
+
   /// The low bits of a ticket are the slot of its lane.
   private static var slotBits: UInt64 { 16 }
 
@@ -30,8 +38,9 @@ struct RequestQueue {
   /// The work that this iteration has started, and the work that waits.
   private var started: (count: Int, cost: Int) = (0, 0)
   private(set) var waiting: (count: Int, cost: Int) = (0, 0)
-  /// The clients that do not read their replies.
-  var congested: Set<ConnectionID> = []
+  /// Whether a lane had a delay at the last tick. Refusals can empty the queue in an overload, and
+  /// further requests must not evade their windows then.
+  private var hasDelays: Bool = false
   /// The owner must answer and remove these requests.
   var refused: [RefusedRequest] = []
 
@@ -48,8 +57,8 @@ struct RequestQueue {
   }
 
   /// Returns true if the load is so low that the request can start without being queued.
-  @inline(__always) mutating func bypass(bytes: Int, inFlight: Int) -> Bool {
-    guard waiting.count == 0, bytes <= AdmissionLimits.smallBytes,
+  @inline(__always) mutating func bypass(_ payload: borrowing Bytes, inFlight: Int) -> Bool {
+    guard waiting.count == 0, !hasDelays, WaitingRequest.isCheap(payload),
       inFlight + started.count < AdmissionLimits.fewRequests
     else { return false }
     started.count += 1
@@ -73,7 +82,8 @@ struct RequestQueue {
     if lanes.count >= AdmissionLimits.lanes, lanes[key] == nil { key.user = .anonymous }
     lastLane = lanes[key]
     if let lastLane { return lastLane }
-    let lane: RequestLane = RequestLane(key, slot: slots.firstIndex { $0 == nil } ?? slots.count)
+    let slot: Int = slots.firstIndex { $0 == nil } ?? slots.count
+    let lane: RequestLane = RequestLane(key, slot: slot, firstArrival: number)
     if lane.slot == slots.count { slots.append(lane) } else { slots[lane.slot] = lane }
     lanes[key] = lane
     return lane
@@ -86,20 +96,21 @@ struct RequestQueue {
 
   mutating func endIteration() { started = (0, 0) }
 
-  /// Returns the next request that may start in this iteration.
-  mutating func next(now: Instant) -> Start? {
+  /// Returns the next request that may start in this iteration. The reads of a client that does
+  /// not consume its replies stay in the queue.
+  mutating func next(now: Instant, isCongested: (ConnectionID) -> Bool) -> Start? {
     guard hasBudget else { return nil }
     let earlier: Int = refused.count
     defer { release(refusedFrom: earlier) }
     for _ in slots.indices {
       cursor = cursor + 1 < slots.count ? cursor + 1 : 0
       guard let lane = slots[cursor], lane.cost > 0,
-        let request = lane.next(now: now, congested: congested, refused: &refused)
+        let request = lane.next(now: now, isCongested: isCongested, refused: &refused)
       else { continue }
       waiting.count -= 1
       waiting.cost -= request.cost
       started.count += 1
-      started.cost += request.cost
+      started.cost += request.work
       number += 1
       return Start(
         request: request, ticket: number << Self.slotBits | UInt64(lane.slot),
@@ -119,22 +130,27 @@ struct RequestQueue {
     lane(of: start.ticket)?.window.start(start.request, ticket: start.ticket, now: now)
   }
 
-  /// A later lane in the same slot ignores the ticket, because all of its own are higher.
-  func finish(_ ticket: UInt64, wasServed: Bool, now: Instant) {
-    lane(of: ticket)?.window.finish(ticket, wasServed: wasServed, now: now)
+  func finish(_ reply: Completion, now: Instant) {
+    guard let lane = lane(of: reply.ticket) else { return }
+    lane.window.finish(reply.ticket, wasServed: reply.wasServed, now: now)
+    if let bytes = reply.bytes { lane.noteReply(bytes: bytes) }
   }
 
   private func lane(of ticket: UInt64) -> RequestLane? {
     let slot: Int = Int(ticket & (1 << Self.slotBits - 1))
-    return slot < slots.count ? slots[slot] : nil
+    // The ticket's own lane may have been removed, and its slot reused.
+    guard slot < slots.count, let lane = slots[slot] else { return nil }
+    return ticket >> Self.slotBits > lane.firstArrival ? lane : nil
   }
 
   mutating func tick(now: Instant) {
     let earlier: Int = refused.count
     var oldest: UInt64 = .max
+    hasDelays = false
     for at in slots.indices {
       guard let lane = slots[at] else { continue }
       oldest = min(oldest, lane.tick(now: now, refused: &refused))
+      if lane.isDelayed { hasDelays = true }
       guard lane.isIdle else { continue }
       slots[at] = nil
       lanes[lane.key] = nil

@@ -46,10 +46,10 @@ struct StartWindow {
 
   /// Tickets must increase.
   mutating func start(_ request: borrowing WaitingRequest, ticket: UInt64, now: Instant) {
-    inFlight += request.cost
+    inFlight += request.work
     started.append(
       Started(
-        ticket: ticket, time: now, timeout: request.timeout, cost: request.cost, inFlight: inFlight)
+        ticket: ticket, time: now, timeout: request.timeout, cost: request.work, inFlight: inFlight)
     )
   }
 

@@ -26,8 +26,22 @@ struct WaitingRequest {
   var number: UInt64 = 0
   /// Whether its lane was overloaded already when it arrived.
   var addsToOverload: Bool = false
+  /// The lane's estimate when the request started.
+  var expectedReplyBytes: Int = 0
 
+  /// The memory that the request takes while it waits.
   var cost: Int { payload.count + AdmissionLimits.requestCost }
+  /// The share that the request takes of an iteration's budget and of its lane's window.
+  var work: Int { cost + expectedReplyBytes }
+
+  /// Whether a request is small, and is not a read that can cover many records.
+  @inline(__always) static func isCheap(_ payload: borrowing Bytes) -> Bool {
+    guard (2...AdmissionLimits.smallBytes).contains(payload.count) else { return false }
+    return switch Method(rawValue: payload.load(UInt16.self, at: 0)) {
+    case .multiGet, .scan, .readTransaction, .readHistory: false
+    default: true
+    }
+  }
 
   /// A malformed request counts as essential, so that the core reports the actual problem.
   init(_ payload: Bytes, from caller: Caller, arrival: Instant, now: Instant) {
@@ -48,14 +62,21 @@ struct WaitingRequest {
     case .get: (.get, .get)
     case .multiGet: (.otherRead, .multiGet)
     case .scan: (.otherRead, .scan)
-    // The probes of an etcd port read the head or the size, which have no fields but the keyspace.
-    case .readHistory where body.count == 5: (.essential, .transaction)
+    case .readHistory where isProbe(body): (.essential, .transaction)
     case .readTransaction, .readHistory: (.otherRead, .transaction)
     case .redis: (.redis, .transaction)
     case .watch: (.watch, .watch)
     case .mutate: classify(command: body)
     default: (.essential, .admin)
     }
+  }
+
+  /// The probes of an etcd port read the head or the size of a history.
+  private static func isProbe(_ body: Bytes) -> Bool {
+    // The request follows the keyspace. One byte is enough for these two, and cheap to decode.
+    var reader: ByteReader = ByteReader(body[4..<min(5, body.count)])
+    let request: HistoryRequest? = try? HistoryRequest(from: &reader)
+    return request == .head || request == .size
   }
 
   private static func classify(command encoded: Bytes) -> Class {
@@ -69,14 +90,13 @@ struct WaitingRequest {
     }
     // A refusal must stay cheap, and no essential command is large.
     guard encoded.count <= 8 * AdmissionLimits.smallBytes else { return (.write, .transaction) }
-    switch (try? Command(decoding: encoded))?.body {
+    guard let body = (try? Command(decoding: encoded))?.body else { return (.essential, .admin) }
+    switch body {
     case .mutate(_, _, .put(let put)):
       if case .command? = try? SagaRequest(decoding: put.value) { return (.essential, .saga) }
       return (.write, .saga)
-    case .history(_, .renew), .history(_, .revoke): return (.essential, .transaction)
-    case .history: return (.write, .transaction)
-    case .transaction(let transaction):
-      return (transaction.onlyMaintainsLeases ? .essential : .write, .transaction)
+    case .history, .transaction:
+      return (body.onlyMaintainsLeases ? .essential : .write, .transaction)
     default: return (.essential, .admin)
     }
   }

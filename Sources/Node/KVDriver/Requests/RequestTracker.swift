@@ -41,7 +41,7 @@ struct RequestTracker {
   private var random: SeededRandom
   private var slowCount: UInt64 = 0
   /// The answered requests that have tickets. The driver passes them to the `RequestQueue`.
-  var finished: [(ticket: UInt64, wasServed: Bool)] = []
+  var finished: [RequestQueue.Completion] = []
 
   init(limit: Int, _ reporting: RequestReporting?) {
     self.reporting = reporting
@@ -71,9 +71,7 @@ struct RequestTracker {
         reportIfSelected(at: position, result, now: now)
       }
       let ticket: UInt64 = inFlight[position].arrival.ticket
-      if ticket != 0 {
-        finished.append((ticket, result.wasStarted || result.code == .deadlineExceeded))
-      }
+      if ticket != 0 { finish(ticket, result, &outputs.replies[at].reply) }
       inFlight.remove(at: position)
     }
     // This follows the replies, which belong to the previous batch of their group.
@@ -81,6 +79,15 @@ struct RequestTracker {
     for at in outputs.reads.indices { inFlight.readReleased(outputs.reads[at].caller, at: now) }
     for scans in outputs.sharedScans { inFlight.readReleased(scans[0].caller, at: now) }
     if !outputs.endedClients.isEmpty { endRequests(of: &outputs.endedClients, now: now) }
+  }
+
+  /// `reply` is `inout` only for speed.
+  @inline(never) private mutating func finish(
+    _ ticket: UInt64, _ result: RequestResult, _ reply: inout Reply
+  ) {
+    let bytes: Int? = if case .failed = reply { nil } else { reply.approximateSize }
+    let wasServed: Bool = result.wasStarted || result.code == .deadlineExceeded
+    finished.append(RequestQueue.Completion(ticket: ticket, wasServed: wasServed, bytes: bytes))
   }
 
   var inFlightCount: Int { inFlight.count }

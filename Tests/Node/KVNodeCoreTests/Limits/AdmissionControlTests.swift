@@ -97,6 +97,17 @@ import Testing
     #expect(node.replies.map(\.stream) == [100, 101] && failures.isEmpty)
   }
 
+  @Test func largeRepliesLimitTheReadsOfAnIteration() throws {
+    let value = Bytes([UInt8](repeating: 1, count: 1 << 20))
+    _ = try cluster.roundTrip(leader, cluster.put("a", value), timeout: 100)
+    for stream in UInt32(100)..<103 { receive(cluster.get("a"), stream: stream) }
+    try iterate(milliseconds: 0)
+    try cluster.deliver()
+    for stream in UInt32(103)..<120 { receive(cluster.get("a"), stream: stream) }
+    node.driver.startWaitingRequests()
+    #expect(node.driver.requestMetrics.waiting >= 12)
+  }
+
   @Test func repliesOpenTheWindow() throws {
     let value = Bytes([UInt8](repeating: 1, count: 1 << 20))
     for stream in UInt32(100)..<106 { receive(cluster.put("a", value), stream: stream) }

@@ -15,6 +15,9 @@ private struct QueueModel {
     var user = ""
     /// Whether the server never answers these requests, as if they waited for a lock.
     var isStuck = false
+    var replyBytes = 0
+    /// Whether the client reads no replies.
+    var isCongested = false
     var timely = 0
     var refused = 0
     var slowest: UInt64 = 0
@@ -39,8 +42,10 @@ private struct QueueModel {
 
   /// Resets the sources' counts first.
   mutating func run(milliseconds: Int) {
-    sources = sources.map {
-      Source(payload: $0.payload, perSecond: $0.perSecond, user: $0.user, isStuck: $0.isStuck)
+    for at in sources.indices {
+      sources[at].timely = 0
+      sources[at].refused = 0
+      sources[at].slowest = 0
     }
     for _ in 0..<milliseconds / 5 {
       for (at, source) in sources.enumerated() {
@@ -54,14 +59,16 @@ private struct QueueModel {
   private mutating func iterate() {
     while let (start, end) = running.first, end <= now {
       _ = running.popFirst()
-      queue.finish(start.ticket, wasServed: true, now: now)
       let at = Int(start.request.caller.connection.rawValue)
+      let bytes = sources[at].replyBytes
+      queue.finish(.init(ticket: start.ticket, wasServed: true, bytes: bytes), now: now)
       let duration = now - start.request.arrival
       if duration <= start.request.timeout { sources[at].timely += 1 }
       sources[at].slowest = max(sources[at].slowest, duration.milliseconds)
     }
     queue.tick(now: now)
-    while let start = queue.next(now: now) {
+    let congested = sources.map(\.isCongested)
+    while let start = queue.next(now: now, isCongested: { congested[Int($0.rawValue)] }) {
       queue.awaitReply(to: start, now: now)
       if sources[Int(start.request.caller.connection.rawValue)].isStuck { continue }
       busyUntil = max(busyUntil, now) + .microseconds(UInt64(1_000_000 / capacity))
@@ -112,6 +119,57 @@ private struct QueueModel {
     model.sources[0].perSecond = 0
     model.run(milliseconds: 1000)
     #expect(!model.queue.needsTicks && model.queue.waiting == (0, 0))
+  }
+
+  @Test(arguments: [2, 5]) func largeRepliesCountAgainstTheWindow(factor: Int) {
+    var model = QueueModel(
+      capacity: 50,
+      sources: [.init(payload: Self.get, perSecond: factor * 50, replyBytes: 1 << 20)])
+    model.run(milliseconds: 2000)
+    model.run(milliseconds: 2000)
+    #expect(model.sources[0].timely >= 90 && model.sources[0].slowest <= 450)
+  }
+
+  @Test func aReplyDoesNotCountForTheNextLaneInItsSlot() {
+    let status = Self.encoded(.admin(.status))
+    var model = QueueModel(
+      capacity: 1000, latency: 50,
+      sources: [
+        .init(payload: status, perSecond: 0, replyBytes: 1 << 20),
+        .init(payload: Self.get, perSecond: 0),
+      ])
+    model.offer(1, from: 0)
+    model.run(milliseconds: 20)
+    model.offer(1, from: 1)
+    model.run(milliseconds: 40)
+    model.offer(100, from: 1)
+    model.run(milliseconds: 5)
+    #expect(model.queue.waiting.count == 0)
+  }
+
+  @Test func aClientThatReadsNoRepliesCausesNoRefusalForOthers() {
+    var model = QueueModel(
+      capacity: 2000,
+      sources: [
+        .init(payload: Self.get, perSecond: 1000, isCongested: true),
+        .init(payload: Self.get, perSecond: 1000),
+      ])
+    model.run(milliseconds: 3000)
+    #expect(model.sources[0].timely == 0 && model.sources[0].refused > 0)
+    #expect(model.sources[1].refused == 0 && model.sources[1].slowest <= 20)
+  }
+
+  @Test func onlyCheapRequestsBypassAQueueWithoutDelays() {
+    var model = QueueModel(capacity: 100, sources: [.init(payload: Self.put(), perSecond: 0)])
+    let history = Self.encoded(.read(.history(.default, .leases(after: 0))))
+    let payloads = [Self.get, Self.put(), Self.put(9000), history]
+    #expect(payloads.map { model.queue.bypass($0, inFlight: 0) } == [true, true, false, false])
+    model.sources[0].perSecond = 1000
+    model.run(milliseconds: 2000)
+    model.sources[0].perSecond = 0
+    model.run(milliseconds: 200)
+    let bypasses = model.queue.bypass(Self.get, inFlight: 0)
+    #expect(model.queue.waiting.count == 0 && !bypasses)
   }
 
   @Test func aBurstIsServedCompletely() {
