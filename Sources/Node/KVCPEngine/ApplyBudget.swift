@@ -5,6 +5,10 @@ internal import KVNodeContract
 /// stall, every group may have a large backlog. The excess waits for the next iteration, first
 /// come, first served, so that iterations stay short and heartbeats are sent between them.
 struct ApplyBudget: Sendable {
+  /// The limit for one group. A batch cannot be interrupted, and the entries of a history keyspace
+  /// take so long that a larger one could delay heartbeats.
+  private static var groupBytes: Int { 64 << 10 }
+
   private let turnBytes: Int
   private var bytesLeft: Int
   /// Replicas that found the budget exhausted in this iteration.
@@ -22,7 +26,7 @@ struct ApplyBudget: Sendable {
       waiting.append(replica)
       return nil
     }
-    return min(bytesLeft, NodeLimits.applyBytes)
+    return min(bytesLeft, Self.groupBytes)
   }
 
   mutating func spend(_ entries: [LogEntry]) {

@@ -93,17 +93,18 @@ import Testing
   }
 
   /// Otherwise a burst after a stall would delay the heartbeats of all groups.
-  @Test func entriesQueuedDuringAStallAreAppliedInBoundedTurns() throws {
+  @Test(arguments: [(16, ReplicaLimits().applyTurnBytes), (1, 64 << 10)])
+  func entriesQueuedDuringAStallAreAppliedInBoundedTurns(groups: Int, limit: Int) throws {
     let cluster = try TestCluster(nodes: 1, partitions: 16)
     try cluster.run(milliseconds: 500)
     let node = cluster.nodes[0]
     let keys = keys(cluster)
     node.isDiskStuck = true
-    let size = 50 << 10
+    let size = groups * 3200
     let value = Bytes([UInt8](repeating: 1, count: size))
     for number in 0..<320 {
       var writer = ByteWriter()
-      cluster.put(keys[number % 16], value).encode(into: &writer)
+      cluster.put(keys[number % groups], value).encode(into: &writer)
       try cluster.send(0, stream: UInt32(number), writer.take())
     }
     node.isDiskStuck = false
@@ -113,9 +114,7 @@ import Testing
     try cluster.run(milliseconds: 500)
     let largest = try #require(node.applySizes.max())
     // The last apply request of a turn may exceed the limit by one entry.
-    #expect(
-      largest <= ReplicaLimits().applyTurnBytes + 2 * size,
-      "one turn applied \(largest) bytes")
+    #expect(largest <= limit + 2 * size, "one turn applied \(largest) bytes")
     // Every request succeeds.
     #expect(node.replies.count == 320)
     #expect(node.replies.allSatisfy { if case .applied = $0.reply { true } else { false } })
