@@ -346,6 +346,7 @@ package struct ClientCore: Sendable {
 
   private mutating func timerExpired(_ slot: Int32, _ now: Now) -> CallStep {
     if case .queued = calls[slot].state { return .finish(.rejected(ConcurrencyLimit.rejection)) }
+    if case .waitingForSession = calls[slot].state { sessions.extendWait(of: &calls[slot]) }
     if calls[slot].isOverdue(now.instant) { return expire(slot, now) }
     return retries.waitEnded(&calls[slot], in: &cluster, now.instant)
   }
@@ -467,7 +468,7 @@ package struct ClientCore: Sendable {
       return .fail(calls[slot].keyspaceDropped)
     }
     // A sequence number is valid only in the group for which it was assigned.
-    if let ticket = calls[slot].ticket.take() { sessions.release(ticket, &calls) }
+    if let ticket = calls[slot].ticket.take() { sessions.release(ticket, appliedAt: nil, &calls) }
     calls[slot].keyspace = .system
     return advance(slot, now, &outputs)
   }
@@ -490,7 +491,10 @@ package struct ClientCore: Sendable {
       concurrency.finished(outcome, after: calls[slot].attempts, now: now.instant)
     }
     calls.remove(slot)
-    if let ticket { sessions.release(ticket, &calls) }
+    if let ticket {
+      let appliedAt: Instant? = if case .applied = outcome { now.instant } else { nil }
+      sessions.release(ticket, appliedAt: appliedAt, &calls)
+    }
     if composite >= 0 { splitter.end(composite, &calls) }
     if let id {
       outputs.completions.append(.init(call: id, outcome: outcome))

@@ -64,7 +64,8 @@ package struct CallOptions: Sendable {
   /// read again, such as an element that the call removes from a queue.
   package var timeoutIfUnknown: TimeAmount?
   /// Replaces `timeout` while a responsive node has the request, applies a large write, or sends
-  /// the result in parts. The call thus outlasts slow work, but an outage ends it within `timeout`.
+  /// the result in parts, and while the client's earlier writes make progress. The call thus
+  /// outlasts slow work, but an outage ends it within `timeout`.
   package var timeoutIfBusy: TimeAmount?
   /// A summary of the session's earlier writes and reads, in keyspaces of either mode.
   ///

@@ -94,6 +94,27 @@ import Testing
     #expect(succeeded(id))
   }
 
+  @Test(arguments: [true, false])
+  func aWriteThatMayWaitForABusyNodeOutlastsTheSessionQueue(makesProgress: Bool) {
+    let cluster = FakeCluster(partitions: 1)
+    _ = cluster.run(.get(key: "a"))
+    cluster.script = { _, request in if case .mutate = request.body { .silence } else { nil } }
+    var options = CallOptions(timeout: .seconds(3))
+    options.timeoutIfBusy = .seconds(60)
+    let ids = (0..<Limits.resultsPerSession + 10).map { _ in
+      cluster.call(.mutate(key: "a", .put(value: "v")), options)
+    }
+    for _ in 0..<8 {
+      cluster.advance(milliseconds: 500)
+      guard makesProgress else { continue }
+      let later = Array(cluster.held.dropFirst())
+      cluster.held.removeLast(later.count)
+      cluster.releaseHeld()
+      cluster.held = later + cluster.held
+    }
+    #expect(ids.suffix(10).count { cluster.completions[$0] == nil } == (makesProgress ? 10 : 0))
+  }
+
   @Test func aRenewalPrecedesTheWritesThatWaitForTheSession() {
     let cluster = FakeCluster(partitions: 1)
     cluster.view.map.version = .second

@@ -111,8 +111,8 @@ struct RetryPolicy: Sendable {
     case .backingOff:
       call.round.begin()
       return .proceed
-    case .free, .queued, .ready, .waitingForMap, .waitingForSession, .waitingForParts,
-      .waitingForComparison:
+    case .waitingForSession: return .wait(.waitingForSession)
+    case .free, .queued, .ready, .waitingForMap, .waitingForParts, .waitingForComparison:
       return .stay
     }
   }

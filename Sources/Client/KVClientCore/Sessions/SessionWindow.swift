@@ -28,6 +28,8 @@ struct SessionWindow: Sendable {
   var waiting = RingQueue<CallRef>(limit: ClientLimits.waitingMutations)
   /// These precede the other waiting calls, so that a backlog of writes ends no lease.
   var waitingRenewals: RingQueue<CallRef> = RingQueue(limit: ClientLimits.waitingMutations)
+  /// When the group last applied one of the window's mutations.
+  var appliedAt: Instant = .zero
 
   init(client: ClientID) { self.client = client }
 

@@ -76,16 +76,25 @@ struct Sessions: Sendable {
 
   /// Removes a finished mutation from its group's window of in-flight mutations, and resumes the
   /// queued mutations that then fit into the window.
-  mutating func release(_ ticket: SessionTicket, _ calls: inout CallTable) {
+  mutating func release(_ ticket: SessionTicket, appliedAt: Instant?, _ calls: inout CallTable) {
     let group = ticket.group
+    if let appliedAt { windows[group].appliedAt = appliedAt }
     windows[group].close(ticket.ordinal)
     while !windows[group].isFull,
       let call = windows[group].waitingRenewals.popFirst() ?? windows[group].waiting.popFirst()
     {
       guard calls.isLive(call, in: .waitingForSession) else { continue }
       calls[call.slot].ticket = nextTicket(in: group)
+      extendWait(of: &calls[call.slot])
       calls.makeReady(call.slot)
     }
+  }
+
+  /// While the group applies the mutations before a queued one, the group is busy and not down. The
+  /// queued call's timeout then restarts, as far as its `timeoutIfBusy` allows.
+  func extendWait(of call: inout Call) {
+    guard case .group(let group) = call.route else { return }
+    call.extendDeadline(to: windows[group].appliedAt + call.options.timeout)
   }
 
   /// Returns the deduplication header to send with a mutation: its client ID, its sequence number
