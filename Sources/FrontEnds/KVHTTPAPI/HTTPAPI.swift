@@ -49,7 +49,7 @@ package struct HTTPAPI: HTTPService {
       let hasTicket = waits && (try? parsed.get().bytes(LockRoutes.ticket)) != nil
       let respond = { self.handler(route, client, user: user.name, $0) }
       return .accept(
-        bodyLimit: route.body?.limit ?? 0, waits: waits,
+        bodyLimit: route.body?.limit ?? 0, isEssential: route.isEssential, waits: waits,
         withoutWait: hasTicket ? respond(parsed.map { $0.removing(.wait) }) : nil,
         handler: respond(parsed))
     } catch {

@@ -89,9 +89,17 @@ package final class HTTPAcceptor: ListenerHandler, @unchecked Sendable {
   private func makeRoom() {
     // The listener also counts streams, and a closed connection until the end of the iteration.
     sessions.removeAll { !$0.takesRequests }
-    if sessions.count >= (router.service?.connectionLimit ?? connectionLimit) {
-      sessions.lazy.filter { !$0.isWithService }.min { $0.lastUsed < $1.lastUsed }?.close()
+    let replaceable: some Sequence<HTTPSession> = sessions.lazy.filter { !$0.isWithService }
+    guard sessions.count >= (router.service?.connectionLimit ?? connectionLimit),
+      let oldest = replaceable.min(by: { $0.lastUsed < $1.lastUsed })
+    else { return }
+    if let service = router.service, SystemClock.instant() - oldest.lastUsed < limits.busyTime {
+      if service.borrowForConnection() { return }
+      // Otherwise the clients would replace each other faster than their requests are read. A
+      // port that is shared with another protocol does not pause for HTTP.
+      listener?.pauseAccepting()
     }
+    oldest.close()
   }
 
   /// Called only if the process is out of memory or file descriptors, which the node's own listener

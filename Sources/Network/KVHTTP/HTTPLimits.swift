@@ -13,8 +13,11 @@ package struct HTTPLimits: Sendable {
   /// the maximum number of handlers that wait for other clients. A server with a service accepts as
   /// many additional connections, and never replaces one whose request is with the service.
   package var serviceRequests = 512
-  /// Maximum number of further handlers, so that the requests that end a wait have room.
-  package var extraRequests = 128
+  /// Maximum number of further handlers, which may not wait for other clients. A refusal costs
+  /// almost as much as a request, so the service should rather queue them.
+  package var extraRequests = 3456
+  /// Maximum number of handlers beyond those, which only essential requests can use.
+  package var essentialRequests: Int = 64
   /// Maximum number of streamed responses that count against `serviceRequests`.
   package var streams = 256
   /// Maximum number of further streams.
@@ -27,6 +30,9 @@ package struct HTTPLimits: Sendable {
   package var bufferedBytes = 128 << 20
   /// Maximum time between requests, or between a stream's parts. The connection is then closed.
   package var idleTimeout = TimeAmount.seconds(120)
+  /// The client of a connection that was used within this time would reconnect at once. A server
+  /// with a service rather accepts a further connection, up to one for each possible handler.
+  package var busyTime: TimeAmount = .seconds(1)
   /// Maximum time from a request's first byte until its whole response is buffered for sending, and
   /// then again for the last buffered bytes. The connection is then closed.
   package var requestTimeout = TimeAmount.seconds(30)
@@ -34,6 +40,8 @@ package struct HTTPLimits: Sendable {
   /// heartbeats. TCP keepalive still detects a client that has gone.
   package var allowsEndlessWaits = false
 
+  /// Replaces `idleTimeout` while connections borrow descriptors, which other ports may need.
+  static var crowdedIdleTimeout: TimeAmount { .seconds(10) }
   /// The library's memory per connection, which holds the request line, the request headers and the
   /// response headers. A request that does not fit gets status 414 or 431. There is room for a
   /// watch's resume token with the largest number of partitions.
@@ -64,6 +72,7 @@ package struct HTTPLimits: Sendable {
     share.handlersPerRoute = seat.share(of: handlersPerRoute)
     share.serviceRequests = seat.share(of: serviceRequests)
     share.extraRequests = seat.share(of: extraRequests)
+    share.essentialRequests = seat.share(of: essentialRequests)
     share.streams = seat.share(of: streams)
     share.extraStreams = seat.share(of: extraStreams)
     share.bufferedBytes = seat.share(of: bufferedBytes)

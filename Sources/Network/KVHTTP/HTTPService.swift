@@ -25,7 +25,9 @@ package enum HTTPAdmission: Sendable {
   /// Reads a body of at most `bodyLimit` bytes and passes it to the handler. The handler runs in a
   /// task on the server's event loop, and is cancelled if the connection closes first.
   /// If it `waits` for other clients and too many handlers do, `withoutWait` runs in its place.
-  /// Without that, the request is refused.
+  /// Without that, the request is refused. A request that `isEssential`, such as a probe or the
+  /// renewal of a lease, can use `HTTPLimits.essentialRequests`.
   case accept(
-    bodyLimit: Int, waits: Bool = false, withoutWait: Handler? = nil, handler: Handler)
+    bodyLimit: Int, isEssential: Bool = false, waits: Bool = false, withoutWait: Handler? = nil,
+    handler: Handler)
 }

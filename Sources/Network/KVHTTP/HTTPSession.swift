@@ -74,8 +74,10 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
     router.service?.sessions += 1
     deadline = LoopTimer(loop: connection.loop) { [weak self] in self?.close() }
     nextTurn = LoopTimer(loop: connection.loop) { [weak self] in self?.wake() }
-    restartDeadline(limits.idleTimeout)
+    restartDeadline(idleTimeout)
   }
+
+  private var idleTimeout: TimeAmount { router.service?.idleTimeout ?? limits.idleTimeout }
 
   /// Whether the session counts against `HTTPLimits.connections`.
   var takesRequests: Bool { if case .streaming = state { false } else { !isClosed } }
@@ -173,7 +175,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
     state = .idle
     hasUnreadOutput = true
     resetExchange()
-    restartDeadline(limits.idleTimeout)
+    restartDeadline(idleTimeout)
   }
 
   private func head(of request: Daemon.Request) -> HTTPRequest {

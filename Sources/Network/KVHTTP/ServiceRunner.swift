@@ -1,3 +1,4 @@
+internal import KVBase
 internal import KVLoop
 
 /// Runs the handlers of an `HTTPService` on the server's event loop, and limits their number and
@@ -8,6 +9,7 @@ final class ServiceRunner: @unchecked Sendable {
     let runner: ServiceRunner
     let handler: HTTPAdmission.Handler
     let bodyLimit: Int
+    let isEssential: Bool
     let waits: Bool
     let withoutWait: HTTPAdmission.Handler?
 
@@ -47,10 +49,10 @@ final class ServiceRunner: @unchecked Sendable {
     let response: HTTPResponse
     switch service.admit(request, on: executor.loop) {
     case .respond(let immediate): response = immediate
-    case .accept(let bodyLimit, let waits, let withoutWait, let handler):
+    case .accept(let bodyLimit, let isEssential, let waits, let withoutWait, let handler):
       let call = Call(
-        runner: self, handler: handler, bodyLimit: bodyLimit, waits: waits,
-        withoutWait: withoutWait)
+        runner: self, handler: handler, bodyLimit: bodyLimit, isEssential: isEssential,
+        waits: waits, withoutWait: withoutWait)
       guard let refusal = call.refusal(ofBodyBytes: declaredBytes) else { return .service(call) }
       response = refusal
     }
@@ -81,6 +83,18 @@ final class ServiceRunner: @unchecked Sendable {
     return limits.borrow(3 * excess + streams - counted)
   }
 
+  /// Returns whether there is room for a connection beyond `connectionLimit`.
+  func borrowForConnection() -> Bool {
+    let extra: Int = limits.extraRequests + limits.essentialRequests
+    return sessions < limits.connections(hasService: true) + extra
+      && borrow(handlers: handlers, sessions: sessions + 1, streams: streams.count)
+  }
+
+  var idleTimeout: TimeAmount {
+    let isCrowded: Bool = sessions > limits.connections(hasService: true)
+    return isCrowded ? min(limits.idleTimeout, HTTPLimits.crowdedIdleTimeout) : limits.idleTimeout
+  }
+
   func returnUnusedDescriptors() {
     _ = borrow(handlers: handlers, sessions: sessions, streams: streams.count)
   }
@@ -90,7 +104,8 @@ final class ServiceRunner: @unchecked Sendable {
     guard !call.waits || call.withoutWait != nil || waiters < limits.serviceRequests else {
       return busy("too many requests are waiting (\(limits.serviceRequests))")
     }
-    guard handlers < limits.serviceRequests + limits.extraRequests,
+    let reserve: Int = call.isEssential ? limits.essentialRequests : 0
+    guard handlers < limits.serviceRequests + limits.extraRequests + reserve,
       borrow(handlers: handlers + 1, sessions: sessions, streams: streams.count)
     else { return busy("too many requests are in progress (\(handlers))") }
     return bufferedBytes < limits.bufferedBytes ? nil : outOfMemory()

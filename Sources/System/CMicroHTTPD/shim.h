@@ -14,7 +14,8 @@ typedef void *(*kv_mhd_target_callback)(void *context, const char *target,
                                         struct MHD_Connection *connection);
 
 // Starts a daemon that has no thread, no listening socket, no TLS and no timeouts. Unlike select,
-// epoll also accepts descriptors above 1023.
+// epoll also accepts descriptors above 1023. The caller limits the connections, of which the
+// library would otherwise accept only about 1,020.
 //
 // Unless it is told that only one thread calls it, version 1.0 defers MHD_add_connection to a later
 // run, and reports no pending work meanwhile. The library may be newer than its header, so the
@@ -30,6 +31,7 @@ static inline struct MHD_Daemon *kv_mhd_start(kv_mhd_target_callback on_target,
                           MHD_OPTION_URI_LOG_CALLBACK, on_target, context,
                           MHD_OPTION_NOTIFY_COMPLETED, on_completed, context,
                           MHD_OPTION_CONNECTION_MEMORY_LIMIT, connection_bytes,
+                          MHD_OPTION_CONNECTION_LIMIT, ~0U,
                           MHD_OPTION_END);
 }
 

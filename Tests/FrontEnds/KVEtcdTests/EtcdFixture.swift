@@ -113,7 +113,7 @@ final class EtcdFixture: @unchecked Sendable {
     let response =
       switch service.admit(request, on: loop) {
       case .respond(let response): response
-      case .accept(_, _, _, let handler): await handler([])
+      case .accept(_, _, _, _, let handler): await handler([])
       }
     return "\(response.status) \(String(decoding: response.body, as: UTF8.self))"
   }

@@ -20,7 +20,10 @@ private final class Service: HTTPService {
 
   func admit(_ request: HTTPRequest, on loop: EventLoop) -> HTTPAdmission {
     if request.path == "/s/denied" { return .respond(HTTPResponse(status: 401, text: "denied.")) }
-    return .accept(bodyLimit: Self.bodyLimit, waits: request.query == "wait") { [self] body in
+    return .accept(
+      bodyLimit: Self.bodyLimit, isEssential: request.query == "essential",
+      waits: request.query == "wait"
+    ) { [self] body in
       await Task.yield()
       #expect(loop.isCurrent)
       switch request.path {
@@ -220,6 +223,40 @@ private let chunked = "PUT /s/echo HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\
     for waiter in waiters { waiter.disconnect() }
     try await wait { $0.ended == 3 }
     #expect(try await exchange(get("/s/echo?wait")).hasPrefix("HTTP/1.1 200 "))
+  }
+
+  @Test func anEssentialRequestPassesAFullService() async throws {
+    try start {
+      $0.serviceRequests = 1
+      $0.extraRequests = 0
+      $0.borrow = { _ in true }
+    }
+    let held = try await connect(sending: get("/s/held"))
+    try await wait { $0.started == 1 }
+    #expect(try await exchange(get("/s/echo")).hasPrefix("HTTP/1.1 503 "))
+    #expect(try await exchange(get("/s/echo?essential")).hasPrefix("HTTP/1.1 200 "))
+    held.disconnect()
+  }
+
+  @Test func busyConnectionsBorrowDescriptorsUpToTheLimitOfHandlers() async throws {
+    let loan = Locked(0)
+    try start {
+      $0.connections = 1
+      $0.serviceRequests = 1
+      $0.extraRequests = 1
+      $0.essentialRequests = 1
+      $0.busyTime = .seconds(100)
+      $0.borrow = { total in
+        loan.withLock { $0 = total }
+        return true
+      }
+    }
+    var clients: [RawClient] = []
+    for _ in 0..<5 { clients.append(try await connect()) }
+    #expect(try await clients[0].read().isEmpty)
+    #expect(loan.withLock { $0 } >= 3 && clients.dropFirst().allSatisfy { !$0.poll() })
+    for client in clients { client.disconnect() }
+    try await eventually { loan.withLock { $0 } == 0 }
   }
 
   @Test func extraStreamsBorrowDescriptorsAndReturnThem() async throws {

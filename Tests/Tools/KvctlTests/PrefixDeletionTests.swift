@@ -79,7 +79,7 @@ import Testing
       method: "DELETE", path: "/v1/kv/default", query: "prefix=k", isEncrypted: false,
       isLoopback: true, remote: "test")
     let admission = HTTPAPI(frontEnd: frontEnd).admit(request, on: server.loop)
-    guard case .accept(_, _, _, let handler) = admission else {
+    guard case .accept(_, _, _, _, let handler) = admission else {
       Issue.record("the request was refused")
       return
     }

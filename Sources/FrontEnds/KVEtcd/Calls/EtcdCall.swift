@@ -162,6 +162,7 @@ extension EtcdMethod {
   var needsCredentials: Bool { self != .authenticate && self != .checkHealth }
   var streamsResponses: Bool { streamsRequests || self == .observe || self == .watchHealth }
   var waitsForOthers: Bool { self == .lock || self == .campaign }
+  var maintainsLeases: Bool { [.keepAlive, .revoke, .unlock, .resign].contains(self) }
   var onlyScans: Bool { self == .leader || self == .leases || self == .timeToLive }
   var isLongLived: Bool { streamsResponses || waitsForOthers }
 }

@@ -44,7 +44,8 @@ enum Gateway {
       }
       return .accept(
         bodyLimit: route.method.needsCredentials ? EtcdLimits.jsonBytes : EtcdLimits.anonymousBytes,
-        waits: route.method.waitsForOthers, handler: { await exchange.respond(to: $0, call) })
+        isEssential: route.method.maintainsLeases, waits: route.method.waitsForOthers,
+        handler: { await exchange.respond(to: $0, call) })
     } catch {
       let denial = (error as? BrowserGuard.Refusal).map { EtcdError(.permissionDenied, $0.message) }
       let refusal = denial ?? EtcdError(any: error)

@@ -57,7 +57,7 @@ struct HTTPProbe {
     let checks: [Check]
     switch route {
     case .health:
-      return .accept(bodyLimit: EtcdLimits.anonymousBytes) { _ in await probe.summary() }
+      return accept { await probe.summary() }
     case .liveness:
       // A restart cannot repair other nodes, so this check reads from no replica.
       let check = Check.serializableRead
@@ -67,7 +67,11 @@ struct HTTPProbe {
     case .readiness: checks = Check.allCases.filter { !excluded.contains($0.rawValue) }
     case .check(let check): checks = [check]
     }
-    return .accept(bodyLimit: EtcdLimits.anonymousBytes) { _ in await probe.run(checks) }
+    return accept { await probe.run(checks) }
+  }
+
+  private static func accept(_ run: @escaping @Sendable () async -> HTTPResponse) -> HTTPAdmission {
+    .accept(bodyLimit: EtcdLimits.anonymousBytes, isEssential: true) { _ in await run() }
   }
 
   private func values(of name: Substring) -> [String] {

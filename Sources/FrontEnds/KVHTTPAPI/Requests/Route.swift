@@ -42,12 +42,14 @@ struct Route: Sendable {
   let replies: [Reply]
   /// Whether the handler holds replies from many partitions at once.
   let isScan: Bool
+  /// Whether the route renews or releases a lease or a lock, and must therefore pass an overload.
+  let isEssential: Bool
   let handler: @Sendable (Call) async throws -> HTTPResponse
   private let segments: [Segment]
 
   init(
     _ method: String, _ path: String, name: String, _ summary: String, _ parameters: [Parameter],
-    body: Body? = nil, replies: [Reply], isScan: Bool = false,
+    body: Body? = nil, replies: [Reply], isScan: Bool = false, isEssential: Bool = false,
     handler: @escaping @Sendable (Call) async throws -> HTTPResponse
   ) {
     self.method = method
@@ -58,6 +60,7 @@ struct Route: Sendable {
     self.body = body
     self.replies = replies
     self.isScan = isScan
+    self.isEssential = isEssential
     self.handler = handler
     segments = path.split(separator: "/").map { text in
       let parameter = parameters.first { "{\($0.name)}" == text }

@@ -45,7 +45,7 @@ enum LeaseRoutes {
   ) -> Route {
     Route(
       method, "/v1/leases/{keyspace}/{lease}", name: name, summary, [.keyspace, lease],
-      replies: [reply]
+      replies: [reply], isEssential: method != "GET"
     ) { call in
       let given = try call.arguments.required(lease, try call.lease(lease))
       guard let time = try await send(call.client, given, try call.options()) else {

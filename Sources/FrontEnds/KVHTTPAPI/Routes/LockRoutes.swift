@@ -117,7 +117,7 @@ struct LockRoutes: Sendable {
   private func renew(_ routeName: String, _ summary: String) -> Route {
     Route(
       "PUT", path, name: routeName, summary, [.keyspace, subject, Self.token, Self.ticket],
-      replies: [reply, Self.waiting]
+      replies: [reply, Self.waiting], isEssential: true
     ) { call in
       let name = try name(call)
       let (number, isTicket) = try entry(call)
@@ -130,7 +130,7 @@ struct LockRoutes: Sendable {
   private func release(_ routeName: String, _ summary: String) -> Route {
     Route(
       "DELETE", path, name: routeName, summary, [.keyspace, subject, Self.token, Self.ticket],
-      replies: [reply, Self.left]
+      replies: [reply, Self.left], isEssential: true
     ) { call in
       let name = try name(call)
       let (number, isTicket) = try entry(call)

@@ -168,12 +168,17 @@ package final class Listener: LoopHandle, @unchecked Sendable {
 
   private func refuse(_ error: LoopError) {
     refused += 1
+    pauseAccepting()
+    handler?.listener(self, didRefuse: error)
+  }
+
+  /// Leaves further connections in the kernel's backlog for `LoopLimits.refusalPauseMilliseconds`.
+  package func pauseAccepting() {
     if let first = seat?.port.first, first !== self {
       _ = first.loop.post { first.beginPause() }
     } else {
       beginPause()
     }
-    handler?.listener(self, didRefuse: error)
   }
 
   private func beginPause() {
