@@ -11,6 +11,10 @@ internal import KVWire
 /// Each client has at most one call in flight. It starts the next from the completion callback, or
 /// from a timer with `--rate`. The generator itself therefore needs no task or lock per call.
 final class LoadThread: @unchecked Sendable {
+  /// A call can be rejected before it is sent. To repeat it at once would keep the loop from
+  /// reading the responses to the other calls.
+  private static let pauseAfterRejection: TimeAmount = .milliseconds(10)
+
   private let loop: EventLoop
   private let thread: NamedThread
   private let plan: Plan
@@ -43,6 +47,9 @@ final class LoadThread: @unchecked Sendable {
   private var preparationStep = 0
   private var running = 0
   private var paceTimer: LoopTimer?
+  /// Without `--rate`, the clients whose last call was rejected. They wait for `pauseTimer`.
+  private var paused: [Int] = []
+  private var pauseTimer: LoopTimer?
 
   init(index: Int, plan: Plan) throws(LoopError) {
     self.index = index
@@ -68,6 +75,7 @@ final class LoadThread: @unchecked Sendable {
     _ = loop.post {
       for driver in self.drivers { driver.shutDown() }
       self.paceTimer?.close()
+      self.pauseTimer?.close()
       self.loop.stop()
     }
     thread.join()
@@ -240,7 +248,19 @@ final class LoadThread: @unchecked Sendable {
       result.histogram.record((now - startTimes[client]).nanoseconds)
       if now <= measureUntil { result.finishedInTime += 1 }
     }
-    next(client)
+    if case .rejected = outcome, pace == nil { pause(client) } else { next(client) }
+  }
+
+  private func pause(_ client: Int) {
+    paused.append(client)
+    guard paused.count == 1 else { return }
+    pauseTimer = pauseTimer ?? LoopTimer(loop: loop) { [unowned self] in resumePausedClients() }
+    pauseTimer?.start(after: Self.pauseAfterRejection)
+  }
+
+  private func resumePausedClients() {
+    now = SystemClock.now()
+    for client in exchange(&paused, with: []) { next(client) }
   }
 
   /// Returns an error message, or `nil` if the call succeeded.
