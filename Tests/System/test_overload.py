@@ -5,6 +5,8 @@ throughput, which `Tests/Benchmarks/run overload` measures.
 """
 
 import json
+import re
+import resource
 import signal
 import subprocess
 import time
@@ -17,7 +19,8 @@ from uuid import uuid4
 
 import pytest
 
-from System.cluster import ETCD, REDIS, Cluster
+from Benchmarks.other_systems import build_etcdload
+from System.cluster import ETCD, HTTP, REDIS, Cluster
 from System.credentials import PLAINTEXT
 from System.flood import Flood, open_loop
 from System.kvctl import Kvctl
@@ -220,6 +223,53 @@ def test_service_during_and_after_a_flood(cluster, mode, is_short):
         _, after = flood.run(open_loop(200, 1), open_loop(200, 0.5))
         require_timely(after.completed and not after.refused, f"after the flood: {after}")
     puts.check_stored()
+
+
+@pytest.mark.full
+@repeat_if_paused
+def test_thousands_of_etcd_clients_cause_no_election(programs):
+    """The entries of a history keyspace are slow to apply, so they test the iteration's limits."""
+    load = [build_etcdload(), "-clients", 6400, "-seconds", 10, "-warmup", 1]
+    with Cluster(programs, None, partitions=None, has_http=True, has_etcd=True) as three:
+        three.start_all()
+        endpoints = ",".join(three.address(node, ETCD) for node in three.ids)
+        with without_elections(three):
+            result = json.loads(run(*load, "-endpoints", endpoints))
+    assert result["ops_per_s"] and not result["failed"]
+
+
+@pytest.fixture(scope="module")
+def single(programs) -> Iterator[Cluster]:
+    with Cluster(programs, None, size=1, has_http=True, flags=["--http-api"]) as node:
+        yield node.start_all()
+
+
+@pytest.mark.debian("wrk")
+@pytest.mark.parametrize("connections", [700, 2000])
+def test_busy_http_connections_do_not_replace_each_other(single, connections):
+    hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+    http = single.http()
+    http.send("PUT /v1/kv/default/key", b"value")
+    lease = http.send("POST /v1/leases/default?key=key&ttl=60s").json["lease"]
+
+    def check_probe_and_renewal() -> None:
+        assert http.get("/livez").status == 200
+        assert http.send(f"PUT /v1/leases/default/{lease}").status == 200
+
+    url = f"http://{single.address(1, HTTP)}/v1/kv/default/key"
+    with ThreadPoolExecutor() as pool:
+        load = pool.submit(run, "wrk", "-t1", f"-c{connections}", "-d3s", url)
+        repeat_for(2.5, check_probe_and_renewal)
+    output = load.result()
+    assert int(re.search(r"(\d+) requests in", output)[1]) > connections, output
+    assert not re.search(r"(connect|read) [1-9]|Non-2xx", output), output
+
+
+def test_kvbench_completes_calls_while_its_client_rejects_others(single):
+    load = ["--op", "put", "--clients", 5000, "--conns", 1, "--value-size", 16_000, "--no-load"]
+    result = single.kvbench(*load, "--timeout", "1s", "--warmup", 2, "--seconds", 2, may_fail=True)
+    assert result["ops"] and result["failed"]
 
 
 @pytest.mark.parametrize("mode", ["cp", pytest.param("ap", marks=pytest.mark.full)])
