@@ -147,7 +147,6 @@ struct LogRetention: Sendable {
     let now = turn.now.instant
     budget = flushed.transferBudget
     var through = min(flushed.index, applied)
-    if CPEngineFault.compactedPastFlush.isPlanted { through = applied }
     func keep(after index: LogIndex?, from first: LogIndex?) {
       if let index, let first { through = min(through, max(index, first.previous)) }
     }
@@ -170,6 +169,7 @@ struct LogRetention: Sendable {
       keep(after: needed, from: flushed.firstForTransfers)
       if helps { keep(after: forTransfers.index(now: now), from: flushed.firstForTransfers) }
     }
+    if CPEngineFault.compactedPastFlush.isPlanted, flushed.index < applied { through = applied }
     // After a restart, a replica learns its own ID from the configurations in its log. So compact
     // only up to an index whose configuration includes this replica.
     if replica.raft.isMember(at: through), through > replica.raft.baseIndex {
