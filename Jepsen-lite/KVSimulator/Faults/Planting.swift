@@ -54,7 +54,7 @@ package enum Planting {
     HolderFault.copyFencesHeldWrites.name: 10, HolderFault.claimCoversEarlier.name: 7,
     SagaFault.markOfSaga.name: 50, RaftFault.readBeforeOwnTermCommit.name: 15,
     RaftFault.readWithoutMajority.name: 68, RaftFault.leaseReadAfterLease.name: 124,
-    CPEngineFault.compactedPastFlush.name: 309, DriverFault.installBeforeDurable.name: 35,
+    CPEngineFault.compactedPastFlush.name: 310, DriverFault.installBeforeDurable.name: 35,
     APEngineFault.allWithQuorumClocks.name: 69, APEngineFault.readWithoutWriteBack.name: 45,
     NodeCoreFault.staleMapObeyed.name: 69, DriverFault.joinedMapNotReplayed.name: 17,
     CPEngineFault.sagasJudgedEarly.name: 56, LogFault.rewriteCutShort.name: 20,

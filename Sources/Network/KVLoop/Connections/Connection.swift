@@ -80,7 +80,7 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   private var pausedByOwner = false
   private(set) var reading = false
   /// The listener whose connection limit this connection counts against.
-  package internal(set) weak var listener: Listener?
+  weak var listener: Listener?
 
   /// Creates an outgoing connection, which has no libuv handle yet.
   init(connecting attempt: ConnectAttempt, loop: EventLoop, handler: any ConnectionHandler) {
