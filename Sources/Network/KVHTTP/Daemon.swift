@@ -55,6 +55,7 @@ final class Daemon {
   /// The sessions, by the descriptor that the library owns. An entry may outlive its descriptor,
   /// and is replaced if the number is reused.
   private var sessions: [Int32: HTTPSession] = [:]
+  private var descriptors: [ObjectIdentifier: Int32] = [:]
 
   /// Returns `nil` if the process is out of memory or file descriptors. The caller must call `stop`
   /// before it releases the daemon.
@@ -139,12 +140,16 @@ final class Daemon {
       raw, pair[1], &address, socklen_t(MemoryLayout<sockaddr>.size))
     guard added == kv_mhd_yes else { return nil }
     sessions[pair[1]] = session
+    descriptors[ObjectIdentifier(session)] = pair[1]
     return socket
   }
 
   /// Ends the callbacks for `session`. Requests that the library has already read are dropped.
   func detach(_ session: HTTPSession) {
-    if let at = sessions.firstIndex(where: { $0.value === session }) { sessions.remove(at: at) }
+    guard let descriptor = descriptors.removeValue(forKey: ObjectIdentifier(session)) else {
+      return
+    }
+    if sessions[descriptor] === session { sessions[descriptor] = nil }
   }
 
   /// Lets the library take one step on each connection without blocking. Returns true if it has

@@ -11,8 +11,8 @@ package final class HTTPAcceptor: ListenerHandler, @unchecked Sendable {
   private let daemon: Daemon
   private let buffers: PortBuffers
   private var listener: Listener?
-  /// May include closed sessions and streams, until the next connection arrives.
-  private var sessions: [HTTPSession] = []
+  private var sessions: SessionSet = SessionSet()
+  private var replacements: Int = 0
   private var streams: [HTTPSession] { router.service.map { Array($0.streams.values) } ?? [] }
 
   init(_ router: Router, _ limits: HTTPLimits, _ buffers: PortBuffers)
@@ -54,13 +54,13 @@ package final class HTTPAcceptor: ListenerHandler, @unchecked Sendable {
   }
 
   package var isServing: Bool {
-    (router.service?.handlers ?? 0) > 0 || (sessions + streams).contains { $0.hasUnsentResponse }
+    (router.service?.handlers ?? 0) > 0
+      || (sessions.all + streams).contains { $0.hasUnsentResponse }
   }
 
   func stop() {
     listener.take()?.close()
-    for session in sessions + streams { session.close() }
-    sessions = []
+    for session in sessions.all + streams { session.close() }
     stopDaemon()
   }
 
@@ -72,10 +72,10 @@ package final class HTTPAcceptor: ListenerHandler, @unchecked Sendable {
   }
 
   private func startSession(on connection: Connection) {
-    sessions.removeAll { !$0.takesRequests }
     guard let session = HTTPSession(connection, daemon: daemon, router: router, limits: limits)
     else { return }
-    sessions.append(session)
+    sessions.insert(session)
+    session.onLastRequest = { [weak self] in self?.sessions.remove($0) }
     connection.handler = session
     // The session closes later, because an eviction can happen inside a callback of the library.
     connection.share = PortBuffers.Share(of: buffers) { [weak connection] in connection?.close() }
@@ -88,17 +88,15 @@ package final class HTTPAcceptor: ListenerHandler, @unchecked Sendable {
 
   private func makeRoom() {
     // The listener also counts streams, and a closed connection until the end of the iteration.
-    sessions.removeAll { !$0.takesRequests }
-    let replaceable: some Sequence<HTTPSession> = sessions.lazy.filter { !$0.isWithService }
     guard sessions.count >= (router.service?.connectionLimit ?? connectionLimit),
-      let oldest = replaceable.min(by: { $0.lastUsed < $1.lastUsed })
+      let oldest = sessions.oldestReplaceable()
     else { return }
-    if let service = router.service, SystemClock.instant() - oldest.lastUsed < limits.busyTime {
-      if service.borrowForConnection() { return }
-      // Otherwise the clients would replace each other faster than their requests are read. A
-      // port that is shared with another protocol does not pause for HTTP.
-      listener?.pauseAccepting()
-    }
+    let isBusy: Bool = SystemClock.instant() - oldest.lastUsed < limits.busyTime
+    if isBusy, router.service?.borrowForConnection() == true { return }
+    // Without pauses, clients that reconnect would replace each other before any request is read.
+    // A port that is shared with another protocol does not pause for HTTP.
+    replacements += 1
+    if replacements.isMultiple(of: HTTPLimits.replacementsPerPause) { listener?.pauseAccepting() }
     oldest.close()
   }
 

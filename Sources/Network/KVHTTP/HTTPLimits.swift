@@ -40,6 +40,8 @@ package struct HTTPLimits: Sendable {
   /// heartbeats. TCP keepalive still detects a client that has gone.
   package var allowsEndlessWaits = false
 
+  /// The listener pauses after this many new connections have replaced others.
+  static var replacementsPerPause: Int { 16 }
   /// Replaces `idleTimeout` while connections borrow descriptors, which other ports may need.
   static var crowdedIdleTimeout: TimeAmount { .seconds(10) }
   /// The library's memory per connection, which holds the request line, the request headers and the

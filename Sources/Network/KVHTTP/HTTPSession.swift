@@ -61,6 +61,8 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
   private(set) var isClosed = false
   /// Whether a handler of the service is running for this connection.
   private(set) var isWithService = false
+  /// Called once, when the session closes or becomes a stream.
+  var onLastRequest: ((HTTPSession) -> Void)?
 
   /// Returns `nil` if the process is out of memory or file descriptors.
   init?(_ connection: Connection, daemon: Daemon, router: Router, limits: HTTPLimits) {
@@ -79,9 +81,6 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
 
   private var idleTimeout: TimeAmount { router.service?.idleTimeout ?? limits.idleTimeout }
 
-  /// Whether the session counts against `HTTPLimits.connections`.
-  var takesRequests: Bool { if case .streaming = state { false } else { !isClosed } }
-
   var hasUnsentResponse: Bool {
     switch state {
     case .handled, .responding: true
@@ -93,6 +92,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
   /// Closes the connection at once, releases its descriptors and cancels its handler.
   func close() {
     isClosed = true
+    onLastRequest.take()?(self)
     handler.take()?.cancel()
     if case .streaming(let stream) = state { stream.connectionClosed() }
     router.service?.streams[ObjectIdentifier(self)] = nil
@@ -207,7 +207,9 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
     if limits.allowsEndlessWaits { deadline?.start(after: limits.requestTimeout) }
     state = .handled(response)
     request.resume()
-    wake()
+    // After a resumption, the library's next run visits all suspended connections. The handlers
+    // that return together therefore share that run.
+    _ = connection.loop.post { self.wake() }
   }
 
   private func serviceReturned(_ response: HTTPResponse, _ runner: ServiceRunner) {
@@ -227,6 +229,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
     guard !isClosed else { return }
     let stream = ResponseStream(response, on: connection, isChunked: isChunked, limits: limits)
     state = .streaming(stream)
+    onLastRequest.take()?(self)
     connection.resumeReading()
     runner.streams[ObjectIdentifier(self)] = self
     handler = runner.stream {

@@ -37,8 +37,8 @@
 /// depend on the order of the sets.
 package struct AbandonedRequests: Sendable {
   package var cancelled: Set<Caller> = []
-  /// Those of `cancelled` whose clients use a protocol before 11. For them, a CANCEL affects no
-  /// write, except one that reads ranges.
+  /// The cancelled requests of clients below protocol 11. Their CANCEL affects no write, except one
+  /// that reads ranges.
   package var cancelledByOlderClients: Set<Caller> = []
   package var disconnected: Set<ConnectionID> = []
 
