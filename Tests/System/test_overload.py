@@ -262,8 +262,10 @@ def test_busy_http_connections_do_not_replace_each_other(single, connections):
         load = pool.submit(run, "wrk", "-t1", f"-c{connections}", "-d3s", url)
         repeat_for(2.5, check_probe_and_renewal)
     output = load.result()
-    assert int(re.search(r"(\d+) requests in", output)[1]) > connections, output
-    assert not re.search(r"(connect|read) [1-9]|Non-2xx", output), output
+    # The port may shed some requests, but it must close no connection.
+    refused = sum(map(int, re.findall(r"Non-2xx or 3xx responses: (\d+)", output)))
+    assert int(re.search(r"(\d+) requests in", output)[1]) - refused > connections, output
+    assert not re.search(r"(connect|read) [1-9]", output), output
 
 
 def test_kvbench_completes_calls_while_its_client_rejects_others(single):
