@@ -212,7 +212,9 @@ package struct Watcher: CoordinationMachine {
     }
     let since = map.lacksKeyspaceSince ?? now
     map.lacksKeyspaceSince = since
-    return keyspace < new.nextKeyspace || now - since >= CoordinationLimits.tooOldWait
+    // A restored keyspace has its ID before it is listed, so a lagging map can show it as staged.
+    let isPassed: Bool = keyspace < new.nextKeyspace && new.staged?.descriptor.id != keyspace
+    return isPassed || now - since >= CoordinationLimits.tooOldWait
   }
 
   private mutating func resolve(_ map: ClusterMap) throws(CoordinationError) {
