@@ -48,7 +48,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
 
   /// Called at the end of each iteration that did any work, before connections are flushed. If the
   /// closure enqueues more work, that work runs in the same iteration and the closure is called
-  /// again, within the limit of `LoopLimits.jobRoundsPerTurn`.
+  /// again, within `LoopLimits.jobRoundsPerTurn` and `LoopLimits.turnLength`.
   package var onTurnEnd: (() -> Void)? {
     didSet { checkCurrent() }
   }
@@ -181,24 +181,30 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   }
 
   private func endTurn() {
-    var rounds = 0
-    while inboxSignalled || turnHasWork || !items.isEmpty {
+    if hasWork { runTurn() }
+    if stopRequested { advanceStop() }
+  }
+
+  private var hasWork: Bool { inboxSignalled || turnHasWork || !items.isEmpty }
+
+  private func runTurn() {
+    let deadline: Instant = SystemClock.instant() + LoopLimits.turnLength
+    var rounds: Int = 0
+    func isOver() -> Bool {
+      rounds == LoopLimits.jobRoundsPerTurn || SystemClock.instant() >= deadline
+    }
+    while true {
       takeInbox()
       runItems()
       rounds += 1
-      let last = rounds == LoopLimits.jobRoundsPerTurn
-      guard items.isEmpty || last else { continue }
+      guard items.isEmpty || isOver() else { continue }
       turnHasWork = false
       onTurnEnd?()
       flushAll()
-      if last {
-        // Jobs keep enqueuing more jobs. Defer the rest to the next iteration, so that sockets and
-        // timers are not starved.
-        inbox.withLock { wakeUp(&$0) }
-        break
-      }
+      guard hasWork else { return }
+      // The work keeps producing more work. The rest waits, so that sockets and timers are served.
+      if isOver() { return inbox.withLock { wakeUp(&$0) } }
     }
-    if stopRequested { advanceStop() }
   }
 
   private func flushAll() {

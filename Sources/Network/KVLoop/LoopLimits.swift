@@ -7,6 +7,8 @@ package enum LoopLimits {
   /// Maximum number of passes over the job queue per event loop iteration. Remaining jobs wait
   /// until the sockets have been polled.
   package static var jobRoundsPerTurn: Int { 64 }
+  /// The time after which an iteration starts no further pass.
+  package static var turnLength: TimeAmount { .milliseconds(5) }
   /// Output bytes above which a connection is flushed before the event loop iteration ends.
   package static var flushBytes: Int { 256 << 10 }
   /// The size from which a read is offered to its handler without a copy.

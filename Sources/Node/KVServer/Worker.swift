@@ -68,9 +68,6 @@ actor Worker {
   private var nextTurn: LoopTimer?
   /// The value of `EventLoop.polls` at the end of the last iteration.
   private var polls: UInt64 = 0
-  /// Whether the driver has used up its time, and waits for the timers or a poll. The loop calls
-  /// `endTurn` again after each flush, so the driver would otherwise continue at once.
-  private var isYielding: Bool = false
   private var shutdownDeadline: Instant?
   private var hasStopped = false
 
@@ -134,7 +131,7 @@ actor Worker {
     let interval = NodeConfiguration.tickInterval
     timer.start(after: interval, every: interval)
     self.timer = timer
-    nextTurn = LoopTimer(loop: loop) { self.isYielding = false }
+    nextTurn = LoopTimer(loop: loop) {}
     startOtherWorkers()
     driver.start()
     checkAlarms()
@@ -293,13 +290,10 @@ actor Worker {
   private func endTurn() {
     if loop.polls != polls {
       polls = loop.polls
-      isYielding = false
       io.clientReads.endIteration(now: SystemClock.instant())
       driver.startWaitingRequests()
     }
-    guard !isYielding else { return }
-    isYielding = !driver.endTurn()
-    if isYielding || driver.canStartRequests { nextTurn?.start(after: .zero) }
+    if !driver.endTurn() || driver.canStartRequests { nextTurn?.start(after: .zero) }
     if driver.sleepsUntil != sleepsUntil { rescheduleTicks() }
     publishPolicy()
     configuration.clientDescriptors.setConnections(listener?.connections ?? 0)

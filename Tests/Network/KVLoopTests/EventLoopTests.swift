@@ -1,9 +1,10 @@
 import Glibc
 import KVBase
-import KVLoop
 import KVWire
 import TestSupport
 import Testing
+
+@testable import KVLoop
 
 /// Counts its events on its loop.
 private actor Counter {
@@ -175,6 +176,23 @@ private actor Counter {
       let counter = Counter(loop)
       await counter.startTimer()
       #expect(await counter.yieldUntilNoted())
+    }
+  }
+
+  /// An iteration ends its work twice: before its poll and after it.
+  @Test func slowWorkThatRenewsItselfWaitsForTheNextPoll() async throws {
+    try await withLoop { loop in
+      let polls = Locked([UInt64]())
+      await loop.on {
+        loop.onTurnEnd = {
+          guard polls.withLock({ $0.count }) < 12 else { return }
+          polls.withLock { $0.append(loop.polls) }
+          usleep(6_000)
+          loop.noteWork()
+        }
+      }
+      #expect(await eventually { polls.withLock { $0.count } == 12 })
+      #expect(polls.withLock { Set($0).count } >= 6)
     }
   }
 
