@@ -94,7 +94,7 @@ struct ApplyProgress: Sendable {
     case .readLog(let from, let through):
       let read = OpenLogReads.Read(replica: replica, from: from, purpose: .apply(through: through))
       logRead = turn.shared.logReads.begin(
-        read, of: raft.group, through: through, maxBytes: NodeLimits.applyBytes, &outputs)
+        read, of: raft.group, through: through, maxBytes: maxBytes, &outputs)
     }
   }
 
