@@ -171,8 +171,7 @@ struct ReadQueue {
 
   /// Defers the read if its connection is congested, and returns whether it did.
   mutating func holdIfCongested(_ read: Read) -> Bool {
-    guard !congestions.isEmpty, let connection = read.caller?.connection, isCongested(connection)
-    else { return false }
+    guard let connection = read.caller?.connection, isCongested(connection) else { return false }
     congestions[connection]?.reads.append(read.detached)
     return true
   }

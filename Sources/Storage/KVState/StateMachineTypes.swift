@@ -22,7 +22,8 @@ package struct ApplyRequest: Sendable {
 
 /// The progress of one `ApplyRequest` in one batch.
 package enum ApplyReport: Sendable {
-  case entries(ApplyResult)
+  /// The result has many references, and the box makes a copy of the report cheap.
+  indirect case entries(ApplyResult)
   case step(ApplyStep)
 
   package var group: GroupID {

@@ -93,7 +93,7 @@ struct Sessions: Sendable {
   /// While the group applies the mutations before a queued one, the group is busy and not down. The
   /// queued call's timeout then restarts, as far as its `timeoutIfBusy` allows.
   func extendWait(of call: inout Call) {
-    guard case .group(let group) = call.route else { return }
+    guard call.options.timeoutIfBusy != nil, case .group(let group) = call.route else { return }
     call.extendDeadline(to: windows[group].appliedAt + call.options.timeout)
   }
 
