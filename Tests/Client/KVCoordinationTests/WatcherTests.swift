@@ -1,9 +1,10 @@
 import KVBase
 import KVClientCore
-import KVCommand
 import KVCoordination
 import KVWire
 import Testing
+
+@testable import KVCommand
 
 @Suite struct WatcherTests {
   private func watcher(
@@ -105,6 +106,24 @@ import Testing
       driven.advance(by: .seconds(1))
     }
     if case .otherLineage? = driven.machine.error {} else { Issue.record("the watch continues") }
+  }
+
+  @Test(arguments: [true, false]) func aMapThatStagesTheKeyspaceDoesNotEndAWatch(isStaged: Bool) {
+    var model = Model()
+    var driven = started(model)
+    let watched = model.map.keyspaces.first { $0.id == .default }!
+    model.map.keyspaces.removeAll { $0.id == .default }
+    model.map.staged = isStaged ? StagedKeyspace(attempt: Epoch(1), descriptor: watched) : nil
+    var hasReadMap = false
+    for _ in 0..<60 where !hasReadMap {
+      driven.advance(by: .seconds(1))
+      driven.answerAll {
+        if case .map = $0 { hasReadMap = true }
+        return model.respond(to: $0)
+      }
+    }
+    #expect(hasReadMap)
+    #expect((driven.machine.error == nil) == isStaged)
   }
 
   /// Writes race with the pages, calls fail, and the consumer restarts from random tokens.
