@@ -11,7 +11,9 @@ package final class HTTPAcceptor: ListenerHandler, @unchecked Sendable {
   private let daemon: Daemon
   private let buffers: PortBuffers
   private var listener: Listener?
-  private var sessions: SessionSet = SessionSet()
+  private var sessions: SessionSet = SessionSet() {
+    didSet { router.service?.sessions = sessions.count }
+  }
   private var replacements: Int = 0
   private var streams: [HTTPSession] { router.service.map { Array($0.streams.values) } ?? [] }
 

@@ -59,7 +59,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
   /// When the connection was accepted, or when a request last began or ended.
   private(set) var lastUsed = SystemClock.instant()
   private(set) var isClosed = false
-  /// Whether a handler of the service is running for this connection.
+  /// Whether a handler of the service is running, or the library has yet to take its response.
   private(set) var isWithService = false
   /// Called once, when the session closes or becomes a stream.
   var onLastRequest: ((HTTPSession) -> Void)?
@@ -73,7 +73,6 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
     self.limits = limits
     socket = daemon.attach(self)
     guard socket != nil else { return nil }
-    router.service?.sessions += 1
     deadline = LoopTimer(loop: connection.loop) { [weak self] in self?.close() }
     nextTurn = LoopTimer(loop: connection.loop) { [weak self] in self?.wake() }
     restartDeadline(idleTimeout)
@@ -148,7 +147,9 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
         _ = loop.post { self.handlerReturned(response) }
       }
     case .accepted(.service(let call)):
-      if let refusal = call.runner.overload(for: call) { return respond(refusal, to: request) }
+      if let refusal = call.refusal(ofBodyBytes: exchange.body.count) {
+        return respond(refusal, to: request)
+      }
       suspend(request)
       isWithService = true
       if limits.allowsEndlessWaits { deadline?.stop() }
@@ -195,6 +196,8 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
 
   private func respond(_ response: HTTPResponse, to request: Daemon.Request) -> Bool {
     state = .responding
+    if isWithService { lastUsed = SystemClock.instant() }
+    isWithService = false
     return request.respond(response)
   }
 
@@ -203,7 +206,6 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
   private func handlerReturned(_ response: HTTPResponse) {
     guard case .handling(let request) = state else { return }
     handler = nil
-    isWithService = false
     if limits.allowsEndlessWaits { deadline?.start(after: limits.requestTimeout) }
     state = .handled(response)
     request.resume()
@@ -356,7 +358,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
 
   private func detach() {
     guard socket != nil else { return }
-    router.service?.sessions -= 1
+    isWithService = false
     daemon.detach(self)
     if case .handling(let request) = state { request.resume() }
     resetExchange()

@@ -14,7 +14,7 @@ final class ServiceRunner: @unchecked Sendable {
     let withoutWait: HTTPAdmission.Handler?
 
     func refusal(ofBodyBytes count: Int) -> HTTPResponse? {
-      guard count > bodyLimit else { return runner.overload(for: self) }
+      guard count > bodyLimit else { return runner.overload(for: self, bodyBytes: count) }
       return runner.service.refusal(
         status: 413, message: "request body too large: the limit is \(bodyLimit) bytes")
     }
@@ -29,9 +29,10 @@ final class ServiceRunner: @unchecked Sendable {
   private(set) var handlers = 0
   /// The number of those handlers that wait for other clients.
   private var waiters = 0
+  private var essentialHandlers: Int = 0
   /// The open connections that have a stream, which may have ended.
   var streams: [ObjectIdentifier: HTTPSession] = [:]
-  /// The number of sessions that have a socket pair.
+  /// The number of open connections without a stream, including those that are closing.
   var sessions = 0
 
   init(_ service: any HTTPService, loop: EventLoop, limits: HTTPLimits) {
@@ -70,9 +71,14 @@ final class ServiceRunner: @unchecked Sendable {
     }
   }
 
+  /// Essential handlers can use half of the spare connections, and then need no descriptors.
+  private var spareHandlers: Int { limits.connections / 2 }
+  private var fundedHandlers: Int { handlers - min(essentialHandlers, spareHandlers) }
+
   /// Maximum number of connections without a stream. Each has its descriptors.
   var connectionLimit: Int {
-    limits.connections + max(handlers, limits.serviceRequests - min(streams.count, limits.streams))
+    let reserved: Int = limits.serviceRequests - min(streams.count, limits.streams)
+    return limits.connections + max(fundedHandlers, reserved)
   }
 
   /// Borrows exactly the descriptors that these numbers need beyond the reserved ones.
@@ -87,7 +93,7 @@ final class ServiceRunner: @unchecked Sendable {
   func borrowForConnection() -> Bool {
     let extra: Int = limits.extraRequests + limits.essentialRequests
     return sessions < limits.connections(hasService: true) + extra
-      && borrow(handlers: handlers, sessions: sessions + 1, streams: streams.count)
+      && borrow(handlers: fundedHandlers, sessions: sessions + 1, streams: streams.count)
   }
 
   var idleTimeout: TimeAmount {
@@ -96,18 +102,20 @@ final class ServiceRunner: @unchecked Sendable {
   }
 
   func returnUnusedDescriptors() {
-    _ = borrow(handlers: handlers, sessions: sessions, streams: streams.count)
+    _ = borrow(handlers: fundedHandlers, sessions: sessions, streams: streams.count)
   }
 
   /// Returns the response to a further request, if there is no room for one.
-  func overload(for call: Call) -> HTTPResponse? {
+  func overload(for call: Call, bodyBytes: Int) -> HTTPResponse? {
     guard !call.waits || call.withoutWait != nil || waiters < limits.serviceRequests else {
       return busy("too many requests are waiting (\(limits.serviceRequests))")
     }
     let reserve: Int = call.isEssential ? limits.essentialRequests : 0
     guard handlers < limits.serviceRequests + limits.extraRequests + reserve,
-      borrow(handlers: handlers + 1, sessions: sessions, streams: streams.count)
+      call.isEssential && essentialHandlers < spareHandlers
+        || borrow(handlers: fundedHandlers + 1, sessions: sessions, streams: streams.count)
     else { return busy("too many requests are in progress (\(handlers))") }
+    if call.isEssential, bodyBytes <= HTTPLimits.essentialBodyBytes { return nil }
     return bufferedBytes < limits.bufferedBytes ? nil : outOfMemory()
   }
 
@@ -117,7 +125,7 @@ final class ServiceRunner: @unchecked Sendable {
       // The stream takes the place of its handler and its session.
       let hasRoom =
         streams.count < limits.streams + limits.extraStreams
-        && borrow(handlers: handlers - 1, sessions: sessions - 1, streams: streams.count + 1)
+        && borrow(handlers: fundedHandlers - 1, sessions: sessions - 1, streams: streams.count + 1)
       return hasRoom ? nil : busy("too many streams are open (\(streams.count))")
     }
     return bufferedBytes >= limits.bufferedBytes && method == "GET" ? outOfMemory() : nil
@@ -137,11 +145,14 @@ final class ServiceRunner: @unchecked Sendable {
   {
     let substitute = waiters < limits.serviceRequests ? nil : call.withoutWait
     let waiting = call.waits && substitute == nil ? 1 : 0
+    let essential: Int = call.isEssential ? 1 : 0
     handlers += 1
+    essentialHandlers += essential
     waiters += waiting
     return Task.detached(executorPreference: executor) {
       done(await (substitute ?? call.handler)(body))
       self.handlers -= 1
+      self.essentialHandlers -= essential
       self.waiters -= waiting
       self.returnUnusedDescriptors()
     }

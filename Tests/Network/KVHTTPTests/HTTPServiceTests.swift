@@ -225,17 +225,22 @@ private let chunked = "PUT /s/echo HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\
     #expect(try await exchange(get("/s/echo?wait")).hasPrefix("HTTP/1.1 200 "))
   }
 
-  @Test func anEssentialRequestPassesAFullService() async throws {
+  enum Shortage: CaseIterable { case handlers, descriptors, memory }
+
+  @Test(arguments: Shortage.allCases)
+  func anEssentialRequestPassesAFullService(shortage: Shortage) async throws {
     try start {
       $0.serviceRequests = 1
-      $0.extraRequests = 0
-      $0.borrow = { _ in true }
+      if shortage == .handlers { $0.extraRequests = 0 }
+      if shortage != .descriptors { $0.borrow = { _ in true } }
+      if shortage == .memory { $0.bufferedBytes = 10 }
     }
     let held = try await connect(sending: get("/s/held"))
     try await wait { $0.started == 1 }
-    #expect(try await exchange(get("/s/echo")).hasPrefix("HTTP/1.1 503 "))
+    let slow = try await connect(sending: String(put("/s/echo", "0123456789a").dropLast()))
+    while try await !exchange(get("/s/echo")).hasPrefix("HTTP/1.1 503 ") {}
     #expect(try await exchange(get("/s/echo?essential")).hasPrefix("HTTP/1.1 200 "))
-    held.disconnect()
+    for client in [held, slow] { client.disconnect() }
   }
 
   @Test func busyConnectionsBorrowDescriptorsUpToTheLimitOfHandlers() async throws {
@@ -255,6 +260,27 @@ private let chunked = "PUT /s/echo HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\
     for _ in 0..<5 { clients.append(try await connect()) }
     #expect(try await clients[0].read().isEmpty)
     #expect(loan.withLock { $0 } >= 3 && clients.dropFirst().allSatisfy { !$0.poll() })
+    for client in clients { client.disconnect() }
+    try await eventually { loan.withLock { $0 } == 0 }
+  }
+
+  @Test func closingConnectionsBorrowDescriptorsToo() async throws {
+    let loan = Locked(0)
+    try start {
+      $0.connections = 1
+      $0.serviceRequests = 1
+      $0.busyTime = .seconds(100)
+      $0.borrow = { total in
+        loan.withLock { $0 = total }
+        return true
+      }
+    }
+    var clients: [RawClient] = []
+    for _ in 0..<6 {
+      clients.append(try await connect(sending: get("/s/probe", closing)))
+      #expect(try await clients.last!.read().hasSuffix("probe.\n"))
+    }
+    #expect(loan.withLock { $0 } == 3 * 4)
     for client in clients { client.disconnect() }
     try await eventually { loan.withLock { $0 } == 0 }
   }
