@@ -40,7 +40,7 @@ package struct CPSharedState: Sendable {
   package var isUncommittedFull: Bool { uncommitted.isFull }
 
   /// The bytes of waiting and staged writes, which only a leader may have.
-  package var leaderBytes: Int { uncommitted.waitingBytes + staging.bytes }
+  package var leaderBytes: Int { uncommitted.waitingBytes + uncommitted.sagaBytes + staging.bytes }
 
   /// Returns the caller of an open read, if it reads saga records.
   package func sagaReader(_ number: UInt64) -> Caller? { reads.caller(of: number, reading: .sagas) }

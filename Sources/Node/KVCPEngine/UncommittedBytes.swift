@@ -6,6 +6,8 @@ struct UncommittedBytes: Sendable {
   private var bytes = 0
   /// The part of `bytes` that is in `WaitingWrites` or in running calls.
   private(set) var waitingBytes: Int = 0
+  /// The saga entries in `WaitingWrites`, whatever they wait for.
+  private(set) var sagaBytes: Int = 0
 
   init(limit: Int) { self.limit = limit }
 
@@ -13,14 +15,19 @@ struct UncommittedBytes: Sendable {
   /// The limit for the entries of jobs and sagas, which full queues must not keep out of the log.
   var isFullWithoutWaiting: Bool { bytes - waitingBytes >= limit }
   var isHalfFullOfWaiting: Bool { waitingBytes >= limit / 2 }
+  var isFullOfSagaEntries: Bool { sagaBytes >= limit / 8 }
   var isReserveFull: Bool { bytes - waitingBytes - CPLimits.reservedBytes(above: limit) >= limit }
 
   /// One group's contribution to the total.
   struct Share: Sendable {
     private var bytes = 0
     private var waitingBytes = 0
+    private var sagaBytes: Int = 0
 
-    mutating func update(_ otherBytes: Int, waiting: Int, in all: inout UncommittedBytes) {
+    mutating func update(
+      _ otherBytes: Int, waiting: Int, sagas: Int, in all: inout UncommittedBytes
+    ) {
+      all.sagaBytes += sagas - exchange(&sagaBytes, with: sagas)
       all.bytes += otherBytes + waiting - bytes
       all.waitingBytes += waiting - waitingBytes
       bytes = otherBytes + waiting

@@ -415,7 +415,8 @@ struct GroupWrites: Sendable {
 
   /// Sets this group's share of the node's uncommitted bytes.
   mutating func countUncommitted(_ bytes: Int, in turn: inout CPTurn) {
-    uncommitted.update(bytes, waiting: waiting.bytes, in: &turn.shared.uncommitted)
+    uncommitted.update(
+      bytes, waiting: waiting.bytes, sagas: waiting.sagaBytes, in: &turn.shared.uncommitted)
   }
 
   mutating func applied(

@@ -92,6 +92,7 @@ struct Waiter: Sendable {
     var read: PendingRead? { if case .read(let read) = self { read } else { nil } }
     var run: RunID? { if case .prepare(let message) = self { message.run } else { nil } }
     var takesLocks: Bool { run != nil || write?.kind == .begin }
+    var isSagaEntry: Bool { write?.kind == .saga }
 
     var caller: Caller? {
       switch self {

@@ -114,7 +114,7 @@ struct WaitingCalls: Sendable {
   }
 
   /// Removes the calls that match by their caller and the end of their wait.
-  mutating func removeAll(where matches: (Caller, Instant) -> Bool) -> [Caller] {
+  mutating func removeAll(where matches: (Caller, Instant) -> Bool) -> [OpenCall] {
     var removed: [OpenCall] = []
     var earliest: Instant = .distantFuture
     for at in lanes.indices {
@@ -128,6 +128,6 @@ struct WaitingCalls: Sendable {
     earliestEnd = earliest
     count -= removed.count
     for open in removed { release(open) }
-    return removed.map(\.caller)
+    return removed
   }
 }

@@ -36,6 +36,7 @@ struct WaitingPlaces: Sendable {
   private var accounts: [(account: Account, usage: Usage)] = []
   /// The size of the requests that count as `UncommittedBytes`.
   private(set) var logBytes: Int = 0
+  private(set) var sagaBytes: Int = 0
 
   var isEmpty: Bool { accounts.isEmpty }
 
@@ -55,6 +56,7 @@ struct WaitingPlaces: Sendable {
 
   /// Returns false if the waiter gets no place.
   mutating func reserve(for waiter: Waiter, memory: UncommittedBytes?) -> Bool {
+    if waiter.request.isSagaEntry, memory?.isFullOfSagaEntries == true { return false }
     let pool: Pool = Pool(of: waiter.request)
     func usage(of user: UserID?) -> Usage {
       let account: Account = Account(reason: waiter.reason, pool: pool, user: user)
@@ -89,5 +91,6 @@ struct WaitingPlaces: Sendable {
     add(to: waiter.user)
     add(to: nil)
     if waiter.reason.takesLogMemory { logBytes += count * waiter.bytes }
+    if waiter.request.isSagaEntry { sagaBytes += count * waiter.bytes }
   }
 }

@@ -23,6 +23,7 @@ struct WaitingWrites: Sendable {
   var isEmpty: Bool { places.isEmpty && calls.isEmpty }
   /// The size of the requests that count as `UncommittedBytes`.
   var bytes: Int { places.logBytes + calls.bytes }
+  var sagaBytes: Int { places.sagaBytes }
   var nextDeadline: Instant { isEmpty ? .distantFuture : min(earliestEnd, calls.earliestEnd) }
   var reads: [PendingRead] {
     (lists[WaitReason.expiry.rawValue] + locks.waiters).compactMap(\.request.read)
@@ -158,8 +159,9 @@ struct WaitingWrites: Sendable {
       places.release(waiter)
       fail(waiter.request, with: failure(waiter.reason), in: &turn, &outputs)
     }
-    for caller in calls.removeAll(where: { matches((.execution, $0, $1, false)) }) {
-      outputs.fail(caller, failure(.execution))
+    for (call, caller) in calls.removeAll(where: { matches((.execution, $0, $1, false)) }) {
+      // See `LeaderJobs.abandon`.
+      outputs.fail(caller, call.deadline == .zero ? Refusals.callExpired : failure(.execution))
     }
   }
 

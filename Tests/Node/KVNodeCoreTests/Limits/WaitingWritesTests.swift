@@ -91,7 +91,7 @@ import Testing
       while add(reason, from: Self.caller(user)) {}
     }
     var share = UncommittedBytes.Share()
-    share.update(0, waiting: 1 << 40, in: &turn.shared.uncommitted)
+    share.update(0, waiting: 1 << 40, sagas: 0, in: &turn.shared.uncommitted)
     #expect(!add(reason, from: Self.caller(41)))
     #expect(add(reason, from: Self.caller(1), usesReserve: true))
     #expect(add(reason, from: nil, usesReserve: true) && add(reason, from: nil))
@@ -103,6 +103,51 @@ import Testing
   func sagaEntriesAreBoundedInNumberAndSize(size: Int, expected: Int) {
     let entry = Bytes([UInt8](repeating: 0, count: size))
     #expect((0..<300).count { _ in add(.logSpace, from: nil, command: entry) } == expected)
+  }
+
+  @Test(arguments: [WaitReason.job, .logSpace])
+  func theSagaEntriesOfAllGroupsLeaveRoomForOtherWrites(reason: WaitReason) {
+    let entry = Bytes([UInt8](repeating: 0, count: 1 << 20))
+    let write = PendingWrite(entry, body: .saga(""), arrival: turn.now.instant, timeout: nil)
+    let waiter = Waiter(.write(write), for: reason, now: turn.now.instant)
+    var memory = UncommittedBytes(limit: 32 << 20)
+    let groups = (0..<64).count { _ in
+      var group = WaitingWrites()
+      var share = UncommittedBytes.Share()
+      defer { share.update(0, waiting: group.bytes, sagas: group.sagaBytes, in: &memory) }
+      return group.add(waiter, memory: memory)
+    }
+    #expect(groups == 4 && !memory.isHalfFullOfWaiting)
+  }
+
+  @Test func aFailedRequestReleasesItsLockOrItsReadBudget() {
+    let now = turn.now.instant
+    let caller = Self.caller(1)
+    var write = PendingWrite("x", in: .default, arrival: now, timeout: .seconds(1))
+    write.lock = waiting.locks.reserve(
+      .init(
+        request: .write(write), keys: Footprint(.default, writing: "k"), times: .init(arrival: now))
+    )
+    var read = PendingRead(
+      caller: caller, command: .get(keyspace: .default, key: "k"), deadline: now + .seconds(1))
+    read.bytes = 100
+    let added = [
+      turn.shared.readBudget.reserve(read.bytes, for: caller),
+      waiting.add(Waiter(.write(write), for: .job, now: now), memory: nil),
+      waiting.add(Waiter(.read(read), for: .expiry, now: now), memory: nil),
+    ]
+    #expect(!added.contains(false) && waiting.locks.hasLocks)
+    expire(after: 1000)
+    #expect(!waiting.locks.hasLocks && !turn.shared.readBudget.isHeld(by: caller.connection))
+  }
+
+  @Test func aCancelledCallThatAJobReturnsFailsAsExpired() {
+    #expect(add(.execution, from: Self.caller(1)))
+    var taken = waiting.calls.take()
+    taken[0].call.deadline = .zero
+    waiting.calls.endTurn(returning: taken[...])
+    expire(after: 1)
+    #expect(outputs.replies.map { $0.reply.refusal?.reason } == [.expired])
   }
 
   @Test func aCancellationOfProtocol10LetsAWaitingWriteContinue() throws {
