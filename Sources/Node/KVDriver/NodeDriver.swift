@@ -156,7 +156,9 @@ package final class NodeDriver<IO: NodeIO> {
     }
     orStop { () throws(StorageError) in try state.tick(now: io.now.instant) }
     commits.saveIfDue(now: io.now.instant)
-    if admission.queue.needsTicks { admission.queue.tick(now: io.now.instant) }
+    if admission.queue.needsTicks {
+      admission.queue.tick(now: io.now.instant) { state.reads.queue.isCongested($0) }
+    }
     step(.tick(gauges))
   }
 

@@ -354,6 +354,11 @@ package struct NodeCore: Sendable {
     OlderClients.encodeCauses(in: &outputs, &host)
   }
 
+  /// Whether a running worker is so far behind that further requests would only wait for it.
+  package func hasWorkerBacklog(now: Instant) -> Bool {
+    others.haveBacklog(in: worker.outboxes, now: now)
+  }
+
   /// Returns the next message for another worker. The driver must call this for each of them after
   /// it has executed the outputs of `finishTurn`.
   package mutating func takeMessage(for other: Int) -> WorkerMessage? {

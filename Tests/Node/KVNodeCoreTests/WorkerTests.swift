@@ -20,6 +20,20 @@ import Testing
 @Suite struct WorkerTests {
   private let groups = (1...8).map { GroupID($0) }
 
+  @Test func aBacklogDelaysOtherRequestsUntilItsWorkerSeemsStalled() throws {
+    let cluster = try TestCluster.withWorkers(2, nodes: 1)
+    let key = try cluster.key(ofWorker: 1)
+    func hasBacklog(after gets: Int) throws -> Bool {
+      _ = try cluster.send((0..<gets).map { _ in cluster.get(key) }, at: 0)
+      let now = cluster.now.instant
+      return cluster.nodes[0].driver.withCore { core, _ in core.hasWorkerBacklog(now: now) }
+    }
+    cluster.nodes[0].workers[0].isStalled = true
+    #expect(try [500, 600].map(hasBacklog) == [false, true])
+    try cluster.run(milliseconds: 300)
+    #expect(try !hasBacklog(after: 0))
+  }
+
   private func value(_ cluster: TestCluster, _ key: Bytes, at node: Int) throws -> Bytes? {
     guard
       case .read(.record(let record), _)? = try cluster.roundTrip(

@@ -40,6 +40,7 @@ struct AdmissionControl<IO: NodeIO> {
     lastClient = nil
     if queue.waiting.count > 0 {
       let now: Now = runner.io.now
+      queue.setWindowsClosed(runner.core.hasWorkerBacklog(now: now.instant))
       while let next = queue.next(now: now.instant, isCongested: isCongested) {
         start(next, now: now)
       }

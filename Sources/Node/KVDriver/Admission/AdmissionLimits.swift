@@ -30,6 +30,8 @@ enum AdmissionLimits {
   static var spareCost: Int { 2 << 20 }
   /// The same for reads that take more than half of their timeout.
   static var spareCostOfSlowReads: Int { 16 * requestCost }
+  /// The cost in flight that does not delay a further request.
+  static var negligibleCost: Int { 64 << 10 }
   /// The longest time for which a lane starts work in advance.
   static var horizon: TimeAmount { .milliseconds(500) }
   /// The time after which an unanswered request no longer counts as in flight.

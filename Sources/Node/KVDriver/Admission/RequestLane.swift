@@ -13,7 +13,7 @@ final class RequestLane {
     init(_ request: borrowing WaitingRequest) {
       user = request.caller.user
       kind = request.kind
-      sheds = request.timeout <= AdmissionLimits.longTimeout && kind != .essential && kind != .watch
+      sheds = request.timeout <= AdmissionLimits.longTimeout && kind.usesWindow
     }
   }
 
@@ -25,6 +25,12 @@ final class RequestLane {
     @safe @exclusivity(unchecked) var hasExcess: Bool = false
     /// The requests that have started in this period of `targetDelay`, and in the previous one.
     @safe @exclusivity(unchecked) var starts: (current: Int, previous: Int) = (0, 0)
+    /// The last time at which its reads had to wait for their own client to consume replies.
+    @safe @exclusivity(unchecked) var blockedAt: Instant = .zero
+
+    var isStalled: Bool {
+      requests.first.map { blockedAt - $0.readAt > AdmissionLimits.burstTime } == true
+    }
 
     init(_ connection: ConnectionID) { self.connection = connection }
 
@@ -78,6 +84,7 @@ final class RequestLane {
     let flow: Flow = flow(of: request.caller.connection)
     request.addsToOverload = isOverloaded
     if request.addsToOverload, flow.isHopeless(now: request.readAt) { return false }
+    if window.isForReads, flow.isStalled { return false }
     // A full lane still has some room for the connections that have not filled it.
     let isModest: Bool =
       flow.requests.isEmpty && request.payload.count <= AdmissionLimits.smallBytes
@@ -103,6 +110,8 @@ final class RequestLane {
     guard window.isOpen || window.allowsProbe(bytes: 0, now: now) else { return nil }
     for _ in 0..<turns.count {
       guard let flow = turns.popFirst() else { break }
+      let isFlowBlocked: Bool = window.isForReads && isCongested(flow.connection)
+      if isFlowBlocked { flow.blockedAt = now }
       trim(flow, now: now, into: &refused)
       guard let size = flow.requests.first?.payload.count else {
         remove(flow)
@@ -110,7 +119,7 @@ final class RequestLane {
       }
       turns.append(flow)
       // These reads could not be answered, and would use up the node's limit of open reads.
-      if window.isForReads, isCongested(flow.connection) { continue }
+      if isFlowBlocked { continue }
       // The next attempt tries another connection, whose request may be smaller.
       guard window.isOpen || window.allowsProbe(bytes: size + replyBytes, now: now) else {
         return nil
@@ -128,7 +137,9 @@ final class RequestLane {
   }
 
   /// Removes the requests that have waited too long. Returns the lowest number of the others.
-  func tick(now: Instant, refused: inout [RefusedRequest]) -> UInt64 {
+  func tick(now: Instant, isCongested: (ConnectionID) -> Bool, refused: inout [RefusedRequest])
+    -> UInt64
+  {
     window.tick(now: now)
     // The capacity is unknown while the window grows, which takes several round trips.
     if window.takeGrowth(), !isOverloaded { delayed = nil }
@@ -138,6 +149,7 @@ final class RequestLane {
     var oldest: UInt64 = .max
     for _ in 0..<turns.count {
       guard let flow = turns.popFirst() else { break }
+      if window.isForReads, isCongested(flow.connection) { flow.blockedAt = now }
       trim(flow, now: now, into: &refused)
       if endsPeriod { flow.starts = (0, flow.starts.current) }
       if let number = flow.requests.first?.number { oldest = min(oldest, number) }
@@ -153,7 +165,7 @@ final class RequestLane {
   }
 
   private func trim(_ flow: Flow, now: Instant, into refused: inout [RefusedRequest]) {
-    while let first = flow.requests.first, mustRefuse(first, now: now) {
+    while let first = flow.requests.first, mustRefuse(first, blockedAt: flow.blockedAt, now: now) {
       _ = flow.requests.popFirst()
       cost -= first.cost
       refused.append(RefusedRequest(first, now: now))
@@ -161,9 +173,13 @@ final class RequestLane {
     }
   }
 
-  private func mustRefuse(_ request: borrowing WaitingRequest, now: Instant) -> Bool {
+  private func mustRefuse(_ request: borrowing WaitingRequest, blockedAt: Instant, now: Instant)
+    -> Bool
+  {
     let waited: TimeAmount = now - request.arrival
-    if key.sheds, waited > AdmissionLimits.targetDelay || waited * 2 > request.timeout {
+    // A wait for the client itself is no sign of an overload.
+    let delay: TimeAmount = now - max(request.arrival, blockedAt)
+    if key.sheds, delay > AdmissionLimits.targetDelay || delay * 2 > request.timeout {
       // A pause of the process must not turn two observations into a lasting delay.
       if let earlier = delayed, now - earlier.until < AdmissionLimits.recoveryTime {
         delayed = (earlier.since, now)

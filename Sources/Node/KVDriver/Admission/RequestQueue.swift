@@ -94,6 +94,11 @@ struct RequestQueue {
     cancelled[caller] = number
   }
 
+  /// Makes the windows of the existing lanes count as full. Essential requests still start.
+  func setWindowsClosed(_ isClosed: Bool) {
+    for case let lane? in slots where lane.key.kind.usesWindow { lane.window.isClosed = isClosed }
+  }
+
   mutating func endIteration() { started = (0, 0) }
 
   /// Returns the next request that may start in this iteration. The reads of a client that does
@@ -126,7 +131,7 @@ struct RequestQueue {
 
   /// Reports that the core has not answered a request at once.
   func awaitReply(to start: borrowing Start, now: Instant) {
-    guard start.request.kind != .essential, start.request.kind != .watch else { return }
+    guard start.request.kind.usesWindow else { return }
     lane(of: start.ticket)?.window.start(start.request, ticket: start.ticket, now: now)
   }
 
@@ -143,13 +148,13 @@ struct RequestQueue {
     return ticket >> Self.slotBits > lane.firstArrival ? lane : nil
   }
 
-  mutating func tick(now: Instant) {
+  mutating func tick(now: Instant, isCongested: (ConnectionID) -> Bool) {
     let earlier: Int = refused.count
     var oldest: UInt64 = .max
     hasDelays = false
     for at in slots.indices {
       guard let lane = slots[at] else { continue }
-      oldest = min(oldest, lane.tick(now: now, refused: &refused))
+      oldest = min(oldest, lane.tick(now: now, isCongested: isCongested, refused: &refused))
       if lane.isDelayed { hasDelays = true }
       guard lane.isIdle else { continue }
       slots[at] = nil

@@ -4,7 +4,8 @@ internal import KVBase
 ///
 /// The window is the work that completes in a fifth of the requests' timeout, plus a constant
 /// (Wei et al., "FAST TCP"). It therefore keeps growing while the latency is below that time,
-/// whatever causes the latency. Lanes that share a bottleneck converge to equal throughput.
+/// whatever causes the latency. Lanes that share a bottleneck converge to equal throughput. If
+/// writes are slow even without a backlog, twice their latency replaces that time.
 ///
 /// A reply also releases all requests that started earlier. A request that has been overtaken waits
 /// for something else than capacity, such as a lock or a partition without a majority.
@@ -20,16 +21,19 @@ struct StartWindow {
 
   /// The size of a read does not show how much work it causes.
   let isForReads: Bool
+  var isClosed: Bool = false
   /// `limit` and `AdmissionLimits.longestFlight` bound this queue.
   private var started: RingQueue<Started> = RingQueue(limit: .max)
   private var inFlight: Int = 0
   private var limit: Int = AdmissionLimits.spareCost
   private var largest: Int = AdmissionLimits.spareCost
+  /// The latency of the last write that had almost nothing ahead of it, in microseconds.
+  private var baseLatency: UInt64 = 0
 
   init(isForReads: Bool) { self.isForReads = isForReads }
 
   var isEmpty: Bool { started.isEmpty }
-  var isOpen: Bool { inFlight < limit }
+  var isOpen: Bool { inFlight < limit && !isClosed }
 
   /// Whether a request should start despite a full window, to find out if it overtakes the others.
   func allowsProbe(bytes: Int, now: Instant) -> Bool {
@@ -74,7 +78,11 @@ struct StartWindow {
     func completed(in microseconds: UInt64) -> Int {
       request.inFlight * Int(min(microseconds, AdmissionLimits.horizon.microseconds)) / Int(latency)
     }
-    var next: Int = AdmissionLimits.spareCost + completed(in: timeout / 5)
+    if !isForReads, request.inFlight - request.cost <= AdmissionLimits.negligibleCost {
+      baseLatency = latency
+    }
+    let horizon: UInt64 = max(timeout / 5, min(2 * baseLatency, timeout / 2))
+    var next: Int = AdmissionLimits.spareCost + completed(in: horizon)
     if isForReads {
       let timely: Int = AdmissionLimits.spareCostOfSlowReads + completed(in: timeout / 2)
       next = min(next, latency > timeout / 2 ? timely : max(limit, timely))

@@ -11,6 +11,8 @@ struct WaitingRequest {
     case write, get, otherRead, redis, watch
     /// Lease renewals, probes, operators' commands, and requests about sagas that have started.
     case essential
+
+    var usesWindow: Bool { self != .essential && self != .watch }
   }
 
   let caller: Caller

@@ -23,6 +23,8 @@ struct OtherWorkers: Sendable {
 
   /// The time without a report after which a worker's partitions serve no watches.
   private static var stallLimit: TimeAmount { .seconds(1) }
+  /// The time without a report after which a worker's backlog no longer delays other requests.
+  private static var backlogLimit: TimeAmount { .milliseconds(250) }
   /// A pause of the host also makes a report old, so the worker gets these ticks to respond.
   private static var ticksBeforeWarning: Int { 25 }
   /// The weight in `BulkShare` of a worker with bulk work. That of any other worker is 1.
@@ -45,6 +47,13 @@ struct OtherWorkers: Sendable {
   var exist: Bool { layout.count > 1 }
 
   // MARK: Requests
+
+  func haveBacklog(in outboxes: borrowing Outboxes, now: Instant) -> Bool {
+    for worker in outboxes.workers where outboxes.hasBacklog(worker) {
+      if now - statuses[worker].reportedAt < Self.backlogLimit { return true }
+    }
+    return false
+  }
 
   /// Passes a request to its workers, and returns the part that the host's worker must serve.
   mutating func forward(

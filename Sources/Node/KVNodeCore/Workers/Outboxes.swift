@@ -20,6 +20,8 @@ struct Outboxes: Sendable {
 
   /// It exceeds an item's memory, so that small requests cannot delay heartbeats for long.
   static var itemCost: Int { 2048 }
+  /// The cost beyond which further requests should wait in the host, which can still shed them.
+  private static var backlogCost: Int { 2 << 20 }
   private static var fatalCost: Int { 1 << 29 }
 
   private let limit: Int
@@ -37,6 +39,8 @@ struct Outboxes: Sendable {
   func acceptsRequests(_ worker: Int) -> Bool {
     queues[worker].cost < limit || WorkerFault.workerQueueUnbounded.isPlanted
   }
+
+  func hasBacklog(_ worker: Int) -> Bool { queues[worker].cost >= Self.backlogCost }
 
   /// The number of reported messages after which the worker has handled all current items.
   func messagesOutstanding(_ worker: Int) -> Int {

@@ -82,7 +82,15 @@ final class WorkerThread: Sendable {
       // The time without inputs is not a pause, but the wait for a CPU after the first one is.
       pauses.resume(at: inputs.lazy.compactMap(\.sentAt).first ?? SystemClock.instant())
       defer { io.sendReports() }
+      var turnEnd: Instant = SystemClock.instant() + LoopLimits.turnLength
       for input in inputs {
+        // A backlog contains ticks, whose heartbeats must not wait for its end.
+        if inputs.count > 1, SystemClock.instant() >= turnEnd {
+          driver.endTurn()
+          io.startReads()
+          io.sendReports()
+          turnEnd = SystemClock.instant() + LoopLimits.turnLength
+        }
         switch input {
         case .message(let message, _): driver.receive(message)
         case .completed(let jobs): for job in jobs.value { driver.complete(job) }

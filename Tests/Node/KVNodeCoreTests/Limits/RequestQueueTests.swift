@@ -66,8 +66,8 @@ private struct QueueModel {
       if duration <= start.request.timeout { sources[at].timely += 1 }
       sources[at].slowest = max(sources[at].slowest, duration.milliseconds)
     }
-    queue.tick(now: now)
     let congested = sources.map(\.isCongested)
+    queue.tick(now: now) { congested[Int($0.rawValue)] }
     while let start = queue.next(now: now, isCongested: { congested[Int($0.rawValue)] }) {
       queue.awaitReply(to: start, now: now)
       if sources[Int(start.request.caller.connection.rawValue)].isStuck { continue }
@@ -157,6 +157,44 @@ private struct QueueModel {
     model.run(milliseconds: 3000)
     #expect(model.sources[0].timely == 0 && model.sources[0].refused > 0)
     #expect(model.sources[1].refused == 0 && model.sources[1].slowest <= 20)
+  }
+
+  @Test func aBurstIsServedBesideAClientThatReadsNoReplies() {
+    var model = QueueModel(
+      capacity: 100_000,
+      sources: [
+        .init(payload: Self.get, perSecond: 1000, isCongested: true),
+        .init(payload: Self.get, perSecond: 0),
+      ])
+    model.run(milliseconds: 2000)
+    model.offer(15_000, from: 1)
+    model.run(milliseconds: 1000)
+    #expect(model.sources[1].timely == 15_000 && model.sources[1].slowest > 200)
+  }
+
+  @Test(arguments: [(8000, 2000), (1 << 20, 20)])
+  func aSlowDiskRefusesNothingWithinHalfOfTheTimeout(size: Int, perSecond: Int) {
+    var model = QueueModel(
+      capacity: 10_000, sources: [.init(payload: Self.put(size), perSecond: perSecond)])
+    model.run(milliseconds: 500)
+    model.latency = 375
+    model.run(milliseconds: 3000)
+    model.run(milliseconds: 3000)
+    #expect(model.sources[0].refused == 0 && model.sources[0].slowest <= 400)
+  }
+
+  @Test func closedWindowsStartOnlyProbesAndEssentialRequests() {
+    let renewal = Self.write(.history(.default, .renew([])))
+    var model = QueueModel(
+      capacity: 10_000, latency: 100,
+      sources: [.init(payload: Self.put(1), perSecond: 0), .init(payload: renewal, perSecond: 0)])
+    for at in 0..<2 { model.offer(50, from: at) }
+    model.queue.setWindowsClosed(true)
+    model.run(milliseconds: 25)
+    #expect(model.queue.waiting.count == 48 && !model.queue.canStart)
+    model.queue.setWindowsClosed(false)
+    model.run(milliseconds: 5)
+    #expect(model.queue.waiting.count == 0)
   }
 
   @Test func onlyCheapRequestsBypassAQueueWithoutDelays() {
