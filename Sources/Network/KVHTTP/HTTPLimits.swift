@@ -40,8 +40,8 @@ package struct HTTPLimits: Sendable {
   /// heartbeats. TCP keepalive still detects a client that has gone.
   package var allowsEndlessWaits = false
 
-  /// An essential request with a body of at most this size ignores `bufferedBytes`.
-  static var essentialBodyBytes: Int { 1 << 10 }
+  /// `bufferedBytes` refuses no response and no essential request with a body up to this size.
+  static var smallBodyBytes: Int { 1 << 10 }
   /// The listener pauses after this many new connections have replaced others.
   static var replacementsPerPause: Int { 16 }
   /// Replaces `idleTimeout` while connections borrow descriptors, which other ports may need.

@@ -115,7 +115,7 @@ final class ServiceRunner: @unchecked Sendable {
       call.isEssential && essentialHandlers < spareHandlers
         || borrow(handlers: fundedHandlers + 1, sessions: sessions, streams: streams.count)
     else { return busy("too many requests are in progress (\(handlers))") }
-    if call.isEssential, bodyBytes <= HTTPLimits.essentialBodyBytes { return nil }
+    if call.isEssential, bodyBytes <= HTTPLimits.smallBodyBytes { return nil }
     return bufferedBytes < limits.bufferedBytes ? nil : outOfMemory()
   }
 
@@ -128,6 +128,7 @@ final class ServiceRunner: @unchecked Sendable {
         && borrow(handlers: fundedHandlers - 1, sessions: sessions - 1, streams: streams.count + 1)
       return hasRoom ? nil : busy("too many streams are open (\(streams.count))")
     }
+    guard response.body.count > HTTPLimits.smallBodyBytes else { return nil }
     return bufferedBytes >= limits.bufferedBytes && method == "GET" ? outOfMemory() : nil
   }
 
