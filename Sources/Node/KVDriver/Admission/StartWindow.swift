@@ -17,6 +17,8 @@ struct StartWindow {
     let cost: Int
     /// The cost in flight, including this request's.
     let inFlight: Int
+    /// Whether its latency is that of an idle node. An overload delays even a lone request.
+    let isAlone: Bool
   }
 
   /// The size of a read does not show how much work it causes.
@@ -27,7 +29,7 @@ struct StartWindow {
   private var inFlight: Int = 0
   private var limit: Int = AdmissionLimits.spareCost
   private var largest: Int = AdmissionLimits.spareCost
-  /// The latency of the last write that had almost nothing ahead of it, in microseconds.
+  /// The latency of the last write that was alone, in microseconds.
   private var baseLatency: UInt64 = 0
 
   init(isForReads: Bool) { self.isForReads = isForReads }
@@ -50,11 +52,12 @@ struct StartWindow {
 
   /// Tickets must increase.
   mutating func start(_ request: borrowing WaitingRequest, ticket: UInt64, now: Instant) {
+    let isAlone: Bool = inFlight <= AdmissionLimits.negligibleCost && !request.addsToOverload
     inFlight += request.work
     started.append(
       Started(
-        ticket: ticket, time: now, timeout: request.timeout, cost: request.work, inFlight: inFlight)
-    )
+        ticket: ticket, time: now, timeout: request.timeout, cost: request.work, inFlight: inFlight,
+        isAlone: isAlone))
   }
 
   /// The latency of a request that the core has refused is no measure of throughput.
@@ -78,9 +81,7 @@ struct StartWindow {
     func completed(in microseconds: UInt64) -> Int {
       request.inFlight * Int(min(microseconds, AdmissionLimits.horizon.microseconds)) / Int(latency)
     }
-    if !isForReads, request.inFlight - request.cost <= AdmissionLimits.negligibleCost {
-      baseLatency = latency
-    }
+    if request.isAlone, !isForReads { baseLatency = latency }
     let horizon: UInt64 = max(timeout / 5, min(2 * baseLatency, timeout / 2))
     var next: Int = AdmissionLimits.spareCost + completed(in: horizon)
     if isForReads {
