@@ -42,7 +42,7 @@ package final class NodeDriver<IO: NodeIO> {
   @safe @exclusivity(unchecked) private var admission: AdmissionControl<IO>
   /// The outputs that are being executed. Otherwise empty, and kept so that its capacity is reused.
   private var executing = NodeOutputs()
-  package private(set) var hasStopped = false
+  @safe @exclusivity(unchecked) package private(set) var hasStopped: Bool = false
   /// If it is set after `endTurn`, the node is idle and needs no tick before this time.
   package private(set) var sleepsUntil: Instant?
   private var hasSlept = false
@@ -136,7 +136,13 @@ package final class NodeDriver<IO: NodeIO> {
 
   /// Must be called once after each poll of the sockets, and before `endTurn`.
   package func startWaitingRequests() {
-    if !hasStopped { admission.endIteration { state.reads.queue.isCongested($0) } }
+    if admission.queue.waiting.count > 0, !hasStopped { startQueuedRequests() }
+    admission.endIteration()
+  }
+
+  /// Inlining would make every iteration look up the metadata of a generic type.
+  @inline(never) private func startQueuedRequests() {
+    admission.startWaiting { state.reads.queue.isCongested($0) }
   }
 
   /// If this is true after `endTurn`, the next poll must not block.

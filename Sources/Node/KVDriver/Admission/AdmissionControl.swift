@@ -36,15 +36,16 @@ struct AdmissionControl<IO: NodeIO> {
     return true
   }
 
-  mutating func endIteration(isCongested: (ConnectionID) -> Bool) {
-    lastClient = nil
-    if queue.waiting.count > 0 {
-      let now: Now = runner.io.now
-      queue.setWindowsClosed(runner.core.hasWorkerBacklog(now: now.instant))
-      while let next = queue.next(now: now.instant, isCongested: isCongested) {
-        start(next, now: now)
-      }
+  mutating func startWaiting(isCongested: (ConnectionID) -> Bool) {
+    let now: Now = runner.io.now
+    queue.setWindowsClosed(runner.core.hasWorkerBacklog(now: now.instant))
+    while let next = queue.next(now: now.instant, isCongested: isCongested) {
+      start(next, now: now)
     }
+  }
+
+  @inline(__always) mutating func endIteration() {
+    lastClient = nil
     queue.endIteration()
   }
 

@@ -107,12 +107,17 @@ struct ApplyBatch<Row: BatchRow>: StateBatch {
   }
 
   mutating func write(to store: some StateStore) throws(StorageError) {
+    if !rewritten.isEmpty { addRewrittenRows() }
+    try store.write(&base)
+  }
+
+  /// Inlining would make every batch look up the metadata of the rows' type.
+  @inline(never) private mutating func addRewrittenRows() {
     for case (let key, let row?) in rewritten {
       header.removeAll()
       let value = row.encodeHeader(into: &header)
       base.put(key: key, header: Bytes(header.bytes), value: value)
     }
-    try store.write(&base)
   }
 
   mutating func removeAll() {
