@@ -15,8 +15,12 @@ struct UncommittedBytes: Sendable {
   /// The limit for the entries of jobs and sagas, which full queues must not keep out of the log.
   var isFullWithoutWaiting: Bool { bytes - waitingBytes >= limit }
   var isHalfFullOfWaiting: Bool { waitingBytes >= limit / 2 }
-  var isFullOfSagaEntries: Bool { sagaBytes >= limit / 8 }
   var isReserveFull: Bool { bytes - waitingBytes - CPLimits.reservedBytes(above: limit) >= limit }
+
+  /// An entry may need a place behind a job before it can leave its place in the queue for the log.
+  func hasRoomForSagaEntry(waitingFor reason: WaitReason) -> Bool {
+    sagaBytes < limit / (reason == .logSpace ? 8 : 4)
+  }
 
   /// One group's contribution to the total.
   struct Share: Sendable {

@@ -56,7 +56,9 @@ struct WaitingPlaces: Sendable {
 
   /// Returns false if the waiter gets no place.
   mutating func reserve(for waiter: Waiter, memory: UncommittedBytes?) -> Bool {
-    if waiter.request.isSagaEntry, memory?.isFullOfSagaEntries == true { return false }
+    if waiter.request.isSagaEntry, memory?.hasRoomForSagaEntry(waitingFor: waiter.reason) == false {
+      return false
+    }
     let pool: Pool = Pool(of: waiter.request)
     func usage(of user: UserID?) -> Usage {
       let account: Account = Account(reason: waiter.reason, pool: pool, user: user)

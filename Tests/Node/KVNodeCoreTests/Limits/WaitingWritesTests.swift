@@ -117,7 +117,7 @@ import Testing
       defer { share.update(0, waiting: group.bytes, sagas: group.sagaBytes, in: &memory) }
       return group.add(waiter, memory: memory)
     }
-    #expect(groups == 4 && !memory.isHalfFullOfWaiting)
+    #expect(groups == (reason == .job ? 8 : 4) && !memory.isHalfFullOfWaiting)
   }
 
   @Test func aFailedRequestReleasesItsLockOrItsReadBudget() {
