@@ -25,14 +25,22 @@ final class RequestLane {
     @safe @exclusivity(unchecked) var hasExcess: Bool = false
     /// The requests that have started in this period of `targetDelay`, and in the previous one.
     @safe @exclusivity(unchecked) var starts: (current: Int, previous: Int) = (0, 0)
-    /// The last time at which its reads had to wait for their own client to consume replies.
-    @safe @exclusivity(unchecked) var blockedAt: Instant = .zero
-
-    var isStalled: Bool {
-      requests.first.map { blockedAt - $0.readAt > AdmissionLimits.burstTime } == true
-    }
+    /// Since when its reads have waited for their own client to consume replies.
+    @safe @exclusivity(unchecked) private var blockedSince: Instant?
+    /// The last time at which that wait was more than momentary.
+    @safe @exclusivity(unchecked) private(set) var blockedAt: Instant = .zero
 
     init(_ connection: ConnectionID) { self.connection = connection }
+
+    /// Whether its own client has caused an overload, which concerns no other flow.
+    var isStalled: Bool { blockedSince.map { blockedAt - $0 > AdmissionLimits.burstTime } == true }
+
+    func note(isBlocked: Bool, now: Instant) {
+      blockedSince = isBlocked ? blockedSince ?? now : nil
+      if let blockedSince, (now - blockedSince) * 2 >= AdmissionLimits.targetDelay {
+        blockedAt = now
+      }
+    }
 
     /// Whether a further request would wait in vain too. To refuse it at once costs much less.
     func isHopeless(now: Instant) -> Bool {
@@ -82,9 +90,8 @@ final class RequestLane {
   func append(_ request: inout WaitingRequest, free: Int) -> Bool {
     guard request.cost <= free else { return false }
     let flow: Flow = flow(of: request.caller.connection)
-    request.addsToOverload = isOverloaded
+    request.addsToOverload = isOverloaded || key.sheds && flow.isStalled
     if request.addsToOverload, flow.isHopeless(now: request.readAt) { return false }
-    if window.isForReads, flow.isStalled { return false }
     // A full lane still has some room for the connections that have not filled it.
     let isModest: Bool =
       flow.requests.isEmpty && request.payload.count <= AdmissionLimits.smallBytes
@@ -111,7 +118,7 @@ final class RequestLane {
     for _ in 0..<turns.count {
       guard let flow = turns.popFirst() else { break }
       let isFlowBlocked: Bool = window.isForReads && isCongested(flow.connection)
-      if isFlowBlocked { flow.blockedAt = now }
+      flow.note(isBlocked: isFlowBlocked, now: now)
       trim(flow, now: now, into: &refused)
       guard let size = flow.requests.first?.payload.count else {
         remove(flow)
@@ -149,7 +156,7 @@ final class RequestLane {
     var oldest: UInt64 = .max
     for _ in 0..<turns.count {
       guard let flow = turns.popFirst() else { break }
-      if window.isForReads, isCongested(flow.connection) { flow.blockedAt = now }
+      flow.note(isBlocked: window.isForReads && isCongested(flow.connection), now: now)
       trim(flow, now: now, into: &refused)
       if endsPeriod { flow.starts = (0, flow.starts.current) }
       if let number = flow.requests.first?.number { oldest = min(oldest, number) }
@@ -165,7 +172,7 @@ final class RequestLane {
   }
 
   private func trim(_ flow: Flow, now: Instant, into refused: inout [RefusedRequest]) {
-    while let first = flow.requests.first, mustRefuse(first, blockedAt: flow.blockedAt, now: now) {
+    while let first = flow.requests.first, mustRefuse(first, of: flow, now: now) {
       _ = flow.requests.popFirst()
       cost -= first.cost
       refused.append(RefusedRequest(first, now: now))
@@ -173,12 +180,11 @@ final class RequestLane {
     }
   }
 
-  private func mustRefuse(_ request: borrowing WaitingRequest, blockedAt: Instant, now: Instant)
-    -> Bool
+  private func mustRefuse(_ request: borrowing WaitingRequest, of flow: Flow, now: Instant) -> Bool
   {
     let waited: TimeAmount = now - request.arrival
     // A wait for the client itself is no sign of an overload.
-    let delay: TimeAmount = now - max(request.arrival, blockedAt)
+    let delay: TimeAmount = now - max(request.arrival, flow.blockedAt)
     if key.sheds, delay > AdmissionLimits.targetDelay || delay * 2 > request.timeout {
       // A pause of the process must not turn two observations into a lasting delay.
       if let earlier = delayed, now - earlier.until < AdmissionLimits.recoveryTime {
@@ -187,7 +193,7 @@ final class RequestLane {
         delayed = (now, now)
       }
     }
-    guard isOverloaded else { return waited >= request.timeout }
+    guard isOverloaded || key.sheds && flow.isStalled else { return waited >= request.timeout }
     // If the time in the socket counted here, a backlog there would let no request start.
     return waited * 2 > request.timeout
       || request.addsToOverload && now - request.readAt > AdmissionLimits.targetDelay

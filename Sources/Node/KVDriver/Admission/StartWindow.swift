@@ -52,7 +52,8 @@ struct StartWindow {
 
   /// Tickets must increase.
   mutating func start(_ request: borrowing WaitingRequest, ticket: UInt64, now: Instant) {
-    let isAlone: Bool = inFlight <= AdmissionLimits.negligibleCost && !request.addsToOverload
+    let isAlone: Bool =
+      inFlight <= AdmissionLimits.negligibleCost && !request.addsToOverload && !isClosed
     inFlight += request.work
     started.append(
       Started(
@@ -81,7 +82,9 @@ struct StartWindow {
     func completed(in microseconds: UInt64) -> Int {
       request.inFlight * Int(min(microseconds, AdmissionLimits.horizon.microseconds)) / Int(latency)
     }
-    if request.isAlone, !isForReads { baseLatency = latency }
+    if request.isAlone, !isForReads, latency < AdmissionLimits.longestFlight.microseconds {
+      baseLatency = latency
+    }
     let horizon: UInt64 = max(timeout / 5, min(2 * baseLatency, timeout / 2))
     var next: Int = AdmissionLimits.spareCost + completed(in: horizon)
     if isForReads {

@@ -12,7 +12,7 @@ package import KVWire
 package struct PartitionWorker: Sendable {
   private(set) var worker: WorkerCore
   private var report: WorkerReport
-  /// A tick runs after all waiting messages, which may hold the heartbeats that its timers await.
+  /// A tick runs after the iteration's messages, which may hold heartbeats that its timers await.
   private var isTickDue = false
   private var nextSummary = Instant.zero
 

@@ -183,6 +183,20 @@ private struct QueueModel {
     #expect(model.sources[0].refused == 0 && model.sources[0].slowest <= 400)
   }
 
+  @Test func momentsOfCongestionDoNotHideAnOverload() {
+    var model = QueueModel(
+      capacity: 50, sources: [.init(payload: Self.get, perSecond: 250, replyBytes: 1 << 20)])
+    var timely = 0
+    for round in 0..<80 {
+      for isCongested in [true, false] {
+        model.sources[0].isCongested = isCongested
+        model.run(milliseconds: isCongested ? 5 : 45)
+        if round >= 40 { timely += model.sources[0].timely }
+      }
+    }
+    #expect(timely >= 90)
+  }
+
   @Test func closedWindowsStartOnlyProbesAndEssentialRequests() {
     let renewal = Self.write(.history(.default, .renew([])))
     var model = QueueModel(
