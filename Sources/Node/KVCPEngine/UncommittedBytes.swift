@@ -9,6 +9,9 @@ struct UncommittedBytes: Sendable {
   /// The saga entries in `WaitingWrites`, whatever they wait for.
   private(set) var sagaBytes: Int = 0
 
+  /// Saga entries get at least this much room, because a refused one waits for its resend.
+  private static var minimumSagaBytes: Int { 1 << 20 }
+
   init(limit: Int) { self.limit = limit }
 
   var isFull: Bool { bytes >= limit }
@@ -19,7 +22,7 @@ struct UncommittedBytes: Sendable {
 
   /// An entry may need a place behind a job before it can leave its place in the queue for the log.
   func hasRoomForSagaEntry(waitingFor reason: WaitReason) -> Bool {
-    sagaBytes < limit / (reason == .logSpace ? 8 : 4)
+    sagaBytes < max(limit / 8, Self.minimumSagaBytes) * (reason == .logSpace ? 1 : 2)
   }
 
   /// One group's contribution to the total.

@@ -118,6 +118,10 @@ import Testing
       return group.add(waiter, memory: memory)
     }
     #expect(groups == (reason == .job ? 8 : 4) && !memory.isHalfFullOfWaiting)
+    // An entry that waits for the log must still be able to move behind a job.
+    var group = WaitingWrites()
+    let moves = group.add(Waiter(.write(write), for: .job, now: turn.now.instant), memory: memory)
+    #expect(moves == (reason == .logSpace))
   }
 
   @Test func aFailedRequestReleasesItsLockOrItsReadBudget() {
