@@ -289,8 +289,7 @@ package struct NodeCore: Sendable {
 
   private mutating func applied(_ results: [ApplyReport], now: Now, _ outputs: inout NodeOutputs) {
     let earlier = outputs.replies.count
-    worker.applied(results, now: now, &outputs)
-    if results.contains(where: { $0.group == .meta }) { adaptReplies(from: earlier, &outputs) }
+    if worker.applied(results, now: now, &outputs) { adaptReplies(from: earlier, &outputs) }
   }
 
   private mutating func adaptReplies(from first: Int, _ outputs: inout NodeOutputs) {

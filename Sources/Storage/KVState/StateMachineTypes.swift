@@ -22,16 +22,8 @@ package struct ApplyRequest: Sendable {
 
 /// The progress of one `ApplyRequest` in one batch.
 package enum ApplyReport: Sendable {
-  /// The result has many references, and the box makes a copy of the report cheap.
-  indirect case entries(ApplyResult)
+  case entries(ApplyResult)
   case step(ApplyStep)
-
-  package var group: GroupID {
-    switch self {
-    case .entries(let result): result.group
-    case .step(let step): step.group
-    }
-  }
 }
 
 /// A step of a large write, other than its last one. It changes nothing that readers can see.

@@ -315,14 +315,18 @@ struct WorkerCore: Sendable {
     turn.status.update(undurableBytes: turn.log.bytes + inFlightLogBytes)
   }
 
-  mutating func applied(_ reports: [ApplyReport], now: Now, _ outputs: inout NodeOutputs) {
+  /// Returns whether the meta group has applied entries. A second pass would copy each report.
+  @discardableResult
+  mutating func applied(_ reports: [ApplyReport], now: Now, _ outputs: inout NodeOutputs) -> Bool {
     turn.now = now
+    var includesMeta: Bool = false
     for report in reports {
       switch report {
       case .step(let step):
         if turn.status.workers.isHost { watchRouter.watches.applied(.step(step)) }
         cp.stepApplied(step, now: now.instant)
       case .entries(let result):
+        if result.group == .meta { includesMeta = true }
         if result.endsAtDigestEntry {
           verifier.viewTaken(of: result.group, at: result.index, now: now.instant)
         }
@@ -331,6 +335,7 @@ struct WorkerCore: Sendable {
         leaders.waiters.applied(result, &cp, in: &turn, &outputs)
       }
     }
+    return includesMeta
   }
 
   /// Handles the results of state work that need no more than this.
