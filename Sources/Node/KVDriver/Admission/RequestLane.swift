@@ -25,21 +25,28 @@ final class RequestLane {
     @safe @exclusivity(unchecked) var hasExcess: Bool = false
     /// The requests that have started in this period of `targetDelay`, and in the previous one.
     @safe @exclusivity(unchecked) var starts: (current: Int, previous: Int) = (0, 0)
-    /// Since when its reads have waited for their own client to consume replies.
-    @safe @exclusivity(unchecked) private var blockedSince: Instant?
+    /// Whether its reads were waiting at `notedAt` for their own client to consume replies.
+    @safe @exclusivity(unchecked) private var wasBlocked: Bool = false
+    @safe @exclusivity(unchecked) private var notedAt: Instant = .zero
+    /// The time spent in that wait minus the time without it, between zero and `burstTime`.
+    @safe @exclusivity(unchecked) private var blockedTime: TimeAmount = .zero
     /// The last time at which that wait was more than momentary.
     @safe @exclusivity(unchecked) private(set) var blockedAt: Instant = .zero
 
     init(_ connection: ConnectionID) { self.connection = connection }
 
     /// Whether its own client has caused an overload, which concerns no other flow.
-    var isStalled: Bool { blockedSince.map { blockedAt - $0 > AdmissionLimits.burstTime } == true }
+    var isStalled: Bool { wasBlocked && blockedTime >= AdmissionLimits.burstTime }
 
     func note(isBlocked: Bool, now: Instant) {
-      blockedSince = isBlocked ? blockedSince ?? now : nil
-      if let blockedSince, (now - blockedSince) * 2 >= AdmissionLimits.targetDelay {
-        blockedAt = now
+      if wasBlocked {
+        blockedTime = min(blockedTime + (now - notedAt), AdmissionLimits.burstTime)
+      } else {
+        blockedTime = notedAt + blockedTime - now
       }
+      wasBlocked = isBlocked
+      notedAt = now
+      if isBlocked, blockedTime * 2 >= AdmissionLimits.targetDelay { blockedAt = now }
     }
 
     /// Whether a further request would wait in vain too. To refuse it at once costs much less.
@@ -91,7 +98,12 @@ final class RequestLane {
     guard request.cost <= free else { return false }
     let flow: Flow = flow(of: request.caller.connection)
     request.addsToOverload = isOverloaded || key.sheds && flow.isStalled
-    if request.addsToOverload, flow.isHopeless(now: request.readAt) { return false }
+    // A node that has fallen behind its sockets catches up only if its refusals are cheap.
+    if request.addsToOverload,
+      flow.isHopeless(now: request.readAt) || mustRefuse(request, of: flow, now: request.readAt)
+    {
+      return false
+    }
     // A full lane still has some room for the connections that have not filled it.
     let isModest: Bool =
       flow.requests.isEmpty && request.payload.count <= AdmissionLimits.smallBytes

@@ -26,7 +26,7 @@ struct WaitingRequest {
   private(set) var operation: RequestArrival.Operation = .admin
   /// The position in the order of arrival.
   var number: UInt64 = 0
-  /// Whether its lane was overloaded already when it arrived.
+  /// Whether its lane or its connection was overloaded already when it arrived.
   var addsToOverload: Bool = false
   /// The lane's estimate when the request started.
   var expectedReplyBytes: Int = 0

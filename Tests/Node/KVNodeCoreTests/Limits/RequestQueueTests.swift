@@ -18,6 +18,8 @@ private struct QueueModel {
     var replyBytes = 0
     /// Whether the client reads no replies.
     var isCongested = false
+    /// How long its requests wait in the socket buffer.
+    var socketDelay = TimeAmount.zero
     var timely = 0
     var refused = 0
     var slowest: UInt64 = 0
@@ -36,7 +38,8 @@ private struct QueueModel {
   mutating func offer(_ count: Int, from at: Int) {
     let user = UserID(name: sources[at].user)
     let caller = Caller(connection: ConnectionID(UInt64(at)), stream: 0, user: user)
-    let request = WaitingRequest(sources[at].payload, from: caller, arrival: now, now: now)
+    let arrival = now.earlier(by: sources[at].socketDelay)
+    let request = WaitingRequest(sources[at].payload, from: caller, arrival: arrival, now: now)
     for _ in 0..<count { queue.append(request) }
   }
 
@@ -172,8 +175,47 @@ private struct QueueModel {
     #expect(model.sources[1].timely == 15_000 && model.sources[1].slowest > 200)
   }
 
+  @Test func aBurstIsServedBesideAClientThatReadsItsRepliesSlowly() {
+    let patient = Self.encoded(.read(.get(keyspace: .default, key: "k")), seconds: 5)
+    var model = QueueModel(
+      capacity: 100_000,
+      sources: [.init(payload: patient, perSecond: 0), .init(payload: patient, perSecond: 0)])
+    model.offer(20_000, from: 0)
+    var timely = 0
+    for round in 0..<40 {
+      if round == 20 { model.offer(15_000, from: 1) }
+      for isCongested in [true, false] {
+        model.sources[0].isCongested = isCongested
+        model.run(milliseconds: isCongested ? 45 : 5)
+        timely += model.sources[1].timely
+      }
+    }
+    #expect(timely == 15_000)
+  }
+
+  @Test func aBacklogInTheSocketIsRefusedWithoutBeingQueued() {
+    var model = QueueModel(capacity: 100, sources: [.init(payload: Self.put(), perSecond: 1000)])
+    model.run(milliseconds: 2000)
+    model.sources[0].socketDelay = .milliseconds(600)
+    model.run(milliseconds: 2000)
+    model.offer(100, from: 0)
+    #expect(model.queue.refused.count == 100 && model.queue.waiting == (0, 0))
+  }
+
+  @Test(arguments: [false, true]) func onlyAnUndisturbedWriteWidensTheWindow(isOverloaded: Bool) {
+    let caller = Caller(connection: ConnectionID(1), stream: 1)
+    var request = WaitingRequest(Self.put(1 << 20), from: caller, arrival: .zero, now: .zero)
+    request.addsToOverload = isOverloaded
+    var window = StartWindow(isForReads: false)
+    let end = Instant.zero + .milliseconds(400)
+    window.start(request, ticket: 1, now: .zero)
+    window.finish(1, wasServed: true, now: end)
+    for ticket in 2...4 as ClosedRange<UInt64> { window.start(request, ticket: ticket, now: end) }
+    #expect(window.isOpen == !isOverloaded)
+  }
+
   @Test(arguments: [(8000, 2000), (1 << 20, 20)])
-  func aSlowDiskRefusesNothingWithinHalfOfTheTimeout(size: Int, perSecond: Int) {
+  func aDiskThatIsSlowWithoutABacklogRefusesNothing(size: Int, perSecond: Int) {
     var model = QueueModel(
       capacity: 10_000, sources: [.init(payload: Self.put(size), perSecond: perSecond)])
     model.run(milliseconds: 500)
