@@ -92,6 +92,21 @@ import Testing
     #expect(result.saved == text && result.summary.contains("20 failed") && !result.isComplete)
   }
 
+  @Test(arguments: [3, Int.max])
+  func refusedPutsAreRepeatedUntilAnOutage(refusals: Int) async throws {
+    let text = "key,value\na,1\nb,2\n"
+    let puts = Locked(0)
+    let timeout: Duration = refusals == .max ? .milliseconds(50) : .seconds(60)
+    let result = try await run(text, parallel: 1, timeout: timeout) { _ in
+      puts.withLock {
+        $0 += 1
+        return $0 <= refusals ? .refused("overloaded") : .imported
+      }
+    }
+    #expect(result.saved == (refusals == .max ? text : nil))
+    #expect(result.isComplete == (refusals != .max))
+  }
+
   @Test func theInputIsReplacedOnlyIfNoRecordIsLost() async throws {
     let server = try await LoopbackServer.start()
     defer { server.stop() }

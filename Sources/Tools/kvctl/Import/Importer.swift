@@ -26,6 +26,8 @@ struct Importer {
     /// `isOutage` is whether the cluster was unavailable or the put timed out.
     case failed(String, isPermanent: Bool, isOutage: Bool = false)
     case unknown(String, isOutage: Bool = false)
+    /// The put has not started, because the cluster is overloaded.
+    case refused(String)
     /// `affectsAll` is whether the credentials were refused, rather than access to this key.
     case denied(String, affectsAll: Bool)
   }
@@ -41,7 +43,7 @@ struct Importer {
     var after: KeyState {
       switch result {
       case .imported, .held, .expired: before
-      case .failed, .denied: max(before, .failed)
+      case .failed, .refused, .denied: max(before, .failed)
       case .unknown: .unknown
       }
     }
@@ -149,7 +151,7 @@ struct Importer {
     var isRetried = false
     switch completion.result {
     case .failed(let text, let isPermanent, _): problem = .init(text, isPermanent: isPermanent)
-    case .unknown(let text, _): problem = .init(text, isPermanent: false)
+    case .unknown(let text, _), .refused(let text): problem = .init(text, isPermanent: false)
     case .denied(let text, _):
       problem = .init(text, isPermanent: false)
       wasDenied = true
@@ -228,6 +230,9 @@ struct Importer {
       return .denied(denial.message, affectsAll: denial.code == .unauthenticated)
     }
     let error = KVError(outcome)
+    if case .rejected(let failure) = outcome, failure.reason == .overloaded {
+      return .refused(error.message)
+    }
     let isOutage = error.kind == .unavailable || error.kind == .deadlineExceeded
     if error.outcome == .unknown { return .unknown(error.message, isOutage: isOutage) }
     return .failed(error.message, isPermanent: error.kind == .invalidArgument, isOutage: isOutage)

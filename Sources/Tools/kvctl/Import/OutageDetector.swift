@@ -11,6 +11,8 @@ final class OutageDetector: Sendable {
     var denial: Importer.PutResult?
   }
 
+  private static let refusalPause: Duration = .milliseconds(100)
+
   private let limit: Duration
   private let state = Locked(State())
 
@@ -19,8 +21,17 @@ final class OutageDetector: Sendable {
 
   var hasStopped: Bool { state.withLock { $0.hasStopped } }
 
-  /// Calls `put` unless the import has stopped sending.
+  /// Calls `put` unless the import has stopped sending. A refused put keeps its place and is
+  /// repeated. Refusals are immediate, so the import would otherwise run through its input.
   func attempt(_ put: () async -> Importer.PutResult) async -> Importer.PutResult {
+    while true {
+      let result: Importer.PutResult = await attemptOnce(put)
+      guard case .refused = result, !hasStopped, !Task.isCancelled else { return result }
+      try? await Task.sleep(for: Self.refusalPause)
+    }
+  }
+
+  private func attemptOnce(_ put: () async -> Importer.PutResult) async -> Importer.PutResult {
     guard !hasStopped else {
       return .failed("not sent, because the cluster is unavailable", isPermanent: false)
     }
@@ -31,7 +42,7 @@ final class OutageDetector: Sendable {
       switch result {
       case .expired: break
       case .denied(_, affectsAll: true): state.denial = result
-      case .failed(_, _, isOutage: true), .unknown(_, isOutage: true):
+      case .failed(_, _, isOutage: true), .unknown(_, isOutage: true), .refused:
         // Time that was spent waiting for input before this put does not count.
         let since = state.outageStart ?? max(start, state.lastResponse)
         state.outageStart = since
