@@ -10,6 +10,9 @@ package enum ClientLimits {
   /// Maximum age of the cluster map with which a write at level `one` bypasses the preferred node.
   /// The write otherwise waits for that node's map.
   static var localMapAge: TimeAmount { .seconds(1) }
+  /// A call that a busy node has refused is not sent again with less time left than this, or than a
+  /// quarter of its timeout.
+  static var shortestRetryTime: TimeAmount { .milliseconds(200) }
   /// Maximum number of calls in progress per client. Further calls get RESOURCE_EXHAUSTED.
   package static var calls: Int { 65_536 }
   /// The lowest limit on a client's single-key calls in flight while the cluster is overloaded.

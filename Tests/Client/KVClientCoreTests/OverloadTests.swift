@@ -83,6 +83,23 @@ import Testing
     #expect(cluster.held.count == 100)
   }
 
+  /// The node would hold another attempt until just before the deadline, or just after it.
+  @Test(arguments: [ClientOperation.get(key: "a"), .mutate(key: "a", .put(value: "v"))])
+  func aRefusalShortlyBeforeTheDeadlineIsTheOutcome(operation: ClientOperation) throws {
+    _ = cluster.run(.get(key: "a"))
+    cluster.script = { _, _ in .silence }
+    let id = cluster.call(operation, CallOptions(timeout: .milliseconds(700)))
+    cluster.advance(milliseconds: 650)
+    let locked = Failure(.resourceExhausted, .overloaded, notStarted: true, "locked", cause: .lock)
+    cluster.deliver(.failed(locked), try #require(cluster.held.last).send)
+    cluster.drain()
+    cluster.advance(milliseconds: 100)
+    guard case .rejected(let failure)? = cluster.completions[id] else {
+      return #expect(Bool(false), "\(String(describing: cluster.completions[id]))")
+    }
+    #expect(failure.code == .resourceExhausted && failure.message.contains("locked"))
+  }
+
   @Test func aCallThatMayWaitForABusyNodeOutlastsRefusals() {
     cluster.script = { _, _ in .reply(.failed(Self.shed)) }
     var options = CallOptions(timeout: .seconds(3))

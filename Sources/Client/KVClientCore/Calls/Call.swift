@@ -365,6 +365,14 @@ struct Call: Sendable {
     return now - began >= max(timeout, TimeAmount(nanoseconds: options.timeout.nanoseconds / 20))
   }
 
+  /// Whether the call should end with its last refusal. A busy node holds a request until shortly
+  /// before its deadline, so a later attempt might turn the refusal into an unknown outcome.
+  mutating func isTooLateToRetry(at time: Instant) -> Bool {
+    guard lastFailure?.reason == .overloaded, attempts.uncertain == 0 else { return false }
+    let quarter: TimeAmount = TimeAmount(nanoseconds: options.timeout.nanoseconds / 4)
+    return latestDeadline - time < min(ClientLimits.shortestRetryTime, quarter)
+  }
+
   /// Returns whether the call's time is up. It may extend the deadline instead.
   mutating func isOverdue(_ now: Instant) -> Bool {
     if now >= deadline, attempts.uncertain > 0, let longer = options.timeoutIfUnknown {
