@@ -42,6 +42,7 @@ final class RequestLane {
       if wasBlocked {
         blockedTime = min(blockedTime + (now - notedAt), AdmissionLimits.burstTime)
       } else {
+        // The difference of two instants saturates at zero.
         blockedTime = notedAt + blockedTime - now
       }
       wasBlocked = isBlocked

@@ -56,7 +56,7 @@ struct Importer {
   private(set) var wasDenied = false
   private let parallel: Int
   private let put: @Sendable (TransferLine) async -> PutResult
-  private let outage: OutageDetector
+  private let supervisor: PutSupervisor
   private var hasReportedOutage = false
   private let keepsSiblings: () async -> Bool
   private var isSiblingKeyspace: Bool?
@@ -84,9 +84,9 @@ struct Importer {
   ) {
     self.parallel = parallel
     self.retryFile = retryFile
-    let outage = OutageDetector(timeout: timeout)
-    self.outage = outage
-    self.put = { line in await outage.attempt { await put(line) } }
+    let supervisor = PutSupervisor(timeout: timeout)
+    self.supervisor = supervisor
+    self.put = { line in await supervisor.attempt { await put(line) } }
     self.keepsSiblings = keepsSiblings
   }
 
@@ -179,7 +179,7 @@ struct Importer {
     }
     for line in failures.takeLines() { retryFile.append(line, reader.framing) }
     if record.text == nil { retryFile.lacksRecords = true }
-    if !hasReportedOutage, outage.hasStopped {
+    if !hasReportedOutage, supervisor.hasStopped {
       hasReportedOutage = true
       progress.clear()
       Console.err(

@@ -1,8 +1,8 @@
 internal import KVBase
 
-/// Stops the puts of an import if the cluster has been unavailable for all of them for too long,
-/// or has refused the credentials.
-final class OutageDetector: Sendable {
+/// Repeats the puts of an import that an overload refuses. It stops all puts if the cluster has
+/// been unavailable or overloaded for all of them for too long, or has refused the credentials.
+final class PutSupervisor: Sendable {
   private struct State {
     /// The end of the latest put that did not fail with an outage.
     var lastResponse = ContinuousClock.now
