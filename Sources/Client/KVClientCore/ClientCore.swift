@@ -412,8 +412,7 @@ package struct ClientCore: Sendable {
     case .wait(let state, let until): calls.wait(slot, state, until: until)
     case .backOff(let minimum):
       let pause = retries.backOff(after: calls[slot].round.number, atLeast: minimum)
-      let isLast: Bool = calls[slot].isTooLateToRetry(at: now.instant + pause)
-      calls.wait(slot, .backingOff, until: isLast ? .distantFuture : now.instant + pause)
+      calls.wait(slot, .backingOff, until: now.instant + pause)
     case .backOffBriefly: perform(.backOff(atLeast: retries.shortestBackoff), slot, now, &outputs)
     case .send(let peer):
       let ref = calls.ref(slot)

@@ -84,16 +84,24 @@ import Testing
   }
 
   /// The node would hold another attempt until just before the deadline, or just after it.
-  @Test(arguments: [ClientOperation.get(key: "a"), .mutate(key: "a", .put(value: "v"))])
-  func aRefusalShortlyBeforeTheDeadlineIsTheOutcome(operation: ClientOperation) throws {
+  /// With the longer timeout, the refusal arrives while the call is backing off.
+  @Test(arguments: [
+    (ClientOperation.get(key: "a"), 700), (.mutate(key: "a", .put(value: "v")), 700),
+    (.mutate(key: "a", .put(value: "v")), 1000),
+  ])
+  func aRefusalShortlyBeforeTheDeadlineIsTheOutcome(operation: ClientOperation, timeout: Int) throws
+  {
     _ = cluster.run(.get(key: "a"))
-    cluster.script = { _, _ in .silence }
-    let id = cluster.call(operation, CallOptions(timeout: .milliseconds(700)))
-    cluster.advance(milliseconds: 650)
+    let leader = cluster.sentRequests.last?.node
+    cluster.script = { node, _ in
+      node == leader ? .silence : .reply(FakeCluster.failure(.notLeader))
+    }
+    let id = cluster.call(operation, CallOptions(timeout: .milliseconds(UInt64(timeout))))
+    for _ in 0..<timeout / 10 - 10 { cluster.advance(milliseconds: 10) }
     let locked = Failure(.resourceExhausted, .overloaded, notStarted: true, "locked", cause: .lock)
     cluster.deliver(.failed(locked), try #require(cluster.held.last).send)
     cluster.drain()
-    cluster.advance(milliseconds: 100)
+    for _ in 0..<11 { cluster.advance(milliseconds: 10) }
     guard case .rejected(let failure)? = cluster.completions[id] else {
       return #expect(Bool(false), "\(String(describing: cluster.completions[id]))")
     }

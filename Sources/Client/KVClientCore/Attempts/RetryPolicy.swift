@@ -109,6 +109,7 @@ struct RetryPolicy: Sendable {
       if call.work.isMutation || call.isCancellable { call.attempts.overdue[peer] = stream }
       return call.skip(peer, cluster.routes)
     case .backingOff:
+      guard !call.isTooLateToRetry(at: now) else { return .wait(.backingOff) }
       call.round.begin()
       return .proceed
     case .waitingForSession: return .wait(.waitingForSession)
