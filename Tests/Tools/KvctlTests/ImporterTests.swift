@@ -3,6 +3,7 @@ import KVBase
 import KVClient
 import KVClientCore
 import KVCommandLine
+import KVWire
 import TestSupport
 import Testing
 
@@ -105,6 +106,14 @@ import Testing
     }
     #expect(result.saved == (refusals == .max ? text : nil))
     #expect(result.isComplete == (refusals != .max))
+  }
+
+  @Test(arguments: [FailureCause.requestQueue, .lock, .diskFull, nil], [false, true])
+  func onlyPutsThatMeetShedLoadAreRepeated(cause: FailureCause?, hasUsedTimeout: Bool) {
+    let failure = Failure(.resourceExhausted, .overloaded, notStarted: true, "busy", cause: cause)
+    let result = Importer.result(of: .rejected(failure), hasUsedTimeout: hasUsedTimeout)
+    let isRepeated = if case .refused = result { true } else { false }
+    #expect(isRepeated == (cause == .requestQueue || cause == nil && !hasUsedTimeout))
   }
 
   @Test func theInputIsReplacedOnlyIfNoRecordIsLost() async throws {

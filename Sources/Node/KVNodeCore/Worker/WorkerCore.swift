@@ -315,7 +315,8 @@ struct WorkerCore: Sendable {
     turn.status.update(undurableBytes: turn.log.bytes + inFlightLogBytes)
   }
 
-  /// Returns whether the meta group has applied entries. A second pass would copy each report.
+  /// Returns whether the meta group has applied entries, so that the caller need not scan the
+  /// reports again, which would copy them.
   @discardableResult
   mutating func applied(_ reports: [ApplyReport], now: Now, _ outputs: inout NodeOutputs) -> Bool {
     turn.now = now

@@ -183,8 +183,8 @@ struct Importer {
       hasReportedOutage = true
       progress.clear()
       Console.err(
-        "the cluster is unavailable: no put has succeeded for three timeouts; the remaining records"
-          + " are not sent and count as failed")
+        "the cluster is unavailable or overloaded: no put has succeeded for three timeouts; the"
+          + " remaining records are not sent and count as failed")
     }
   }
 
@@ -220,8 +220,13 @@ struct Importer {
       }
       options.timeToLive = expiry.timeToLive(at: now)
     }
+    let deadline: Instant = SystemClock.instant() + options.timeout
     let outcome = await client.perform(
       .mutate(key: record.key, .put(value: record.value)), options)
+    return result(of: outcome, hasUsedTimeout: SystemClock.instant() >= deadline)
+  }
+
+  static func result(of outcome: Outcome, hasUsedTimeout: Bool) -> PutResult {
     switch outcome {
     case .applied(.written, _), .stored: return outcome.isHeld ? .held : .imported
     default: break
@@ -230,7 +235,10 @@ struct Importer {
       return .denied(denial.message, affectsAll: denial.code == .unauthenticated)
     }
     let error = KVError(outcome)
-    if case .rejected(let failure) = outcome, failure.reason == .overloaded {
+    // A lock or a full disk can last, and the repeated puts would take the places of all others.
+    if case .rejected(let failure) = outcome, failure.reason == .overloaded,
+      failure.cause == .requestQueue || failure.cause == nil && !hasUsedTimeout
+    {
       return .refused(error.message)
     }
     let isOutage = error.kind == .unavailable || error.kind == .deadlineExceeded

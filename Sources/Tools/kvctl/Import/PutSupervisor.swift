@@ -1,7 +1,7 @@
 internal import KVBase
 
-/// Repeats the puts of an import that an overload refuses. It stops all puts if the cluster has
-/// been unavailable or overloaded for all of them for too long, or has refused the credentials.
+/// Repeats the puts that an overloaded cluster refuses. Stops the import if no put succeeds for
+/// three timeouts, or if the credentials are refused.
 final class PutSupervisor: Sendable {
   private struct State {
     /// The end of the latest put that did not fail with an outage.
@@ -22,18 +22,19 @@ final class PutSupervisor: Sendable {
   var hasStopped: Bool { state.withLock { $0.hasStopped } }
 
   /// Calls `put` unless the import has stopped sending. A refused put keeps its place and is
-  /// repeated. Refusals are immediate, so the import would otherwise run through its input.
+  /// repeated. The client can reject a put at once, so the import would otherwise fail its input.
   func attempt(_ put: () async -> Importer.PutResult) async -> Importer.PutResult {
     while true {
       let result: Importer.PutResult = await attemptOnce(put)
-      guard case .refused = result, !hasStopped, !Task.isCancelled else { return result }
+      guard case .refused = result, !hasStopped else { return result }
       try? await Task.sleep(for: Self.refusalPause)
+      if hasStopped { return result }
     }
   }
 
   private func attemptOnce(_ put: () async -> Importer.PutResult) async -> Importer.PutResult {
     guard !hasStopped else {
-      return .failed("not sent, because the cluster is unavailable", isPermanent: false)
+      return .failed("not sent, because the import has stopped", isPermanent: false)
     }
     if let denial = state.withLock({ $0.denial }) { return denial }
     let start = ContinuousClock.now
