@@ -31,6 +31,8 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   let resolver = NameResolver()
   let handshakes = HandshakeScheduler()
   var connectionsMade: UInt64 = 0
+  /// Whether the `DeadPeerMonitor` has started.
+  var monitorsPeers: Bool = false
   /// Every iteration uses these. No callback runs while one of them is being changed, so they need
   /// no run-time checks.
   @safe @exclusivity(unchecked) var items: [LoopItem] = []

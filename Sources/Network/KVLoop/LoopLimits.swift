@@ -37,8 +37,10 @@ package enum LoopLimits {
   package static var keepAliveIdleSeconds: Int32 { 15 }
   package static var keepAliveIntervalSeconds: Int32 { 5 }
   package static var keepAliveProbes: Int32 { 3 }
-  /// Maximum milliseconds that sent data may remain unacknowledged. The connection then fails.
-  package static var acknowledgementMilliseconds: Int32 { 30_000 }
+  /// Maximum milliseconds for which a peer's machine may ignore sent data. The connection then
+  /// fails at the next check.
+  static var acknowledgementMilliseconds: UInt32 { 30_000 }
+  static var deadPeerInterval: TimeAmount { .seconds(5) }
   /// Time after which an unresponsive address gives way to the next address of its host.
   package static var addressTimeout: TimeAmount { .milliseconds(250) }
   /// Age of a name's addresses after which a connection attempt looks the name up again.

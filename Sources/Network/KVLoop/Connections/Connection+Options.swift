@@ -4,8 +4,7 @@ internal import Glibc
 extension Connection {
   /// Disables Nagle's algorithm so that small frames are sent immediately, and sets timeouts so
   /// that a dead peer machine is detected within half a minute. Keepalive probes cover an idle
-  /// connection, and the TCP user timeout covers unacknowledged data. A live peer that accepts no
-  /// data for that long is also treated as dead.
+  /// connection, and `DeadPeerMonitor` covers unacknowledged data.
   func setSocketOptions() {
     guard let tcp = unsafe rawAs(uv_tcp_t.self) else { return }
     unsafe uv_tcp_nodelay(tcp, 1)
@@ -14,7 +13,6 @@ extension Connection {
       guard let descriptor else { return }
       set(descriptor, TCP_KEEPINTVL, LoopLimits.keepAliveIntervalSeconds)
       set(descriptor, TCP_KEEPCNT, LoopLimits.keepAliveProbes)
-      set(descriptor, TCP_USER_TIMEOUT, LoopLimits.acknowledgementMilliseconds)
     #endif
   }
 

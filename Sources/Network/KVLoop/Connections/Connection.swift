@@ -120,6 +120,7 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   func socketDidConnect() {
     setSocketOptions()
     isLoopback = unsafe address(uv_tcp_getpeername)?.isLoopback ?? false
+    if !isLoopback { DeadPeerMonitor.start(on: loop) }
   }
 
   func didSecure(peerCommonName: String?) {
