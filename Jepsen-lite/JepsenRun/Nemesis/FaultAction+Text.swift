@@ -4,14 +4,14 @@ extension FaultAction {
   /// `fsync-error` also makes a random choice, but its seed is omitted.
   var isRandomized: Bool {
     switch self {
-    case .traffic(.reset), .powerLoss, .flipBits: true
+    case .traffic(.reset, _), .powerLoss, .flipBits: true
     default: false
     }
   }
 
   var needsFrames: Bool {
     switch self {
-    case .traffic(.duplicate), .traffic(.reorder), .traffic(.flip): true
+    case .traffic(.duplicate, _), .traffic(.reorder, _), .traffic(.flip, _): true
     default: false
     }
   }
@@ -46,7 +46,8 @@ extension FaultAction {
     case .partition(let partition): .partition(named(partition))
     case .flapping(let partition, let period):
       .flapping(named(partition), periodMilliseconds: period)
-    case .swizzle, .traffic, .members, .flood: self
+    case .traffic(let fault, let scope): .traffic(fault, scope: scope.map { named($0) })
+    case .swizzle, .members, .flood: self
     case .kill(let choice): .kill(named(choice))
     case .pause(let choice): .pause(named(choice))
     case .clock(let choice, let fault): .clock(named(choice), fault)
@@ -67,7 +68,8 @@ extension FaultAction {
     case .swizzle(let cut, let heal):
       "cut-in-turn \(NetworkPartition.links(cut).scheduleText) "
         + "heal \(NetworkPartition.links(heal).scheduleText)"
-    case .traffic(let fault): fault.scheduleText
+    case .traffic(let fault, let scope):
+      fault.scheduleText + (scope.map { " on \($0.scheduleText)" } ?? "")
     case .members(let change): "\(change)"
     case .flood(let factor): "flood \(factor)"
     case .kill(let choice): "kill \(choice.scheduleText)"
@@ -96,7 +98,9 @@ extension FaultAction {
     ("flap n3 every 500 ms", "repeatedly isolate and reconnect n3"),
     ("cut-in-turn n1->n2,n2->n1 heal n2->n1,n1->n2", "cut, then heal, one link at a time"),
     ("slow 50 ms and 20 ms", "delay each message by 50 ms plus up to 20 ms of jitter"),
+    ("slow 40 ms and 5 ms on n3", "delay only the links of n3; `on` takes any target of `cut`"),
     ("throttle 100000", "limit each link to this many bytes per second"),
+    ("throttle 100000 on n1->n2", "limit only one direction of one link"),
     ("duplicate 50", "deliver 50 of 1,000 frames twice"),
     ("reorder 50", "swap 50 of 1,000 frames with the following frame"),
     ("flip-bytes 5", "corrupt 5 of 1,000 frames"),
@@ -143,7 +147,12 @@ extension FaultAction {
       let cut = try NodeLink.list(&words)
       try words.expect("heal")
       self = .swizzle(cut: cut, heal: try NodeLink.list(&words))
-    case "slow", "throttle", "duplicate", "reorder", "flip-bytes", "reset-connections":
+    case "slow", "throttle":
+      let fault: TrafficFault = try TrafficFault(verb, &words)
+      let scope: NetworkPartition? =
+        words.skip("on") ? try NetworkPartition(scheduleText: &words) : nil
+      self = .traffic(fault, scope: scope)
+    case "duplicate", "reorder", "flip-bytes", "reset-connections":
       self = .traffic(try TrafficFault(verb, &words))
     case "kill": self = .kill(try NodeChoice(scheduleText: &words))
     case "pause": self = .pause(try NodeChoice(scheduleText: &words))

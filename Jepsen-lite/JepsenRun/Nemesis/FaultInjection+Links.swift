@@ -166,9 +166,13 @@ extension FaultInjection {
 
   // MARK: Degraded links
 
-  mutating func degradeLinks(_ fault: TrafficFault) async -> FaultEffect {
+  mutating func degradeLinks(_ fault: TrafficFault, _ scope: NetworkPartition?, _ leader: Int?)
+    async -> FaultEffect
+  {
     if case .reset(let period) = fault { return await reset(every: period, fault.rule) }
-    var links = NodeLink.all(cluster.layout.nodes).map(Link.init)
+    let nodes: Int = cluster.layout.nodes
+    let chosen: [NodeLink]? = scope?.cuts(nodes: nodes, leader: leader).sorted()
+    var links = (chosen ?? NodeLink.all(nodes)).map(Link.init)
     if case .flip = fault { links += (1...cluster.layout.nodes).flatMap(Link.clients) }
     let traffic = LinkTraffic(links, on: cluster.linkRules)
     let rule = fault.rule
@@ -179,7 +183,8 @@ extension FaultInjection {
     finish()
     let (text, tookEffect) = Self.proof(of: fault, traffic)
     return FaultEffect(
-      what: "\(fault)", nodes: present, proof: text, tookEffect: tookEffect)
+      what: resolvedText(leader), nodes: scope?.nodes(of: nodes, leader: leader) ?? present,
+      proof: text, tookEffect: tookEffect)
   }
 
   private static func proof(of fault: TrafficFault, _ traffic: LinkTraffic) -> (String, Bool) {

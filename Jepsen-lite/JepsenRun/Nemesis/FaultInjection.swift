@@ -80,7 +80,8 @@ struct FaultInjection: Sendable {
     case .swizzle(let order, let heal): effect = await swizzle(order, heal)
     case .flapping(let partition, let period):
       effect = await flap(partition.resolved(among: present, leader: leader), leader, period)
-    case .traffic(let fault): effect = await degradeLinks(fault)
+    case .traffic(let fault, let scope):
+      effect = await degradeLinks(fault, scope?.resolved(among: present, leader: leader), leader)
     case .flood(let factor):
       let fault = FloodFault(factor: factor, milliseconds: plan.lengthMilliseconds)
       effect = await fault.inject(into: cluster, clock)
@@ -142,7 +143,7 @@ struct FaultInjection: Sendable {
     }
   }
 
-  private func resolvedText(_ leader: Int?) -> String {
+  func resolvedText(_ leader: Int?) -> String {
     // This fault selects its target later.
     if case .rates = plan.action { return "\(plan.action)" }
     return "\(plan.action.resolved(of: cluster.layout.nodes, among: present, leader: leader))"

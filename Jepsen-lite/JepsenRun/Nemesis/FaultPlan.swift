@@ -29,7 +29,8 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
   case swizzle(cut: [NodeLink], heal: [NodeLink])
   /// The network partition is repeatedly applied and healed.
   case flapping(NetworkPartition, periodMilliseconds: Int)
-  case traffic(TrafficFault)
+  /// The fault affects the links that a cut of `scope` would, or all links between nodes.
+  case traffic(TrafficFault, scope: NetworkPartition? = nil)
   case kill(NodeChoice)
   case pause(NodeChoice)
   case clock(NodeChoice, ClockFault)
@@ -59,7 +60,8 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
       .disk(let choice, _), .flipBits(let choice, _), .rates(_, let choice),
       .slowClocks(let choice, _):
       choice
-    case .swizzle, .traffic, .members, .flood: nil
+    case .traffic(_, let scope): scope?.choice
+    case .swizzle, .members, .flood: nil
     }
   }
 
@@ -93,7 +95,7 @@ enum FaultAction: Hashable, Sendable, CustomStringConvertible {
       "cut \(cut.map(\.description).joined(separator: ", ")); heal "
         + heal.map(\.description).joined(separator: ", ")
     case .flapping(let partition, let period): "\(partition), toggled every \(period) ms"
-    case .traffic(let fault): "\(fault)"
+    case .traffic(let fault, let scope): "\(fault)" + (scope.map { " on \($0.scheduleText)" } ?? "")
     case .members(let change): "\(change)"
     case .flood(let factor): "a flood of puts that rises to \(factor) times the capacity"
     case .kill(let choice): "kill \(choice)"

@@ -89,7 +89,7 @@ enum NemesisCatalog {
     let named = action.choice?.nodes(of: abilities.nodes, leader: 1) ?? []
     var links: [NodeLink] = []
     switch action {
-    case .partition(let partition), .flapping(let partition, _):
+    case .partition(let partition), .flapping(let partition, _), .traffic(_, let partition?):
       links = Array(partition.cuts(nodes: abilities.nodes, leader: 1))
       if links.isEmpty, !named.contains(where: { $0 > abilities.nodes }) {
         return "the network partition cuts no links"
@@ -107,12 +107,13 @@ enum NemesisCatalog {
     var groups: [[Int]] = []
     if case .partition(.groups(let given)) = action { groups = given }
     if case .flapping(.groups(let given), _) = action { groups = given }
+    if case .traffic(_, .groups(let given)?) = action { groups = given }
     let all = named + groups.flatMap(\.self) + links.flatMap { [$0.from, $0.to] }
     let unknown = all.first {
       !(1...abilities.nodes).contains($0)
     }
     if let unknown { return "no node n\(unknown) in a cluster of \(abilities.nodes) nodes" }
-    let flipsBits = if case .traffic(.flip) = action { true } else { false }
+    let flipsBits = if case .traffic(.flip, _) = action { true } else { false }
     if action.needsFrames, let problem = abilities.problemWithFrames(flipsBits: flipsBits) {
       return "this fault \(problem)"
     }

@@ -82,6 +82,16 @@ import Testing
     }
   }
 
+  @Test(arguments: ["n3", "n1->n2", "n1/n2,n3", "leader"])
+  func aSlowLinkTakesTheTargetsOfACut(target: String) throws {
+    for fault in ["slow 40 ms and 0 ms", "throttle 1000"] {
+      let action = try FaultSchedule.parse("at 1 s: \(fault) on \(target) for 1 s")[0].action
+      let cut = try FaultSchedule.parse("at 1 s: cut \(target) for 1 s")[0].action
+      guard case .traffic(_, let scope?) = action else { return #expect(Bool(false)) }
+      #expect(.partition(scope) == cut && action.scheduleText == "\(fault) on \(target)")
+    }
+  }
+
   @Test func aRateMayHaveAUnit() throws {
     for rate in ["65536", "64KiB", "64 KiB"] {
       let fault = try FaultSchedule.parse("at 1 s: throttle \(rate) for 1 s")[0]
