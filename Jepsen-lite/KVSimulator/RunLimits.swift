@@ -36,7 +36,8 @@ struct RunLimits {
       if options.seed % 3 != 0 { replica.largeWrites.partsInFlight = 1 }
     }
     if profile.reachesMemoryBounds, options.seed % 2 == 1 { tightenMemoryBounds() }
-    guard options.drawsLimits else { return }
+    // A replica that refuses data at a lowered limit would make its peers send it again.
+    guard options.drawsLimits, profile.workload.largeValueBytes == 0 else { return }
     drawCPLimits()
     drawDriverLimits()
     drawMemoryBounds()

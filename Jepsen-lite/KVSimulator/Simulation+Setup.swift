@@ -4,6 +4,7 @@ import KVCommand
 import KVLog
 internal import KVNodeContract
 import KVNodeCore
+import KVRaft
 
 /// Creates the nodes and clients of a run from its seed.
 extension Simulation {
@@ -29,6 +30,10 @@ extension Simulation {
       configure(&configuration, for: profile)
       configuration.linearizableReads = usesLease ? .lease : .readIndex
       configure(&configuration, with: world.limits)
+      if profile.hasUnequalTimers {
+        configuration.raft.heartbeatInterval = .milliseconds(10 + random.below(51))
+        configuration.raft.electionTimeout = .milliseconds(300 + random.below(701))
+      }
       configuration.recordedDigest = configuration.creationDigest
       let drift = Int64(random.below(8_001)) - 4_000
       let clock = SimulatedClock(

@@ -71,6 +71,7 @@ package final class Simulation {
         + (profile.workload.hasTransactions ? TransactionRunner.clients : 0),
       latenessNanoseconds: profile.latenessNanoseconds, random: random.fork())
     world = World(options, transports: transports, muting: muting)
+    if let paths = profile.paths { world.transports.network.drawPaths(paths, nodes: profile.nodes) }
     nodes = try Self.makeNodes(world, &random)
     clients = Self.makeClients(world, &random)
     members = MemberOperator(

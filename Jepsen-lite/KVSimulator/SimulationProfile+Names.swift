@@ -11,7 +11,8 @@ extension SimulationProfile {
     "redis-members", "redis-full", "two-phase", "two-phase-members", "two-phase-backup",
     "large-redis", "large-history", "scans", "idle", "workers", "ap-workers", "ap-sloppy",
     "absences", "discards", "two-phase-redis", "replication",
-    "ap-replication", "replication-members", "ap-replication-members", SagaRulesRun.profile,
+    "ap-replication", "replication-members", "ap-replication-members", "distant", "distant-calm",
+    "ap-distant", "thin", "thin-absences", "ap-thin", SagaRulesRun.profile,
   ]
 
   package static func named(_ name: String) -> SimulationProfile? {
@@ -74,7 +75,19 @@ extension SimulationProfile {
     case "ap-replication-members": apAborts.mixingInReplication(as: name)
     case "addresses": .addresses
     case "saga-members": .sagaMembers
-    default: transactional(name)
+    default: transactional(name) ?? slow(name)
+    }
+  }
+
+  private static func slow(_ name: String) -> SimulationProfile? {
+    switch name {
+    case "distant": cp.inDistantZones(as: name)
+    case "distant-calm": SimulationProfile(name: name).inDistantZones(as: name)
+    case "ap-distant": ap.inDistantZones(as: name)
+    case "thin": cp.onThinLinks(as: name)
+    case "thin-absences": cp.onThinLinks(as: name, faults: [(.shutdown, 1)])
+    case "ap-thin": ap.onThinLinks(as: name, faults: [(.shutdown, 1)])
+    default: nil
     }
   }
 
@@ -232,6 +245,12 @@ extension SimulationProfile {
     "lease": "leaders are isolated or paused and then replaced; tests lease reads",
     "snapshot": "followers fall behind the retained log and need snapshots; clients retry",
     "network": "network partitions, message loss, duplication and reordering, slow links",
+    "distant": "zones are up to 500 ms apart and nodes have unequal timers, under all faults",
+    "distant-calm": "zones are up to 500 ms apart; no leader may be deposed",
+    "ap-distant": "an ap keyspace in zones that are up to 500 ms apart, under all faults",
+    "thin": "large values on links of 5 Mbit/s; no leader may be deposed",
+    "thin-absences": "nodes catch up over links of 5 Mbit/s without repeated bytes",
+    "ap-thin": "hints cross links of 5 Mbit/s without repeated bytes",
     "disk": "slow, stalled, failing and wiped disks, and power loss",
     "restored": "nodes restart on older copies of their data directories",
     "ap-restored": "an ap keyspace; nodes restart on older copies of their data directories",

@@ -102,6 +102,10 @@ package struct SimulationProfile: Sendable {
   package var diskQueueNanoseconds: UInt64 = 0
   /// Maximum extra delay of a frame that an unreliable link reorders or duplicates.
   package var latenessNanoseconds: UInt64 = 50_000_000
+  /// The distances and the bandwidth between the nodes; `nil` for loopback.
+  var paths: SimulatedPath.Range?
+  /// Whether each node draws its own heartbeat interval and election timeout.
+  var hasUnequalTimers: Bool = false
 
   package enum Buffers: Sendable { case mixed, tiny }
   package enum Reads: Sendable { case readIndex, lease, mixed }

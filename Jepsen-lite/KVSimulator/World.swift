@@ -13,6 +13,7 @@ final class World {
   private var datagrams = SimulatedDatagrams()
   var transports: Transports
   var muting: LeaderMuting
+  var networkChecks: NetworkChecks = NetworkChecks()
   var stepCrashes = StepCrashes()
 
   init(_ options: SimulationOptions, transports: Transports, muting: LeaderMuting) {

@@ -13,6 +13,8 @@ struct Recovery {
     // A receiver keeps an interrupted snapshot for 60 s by its own clock, and a transfer may be
     // interrupted just as the faults end.
     if profile.changesMembers { return 65_000_000_000 }
+    // A conflicting saga or an election can take many round trips.
+    if profile.paths != nil { return 65_000_000_000 }
     // A held element returns after 30 s, and an election can lose the time since the last entry.
     if profile.redis == .queues { return 65_000_000_000 }
     // A watch notices a lost poll only when the poll's wait of 10 s has ended.

@@ -97,6 +97,10 @@ package enum Check: String, Sendable, CaseIterable {
   case memory
   /// No snapshot is sent that the log could have replaced, and no transfer keeps starting again.
   case cost
+  /// Without faults, a group elects a new leader only in a leadership transfer.
+  case needlessElection = "needless election"
+  /// A thin link carries at most 1.3 times the large values that its connection has to deliver.
+  case repeatedBytes = "repeated bytes"
   /// Every saga ends completed or compensated. Each of its effects occurs once, and none of its
   /// write intents remain.
   case sagas

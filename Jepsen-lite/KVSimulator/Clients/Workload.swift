@@ -106,6 +106,8 @@ package struct Workload: Sendable {
   package var hasTransactions = false
   /// Whether half of the linearizable reads of cp registers are scans.
   var hasScans = false
+  /// The size of one in eight written values; 0 if all values are small.
+  var largeValueBytes: Int = 0
   /// The timeout of most saga steps.
   var longStepMilliseconds: UInt32 = 5_000
   /// Sagas to run in order instead of the random workload. Each is retried until it has started.
@@ -166,7 +168,7 @@ package struct Workload: Sendable {
       let isSession = !isStrict && random.chance(1, in: 3)
       return PlannedOperation(kind: .read(isSession ? .session : level), key: key)
     case 8..<(20 - deletesOfTwenty):
-      let value = unique()
+      let value = uniqueValue()
       // About one write in six gets a TTL. Keys that are checked for linearizability never do,
       // because a history cannot express expiry.
       let isShort = !isStrict && nextValue % 3 == 0
@@ -240,7 +242,7 @@ package struct Workload: Sendable {
       let level = level(&random)
       let scans = hasScans && level == .linearizable && random.chance(1, in: 2)
       return PlannedOperation(kind: .read(level), key: key, readMethod: scans ? .scan : .get)
-    case 8..<14: kind = .write(unique())
+    case 8..<14: kind = .write(uniqueValue())
     case 14..<18: kind = .cas(expected: lastSeen[key] ?? nil, new: unique())
     default: kind = .delete
     }
@@ -319,6 +321,10 @@ package struct Workload: Sendable {
   private mutating func abortOfRecentSaga(_ random: inout SeededRandom) -> PlannedOperation? {
     guard nextValue > 0, random.chance(1, in: 12) else { return nil }
     return PlannedOperation(kind: .abort, key: "v\(nextValue - random.below(min(nextValue, 3)))")
+  }
+
+  private mutating func uniqueValue() -> String {
+    unique() + String(repeating: ".", count: nextValue % 8 == 0 ? largeValueBytes : 0)
   }
 
   private mutating func unique() -> String {

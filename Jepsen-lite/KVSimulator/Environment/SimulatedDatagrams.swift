@@ -10,6 +10,7 @@ struct SimulatedDatagrams {
   /// loss rate.
   mutating func arrival(over link: SimulatedNetwork.Link, time: UInt64) -> UInt64? {
     guard link.blocks == 0, !random.chance(10 + link.lossPerMille, in: 1000) else { return nil }
-    return time + 40_000 + random.below(200_000 + UInt64(link.slowness) * 500_000)
+    let earliest: UInt64 = time + link.path.latency(at: time)
+    return earliest + 40_000 + random.below(200_000 + UInt64(link.slowness) * 500_000)
   }
 }

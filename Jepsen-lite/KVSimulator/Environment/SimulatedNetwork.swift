@@ -33,7 +33,7 @@ package struct NetworkCounts: Sendable, Hashable {
 }
 
 /// Simulates connections between endpoints (nodes first, then clients) over directed links. A link
-/// can be blocked, slow or unreliable.
+/// can be blocked, slow or unreliable, and has a `SimulatedPath`.
 ///
 /// A connection is like TCP: it delivers everything in order until it breaks. A blocked link
 /// buffers items and delivers them in a burst when it is unblocked, unless the connection broke
@@ -47,6 +47,7 @@ struct SimulatedNetwork {
   struct Link {
     var blocks = 0
     var slowness = 0
+    var path: SimulatedPath = SimulatedPath()
     /// Number of items that were buffered because the link was blocked.
     var held: UInt64 = 0
     /// Number of items that were sent while the link was slow.
@@ -143,6 +144,21 @@ struct SimulatedNetwork {
         held[direction] = []
         connections[id].hasHeldItems = !held[direction ^ 1].isEmpty
         for frame in frames { transmit(id, toOpener: toOpener, frame, time: time) }
+      }
+    }
+  }
+
+  /// Gives each pair of nodes a path. Each client is in the zone of one node.
+  mutating func drawPaths(_ range: SimulatedPath.Range, nodes: Int) {
+    for a in 0..<nodes {
+      for b in 0..<a {
+        let path: SimulatedPath = range.draw(&random)
+        for x in stride(from: a, to: endpoints, by: nodes) {
+          for y in stride(from: b, to: endpoints, by: nodes) {
+            links[at(x, y)].path = path
+            links[at(y, x)].path = path
+          }
+        }
       }
     }
   }
@@ -255,7 +271,8 @@ struct SimulatedNetwork {
   ) {
     let (from, to) = Self.ends(connections[id], toOpener: toOpener)
     let direction = 2 * id + (toOpener ? 1 : 0)
-    let arrival = max(time + delay(links[at(from, to)]), lastArrival[direction] + 1)
+    let carried: UInt64 = links[at(from, to)].path.carry(item.payload.count, at: time)
+    let arrival = max(carried + delay(links[at(from, to)]), lastArrival[direction] + 1)
     lastArrival[direction] = arrival
     scheduled.append((arrival, .arrive(connection: id, toOpener: toOpener, item)))
   }
@@ -267,14 +284,15 @@ struct SimulatedNetwork {
       counts.lost += 1
       return
     }
+    let earliest: UInt64 = time + link.path.latency(at: time)
     if random.chance(link.duplicatePerMille, in: 1000) {
       counts.duplicated += 1
-      let again = time + delay(link) + random.below(latenessNanoseconds)
+      let again = earliest + delay(link) + random.below(latenessNanoseconds)
       scheduled.append((again, .arrive(connection: id, toOpener: toOpener, item)))
     }
     if random.chance(link.reorderPerMille, in: 1000) {
       counts.reordered += 1
-      let late = time + delay(link) + random.below(latenessNanoseconds)
+      let late = earliest + delay(link) + random.below(latenessNanoseconds)
       scheduled.append((late, .arrive(connection: id, toOpener: toOpener, item)))
       return
     }
@@ -313,7 +331,7 @@ struct SimulatedNetwork {
     for toOpener in [true, false] where toOpener ? notifyOpener : notifyAcceptor {
       guard !hasLeft(id, opener: toOpener) else { continue }
       let (from, to) = Self.ends(connections[id], toOpener: toOpener)
-      var delay = delay(links[at(from, to)])
+      var delay = delay(links[at(from, to)]) + links[at(from, to)].path.latency(at: time)
       // A close cannot cross a blocked link, so the other side only notices through keep-alive.
       if isBlocked(from: from, to: to) { delay += 500_000_000 + random.below(1_000_000_000) }
       scheduled.append(

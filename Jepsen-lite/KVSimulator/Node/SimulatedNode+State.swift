@@ -135,7 +135,7 @@ extension SimulatedNode {
     // With workers, a leader can send entries while the host holds back all log writes.
     let readsAll =
       world.options.profile.apSettings != nil || world.options.profile.changesMembers
-      || !process.workers.isEmpty
+      || !process.workers.isEmpty || world.options.profile.paths != nil
     var removed: [GroupID] = []
     for persist in carried.persists {
       for case .removed(let group) in persist.records { removed.append(group) }
@@ -143,12 +143,18 @@ extension SimulatedNode {
     guard !carried.peerFrames.isEmpty, readsAll || world.observer.raft.awaitsDisk(index) else {
       return
     }
-    carried.peerFrames.forEach { _, writer, range in
+    carried.peerFrames.forEach { connection, writer, range in
       var reader = ByteReader(Bytes(Array(writer.bytes[range])))
       var envelope: PeerEnvelope?
       while reader.remaining > 0 {
         guard let payload = try? PeerPayload(from: &reader, after: &envelope) else {
           return world.violate(.peerProtocol, "\(id) sent an undecodable peer frame")
+        }
+        if world.options.profile.paths != nil,
+          let (check, what) = world.networkChecks.sends(
+            payload, from: life, on: connection, world.options.profile, time: world.time)
+        {
+          world.violate(check, "\(id) \(what)")
         }
         switch payload {
         case .group(let message):

@@ -63,6 +63,12 @@ package struct GossipCore: Sendable {
     nextExchange = now + random.amount(from: .zero, to: settings.probeInterval)
   }
 
+  /// Lengthens the timeouts of later probes and suspicions for a network with this round trip.
+  package mutating func set(roundTrip: TimeAmount) {
+    prober.settings.roundTrip = roundTrip
+    table.settings.roundTrip = roundTrip
+  }
+
   package mutating func persisted(incarnation: UInt64) { own.persisted(incarnation) }
 
   package mutating func receive(

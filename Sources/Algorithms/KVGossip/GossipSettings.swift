@@ -43,6 +43,12 @@ package struct GossipSettings: Sendable {
   /// The longest regular gap between two ticks. The rest of a longer gap is a pause. It is `nil` if
   /// the owner ticks only at `GossipCore.nextDeadline`, so that only long pauses can be detected.
   package var longestTickGap: TimeAmount?
+  /// The longest round trip to a member. The timeouts above are for a round trip of zero.
+  var roundTrip: TimeAmount = .zero
+
+  var directTimeout: TimeAmount { probeTimeout + roundTrip }
+  /// An indirect probe follows the direct one, and takes two round trips.
+  var indirectTimeout: TimeAmount { probeDeadline + roundTrip * 3 }
 
   package init() {}
 }

@@ -127,7 +127,7 @@ struct MemberTable: Sendable {
     case changed
   }
 
-  private let settings: GossipSettings
+  var settings: GossipSettings
   /// Sorted by node ID.
   private(set) var members: [Member] = []
   /// Used only for lookups, never iterated.

@@ -13,7 +13,7 @@ struct Prober: Sendable {
     case nack(to: NodeID, sequence: UInt32, by: GossipOutputs.Transport)
   }
 
-  private let settings: GossipSettings
+  var settings: GossipSettings
   private var schedule = ProbeSchedule()
   private var probes = PendingProbes()
   private var health: LocalHealth
@@ -58,7 +58,7 @@ struct Prober: Sendable {
     if nextRevival <= now {
       nextRevival = now + settings.downProbeInterval
       if let target = table.randomDownMember(&random) {
-        open(target, .revival, deadline: now + settings.probeDeadline, now: now, into: &actions)
+        open(target, .revival, deadline: now + settings.indirectTimeout, now: now, into: &actions)
       }
     }
   }
@@ -77,10 +77,10 @@ struct Prober: Sendable {
 
   /// Starts a probe to check whether a member is up, unless too many probes are in flight.
   mutating func detect(_ target: NodeID, now: Instant, into actions: inout [Action]) {
-    let help = now + health.scaled(settings.probeTimeout)
+    let help = now + health.scaled(settings.directTimeout)
     open(
       target, .detection(help: help, missingNacks: 0),
-      deadline: now + health.scaled(settings.probeDeadline), now: now, into: &actions)
+      deadline: now + health.scaled(settings.indirectTimeout), now: now, into: &actions)
   }
 
   /// Starts an indirect probe on behalf of `asker`, unless too many probes are in flight.
@@ -90,7 +90,7 @@ struct Prober: Sendable {
   ) {
     open(
       target, .request(of: asker, sequence: sequence, transport),
-      deadline: now + settings.probeTimeout, now: now, into: &actions)
+      deadline: now + settings.directTimeout, now: now, into: &actions)
   }
 
   private mutating func open(

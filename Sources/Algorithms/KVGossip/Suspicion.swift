@@ -21,7 +21,7 @@ struct Suspicion: Sendable {
   /// minimum timeout applies.
   init(by sources: [NodeID], members: Int, _ settings: GossipSettings, now: Instant) {
     let digits = max(settings.minSuspicionDigits, members.binaryDigits)
-    minTimeout = settings.suspicionPerDigit * UInt64(digits)
+    minTimeout = settings.suspicionPerDigit * UInt64(digits) + settings.roundTrip * 3
     let canBeConfirmed = settings.usesLifeguard && members - 2 >= Self.confirmations
     maxTimeout = canBeConfirmed ? minTimeout * settings.maxSuspicionMultiplier : minTimeout
     startedAt = now

@@ -54,7 +54,7 @@ package import KVBase
 package struct RaftCore: Sendable {
   package let group: GroupID
   package let id: ReplicaID
-  package let settings: RaftSettings
+  package private(set) var settings: RaftSettings
   var roleState: RoleState = .follower(leader: nil)
   var persistent: PersistentState
   var volatile: VolatileState
@@ -182,6 +182,13 @@ package struct RaftCore: Sendable {
     } else if now >= election.deadline {
       electionTimedOut(now: now, into: &outputs)
     }
+  }
+
+  /// Replaces the settings with the result of `RaftSettings.adapted`.
+  package mutating func adopt(_ settings: RaftSettings) {
+    self.settings = settings
+    replication.settings = settings
+    election.adopt(settings)
   }
 
   /// Excludes a pause from the election timer and from check-quorum. The pause still counts against

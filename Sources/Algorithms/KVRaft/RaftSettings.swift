@@ -25,7 +25,23 @@ package struct RaftSettings: Sendable {
   /// It must be chosen at random at each start.
   package var stampOffset: UInt64?
 
+  /// The longest measured round trip to a peer. It affects only how long a replica waits.
+  package private(set) var roundTrip: TimeAmount = .zero
+
   package init() {}
+
+  /// Returns these settings for a network with the given round trip. An election needs three round
+  /// trips until its first heartbeat is confirmed, and TCP needs about one to repair a loss.
+  package func adapted(to roundTrip: TimeAmount) -> RaftSettings {
+    var settings: RaftSettings = self
+    settings.roundTrip = roundTrip
+    settings.electionTimeout = electionTimeout + roundTrip * 4
+    return settings
+  }
+
+  /// How long a voter withholds its vote after a message from the leader. Safety needs only the
+  /// lease and its drift. The heartbeats count too, so that no pre-vote succeeds between two.
+  var voteGuard: TimeAmount { max(leaseLength + leaseDriftBound, heartbeatInterval * 3) }
 
   /// How long a node's other traffic can replace a message of this group. The node may be
   /// alive without serving the group, so the usual timeouts apply afterwards.

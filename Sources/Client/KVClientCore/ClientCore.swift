@@ -347,6 +347,9 @@ package struct ClientCore: Sendable {
   private mutating func timerExpired(_ slot: Int32, _ now: Now) -> CallStep {
     if case .queued = calls[slot].state { return .finish(.rejected(ConcurrencyLimit.rejection)) }
     if case .waitingForSession = calls[slot].state { sessions.extendWait(of: &calls[slot]) }
+    if calls[slot].allowForDistance(in: cluster, now: now.instant) {
+      return calls[slot].state == .backingOff ? .backOffBriefly : .wait(calls[slot].state)
+    }
     if calls[slot].isOverdue(now.instant) { return expire(slot, now) }
     return retries.waitEnded(&calls[slot], in: &cluster, now.instant)
   }
@@ -382,6 +385,7 @@ package struct ClientCore: Sendable {
   private mutating func advance(_ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs)
     -> CallStep
   {
+    _ = calls[slot].allowForDistance(in: cluster, now: now.instant)
     if calls[slot].isOverdue(now.instant) { return expire(slot, now) }
     if calls[slot].route == .unresolved, let step = CallRouter.resolve(&calls[slot], in: &cluster) {
       return step

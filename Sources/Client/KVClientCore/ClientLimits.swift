@@ -13,6 +13,8 @@ package enum ClientLimits {
   /// A call that a busy node has refused is not sent again with less time left than this, or than a
   /// quarter of its timeout.
   static var shortestRetryTime: TimeAmount { .milliseconds(200) }
+  /// Added to the timeout of an attempt. It lets a request cross two links of about 8 Mbit/s.
+  static func transferTime(bytes: Int) -> TimeAmount { .milliseconds(32) * UInt64(bytes >> 14) }
   /// Maximum number of calls in progress per client. Further calls get RESOURCE_EXHAUSTED.
   package static var calls: Int { 65_536 }
   /// The lowest limit on a client's single-key calls in flight while the cluster is overloaded.

@@ -67,6 +67,9 @@ package struct CallOptions: Sendable {
   /// the result in parts, and while the client's earlier writes make progress. The call thus
   /// outlasts slow work, but an outage ends it within `timeout`.
   package var timeoutIfBusy: TimeAmount?
+  /// Set this if `timeout` only serves to detect a hung node. The call then also gets the round
+  /// trips for a connection and a request, but at most this time in all.
+  package var timeoutIfDistant: TimeAmount?
   /// A summary of the session's earlier writes and reads, in keyspaces of either mode.
   ///
   /// A read at level `session` returns data that is at least as new as those writes and reads. In

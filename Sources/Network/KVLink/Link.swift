@@ -60,6 +60,8 @@ package struct Link: Sendable {
   /// For an outbound link, whether the owner wants it to be connected.
   private var isWanted: Bool
   private(set) var backoff: Backoff
+  /// For an outbound link, how long the last accepted HELLO took to arrive.
+  package private(set) var handshakeTime: TimeAmount = .zero
 
   /// Creates an outbound link. It stays idle until `dial` is called.
   package init(dialing side: Side, settings: LinkSettings, random: SeededRandom) {
@@ -184,6 +186,7 @@ package struct Link: Sendable {
   /// the link is closed when the other side goes silent.
   package mutating func accept(isMonitored: Bool, now: Instant) -> LinkAction {
     guard case .greeting(let greeting) = state, let role = greeting.peerRole else { return .none }
+    handshakeTime = now + settings.helloTimeout - greeting.giveUpAt
     let traffic: Traffic =
       switch side {
       case .dialsAsClient: .client

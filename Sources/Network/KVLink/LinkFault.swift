@@ -6,4 +6,5 @@ package enum LinkFault: String, PlantedFault {
   case linkWithoutBackoff = "a failed link is redialed immediately, without back-off"
   case silentPeerUnnoticed = "a connection to a silent peer is never closed"
   case helloAwaitedTooLong = "a link waits for HELLO beyond its timeout"
+  case bulkDataNotPaced = "heartbeats wait behind all bulk data that was sent before them"
 }

@@ -2,8 +2,8 @@ package import KVBase
 
 /// The timeouts and reconnection settings of a `Link`.
 package struct LinkSettings: Hashable, Sendable {
-  /// Maximum time to establish the connection.
-  package var connectTimeout: TimeAmount = .seconds(1)
+  /// Maximum time to establish the connection, which takes two round trips with TLS.
+  package var connectTimeout: TimeAmount = .seconds(2)
   /// Maximum time to wait for the other side's HELLO once the connection is open.
   package var helloTimeout: TimeAmount = LinkLimits.helloTimeout
   /// The bounds of the delay after a failure. The delay doubles with each failure and has jitter.

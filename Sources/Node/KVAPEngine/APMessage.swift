@@ -1,6 +1,7 @@
 package import KVBase
 package import KVLeaderless
 package import KVNodeContract
+package import KVWire
 
 /// A message between the ap replicas of one partition.
 ///
@@ -143,6 +144,16 @@ extension APMessage {
   private static let expiryHeaderKind: UInt8 = 27
 
   package var envelope: PeerEnvelope { PeerEnvelope(service: .ap, from: from, to: to) }
+
+  package var priority: PeerPriority {
+    switch body {
+    case .update, .readAnswer, .fragment: .data
+    case .pageAnswer(let operation, _, _): ReplicaCopy.isCopy(operation) ? .transfer : .data
+    case .merge(let transfer, _): Transfer.isAwaited(transfer) ? .data : .transfer
+    case .summed, .round(.fenced), .round(.listed), .round(.fetched): .transfer
+    case .updateAnswer, .read, .page, .mergeAnswer, .sum, .round: .control
+    }
+  }
 
   private var kind: Kind {
     switch body {

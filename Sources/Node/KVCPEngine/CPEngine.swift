@@ -17,7 +17,8 @@ package import KVWire
 package struct CPEngine: Sendable {
   private var table = ReplicaTable()
   private var random: SeededRandom
-  private let raftSettings: RaftSettings
+  private let loopbackSettings: RaftSettings
+  private var raftSettings: RaftSettings
   private var dirty = DirtySlots()
   private var timers = GroupTimers()
   private var totals = CPStatistics()
@@ -33,6 +34,7 @@ package struct CPEngine: Sendable {
     var settings = configuration.raft.shared(by: partitions + 1)
     var copy = random
     settings.stampOffset = copy.next()
+    loopbackSettings = settings
     raftSettings = settings
     idle = IdleGroups(settings)
     pauses = PauseDetector(settings)
@@ -347,6 +349,15 @@ package struct CPEngine: Sendable {
     for slot in table.live where table[slot].perform(duty, in: &turn, &outputs) { _ = touch(slot) }
   }
 
+  /// Makes the timers of all groups, and those that depend on `status`, follow the network.
+  package mutating func adapt(to times: NetworkTimes, _ status: inout NodeStatus) {
+    status.peers.network = times
+    guard times.roundTrip != raftSettings.roundTrip else { return }
+    raftSettings = loopbackSettings.adapted(to: times.roundTrip)
+    status.electionTimeout = raftSettings.electionTimeout
+    for slot in table.live { table[slot].replica.raft.adopt(raftSettings) }
+  }
+
   package mutating func setPreferredLeaders(_ map: ClusterMap, _ status: NodeStatus) {
     wake()
     for slot in table.live { setPreferredLeader(slot, map, status) }
@@ -423,7 +434,7 @@ package struct CPEngine: Sendable {
     }
   }
 
-  /// The time of the next shared heartbeat, if the engine needs no tick until then.
+  /// The time of the next necessary tick, if the engine is idle.
   package var nextTickIfIdle: Instant? { mutating get { idle.nextTick } }
 
   /// Must precede a query that depends on the time of the replica's last contact.
@@ -514,6 +525,11 @@ package struct CPEngine: Sendable {
   package func drives(_ saga: Bytes, in group: GroupID) -> Bool { table.drives(saga, in: group) }
   package func leaders(of groups: Int) -> [NodeID] { table.leaders(of: groups) }
   package var groupReports: [NodeReport.Group] { table.live.map { table[$0].summary.report } }
+  package var timerReport: NodeReport.Timers {
+    NodeReport.Timers(
+      heartbeatMilliseconds: UInt32(clamping: raftSettings.heartbeatInterval.milliseconds),
+      electionMilliseconds: UInt32(clamping: raftSettings.electionTimeout.milliseconds))
+  }
   package var statistics: CPStatistics { totals.measuring(table) }
   package var groupCount: Int { table.live.reduce(0) { count, _ in count + 1 } }
   package var groupsWithLeader: Int {

@@ -24,6 +24,8 @@ package enum CPLimits {
   /// A further snapshot for the same node waits if their sizes would exceed this. Large snapshots
   /// then end one after the other, so each of them needs less of the log.
   static var snapshotBytesPerNode: Int { 1 << 30 }
+  /// Maximum number of chunks that a transfer sends ahead of the follower's requests.
+  static var snapshotChunksAhead: Int { 16 }
   /// A catch-up after a snapshot has stalled after this time without progress. A transfer gets
   /// longer, because its receiver may be waiting for a compaction.
   static var catchUpStall: TimeAmount { .seconds(10) }

@@ -18,8 +18,11 @@ struct IdleGroups: Sendable {
 
   var isQuiescent: Bool { if case .some = quiescence { true } else { false } }
 
-  /// The time of the next round, if no group needs a tick.
-  var nextTick: Instant? { quiescence?.coversAll == true ? quiescence?.nextRoundAt : nil }
+  /// The time of the next round or the end of the longest sleep, if no group needs a tick.
+  var nextTick: Instant? {
+    guard quiescence?.coversAll == true, let round = quiescence?.nextRoundAt else { return nil }
+    return min(round, lastTick + PauseDetector.longestSleep)
+  }
 
   func covers(groupLedBy leader: @autoclosure () -> NodeID?) -> Bool {
     quiescence?.covers(groupLedBy: leader()) ?? false

@@ -1,6 +1,7 @@
 package import KVBase
 package import KVNodeContract
 package import KVRaft
+package import KVWire
 
 /// A message between replicas of one Raft group. It is encoded as u8 kind, u32 group, u64 term,
 /// then the fields of that kind. The sender and the recipient are in the preceding `PeerEnvelope`.
@@ -58,6 +59,15 @@ extension PeerMessage {
   }
 
   package var envelope: PeerEnvelope { PeerEnvelope(service: .raft, from: from, to: to) }
+
+  /// An empty append must follow the earlier appends, and a repeated offer the earlier chunks.
+  package var priority: PeerPriority {
+    switch kind {
+    case .append: .data
+    case .snapshotOffer, .snapshotChunk: .transfer
+    default: .control
+    }
+  }
 
   /// Returns the group of the next message. The reader is a copy, so nothing is consumed.
   package static func group(ofNextIn reader: ByteReader) throws(WireError) -> GroupID {

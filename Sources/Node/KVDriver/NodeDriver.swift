@@ -1,5 +1,6 @@
 package import KVBase
 package import KVCommand
+internal import KVHost
 package import KVNodeContract
 package import KVNodeCore
 internal import KVState
@@ -234,6 +235,9 @@ package final class NodeDriver<IO: NodeIO> {
       requests.observe(&executing, now: now.instant)
       if !requests.finished.isEmpty { releaseFinishedRequests(now: now.instant) }
       orStop { () throws(StorageError) in try execute(&executing, now: now) }
+      while !hasStopped, let frame = runner.core.withPeerOutputs({ $0.next(now: now.instant) }) {
+        runner.io.send(frame)
+      }
       for at in workers.indices where !hasStopped {
         if let message = runner.core.takeMessage(for: at + 1) { workers[at](message) }
       }
@@ -299,7 +303,12 @@ package final class NodeDriver<IO: NodeIO> {
       }
       io.send(frame)
     }
-    outputs.peerFrames.forEach { connection, writer, range in
+    let frames: PeerFrames = outputs.peerFrames
+    frames.forEach { connection, writer, range in
+      let isAdmitted: Bool = runner.core.withPeerOutputs {
+        $0.admit((writer, range), of: frames, on: connection, now: now)
+      }
+      guard isAdmitted else { return }
       // A peer that consumes nothing for too long is disconnected, like a client.
       if io.send(writer, range, on: connection) {
         state.reads.queue.congested(connection, now: now)

@@ -77,6 +77,16 @@ package struct Host: Sendable {
   package var ballastBytes: UInt64? { resources.space.ballastBytes }
   package var transferBytesPerSecond: Int { transferRate.bytesPerSecond }
 
+  /// The number of groups that still have to replace a voter on a lost disk of this node. A group
+  /// that has lost its majority with that disk is left out, because its move never finishes.
+  package var refillingVoters: Int {
+    guard let member = map.member(configuration.node), member.firstMove > 0 else { return 0 }
+    return map.replicaSets.count { set in
+      set.voters.contains(where: member.hasLost)
+        && map.members.live(of: set.voters).count * 2 > set.voters.count
+    }
+  }
+
   package var etcdURLs: [(NodeID, EtcdURL)] { links.peers.etcdURLs }
 
   package mutating func setTransfersUrgent(_ isUrgent: Bool) { transferRate.isUrgent = isUrgent }
@@ -181,6 +191,10 @@ package struct Host: Sendable {
   ) {
     for change in links.tick(hello: membership.hello, now: now, &outputs) {
       apply(change, now: now, &workerInputs, &outputs)
+    }
+    if links.measureNetwork(now: now) {
+      members.set(roundTrip: links.network.times.roundTrip)
+      workerInputs.append(.network(links.network.times))
     }
     guard let verifiable = membership.unverifiedPeers.takeChange(mapAsOf: mapAsOf) else { return }
     links.inbound.hangUp(on: verifiable, now: now, &outputs)
@@ -390,6 +404,20 @@ package struct Host: Sendable {
       frame, outbound: connection, hello: membership.hello, now: now, &workerInputs, &outputs)
     apply(change, now: now, &workerInputs, &outputs)
     return .none
+  }
+
+  /// Returns the payload of a PEER frame, or `nil` if it is a `FramePart` that others must follow.
+  package mutating func join(
+    _ frame: Frame, on connection: ConnectionID, now: Instant, _ workerInputs: inout [WorkerInput]
+  ) throws(WireError) -> Bytes? {
+    guard frame.stream != 0 else { return frame.payload }
+    progressed(connection, now: now, &workerInputs)
+    return try links.inbound.join(frame, on: connection)
+  }
+
+  /// A `_modify` accessor would allocate its frame on each call from another module.
+  package mutating func withPeerOutputs<Result>(_ body: (inout PeerOutputs) -> Result) -> Result {
+    body(&links.peers.queues)
   }
 
   package mutating func validate(

@@ -9,6 +9,8 @@ package enum HostFault: String, PlantedFault {
     "a restarted node forgets its peers' log positions, so a peer's rollback goes unnoticed"
   case formsWithoutAsking =
     "a node with an empty disk participates without waiting for its peers' approval"
+  case roundTripIgnored = "the timers are those for loopback, however long the round trips are"
+  case queueDelayIgnored = "records are sent again while they are still waiting for a thin link"
   case helloInsteadOfPing = "a node sends a second HELLO instead of PING"
   case lostReplicasMadeAnew =
     "a node that lost its disk recreates its replicas, empty and under their old IDs"

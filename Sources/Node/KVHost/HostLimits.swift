@@ -2,6 +2,9 @@ package import KVBase
 
 /// The limits of the host.
 package enum HostLimits {
+  /// The longest `NetworkTimes` that timeouts allow for. Longer measurements count as these.
+  static var longestRoundTrip: TimeAmount { .seconds(1) }
+  static var longestQueueDelay: TimeAmount { .seconds(120) }
   /// A partition move is aborted if its target node is unreachable for this long, unless a current
   /// voter is lost. The move starts again when the node returns.
   package static var moveTargetTimeout: TimeAmount { .seconds(30) }

@@ -42,7 +42,8 @@ struct MemberMonitor: Sendable {
     report.sinceMilliseconds = (now - status.since).milliseconds
     report.load = status.load
     report.clockAheadMilliseconds = status.clockAheadMilliseconds
-    report.roundTripMicroseconds = UInt32(clamping: status.roundTrip.microseconds)
+    let measured: TimeAmount? = peers.connection(to: node).flatMap(peers.queues.roundTrip)
+    report.roundTripMicroseconds = UInt32(clamping: (measured ?? status.roundTrip).microseconds)
     report.losesDatagrams = status.losesDatagrams && usesDatagrams(node, peers)
     return report
   }
@@ -71,6 +72,8 @@ struct MemberMonitor: Sendable {
   mutating func set(_ membership: Membership, now: Instant) {
     core.set(clusterID: membership.gossipID, membership.gossipMembers, now: now)
   }
+
+  mutating func set(roundTrip: TimeAmount) { core.set(roundTrip: roundTrip) }
 
   mutating func gossipNumberSaved(_ number: UInt64) { core.persisted(incarnation: number) }
 

@@ -7,7 +7,7 @@ package import KVWire
 /// with every input. Engines only read it.
 package struct NodeStatus: Sendable {
   package let node: NodeID
-  package let electionTimeout: TimeAmount
+  package var electionTimeout: TimeAmount
   /// The apply backlog limit of one replica, in bytes; see `NodeLimits.backlogBytes`.
   package let backlogLimit: Int
   package let workers: WorkerLayout

@@ -24,6 +24,7 @@ package enum WorkerInput: Sendable {
   /// The host received a frame from the node, or part of one, which counts as bulk data.
   case peerContact(NodeID, isBulk: Bool = false)
   case peerRemoved(NodeID)
+  case network(NetworkTimes)
   /// The nodes that the failure detector considers suspect, down or stopped.
   case suspected([NodeID])
   /// Log writes have stalled (true) or resumed (false).

@@ -1,5 +1,6 @@
 package import KVBase
 package import KVNodeContract
+package import KVWire
 
 /// Carries a saga log entry or a `TwoPhaseMessage` to the current leader of a group, or a step in
 /// an ap keyspace to one of the group's replicas. Delivery is unreliable, so the sender retries.
@@ -24,6 +25,7 @@ package struct LeaderEnvelope: PeerEncodable, Hashable, Sendable {
     self.entry = entry
   }
 
+  package var priority: PeerPriority { .data }
   package var envelope: PeerEnvelope { PeerEnvelope(service: .saga, from: from, to: to) }
 
   /// Encoding: u8 kind, u32 group, u8 hops, then the entry with a u32 length.

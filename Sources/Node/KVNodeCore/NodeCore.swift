@@ -4,7 +4,7 @@ package import KVBase
 internal import KVCPEngine
 package import KVCommand
 internal import KVGossip
-internal import KVHost
+package import KVHost
 package import KVNodeContract
 internal import KVSaga
 internal import KVState
@@ -187,7 +187,9 @@ package struct NodeCore: Sendable {
     case .peer(let node):
       guard host.isAdmitted else { return }
       do throws(WireError) {
-        try worker.peerFrame(from: node, frame.payload, on: connection, now: now, &outputs)
+        guard let payload = try host.join(frame, on: connection, now: now.instant, &workerInputs)
+        else { return }
+        try worker.peerFrame(from: node, payload, on: connection, now: now, &outputs)
       } catch {
         host.unreadable(connection, error, now: now.instant, &workerInputs, &outputs)
       }
@@ -353,6 +355,11 @@ package struct NodeCore: Sendable {
     OlderClients.encodeCauses(in: &outputs, &host)
   }
 
+  /// The driver passes every PEER frame through this flow control.
+  package mutating func withPeerOutputs<Result>(_ body: (inout PeerOutputs) -> Result) -> Result {
+    host.withPeerOutputs(body)
+  }
+
   /// Whether a running worker is so far behind that further requests would only wait for it.
   package func hasWorkerBacklog(now: Instant) -> Bool {
     others.haveBacklog(in: worker.outboxes, now: now)
@@ -400,17 +407,7 @@ package struct NodeCore: Sendable {
   /// The time since which one of the other workers has not responded, if there are any.
   package var workersReportedAt: Instant? { others.reportedAt }
 
-  /// The number of groups that still have to replace a voter on a lost disk of this node. A group
-  /// that has lost its majority with that disk is left out, because its move never finishes.
-  package var refillingVoters: Int {
-    guard let member = host.map.member(node), member.firstMove > 0 else { return 0 }
-    let map = host.map
-    return map.replicaSets.count { set in
-      set.voters.contains(where: member.hasLost)
-        && map.members.live(of: set.voters).count * 2 > set.voters.count
-    }
-  }
-
+  package var refillingVoters: Int { host.refillingVoters }
   /// See `NodeReport.waitsFor`.
   package var waitsFor: String { host.waitsFor }
 
@@ -475,6 +472,7 @@ package struct NodeCore: Sendable {
         bytesPerSecond: UInt64(host.transferBytesPerSecond)
       ))
     report.holder = worker.ap.holderReport
+    report.timers = worker.cp.timerReport
     let statistics = statistics ?? replicas.statistics
     report.stuckSagas = UInt32(clamping: statistics.stuckSagas)
     report.transaction = statistics.oldestTransaction(now: now.instant)

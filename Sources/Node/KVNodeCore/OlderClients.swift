@@ -91,9 +91,12 @@ enum OlderClients {
     case .read(let result, var receipt) where version < .third:
       receipt.lineage = 0
       reply = .read(result, receipt)
-    case .admin(.status(var report)) where version < .fourth:
-      report.holder = nil
-      report.transaction = nil
+    case .admin(.status(var report)):
+      report.timers = nil
+      if version < .fourth {
+        report.holder = nil
+        report.transaction = nil
+      }
       if version < .third { report.stuckSagas = 0 }
       for at in report.groups.indices where version == .first { report.groups[at].voters = [] }
       reply = .admin(.status(report))

@@ -57,9 +57,8 @@ enum NodeSettings {
     node.defaultMode = checked { try settings.choice("mode", [("cp", .cp), ("ap", .ap)]) } ?? .cp
     node.partitions = checked { try partitions(settings) } ?? node.partitions
     node.replication = checked { try replication(settings, nodes: peers?.count ?? 0) } ?? 3
-    let reads = [("read-index", NodeConfiguration.LinearizableReads.readIndex), ("lease", .lease)]
-    node.linearizableReads =
-      checked { try settings.choice("linearizable-reads", reads) } ?? .readIndex
+    node.linearizableReads = checked { try linearizableReads(settings) } ?? .readIndex
+    _ = checked { node.raft = try TimerFlags.settings(settings) }
     node.logKeepBytes = checked { try settings.bytes("log-keep") }
     node.diskReserveBytes = checked { try settings.bytes("disk-reserve") }
     node.hintKeepBytes = checked { try settings.bytes("hint-keep") } ?? node.hintKeepBytes
@@ -100,6 +99,12 @@ enum NodeSettings {
       throw UsageError((heading + problems.map(\.escaped)).joined(separator: "\n  "))
     }
     return configuration
+  }
+
+  private static func linearizableReads(_ settings: Settings) throws(UsageError)
+    -> NodeConfiguration.LinearizableReads?
+  {
+    try settings.choice("linearizable-reads", [("read-index", .readIndex), ("lease", .lease)])
   }
 
   private static func cache(

@@ -23,6 +23,31 @@ import Testing
     #expect(cluster.data.count == 1, "\(String(describing: cluster.completions[call]))")
   }
 
+  /// TCP and TLS take 1 s at a round trip of 500 ms.
+  @Test func aCallWaitsForItsFirstConnectionToADistantCluster() {
+    let cluster = FakeCluster()
+    cluster.slowAddresses = ["h1:1", "h2:1", "h3:1"]
+    let call = cluster.call(put)
+    for _ in 0..<150 { cluster.advance(milliseconds: 10) }
+    #expect(cluster.completions[call] == nil)
+    while !cluster.connecting.isEmpty { cluster.finishConnecting(at: 0) }
+    cluster.finish(call)
+    #expect(cluster.data.count == 1)
+  }
+
+  @Test(arguments: [nil, 1000, 5000] as [UInt64?])
+  func aShortTimeoutCanOutlastADistantConnection(limit: UInt64?) {
+    let cluster = FakeCluster()
+    cluster.slowAddresses = ["h1:1", "h2:1", "h3:1"]
+    var options = CallOptions(timeout: .milliseconds(500))
+    options.timeoutIfDistant = limit.map { .milliseconds($0) }
+    let call = cluster.call(put, options)
+    for _ in 0..<150 { cluster.advance(milliseconds: 10) }
+    while !cluster.connecting.isEmpty { cluster.finishConnecting(at: 0) }
+    cluster.finish(call)
+    #expect(cluster.data.count == (limit == 5000 ? 1 : 0))
+  }
+
   @Test func aForwardedConnectionIsKeptWhileTheMapAddressIsBeingDialed() {
     let cluster = FakeCluster(nodes: 2, endpoints: ["proxy1:1", "proxy2:1"])
     cluster.slowAddresses = ["proxy1:1", "proxy2:1", "h1:1", "h2:1"]

@@ -110,6 +110,8 @@ import Testing
     var link = dialed()
     _ = link.dial(now: now)
     now = now + .seconds(1)
+    #expect(end(link.tick(now: now)) == nil, "TCP and TLS need this long at 500 ms")
+    now = now + .seconds(1)
     #expect(end(link.tick(now: now))?.cause == .connectTimeout)
     #expect(link.isBackingOff(now))
   }

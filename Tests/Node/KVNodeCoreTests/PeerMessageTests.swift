@@ -1,5 +1,6 @@
 import KVBase
 import KVRaft
+import KVWire
 import Testing
 
 @testable import KVCPEngine
@@ -72,8 +73,11 @@ import Testing
     }
     #expect(reader.isAtEnd)
     let alone = messages.reduce(0) { $0 + Self.encoded($1).count }
-    // The frame has three envelopes of 18 bytes, instead of one for each message.
-    #expect(payload.count == alone - (messages.count - 3) * 18)
+    // A change of the priority also needs an envelope, because the frame may be split there.
+    let sharing = zip(messages, messages.dropFirst()).count {
+      $0.to == $1.to && $0.priority == $1.priority
+    }
+    #expect(sharing >= 3 && payload.count == alone - sharing * 18)
   }
 
   /// Each frame is decoded independently of earlier frames.
@@ -98,6 +102,22 @@ import Testing
     let small = Self.message(.snapshot(.done(transfer: 1, succeeded: true)))
     let payloads = Self.payloads([small, large, large, small])
     #expect(try payloads.dropFirst().map { try Self.decoded($0) } == [large, small])
+  }
+
+  /// The frames of another worker keep their priorities too.
+  @Test(arguments: [false, true]) func aFrameSplitsByPriority(isFromWorker: Bool) throws {
+    let chunk = Self.message(.snapshot(.chunk(transfer: 1, sequence: 1, isLast: false, bytes: "a")))
+    let vote = Self.message(.raft(.timeoutNow))
+    var frames = PeerFrames()
+    for message in [chunk, vote] { frames.append(message, on: ConnectionID(1)) }
+    if isFromWorker {
+      let other = exchange(&frames, with: PeerFrames())
+      frames.append(contentsOf: other)
+    }
+    var parts: [(priority: PeerPriority, payload: Bytes)] = []
+    frames.forEach { parts += frames.split($2, of: $1, on: $0) }
+    #expect(parts.map(\.priority) == [.control, .transfer])
+    #expect(try parts.map { try Self.decoded($0.payload) } == [vote, chunk])
   }
 
   /// Returns the payloads of the frames that one turn sends on a connection.

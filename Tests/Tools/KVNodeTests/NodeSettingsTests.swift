@@ -5,6 +5,7 @@ import KVCommandLine
 import KVFiles
 import KVNodeContract
 import KVNodeCore
+import KVRaft
 import KVRocks
 import KVState
 import TestSupport
@@ -52,6 +53,19 @@ import Testing
     #expect(try node(["--id", "1", "--verify-interval", "5m"]).verifyInterval == .seconds(300))
     #expect(try node(["--id", "1", "--verify-interval", "0"]).verifyInterval == nil)
     #expect(try refusal(["--id", "1", "--verify-interval", "5ms"]).contains("at least 1s"))
+  }
+
+  @Test func theElectionTimeoutFollowsTheHeartbeatsAndExceedsTheLease() throws {
+    func timers(_ flags: String...) throws -> [UInt64] {
+      let raft = try node(["--id", "1"] + flags).raft
+      return [raft.heartbeatInterval.milliseconds, raft.electionTimeout.milliseconds]
+    }
+    #expect(try timers() == [30, 300])
+    #expect(try timers("--heartbeat-interval", "100ms") == [100, 1000])
+    #expect(try timers("--heartbeat-interval", "10ms", "--election-timeout", "111ms") == [10, 111])
+    #expect(try refusal(["--id", "1", "--election-timeout", "110ms"]).contains("lease"))
+    #expect(try refusal(["--id", "1", "--election-timeout", "140ms"]).contains("five heartbeat"))
+    #expect(try refusal(["--id", "1", "--election-timeout", "1000"]).contains("is seconds"))
   }
 
   private func node(_ arguments: [String]) throws -> NodeConfiguration {

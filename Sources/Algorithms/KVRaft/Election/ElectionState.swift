@@ -21,7 +21,8 @@ struct ElectionState: Sendable {
   /// timeouts.
   private static var longestVoteWait: UInt64 { 16 }
 
-  private let timeout: TimeAmount
+  private var timeout: TimeAmount
+  private var roundTrip: TimeAmount
   /// How long the leader's lease may be valid after a message from the leader, by the local clock.
   private let leaseGuard: TimeAmount
   private var random: SeededRandom
@@ -53,7 +54,8 @@ struct ElectionState: Sendable {
     now: Instant
   ) {
     timeout = settings.electionTimeout
-    leaseGuard = settings.leaseLength + settings.leaseDriftBound
+    roundTrip = settings.roundTrip
+    leaseGuard = settings.voteGuard
     self.random = random
     deadline = now
     lastQuorumContact = now
@@ -63,6 +65,12 @@ struct ElectionState: Sendable {
   }
 
   // MARK: Timers
+
+  /// The running timer keeps its deadline.
+  mutating func adopt(_ settings: RaftSettings) {
+    timeout = settings.electionTimeout
+    roundTrip = settings.roundTrip
+  }
 
   /// Records a message from the leader of the current term.
   mutating func recordLeaderContact(now: Instant) {
@@ -108,7 +116,8 @@ struct ElectionState: Sendable {
   /// `startFastElection`. Otherwise it is a normal election timeout.
   mutating func rearmAfterFailure(now: Instant) {
     if isFast(now: now) {
-      deadline = now + random.amount(from: Self.fastRetryLow, to: Self.fastRetryHigh)
+      let low: TimeAmount = Self.fastRetryLow + roundTrip * 2
+      deadline = now + random.amount(from: low, to: Self.fastRetryHigh + roundTrip * 3)
     } else {
       rearm(now: now)
     }

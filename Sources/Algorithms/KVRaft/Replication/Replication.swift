@@ -18,7 +18,7 @@ struct Replication: Sendable {
     var round: UInt64
   }
 
-  private let settings: RaftSettings
+  var settings: RaftSettings
   private(set) var peers: [Progress] = []
   /// Whether this replica is in the new (incoming) and the old (outgoing) set of voters, and so
   /// counts toward that set's majority.
@@ -362,7 +362,8 @@ struct Replication: Sendable {
     fromPeerAt position: Int, log: RaftLog, _ header: Header, now: Instant,
     into outputs: inout RaftOutputs
   ) {
-    guard peers[position].resume(at: now, after: settings.heartbeatInterval) else { return }
+    let interval: TimeAmount = settings.heartbeatInterval + settings.roundTrip
+    guard peers[position].resume(at: now, after: interval) else { return }
     if peers[position].next <= log.baseIndex {
       // The entries that were in flight have been compacted.
       requestSnapshot(forPeerAt: position, now: now, into: &outputs)

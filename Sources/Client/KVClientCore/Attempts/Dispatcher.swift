@@ -77,7 +77,9 @@ struct Dispatcher: Sendable {
     in cluster: inout KnownCluster, _ now: Instant, _ outputs: inout ClientOutputs
   ) -> CallStep {
     let base = call.work.isLong ? longAttemptTimeout : attemptTimeout
-    var answerBy = now + base * (1 << UInt64(min(call.attempts.count, 3)))
+    // The node may need two round trips of its own, to replicas that are as distant as this client.
+    let travel: TimeAmount = cluster.peers.roundTrip(to: peer) * 3
+    var answerBy = now + base * (1 << UInt64(min(call.attempts.count, 3))) + travel
     // Only an overdue attempt extends the deadline, so it must become overdue before that.
     if call.awaitsBusyLeader { answerBy = now + attemptTimeout }
     // A node holds a watch until it has a change, so a late response does not mean a slow node.
@@ -92,6 +94,10 @@ struct Dispatcher: Sendable {
     let start = outputs.sendBytes.count
     let epoch = cluster.routes.epoch(of: call.route)
     call.encodeRequest(epoch: epoch, stamp: stamp, clock: clock, now: now, into: &outputs.sendBytes)
+    // A copy of a large request for another node would only compete with this one.
+    if !call.awaitsBusyLeader {
+      answerBy = answerBy + ClientLimits.transferTime(bytes: outputs.sendBytes.count - start)
+    }
     outputs.send(.request, to: peer, stream: stream, from: start)
     return .wait(.sent(peer: peer, stream: stream), until: answerBy)
   }

@@ -373,6 +373,18 @@ struct Call: Sendable {
     return latestDeadline - time < min(ClientLimits.shortestRetryTime, quarter)
   }
 
+  /// Postpones a deadline that has passed, if `options.timeoutIfDistant` allows that.
+  mutating func allowForDistance(in cluster: borrowing KnownCluster, now: Instant) -> Bool {
+    guard now >= deadline, let limit = options.timeoutIfDistant else { return false }
+    // TCP, TLS, HELLO and the request each take a round trip.
+    var end: Instant = began + options.timeout + cluster.peers.longestRoundTrip * 4
+    let candidates: [Int32] =
+      route == .unresolved ? cluster.peers.usable : cluster.routes.candidates(of: route)
+    if cluster.peers.awaitsFirstConnection(among: candidates) { end = now + .milliseconds(100) }
+    deadline = max(deadline, min(end, began + limit))
+    return now < deadline
+  }
+
   /// Returns whether the call's time is up. It may extend the deadline instead.
   mutating func isOverdue(_ now: Instant) -> Bool {
     if now >= deadline, attempts.uncertain > 0, let longer = options.timeoutIfUnknown {

@@ -117,6 +117,21 @@ struct PeerTable: Sendable {
 
   func isSilent(_ peer: Int) -> Bool { peers[peer].isSilent }
 
+  /// The round trip of the last handshake, rounded down to 10 ms. It is at most 500 ms, because a
+  /// slower handshake more likely met a pause of the node.
+  func roundTrip(to peer: Int) -> TimeAmount {
+    .milliseconds(min(peers[peer].link.handshakeTime.milliseconds, 500) / 10 * 10)
+  }
+
+  var longestRoundTrip: TimeAmount { peers.indices.map(roundTrip).max() ?? .zero }
+
+  /// Whether the candidates may only be far away: none is connected, and a first attempt to connect
+  /// to one of them is still in progress.
+  func awaitsFirstConnection(among candidates: [Int32]) -> Bool {
+    !candidates.contains { isConnected(Int($0)) }
+      && candidates.contains { isConnecting(Int($0)) && peers[Int($0)].problem == nil }
+  }
+
   /// Whether a peer with an unanswered request is alive. It has half an interval for each PONG.
   func answersPings(_ peer: Int, _ now: Instant) -> Bool {
     guard case .ready(let ready) = peers[peer].link.state else { return false }

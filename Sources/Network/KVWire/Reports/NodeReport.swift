@@ -5,8 +5,9 @@ package import KVBase
 /// Encoding, in the notation of docs/reference/protocol.md:
 ///
 /// ```
-/// u8     version            9 with a transaction or 8 with a holder (protocol 10), 7 with stuck
-///                           sagas (protocol 9), 6 with voters (protocol 8), otherwise 5
+/// u8     version            10 with timers (protocol 11), 9 with a transaction or 8 with a holder
+///                           (protocol 10), 7 with stuck sagas (protocol 9), 6 with voters
+///                           (protocol 8), otherwise 5
 /// u32    node ID
 /// u64    data directory ID
 /// u64    cluster ID
@@ -52,7 +53,10 @@ package import KVBase
 /// u64    received bytes     of snapshots and ap replica copies, since the start
 /// u64    receive limit      bytes per second currently allowed for them
 /// u32    stuck sagas        from version 7; of the partitions that the node leads
-/// ...    transaction        only in version 9; the oldest in the partitions that the node leads:
+/// ...    timers             only in version 10:
+///   u32, u32   times        the heartbeat interval and the election timeout in effect, in ms
+///   bool       whether a transaction follows. If not, a bool tells whether a holder follows
+/// ...    transaction        from version 9; the oldest in the partitions that the node leads:
 ///   u16, u64   run          the coordinator partition, and the version of its first entry
 ///   u16        partition    the one that waits
 ///   u8, u16    waits for    1 vote, 2 decision or 3 finish, and the partition that must send it
@@ -126,6 +130,17 @@ package struct NodeReport: Hashable, Sendable {
     }
   }
 
+  package struct Timers: Hashable, Sendable {
+    package var heartbeatMilliseconds: UInt32
+    /// It includes the allowance for the measured round trips.
+    package var electionMilliseconds: UInt32
+
+    package init(heartbeatMilliseconds: UInt32, electionMilliseconds: UInt32) {
+      self.heartbeatMilliseconds = heartbeatMilliseconds
+      self.electionMilliseconds = electionMilliseconds
+    }
+  }
+
   package var node: NodeID
   package var directoryID: UInt64
   package var clusterID: UInt64
@@ -151,6 +166,8 @@ package struct NodeReport: Hashable, Sendable {
   package var holder: HolderReport?
   /// The oldest one in the partitions that the node leads. Requires protocol version 10.
   package var transaction: WaitingTransaction?
+  /// Requires protocol version 11.
+  package var timers: Timers?
 
   package init(
     node: NodeID, directoryID: UInt64, clusterID: UInt64, epoch: Epoch, version: String,
@@ -179,6 +196,7 @@ package struct NodeReport: Hashable, Sendable {
     let hasVoters = groups.contains { !$0.voters.isEmpty }
     var format: UInt8 = holder != nil ? 8 : stuckSagas > 0 ? 7 : hasVoters ? 6 : 5
     if transaction != nil { format = 9 }
+    if timers != nil { format = 10 }
     writer.append(format)
     writer.append(node.rawValue)
     writer.append(directoryID)
@@ -216,14 +234,19 @@ package struct NodeReport: Hashable, Sendable {
     apReport.encode(into: &writer)
     replicas.encode(into: &writer)
     if format > 6 { writer.append(stuckSagas) }
+    if let timers {
+      writer.append(timers.heartbeatMilliseconds)
+      writer.append(timers.electionMilliseconds)
+      writer.append(transaction != nil)
+    }
     transaction?.encode(into: &writer)
     if format > 8 { writer.append(holder != nil) }
     holder?.encode(into: &writer)
   }
 
-  /// Version 8 lacks the transaction, version 7 also the holder, version 6 also the stuck sagas,
-  /// and version 5 also the voters.
-  private static let formatVersion: UInt8 = 9
+  /// Version 9 lacks the timers, version 8 also the transaction, version 7 also the holder, version
+  /// 6 also the stuck sagas, and version 5 also the voters.
+  private static let formatVersion: UInt8 = 10
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
@@ -256,8 +279,14 @@ package struct NodeReport: Hashable, Sendable {
     apReport = try APReport(from: &reader)
     replicas = try ReplicaReport(from: &reader)
     if format > 6 { stuckSagas = try reader.read(UInt32.self) }
+    if format > 9 {
+      timers = Timers(
+        heartbeatMilliseconds: try reader.read(UInt32.self),
+        electionMilliseconds: try reader.read(UInt32.self))
+    }
     if format > 8 {
-      transaction = try WaitingTransaction(from: &reader)
+      let hasTransaction: Bool = format == 9 ? true : try reader.readBool()
+      if hasTransaction { transaction = try WaitingTransaction(from: &reader) }
       guard try reader.readBool() else { return }
     }
     if format > 7 { holder = try HolderReport(from: &reader) }

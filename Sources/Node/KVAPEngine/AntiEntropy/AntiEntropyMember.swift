@@ -166,9 +166,9 @@ struct AntiEntropyMember: Sendable {
   ) {
     guard let request = pendingMark else { return }
     // The round would find the hinted keys, and send their records a second time.
-    guard !local.hints.isCatchingUp(local.appliedStatus.hints, now: shared.now.instant) else {
-      return
-    }
+    let isCatchingUp: Bool = local.hints.isCatchingUp(
+      local.appliedStatus.hints, delay: status.peers.network.transferDelay, now: shared.now.instant)
+    guard !isCatchingUp else { return }
     let earliest = writes.earliestInFlight(now: shared.now.instant)
     let bound = APEngineFault.markAboveOpenWrite.isPlanted ? nil : earliest
     let mark = shared.clocks.hybrid.mark
@@ -245,7 +245,9 @@ struct AntiEntropyMember: Sendable {
       isDue(local, status.peers, now: now)
       && (mayRepair || !shared.holders.blocks(local.log.stable, given: status))
     defer { wereAllReachable = areAllReachable }
-    driver.tick(areAllReachable: areAllReachable, now: now.instant)
+    // A step may have been in flight for the network's delay, which does not count as a stall.
+    let sentBy: Instant = now.instant.earlier(by: status.peers.network.transferDelay)
+    driver.tick(areAllReachable: areAllReachable, now: sentBy)
     // A round that is due repeats the last commit by itself, if it can start.
     let lagging = unconfirmed.takeDue(reachable: reachable, now: now.instant)
     for replica in lagging where !isDue || !areAllReachable {
@@ -301,12 +303,13 @@ struct AntiEntropyMember: Sendable {
     on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus,
     into outputs: inout NodeOutputs
   ) {
+    let delay: TimeAmount = status.peers.network.transferDelay
     let waits = driver.defersScrub(
-      lastHintBatchAt: local.hints.lastBatchAt, now: shared.now.instant)
+      lastHintBatchAt: local.hints.lastBatchAt, now: shared.now.instant.earlier(by: delay))
     let round = waits ? nil : driver.roundAwaitingScrub
     let cursor: ScrubCursor? = driver.scrubCursor(
       resuming: scrubs.cursor, in: local.set.epoch, repaired: repaired)
-    let actions = scrubs.tick(for: round, at: cursor, in: local.set, using: &shared)
+    let actions = scrubs.tick(for: round, at: cursor, in: local.set, delay: delay, using: &shared)
     execute(actions, on: &local, using: &shared, given: status, into: &outputs)
   }
 

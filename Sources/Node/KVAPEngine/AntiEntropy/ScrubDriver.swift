@@ -114,8 +114,8 @@ struct ScrubDriver: Sendable {
   }
 
   /// Resumes a paused step when the rate limit allows, and fails the step if a replica has not
-  /// responded in time.
-  mutating func tick(now: Instant) -> [Action] {
+  /// responded in time. A message may be in flight for `delay`.
+  mutating func tick(delay: TimeAmount = .zero, now: Instant) -> [Action] {
     let answered: [ReplicaID]
     switch phase {
     case .idle: return []
@@ -124,7 +124,7 @@ struct ScrubDriver: Sendable {
     case .fetching(let answers): answered = answers.values.map(\.replica)
     case .transferring(let left): answered = replicas.filter { !left.contains($0) }
     }
-    guard now - progressedAt > Self.timeout else { return [] }
+    guard now - progressedAt > Self.timeout + delay else { return [] }
     phase = .idle
     return [.failed(replicas.filter { !answered.contains($0) })]
   }

@@ -58,10 +58,11 @@ struct ScrubMember: Sendable {
   /// Advances the scrub step in progress. If there is none and an anti-entropy round (`round`) is
   /// waiting for a scrub, starts a step of that scrub at `next`.
   mutating func tick(
-    for round: UInt64?, at next: ScrubCursor?, in set: QuorumSet, using shared: inout APSharedState
+    for round: UInt64?, at next: ScrubCursor?, in set: QuorumSet, delay: TimeAmount,
+    using shared: inout APSharedState
   ) -> [ReplicaAction] {
     let now = shared.now.instant
-    guard isIdle else { return translate(driver.tick(now: now), using: &shared) }
+    guard isIdle else { return translate(driver.tick(delay: delay, now: now), using: &shared) }
     guard let round, let next, shared.scrub.reserve(for: partition, now: now) else { return [] }
     cursor = next
     purpose = .round(round)

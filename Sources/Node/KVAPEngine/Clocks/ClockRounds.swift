@@ -19,6 +19,9 @@ struct ClockRounds: Sendable {
   /// supply an outdated clock reading.
   private var lastRound: UInt64
   private var startedAt = Instant.zero
+  /// An earlier round whose start is kept, because on a long link the latest round is never the one
+  /// that is answered while writes keep starting new ones.
+  private var timed: (round: UInt64, startedAt: Instant) = (0, .zero)
   private var isRequested = false
   private var responses: [Response] = []
 
@@ -42,11 +45,14 @@ struct ClockRounds: Sendable {
     isRequested = false
     lastRound += 1
     startedAt = now
+    if now - timed.startedAt > .seconds(2) { timed = (lastRound, now) }
     return lastRound
   }
 
-  /// Returns the start time of `round` if it is the latest round. Used to measure clock offsets.
-  func start(of round: UInt64) -> Instant? { round == lastRound ? startedAt : nil }
+  /// Returns the start time of `round` if it is known. Used to measure clock offsets.
+  func start(of round: UInt64) -> Instant? {
+    round == lastRound ? startedAt : round == timed.round ? timed.startedAt : nil
+  }
 
   /// Records a node's response. Returns false if the response is outdated, a duplicate, or for a
   /// round that has not started.

@@ -45,7 +45,7 @@ struct HeldDeliveries: Sendable {
       guard !nodes.isEmpty else { return }
       inFlight = inFlight.filter { table[$0.write.version.time] != nil }
       var position = nodes.firstIndex { $0 == target } ?? 0
-      if !inFlight.isEmpty, now >= retryAt {
+      if !inFlight.isEmpty, now >= retryAt + status.peers.network.delay {
         position = (position + 1) % nodes.count
         timeout = min(timeout * 2, HeldDeliveries.longestTimeout)
         inFlight[0].node = nil

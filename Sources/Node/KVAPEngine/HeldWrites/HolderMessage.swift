@@ -1,6 +1,7 @@
 package import KVBase
 package import KVLeaderless
 package import KVNodeContract
+package import KVWire
 
 /// A message to or from a node's `Holder`. Requires cluster version 4. A node also sends these
 /// messages to itself, because its replicas may belong to other workers.
@@ -55,6 +56,8 @@ package struct HolderMessage: PeerEncodable, Hashable, Sendable {
 
   /// The size of the contained write, if there is one.
   package var bytes: Int { if case .deliver(let write, _) = body { write.record.size } else { 0 } }
+
+  package var priority: PeerPriority { if case .deliver = body { .data } else { .control } }
 
   package var envelope: PeerEnvelope {
     PeerEnvelope(service: .holder, from: ReplicaID(node: from), to: ReplicaID(node: to))

@@ -67,9 +67,9 @@ struct HintDelivery: Sendable {
   init(_ random: inout SeededRandom) { transfer = random.next() & (1 << 55 - 1) }
 
   /// Starts a new batch for each reachable target that is ready for one. Returns those targets,
-  /// each with the key after which to look up hints.
+  /// each with the key after which to look up hints. A batch may be in flight for `delay`.
   mutating func begin(
-    _ backlogs: [HintBacklog], _ isUp: (ReplicaID) -> Bool, now: Instant
+    _ backlogs: [HintBacklog], _ isUp: (ReplicaID) -> Bool, delay: TimeAmount, now: Instant
   ) -> [(ReplicaID, after: KeyName?)] {
     var started: [(ReplicaID, after: KeyName?)] = []
     for backlog in backlogs where backlog.keys > 0 {
@@ -84,7 +84,7 @@ struct HintDelivery: Sendable {
       // Let the current lookup finish. Its result lacks the writes made since it started. Only
       // `changed` tracks those writes, and a new lookup would reset `changed`.
       case .lookingUp: continue
-      case .sent: guard now - targets[at].since > Self.timeout else { continue }
+      case .sent: guard now - targets[at].since > Self.timeout + delay else { continue }
       }
       targets[at].phase = .lookingUp
       targets[at].since = now
@@ -103,9 +103,9 @@ struct HintDelivery: Sendable {
 
   /// Whether a replica that was unreachable is receiving its first pass of hints. Later passes do
   /// not count, because a slow replica can receive hints indefinitely.
-  func isCatchingUp(_ backlogs: [HintBacklog], now: Instant) -> Bool {
+  func isCatchingUp(_ backlogs: [HintBacklog], delay: TimeAmount, now: Instant) -> Bool {
     targets.contains { target in
-      guard let at = target.catchUpAt, now - at < Self.catchUpTimeout else { return false }
+      guard let at = target.catchUpAt, now - at < Self.catchUpTimeout + delay else { return false }
       return backlogs.contains { $0.replica == target.replica }
     }
   }

@@ -18,7 +18,8 @@ enum HintedHandoff {
     guard !backlogs.isEmpty else { return }
     let peers = status.peers
     let due = local.hints.begin(
-      backlogs, { peers.connection(to: $0.node) != nil }, now: shared.now.instant)
+      backlogs, { peers.connection(to: $0.node) != nil }, delay: peers.network.transferDelay,
+      now: shared.now.instant)
     for (replica, after) in due {
       let limit: Int = local.hints.batchKeys(for: replica, limit: shared.limits.hintBatchKeys)
       let query = APQuery.hints(replica, after: after, limit: limit)

@@ -27,10 +27,12 @@ struct ReplicaCopy: Sendable {
 
   /// Page size limits, in records. A page goes through the log and is applied as a unit while
   /// client writes wait behind it. Pages are therefore kept to about the size of a snapshot chunk,
-  /// estimated from the records of the previous page.
+  /// estimated from the records of the previous page. A long link gets larger pages, because each
+  /// takes a round trip.
   private static let firstPageRecords = 16
   private static let maxPageRecords = 256
 
+  var network: NetworkTimes = NetworkTimes()
   private var source: Source?
   private var operation: UInt64
   /// The epoch of the new replica set, which the replica joins when the copy is complete.
@@ -39,8 +41,11 @@ struct ReplicaCopy: Sendable {
 
   init(for epoch: Epoch, _ random: inout SeededRandom) {
     self.epoch = epoch
-    operation = random.next() >> 1
+    operation = random.next() >> 1 | 1 << 56
   }
+
+  /// Whether a page belongs to a copy. The ID of a client's scan has a highest byte of zero.
+  static func isCopy(_ operation: UInt64) -> Bool { operation >> 56 != 0 }
 
   /// Starts the copy, or repeats a request that timed out or whose source is unreachable.
   ///
@@ -59,7 +64,7 @@ struct ReplicaCopy: Sendable {
     }
     let position = reached.firstIndex(of: source.replica)
     guard let requestedAt = source.requestedAt,
-      position == nil || now - requestedAt >= source.timeout
+      position == nil || now - requestedAt >= source.timeout + network.transferDelay
     else {
       return []
     }
@@ -118,9 +123,10 @@ struct ReplicaCopy: Sendable {
       let next = KeyOrder.successor(of: last)
       source.range.from = next ?? last
       source.more = more && next != nil
+      let scale: Int = min(1 + Int(network.roundTrip.milliseconds / 20), 4)
       let fitting =
         records.count * NodeLimits.snapshotChunkBytes / records.reduce(1) { $0 + $1.size }
-      source.range.limit = min(max(1, fitting), Self.maxPageRecords)
+      source.range.limit = min(max(1, fitting), Self.maxPageRecords) * scale
     }
     self.source = source
     return [.append(.merge(records, stableTime: stable), then: .copied)]

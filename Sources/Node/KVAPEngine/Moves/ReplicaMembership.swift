@@ -94,6 +94,7 @@ struct ReplicaMembership: Sendable {
     guard appliedStatus.joined < set.epoch, !status.isUnderPressure, !status.isLogFull,
       !status.disk.isFull
     else { return [] }
+    copy.network = status.peers.network
     if isCopyDelayed { return pageStored(keyspaces, given: status, now: now) }
     let reached = set.others.filter { status.peers.connection(to: $0.node) != nil }
     return copy.tick(keyspaces, reached, now: now)

@@ -164,7 +164,8 @@ struct APReads: Sendable {
     }
     guard let (found, more) = scans[number]?.result(at: time, set), let scan = scans.remove(number)
     else {
-      let repairs = scans[number]?.dueRepairs(number, now: shared.now.instant) ?? []
+      let delay: TimeAmount = status.peers.network.delay
+      let repairs = scans[number]?.dueRepairs(number, delay: delay, now: shared.now.instant) ?? []
       return local.execute(repairs, using: &shared, given: status, into: &outputs)
     }
     shared.usage.heldReadBytes.release(scan.heldBytes)
@@ -300,14 +301,14 @@ struct APReads: Sendable {
           }
         }
       } else if read.waitsForOthers, now - read.quorum.startedAt > ReadOperation.hedgeDelay {
-        ask(read.retransmit(number, now: now))
+        ask(read.retransmit(number, delay: peers.network.delay, now: now))
         ask(read.queryMore(set.count, for: number, in: set, peers: peers))
         keys[number] = read
       }
       // Query again the replicas whose responses were too far behind to be used. They have probably
       // caught up by now. If not, the request itself carries the newer stable time and clock.
       ask(read.requeryLagging(number))
-      let unconfirmed = keys[number]?.merge?.repairsToRetry(now: now) ?? []
+      let unconfirmed = keys[number]?.merge?.repairsToRetry(peers.network, now: now) ?? []
       guard let repair = read.writeBack(number, to: unconfirmed) else { continue }
       actions += repair.replicas.map { .send(repair.body, to: $0, stable: repair.stable) }
     }
@@ -322,8 +323,8 @@ struct APReads: Sendable {
       } else if scan.responders.contains(set.own),
         now - scan.quorum.startedAt > ReadOperation.hedgeDelay
       {
-        actions += scan.dueRepairs(number, now: now)
-        questions += scan.retransmit(number, now: now)
+        actions += scan.dueRepairs(number, delay: peers.network.delay, now: now)
+        questions += scan.retransmit(number, delay: peers.network.delay, now: now)
         questions += scan.queryMore(set.count, for: number, in: set, peers: peers)
         scans[number] = scan
       }

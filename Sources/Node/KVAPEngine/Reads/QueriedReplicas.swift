@@ -32,13 +32,15 @@ struct QueriedReplicas: Sendable {
   }
 
   /// If a retransmission is due, returns the queried replicas that are not in `answered`.
-  mutating func dueForRetry(_ answered: [ReplicaID], now: Instant) -> [ReplicaID] {
+  mutating func dueForRetry(_ answered: [ReplicaID], delay: TimeAmount, now: Instant)
+    -> [ReplicaID]
+  {
     guard !replicas.isEmpty else { return [] }
     guard let due = repeatAt else {
       repeatAt = now + timeout
       return []
     }
-    guard now >= due else { return [] }
+    guard now >= due + delay else { return [] }
     timeout = timeout * 2
     repeatAt = now + timeout
     return replicas.filter { !answered.contains($0) }

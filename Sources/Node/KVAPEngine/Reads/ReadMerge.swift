@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVLeaderless
+internal import KVNodeContract
 internal import KVWire
 
 /// Merges the responses to a read of one key. The first response is the coordinator's own.
@@ -133,9 +134,10 @@ struct ReadMerge: Sendable {
   /// Returns the replicas that have not acknowledged read repair and are due for a retransmission.
   /// An overloaded replica drops the repair without responding. The interval doubles each time,
   /// because a replica with a slow disk would write every duplicate to its log.
-  mutating func repairsToRetry(now: Instant) -> [ReplicaID] {
+  mutating func repairsToRetry(_ network: NetworkTimes, now: Instant) -> [ReplicaID] {
     let unconfirmed = repaired.filter { !holders.contains($0) }
-    guard !unconfirmed.isEmpty, now >= repeatAt else { return [] }
+    // The read and its repair each take a round trip.
+    guard !unconfirmed.isEmpty, now >= repeatAt + network.delay * 2 else { return [] }
     repeatAt = now + (now - quorum.startedAt)
     return unconfirmed
   }

@@ -112,9 +112,10 @@ struct ReadOperation: Sendable {
 
   /// Returns the retransmission that is due for replicas that have not responded, in case a message
   /// was lost. Returns none once the responses are merged.
-  mutating func retransmit(_ number: UInt64, now: Instant) -> Multicast? {
+  mutating func retransmit(_ number: UInt64, delay: TimeAmount, now: Instant) -> Multicast? {
     guard merge?.merged == nil else { return nil }
-    let replicas = queried.dueForRetry(merge.map { Array($0.responders) } ?? [], now: now)
+    let answered: [ReplicaID] = merge.map { Array($0.responders) } ?? []
+    let replicas = queried.dueForRetry(answered, delay: delay, now: now)
     return query(number, to: ReplicaList(replicas))
   }
 

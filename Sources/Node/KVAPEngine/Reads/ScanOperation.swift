@@ -100,8 +100,12 @@ struct ScanOperation: Sendable {
   }
 
   /// Returns retransmissions for the replicas that have not responded, in case a message was lost.
-  mutating func retransmit(_ number: UInt64, now: Instant) -> [(APMessage.Body, ReplicaID)] {
-    queried.dueForRetry(responders, now: now).map { (.page(operation: number, range), $0) }
+  mutating func retransmit(_ number: UInt64, delay: TimeAmount, now: Instant)
+    -> [(APMessage.Body, ReplicaID)]
+  {
+    queried.dueForRetry(responders, delay: delay, now: now).map {
+      (.page(operation: number, range), $0)
+    }
   }
 
   // MARK: Read repair
@@ -127,11 +131,11 @@ struct ScanOperation: Sendable {
   }
 
   /// Returns the write-backs that are new or due for a retransmission. The interval doubles each
-  /// time, for the reason given at `ReadOperation.repairsToRetry`.
-  mutating func dueRepairs(_ number: UInt64, now: Instant) -> [ReplicaAction] {
+  /// time, for the reason given at `ReadMerge.repairsToRetry`. One may be in flight for `delay`.
+  mutating func dueRepairs(_ number: UInt64, delay: TimeAmount, now: Instant) -> [ReplicaAction] {
     let transfer = Transfer.read(operation: number).number
     var actions: [ReplicaAction] = []
-    for (at, repair) in repairs.enumerated() where now >= repair.dueAt {
+    for (at, repair) in repairs.enumerated() where now.earlier(by: delay) >= repair.dueAt {
       repairs[at].dueAt = now + max(now - quorum.startedAt, Self.repairTimeout)
       let body = APMessage.Body.merge(transfer: transfer, repair.records)
       actions.append(.send(body, to: repair.replica, stable: merged?.stable))

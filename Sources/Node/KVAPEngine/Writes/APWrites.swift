@@ -303,6 +303,7 @@ struct APWrites: Sendable {
     using shared: borrowing APSharedState, given status: NodeStatus
   ) -> Failure? {
     let now = shared.now.instant
+    let clockTimeout: TimeAmount = Self.clockQueryTimeout + status.peers.network.roundTrip * 2
     let isOverdue = now >= operation.request.deadline
     guard !operation.wasSent else {
       guard isOverdue || !local.serves && local.membership.successors == nil else { return nil }
@@ -313,7 +314,7 @@ struct APWrites: Sendable {
     }
     let failsEarly =
       !local.set.isReachable(operation.request.level, status.peers)
-      || operation.awaitsClocks && now - operation.startedAt > Self.clockQueryTimeout
+      || operation.awaitsClocks && now - operation.startedAt > clockTimeout
     return isOverdue || failsEarly ? APRefusals.notStarted(partition) : nil
   }
 
@@ -323,6 +324,8 @@ struct APWrites: Sendable {
     into outputs: inout NodeOutputs
   ) {
     let now = shared.now.instant
+    // An update that was sent after this time may still be in flight.
+    let arrived: Instant = now.earlier(by: status.peers.network.delay)
     let serves = local.serves
     var actions: [ReplicaAction] = []
     for number in open.numbers where !serves || open[number]?.needsTick(now: now) == true {
@@ -341,11 +344,11 @@ struct APWrites: Sendable {
         }
       }
       if now >= operation.retryAt { retryOverloaded(number, into: &actions) }
-      if now >= operation.retransmitAt {
+      if arrived >= operation.retransmitAt {
         retransmit(number, in: local.writeSet, using: &shared, into: &actions)
       }
       guard operation.wasSent, open[number]?.caller == nil, operation.isDurable,
-        now - operation.sentAt > WriteOperation.acknowledgementTimeout
+        arrived - operation.sentAt > WriteOperation.acknowledgementTimeout
       else { continue }
       close(number, on: &local, using: &shared)
     }

@@ -76,6 +76,7 @@ struct LeaderDuties: Sendable {
     case .stepDown: stepDowns.stepDown(.diskStalled, &replica, now: now)
     case .checkProgress(let grace):
       progress.grace = grace
+      progress.networkDelay = turn.status.peers.network.delay
       // The monitor must be consulted in every role.
       let isReady = replica.raft.steadySuccessor(.immediate, now: now) != nil
       let cause = progress.causeToStepDown(

@@ -99,6 +99,8 @@ struct ProgressMonitor: Sendable {
   /// Added to the timeouts while the node writes heavily. A commit gets it twice, because it waits
   /// for both the connection and the log of a follower.
   var grace: TimeAmount = .zero
+  /// Added to the timeout of a commit.
+  var networkDelay: TimeAmount = .zero
 
   mutating func exclude(_ pause: LocalPause) {
     commit.exclude(pause)
@@ -124,7 +126,7 @@ struct ProgressMonitor: Sendable {
       raft.lastIndex > raft.commitIndex && raft.majorityAcceptsEntries
       && !Self.isSendingSnapshot(raft, now: now)
     let commits = !commit.isStalled(
-      at: raft.commitIndex, isWaitedFor: isCommitDue, grace: grace * 2, now: now)
+      at: raft.commitIndex, isWaitedFor: isCommitDue, grace: grace * 2 + networkDelay, now: now)
     let stores = !stable.isLagging(
       at: raft.stableIndex, behind: raft.commitIndex, grace: grace, now: now)
     let applies = !applied.isStalled(

@@ -295,7 +295,7 @@ struct RaftGroup: Sendable {
   mutating func snapshotStep(
     _ id: TransferID, _ step: SnapshotStep, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    let installed = transfers.completed(step, of: id, on: replica, in: &turn, &outputs)
+    let installed = transfers.completed(step, of: id, on: &replica, in: &turn, &outputs)
     execute(in: &turn, &outputs)
     guard let installed else { return }
     // Flush first, so that pending Raft writes reach the log before the switch to the snapshot.

@@ -45,6 +45,8 @@ struct SnapshotReceiver: Sendable {
     var isResuming = false
     /// The chunk that is being installed.
     var installing = Bytes()
+    /// Chunks that have arrived before their request. `keepIfEarly` limits their number.
+    var early: [Chunk] = []
     var status: GroupStatus?
     var lastContact: Instant
   }
@@ -82,6 +84,8 @@ struct SnapshotReceiver: Sendable {
 
   private let group: GroupID
   private var incoming: Incoming?
+  /// How long a chunk may be in flight, which does not count as silence.
+  var networkDelay: TimeAmount = .zero
   /// The highest number given to a copy of this replica's state, even to a half-installed snapshot.
   private(set) var highestGeneration: Generation
 
@@ -97,7 +101,7 @@ struct SnapshotReceiver: Sendable {
   /// The offer of the transfer in progress, unless its sender has fallen silent.
   func activeOffer(now: Instant) -> Offer? {
     guard let incoming,
-      incoming.phase != .receiving || now - incoming.lastContact < Self.silenceLimit
+      incoming.phase != .receiving || now - incoming.lastContact < Self.silenceLimit + networkDelay
     else { return nil }
     return incoming.offer
   }
@@ -125,6 +129,7 @@ struct SnapshotReceiver: Sendable {
     else { return false }
     incoming?.offer = taken
     incoming?.isResuming = true
+    incoming?.early = []
     incoming?.lastContact = now
     return true
   }
@@ -137,6 +142,31 @@ struct SnapshotReceiver: Sendable {
     highestGeneration = highestGeneration.next
     incoming = Incoming(id: id, offer: offer, generation: highestGeneration, lastContact: now)
     outputs.snapshots.append(.beginInstall(id, group, highestGeneration))
+  }
+
+  /// Keeps a chunk that the sender has sent ahead, and returns whether it was one. `isRequested` is
+  /// false while the rate limit delays the request for the next chunk.
+  mutating func keepIfEarly(_ chunk: Chunk, from sender: ReplicaID, isRequested: Bool) -> Bool {
+    guard let present = incoming, present.offer.remote == chunk.remote,
+      present.offer.from == sender, chunk.sequence >= present.next.sequence
+    else { return false }
+    let distance: UInt64 = chunk.sequence - present.next.sequence
+    guard distance > 0 || !isRequested && present.phase == .receiving,
+      distance <= UInt64(CPLimits.snapshotChunksAhead + 1)
+    else { return false }
+    incoming?.early.removeAll {
+      $0.sequence == chunk.sequence || $0.sequence < present.next.sequence
+    }
+    incoming?.early.append(chunk)
+    return true
+  }
+
+  /// Removes and returns the awaited chunk, if it has arrived early.
+  mutating func takeEarlyChunk() -> Chunk? {
+    guard let next = incoming?.next.sequence,
+      let at = incoming?.early.firstIndex(where: { $0.sequence == next })
+    else { return nil }
+    return incoming?.early.remove(at: at)
   }
 
   /// How to handle a received chunk.
@@ -237,7 +267,7 @@ struct SnapshotReceiver: Sendable {
 
   mutating func tick(now: Instant, _ outputs: inout NodeOutputs) {
     guard let incoming, incoming.phase == .receiving,
-      now - incoming.lastContact > Self.keepLimit
+      now - incoming.lastContact > Self.keepLimit + networkDelay
     else { return }
     // The sender is gone, so do not send the failure message that `abandon` returns.
     _ = abandon(&outputs)

@@ -5,12 +5,12 @@ internal import KVState
 
 /// The snapshots that a leader is sending to its followers, at most one per follower.
 ///
-/// The follower requests each chunk by position, and one chunk is in flight at a time. Stale and
-/// duplicate chunks are recognized by their sequence number and transfer ID. If no response
-/// arrives, the sender repeats the offer, and the follower replies with its position. The phases of
-/// a transfer are `opening` (the snapshot is being opened), `offered` (waiting for the follower's
-/// position) and `sending` (chunks are read and sent). The follower reports when the transfer is
-/// complete.
+/// The follower requests each chunk by position. On a long link, the sender runs ahead of these
+/// requests. Stale and duplicate chunks are recognized by their sequence number and transfer ID. If
+/// no response arrives, the sender repeats the offer, and the follower replies with its position.
+/// The phases of a transfer are `opening` (the snapshot is being opened), `offered` (waiting for
+/// the follower's position) and `sending` (chunks are read and sent). The follower reports when the
+/// transfer is complete.
 ///
 /// **Changes of leader.** From cluster version 5, a transfer that is advancing continues in later
 /// terms. A large one might otherwise never end.
@@ -40,6 +40,7 @@ struct SnapshotSenders: Sendable {
     var snapshotTerm = Term.zero
     var reader = SnapshotChunkReader()
     var lastContact: Instant
+    /// When an offer or a chunk was last sent, or a chunk was last acknowledged.
     var lastSent: Instant
     /// Whether a chunk is waiting for the next tick's byte budget.
     var isDelayed = false
@@ -171,13 +172,23 @@ struct SnapshotSenders: Sendable {
     transfers[at].lastContact = turn.now.instant
     if transfers[at].requested?.sequence != position.sequence {
       transfers[at].requested = (position.sequence, turn.now.instant)
+      transfers[at].lastSent = turn.now.instant
     }
     let isFirst = transfers[at].phase == .offered
     transfers[at].phase = .sending
+    let ahead: Int = Self.chunksAhead(turn.status)
     let step =
       isFirst
-      ? transfers[at].reader.begin(at: position) : transfers[at].reader.request(position)
+      ? transfers[at].reader.begin(at: position, ahead: ahead)
+      : transfers[at].reader.request(position, ahead: ahead)
     execute(step, at, in: &turn, &outputs)
+  }
+
+  /// One chunk per 5 ms of the round trip sustains the default transfer rate. Below cluster version
+  /// 5, a follower may drop a chunk that it has not requested.
+  private static func chunksAhead(_ status: borrowing NodeStatus) -> Int {
+    guard status.clusterVersion >= .fifth else { return 0 }
+    return min(Int(status.peers.network.roundTrip.milliseconds / 5), CPLimits.snapshotChunksAhead)
   }
 
   /// Handles a chunk that the driver has read.
@@ -224,6 +235,8 @@ struct SnapshotSenders: Sendable {
         .chunk(
           transfer: transfer.id.rawValue, sequence: chunk.position.sequence, isLast: chunk.isLast,
           bytes: chunk.bytes)), to: transfer.to, term: transfer.term, in: &turn, &outputs)
+    let step = transfers[at].reader.sent(ahead: Self.chunksAhead(turn.status))
+    execute(step, at, in: &turn, &outputs)
   }
 
   /// Ends a transfer after the follower has reported that it installed or abandoned the snapshot.
@@ -254,6 +267,7 @@ struct SnapshotSenders: Sendable {
   /// returns those followers.
   mutating func tick(in turn: inout CPTurn, _ outputs: inout NodeOutputs) -> [ReplicaID] {
     let now = turn.now.instant
+    let delay: TimeAmount = turn.status.peers.network.transferDelay
     var silent: [ReplicaID] = []
     for at in transfers.indices.reversed() {
       if let pausedAt = transfers[at].pausedAt {
@@ -266,7 +280,7 @@ struct SnapshotSenders: Sendable {
       let mayBeIngesting =
         transfers[at].reader.wantedChunk?.isLast == true
         && turn.status.peers.connection(to: transfers[at].to.node) != nil
-      if now - transfers[at].lastContact > Self.silenceLimit, !mayBeIngesting {
+      if now - transfers[at].lastContact > Self.silenceLimit + delay, !mayBeIngesting {
         silent.append(transfers[at].to)
         pause(at, in: &turn, &outputs)
         continue
@@ -278,7 +292,7 @@ struct SnapshotSenders: Sendable {
       if transfers[at].isDelayed, let chunk = transfers[at].reader.wantedChunk {
         send(chunk, at, in: &turn, &outputs)
       } else if transfers[at].phase != .opening,
-        now - transfers[at].lastSent > Self.resendInterval
+        now - transfers[at].lastSent > Self.resendInterval + delay
       {
         // Nothing was sent for a while, perhaps because a message was lost or the requested chunk
         // is still being read. Repeat the offer. The follower then requests the chunk that it needs

@@ -117,8 +117,9 @@ struct SnapshotTransfers: Sendable {
   mutating func tick(
     on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
+    receiver.networkDelay = turn.status.peers.network.transferDelay
     receiver.tick(now: turn.now.instant, &outputs)
-    if isRequestDelayed { requestChunk(for: replica, in: &turn, &outputs) }
+    if isRequestDelayed { requestChunk(for: &replica, in: &turn, &outputs) }
     guard !senders.isEmpty else { return }
     senders.updateLeaderTerm(to: replica.isLeader ? replica.raft.term : nil, in: &turn, &outputs)
     let useless = senders.endUseless(replica.raft, in: &turn, &outputs)
@@ -150,6 +151,7 @@ struct SnapshotTransfers: Sendable {
     case .chunk(let transfer, let sequence, let isLast, let bytes):
       let chunk = SnapshotReceiver.Chunk(
         remote: transfer, sequence: sequence, isLast: isLast, bytes: bytes)
+      if receiver.keepIfEarly(chunk, from: sender.id, isRequested: !isRequestDelayed) { return }
       received(chunk, from: sender.id, on: &replica, in: &turn, &outputs)
     case .request(let transfer, let position):
       senders.requested(transfer, position, by: sender.id, in: &turn, &outputs)
@@ -176,7 +178,7 @@ struct SnapshotTransfers: Sendable {
     }
     switch receiver.offered(offer, now: now) {
     case .none: return
-    case .requestNext: return requestChunk(for: replica, in: &turn, &outputs)
+    case .requestNext: return requestChunk(for: &replica, in: &turn, &outputs)
     case .forwardToCore: break
     }
     guard Self.isWanted(offer, by: &replica, now: now) else {
@@ -188,7 +190,7 @@ struct SnapshotTransfers: Sendable {
       return replica.send(done, to: offer.from, in: &turn, &outputs)
     }
     guard !receiver.resume(offer, now: now) else {
-      return requestChunk(for: replica, in: &turn, &outputs)
+      return requestChunk(for: &replica, in: &turn, &outputs)
     }
     let id = turn.shared.snapshots.open(replica.handle, sending: nil)
     receiver.begin(offer, id, now: now, &outputs)
@@ -226,16 +228,18 @@ struct SnapshotTransfers: Sendable {
       SnapshotRoom.make(for: chunk, on: &replica, in: &turn, &outputs)
       ticket = turn.receiveBudget.received(chunk.bytes.count)
       let isNext = receiver.install(chunk, now: now, &outputs)
-      if !isNext { requestChunk(for: replica, in: &turn, &outputs) }
+      if !isNext { requestChunk(for: &replica, in: &turn, &outputs) }
     }
   }
 
   private mutating func requestChunk(
-    for replica: borrowing RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    for replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     isRequestDelayed = !turn.status.receiveBudget.isDue(ticket)
     guard !isRequestDelayed, let (to, message) = receiver.nextRequest else { return }
     replica.send(message, to: to, in: &turn, &outputs)
+    guard let chunk = receiver.takeEarlyChunk() else { return }
+    received(chunk, from: to, on: &replica, in: &turn, &outputs)
   }
 
   private mutating func abandon(
@@ -250,7 +254,7 @@ struct SnapshotTransfers: Sendable {
   /// Handles the completion of a snapshot operation (open, read or write). If a received snapshot
   /// is now fully installed, returns its status; the caller must then reset the log to it.
   mutating func completed(
-    _ step: SnapshotStep, of id: TransferID, on replica: borrowing RaftReplica,
+    _ step: SnapshotStep, of id: TransferID, on replica: inout RaftReplica,
     in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> GroupStatus? {
     switch step {
@@ -265,7 +269,7 @@ struct SnapshotTransfers: Sendable {
           .note(.warning, "rejected a snapshot for group \(replica.group): \(problem)"))
         abandon(on: replica, in: &turn, &outputs)
       } else if receiver.stepDone(&outputs) {
-        requestChunk(for: replica, in: &turn, &outputs)
+        requestChunk(for: &replica, in: &turn, &outputs)
       }
     case .installed(let snapshot):
       guard receiver.isReceiving(id) else { return nil }

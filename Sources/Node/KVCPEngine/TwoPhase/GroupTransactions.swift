@@ -138,7 +138,7 @@ struct GroupTransactions: Sendable {
       case .begun(let run, let plan, let index):
         let caller = writes.takeCaller(at: index)
         let own = caller.map {
-          LiveRun(run, plan, from: $0, claim: writes.waiting.locks.claim(at: index), now: now)
+          LiveRun(run, plan, from: $0, claim: writes.waiting.locks.claim(at: index), in: &turn)
         }
         driver.add(own ?? LiveRun(run, since: now))
       case .unfinished(let run): driver.update(run, in: &turn)

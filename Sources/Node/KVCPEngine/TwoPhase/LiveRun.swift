@@ -1,6 +1,6 @@
-internal import KVBase
+package import KVBase
 internal import KVCommand
-internal import KVNodeContract
+package import KVNodeContract
 internal import KVState
 internal import KVWire
 
@@ -15,8 +15,6 @@ struct LiveRun: Sendable {
     case finishing(RunCommit, [PartitionID])
     case ending
   }
-
-  private static var resendInterval: TimeAmount { .milliseconds(300) }
 
   let stored: TransactionRun
   /// When this leader started or adopted the run.
@@ -41,8 +39,9 @@ struct LiveRun: Sendable {
 
   init(
     _ run: TransactionRun, _ plan: TransactionPlan, from caller: Caller, claim: LockQueue.Claim?,
-    now: Instant
+    in turn: inout CPTurn
   ) {
+    let now: Instant = turn.now.instant
     stored = run
     since = now
     times = claim?.times ?? RequestTimes(arrival: now)
@@ -51,7 +50,7 @@ struct LiveRun: Sendable {
     self.caller = caller
     phase = .voting(until: times.endOfWait(from: now))
     // The coordinator's own vote is already in the outbox.
-    sendAt = now + Self.resendInterval
+    sendAt = Self.resendTime(in: &turn)
   }
 
   var bytes: Int { requestBytes + (tally?.bytes ?? 0) }
@@ -72,6 +71,10 @@ struct LiveRun: Sendable {
     if case .finishing(_, let writers) = phase, let first = writers.first { return first }
     if case .voting = phase, let next = tally?.next { return next }
     return stored.id.coordinator
+  }
+
+  private static func resendTime(in turn: inout CPTurn) -> Instant {
+    turn.now.instant + turn.status.peers.network.twoPhaseResendInterval
   }
 
   private mutating func enter(_ next: Phase) {
@@ -130,7 +133,7 @@ struct LiveRun: Sendable {
       send(.finish(writers.contains(partition) ? commit : nil), to: partition, in: &turn)
     }
     phase = .finishing(commit, writers)
-    sendAt = turn.now.instant + Self.resendInterval
+    sendAt = Self.resendTime(in: &turn)
   }
 
   /// Releases the parts of a run without a commit. A participant that misses this message asks.
@@ -148,7 +151,7 @@ struct LiveRun: Sendable {
   mutating func sendDue(pauseEnd: Instant, in turn: inout CPTurn) {
     let now = turn.now.instant
     if case .voting(let end) = phase, now >= end { abort(with: Refusals.noVote(from: awaited)) }
-    sendAt = now + Self.resendInterval
+    sendAt = Self.resendTime(in: &turn)
     switch phase {
     case .voting(let end):
       sendAt = min(sendAt, end)
@@ -194,6 +197,11 @@ struct LiveRun: Sendable {
   mutating func fail(with failure: Failure, _ outputs: inout NodeOutputs) {
     if let caller = caller.take() { outputs.fail(caller, failure) }
   }
+}
+
+extension NetworkTimes {
+  /// A message and the commit of its entry each take a round trip.
+  package var twoPhaseResendInterval: TimeAmount { .milliseconds(300) + delay * 2 }
 }
 
 extension Refusals {

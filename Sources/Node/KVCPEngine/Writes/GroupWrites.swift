@@ -58,7 +58,8 @@ struct GroupWrites: Sendable {
       return
     }
     if step.isHold {
-      if !proposal.isRefused { order.beginPause(step.attempt, now: turn.now.instant) }
+      guard !proposal.isRefused else { return }
+      order.beginPause(step.attempt, turn.status.peers.network, now: turn.now.instant)
     } else if order.pausingAttempt == step.attempt {
       endPause(on: &replica, in: &turn, &outputs)
     }

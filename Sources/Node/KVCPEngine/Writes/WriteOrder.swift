@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVNodeContract
 
 /// Decides when a group's leader may propose a write or start a job. Only the leader appends in its
 /// term, so none of this state is replicated.
@@ -79,9 +80,10 @@ struct WriteOrder: Sendable {
   // MARK: Pauses
 
   /// A pause that replaces another keeps its deadline, so that no write waits beyond the timeout.
-  mutating func beginPause(_ attempt: UInt64, now: Instant) {
+  /// The release arrives about three round trips after the hold.
+  mutating func beginPause(_ attempt: UInt64, _ network: NetworkTimes, now: Instant) {
     pausingAttempt = attempt
-    pauseDeadline = min(pauseDeadline, now + Self.pauseTimeout)
+    pauseDeadline = min(pauseDeadline, now + Self.pauseTimeout + network.roundTrip * 4)
   }
 
   mutating func endPause() {

@@ -50,6 +50,8 @@ struct RollbackDetector: Sendable {
   /// When `lineage` must next be written to disk, or `nil` if it has no unsaved changes.
   private var saveAt: Instant?
   private var isSaving = false
+  /// Lengthens the wait for the response to a probe.
+  var roundTrip: TimeAmount = .zero
 
   init(_ lineage: DirectoryLineage) {
     self.lineage = lineage
@@ -142,7 +144,7 @@ struct RollbackDetector: Sendable {
           + "\(DirectoryAdvice.rolledBack)")
     }
     probes.removeAll { $0.node == new.node }
-    guard !open.isEmpty, now - probe.since < Self.probeTimeout else { return nil }
+    guard !open.isEmpty, now - probe.since < Self.probeTimeout + roundTrip else { return nil }
     if probes.count >= Limits.nodes { probes.removeFirst() }
     probes.append(probe)
     for connection in open { outputs.send(.ping, number: new.nonce, on: connection) }

@@ -36,6 +36,7 @@ struct InboundLinks: Sendable {
     /// The other side's feature bits. They are kept only for inbound links, because FEATURES frames
     /// are ordered with the HELLO of their own connection only.
     var features: UInt32 = 0
+    var parts: FrameJoiner = FrameJoiner()
 
     /// Passes the frame to the link. Also returns who is on the other side, so that each frame
     /// needs only one dictionary lookup.
@@ -60,6 +61,8 @@ struct InboundLinks: Sendable {
   /// have completed HELLO are left out.
   private var timedConnections: [ConnectionID] = []
   private(set) var clientCount = 0
+  /// The longest queue delays that a peer has reported since the owner last reset them.
+  var reportedDelays: QueueDelays = QueueDelays()
   private var endedClients: [ConnectionID] = []
   /// When the remaining clients will be disconnected by force, or `nil` if clients have not been
   /// asked to disconnect.
@@ -209,9 +212,18 @@ struct InboundLinks: Sendable {
     case .validate(let hello): return .validate(hello)
     case .sendPong:
       outputs.sendPong(to: frame, on: connection)
+      if case .node = party {
+        reportedDelays.raise(to: QueueDelays(pingPayload: frame.payload))
+      }
     default: execute(action, connection, now: now, &outputs)
     }
     return .none
+  }
+
+  /// Returns the payload that a PEER frame with a `FramePart` completes, if any.
+  mutating func join(_ frame: Frame, on connection: ConnectionID) throws(WireError) -> Bytes? {
+    guard let at = links.index(forKey: connection) else { return nil }
+    return try links.values[at].parts.add(FramePart(stream: frame.stream), frame.payload)
   }
 
   /// Accepts a HELLO, or rejects it if there is a `problem` or no room for a client. Returns true

@@ -1,6 +1,7 @@
 internal import KVAccess
 internal import KVBase
 internal import KVCommand
+internal import KVLink
 internal import KVNodeContract
 internal import KVWire
 
@@ -13,6 +14,7 @@ struct NodeLinks: Sendable {
   var peers: PeerDirectory
   var inbound: InboundLinks
   var rollbacks: RollbackDetector
+  private(set) var network: NetworkMonitor = NetworkMonitor()
   private var positions = PositionReports()
   private let tlsMode: TLSMode
 
@@ -28,6 +30,16 @@ struct NodeLinks: Sendable {
     positions.send(to: peers, atOnce: false, now: now, &outputs)
     inbound.tick(now: now, &outputs)
     return peers.tick(hello: hello, now: now, &outputs)
+  }
+
+  /// Returns whether `network.times` has changed.
+  mutating func measureNetwork(now: Instant) -> Bool {
+    let own: (roundTrip: TimeAmount, delays: QueueDelays) = peers.queues.measure(now: now)
+    var delays: QueueDelays = exchange(&inbound.reportedDelays, with: QueueDelays())
+    delays.raise(to: own.delays)
+    guard network.update(roundTrip: own.roundTrip, delays, now: now) else { return false }
+    rollbacks.roundTrip = network.times.roundTrip
+    return true
   }
 
   // MARK: Connection events

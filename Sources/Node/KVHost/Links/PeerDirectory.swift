@@ -63,6 +63,7 @@ struct PeerDirectory: Sendable {
   private static let refusalPause = TimeAmount.milliseconds(500)
 
   private var peers: [Peer]
+  var queues: PeerOutputs = PeerOutputs()
   /// The ID of the next outbound connection. The driver assigns the IDs of inbound connections;
   /// outbound IDs have the highest bit set to keep the two apart.
   private var nextConnection: UInt64 = 1 << 63
@@ -251,6 +252,7 @@ struct PeerDirectory: Sendable {
   ) -> Change {
     guard let at = find(connection) else { return .none }
     let action = peers[at].link.receive(frame.type, frame.payload, now: now)
+    if frame.type == .pong { queues.receivePong(frame.stream, on: connection, now: now) }
     if case .sendPong = action {
       outputs.sendPong(to: frame, on: connection)
       return .none
@@ -290,11 +292,18 @@ struct PeerDirectory: Sendable {
     guard let connection = peers[at].connection, peers[at].link.isReady else { return .none }
     peers[at].record(hello, now: now)
     peers[at].since = now
+    let queue: SendQueue = SendQueue(
+      handshake: peers[at].link.handshakeTime, splitsPayloads: hello.newestVersion >= .fifth,
+      now: now)
+    queues.open(connection, queue)
     return .up(node, connection, hello.bootstrapState)
   }
 
   mutating func tick(hello: Hello, now: Instant, _ outputs: inout NodeOutputs) -> [Change] {
     var changes: [Change] = []
+    if let node = queues.overflowed.flatMap({ node(at: $0) }) {
+      changes.append(dialAgain(node, hello: hello, now: now, &outputs))
+    }
     for at in peers.indices {
       if peers[at].sentFeatures != hello.features, peers[at].acceptsFeatures,
         peers[at].link.isReady, let connection = peers[at].connection
@@ -331,7 +340,9 @@ struct PeerDirectory: Sendable {
       return .none
     case .validate(let hello): return .validate(peers[at].node, hello)
     case .sendPing:
-      if let connection { outputs.sendPing(on: connection) }
+      if let connection, let ping = queues.ping(on: connection, now: now) {
+        outputs.frames.append(ping)
+      }
       return .none
     case .sendGoaway(let goaway):
       if let connection { outputs.send(goaway, on: connection) }
@@ -368,6 +379,7 @@ struct PeerDirectory: Sendable {
     _ transport: LinkEnd.Transport, _ at: Int, _ outputs: inout NodeOutputs
   ) {
     guard let connection = peers[at].connection else { return }
+    queues.close(connection)
     switch transport {
     case .gone: break
     case .close: outputs.connections.append(.close(connection))

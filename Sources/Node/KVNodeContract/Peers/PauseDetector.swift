@@ -6,12 +6,16 @@ package import KVRaft
 /// The first `longestGap` of each gap counts as running time. A node whose ticks are always late
 /// therefore still detects a dead peer, after a bounded number of ticks.
 package struct PauseDetector: Sendable {
-  /// The longest regular gap. An idle node ticks only once per heartbeat.
+  /// An idle node ticks once per heartbeat, but at least this often.
+  package static var longestSleep: TimeAmount { .milliseconds(30) }
+
+  /// The longest regular gap.
   package let longestGap: TimeAmount
   private var lastTick: Instant = .distantFuture
 
   package init(_ settings: RaftSettings) {
-    longestGap = settings.heartbeatInterval + NodeConfiguration.tickInterval * 2
+    let sleep: TimeAmount = min(settings.heartbeatInterval, Self.longestSleep)
+    longestGap = sleep + NodeConfiguration.tickInterval * 2
   }
 
   package mutating func tick(now: Instant) -> LocalPause? {

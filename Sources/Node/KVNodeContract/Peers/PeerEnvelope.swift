@@ -1,4 +1,5 @@
 package import KVBase
+package import KVWire
 
 /// The component of the receiving node that a peer message is addressed to.
 package enum PeerService: UInt8, Sendable {
@@ -66,11 +67,14 @@ package struct PeerEnvelope: Hashable, Sendable {
 /// A message that can be sent in a PEER frame.
 package protocol PeerEncodable {
   var envelope: PeerEnvelope { get }
+  var priority: PeerPriority { get }
   /// Appends the message without its envelope.
   func encode(into writer: inout ByteWriter)
 }
 
 extension PeerEncodable {
+  package var priority: PeerPriority { .control }
+
   /// Appends the encoded message. `last` holds the envelope of the previous message in the frame,
   /// which is not repeated if it is the same. `last` is then updated.
   package func encode(after last: inout PeerEnvelope?, into writer: inout ByteWriter) {

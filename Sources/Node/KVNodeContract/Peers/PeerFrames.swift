@@ -1,4 +1,5 @@
 package import KVBase
+package import KVWire
 
 /// The payloads of the PEER frames to send in one event loop iteration. The messages of all groups
 /// to the same node share one frame, or several if one would be too long. Fields that consecutive
@@ -11,8 +12,26 @@ package struct PeerFrames: Sendable {
     var boundaries: [Int] = []
     /// The header of the last message, if the next message may reuse it instead of repeating it.
     var envelope: PeerEnvelope?
+    /// The offsets at which the priority changes. The message there has a full header.
+    var runs: [(start: Int, priority: PeerPriority)] = []
+
+    mutating func beginRun(_ priority: PeerPriority) {
+      guard runs.last?.priority != priority else { return }
+      runs.append((writer.count, priority))
+      envelope = nil
+    }
+
+    /// Calls `body` for each part of a frame in which all messages have the same priority.
+    func forEachRun(in frame: Range<Int>, _ body: (PeerPriority, Range<Int>) -> Void) {
+      for at in runs.indices {
+        let end: Int = at + 1 < runs.count ? runs[at + 1].start : writer.count
+        let range: Range<Int> = (runs[at].start..<end).clamped(to: frame)
+        if !range.isEmpty { body(runs[at].priority, range) }
+      }
+    }
 
     mutating func append(_ message: some PeerEncodable) {
+      beginRun(message.priority)
       let mark = writer.count
       var start = boundaries.last ?? 0
       if mark - start >= NodeLimits.peerFrameBytes {
@@ -34,7 +53,8 @@ package struct PeerFrames: Sendable {
     }
 
     /// Appends encoded messages, of which the first has a full header.
-    mutating func append(_ frame: ByteWriter, _ range: Range<Int>) {
+    mutating func append(_ frame: ByteWriter, _ range: Range<Int>, _ priority: PeerPriority) {
+      beginRun(priority)
       let size = writer.count - (boundaries.last ?? 0)
       if size > 0, size + range.count > NodeLimits.peerFrameBytes {
         boundaries.append(writer.count)
@@ -46,6 +66,7 @@ package struct PeerFrames: Sendable {
     mutating func removeAll() {
       writer.removeAll()
       boundaries.empty()
+      runs.empty()
       envelope = nil
     }
   }
@@ -62,7 +83,28 @@ package struct PeerFrames: Sendable {
 
   /// Appends the messages of another worker. They stay consecutive, as fragments must.
   package mutating func append(contentsOf other: PeerFrames) {
-    other.forEach { connection, frame, range in lanes[lane(of: connection)].append(frame, range) }
+    other.forEach { connection, writer, frame in
+      let at: Int = lane(of: connection)
+      other.forEachRun(in: frame, on: connection) { lanes[at].append(writer, $1, $0) }
+    }
+  }
+
+  private func forEachRun(
+    in frame: Range<Int>, on connection: ConnectionID, _ body: (PeerPriority, Range<Int>) -> Void
+  ) {
+    for lane in lanes where lane.connection == connection { lane.forEachRun(in: frame, body) }
+  }
+
+  /// Splits a frame that `forEach` has yielded into one payload for each of its priorities.
+  package func split(_ frame: Range<Int>, of writer: ByteWriter, on connection: ConnectionID)
+    -> [(priority: PeerPriority, payload: Bytes)]
+  {
+    var payloads: [ByteWriter] = PeerPriority.allCases.map { _ in ByteWriter() }
+    forEachRun(in: frame, on: connection) { payloads[Int($0.rawValue)].append(from: writer, $1) }
+    return PeerPriority.allCases.compactMap { priority in
+      let payload: Bytes = payloads[Int(priority.rawValue)].take()
+      return payload.isEmpty ? nil : (priority, payload)
+    }
   }
 
   /// Returns the index of the connection's output buffer, reusing an empty buffer if possible. A

@@ -28,6 +28,7 @@ package struct PeerTable: Sendable {
   /// The members in the cluster map, which record the replicas that were lost with a disk. Such a
   /// replica does not count toward a majority even if its node is reachable.
   package var members: [MemberRecord] = []
+  package var network: NetworkTimes = NetworkTimes()
 
   package func connection(to node: NodeID) -> ConnectionID? {
     for peer in peers where peer.node == node { return peer.connection }

@@ -1,4 +1,5 @@
 package import KVBase
+package import KVWire
 
 /// A message between the front ends of two nodes. The cores pass it on without reading its payload.
 /// It can be lost, and needs cluster version 4.
@@ -22,6 +23,8 @@ package struct PortMessage: PeerEncodable, Hashable, Sendable {
     self.topic = topic
     self.payload = payload
   }
+
+  package var priority: PeerPriority { .data }
 
   package var envelope: PeerEnvelope {
     PeerEnvelope(service: .port, from: ReplicaID(node: from), to: ReplicaID(node: to))

@@ -115,7 +115,8 @@ struct LeaderRouter: Sendable {
     post.kind = .transaction
     guard turn.status.workers.owns(group) else { return mail.append(post) }
     // A vote is due sooner than a saga's response, so each repetition tries another replica.
-    let rotation = Self.rotation(at: turn.now.instant, every: .milliseconds(300))
+    let interval: TimeAmount = turn.status.peers.network.twoPhaseResendInterval
+    let rotation = Self.rotation(at: turn.now.instant, every: interval)
     Self.forward(post, to: cp.leader(of: group), rotation: rotation, map, turn.status, &outputs)
   }
 

@@ -315,8 +315,7 @@ struct WorkerCore: Sendable {
     turn.status.update(undurableBytes: turn.log.bytes + inFlightLogBytes)
   }
 
-  /// Returns whether the meta group has applied entries, so that the caller need not scan the
-  /// reports again, which would copy them.
+  /// Returns whether the meta group has applied entries. Searching for that would copy each report.
   @discardableResult
   mutating func applied(_ reports: [ApplyReport], now: Now, _ outputs: inout NodeOutputs) -> Bool {
     turn.now = now
@@ -405,6 +404,7 @@ struct WorkerCore: Sendable {
     case .peerContact(let node, let isBulk):
       turn.status.peers.recordContact(node, isBulk: isBulk, now: now.instant)
     case .peerRemoved(let node): turn.status.peers.remove(node)
+    case .network(let times): cp.adapt(to: times, &turn.status)
     case .suspected(let nodes):
       guard nodes != turn.status.peers.suspected else { return }
       turn.status.peers.suspected = nodes
@@ -433,14 +433,7 @@ struct WorkerCore: Sendable {
     case .transferAllLeadership: cp.perform(.transferLeadership, in: &turn, &outputs)
     case .checkProgress(let grace): cp.perform(.checkProgress(grace: grace), in: &turn, &outputs)
     case .shedLeadership: cp.perform(.shedLeadership, in: &turn, &outputs)
-    case .reconcileWithMap(let isCurrent):
-      guard router.map.isBootstrapped, !turn.status.isShuttingDown else { return }
-      if isCurrent { router.mapConfirmed() }
-      if isCurrent || NodeCoreFault.staleMapObeyed.isPlanted {
-        moves.reconcile(router.map, &cp, in: &turn, &outputs)
-        ap.clearMovedPartitions(router.map, own: turn.status.node)
-      }
-      moves.advance(router.map, &cp, &ap, &verifier, in: &turn, &outputs)
+    case .reconcileWithMap(let isCurrent): reconcileWithMap(isCurrent: isCurrent, &outputs)
     case .maintainKeyspaces:
       guard router.map.restore == nil, !turn.status.isShuttingDown else { return }
       if !router.map.dropped.isEmpty { cp.dropRecords(of: router.map.dropped, now: now) }
@@ -453,6 +446,16 @@ struct WorkerCore: Sendable {
       watchRouter.tick(now: now.instant, turn.status, &cp)
     }
     logChanged()
+  }
+
+  private mutating func reconcileWithMap(isCurrent: Bool, _ outputs: inout NodeOutputs) {
+    guard router.map.isBootstrapped, !turn.status.isShuttingDown else { return }
+    if isCurrent { router.mapConfirmed() }
+    if isCurrent || NodeCoreFault.staleMapObeyed.isPlanted {
+      moves.reconcile(router.map, &cp, in: &turn, &outputs)
+      ap.clearMovedPartitions(router.map, own: turn.status.node)
+    }
+    moves.advance(router.map, &cp, &ap, &verifier, in: &turn, &outputs)
   }
 
   /// For tests, which remove a replica at a chosen moment without a change to the cluster map.
@@ -559,7 +562,6 @@ struct WorkerCore: Sendable {
   // MARK: Status
 
   mutating func metaStatus(now: Instant) -> MetaStatus { cp.metaStatus(now: now) }
-
   func sagaReader(_ read: UInt64) -> Caller? { turn.shared.sagaReader(read) }
 
   func laggingVoters(now: Instant) -> Int {

@@ -124,7 +124,8 @@ struct OtherWorkers: Sendable {
       .reconcileWithMap, .maintainKeyspaces:
       own.outboxes.offerToAll(.control(input))
     case .admitted, .fenced, .waiting, .peer, .peerRemoved, .diskStalled, .disk,
-      .peersWithoutReserve, .pressure, .flushed, .shutdown, .replicaSizes, .deferBalancing:
+      .peersWithoutReserve, .pressure, .flushed, .shutdown, .replicaSizes, .deferBalancing,
+      .network:
       own.outboxes.appendForAll(.control(input))
     }
     return true

@@ -106,7 +106,7 @@ struct NodeMetrics: Sendable {
       $0.member.liveness == .up ? 1 : 0
     }
     // The last measurements of an unreachable peer are out of date.
-    write(perPeer: "peer_round_trip_seconds", "Round-trip time of gossip probes.", to: &writer) {
+    write(perPeer: "peer_round_trip_seconds", "Round-trip time to the peer.", to: &writer) {
       $0.member.liveness == .up ? Double($0.member.roundTripMicroseconds) / 1e6 : nil
     }
     write(perPeer: "peer_clock_offset_seconds", "How far the peer's clock is ahead.", to: &writer) {
@@ -134,6 +134,12 @@ struct NodeMetrics: Sendable {
       groups.count { $0.leader == NodeID(0) })
     writer.single(
       "raft_elections_total", .counter, "Elections that this node started.", events.elections)
+    writer.single(
+      "raft_heartbeat_interval_seconds", .gauge, "Time between the heartbeats of this node.",
+      Double(report.timers?.heartbeatMilliseconds ?? 0) / 1000)
+    writer.single(
+      "raft_election_timeout_seconds", .gauge, "Election timeout, with the round trips added.",
+      Double(report.timers?.electionMilliseconds ?? 0) / 1000)
     writer.single(
       "raft_leader_changes_total", .counter, "Changes of the leader of a local group.",
       events.leaderChanges)

@@ -128,6 +128,7 @@ struct AccessAdministration {
     var confirmation = AccessConfirmation(members: members, leader: leader)
     let end = ContinuousClock.now + Self.confirmationTime
     var options = try context.options()
+    options.timeoutIfDistant = options.timeout
     while !confirmation.nodesToQuery.isEmpty, case let left = end - .now, left > Self.pollInterval {
       options.timeout = TimeAmount(min(left, Self.queryTime))
       confirmation.add(await query(confirmation.nodesToQuery, options))

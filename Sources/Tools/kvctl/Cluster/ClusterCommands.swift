@@ -18,6 +18,7 @@ enum ClusterCommands {
 
   static func statusOptions(_ context: Context) throws(UsageError) -> CallOptions {
     var options = try context.options()
+    options.timeoutIfDistant = options.timeout
     options.timeout = min(options.timeout, statusTimeout)
     return options
   }

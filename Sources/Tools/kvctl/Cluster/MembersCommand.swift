@@ -39,6 +39,24 @@ enum MembersCommand {
     return .ok
   }
 
+  private static func timerText(_ members: [Row]) -> String? {
+    let timers: [NodeReport.Timers] = members.compactMap { $0.own?.timers }
+    func range(_ values: [UInt32]) -> String {
+      let low: UInt32 = values.min() ?? 0
+      let high: UInt32 = values.max() ?? 0
+      return low == high ? "\(low) ms" : "\(low) to \(high) ms"
+    }
+    guard !timers.isEmpty else { return nil }
+    let intervals: [UInt32] = timers.map(\.heartbeatMilliseconds)
+    let timeouts: [UInt32] = timers.map(\.electionMilliseconds)
+    let text: String =
+      "The heartbeat interval is \(range(intervals)), and the election timeout is"
+      + " \(range(timeouts))."
+    guard timeouts.contains(where: { $0 / 5 < intervals.max() ?? 0 }) else { return text }
+    return text + "\nA timeout is shorter than five intervals, which can cause needless elections."
+      + "\nRaise --election-timeout on all nodes."
+  }
+
   private static func text(_ members: [Row], _ status: ClusterStatus, width: Int) -> String {
     let map = status.view.map
     var table = Table([
@@ -56,6 +74,7 @@ enum MembersCommand {
           ? "States as seen by \(first)."
           : "States as seen by \(first). The state of \(first) itself is as seen by \(second).")
     }
+    if let timers = timerText(members) { lines.append(timers) }
     if let lost = status.lostMajority { lines.append(lost + ".") }
     if !MovePlan.isSettled(map) {
       lines.append("Replica moves are in progress or queued; see 'kvctl moves'.")
@@ -131,6 +150,10 @@ enum MembersCommand {
       ]
     }
 
+    private func milliseconds(_ value: UInt32?) -> JSON {
+      value.map { .unsigned(UInt64($0)) } ?? .null
+    }
+
     var json: JSON {
       .object([
         "id": .unsigned(UInt64(node.node.rawValue)), "address": .text(node.address),
@@ -139,6 +162,8 @@ enum MembersCommand {
           ? .null : .text(Encodings.hexadecimal(node.directoryID)),
         "given_up": .array(node.lostDirectoryIDs.map { .text(Encodings.hexadecimal($0)) }),
         "state": .text(state), "version": own.map { .text($0.version) } ?? .null,
+        "heartbeat_interval_ms": milliseconds(own?.timers?.heartbeatMilliseconds),
+        "election_timeout_ms": milliseconds(own?.timers?.electionMilliseconds),
         "found": .array(
           observations.map { by, report in
             .object([

@@ -51,6 +51,14 @@ enum NodeFlags {
       "how leaders serve linearizable reads: read-index, or lease (faster, and correct as long as"
         + " clocks drift less than 10 %)"),
     Flag(
+      "heartbeat-interval", value: "TIME", default: "30ms",
+      "time between the heartbeats of the Raft groups that this node leads"),
+    Flag(
+      "election-timeout", value: "TIME",
+      "time without a heartbeat after which this node may start an election, to which it adds four"
+        + " round trips to its most distant peer (default: ten heartbeat intervals, at least 300ms)"
+    ),
+    Flag(
       "events", value: "FILE",
       "append events (role changes, commits, warnings, errors) to FILE as JSON lines"),
     Flag(

@@ -195,6 +195,21 @@ import Testing
     #expect(Self.sent(&reading, after: late) == (nil, 0))
   }
 
+  @Test func aSenderThatRunsAheadGoesBackOnlyToAMissedChunk() {
+    var reading = SnapshotChunkReader()
+    func burst(_ first: SnapshotChunkReader.Step) -> [UInt64] {
+      guard let sequence = Self.sent(&reading, after: first).sequence else { return [] }
+      return [sequence] + burst(reading.sent(ahead: 2))
+    }
+    #expect(burst(reading.begin(at: .start, ahead: 2)) == [0, 1, 2])
+    #expect(burst(reading.request(Self.place(1, of: 1), ahead: 2)) == [3])
+    #expect(burst(reading.request(Self.place(1, of: 1), ahead: 2)).isEmpty)
+    // A request that crosses a repeated offer shows progress, unlike the response to the next one.
+    #expect(burst(reading.begin(at: Self.place(2, of: 1), ahead: 2)) == [4])
+    #expect(burst(reading.begin(at: Self.place(2, of: 1), ahead: 2)) == [2])
+    #expect(burst(reading.request(Self.place(3, of: 1), ahead: 2)) == [3, 4])
+  }
+
   /// This also holds if the follower has more chunks than the snapshot, or if the reader has
   /// advanced.
   @Test(arguments: 1...9 as ClosedRange<UInt64>, [false, true])

@@ -44,7 +44,8 @@ final class TwoPhaseCluster {
   }
 
   private func intercepts(_ frame: Frame, from: Int, to: Int) throws -> Bool {
-    guard frame.type == .peer else { return false }
+    // The parts of a large payload always pass.
+    guard frame.type == .peer, frame.stream == 0 else { return false }
     var reader = ByteReader(frame.payload)
     var envelope: PeerEnvelope?
     var all: [PeerPayload] = []

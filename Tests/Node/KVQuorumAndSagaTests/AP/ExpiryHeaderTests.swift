@@ -85,7 +85,7 @@ private func apMessage(_ body: APMessage.Body, _ expiry: ExpiryHeader?) -> APMes
     // The copy draws its first operation number after the hints have drawn theirs.
     var replay = random
     _ = HintDelivery(&replay)
-    let operation = (replay.next() >> 1) + 1
+    let operation = (replay.next() >> 1 | 1 << 56) + 1
     var local = LocalReplica(APStatus(partition: PartitionID(2)), set, &random)
     if !hasHeader { local.append(.version(.second)) }
     var outputs = NodeOutputs()

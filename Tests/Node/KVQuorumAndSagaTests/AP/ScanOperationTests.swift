@@ -45,7 +45,8 @@ import Testing
     #expect(scan.result(at: HybridTime(milliseconds: 3000), set) == nil)
     scan.add(page(2, keys, "old", version: 1000, more: false))
     #expect(scan.result(at: HybridTime(milliseconds: 3000), set) == nil)
-    guard case .send(.merge(_, let records), voters[1], _)? = scan.dueRepairs(1, now: later).first
+    let repairs = scan.dueRepairs(1, delay: .seconds(60), now: later)
+    guard case .send(.merge(_, let records), voters[1], _)? = repairs.first
     else { throw TestCluster.TestFailure("the second replica is not repaired") }
     #expect(records.map(\.name.key) == Array(keys[..<2]))
     scan.repairAcknowledged(voters[1], clock: .zero)
@@ -73,7 +74,8 @@ import Testing
     scan.add(own)
     scan.add(.init(replica: voters[1], records: own.records, more: false, stable: .zero))
     #expect(scan.result(at: expiry, set) == nil)
-    #expect(scan.dueRepairs(1, now: later).count == 1)
+    #expect(scan.dueRepairs(1, delay: .zero, now: later).count == 1)
+    #expect(scan.dueRepairs(1, delay: .seconds(60), now: later + .seconds(30)).isEmpty)
     scan.repairAcknowledged(voters[1], clock: HybridTime(milliseconds: 1999))
     #expect(scan.result(at: expiry, set) == nil)
     scan.repairAcknowledged(voters[1], clock: expiry)

@@ -140,38 +140,49 @@ import Testing
   @Test func aKeyWrittenDuringItsDeliveryKeepsItsHint() {
     var delivery = makeDelivery()
     delivery.changed(record(0, 1))
-    #expect(delivery.begin([backlog], { _ in false }, now: time(0)).isEmpty)
-    #expect(delivery.begin([backlog], { _ in true }, now: time(0)).map(\.0) == [replica])
-    #expect(delivery.begin([backlog], { _ in true }, now: time(10)).isEmpty)
+    #expect(delivery.begin([backlog], { _ in false }, delay: .zero, now: time(0)).isEmpty)
+    #expect(
+      delivery.begin([backlog], { _ in true }, delay: .zero, now: time(0)).map(\.0) == [replica])
+    #expect(delivery.begin([backlog], { _ in true }, delay: .zero, now: time(10)).isEmpty)
     delivery.changed(record(1, 1))
     let transfer = delivery.send(names, [], to: replica, version: .first, now: time(20))
     #expect(delivery.delivered(transfer + 1, to: replica).isEmpty)
     #expect(delivery.delivered(transfer, to: replica) == [names[0]])
     #expect(delivery.delivered(transfer, to: replica).isEmpty && !delivery.isDelivering)
     // The next delivery starts immediately, and is not affected by the earlier write.
-    #expect(delivery.begin([backlog], { _ in true }, now: time(30)).map(\.0) == [replica])
+    #expect(
+      delivery.begin([backlog], { _ in true }, delay: .zero, now: time(30)).map(\.0) == [replica])
     let next = delivery.send(names, [], to: replica, version: .first, now: time(40))
     #expect(delivery.delivered(next, to: replica) == names)
   }
 
   @Test func anUnacknowledgedBatchIsResentAndALateResponseIsIgnored() {
     var delivery = makeDelivery()
-    _ = delivery.begin([backlog], { _ in true }, now: time(0))
+    _ = delivery.begin([backlog], { _ in true }, delay: .zero, now: time(0))
     let lost = delivery.send(names, [], to: replica, version: .first, now: time(0))
-    #expect(delivery.begin([backlog], { _ in true }, now: time(1900)).isEmpty)
-    #expect(delivery.begin([backlog], { _ in true }, now: time(2100)).map(\.0) == [replica])
+    #expect(delivery.begin([backlog], { _ in true }, delay: .zero, now: time(1900)).isEmpty)
+    #expect(
+      delivery.begin([backlog], { _ in true }, delay: .zero, now: time(2100)).map(\.0) == [replica])
     #expect(delivery.delivered(lost, to: replica).isEmpty)
     let next = delivery.send(names, [], to: replica, version: .first, now: time(2200))
     #expect(delivery.delivered(lost, to: replica).isEmpty)
     #expect(delivery.delivered(next, to: replica) == names)
   }
 
+  @Test func aBatchIsNotResentWhileTheNetworkMayStillCarryIt() {
+    var delivery = makeDelivery()
+    _ = delivery.begin([backlog], { _ in true }, delay: .zero, now: time(0))
+    let transfer = delivery.send(names, [], to: replica, version: .first, now: time(0))
+    #expect(delivery.begin([backlog], { _ in true }, delay: .seconds(8), now: time(9900)).isEmpty)
+    #expect(delivery.delivered(transfer, to: replica) == names)
+  }
+
   /// A lookup does not see writes made after it started, so they must be tracked until it ends.
   @Test func aSlowLookupIsNotRestarted() {
     var delivery = makeDelivery()
-    _ = delivery.begin([backlog], { _ in true }, now: time(0))
+    _ = delivery.begin([backlog], { _ in true }, delay: .zero, now: time(0))
     delivery.changed(record(0, 1))
-    #expect(delivery.begin([backlog], { _ in true }, now: time(5000)).isEmpty)
+    #expect(delivery.begin([backlog], { _ in true }, delay: .zero, now: time(5000)).isEmpty)
     let transfer = delivery.send(names, [], to: replica, version: .first, now: time(6000))
     #expect(delivery.delivered(transfer, to: replica) == [names[1]])
   }
@@ -179,7 +190,7 @@ import Testing
   /// Otherwise two replicas with hints for each other could exchange the same record forever.
   @Test func receivingTheRecordInFlightDoesNotCountAsAChange() {
     var delivery = makeDelivery()
-    _ = delivery.begin([backlog], { _ in true }, now: time(0))
+    _ = delivery.begin([backlog], { _ in true }, delay: .zero, now: time(0))
     let records = [record(0, 1), record(1, 1)]
     let transfer = delivery.send(names, records, to: replica, version: .first, now: time(0))
     delivery.changed(record(0, 1))
@@ -194,17 +205,22 @@ import Testing
     let value = Bytes([UInt8](repeating: 1, count: LeaderlessLimits.recordBytes + 1))
     let long = KeyedRecord(
       names[0], APRecord(.siblings, live: [VersionedValue(version, value)]))
-    #expect(delivery.begin([backlog], { _ in true }, now: time(0)).first?.after == nil)
+    #expect(
+      delivery.begin([backlog], { _ in true }, delay: .zero, now: time(0)).first?.after == nil)
     _ = delivery.send([names[0]], [long], to: replica, version: .first, now: time(0))
-    #expect(delivery.begin([backlog], { _ in true }, now: time(10)).first?.after == names[0])
+    #expect(
+      delivery.begin([backlog], { _ in true }, delay: .zero, now: time(10)).first?.after == names[0]
+    )
     let transfer = delivery.send(
       [names[1]], [record(1, 1)], to: replica, version: .first, now: time(10))
     #expect(delivery.delivered(transfer, to: replica) == [names[1]])
-    #expect(delivery.begin([backlog], { _ in true }, now: time(20)).first?.after == names[1])
+    #expect(
+      delivery.begin([backlog], { _ in true }, delay: .zero, now: time(20)).first?.after == names[1]
+    )
     delivery.found([], more: false, for: replica)
     // The oversized record is retried after a pause, because a client may have resolved it.
-    #expect(delivery.begin([backlog], { _ in true }, now: time(30)).isEmpty)
-    let again = delivery.begin([backlog], { _ in true }, now: time(2100))
+    #expect(delivery.begin([backlog], { _ in true }, delay: .zero, now: time(30)).isEmpty)
+    let again = delivery.begin([backlog], { _ in true }, delay: .zero, now: time(2100))
     #expect(again.count == 1 && again.first?.after == nil)
   }
 
@@ -217,7 +233,8 @@ import Testing
     var visited = 0
     var lookups = 0
     while !pending.isEmpty, lookups < count {
-      let start = try #require(delivery.begin([backlog], { _ in true }, now: time(0)).first)
+      let start = try #require(
+        delivery.begin([backlog], { _ in true }, delay: .zero, now: time(0)).first)
       var next = start.after.flatMap { positions[$0] }.map { $0 + 1 } ?? 0
       var page: [KeyName] = []
       while next < count, page.count < ReplicaLimits().hintBatchKeys {
@@ -238,7 +255,7 @@ import Testing
   /// A key is a slice of a connection's read buffer, which also contains the values.
   @Test func trackedWritesDoNotRetainTheirBuffers() {
     var delivery = makeDelivery()
-    _ = delivery.begin([backlog], { _ in true }, now: time(0))
+    _ = delivery.begin([backlog], { _ in true }, delay: .zero, now: time(0))
     for number in 0..<64 as Range<UInt8> {
       let buffer = Bytes([UInt8](repeating: number, count: 1 << 20))
       var written = record(0, 1)

@@ -1,0 +1,23 @@
+package import KVBase
+
+/// How much longer than on loopback a node must wait for its slowest peer. Timeouts add these
+/// times, and no safety rule depends on them.
+package struct NetworkTimes: Hashable, Sendable {
+  package var roundTrip: TimeAmount
+  /// How long these two priorities have recently waited for a link, on this node or on a peer.
+  private let dataWait: TimeAmount
+  private let transferWait: TimeAmount
+
+  package init(
+    roundTrip: TimeAmount = .zero, dataWait: TimeAmount = .zero, transferWait: TimeAmount = .zero
+  ) {
+    self.roundTrip = roundTrip
+    self.dataWait = dataWait
+    self.transferWait = transferWait
+  }
+
+  /// The time for which a message of priority `data`, or its response, may still be in flight.
+  package var delay: TimeAmount { roundTrip + dataWait }
+  /// The same for priority `transfer`.
+  package var transferDelay: TimeAmount { roundTrip + transferWait }
+}
