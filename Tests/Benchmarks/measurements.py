@@ -15,6 +15,7 @@ from Benchmarks import (
     overload,
     redis_port,
     redis_sizes,
+    slow_links,
     transfer,
 )
 from System.builds import PROGRAMS, executable
@@ -30,6 +31,7 @@ MEASUREMENTS = {
     "overload": (overload, {}),
     "redis-port": (redis_port, {}),
     "redis-sizes": (redis_sizes, {"elements": 1000}),
+    "slow-links": (slow_links, {"seconds": 15}),
     "transfer": (transfer, {"records": 1_000_000}),
 }
 

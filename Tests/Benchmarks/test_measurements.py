@@ -1,5 +1,7 @@
 """The measurements of Tests/Benchmarks/run. Their limits do not apply to such small sizes."""
 
+import os
+
 import pytest
 
 from Benchmarks import (
@@ -10,11 +12,13 @@ from Benchmarks import (
     overload,
     redis_port,
     redis_sizes,
+    slow_links,
     transfer,
 )
 from Benchmarks.costs import Cost, growth_problems
 from Benchmarks.printed import column, number, read_tables
 from System.processes import ROOT, attempt
+from System.tools import skip_outside_ci
 
 
 def test_backup(programs, capsys):
@@ -72,6 +76,18 @@ def test_redis_sizes(programs, capsys):
     assert column(sizes, "Command") == [command.split()[0] for command in redis_sizes.COMMANDS]
     assert number(deletion[0]["DEL of 200, ms"]) > 0
     assert column(ages, "Command") == ["LPUSH", "RPOP"]
+
+
+@pytest.mark.debian("iproute2")
+def test_slow_links(programs, capsys, monkeypatch):
+    if os.geteuid() != 0:
+        skip_outside_ci("namespaces need root")
+    monkeypatch.setattr(slow_links, "NETWORKS", slow_links.NETWORKS[:1])
+    monkeypatch.setattr(slow_links, "KINDS", slow_links.KINDS[1:3])
+    slow_links.report(programs, None, seconds=1)
+    [table] = read_tables(capsys.readouterr().out)
+    assert column(table, "Transfer") == ["Snapshots", "Hints"]
+    assert all(number(cell) > 0.5 for cell in column(table, "Bytes sent"))
 
 
 def test_transfer(programs, capsys):

@@ -68,20 +68,27 @@ class Container:
 
 
 @contextmanager
-def private_network() -> Iterator[None]:
-    """Move this thread to a network namespace that has only a loopback interface and a bridge."""
+def isolated_thread() -> Iterator[None]:
+    """Move this thread to a network namespace that has only a loopback interface."""
     libc = ctypes.CDLL(None, use_errno=True)
     with open("/proc/self/ns/net") as original:
         if libc.unshare(CLONE_NEWNET) != 0:
             raise OSError(ctypes.get_errno(), "cannot create a network namespace")
         try:
             run("ip", "link", "set", "lo", "up")
-            run("ip", "link", "add", "name", "switch", "up", "type", "bridge")
-            run("ip", "address", "add", "192.0.2.254/24", "dev", "switch")
             yield
         finally:
             if libc.setns(original.fileno(), CLONE_NEWNET) != 0:
                 raise OSError(ctypes.get_errno(), "cannot return to the original network namespace")
+
+
+@contextmanager
+def private_network() -> Iterator[None]:
+    """Like `isolated_thread`, with a bridge for `Hosts`."""
+    with isolated_thread():
+        run("ip", "link", "add", "name", "switch", "up", "type", "bridge")
+        run("ip", "address", "add", "192.0.2.254/24", "dev", "switch")
+        yield
 
 
 class Hosts(Nodes):
