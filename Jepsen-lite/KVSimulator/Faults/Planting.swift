@@ -50,7 +50,7 @@ package enum Planting {
   package static func firstSeed(of name: String) -> UInt64 { knownSeeds[name] ?? 1 }
 
   private static let knownSeeds: [String: UInt64] = [
-    HostFault.roundTripIgnored.name: 58,
+    HostFault.roundTripIgnored.name: 58, APEngineFault.unfetchedReplicaSkipped.name: 9,
     HolderFault.marksIgnored.name: 3, HolderFault.unheardHolderSkipped.name: 10,
     HolderFault.copyFencesHeldWrites.name: 10, HolderFault.claimCoversEarlier.name: 7,
     SagaFault.markOfSaga.name: 50, RaftFault.readBeforeOwnTermCommit.name: 15,
@@ -236,6 +236,7 @@ package enum Planting {
         APEngineFault.commitNotTakenFirst,
       ], "ap-away", [.stableTime]
     ),
+    ([APEngineFault.unfetchedReplicaSkipped], "ap-siblings", [.stableTime]),
     ([APEngineFault.purgedBeforeExpiry], "ap", [.acknowledgedWrite]),
     ([StateFault.journalIgnored], "ap", [.needlessScrub]),
     ([APEngineFault.markAboveOpenWrite], "ap", [.stableTime]),

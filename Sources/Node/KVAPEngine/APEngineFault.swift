@@ -13,6 +13,8 @@ package enum APEngineFault: String, PlantedFault {
     "a replica tells anti-entropy that its writes have finished while one is still in flight"
   case exchangeDeletes =
     "anti-entropy deletes a replica's values just because another replica lacks them"
+  case unfetchedReplicaSkipped =
+    "anti-entropy sends no records to a replica that it has not asked for its own"
   case contextCoversUnseen = "a causal context also covers siblings that the client never read"
   case claimCoversUnseen =
     "an update overwrites siblings that its client never read, if they share its coordinator"

@@ -64,8 +64,8 @@ struct AntiEntropyDriver: Sendable {
     case idle
     case preparing(ReplicaResponses<HybridTime>)
     case fencing(HybridTime, ReplicaResponses<[SlotSum]?>)
-    case listing(HybridTime, ReplicaResponses<[KeyDigest]>)
-    case fetching(HybridTime, ReplicaResponses<FetchedRecords>)
+    case listing(HybridTime, ReplicaResponses<DifferingKeys.Response>)
+    case fetching(HybridTime, DifferingKeys.Fetch, ReplicaResponses<FetchedRecords>)
     /// Waiting for these replicas to acknowledge the records that they were sent.
     case transferring(HybridTime, [ReplicaID])
     /// Waiting for `ScrubDriver` to compare all records, because a replica cannot list all of its
@@ -78,7 +78,6 @@ struct AntiEntropyDriver: Sendable {
   /// Limits that wait, because a slow replica can receive hints indefinitely.
   private static let longestHintWait = TimeAmount.seconds(60)
   private static let maxSlotsAtOnce = 16
-  private static let keysAtOnce = 64
   /// A round is abandoned after this long without progress. Lost messages are not retransmitted,
   /// because starting the next round is quicker.
   private static let timeout = TimeAmount.seconds(2)
@@ -94,7 +93,7 @@ struct AntiEntropyDriver: Sendable {
   /// Work left in this round: key buckets whose checksums differ between replicas, and keys whose
   /// digests differ.
   private var slots: [RecentSlot] = []
-  private var names: [KeyName] = []
+  private var keys: DifferingKeys = DifferingKeys()
   /// The key buckets in the current `list` request, and the number of buckets per request. That
   /// number is reduced if a replica's keys do not fit in one message.
   private var listed: [RecentSlot] = []
@@ -136,7 +135,7 @@ struct AntiEntropyDriver: Sendable {
     transferID = max(transferID, round & Transfer.numberMask)
     self.replicas = replicas
     slots = []
-    names = []
+    keys = DifferingKeys()
     slotsAtOnce = Self.maxSlotsAtOnce
     startedAt = now
     progressedAt = now
@@ -239,24 +238,25 @@ struct AntiEntropyDriver: Sendable {
       guard sums.values.count == replicas.count else { return [] }
       return compare(sums.values.map(\.value), through)
     case (.listing(let through, var lists), .listed(_, let outlines)):
-      lists.add(outlines, of: replica)
+      lists.add((outlines, sender.stable), of: replica)
       cost.keys += outlines.count
       cost.bytes += outlines.encodedSize
       phase = .listing(through, lists)
       guard lists.values.count == replicas.count else { return [] }
-      names = Self.differing(lists.values.map(\.value))
+      keys = DifferingKeys(lists, of: replicas)
       return proceed(through)
     // In response to `list`, this means that the replica's keys do not fit in one message.
     case (.listing(let through, _), .fenced(_, nil)): return listFewer(through)
     case (.fencing(let through, _), .limited(_, let limit)),
       (.listing(let through, _), .limited(_, let limit)):
       return lower(through, to: limit)
-    case (.fetching(let through, var held), .fetched(_, let records, let count)):
+    case (.fetching(let through, let fetch, var held), .fetched(_, let records, let count)):
+      guard fetch.sources.contains(replica) else { return [] }
       held.add(FetchedRecords(records: records, count: count, stable: sender.stable), of: replica)
       cost.bytes += records.encodedSize
-      phase = .fetching(through, held)
-      guard held.values.count == replicas.count else { return [] }
-      return sendMerged(held, through)
+      phase = .fetching(through, fetch, held)
+      guard held.values.count == fetch.sources.count else { return [] }
+      return sendMerged(fetch.names, held, through)
     default: return []
     }
   }
@@ -328,9 +328,9 @@ struct AntiEntropyDriver: Sendable {
   private mutating func proceed(_ through: HybridTime) -> [Action] {
     // Use a new ID, so that late or duplicate responses to the previous request are ignored.
     round += 1
-    if !names.isEmpty {
-      phase = .fetching(through, ReplicaResponses())
-      return [.request(.fetch(round: round, Array(names.prefix(Self.keysAtOnce))), replicas)]
+    if let fetch = keys.nextFetch {
+      phase = .fetching(through, fetch, ReplicaResponses())
+      return [.request(.fetch(round: round, fetch.names), fetch.sources)]
     }
     if let next = slots.first {
       let second: UInt64 = min(max(1, next.second) - 1, through.seconds)
@@ -351,9 +351,9 @@ struct AntiEntropyDriver: Sendable {
 
   /// Merges the fetched records, and sends each replica the merged records that it lacks. Keys that
   /// some response did not cover are left for the next fetch.
-  private mutating func sendMerged(_ held: ReplicaResponses<FetchedRecords>, _ through: HybridTime)
-    -> [Action]
-  {
+  private mutating func sendMerged(
+    _ names: [KeyName], _ held: ReplicaResponses<FetchedRecords>, _ through: HybridTime
+  ) -> [Action] {
     let records = held.values.map(\.value)
     let answered = names.prefix(records.map(\.count).min() ?? 0)
     guard !answered.isEmpty else {
@@ -361,12 +361,15 @@ struct AntiEntropyDriver: Sendable {
       return []
     }
     let page = FetchedRecords.mergedPage(answered, records)
-    names.removeFirst(page.count)
+    keys.finish(count: page.count)
     transferID += 1
     var actions: [Action] = []
     var receivers: [ReplicaID] = []
-    for (replica, value) in held.values {
-      let lacking = page.compactMap { $0 }.filter { !value.holds($0.record, stable: $0.stable) }
+    for replica in replicas {
+      let own: FetchedRecords? = held.values.first { $0.replica == replica }?.value
+      let lacking = page.compactMap { $0 }.filter {
+        !(own?.holds($0.record, stable: $0.stable) ?? keys.isListed($0.record, by: replica))
+      }
       guard !lacking.isEmpty else { continue }
       let given = lacking.map(\.record)
       receivers.append(replica)
@@ -384,11 +387,6 @@ struct AntiEntropyDriver: Sendable {
   /// one list per replica, sorted by bucket.
   private static func differing(_ sums: [[SlotSum]]) -> [RecentSlot] {
     elementsThatDiffer(sums, by: { $0.slot < $1.slot }, isEqual: { $0.sum == $1.sum }).map(\.slot)
-  }
-
-  private static func differing(_ outlines: [[KeyDigest]]) -> [KeyName] {
-    elementsThatDiffer(outlines, by: { $0.name < $1.name }, isEqual: { $0.digest == $1.digest })
-      .map(\.name)
   }
 }
 

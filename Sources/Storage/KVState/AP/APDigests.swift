@@ -1,5 +1,5 @@
-internal import KVBase
-internal import KVLeaderless
+package import KVBase
+package import KVLeaderless
 
 /// Computes the key hashes and record digests that replicas compare.
 struct APDigests {
@@ -27,6 +27,14 @@ struct APDigests {
     if record.policy == .siblings { record.seen.encode(into: &writer) }
     let hash = unsafe writer.bytes.withUnsafeBytes { unsafe XXH3.hash128($0) }
     return RecordDigest(low: hash.low, high: hash.high)
+  }
+}
+
+extension KeyedRecord {
+  /// The digest that a replica with this record and this stable time lists for the key.
+  package func digest(after stableTime: HybridTime) -> RecordDigest {
+    var digests: APDigests = APDigests()
+    return digests.digest(of: name, record.trimmed(through: stableTime), after: stableTime)
   }
 }
 
