@@ -69,36 +69,3 @@ struct NetworkChecks {
     }
   }
 }
-
-extension SimulationProfile {
-  /// The zones are up to 500 ms apart. The delays keep changing, and the nodes' timers differ.
-  func inDistantZones(as name: String) -> SimulationProfile {
-    var profile: SimulationProfile = self
-    profile.name = name
-    profile.paths = SimulatedPath.Range(roundTripMilliseconds: 0...500)
-    profile.hasUnequalTimers = true
-    profile.meanGapNanoseconds = 4_000_000_000
-    profile.longestFaultNanoseconds = 6_000_000_000
-    return profile
-  }
-
-  /// A large value occupies a link of 5 Mbit/s for longer than an election timeout.
-  func onThinLinks(as name: String, faults: [(kind: FaultKind, weight: UInt64)] = [])
-    -> SimulationProfile
-  {
-    var profile: SimulationProfile = self
-    profile.name = name
-    profile.paths = SimulatedPath.Range(roundTripMilliseconds: 10...30, bytesPerSecond: 625_000)
-    profile.faults = faults
-    profile.meanGapNanoseconds = 6_000_000_000
-    profile.longestFaultNanoseconds = 12_000_000_000
-    profile.verifyInterval = nil
-    profile.workload.largeValueBytes = 500_000
-    profile.workload.meanPause = 500_000_000
-    profile.snapshotChunkBytes = NodeLimits.snapshotChunkBytes
-    profile.flushBytes = 1 << 20
-    profile.segmentBytes = 1 << 20
-    profile.logKeepBytes = 2 << 20
-    return profile
-  }
-}
