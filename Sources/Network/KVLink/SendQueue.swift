@@ -27,6 +27,7 @@ package struct SendQueue: Sendable {
   package private(set) var hasOverflowed: Bool = false
   private let splitsPayloads: Bool
   private var lanes: [Lane] = PeerPriority.allCases.map { _ in Lane() }
+  /// The sum over the lanes, which `admit` needs for every frame.
   private var unsentBytes: Int = 0
   /// The bytes of priority `data` that have gone ahead of a waiting transfer.
   private var overtakingBytes: Int = 0
@@ -48,7 +49,8 @@ package struct SendQueue: Sendable {
       let since: Instant = lanes[Int(priority.rawValue)].payloads.first?.since ?? end
       return (end - since) + window.excessDelay(now: end)
     }
-    return QueueDelays(data: wait(.data), transfer: max(wait(.data), wait(.transfer)))
+    let data: TimeAmount = wait(.data)
+    return QueueDelays(data: data, transfer: max(data, wait(.transfer)))
   }
 
   /// Returns whether a frame may be sent at once, and counts it as sent if so.

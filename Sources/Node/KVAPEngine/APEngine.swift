@@ -126,7 +126,9 @@ package struct APEngine: Sendable {
   ) -> Bool {
     let at = Int(target.partition.rawValue)
     guard at < replicas.count, let stable = replicas[at]?.stable else { return false }
-    let begun = sagaWrites.begin(step, in: target.keyspace, stable: stable, now: now.instant)
+    let begun = sagaWrites.begin(
+      step, in: target.keyspace, stable: stable, delay: status.peers.network.delay,
+      now: now.instant)
     guard let (request, number) = begun else { return true }
     shared.clocks.advance(to: now)
     _ = begin(request, from: .sagaStep(number), in: target.partition, given: status, into: &outputs)

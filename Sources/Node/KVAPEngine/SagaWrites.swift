@@ -33,10 +33,12 @@ struct SagaWrites: Sendable {
 
   /// Returns the request that executes a saga step on the local ap replica. Returns `nil` if the
   /// same request is already pending or too many are. `stable` is the replica's stable time, up to
-  /// which all replicas agree.
+  /// which all replicas agree. The request needs two round trips, each of which may take `delay`.
   mutating func begin(
-    _ message: SagaMessage, in keyspace: KeyspaceDescriptor, stable: HybridTime, now: Instant
+    _ message: SagaMessage, in keyspace: KeyspaceDescriptor, stable: HybridTime,
+    delay: TimeAmount = .zero, now: Instant
   ) -> (APRequest, step: UInt32)? {
+    let deadline: Instant = now + Self.timeout + delay * 2
     open.removeAll { $0.until < now }
     let isOpen = open.contains {
       $0.message.run == message.run && $0.message.number == message.number
@@ -48,7 +50,7 @@ struct SagaWrites: Sendable {
     if case .put(let put) = message.operation.mutation { value = put.value }
     var request = APRequest(
       body: .write(name, value), settings: keyspace.apSettings,
-      level: keyspace.apSettings.level.consistency, deadline: now + Self.timeout, terms: .none)
+      level: keyspace.apSettings.level.consistency, deadline: deadline, terms: .none)
     var isOutcomeCheck = false
     if case .write(let version, _) = message.body {
       request.versioning = .preassigned(version)
@@ -64,7 +66,7 @@ struct SagaWrites: Sendable {
     open.append(
       Open(
         step: lastStep, message: message, isOutcomeCheck: isOutcomeCheck,
-        until: now + Self.timeout * 2))
+        until: deadline + Self.timeout))
     return (request, lastStep)
   }
 

@@ -34,14 +34,10 @@ package actor ClusterOverview {
   }
 
   /// A collection fetches the map and then the reports, so it takes at most the sum of these times.
-  /// Only distant nodes get longer for their reports.
-  private static let mapOptions = CallOptions(timeout: .milliseconds(400))
+  /// Only distant nodes get longer.
+  private static let mapOptions: CallOptions = options(timeout: .milliseconds(400))
   private static let reportTime = Duration.milliseconds(600)
-  private static let reportOptions: CallOptions = {
-    var options: CallOptions = CallOptions(timeout: TimeAmount(reportTime))
-    options.timeoutIfDistant = .seconds(3)
-    return options
-  }()
+  private static let reportOptions: CallOptions = options(timeout: TimeAmount(reportTime))
   private static let transferTime = Duration.milliseconds(150)
   private static let cacheTime = Duration.seconds(1)
   /// Sizes are measured at most this often, and a measurement may take as long.
@@ -114,6 +110,12 @@ package actor ClusterOverview {
     connection = (client, security)
     await previous?.client.close()
     return client
+  }
+
+  private static func options(timeout: TimeAmount) -> CallOptions {
+    var options: CallOptions = CallOptions(timeout: timeout)
+    options.timeoutIfDistant = .seconds(3)
+    return options
   }
 
   private func collect(_ security: Client.Security, scansSagas: Bool) async -> Pages {

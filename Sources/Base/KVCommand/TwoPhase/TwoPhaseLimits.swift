@@ -21,6 +21,6 @@ package enum TwoPhaseLimits {
   /// room for the results of a whole branch of writes.
   package static var storedResultBytes: Int { 8 << 10 }
   /// How long a request waits for a lock, and a coordinator for a vote. The request then fails as
-  /// overloaded and not started, so its client repeats it.
+  /// overloaded and not started, so its client repeats it. A slow network lengthens a vote's wait.
   package static var wait: TimeAmount { .seconds(2) }
 }

@@ -59,6 +59,7 @@ enum SerializableRead {
     options.timeoutIfBusy = nil
     let half = TimeAmount(nanoseconds: options.timeout.nanoseconds / 2 + 1)
     options.timeout = min(EtcdLimits.leaderAttempt, half)
+    options.timeoutIfDistant = half
     let mark = returned.mark
     let outcome = await attempt(options)
     guard case .applied(.history(let reply), _) = outcome else {

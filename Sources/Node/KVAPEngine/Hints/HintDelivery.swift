@@ -35,6 +35,8 @@ struct HintDelivery: Sendable {
     var catchUpAt: Instant?
     /// Whether the target has acknowledged the last batch, and was reachable since.
     var isResponsive: Bool = false
+    /// The batch that has timed out, until the next lookup ends.
+    var overdue: (transfer: UInt64, names: [KeyName], records: [KeyedRecord])?
 
     mutating func note(_ record: KeyedRecord) {
       switch phase {
@@ -58,13 +60,13 @@ struct HintDelivery: Sendable {
 
   private var targets: [Target] = []
   /// ID of the last transfer that was sent.
-  private var transfer: UInt64
+  private var lastTransfer: UInt64
   /// Whether any target is in a phase other than `idle`.
   private(set) var isDelivering = false
   /// When this replica last sent or received a batch of hinted records.
   var lastBatchAt: Instant?
 
-  init(_ random: inout SeededRandom) { transfer = random.next() & (1 << 55 - 1) }
+  init(_ random: inout SeededRandom) { lastTransfer = random.next() & (1 << 55 - 1) }
 
   /// Starts a new batch for each reachable target that is ready for one. Returns those targets,
   /// each with the key after which to look up hints. A batch may be in flight for `delay`.
@@ -84,7 +86,9 @@ struct HintDelivery: Sendable {
       // Let the current lookup finish. Its result lacks the writes made since it started. Only
       // `changed` tracks those writes, and a new lookup would reset `changed`.
       case .lookingUp: continue
-      case .sent: guard now - targets[at].since > Self.timeout + delay else { continue }
+      case .sent(let transfer, let names, let records):
+        guard now - targets[at].since > Self.timeout + delay else { continue }
+        targets[at].overdue = names.isEmpty ? nil : (transfer, names, records)
       }
       targets[at].phase = .lookingUp
       targets[at].since = now
@@ -125,12 +129,21 @@ struct HintDelivery: Sendable {
 
   /// Records that a batch is being sent, and returns its transfer ID. If the first record is too
   /// large to send, ends the batch so that the next lookup skips that key.
+  ///
+  /// A batch that only repeats part of an overdue one keeps its ID, so that a late acknowledgement
+  /// counts. A target that always responds slowly would otherwise never catch up.
   mutating func send(
     _ names: [KeyName], _ records: [KeyedRecord], to replica: ReplicaID,
     version: ClusterVersion, now: Instant
   ) -> UInt64 {
     let at = position(of: replica)
-    transfer += 1
+    lastTransfer += 1
+    var transfer: UInt64 = lastTransfer
+    if let overdue = targets[at].overdue.take(), overdue.names.starts(with: names),
+      overdue.records.starts(with: records)
+    {
+      transfer = overdue.transfer
+    }
     lastBatchAt = now
     targets[at].isResponsive = false
     targets[at].phase = .sent(transfer: transfer, names, records)
@@ -193,6 +206,7 @@ struct HintDelivery: Sendable {
 
   private mutating func end(_ at: Int) {
     targets[at].phase = .idle
+    targets[at].overdue = nil
     targets[at].changed = []
     isDelivering = targets.contains { if case .idle = $0.phase { false } else { true } }
   }

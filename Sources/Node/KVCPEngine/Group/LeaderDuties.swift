@@ -140,6 +140,7 @@ struct LeaderDuties: Sendable {
     applied(through: result.index, dropped: result.droppedKeyspaces)
     guard replica.isLeader else { return }
     if let updates = result.sagas {
+      sagas.networkDelay = turn.status.peers.network.delay
       sagas.applied(
         updates, of: result.group, through: result.index, now: turn.now.instant, &outbox)
     }

@@ -150,11 +150,15 @@ struct LiveRun: Sendable {
   /// `pauseEnd` is the time until which no run may commit.
   mutating func sendDue(pauseEnd: Instant, in turn: inout CPTurn) {
     let now = turn.now.instant
-    if case .voting(let end) = phase, now >= end { abort(with: Refusals.noVote(from: awaited)) }
+    // The prepare, its commit and the vote may each wait for a slow link.
+    let travel: TimeAmount = turn.status.peers.network.delay * 3
+    if case .voting(let end) = phase, now >= min(end + travel, times.cutoff) {
+      abort(with: Refusals.noVote(from: awaited))
+    }
     sendAt = Self.resendTime(in: &turn)
     switch phase {
     case .voting(let end):
-      sendAt = min(sendAt, end)
+      sendAt = min(sendAt, end + travel, times.cutoff)
       guard let plan = tally?.plan else { return }
       let isReadOnly = plan.transaction.isReadOnly
       send(.prepare(plan.part(in: awaited), isReadOnly: isReadOnly), to: awaited, in: &turn)

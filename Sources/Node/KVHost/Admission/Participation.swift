@@ -26,11 +26,15 @@ struct Participation: Sendable {
   }
 
   private static let startTimeout = TimeAmount.seconds(1)
+  /// A node that has reached a peer could form a quorum with it, and waits longer for the others.
+  /// At a round trip of 500 ms, TCP, TLS and HELLO take 1.5 s.
+  private static let distantPeerTime: TimeAmount = .seconds(1)
   /// How long requests in progress may still run after the node is fenced (banned from the
   /// cluster). A rolled-back node gets no grace period.
   private static let gracePeriod = TimeAmount.seconds(1)
 
   private var state: State
+  private var hasReachedPeer: Bool = false
 
   init(waitsForPeers: Bool) {
     state = waitsForPeers ? .starting(answered: [], deadline: nil) : .serving
@@ -54,7 +58,8 @@ struct Participation: Sendable {
   }
 
   /// Records that `peer` has accepted this node, has rejected it, or is unreachable.
-  mutating func peerChecked(_ peer: NodeID) {
+  mutating func peerChecked(_ peer: NodeID, hasAccepted: Bool) {
+    if hasAccepted { hasReachedPeer = true }
     guard case .starting(let answered, let deadline) = state, !answered.contains(peer) else {
       return
     }
@@ -66,7 +71,8 @@ struct Participation: Sendable {
   mutating func startIfReady(_ peers: borrowing PeerDirectory, now: Instant) -> Bool {
     guard case .starting(let answered, let deadline) = state else { return false }
     let end = deadline ?? now + Self.startTimeout
-    let isOver = now >= end || peers.nodes.allSatisfy(answered.contains)
+    let extra: TimeAmount = hasReachedPeer ? Self.distantPeerTime : .zero
+    let isOver = now >= end + extra || peers.nodes.allSatisfy(answered.contains)
     state = isOver ? .serving : .starting(answered: answered, deadline: end)
     return isOver
   }

@@ -61,7 +61,7 @@ struct Readiness: Sendable {
     if isReportable { outputs.events.append(.peer(node, connected: true)) }
     startup.mayHaveChanged()
     startup.clear(node)
-    participation.peerChecked(node)
+    participation.peerChecked(node, hasAccepted: true)
   }
 
   /// Records why the link to `node` ended. Returns a ban if this node must be fenced.
@@ -77,7 +77,7 @@ struct Readiness: Sendable {
       // Log at info level only, because the peer is asked again and usually accepts shortly.
       severity = .info
     } else {
-      participation.peerChecked(node)
+      participation.peerChecked(node, hasAccepted: false)
     }
     guard let warning = startup.ended(end, node, at: address, because: because) else { return nil }
     guard case .goaway(let goaway) = end.cause, goaway.reason.isFinal else {

@@ -115,6 +115,22 @@ import Testing
     #expect(peer.outputs.lineage?.peers.map(\.position) == [LogPosition(800)])
   }
 
+  /// The near peer may know too little to notice a copy, and would form a quorum with it.
+  @Test func aStartingNodeWaitsForTheHandshakeOfADistantPeer() {
+    var peers = PeerDirectory(random: SeededRandom(seed: 1))
+    var outputs = NodeOutputs()
+    let hello = Hello(
+      role: .node, clusterID: 1, creationDigest: 1, node: NodeID(3), directoryID: 7,
+      isEmptyNode: false, software: "")
+    _ = peers.set([(NodeID(1), "a:1"), (NodeID(2), "b:1")], hello: hello, now: .zero, &outputs)
+    var participation = Participation(waitsForPeers: true)
+    participation.peerChecked(NodeID(1), hasAccepted: true)
+    let starts = ([0, 1600, 2000] as [UInt64]).map {
+      participation.startIfReady(peers, now: .zero + .milliseconds($0))
+    }
+    #expect(starts == [false, false, true])
+  }
+
   @Test func aCopyFinishesNoRequest() {
     var participation = Participation(waitsForPeers: false)
     participation.fence(because: "a copy", .rolledBack, now: .zero)

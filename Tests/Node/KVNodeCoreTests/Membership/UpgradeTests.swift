@@ -126,20 +126,22 @@ import Testing
     #expect(formats == [5, 6])
   }
 
-  @Test(arguments: [(ClusterVersion.second, 0), (.third, 9)])
+  @Test(arguments: [(ClusterVersion.second, 0), (.third, 9), (.fourth, 9)])
   func aClientKeepsTheFieldsOfItsVersion(version: ClusterVersion, expected: Int) {
     var report = NodeReport(
       node: NodeID(1), directoryID: 2, clusterID: 3, epoch: Epoch(4), version: "v",
       uptimeMilliseconds: 5, logBytes: 6, stateBytes: 7, clientConnections: 8, groups: [], peers: []
     )
     report.stuckSagas = 9
+    report.timers = .init(heartbeatMilliseconds: 30, electionMilliseconds: 300)
     let run = RunID(coordinator: PartitionID(1), number: LogIndex(2))
     report.transaction = .init(run, in: PartitionID(3), for: .decision, of: run.coordinator)
     var reply = Reply.admin(.status(report))
     OlderClients.adapt(&reply, to: version)
     let adapted: NodeReport? = if case .admin(.status(let found)) = reply { found } else { nil }
     #expect(adapted?.stuckSagas == numericCast(expected))
-    #expect(adapted?.transaction == nil)
+    #expect((adapted?.transaction == nil) == (version < .fourth))
+    #expect(adapted?.timers == nil)
   }
 
   @Test(arguments: [(8, .second), (9, .third)] as [(UInt16, ClusterVersion)])

@@ -7,6 +7,7 @@ import KVWire
 import Testing
 
 @testable import KVCPEngine
+@testable import KVLink
 @testable import KVNodeContract
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
@@ -81,13 +82,16 @@ final class TwoPhaseCluster {
   private func feed(_ payload: PeerPayload) throws {
     let from = Int(payload.envelope.from.node.rawValue) - 1
     let to = Int(payload.envelope.to.node.rawValue) - 1
-    let link = cluster.transports.others.first {
-      $0.key.node == from && $0.key.connection.rawValue >= 1 << 63 && $0.value.node == to
-    }
     var writer = ByteWriter()
     var envelope: PeerEnvelope?
     payload.encode(after: &envelope, into: &writer)
-    let frame = Frame(type: .peer, stream: 0, payload: writer.take())
+    try feed(Frame(type: .peer, stream: 0, payload: writer.take()), from: from, to: to)
+  }
+
+  func feed(_ frame: Frame, from: Int, to: Int) throws {
+    let link = cluster.transports.others.first {
+      $0.key.node == from && $0.key.connection.rawValue >= 1 << 63 && $0.value.node == to
+    }
     try cluster.nodes[to].feed(.frame(try #require(link).value.connection, frame), cluster.now)
   }
 
@@ -191,6 +195,26 @@ final class TwoPhaseCluster {
     let schedule = schedule(for: fault)
     let outcome = try schedule.run()
     #expect(outcome == schedule.correct)
+  }
+
+  /// The participant reports in its PINGs that its data waits for 1 s.
+  @Test func aVoteGetsTheTimeThatASlowLinkNeeds() throws {
+    let test = try TwoPhaseCluster()
+    let ping = Frame(type: .ping, stream: 0, payload: QueueDelays(data: .seconds(1)).pingPayload)
+    func wait(seconds: Int) throws {
+      for _ in 0..<seconds {
+        try test.feed(ping, from: test.participant, to: test.coordinator)
+        try test.cluster.run(milliseconds: 1000)
+      }
+    }
+    try wait(seconds: 1)
+    let reply = try test.begin(holding: .prepare)
+    try wait(seconds: 2)
+    #expect(test.held.count == 1)
+    try wait(seconds: 1)
+    #expect(reply() == nil)
+    try test.release()
+    #expect(try test.stored() == "2 2")
   }
 
   func schedule(for fault: TwoPhaseFault) -> Schedule {

@@ -111,6 +111,19 @@ import Testing
     }
   }
 
+  @Test func aStepIsNotResentWhileTheNetworkMayStillCarryIt() {
+    let record = Self.record(SagaOperation(.default, "a", .add(delta: 1), role: .retriable))
+    var outbox: [SagaOutboxEntry] = []
+    var driver = SagaDriver()
+    driver.networkDelay = .milliseconds(500)
+    driver.applied(Self.updates(record), of: Self.home, through: LogIndex(1), now: .zero, &outbox)
+    for (milliseconds, sends) in [(1600, 1), (2200, 2)] as [(UInt64, Int)] {
+      driver.send(
+        of: Self.home, applied: LogIndex(1), now: .zero + .milliseconds(milliseconds), &outbox)
+      #expect(outbox.count == sends)
+    }
+  }
+
   @Test func aReleaseInFlightIsNotResentWhenAnotherIsAcknowledged() {
     let steps = (["a", "b"] as [Bytes]).map {
       SagaOperation(.default, $0, .add(delta: 1), role: .compensatable)

@@ -156,15 +156,25 @@ import Testing
     #expect(delivery.delivered(next, to: replica) == names)
   }
 
-  @Test func anUnacknowledgedBatchIsResentAndALateResponseIsIgnored() {
+  @Test func aLateResponseCountsForARepeatedBatch() {
     var delivery = makeDelivery()
     _ = delivery.begin([backlog], { _ in true }, delay: .zero, now: time(0))
-    let lost = delivery.send(names, [], to: replica, version: .first, now: time(0))
+    let records = [record(0, 1), record(1, 1)]
+    let late = delivery.send(names, records, to: replica, version: .first, now: time(0))
+    _ = delivery.begin([backlog], { _ in true }, delay: .zero, now: time(2100))
+    _ = delivery.send([names[0]], [records[0]], to: replica, version: .first, now: time(2200))
+    #expect(delivery.delivered(late, to: replica) == [names[0]])
+  }
+
+  @Test func anUnacknowledgedBatchIsResentAndALateResponseDoesNotCoverANewerRecord() {
+    var delivery = makeDelivery()
+    _ = delivery.begin([backlog], { _ in true }, delay: .zero, now: time(0))
+    let lost = delivery.send(names, [record(0, 1)], to: replica, version: .first, now: time(0))
     #expect(delivery.begin([backlog], { _ in true }, delay: .zero, now: time(1900)).isEmpty)
     #expect(
       delivery.begin([backlog], { _ in true }, delay: .zero, now: time(2100)).map(\.0) == [replica])
     #expect(delivery.delivered(lost, to: replica).isEmpty)
-    let next = delivery.send(names, [], to: replica, version: .first, now: time(2200))
+    let next = delivery.send(names, [record(0, 2)], to: replica, version: .first, now: time(2200))
     #expect(delivery.delivered(lost, to: replica).isEmpty)
     #expect(delivery.delivered(next, to: replica) == names)
   }
