@@ -98,6 +98,8 @@ struct AntiEntropyDriver: Sendable {
   /// number is reduced if a replica's keys do not fit in one message.
   private var listed: [RecentSlot] = []
   private var slotsAtOnce = Self.maxSlotsAtOnce
+  /// See `NetworkTimes.pageScale`.
+  private var pageScale: Int = 1
   private(set) var startedAt = Instant.zero
   private var progressedAt = Instant.zero
   private var cost = Cost()
@@ -125,7 +127,8 @@ struct AntiEntropyDriver: Sendable {
 
   /// Starts a round. `number` is the current hybrid time, from which the round ID is derived.
   mutating func begin(
-    _ number: UInt64, _ replicas: [ReplicaID], mayRepair: Bool = false, now: Instant
+    _ number: UInt64, _ replicas: [ReplicaID], mayRepair: Bool = false, pageScale: Int = 1,
+    now: Instant
   ) -> [Action] {
     let previous = round
     requireInvariant(isIdle, "starting round \(number) while round \(previous) is in progress")
@@ -143,6 +146,7 @@ struct AntiEntropyDriver: Sendable {
     purgeTime = HybridTime(.max)
     holders = HybridTime(.max)
     self.mayRepair = mayRepair
+    self.pageScale = pageScale
     isPartial = false
     phase = .preparing(ReplicaResponses())
     return [.request(.prepare(round: round), replicas)]
@@ -328,7 +332,7 @@ struct AntiEntropyDriver: Sendable {
   private mutating func proceed(_ through: HybridTime) -> [Action] {
     // Use a new ID, so that late or duplicate responses to the previous request are ignored.
     round += 1
-    if let fetch = keys.nextFetch {
+    if let fetch = keys.nextFetch(pageScale: pageScale) {
       phase = .fetching(through, fetch, ReplicaResponses())
       return [.request(.fetch(round: round, fetch.names), fetch.sources)]
     }

@@ -261,7 +261,7 @@ struct AntiEntropyMember: Sendable {
     nextAt = now.instant + (local.set.stage == .joint ? Self.urgentInterval : Self.interval)
     let number = shared.clocks.read().rawValue
     let actions = driver.begin(
-      number, local.set.replicas, mayRepair: mayRepair,
+      number, local.set.replicas, mayRepair: mayRepair, pageScale: status.peers.network.pageScale,
       now: now.instant)
     execute(actions, on: &local, using: &shared, given: status, into: &outputs)
   }

@@ -46,9 +46,9 @@ struct DifferingKeys: Sendable {
 
   /// Leaves out each replica that has listed all of the keys exactly as an earlier one has. A key
   /// that neither has listed proves nothing, because it may be in another bucket.
-  var nextFetch: Fetch? {
+  func nextFetch(pageScale: Int) -> Fetch? {
     guard !names.isEmpty else { return nil }
-    let next: [KeyName] = Array(names.prefix(Self.keysAtOnce))
+    let next: [KeyName] = Array(names.prefix(Self.keysAtOnce * pageScale))
     var sources: [Listing] = []
     for listing in listings {
       let isCovered: Bool = sources.contains { source in

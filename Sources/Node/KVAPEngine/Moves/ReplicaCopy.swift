@@ -123,7 +123,7 @@ struct ReplicaCopy: Sendable {
       let next = KeyOrder.successor(of: last)
       source.range.from = next ?? last
       source.more = more && next != nil
-      let scale: Int = min(1 + Int(network.roundTrip.milliseconds / 20), 4)
+      let scale: Int = network.pageScale
       let fitting =
         records.count * NodeLimits.snapshotChunkBytes / records.reduce(1) { $0 + $1.size }
       source.range.limit = min(max(1, fitting), Self.maxPageRecords) * scale

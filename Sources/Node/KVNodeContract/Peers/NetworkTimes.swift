@@ -20,4 +20,6 @@ package struct NetworkTimes: Hashable, Sendable {
   package var delay: TimeAmount { roundTrip + dataWait }
   /// The same for priority `transfer`.
   package var transferDelay: TimeAmount { roundTrip + transferWait }
+  /// How many times larger the pages of a transfer are, if each page waits for a round trip.
+  package var pageScale: Int { min(1 + Int(roundTrip.milliseconds / 20), 4) }
 }

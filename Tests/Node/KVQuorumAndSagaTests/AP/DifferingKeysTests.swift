@@ -60,6 +60,32 @@ import Testing
     #expect(result.asked == asked && result.given == given)
   }
 
+  private func keys(_ lists: [[KeyedRecord]], stable: HybridTime = .zero) -> DifferingKeys {
+    var responses = ReplicaResponses<DifferingKeys.Response>()
+    for (replica, records) in zip(replicas, lists) {
+      let digests = records.map { KeyDigest($0.name, $0.digest(after: stable)) }
+      responses.add((digests, stable), of: replica)
+    }
+    return DifferingKeys(responses, of: replicas)
+  }
+
+  @Test func aReplicaThatDiffersInOneKeyOfABatchIsAsked() {
+    let other = KeyedRecord(KeyName(.default, "other"), record(1)[0].record)
+    let fetch = keys([record(1), record(1) + [other], []]).nextFetch(pageScale: 1)
+    #expect(fetch?.sources == replicas)
+  }
+
+  @Test func siblingsAreComparedAboveTheStableTimeOfTheListing() {
+    func siblings(_ times: [UInt64]) -> KeyedRecord {
+      let live = times.map { record($0)[0].record.live[0] }
+      let seen = SeenVersions(live.map(\.version))
+      return KeyedRecord(KeyName(.default, "key"), APRecord(.siblings, live: live, seen: seen))
+    }
+    let keys = keys([[siblings([5])], [siblings([5])], []], stable: HybridTime(milliseconds: 8002))
+    #expect(keys.isListed(siblings([1, 5]), by: replicas[1]))
+    #expect(!keys.isListed(siblings([3, 5]), by: replicas[1]))
+  }
+
   /// A hint brings the first replica up to date, but not the second one, for which it answers.
   @Test func aReplicaThatIsNotAskedReceivesWhatItHasNotListed() {
     let result = exchange(listed: [1, 1, 2], fetched: [2, 1, 2])
