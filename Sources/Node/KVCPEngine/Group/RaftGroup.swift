@@ -443,6 +443,7 @@ struct RaftGroup: Sendable {
     transfers.tick(on: &replica, in: &turn, &outputs)
     reads.tick(on: replica, in: &turn, &outputs)
     if now >= duties.sagas.nextDeadline {
+      duties.sagas.networkDelay = turn.status.peers.network.delay
       duties.sagas.send(of: group, applied: replica.appliedIndex, now: now, &outbox)
     }
     execute(in: &turn, &outputs)

@@ -28,7 +28,8 @@ struct SagaDriver: Sendable {
 
   /// The unfinished sagas, sorted by ID; `nil` until this leader knows all of them.
   private var known: [Live]?
-  /// A message and the commits of the step and of its response each take this long in the network.
+  /// A message, the commit of its step and the commit of the response may each take this long. The
+  /// owner sets it before each call that can send.
   var networkDelay: TimeAmount = .zero
   private var reminders = SagaReminders()
   private var versionBase: UInt64 = 0
@@ -145,7 +146,7 @@ struct SagaDriver: Sendable {
       let watermark = SagaWatermark(
         live: live.map(\.record.run.index), applied: runIndex(at: applied))
       for at in live.indices where live[at].sendAt <= now {
-        send(&live[at], watermark, now: now, &outbox)
+        Self.send(&live[at], watermark, travel: networkDelay * 3, now: now, &outbox)
       }
     }
     for at in live.indices {
@@ -154,12 +155,13 @@ struct SagaDriver: Sendable {
     known = live
   }
 
-  private func send(
-    _ live: inout Live, _ watermark: SagaWatermark, now: Instant, _ outbox: inout [SagaOutboxEntry]
+  private static func send(
+    _ live: inout Live, _ watermark: SagaWatermark, travel: TimeAmount, now: Instant,
+    _ outbox: inout [SagaOutboxEntry]
   ) {
     let record = live.record
-    let pause = Self.firstPause * (1 << min(live.sends, Self.doublings)) + networkDelay * 3
-    let late = Self.jitter(record, UInt64(live.sends), below: pause.nanoseconds / 4)
+    let pause = firstPause * (1 << min(live.sends, doublings)) + travel
+    let late = jitter(record, UInt64(live.sends), below: pause.nanoseconds / 4)
     live.sendAt = now + pause + TimeAmount(nanoseconds: late)
     live.sends += 1
     for message in record.messages where !live.inFlight.contains(message) {

@@ -117,7 +117,8 @@ import Testing
     var driver = SagaDriver()
     driver.networkDelay = .milliseconds(500)
     driver.applied(Self.updates(record), of: Self.home, through: LogIndex(1), now: .zero, &outbox)
-    for (milliseconds, sends) in [(1600, 1), (2200, 2)] as [(UInt64, Int)] {
+    driver.networkDelay = .zero
+    for (milliseconds, sends) in [(1600, 1), (2200, 2), (2800, 3)] as [(UInt64, Int)] {
       driver.send(
         of: Self.home, applied: LogIndex(1), now: .zero + .milliseconds(milliseconds), &outbox)
       #expect(outbox.count == sends)
@@ -263,8 +264,10 @@ import Testing
     let message = try #require(record.messages.first)
     let keyspace = KeyspaceDescriptor(id: .default, name: "carts", mode: .ap)
     var writes = SagaWrites()
-    let begun = writes.begin(message, in: keyspace, stable: HybridTime(9), now: .zero)
+    let begun = writes.begin(
+      message, in: keyspace, stable: HybridTime(9), delay: .seconds(1), now: .zero)
     let (request, step) = try #require(begun)
+    #expect(request.deadline == .zero + .seconds(4))
     guard case .read = request.body else {
       Issue.record("\(request.body)")
       return
