@@ -18,6 +18,9 @@ package struct SendWindow: Sendable {
   }
 
   package private(set) var limit: Int = LinkLimits.firstWindowBytes
+  /// The window that the delays permit. A `LocalLink` may have a larger one.
+  private var measured: Int = LinkLimits.firstWindowBytes
+  private var link: LocalLink
   /// The last three delays that were measured without a queue.
   private var samples: (TimeAmount, TimeAmount, TimeAmount)
   private var pings: RingQueue<Ping> = RingQueue(limit: LinkLimits.openPings)
@@ -32,6 +35,7 @@ package struct SendWindow: Sendable {
   package init(handshake: TimeAmount, now: Instant) {
     samples = (handshake, handshake, handshake)
     acknowledgedAt = now
+    link = LocalLink(handshake: handshake)
   }
 
   /// A single late PONG, as after a pause of either node, does not raise this.
@@ -71,18 +75,21 @@ package struct SendWindow: Sendable {
     guard let at = (0..<pings.count).first(where: { pings[$0].number == number }) else { return }
     let ping: Ping = pings[at]
     for _ in 0...at { _ = pings.popFirst() }
+    link.acknowledged(ping.sentBytes - acknowledgedBytes, after: now - acknowledgedAt)
     acknowledgedBytes = ping.sentBytes
     acknowledgedAt = now
     let delay: TimeAmount = now - ping.sentAt
     let elapsed: UInt64 = max(1, (now - ping.loadSince).microseconds)
     let fitting: Int = Int(clamping: UInt64(ping.load) * allowedDelay.microseconds / elapsed)
     if delay <= allowedDelay {
-      limit = min(max(limit, fitting), LinkLimits.windowBytes.upperBound)
+      measured = min(max(measured, fitting), LinkLimits.windowBytes.upperBound)
     } else if ping.load >= LinkLimits.partBytes {
-      limit = max(min(limit, fitting), LinkLimits.windowBytes.lowerBound)
+      measured = max(min(measured, fitting), LinkLimits.windowBytes.lowerBound)
     }
+    link.observe(delay, allowed: allowedDelay, now: now)
+    limit = max(measured, link.isLocal ? LinkLimits.localWindowBytes : 0)
     // A delay that this node's own queue has caused would raise the window, and thus that queue.
-    if delay < roundTrip || ping.load <= limit / 2 || ping.hadSmallestWindow {
+    if delay < roundTrip || ping.load <= measured / 2 || ping.hadSmallestWindow {
       samples = (samples.1, samples.2, delay)
     }
   }

@@ -9,6 +9,8 @@ private struct Path {
   var queue: SendQueue
   var roundTrip: UInt64
   var bytesPerMillisecond: Int
+  /// The peer reads its socket only this often, in milliseconds.
+  var turn: UInt64 = 1
   private(set) var time: UInt64 = 1000
   private(set) var delivered: [Bytes] = []
   private(set) var deliveredBytes = 0
@@ -44,7 +46,7 @@ private struct Path {
       while let frame = queue.next(now: now) { transmit(frame) }
       time += 1
       if time % 500 == 0 { transmit(queue.ping(now: now)) }
-      while frames.first.map({ $0.arrival <= time }) == true {
+      while time % turn == 0, frames.first.map({ $0.arrival <= time }) == true {
         try receive(frames.removeFirst().frame)
       }
       while pongs.first.map({ $0.arrival <= time }) == true {
@@ -96,6 +98,18 @@ private struct Path {
     try path.run(milliseconds: 1000)
     path.bytesPerMillisecond = 1250
     try path.run(milliseconds: 2000)
+    #expect(try path.latency(of: "heartbeat", .control) <= 130)
+  }
+
+  @Test func aBusyPeerOnALocalLinkGetsALargeWindowUntilTheLinkSlowsDown() throws {
+    var path = Path(roundTrip: 2, megabits: 1000)
+    path.turn = 100
+    for _ in 0..<60 { path.send(Self.megabyte, .data) }
+    try path.run(milliseconds: 1000)
+    #expect(path.deliveredBytes >= 16 << 20)
+    path.turn = 1
+    path.bytesPerMillisecond = 1250
+    try path.run(milliseconds: 5000)
     #expect(try path.latency(of: "heartbeat", .control) <= 130)
   }
 
