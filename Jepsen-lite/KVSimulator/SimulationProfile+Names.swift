@@ -84,7 +84,7 @@ extension SimulationProfile {
   private static func slow(_ name: String) -> SimulationProfile? {
     switch name {
     case "distant": cp.inDistantZones(as: name)
-    case "distant-calm": SimulationProfile(name: name).inDistantZones(as: name)
+    case "distant-calm": SimulationProfile(name: name).atLongestDistance
     case "ap-distant": ap.inDistantZones(as: name)
     case "thin": cp.onThinLinks(as: name)
     case "thin-absences": cp.onThinLinks(as: name, faults: [(.shutdown, 1)])
@@ -101,6 +101,13 @@ extension SimulationProfile {
     profile.hasUnequalTimers = true
     profile.meanGapNanoseconds = 4_000_000_000
     profile.longestFaultNanoseconds = 6_000_000_000
+    return profile
+  }
+
+  /// All nodes have the default timers, because one with a long timeout could win every election.
+  private var atLongestDistance: SimulationProfile {
+    var profile: SimulationProfile = self
+    profile.paths = SimulatedPath.Range(roundTripMilliseconds: 500...500)
     return profile
   }
 
@@ -279,7 +286,7 @@ extension SimulationProfile {
     "snapshot": "followers fall behind the retained log and need snapshots; clients retry",
     "network": "network partitions, message loss, duplication and reordering, slow links",
     "distant": "zones are up to 500 ms apart and nodes have unequal timers, under all faults",
-    "distant-calm": "zones are up to 500 ms apart; no leader may be deposed",
+    "distant-calm": "zones are 250 to 500 ms apart; no leader may be deposed",
     "ap-distant": "an ap keyspace in zones that are up to 500 ms apart, under all faults",
     "thin": "large values on links of 5 Mbit/s; no leader may be deposed",
     "thin-absences": "nodes catch up over links of 5 Mbit/s without repeated bytes",

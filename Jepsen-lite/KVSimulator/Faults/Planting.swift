@@ -50,7 +50,7 @@ package enum Planting {
   package static func firstSeed(of name: String) -> UInt64 { knownSeeds[name] ?? 1 }
 
   private static let knownSeeds: [String: UInt64] = [
-    HostFault.roundTripIgnored.name: 58, APEngineFault.unfetchedReplicaSkipped.name: 9,
+    APEngineFault.unfetchedReplicaSkipped.name: 9,
     HolderFault.marksIgnored.name: 3, HolderFault.unheardHolderSkipped.name: 10,
     HolderFault.copyFencesHeldWrites.name: 10, HolderFault.claimCoversEarlier.name: 7,
     SagaFault.markOfSaga.name: 50, RaftFault.readBeforeOwnTermCommit.name: 15,
