@@ -82,6 +82,8 @@ enum CoordinationLimits {
   /// The number of records that a watch requests for each page of its initial listing.
   static var pageRecords: Int { 1024 }
   static var lockNameBytes: Int { 1024 }
+  /// A contender gives up a free lock after this many renewals that left too little of the lease.
+  static var lateRenewals: Int { 5 }
   static var shortestLock: TimeAmount { .milliseconds(100) }
 }
 

@@ -87,6 +87,19 @@ import Testing
     #expect(heldUntil(driven) == 6700)
   }
 
+  @Test func aContenderWhoseRenewalsStayTooSlowGivesUpTheLock() throws {
+    var driven = try contender()
+    for answer in [Self.result([.lease(nil), page(9)])] + Array(repeating: renewed, count: 5) {
+      driven.advance(by: .milliseconds(1500))
+      driven.answer(with: answer)
+    }
+    guard case .releasing(.call(.rejected(let failure))?) = driven.machine.status else {
+      Issue.record("\(driven.machine.status)")
+      return
+    }
+    #expect(failure.message.contains("renewals take too long"))
+  }
+
   @Test func aWaiterTakesOverAfterItsPredecessor() throws {
     var driven = try woken()
     driven.answer(with: Self.result([.record(record), page(nil)]))

@@ -65,6 +65,8 @@ package struct LockContender: CoordinationMachine {
   private var keeper: LeaseKeeper?
   /// Whether a grant has succeeded. The contender then waits through outages.
   private var hasQueued = false
+  /// The renewals that have been answered while the key was the first, but the lock was not held.
+  private var lateRenewals: Int = 0
   private var isReleasing = false
   private var error: CoordinationError?
 
@@ -160,13 +162,17 @@ package struct LockContender: CoordinationMachine {
   /// Makes the transitions that depend on the state of the lease.
   private mutating func checkLease(_ now: Instant) {
     guard !isReleasing, let keeper, let until = keeper.validUntil else { return }
+    let half: TimeAmount = TimeAmount(nanoseconds: plan.timeToLive.nanoseconds / 2)
     switch (phase, keeper.error) {
     case (.held, let problem?): end(problem)
     case (.held, nil): if now >= until { end(.leaseLost) }
+    case (.first, nil) where now + half <= until: phase = .held
+    case (.first, _) where lateRenewals >= CoordinationLimits.lateRenewals:
+      // The key would otherwise block the lock for as long as the renewals stay slow.
+      let text: String = "the renewals take too long for a time to live of \(plan.timeToLive)"
+      end(.refusal(.aborted, "lock not acquired: \(text)"))
     case (_, .leaseLost?): queueAgain()
     case (_, let problem?): end(problem)
-    case (.first, nil):
-      if now + TimeAmount(nanoseconds: plan.timeToLive.nanoseconds / 2) <= until { phase = .held }
     default: break
     }
   }
@@ -180,6 +186,7 @@ package struct LockContender: CoordinationMachine {
     keeper?.completed(id, outcome, now: now)
     switch phase {
     case .granting(id, let sentAt): granted(outcome, sentAt: sentAt, now)
+    case .first: if outcome.transaction != nil { lateRenewals += 1 }
     case .checking(id, let sentAt): checked(outcome, sentAt: sentAt, now)
     // If the revocation has failed, the lease expires.
     case .revoking(id):
