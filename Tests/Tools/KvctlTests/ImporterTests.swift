@@ -55,6 +55,21 @@ import Testing
     #expect(state.withLock { $0.written["k1"] } == Array(stride(from: 1, to: 300, by: 3)))
   }
 
+  @Test func largeValuesInFlightAreLimited() async throws {
+    let state = Locked((inFlight: 0, peak: 0))
+    let rows = (0..<12).map { "k\($0),\(String(repeating: "x", count: 900_000))\n" }
+    let result = try await run("key,value\n" + rows.joined()) { _ in
+      state.withLock {
+        $0.inFlight += 1
+        $0.peak = max($0.peak, $0.inFlight)
+      }
+      try? await Task.sleep(for: .milliseconds(300))
+      state.withLock { $0.inFlight -= 1 }
+      return .imported
+    }
+    #expect(result.summary.hasPrefix("12 records imported") && state.withLock { $0.peak } <= 4)
+  }
+
   @Test(arguments: [1, 16]) func aRetryDoesNotRestoreAnEarlierValue(parallel: Int) async throws {
     let text = "key;value\na;fails\nb;unknown\nc;1\na;2\nb;2\n"
     let put: @Sendable (TransferLine) async -> Importer.PutResult = {

@@ -13,6 +13,7 @@ struct ImportRecord: Sendable {
   var key: Bytes?
   var content: Result<TransferLine, TextError>
 
+  var valueBytes: Int { (try? content.get())?.value.count ?? 0 }
   var place: String { "line \(line)" + (ordinal.map { ", record \($0)" } ?? "") }
 }
 

@@ -49,6 +49,9 @@ struct Importer {
     }
   }
 
+  /// The limit on the values in flight, which a link of 10 Mbit/s carries within the usual timeout.
+  private static let windowBytes: Int = 4 << 20
+
   let retryFile: RetryFile
   private var failures = ImportFailures()
   private(set) var siblings = ImportedSiblings()
@@ -95,9 +98,14 @@ struct Importer {
     var number = 0
     var readError: (any Error)?
     await withTaskGroup(of: (Int, ImportRecord, Completion).self) { group in
+      var inFlight: (records: Int, bytes: Int) = (0, 0)
       do {
         while let record = try reader.next() {
-          if number >= parallel, let (number, record, completion) = await group.next() {
+          inFlight = (inFlight.records + 1, inFlight.bytes + record.valueBytes)
+          while inFlight.records > parallel || inFlight.bytes > Self.windowBytes,
+            let (number, record, completion) = await group.next()
+          {
+            inFlight = (inFlight.records - 1, inFlight.bytes - record.valueBytes)
             await finish(number, record, completion, reader)
           }
           number += 1

@@ -30,7 +30,9 @@ enum TransferCommands {
         "header", value: "WHETHER", isSetting: false,
         "yes or no: whether the first row of a table is a header. By default it is a header if it"
           + " names the columns key and value"),
-      Flag("parallel", value: "N", default: "128", "number of requests in flight, 1 to 1000"),
+      Flag(
+        "parallel", value: "N", default: "128",
+        "number of requests in flight, 1 to 1000, with at most 4 MiB of values in all"),
       Flag(
         "failures", value: "FILE", isSetting: false,
         "write the failed lines to FILE, so that you can retry them; overwrites FILE. By default"
