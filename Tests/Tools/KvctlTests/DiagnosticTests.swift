@@ -2,6 +2,7 @@ import Foundation
 import KVBase
 import KVClient
 import KVCommandLine
+import KVWire
 import TestSupport
 import Testing
 
@@ -18,6 +19,15 @@ import Testing
     try Settings(
       spec, spec.parse(words), environmentPrefix: "TEST_", environment: [:], otherFlags: [],
       read: Console.readText)
+  }
+
+  @Test(arguments: [(60, 1), (2000, 3)] as [(UInt32, Int)])
+  func membersWarnsOfATimeoutThatIsShortForAnotherNode(interval: UInt32, lines: Int) {
+    let sentences = MembersCommand.describe([
+      .init(heartbeatMilliseconds: 30, electionMilliseconds: 300),
+      .init(heartbeatMilliseconds: interval, electionMilliseconds: 20_000),
+    ])
+    #expect(sentences.count == lines && !sentences.joined().contains("\n"))
   }
 
   @Test func aSignalPrintsTheCountAndEndsTheProcess() async {

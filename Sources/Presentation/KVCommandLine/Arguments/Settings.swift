@@ -217,10 +217,11 @@ extension Settings {
     guard let value = Measure.duration(text),
       (minimum...maximum).contains(value) || allowsZero && value == .zero
     else {
+      let examples: String = maximum < .seconds(5400) ? "500ms or 2s" : "2s, 5min or 1h30m"
       throw invalidValue(
         name,
         "\(allowsZero ? "0, or " : "")a duration of at least \(Self.bound(minimum)) and at most"
-          + " \(Self.bound(maximum)), such as 2s, 5min or 1h30m (a bare number is seconds)")
+          + " \(Self.bound(maximum)), such as \(examples) (a bare number is seconds)")
     }
     return value
   }

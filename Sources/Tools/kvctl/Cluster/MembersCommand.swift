@@ -39,22 +39,23 @@ enum MembersCommand {
     return .ok
   }
 
-  private static func timerText(_ members: [Row]) -> String? {
-    let timers: [NodeReport.Timers] = members.compactMap { $0.own?.timers }
+  static func describe(_ timers: [NodeReport.Timers]) -> [String] {
     func range(_ values: [UInt32]) -> String {
       let low: UInt32 = values.min() ?? 0
       let high: UInt32 = values.max() ?? 0
       return low == high ? "\(low) ms" : "\(low) to \(high) ms"
     }
-    guard !timers.isEmpty else { return nil }
+    guard !timers.isEmpty else { return [] }
     let intervals: [UInt32] = timers.map(\.heartbeatMilliseconds)
     let timeouts: [UInt32] = timers.map(\.electionMilliseconds)
     let text: String =
       "The heartbeat interval is \(range(intervals)), and the election timeout is"
       + " \(range(timeouts))."
-    guard timeouts.contains(where: { $0 / 5 < intervals.max() ?? 0 }) else { return text }
-    return text + "\nA timeout is shorter than five intervals, which can cause needless elections."
-      + "\nRaise --election-timeout on all nodes."
+    guard timeouts.contains(where: { $0 / 5 < intervals.max() ?? 0 }) else { return [text] }
+    return [
+      text, "A timeout is shorter than five intervals, which can cause needless elections.",
+      "Raise --election-timeout on all nodes.",
+    ]
   }
 
   private static func text(_ members: [Row], _ status: ClusterStatus, width: Int) -> String {
@@ -74,7 +75,7 @@ enum MembersCommand {
           ? "States as seen by \(first)."
           : "States as seen by \(first). The state of \(first) itself is as seen by \(second).")
     }
-    if let timers = timerText(members) { lines.append(timers) }
+    lines += describe(members.compactMap { $0.own?.timers })
     if let lost = status.lostMajority { lines.append(lost + ".") }
     if !MovePlan.isSettled(map) {
       lines.append("Replica moves are in progress or queued; see 'kvctl moves'.")
