@@ -57,11 +57,17 @@ struct NetworkChecks {
       return append.entries.map {
         ([group, $0.index.rawValue, $0.term.rawValue], $0.payload.count)
       }
-    case .partition(let message):
-      if case .update(_, let record, _, _) = message.body {
-        return [([record.record.latest.rawValue, 0], record.size)]
-      }
-      guard case .merge(let transfer, let records) = message.body else { return [] }
+    case .partition(let message): return items(in: message)
+    default: return []
+    }
+  }
+
+  private static func items(in message: APMessage) -> [(name: [UInt64], bytes: Int)] {
+    switch message.body {
+    case .update(_, let record, _, _): return [([record.record.latest.rawValue, 0], record.size)]
+    case .readAnswer(let read, let record?):
+      return [([record.latest.rawValue, read], record.encodedSize)]
+    case .merge(let transfer, let records):
       // Each read must write back a record that a quorum may lack, even if it is in flight.
       let read: UInt64 = message.priority == .data ? transfer : 0
       return records.map { ([$0.record.latest.rawValue, read], $0.size) }

@@ -50,7 +50,7 @@ package enum Planting {
   package static func firstSeed(of name: String) -> UInt64 { knownSeeds[name] ?? 1 }
 
   private static let knownSeeds: [String: UInt64] = [
-    APEngineFault.unfetchedReplicaSkipped.name: 9,
+    APEngineFault.unfetchedReplicaSkipped.name: 9, APEngineFault.laggingReplicaFlooded.name: 8,
     HolderFault.marksIgnored.name: 3, HolderFault.unheardHolderSkipped.name: 10,
     HolderFault.copyFencesHeldWrites.name: 10, HolderFault.claimCoversEarlier.name: 7,
     SagaFault.markOfSaga.name: 50, RaftFault.readBeforeOwnTermCommit.name: 15,
@@ -162,7 +162,10 @@ package enum Planting {
     ([LinkFault.linkWithoutBackoff], "links", [.backoff]),
     ([LinkFault.bulkDataNotPaced], "thin", [.needlessElection]),
     ([HostFault.roundTripIgnored], "distant-calm", [.needlessElection, .liveness]),
-    ([HostFault.queueDelayIgnored], "ap-thin", [.repeatedBytes]),
+    (
+      [HostFault.queueDelayIgnored, APEngineFault.laggingReplicaFlooded], "ap-thin",
+      [.repeatedBytes]
+    ),
     ([LinkFault.helloAwaitedTooLong], "links", [.linkInvariant]),
     ([HostFault.helloInsteadOfPing], "links", [.peerProtocol]),
     ([APEngineFault.hintCountedAsCopy], "ap-away", [.acknowledgedWrite]),

@@ -27,6 +27,7 @@ package enum APEngineFault: String, PlantedFault {
   case allWithQuorumClocks = "a write at level all reads the clocks of only a majority"
   case readWithoutWriteBack = "a read returns before read repair has reached a majority"
   case readIgnoresMismatch = "a quorum read returns its local record although another one differs"
+  case laggingReplicaFlooded = "a read queries a lagging replica again at every tick"
   case scanWithoutWriteBack = "a scan returns before read repair has reached a majority"
   case readBeforeApplied = "a read does not wait for acknowledged writes to be applied"
   case updateCountedForever =

@@ -307,7 +307,7 @@ struct APReads: Sendable {
       }
       // Query again the replicas whose responses were too far behind to be used. They have probably
       // caught up by now. If not, the request itself carries the newer stable time and clock.
-      ask(read.requeryLagging(number))
+      ask(keys[number]?.requeryLagging(number, delay: peers.network.delay, now: now))
       let unconfirmed = keys[number]?.merge?.repairsToRetry(peers.network, now: now) ?? []
       guard let repair = read.writeBack(number, to: unconfirmed) else { continue }
       actions += repair.replicas.map { .send(repair.body, to: $0, stable: repair.stable) }

@@ -23,6 +23,8 @@ internal import KVWire
 /// and so also sees the value as expired. Replicas whose clocks are behind are queried again, and
 /// that request advances their clocks.
 struct ReadMerge: Sendable {
+  private static var longestRequeryInterval: TimeAmount { .milliseconds(500) }
+
   private let quorum: ReadQuorum
   private let level: Consistency
   private let seen: Version?
@@ -40,6 +42,8 @@ struct ReadMerge: Sendable {
   /// Replicas that must be queried again because their responses were too outdated to use (their
   /// stable time or clock was behind).
   private(set) var behind: [ReplicaID] = []
+  /// When to query those replicas next, or `nil` if none was queried again yet.
+  private var requeryAt: Instant?
 
   /// `seen` is the version that the client has seen, if the level is `session`.
   init(_ quorum: ReadQuorum, level: Consistency, seen: Version?) {
@@ -140,6 +144,17 @@ struct ReadMerge: Sendable {
     guard !unconfirmed.isEmpty, now >= repeatAt + network.delay * 2 else { return [] }
     repeatAt = now + (now - quorum.startedAt)
     return unconfirmed
+  }
+
+  /// Returns the replicas in `behind` if a new request is due. The interval doubles up to a
+  /// limit, because each response contains the whole record, and may be in flight for `delay`.
+  mutating func laggingToQuery(delay: TimeAmount, now: Instant) -> [ReplicaID] {
+    guard !behind.isEmpty else { return [] }
+    if let requeryAt, now < requeryAt + delay, !APEngineFault.laggingReplicaFlooded.isPlanted {
+      return []
+    }
+    requeryAt = now + min(now - quorum.startedAt, Self.longestRequeryInterval)
+    return behind
   }
 
   mutating func repairAcknowledged(_ replica: ReplicaID) {

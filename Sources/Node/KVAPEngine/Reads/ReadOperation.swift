@@ -130,9 +130,10 @@ struct ReadOperation: Sendable {
       replicas: replicas)
   }
 
-  /// Returns a new request for the replicas in `behind`.
-  func requeryLagging(_ number: UInt64) -> Multicast? {
-    guard let known, let behind = merge?.behind, !behind.isEmpty else { return nil }
+  /// Returns a new request for the replicas in `behind`, if one is due.
+  mutating func requeryLagging(_ number: UInt64, delay: TimeAmount, now: Instant) -> Multicast? {
+    let behind: [ReplicaID] = merge?.laggingToQuery(delay: delay, now: now) ?? []
+    guard let known, !behind.isEmpty else { return nil }
     return Multicast(
       body: .read(operation: number, name, known.record.policy, known: .zero),
       replicas: ReplicaList(behind))

@@ -116,6 +116,20 @@ import Testing
     #expect(result?.stable == other.stable && result?.purge == other.purge)
   }
 
+  @Test(arguments: [(0, [10, 20, 40, 80, 160, 320, 640, 1140]), (300, [10, 320, 940])])
+  func aLaggingReplicaIsQueriedAgainWithBackOff(delay: Int, expected: [Int]) throws {
+    let set = try #require(
+      QuorumSet(ReplicaSet(epoch: Epoch(1), voters: replicas), own: replicas[0].node))
+    var read = merge()
+    _ = read.add(answer(0, "new", version: 3000, stable: 2000), set)
+    _ = read.add(answer(1, "old", version: 1000, stable: 500), set)
+    let times = stride(from: 10, through: 1500, by: 10).filter {
+      let now = Instant.zero + .milliseconds(UInt64($0))
+      return read.laggingToQuery(delay: .milliseconds(UInt64(delay)), now: now) == [replicas[1]]
+    }
+    #expect(times == expected)
+  }
+
   /// One replica holds a value that the others have superseded and no longer list. Its old stable
   /// time makes a merge impossible, but the two replicas that agree form a quorum without it.
   @Test func aLaggingReplicaDoesNotBlockARead() throws {
