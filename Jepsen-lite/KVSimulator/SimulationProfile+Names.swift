@@ -99,6 +99,8 @@ extension SimulationProfile {
     profile.name = name
     profile.paths = SimulatedPath.Range(roundTripMilliseconds: 0...500)
     profile.hasUnequalTimers = true
+    // Few of these faults would meet an election, because elections are slow and rare here.
+    profile.faults.removeAll { $0.kind == .muteNewLeaders }
     profile.meanGapNanoseconds = 4_000_000_000
     profile.longestFaultNanoseconds = 6_000_000_000
     return profile
