@@ -20,11 +20,14 @@ struct LeaderDuties: Sendable {
   /// The version of the last version entry that this replica proposed in its current leadership.
   private var proposedVersion = ClusterVersion.first
   var stepDowns = StepDownLog()
-  var sagas = SagaDriver()
+  var sagas: SagaDriver
   var moves = MoveDriver()
   var expiry = ExpiryDriver()
 
-  init(dropped: KeyspaceIDSet) { drops = DropProposals(dropped: dropped) }
+  init(of group: GroupID, dropped: KeyspaceIDSet) {
+    drops = DropProposals(dropped: dropped)
+    sagas = SagaDriver(of: group)
+  }
 
   /// The number of keyspaces that the replica's state has dropped.
   var dropped: Int { drops.dropped.count }
@@ -140,9 +143,8 @@ struct LeaderDuties: Sendable {
     applied(through: result.index, dropped: result.droppedKeyspaces)
     guard replica.isLeader else { return }
     if let updates = result.sagas {
-      sagas.networkDelay = turn.status.peers.network.delay
-      sagas.applied(
-        updates, of: result.group, through: result.index, now: turn.now.instant, &outbox)
+      let delay: TimeAmount = turn.status.peers.network.delay
+      sagas.applied(updates, through: result.index, delay: delay, now: turn.now.instant, &outbox)
     }
     if result.term == replica.raft.term { expiry.applied(result, by: replica.raft, in: &turn) }
   }

@@ -45,7 +45,7 @@ struct RaftGroup: Sendable {
     unsynced = UnsyncedMessages(delaysAll: !isDurable)
     reads = GroupReads(unconfirmedTail: recovered.unconfirmedTail)
     transfers = SnapshotTransfers(of: replica.identity, generation: generation)
-    duties = LeaderDuties(dropped: recovered.status.droppedKeyspaces)
+    duties = LeaderDuties(of: replica.group, dropped: recovered.status.droppedKeyspaces)
   }
 
   // MARK: Status
@@ -443,8 +443,8 @@ struct RaftGroup: Sendable {
     transfers.tick(on: &replica, in: &turn, &outputs)
     reads.tick(on: replica, in: &turn, &outputs)
     if now >= duties.sagas.nextDeadline {
-      duties.sagas.networkDelay = turn.status.peers.network.delay
-      duties.sagas.send(of: group, applied: replica.appliedIndex, now: now, &outbox)
+      let delay: TimeAmount = turn.status.peers.network.delay
+      duties.sagas.send(applied: replica.appliedIndex, delay: delay, now: now, &outbox)
     }
     execute(in: &turn, &outputs)
   }

@@ -26,11 +26,9 @@ struct SagaDriver: Sendable {
   private static let doublings = 4
   private static let longestRetryMilliseconds: UInt64 = 60_000
 
+  private let group: GroupID
   /// The unfinished sagas, sorted by ID; `nil` until this leader knows all of them.
   private var known: [Live]?
-  /// A message, the commit of its step and the commit of the response may each take this long. The
-  /// owner sets it before each call that can send.
-  var networkDelay: TimeAmount = .zero
   private var reminders = SagaReminders()
   private var versionBase: UInt64 = 0
   private var nextSend = Instant.distantFuture
@@ -38,6 +36,8 @@ struct SagaDriver: Sendable {
   var counts: (unfinished: Int, stuck: Int) {
     (known?.count ?? 0, known?.count(where: \.record.isStuck) ?? 0)
   }
+
+  init(of group: GroupID) { self.group = group }
 
   /// Returns whether the saga is unfinished and needs no operator.
   func isRunning(_ saga: Bytes) -> Bool {
@@ -54,7 +54,7 @@ struct SagaDriver: Sendable {
 
   /// Handles the saga updates from applying the entries through `index`.
   mutating func applied(
-    _ updates: SagaUpdates, of group: GroupID, through index: LogIndex, now: Instant,
+    _ updates: SagaUpdates, through index: LogIndex, delay: TimeAmount, now: Instant,
     _ outbox: inout [SagaOutboxEntry]
   ) {
     for response in updates.responses { outbox.append(SagaOutboxEntry(to: response)) }
@@ -66,7 +66,7 @@ struct SagaDriver: Sendable {
     known = nil
     for record in updates.records { Self.set(record, in: &live, now: now) }
     known = live
-    send(of: group, applied: index, now: now, &outbox)
+    send(applied: index, delay: delay, now: now, &outbox)
     guard !updates.reminders.isEmpty else { return }
     let unfinished = (known ?? []).map(\.record.run.index)
     // A participant has asked which sagas have ended. A watermark covers all ended sagas only if it
@@ -130,9 +130,10 @@ struct SagaDriver: Sendable {
     return random.below(limit)
   }
 
-  /// Sends the saga messages and the reminders (see `SagaReminders`) that are due.
+  /// Sends the saga messages and the reminders (see `SagaReminders`) that are due. A message, the
+  /// commit of its step and the commit of the response may each take the network's `delay`.
   mutating func send(
-    of group: GroupID, applied: LogIndex, now: Instant, _ outbox: inout [SagaOutboxEntry]
+    applied: LogIndex, delay: TimeAmount, now: Instant, _ outbox: inout [SagaOutboxEntry]
   ) {
     for coordinator in reminders.take(now: now) {
       outbox.append(
@@ -146,7 +147,7 @@ struct SagaDriver: Sendable {
       let watermark = SagaWatermark(
         live: live.map(\.record.run.index), applied: runIndex(at: applied))
       for at in live.indices where live[at].sendAt <= now {
-        Self.send(&live[at], watermark, travel: networkDelay * 3, now: now, &outbox)
+        Self.send(&live[at], watermark, travel: delay * 3, now: now, &outbox)
       }
     }
     for at in live.indices {

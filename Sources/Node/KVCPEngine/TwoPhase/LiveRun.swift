@@ -152,13 +152,13 @@ struct LiveRun: Sendable {
     let now = turn.now.instant
     // The prepare, its commit and the vote may each wait for a slow link.
     let travel: TimeAmount = turn.status.peers.network.delay * 3
-    if case .voting(let end) = phase, now >= min(end + travel, times.cutoff) {
-      abort(with: Refusals.noVote(from: awaited))
-    }
+    var voteDeadline: Instant = .distantFuture
+    if case .voting(let end) = phase { voteDeadline = min(end + travel, times.cutoff) }
+    if now >= voteDeadline { abort(with: Refusals.noVote(from: awaited)) }
     sendAt = Self.resendTime(in: &turn)
     switch phase {
-    case .voting(let end):
-      sendAt = min(sendAt, end + travel, times.cutoff)
+    case .voting:
+      sendAt = min(sendAt, voteDeadline)
       guard let plan = tally?.plan else { return }
       let isReadOnly = plan.transaction.isReadOnly
       send(.prepare(plan.part(in: awaited), isReadOnly: isReadOnly), to: awaited, in: &turn)

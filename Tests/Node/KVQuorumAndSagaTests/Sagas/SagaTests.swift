@@ -96,14 +96,14 @@ import Testing
     step.timeoutMilliseconds = 300
     let record = Self.record(step)
     var outbox: [SagaOutboxEntry] = []
-    var driver = SagaDriver()
+    var driver = SagaDriver(of: Self.home)
     driver.applied(
-      Self.updates(record), of: Self.home, through: LogIndex(1), now: .zero, &outbox)
+      Self.updates(record), through: LogIndex(1), delay: .zero, now: .zero, &outbox)
     #expect(outbox.count == 1)
     for (milliseconds, isAbandoned) in [(250, false), (600, true)] as [(UInt64, Bool)] {
       outbox = []
       driver.send(
-        of: Self.home, applied: LogIndex(1), now: .zero + .milliseconds(milliseconds), &outbox)
+        applied: LogIndex(1), delay: .zero, now: .zero + .milliseconds(milliseconds), &outbox)
       let isTimedOut = outbox.contains {
         $0.entry == .timedOut(record.run, record.id, number: 0, attempt: 0)
       }
@@ -114,13 +114,12 @@ import Testing
   @Test func aStepIsNotResentWhileTheNetworkMayStillCarryIt() {
     let record = Self.record(SagaOperation(.default, "a", .add(delta: 1), role: .retriable))
     var outbox: [SagaOutboxEntry] = []
-    var driver = SagaDriver()
-    driver.networkDelay = .milliseconds(500)
-    driver.applied(Self.updates(record), of: Self.home, through: LogIndex(1), now: .zero, &outbox)
-    driver.networkDelay = .zero
+    var driver = SagaDriver(of: Self.home)
+    driver.applied(
+      Self.updates(record), through: LogIndex(1), delay: .milliseconds(500), now: .zero, &outbox)
     for (milliseconds, sends) in [(1600, 1), (2200, 2), (2800, 3)] as [(UInt64, Int)] {
       driver.send(
-        of: Self.home, applied: LogIndex(1), now: .zero + .milliseconds(milliseconds), &outbox)
+        applied: LogIndex(1), delay: .zero, now: .zero + .milliseconds(milliseconds), &outbox)
       #expect(outbox.count == sends)
     }
   }
@@ -134,15 +133,15 @@ import Testing
       run: SagaRun(coordinator: Self.home, index: LogIndex(1)), milliseconds: 1)
     for step in 0..<2 { record.handleStepResponse(step, attempt: 0, .applied(.done)) }
     var outbox: [SagaOutboxEntry] = []
-    var driver = SagaDriver()
+    var driver = SagaDriver(of: Self.home)
     var updates = Self.updates(record)
-    driver.applied(updates, of: Self.home, through: LogIndex(1), now: .zero, &outbox)
+    driver.applied(updates, through: LogIndex(1), delay: .zero, now: .zero, &outbox)
     record.handleEndResponse(0, isFinal: true)
     updates.isFullState = false
     updates.records = [record]
-    driver.applied(updates, of: Self.home, through: LogIndex(2), now: .zero, &outbox)
+    driver.applied(updates, through: LogIndex(2), delay: .zero, now: .zero, &outbox)
     #expect(outbox.count == 2)
-    driver.send(of: Self.home, applied: LogIndex(2), now: .zero + .milliseconds(300), &outbox)
+    driver.send(applied: LogIndex(2), delay: .zero, now: .zero + .milliseconds(300), &outbox)
     #expect(outbox.count == 3)
   }
 
@@ -215,13 +214,13 @@ import Testing
     record.handleStepResponse(0, attempt: 0, .refused(.outOfBounds(current: 1)))
     record.handleStepResponse(0, attempt: 1, .refused(.outOfBounds(current: 1)))
     var outbox: [SagaOutboxEntry] = []
-    var driver = SagaDriver()
+    var driver = SagaDriver(of: Self.home)
     driver.applied(
-      Self.updates(record), of: Self.home, through: LogIndex(1), now: .zero, &outbox)
+      Self.updates(record), through: LogIndex(1), delay: .zero, now: .zero, &outbox)
     #expect(outbox.isEmpty)
-    driver.send(of: Self.home, applied: LogIndex(1), now: .zero + .milliseconds(990), &outbox)
+    driver.send(applied: LogIndex(1), delay: .zero, now: .zero + .milliseconds(990), &outbox)
     #expect(outbox.isEmpty)
-    driver.send(of: Self.home, applied: LogIndex(1), now: .zero + .milliseconds(3001), &outbox)
+    driver.send(applied: LogIndex(1), delay: .zero, now: .zero + .milliseconds(3001), &outbox)
     #expect(outbox.count == 1)
   }
 
