@@ -13,7 +13,7 @@ enum LinkLimits {
   /// data waits in the `SendQueue`.
   static var windowBytes: ClosedRange<Int> { 32 << 10...16 << 20 }
   static var firstWindowBytes: Int { 128 << 10 }
-  /// The smallest window of a `LocalLink`.
+  /// The largest window that a `LocalLink` asks for.
   static var localWindowBytes: Int { 2 << 20 }
   /// The delay that a full window may add to that of one and a half round trips.
   static var queueDelay: TimeAmount { .milliseconds(50) }

@@ -1,35 +1,42 @@
 internal import KVBase
 
-/// Decides whether a link is short and fast, so that its window must not shrink.
+/// Gives a short link a window that is large enough for a busy peer.
 ///
 /// There, a late PONG almost always shows a busy node and not a full link. A small window would let
 /// that node read few messages of its peers between many requests of its clients, and replication
 /// would fall behind. A busy node sends its PONGs in groups, whereas a thin link spaces them out.
+/// The link has carried the bytes of a group within one iteration of the peer's event loop, so a
+/// multiple of them cannot cause a long queue.
 struct LocalLink: Sendable {
   private static var longestRoundTrip: TimeAmount { .milliseconds(5) }
-  /// The link is fast if a PONG follows the previous one at this rate, which is 100 Mbit/s.
+  /// A PONG continues a group if it follows the previous one at this rate, which is 100 Mbit/s.
   private static var nanosecondsPerByte: UInt64 { 80 }
-  /// It has become thin if all PONGs exceed the allowed delay by `lateness` for `evidenceTime`.
-  private static var lateness: TimeAmount { .milliseconds(150) }
+  private static var groupsPerWindow: Int { 8 }
+  /// The link has become thin if all PONGs exceed the allowed delay by `lateness` for this time.
   private static var evidenceTime: TimeAmount { .seconds(1) }
+  private static var lateness: TimeAmount { .milliseconds(150) }
 
   private var isShort: Bool
-  private var isFast: Bool = false
+  private var groupBytes: Int = 0
+  private var largestGroup: Int = 0
   private var queuedSince: Instant?
 
   init(handshake: TimeAmount) { isShort = handshake < Self.longestRoundTrip }
 
-  var isLocal: Bool { isShort && isFast }
+  var smallestWindow: Int {
+    isShort ? min(largestGroup * Self.groupsPerWindow, LinkLimits.localWindowBytes) : 0
+  }
 
   /// A PONG has acknowledged `bytes` more than the previous one, `interval` after it.
   mutating func acknowledged(_ bytes: Int, after interval: TimeAmount) {
-    guard bytes >= LinkLimits.windowBytes.lowerBound / 4 else { return }
-    if interval.nanoseconds <= UInt64(bytes) * Self.nanosecondsPerByte { isFast = true }
+    let continuesGroup: Bool = interval.nanoseconds <= UInt64(bytes) * Self.nanosecondsPerByte
+    groupBytes = continuesGroup ? groupBytes + bytes : 0
+    largestGroup = max(largestGroup, groupBytes)
   }
 
   mutating func observe(_ delay: TimeAmount, allowed: TimeAmount, now: Instant) {
     if delay < Self.longestRoundTrip { isShort = true }
     queuedSince = delay > allowed + Self.lateness ? queuedSince ?? now : nil
-    if let queuedSince, now - queuedSince >= Self.evidenceTime { isFast = false }
+    if let queuedSince, now - queuedSince >= Self.evidenceTime { largestGroup = 0 }
   }
 }

@@ -87,7 +87,7 @@ package struct SendWindow: Sendable {
       measured = max(min(measured, fitting), LinkLimits.windowBytes.lowerBound)
     }
     link.observe(delay, allowed: allowedDelay, now: now)
-    limit = max(measured, link.isLocal ? LinkLimits.localWindowBytes : 0)
+    limit = max(measured, link.smallestWindow)
     // A delay that this node's own queue has caused would raise the window, and thus that queue.
     if delay < roundTrip || ping.load <= measured / 2 || ping.hadSmallestWindow {
       samples = (samples.1, samples.2, delay)

@@ -113,6 +113,16 @@ private struct Path {
     #expect(try path.latency(of: "heartbeat", .control) <= 130)
   }
 
+  @Test func aBusyPeerDoesNotMakeAThinLinkLookFast() throws {
+    var path = Path(roundTrip: 2, megabits: 10)
+    path.turn = 30
+    for _ in 0..<30 { path.send(Self.megabyte, .data) }
+    for number in 0..<8 {
+      try path.run(milliseconds: 700)
+      #expect(try path.latency(of: Bytes(Array("heartbeat \(number)".utf8)), .control) <= 350)
+    }
+  }
+
   @Test func aLongerPathIsMeasuredDuringATransfer() throws {
     var path = Path(roundTrip: 2, megabits: 20)
     for _ in 0..<60 { path.send(Self.megabyte, .transfer) }
