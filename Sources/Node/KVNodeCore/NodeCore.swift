@@ -39,6 +39,9 @@ package struct NodeCore: Sendable {
   private var workerInputs: [WorkerInput] = []
   private var compactions = CompactionRequests()
   private var catchUpAlarms: CatchUpAlarms = CatchUpAlarms()
+  /// Swift passes a struct with an existential by address. Without one, a call of a nonmutating
+  /// member first copies the whole core, which has many kilobytes.
+  private let passedByAddress: (any Sendable)? = nil
 
   package init(
     configuration: NodeConfiguration, recovery: NodeRecovery, random: SeededRandom, now: Now
@@ -537,13 +540,10 @@ package struct NodeCore: Sendable {
 
   package mutating func redisPortClosed() { host.redisPortClosed() }
 
-  /// The nodes for `PortMessage`s, or `nil` while this node cannot exchange them. The getter is
-  /// `mutating` only so that the core is not copied.
+  /// The nodes for `PortMessage`s, or `nil` while this node cannot exchange them.
   package var portPeers: PeerTable? {
-    mutating get {
-      guard host.isAdmitted, worker.turn.status.clusterVersion >= .fourth else { return nil }
-      return worker.turn.status.peers
-    }
+    guard host.isAdmitted, worker.turn.status.clusterVersion >= .fourth else { return nil }
+    return worker.turn.status.peers
   }
 
   /// The alarm about replicas whose state has diverged, if any.
