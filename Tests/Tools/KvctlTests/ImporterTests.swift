@@ -67,7 +67,7 @@ import Testing
       state.withLock { $0.inFlight -= 1 }
       return .imported
     }
-    #expect(result.summary.hasPrefix("12 records imported") && state.withLock { $0.peak } <= 4)
+    #expect(result.summary.hasPrefix("12 records imported") && state.withLock { $0.peak } <= 2)
   }
 
   @Test(arguments: [1, 16]) func aRetryDoesNotRestoreAnEarlierValue(parallel: Int) async throws {

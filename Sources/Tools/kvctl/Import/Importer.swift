@@ -49,8 +49,9 @@ struct Importer {
     }
   }
 
-  /// The limit on the values in flight, which a link of 10 Mbit/s carries within the usual timeout.
-  private static let windowBytes: Int = 4 << 20
+  /// The limit on the values in flight. A link of 10 Mbit/s carries them to two followers within
+  /// the usual timeout.
+  private static let windowBytes: Int = 2 << 20
 
   let retryFile: RetryFile
   private var failures = ImportFailures()

@@ -32,7 +32,7 @@ enum TransferCommands {
           + " names the columns key and value"),
       Flag(
         "parallel", value: "N", default: "128",
-        "number of requests in flight, 1 to 1000, with at most 4 MiB of values in all"),
+        "number of requests in flight, 1 to 1000, with at most 2 MiB of values in all"),
       Flag(
         "failures", value: "FILE", isSetting: false,
         "write the failed lines to FILE, so that you can retry them; overwrites FILE. By default"
