@@ -10,6 +10,7 @@ from Benchmarks import (
     backup,
     etcd_api,
     etcd_deletes,
+    failover,
     hints,
     large_data,
     overload,
@@ -26,6 +27,7 @@ MEASUREMENTS = {
     "backup": (backup, {"megabytes": 500}),
     "etcd-api": (etcd_api, {}),
     "etcd-deletes": (etcd_deletes, {"keys": 100_000}),
+    "failover": (failover, {"rounds": 11}),
     "hints": (hints, {"keys": 100_000}),
     "large-data": (large_data, {}),
     "overload": (overload, {}),
@@ -59,6 +61,7 @@ def main() -> None:
         add("--port", type=int, help="use PORT + 1 to PORT + 33; default: any free ports")
         for flag, n in sizes.items():
             add(f"--{flag}", type=size, default=n, metavar="N", help=f"smaller size; default: {n}")
+    failover.add_arguments(commands.choices["failover"])
     large_data.add_arguments(commands.choices["large-data"])
     options = vars(parser.parse_args())
     for program in PROGRAMS:

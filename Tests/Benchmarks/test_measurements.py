@@ -8,6 +8,7 @@ from Benchmarks import (
     backup,
     etcd_api,
     etcd_deletes,
+    failover,
     hints,
     overload,
     redis_port,
@@ -42,6 +43,13 @@ def test_etcd_deletes(programs, capsys):
     [table] = read_tables(capsys.readouterr().out)
     assert column(table, "Removal") == ["Delete", "Revocation"]
     assert all(number(cell) > 0 for cell in column(table, "Time ratio"))
+
+
+def test_failover(programs, capsys):
+    failover.report(programs, None, rounds=1, against=str(programs))
+    [table] = read_tables(capsys.readouterr().out)
+    assert column(table, "Failure") == ["Kill", "Silent cut"]
+    assert all(number(cell) > 0 for cell in column(table, "Ratio"))
 
 
 def test_hints(programs, capsys):
