@@ -31,12 +31,14 @@ package struct RedisNodes: Sendable {
   package let chosen: Node
   /// All nodes but this one.
   package let peers: [Node]
+  private let own: Node
 
   /// A node never favors itself. If only it had chosen itself, no other node would announce a new
   /// choice after its death.
   package init(own: Node, peers: [Node], view: ClusterView) {
     let map = view.map
     let own = own.withHost(from: map)
+    self.own = own
     self.peers = peers.map { $0.withHost(from: map) }
       .filter { $0.address.keyspace == own.address.keyspace && !$0.address.host.isEmpty }
     let partition = map.keyspace(named: own.address.keyspace)?.pinnedPartition
@@ -52,5 +54,11 @@ package struct RedisNodes: Sendable {
       return (penalty, order.firstIndex(of: node.id) ?? order.count, node.id)
     }
     chosen = self.peers.filter(\.isConnected).reduce(own) { rank($1) < rank($0) ? $1 : $0 }
+  }
+
+  /// Returns the node with this address, unless it has failed or is stopping.
+  package func serving(at address: RedisAddress) -> Node? {
+    ([chosen, own] + peers.filter { $0.isConnected && !$0.isSuspect })
+      .first { $0.address == address }
   }
 }
