@@ -3,4 +3,4 @@
 ///
 /// This works because Swift never loads an existential into registers. The value is always `nil`,
 /// so nothing is dispatched dynamically.
-typealias PassedByAddress = (any Sendable)?
+package typealias PassedByAddress = (any Sendable)?

@@ -6,6 +6,7 @@ package import KVCommand
 internal import KVGossip
 package import KVHost
 package import KVNodeContract
+internal import KVRaft
 internal import KVSaga
 internal import KVState
 package import KVWatch
@@ -39,9 +40,7 @@ package struct NodeCore: Sendable {
   private var workerInputs: [WorkerInput] = []
   private var compactions = CompactionRequests()
   private var catchUpAlarms: CatchUpAlarms = CatchUpAlarms()
-  /// Swift passes a struct with an existential by address. Without one, a call of a nonmutating
-  /// member first copies the whole core, which has many kilobytes.
-  private let passedByAddress: (any Sendable)? = nil
+  private let layout: PassedByAddress = nil
 
   package init(
     configuration: NodeConfiguration, recovery: NodeRecovery, random: SeededRandom, now: Now
