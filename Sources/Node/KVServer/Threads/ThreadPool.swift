@@ -79,7 +79,8 @@ struct FileThreads: Sendable {
   let lookups = ThreadPool(name: "kv-lookup", threads: StateLimits.readThreads)
   let reads = ThreadPool(name: "kv-read", threads: StateLimits.readThreads)
   let scans: ThreadPool
-  let apScans = ThreadPool(name: "kv-ap-scan", threads: ServerLimits.apScanThreads)
+  let apScans: ThreadPool = ThreadPool(
+    name: "kv-ap-scan", threads: ServerLimits.apScanThreads, niceness: scanNiceness)
   let jobs: ThreadPool
 
   /// Each worker limits its own scans and leader jobs, so none of them waits in a pool.
