@@ -45,6 +45,14 @@ import Testing
         + "b or c stops no partition. The loss of zone a stops partitions.")
   }
 
+  @Test func twoZonesThatBothHaveMajoritiesGetAWarning() {
+    var twoZones = fiveNodes(spread)
+    for (at, zone) in "aaabb".enumerated() { twoZones.view.map.members[at].zone = String(zone) }
+    #expect(FailureTolerance(twoZones).text.contains("the loss of neither zone a nor zone b"))
+    twoZones.view.map.members[3].zone = "a"
+    #expect(!FailureTolerance(twoZones).text.contains("Warning"))
+  }
+
   @Test func aDeadZoneIsNotSpare() {
     #expect(tolerance(fiveNodes(spread, down: [1, 4])) == expected(0))
   }

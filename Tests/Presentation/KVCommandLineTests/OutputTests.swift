@@ -76,6 +76,13 @@ import Testing
         leads 1, n3 leads 0; 2 of 5 groups have no leader (2, 3).
         Failure tolerance: 0 nodes. The next failure of a node can stop a partition.
         n3 down: start it (n1 lost contact 12 s ago)
+        Reduced redundancy: n3 has been unreachable for at least 12 s, so a copy of 4
+        partitions is missing (0, 1, 2, 3). To restore these copies, start the node with
+        its previous --data-dir. If that disk is permanently lost, declare the disk lost
+        with 'kvctl members replace ID', then start the node with a new, empty
+        --data-dir and --join HOST:PORT (the address of another node). If a majority of
+        the disks is lost, use 'kvnode recover' instead. A replacement loses no
+        acknowledged write, but the old disk can never rejoin.
 
         """)
   }

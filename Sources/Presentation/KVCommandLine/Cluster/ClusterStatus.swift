@@ -247,7 +247,8 @@ package struct ClusterStatus: Sendable {
         lines += TextLayout.wrapped(problem, width: width)
       }
     }
-    lines += HolderStatus(self).advice.flatMap { TextLayout.wrapped($0, width: width) }
+    let advice: [String] = MissingCopies(self).texts + HolderStatus(self).advice
+    lines += advice.flatMap { TextLayout.wrapped($0, width: width) }
     if let lostMajority { lines += TextLayout.wrapped(lostMajority + ".", width: width) }
     return table.text() + lines.joined(separator: "\n") + "\n"
   }
@@ -334,7 +335,7 @@ package struct ClusterStatus: Sendable {
       "partitions": .integer(Int64(view.map.partitions)),
       "replication": .integer(Int64(replication)),
       "groups_without_leader": .integer(Int64(leaders.count { $0 == nil })),
-      "failure_tolerance": FailureTolerance(self).json,
+      "failure_tolerance": FailureTolerance(self).json, "missing_copies": MissingCopies(self).json,
       "leaders_gathered_on": view.map.gatheringNode?.json ?? .null,
       "advice": lostMajority.map { .text($0) } ?? .null,
       "nodes": .array(nodes), "stuck_sagas": .integer(Int64(stuckSagas)),

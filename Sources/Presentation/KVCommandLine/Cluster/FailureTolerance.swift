@@ -10,6 +10,7 @@ struct FailureTolerance {
   /// Any one of these zones can fail.
   private let zones: [String]
   private let otherZones: [String]
+  private let hasTwoZones: Bool
   /// The number of partitions that already lack such a majority.
   private let stopped: Int
   private let partitions: Int
@@ -32,6 +33,7 @@ struct FailureTolerance {
     let spare = all.filter { zone in
       margins(without: members.filter { $0.zone == zone }.map(\.node)).allSatisfy { $0 >= 0 }
     }
+    hasTwoZones = Set(members.map(\.zone)).count == 2
     zones = spare
     otherZones = all.filter { !spare.contains($0) }
     causes = [
@@ -58,6 +60,10 @@ struct FailureTolerance {
         : "any \(Measure.counted(nodes, "node")) can fail without stopping a partition.")
     func sentence(_ names: [String], _ effect: String) -> String {
       names.isEmpty ? "" : " The loss of zone \(names.joined(separator: " or ")) stops \(effect)."
+    }
+    if hasTwoZones, otherZones.count == 2 {
+      return text + " Warning: the cluster survives the loss of neither zone \(otherZones[0]) nor"
+        + " zone \(otherZones[1]). With replicas in three zones, any one could fail."
     }
     return text + sentence(zones, "no partition") + sentence(otherZones, "partitions")
   }

@@ -92,9 +92,11 @@ package struct MovesListing: ClusterListing {
     }
     let time =
       "; the moves take about \(Measure.show(milliseconds: plan.milliseconds)) at the current rate"
+    let missing: MissingCopies = MissingCopies(status)
+    let balance: String = missing.isEmpty ? ": every node has its share of the partitions" : ""
     let sentences = [
       isSettled
-        ? "Nothing is moving: every node has its share of the partitions."
+        ? "Nothing is moving\(balance)."
         : rows.isEmpty && queued == 0
           ? "No replica is moving, but the membership change is not complete yet."
           : "Partitions: \(rows.count) moving and \(queued) queued, "
@@ -102,7 +104,7 @@ package struct MovesListing: ClusterListing {
       Self.limits(map),
     ]
     return (rows.isEmpty ? "" : table.text() + "\n")
-      + TextLayout.sentences(sentences + obstacles, width: width)
+      + TextLayout.sentences(sentences + obstacles + missing.texts, width: width)
   }
 
   package func json() -> JSON {
@@ -124,6 +126,7 @@ package struct MovesListing: ClusterListing {
       "at_once": .integer(Int64(map.movesAtOnce)),
       "bytes_per_second": .integer(Int64(map.transferBytesPerSecond)),
       "queued": .integer(Int64(queued)), "moving": .array(moving), "nodes": .array(nodes),
+      "missing_copies": MissingCopies(status).json,
     ])
   }
 }

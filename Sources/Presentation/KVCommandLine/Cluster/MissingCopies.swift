@@ -1,0 +1,78 @@
+internal import KVBase
+internal import KVCommand
+internal import KVWire
+
+/// The partitions that lack a copy because the other nodes have lost contact with a member. The
+/// cluster cannot tell a lost disk from a long restart, so only an operator declares it lost.
+struct MissingCopies {
+  private struct Absence {
+    let node: NodeID
+    let partitions: [Int]
+    let milliseconds: UInt64
+    let advice: String?
+  }
+
+  private static var listedPartitions: Int { 16 }
+
+  private let absences: [Absence]
+
+  init(_ status: ClusterStatus) {
+    let map: ClusterMap = status.view.map
+    let peers: [NodeReport.Peer] = status.rows.flatMap { $0.report?.peers ?? [] }
+    let hasMajority: Bool = status.lostMajority == nil
+    absences = status.down.compactMap { node -> Absence? in
+      let links: [NodeReport.Peer] = peers.filter { $0.node == node }
+      let sets = map.replicaSets.dropFirst().enumerated().filter {
+        $0.element.voters.contains { $0.node == node }
+      }
+      // A longer time may come from a node that has never been connected to the member.
+      guard !sets.isEmpty, links.allSatisfy({ $0.link != .connected }),
+        let milliseconds = links.map(\.sinceMilliseconds).min()
+      else { return nil }
+      let hasDisk: Bool = sets.contains {
+        map.members.live(of: $0.element.voters).contains { $0.node == node }
+      }
+      let advice: String =
+        hasDisk
+        ? Self.advice(hasAPData: map.hasHadAPKeyspace)
+        : "To restore these copies, \(DirectoryAdvice.joins)."
+      // The copies of a leaving node are restored on other nodes.
+      let stays: Bool = map.member(node)?.isLeaving == false
+      return Absence(
+        node: node, partitions: sets.map(\.offset), milliseconds: milliseconds,
+        advice: stays && hasMajority ? advice : nil)
+    }
+  }
+
+  private static func advice(hasAPData: Bool) -> String {
+    "To restore these copies, \(DirectoryAdvice.lostDisk). A replacement loses "
+      + (hasAPData
+        ? "the ap writes that only the old disk has, such as held writes and those at level 'one'."
+        : "no acknowledged write, but the old disk can never rejoin.")
+  }
+
+  var isEmpty: Bool { absences.isEmpty }
+
+  /// One paragraph for each absent node.
+  var texts: [String] {
+    absences.map { absence in
+      let numbers: [String] = absence.partitions.prefix(Self.listedPartitions).map(String.init)
+      let rest: String = absence.partitions.count > numbers.count ? ", …" : ""
+      return "Reduced redundancy: \(absence.node) has been unreachable for at least "
+        + "\(Measure.show(milliseconds: absence.milliseconds)), so a copy of "
+        + "\(Measure.counted(absence.partitions.count, "partition")) is missing "
+        + "(\(numbers.joined(separator: ", "))\(rest))." + (absence.advice.map { " \($0)" } ?? "")
+    }
+  }
+
+  var json: JSON {
+    .array(
+      absences.map { absence in
+        .object([
+          "node": absence.node.json, "missing_ms": .unsigned(absence.milliseconds),
+          "partitions": .array(absence.partitions.map { .integer(Int64($0)) }),
+          "advice": absence.advice.map(JSON.text) ?? .null,
+        ])
+      })
+  }
+}
