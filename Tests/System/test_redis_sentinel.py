@@ -1,7 +1,8 @@
 """Sentinel clients find a node that serves, without a load balancer.
 
 The clients of redis-py, Ruby and Predis resume within 3 s of their node's death or shutdown, also
-with TLS and a token. The successor of a killed or silent master is announced.
+with TLS and a token. The successor of a killed or silent master is announced, but a new leader
+is not. A node that is cut off sends its clients away.
 """
 
 import select
@@ -14,6 +15,7 @@ import pytest
 
 from System.cluster import REDIS, Cluster
 from System.credentials import PLAINTEXT, Credentials
+from System.links import Links
 from System.pauses import repeat_if_paused, require_timely, timed_trial
 from System.processes import HOST, Failure, seconds_until
 from System.resp import encode
@@ -102,7 +104,8 @@ def test_announcements(programs, port, how):
         elect(cluster.start_all(), 2)
         subscriber = cluster.enter_context(cluster.redis(1))
         assert subscriber.call("subscribe", "+switch-master") == ["subscribe", "+switch-master", 1]
-        with cluster.redis(1) as publisher, cluster.redis(1) as matcher:
+        matcher = cluster.enter_context(cluster.redis(1))
+        with cluster.redis(1) as publisher:
             assert matcher.call("psubscribe", "*") == ["psubscribe", "*", 1]
             assert publisher.pipeline("publish +switch-master forged", "publish a b") == [0, 1]
             assert matcher.read() == ["pmessage", "*", "a", "b"]
@@ -113,8 +116,45 @@ def test_announcements(programs, port, how):
             assert subscriber.read()[2] in [f"mymaster {words[2]} {words[n]}" for n in (1, 3)]
             seconds = time.monotonic() - failed
             require_timely(seconds < RESUME_SECONDS, f"the announcement took {seconds:.2f} s")
+        assert matcher.read()[:3] == ["pmessage", "*", "+switch-master"]
         cluster.stop_node(3, signal.SIGKILL)
         seconds_until(lambda: master(cluster, 1) is None, "a node without a majority to refuse")
+
+
+def test_a_new_leader_is_not_announced(programs, port):
+    with Cluster(programs, port, has_redis=True) as cluster:
+        elect(cluster.start_all(), 2)
+        subscriber = cluster.enter_context(cluster.redis(1))
+        subscriber.call("subscribe", "+switch-master")
+        old, new = ([HOST, str(cluster.port(node, REDIS))] for node in (2, 3))
+        cluster.move_leader("redis", 3)
+        seconds_until(lambda: master(cluster, 3) == new, "the new leader")
+        time.sleep(0.5)
+        assert subscriber.call("ping") == ["pong", ""]
+        assert master(cluster, 1) == old
+
+
+def test_an_isolated_node_sends_its_clients_away(programs, port):
+    with Cluster(programs, port, has_redis=True) as cluster:
+        links = Links(cluster)
+        for node in cluster.ids:
+            links.start_node(node)
+        cluster.wait_ready()
+        elect(cluster, 2)
+        reader, worker, subscriber, checker = (
+            cluster.enter_context(cluster.redis(1)) for _ in range(4)
+        )
+        subscriber.call("subscribe", "news")
+        checker.call("role")
+        with links.isolated(1):
+            assert reader.call("get", "k").code == "LOADING"
+            seconds_until(lambda: master(cluster, 1) is None, "the links to end")
+            assert worker.call("brpop", "jobs", 0).code == "LOADING"
+            assert checker.call("set", "k", "v").code == "LOADING"
+            for connection in (checker, subscriber):
+                connection.socket.settimeout(20)
+                assert connection.socket.recv(1) == b""
+        seconds_until(lambda: reader.call("get", "k") is None, "the node to serve again")
 
 
 def test_settings(programs, port):

@@ -58,7 +58,7 @@ def test_the_ports_accept_writes(cluster, isolated, restarts):
         assert reply.json.get("held"), reply.text
     with cluster.redis(1, user) as redis:
         assert redis.call("SET", key, "new") == "OK"
-        assert redis.call("DEL", key).code == "TRYAGAIN"
+        assert redis.call("DEL", key).code == "LOADING"
     assert http.send(f"PUT /v1/kv/carts/{key}?consistency=one", b"tea").json["held"]
 
 

@@ -118,6 +118,7 @@ final class CommandRunner {
       let reply = try table.sentinel.reply(to: Subcommand(arguments), from: session)
       return reply.map(Action.reply) ?? .close
     case "subscribe" where Sentinel.serves(arguments.dropFirst()):
+      guard !table.outages.hasLasted else { return .close }
       if let session = table.sessions[client.id] { table.sentinel.add(session) }
       return .replies(arguments.dropFirst().map(subscriber.addSentinelChannel))
     case "subscribe", "psubscribe": return .subscribe(arguments, user)

@@ -22,6 +22,7 @@ final class PortDirectory: Sendable {
   let commands: [Counter]
   let runID = Crypto.randomBytes(20).hexadecimal
   let clients = ClientList()
+  let masters: Locked<HeldMasters> = Locked(HeldMasters())
   let connected = Atomic(0)
   let blocked = Atomic(0)
   let port = Atomic<UInt16>(0)

@@ -18,6 +18,8 @@ package struct RedisLimits: Sendable {
   /// Maximum number of running `PUBSUB` commands, each of which has a copy of the names.
   /// Further ones wait.
   package var subscriptionQueries = 6
+  /// Time without a majority after which the node closes the connections of subscribers.
+  package var subscriberOutage: TimeAmount = .seconds(10)
 
   /// Connections above the limit that stay open briefly to receive an error. Further ones are
   /// closed without a reply.

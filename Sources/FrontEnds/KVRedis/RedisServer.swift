@@ -85,6 +85,7 @@ final class SessionTable: ListenerHandler, @unchecked Sendable {
   /// A search for a connection to evict visits all of them, so a pause follows a failed one.
   private var nextEviction = Instant.zero
   let sentinel: Sentinel
+  let outages: OutageMonitor
   let buffers: PortBuffers
   let redelivers: Bool
   let blocked: BlockedClients
@@ -97,7 +98,9 @@ final class SessionTable: ListenerHandler, @unchecked Sendable {
     borrow: @escaping RedisServer.Loan
   ) {
     self.borrow = borrow
-    sentinel = Sentinel(name: masterName, frontEnd: frontEnd, loop: seat.loop)
+    sentinel = Sentinel(
+      name: masterName, frontEnd: frontEnd, loop: seat.loop, masters: directory.masters)
+    outages = OutageMonitor(frontEnd: frontEnd, loop: seat.loop, delay: limits.subscriberOutage)
     self.seat = seat
     self.directory = directory
     self.redelivers = redelivers
@@ -147,6 +150,9 @@ final class SessionTable: ListenerHandler, @unchecked Sendable {
     directory.countAdmission()
     session.client.isListed = true
     sessions[session.client.id] = session
+    outages.start { [weak self] in
+      for (_, session) in self?.sessions ?? [:] { session.outageHasLasted() }
+    }
   }
 
   /// The node's own listener reports a lack of memory or file descriptors.
@@ -168,6 +174,7 @@ final class SessionTable: ListenerHandler, @unchecked Sendable {
     sessions[session.client.id] = nil
     refused.remove(session.client.id)
     sentinel.remove(session)
+    if sessions.isEmpty { outages.stop() }
     reserve(sessions.count)
   }
 }

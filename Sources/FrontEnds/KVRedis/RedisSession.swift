@@ -41,6 +41,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private var memoryTimer: LoopTimer?
   private var blocking: BlockingCommand?
   private var bookmark: StreamPoll.Bookmark?
+  private var outageReplies: OutageReplies = OutageReplies()
   /// The task of the current call. A call without one ends within its time limit.
   private var task: Task<Void, Never>?
 
@@ -123,6 +124,16 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     if let reply { send(reply) }
     finish()
     connection.closeAfterFlush()
+  }
+
+  /// Sends a waiting client to another node. A subscriber would otherwise miss its messages
+  /// without an error. A connection stays open while the outcome of a command is undecided.
+  func outageHasLasted() {
+    if blocking?.isSleeping == true {
+      blocking?.wake()
+    } else if runner.subscriber.count > 0, !isBusy, batch == nil {
+      close(after: nil)
+    }
   }
 
   private func finish() {
@@ -223,7 +234,10 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private func awaitInput() {
     guard !isFinished else { return }
     guard connection.isOpen else { return abort() }
-    guard input.requests.isInsideRequest else { return input.stopTimer() }
+    guard input.requests.isInsideRequest else {
+      outageReplies.pipelineEnded()
+      return input.stopTimer()
+    }
     let timeout = table.limits.requestTimeout
     input.limitIncompleteRequest(to: timeout) { [weak self] in
       self?.close(after: .error("ERR Protocol error: request incomplete after \(timeout)"))
@@ -325,7 +339,6 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     } else {
       batch = nil
     }
-    for reply in replies { send(reply) }
     callEnded(replies)
   }
 
@@ -342,6 +355,8 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       } willSleep: {
         memory.release()
         advance()
+      } endsWith: {
+        replacementsInOutage(for: [$0]) != nil
       }
       bookmark = blocking.take()?.poll?.bookmark
       noteProgress()
@@ -349,7 +364,6 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       if let delivery = result?.delivery, let last, connection.isOpen {
         table.deliveries.add(delivery, for: last, sentBy: self)
       }
-      send(reply)
       callEnded([reply])
     }
   }
@@ -362,7 +376,6 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     task = Task(executorPreference: table.executor) { [self] in
       let replies = await runner.perform(call, for: caller, on: store)
       isScanning = false
-      for reply in replies { send(reply) }
       callEnded(replies)
     }
   }
@@ -380,7 +393,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     task = Task(executorPreference: table.executor) { [self] in
       let error = await runner.subscriber.subscribe(
         arguments, from: known, of: self, for: caller, on: store)
-      if let error { send(error) }
+      if client.followsMaster { table.sentinel.add(self) }
       isSubscribing = false
       // This starts the next request. If that subscribes too, no message can slip in between.
       callEnded(error.map { [$0] } ?? [])
@@ -389,7 +402,11 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     }
   }
 
+  /// Sends the replies of a call to the store, and continues with the next request.
   private func callEnded(_ replies: [RESPValue]) {
+    let replaced: [RESPValue]? = replacementsInOutage(for: replies)
+    outageReplies.sent(replies)
+    for reply in replaced ?? replies { send(reply) }
     task = nil
     var succeeded = true
     for reply in replies where reply.isError {
@@ -403,7 +420,16 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     }
     memory.release()
     if succeeded, batch != nil || !input.requests.isEmpty { noteProgress() }
+    // Some clients, such as go-redis and those that send `ROLE`, stay connected after `LOADING`.
+    if replaced != nil, client.hasSentRole || table.outages.hasLasted { close(after: nil) }
     resume()
+  }
+
+  private func replacementsInOutage(for replies: [RESPValue]) -> [RESPValue]? {
+    guard let replacements = outageReplies.replacements(for: replies), batch == nil,
+      input.requests.isEmpty, !order.isRejecting, table.outages.isCutOff
+    else { return nil }
+    return replacements
   }
 
   /// A later start must not let waiting commands overtake a write whose outcome is unknown.

@@ -28,17 +28,27 @@ final class Sentinel {
   private let name: String
   private let frontEnd: FrontEnd
   private let loop: EventLoop
+  private let masters: Locked<HeldMasters>
   private var subscribers: [UInt64: RedisSession] = [:]
+  /// The serving nodes that were chosen while there were subscribers. Another node may have sent a
+  /// subscriber there, so the failure of each one is announced.
+  private var choices: [RedisAddress] = []
   /// Runs while there are subscribers.
   private var timer: LoopTimer?
 
-  init(name: String, frontEnd: FrontEnd, loop: EventLoop) {
+  init(name: String, frontEnd: FrontEnd, loop: EventLoop, masters: Locked<HeldMasters>) {
+    self.masters = masters
     self.name = name
     self.frontEnd = frontEnd
     self.loop = loop
   }
 
   private var nodes: RedisNodes? { frontEnd.localNode.redisNodes() }
+
+  private func master(for session: RedisSession, among nodes: RedisNodes) -> RedisNodes.Node {
+    let host: String = session.client.host
+    return masters.withLock { $0.master(for: host, among: nodes) }
+  }
 
   // MARK: Queries
 
@@ -56,12 +66,13 @@ final class Sentinel {
       throw CommandError("ERR No such master with that name")
     }
     guard let nodes else { return nil }
-    let address = Self.resolve(nodes.chosen.address, for: session)
-    if query.contains("master") { session.client.knownMaster = nodes.chosen.address }
+    let chosen: RedisNodes.Node = master(for: session, among: nodes)
+    let address = Self.resolve(chosen.address, for: session)
+    if query.contains("master") { session.client.knownMaster = chosen.address }
     switch query {
     case "get-master-addr-by-name": return .array([.text(address.host), .text("\(address.port)")])
-    case "masters": return .array([master(of: nodes, at: address)])
-    case "master": return master(of: nodes, at: address)
+    case "masters": return .array([describe(master: .init(chosen.id, at: address), nodes)])
+    case "master": return describe(master: .init(chosen.id, at: address), nodes)
     case "sentinels":
       return .array(
         nodes.peers.map {
@@ -79,12 +90,12 @@ final class Sentinel {
     return address
   }
 
-  private func master(of nodes: RedisNodes, at address: RedisAddress) -> RESPValue {
+  private func describe(master: RedisNodes.Node, _ nodes: RedisNodes) -> RESPValue {
     let details = [
       ("role-reported", "master"), ("num-slaves", "0"),
       ("num-other-sentinels", "\(nodes.peers.count)"),
     ]
-    return Self.describe(.init(nodes.chosen.id, at: address), named: name, flags: "master", details)
+    return Self.describe(master, named: name, flags: "master", details)
   }
 
   /// Predis reads the first five fields by their positions.
@@ -103,38 +114,56 @@ final class Sentinel {
 
   // MARK: Announcements
 
-  /// Whether `SUBSCRIBE` with these channels comes from a Sentinel client.
+  /// Whether `SUBSCRIBE` with these channels needs no published messages.
   static func serves(_ names: ArraySlice<Bytes>) -> Bool {
     names.allSatisfy(channels.contains) && names.contains(switchChannel)
   }
 
+  /// Announces new masters to the session for as long as one of its subscriptions matches.
   func add(_ session: RedisSession) {
+    let client: ClientState = session.client
+    guard subscribers.updateValue(session, forKey: client.id) == nil else { return }
     // A client must also learn of a change between its query and its subscription.
-    session.client.knownMaster = session.client.knownMaster ?? nodes?.chosen.address
-    subscribers[session.client.id] = session
+    let host: String = client.host
+    let known: RedisAddress? = client.knownMaster
+    masters.withLock { $0.addSubscriber(on: host, known: known) }
+    client.knownMaster = known ?? nodes.map { master(for: session, among: $0).address }
     guard timer == nil else { return }
     timer = LoopTimer(loop: loop) { [weak self] in self?.announce() }
     timer?.start(after: Self.checkInterval, every: Self.checkInterval)
   }
 
   func remove(_ session: RedisSession) {
-    subscribers[session.client.id] = nil
-    if subscribers.isEmpty { timer.take()?.close() }
+    guard subscribers.removeValue(forKey: session.client.id) != nil else { return }
+    let host: String = session.client.host
+    masters.withLock { $0.removeSubscriber(on: host) }
+    guard subscribers.isEmpty else { return }
+    timer.take()?.close()
+    choices = []
   }
 
   private func announce() {
-    guard frontEnd.isReady, let new = nodes?.chosen.address else { return }
-    for session in subscribers.values where session.client.knownMaster != new {
-      let client = session.client
-      let old = exchange(&client.knownMaster, with: new) ?? new
-      if !client.sentinelChannels.contains(Self.switchChannel) {
-        remove(session)
-      } else if (try? client.currentUser()) == nil {
+    for session in subscribers.values where !session.client.followsMaster { remove(session) }
+    guard frontEnd.isReady, let nodes else { return }
+    let failed: RedisAddress? = choices.first { nodes.serving(at: $0) == nil }
+    choices.removeAll { $0 == failed || $0 == nodes.chosen.address }
+    choices.append(nodes.chosen.address)
+    for session in subscribers.values {
+      let client: ClientState = session.client
+      let new: RedisAddress = master(for: session, among: nodes).address
+      let known: RedisAddress? = client.knownMaster
+      guard let old = known.flatMap(nodes.serving) == nil ? known ?? new : failed else { continue }
+      client.knownMaster = new
+      guard (try? client.currentUser()) != nil else {
         session.abort()
-      } else {
-        let addresses = [old, new].map { Self.resolve($0, for: session) }
-        let text = addresses.reduce(name) { "\($0) \($1.host) \($1.port)" }
-        session.send(.push([.text("message"), .bulk(Self.switchChannel), .text(text)]))
+        continue
+      }
+      let addresses = [old, new].map { Self.resolve($0, for: session) }
+      let text = addresses.reduce(name) { "\($0) \($1.host) \($1.port)" }
+      let message: [RESPValue] = [.bulk(Self.switchChannel), .text(text)]
+      if client.namesSwitchChannel { session.send(.push([.text("message")] + message)) }
+      for pattern in client.switchPatterns.sorted() {
+        session.send(.push([.text("pmessage"), .bulk(pattern)] + message))
       }
     }
   }

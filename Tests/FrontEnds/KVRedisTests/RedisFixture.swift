@@ -7,6 +7,7 @@ import KVLoop
 import KVNodeContract
 import KVRedis
 import KVTLS
+import KVWire
 import TestSupport
 import Testing
 
@@ -14,7 +15,10 @@ import Testing
 final class RedisFixture {
   private let policy = Locked(AccessPolicy(AccessTable(), .off))
   private let server: RedisServer
-  let nodes = Locked<RedisNodes?>(nil)
+  let nodes = Locked<RedisNodes?>(
+    RedisNodes(
+      own: .init(NodeID(1), at: RedisAddress(keyspace: "redis", host: "n1", port: 9401)), peers: [],
+      view: ClusterView(map: .empty, leaders: [])))
   let descriptors = Locked((available: 0, borrowed: 0))
 
   var address: HostPort { server.address }

@@ -70,8 +70,12 @@ private struct FourNodes {
     fixture.nodes.withLock { $0 = FourNodes.nodes { $0.peers[0].isConnected = false } }
   }
 
-  private func elect(_ leader: UInt32) {
-    fixture.nodes.withLock { $0 = FourNodes.nodes { $0.leader = leader } }
+  private func elect(_ leader: UInt32, after failed: Int? = nil) {
+    let nodes = FourNodes.nodes {
+      $0.leader = leader
+      if let failed { $0.peers[failed - 2].isConnected = false }
+    }
+    fixture.nodes.withLock { $0 = nodes }
   }
 
   /// The replies on one line, without the lengths of their strings.
@@ -132,10 +136,10 @@ private struct FourNodes {
   @Test func aSubscriberLearnsOfEveryChangeSinceItsQuery() async throws {
     let client = try fixture.connect()
     _ = try await client.call(query, lines: 5)
-    elect(4)
+    elect(4, after: 3)
     #expect(try await client.call("SUBSCRIBE +switch-master +sdown", lines: 12).last == ":2")
     #expect(try await client.call(lines: 7).last == "main n3 9401 n4 9401")
-    elect(3)
+    elect(3, after: 4)
     #expect(try await client.call(lines: 7).last == "main n4 9401 n3 9401")
     #expect(try await client.call("UNSUBSCRIBE", "PING", lines: 13).suffix(2) == [":0", "+PONG"])
   }
@@ -146,7 +150,30 @@ private struct FourNodes {
     let lines = try await client.call("AUTH ann-token", "SUBSCRIBE +switch-master", lines: 7)
     #expect(lines.last == ":1")
     fixture.setUsers([])
-    elect(4)
+    elect(4, after: 3)
     #expect(try await client.readToEnd() == "")
+  }
+
+  /// Jedis asks every node, and follows the last reply.
+  @Test func theFailureOfALaterChoiceIsAnnouncedToo() async throws {
+    let client = try fixture.connect()
+    _ = try await client.call("SUBSCRIBE +switch-master", lines: 6)
+    elect(4)
+    try await Task.sleep(for: .milliseconds(500))
+    elect(3, after: 4)
+    #expect(try await client.call(lines: 7).last == "main n4 9401 n3 9401")
+  }
+
+  /// go-redis repeats its query on another connection, and closes its pool if the reply differs.
+  @Test func aSubscribersMachineKeepsAMasterThatServes() async throws {
+    let client = try fixture.connect()
+    _ = try await client.call("SUBSCRIBE +switch-master", lines: 6)
+    elect(4)
+    try await Task.sleep(for: .milliseconds(300))
+    #expect(try await replies(query) == "*2 n3 9401")
+    #expect(try await client.call("PING", lines: 5)[2] == "pong")
+    _ = try await client.call("UNSUBSCRIBE", lines: 6)
+    try await Task.sleep(for: .milliseconds(300))
+    #expect(try await replies(query) == "*2 n4 9401")
   }
 }

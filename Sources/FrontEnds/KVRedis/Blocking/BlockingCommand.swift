@@ -51,10 +51,14 @@ final class BlockingCommand {
     waiter.cancel()
   }
 
+  /// Starts the next attempt now.
+  func wake() { waiter.wake() }
+
   /// `nextCaller` checks the user again for each attempt. `willSleep` runs before each pause.
+  /// `endsWith` returns whether a refusal goes to the client instead of causing another attempt.
   func run(
     on store: isolated RedisStore, nextCaller: () throws(CommandError) -> Caller,
-    willSleep: () -> Void
+    willSleep: () -> Void, endsWith: (RESPValue) -> Bool
   ) async -> (reply: RESPValue, delivery: Delivery?) {
     var hasPopped = false
     defer {
@@ -73,7 +77,9 @@ final class BlockingCommand {
         if delivery == nil { await store.putBack(reply, of: command, for: caller) }
         return (.nullArray, nil)
       }
-      let mustRetry = reply.errorMessage?.hasPrefix("TRYAGAIN") == true && !caller.order.isRejecting
+      let mustRetry: Bool =
+        reply.errorMessage?.hasPrefix("TRYAGAIN") == true && !caller.order.isRejecting
+        && !endsWith(reply)
       guard reply.isNull || mustRetry else {
         hasPopped = !reply.isError
         return (reply, delivery)

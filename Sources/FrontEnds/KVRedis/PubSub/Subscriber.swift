@@ -12,6 +12,8 @@ final class Subscriber {
   private let barrier: ReplyBarrier
   private var channels: [Bytes: Subscription] = [:] { didSet { updateClient() } }
   private var patterns: [Bytes: Subscription] = [:] { didSet { updateClient() } }
+  /// The channels that get only the events of `Sentinel`.
+  private var sentinelChannels: Set<Bytes> = []
   /// Whether the connection counts in `pubsub_clients`.
   private var isCounted = false
   private var isClosed = false
@@ -23,7 +25,7 @@ final class Subscriber {
     self.client = client
   }
 
-  var count: Int { channels.count + patterns.count + client.sentinelChannels.count }
+  var count: Int { channels.count + patterns.count + sentinelChannels.count }
   var patternCount: Int { patterns.count }
 
   private func updateClient() {
@@ -78,11 +80,17 @@ final class Subscriber {
     guard (isPattern ? patterns[new.name] : channels[new.name]) == nil else { return }
     if isPattern { patterns[new.name] = new } else { channels[new.name] = new }
     all.activate(new)
+    if !isPattern {
+      if new.name == Sentinel.switchChannel { client.namesSwitchChannel = true }
+    } else if GlobPattern(new.name).matches(Sentinel.switchChannel) {
+      client.switchPatterns.insert(new.name)
+    }
   }
 
   /// Returns the confirmation.
   func addSentinelChannel(_ name: Bytes) -> RESPValue {
-    client.sentinelChannels.insert(name.detached())
+    sentinelChannels.insert(name.detached())
+    if name == Sentinel.switchChannel { client.namesSwitchChannel = true }
     return confirmation("subscribe", name)
   }
 
@@ -92,13 +100,17 @@ final class Subscriber {
     let arePatterns = command == "punsubscribe"
     var names = Array(arguments.dropFirst())
     if names.isEmpty {
-      names = (arePatterns ? Set(patterns.keys) : client.sentinelChannels.union(channels.keys))
-        .sorted()
+      names = (arePatterns ? Set(patterns.keys) : sentinelChannels.union(channels.keys)).sorted()
     }
     guard !names.isEmpty else { return [confirmation(command, nil)] }
     defer { barrier.extend() }
     return names.map { name in
-      if !arePatterns { client.sentinelChannels.remove(name) }
+      if arePatterns {
+        client.switchPatterns.remove(name)
+      } else {
+        sentinelChannels.remove(name)
+        if name == Sentinel.switchChannel { client.namesSwitchChannel = false }
+      }
       let old =
         arePatterns ? patterns.removeValue(forKey: name) : channels.removeValue(forKey: name)
       if let old { all.remove(old) }
@@ -110,7 +122,9 @@ final class Subscriber {
     isClosed = isClosing
     guard count > 0 else { return }
     for subscription in [channels.values, patterns.values].joined() { all.remove(subscription) }
-    client.sentinelChannels = []
+    sentinelChannels = []
+    client.namesSwitchChannel = false
+    client.switchPatterns = []
     channels = [:]
     patterns = [:]
     if !isClosing { barrier.extend() }
