@@ -294,6 +294,16 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'kv_alarm{kind="disk_slow"}'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVSickNode",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
       - series: 'kv_alarm{kind="late_held_writes"}'
         values: 0x9 1x100
     promql_expr_test:

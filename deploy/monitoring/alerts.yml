@@ -137,6 +137,14 @@ groups:
           summary: "{{ $labels.instance }} has raised the alarm {{ $labels.kind }}."
           runbook: docs/operating/monitoring.md#kvcatchup
 
+      - alert: KVSickNode
+        expr: kv_alarm{kind=~"disk_slow|network_slow|link_broken"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has raised the alarm {{ $labels.kind }}."
+          runbook: docs/operating/monitoring.md#kvsicknode
+
       - alert: KVDiskFull
         expr: kv_alarm{kind="disk_full"} == 1
         labels: {severity: critical}

@@ -170,7 +170,7 @@ extension SimulatedNode {
           world.observer.holders.repaired(message.partition, in: round, process.map)
         case .holder(let message): world.observer.holders.sends(message, from: index)
         case .verification(let message): world.observer.verification.sent(message)
-        case .clock, .saga, .move, .disk, .heartbeat, .port, .catchUp: continue
+        case .clock, .saga, .move, .disk, .heartbeat, .port, .catchUp, .vitals: continue
         }
       }
     }

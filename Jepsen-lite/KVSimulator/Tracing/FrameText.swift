@@ -35,6 +35,7 @@ extension SimulatedItem {
         parts.append(
           "\(message.partition) stable \(message.stable) \(Self.short("\(message.body)"))")
       case .clock(let message): parts.append("clock \(Self.short("\(message.body)"))")
+      case .vitals(let notice): parts.append(Self.short("\(notice.vitals)"))
       case .catchUp(let notice): parts.append(Self.short("\(notice.demand)"))
       case .port(let message): parts.append("\(message.topic)")
       case .disk(let notice): parts.append(notice.isFull ? "disk full" : "disk has space")

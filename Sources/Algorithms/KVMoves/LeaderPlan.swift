@@ -4,16 +4,23 @@ internal import KVPlacement
 
 extension ClusterMap {
   /// The changes of preferred leader that would spread leadership evenly over the nodes.
-  package var balancedLeaders: [LeaderChoice] {
+  package var balancedLeaders: [LeaderChoice] { balancedLeaders(in: nil) }
+
+  /// The same for the nodes of `zone`. A partition without a voter there may use any node.
+  package func balancedLeaders(in zone: String?) -> [LeaderChoice] {
     let groups = replicaSets.indices.dropFirst().map { GroupID(UInt32($0)) }
     let present = zip(groups, replicaSets.dropFirst()).map { group, set in
-      let nodes = set.voters.map(\.node)
+      let voters: [NodeID] = set.voters.map(\.node)
+      let inZone: [NodeID] = voters.filter { zone != nil && member($0)?.zone == zone }
+      let nodes: [NodeID] = inZone.isEmpty ? voters : inZone
       let preferred = preferredLeader(of: group)
       return nodes.filter { $0 == preferred } + nodes.filter { $0 != preferred }
     }
     let balanced = Placement(replicas: present).balancingLeaders(over: members.map(\.node))
     return groups.indices.compactMap { at in
-      guard let node = balanced.replicas[at].first, node != present[at].first else { return nil }
+      guard let node = balanced.replicas[at].first, node != preferredLeader(of: groups[at]) else {
+        return nil
+      }
       return LeaderChoice(groups[at], node)
     }
   }
@@ -25,19 +32,22 @@ extension ClusterMap {
   /// a new leader would restart the snapshot transfer. A leader whose node is being drained, or
   /// whose own replica is moving away, transfers leadership even during a move, provided that an
   /// eligible voter is not in `down`. Gathered leaders pass to the lowest ID, to stay together.
-  package func nextLeader(of group: GroupID, after leader: NodeID, avoiding down: [NodeID])
-    -> NodeID?
-  {
+  /// A `sick` node counts as drained, provided that a healthy voter can lead.
+  package func nextLeader(
+    of group: GroupID, after leader: NodeID, avoiding down: [NodeID], sick: [NodeID] = []
+  ) -> NodeID? {
     guard let set = replicaSet(of: group), let preferred = preferredLeader(of: group) else {
       return nil
     }
-    let eligible = set.nextVoters.map(\.node).filter { member($0)?.state == .active }
+    let running: [NodeID] = members.live(of: set.voters).map(\.node).filter { !down.contains($0) }
+    var eligible = set.nextVoters.map(\.node).filter { member($0)?.state == .active }
+    if eligible.contains(where: { running.contains($0) && !sick.contains($0) }) {
+      eligible.removeAll(where: sick.contains)
+    }
     if eligible.contains(leader) {
       return set.move == nil && eligible.contains(preferred) ? preferred : nil
     }
-    let ready = members.live(of: set.voters).map(\.node).filter {
-      eligible.contains($0) && !down.contains($0)
-    }
+    let ready: [NodeID] = running.filter(eligible.contains)
     guard !ready.isEmpty else { return nil }
     if ready.contains(preferred) { return preferred }
     return leader == gatheringNode ? ready.min() : ready[Int(group.rawValue) % ready.count]

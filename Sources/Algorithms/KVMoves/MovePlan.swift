@@ -34,8 +34,9 @@ package struct MovePlan: Sendable {
     guard map.gatheringNode == nil, map.leaderChoices.asOfMove < map.lastMove,
       !map.isChangingMembers
     else { return nil }
-    let choices = map.balancedLeaders
-    return choices.isEmpty ? nil : .preferLeaders(choices)
+    let choices = map.balancedLeaders(in: map.gatheringZone)
+    guard !choices.isEmpty else { return nil }
+    return map.gatheringZone.map { .gatherLeadersInZone($0, choices) } ?? .preferLeaders(choices)
   }
 
   private mutating func placement(for map: ClusterMap) -> Placement {

@@ -178,6 +178,8 @@ package struct ClientCore: Sendable {
   ) {
     if cluster.peers.receive(peer.index, type, stream, payload, now.instant, &outputs) {
       handleResponse(stream, payload, by: peer.index, now, &outputs)
+    } else if type == .pong {
+      cluster.ranking.receivePong(payload, from: peer.index, now: now.instant)
     }
     run(now, &outputs)
   }
@@ -274,6 +276,7 @@ package struct ClientCore: Sendable {
     case .hello(let peer, let hello):
       cluster.validate(hello, from: peer, calls, now.instant, &outputs)
     case .ready(let peer, let waiting):
+      cluster.ranking.connected(peer, handshake: cluster.peers.handshakeTime(of: peer))
       for call in waiting where calls.isLive(call) {
         let step = dispatcher.connected(&calls[call.slot], to: peer, in: cluster, now.instant)
         perform(step, call.slot, now, &outputs)
@@ -288,7 +291,7 @@ package struct ClientCore: Sendable {
       for slot in 0..<calls.capacity where calls[slot].route == .peer(dropped) {
         calls[slot].route = .peer(kept)
       }
-      cluster.routes.rebuild(cluster.peers)
+      cluster.rebuildRoutes()
     }
   }
 

@@ -8,8 +8,8 @@ package struct ClientSettings: Sendable {
   package var software: String = ""
   /// The token to send in each HELLO. See `ClientCore.opened`.
   package var token: AccessToken?
-  /// The node on which the client runs. It gets the first attempt of an ap call if it has a replica
-  /// or may hold the write, so that the call does not depend on another node.
+  /// The node on which the client runs. If it has a replica or may hold the write, it gets the
+  /// first attempt of each call that needs no leader, so that the call depends on no other node.
   package var preferredNode: NodeID?
 
   /// The connection settings. The reconnection back-off also determines how long the client avoids

@@ -36,6 +36,8 @@ package struct Request: Sendable {
   package var apOptions: APRequestOptions?
   /// The trace to which the request belongs.
   package var traceparent: TraceParent?
+  /// Whether the client can try another replica, so that a node with a slow disk should refuse.
+  package var hasAlternative: Bool = false
 
   package init(
     _ body: Body, deadline: TimeAmount? = nil, consistency: Consistency? = nil,
@@ -85,6 +87,7 @@ extension Request {
     case otherPartitions = 13
     case mayHold = 14
     case mergedPage = 15
+    case hasAlternative = 16
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -108,6 +111,7 @@ extension Request {
     pair(.after, after?.rawValue)
     pair(.maximumAge, maximumAge?.microseconds)
     pair(.group, group?.rawValue)
+    if hasAlternative { pair(.hasAlternative, UInt8(1)) }
     if case .read(.pending) = body { pair(.pending, UInt8(1)) }
     if case .read(.scan(let scan)) = body, !scan.otherPartitions.isEmpty {
       writer.append(Tag.otherPartitions.rawValue)
@@ -237,6 +241,7 @@ extension Request {
     case .mayHold:
       let mayHold = try reader.readBool()
       apOptions = updatedAPOptions { $0.mayHold = mayHold }
+    case .hasAlternative: hasAlternative = try reader.readBool()
     case .pending, .otherPartitions, .mergedPage: _ = reader.readRest()
     case .traceparent: traceparent = TraceParent(reader.readRest())
     }

@@ -115,7 +115,7 @@ struct Permissions: Hashable, Sendable {
     switch command {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,
       .undrainMember, .preferLeaders, .gatherLeaders, .pauseMoves, .limitMoves, .abortMoves,
-      .access,
+      .access, .gatherLeadersInZone,
       .createPinnedKeyspace, .createHistoryKeyspace, .setDefaultLevel, .setSloppy, .setReplication,
       .recordBackup:
       isAdmin

@@ -113,6 +113,7 @@ struct RequestSummary: Hashable, Sendable {
     case .undrainMember(let node): Self("member_undrain", "node \(node.rawValue)")
     case .preferLeaders: Self("leaders_prefer")
     case .gatherLeaders(let node): Self("leaders_gather", "node \(node.rawValue)")
+    case .gatherLeadersInZone(let zone, _): Self("leaders_gather", "zone \(zone)")
     case .pauseMoves(let isPaused): Self(isPaused ? "moves_pause" : "moves_resume")
     case .limitMoves: Self("moves_limit")
     case .abortMoves: Self("moves_abort")

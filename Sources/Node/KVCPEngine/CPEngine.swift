@@ -365,7 +365,8 @@ package struct CPEngine: Sendable {
 
   private mutating func setPreferredLeader(_ slot: Int, _ map: ClusterMap, _ status: NodeStatus) {
     let node = map.nextLeader(
-      of: table[slot].group, after: status.node, avoiding: status.peers.suspected)
+      of: table[slot].group, after: status.node, avoiding: status.peers.suspected,
+      sick: status.peers.sick)
     table[slot].duties.setPreferredLeader(node)
   }
 

@@ -87,6 +87,14 @@ package struct Host: Sendable {
     }
   }
 
+  package var vitals: OwnVitals {
+    var own: OwnVitals = OwnVitals(links.vitals)
+    own.shared.syncTime = log.syncTimes.longest
+    own.shortestSyncTime = log.syncTimes.shortest
+    own.isBusy = resources.gauges.load >= HostLimits.busyLoad
+    return own
+  }
+
   package var etcdURLs: [(NodeID, EtcdURL)] { links.peers.etcdURLs }
 
   package mutating func setTransfersUrgent(_ isUrgent: Bool) { transferRate.isUrgent = isUrgent }

@@ -25,6 +25,8 @@ package enum HostLimits {
   package static var busyTransferBytesPerSecond: Int { 6 << 20 }
   /// While a move has been running for longer than this, the load does not throttle transfers.
   package static var throttledMoveTime: TimeAmount { .seconds(1800) }
+  /// The event loop utilization, of 1000, from which a node does not count as slow.
+  package static var busyLoad: UInt16 { 900 }
   /// Maximum number of log writes in flight per node. Further records wait until one completes.
   package static var persistsInFlight: Int { 64 }
   /// After this long without writes, the log is sealed once: empty batches are appended that record

@@ -1,5 +1,5 @@
 package import KVBase
-internal import KVCommand
+package import KVCommand
 internal import KVRaft
 package import KVWire
 
@@ -46,6 +46,18 @@ package struct NodeStatus: Sendable {
     workers = configuration.workers
     memory = configuration.memory.share(for: workers)
     sharedBacklogLimit = workers.share(of: NodeLimits.nodeBacklogBytes)
+  }
+
+  /// `ownThreshold` is `NodeConfiguration.versionThreshold`.
+  package mutating func update(_ map: ClusterMap, ownThreshold: UInt64) {
+    peers.members = map.members
+    clusterVersion = map.version
+    if map.version >= .third {
+      versionThreshold = max(ownThreshold, map.formerKeyspaces.versionThreshold)
+      copiedAt = ownThreshold
+    }
+    isRestoring = map.restore != nil
+    disk.droppedKeyspaces = map.dropped.count
   }
 
   /// Whether one of the voters has lost its disk, or is being removed while it is unreachable.

@@ -124,7 +124,15 @@ package struct NodeCore: Sendable {
     if now.instant >= worker.catchUps.nextUpdate { updateCatchUps(now: now.instant, &outputs) }
     host.tick(
       gauges, meta: worker.metaStatus(now: now.instant), now: now, &workerInputs, &outputs)
-    if NodeCoreFault.gossipDecidesOwnership.isPlanted { disownMembersDown(now: now.instant) }
+    if now.instant >= worker.sickness.nextUpdate, host.isAdmitted,
+      let sick = worker.sickness.update(host.vitals, worker.turn.status, now: now.instant, &outputs)
+    {
+      workerInputs.append(.sick(sick))
+    }
+    if NodeCoreFault.gossipDecidesOwnership.isPlanted {
+      workerInputs.append(
+        .map(host.map.withoutVoters(on: members(thatAre: .down, now: now.instant))))
+    }
     deliverWorkerInputs(now: now, &outputs)
     if others.exist { others.tick(&worker, isRunning: host.isAdmitted, now: now.instant, &outputs) }
     if host.isAdmitted { worker.tick(now: now, &outputs) }
@@ -221,26 +229,37 @@ package struct NodeCore: Sendable {
   private mutating func route(
     _ request: Request, bytes: Int, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) {
+    if let failure = refusal(of: request, bytes: bytes, from: caller, now: now.instant) {
+      outputs.arrivals.append(RequestArrival(request, from: caller, at: now.instant))
+      outputs.fail(caller, failure)
+      guard failure.cause == .slowDisk, NodeCoreFault.refusedWriteStarted.isPlanted else { return }
+    }
+    guard others.exist else { return serveOnHost(request, from: caller, now: now, &outputs) }
+    let own = others.forward(
+      request, bytes: bytes, from: caller, &worker, now: now.instant, &outputs)
+    if let own { serveOnHost(own, from: caller, now: now, &outputs) }
+  }
+
+  @inline(__always) private mutating func refusal(
+    of request: Request, bytes: Int, from caller: Caller, now: Instant
+  ) -> Failure? {
     let isTransaction = OlderClients.isTransaction(request.body)
     if worker.restrictsOlderClients || isTransaction,
       case let version = host.newestVersion(of: caller.connection),
       version < .third || version < .fourth && (isTransaction || request.method == .backup),
       let failure = OlderClients.refusal(of: request, from: version, host.map)
     {
-      outputs.arrivals.append(RequestArrival(request, from: caller, at: now.instant))
-      return outputs.fail(caller, failure)
+      return failure
     }
-    if worker.catchUps.demand.writeRate != nil,
-      case let arrival = RequestArrival(request, from: caller, at: now.instant),
-      !worker.catchUps.admits(request, arrival, bytes: bytes)
+    if request.hasAlternative,
+      let failure = worker.sickness.refusal(on: node, isStalled: worker.turn.status.isDiskStalled)
     {
-      outputs.arrivals.append(arrival)
-      return outputs.fail(caller, worker.turn.status.overloaded("a replica is catching up"))
+      return failure
     }
-    guard others.exist else { return serveOnHost(request, from: caller, now: now, &outputs) }
-    let own = others.forward(
-      request, bytes: bytes, from: caller, &worker, now: now.instant, &outputs)
-    if let own { serveOnHost(own, from: caller, now: now, &outputs) }
+    guard worker.catchUps.demand.writeRate != nil else { return nil }
+    let arrival = RequestArrival(request, from: caller, at: now)
+    if worker.catchUps.admits(request, arrival, bytes: bytes) { return nil }
+    return worker.turn.status.overloaded("a replica is catching up")
   }
 
   private mutating func serveOnHost(
@@ -439,7 +458,7 @@ package struct NodeCore: Sendable {
   package var health: HealthReport {
     let isRestoring = host.map.restore != nil
     let counts = replicas.counts
-    var alarms = [divergenceAlarm, stallAlarm].compactMap { $0 }
+    var alarms = [divergenceAlarm, worker.sickness.alarm(worker.turn.status)].compactMap { $0 }
     alarms += catchUpAlarms.all(worker.catchUps.demand, worker.turn.status.disk, host.map)
     return HealthReport(
       node: node,
@@ -449,11 +468,6 @@ package struct NodeCore: Sendable {
       waitsFor: isRestoring ? RestoreRefusal.inProgress.text : host.waitsFor,
       alarms: host.diskAlarms + host.gauges.compactions.alarms + worker.ap.alarms
         + host.gauges.alarms + alarms)
-  }
-
-  private var stallAlarm: Alarm? {
-    guard worker.turn.status.isDiskStalled else { return nil }
-    return Alarm(.diskStalled, "disk stalled: log writes do not complete; check the disk")
   }
 
   func report(now: Now, statistics: CPStatistics? = nil) -> NodeReport {
@@ -510,11 +524,9 @@ package struct NodeCore: Sendable {
   /// The node's current cluster map.
   package var map: ClusterMap { host.map }
 
-  /// The driver reads these in every event loop iteration. The getters are `mutating` only so
-  /// that a caller in another module does not copy the core first.
-  package var mapEpoch: Epoch { mutating get { gate.mapEpoch } }
+  package var mapEpoch: Epoch { gate.mapEpoch }
   package var nextTickIfIdle: Instant? { mutating get { worker.nextTickIfIdle() } }
-  package var hasReadyPolls: Bool { mutating get { worker.watchRouter.watches.hasReadyPolls } }
+  package var hasReadyPolls: Bool { worker.watchRouter.watches.hasReadyPolls }
 
   /// The cluster map, or an empty one if the connection may not learn about the cluster.
   package func map(visibleTo connection: ConnectionID) -> ClusterMap {
@@ -580,15 +592,5 @@ package struct NodeCore: Sendable {
   /// Describes the first violated link invariant, or `nil` if all hold. For simulations.
   package mutating func brokenLinkInvariant(now: Instant, isAfterTick: Bool = false) -> String? {
     host.brokenLinkInvariant(now: now, isAfterTick: isAfterTick)
-  }
-
-  /// Planted fault: removes the replicas of nodes that gossip reports as down from the map.
-  private mutating func disownMembersDown(now: Instant) {
-    let down = members(thatAre: .down, now: now)
-    var map = host.map
-    for at in map.replicaSets.indices {
-      map.replicaSets[at].voters.removeAll { down.contains($0.node) }
-    }
-    workerInputs.append(.map(map))
   }
 }

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 
 /// The planted faults of the node's core.
 package enum NodeCoreFault: String, PlantedFault {
@@ -9,6 +10,19 @@ package enum NodeCoreFault: String, PlantedFault {
   case joinerNotFilled = "old ap replicas are removed before the new one has copied their data"
   case gossipDecidesOwnership = "members are left out of quorums when gossip reports them as down"
   case refusedPartitionEmpty = "a scan reports a partition that its node cannot serve as empty"
+  case refusedWriteStarted = "a node with a slow disk starts a write that it reports as not started"
+  case sickLeaderStays = "a node with a slow disk, a slow network or a broken link keeps leading"
+}
+
+extension ClusterMap {
+  /// For the planted fault `gossipDecidesOwnership`.
+  func withoutVoters(on nodes: [NodeID]) -> ClusterMap {
+    var map: ClusterMap = self
+    for at in replicaSets.indices {
+      map.replicaSets[at].voters.removeAll { nodes.contains($0.node) }
+    }
+    return map
+  }
 }
 
 /// The planted faults of history keyspaces that have no head yet, which unit tests catch.

@@ -18,6 +18,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
   case holder(HolderMessage)
   case port(PortMessage)
   case catchUp(CatchUpNotice)
+  case vitals(VitalsNotice)
 
   package var envelope: PeerEnvelope {
     switch self {
@@ -32,6 +33,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .holder(let message): message.envelope
     case .port(let message): message.envelope
     case .catchUp(let notice): notice.envelope
+    case .vitals(let notice): notice.envelope
     }
   }
 
@@ -48,6 +50,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .holder(let message): message.encode(into: &writer)
     case .port(let message): message.encode(into: &writer)
     case .catchUp(let notice): notice.encode(into: &writer)
+    case .vitals(let notice): notice.encode(into: &writer)
     }
   }
 
@@ -75,10 +78,11 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .holder: self = .holder(try HolderMessage(from: &reader, between: envelope))
     case .port: self = .port(try PortMessage(from: &reader, between: envelope))
     case .catchUp: self = .catchUp(try CatchUpNotice(from: &reader, between: envelope))
+    case .vitals: self = .vitals(try VitalsNotice(from: &reader, between: envelope))
     case .heartbeat: self = .heartbeat(try SharedHeartbeat(from: &reader, between: envelope))
     }
     switch envelope.service {
-    case .disk, .holder, .port, .heartbeat, .catchUp:
+    case .disk, .holder, .port, .heartbeat, .catchUp, .vitals:
       // These messages keep only the nodes of their envelope, so any other bits would be lost.
       guard self.envelope == envelope else { throw .invalid("envelope of a message between nodes") }
     case .raft, .ap, .clock, .saga, .move, .verification: break

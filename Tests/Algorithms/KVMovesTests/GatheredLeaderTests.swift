@@ -80,6 +80,37 @@ import Testing
     }
   }
 
+  @Test func aSickNodeLeadsOnlyIfNoHealthyVoterCan() {
+    let map = gathered()
+    let (first, third) = (NodeID(1), NodeID(3))
+    #expect(map.nextLeader(of: group, after: node, avoiding: [], sick: [node]) == first)
+    #expect(map.nextLeader(of: group, after: node, avoiding: [], sick: [first, node]) == third)
+    #expect(map.nextLeader(of: group, after: third, avoiding: [], sick: [node]) == nil)
+    #expect(map.nextLeader(of: group, after: node, avoiding: [third], sick: [first, node]) == node)
+  }
+
+  @Test func leadersStayInTheirZoneThroughAMoveUntilTheyAreBalanced() throws {
+    var map = gathered()
+    map.raise(to: .fifth)
+    for at in 0..<3 { map.members[at].zone = at == 1 ? "west" : "east" }
+    func leaders() -> [UInt32?] { (1...4).map { map.preferredLeader(of: GroupID($0))?.rawValue } }
+    _ = map.apply(.gatherLeadersInZone("east", map.balancedLeaders(in: "east")))
+    #expect(map.gatheringNode == nil && leaders().compactMap(\.self).sorted() == [1, 1, 3, 3])
+    move(to: [2], &map)
+    move(to: [2, 1, 3], &map)
+    #expect(leaders()[0] == 2)
+    var plan = MovePlan()
+    _ = map.apply(try #require(plan.next(map, unreachable: [])))
+    #expect(map.gatheringZone == "east" && !leaders().contains(2))
+
+    var writer = ByteWriter()
+    map.encode(into: &writer)
+    var reader = ByteReader(writer.take())
+    #expect(try ClusterMap(from: &reader) == map && map.forBackup.gatheringZone == nil)
+    _ = map.apply(.preferLeaders([]))
+    #expect(map.gatheringZone == nil)
+  }
+
   @Test func theNodeIsEncodedAfterTheHoldersAndIsNotBackedUp() throws {
     let map = gathered()
     var writer = ByteWriter()

@@ -137,6 +137,7 @@ enum Samples {
     (.meta(.setReplication(5)), head("37") + "05"),
     (.meta(.recordBackup), head("38")),
     (.meta(.gatherLeaders(NodeID(3))), head("3b") + "00000003"),
+    (.meta(.gatherLeadersInZone("a", [])), head("3c") + "000161" + "00000000"),
     (.meta(.abortMove(GroupID(2), number: 7)), head("32") + "00000002" + "00000007"),
     (.meta(.bootstrap(map.state)), head("24") + map.bytes),
   ]

@@ -93,6 +93,13 @@ import Testing
     #expect([4, 5].contains(server(cluster.run(put, carts))))
   }
 
+  @Test func fullDisksAreNotReportedAsUnreachableNodes() {
+    let cluster = cluster()
+    let diskFull = Failure(.resourceExhausted, .malformed, notStarted: true, "disk full on nodes")
+    for node in UInt32(1)...5 { cluster.quorum.refusals[NodeID(node)] = diskFull }
+    #expect(rejection(cluster.run(put, carts)) == diskFull.message)
+  }
+
   @Test func anUncertainWriteIsNotHeld() {
     let cluster = cluster()
     _ = cluster.run(.get(key: "a"), carts)

@@ -135,6 +135,18 @@ private struct Path {
     #expect(path.deliveredBytes - before >= 2_000_000)
   }
 
+  @Test func aLocalLinkThatGetsLongerUnderLoadIsMeasuredAgain() throws {
+    var path = Path(roundTrip: 2, megabits: 200)
+    path.turn = 4
+    for step in 0..<90 {
+      if step == 5 { path.roundTrip = 120 }
+      for _ in 0..<2 { path.send(Self.megabyte, .transfer) }
+      if path.queue.window.roundTrip >= .milliseconds(120) { break }
+      try path.run(milliseconds: 100)
+    }
+    #expect((120...200).contains(path.queue.window.roundTrip.milliseconds))
+  }
+
   @Test func oneLatePongDoesNotRaiseTheRoundTrip() {
     var queue = SendQueue(handshake: .milliseconds(1), splitsPayloads: true, now: .zero)
     for (second, expected) in [(1, 1), (2, 1), (3, 900)] as [(UInt64, UInt64)] {

@@ -30,7 +30,7 @@ enum Banned {
   /// Files of cores that may use `unsafe`. Each gives its reason in a comment.
   static let unsafeCores: Set<String> = ["Sources/Algorithms/KVPlacement/Ring.swift"]
   /// The existential in this file only affects a memory layout, and never holds a value.
-  private static let layoutMarker = "Sources/Algorithms/KVRaft/PassedByAddress.swift"
+  private static let layoutMarker = "Sources/Base/KVBase/PassedByAddress.swift"
 
   /// Advice about data directories belongs only in `adviceFile`.
   @Sendable private static func mustNotAdvise(_ file: SourceFile) -> Bool {

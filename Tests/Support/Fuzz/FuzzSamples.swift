@@ -121,7 +121,10 @@ let sampleKeyspace = KeyspaceDescriptor(id: KeyspaceID(5), name: "carts", mode: 
   var gathered = full
   gathered.version = .fourth
   gathered.gatheringNode = NodeID(1)
-  return [.empty, full, gathered, pinned]
+  var zoned = full
+  zoned.version = .fifth
+  zoned.gatheringZone = "east"
+  return [.empty, full, gathered, zoned, pinned]
 }
 
 @Sendable func entrySamples() -> [LogEntry] {

@@ -9,6 +9,9 @@ package struct Alarm: Hashable, Sendable {
     package static var diskLow: Kind { Kind("disk_low") }
     package static var diskFull: Kind { Kind("disk_full") }
     package static var diskStalled: Kind { Kind("disk_stalled") }
+    package static var diskSlow: Kind { Kind("disk_slow") }
+    package static var networkSlow: Kind { Kind("network_slow") }
+    package static var linkBroken: Kind { Kind("link_broken") }
     package static var clockSkew: Kind { Kind("clock_skew") }
     package static var clockStep: Kind { Kind("clock_step") }
     package static var divergence: Kind { Kind("divergence") }

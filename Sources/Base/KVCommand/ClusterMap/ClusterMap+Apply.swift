@@ -36,6 +36,7 @@ extension ClusterMap {
     case .undrainMember(let node): setState(of: node, to: .active)
     case .preferLeaders(let choices): setPreferredLeaders(choices)
     case .gatherLeaders(let node): gatherLeaders(on: node)
+    case .gatherLeadersInZone(let zone, let choices): gatherLeaders(in: zone, choices)
     case .pauseMoves(let isPaused): pauseMoves(isPaused)
     case .limitMoves(let atOnce, let rate): limitMoves(atOnce: atOnce, bytesPerSecond: rate)
     case .abortMoves: abortMoves()

@@ -128,7 +128,7 @@ extension MetaCommand {
       true
     case .registerMember, .drainMember, .undrainMember, .preferLeaders, .pauseMoves, .limitMoves,
       .abortMoves, .abortMove, .advanceMove, .completeMove, .deleteMember, .bootstrap, .access,
-      .recordBackup, .unlistHolder, .gatherLeaders:
+      .recordBackup, .unlistHolder, .gatherLeaders, .gatherLeadersInZone:
       false
     }
   }

@@ -33,6 +33,9 @@ package struct ClusterMap: Hashable, Sendable {
   /// of which it gains a replica, and leaders are not rebalanced. Always `nil` before the fourth
   /// cluster version.
   package var gatheringNode: NodeID?
+  /// The zone over which the leaders are rebalanced. Always `nil` while there is a `gatheringNode`,
+  /// and before the fifth cluster version.
+  package var gatheringZone: String?
   package var nextKeyspace: KeyspaceID
   /// Sorted by keyspace ID.
   package var keyspaces: [KeyspaceDescriptor]
@@ -106,6 +109,7 @@ package struct ClusterMap: Hashable, Sendable {
   /// Removes the fields that a build of `older` cannot decode. The keyspaces stay as they are.
   package mutating func lower(to older: ClusterVersion) {
     version = min(version, older)
+    if older < .fifth { gatheringZone = nil }
     guard older < .fourth else { return }
     staged?.replaced = nil
     staged?.isSwapping = false
@@ -154,7 +158,7 @@ package struct ClusterMap: Hashable, Sendable {
   /// bytes). Format 12 appends the u32 keyspace that the staged one replaces, and a u8 whether the
   /// swap has started. Format 13 puts the holders (u32 count; `HolderListing`) before those two
   /// fields, and a u8 whether the fields follow. Format 14 has the u32 gathering node after the
-  /// holders.
+  /// holders, and format 15 has the gathering zone (u16 length, bytes) there instead.
   package func encode(into writer: inout ByteWriter) {
     let format = format
     writer.append(format)
@@ -191,6 +195,7 @@ package struct ClusterMap: Hashable, Sendable {
       writer.append(UInt32(holders.count))
       for holder in holders { holder.encode(into: &writer) }
       if let gatheringNode { writer.append(gatheringNode.rawValue) }
+      if format == 15, let gatheringZone { writer.append(short: gatheringZone) }
       writer.append(staged?.replaced != nil)
     }
     guard let staged, let replaced = staged.replaced else { return }
@@ -201,6 +206,7 @@ package struct ClusterMap: Hashable, Sendable {
   /// The oldest format that can hold the map.
   private var format: UInt8 {
     if gatheringNode != nil { return 14 }
+    if gatheringZone != nil { return 15 }
     if !holders.isEmpty { return 13 }
     if staged?.replaced != nil { return 12 }
     if lastBackupMilliseconds != 0 || staged != nil || !restoredNames.isEmpty { return 11 }
@@ -209,7 +215,7 @@ package struct ClusterMap: Hashable, Sendable {
     return version == .first ? 5 : restore != nil ? 8 : removedDirectoryIDs.isEmpty ? 6 : 7
   }
 
-  private static let formatVersion: UInt8 = 14
+  private static let formatVersion: UInt8 = 15
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
@@ -261,7 +267,10 @@ package struct ClusterMap: Hashable, Sendable {
       for _ in 0..<(try reader.readCount(limit: Limits.nodes, minimumSize: 13, what: "holders")) {
         holders.append(try HolderListing(from: &reader))
       }
-      if format >= 14 { gatheringNode = NodeID(try reader.read(UInt32.self)) }
+      if format == 14 { gatheringNode = NodeID(try reader.read(UInt32.self)) }
+      if format == 15 {
+        gatheringZone = try reader.readText(limit: Limits.addressBytes, what: "zone")
+      }
       guard try reader.readBool() else { return }
     }
     guard staged != nil else { throw .invalid("cluster map: no staged keyspace has a predecessor") }

@@ -100,6 +100,8 @@ extension ClusterMap {
     guard areVoters else { return .memberRefused(.notAVoter) }
     for choice in choices { leaderChoices[choice.group] = choice.node }
     if gatheringNode != nil, !staysGathered(after: choices) { gatheringNode = nil }
+    // A single choice is the exception of `kvctl leader move`.
+    if choices.count != 1 { gatheringZone = nil }
     leaderChoices.asOfMove = lastMove
     advanceEpoch()
     return .done
@@ -118,7 +120,16 @@ extension ClusterMap {
     guard let member = member(node) else { return .memberRefused(.unknown) }
     guard !member.isLeaving else { return .memberRefused(.leaving) }
     setGatheringNode(node)
+    gatheringZone = nil
     advanceEpoch()
+    return .done
+  }
+
+  mutating func gatherLeaders(in zone: String, _ choices: [LeaderChoice]) -> CommandResult {
+    let result: CommandResult = setPreferredLeaders(choices)
+    guard case .done = result else { return result }
+    gatheringNode = nil
+    gatheringZone = zone
     return .done
   }
 

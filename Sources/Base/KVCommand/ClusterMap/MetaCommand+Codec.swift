@@ -30,6 +30,7 @@ extension MetaCommand {
     case setSloppy = 57
     case unlistHolder = 58
     case gatherLeaders = 59
+    case gatherLeadersInZone = 60
   }
 
   var kind: Kind {
@@ -61,6 +62,7 @@ extension MetaCommand {
     case .setSloppy: .setSloppy
     case .unlistHolder: .unlistHolder
     case .gatherLeaders: .gatherLeaders
+    case .gatherLeadersInZone: .gatherLeadersInZone
     }
   }
 
@@ -96,6 +98,9 @@ extension MetaCommand {
       writer.append(number)
     case .bootstrap(let map): map.encode(into: &writer)
     case .preferLeaders(let choices): LeaderChoice.encode(choices, into: &writer)
+    case .gatherLeadersInZone(let zone, let choices):
+      writer.append(short: zone)
+      LeaderChoice.encode(choices, into: &writer)
     case .pauseMoves(let isPaused): writer.append(isPaused)
     case .limitMoves(let atOnce, let bytesPerSecond):
       writer.append(atOnce)
@@ -154,6 +159,9 @@ extension MetaCommand {
     case .undrainMember: self = .undrainMember(NodeID(try reader.read(UInt32.self)))
     case .preferLeaders: self = .preferLeaders(try LeaderChoice.list(from: &reader))
     case .gatherLeaders: self = .gatherLeaders(NodeID(try reader.read(UInt32.self)))
+    case .gatherLeadersInZone:
+      let zone: String = try reader.readText(limit: Limits.addressBytes, what: "zone")
+      self = .gatherLeadersInZone(zone, try LeaderChoice.list(from: &reader))
     case .pauseMoves: self = .pauseMoves(try reader.readBool())
     case .limitMoves:
       let atOnce = try reader.read(UInt16.self)

@@ -14,6 +14,7 @@ package import KVBase
 ///     48      limit moves      u16 concurrent moves, u64 move rate
 ///     49      abort moves
 ///     59      gather leaders   u32 node; needs cluster version 4
+///     60      gather in zone   zone (u16 length, bytes), choices; needs cluster version 5
 package enum MetaCommand: Hashable, Sendable {
   /// Creates a keyspace. The settings in `quorum` are used only if the mode is `ap`.
   case createKeyspace(
@@ -55,6 +56,8 @@ package enum MetaCommand: Hashable, Sendable {
   /// Sets `ClusterMap.gatheringNode`. Rejected if the node is leaving. Requires
   /// `ClusterVersion.fourth`.
   case gatherLeaders(NodeID)
+  /// Like `preferLeaders`, and sets `ClusterMap.gatheringZone`. Requires `ClusterVersion.fifth`.
+  case gatherLeadersInZone(String, [LeaderChoice])
   /// Sets `MovePolicy.isPaused`.
   case pauseMoves(Bool)
   /// Sets the limits in `MovePolicy`; 0 selects the default.
@@ -87,7 +90,7 @@ package enum MetaCommand: Hashable, Sendable {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,
       .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves, .access,
       .createPinnedKeyspace, .createHistoryKeyspace, .setDefaultLevel, .setReplication,
-      .recordBackup, .setSloppy, .gatherLeaders:
+      .recordBackup, .setSloppy, .gatherLeaders, .gatherLeadersInZone:
       false
     case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap,
       .unlistHolder:

@@ -62,7 +62,7 @@ struct CallDiagnosis {
     // Prefer the node's own error if it is more specific. In an ap keyspace, the coordinator knows
     // which replicas it could not reach.
     if let failure = call.lastFailure,
-      failure.reason == .tooOld || failure.reason == .clock
+      failure.reason == .tooOld || failure.reason == .clock || failure.cause == .diskFull
         || failure.reason == .noQuorum && call.mode == .ap
     {
       return failure

@@ -5,7 +5,7 @@ internal import KVWire
 
 /// Chooses the node for each attempt of a call, connects to that node, and sends the request.
 ///
-/// A call to an ap keyspace goes to the first reachable replica, which acts as the coordinator.
+/// A call to an ap keyspace goes to the first of the nearest healthy replicas, its coordinator.
 /// A write that may be held continues with the other members if no replica has started it.
 struct Dispatcher: Sendable {
   private let attemptTimeout: TimeAmount
@@ -31,12 +31,21 @@ struct Dispatcher: Sendable {
     var preference = call.preference
     if cluster.routes.isLocalFull, call.mode == .ap, !call.work.isMutation { preference = .first }
     let candidates = cluster.routes.candidates(of: call.route)
-    while let position = cluster.routes.nextCandidate(
-      of: call.route, candidates, tried: call.round.tried, preference: preference, cluster.peers,
-      now)
+    var replicas: [Int32]?
+    if preference != .leader, let group: Int = call.route.group, !call.work.isRouted {
+      let peers: [Int32] = cluster.routes.candidates(of: .group(group))
+      cluster.ranking.measure(peers, &cluster.peers, now, &outputs)
+      replicas = peers
+    }
+    while let position = cluster.nextCandidate(
+      of: call.route, candidates, ranking: replicas, tried: call.round.tried, preference, now)
     {
       let peer = Int(candidates[position])
       call.round.markTried(position)
+      // A slow node serves the call if the first round has found no better one.
+      call.hasAlternative =
+        replicas != nil && call.round.number == 0
+        && call.round.tried.nonzeroBitCount < candidates.count
       switch cluster.peers.availability(of: peer, now) {
       case .ready:
         guard cluster.peers.isSilent(peer), hasReady(candidates, call.round, cluster.peers, now)
@@ -49,7 +58,13 @@ struct Dispatcher: Sendable {
           cluster.comparison.dial(&cluster.peers, now, &outputs)
           // A call that can only go to this peer waits for the full connect timeout.
           let timeout = call.route == .peer(peer) ? connectTimeout : connectionWait
-          return .wait(.waitingForConnection(peer: peer), until: now + timeout)
+          var until: Instant = now + timeout
+          if call.hasAlternative, let end = cluster.ranking.firstConnectionDeadline(of: peer),
+            end > now
+          {
+            until = min(until, end)
+          }
+          return .wait(.waitingForConnection(peer: peer), until: until)
         }
         cluster.peers.probe(peer, now, &outputs)
       case .unavailable: break

@@ -183,6 +183,10 @@ struct RetryPolicy: Sendable {
       cluster.routes.putAnswered(by: peer, isFull: true)
       if call.route.mayHold { return call.skip(peer, cluster.routes) }
     }
+    if failure.cause == .slowDisk {
+      cluster.ranking.reportedSlowDisk(peer, now: now)
+      return .proceed
+    }
     switch failure.reason {
     case .notLeader, .noLeader, .starting, .shuttingDown, .leadershipLost, .expired, .mapBehind:
       return .proceed

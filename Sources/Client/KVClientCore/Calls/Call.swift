@@ -62,6 +62,7 @@ enum Work: Sendable {
   }
 
   var isWatch: Bool { if case .watch = self { true } else { false } }
+  var isRouted: Bool { if case .routed = self { true } else { false } }
 
   /// Whether an unanswered request is worth a CANCEL. A parked poll counts against the node's limit
   /// on watches, and the others can occupy a read thread or wait for one.
@@ -285,6 +286,8 @@ struct Call: Sendable {
   var checksSloppy = false
   /// Whether this is a transaction across partitions, which only a leader serves at any level.
   var spansPartitions = false
+  /// See `Request.hasAlternative`.
+  var hasAlternative: Bool = false
   var route: Route = .unresolved
   var round = RetryRound()
   var attempts = Attempts()
@@ -441,6 +444,7 @@ struct Call: Sendable {
       .meta(.setReplication), .meta(.recordBackup):
       .third
     case .meta(.setSloppy), .meta(.gatherLeaders): .fourth
+    case .meta(.gatherLeadersInZone): .fifth
     case .meta(.createKeyspace(_, _, let settings)) where settings.isSloppy: .fourth
     default: lifetime == nil ? options.valueVersion : .second
     }

@@ -19,6 +19,7 @@ extension Call {
     var request = Self.emptyRequest
     request.deadline = min(latestDeadline - now, .seconds(3600))
     request.epoch = epoch
+    request.hasAlternative = hasAlternative
     request.traceparent = options.traceparent
     if mode == .ap { request.apOptions = apRequestOptions(clock: clock) }
     switch work {

@@ -7,6 +7,7 @@ internal import KVWire
 struct KnownCluster: Sendable {
   var peers: PeerTable
   var routes: RouteTable
+  var ranking: ReplicaRanking = ReplicaRanking()
   var comparison: EndpointComparison
   private let software: String
   private let token: AccessToken?
@@ -20,6 +21,25 @@ struct KnownCluster: Sendable {
     token = settings.token
     comparesEndpoints = settings.comparisonWait != nil
     routes.rebuild(peers)
+  }
+
+  mutating func rebuildRoutes() {
+    routes.rebuild(peers)
+    ranking.learnZones(of: routes.view?.map.members ?? [], peers)
+  }
+
+  /// See `RouteTable.nextCandidate`. `replicas` is `nil` if the ranking does not apply.
+  mutating func nextCandidate(
+    of route: Route, _ candidates: [Int32], ranking replicas: [Int32]?, tried: UInt64,
+    _ preference: Preference, _ now: Instant
+  ) -> Int? {
+    var passedOver: UInt64 = 0
+    if let replicas {
+      passedOver = ranking.passedOver(candidates, replicas: replicas, tried: tried, peers, now)
+    }
+    return routes.nextCandidate(
+      of: route, candidates, tried: tried, passedOver: passedOver, preference: preference, peers,
+      now)
   }
 
   // MARK: Handshakes
@@ -109,7 +129,7 @@ struct KnownCluster: Sendable {
     }
     if routes.adopt(new) {
       for member in new.map.members { peers.learn(member.node, member.address) }
-      routes.rebuild(peers)
+      rebuildRoutes()
     }
     routes.fetchedAt = now
     routes.learnLeaders(new.leaders, peers)

@@ -117,10 +117,12 @@ struct PeerTable: Sendable {
 
   func isSilent(_ peer: Int) -> Bool { peers[peer].isSilent }
 
+  func handshakeTime(of peer: Int) -> TimeAmount { peers[peer].link.handshakeTime }
+
   /// The round trip of the last handshake, rounded down to 10 ms. It is at most 500 ms, because a
   /// slower handshake more likely met a pause of the node.
   func roundTrip(to peer: Int) -> TimeAmount {
-    .milliseconds(min(peers[peer].link.handshakeTime.milliseconds, 500) / 10 * 10)
+    .milliseconds(min(handshakeTime(of: peer).milliseconds, 500) / 10 * 10)
   }
 
   var longestRoundTrip: TimeAmount { peers.indices.map(roundTrip).max() ?? .zero }

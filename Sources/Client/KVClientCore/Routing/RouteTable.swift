@@ -2,7 +2,8 @@ internal import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// Which replica of its group a call tries first.
+/// Which replica of its group a call tries first. Except with `leader`, the `ReplicaRanking` comes
+/// before this order.
 enum Preference: Sendable {
   /// The presumed leader, and then the replicas in order.
   case leader
@@ -10,7 +11,8 @@ enum Preference: Sendable {
   case first
   /// `ClientSettings.preferredNode` if it can serve the call, and otherwise like `first`.
   case local
-  /// Any replica, preferably one that is connected. Calls rotate over the replicas.
+  /// `ClientSettings.preferredNode`, and otherwise any replica, preferably one that is connected.
+  /// Calls rotate over the replicas.
   case any
 }
 
@@ -256,13 +258,16 @@ struct RouteTable: Sendable {
   }
 
   /// Returns the index in `candidates` of the peer to try next, or `nil` if all have been tried.
-  /// `tried` has one bit for each element of `candidates`.
+  /// `tried` and `passedOver` have one bit for each element of `candidates`.
   mutating func nextCandidate(
-    of route: Route, _ candidates: [Int32], tried: UInt64, preference: Preference,
-    _ peers: PeerTable,
-    _ now: Instant
+    of route: Route, _ candidates: [Int32], tried: UInt64, passedOver: UInt64,
+    preference: Preference, _ peers: PeerTable, _ now: Instant
   ) -> Int? {
-    if preference == .local, let position = position(of: local, candidates, tried) {
+    let isFirstAttempt: Bool = tried == 0
+    let tried: UInt64 = tried | passedOver
+    if preference == .local || preference == .any,
+      let position = position(of: local, candidates, tried)
+    {
       return position
     }
     switch route {
@@ -285,7 +290,7 @@ struct RouteTable: Sendable {
       }
     case .group, .peer, .unresolved: break
     }
-    if tried == 0 { rotation &+= 1 }
+    if isFirstAttempt { rotation &+= 1 }
     let start = candidates.isEmpty ? 0 : (rotation & Int.max) % candidates.count
     return Self.firstUntried(candidates, tried, from: start) {
       peers.isConnected($0) && Self.isAvailable($0, peers, now)

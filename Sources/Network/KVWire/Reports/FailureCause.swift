@@ -12,6 +12,8 @@ package enum FailureCause: UInt8, Sendable, CaseIterable {
   case lostMajority = 4
   /// A node sheds load, because its requests keep waiting too long.
   case requestQueue = 5
+  /// A node's disk is stalled or much slower than the others, so another replica should serve.
+  case slowDisk = 6
 
   /// Below protocol 11, this part of the message identifies the cause, so it must not change.
   package var phrase: String {
@@ -21,6 +23,7 @@ package enum FailureCause: UInt8, Sendable, CaseIterable {
     case .lock: "waiting for unfinished transactions"
     case .lostMajority: "no quorum"
     case .requestQueue: "request queue"
+    case .slowDisk: "disk is too slow"
     }
   }
 

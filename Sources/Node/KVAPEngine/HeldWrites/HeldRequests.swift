@@ -62,7 +62,8 @@ struct HeldRequests: Sendable {
       throw WriteReadiness.clockAhead(seen, using: shared, given: status)
     }
     guard !status.disk.isFull else { throw HolderRefusals.diskFull(node) }
-    guard !status.isLogFull, !status.isUnderPressure, !status.isDiskStalled,
+    guard !status.isDiskStalled else { throw Refusals.slowDisk(on: node, syncTime: nil) }
+    guard !status.isLogFull, !status.isUnderPressure,
       unversioned.count + callers.count < APLimits.operations
     else { throw status.overloaded("the log or the state store") }
     let context = try WriteReadiness.context(of: request, for: name, using: &shared, given: status)

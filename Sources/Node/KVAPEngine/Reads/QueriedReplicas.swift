@@ -13,8 +13,8 @@ struct QueriedReplicas: Sendable {
   init(timeout: TimeAmount) { self.timeout = timeout }
 
   /// Selects up to `count` more reachable replicas, in read order from index `start`, wrapping
-  /// around. Replicas that the failure detector suspects come last, because their connections may
-  /// stay silent for seconds before they close.
+  /// around. Sick replicas come last. So do those that the failure detector suspects, because their
+  /// connections may stay silent for seconds before they close.
   mutating func next(
     _ count: Int, of set: QuorumSet, startingAt start: Int = 0, _ peers: borrowing PeerTable
   ) -> ReplicaList {
@@ -23,7 +23,8 @@ struct QueriedReplicas: Sendable {
     for step in 0..<2 * set.others.count where next.count < count {
       let replica = set.readOrder[(step + start) % set.others.count]
       guard !replicas.contains(replica), peers.connection(to: replica.node) != nil,
-        step >= set.others.count || !peers.suspected.contains(replica.node)
+        step >= set.others.count
+          || !peers.suspected.contains(replica.node) && !peers.sick.contains(replica.node)
       else { continue }
       replicas.append(replica)
       next.append(replica)

@@ -83,6 +83,7 @@ struct APWrites: Sendable {
     let context: VersionContext?
     do throws(Failure) {
       if let reason = shared.clocks.problem { throw APRefusals.quarantined(status.node, reason) }
+      if status.isDiskStalled { throw Refusals.slowDisk(on: status.node, syncTime: nil) }
       if status.disk.isAnyFull, value != nil, !caller.isSagaStep {
         let failure = WriteReadiness.lackOfSpace(
           at: request.level, of: partition, in: set, given: status)

@@ -52,11 +52,9 @@ struct LeaderBalance: Sendable {
 
   /// Returns whether leadership should be transferred to `target` now, and if so records the
   /// attempt.
-  mutating func beginAttempt(
-    _ target: RaftCore.PeerProgress, lastIndex: LogIndex, now: Instant
-  ) -> Bool {
+  mutating func beginAttempt(_ target: RaftCore.PeerProgress, lag: Int, now: Instant) -> Bool {
     guard let leaderSince, now - leaderSince > Self.minimumUptime, now >= nextAttempt,
-      target.isReadyToLead, lastIndex - target.match <= Self.transferLag
+      target.isReadyToLead, lag <= Self.transferLag
     else { return false }
     nextAttempt = now + pause
     if hasUnconfirmedAttempt { pause = longerPause }

@@ -127,7 +127,9 @@ struct LeaderDuties: Sendable {
       !status.peers.suspected.contains(preferredLeader),
       status.peers.isUp(preferredLeader, for: LeaderBalance.minimumUptime, now: now),
       let target = raft.progress.first(where: { $0.replica.node == preferredLeader }),
-      balance.beginAttempt(target, lastIndex: raft.lastIndex, now: now)
+      // The followers of a leader with a slow network always lag, so it cannot wait for them.
+      case let lag = status.peers.sick.contains(status.node) ? 0 : raft.lastIndex - target.match,
+      balance.beginAttempt(target, lag: lag, now: now)
     else { return nil }
     return target.replica
   }

@@ -527,7 +527,8 @@ struct RaftGroup: Sendable {
       return false
     }
     defer { execute(in: &turn, &outputs) }
-    return duties.stepDowns.transfer(to: successor, .balance, &replica, now: now)
+    let cause: StepDownCause = turn.status.peers.sick.contains(turn.status.node) ? .sick : .balance
+    return duties.stepDowns.transfer(to: successor, cause, &replica, now: now)
   }
 
   /// Advances a replica move; leader only. Only learners in `verified` may become voters.

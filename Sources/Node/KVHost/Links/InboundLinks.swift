@@ -138,6 +138,8 @@ struct InboundLinks: Sendable {
     compactMapNodeLinks { node, inbound in inbound.newestVersion < version ? node : nil }
   }
 
+  var nodes: [NodeID] { compactMapNodeLinks { node, _ in node } }
+
   func nodes(with feature: UInt32) -> [NodeID] {
     compactMapNodeLinks { node, inbound in inbound.features & feature != 0 ? node : nil }
   }

@@ -42,6 +42,25 @@ struct NodeLinks: Sendable {
     return true
   }
 
+  /// The `Vitals` that concern the network.
+  var vitals: Vitals {
+    let senders: [NodeID] = inbound.nodes
+    var vitals: Vitals = Vitals()
+    var roundTrips: [TimeAmount] = [.zero]
+    for node in peers.nodes {
+      if senders.contains(node),
+        let time = peers.connection(to: node).flatMap(peers.queues.roundTrip)
+      {
+        roundTrips.append(time)
+      } else {
+        vitals.unreachable.append(node)
+      }
+    }
+    let majority: Int = (roundTrips.count + vitals.unreachable.count) / 2 + 1
+    if roundTrips.count >= majority { vitals.roundTrip = roundTrips.sorted()[majority - 1] }
+    return vitals
+  }
+
   // MARK: Connection events
 
   /// The node on the other side of an outbound or an accepted inbound connection.

@@ -14,6 +14,7 @@ struct NodeLog: Sendable {
   /// first write completes.
   private(set) var fastestWrite: TimeAmount?
   private(set) var load: WriteLoad = WriteLoad()
+  private(set) var syncTimes: SyncTimes = SyncTimes()
   private var writes = LogWrites()
   private var disk: DiskMonitor
   private var flushes: FlushSchedule
@@ -44,6 +45,7 @@ struct NodeLog: Sendable {
     guard let write = writes.popFinished(through: number) else { return nil }
     load.finished(bytes: write.done.bytes, now: now)
     disk.finished(since: write.since, now: now)
+    syncTimes.finished(after: now - write.since)
     fastestWrite = min(fastestWrite ?? now - write.since, now - write.since)
     return write.done
   }
@@ -54,7 +56,8 @@ struct NodeLog: Sendable {
   /// Returns true if the disk has just stalled, false if it has just recovered, and `nil` if
   /// nothing changed.
   mutating func checkDisk(now: Instant, _ outputs: inout NodeOutputs) -> Bool? {
-    disk.tick(oldest: writes.oldest, grace: load.grace(now: now), now: now, &outputs)
+    syncTimes.tick(oldestWrite: oldestWrite, now: now)
+    return disk.tick(oldest: writes.oldest, grace: load.grace(now: now), now: now, &outputs)
   }
 
   mutating func exclude(_ pause: LocalPause) {

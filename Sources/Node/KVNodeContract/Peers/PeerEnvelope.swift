@@ -14,6 +14,7 @@ package enum PeerService: UInt8, Sendable {
   case holder = 9
   case port = 10
   case catchUp = 11
+  case vitals = 12
 }
 
 /// The header that consecutive messages in a PEER frame share, so that it is encoded only once: u8

@@ -25,6 +25,9 @@ package struct PeerTable: Sendable {
   /// leader balancing does not transfer leadership to them. Suspicion never changes how a quorum is
   /// counted.
   package var suspected: [NodeID] = []
+  /// The nodes with a slow disk, a slow network or a broken link, which may include this one. They
+  /// are queried last, and lead only if no other voter can.
+  package var sick: [NodeID] = []
   /// The members in the cluster map, which record the replicas that were lost with a disk. Such a
   /// replica does not count toward a majority even if its node is reachable.
   package var members: [MemberRecord] = []

@@ -130,6 +130,15 @@ extension NodeStatus {
 }
 
 extension Refusals {
+  /// `syncTime` is `nil` if the disk is stalled. For this reason, the clients of every release try
+  /// another ap replica.
+  package static func slowDisk(on node: NodeID, syncTime: TimeAmount?) -> Failure {
+    let detail: String = syncTime.map { "log writes take \($0.milliseconds) ms" } ?? "disk stalled"
+    return Failure(
+      .unavailable, .overloaded, notStarted: true,
+      "the \(FailureCause.slowDisk.phrase) on node \(node.rawValue) (\(detail))", cause: .slowDisk)
+  }
+
   /// A client's reaction to `diskFull`. Each case maps to a reason for which the clients of every
   /// release act that way.
   package enum DiskFullRetry: Sendable {

@@ -126,11 +126,16 @@ struct LeaderRouter: Sendable {
     Int(now.nanoseconds / interval.nanoseconds % 1024)
   }
 
-  /// Returns the other nodes that have a replica of `group` and a connection to this node.
+  /// Returns the other nodes that have a replica of `group` and a connection to this node. Sick
+  /// nodes count only if there is no other.
   private static func reachable(
     _ group: GroupID, _ map: ClusterMap, _ status: NodeStatus
   ) -> [NodeID] {
-    (map.replicaSet(of: group)?.nodes ?? []).filter { status.peers.connection(to: $0) != nil }
+    let nodes = (map.replicaSet(of: group)?.nodes ?? []).filter {
+      status.peers.connection(to: $0) != nil
+    }
+    let healthy: [NodeID] = nodes.filter { !status.peers.sick.contains($0) }
+    return healthy.isEmpty ? nodes : healthy
   }
 
   /// Forwards an envelope to the group's `leader` or, if that is `nil`, to any reachable replica.

@@ -29,6 +29,7 @@ enum MetaValidation {
         "keyspace '\(name)' has mode cp, and only an ap keyspace can be sloppy")
     case .setSloppy, .gatherLeaders:
       return map.version >= .fourth ? nil : RequestRouter.needs(.fourth)
+    case .gatherLeadersInZone: return map.version >= .fifth ? nil : RequestRouter.needs(.fifth)
     case .setReplication(let factor) where !MapLimits.replicationFactors.contains(Int(factor)):
       return Refusals.malformed(
         "invalid replication factor \(factor): expected 1 to"

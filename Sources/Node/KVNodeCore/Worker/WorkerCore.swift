@@ -43,6 +43,7 @@ struct WorkerCore: Sendable {
   /// Only the host's worker uses these.
   var outboxes: Outboxes
   var catchUps: CatchUpControl = CatchUpControl()
+  var sickness: SicknessMonitor = SicknessMonitor()
   /// The move that added this data directory, which is the ordinal of its meta group replica.
   var addedBy: UInt32
   /// The total of `turn.receiveBudget`, and when it last grew.
@@ -273,6 +274,7 @@ struct WorkerCore: Sendable {
       verifier.receive(message, now: now.instant, turn.status, cp, &outputs)
     case .heartbeat(let message): cp.receive(message, in: &turn, &outputs)
     case .catchUp(let notice): catchUps.receive(notice, now: now.instant)
+    case .vitals(let notice): sickness.receive(notice, now: now.instant)
     case .port(let message): outputs.portMessages.append(message)
     case .disk(let notice):
       turn.status.disk.noticed(notice.from, isFull: notice.isFull, now: now.instant)
@@ -409,6 +411,9 @@ struct WorkerCore: Sendable {
       guard nodes != turn.status.peers.suspected else { return }
       turn.status.peers.suspected = nodes
       cp.setPreferredLeaders(router.map, turn.status)
+    case .sick(let nodes):
+      turn.status.peers.sick = nodes
+      cp.setPreferredLeaders(router.map, turn.status)
     case .diskStalled(let isStalled):
       turn.status.isDiskStalled = isStalled
       if isStalled { cp.perform(.stepDown, in: &turn, &outputs) }
@@ -467,15 +472,8 @@ struct WorkerCore: Sendable {
   private mutating func update(_ map: ClusterMap) {
     router.update(map)
     moves.invalidate()
-    turn.status.peers.members = map.members
-    turn.status.clusterVersion = map.version
-    if map.version >= .third {
-      turn.status.versionThreshold = max(versionThreshold, map.formerKeyspaces.versionThreshold)
-      turn.status.copiedAt = versionThreshold
-    }
+    turn.status.update(map, ownThreshold: versionThreshold)
     turn.status.historyKeyspaces = router.histories.all.map(\.id)
-    turn.status.isRestoring = map.restore != nil
-    turn.status.disk.droppedKeyspaces = map.dropped.count
     cp.setPreferredLeaders(map, turn.status)
     // A node with a replaced disk replays old cluster maps. Ignore their ap placements until the
     // map includes the move that added this data directory. The replicas that older maps place on

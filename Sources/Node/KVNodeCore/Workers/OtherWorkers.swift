@@ -125,7 +125,7 @@ struct OtherWorkers: Sendable {
       own.outboxes.offerToAll(.control(input))
     case .admitted, .fenced, .waiting, .peer, .peerRemoved, .diskStalled, .disk,
       .peersWithoutReserve, .pressure, .flushed, .shutdown, .replicaSizes, .deferBalancing,
-      .network:
+      .network, .sick:
       own.outboxes.appendForAll(.control(input))
     }
     return true

@@ -115,7 +115,7 @@ extension PeerPayload {
     case .verification(let message): layout.owner(of: message.group)
     case .clock(let message): message.worker
     case .holder(let message): message.worker(in: layout)
-    case .move, .heartbeat, .port, .catchUp: 0
+    case .move, .heartbeat, .port, .catchUp, .vitals: 0
     case .disk: nil
     }
   }

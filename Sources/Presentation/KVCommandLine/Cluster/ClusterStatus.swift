@@ -13,7 +13,7 @@ package struct ClusterStatus: Sendable {
     package var problem: String
     /// Whether the node denied the request or the client's credentials.
     package var isDenied = false
-    /// The node's alarms about its wall clock, its `--peers` and catch-ups.
+    /// The node's alarms about its disk, its network, its wall clock, its `--peers` and catch-ups.
     package var alarms: [Alarm] = []
     /// Whether the node is shutting down, or has a full or stalled disk.
     package var isUnfit = false
@@ -280,6 +280,9 @@ package struct ClusterStatus: Sendable {
 
   /// Describes the layout of `kvctl leader gather`, if it is in effect.
   var gathering: String? {
+    if let zone: String = view.map.gatheringZone {
+      return "Leaders are gathered in zone \(zone) until 'kvctl leader balance'."
+    }
     guard let node = view.map.gatheringNode else { return nil }
     let text = "Leaders are gathered on \(node)"
     if let obstacle = obstacle(toLeading: node) {
@@ -337,6 +340,7 @@ package struct ClusterStatus: Sendable {
       "groups_without_leader": .integer(Int64(leaders.count { $0 == nil })),
       "failure_tolerance": FailureTolerance(self).json, "missing_copies": MissingCopies(self).json,
       "leaders_gathered_on": view.map.gatheringNode?.json ?? .null,
+      "leaders_gathered_in": view.map.gatheringZone.map(JSON.text) ?? .null,
       "advice": lostMajority.map { .text($0) } ?? .null,
       "nodes": .array(nodes), "stuck_sagas": .integer(Int64(stuckSagas)),
       "holder_advice": .array(HolderStatus(self).advice.map(JSON.text)),

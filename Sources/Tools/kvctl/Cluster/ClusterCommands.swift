@@ -13,7 +13,8 @@ enum ClusterCommands {
   /// The alarms that `status` shows. `health` shows all of them.
   private static let statusAlarms = [
     .clockSkew, .clockStep, .lateHeldWrites, Alarm.Kind("unknown_peers"),
-    .replicasBehind, .writesSlowed, .snapshotSpace,
+    .replicasBehind, .writesSlowed, .snapshotSpace, .diskStalled, .diskSlow, .networkSlow,
+    .linkBroken,
   ]
 
   static func statusOptions(_ context: Context) throws(UsageError) -> CallOptions {

@@ -59,24 +59,35 @@ enum LeaderCommands {
   }
 
   static let gather = Kvctl.command(
-    "leader gather", "make one node the leader of all its partitions",
-    examples: [("kvctl leader gather 2", "keep the leaders on node 2")],
+    "leader gather", "keep the partition leaders on one node or in one zone",
+    examples: [
+      ("kvctl leader gather 2", "keep the leaders on node 2"),
+      ("kvctl leader gather --zone east", "spread the leaders over the nodes of zone east"),
+    ],
     positionals: [
       Positional(
         "ID", optional: true,
         "node ID; by default the node chosen before, or an active one with the most replicas")
     ],
-    flags: [waitFlag],
+    flags: [
+      Flag("zone", value: "ZONE", isSetting: false, "spread the leaders over this zone's nodes"),
+      waitFlag,
+    ],
     notes: [
-      "This saves CPU in a small cluster with few partitions. However, the node's failure pauses"
-        + " all of its partitions, and the node serves all of their linearizable reads.",
+      "One node saves CPU in a small cluster with few partitions. However, the node's failure"
+        + " pauses all of its partitions, and the node serves all of their linearizable reads.",
+      "One zone saves its clients a round trip in each write and linearizable read.",
       "The layout lasts through restarts, drains and replica moves, until 'kvctl leader balance'."
-        + " It needs cluster version 4.",
+        + " It needs cluster version 4, or 5 with --zone.",
     ]
   ) { context in
     let cluster = Administration(context)
     let named = context.positional(0) == nil ? nil : try cluster.node()
     let wait = try context.settings.duration("wait") ?? .zero
+    if let zone: String = context.settings.text("zone") {
+      guard named == nil else { throw UsageError("give either a node ID or --zone, not both") }
+      return try await gatherLeaders(in: zone, cluster, wait: wait)
+    }
     let status = try await cluster.status()
     let node = try named ?? defaultGatheringNode(status)
     try requireEligible(node, status)
@@ -108,7 +119,9 @@ enum LeaderCommands {
     let map = try await cluster.status().view.map
     let choices = map.balancedLeaders
     // A single choice could count as an exception, but an empty list always ends the layout.
-    if map.gatheringNode != nil, choices.count < 2 { try await cluster.change(.preferLeaders([])) }
+    if map.gatheringNode != nil || map.gatheringZone != nil, choices.count < 2 {
+      try await cluster.change(.preferLeaders([]))
+    }
     guard !choices.isEmpty else {
       return cluster.done("The preferred leaders are already spread evenly.")
     }
@@ -116,6 +129,38 @@ enum LeaderCommands {
     return cluster.done(
       "Changed the preferred leader of \(Measure.counted(choices.count, "partition")). The"
         + " preferred leaders should take over within a few seconds.")
+  }
+
+  private static func gatherLeaders(in zone: String, _ cluster: Administration, wait: TimeAmount)
+    async throws -> ExitCode
+  {
+    let status: ClusterStatus = try await cluster.status()
+    let map: ClusterMap = status.view.map
+    let nodes: [NodeID] = map.members.filter { $0.zone == zone }.map(\.node)
+    guard let first: NodeID = nodes.first, !zone.isEmpty else {
+      throw KVError(.rejected, .notFound, "no node is in zone '\(zone)'; see 'kvctl members'")
+    }
+    let eligible: [NodeID] = nodes.filter { status.obstacle(toLeading: $0) == nil }
+    if eligible.isEmpty { try requireEligible(first, status) }
+    try await cluster.change(.gatherLeadersInZone(zone, map.balancedLeaders(in: zone)))
+    var count: Int = 0
+    let hasMoved: Bool = try await cluster.wait(wait) { latest in
+      let leaders: [NodeID?] = latest.leaders
+      count = leaders.dropFirst().count { $0.map(nodes.contains) ?? false }
+      return latest.view.map.gatheringZone == zone
+        && leaders.indices.dropFirst().allSatisfy { at in
+          let preferred: NodeID? = latest.view.map.preferredLeader(of: GroupID(UInt32(at)))
+          return leaders[at] == preferred || preferred.map(eligible.contains) != true
+        }
+    }
+    guard hasMoved else {
+      return reportTransferTimeout(
+        "zone \(zone) is now preferred, but its nodes have not taken over every partition")
+    }
+    return cluster.done(
+      "Zone \(zone) leads \(count) of \(Measure.counted(map.partitions, "partition")).",
+      count < map.partitions ? "It has no active replica of the others." : "",
+      "Run 'kvctl leader balance' to spread the leaders over all zones again.")
   }
 
   private static func requireEligible(_ node: NodeID, _ status: ClusterStatus) throws(KVError) {

@@ -54,6 +54,9 @@ final class FakeCluster {
   /// The node and cluster ID in the HELLO at an address, if they differ from the cluster map's.
   var strangers: [String: (node: NodeID, clusterID: UInt64)] = [:]
   var pings = 0
+  /// The milliseconds after which a node's PONGs arrive.
+  var pongDelays: [NodeID: UInt64] = [:]
+  private var pongs: [(at: Instant, send: ClientOutputs.Send, payload: Bytes)] = []
   /// The node to which each CANCEL was sent.
   var cancellations: [NodeID] = []
   /// The GOAWAY messages that the client sent.
@@ -158,6 +161,10 @@ final class FakeCluster {
 
   func advance(to instant: Instant) {
     now = max(now, instant)
+    for (at, send, payload) in pongs where at <= now && open[send.peer] != nil {
+      feed(.pong, send.stream, { $0.append(raw: payload) }, send.peer)
+    }
+    pongs.removeAll { $0.at <= now }
     core.tick(now: clock, into: &outputs)
     drain()
   }
@@ -309,6 +316,9 @@ final class FakeCluster {
     case .ping:
       pings += 1
       guard health[node] != .silent else { return }
+      if let delay = pongDelays[node] {
+        return pongs.append((now + .milliseconds(delay), send, payload))
+      }
       feed(.pong, send.stream, { $0.append(raw: payload) }, send.peer)
     case .goaway:
       if let goaway = try? Goaway(decoding: payload) { goaways.append(goaway) }

@@ -113,7 +113,7 @@ final class TranscribedCluster {
         lines.append(route + text)
       case .group(let message):
         lines += try newEntries(in: message).map { "n\(from + 1) \($0)" }
-      case .clock, .move, .verification, .disk, .heartbeat, .port, .catchUp: break
+      case .clock, .move, .verification, .disk, .heartbeat, .port, .catchUp, .vitals: break
       }
     }
     let isLost = lines.contains(where: loses)

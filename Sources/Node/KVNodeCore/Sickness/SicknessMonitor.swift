@@ -1,0 +1,118 @@
+internal import KVBase
+internal import KVNodeContract
+internal import KVWire
+
+/// Decides whether this node is sick, which means that it has a lasting `Symptom`, and learns which
+/// peers are sick. No safety rule depends on the result.
+///
+/// Each node judges only itself, by comparing its `Vitals` with those of its peers. A node with
+/// good vitals sends none, so a peer without a recent notice counts as fast and fully connected.
+struct SicknessMonitor: Sendable {
+  private static var interval: TimeAmount { .milliseconds(500) }
+  private static var noticeLifetime: TimeAmount { .seconds(3) }
+  /// A symptom must last this long, so that the peers can report it too if it affects all of them.
+  private static var confirmationTime: TimeAmount { .seconds(3) }
+  /// A sick node must be free of symptoms for this long. A relapse doubles the time, unless the
+  /// node has been healthy for the longest one.
+  private static var recoveryTimes: ClosedRange<TimeAmount> {
+    .seconds(10)...TimeAmount.seconds(300)
+  }
+
+  private enum State: Sendable {
+    case healthy
+    case suspect(since: Instant)
+    case sick(Symptom, lastSeen: Instant)
+  }
+
+  private var state: State = .healthy
+  private var recoveryTime: TimeAmount = SicknessMonitor.recoveryTimes.lowerBound
+  private var recoveredAt: Instant?
+  /// At most one for each peer.
+  private var notices: [(notice: VitalsNotice, until: Instant)] = []
+  private var wasReporting: Bool = false
+  private(set) var nextUpdate: Instant = .zero
+
+  private var symptom: Symptom? { if case .sick(let symptom, _) = state { symptom } else { nil } }
+
+  mutating func receive(_ notice: VitalsNotice, now: Instant) {
+    notices.removeAll { $0.notice.from == notice.from }
+    notices.append((notice, now + Self.noticeLifetime))
+  }
+
+  /// Returns the sick nodes, if they differ from those in `status`.
+  mutating func update(
+    _ own: OwnVitals, _ status: NodeStatus, now: Instant, _ outputs: inout NodeOutputs
+  ) -> [NodeID]? {
+    nextUpdate = now + Self.interval
+    guard status.clusterVersion >= .fifth else { return nil }
+    notices.removeAll { $0.until <= now }
+    let reachable: [NodeID] = status.peers.peers.map(\.node).filter {
+      !own.shared.unreachable.contains($0)
+    }
+    let peers: [Vitals] = reachable.map { node in
+      notices.first { $0.notice.from == node }?.notice.vitals ?? Vitals()
+    }
+    let found: Symptom? = Symptom.diagnose(own, peers: peers, suspected: status.peers.suspected)
+    observe(found, isBusy: own.isBusy, now: now, &outputs)
+    report(own.shared, status, &outputs)
+
+    var sick: [NodeID] = notices.filter(\.notice.isSick).map(\.notice.from)
+    if symptom != nil { sick.append(status.node) }
+    // The other end of a broken link is sick too, but its notices do not arrive.
+    if symptom != nil { sick += own.shared.unreachable.filter { !sick.contains($0) } }
+    sick.sort()
+    return sick == status.peers.sick || NodeCoreFault.sickLeaderStays.isPlanted ? nil : sick
+  }
+
+  private mutating func observe(
+    _ found: Symptom?, isBusy: Bool, now: Instant, _ outputs: inout NodeOutputs
+  ) {
+    switch (state, found) {
+    case (.healthy, nil), (.suspect, nil): state = .healthy
+    case (.healthy, _?): state = .suspect(since: now)
+    case (.suspect(let since), let symptom?):
+      // The load would follow the leaders, and make the next node appear slow.
+      if isBusy, symptom.alarm.kind != .linkBroken { return state = .healthy }
+      guard now - since >= Self.confirmationTime else { return }
+      let longest: TimeAmount = Self.recoveryTimes.upperBound
+      let isRelapse: Bool = recoveredAt.map { now - $0 < longest } ?? false
+      recoveryTime = isRelapse ? min(recoveryTime * 2, longest) : Self.recoveryTimes.lowerBound
+      state = .sick(symptom, lastSeen: now)
+      outputs.events.append(.note(.warning, symptom.alarm.message))
+    case (.sick, let symptom?): state = .sick(symptom, lastSeen: now)
+    case (.sick(let symptom, let lastSeen), nil):
+      guard now - lastSeen >= recoveryTime else { return }
+      state = .healthy
+      recoveredAt = now
+      let text: String = "alarm \(symptom.alarm.kind.name) cleared: this node may lead again"
+      outputs.events.append(.note(.info, text))
+    }
+  }
+
+  /// One more notice follows the last relevant one, so that the peers need not wait for its expiry.
+  private mutating func report(_ vitals: Vitals, _ status: NodeStatus, _ outputs: inout NodeOutputs)
+  {
+    let isSick: Bool = symptom != nil
+    let isReporting: Bool = isSick || Symptom.dependsOn(vitals)
+    guard exchange(&wasReporting, with: isReporting) || isReporting else { return }
+    for peer in status.peers.peers {
+      guard let connection: ConnectionID = peer.connection else { continue }
+      let notice = VitalsNotice(from: status.node, to: peer.node, vitals: vitals, isSick: isSick)
+      outputs.peerFrames.append(notice, on: connection)
+    }
+  }
+
+  /// A stalled disk is also slow, but gets only its own alarm.
+  func alarm(_ status: NodeStatus) -> Alarm? {
+    guard status.isDiskStalled else { return symptom?.alarm }
+    return Alarm(.diskStalled, "disk stalled: log writes do not complete; check the disk")
+  }
+
+  /// Returns the error for a request that another replica can serve, if it might wait for the disk.
+  /// A slow network is left to the clients, because some of them may be near this node.
+  func refusal(on node: NodeID, isStalled: Bool) -> Failure? {
+    if isStalled { return Refusals.slowDisk(on: node, syncTime: nil) }
+    guard case .sick(.slowDisk(let time), _) = state else { return nil }
+    return Refusals.slowDisk(on: node, syncTime: time)
+  }
+}

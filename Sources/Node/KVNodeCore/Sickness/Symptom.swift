@@ -1,0 +1,57 @@
+internal import KVBase
+internal import KVNodeContract
+
+/// The reason why a running node serves much worse than its peers.
+enum Symptom: Equatable, Sendable {
+  case slowDisk(TimeAmount)
+  case brokenLinks(to: [NodeID])
+  case slowNetwork(TimeAmount)
+
+  /// A time counts as slow if it reaches `shortestSlowTime`, and `slowFactor` times the time of a
+  /// majority of the members. Slow nodes are therefore always a minority.
+  private static var shortestSlowTime: TimeAmount { .milliseconds(50) }
+  private static var slowFactor: UInt64 { 4 }
+
+  /// Whether a peer's diagnosis could differ from the one that it makes without these vitals.
+  static func dependsOn(_ vitals: Vitals) -> Bool {
+    max(vitals.syncTime, vitals.roundTrip) * slowFactor > shortestSlowTime
+      || !vitals.unreachable.isEmpty
+  }
+
+  /// `peers` has the vitals of each reachable member. `suspected` are the nodes that the failure
+  /// detector cannot reach even through other nodes.
+  static func diagnose(_ own: OwnVitals, peers: [Vitals], suspected: [NodeID]) -> Symptom? {
+    let members: Int = 1 + peers.count + own.shared.unreachable.count
+    func isSlow(_ time: TimeAmount, _ ofPeer: (Vitals) -> TimeAmount) -> Bool {
+      time >= shortestSlowTime && peers.count { ofPeer($0) * slowFactor <= time } > members / 2
+    }
+    if isSlow(own.shortestSyncTime, \.syncTime) { return .slowDisk(own.shortestSyncTime) }
+    let cutOff: [NodeID] = own.shared.unreachable.filter { node in
+      !suspected.contains(node) && peers.contains { !$0.unreachable.contains(node) }
+    }
+    if !cutOff.isEmpty { return .brokenLinks(to: cutOff) }
+    return isSlow(own.shared.roundTrip, \.roundTrip) ? .slowNetwork(own.shared.roundTrip) : nil
+  }
+
+  var alarm: Alarm {
+    let comparison: String = "at least \(Self.slowFactor) times as long as on most other nodes"
+    switch self {
+    case .slowDisk(let time):
+      return Alarm(
+        .diskSlow,
+        "slow disk: log writes take \(time.milliseconds) ms, \(comparison), so leaders and clients "
+          + "avoid this node; check the disk")
+    case .brokenLinks(let nodes):
+      let list: String = nodes.map { "\($0)" }.joined(separator: ", ")
+      return Alarm(
+        .linkBroken,
+        "broken link: other nodes reach \(list), but this node does not, so leaders avoid both "
+          + "ends; check the network between them")
+    case .slowNetwork(let time):
+      return Alarm(
+        .networkSlow,
+        "slow network: a round trip to a majority takes \(time.milliseconds) ms, \(comparison), so "
+          + "leaders avoid this node; check its network, unless it is in a distant zone")
+    }
+  }
+}

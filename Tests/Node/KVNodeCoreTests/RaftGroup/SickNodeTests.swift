@@ -1,0 +1,143 @@
+import GoldenBytes
+import KVBase
+import KVCommand
+import KVWire
+import Testing
+
+@testable import KVHost
+@testable import KVNodeContract
+@testable import KVNodeCore
+@testable import KVQuorumAndSagaTests
+
+@Suite struct SickNodeTests {
+  private static let configuration = TestCluster.configuration(1, of: 3, partitions: 1)
+
+  private func disk(_ milliseconds: UInt64) -> Vitals {
+    Vitals(syncTime: .milliseconds(milliseconds))
+  }
+
+  private func own(_ vitals: Vitals) -> OwnVitals {
+    var own = OwnVitals(vitals)
+    own.shortestSyncTime = vitals.syncTime
+    return own
+  }
+
+  @Test(
+    arguments: [
+      (200, [1, 1], true), (200, [50, 1], true), (49, [1, 1], false), (200, [200, 200], false),
+      (200, [60, 1], false), (200, [1], false), (200, [200, 1, 1, 1], true),
+    ] as [(UInt64, [UInt64], Bool)])
+  func onlyAMinorityCanBeSlow(time: UInt64, peers: [UInt64], isSlow: Bool) {
+    let slow = TimeAmount.milliseconds(time)
+    #expect(
+      Symptom.diagnose(own(disk(time)), peers: peers.map(disk), suspected: [])
+        == (isSlow ? .slowDisk(slow) : nil))
+    let distances = peers.map { Vitals(roundTrip: .milliseconds($0)) }
+    #expect(
+      Symptom.diagnose(own(Vitals(roundTrip: slow)), peers: distances, suspected: [])
+        == (isSlow ? .slowNetwork(slow) : nil))
+  }
+
+  @Test func aDeadNodeIsNotABrokenLink() {
+    let cutOff = Vitals(unreachable: [NodeID(2)])
+    #expect(
+      Symptom.diagnose(own(cutOff), peers: [Vitals()], suspected: [])
+        == .brokenLinks(to: [NodeID(2)]))
+    #expect(Symptom.diagnose(own(cutOff), peers: [cutOff], suspected: []) == nil)
+    #expect(Symptom.diagnose(own(cutOff), peers: [Vitals()], suspected: [NodeID(2)]) == nil)
+  }
+
+  @Test func neitherOneSlowWriteNorAPauseInTheWritesChangesTheSyncTime() {
+    var times = SyncTimes()
+    var now = Instant.zero
+    func second(_ writes: UInt64...) -> UInt64 {
+      for write in writes { times.finished(after: .milliseconds(write)) }
+      now = now + .seconds(1)
+      times.tick(oldestWrite: nil, now: now)
+      return times.shortest.milliseconds
+    }
+    #expect([second(900), second(), second(), second(), second(900, 2)] == [0, 0, 0, 0, 0])
+    #expect([second(200), second(200), second(200), second(), second(1)] == [2, 2, 200, 200, 1])
+  }
+
+  @Test func aRelapseDoublesTheRecoveryTimeAndABusyNodeIsNotSick() {
+    var monitor = SicknessMonitor()
+    var status = NodeStatus(Self.configuration)
+    status.clusterVersion = .fifth
+    var now = Instant.zero
+    for peer in UInt32(2)...3 { status.peers.set(NodeID(peer), nil, isRefusing: false, now: now) }
+    /// Returns the milliseconds until the node's state changes, or `nil` after a minute.
+    func change(with vitals: OwnVitals) -> UInt64? {
+      let began = now
+      var outputs = NodeOutputs()
+      while now - began < .seconds(60) {
+        now = now + .milliseconds(500)
+        guard let sick = monitor.update(vitals, status, now: now, &outputs) else { continue }
+        status.peers.sick = sick
+        return (now - began).milliseconds
+      }
+      return nil
+    }
+    var busy = own(disk(200))
+    busy.isBusy = true
+    #expect(change(with: busy) == nil)
+    for recovery in [10_000, 20_000, 40_000] as [UInt64] {
+      #expect(change(with: own(disk(200))) == 3500)
+      #expect(monitor.alarm(status)?.kind == .diskSlow)
+      #expect(monitor.refusal(on: status.node, isStalled: false)?.cause == .slowDisk)
+      #expect(change(with: own(disk(1))) == recovery)
+      #expect(monitor.refusal(on: status.node, isStalled: false) == nil)
+    }
+  }
+
+  @Test(.fullOnly, arguments: [false, true])
+  func leadersLeaveBothEndsOfABrokenLinkAndReturn(isOneWay: Bool) throws {
+    let cluster = try TestCluster()
+    func leaders() -> Set<Int?> { Set((0...4).map { cluster.leader(of: GroupID($0), seenBy: 2) }) }
+    func alarms() -> [[Alarm.Kind]] { cluster.nodes.map { $0.core.health.alarms.map(\.kind) } }
+    try cluster.run(milliseconds: 4000)
+    #expect(leaders() == [0, 1, 2])
+    try cluster.cutDial(0, 1)
+    if !isOneWay { try cluster.cutDial(1, 0) }
+    try cluster.run(milliseconds: 8000)
+    #expect(leaders() == [2])
+    #expect(alarms() == [[.linkBroken], [.linkBroken], []])
+    cluster.cut = []
+    try cluster.run(milliseconds: 15_000)
+    #expect(leaders() == [0, 1, 2])
+    #expect(alarms() == [[], [], []])
+  }
+
+  @Test func aNodeWithAStalledDiskRefusesRequestsWithoutStartingThem() throws {
+    let cluster = try TestCluster()
+    try cluster.run(milliseconds: 500)
+    let keyspace = try cluster.createAPKeyspace("carts", APSettings())
+    cluster.nodes[0].isDiskStuck = true
+    _ = try cluster.apPut(keyspace, "stuck", at: 0, .one, key: "other", timeout: 1000)
+    var read = cluster.get("a", .stale)
+    #expect(try cluster.roundTrip(0, read)?.refusedCause == nil)
+    read.hasAlternative = true
+    #expect(try cluster.roundTrip(0, read)?.refusedCause == .slowDisk)
+    #expect(try cluster.apPut(keyspace, "v", at: 0, .quorum)?.refusedCause == .slowDisk)
+  }
+
+  @Test func theNoticeMatchesItsGoldenBytes() throws {
+    let vitals = Vitals(
+      syncTime: .milliseconds(200), roundTrip: .microseconds(300), unreachable: [NodeID(3)])
+    let notice = PeerPayload.vitals(
+      VitalsNotice(from: NodeID(1), to: NodeID(2), vitals: vitals, isSick: true))
+    var writer = ByteWriter()
+    var envelope: PeerEnvelope?
+    notice.encode(after: &envelope, into: &writer)
+    var reader = ByteReader(Bytes(writer.bytes))
+    #expect(try PeerPayload(from: &reader, after: &envelope) == notice)
+    let samples = [("notice", writer.take().hexadecimal)]
+    #expect(try GoldenBytes.problems("vitals", version: 5, samples) == [])
+  }
+}
+
+extension Reply {
+  fileprivate var refusedCause: FailureCause? {
+    if case .failed(let failure) = self, failure.notStarted { failure.cause } else { nil }
+  }
+}
