@@ -14,7 +14,7 @@ extension SimulationProfile {
     "large-redis", "large-history", "scans", "idle", "workers", "ap-workers", "ap-sloppy",
     "absences", "discards", "two-phase-redis", "replication",
     "ap-replication", "replication-members", "ap-replication-members", "distant", "distant-calm",
-    "ap-distant", "thin", "thin-absences", "ap-thin", SagaRulesRun.profile,
+    "ap-distant", "thin", "thin-absences", "ap-thin", "sick", "ap-sick", SagaRulesRun.profile,
   ]
 
   package static func named(_ name: String) -> SimulationProfile? {
@@ -89,6 +89,8 @@ extension SimulationProfile {
     case "thin": cp.onThinLinks(as: name)
     case "thin-absences": cp.onThinLinks(as: name, faults: [(.shutdown, 1)])
     case "ap-thin": ap.onThinLinks(as: name, faults: [(.shutdown, 1)])
+    case "sick": cp.withSickNodes(as: name)
+    case "ap-sick": ap.withSickNodes(as: name)
     default: nil
     }
   }
@@ -293,6 +295,8 @@ extension SimulationProfile {
     "thin": "large values on links of 5 Mbit/s; no leader may be deposed",
     "thin-absences": "nodes catch up over links of 5 Mbit/s without repeated bytes",
     "ap-thin": "hints cross links of 5 Mbit/s without repeated bytes",
+    "sick": "one disk or link at a time is slow or hangs; leaders must leave it",
+    "ap-sick": "an ap keyspace; one disk or link at a time is slow or hangs",
     "disk": "slow, stalled, failing and wiped disks, and power loss",
     "restored": "nodes restart on older copies of their data directories",
     "ap-restored": "an ap keyspace; nodes restart on older copies of their data directories",

@@ -106,6 +106,8 @@ package struct SimulationProfile: Sendable {
   var paths: SimulatedPath.Range?
   /// Whether each node draws its own heartbeat interval and election timeout.
   var hasUnequalTimers: Bool = false
+  /// Whether the plan also has the long faults of `SickNodes`.
+  var hasSickNodes: Bool = false
 
   package enum Buffers: Sendable { case mixed, tiny }
   package enum Reads: Sendable { case readIndex, lease, mixed }

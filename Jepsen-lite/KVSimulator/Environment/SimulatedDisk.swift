@@ -40,7 +40,7 @@ struct SimulatedDisk {
     let draw = random.next()
     var latency = 100_000 + draw & 0x7_FFFF
     if (draw >> 32) & 0x7F == 0 { latency += 5_000_000 + (draw >> 40) & 0x7F_FFFF }
-    if slowness > 1 || stuckUntil > time { counts.slowSyncs += 1 }
+    if slowness > 1 || queueNanoseconds > 0 || stuckUntil > time { counts.slowSyncs += 1 }
     return max(time, stuckUntil) + queueNanoseconds + latency * slowness
   }
 

@@ -30,6 +30,8 @@ package enum Fault: Hashable, Sendable {
   case pause(node: Int)
   case pauseLeader(group: Int)
   case slowDisk(node: Int, factor: UInt64)
+  /// Unlike `slowDisk`, this adds a fixed delay, and only to the syncs of the log.
+  case slowSyncs(node: Int, milliseconds: UInt64)
   case stuckDisk(node: Int)
   case failedSync(node: Int)
   /// The node's state store reports backpressure, so the node applies no Raft entries.
@@ -57,7 +59,7 @@ package enum Fault: Hashable, Sendable {
     case .isolate(let node, _), .slowLinks(let node, _), .crash(let node, _), .shutdown(let node),
       .pause(let node), .slowDisk(let node, _), .stuckDisk(let node), .failedSync(let node),
       .storePressure(let node), .wipe(let node), .restore(let node), .clockRate(let node, _),
-      .wallJump(let node, _), .fullDisk(let node, _):
+      .wallJump(let node, _), .fullDisk(let node, _), .slowSyncs(let node, _):
       [node]
     case .wrongTime(let nodes, _, _): nodes
     case .oneWay(let from, _): [from]
@@ -89,7 +91,7 @@ package enum Fault: Hashable, Sendable {
     case .shutdown: .shutdown
     case .pause: .pause
     case .pauseLeader: .pauseLeader
-    case .slowDisk: .slowDisk
+    case .slowDisk, .slowSyncs: .slowDisk
     case .stuckDisk: .stuckDisk
     case .failedSync: .failedSync
     case .storePressure: .storePressure

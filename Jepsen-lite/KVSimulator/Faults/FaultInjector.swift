@@ -50,7 +50,7 @@ struct FaultInjector {
       return active.links.reduce(0) { $0 + network.effects(from: $1.from, to: $1.to).delayed }
     case .unruly: return network.counts.lost + network.counts.duplicated + network.counts.reordered
     case .halfOpen: return network.counts.lostHalfOpen
-    case .slowDisk(let node, _), .stuckDisk(let node):
+    case .slowDisk(let node, _), .slowSyncs(let node, _), .stuckDisk(let node):
       return nodes[node].machine.disk.counts.slowSyncs
     default: return 0
     }
@@ -127,6 +127,7 @@ struct FaultInjector {
       guard let leader = leader(of: group, &active, world) else { return }
       pause(leader, &active)
     case .slowDisk(let node, let factor): nodes[node].machine.disk.slowness = factor
+    case .slowSyncs(let node, let delay): nodes[node].disk.queueNanoseconds = delay * 1_000_000
     case .stuckDisk(let node):
       nodes[node].machine.disk.stuckUntil = time + planned.lengthNanoseconds
     case .failedSync(let node): nodes[node].machine.disk.failsNextSync = true
@@ -159,6 +160,7 @@ struct FaultInjector {
   mutating func end(_ index: Int, _ world: World) {
     guard var ended = active[index] else { return }
     active[index] = nil
+    SickNodes.checkLeaders(after: index, of: plan, world)
     let fault = plan.faults[index].fault
     world.record(21, UInt64(index), 0, "fault ends: \(fault)")
     let seen = effect(fault, ended, world) - ended.before
@@ -219,8 +221,9 @@ struct FaultInjector {
     case .pause, .pauseLeader:
       for node in ended.nodes { ended.tookEffect = nodes[node].resume() }
       return ended.tookEffect ? "inputs queued up during the pause" : "no inputs were queued"
-    case .slowDisk(let node, _):
+    case .slowDisk(let node, _), .slowSyncs(let node, _):
       nodes[node].machine.disk.slowness = world.options.profile.diskSlowness
+      nodes[node].machine.disk.queueNanoseconds = world.options.profile.diskQueueNanoseconds
       ended.tookEffect = seen > 0
       return "\(seen) disk syncs were slowed"
     case .stuckDisk:

@@ -15,13 +15,16 @@ package struct FaultPlan: Hashable, Sendable {
     _ profile: SimulationProfile, in span: Range<UInt64>, random: inout SeededRandom
   ) -> FaultPlan {
     var plan = FaultPlan.none
+    if profile.hasSickNodes {
+      plan.faults = SickNodes.faults(among: profile.nodes, in: span, random: &random)
+    }
     let total = profile.faults.reduce(0) { $0 + $1.weight }
     guard total > 0 else { return plan }
     let end = span.upperBound
     var time = span.lowerBound
     while true {
       time += random.below(2 * profile.meanGapNanoseconds) + 1
-      guard time < end else { return plan }
+      guard time < end else { break }
       var draw = random.below(total)
       var kind = profile.faults[0].kind
       for (candidate, weight) in profile.faults {
@@ -42,6 +45,8 @@ package struct FaultPlan: Hashable, Sendable {
           startNanoseconds: time, lengthNanoseconds: length,
           fault: fault(kind, profile, random: &random)))
     }
+    plan.faults.sort { $0.startNanoseconds < $1.startNanoseconds }
+    return plan
   }
 
   /// Shorter `wipe` and `restore` faults are extended to this duration, in nanoseconds, but never
