@@ -16,6 +16,8 @@ from Benchmarks import (
     overload,
     redis_port,
     redis_sizes,
+    round_trips,
+    sick_node,
     slow_links,
     transfer,
 )
@@ -33,6 +35,8 @@ MEASUREMENTS = {
     "overload": (overload, {}),
     "redis-port": (redis_port, {}),
     "redis-sizes": (redis_sizes, {"elements": 1000}),
+    "round-trips": (round_trips, {}),
+    "sick-node": (sick_node, {"seconds": 15}),
     "slow-links": (slow_links, {"seconds": 15}),
     "transfer": (transfer, {"records": 1_000_000}),
 }

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from Benchmarks.tables import table
 from System.processes import note, require, seconds_until
-from System.wide_area import CLIENT_HOST, FAST, LONG, THIN, Network, WideAreaCluster, host_address
+from System.wide_area import FAST, LONG, THIN, Network, WideAreaCluster, host_address
 
 MOST_BYTES, LEAST_RATE = 1.3, 0.6
 VALUE_BYTES = 4096
@@ -80,7 +80,8 @@ def transfer(cluster: WideAreaCluster, kind: Kind, size: int) -> tuple[float, in
     """
 
     def sent() -> int:
-        return sum(cluster.traffic(n)[1] for n in cluster.ids) - cluster.traffic(CLIENT_HOST)[0]
+        responses = cluster.traffic(cluster.client_host)[0]
+        return sum(cluster.traffic(n)[1] for n in cluster.ids) - responses
 
     before = sent()
     received = cluster.traffic(3)[0]

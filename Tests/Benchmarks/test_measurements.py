@@ -1,6 +1,7 @@
 """The measurements of Tests/Benchmarks/run. Their limits do not apply to such small sizes."""
 
 import os
+from pathlib import Path
 
 import pytest
 
@@ -13,6 +14,8 @@ from Benchmarks import (
     overload,
     redis_port,
     redis_sizes,
+    round_trips,
+    sick_node,
     slow_links,
     transfer,
 )
@@ -96,6 +99,19 @@ def test_slow_links(programs, capsys, monkeypatch):
     [table] = read_tables(capsys.readouterr().out)
     assert column(table, "Transfer") == ["Snapshots", "Hints"]
     assert all(number(cell) > 0.5 for cell in column(table, "Bytes sent"))
+
+
+@pytest.mark.debian("iproute2")
+def test_sick_node_and_round_trips(programs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    if os.geteuid() != 0:
+        skip_outside_ci("namespaces need root")
+    monkeypatch.setattr(sick_node, "GRACE_SECONDS", 0)
+    with sick_node.filled_cluster(programs) as cluster:
+        results = sick_node.measure(cluster, sick_node.FAULTS["Syncs of 200 ms"], seconds=2)
+    assert all(result.calls for result in results.values())
+    with round_trips.zoned_cluster(programs, "read-index") as cluster:
+        [trips] = round_trips.measure(cluster, [round_trips.PUT]).values()
+    assert all(trips[client] >= 1 for client in round_trips.CLIENTS)
 
 
 def test_transfer(programs, capsys):

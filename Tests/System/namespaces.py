@@ -83,6 +83,20 @@ def isolated_thread() -> Iterator[None]:
 
 
 @contextmanager
+def network_of(process: int) -> Iterator[None]:
+    """Move this thread to the network namespace of a process. New threads and programs follow."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    with open("/proc/thread-self/ns/net") as original, open(f"/proc/{process}/ns/net") as other:
+        if libc.setns(other.fileno(), CLONE_NEWNET) != 0:
+            raise OSError(ctypes.get_errno(), "cannot enter a network namespace")
+        try:
+            yield
+        finally:
+            if libc.setns(original.fileno(), CLONE_NEWNET) != 0:
+                raise OSError(ctypes.get_errno(), "cannot return to the original network namespace")
+
+
+@contextmanager
 def private_network() -> Iterator[None]:
     """Like `isolated_thread`, with a bridge for `Hosts`."""
     with isolated_thread():

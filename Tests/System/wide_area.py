@@ -1,24 +1,24 @@
-"""A cluster with TLS whose nodes are in separate network namespaces, joined by slow links."""
+"""A cluster whose nodes are in separate network namespaces, joined by slow links."""
 
 import fcntl
+import json
 import os
 import re
 import struct
 import subprocess
 import sys
 import urllib.request
+from collections.abc import Sequence
 from contextlib import AbstractContextManager, ExitStack
 from functools import cached_property
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from System.cluster import HTTP, Cluster
 from System.namespaces import isolated_thread
 from System.processes import WAIT_SECONDS, require, run
 
 TUNSETIFF, TUN_WITHOUT_HEADER = 0x400454CA, 0x1001
-# The hosts 1 to 4 are for nodes. The clients run on the last one, which is the caller's thread.
-HOSTS, CLIENT_HOST = range(1, 6), 5
 # The router is a Python program, so fast links get large packets.
 FAST_MEGABITS, SMALL_PACKET, LARGE_PACKET = 50, 1500, 9000
 
@@ -36,6 +36,8 @@ class Network(NamedTuple):
 
 FAST = Network(0)
 THIN, LONG, DISTANT = Network(30, 10), Network(80, 100), Network(500)
+# Two hosts and their round trip in ms, or None if their link is broken.
+Route = tuple[int, int, int | None]
 
 
 def host_address(host: int) -> str:
@@ -43,16 +45,22 @@ def host_address(host: int) -> str:
 
 
 class WideAreaCluster(Cluster):
-    """Three nodes, and a host for a fourth. Nothing can leave these namespaces."""
+    """A host for each node, one for a further node, and one for the caller's thread.
 
-    def __init__(self, programs: Path, network: Network, partitions: int = 8) -> None:
-        super().__init__(programs, 7400, partitions=partitions, is_secure=True, has_http=True)
+    It requires TLS by default. Nothing can leave these namespaces.
+    """
+
+    def __init__(self, programs: Path, network: Network, **options: Any) -> None:
+        defaults: dict[str, Any] = {"partitions": 8, "is_secure": True, "has_http": True}
+        super().__init__(programs, 7400, **defaults | options)
+        self.client_host = len(self.ids) + 2
+        self.hosts = range(1, self.client_host + 1)
         self.holders: dict[int, int] = {}
         self.devices: list[int] = []
         self.router = self.enter_context(ExitStack())
         try:
             self.enter_context(isolated_thread())
-            for host in HOSTS:
+            for host in self.hosts:
                 self.create_host(host)
             self.set_network(network)
         except BaseException:
@@ -64,7 +72,7 @@ class WideAreaCluster(Cluster):
         self.callback(os.close, device)
         self.devices.append(device)
         fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", b"wan", TUN_WITHOUT_HEADER))
-        if host != CLIENT_HOST:
+        if host != self.client_host:
             self.holders[host] = holder = self.start("unshare", "--net", "sleep", "infinity").pid
             namespace, own = f"/proc/{holder}/ns/net", os.readlink("/proc/thread-self/ns/net")
             self.wait_until(lambda: require(os.readlink(namespace) != own, "no namespace yet"))
@@ -78,14 +86,15 @@ class WideAreaCluster(Cluster):
             return []
         return ["nsenter", f"--net=/proc/{self.holders[host]}/ns/net"]
 
-    def set_network(self, network: Network) -> None:
-        """The packets in flight are lost."""
-        self.router.close()
+    def set_network(self, network: Network, exceptions: Sequence[Route] = ()) -> None:
+        """The packets in flight are lost. The exceptions have no limit on their rate."""
         size = SMALL_PACKET if 0 < network.megabits < FAST_MEGABITS else LARGE_PACKET
-        for host in HOSTS:
+        for host in self.hosts:
             run(*self.on(host), "ip", "link", "set", "wan", "mtu", size)
         script = Path(__file__).with_name("packet_router.py")
-        command = [sys.executable, "-I", *map(str, [script, *network, *self.devices])]
+        arguments = [script, json.dumps(exceptions), *network, *self.devices]
+        command = [sys.executable, "-IS", *map(str, arguments)]
+        self.router.close()
         router: AbstractContextManager[subprocess.Popen[bytes]]
         router = subprocess.Popen(command, pass_fds=self.devices, start_new_session=True)
         self.router.callback(self.router.enter_context(router).kill)
@@ -114,14 +123,17 @@ class WideAreaCluster(Cluster):
     def token(self) -> str:
         return self.kvctl.run("user", "token", "admin").strip()
 
-    def metric(self, node: int, name: str) -> float:
-        """Return the sum of the metric's samples."""
+    def metrics(self, node: int) -> str:
         handler = urllib.request.HTTPSHandler(context=self.anonymous.context)
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), handler)
         opener.addheaders = [("Authorization", f"Bearer {self.token}")]
         url = f"https://{self.address(node, HTTP)}/metrics"
         with opener.open(url, timeout=WAIT_SECONDS) as response:
-            text = response.read().decode()
+            return str(response.read().decode())
+
+    def metric(self, node: int, name: str) -> float:
+        """Return the sum of the metric's samples."""
+        text = self.metrics(node)
         return sum(map(float, re.findall(rf"^{name}(?:{{.*}})? (\S+)$", text, re.MULTILINE)))
 
     def elections(self) -> float:
