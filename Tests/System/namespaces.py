@@ -96,6 +96,7 @@ class Hosts(Nodes):
 
     # An address is never reused, so that a restarted container gets a new one.
     last_address = 0
+    is_ipv6_only: bool = False
 
     def __init__(self, root: Path) -> None:
         super().__init__()
@@ -103,6 +104,11 @@ class Hosts(Nodes):
         self.names: dict[str, str] = {}
         self.running: dict[str, subprocess.Popen[bytes]] = {}
         (root / "etc/nsswitch.conf").write_text("passwd: files\ngroup: files\nhosts: files\n")
+
+    def use_only_ipv6(self) -> None:
+        """Call this before the first `connect`."""
+        self.is_ipv6_only = True
+        run("ip", "address", "add", "2001:db8::ffff/64", "dev", "switch", "nodad")
 
     def volume(self, name: str, user: str) -> Path:
         path = self.folder / name
@@ -113,14 +119,15 @@ class Hosts(Nodes):
     def connect(self, container: Container, *names: str) -> None:
         """Give a container a new network namespace, and an address to which `names` resolve."""
         Hosts.last_address += 1
-        container.address = f"192.0.2.{Hosts.last_address}"
+        prefix, suffix = ("2001:db8::", "/64 nodad") if self.is_ipv6_only else ("192.0.2.", "/24")
+        container.address = f"{prefix}{Hosts.last_address}"
         self.start("unshare", "--net", "sleep", "infinity")
         container.network = holder = self.processes[-1].pid
         namespace, own = f"/proc/{holder}/ns/net", os.readlink("/proc/self/ns/net")
         self.wait_until(lambda: require(os.readlink(namespace) != own, "no namespace yet"))
         port = ("name", f"port{Hosts.last_address}", "master", "switch", "up")
         run("ip", "link", "add", *port, "type", "veth", "peer", "name", "eth0", "netns", holder)
-        script = 'ip link set lo up; ip link set eth0 up; ip address add "$0/24" dev eth0'
+        script = f"ip link set lo up; ip link set eth0 up; ip address add $0{suffix} dev eth0"
         run("nsenter", f"--net={namespace}", "sh", "-ec", script, container.address)
         self.publish(self.names | dict.fromkeys(names, container.address))
 

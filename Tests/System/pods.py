@@ -26,6 +26,7 @@ from System.processes import ROOT, STEP_SECONDS, Failure, attempt, note, require
 MANIFESTS = ROOT / "deploy/kubernetes"
 MANUAL = ROOT / "docs/operating/kubernetes.md"
 DOCKERFILE = ROOT / "deploy/docker/Dockerfile"
+COMPOSE_FILE = ROOT / "deploy/docker/compose.yaml"
 NODES = "app.kubernetes.io/name=kvstore"
 
 # Passes each call to `Kubernetes.shell` through files.

@@ -140,3 +140,11 @@ def test_runbooks(cluster):
 @pytest.mark.full
 def test_members(cluster):
     check_members(cluster)
+
+
+def test_pods_without_ipv4(cluster):
+    cluster.hosts.use_only_ipv6()
+    cluster.install()
+    cluster.kvctl("put", "greeting", "hello")
+    assert cluster.kvctl("get", "greeting", "--endpoints", "kvstore:7401", pod=2) == "hello"
+    assert all(pod.passes("livenessProbe") for pod in cluster.pods.values())

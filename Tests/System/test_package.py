@@ -30,7 +30,15 @@ import pytest
 
 from System import pods
 from System.namespaces import Container, Hosts, private_network
-from System.pods import DOCKERFILE, Kubernetes, check_members, documents, image_in, instruction
+from System.pods import (
+    COMPOSE_FILE,
+    DOCKERFILE,
+    Kubernetes,
+    check_members,
+    documents,
+    image_in,
+    instruction,
+)
 from System.processes import (
     CACHE,
     ROOT,
@@ -42,7 +50,6 @@ from System.processes import (
 )
 from System.tools import VIRTUAL_ENVIRONMENT
 
-COMPOSE_FILE = ROOT / "deploy/docker/compose.yaml"
 MANUAL = ROOT / "docs/operating/installing.md"
 UNIT = "lib/systemd/system/kvnode.service"
 DATA = "/var/lib/kvstore"

@@ -27,10 +27,11 @@ RUN --mount=type=bind,from=build,source=/packages,target=/packages \
   && install -d -o kvstore -g kvstore -m 0700 /etc/kvstore/certs \
   && rm -rf /var/lib/apt/lists/*
 # The image contains no certificates. The node does not start until they are mounted.
+# [::] covers IPv4 and IPv6, and also works in a container that has only one of them.
 ENV KVNODE_DATA_DIR=/var/lib/kvstore/data \
   KVNODE_CERTS_DIR=/etc/kvstore/certs \
-  KVNODE_LISTEN=0.0.0.0:7401 \
-  KVNODE_HTTP=0.0.0.0:8401 \
+  KVNODE_LISTEN=[::]:7401 \
+  KVNODE_HTTP=[::]:8401 \
   KVCTL_CERTS_DIR=/etc/kvstore/certs \
   KVCTL_ENDPOINTS=127.0.0.1:7401
 USER 10001:10001

@@ -17,9 +17,9 @@ data:
   KVNODE_CACHE_PERCENT: "25"
   # The HTTP API and the Redis port. Both require TLS and a token.
   # KVNODE_HTTP_API: "true"
-  # KVNODE_REDIS: 0.0.0.0:9401
+  # KVNODE_REDIS: "[::]:9401"
   # The etcd port. It requires TLS, and a user's certificate or token.
-  # KVNODE_ETCD: 0.0.0.0:2379
+  # KVNODE_ETCD: "[::]:2379"
 ---
 # Gives each pod the name that the other nodes and the clients find in the cluster map.
 apiVersion: v1

@@ -3,15 +3,26 @@ internal import KVBase
 package import KVLoop
 
 /// Resolves a node's listen address and turns failures into error messages with a remedy.
-enum ListenAddress {
+package enum ListenAddress {
   private static let retryMicroseconds: UInt32 = 250_000
+
+  /// Returns the numeric address to listen on. `[::]` stands for all addresses of both families, so
+  /// it becomes `0.0.0.0` on a kernel without IPv6.
+  package static func numeric(_ address: HostPort) throws(LoopError) -> HostPort {
+    do throws(LoopError) {
+      return try Listener.numericAddress(of: address)
+    } catch {
+      guard address.host == "::", error.code == -EAFNOSUPPORT else { throw error }
+      return try Listener.numericAddress(of: HostPort(host: "0.0.0.0", port: address.port))
+    }
+  }
 
   /// Repeats a failed name lookup for up to `timeout`, because the DNS record of a new container
   /// or machine may appear only after its process has started.
   static func find(
     _ text: String, flag: String = "--listen", timeout: TimeAmount = .zero,
     log: (String) -> Void = { _ in },
-    resolve: (HostPort) throws(LoopError) -> HostPort = Listener.numericAddress
+    resolve: (HostPort) throws(LoopError) -> HostPort = ListenAddress.numeric
   ) throws(Server.StartError) -> HostPort {
     guard let address = HostPort(parsing: text) else {
       throw Server.StartError("the listen address '\(text)' is not HOST:PORT")

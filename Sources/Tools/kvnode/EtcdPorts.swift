@@ -22,7 +22,7 @@ struct EtcdPorts: Sendable {
     for (address, keyspace) in settings.etcd {
       do {
         let server = try GRPCServer(
-          on: Listener.numericAddress(of: address), tls: configuration.tls,
+          on: ListenAddress.numeric(address), tls: configuration.tls,
           requiresTLS: mode == .require, budget: frontEnd.budget,
           makeLoan: configuration.clientDescriptors.makeLoan,
           services: EtcdService.make(

@@ -86,7 +86,7 @@ final class FrontEnds: Sendable {
     let mode = configuration.node.security.mode
     do {
       let server = try RedisServer(
-        on: Listener.numericAddress(of: address), frontEnd: frontEnd,
+        on: ListenAddress.numeric(address), frontEnd: frontEnd,
         keyspace: settings.redisKeyspace, masterName: settings.redisMasterName,
         makeLoan: configuration.clientDescriptors.makeLoan, peers: redisPeers,
         tls: configuration.tls, requiresTLS: mode == .require, redelivers: settings.redisRedelivers,
@@ -202,11 +202,11 @@ final class FrontEnds: Sendable {
     }
   }
 
-  /// Replaces a wildcard host with the loopback address of its family.
+  /// Replaces a wildcard host with 127.0.0.1. A container may lack `::1`, and libuv makes a TCP
+  /// listener on `[::]` accept IPv4 regardless of `net.ipv6.bindv6only`.
   static func connectable(_ address: String) -> String {
-    guard let bound = HostPort(parsing: address),
-      let host = ["0.0.0.0": "127.0.0.1", "::": "::1"][bound.host]
+    guard let bound = HostPort(parsing: address), bound.host == "0.0.0.0" || bound.host == "::"
     else { return address }
-    return HostPort(host: host, port: bound.port).description
+    return HostPort(host: "127.0.0.1", port: bound.port).description
   }
 }

@@ -1,0 +1,92 @@
+"""The settings of the image and of the Compose file, in private network namespaces.
+
+The node serves on every kind of container network.
+"""
+
+import json
+import os
+import platform
+import re
+import socket
+import sys
+import urllib.request
+from pathlib import Path
+
+import pytest
+
+from System.namespaces import isolated_thread
+from System.pods import MANIFESTS, image_in, instruction
+from System.processes import WAIT_SECONDS, Nodes, run
+from System.tools import skip_outside_ci
+
+pytestmark = [pytest.mark.pypi, pytest.mark.debian("curl", "iproute2")]
+
+IPV4, IPV6 = "192.0.2.1", "2001:db8::1"
+
+# Runs a command as on a kernel without IPv6. A seccomp filter fails socket(AF_INET6).
+WITHOUT_IPV6 = """
+import ctypes, errno, os, socket, struct, sys
+LOAD, JUMP_IF_EQUAL, RETURN, FAIL, ALLOW = 0x20, 0x15, 0x06, 0x50000, 0x7FFF0000
+PR_SET_SECCOMP, FILTER = 22, 2
+steps = [
+    (LOAD, 0, 0, 0), (JUMP_IF_EQUAL, 0, 3, int(sys.argv[1])),
+    (LOAD, 0, 0, 16), (JUMP_IF_EQUAL, 0, 1, socket.AF_INET6),
+    (RETURN, 0, 0, FAIL | errno.EAFNOSUPPORT), (RETURN, 0, 0, ALLOW),
+]
+code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
+program = struct.pack("HP", len(steps), ctypes.addressof(code))
+assert ctypes.CDLL(None).prctl(PR_SET_SECCOMP, FILTER, program) == 0
+os.execvp(sys.argv[2], sys.argv[2:])
+"""
+SOCKET_CALLS = {"x86_64": 41, "aarch64": 198}
+
+
+@pytest.fixture
+def nodes():
+    if os.geteuid() != 0:
+        skip_outside_ci("namespaces need root")
+    with isolated_thread(), Nodes() as nodes:
+        nodes.wait_seconds = WAIT_SECONDS
+        yield nodes
+
+
+def in_image(programs: Path, settings: dict[str, str]) -> list[str]:
+    """Return the prefix that gives a command the image's variables, without TLS."""
+    variables = image_in(Path()).environment | {"KVNODE_PARTITIONS": "2"} | settings
+    words = [f"{name}={value}" for name, value in variables.items() if "CERTS" not in name]
+    return ["env", f"PATH={programs}:{os.environ['PATH']}", *words]
+
+
+@pytest.mark.parametrize(
+    ("network", "addresses"),
+    [
+        ("ipv4", [IPV4]),
+        ("ipv6", [IPV6]),
+        ("dual-stack", [IPV4, IPV6]),
+        ("ipv6-disabled", [IPV4]),
+        ("kernel-without-ipv6", [IPV4]),
+    ],
+)
+def test_every_port_serves(programs, nodes, network, addresses):
+    for address in addresses:
+        run("ip", "address", "add", address, "dev", "lo")
+    manifest = (MANIFESTS / "kvstore.yaml").read_text()
+    optional = dict(re.findall(r'# (KVNODE_\w+): "?([^"\n]+)', manifest))
+    image = in_image(programs, optional | {"KVNODE_DATA_DIR": str(nodes.folder / "data")})
+    if network == "ipv6-disabled":
+        run("sh", "-c", "echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6")
+    if network == "kernel-without-ipv6":
+        image = [sys.executable, "-c", WITHOUT_IPV6, str(SOCKET_CALLS[platform.machine()]), *image]
+    nodes.start(*image, "kvnode", "--id", 1, ready="the cluster is ready")
+    nodes.wait_until(lambda: run(*image, *json.loads(instruction("HEALTHCHECK").split("CMD")[1])))
+    run(*image, "kvctl", "put", "greeting", "hello")
+    http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    for address in addresses:
+        host = f"[{address}]" if ":" in address else address
+        for path in ("livez", "readyz", "v1/kv/default/greeting"):
+            http.open(f"http://{host}:8401/{path}", timeout=WAIT_SECONDS).close()
+        assert run(*image, "kvctl", "get", "greeting", "--endpoints", f"{host}:7401") == "hello\n"
+        with socket.create_connection((address, 9401), WAIT_SECONDS) as redis:
+            redis.sendall(b"SET greeting hello\r\n")
+            assert redis.recv(4096) == b"+OK\r\n"
+        http.open(f"http://{host}:2379/v3/kv/range", b'{"key": "YQ=="}', WAIT_SECONDS).close()
