@@ -1,12 +1,13 @@
 """The settings of the image and of the Compose file, in private network namespaces.
 
-The node serves on every kind of container network.
+The node serves on every kind of container network, and a removed node is not restarted in a loop.
 """
 
 import json
 import os
 import platform
 import re
+import signal
 import socket
 import sys
 import urllib.request
@@ -15,8 +16,8 @@ from pathlib import Path
 import pytest
 
 from System.namespaces import isolated_thread
-from System.pods import MANIFESTS, image_in, instruction
-from System.processes import WAIT_SECONDS, Nodes, run
+from System.pods import COMPOSE_FILE, MANIFESTS, documents, image_in, instruction
+from System.processes import WAIT_SECONDS, Nodes, attempt, run
 from System.tools import skip_outside_ci
 
 pytestmark = [pytest.mark.pypi, pytest.mark.debian("curl", "iproute2")]
@@ -90,3 +91,36 @@ def test_every_port_serves(programs, nodes, network, addresses):
             redis.sendall(b"SET greeting hello\r\n")
             assert redis.recv(4096) == b"+OK\r\n"
         http.open(f"http://{host}:2379/v3/kv/range", b'{"key": "YQ=="}', WAIT_SECONDS).close()
+
+
+def test_compose_survives_a_reboot():
+    """Docker applies `on-failure` only to an exit, and not when its daemon starts."""
+    services = documents(COMPOSE_FILE.read_text())[0]["services"]
+    del services["certs"]
+    assert {service["restart"] for service in services.values()} == {"unless-stopped"}
+
+
+def test_a_removed_node_is_restarted_only_once(programs, nodes):
+    settings = documents(COMPOSE_FILE.read_text())[0]["x-node"]["environment"]
+
+    def node(number: int, settings: dict[str, str]) -> list[object]:
+        address = f"127.0.0.1:740{number}"
+        flags = ["--id", number, "--listen", address, "--peers", f"{number}={address}"]
+        flags += ["--http", f"127.0.0.1:840{number}", "--data-dir", nodes.folder / str(number)]
+        join = ["--join", "127.0.0.1:7401"] if number > 1 else ["--replication", 1]
+        return [*in_image(programs, settings), "kvnode", *flags, *join]
+
+    nodes.start(*node(1, settings), ready="the cluster is ready")
+    removed = nodes.start(*node(2, settings), ready="the cluster is ready")
+    run(programs / "kvctl", "moves", "--wait", "60s")
+    run(programs / "kvctl", "members", "remove", 2)
+    assert removed.wait(2 * WAIT_SECONDS) == 0
+    nodes.processes.remove(removed)
+
+    code, _, errors = attempt(*node(2, {}), seconds=WAIT_SECONDS)
+    assert code == 1 and "was fenced during an earlier run" in errors, errors
+    restarted = nodes.start(*node(2, settings), ready="waiting for a stop signal")
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection(("127.0.0.1", 8402))
+    restarted.send_signal(signal.SIGTERM)
+    assert restarted.wait(WAIT_SECONDS) == 0

@@ -12,11 +12,13 @@ x-node: &node
     KVNODE_PEERS: 1=kv1:7401,2=kv2:7401,3=kv3:7401
     # The three nodes share the machine's memory.
     KVNODE_CACHE_PERCENT: "8"
+    # A removed node cannot start again, and Docker would restart it endlessly if it exited.
+    KVNODE_IDLE_IF_FENCED: "true"
   depends_on:
     certs:
       condition: service_completed_successfully
-  # A node that has left the cluster exits with 0 and cannot start again.
-  restart: on-failure
+  # The policy on-failure would not start the nodes after a reboot.
+  restart: unless-stopped
   # The default of 10 s could cut the node's shutdown short.
   stop_grace_period: 30s
   read_only: true

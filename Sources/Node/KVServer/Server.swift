@@ -136,6 +136,19 @@ package final class Server: Sendable {
     try DataDirectory.checkAccess(configuration.dataDirectory)
   }
 
+  /// Returns the error with which a start would fail if the data directory is fenced. Returns `nil`
+  /// for a directory that cannot be read, because the start reports that problem.
+  package static func fencedError(in path: String) -> String? {
+    let lineage: DirectoryLineage? = try? DataDirectory.lineage(in: path)
+    guard let reason: String = lineage?.fencedBecause else { return nil }
+    return fencedMessage(path, reason: reason)
+  }
+
+  fileprivate static func fencedMessage(_ path: String, reason: String) -> String {
+    "the data directory \(path) was fenced during an earlier run and is permanently "
+      + "banned from the cluster: \(reason)"
+  }
+
   /// Starts a graceful shutdown: the node rejects new work, transfers its leaderships, finishes
   /// work in progress, and stops. It stops early after a timeout or a second call.
   package func beginShutdown() {
@@ -305,9 +318,7 @@ struct OpenedStores: Sendable {
   func recordStart(_ configuration: inout ServerConfiguration) throws(StorageError) {
     var lineage = try directory.lineage()
     if let reason = lineage.fencedBecause {
-      throw .foreign(
-        "the data directory \(directory.path) was fenced during an earlier run and is permanently "
-          + "banned from the cluster: \(reason)")
+      throw .foreign(Server.fencedMessage(directory.path, reason: reason))
     }
     guard NodeFaults.comparesStarts else { return }
     var random = SystemRandomNumberGenerator()

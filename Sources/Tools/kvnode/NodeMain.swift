@@ -112,6 +112,17 @@ enum NodeMain {
     if workers > 1 { log("running \(workers) workers") }
   }
 
+  /// Returns only if the data directory is not fenced.
+  private static func idleIfFenced(
+    _ configuration: ServerConfiguration, until stopped: StopSignal, log: (String) -> Void
+  ) {
+    guard let problem: String = Server.fencedError(in: configuration.dataDirectory) else { return }
+    log("error: can't start: \(problem)")
+    log("warning: waiting for a stop signal instead of exiting, because --idle-if-fenced is set")
+    stopped.wait {}
+    ExitCode.ok.exit()
+  }
+
   private static func serve(_ arguments: [String]) throws(UsageError) {
     guard let settings = try settings(NodeFlags.run, arguments) else { return }
     var configuration = try NodeSettings.configuration(settings, version: ToolVersion.current)
@@ -128,6 +139,7 @@ enum NodeMain {
     // As an error, this message is logged at every level.
     if let planted { log("error: \(planted)") }
     warnings(NodeFlags.run, settings).forEach(log)
+    if settings.isOn("idle-if-fenced") { idleIfFenced(configuration, until: stopped, log: log) }
     let join = try NodeSettings.join(settings, configuration)
     let service = ServiceNotifier(socketName: Console.environment["NOTIFY_SOCKET"], log: log)
     let frontEnds: FrontEnds

@@ -9,8 +9,10 @@ extension DataDirectory: DirectoryFiles {
   /// Maximum size of the `committed` file, in bytes. Valid `CommitMarks` are always smaller.
   private static let commitMarkBytes = 256 << 10
 
+  func lineage() throws(StorageError) -> DirectoryLineage { try Self.lineage(in: path) }
+
   /// Reads the `history` file. Returns an empty lineage if the file does not exist yet.
-  func lineage() throws(StorageError) -> DirectoryLineage {
+  static func lineage(in path: String) throws(StorageError) -> DirectoryLineage {
     guard let bytes = try Files.read(path + "/history", limit: Self.lineageBytes) else {
       return DirectoryLineage()
     }

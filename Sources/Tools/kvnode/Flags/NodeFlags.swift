@@ -115,6 +115,11 @@ enum NodeFlags {
       "keep the cluster version from rising until 'kvctl upgrade finalize', so that the older build"
         + " can still be started. The hold is stored in the data directory"),
     Flag(
+      "idle-if-fenced",
+      "if the data directory is fenced at the start, as after the node's removal, open no port and"
+        + " wait for a stop signal instead of exiting. For supervisors that restart after every"
+        + " exit"),
+    Flag(
       "config", value: "FILE", isSetting: false,
       "read flags from FILE, one 'flag = value' per line"),
   ]
