@@ -1,6 +1,7 @@
 """The settings of the image and of the Compose file, in private network namespaces.
 
 The node serves on every kind of container network, and a removed node is not restarted in a loop.
+The pod's memory limit covers the bounds in the manual.
 """
 
 import json
@@ -17,7 +18,7 @@ import pytest
 
 from System.namespaces import isolated_thread
 from System.pods import COMPOSE_FILE, MANIFESTS, documents, image_in, instruction
-from System.processes import WAIT_SECONDS, Nodes, attempt, run
+from System.processes import ROOT, WAIT_SECONDS, Nodes, attempt, run
 from System.tools import skip_outside_ci
 
 pytestmark = [pytest.mark.pypi, pytest.mark.debian("curl", "iproute2")]
@@ -124,3 +125,20 @@ def test_a_removed_node_is_restarted_only_once(programs, nodes):
         socket.create_connection(("127.0.0.1", 8402))
     restarted.send_signal(signal.SIGTERM)
     assert restarted.wait(WAIT_SECONDS) == 0
+
+
+def test_the_memory_limit_covers_the_documented_bounds():
+    objects = {item["kind"]: item for item in documents((MANIFESTS / "kvstore.yaml").read_text())}
+    share = 1 - int(objects["ConfigMap"]["data"]["KVNODE_CACHE_PERCENT"]) / 100
+    page = (ROOT / "docs/operating/capacity-planning.md").read_text().replace(",", "")
+    bounds = re.findall(r"(?m)^\| .* \| (\d+) \| (Every node|Redis|Lua scripts) \|$", page)
+    limits = re.findall(r"(?m)^\| With.* \| (\d+) \| (\d+) \|$", page)
+    total = 0
+    for use, (listed, limit) in zip(("Every node", "Redis", "Lua scripts"), limits, strict=True):
+        total += sum(int(size) for size, applies_to in bounds if applies_to == use)
+        assert int(listed) == total
+        assert total + 256 <= int(limit) * 1024 * share
+    with_caches = int(bounds[0][0]) + 2 * 32
+    assert f"add up to {with_caches} MiB" in (ROOT / "docs/reference/limits/load.md").read_text()
+    resources = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]["resources"]
+    assert resources["requests"]["memory"] == resources["limits"]["memory"] == f"{limits[0][1]}Gi"

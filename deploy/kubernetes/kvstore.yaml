@@ -16,6 +16,7 @@ data:
   # The caches take this percentage of the container's memory limit.
   KVNODE_CACHE_PERCENT: "25"
   # The HTTP API and the Redis port. Both require TLS and a token.
+  # With the Redis port, raise the memory to 4Gi, or to 10Gi if clients run Lua scripts.
   # KVNODE_HTTP_API: "true"
   # KVNODE_REDIS: "[::]:9401"
   # The etcd port. It requires TLS, and a user's certificate or token.
@@ -180,9 +181,10 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 2
           # There is no CPU limit, because throttling delays heartbeats and causes elections.
+          # docs/operating/capacity-planning.md derives the memory limit.
           resources:
-            requests: {cpu: "1", memory: 2Gi}
-            limits: {memory: 2Gi}
+            requests: {cpu: "1", memory: 3Gi}
+            limits: {memory: 3Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
