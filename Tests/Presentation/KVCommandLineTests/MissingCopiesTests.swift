@@ -23,7 +23,7 @@ import Testing
       #expect(text.contains("unreachable for at least \(Measure.show(milliseconds: 300_000))"))
       #expect(text.contains("a copy of 4 partitions is missing (0, 1, 2, 3)"))
       #expect(text.contains("'kvctl members replace ID'") && text.contains("loses no acknowledged"))
-      #expect(!text.contains("has its share"))
+      #expect(!text.contains("has its share") && !text.contains("lost contact"))
     }
     let start = #"[{"node":3,"missing_ms":300000,"partitions":[0,1,2,3],"advice":"To restore"#
     for json in [withoutNode3().json(), moves.json()] {
@@ -35,6 +35,12 @@ import Testing
     var found = withoutNode3()
     found.rows[1].report?.peers[0].link = .connected
     #expect(MissingCopies(found).isEmpty)
+    #expect(found.text(width: 1000).contains("(n1 lost contact "))
+  }
+
+  @Test func aLongListIsShortened() {
+    #expect(TextLayout.list(["0", "1"], limit: 2) == "0, 1")
+    #expect(TextLayout.list(["0", "1", "2"], limit: 2) == "0, 1, …")
   }
 
   @Test func aReplacementIsNotRecommendedWithoutAMajority() {

@@ -75,7 +75,7 @@ import Testing
         1 keyspace, 4 partitions, replication factor 3, map epoch 1. n1 leads 2, n2
         leads 1, n3 leads 0; 2 of 5 groups have no leader (2, 3).
         Failure tolerance: 0 nodes. The next failure of a node can stop a partition.
-        n3 down: start it (n1 lost contact 12 s ago)
+        n3 down: start it
         Reduced redundancy: n3 has been unreachable for at least 12 s, so a copy of 4
         partitions is missing (0, 1, 2, 3). To restore these copies, start the node with
         its previous --data-dir. If that disk is permanently lost, declare the disk lost

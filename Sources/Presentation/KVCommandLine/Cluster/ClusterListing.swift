@@ -16,6 +16,12 @@ extension TextLayout {
   package static func sentences(_ sentences: [String], width: Int) -> String {
     sentences.flatMap { wrapped($0.escaped, width: width) }.map { $0 + "\n" }.joined()
   }
+
+  /// Joins the first `limit` items with commas, and adds an ellipsis if there are more.
+  static func list(_ items: [String], limit: Int) -> String {
+    let shown: String = items.prefix(limit).joined(separator: ", ")
+    return items.count > limit ? shown + ", …" : shown
+  }
 }
 
 extension [NodeID] {

@@ -135,21 +135,24 @@ package struct ClusterStatus: Sendable {
     }.max() ?? 0
   }
 
-  /// Describes how long ago the other nodes lost their connection to `node`. Uses the shortest time
-  /// that any node reports. A longer time may come from a node that has never been connected to
-  /// `node`.
-  private func lastSeen(_ node: NodeID) -> String {
+  /// How long ago the other nodes lost their connection to `node`. This is the shortest time that
+  /// any node reports. A longer time may come from a node that has never been connected to `node`.
+  func lastContact(with node: NodeID) -> (by: NodeID, milliseconds: UInt64)? {
     var shortest: (by: NodeID, milliseconds: UInt64)?
     for row in rows {
-      for peer in row.report?.peers ?? [] where peer.node == node && peer.link == .lost {
+      for peer in row.report?.peers ?? [] where peer.node == node && peer.link != .connected {
         if shortest.map({ peer.sinceMilliseconds < $0.milliseconds }) ?? true {
           shortest = (row.node.node, peer.sinceMilliseconds)
         }
       }
     }
-    return shortest.map {
-      " (\($0.by) lost contact \(Measure.show(milliseconds: $0.milliseconds)) ago)"
-    } ?? ""
+    return shortest
+  }
+
+  /// Describes the last contact with `node`, unless the text of `missing` has that time.
+  private func lastSeen(_ node: NodeID, unlessIn missing: MissingCopies) -> String {
+    guard !missing.includes(node), let contact = lastContact(with: node) else { return "" }
+    return " (\(contact.by) lost contact \(Measure.show(milliseconds: contact.milliseconds)) ago)"
   }
 
   /// Explains why the cluster refuses the node, or returns `nil` if no node reports a refusal.
@@ -231,6 +234,7 @@ package struct ClusterStatus: Sendable {
       lines += TextLayout.wrapped("\(count): run 'kvctl saga ls --stuck'.", width: width)
     }
     if let oldestTransaction { lines += TextLayout.wrapped(oldestTransaction.text, width: width) }
+    let missing: MissingCopies = MissingCopies(self)
     for row in rows {
       if let report = row.report {
         let apSummary = hasAPKeyspaces && !report.apReport.isQuiet ? report.apReport.summary : ""
@@ -243,11 +247,11 @@ package struct ClusterStatus: Sendable {
           lines += TextLayout.wrapped("\(row.node.node): \(text)", width: width)
         }
       } else {
-        let problem = refusal(of: row) ?? row.problem + lastSeen(row.node.node)
+        let problem = refusal(of: row) ?? row.problem + lastSeen(row.node.node, unlessIn: missing)
         lines += TextLayout.wrapped(problem, width: width)
       }
     }
-    let advice: [String] = MissingCopies(self).texts + HolderStatus(self).advice
+    let advice: [String] = missing.texts + HolderStatus(self).advice
     lines += advice.flatMap { TextLayout.wrapped($0, width: width) }
     if let lostMajority { lines += TextLayout.wrapped(lostMajority + ".", width: width) }
     return table.text() + lines.joined(separator: "\n") + "\n"
@@ -269,9 +273,8 @@ package struct ClusterStatus: Sendable {
     case 0: text += "every group has a leader."
     case leaders.count: text += "no group has a leader."
     default:
-      var names = without.prefix(8).map { $0 == 0 ? "meta" : "\($0 - 1)" }
-      if without.count > 8 { names.append("…") }
-      let list = names.joined(separator: ", ")
+      let names: [String] = without.map { $0 == 0 ? "meta" : "\($0 - 1)" }
+      let list: String = TextLayout.list(names, limit: 8)
       text += "\(without.count) of \(leaders.count) groups have no leader (\(list))."
     }
     if let gathering { text += " " + gathering }

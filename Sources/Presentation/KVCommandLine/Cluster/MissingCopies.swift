@@ -19,15 +19,12 @@ struct MissingCopies {
   init(_ status: ClusterStatus) {
     let map: ClusterMap = status.view.map
     let peers: [NodeReport.Peer] = status.rows.flatMap { $0.report?.peers ?? [] }
-    let hasMajority: Bool = status.lostMajority == nil
     absences = status.down.compactMap { node -> Absence? in
-      let links: [NodeReport.Peer] = peers.filter { $0.node == node }
+      let isConnected: Bool = peers.contains { $0.node == node && $0.link == .connected }
       let sets = map.replicaSets.dropFirst().enumerated().filter {
         $0.element.voters.contains { $0.node == node }
       }
-      // A longer time may come from a node that has never been connected to the member.
-      guard !sets.isEmpty, links.allSatisfy({ $0.link != .connected }),
-        let milliseconds = links.map(\.sinceMilliseconds).min()
+      guard !sets.isEmpty, !isConnected, let contact = status.lastContact(with: node)
       else { return nil }
       let hasDisk: Bool = sets.contains {
         map.members.live(of: $0.element.voters).contains { $0.node == node }
@@ -39,8 +36,8 @@ struct MissingCopies {
       // The copies of a leaving node are restored on other nodes.
       let stays: Bool = map.member(node)?.isLeaving == false
       return Absence(
-        node: node, partitions: sets.map(\.offset), milliseconds: milliseconds,
-        advice: stays && hasMajority ? advice : nil)
+        node: node, partitions: sets.map(\.offset), milliseconds: contact.milliseconds,
+        advice: stays && status.lostMajority == nil ? advice : nil)
     }
   }
 
@@ -53,15 +50,17 @@ struct MissingCopies {
 
   var isEmpty: Bool { absences.isEmpty }
 
+  func includes(_ node: NodeID) -> Bool { absences.contains { $0.node == node } }
+
   /// One paragraph for each absent node.
   var texts: [String] {
     absences.map { absence in
-      let numbers: [String] = absence.partitions.prefix(Self.listedPartitions).map(String.init)
-      let rest: String = absence.partitions.count > numbers.count ? ", …" : ""
+      let numbers: [String] = absence.partitions.map { "\($0)" }
+      let list: String = TextLayout.list(numbers, limit: Self.listedPartitions)
       return "Reduced redundancy: \(absence.node) has been unreachable for at least "
         + "\(Measure.show(milliseconds: absence.milliseconds)), so a copy of "
         + "\(Measure.counted(absence.partitions.count, "partition")) is missing "
-        + "(\(numbers.joined(separator: ", "))\(rest))." + (absence.advice.map { " \($0)" } ?? "")
+        + "(\(list))." + (absence.advice.map { " \($0)" } ?? "")
     }
   }
 
