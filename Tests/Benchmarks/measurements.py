@@ -29,7 +29,7 @@ MEASUREMENTS = {
     "backup": (backup, {"megabytes": 500}),
     "etcd-api": (etcd_api, {}),
     "etcd-deletes": (etcd_deletes, {"keys": 100_000}),
-    "failover": (failover, {"rounds": 11}),
+    "failover": (failover, {"rounds": 40}),
     "hints": (hints, {"keys": 100_000}),
     "large-data": (large_data, {}),
     "overload": (overload, {}),

@@ -248,6 +248,8 @@ package enum Planting {
       [APEngineFault.exchangeDeletes, NodeCoreFault.gossipDecidesOwnership],
       "ap-away", [.stableTime, .acknowledgedWrite]
     ),
+    ([NodeCoreFault.sickLeaderStays], "sick", [.sickLeader]),
+    ([NodeCoreFault.refusedWriteStarted], "ap-sick", [.linearizability]),
     ([LeaderlessFault.versionGivenAgain], "ap", [.versions]),
     (
       [LeaderlessFault.futureClockAccepted, APEngineFault.allWithQuorumClocks],

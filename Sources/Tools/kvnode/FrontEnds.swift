@@ -202,11 +202,14 @@ final class FrontEnds: Sendable {
     }
   }
 
-  /// Replaces a wildcard host with 127.0.0.1. A container may lack `::1`, and libuv makes a TCP
-  /// listener on `[::]` accept IPv4 regardless of `net.ipv6.bindv6only`.
+  /// Replaces a wildcard host with the loopback address of its family. If a container lacks `::1`,
+  /// 127.0.0.1 serves too, because libuv makes a TCP listener on `[::]` accept IPv4.
   static func connectable(_ address: String) -> String {
     guard let bound = HostPort(parsing: address), bound.host == "0.0.0.0" || bound.host == "::"
     else { return address }
-    return HostPort(host: "127.0.0.1", port: bound.port).description
+    let usesIPv6: Bool =
+      bound.host == "::"
+      && (try? Listener.numericAddress(of: HostPort(host: "::1", port: 0))) != nil
+    return HostPort(host: usesIPv6 ? "::1" : "127.0.0.1", port: bound.port).description
   }
 }

@@ -30,7 +30,8 @@ struct SocketAddress: Equatable, CustomStringConvertible {
     }
   }
 
-  /// Gets the address from `ask`, which is a call such as `getpeername`.
+  /// Gets the address from `ask`, which is a call such as `getpeername`. An IPv4 address gets its
+  /// usual form even if the socket listens on `[::]`.
   init?(asking ask: (UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<Int32>) -> Int32) {
     var size = Int32(MemoryLayout<sockaddr_storage>.size)
     let status = unsafe withUnsafeMutablePointer(to: &storage) { pointer in
@@ -38,6 +39,11 @@ struct SocketAddress: Equatable, CustomStringConvertible {
       return unsafe ask(raw.assumingMemoryBound(to: sockaddr.self), &size)
     }
     guard status == 0 else { return nil }
+    let prefix: String = "::ffff:"
+    guard isIPv6, host.hasPrefix(prefix) else { return }
+    if let unmapped = Self(numeric: String(host.dropFirst(prefix.count)), port: port) {
+      self = unmapped
+    }
   }
 
   /// Returns the first `LoopLimits.addressesPerName` addresses of a `getaddrinfo` result.
