@@ -47,6 +47,8 @@ package struct CallOptions: Sendable {
   package var maximumAge: TimeAmount?
   /// Sends a get only to this node. At level `stale` or `one`, it returns that replica's record.
   package var onlyNode: NodeID?
+  /// Whether successive `stale` or `session` reads go to all replicas in turn, however distant.
+  package var rotatesReplicas: Bool = false
   /// Whether reads in cp keyspaces also return uncommitted values, which unfinished sagas have
   /// written to the records that they have locked.
   package var includesPending = false

@@ -46,7 +46,10 @@ struct Overview: Sendable {
       .init("verdict", Verdict(self, availability).json),
       .init("problem", problem.map(JSON.text) ?? .null),
     ]
-    for name in ["cluster", "epoch", "replication", "holder_advice", "leaders_gathered_on"] {
+    for name in [
+      "cluster", "epoch", "replication", "holder_advice", "leaders_gathered_on",
+      "leaders_gathered_in",
+    ] {
       members.append(.init(name, summary[name] ?? .null))
     }
     members += [

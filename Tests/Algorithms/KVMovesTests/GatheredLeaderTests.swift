@@ -100,7 +100,8 @@ import Testing
     move(to: [2, 1, 3], &map)
     #expect(leaders()[0] == 2)
     var plan = MovePlan()
-    _ = map.apply(try #require(plan.next(map, unreachable: [])))
+    let command = plan.next(map, unreachable: [])
+    _ = map.apply(try #require(command))
     #expect(map.gatheringZone == "east" && !leaders().contains(2))
 
     var writer = ByteWriter()

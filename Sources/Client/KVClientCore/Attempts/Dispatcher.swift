@@ -32,7 +32,7 @@ struct Dispatcher: Sendable {
     if cluster.routes.isLocalFull, call.mode == .ap, !call.work.isMutation { preference = .first }
     let candidates = cluster.routes.candidates(of: call.route)
     var replicas: [Int32]?
-    if preference != .leader, let group: Int = call.route.group, !call.work.isRouted {
+    if preference.isRanked, let group: Int = call.route.group, !call.work.isRouted {
       let peers: [Int32] = cluster.routes.candidates(of: .group(group))
       cluster.ranking.measure(peers, &cluster.peers, now, &outputs)
       replicas = peers
@@ -42,10 +42,14 @@ struct Dispatcher: Sendable {
     {
       let peer = Int(candidates[position])
       call.round.markTried(position)
-      // A slow node serves the call if the first round has found no better one.
-      call.hasAlternative =
-        replicas != nil && call.round.number == 0
-        && call.round.tried.nonzeroBitCount < candidates.count
+      // A node with a slow disk serves the call if the first retry round finds no better one.
+      call.hasAlternative = false
+      if let replicas, call.round.number == 0 {
+        let tried: UInt64 = call.round.tried
+        call.hasAlternative = candidates.indices.contains {
+          tried >> UInt64($0) & 1 == 0 && replicas.contains(candidates[$0])
+        }
+      }
       switch cluster.peers.availability(of: peer, now) {
       case .ready:
         guard cluster.peers.isSilent(peer), hasReady(candidates, call.round, cluster.peers, now)

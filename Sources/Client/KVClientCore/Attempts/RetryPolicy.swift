@@ -80,7 +80,9 @@ struct RetryPolicy: Sendable {
   private func hasWaited(
     _ call: Call, _ timeout: TimeAmount, for candidates: [Int32], _ peers: PeerTable, _ now: Instant
   ) -> Bool {
-    guard !peers.awaitsFirstConnection(among: candidates) else { return false }
+    guard !peers.awaitsFirstConnection(among: candidates),
+      !peers.hasUntriedAddress(among: candidates)
+    else { return false }
     // This wait exceeds a link's back-off, so every node is dialed again before the call fails.
     return ConnectionDenial.isUnanimous(among: candidates, peers)
       ? now - call.began >= noQuorumTimeout : call.mayFailEarly(after: timeout, now)

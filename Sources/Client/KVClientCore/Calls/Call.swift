@@ -337,10 +337,12 @@ struct Call: Sendable {
 
   var preference: Preference {
     mutating get {
-      if mode == .ap { return attempts.count == 0 ? .local : .first }
+      if mode == .ap { return attempts.count == 0 ? .local : .nearest }
       if checksSloppy { return .local }
       switch options.consistency {
-      case .session, .stale: return work.isMutation || spansPartitions ? .leader : .any
+      case .session, .stale:
+        if work.isMutation || spansPartitions { return .leader }
+        return options.rotatesReplicas ? .rotating : .any
       default: return .leader
       }
     }

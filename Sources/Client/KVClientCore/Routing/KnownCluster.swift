@@ -33,12 +33,12 @@ struct KnownCluster: Sendable {
     of route: Route, _ candidates: [Int32], ranking replicas: [Int32]?, tried: UInt64,
     _ preference: Preference, _ now: Instant
   ) -> Int? {
-    var passedOver: UInt64 = 0
+    var avoided: UInt64 = 0
     if let replicas {
-      passedOver = ranking.passedOver(candidates, replicas: replicas, tried: tried, peers, now)
+      avoided = ranking.avoided(candidates, replicas: replicas, tried: tried, peers, now)
     }
     return routes.nextCandidate(
-      of: route, candidates, tried: tried, passedOver: passedOver, preference: preference, peers,
+      of: route, candidates, tried: tried, avoided: avoided, preference: preference, peers,
       now)
   }
 

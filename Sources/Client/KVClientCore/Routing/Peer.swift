@@ -9,6 +9,8 @@ struct PeerAddresses: Sendable {
   /// and the configured endpoint differ.
   private var all: [String]
   private var index = 0
+  /// The number of addresses that have failed since the last connection.
+  private var failures: Int = 0
   /// Whether the user configured the address as `id=host:port`. Such an address overrides the
   /// node's address in the cluster map.
   let isOverride: Bool
@@ -26,7 +28,15 @@ struct PeerAddresses: Sendable {
 
   func has(_ address: String) -> Bool { all.contains(address) }
 
-  mutating func advance() { index += 1 }
+  /// Whether one address has failed and another has not been tried since.
+  var hasUntried: Bool { failures > 0 && failures < all.count }
+
+  mutating func connected() { failures = 0 }
+
+  mutating func advance() {
+    index += 1
+    failures += 1
+  }
 
   /// Adopts the node's address from the cluster map, unless the configured endpoint overrides it. A
   /// new address replaces all others except the peer's own configured endpoint.

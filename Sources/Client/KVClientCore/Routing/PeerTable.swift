@@ -57,12 +57,14 @@ struct PeerTable: Sendable {
   func address(of peer: Int) -> String { peers[peer].addresses.current }
 
   private mutating func add(_ endpoint: Endpoint) {
-    if let node = endpoint.node, indexOfNode[node] != nil { return }
+    let addresses: PeerAddresses = PeerAddresses(
+      endpoint.address, isConfigured: true, isOverride: endpoint.node != nil)
+    if let known: Int = endpoint.node.flatMap(index(of:)) {
+      return peers[known].addresses.merge(addresses)
+    }
     if peers.contains(where: { $0.addresses.current == endpoint.address }) { return }
     if let node = endpoint.node { indexOfNode[node] = peers.count }
-    append(
-      endpoint.node,
-      PeerAddresses(endpoint.address, isConfigured: true, isOverride: endpoint.node != nil))
+    append(endpoint.node, addresses)
   }
 
   private mutating func append(_ node: NodeID?, _ addresses: PeerAddresses) {
@@ -132,6 +134,10 @@ struct PeerTable: Sendable {
   func awaitsFirstConnection(among candidates: [Int32]) -> Bool {
     !candidates.contains { isConnected(Int($0)) }
       && candidates.contains { isConnecting(Int($0)) && peers[Int($0)].problem == nil }
+  }
+
+  func hasUntriedAddress(among candidates: [Int32]) -> Bool {
+    candidates.contains { peers[Int($0)].addresses.hasUntried }
   }
 
   /// Whether a peer with an unanswered request is alive. It has half an interval for each PONG.
@@ -257,6 +263,7 @@ struct PeerTable: Sendable {
     guard peers[peer].link.accept(isMonitored: false, now: now) == .none, peers[peer].link.isReady
     else { return }
     peers[peer].isUnverified = isUnverified
+    peers[peer].addresses.connected()
     peers[peer].lastResponseAt = now
     peers[peer].clearProblem()
     let waiting = peers[peer].takeWaiting()
@@ -387,7 +394,8 @@ struct PeerTable: Sendable {
       outputs.steps.append(.closeAfterSending(PeerID(peer)))
     }
     peers[peer].note(problem ?? PeerProblem.Kind(end), now)
-    peers[peer].addresses.advance()
+    // An address that has just worked is the most likely to work again.
+    if !end.wasReady { peers[peer].addresses.advance() }
     peers[peer].isSlowToConnect = false
     peers[peer].isSilent = false
     let waiting = peers[peer].takeWaiting()
@@ -395,9 +403,7 @@ struct PeerTable: Sendable {
       .lost(peer: peer, unanswered: peers[peer].streams.closeAll(), waiting: waiting))
     if end.reopens { outputs.steps.append(.connect(PeerID(peer))) }
     // An endpoint that has not been identified yet may lead to this node, as a forwarded port does.
-    guard !end.wasReady, end.cause != .requested, !peers[peer].addresses.isConfigured else {
-      return
-    }
+    guard !end.wasReady, end.cause != .requested, peers[peer].node != nil else { return }
     for other in peers.indices where peers[other].node == nil { probe(other, now, &outputs) }
   }
 

@@ -1,12 +1,13 @@
 internal import KVBase
 internal import KVCommand
+internal import KVWire
 
-/// Finds the replicas that a call should pass over if any replica can serve it: those that are much
+/// Finds the replicas that a call should avoid if any replica can serve it: those that are much
 /// farther away than the nearest one, and those that have reported a slow disk.
 ///
 /// The other replicas keep their order. Clients thus choose the same one among equally near
-/// replicas, and a read at level `one` finds the preceding write. For the same reason, a peer in
-/// the nearest peer's zone counts as equally near until several measurements disagree.
+/// replicas, and a read at level `one` finds the preceding write. For the same reason, a round
+/// trip counts only if the load on a node or a slow handshake cannot explain it.
 struct ReplicaRanking: Sendable {
   private struct Entry: Sendable {
     /// The position of the first member of the peer's zone, or `nil` if the peer is not a member.
@@ -20,8 +21,10 @@ struct ReplicaRanking: Sendable {
     var sickUntil: Instant = .zero
   }
 
-  /// A replica is passed over if its round trip exceeds twice the nearest one's by this margin.
+  /// A replica is avoided if its round trip is more than twice the nearest one's plus this margin.
   private static var margin: TimeAmount { .milliseconds(10) }
+  /// A smaller difference counts only if the zones differ and all samples show it.
+  private static var noise: TimeAmount { .milliseconds(50) }
   private static var sampleCount: Int { 4 }
   private static var pingInterval: TimeAmount { .seconds(1) }
   /// The round trip of a peer that does not respond, after which its PING is also repeated.
@@ -123,12 +126,12 @@ struct ReplicaRanking: Sendable {
   // MARK: Choices
 
   /// Returns the time at which a first connection to another zone shows that the zone is distant. A
-  /// connection takes up to four round trips, and some time for TLS.
+  /// connection takes up to four round trips.
   func firstConnectionDeadline(of peer: Int) -> Instant? {
     guard let nearest, entries[peer].distance == nil, entries[peer].zone != nearest.zone else {
       return nil
     }
-    return entries[peer].firstDial.map { $0 + nearest.distance * 4 + .milliseconds(25) }
+    return entries[peer].firstDial.map { $0 + nearest.distance * 4 + Self.noise }
   }
 
   private func estimate(_ peer: Int, _ now: Instant) -> TimeAmount {
@@ -136,31 +139,35 @@ struct ReplicaRanking: Sendable {
     if let deadline: Instant = firstConnectionDeadline(of: peer), now >= deadline {
       return Self.unreachable
     }
+    let distance: TimeAmount = entries[peer].distance ?? nearest.distance
+    let isElsewhere: Bool = entries[peer].zone != nearest.zone
+    let isSettled: Bool = entries[peer].samples.count == Self.sampleCount
     let isTrusted: Bool =
-      entries[peer].zone != nearest.zone || entries[peer].samples.count == Self.sampleCount
-    return isTrusted ? entries[peer].distance ?? nearest.distance : nearest.distance
+      distance > nearest.distance + Self.noise ? isElsewhere || isSettled : isElsewhere && isSettled
+    return isTrusted ? distance : nearest.distance
   }
 
   /// Returns a mask of the `candidates` that are worse than one of the `replicas` that is available
   /// and not in `tried`. Call `measure` first.
-  func passedOver(
+  func avoided(
     _ candidates: [Int32], replicas: [Int32], tried: UInt64, _ peers: PeerTable, _ now: Instant
   ) -> UInt64 {
     guard mayDiffer || now < lastSickUntil else { return 0 }
     var best: TimeAmount?
-    for (position, peer) in candidates.lazy.map(Int.init).enumerated()
-    where tried >> UInt64(position) & 1 == 0 && now >= entries[peer].sickUntil
-      && replicas.contains(Int32(peer)) && peers.availability(of: peer, now) != .unavailable
-    {
-      best = min(best ?? estimate(peer, now), estimate(peer, now))
+    for position in candidates.indices where tried >> UInt64(position) & 1 == 0 {
+      let peer: Int = Int(candidates[position])
+      guard now >= entries[peer].sickUntil, replicas.contains(candidates[position]),
+        peers.availability(of: peer, now) != .unavailable
+      else { continue }
+      let distance: TimeAmount = estimate(peer, now)
+      best = min(best ?? distance, distance)
     }
     guard let best else { return 0 }
     var mask: UInt64 = 0
-    for (position, peer) in candidates.lazy.map(Int.init).enumerated()
-    where now < entries[peer].sickUntil
-      || estimate(peer, now) > best * 2 + Self.margin && peer != peers.preferred
-    {
-      mask |= 1 << UInt64(position)
+    for position in candidates.indices {
+      let peer: Int = Int(candidates[position])
+      let isDistant: Bool = estimate(peer, now) > best * 2 + Self.margin && peer != peers.preferred
+      if isDistant || now < entries[peer].sickUntil { mask |= 1 << UInt64(position) }
     }
     return mask
   }

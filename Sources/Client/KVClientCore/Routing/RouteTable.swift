@@ -2,18 +2,23 @@ internal import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// Which replica of its group a call tries first. Except with `leader`, the `ReplicaRanking` comes
-/// before this order.
+/// Which replica of its group a call tries first.
 enum Preference: Sendable {
   /// The presumed leader, and then the replicas in order.
   case leader
   /// The first reachable replica, in replica set order.
   case first
-  /// `ClientSettings.preferredNode` if it can serve the call, and otherwise like `first`.
+  /// Like `first`, but among the nearest healthy replicas.
+  case nearest
+  /// `ClientSettings.preferredNode` if it can serve the call, and otherwise like `nearest`.
   case local
-  /// `ClientSettings.preferredNode`, and otherwise any replica, preferably one that is connected.
-  /// Calls rotate over the replicas.
+  /// `ClientSettings.preferredNode` if it can serve the call, and otherwise like `rotating`.
   case any
+  /// Any replica, preferably one that is connected. Calls rotate over the replicas.
+  case rotating
+
+  /// Whether the `ReplicaRanking` takes precedence over this order.
+  var isRanked: Bool { self == .local || self == .nearest || self == .any }
 }
 
 /// The client's routing state: the newest cluster map and, for each group, its replicas and its
@@ -258,13 +263,13 @@ struct RouteTable: Sendable {
   }
 
   /// Returns the index in `candidates` of the peer to try next, or `nil` if all have been tried.
-  /// `tried` and `passedOver` have one bit for each element of `candidates`.
+  /// `tried` and `avoided` have one bit for each element of `candidates`.
   mutating func nextCandidate(
-    of route: Route, _ candidates: [Int32], tried: UInt64, passedOver: UInt64,
+    of route: Route, _ candidates: [Int32], tried: UInt64, avoided: UInt64,
     preference: Preference, _ peers: PeerTable, _ now: Instant
   ) -> Int? {
     let isFirstAttempt: Bool = tried == 0
-    let tried: UInt64 = tried | passedOver
+    let tried: UInt64 = tried | avoided
     if preference == .local || preference == .any,
       let position = position(of: local, candidates, tried)
     {
@@ -275,7 +280,7 @@ struct RouteTable: Sendable {
       for replica in groups[group].peers {
         if let position = position(of: replica, candidates, tried) { return position }
       }
-    case .group(let group) where preference != .any:
+    case .group(let group) where preference != .any && preference != .rotating:
       if preference == .leader,
         let position = position(of: groups[group].leaderHint, candidates, tried)
       {

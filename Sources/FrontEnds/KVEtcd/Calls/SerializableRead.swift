@@ -39,6 +39,7 @@ enum SerializableRead {
         }
         guard mark.isAhead(of: outcome) else { return outcome }
         hasLagged = true
+        options.rotatesReplicas = true
         attemptsUntilLeader -= 1
       }
       let now = SystemClock.instant()

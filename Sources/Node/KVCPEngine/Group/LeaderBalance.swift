@@ -1,5 +1,4 @@
 internal import KVBase
-internal import KVRaft
 
 /// Decides when a group's leader transfers leadership to the preferred node in the cluster map. A
 /// transfer waits until the leader has led, and the preferred node has been reachable, for
@@ -16,7 +15,7 @@ struct LeaderBalance: Sendable {
   static let minimumUptime = TimeAmount.seconds(2)
   /// Maximum number of entries by which the target may lag when a transfer starts. Proposals are
   /// rejected while the target catches up.
-  private static let transferLag = 64
+  static let transferLag = 64
   private static let shortestPause = TimeAmount.seconds(2)
   private static let longestPause = TimeAmount.seconds(60)
   private static let stableLeadershipTime = longestPause
@@ -50,12 +49,11 @@ struct LeaderBalance: Sendable {
     leaderSince = since
   }
 
-  /// Returns whether leadership should be transferred to `target` now, and if so records the
-  /// attempt.
-  mutating func beginAttempt(_ target: RaftCore.PeerProgress, lag: Int, now: Instant) -> Bool {
-    guard let leaderSince, now - leaderSince > Self.minimumUptime, now >= nextAttempt,
-      target.isReadyToLead, lag <= Self.transferLag
-    else { return false }
+  /// Returns whether leadership should be transferred now, and if so records the attempt.
+  mutating func beginAttempt(now: Instant) -> Bool {
+    guard let leaderSince, now - leaderSince > Self.minimumUptime, now >= nextAttempt else {
+      return false
+    }
     nextAttempt = now + pause
     if hasUnconfirmedAttempt { pause = longerPause }
     hasUnconfirmedAttempt = true

@@ -118,19 +118,27 @@ struct LeaderDuties: Sendable {
     return raft.bestSuccessor(.afterCatchUp, now: now) { status.peers.connection(to: $0) != nil }
   }
 
-  /// Returns the replica on the preferred node, if it should take over leadership now.
+  /// Returns the replica on the preferred node, if it should take over leadership now. A sick
+  /// leader chooses any healthy voter if that replica is not ready.
   mutating func preferredSuccessor(
     in raft: borrowing RaftCore, _ status: NodeStatus, now: Instant
   ) -> ReplicaID? {
     guard raft.role == .leader, !raft.isTransferring,
-      let preferredLeader, preferredLeader != status.node,
-      !status.peers.suspected.contains(preferredLeader),
-      status.peers.isUp(preferredLeader, for: LeaderBalance.minimumUptime, now: now),
-      let target = raft.progress.first(where: { $0.replica.node == preferredLeader }),
-      // The followers of a leader with a slow network always lag, so it cannot wait for them.
-      case let lag = status.peers.sick.contains(status.node) ? 0 : raft.lastIndex - target.match,
-      balance.beginAttempt(target, lag: lag, now: now)
+      let preferredLeader, preferredLeader != status.node
     else { return nil }
+    let isSick: Bool = status.peers.sick.contains(status.node)
+    // The followers of a leader with a slow network always lack its latest entries.
+    let end: LogIndex = isSick ? raft.commitIndex : raft.lastIndex
+    func isReady(_ peer: RaftCore.PeerProgress) -> Bool {
+      !status.peers.suspected.contains(peer.replica.node)
+        && status.peers.isUp(peer.replica.node, for: LeaderBalance.minimumUptime, now: now)
+        && peer.isReadyToLead && end - peer.match <= LeaderBalance.transferLag
+    }
+    var target = raft.progress.first { $0.replica.node == preferredLeader && isReady($0) }
+    if target == nil, isSick {
+      target = raft.progress.first { !status.peers.sick.contains($0.replica.node) && isReady($0) }
+    }
+    guard let target, balance.beginAttempt(now: now) else { return nil }
     return target.replica
   }
 

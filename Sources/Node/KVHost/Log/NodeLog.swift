@@ -45,7 +45,7 @@ struct NodeLog: Sendable {
     guard let write = writes.popFinished(through: number) else { return nil }
     load.finished(bytes: write.done.bytes, now: now)
     disk.finished(since: write.since, now: now)
-    syncTimes.finished(after: now - write.since)
+    syncTimes.finished(since: write.since, now: now)
     fastestWrite = min(fastestWrite ?? now - write.since, now - write.since)
     return write.done
   }

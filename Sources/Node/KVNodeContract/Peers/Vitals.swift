@@ -21,8 +21,8 @@ package struct Vitals: Hashable, Sendable {
 /// A node's own `Vitals`, with the details that it does not send to its peers.
 package struct OwnVitals: Sendable {
   package var shared: Vitals
-  /// The node reports the longest of its recent sync times, but judges itself by the shortest. It
-  /// thus never appears slower than a peer only because the peer has written less often.
+  /// The node reports the longest of its recent sync times, but diagnoses itself by the shortest.
+  /// It thus never appears slower than a peer only because the peer writes less often.
   package var shortestSyncTime: TimeAmount = .zero
   /// A saturated event loop delays every measurement.
   package var isBusy: Bool = false

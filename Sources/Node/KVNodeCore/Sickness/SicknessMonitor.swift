@@ -5,7 +5,7 @@ internal import KVWire
 /// Decides whether this node is sick, which means that it has a lasting `Symptom`, and learns which
 /// peers are sick. No safety rule depends on the result.
 ///
-/// Each node judges only itself, by comparing its `Vitals` with those of its peers. A node with
+/// Each node diagnoses only itself, by comparing its `Vitals` with those of its peers. A node with
 /// good vitals sends none, so a peer without a recent notice counts as fast and fully connected.
 struct SicknessMonitor: Sendable {
   private static var interval: TimeAmount { .milliseconds(500) }
@@ -18,21 +18,17 @@ struct SicknessMonitor: Sendable {
     .seconds(10)...TimeAmount.seconds(300)
   }
 
-  private enum State: Sendable {
-    case healthy
-    case suspect(since: Instant)
-    case sick(Symptom, lastSeen: Instant)
-  }
-
-  private var state: State = .healthy
+  /// The current symptom, however short.
+  private var observed: (kind: Alarm.Kind, since: Instant)?
+  /// The last symptom that was confirmed, until the node has recovered.
+  private var symptom: Symptom?
+  private var lastConfirmed: Instant = .zero
   private var recoveryTime: TimeAmount = SicknessMonitor.recoveryTimes.lowerBound
   private var recoveredAt: Instant?
   /// At most one for each peer.
   private var notices: [(notice: VitalsNotice, until: Instant)] = []
   private var wasReporting: Bool = false
   private(set) var nextUpdate: Instant = .zero
-
-  private var symptom: Symptom? { if case .sick(let symptom, _) = state { symptom } else { nil } }
 
   mutating func receive(_ notice: VitalsNotice, now: Instant) {
     notices.removeAll { $0.notice.from == notice.from }
@@ -57,9 +53,10 @@ struct SicknessMonitor: Sendable {
     report(own.shared, status, &outputs)
 
     var sick: [NodeID] = notices.filter(\.notice.isSick).map(\.notice.from)
-    if symptom != nil { sick.append(status.node) }
     // The other end of a broken link is sick too, but its notices do not arrive.
-    if symptom != nil { sick += own.shared.unreachable.filter { !sick.contains($0) } }
+    if symptom != nil {
+      sick += [status.node] + own.shared.unreachable.filter { !sick.contains($0) }
+    }
     sick.sort()
     return sick == status.peers.sick || NodeCoreFault.sickLeaderStays.isPlanted ? nil : sick
   }
@@ -67,24 +64,23 @@ struct SicknessMonitor: Sendable {
   private mutating func observe(
     _ found: Symptom?, isBusy: Bool, now: Instant, _ outputs: inout NodeOutputs
   ) {
-    switch (state, found) {
-    case (.healthy, nil), (.suspect, nil): state = .healthy
-    case (.healthy, _?): state = .suspect(since: now)
-    case (.suspect(let since), let symptom?):
-      // The load would follow the leaders, and make the next node appear slow.
-      if isBusy, symptom.alarm.kind != .linkBroken { return state = .healthy }
-      guard now - since >= Self.confirmationTime else { return }
-      let longest: TimeAmount = Self.recoveryTimes.upperBound
-      let isRelapse: Bool = recoveredAt.map { now - $0 < longest } ?? false
-      recoveryTime = isRelapse ? min(recoveryTime * 2, longest) : Self.recoveryTimes.lowerBound
-      state = .sick(symptom, lastSeen: now)
-      outputs.events.append(.note(.warning, symptom.alarm.message))
-    case (.sick, let symptom?): state = .sick(symptom, lastSeen: now)
-    case (.sick(let symptom, let lastSeen), nil):
-      guard now - lastSeen >= recoveryTime else { return }
-      state = .healthy
+    // The load of a busy node would follow the leaders, and make the next node appear slow.
+    let isExcused: Bool = isBusy && symptom == nil && found?.kind != .linkBroken
+    if observed?.kind != found?.kind || isExcused { observed = found.map { ($0.kind, now) } }
+    if let found, let observed,
+      found.kind == symptom?.kind || now - observed.since >= Self.confirmationTime
+    {
+      if symptom == nil {
+        let longest: TimeAmount = Self.recoveryTimes.upperBound
+        let isRelapse: Bool = recoveredAt.map { now - $0 < longest } ?? false
+        recoveryTime = isRelapse ? min(recoveryTime * 2, longest) : Self.recoveryTimes.lowerBound
+      }
+      if found.kind != symptom?.kind { outputs.events.append(.note(.warning, found.message)) }
+      symptom = found
+      lastConfirmed = now
+    } else if now - lastConfirmed >= recoveryTime, let ended: Symptom = symptom.take() {
       recoveredAt = now
-      let text: String = "alarm \(symptom.alarm.kind.name) cleared: this node may lead again"
+      let text: String = "alarm \(ended.kind.name) cleared: this node may lead again"
       outputs.events.append(.note(.info, text))
     }
   }
@@ -102,9 +98,9 @@ struct SicknessMonitor: Sendable {
     }
   }
 
-  /// A stalled disk is also slow, but gets only its own alarm.
+  /// While a disk is stalled, that alarm hides the one about a slow disk.
   func alarm(_ status: NodeStatus) -> Alarm? {
-    guard status.isDiskStalled else { return symptom?.alarm }
+    guard status.isDiskStalled else { return symptom.map { Alarm($0.kind, $0.message) } }
     return Alarm(.diskStalled, "disk stalled: log writes do not complete; check the disk")
   }
 
@@ -112,7 +108,7 @@ struct SicknessMonitor: Sendable {
   /// A slow network is left to the clients, because some of them may be near this node.
   func refusal(on node: NodeID, isStalled: Bool) -> Failure? {
     if isStalled { return Refusals.slowDisk(on: node, syncTime: nil) }
-    guard case .sick(.slowDisk(let time), _) = state else { return nil }
+    guard case .slowDisk(let time)? = symptom else { return nil }
     return Refusals.slowDisk(on: node, syncTime: time)
   }
 }

@@ -27,31 +27,38 @@ enum Symptom: Equatable, Sendable {
     }
     if isSlow(own.shortestSyncTime, \.syncTime) { return .slowDisk(own.shortestSyncTime) }
     let cutOff: [NodeID] = own.shared.unreachable.filter { node in
-      !suspected.contains(node) && peers.contains { !$0.unreachable.contains(node) }
+      // If most peers cannot reach the node either, only that node is sick.
+      let reaching: Int = peers.count { !$0.unreachable.contains(node) }
+      return !suspected.contains(node) && reaching > 0 && reaching * 2 >= peers.count
     }
     if !cutOff.isEmpty { return .brokenLinks(to: cutOff) }
     return isSlow(own.shared.roundTrip, \.roundTrip) ? .slowNetwork(own.shared.roundTrip) : nil
   }
 
-  var alarm: Alarm {
+  var kind: Alarm.Kind {
+    switch self {
+    case .slowDisk: .diskSlow
+    case .brokenLinks: .linkBroken
+    case .slowNetwork: .networkSlow
+    }
+  }
+
+  var message: String {
     let comparison: String = "at least \(Self.slowFactor) times as long as on most other nodes"
     switch self {
     case .slowDisk(let time):
-      return Alarm(
-        .diskSlow,
+      return
         "slow disk: log writes take \(time.milliseconds) ms, \(comparison), so leaders and clients "
-          + "avoid this node; check the disk")
+        + "avoid this node; check the disk"
     case .brokenLinks(let nodes):
       let list: String = nodes.map { "\($0)" }.joined(separator: ", ")
-      return Alarm(
-        .linkBroken,
+      return
         "broken link: other nodes reach \(list), but this node does not, so leaders avoid both "
-          + "ends; check the network between them")
+        + "ends; check the network between them"
     case .slowNetwork(let time):
-      return Alarm(
-        .networkSlow,
+      return
         "slow network: a round trip to a majority takes \(time.milliseconds) ms, \(comparison), so "
-          + "leaders avoid this node; check its network, unless it is in a distant zone")
+        + "leaders avoid this node; check its network, unless it is in a distant zone"
     }
   }
 }

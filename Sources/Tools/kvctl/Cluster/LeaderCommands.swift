@@ -131,7 +131,7 @@ enum LeaderCommands {
         + " preferred leaders should take over within a few seconds.")
   }
 
-  private static func gatherLeaders(in zone: String, _ cluster: Administration, wait: TimeAmount)
+  private static func gatherLeaders(in zone: String, _ cluster: Administration, wait: Duration)
     async throws -> ExitCode
   {
     let status: ClusterStatus = try await cluster.status()
@@ -183,7 +183,10 @@ enum LeaderCommands {
   /// Reports that the cluster map was changed but leadership did not transfer in time, and returns
   /// the exit code for a timeout.
   static func reportTransferTimeout(_ state: String) -> ExitCode {
-    Console.reportError("kvctl", "\(state); run 'kvctl leader' to see the current leaders")
+    Console.reportError(
+      "kvctl",
+      "\(state); run 'kvctl leader' to see the current leaders; a node with a slow disk, a slow "
+        + "network or a broken link does not lead")
     return .unknown
   }
 }

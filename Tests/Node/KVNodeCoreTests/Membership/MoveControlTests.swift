@@ -193,6 +193,7 @@ import Testing
     #expect(MetaValidation.problem(with: .gatherLeaders(NodeID(1)), map)?.reason == .mapBehind)
     map.version = .fourth
     #expect(MetaValidation.problem(with: .gatherLeaders(NodeID(1)), map) == nil)
+    #expect(MetaValidation.problem(with: .gatherLeadersInZone("a", []), map)?.reason == .mapBehind)
   }
 
   @Test func aSuspectedReplicaIsQueriedLast() throws {

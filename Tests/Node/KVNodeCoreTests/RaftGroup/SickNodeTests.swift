@@ -2,6 +2,7 @@ import GoldenBytes
 import KVBase
 import KVCommand
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVHost
@@ -44,6 +45,7 @@ import Testing
       Symptom.diagnose(own(cutOff), peers: [Vitals()], suspected: [])
         == .brokenLinks(to: [NodeID(2)]))
     #expect(Symptom.diagnose(own(cutOff), peers: [cutOff], suspected: []) == nil)
+    #expect(Symptom.diagnose(own(cutOff), peers: [cutOff, cutOff, Vitals()], suspected: []) == nil)
     #expect(Symptom.diagnose(own(cutOff), peers: [Vitals()], suspected: [NodeID(2)]) == nil)
   }
 
@@ -51,7 +53,12 @@ import Testing
     var times = SyncTimes()
     var now = Instant.zero
     func second(_ writes: UInt64...) -> UInt64 {
-      for write in writes { times.finished(after: .milliseconds(write)) }
+      // The writes start together, so each waits for the previous ones.
+      var end = now
+      for write in writes {
+        end = end + .milliseconds(write)
+        times.finished(since: now, now: end)
+      }
       now = now + .seconds(1)
       times.tick(oldestWrite: nil, now: now)
       return times.shortest.milliseconds
@@ -115,10 +122,21 @@ import Testing
     cluster.nodes[0].isDiskStuck = true
     _ = try cluster.apPut(keyspace, "stuck", at: 0, .one, key: "other", timeout: 1000)
     var read = cluster.get("a", .stale)
-    #expect(try cluster.roundTrip(0, read)?.refusedCause == nil)
+    guard case .read? = try cluster.roundTrip(0, read) else {
+      throw TestCluster.TestFailure("the node refused a client that has no alternative")
+    }
     read.hasAlternative = true
     #expect(try cluster.roundTrip(0, read)?.refusedCause == .slowDisk)
     #expect(try cluster.apPut(keyspace, "v", at: 0, .quorum)?.refusedCause == .slowDisk)
+    var write = cluster.mutation(.mutate(keyspace: keyspace, key: "a", .put(value: "v")))
+    write.hasAlternative = true
+    #expect(try cluster.roundTrip(0, write)?.refusedCause == .slowDisk)
+    try cluster.run(milliseconds: 100)
+    let get = Request(.read(.get(keyspace: keyspace, key: "a")), consistency: .quorum)
+    guard case .values(let found, _)? = try cluster.roundTrip(1, get, timeout: 500) else {
+      throw TestCluster.TestFailure("the healthy replicas did not serve a read")
+    }
+    #expect(found.values.isEmpty)
   }
 
   @Test func theNoticeMatchesItsGoldenBytes() throws {

@@ -235,6 +235,27 @@ import Testing
     #expect(cluster.data.count == 20)
   }
 
+  @Test(arguments: [["proxy1:1"], ["1=nowhere:1", "1=proxy1:1"], ["h1:1", "proxy1:1"]])
+  func aClientFindsTheOnlyWorkingRouteAgain(endpoints: [String]) {
+    let cluster = FakeCluster(nodes: 1, endpoints: endpoints)
+    cluster.addQuorumKeyspace("carts")
+    let carts = CallOptions(keyspace: "carts")
+    // The proxy of the last list is down at first.
+    if endpoints[0] == "h1:1" { cluster.unknownAddresses["proxy1:1"] = "no route to host" }
+    _ = cluster.run(put("a"), carts)
+    cluster.advance(milliseconds: 2000)
+    cluster.unknownAddresses = [:]
+    if endpoints[0] == "h1:1" {
+      cluster.unknownAddresses["h1:1"] = "no route to host"
+    } else {
+      cluster.slowAddresses = ["h1:1"]
+    }
+    cluster.disconnect(NodeID(1))
+    let began = cluster.now
+    _ = cluster.run(put("b"), carts)
+    #expect(cluster.quorum.values.count == 2 && cluster.now - began < .seconds(1))
+  }
+
   @Test func aTimeoutNamesTheAddressOfAnUnreachableLeader() {
     let cluster = FakeCluster(endpoints: ["proxy1:1"])
     for node in 1...3 { cluster.unknownAddresses["h\(node):1"] = "no route to host" }

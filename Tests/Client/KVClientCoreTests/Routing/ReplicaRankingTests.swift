@@ -53,12 +53,13 @@ import Testing
   func equallyNearReplicasKeepTheirOrder(delays: [UInt64]) {
     let cluster = cluster(zones: true)
     for at in 0..<3 { cluster.pongDelays[NodeID(UInt32(at + 1))] = delays[at] }
-    #expect(servers(cluster, put, carts, seconds: 7) == [1])
+    for _ in 0..<7 { #expect(servers(cluster, put, carts, seconds: 1) == [1]) }
   }
 
-  @Test func aShortPauseOfANodeDoesNotChangeTheCoordinator() {
+  @Test func neitherLoadNorAShortPauseChangesTheCoordinator() {
     let cluster = cluster()
-    _ = servers(cluster, put, carts, seconds: 5)
+    cluster.pongDelays = [NodeID(1): 40]
+    #expect(servers(cluster, put, carts, seconds: 7) == [1])
     cluster.pongDelays = [NodeID(1): 300]
     for _ in 0..<2 { #expect(servers(cluster, put, carts, seconds: 1) == [1]) }
   }
@@ -69,11 +70,14 @@ import Testing
     let began = cluster.now
     _ = cluster.run(put, carts)
     #expect(cluster.received.last?.node == NodeID(3) && cluster.received.last?.command != nil)
-    #expect(cluster.now - began <= .milliseconds(25))
+    #expect(cluster.now - began <= .milliseconds(50))
   }
 
   @Test func aPortReadsFromItsOwnNode() {
     #expect(servers(cluster(local: 2), get, stale, seconds: 2) == [2])
+    var rotating = stale
+    rotating.rotatesReplicas = true
+    #expect(servers(cluster(local: 2), get, rotating, seconds: 2) == [1, 2, 3])
   }
 
   @Test func anIdleClientSendsNoPings() {
@@ -90,6 +94,9 @@ import Testing
       node == NodeID(1) && request.hasAlternative ? .reply(.failed(slowDisk)) : nil
     }
     #expect(servers(cluster, put, carts, seconds: 2) == [2])
+    // The client tries the node again after 2 s. Only the leader can serve a cp write.
+    #expect(servers(cluster, put, carts, seconds: 1) == [1, 2])
+    #expect(servers(cluster, put, CallOptions(), seconds: 1) == [1])
     cluster.kill(NodeID(2))
     cluster.kill(NodeID(3))
     for _ in 0..<2 {
