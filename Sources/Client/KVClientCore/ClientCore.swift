@@ -258,7 +258,22 @@ package struct ClientCore: Sendable {
         }
       perform(step, slot, now, &outputs)
     }
+    if let group: Int = cluster.routes.groupWithNewLeader.take() { endBackOffs(in: group) }
     cluster.peers.closeIfIdle(peer, now.instant, &outputs)
+  }
+
+  /// Resumes the calls that have waited for an election, which could otherwise add their whole
+  /// back-off to a failover.
+  @inline(never) private mutating func endBackOffs(in group: Int) {
+    for slot in 0..<calls.capacity
+    where calls[slot].state == .backingOff && calls[slot].route == .group(group) {
+      switch calls[slot].lastFailure?.reason {
+      case .notLeader, .noLeader, .noQuorum, .leadershipLost:
+        calls[slot].round.begin()
+        calls.makeReady(slot)
+      default: break
+      }
+    }
   }
 
   private mutating func attemptLost(

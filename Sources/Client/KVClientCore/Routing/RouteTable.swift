@@ -36,6 +36,8 @@ struct RouteTable: Sendable {
     var epoch: Epoch
     /// The peer index of the presumed leader, or -1 if unknown.
     var leaderHint: Int32 = -1
+    /// The peer that has last responded as the leader, or -1.
+    var servingLeader: Int32 = -1
   }
 
   private(set) var view: ClusterView?
@@ -66,6 +68,8 @@ struct RouteTable: Sendable {
   private var rotation: Int
   /// Set if the cluster map may be outdated. `ClientCore` then fetches the map and clears this.
   var needsMap = false
+  /// A group whose new leader has just responded. `ClientCore` then clears this.
+  var groupWithNewLeader: Int?
   /// The time at which the last cluster map arrived.
   var fetchedAt = Instant.zero
 
@@ -210,7 +214,11 @@ struct RouteTable: Sendable {
   mutating func learnLeader(_ peer: Int, of route: Route, from receipt: Receipt) {
     guard case .group(let group) = route else { return }
     switch receipt.served {
-    case .commit, .readIndex, .lease: groups[group].leaderHint = Int32(peer)
+    case .commit, .readIndex, .lease:
+      groups[group].leaderHint = Int32(peer)
+      guard groups[group].servingLeader != Int32(peer) else { return }
+      groups[group].servingLeader = Int32(peer)
+      groupWithNewLeader = group
     case .session, .stale: break
     }
   }

@@ -256,6 +256,18 @@ import Testing
     #expect(cluster.quorum.values.count == 2 && cluster.now - began < .seconds(1))
   }
 
+  @Test func theFirstResponseOfANewLeaderEndsTheBackOffOfOtherCalls() {
+    let cluster = FakeCluster(partitions: 1)
+    _ = cluster.run(put("a"))
+    cluster.noLeader = true
+    let waiting = cluster.call(put("b"))
+    cluster.advance(milliseconds: 500)
+    cluster.noLeader = false
+    cluster.leaders[1] = NodeID(2)
+    cluster.call(put("c"))
+    #expect(cluster.completions[waiting] != nil && cluster.data.count == 3)
+  }
+
   @Test func aTimeoutNamesTheAddressOfAnUnreachableLeader() {
     let cluster = FakeCluster(endpoints: ["proxy1:1"])
     for node in 1...3 { cluster.unknownAddresses["h\(node):1"] = "no route to host" }
