@@ -2,28 +2,30 @@
 
 The clients of redis-py, Ruby and Predis resume within 3 s of their node's death or shutdown, also
 with TLS and a token. The successor of a killed or silent master is announced, but a new leader
-is not. A node that is cut off sends its clients away.
+is not, so go-redis loses and doubles no job through eight drains. A node that is cut off sends its
+clients away.
 """
 
 import select
 import signal
 import time
+from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
+from System import tools
 from System.cluster import REDIS, Cluster
 from System.credentials import PLAINTEXT, Credentials
 from System.links import Links
 from System.pauses import repeat_if_paused, require_timely, timed_trial
-from System.processes import HOST, Failure, seconds_until
+from System.processes import BUILD_SECONDS, HOST, Failure, run, seconds_until
 from System.resp import encode
-from System.tools import VIRTUAL_ENVIRONMENT
 
 RESUME_SECONDS = 3
 APPS = Path(__file__).with_name("sentinel_apps")
-INTERPRETERS = {"py": VIRTUAL_ENVIRONMENT / "bin/python", "rb": "ruby", "php": "php"}
+INTERPRETERS = {"py": tools.VIRTUAL_ENVIRONMENT / "bin/python", "rb": "ruby", "php": "php"}
 
 
 def master(cluster: Cluster, node: int, user: Credentials = PLAINTEXT, name: str = "mymaster"):
@@ -132,6 +134,46 @@ def test_a_new_leader_is_not_announced(programs, port):
         time.sleep(0.5)
         assert subscriber.call("ping") == ["pong", ""]
         assert master(cluster, 1) == old
+
+
+def build_go_queue() -> Path:
+    """Debian 12 has only go-redis 5, and its Go is too old for current versions."""
+    names = ("redis-go-redis", "cespare-xxhash-v2", "dgryski-go-rendezvous")
+    program = tools.TOOLS / "go-queue"
+    with tools.installing():
+        files = tools.unpacked_from_unstable("go-redis", *(f"golang-github-{n}-dev" for n in names))
+        go = tools.required_conda_programs("go") / "go"
+        settings = ["GO111MODULE=off", "CGO_ENABLED=0", f"GOPATH={files}/usr/share/gocode"]
+        run("env", *settings, go, "build", "-o", program, APPS / "queue.go", seconds=BUILD_SECONDS)
+    return program
+
+
+@pytest.mark.full
+@pytest.mark.conda("go")
+def test_go_redis_keeps_its_jobs_through_drains(programs, port):
+    program = build_go_queue()
+    with Cluster(programs, port, has_redis=True) as cluster:
+        elect(cluster.start_all(), 1)
+        cluster.start(program, *(cluster.address(node, REDIS) for node in cluster.ids))
+        observer = cluster.enter_context(cluster.redis(1))
+
+        def await_jobs() -> None:
+            goal = observer.call("llen", "done") + 100
+            seconds_until(lambda: observer.call("llen", "done") >= goal, "further jobs")
+
+        for _ in range(8):
+            await_jobs()
+            (place,) = cluster.kvctl.json("where", "any", "--keyspace", "redis")
+            cluster.kvctl.run("members", "drain", place["leader"], "--wait", "60s")
+            await_jobs()
+            cluster.kvctl.run("members", "undrain", place["leader"])
+        observer.call("set", "stop", 1)
+        seconds_until(lambda: observer.call("exists", "ended"), "the queue to empty")
+        done = Counter(map(int, observer.call("lrange", "done", 0, -1)))
+        jobs = range(int(observer.call("get", "ended")))
+        lost, doubled = [n for n in jobs if not done[n]], [n for n in jobs if done[n] > 1]
+        print(f"{len(jobs)} jobs, {len(lost)} lost, {len(doubled)} doubled")
+        assert (lost, doubled) == ([], [])
 
 
 def test_an_isolated_node_sends_its_clients_away(programs, port):

@@ -22,6 +22,7 @@ FULL_REQUIREMENTS = Path(__file__).with_name("requirements-full.txt")
 # The packages of conda-forge, by the name of their folder.
 CONDA = {
     "coredns": "coredns=1.8.4",
+    "go": "go-nocgo=1.26",
     "kubernetes": "kubernetes-server=1.34.3 kubernetes-client=1.34.3",
     "postgresql": "postgresql=17",
     "seaweedfs": "seaweedfs=4.18",
@@ -97,13 +98,18 @@ def valkey_server() -> Path | None:
 
 
 def etcd_programs() -> Path:
-    """Return the folder with etcd and etcdctl of Debian unstable, because Debian 12 has only 3.4.
+    """Return the folder with etcd and etcdctl. Debian 12 has only 3.4."""
+    return unpacked_from_unstable("etcd", "etcd-server", "etcd-client") / "usr/bin"
+
+
+def unpacked_from_unstable(name: str, *packages: str) -> Path:
+    """Return the files of packages of Debian unstable.
 
     The download uses the system's mirror, but leaves its package lists unchanged.
     """
-    folder = TOOLS / "etcd"
+    folder = TOOLS / name
     if not folder.exists():
-        note(f"unpacking etcd of Debian unstable in {folder}")
+        note(f"unpacking {name} of Debian unstable in {folder}")
         with tempfile.TemporaryDirectory(dir=TOOLS) as scratch:
             script = """cd "$1"
                 mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' |
@@ -114,11 +120,11 @@ def etcd_programs() -> Path:
                 apt=(apt-get -o "Dir::Etc::SourceList=$1/sid.list" -o Dir::Etc::SourceParts=-
                     -o "Dir::State::Lists=$1/lists" -o "Dir::Cache=$1" -o Acquire::Languages=none)
                 "${apt[@]}" update
-                "${apt[@]}" download etcd-server etcd-client
+                "${apt[@]}" download "${@:2}"
                 for package in ./*.deb; do dpkg-deb --extract "$package" files; done"""
-            shell(script, scratch)
+            shell(script, scratch, *packages)
             Path(scratch, "files").rename(folder)
-    return folder / "usr/bin"
+    return folder
 
 
 def skip_outside_ci(reason: str) -> NoReturn:
