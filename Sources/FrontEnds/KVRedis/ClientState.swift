@@ -16,7 +16,7 @@ final class ClientState {
   let id: UInt64
   let remote: String
   /// The remote address without its port.
-  let host: String
+  private(set) lazy var host: String = HostPort(parsing: remote)?.host ?? remote
   let connected = SystemClock.instant()
   var name = ""
   var database = 0
@@ -35,10 +35,6 @@ final class ClientState {
   var isBlocked = false {
     didSet { if isListed { count(in: directory.blocked, oldValue, isBlocked) } }
   }
-  /// The subscriptions of any kind that match `Sentinel.switchChannel`.
-  var namesSwitchChannel: Bool = false
-  var switchPatterns: Set<Bytes> = []
-  var followsMaster: Bool { namesSwitchChannel || !switchPatterns.isEmpty }
   /// The master that `Sentinel` last reported to this client.
   var knownMaster: RedisAddress?
   /// Sentinel clients send `ROLE` to check the node to which they were sent.
@@ -55,7 +51,6 @@ final class ClientState {
   init(remote: String, frontEnd: FrontEnd, directory: PortDirectory) {
     id = directory.nextID()
     self.remote = remote
-    host = HostPort(parsing: remote)?.host ?? remote
     self.frontEnd = frontEnd
     self.directory = directory
   }

@@ -53,7 +53,7 @@ final class CommandRunner {
     self.connection = connection
     self.client = client
     self.table = table
-    subscriber = Subscriber(table.subscriptions, of: client, on: connection)
+    subscriber = Subscriber(table.subscriptions, on: connection)
     publisher = Publisher(connection: connection, table: table)
     local = ConnectionCommands(client: client, table: table)
   }

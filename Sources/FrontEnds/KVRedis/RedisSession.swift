@@ -69,6 +69,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
 
   private var isBlocked: Bool { blocking?.isBlocked == true }
 
+  var subscriber: Subscriber { runner.subscriber }
   var localAddress: HostPort? { connection.localAddress.flatMap(HostPort.init(parsing:)) }
   /// The connection's line in `CLIENT LIST`.
   var listing: String {
@@ -347,6 +348,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     let bytes = request.arguments.memoryBytes
     task = Task(executorPreference: table.executor) { [self] in
       var last: Caller?
+      var replaced: [RESPValue]?
       let result = await blocking?.run(on: store) { () throws(CommandError) in
         let next = caller(
           try client.currentUser(), received: last == nil ? request.received : .now, bytes: bytes)
@@ -356,7 +358,8 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
         memory.release()
         advance()
       } endsWith: {
-        replacementsInOutage(for: [$0]) != nil
+        replaced = replacementsInOutage(for: [$0])
+        return replaced != nil
       }
       bookmark = blocking.take()?.poll?.bookmark
       noteProgress()
@@ -364,7 +367,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       if let delivery = result?.delivery, let last, connection.isOpen {
         table.deliveries.add(delivery, for: last, sentBy: self)
       }
-      callEnded([reply])
+      callEnded([reply], replacedBy: replaced)
     }
   }
 
@@ -393,7 +396,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     task = Task(executorPreference: table.executor) { [self] in
       let error = await runner.subscriber.subscribe(
         arguments, from: known, of: self, for: caller, on: store)
-      if client.followsMaster { table.sentinel.add(self) }
+      if subscriber.followsMaster { table.sentinel.add(self) }
       isSubscribing = false
       // This starts the next request. If that subscribes too, no message can slip in between.
       callEnded(error.map { [$0] } ?? [])
@@ -404,7 +407,10 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
 
   /// Sends the replies of a call to the store, and continues with the next request.
   private func callEnded(_ replies: [RESPValue]) {
-    let replaced: [RESPValue]? = replacementsInOutage(for: replies)
+    callEnded(replies, replacedBy: replacementsInOutage(for: replies))
+  }
+
+  private func callEnded(_ replies: [RESPValue], replacedBy replaced: [RESPValue]?) {
     outageReplies.sent(replies)
     for reply in replaced ?? replies { send(reply) }
     task = nil

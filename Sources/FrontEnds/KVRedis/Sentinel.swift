@@ -143,7 +143,7 @@ final class Sentinel {
   }
 
   private func announce() {
-    for session in subscribers.values where !session.client.followsMaster { remove(session) }
+    for session in subscribers.values where !session.subscriber.followsMaster { remove(session) }
     guard frontEnd.isReady, let nodes else { return }
     let failed: RedisAddress? = choices.first { nodes.serving(at: $0) == nil }
     choices.removeAll { $0 == failed || $0 == nodes.chosen.address }
@@ -161,8 +161,9 @@ final class Sentinel {
       let addresses = [old, new].map { Self.resolve($0, for: session) }
       let text = addresses.reduce(name) { "\($0) \($1.host) \($1.port)" }
       let message: [RESPValue] = [.bulk(Self.switchChannel), .text(text)]
-      if client.namesSwitchChannel { session.send(.push([.text("message")] + message)) }
-      for pattern in client.switchPatterns.sorted() {
+      let subscriber: Subscriber = session.subscriber
+      if subscriber.namesSwitchChannel { session.send(.push([.text("message")] + message)) }
+      for pattern in subscriber.switchPatterns.sorted() {
         session.send(.push([.text("pmessage"), .bulk(pattern)] + message))
       }
     }

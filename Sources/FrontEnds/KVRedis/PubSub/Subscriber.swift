@@ -8,25 +8,29 @@ internal import KVRedisStore
 /// The channels and patterns of one connection.
 final class Subscriber {
   private let all: Subscriptions
-  private let client: ClientState
   private let barrier: ReplyBarrier
   private var channels: [Bytes: Subscription] = [:] { didSet { updateClient() } }
   private var patterns: [Bytes: Subscription] = [:] { didSet { updateClient() } }
   /// The channels that get only the events of `Sentinel`.
   private var sentinelChannels: Set<Bytes> = []
+  /// The patterns that match `Sentinel.switchChannel`.
+  private(set) var switchPatterns: Set<Bytes> = []
   /// Whether the connection counts in `pubsub_clients`.
   private var isCounted = false
   private var isClosed = false
   private var lastStart: Subscription.Start?
 
-  init(_ all: Subscriptions, of client: ClientState, on connection: Connection) {
+  init(_ all: Subscriptions, on connection: Connection) {
     barrier = ReplyBarrier(connection, counts: all.peers.own)
     self.all = all
-    self.client = client
   }
 
   var count: Int { channels.count + patterns.count + sentinelChannels.count }
   var patternCount: Int { patterns.count }
+  var namesSwitchChannel: Bool {
+    sentinelChannels.contains(Sentinel.switchChannel) || channels[Sentinel.switchChannel] != nil
+  }
+  var followsMaster: Bool { namesSwitchChannel || !switchPatterns.isEmpty }
 
   private func updateClient() {
     let isSubscribed = !channels.isEmpty || !patterns.isEmpty
@@ -80,17 +84,14 @@ final class Subscriber {
     guard (isPattern ? patterns[new.name] : channels[new.name]) == nil else { return }
     if isPattern { patterns[new.name] = new } else { channels[new.name] = new }
     all.activate(new)
-    if !isPattern {
-      if new.name == Sentinel.switchChannel { client.namesSwitchChannel = true }
-    } else if GlobPattern(new.name).matches(Sentinel.switchChannel) {
-      client.switchPatterns.insert(new.name)
+    if isPattern, GlobPattern(new.name).matches(Sentinel.switchChannel) {
+      switchPatterns.insert(new.name)
     }
   }
 
   /// Returns the confirmation.
   func addSentinelChannel(_ name: Bytes) -> RESPValue {
     sentinelChannels.insert(name.detached())
-    if name == Sentinel.switchChannel { client.namesSwitchChannel = true }
     return confirmation("subscribe", name)
   }
 
@@ -105,12 +106,7 @@ final class Subscriber {
     guard !names.isEmpty else { return [confirmation(command, nil)] }
     defer { barrier.extend() }
     return names.map { name in
-      if arePatterns {
-        client.switchPatterns.remove(name)
-      } else {
-        sentinelChannels.remove(name)
-        if name == Sentinel.switchChannel { client.namesSwitchChannel = false }
-      }
+      if arePatterns { switchPatterns.remove(name) } else { sentinelChannels.remove(name) }
       let old =
         arePatterns ? patterns.removeValue(forKey: name) : channels.removeValue(forKey: name)
       if let old { all.remove(old) }
@@ -123,8 +119,7 @@ final class Subscriber {
     guard count > 0 else { return }
     for subscription in [channels.values, patterns.values].joined() { all.remove(subscription) }
     sentinelChannels = []
-    client.namesSwitchChannel = false
-    client.switchPatterns = []
+    switchPatterns = []
     channels = [:]
     patterns = [:]
     if !isClosing { barrier.extend() }
