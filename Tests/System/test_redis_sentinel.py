@@ -176,13 +176,18 @@ def test_go_redis_keeps_its_jobs_through_drains(programs, port):
         assert (lost, doubled) == ([], [])
 
 
+def start_with_links(cluster: Cluster, leader: int) -> Links:
+    links = Links(cluster)
+    for node in cluster.ids:
+        links.start_node(node)
+    cluster.wait_ready()
+    elect(cluster, leader)
+    return links
+
+
 def test_an_isolated_node_sends_its_clients_away(programs, port):
     with Cluster(programs, port, has_redis=True) as cluster:
-        links = Links(cluster)
-        for node in cluster.ids:
-            links.start_node(node)
-        cluster.wait_ready()
-        elect(cluster, 2)
+        links = start_with_links(cluster, leader=2)
         reader, worker, subscriber, checker = (
             cluster.enter_context(cluster.redis(1)) for _ in range(4)
         )
@@ -197,6 +202,22 @@ def test_an_isolated_node_sends_its_clients_away(programs, port):
                 connection.socket.settimeout(20)
                 assert connection.socket.recv(1) == b""
         seconds_until(lambda: reader.call("get", "k") is None, "the node to serve again")
+
+
+@pytest.mark.parametrize("leader", [1, 2], ids=["leader", "follower"])
+def test_idle_workers_leave_an_isolated_node(programs, port, leader):
+    """One worker is blocked when the outage starts, and the other is between two pops."""
+    with Cluster(programs, port, has_redis=True) as cluster:
+        links = start_with_links(cluster, leader)
+        blocked, polling = (cluster.enter_context(cluster.redis(1)) for _ in range(2))
+        assert polling.call("llen", "other") == 0
+        blocked.socket.sendall(encode("brpop", "jobs", 0))
+        assert polling.call("brpop", "other", 0.5) is None
+        with links.isolated(1):
+            polling.socket.sendall(encode("brpop", "other", 0.5))
+            for worker in (blocked, polling):
+                worker.socket.settimeout(15)
+                assert worker.read().code == "LOADING"
 
 
 def test_settings(programs, port):

@@ -35,6 +35,8 @@ final class ClientState {
   var isBlocked = false {
     didSet { if isListed { count(in: directory.blocked, oldValue, isBlocked) } }
   }
+  /// Identifies the last blocking pop if it had to wait. See `BlockingCommand.expectsNothing`.
+  var waitedPop: Int?
   /// The master that `Sentinel` last reported to this client.
   var knownMaster: RedisAddress?
   /// Sentinel clients send `ROLE` to check the node to which they were sent.

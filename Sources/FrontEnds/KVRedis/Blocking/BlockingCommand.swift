@@ -16,6 +16,13 @@ final class BlockingCommand {
   private let waiter: Waiter
   private let end: Instant?
   private let client: ClientState
+  private let keys: [Bytes]
+  /// Whether the next attempt reads the keys, and pops only if one exists. A pop that is cut off
+  /// from its leader is undecided and keeps its client on this node, whereas a read just fails.
+  ///
+  /// A first attempt reads only if the same command had to wait last time. A busy queue thus needs
+  /// no further round trip, and an invalid command still fails at once.
+  private var expectsNothing: Bool = false
   /// Whether an attempt has found nothing, so that the client counts as blocked.
   private(set) var isBlocked = false {
     didSet { if isBlocked != oldValue { client.isBlocked = isBlocked } }
@@ -29,6 +36,7 @@ final class BlockingCommand {
     self.poll = poll
     self.client = client
     self.table = table
+    keys = wait.keys
     let kind: Waiter.Kind =
       if let group = wait.group {
         .consumer(group: group.hashValue)
@@ -39,7 +47,19 @@ final class BlockingCommand {
       }
     waiter = table.blocked.add(keys: wait.keys, database: client.database, user: user, kind: kind)
     end = wait.milliseconds.map { SystemClock.instant() + .milliseconds(min($0, 1 << 40)) }
+    if let last = client.waitedPop.take() { expectsNothing = last == fingerprint }
   }
+
+  private var fingerprint: Int {
+    var hasher: Hasher = Hasher()
+    hasher.combine(command.arguments)
+    hasher.combine(client.database)
+    hasher.combine(client.user?.name)
+    return hasher.finalize()
+  }
+
+  /// The stream of a consumer group exists even without new entries.
+  private var isPlainPop: Bool { !onlyReads && command.spec.name != "xreadgroup" }
 
   private var isOverdue: Bool { SystemClock.instant() >= (end ?? .distantFuture) }
   var isSleeping: Bool { waiter.isSleeping }
@@ -64,6 +84,7 @@ final class BlockingCommand {
     defer {
       table.blocked.remove(waiter, hasPopped: hasPopped)
       if isBlocked { client.isBlocked = false }
+      if isPlainPop, isBlocked || expectsNothing && !hasPopped { client.waitedPop = fingerprint }
     }
     while true {
       var caller: Caller
@@ -92,6 +113,7 @@ final class BlockingCommand {
       willSleep()
       await table.blocked.sleep(
         waiter, as: caller.user, until: mustRetry ? min(retry, end ?? retry) : end)
+      expectsNothing = isPlainPop && !waiter.isSignalled
       // A poll ends with an attempt, because the feed reports an entry only some time after it.
       if waiter.isCancelled || (isOverdue && (poll == nil || mustRetry)) { return (timeout, nil) }
     }
@@ -101,12 +123,26 @@ final class BlockingCommand {
     -> (RESPValue, Delivery?)
   {
     guard var current = poll else {
+      if expectsNothing, let reply = await replyWithoutPop(for: caller, on: store) {
+        return (reply, nil)
+      }
       // The entries of a group stay pending, and a batch of them exceeds the limits of a tracked
       // pop.
-      let isTracked = table.redelivers && !onlyReads && command.spec.name != "xreadgroup"
-      return await store.pop(command, isTracked: isTracked, for: caller)
+      return await store.pop(command, isTracked: table.redelivers && isPlainPop, for: caller)
     }
     defer { poll = current }
     return (await current.attempt { await store.run($0, for: caller) }, nil)
+  }
+
+  /// Returns `nil` if the pop must run. It also reports any error other than a refusal itself.
+  private func replyWithoutPop(for caller: Caller, on store: isolated RedisStore) async
+    -> RESPValue?
+  {
+    guard let spec = CommandTable.spec(named: "exists"),
+      let query = try? StoreCommand(spec, ["exists"] + keys, database: caller.database),
+      let reply = await store.run([query], for: caller).first
+    else { return nil }
+    if waiter.isCancelled || reply == .encoded(":0\r\n") { return .nullArray }
+    return reply.errorMessage?.hasPrefix("TRYAGAIN") == true ? reply : nil
   }
 }

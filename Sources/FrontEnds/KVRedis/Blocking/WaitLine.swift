@@ -15,6 +15,8 @@ final class Waiter {
   fileprivate var claim: WaitLine?
   private var resume: (() -> Void)?
   private(set) var isCancelled = false
+  /// Whether a write has been reported to this waiter since the start of its last attempt.
+  fileprivate(set) var isSignalled: Bool = false
 
   init(in lines: [WaitLine]) { places = lines.map { $0.append(self) } }
 
@@ -26,7 +28,8 @@ final class Waiter {
   /// Ends an attempt that has found nothing. Returns false if a key may have changed since.
   func maySleep() -> Bool {
     claim = nil
-    return !isCancelled && places.allSatisfy { $0.writes == $0.line.writes }
+    isSignalled = places.contains { $0.writes != $0.line.writes }
+    return !isCancelled && !isSignalled
   }
 
   func sleep(until resume: @escaping () -> Void) {
@@ -96,6 +99,7 @@ final class WaitLine {
   /// waiters try once more.
   func signal() {
     if wakesAll || oldestSleeper == nil { writes += 1 }
+    oldestSleeper?.isSignalled = true
     wake()
   }
 
