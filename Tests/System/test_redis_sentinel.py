@@ -220,6 +220,19 @@ def test_idle_workers_leave_an_isolated_node(programs, port, leader):
                 assert worker.read().code == "LOADING"
 
 
+def test_members_without_a_redis_port_count_towards_the_majority(programs, port):
+    with Cluster(programs, port) as cluster:
+        links = Links(cluster)
+        for node in (1, 2):
+            links.start_node(node, "--redis", cluster.address(node, REDIS))
+        links.start_node(3)
+        cluster.wait_ready()
+        reader = cluster.enter_context(cluster.redis(1))
+        seconds_until(lambda: reader.call("get", "k") is None, "the database")
+        with links.isolated(1):
+            assert reader.call("get", "k").code == "LOADING"
+
+
 def test_settings(programs, port):
     """The leader has no Redis port, and the only port has another address for its clients."""
     with Cluster(programs, port, size=2) as cluster:

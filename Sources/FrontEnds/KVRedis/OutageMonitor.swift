@@ -2,28 +2,37 @@ internal import KVBase
 internal import KVFrontEnd
 internal import KVLoop
 internal import KVNodeContract
+internal import KVRedisStore
 
-/// Detects for one loop of the port that its node is cut off from the majority.
-final class OutageMonitor {
+/// Detects for one loop of the port that its node is cut off from the majority. All state is
+/// confined to that loop's thread.
+final class OutageMonitor: @unchecked Sendable {
   private static var interval: TimeAmount { .milliseconds(250) }
+  /// The time for which a check stays valid. It includes the delay of the next one.
+  private static var validity: Duration { .milliseconds(500) }
 
   private let frontEnd: FrontEnd
   private let loop: EventLoop
+  private let executor: LoopTaskExecutor
   private let delay: TimeAmount
   private var timer: LoopTimer?
   /// When the current outage counts as lasting. It is in the distant future once it was reported.
   private var lastingAt: Instant?
+  private var lastCutOff: ContinuousClock.Instant?
 
-  init(frontEnd: FrontEnd, loop: EventLoop, delay: TimeAmount) {
+  init(frontEnd: FrontEnd, store: RedisStore, delay: TimeAmount) {
     self.frontEnd = frontEnd
-    self.loop = loop
+    loop = store.loop
+    executor = store.executor
     self.delay = delay
   }
 
-  /// Suspected peers count as lost, because a silent link outlasts the time limit of a command.
-  var isCutOff: Bool {
-    guard let peers = frontEnd.localNode.redisNodes()?.peers else { return true }
-    return peers.count > 1 && peers.count { $0.isSuspect || !$0.isConnected } * 2 > peers.count
+  /// Whether an outage explains the refusal of a command. The outage may have ended meanwhile,
+  /// because the command's time can run out before the returning nodes have elected a leader.
+  func affectsCommand(received: ContinuousClock.Instant) -> Bool {
+    guard frontEnd.localNode.redisNodes() != nil else { return true }
+    guard let lastCutOff else { return false }
+    return lastCutOff + Self.validity >= max(received, .now - Caller.standardTimeLimit)
   }
 
   var hasLasted: Bool { lastingAt == .distantFuture }
@@ -32,7 +41,14 @@ final class OutageMonitor {
   func start(onLasting: @escaping () -> Void) {
     guard timer == nil else { return }
     timer = LoopTimer(loop: loop) { [weak self] in
-      if self?.becameLasting() == true { onLasting() }
+      guard let self else { return }
+      let nodes: RedisNodes? = frontEnd.localNode.redisNodes()
+      let lacksMajority: Bool = frontEnd.isReady && nodes == nil
+      if lacksMajority { lastCutOff = .now }
+      if nodes?.peers.contains(where: { $0.isSuspect || !$0.isConnected }) == true {
+        checkMembers()
+      }
+      if becameLasting(lacksMajority: lacksMajority) { onLasting() }
     }
     timer?.start(after: Self.interval, every: Self.interval)
   }
@@ -42,9 +58,20 @@ final class OutageMonitor {
     lastingAt = nil
   }
 
-  private func becameLasting() -> Bool {
+  /// Suspected members count as lost, because a silent link outlasts the time limit of a command.
+  /// The report costs the node's own loop some work, so it is read only while a port is missing.
+  private func checkMembers() {
+    Task(executorPreference: executor) { [self] in
+      guard let peers = await frontEnd.localNode.state()?.report.peers else { return }
+      let lost: Int = peers.count {
+        $0.link != .connected || $0.member.liveness != .up && $0.member.liveness != .unknown
+      }
+      if lost * 2 > peers.count { lastCutOff = .now }
+    }
+  }
+
+  private func becameLasting(lacksMajority: Bool) -> Bool {
     let now: Instant = SystemClock.instant()
-    let lacksMajority: Bool = frontEnd.isReady && frontEnd.localNode.redisNodes() == nil
     lastingAt = lacksMajority ? lastingAt ?? now + delay : nil
     guard let due = lastingAt, now >= due else { return false }
     lastingAt = .distantFuture

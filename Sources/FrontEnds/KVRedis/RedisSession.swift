@@ -433,7 +433,8 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
 
   private func replacementsInOutage(for replies: [RESPValue]) -> [RESPValue]? {
     guard let replacements = outageReplies.replacements(for: replies), batch == nil,
-      input.requests.isEmpty, !order.isRejecting, table.outages.isCutOff
+      input.requests.isEmpty, !order.isRejecting,
+      table.outages.affectsCommand(received: client.lastRequest)
     else { return nil }
     return replacements
   }
