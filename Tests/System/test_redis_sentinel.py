@@ -233,6 +233,29 @@ def test_members_without_a_redis_port_count_towards_the_majority(programs, port)
             assert reader.call("get", "k").code == "LOADING"
 
 
+def test_an_undecided_acknowledgement_outlasts_an_outage(programs, port):
+    """Celery exits on UNKNOWN. Increments still get it, before their clients send them again."""
+    with Cluster(programs, port, has_redis=True) as cluster:
+        links = start_with_links(cluster, leader=2)
+        transactions = [
+            [("zrem", "index", "job"), ("hdel", "unacked", "job")],
+            [("zadd", "index", 1, "next"), ("hset", "unacked", "next", "body")],
+            [("zadd", "scores", "INCR", 1, "a")],
+            [("hset", "visits", "a", 1), ("incr", "n")],
+        ]
+        clients = [cluster.enter_context(cluster.redis(1)) for _ in transactions]
+        assert clients[0].pipeline("zadd index 1 job", "hset unacked job body") == [1, 1]
+        for client, commands in zip(clients, transactions, strict=True):
+            assert client.call("set", "k", 1) == client.call("multi") == "OK"
+            assert {client.call(*command) for command in commands} == {"QUEUED"}
+        with links.isolated(1):
+            for client in clients:
+                client.socket.sendall(encode("exec"))
+            assert [client.read().code for client in clients[2:]] == ["UNKNOWN"] * 2
+            seconds_until(lambda: master(cluster, 1) is None, "the links to end")
+        assert [client.read() for client in clients[:2]] == [[1, 1]] * 2
+
+
 def test_settings(programs, port):
     """The leader has no Redis port, and the only port has another address for its clients."""
     with Cluster(programs, port, size=2) as cluster:

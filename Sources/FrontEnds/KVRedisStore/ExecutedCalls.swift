@@ -266,7 +266,14 @@ struct ExecutedCalls {
   ) async throws(StoreError) -> RedisResult {
     guard let call = call(kind, commands, watching: watched) else { return RedisResult(.tooLarge) }
     guard commands.mayPop(isAtomic: kind == .transaction) else {
-      return try await send(call, to: partition, writes: commands.mayWrite)
+      // Celery records its jobs with such transactions, and exits on `UNKNOWN`. A longer wait may
+      // make a client send its commands again, which other writes would not tolerate.
+      let awaitsOutcome: Bool =
+        kind == .transaction && commands.onlySetsMembers
+        && !database.requests.caller.order.hasClientLeft
+      return try await send(
+        call, to: partition, writes: commands.mayWrite,
+        timeoutIfUnknown: awaitsOutcome ? Self.popTimeout : nil)
     }
     do {
       return try await sendPop(call, to: partition)

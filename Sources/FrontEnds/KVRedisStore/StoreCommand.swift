@@ -18,10 +18,20 @@ package struct StoreCommand: Sendable {
   }
 
   var keys: [Bytes] { spec.keys(in: arguments) }
+
+  /// Whether the command only sets or removes named members, so that a repetition changes nothing.
+  fileprivate var setsMembers: Bool {
+    switch spec.name {
+    case "hset", "hmset", "hdel", "sadd", "srem", "zrem": true
+    case "zadd": !arguments.dropFirst(2).contains { $0.count == 4 && $0.keyword == "incr" }
+    default: false
+    }
+  }
 }
 
 extension ArraySlice<StoreCommand> {
   var mayWrite: Bool { contains { $0.spec.isWrite } }
+  var onlySetsMembers: Bool { !isEmpty && allSatisfy(\.setsMembers) }
 
   /// Whether the replies may be the only copy of data that the commands remove.
   func mayPop(isAtomic: Bool) -> Bool {
