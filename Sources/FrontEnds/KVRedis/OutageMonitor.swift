@@ -3,6 +3,7 @@ internal import KVFrontEnd
 internal import KVLoop
 internal import KVNodeContract
 internal import KVRedisStore
+internal import KVWire
 
 /// Detects for one loop of the port that its node is cut off from the majority. All state is
 /// confined to that loop's thread.
@@ -11,6 +12,8 @@ final class OutageMonitor: @unchecked Sendable {
   /// The time for which a check stays valid. It includes the delay of the next one.
   private static var validity: Duration { .milliseconds(500) }
 
+  /// A test's fault is not visible on the threads of a port, so it is read at the port's creation.
+  let closesUndecided: Bool = OutageFault.undecidedCommandClosed.isPlanted
   private let frontEnd: FrontEnd
   private let loop: EventLoop
   private let executor: LoopTaskExecutor
@@ -19,6 +22,8 @@ final class OutageMonitor: @unchecked Sendable {
   /// When the current outage counts as lasting. It is in the distant future once it was reported.
   private var lastingAt: Instant?
   private var lastCutOff: ContinuousClock.Instant?
+  /// The number of other members, if it has been read since a port went missing.
+  private var otherMembers: Int?
 
   init(frontEnd: FrontEnd, store: RedisStore, delay: TimeAmount) {
     self.frontEnd = frontEnd
@@ -45,9 +50,7 @@ final class OutageMonitor: @unchecked Sendable {
       let nodes: RedisNodes? = frontEnd.localNode.redisNodes()
       let lacksMajority: Bool = frontEnd.isReady && nodes == nil
       if lacksMajority { lastCutOff = .now }
-      if nodes?.peers.contains(where: { $0.isSuspect || !$0.isConnected }) == true {
-        checkMembers()
-      }
+      if let nodes { checkMembers(ports: nodes.peers) }
       if becameLasting(lacksMajority: lacksMajority) { onLasting() }
     }
     timer?.start(after: Self.interval, every: Self.interval)
@@ -59,13 +62,20 @@ final class OutageMonitor: @unchecked Sendable {
   }
 
   /// Suspected members count as lost, because a silent link outlasts the time limit of a command.
-  /// The report costs the node's own loop some work, so it is read only while a port is missing.
-  private func checkMembers() {
+  /// The report is costly, so it is read only if a port is missing and the rest may be a minority.
+  private func checkMembers(ports: [RedisNodes.Node]) {
+    let serving: Int = ports.count { $0.isConnected && !$0.isSuspect }
+    guard serving < ports.count else {
+      otherMembers = nil
+      return
+    }
+    if let otherMembers, serving * 2 >= otherMembers { return }
     Task(executorPreference: executor) { [self] in
       guard let peers = await frontEnd.localNode.state()?.report.peers else { return }
       let lost: Int = peers.count {
         $0.link != .connected || $0.member.liveness != .up && $0.member.liveness != .unknown
       }
+      otherMembers = peers.count
       if lost * 2 > peers.count { lastCutOff = .now }
     }
   }

@@ -1,4 +1,11 @@
+internal import KVBase
 internal import KVRESP
+
+/// The planted faults of the signals that send clients to another node. Only unit tests catch them.
+package enum OutageFault: String, PlantedFault {
+  case loadingAfterEffect = "a pipeline that may have had an effect ends with LOADING"
+  case undecidedCommandClosed = "an outage closes a connection that has an undecided write or pop"
+}
 
 /// Decides when a node that is cut off from the majority may replace `TRYAGAIN` with `LOADING`.
 ///
@@ -10,6 +17,7 @@ struct OutageReplies {
   private var mayHaveRun: Bool = false
 
   mutating func sent(_ replies: [RESPValue]) {
+    guard !OutageFault.loadingAfterEffect.isPlanted else { return }
     mayHaveRun = mayHaveRun || !replies.allSatisfy(Self.isRefusal)
   }
 

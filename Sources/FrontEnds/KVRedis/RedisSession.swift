@@ -132,7 +132,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   func outageHasLasted() {
     if blocking?.isSleeping == true {
       blocking?.wake()
-    } else if runner.subscriber.count > 0, !isBusy, batch == nil {
+    } else if subscriber.count > 0, !isBusy && batch == nil || table.outages.closesUndecided {
       close(after: nil)
     }
   }

@@ -23,6 +23,7 @@ final class ChannelNode: ListenerHandler, ConnectionHandler, @unchecked Sendable
   private var waiting: [Waiting] = []
   private var messages: [Change] = []
   private var withholdsReads = false
+  private var withholdsCalls = false
   private var reads = 0
 
   init() throws {
@@ -47,6 +48,21 @@ final class ChannelNode: ListenerHandler, ConnectionHandler, @unchecked Sendable
     _ = await loop.result { [self] in
       withholdsReads = withholds
       respond()
+    }
+  }
+
+  func withholdCalls(_ withholds: Bool) async {
+    _ = await loop.result { [self] in
+      withholdsCalls = withholds
+      respond()
+    }
+  }
+
+  var hasWithheldCall: Bool {
+    get async {
+      await loop.result { [self] in
+        waiting.contains { if case .redis = $0.request.body { true } else { false } }
+      } ?? false
     }
   }
 
@@ -150,6 +166,7 @@ final class ChannelNode: ListenerHandler, ConnectionHandler, @unchecked Sendable
       return .watch([
         WatchProgress(cursor.partition, .ok, through: index, leader: NodeID(1), changes: changes)
       ])
+    case .redis where withholdsCalls: return nil
     case .redis(let call):
       var commands = ByteReader(call.commands)
       var replies = ByteWriter()

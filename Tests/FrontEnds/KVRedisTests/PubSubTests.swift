@@ -12,8 +12,9 @@ final class PubSubFixture {
   let budget = RequestBudget(bufferLimit: 24 << 20)
   private let hasFault: Bool
 
-  init(
-    fault: PubSubFault? = nil, loops: Int = 1, adjust: (inout RedisLimits) -> Void = { _ in }
+  init<Fault: PlantedFault>(
+    fault: Fault? = PubSubFault?.none, loops: Int = 1,
+    adjust: (inout RedisLimits) -> Void = { _ in }
   ) throws {
     hasFault = fault != nil
     node = try ChannelNode()
