@@ -2,28 +2,30 @@
 
 The clients of redis-py, Ruby and Predis resume within 3 s of their node's death or shutdown, also
 with TLS and a token. The successor of a killed or silent master is announced, but a new leader
-is not. A node that is cut off sends its clients away.
+is not, so go-redis loses and doubles no job through eight drains. A node that is cut off sends its
+clients away.
 """
 
 import select
 import signal
 import time
+from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
+from System import tools
 from System.cluster import REDIS, Cluster
 from System.credentials import PLAINTEXT, Credentials
 from System.links import Links
 from System.pauses import repeat_if_paused, require_timely, timed_trial
-from System.processes import HOST, Failure, seconds_until
+from System.processes import BUILD_SECONDS, HOST, Failure, run, seconds_until
 from System.resp import encode
-from System.tools import VIRTUAL_ENVIRONMENT
 
 RESUME_SECONDS = 3
 APPS = Path(__file__).with_name("sentinel_apps")
-INTERPRETERS = {"py": VIRTUAL_ENVIRONMENT / "bin/python", "rb": "ruby", "php": "php"}
+INTERPRETERS = {"py": tools.VIRTUAL_ENVIRONMENT / "bin/python", "rb": "ruby", "php": "php"}
 
 
 def master(cluster: Cluster, node: int, user: Credentials = PLAINTEXT, name: str = "mymaster"):
@@ -134,13 +136,58 @@ def test_a_new_leader_is_not_announced(programs, port):
         assert master(cluster, 1) == old
 
 
+def build_go_queue() -> Path:
+    """Debian 12 has only go-redis 5, and its Go is too old for current versions."""
+    names = ("redis-go-redis", "cespare-xxhash-v2", "dgryski-go-rendezvous")
+    program = tools.TOOLS / "go-queue"
+    with tools.installing():
+        files = tools.unpacked_from_unstable("go-redis", *(f"golang-github-{n}-dev" for n in names))
+        go = tools.required_conda_programs("go") / "go"
+        settings = ["GO111MODULE=off", "CGO_ENABLED=0", f"GOPATH={files}/usr/share/gocode"]
+        run("env", *settings, go, "build", "-o", program, APPS / "queue.go", seconds=BUILD_SECONDS)
+    return program
+
+
+@pytest.mark.full
+@pytest.mark.conda("go")
+def test_go_redis_keeps_its_jobs_through_drains(programs, port):
+    program = build_go_queue()
+    with Cluster(programs, port, has_redis=True) as cluster:
+        elect(cluster.start_all(), 1)
+        cluster.start(program, *(cluster.address(node, REDIS) for node in cluster.ids))
+        observer = cluster.enter_context(cluster.redis(1))
+
+        def await_jobs() -> None:
+            goal = observer.call("llen", "done") + 100
+            seconds_until(lambda: observer.call("llen", "done") >= goal, "further jobs")
+
+        for _ in range(8):
+            await_jobs()
+            (place,) = cluster.kvctl.json("where", "any", "--keyspace", "redis")
+            cluster.kvctl.run("members", "drain", place["leader"], "--wait", "60s")
+            await_jobs()
+            cluster.kvctl.run("members", "undrain", place["leader"])
+        observer.call("set", "stop", 1)
+        seconds_until(lambda: observer.call("exists", "ended"), "the queue to empty")
+        done = Counter(map(int, observer.call("lrange", "done", 0, -1)))
+        jobs = range(int(observer.call("get", "ended")))
+        lost, doubled = [n for n in jobs if not done[n]], [n for n in jobs if done[n] > 1]
+        print(f"{len(jobs)} jobs, {len(lost)} lost, {len(doubled)} doubled")
+        assert (lost, doubled) == ([], [])
+
+
+def start_with_links(cluster: Cluster, leader: int) -> Links:
+    links = Links(cluster)
+    for node in cluster.ids:
+        links.start_node(node)
+    cluster.wait_ready()
+    elect(cluster, leader)
+    return links
+
+
 def test_an_isolated_node_sends_its_clients_away(programs, port):
     with Cluster(programs, port, has_redis=True) as cluster:
-        links = Links(cluster)
-        for node in cluster.ids:
-            links.start_node(node)
-        cluster.wait_ready()
-        elect(cluster, 2)
+        links = start_with_links(cluster, leader=2)
         reader, worker, subscriber, checker = (
             cluster.enter_context(cluster.redis(1)) for _ in range(4)
         )
@@ -155,6 +202,58 @@ def test_an_isolated_node_sends_its_clients_away(programs, port):
                 connection.socket.settimeout(20)
                 assert connection.socket.recv(1) == b""
         seconds_until(lambda: reader.call("get", "k") is None, "the node to serve again")
+
+
+@pytest.mark.parametrize("leader", [1, 2], ids=["leader", "follower"])
+def test_idle_workers_leave_an_isolated_node(programs, port, leader):
+    """One worker is blocked when the outage starts, and the other is between two pops."""
+    with Cluster(programs, port, has_redis=True) as cluster:
+        links = start_with_links(cluster, leader)
+        blocked, polling = (cluster.enter_context(cluster.redis(1)) for _ in range(2))
+        assert polling.call("llen", "other") == 0
+        blocked.socket.sendall(encode("brpop", "jobs", 0))
+        assert polling.call("brpop", "other", 0.5) is None
+        with links.isolated(1):
+            polling.socket.sendall(encode("brpop", "other", 0.5))
+            for worker in (blocked, polling):
+                worker.socket.settimeout(15)
+                assert worker.read().code == "LOADING"
+
+
+def test_members_without_a_redis_port_count_towards_the_majority(programs, port):
+    with Cluster(programs, port) as cluster:
+        links = Links(cluster)
+        for node in (1, 2):
+            links.start_node(node, "--redis", cluster.address(node, REDIS))
+        links.start_node(3)
+        cluster.wait_ready()
+        reader = cluster.enter_context(cluster.redis(1))
+        seconds_until(lambda: reader.call("get", "k") is None, "the database")
+        with links.isolated(1):
+            assert reader.call("get", "k").code == "LOADING"
+
+
+def test_an_undecided_acknowledgement_outlasts_an_outage(programs, port):
+    """Celery exits on UNKNOWN. Increments still get it, before their clients send them again."""
+    with Cluster(programs, port, has_redis=True) as cluster:
+        links = start_with_links(cluster, leader=2)
+        transactions = [
+            [("zrem", "index", "job"), ("hdel", "unacked", "job")],
+            [("zadd", "index", 1, "next"), ("hset", "unacked", "next", "body")],
+            [("zadd", "scores", "INCR", 1, "a")],
+            [("hset", "visits", "a", 1), ("incr", "n")],
+        ]
+        clients = [cluster.enter_context(cluster.redis(1)) for _ in transactions]
+        assert clients[0].pipeline("zadd index 1 job", "hset unacked job body") == [1, 1]
+        for client, commands in zip(clients, transactions, strict=True):
+            assert client.call("set", "k", 1) == client.call("multi") == "OK"
+            assert {client.call(*command) for command in commands} == {"QUEUED"}
+        with links.isolated(1):
+            for client in clients:
+                client.socket.sendall(encode("exec"))
+            assert [client.read().code for client in clients[2:]] == ["UNKNOWN"] * 2
+            seconds_until(lambda: master(cluster, 1) is None, "the links to end")
+        assert [client.read() for client in clients[:2]] == [[1, 1]] * 2
 
 
 def test_settings(programs, port):
