@@ -82,7 +82,8 @@ import Testing
 
   @Test func aSickNodeLeadsOnlyIfNoHealthyVoterCan() {
     let map = gathered()
-    let (first, third) = (NodeID(1), NodeID(3))
+    let first = NodeID(1)
+    let third = NodeID(3)
     #expect(map.nextLeader(of: group, after: node, avoiding: [], sick: [node]) == first)
     #expect(map.nextLeader(of: group, after: node, avoiding: [], sick: [first, node]) == third)
     #expect(map.nextLeader(of: group, after: third, avoiding: [], sick: [node]) == nil)

@@ -342,7 +342,7 @@ struct Call: Sendable {
       switch options.consistency {
       case .session, .stale:
         if work.isMutation || spansPartitions { return .leader }
-        return options.rotatesReplicas ? .rotating : .any
+        return options.rotatesReplicas ? .rotating : .localOrRotating
       default: return .leader
       }
     }

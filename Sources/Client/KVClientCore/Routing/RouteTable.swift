@@ -13,12 +13,13 @@ enum Preference: Sendable {
   /// `ClientSettings.preferredNode` if it can serve the call, and otherwise like `nearest`.
   case local
   /// `ClientSettings.preferredNode` if it can serve the call, and otherwise like `rotating`.
-  case any
+  case localOrRotating
   /// Any replica, preferably one that is connected. Calls rotate over the replicas.
   case rotating
 
   /// Whether the `ReplicaRanking` takes precedence over this order.
-  var isRanked: Bool { self == .local || self == .nearest || self == .any }
+  var isRanked: Bool { self == .nearest || triesLocalFirst }
+  var triesLocalFirst: Bool { self == .local || self == .localOrRotating }
 }
 
 /// The client's routing state: the newest cluster map and, for each group, its replicas and its
@@ -278,7 +279,7 @@ struct RouteTable: Sendable {
   ) -> Int? {
     let isFirstAttempt: Bool = tried == 0
     let tried: UInt64 = tried | avoided
-    if preference == .local || preference == .any,
+    if preference.triesLocalFirst,
       let position = position(of: local, candidates, tried)
     {
       return position
@@ -288,7 +289,7 @@ struct RouteTable: Sendable {
       for replica in groups[group].peers {
         if let position = position(of: replica, candidates, tried) { return position }
       }
-    case .group(let group) where preference != .any && preference != .rotating:
+    case .group(let group) where preference != .localOrRotating && preference != .rotating:
       if preference == .leader,
         let position = position(of: groups[group].leaderHint, candidates, tried)
       {

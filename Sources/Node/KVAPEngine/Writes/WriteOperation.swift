@@ -262,6 +262,12 @@ struct WriteOperation: Sendable {
   ) {
     guard let caller else { return }
     if set.isMet(request.level, counting: { stored.contains($0) }) {
+      // The client's next read at `one` must find the write here, unless this node's disk hangs.
+      if request.level == .one, !stored.contains(set.own),
+        shared.now.instant < sentAt + Self.acknowledgementTimeout
+      {
+        return
+      }
       let clock = shared.clocks.read()
       shared.reply(to: caller, with: .stored(receipt(partition, set, clock: clock)), into: &outputs)
       self.caller = nil

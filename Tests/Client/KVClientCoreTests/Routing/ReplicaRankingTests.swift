@@ -32,7 +32,7 @@ import Testing
       _ = cluster.run(operation, options)
       for _ in 0..<100 { cluster.advance(milliseconds: 1) }
     }
-    return Set(cluster.received.map(\.node.rawValue))
+    return Set(cluster.received.filter { $0.request.method != .map }.map(\.node.rawValue))
   }
 
   @Test func callsFollowTheRoundTrips() {

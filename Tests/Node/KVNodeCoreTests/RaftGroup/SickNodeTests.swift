@@ -88,6 +88,7 @@ import Testing
     var busy = own(disk(200))
     busy.isBusy = true
     #expect(change(with: busy) == nil)
+    #expect(change(with: own(disk(1))) == nil)
     for recovery in [10_000, 20_000, 40_000] as [UInt64] {
       #expect(change(with: own(disk(200))) == 3500)
       #expect(monitor.alarm(status)?.kind == .diskSlow)
@@ -120,7 +121,14 @@ import Testing
     try cluster.run(milliseconds: 500)
     let keyspace = try cluster.createAPKeyspace("carts", APSettings())
     cluster.nodes[0].isDiskStuck = true
-    _ = try cluster.apPut(keyspace, "stuck", at: 0, .one, key: "other", timeout: 1000)
+    // A write at `one` waits for the coordinator's own copy, but only for a while.
+    let streams = try cluster.sendPuts(keyspace, [("other", "v")], at: 0, .one)
+    try cluster.run(milliseconds: 200)
+    #expect(cluster.replies(streams, at: 0).isEmpty)
+    try cluster.run(milliseconds: 1000)
+    guard case .stored? = cluster.replies(streams, at: 0).first else {
+      throw TestCluster.TestFailure("the copies of the other replicas did not count")
+    }
     var read = cluster.get("a", .stale)
     guard case .read? = try cluster.roundTrip(0, read) else {
       throw TestCluster.TestFailure("the node refused a client that has no alternative")
