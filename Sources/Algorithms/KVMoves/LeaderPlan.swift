@@ -32,17 +32,20 @@ extension ClusterMap {
   /// a new leader would restart the snapshot transfer. A leader whose node is being drained, or
   /// whose own replica is moving away, transfers leadership even during a move, provided that an
   /// eligible voter is not in `down`. Gathered leaders pass to the lowest ID, to stay together.
-  /// A `sick` node counts as drained, provided that a healthy voter can lead.
+  /// A `sick` node counts as drained, provided that a healthy voter can lead. Otherwise only those
+  /// that are `cutOff` from a peer do, provided that any other voter can lead.
   package func nextLeader(
-    of group: GroupID, after leader: NodeID, avoiding down: [NodeID], sick: [NodeID] = []
+    of group: GroupID, after leader: NodeID, avoiding down: [NodeID], sick: [NodeID] = [],
+    cutOff: [NodeID] = []
   ) -> NodeID? {
     guard let set = replicaSet(of: group), let preferred = preferredLeader(of: group) else {
       return nil
     }
     let running: [NodeID] = members.live(of: set.voters).map(\.node).filter { !down.contains($0) }
     var eligible = set.nextVoters.map(\.node).filter { member($0)?.state == .active }
-    if eligible.contains(where: { running.contains($0) && !sick.contains($0) }) {
-      eligible.removeAll(where: sick.contains)
+    for avoided in [cutOff, sick]
+    where eligible.contains(where: { running.contains($0) && !avoided.contains($0) }) {
+      eligible.removeAll(where: avoided.contains)
     }
     if eligible.contains(leader) {
       return set.move == nil && eligible.contains(preferred) ? preferred : nil

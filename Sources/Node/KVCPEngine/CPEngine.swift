@@ -366,7 +366,7 @@ package struct CPEngine: Sendable {
   private mutating func setPreferredLeader(_ slot: Int, _ map: ClusterMap, _ status: NodeStatus) {
     let node = map.nextLeader(
       of: table[slot].group, after: status.node, avoiding: status.peers.suspected,
-      sick: status.peers.sick)
+      sick: status.peers.sick, cutOff: status.peers.cutOff)
     table[slot].duties.setPreferredLeader(node)
   }
 

@@ -27,8 +27,8 @@ package enum WorkerInput: Sendable {
   case network(NetworkTimes)
   /// The nodes that the failure detector considers suspect, down or stopped.
   case suspected([NodeID])
-  /// See `PeerTable.sick`.
-  case sick([NodeID])
+  /// See `PeerTable.sick` and `PeerTable.cutOff`.
+  case sick([NodeID], cutOff: [NodeID])
   /// Log writes have stalled (true) or resumed (false).
   case diskStalled(Bool)
   /// The node's disk space; see `DiskStatus`.

@@ -127,7 +127,7 @@ package struct NodeCore: Sendable {
     if now.instant >= worker.sickness.nextUpdate, host.isAdmitted,
       let sick = worker.sickness.update(host.vitals, worker.turn.status, now: now.instant, &outputs)
     {
-      workerInputs.append(.sick(sick))
+      workerInputs.append(sick)
     }
     if NodeCoreFault.gossipDecidesOwnership.isPlanted {
       workerInputs.append(

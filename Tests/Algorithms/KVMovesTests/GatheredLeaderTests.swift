@@ -88,6 +88,11 @@ import Testing
     #expect(map.nextLeader(of: group, after: node, avoiding: [], sick: [first, node]) == third)
     #expect(map.nextLeader(of: group, after: third, avoiding: [], sick: [node]) == nil)
     #expect(map.nextLeader(of: group, after: node, avoiding: [third], sick: [first, node]) == node)
+    for leader in [node, third] {
+      let next = map.nextLeader(
+        of: group, after: leader, avoiding: [], sick: [first, node, third], cutOff: [first, node])
+      #expect(next == (leader == third ? nil : third))
+    }
   }
 
   @Test func leadersStayInTheirZoneThroughAMoveUntilTheyAreBalanced() throws {

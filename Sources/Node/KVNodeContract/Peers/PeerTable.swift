@@ -28,6 +28,8 @@ package struct PeerTable: Sendable {
   /// The nodes with a slow disk, a slow network or a broken link, which may include this one. They
   /// are queried last, and lead only if no other voter can.
   package var sick: [NodeID] = []
+  /// The sick nodes at the ends of broken links. Even a slow node is a better leader.
+  package var cutOff: [NodeID] = []
   /// The members in the cluster map, which record the replicas that were lost with a disk. Such a
   /// replica does not count toward a majority even if its node is reachable.
   package var members: [MemberRecord] = []

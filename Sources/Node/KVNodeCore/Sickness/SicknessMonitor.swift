@@ -38,7 +38,7 @@ struct SicknessMonitor: Sendable {
   /// Returns the sick nodes, if they differ from those in `status`.
   mutating func update(
     _ own: OwnVitals, _ status: NodeStatus, now: Instant, _ outputs: inout NodeOutputs
-  ) -> [NodeID]? {
+  ) -> WorkerInput? {
     nextUpdate = now + Self.interval
     guard status.clusterVersion >= .fifth else { return nil }
     notices.removeAll { $0.until <= now }
@@ -48,17 +48,20 @@ struct SicknessMonitor: Sendable {
     let peers: [Vitals] = reachable.map { node in
       notices.first { $0.notice.from == node }?.notice.vitals ?? Vitals()
     }
-    let found: Symptom? = Symptom.diagnose(own, peers: peers, suspected: status.peers.suspected)
+    let found: Symptom? = Symptom.diagnose(
+      own, peers: peers, suspected: status.peers.suspected, known: symptom?.kind)
     observe(found, isBusy: own.isBusy, now: now, &outputs)
     report(own.shared, status, &outputs)
 
-    var sick: [NodeID] = notices.filter(\.notice.isSick).map(\.notice.from)
+    var sick: [NodeID] = notices.filter { $0.notice.condition != .healthy }.map(\.notice.from)
+    var cutOff: [NodeID] = notices.filter { $0.notice.condition == .cutOff }.map(\.notice.from)
     // The other end of a broken link is sick too, but its notices do not arrive.
-    if symptom != nil {
-      sick += [status.node] + own.shared.unreachable.filter { !sick.contains($0) }
-    }
-    sick.sort()
-    return sick == status.peers.sick || NodeCoreFault.sickLeaderStays.isPlanted ? nil : sick
+    if case .brokenLinks(let ends)? = symptom { cutOff += [status.node] + ends }
+    if symptom != nil { sick += [status.node] + cutOff }
+    sick = Set(sick).sorted()
+    cutOff = Set(cutOff).sorted()
+    guard sick != status.peers.sick || cutOff != status.peers.cutOff else { return nil }
+    return NodeCoreFault.sickLeaderStays.isPlanted ? nil : .sick(sick, cutOff: cutOff)
   }
 
   private mutating func observe(
@@ -88,12 +91,14 @@ struct SicknessMonitor: Sendable {
   /// One more notice follows the last relevant one, so that the peers need not wait for its expiry.
   private mutating func report(_ vitals: Vitals, _ status: NodeStatus, _ outputs: inout NodeOutputs)
   {
-    let isSick: Bool = symptom != nil
-    let isReporting: Bool = isSick || Symptom.dependsOn(vitals)
+    let condition: VitalsNotice.Condition =
+      symptom.map { $0.kind == .linkBroken ? .cutOff : .slow } ?? .healthy
+    let isReporting: Bool = symptom != nil || Symptom.dependsOn(vitals)
     guard exchange(&wasReporting, with: isReporting) || isReporting else { return }
     for peer in status.peers.peers {
       guard let connection: ConnectionID = peer.connection else { continue }
-      let notice = VitalsNotice(from: status.node, to: peer.node, vitals: vitals, isSick: isSick)
+      let notice = VitalsNotice(
+        from: status.node, to: peer.node, vitals: vitals, condition: condition)
       outputs.peerFrames.append(notice, on: connection)
     }
   }

@@ -19,20 +19,27 @@ enum Symptom: Equatable, Sendable {
   }
 
   /// `peers` has the vitals of each reachable member. `suspected` are the nodes that the failure
-  /// detector cannot reach even through other nodes.
-  static func diagnose(_ own: OwnVitals, peers: [Vitals], suspected: [NodeID]) -> Symptom? {
-    let members: Int = 1 + peers.count + own.shared.unreachable.count
-    func isSlow(_ time: TimeAmount, _ ofPeer: (Vitals) -> TimeAmount) -> Bool {
-      time >= shortestSlowTime && peers.count { ofPeer($0) * slowFactor <= time } > members / 2
-    }
-    if isSlow(own.shortestSyncTime, \.syncTime) { return .slowDisk(own.shortestSyncTime) }
+  /// detector cannot reach even through other nodes. A `known` slow disk stays slow if too few
+  /// peers remain for a majority.
+  static func diagnose(
+    _ own: OwnVitals, peers: [Vitals], suspected: [NodeID], known: Alarm.Kind? = nil
+  ) -> Symptom? {
     let cutOff: [NodeID] = own.shared.unreachable.filter { node in
       // If most peers cannot reach the node either, only that node is sick.
       let reaching: Int = peers.count { !$0.unreachable.contains(node) }
       return !suspected.contains(node) && reaching > 0 && reaching * 2 >= peers.count
     }
     if !cutOff.isEmpty { return .brokenLinks(to: cutOff) }
-    return isSlow(own.shared.roundTrip, \.roundTrip) ? .slowNetwork(own.shared.roundTrip) : nil
+    func isSlow(_ time: TimeAmount, _ ofPeer: (Vitals) -> TimeAmount, fasterPeers: Int) -> Bool {
+      time >= shortestSlowTime && peers.count { ofPeer($0) * slowFactor <= time } >= fasterPeers
+    }
+    let majority: Int = (1 + peers.count + own.shared.unreachable.count) / 2 + 1
+    let needed: Int = known == .diskSlow ? min(majority, peers.count) : majority
+    if isSlow(own.shortestSyncTime, \.syncTime, fasterPeers: needed) {
+      return .slowDisk(own.shortestSyncTime)
+    }
+    guard isSlow(own.shared.roundTrip, \.roundTrip, fasterPeers: majority) else { return nil }
+    return .slowNetwork(own.shared.roundTrip)
   }
 
   var kind: Alarm.Kind {

@@ -4,26 +4,32 @@ package import KVNodeContract
 /// Reports the sender's `Vitals` to a peer, and whether the sender has found itself sick. Needs
 /// cluster version 5.
 package struct VitalsNotice: PeerEncodable, Hashable, Sendable {
+  package enum Condition: UInt8, Sendable {
+    case healthy = 1
+    case slow = 2
+    case cutOff = 3
+  }
+
   package var from: NodeID
   package var to: NodeID
   package var vitals: Vitals
-  package var isSick: Bool
+  package var condition: Condition
 
-  package init(from: NodeID, to: NodeID, vitals: Vitals, isSick: Bool) {
+  package init(from: NodeID, to: NodeID, vitals: Vitals, condition: Condition) {
     self.from = from
     self.to = to
     self.vitals = vitals
-    self.isSick = isSick
+    self.condition = condition
   }
 
   package var envelope: PeerEnvelope {
     PeerEnvelope(service: .vitals, from: ReplicaID(node: from), to: ReplicaID(node: to))
   }
 
-  /// Encoding: u8 kind (1: healthy, 2: sick), u32 sync time and u32 round trip in microseconds, u32
-  /// count, and u32 for each unreachable node.
+  /// Encoding: u8 condition, u32 sync time and u32 round trip in microseconds, u32 count,
+  /// and u32 for each unreachable node.
   package func encode(into writer: inout ByteWriter) {
-    writer.append(UInt8(isSick ? 2 : 1))
+    writer.append(condition.rawValue)
     writer.append(UInt32(clamping: vitals.syncTime.microseconds))
     writer.append(UInt32(clamping: vitals.roundTrip.microseconds))
     writer.append(UInt32(vitals.unreachable.count))
@@ -31,16 +37,13 @@ package struct VitalsNotice: PeerEncodable, Hashable, Sendable {
   }
 
   init(from reader: inout ByteReader, between envelope: PeerEnvelope) throws(WireError) {
-    let kind: UInt8 = try reader.read(UInt8.self)
-    guard kind == 1 || kind == 2 else {
-      throw .unknownValue(what: "vitals notice", value: UInt64(kind))
-    }
+    let condition: Condition = try reader.readCase(what: "node condition")
     var vitals: Vitals = Vitals()
     vitals.syncTime = .microseconds(UInt64(try reader.read(UInt32.self)))
     vitals.roundTrip = .microseconds(UInt64(try reader.read(UInt32.self)))
     for _ in 0..<(try reader.readCount(limit: Limits.nodes, minimumSize: 4, what: "nodes")) {
       vitals.unreachable.append(NodeID(try reader.read(UInt32.self)))
     }
-    self.init(from: envelope.from.node, to: envelope.to.node, vitals: vitals, isSick: kind == 2)
+    self.init(from: envelope.from.node, to: envelope.to.node, vitals: vitals, condition: condition)
   }
 }

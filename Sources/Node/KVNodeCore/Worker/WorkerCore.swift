@@ -411,7 +411,8 @@ struct WorkerCore: Sendable {
       guard nodes != turn.status.peers.suspected else { return }
       turn.status.peers.suspected = nodes
       cp.setPreferredLeaders(router.map, turn.status)
-    case .sick(let nodes):
+    case .sick(let nodes, let cutOff):
+      turn.status.peers.cutOff = cutOff
       turn.status.peers.sick = nodes
       cp.setPreferredLeaders(router.map, turn.status)
     case .diskStalled(let isStalled):

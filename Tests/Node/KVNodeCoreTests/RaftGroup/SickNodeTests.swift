@@ -39,6 +39,12 @@ import Testing
         == (isSlow ? .slowNetwork(slow) : nil))
   }
 
+  @Test func aSlowDiskStaysSlowWhenAnotherNodeDies() {
+    let vitals = own(Vitals(syncTime: .milliseconds(200), unreachable: [NodeID(2)]))
+    let found = Symptom.diagnose(vitals, peers: [disk(1)], suspected: [NodeID(2)], known: .diskSlow)
+    #expect(found == .slowDisk(.milliseconds(200)))
+  }
+
   @Test func aDeadNodeIsNotABrokenLink() {
     let cutOff = Vitals(unreachable: [NodeID(2)])
     #expect(
@@ -79,7 +85,9 @@ import Testing
       var outputs = NodeOutputs()
       while now - began < .seconds(60) {
         now = now + .milliseconds(500)
-        guard let sick = monitor.update(vitals, status, now: now, &outputs) else { continue }
+        guard case .sick(let sick, _)? = monitor.update(vitals, status, now: now, &outputs) else {
+          continue
+        }
         status.peers.sick = sick
         return (now - began).milliseconds
       }
@@ -151,7 +159,7 @@ import Testing
     let vitals = Vitals(
       syncTime: .milliseconds(200), roundTrip: .microseconds(300), unreachable: [NodeID(3)])
     let notice = PeerPayload.vitals(
-      VitalsNotice(from: NodeID(1), to: NodeID(2), vitals: vitals, isSick: true))
+      VitalsNotice(from: NodeID(1), to: NodeID(2), vitals: vitals, condition: .slow))
     var writer = ByteWriter()
     var envelope: PeerEnvelope?
     notice.encode(after: &envelope, into: &writer)
