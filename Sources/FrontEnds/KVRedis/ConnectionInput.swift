@@ -7,7 +7,7 @@ internal import KVRedisStore
 struct ConnectionInput {
   private let connection: Connection
   private let order: PipelineOrder
-  private(set) var requests = RequestQueue()
+  private(set) var requests = PendingInput()
   private var reads = 0
   private(set) var isPaused = false
   /// Runs while the server waits for the rest of a request.
@@ -23,16 +23,16 @@ struct ConnectionInput {
     reads += 1
   }
 
-  mutating func next(limits: RESPLimits) throws(RESPError) -> RequestQueue.Request? {
+  mutating func next(limits: RESPLimits) throws(RESPError) -> PendingInput.Request? {
     let request = try requests.next(limits: limits)
     if request != nil { stopTimer() }
     return request
   }
 
-  mutating func putBack(_ request: RequestQueue.Request) { requests.putBack(request) }
+  mutating func putBack(_ request: PendingInput.Request) { requests.putBack(request) }
 
   mutating func removeAll() {
-    requests = RequestQueue()
+    requests = PendingInput()
     stopTimer()
   }
 

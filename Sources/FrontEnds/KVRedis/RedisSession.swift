@@ -213,7 +213,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     advance()
   }
 
-  private func nextRequest() -> RequestQueue.Request? {
+  private func nextRequest() -> PendingInput.Request? {
     let isTrusted = client.isTrusted
     guard isTrusted || connection.pendingBytes <= RedisLimits.unauthenticatedOutputBytes else {
       close(after: .error("NOAUTH too many requests before authentication"))
@@ -245,7 +245,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     }
   }
 
-  private func handle(_ request: RequestQueue.Request) {
+  private func handle(_ request: PendingInput.Request) {
     // A web page can make a browser send an HTTP request whose body consists of commands.
     let name = request.arguments[0]
     if (4...5).contains(name.count), name.keyword == "post" || name.keyword == "host:" {
@@ -343,7 +343,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     callEnded(replies)
   }
 
-  private func block(on store: isolated RedisStore, for request: RequestQueue.Request) {
+  private func block(on store: isolated RedisStore, for request: PendingInput.Request) {
     isBusy = true
     let bytes = request.arguments.memoryBytes
     task = Task(executorPreference: table.executor) { [self] in

@@ -5,7 +5,7 @@ internal import KVRESP
 ///
 /// Requests are parsed on demand, so that the limits after `AUTH` apply to the requests that were
 /// pipelined behind it.
-struct RequestQueue {
+struct PendingInput {
   struct Request {
     let arguments: [Bytes]
     /// When the request's last byte arrived.
