@@ -97,7 +97,7 @@ struct LeaderDuties: Sendable {
       else { return false }
       if !turn.status.disk.isFull {
         let steady: Successor? = replica.raft.steadySuccessor(.afterCatchUp, now: now) {
-          turn.status.peers.connection(to: $0) != nil
+          turn.status.peers.connection(to: $0) != nil && !turn.status.peers.sick.contains($0)
         }
         guard let steady else { return false }
         best = steady
@@ -110,11 +110,16 @@ struct LeaderDuties: Sendable {
   }
 
   /// Returns the best successor among the connected peers, assuming that it may catch up first.
-  /// Returns `nil` unless this replica leads and no transfer is in progress.
+  /// A sick peer is chosen only if no other is ready. Returns `nil` unless this replica leads and
+  /// no transfer is in progress.
   private func successor(
     in raft: borrowing RaftCore, _ status: NodeStatus, now: Instant
   ) -> Successor? {
     guard raft.role == .leader, !raft.isTransferring else { return nil }
+    let healthy: Successor? = raft.bestSuccessor(.afterCatchUp, now: now) {
+      status.peers.connection(to: $0) != nil && !status.peers.sick.contains($0)
+    }
+    if let healthy, healthy.isReady { return healthy }
     return raft.bestSuccessor(.afterCatchUp, now: now) { status.peers.connection(to: $0) != nil }
   }
 

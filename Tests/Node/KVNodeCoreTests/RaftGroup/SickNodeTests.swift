@@ -124,6 +124,33 @@ import Testing
     #expect(alarms() == [[], [], []])
   }
 
+  @Test(.fullOnly) func anOverloadedLeaderDoesNotHandOverToASickNode() throws {
+    let cluster = try TestCluster()
+    try cluster.run(milliseconds: 4000)
+    try cluster.cutDial(0, 1)
+    try cluster.cutDial(1, 0)
+    try cluster.run(milliseconds: 8000)
+    cluster.nodes[2].notes = []
+    cluster.nodes[2].isUnderPressure = true
+    try cluster.run(milliseconds: 12_000)
+    #expect(cluster.nodes[2].notes.filter { $0.hasPrefix("stepped down") } == [])
+  }
+
+  @Test(arguments: [0, 1]) func aStoppingLeaderPrefersAHealthySuccessor(sick: Int) throws {
+    let cluster = try TestCluster(partitions: 1)
+    try cluster.run(milliseconds: 3000)
+    let leader = try #require(cluster.leader(of: GroupID(1)))
+    let others = [0, 1, 2].filter { $0 != leader }
+    let notice = VitalsNotice(
+      from: NodeID(UInt32(others[sick] + 1)), to: NodeID(UInt32(leader + 1)), vitals: disk(200),
+      condition: .slow)
+    try cluster.feed(.vitals(notice))
+    try cluster.run(milliseconds: 600)
+    try cluster.nodes[leader].feed(.shutdown, cluster.now)
+    try cluster.run(milliseconds: 100)
+    #expect(cluster.leader(of: GroupID(1), seenBy: others[0]) == others[1 - sick])
+  }
+
   @Test func aNodeWithAStalledDiskRefusesRequestsWithoutStartingThem() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 500)

@@ -66,7 +66,7 @@ final class TwoPhaseCluster {
       return from != isolated && to != isolated
     }
     guard passing.count < all.count else { return false }
-    for payload in passing { try feed(payload) }
+    for payload in passing { try cluster.feed(payload) }
     return true
   }
 
@@ -79,25 +79,9 @@ final class TwoPhaseCluster {
     }
   }
 
-  private func feed(_ payload: PeerPayload) throws {
-    let from = Int(payload.envelope.from.node.rawValue) - 1
-    let to = Int(payload.envelope.to.node.rawValue) - 1
-    var writer = ByteWriter()
-    var envelope: PeerEnvelope?
-    payload.encode(after: &envelope, into: &writer)
-    try feed(Frame(type: .peer, stream: 0, payload: writer.take()), from: from, to: to)
-  }
-
-  func feed(_ frame: Frame, from: Int, to: Int) throws {
-    let link = cluster.transports.others.first {
-      $0.key.node == from && $0.key.connection.rawValue >= 1 << 63 && $0.value.node == to
-    }
-    try cluster.nodes[to].feed(.frame(try #require(link).value.connection, frame), cluster.now)
-  }
-
   func deliver(_ posts: [LeaderEnvelope]) throws {
     for post in posts {
-      try feed(.saga(post))
+      try cluster.feed(.saga(post))
       try cluster.deliver()
     }
   }
@@ -203,7 +187,7 @@ final class TwoPhaseCluster {
     let ping = Frame(type: .ping, stream: 0, payload: QueueDelays(data: .seconds(1)).pingPayload)
     func wait(seconds: Int) throws {
       for _ in 0..<seconds {
-        try test.feed(ping, from: test.participant, to: test.coordinator)
+        try test.cluster.feed(ping, from: test.participant, to: test.coordinator)
         try test.cluster.run(milliseconds: 1000)
       }
     }

@@ -259,6 +259,24 @@ final class TestCluster {
     }
   }
 
+  /// Delivers a message in the name of its sender.
+  func feed(_ payload: PeerPayload) throws {
+    let from = Int(payload.envelope.from.node.rawValue) - 1
+    let to = Int(payload.envelope.to.node.rawValue) - 1
+    var writer = ByteWriter()
+    var envelope: PeerEnvelope?
+    payload.encode(after: &envelope, into: &writer)
+    try feed(Frame(type: .peer, stream: 0, payload: writer.take()), from: from, to: to)
+  }
+
+  func feed(_ frame: Frame, from: Int, to: Int) throws {
+    let link = transports.others.first {
+      $0.key.node == from && $0.key.connection.rawValue >= 1 << 63 && $0.value.node == to
+    }
+    guard let link else { throw TestFailure("node \(from + 1) has not dialed node \(to + 1)") }
+    try nodes[to].feed(.frame(link.value.connection, frame), now)
+  }
+
   /// The client's connection to a node.
   private static let client = ConnectionID(1)
   private var clientsOf: Set<TestTransports.End> = []
