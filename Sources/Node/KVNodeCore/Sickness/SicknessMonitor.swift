@@ -6,7 +6,8 @@ internal import KVWire
 /// peers are sick. No safety rule depends on the result.
 ///
 /// Each node diagnoses only itself, by comparing its `Vitals` with those of its peers. A node with
-/// good vitals sends none, so a peer without a recent notice counts as fast and fully connected.
+/// good vitals sends none, so a peer without a recent notice counts as fast. A broken link needs a
+/// witness, so a node also sends its vitals while a peer reports a missing connection.
 struct SicknessMonitor: Sendable {
   private static var interval: TimeAmount { .milliseconds(500) }
   private static var noticeLifetime: TimeAmount { .seconds(3) }
@@ -46,10 +47,10 @@ struct SicknessMonitor: Sendable {
       !own.shared.unreachable.contains($0)
     }
     let peers: [Vitals] = reachable.map { node in
-      notices.first { $0.notice.from == node }?.notice.vitals ?? Vitals()
+      notices.first { $0.notice.from == node }?.notice.vitals
+        ?? Vitals(unreachable: own.shared.unreachable)
     }
-    let found: Symptom? = Symptom.diagnose(
-      own, peers: peers, suspected: status.peers.suspected, known: symptom?.kind)
+    let found: Symptom? = Symptom.diagnose(own, peers: peers, known: symptom?.kind)
     observe(found, isBusy: own.isBusy, now: now, &outputs)
     report(own.shared, status, &outputs)
 
@@ -93,7 +94,8 @@ struct SicknessMonitor: Sendable {
   {
     let condition: VitalsNotice.Condition =
       symptom.map { $0.kind == .linkBroken ? .cutOff : .slow } ?? .healthy
-    let isReporting: Bool = symptom != nil || Symptom.dependsOn(vitals)
+    let isWitness: Bool = notices.contains { !$0.notice.vitals.unreachable.isEmpty }
+    let isReporting: Bool = symptom != nil || isWitness || Symptom.dependsOn(vitals)
     guard exchange(&wasReporting, with: isReporting) || isReporting else { return }
     for peer in status.peers.peers {
       guard let connection: ConnectionID = peer.connection else { continue }

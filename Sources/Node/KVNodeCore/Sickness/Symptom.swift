@@ -18,16 +18,13 @@ enum Symptom: Equatable, Sendable {
       || !vitals.unreachable.isEmpty
   }
 
-  /// `peers` has the vitals of each reachable member. `suspected` are the nodes that the failure
-  /// detector cannot reach even through other nodes. A `known` slow disk stays slow if too few
+  /// `peers` has the vitals of each reachable member. A `known` slow disk stays slow if too few
   /// peers remain for a majority.
-  static func diagnose(
-    _ own: OwnVitals, peers: [Vitals], suspected: [NodeID], known: Alarm.Kind? = nil
-  ) -> Symptom? {
+  static func diagnose(_ own: OwnVitals, peers: [Vitals], known: Alarm.Kind? = nil) -> Symptom? {
     let cutOff: [NodeID] = own.shared.unreachable.filter { node in
       // If most peers cannot reach the node either, only that node is sick.
       let reaching: Int = peers.count { !$0.unreachable.contains(node) }
-      return !suspected.contains(node) && reaching > 0 && reaching * 2 >= peers.count
+      return reaching > 0 && reaching * 2 >= peers.count
     }
     if !cutOff.isEmpty { return .brokenLinks(to: cutOff) }
     func isSlow(_ time: TimeAmount, _ ofPeer: (Vitals) -> TimeAmount, fasterPeers: Int) -> Bool {

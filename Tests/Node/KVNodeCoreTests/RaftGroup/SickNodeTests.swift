@@ -31,28 +31,27 @@ import Testing
   func onlyAMinorityCanBeSlow(time: UInt64, peers: [UInt64], isSlow: Bool) {
     let slow = TimeAmount.milliseconds(time)
     #expect(
-      Symptom.diagnose(own(disk(time)), peers: peers.map(disk), suspected: [])
+      Symptom.diagnose(own(disk(time)), peers: peers.map(disk))
         == (isSlow ? .slowDisk(slow) : nil))
     let distances = peers.map { Vitals(roundTrip: .milliseconds($0)) }
     #expect(
-      Symptom.diagnose(own(Vitals(roundTrip: slow)), peers: distances, suspected: [])
+      Symptom.diagnose(own(Vitals(roundTrip: slow)), peers: distances)
         == (isSlow ? .slowNetwork(slow) : nil))
   }
 
   @Test func aSlowDiskStaysSlowWhenAnotherNodeDies() {
     let vitals = own(Vitals(syncTime: .milliseconds(200), unreachable: [NodeID(2)]))
-    let found = Symptom.diagnose(vitals, peers: [disk(1)], suspected: [NodeID(2)], known: .diskSlow)
+    let found = Symptom.diagnose(vitals, peers: [disk(1)], known: .diskSlow)
     #expect(found == .slowDisk(.milliseconds(200)))
   }
 
   @Test func aDeadNodeIsNotABrokenLink() {
     let cutOff = Vitals(unreachable: [NodeID(2)])
     #expect(
-      Symptom.diagnose(own(cutOff), peers: [Vitals()], suspected: [])
+      Symptom.diagnose(own(cutOff), peers: [Vitals()])
         == .brokenLinks(to: [NodeID(2)]))
-    #expect(Symptom.diagnose(own(cutOff), peers: [cutOff], suspected: []) == nil)
-    #expect(Symptom.diagnose(own(cutOff), peers: [cutOff, cutOff, Vitals()], suspected: []) == nil)
-    #expect(Symptom.diagnose(own(cutOff), peers: [Vitals()], suspected: [NodeID(2)]) == nil)
+    #expect(Symptom.diagnose(own(cutOff), peers: [cutOff]) == nil)
+    #expect(Symptom.diagnose(own(cutOff), peers: [cutOff, cutOff, Vitals()]) == nil)
   }
 
   @Test func neitherOneSlowWriteNorAPauseInTheWritesChangesTheSyncTime() {
@@ -106,6 +105,21 @@ import Testing
     }
   }
 
+  /// A peer that is not admitted yet sends no notices.
+  @Test func aPeerWithoutANoticeIsNoWitnessOfABrokenLink() {
+    var monitor = SicknessMonitor()
+    var status = NodeStatus(Self.configuration)
+    status.clusterVersion = .fifth
+    for peer in UInt32(2)...3 { status.peers.set(NodeID(peer), nil, isRefusing: false, now: .zero) }
+    var outputs = NodeOutputs()
+    for second in UInt64(0)...10 {
+      let vitals = own(Vitals(unreachable: [NodeID(2)]))
+      _ = monitor.update(vitals, status, now: .zero + .seconds(second), &outputs)
+    }
+    #expect(monitor.alarm(status) == nil)
+  }
+
+  /// `TestCluster` drops all datagrams, so gossip cannot probe through the third node.
   @Test(.fullOnly, arguments: [false, true])
   func leadersLeaveBothEndsOfABrokenLinkAndReturn(isOneWay: Bool) throws {
     let cluster = try TestCluster()
