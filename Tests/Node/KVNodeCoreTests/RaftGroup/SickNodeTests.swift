@@ -41,7 +41,8 @@ import Testing
 
   @Test func aSlowDiskStaysSlowWhenAnotherNodeDies() {
     let vitals = own(Vitals(syncTime: .milliseconds(200), unreachable: [NodeID(2)]))
-    let found = Symptom.diagnose(vitals, peers: [disk(1)], known: .diskSlow)
+    let peer = Vitals(syncTime: .milliseconds(1), unreachable: [NodeID(2)])
+    let found = Symptom.diagnose(vitals, peers: [peer], known: .diskSlow)
     #expect(found == .slowDisk(.milliseconds(200)))
   }
 
