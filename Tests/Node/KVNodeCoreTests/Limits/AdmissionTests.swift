@@ -99,15 +99,16 @@ struct AdmissionTests {
     let (leader, follower) = try formWithoutThird(cluster)
     try cluster.setUp(2)
     for _ in 0..<500 where cluster.nodes[2].replicas.isEmpty { try cluster.run(milliseconds: 10) }
-    // The follower can no longer dial the leader, but the leader's connection to it still works.
-    try cluster.cutDial(follower, leader)
+    // The follower can no longer dial its peers, but their connections to it still work. If it
+    // reached the third node, the leaders would move there.
+    for peer in [leader, 2] { try cluster.cutDial(follower, peer) }
     try cluster.run(milliseconds: 6_000)
     let acknowledged = try put(0..<20, cluster, at: [leader, 2, leader])
     #expect(!acknowledged.isEmpty)
     #expect(cluster.nodes[follower].map.member(NodeID(3))?.directoryID == 0)
 
     try cluster.setDown(2)
-    cluster.cut.formUnion([[2, leader], [leader, 2]])
+    cluster.cut = [[follower, leader], [2, leader], [leader, 2]]
     try cluster.setUp(2, blankThird(cluster))
     try cluster.run(milliseconds: 1_000)
     #expect(cluster.nodes[2].replicas.isEmpty)

@@ -105,8 +105,10 @@ import Testing
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3_000)
     var outages: [UInt64] = []
-    for _ in 0..<8 {
+    var leaders: [Int] = []
+    for _ in 0..<11 {
       let leader = try #require(cluster.leader(of: group))
+      leaders.append(leader)
       cluster.nodes[leader].isDiskStuck = true
       outages.append(try timeToPut(cluster))
       try cluster.run(milliseconds: 1_000)
@@ -114,10 +116,12 @@ import Testing
       // Without writes, nothing shows that the disk has recovered.
       try cluster.run(milliseconds: 5_000)
     }
-    // The timeout thus grows with each stall, until leadership no longer returns to that node.
-    #expect(
-      outages.allSatisfy { $0 <= 2_200 } && outages.count { $0 > 1_500 } <= 1,
-      "milliseconds without service: \(outages)")
+    #expect(outages.allSatisfy { $0 <= 2_200 }, "milliseconds without service: \(outages)")
+    // The timeout thus grows with each stall, until the node counts as sick. Leadership then leaves
+    // it, and stays away longer after a relapse.
+    let absences = outages.indices.filter { outages[$0] > 1_500 && leaders[$0] == leaders[0] }
+      .map { leaders[($0 + 1)...].prefix { $0 != leaders[0] }.count }
+    #expect(absences == [2, 3], "the leaders \(leaders) had the outages \(outages)")
   }
 
   @Test(.fullOnly) func aLeaderWhoseStoreIsUnderPressureTransfersLeadership() throws {
