@@ -524,9 +524,10 @@ package struct NodeCore: Sendable {
   /// The node's current cluster map.
   package var map: ClusterMap { host.map }
 
-  package var mapEpoch: Epoch { gate.mapEpoch }
+  /// These three are read in each iteration. A getter that is not `mutating` would copy the core.
+  package var mapEpoch: Epoch { mutating get { gate.mapEpoch } }
   package var nextTickIfIdle: Instant? { mutating get { worker.nextTickIfIdle() } }
-  package var hasReadyPolls: Bool { worker.watchRouter.watches.hasReadyPolls }
+  package var hasReadyPolls: Bool { mutating get { worker.watchRouter.watches.hasReadyPolls } }
 
   /// The cluster map, or an empty one if the connection may not learn about the cluster.
   package func map(visibleTo connection: ConnectionID) -> ClusterMap {
