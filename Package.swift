@@ -141,7 +141,7 @@ let package = Package(
     // Versions, mergeable records, hybrid clocks, ap log entries.
     library("KVLeaderless", in: .algorithms, ["KVBase"]),
     // Saga definitions, step rules and records.
-    library("KVSaga", in: .algorithms, ["KVCommand"]),
+    library("KVSaga", in: .algorithms, ["KVCommand", "KVText"]),
 
     // MARK: Layer 3
 

@@ -46,6 +46,24 @@ def test_one_guard_fences_all_partitions(cluster):
     assert [record["value"] for record in cluster.kvctl.json("scan", "f/")] == ["1"] * 20
 
 
+def test_a_failed_operation_and_a_doubtful_comparison_are_named(cluster):
+    api, line = cluster.http(), "POST /v1/txn/default"
+    debit = {"add": {"key": "e/stock", "delta": -1, "minimum": 0}}
+    failed = api.send(line, {"then": [{"put": {"key": "e/a", "value": {"n": [1]}}}, debit]}).json
+    assert failed["failed_operation"] == {"branch": "then", "index": 1, "key": "e/stock"}
+    reply = api.send(line, {"compare": [{"key": "e/stock", "op": ">=", "value": 60}]}).json
+    assert ['"number"' in warning for warning in reply["warnings"]] == [True]
+
+
+def test_a_saga_stores_a_json_value(cluster):
+    put = {"key": "j/order", "value": {"name": "${name}", "price": 19.9}, "ttl": "1h"}
+    definition = {"name": "j", "keyspace": "default", "inputs": ["name"]}
+    start = {"definition": definition | {"steps": [{"name": "put", "put": put}]}}
+    saga = cluster.http().send("POST /v1/sagas?wait=10s", start | {"inputs": {"name": 'a"b'}})
+    assert saga.json["state"] == "completed"
+    assert cluster.kvctl.json("get", "j/order")[0]["value"] == r'{"name":"a\"b","price":19.9}'
+
+
 def test_large_range_needs_a_limit(cluster):
     api, path = cluster.http(), "/v1/kv/default?atomic=true&prefix=r/"
     for batch in range(8):

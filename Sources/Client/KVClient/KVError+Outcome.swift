@@ -30,6 +30,17 @@ extension KVError {
     }
   }
 
+  /// Also names the operation of `transaction` that has failed, if there is one.
+  package init(_ outcome: KVClientCore.Outcome, of transaction: Transaction) {
+    self.init(outcome)
+    guard case .applied(.transactionFailed(let succeeded, let position, _), _) = outcome,
+      case .mutate(let key, _, _)? = (succeeded ? transaction.then : transaction.otherwise)
+        .dropFirst(Int(position)).first
+    else { return }
+    failedOperation = FailedOperation(
+      isInThenBranch: succeeded, index: Int(position), key: key.array)
+  }
+
   package init(_ result: CommandResult) {
     switch result.conclusion {
     case .conditionFailed(let current):

@@ -49,6 +49,16 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
     case `internal`
   }
 
+  /// The operation that has made a transaction fail.
+  public struct FailedOperation: Hashable, Sendable {
+    /// Whether the comparisons held, so that the operation is in `then` instead of `otherwise`.
+    public let isInThenBranch: Bool
+    /// The position of the operation in its branch, starting at 0.
+    public let index: Int
+    /// The operation's key.
+    public let key: [UInt8]
+  }
+
   /// Whether the call may have taken effect.
   public var outcome: Outcome
   /// The cause of the error.
@@ -69,6 +79,8 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
   public package(set) var isAtFixedLimit = false
   /// If a revision of a history keyspace was compacted, the oldest one that can still be read.
   public var revisionFloor: Int64?
+  /// If a write of a transaction has failed, that operation.
+  public package(set) var failedOperation: FailedOperation?
   /// Whether the cause of an `aborted` error does not pass by itself.
   package var isPermanentConflict = false
   package var remedy: Remedy?

@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVClient
 internal import KVHTTP
+internal import KVJSONForms
 internal import KVSaga
 internal import KVWire
 
@@ -82,6 +83,7 @@ struct Problem: Error {
   private var levels: [String] = []
   private var remedy: Remedy?
   private var floor: Int64?
+  private var failedOperation: KVError.FailedOperation?
   var currentVersion: UInt64?
   /// The saga that the request tried to start.
   var saga: SagaSubmission?
@@ -111,6 +113,7 @@ struct Problem: Error {
     currentVersion = error.currentVersion
     remedy = error.remedy
     floor = error.revisionFloor
+    failedOperation = error.failedOperation
     if outcome == .unknown {
       // Clients and proxies assume that a request with status 4xx or 503 had no effect.
       if code != .internal { status = 504 }
@@ -153,6 +156,7 @@ struct Problem: Error {
       .init("retryable", .bool(isRetryable)),
     ]
     if let currentVersion { members.append(.init("current_version", .unsigned(currentVersion))) }
+    if let failedOperation { members.append(failedOperation.member(Call.form)) }
     if let floor { members.append(.init("floor", .integer(floor))) }
     if let saga { members.append(.init("saga_id", .text(saga.id))) }
     if let existed = saga?.existed { members.append(.init("saga_existed", .bool(existed))) }

@@ -20,7 +20,8 @@ package struct TransactionFile {
 
   package init(isHexadecimal: Bool = false) { self.isHexadecimal = isHexadecimal }
 
-  package func parse(_ text: String) throws(SagaProblem) -> Transaction {
+  /// The warnings are about parts that are valid, but probably wrong.
+  package func parse(_ text: String) throws(SagaProblem) -> (Transaction, warnings: [String]) {
     guard text.first(where: { !$0.isWhitespace }) == "{" else {
       throw SagaProblem(
         line: 1, path: "",
@@ -29,11 +30,15 @@ package struct TransactionFile {
     }
     var fields = try SagaFields(LocatedJSON(parsing: Array(text.utf8)), "", "a transaction")
     try rejectKeyspace(fields)
+    var warnings: [String] = []
+    let comparisons: [Comparison] = try list("compare", &fields) { json, path throws(SagaProblem) in
+      try comparison(json, path, &warnings)
+    }
     let transaction = Transaction(
-      comparisons: try list("compare", &fields, comparison),
+      comparisons: comparisons,
       then: try list("then", &fields, operation), otherwise: try list("else", &fields, operation))
     try fields.finish()
-    return transaction
+    return (transaction, warnings)
   }
 
   private func list<Element>(
@@ -61,7 +66,9 @@ package struct TransactionFile {
     throw fields.problem("", "expected exactly one of the fields \(names.joined(separator: ", "))")
   }
 
-  private func comparison(_ json: LocatedJSON, _ path: String) throws(SagaProblem) -> Comparison {
+  private func comparison(_ json: LocatedJSON, _ path: String, _ warnings: inout [String])
+    throws(SagaProblem) -> Comparison
+  {
     var fields = try SagaFields(json, path, "a comparison")
     try rejectKeyspace(fields)
     let key = try key(&fields)
@@ -75,9 +82,16 @@ package struct TransactionFile {
     }
     let operand: Comparison.Operand
     switch try one(of: ["value", "number", "version", "exists"], &fields) {
-    case "value": operand = .value(try bytes("value", &fields))
+    case "value":
+      if fields.isInteger("value"), relation != .equal, relation != .notEqual {
+        let text: String =
+          "values are compared as text, so 9 is greater than 60; use the field \"number\" to"
+          + " compare integers, or quote the value"
+        warnings.append(fields.problem("value", text).description)
+      }
+      operand = .value(try bytes("value", &fields))
     case "number": operand = .number(try integer("number", &fields))
-    case "version": operand = .version(try version(&fields))
+    case "version": operand = .version(try version("version", &fields))
     default:
       relation = try fields.flag("exists") ? .notEqual : .equal
       operand = .version(.zero)
@@ -107,7 +121,12 @@ package struct TransactionFile {
         keysOnly: try fields.flag("keys_only"))
     case "delete_range": operation = .deleteRange(try range(&fields))
     case "expire":
-      operation = .setLifetime(try key(&fields), .timeToLive(milliseconds: try time(&fields)))
+      let key: Bytes = try key(&fields)
+      guard let time: UInt64 = try time(&fields) else {
+        try fields.finish()
+        throw fields.problem("", "the expire operation is missing the field 'ttl'")
+      }
+      operation = .setLifetime(key, .timeToLive(milliseconds: time))
     case "persist": operation = .setLifetime(try key(&fields), .permanent)
     case "delete": operation = .mutate(try key(&fields), .delete(), .standard)
     default:
@@ -123,7 +142,7 @@ package struct TransactionFile {
     switch name {
     case "put":
       let value = try bytes("value", &fields)
-      return .put(value: value, condition: try fields.flag("if_absent") ? .ifAbsent : .always)
+      return .put(value: value, condition: try condition(&fields))
     case "append": return .append(suffix: try bytes("value", &fields))
     default:
       let delta = try integer("delta", &fields)
@@ -132,11 +151,22 @@ package struct TransactionFile {
     }
   }
 
+  private func condition(_ fields: inout SagaFields) throws(SagaProblem) -> KVCommand.Condition {
+    var found: [KVCommand.Condition] = []
+    if try fields.flag("if_absent") { found.append(.ifAbsent) }
+    if try fields.flag("if_present") { found.append(.ifPresent) }
+    if fields.offers("if_version") { found.append(.ifVersion(try version("if_version", &fields))) }
+    guard found.count <= 1 else {
+      throw fields.problem("", "use only one of if_absent, if_present and if_version")
+    }
+    return found.first ?? .always
+  }
+
   private func lifetime(_ fields: inout SagaFields) throws(SagaProblem) -> Lifetime {
     let keeps = try fields.flag("keep_ttl")
-    let hasTime = fields.offers("ttl")
+    let time: UInt64? = try time(&fields)
     if fields.offers("lease") {
-      guard !keeps, !hasTime else {
+      guard !keeps, time == nil else {
         throw fields.problem("lease", "a lease cannot be used with ttl or keep_ttl")
       }
       guard let lease = Lease(try fields.text("lease")) else {
@@ -144,15 +174,14 @@ package struct TransactionFile {
       }
       return .lease(lease.core)
     }
-    guard hasTime else { return keeps ? .keep : .standard }
-    let time = try time(&fields)
+    guard let time else { return keeps ? .keep : .standard }
     return keeps ? .timeToLiveIfNone(milliseconds: time) : .timeToLive(milliseconds: time)
   }
 
-  private func time(_ fields: inout SagaFields) throws(SagaProblem) -> UInt64 {
-    let text = try fields.textOrNumber("ttl")
-    guard let milliseconds = TimeToLiveText.milliseconds(text) else {
-      throw fields.problem("ttl", "invalid time '\(text)': expected \(TimeToLiveText.format)")
+  private func time(_ fields: inout SagaFields) throws(SagaProblem) -> UInt64? {
+    guard let milliseconds = try fields.timeToLive().map(UInt64.init(clamping:)) else { return nil }
+    guard TransactionLimits.timeToLive.contains(milliseconds) else {
+      throw fields.problem("ttl_ms", "a time to live must be between 1 ms and 100 years")
     }
     return milliseconds
   }
@@ -181,9 +210,9 @@ package struct TransactionFile {
     return number
   }
 
-  private func version(_ fields: inout SagaFields) throws(SagaProblem) -> LogIndex {
-    guard let version = UInt64(exactly: try integer("version", &fields)) else {
-      throw fields.problem("version", "a version cannot be negative")
+  private func version(_ name: String, _ fields: inout SagaFields) throws(SagaProblem) -> LogIndex {
+    guard let version = UInt64(exactly: try integer(name, &fields)) else {
+      throw fields.problem(name, "a version cannot be negative")
     }
     return LogIndex(version)
   }
@@ -198,7 +227,7 @@ package struct TransactionFile {
   }
 
   private func bytes(_ name: String, _ fields: inout SagaFields) throws(SagaProblem) -> Bytes {
-    let text = try fields.textOrNumber(name)
+    let text = name == "value" ? try fields.value(name).text : try fields.textOrNumber(name)
     let isBase64 = fields.has("\(name)_base64") ? try fields.flag("\(name)_base64") : false
     guard isBase64 || isHexadecimal else { return Bytes(text) }
     guard let bytes = isBase64 ? Encodings.bytes(base64: text) : Encodings.bytes(hexadecimal: text)

@@ -1,4 +1,5 @@
 package import KVBase
+package import KVClient
 package import KVCommand
 
 /// The operations of the branch that a transaction has run, with their results.
@@ -91,5 +92,15 @@ package struct TransactionReport {
 
   private static func isKeysOnly(_ operation: TransactionOperation) -> Bool {
     if case .range(_, _, _, let keysOnly) = operation { keysOnly } else { false }
+  }
+}
+
+extension KVError.FailedOperation {
+  package func member(_ form: JSONForm) -> JSON.Member {
+    let place: [JSON.Member] = [
+      .init("branch", .text(isInThenBranch ? "then" : "else")),
+      .init("index", .unsigned(UInt64(index))),
+    ]
+    return .init("failed_operation", .object(place + form.members("key", Bytes(key))))
   }
 }

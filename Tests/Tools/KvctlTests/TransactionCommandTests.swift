@@ -1,9 +1,12 @@
 import Foundation
 import KVBase
+import KVClient
+import KVClientCore
 import KVCommand
 import KVCommandLine
 import KVJSONForms
 import KVSaga
+import KVWire
 import TestSupport
 import Testing
 
@@ -22,7 +25,7 @@ import Testing
        "else": [{"get": {"key": "a"}}, {"delete_range": {"from": "a", "to": "c"}},
                 {"range": {"prefix": "a", "limit": 2, "descending": true}}]}
       """
-    let parsed = try TransactionFile().parse(text)
+    let (parsed, _) = try TransactionFile().parse(text)
     let comparisons: [Comparison] = [
       .init("a", .notEqual, .version(.zero)), .init("a", .greaterOrEqual, .number(-3)),
       .init("a", .equal, .version(LogIndex(7))), .init(Bytes([255]), .equal, .value("")),
@@ -40,7 +43,45 @@ import Testing
     #expect(parsed == Transaction(comparisons: comparisons, then: then, otherwise: otherwise))
   }
 
+  @Test func theSpellingsOfSagasAndJSONValuesAreAccepted() throws {
+    let text = """
+      {"then": [{"put": {"key": "a", "value": {"n": [1.50, null], "s": "x\\"y"}, "ttl_ms": 20,
+                         "if_version": 3}},
+                {"expire": {"key": "a", "ttl_ms": 5}}]}
+      """
+    let put = KeyMutation.put(
+      value: #"{"n":[1.50,null],"s":"x\"y"}"#, condition: .ifVersion(LogIndex(3)))
+    let expected: [TransactionOperation] = [
+      .mutate("a", put, .timeToLive(milliseconds: 20)),
+      .setLifetime("a", .timeToLive(milliseconds: 5)),
+    ]
+    #expect(try TransactionFile().parse(text).0.then == expected)
+  }
+
+  @Test(arguments: [(">=", "60", 1), ("<", "60", 1), (">=", #""60""#, 0), ("!=", "60", 0)])
+  func anOrderingOfBytesByANumberHasAWarning(relation: String, value: String, count: Int) throws {
+    let text = #"{"compare": [{"key": "a", "op": "\#(relation)", "value": \#(value)}]}"#
+    let (parsed, warnings) = try TransactionFile().parse(text)
+    #expect(parsed.comparisons.map(\.operand) == [.value("60")])
+    #expect(
+      warnings.map { $0.contains("compare[0].value") && $0.contains("number") }
+        == Array(repeating: true, count: count))
+  }
+
+  @Test func anErrorNamesTheFailedOperation() {
+    let transaction = Transaction(
+      then: [], otherwise: [.get("a"), .mutate("b", .add(delta: 1), .standard)])
+    let result = CommandResult.transactionFailed(succeeded: false, operation: 1, .notAnInteger)
+    let receipt = Receipt(
+      served: .stale, node: NodeID(1), group: GroupID(1), term: .zero, index: .zero, replicas: 1)
+    let failed = KVError(.applied(result, receipt), of: transaction).failedOperation
+    #expect(failed?.isInThenBranch == false && failed?.index == 1 && failed?.key == Array("b".utf8))
+  }
+
   @Test(arguments: [
+    (#"{"then": [{"put": {"key": "a", "value": 1, "ttl": 1, "ttl_ms": 1}}]}"#, "only one of ttl"),
+    (#"{"then": [{"put": {"key": "a", "value": 1, "ttl_ms": -1}}]}"#, "between 1 ms"),
+    (#"{"then": [{"expire": {"key": "a"}}]}"#, "missing the field 'ttl'"),
     (#"value("a") = "1""#, "expected a JSON object"),
     ("{\n\"comapre\": []}", "line 2, comapre: a transaction has an unknown field 'comapre': did"),
     ("{\"then\": [\n{\"putt\": {}}]}", "line 2, then[0].putt"),

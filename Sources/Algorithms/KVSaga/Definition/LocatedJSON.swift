@@ -9,8 +9,8 @@ package struct LocatedJSON {
     case text(String)
     case array([LocatedJSON])
     case object([Member])
-    /// A number that is not a 64-bit integer.
-    case otherNumber
+    /// A number that is not a 64-bit integer, as it was written.
+    case otherNumber(String)
   }
 
   struct Member {
@@ -88,9 +88,29 @@ package struct LocatedJSON {
     case _ where cursor.isAtNumber():
       let (range, isWhole) = try cursor.number()
       let text = String(decoding: cursor.bytes[range], as: UTF8.self)
-      return LocatedJSON(
-        line, isWhole ? Int64(text).map(Value.integer) ?? .otherNumber : .otherNumber)
+      let integer: Int64? = isWhole ? Int64(text) : nil
+      return LocatedJSON(line, integer.map(Value.integer) ?? .otherNumber(text))
     default: throw cursor.unexpected("a JSON value")
+    }
+  }
+
+  package subscript(name: String) -> LocatedJSON? {
+    guard case .object(let members) = value else { return nil }
+    return members.first { $0.name == name }?.value
+  }
+
+  /// The value without whitespace. Unlike `JSON`, it keeps all digits of a number.
+  package var compact: String {
+    switch value {
+    case .null: return "null"
+    case .bool(let flag): return String(flag)
+    case .integer(let number): return String(number)
+    case .otherNumber(let digits): return digits
+    case .text(let text): return JSON.quoted(text)
+    case .array(let values): return "[" + values.map(\.compact).joined(separator: ",") + "]"
+    case .object(let members):
+      let fields: [String] = members.map { JSON.quoted($0.name) + ":" + $0.value.compact }
+      return "{" + fields.joined(separator: ",") + "}"
     }
   }
 

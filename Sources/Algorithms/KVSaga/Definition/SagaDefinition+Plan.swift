@@ -54,6 +54,46 @@ extension SagaDefinition {
       .map { "input '\($0)' is empty, but it is part of a key; check its value" }
   }
 
+  /// Returns the reason why the saga may be refused, as far as it shows without inputs and without
+  /// a cluster. Each input is assumed to be a different integer.
+  package var warning: String? {
+    var samples: [String: String] = [:]
+    for (at, name) in inputs.enumerated() {
+      let bounds: ClosedRange<Int64> = inputBounds[name] ?? Int64.min...Int64.max
+      samples[name] = String(min(max(1_000_003 + Int64(at), bounds.lowerBound), bounds.upperBound))
+    }
+    let names: [String] = steps.map(\.mutation.keyspace)
+    for name in names {
+      if let rule: String = KeyspaceDescriptor.problem(withName: name) {
+        return "'\(name)': \(rule)"
+      }
+    }
+    if let name: String = inputs.first(where: { $0.contains("=") }) {
+      return "kvctl cannot pass the input '\(name)', because its name contains '='"
+    }
+    func problem(withAP ap: [String]) -> String? {
+      do {
+        let plan: SagaPlan = try plan(inputs: samples, createdMilliseconds: 0) { name in
+          let id: KeyspaceID = KeyspaceID(UInt32(1 + (names.firstIndex(of: name) ?? 0)))
+          return KeyspaceDescriptor(id: id, name: name, mode: ap.contains(name) ? .ap : .cp)
+        }
+        _ = try SagaRequest(decoding: SagaRequest.start(plan).encoded)
+        return nil
+      } catch {
+        return "\(error)"
+      }
+    }
+    guard let asCP: String = problem(withAP: []) else { return nil }
+    let needCP: [String] = steps.indices.filter {
+      guard let pivot, $0 > pivot else { return true }
+      return !steps[$0].mutation.action.suitsAP
+    }.map { names[$0] }
+    let ap: [String] = Set(names).subtracting(needCP).sorted()
+    if let problem: String = ap.isEmpty ? asCP : problem(withAP: ap) { return problem }
+    let list: String = ap.map { "'\($0)'" }.joined(separator: " or ")
+    return "the saga runs only if \(list) is an ap keyspace. In a cp keyspace: \(asCP)"
+  }
+
   private func check(_ input: String, _ text: String) throws(SagaProblem) {
     guard let bounds = inputBounds[input] else { return }
     let rule: String
@@ -111,9 +151,7 @@ private struct SagaPlanner {
         "'\(name)' is an ap keyspace that keeps concurrent writes as siblings, which a saga "
           + "step cannot overwrite; use a last-write-wins keyspace")
     }
-    switch definition.steps[at].mutation.action {
-    case .put, .delete: break
-    case .cas, .add, .append, .check:
+    guard definition.steps[at].mutation.action.suitsAP else {
       throw problem(at, "'\(name)' is an ap keyspace, which supports only put and delete steps")
     }
   }
@@ -216,6 +254,8 @@ private struct SagaPlanner {
     for part in template.parts {
       switch part {
       case .text(let own): text += own
+      case .input(let name) where template.isJSON:
+        text.unicodeScalars += JSON.quoted(values[name] ?? "").unicodeScalars.dropFirst().dropLast()
       case .input(let name): text += values[name] ?? ""
       case .result(let step, let field):
         guard let number = definition.steps.firstIndex(where: { $0.name == step }),
@@ -233,6 +273,13 @@ private struct SagaPlanner {
 }
 
 extension SagaDefinition.Action {
+  fileprivate var suitsAP: Bool {
+    switch self {
+    case .put, .delete: true
+    case .cas, .add, .append, .check: false
+    }
+  }
+
   fileprivate var templates: [SagaTemplate] {
     switch self {
     case .put(let value, _), .append(let value), .add(let value, _, _): [value]

@@ -13,6 +13,7 @@ extension SagaDefinition {
     var fields = try SagaFields(LocatedJSON(parsing: bytes), "", "a saga")
     name = try fields.text("name")
     (inputs, inputBounds) = try Self.inputs(&fields)
+    let keyspace: String? = fields.offers("keyspace") ? try fields.text("keyspace") : nil
     let list = try fields.list("steps")
     try fields.finish()
     steps = []
@@ -21,7 +22,7 @@ extension SagaDefinition {
         "steps", "a saga must have 1 to \(SagaLimits.steps) steps, found \(list.count)")
     }
     for (at, json) in list.enumerated() {
-      steps.append(try Self.step(json, "steps[\(at)]", steps, inputs))
+      steps.append(try Self.step(json, "steps[\(at)]", steps, inputs, in: keyspace))
     }
   }
 
@@ -55,7 +56,7 @@ extension SagaDefinition {
   private static let stepActions = actions + ["check"]
 
   private static func step(
-    _ json: LocatedJSON, _ path: String, _ before: [Step], _ inputs: [String]
+    _ json: LocatedJSON, _ path: String, _ before: [Step], _ inputs: [String], in keyspace: String?
   ) throws(SagaProblem) -> Step {
     var fields = try SagaFields(json, path, "a step")
     let name = try fields.text("name")
@@ -70,12 +71,15 @@ extension SagaDefinition {
         "", "the step has \(what); use exactly one of \(stepActions.joined(separator: ", "))")
     }
     var own = try fields.object(action, "the \(action) action")
+    let ownKeyspace: String =
+      if let keyspace, !own.offers("keyspace") { keyspace } else { try own.text("keyspace") }
     let mutation = Mutation(
-      keyspace: try own.text("keyspace"), key: try reading.template(&own, "key"),
+      keyspace: ownKeyspace,
+      key: try reading.template(&own, "key"),
       action: try reading.action(action, &own))
     var step = Step(name: name, mutation: mutation, line: json.line)
     step.condition = try reading.condition(of: action, &own)
-    step.timeToLiveMilliseconds = try own.integer("ttl_ms")
+    step.timeToLiveMilliseconds = try own.timeToLive()
     try own.finish()
     step.isPivot = try fields.flag("pivot")
     step.takesLock = try fields.flag("lock")
@@ -124,10 +128,12 @@ struct SagaStepParser {
   func template(
     _ fields: inout SagaFields, _ name: String
   ) throws(SagaProblem) -> SagaTemplate {
-    let text = try fields.textOrNumber(name)
-    guard let template = SagaTemplate(text) else {
+    let isValue: Bool = name == "value" || name == "expected"
+    let (text, isJSON) = isValue ? try fields.value(name) : (try fields.textOrNumber(name), false)
+    guard var template = SagaTemplate(text) else {
       throw fields.problem(name, "unterminated reference: '${' has no closing '}'")
     }
+    template.isJSON = isJSON
     for part in template.parts {
       switch part {
       case .text: break
@@ -202,7 +208,7 @@ struct SagaStepParser {
       "the check has no condition; add one of if_absent, if_present, if_version"
     case .check where step.compensation != nil: "a check changes nothing; remove 'compensate'"
     case .check, .delete, .add, .append:
-      step.timeToLiveMilliseconds == nil ? nil : "only 'put' and 'cas' accept 'ttl_ms'"
+      step.timeToLiveMilliseconds == nil ? nil : "only 'put' and 'cas' accept 'ttl_ms' or 'ttl'"
     }
   }
 

@@ -1,3 +1,5 @@
+internal import KVText
+
 /// Reads the fields of a JSON object. Each field is consumed once, and any field left over is an
 /// error. Saga definitions and the transaction files of `kvctl txn` use it.
 package struct SagaFields {
@@ -80,6 +82,39 @@ package struct SagaFields {
     case .integer(let number): return String(number)
     default: throw problem(name, "expected a string or an integer, found \(json.kind)")
     }
+  }
+
+  /// Reads a record's value. An object or an array becomes its compact JSON text.
+  package mutating func value(_ name: String) throws(SagaProblem) -> (text: String, isJSON: Bool) {
+    let json: LocatedJSON = try require(name)
+    switch json.value {
+    case .text(let text): return (text, false)
+    case .integer(let number): return (String(number), false)
+    case .object, .array: return (json.compact, true)
+    case .null, .bool, .otherNumber:
+      throw problem(
+        name, "expected a string, an integer, an object or an array, found \(json.kind)")
+    }
+  }
+
+  /// Whether the field is an unquoted integer, and has not been consumed.
+  package func isInteger(_ name: String) -> Bool {
+    if case .integer? = members.first(where: { $0.name == name })?.value.value {
+      true
+    } else {
+      false
+    }
+  }
+
+  /// Reads `ttl` or `ttl_ms`, in milliseconds. The caller checks the range of the latter.
+  package mutating func timeToLive() throws(SagaProblem) -> Int64? {
+    guard offers("ttl") else { return try integer("ttl_ms") }
+    guard !has("ttl_ms") else { throw problem("ttl_ms", "use only one of ttl and ttl_ms") }
+    let text: String = try textOrNumber("ttl")
+    guard let milliseconds: UInt64 = TimeToLiveText.milliseconds(text) else {
+      throw problem("ttl", "invalid time '\(text)': expected \(TimeToLiveText.format)")
+    }
+    return Int64(milliseconds)
   }
 
   package mutating func integer(_ name: String) throws(SagaProblem) -> Int64? {

@@ -47,6 +47,9 @@ package struct SagaRow: Hashable, Sendable {
   /// Whether the step can no longer be compensated, because the saga has ended or restarted, or an
   /// operator chose to keep the step's effect.
   package internal(set) var isClosed = false
+  /// Whether the run has released a lock in this group, so that all its pending values are final.
+  /// Only the run's lowest step in the group has this, and only from `ClusterVersion.fifth` on.
+  package var hasReleased: Bool = false
   /// Whether the step is `undone` but its compensation could not change the record.
   var isLeftInPlace = false
   /// Whether the step is `undone` and its compensation took the counter beyond the step's bounds.

@@ -8,6 +8,8 @@ package struct SagaTemplate: Hashable, Sendable {
   }
 
   package let parts: [Part]
+  /// Whether the text is JSON. Each reference is then inside a string, and must be escaped.
+  var isJSON: Bool = false
 
   package init(parts: [Part]) { self.parts = parts }
 

@@ -60,7 +60,7 @@ extension Client {
     options: Options = Options()
   ) async throws(KVError) -> KVTransaction.Response {
     let outcome = try await perform(transaction.core, fence, Bytes(key.keyBytes), options.core())
-    var response = try KVTransaction.Response(outcome)
+    var response = try KVTransaction.Response(outcome, of: transaction.core)
     let count = (response.succeeded ? transaction.then : transaction.otherwise).count
     response.results = response.results.map { Array($0.prefix(count)) }
     return response

@@ -26,7 +26,7 @@ extension Client {
     _ transaction: KVTransaction, consistency: Consistency? = nil, options: Options = Options()
   ) async throws(KVError) -> KVTransaction.Response {
     let outcome = await perform(.transaction(transaction.core), options.core(consistency))
-    return try KVTransaction.Response(outcome)
+    return try KVTransaction.Response(outcome, of: transaction.core)
   }
 
   /// Runs the transaction that `KVTransaction(if:then:else:)` creates. See
@@ -139,9 +139,9 @@ extension Client {
 }
 
 extension KVTransaction.Response {
-  init(_ outcome: Outcome) throws(KVError) {
+  init(_ outcome: Outcome, of transaction: Transaction) throws(KVError) {
     guard case .applied(.transaction(let result), let receipt) = outcome else {
-      throw KVError(outcome)
+      throw KVError(outcome, of: transaction)
     }
     self.init(
       succeeded: result.succeeded, version: result.version.rawValue,

@@ -86,17 +86,21 @@ enum Components {
     "Comparison": .object(
       ["key": scalar],
       optional: [
-        "op": .choice(["==", "=", "!=", "<", "<=", ">", ">="]), "value": scalar, "number": scalar,
+        "op": .choice(["==", "=", "!=", "<", "<=", ">", ">="]), "value": value, "number": scalar,
         "version": scalar, "exists": .boolean,
       ], binary: ["key", "value"]
     ).described("It has exactly one of value, number, version and exists."),
     "Operation": .object([:], optional: operationFields).withOneField,
-    "TransactionResult": .object([
-      "succeeded": .boolean,
-      "version": .either([integer, .null]).described("It is null across partitions."),
-      "results": .either([.array(.named("OperationResult")), .null])
-        .described("It is null if the transaction took effect, but its results were lost."),
-    ]),
+    "TransactionResult": .object(
+      [
+        "succeeded": .boolean,
+        "version": .either([integer, .null]).described("It is null across partitions."),
+        "results": .either([.array(.named("OperationResult")), .null])
+          .described("It is null if the transaction took effect, but its results were lost."),
+      ],
+      optional: [
+        "warnings": Schema.array(.string).described("Comparisons that are probably wrong.")
+      ]),
     "OperationResult": .object(
       ["op": .choice(operationFields.map(\.key))],
       optional: [
@@ -110,7 +114,10 @@ enum Components {
 
   private static let operationFields: Schema.Fields = [
     "get": keyOnly, "delete": keyOnly, "persist": keyOnly,
-    "expire": .object(["key": scalar, "ttl": scalar], binary: ["key"]),
+    "expire": .object(
+      ["key": scalar], optional: ["ttl": scalar, "ttl_ms": integer], binary: ["key"]
+    )
+    .described("It has exactly one of ttl and ttl_ms."),
     "range": .object(
       [:],
       optional: [
@@ -121,22 +128,30 @@ enum Components {
     "delete_range": .object(
       [:], optional: ["prefix": scalar, "from": scalar, "to": scalar], binary: bounds),
     "put": .object(
-      ["key": scalar, "value": scalar],
-      optional: ["if_absent": .boolean, "ttl": scalar, "keep_ttl": .boolean, "lease": .string],
+      ["key": scalar, "value": value],
+      optional: [
+        "if_absent": .boolean, "if_present": .boolean, "if_version": scalar, "ttl": scalar,
+        "ttl_ms": integer, "keep_ttl": .boolean, "lease": .string,
+      ],
       binary: ["key", "value"]),
     "append": .object(
-      ["key": scalar, "value": scalar],
-      optional: ["ttl": scalar, "keep_ttl": .boolean, "lease": .string],
+      ["key": scalar, "value": value],
+      optional: ["ttl": scalar, "ttl_ms": integer, "keep_ttl": .boolean, "lease": .string],
       binary: ["key", "value"]),
     "add": .object(
       ["key": scalar, "delta": scalar],
       optional: [
-        "minimum": integer, "maximum": integer, "ttl": scalar, "keep_ttl": .boolean,
+        "minimum": integer, "maximum": integer, "ttl": scalar, "ttl_ms": integer,
+        "keep_ttl": .boolean,
         "lease": .string,
       ],
       binary: ["key"]),
   ]
 
+  private static let value: Schema = .either([
+    .string, integer, .dictionary(.anything), .array(.anything),
+  ])
+  .described("An object or an array is stored as compact JSON.")
   private static let mutation = Schema.named("SagaOperation")
   private static let warnings = Schema.array(.string)
     .described("In the response to a start, the empty inputs that are part of a key.")
@@ -147,10 +162,11 @@ enum Components {
     "SagaDefinition": .object(
       ["name": .key, "steps": .array(.named("SagaStep"))],
       optional: [
+        "keyspace": Schema.string.described("The keyspace of the steps that name none."),
         "inputs": .array(
           .either([
             .string, .object(["name": .key], optional: ["minimum": integer, "maximum": integer]),
-          ]))
+          ])),
       ]),
     "SagaStep": .object(
       ["name": .key],
@@ -170,13 +186,14 @@ enum Components {
     "SagaOperation": .object(
       [:],
       optional: [
-        "keyspace": .string, "key": scalar, "value": scalar, "expected": scalar, "delta": scalar,
+        "keyspace": .string, "key": scalar, "value": value, "expected": value, "delta": scalar,
         "if_absent": .boolean, "if_present": .boolean, "if_version": scalar, "minimum": integer,
         "maximum": integer, "ttl_ms": integer.described("The time to live of a put or cas."),
+        "ttl": scalar,
       ]
     ).described(
       "A step's operation has keyspace and key. A compensation has neither, and cannot have "
-        + "if_present, if_version or ttl_ms."),
+        + "if_present, if_version or a time to live."),
     "SagaID": .object(["id": .string], optional: ["existed": .boolean, "warnings": warnings]),
     "Saga": .object(
       [
@@ -229,6 +246,8 @@ enum Components {
       ],
       optional: [
         "current_version": integer, "saga_id": .string, "saga_existed": .boolean, "floor": integer,
+        "failed_operation": .object(
+          ["branch": .choice(["then", "else"]), "index": integer, "key": .string], binary: ["key"]),
       ]),
   ]
 }

@@ -18,7 +18,8 @@ struct Schema: Sendable {
     return names.contains(.text(name))
   }
 
-  /// Tools disagree on whether the schema of a stream describes one event or all of its text.
+  /// A stream uses it too, because tools disagree on whether its schema describes one event or all
+  /// of its text.
   static let anything = Schema([:])
   static let string = Schema(["type": .text("string")])
   static let boolean = Schema(["type": .text("boolean")])

@@ -5,6 +5,7 @@ internal import KVCommand
 internal import KVCommandLine
 internal import KVFrontEnd
 internal import KVJSONForms
+internal import KVText
 internal import KVWire
 
 /// An admitted request, with the client that has its caller's rights.

@@ -49,7 +49,7 @@ enum SagaRoutes {
     try Task.checkCancellation()
     let fields = try JSONBody.fields(
       JSONBody.tree(call.body), ["definition", "inputs"])
-    guard let definition = fields["definition"],
+    guard let definition = try LocatedJSON(parsing: call.body)["definition"],
       case .object(let members) = fields["inputs"] ?? .object([JSON.Member]())
     else { throw Problem.invalid("expected the objects definition and, optionally, inputs") }
     var inputs: [String: String] = [:]
@@ -63,7 +63,7 @@ enum SagaRoutes {
       default: throw Problem.invalid("inputs.\(member.name): expected a string or an integer")
       }
     }
-    let text = definition.line
+    let text = definition.compact
     var submission: SagaSubmission?
     do {
       let id = try await call.client.startSaga(
@@ -149,7 +149,7 @@ enum SagaRoutes {
 }
 
 extension JSON {
-  fileprivate func adding(_ warnings: [String]) -> JSON {
+  func adding(_ warnings: [String]) -> JSON {
     guard !warnings.isEmpty, case .object(let members) = self else { return self }
     return .object(members + [Member("warnings", .array(warnings.map { .text($0) }))])
   }

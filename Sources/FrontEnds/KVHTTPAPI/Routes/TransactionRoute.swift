@@ -18,7 +18,7 @@ enum TransactionRoute {
       .init(summary: "One branch ran.", schema: .named("TransactionResult"), headers: [.session])
     ]
   ) { call in
-    var transaction = try await ParserExecutor.run(bodyBytes: call.body.count) {
+    var (transaction, warnings) = try await ParserExecutor.run(bodyBytes: call.body.count) {
       try parse(call.body)
     }
     transaction.idempotencyKey = try Idempotency.key(of: call, route: "transaction")
@@ -30,13 +30,16 @@ enum TransactionRoute {
       outcome = try await call.client.perform(transaction, fence, key, options)
     default: throw Problem.invalid("fence and fence_key must be used together")
     }
-    guard case .applied(.transaction(let result), _) = outcome else { throw KVError(outcome) }
+    guard case .applied(.transaction(let result), _) = outcome else {
+      throw KVError(outcome, of: transaction)
+    }
+    let report: JSON = .object(TransactionReport(transaction, result).members(Call.form))
     return try await HTTPResponse(
       headers: call.sessionHeaders(after: outcome, options),
-      records: .object(TransactionReport(transaction, result).members(Call.form)), for: call)
+      records: report.adding(warnings), for: call)
   }
 
-  private static func parse(_ body: [UInt8]) throws -> Transaction {
+  private static func parse(_ body: [UInt8]) throws -> (Transaction, warnings: [String]) {
     try Task.checkCancellation()
     try JSONBody.check(body)
     return try TransactionFile().parse(String(decoding: body, as: UTF8.self))

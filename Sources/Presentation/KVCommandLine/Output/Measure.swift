@@ -1,3 +1,5 @@
+internal import KVText
+
 /// Parses and formats durations, byte sizes and counts for the command line.
 package enum Measure {
   /// Parses a duration such as `500ms`, `1.5s`, `5min` or `1h30m`. A bare number means seconds.

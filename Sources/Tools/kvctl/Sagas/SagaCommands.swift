@@ -164,6 +164,9 @@ enum SagaCommands {
     do throws(SagaProblem) {
       let saga = try SagaDefinition(parsing: Array(text.utf8))
       Console.out("OK: '\(saga.name.escaped)' has \(saga.steps.count) steps\n")
+      if let warning: String = saga.warning {
+        Console.reportError("kvctl", "warning: \(warning.escaped)")
+      }
       Console.err("Run 'kvctl saga plan' to check that the keyspaces exist and support the steps.")
       return .ok
     } catch {

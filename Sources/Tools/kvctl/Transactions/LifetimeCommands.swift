@@ -5,6 +5,7 @@ internal import KVCommand
 internal import KVCommandLine
 internal import KVJSONForms
 internal import KVLoop
+internal import KVText
 internal import KVWire
 
 /// The `kvctl` commands `ttl`, `expire` and `persist`.

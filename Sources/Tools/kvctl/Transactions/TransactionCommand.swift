@@ -37,7 +37,7 @@ enum TransactionCommand {
     let outcome = await context.client.perform(
       .transaction(transaction), try options(context, isWrite: !transaction.isReadOnly))
     guard case .applied(.transaction(let result), let receipt) = outcome else {
-      throw KVError(outcome)
+      throw failure(KVError(outcome, of: transaction), context)
     }
     let report = TransactionReport(transaction, result)
     context.printReceipt(receipt, version: report.version)
@@ -65,6 +65,17 @@ enum TransactionCommand {
     return result.succeeded ? .ok : .conflict
   }
 
+  /// The standard output stays empty, by which scripts tell this case from a failed comparison.
+  private static func failure(_ error: KVError, _ context: Context) -> KVError {
+    guard let operation: KVError.FailedOperation = error.failedOperation else { return error }
+    if context.form == .json {
+      Console.err(JSON.object([operation.member(context.jsonForm)]).line)
+    }
+    var error: KVError = error
+    error.message += " (key '\(context.cell(Bytes(operation.key)))')"
+    return error
+  }
+
   private static func read(_ context: Context) throws(UsageError) -> Transaction {
     let path = context.positional(0) ?? "-"
     if path == "-", Console.isInputTerminal {
@@ -72,7 +83,10 @@ enum TransactionCommand {
     }
     let text = try Console.readText(path)
     do {
-      return try TransactionFile(isHexadecimal: context.isHexadecimal).parse(text)
+      let file: TransactionFile = TransactionFile(isHexadecimal: context.isHexadecimal)
+      let (transaction, warnings) = try file.parse(text)
+      for warning in warnings { Console.reportError("kvctl", "warning: \(warning)") }
+      return transaction
     } catch {
       throw UsageError("\(path == "-" ? "standard input" : path): \(error)")
     }

@@ -1,9 +1,7 @@
-internal import KVText
-
 /// A decimal number with a unit, such as `1.5GiB` or `30 min`. Durations and sizes consist of them.
-struct Quantity {
+package struct Quantity {
   /// The longest duration that is accepted, about 31 years.
-  static let longestDuration = Duration.seconds(1_000_000_000)
+  package static let longestDuration = Duration.seconds(1_000_000_000)
   /// Keeps the arithmetic within 128 bits.
   private static let maximumDigits = 20
 
@@ -12,7 +10,7 @@ struct Quantity {
   private let unit: Substring
 
   /// Parses a duration. Its units must descend, so that a typing error such as `1m30m` is refused.
-  static func duration(_ text: String) -> Duration? {
+  package static func duration(_ text: String) -> Duration? {
     guard let parts = all(in: text) else { return nil }
     var total: UInt128 = 0
     var previous = UInt128.max
@@ -29,7 +27,7 @@ struct Quantity {
     return .nanoseconds(total)
   }
 
-  static func bytes(_ text: String) -> Int? {
+  package static func bytes(_ text: String) -> Int? {
     guard let parts = all(in: text), parts.count == 1, let factor = bytes(in: parts[0].unit),
       factor > 1 || parts[0].fraction.isEmpty
     else { return nil }

@@ -1,8 +1,3 @@
-internal import KVBase
-internal import KVClient
-internal import KVClientCore
-internal import KVCommandLine
-
 /// The text form of a time to live.
 package enum TimeToLiveText {
   package static let format =
@@ -10,7 +5,8 @@ package enum TimeToLiveText {
     + " seconds)"
 
   package static func milliseconds(_ text: String) -> UInt64? {
-    guard let duration = Measure.duration(text), duration >= .milliseconds(1) else { return nil }
-    return TimeAmount(duration).millisecondsRoundedUp
+    guard let duration = Quantity.duration(text), duration >= .milliseconds(1) else { return nil }
+    let (seconds, attoseconds) = duration.components
+    return UInt64(seconds) * 1000 + (UInt64(attoseconds / 1_000_000_000) + 999_999) / 1_000_000
   }
 }

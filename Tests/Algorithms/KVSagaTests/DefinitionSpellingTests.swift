@@ -1,0 +1,51 @@
+import KVBase
+import KVCommand
+import Testing
+
+@testable import KVSaga
+
+@Suite struct DefinitionSpellingTests {
+  private func saga(_ steps: String...) throws -> SagaDefinition {
+    let named = steps.enumerated().map { #"{"name": "s\#($0)", \#($1)}"# }.joined(separator: ",")
+    let text = #"{"name": "n", "keyspace": "main", "inputs": ["x"], "steps": [\#(named)]}"#
+    return try SagaDefinition(parsing: Array(text.utf8))
+  }
+
+  @Test func aStepUsesTheKeyspaceOfItsSagaUnlessItNamesOne() throws {
+    let found = try saga(
+      #""put": {"key": "a", "value": 1, "ttl": "1m"}"#,
+      #""put": {"keyspace": "other", "key": "a", "value": 1}"#)
+    #expect(found.steps.map(\.mutation.keyspace) == ["main", "other"])
+    #expect(found.steps.map(\.timeToLiveMilliseconds) == [60_000, nil])
+  }
+
+  @Test(arguments: ["plain", #"", "admin": "yes"#, "a\\\n\u{0}", "\u{301}accent", "${x}"])
+  func anInputInAJSONValueStaysOneString(input: String) throws {
+    let definition = try saga(#""put": {"key": "a", "value": {"user": "${x}", "n": [1]}}"#)
+    let plan = try definition.plan(inputs: ["x": input], createdMilliseconds: 1) {
+      KeyspaceDescriptor(id: .default, name: $0, mode: .cp)
+    }
+    let expected = JSON.object(["user": .text(input), "n": .array([.integer(1)])])
+    #expect(plan.steps[0].mutation == .put(value: Bytes(expected.line)))
+  }
+
+  @Test(
+    arguments: [
+      (#""add": {"key": "${x}", "delta": "${x}"}"#, nil),
+      (#""put": {"key": "ticket", "value": 1}"#, "not allowed after the pivot"),
+      (
+        #""put": {"keyspace": "cache", "key": "t", "value": 1}"#,
+        "only if 'cache' is an ap keyspace"
+      ),
+      (#""add": {"key": "${x}", "delta": "one ${x}"}"#, "is not an integer"),
+      (#""put": {"keyspace": "${x}", "key": "t", "value": 1}"#, "a keyspace name must"),
+      (#""add": {"key": "", "delta": 1}"#, "invalid key length"),
+    ] as [(String, String?)])
+  func theWarningCoversTheRulesOfThePlan(last: String, expected: String?) throws {
+    let warning = try saga(
+      #""add": {"key": "${x}", "delta": 1}"#, #""pivot": true, "add": {"key": "p", "delta": 1}"#,
+      last
+    ).warning
+    #expect(expected.map { warning?.contains($0) == true } ?? (warning == nil), "\(warning as Any)")
+  }
+}
