@@ -289,6 +289,12 @@ package enum Planting {
         TwoPhaseFault.laterDecisionWins, TwoPhaseFault.participantTimesOut,
       ], "two-phase", [.transactions]
     ),
+    (
+      [
+        AtomicReadFault.readNotChecked, AtomicReadFault.prepareNotTracked,
+        AtomicReadFault.sagaHalfRead,
+      ], "two-phase", [.transactions]
+    ),
     ([TwoPhaseFault.latePartKept], "two-phase", [.leftOver, .expiry, .sagas]),
     ([TwoPhaseFault.cutSplitsTransaction], "two-phase-backup", [.backup]),
     ([StateFault.expiryByLogTime], "transactions", [.elapsedTime, .expiry]),

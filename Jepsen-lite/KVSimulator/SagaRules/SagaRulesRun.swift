@@ -196,8 +196,9 @@ package struct SagaRulesRun {
     case .end(let isFinal):
       try groups[at].end(run, message.saga, operation, isFinal: isFinal)
       return .end(isFinal: isFinal)
-    case .version, .write:
-      throw SagaViolation("a cp group received a message for an ap keyspace: \(message.body)")
+    case .version, .write, .release:
+      throw SagaViolation(
+        "a coordinator has sent an invalid message to a cp group: \(message.body)")
     }
   }
 

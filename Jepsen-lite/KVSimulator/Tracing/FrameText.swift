@@ -46,6 +46,9 @@ extension SimulatedItem {
       case .saga(let post) where post.kind == .transaction:
         let step = (try? TwoPhaseMessage(decoding: post.entry)).map { "\($0.run) \($0.step)" }
         parts.append("transaction message for \(post.group): \(step ?? "undecodable")")
+      case .saga(let post) where post.kind == .atomicRead:
+        let step = (try? AtomicReadMessage(decoding: post.entry)).map { "\($0.attempt) \($0.step)" }
+        parts.append("atomic read message for \(post.group): \(step ?? "undecodable")")
       case .saga(let post):
         let entry = (try? SagaEntry(decoding: post.entry)).map { Self.short("\($0)") }
         parts.append("saga message for \(post.group): \(entry ?? "undecodable")")

@@ -63,8 +63,7 @@ struct CheckedCalls {
     switch (call.operation, outcome) {
     case (.transaction(let transaction), .applied(let result, let receipt)):
       world.observer.transactions.responded(
-        result, to: transaction, in: receipt.group,
-        minimumIndex: call.minimumIndexes[Int(receipt.group.rawValue)])
+        result, to: transaction, in: receipt.group, minimumIndexes: call.minimumIndexes)
       checkOrder(of: call, receipt)
       guard case .transaction(let whole) = result else { break }
       for mark in whole.indexes {

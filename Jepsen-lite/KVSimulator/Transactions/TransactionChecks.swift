@@ -129,6 +129,7 @@ struct TransactionChecks {
       if let decided = step.decided { close(decided) }
     }
     let executed = ledgers[group].append(entry, result, changes, elapsed: elapsed, finishing: part)
+    twoPhase.entryApplied(in: partition, at: time)
     twoPhase.didApply(
       body, result, batch.transactions, in: partition, ledgers[group].state, at: moment)
     return executed
@@ -179,10 +180,11 @@ struct TransactionChecks {
       (.transactions, "a transaction ran twice, or although it had failed: \(transaction)"))
   }
 
-  /// Checks a client's result. `minimumIndex` is the group's highest index that was acknowledged
-  /// before the invocation.
+  /// Checks a client's result. `minimumIndexes` has each group's highest index that was
+  /// acknowledged before the invocation.
   mutating func responded(
-    _ result: CommandResult, to transaction: Transaction, in group: GroupID, minimumIndex: UInt64
+    _ result: CommandResult, to transaction: Transaction, in group: GroupID,
+    minimumIndexes: [UInt64]
   ) {
     guard case .transaction(var outcome) = result else {
       guard result.conclusion != .sessionRefused else { return }
@@ -191,10 +193,10 @@ struct TransactionChecks {
     }
     count(transaction.isReadOnly ? .read : outcome.succeeded ? .firstBranch : .secondBranch)
     guard outcome.indexes.isEmpty else {
-      return twoPhase.responded(
-        outcome, to: transaction, minimumIndex: minimumIndex, partitions: ledgers.count - 1)
+      return twoPhase.responded(outcome, to: transaction, minimumIndexes: minimumIndexes, ledgers)
     }
     let at = Int(group.rawValue)
+    let minimumIndex: UInt64 = minimumIndexes[at]
     let version = outcome.version
     var result = result
     if transaction.idempotencyKey != nil, case .transaction(let first)? = executed[at][version]?.1 {

@@ -66,6 +66,7 @@ struct TransactionWorkload {
       return call(Bank.redisCall(partitions: profile.partitions, &random))
     }
     isSpanning = spansPartitions && random.chance(3, in: 5)
+    if isSpanning, random.chance(1, in: 16) { return vaultTransfer(time: time) }
     if isSpanning, random.chance(1, in: 2) { return call(Bank.operation(&random)) }
     // The cases from 10 on are the transactions with several keys.
     switch isSpanning ? 10 + random.below(6) : random.below(20) {
@@ -167,6 +168,14 @@ struct TransactionWorkload {
     return Call(
       keyspace: .sagas, operation: .mutate(key: Bytes("shared \(value())"), start),
       pause: random.below(60_000_000))
+  }
+
+  /// Audits follow the start of the saga, so that some of them meet its releases.
+  private mutating func vaultTransfer(time: UInt64) -> Call {
+    for _ in 0..<3 { planned.append(call(.transaction(pick(Vault.audits)))) }
+    let start: KeyMutation = Vault.transfer(time: time, &random)
+    return Call(
+      keyspace: .sagas, operation: .mutate(key: Bytes("vault \(value())"), start), pause: 0)
   }
 
   // MARK: Parts of transactions

@@ -5,6 +5,7 @@ import KVCommand
 package enum TwoPhaseFeature: String, Sendable, CaseIterable {
   case commit = "two-phase commits"
   case audit = "audits"
+  case atomicRead = "atomic reads"
   case scan = "plain scans"
   case repetition = "results from idempotency keys"
   case blockedEntry = "entries that met a lock"

@@ -15,7 +15,9 @@ import KVState
 /// - No finish precedes the decision, and every write is finished before the reply.
 /// - Each result is that of the undivided transaction on `ReferenceState`.
 /// - A call or an idempotency key commits at most once.
-/// - The balances of the `Bank` add up to 0 in every audit and every backup.
+/// - The balances of the `Bank` add up to 0 in every audit and every backup, and those of the
+///   `Vault` in every audit.
+/// - Each atomic read passes `AtomicReadCheck`.
 /// - After healing, no replica has a run or a part.
 ///
 /// Ten or more simulations are invalid if a `TwoPhaseFeature` never occurred.
@@ -27,6 +29,8 @@ struct TwoPhaseLedger {
   private var attempts: [Transaction: [RunID]] = [:]
   /// The runs with an unfinished part, in each partition and after each of its entries.
   private var holders: [PartitionID: [[RunID]]] = [:]
+  /// The true time at which each entry of each partition was first applied, from index 0 on.
+  private var times: [PartitionID: [UInt64]] = [:]
   var counts: [TwoPhaseFeature: Int] = [:]
   var findings: [PartitionLedger.Finding] = []
 
@@ -119,6 +123,18 @@ struct TwoPhaseLedger {
     holders[partition, default: [[]]].append(open)
   }
 
+  mutating func entryApplied(in partition: PartitionID, at time: UInt64) {
+    times[partition, default: [0]].append(time)
+  }
+
+  func time(of entry: PartitionMark) -> UInt64? {
+    times[entry.partition]?.dropFirst(Int(entry.position.rawValue)).first
+  }
+
+  func lastIndex(of partition: PartitionID, before time: UInt64) -> LogIndex {
+    LogIndex(UInt64(times[partition]?.lastIndex { $0 < time } ?? 0))
+  }
+
   func hasLocks(in partition: PartitionID) -> Bool { holders[partition]?.last?.isEmpty == false }
 
   // MARK: Clients
@@ -142,17 +158,30 @@ struct TwoPhaseLedger {
     report("\(ranges) were used after entry \(index) of \(partition), under a lock of run \(id)")
   }
 
-  /// `minimumIndex` is the coordinator's highest index that was acknowledged before the call.
+  /// `minimumIndexes` has each group's highest index that was acknowledged before the call.
   mutating func responded(
-    _ result: TransactionResult, to transaction: Transaction, minimumIndex: UInt64, partitions: Int
+    _ result: TransactionResult, to transaction: Transaction, minimumIndexes: [UInt64],
+    _ ledgers: [PartitionLedger]
   ) {
+    let partitions: Int = ledgers.count - 1
+    let coordinator: GroupID = GroupID(partition: result.indexes[0].partition)
+    let minimumIndex: UInt64 = minimumIndexes[Int(coordinator.rawValue)]
     let run = attempts[transaction]?.last { id in
       (id.number.rawValue > minimumIndex || transaction.idempotencyKey != nil)
         && runs[id]?.allows(reply: result, partitions: partitions) == true
     }
-    guard let run else { return report("no finished run has \(result): \(transaction)") }
-    if run.number.rawValue <= minimumIndex { counts[.repetition, default: 0] += 1 }
-    guard Bank.audits.contains(transaction) else { return }
+    if let run {
+      if run.number.rawValue <= minimumIndex { counts[.repetition, default: 0] += 1 }
+    } else if transaction.isReadOnly {
+      counts[.atomicRead, default: 0] += 1
+      let check: AtomicReadCheck = AtomicReadCheck(transaction: transaction, result: result)
+      if let problem: String = check.problem(ledgers, self, minimumIndexes: minimumIndexes) {
+        report("an atomic read has returned \(result), but \(problem): \(transaction)")
+      }
+    } else {
+      return report("no finished run has \(result): \(transaction)")
+    }
+    guard Bank.audits.contains(transaction) || Vault.audits.contains(transaction) else { return }
     var records: [Record] = []
     for var found in result.results ?? [] { found.updateRecords { records.append($1) } }
     counts[.audit, default: 0] += 1

@@ -200,6 +200,17 @@ package struct CPEngine: Sendable {
     return true
   }
 
+  /// Returns false unless this node leads the group.
+  package mutating func receive(
+    _ message: AtomicReadMessage, for group: GroupID, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
+  ) -> Bool {
+    guard let slot = table.slot(of: group), table[slot].isLeader else { return false }
+    _ = touch(slot)
+    table[slot].message(message, in: &turn, &outputs)
+    return true
+  }
+
   // MARK: Completions
 
   /// Handles a durable log write. Returns the cluster map if the write installed a new one.
@@ -237,7 +248,7 @@ package struct CPEngine: Sendable {
     // a newer replica of the group. Fail the read in that case.
     guard let found, let slot = table.slot(of: read.replica) else {
       let failure = Refusals.removed(read.receipt.group, turn.status.node)
-      return read.fail(failure, &turn.shared.readBudget, &outputs)
+      return read.fail(failure, &turn.shared, &outputs)
     }
     if read.repeatable != nil { _ = touch(slot) }
     table[slot].readDone(read, found, in: &turn, &outputs)
@@ -247,7 +258,7 @@ package struct CPEngine: Sendable {
     guard let read = turn.shared.reads.finish(number) else { return }
     let isLate = turn.now.instant > read.deadline
     let failure = isLate ? turn.status.overloaded("read thread pool") : Refusals.cancelled
-    read.fail(failure, &turn.shared.readBudget, &outputs)
+    read.fail(failure, &turn.shared, &outputs)
   }
 
   package mutating func executed(

@@ -72,6 +72,17 @@ package enum CPLimits {
   static var lockWaiterBytes: Int { 8 << 20 }
   /// The size of a coordinator's requests and results at which it aborts undecided ones.
   static var runBytes: Int { 16 << 20 }
+  /// Maximum number of atomic reads that a group coordinates, and of those of one authenticated
+  /// user. Further ones get RESOURCE_EXHAUSTED.
+  static var atomicReads: Int { 512 }
+  static var atomicReadsPerUser: Int { 256 }
+  /// The number and size of the footprints that a group tracks, from which it refuses a further
+  /// part of an atomic read.
+  static var trackedReads: Int { 2048 }
+  static var trackedBytes: Int { 8 << 20 }
+  /// The number and size of each kind of a group's `KeyHolds`, from which it ignores further ones.
+  static var holds: Int { 256 }
+  static var holdBytes: Int { 2 << 20 }
   /// The longest time for which a backup delays the commits of transactions across partitions, and
   /// the number of its steps that may wait for earlier ones. Further steps get RESOURCE_EXHAUSTED.
   /// The pause must outlast the 2 s for which the backup waits for a silent node.

@@ -9,6 +9,7 @@ package enum CPRequest: Sendable {
   case read(ReadCommand, ReadConstraints)
   /// A request that the leader executes in a job.
   indirect case call(LeaderJob.Call)
+  indirect case atomicRead(AtomicRead)
 }
 
 /// The consistency level and limits of a read.

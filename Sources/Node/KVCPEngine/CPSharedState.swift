@@ -1,6 +1,7 @@
 package import KVBase
 package import KVCommand
 package import KVNodeContract
+internal import KVWire
 
 /// State shared by the Raft groups of one engine: limits that apply to all of them together, and
 /// the tables of reads that the driver is executing.
@@ -25,6 +26,7 @@ package struct CPSharedState: Sendable {
   var lastJob: UInt64 = 0
   /// Messages for the leaders of partitions. The worker delivers them before its iteration ends.
   package var twoPhaseOutbox: [(message: TwoPhaseMessage, to: PartitionID)] = []
+  package var partReads: PartReads = PartReads()
 
   init(_ configuration: NodeConfiguration, firstTransfer: UInt64) {
     linearizableReads = configuration.linearizableReads
@@ -34,6 +36,15 @@ package struct CPSharedState: Sendable {
     partsInFlight = configuration.replicaLimits.largeWrites.partsInFlight
     readBudget = ReadBudget(memory)
     snapshots = SnapshotBudget(firstTransfer: firstTransfer, workers: configuration.workers)
+  }
+
+  /// Fails a read, and releases its charge in the `ReadBudget`.
+  mutating func failRead(
+    of caller: Caller, charged bytes: Int?, with failure: Failure, _ outputs: inout NodeOutputs
+  ) {
+    if let bytes { readBudget.release(bytes, of: caller) }
+    guard caller.connection == PartReads.connection else { return outputs.fail(caller, failure) }
+    partReads.fail(caller, with: failure)
   }
 
   /// Whether the entries that are proposed but not yet applied have reached the node's limit.

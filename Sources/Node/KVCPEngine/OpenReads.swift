@@ -27,9 +27,8 @@ struct OpenReads: Sendable {
       outputs.reply(caller, .read(found.result, receipt))
     }
 
-    func fail(_ failure: Failure, _ budget: inout ReadBudget, _ outputs: inout NodeOutputs) {
-      budget.release(bytes, of: caller)
-      outputs.fail(caller, failure)
+    func fail(_ failure: Failure, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs) {
+      shared.failRead(of: caller, charged: bytes, with: failure, &outputs)
     }
   }
 

@@ -22,7 +22,7 @@ package enum NodeFaults {
     SagaFault.declarations, WatchFault.declarations, AccessFault.declarations,
     NodeCoreFault.declarations, DriverFault.declarations, HistoryFault.declarations,
     SwapFault.declarations, holderFaults.map(\.declaration), twoPhaseFaults.map(\.declaration),
-    largeWriteFaults.map(\.declaration),
+    largeWriteFaults.map(\.declaration), atomicReadFaults.map(\.declaration),
   ].flatMap { $0 }
 
   /// The other faults of held writes need the fixed schedules of unit tests.
@@ -33,13 +33,17 @@ package enum NodeFaults {
     ]
   }
 
-  /// The same applies to the other faults of transactions across partitions.
+  /// The same applies to the other faults of transactions across partitions and atomic reads.
   private static var twoPhaseFaults: [TwoPhaseFault] {
     [
       .readIgnoresLocks, .comparedKeysUnlocked, .lockedKeyWritten,
       .sagaIgnoresLocks, .lockedKeyExpires, .laterDecisionWins, .participantTimesOut, .latePartKept,
       .cutSplitsTransaction,
     ]
+  }
+
+  private static var atomicReadFaults: [AtomicReadFault] {
+    [.readNotChecked, .prepareNotTracked, .sagaHalfRead]
   }
 
   /// It also applies to the other faults of large writes.

@@ -2,10 +2,11 @@ package import KVBase
 package import KVNodeContract
 package import KVWire
 
-/// Carries a saga log entry or a `TwoPhaseMessage` to the current leader of a group, or a step in
-/// an ap keyspace to one of the group's replicas. Delivery is unreliable, so the sender retries.
+/// Carries a saga log entry, a `TwoPhaseMessage` or an `AtomicReadMessage` to the current leader of
+/// a group, or a step in an ap keyspace to one of the group's replicas. Delivery is unreliable, so
+/// the sender retries.
 package struct LeaderEnvelope: PeerEncodable, Hashable, Sendable {
-  package enum Kind: UInt8, Sendable { case saga = 1, transaction }
+  package enum Kind: UInt8, Sendable { case saga = 1, transaction, atomicRead }
 
   package var kind = Kind.saga
   package var from: ReplicaID

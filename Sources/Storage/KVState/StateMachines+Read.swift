@@ -15,6 +15,8 @@ package struct AppliedRead: Sendable {
   package var lacksHead = false
   /// Whether the state that was read has a prepared transaction that may write one of the keys.
   package var meetsLock = false
+  /// Only a transaction has them, and only if the state that it has read has any.
+  package var sagaLocks: SagaLocks?
   /// Whether the read did not run, because the group was between two steps of a large write, or
   /// had discarded its state.
   package var meetsLargeWrite = false

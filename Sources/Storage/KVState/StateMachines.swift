@@ -10,6 +10,7 @@ struct PublishedGroup: Sendable {
   /// False only if no key has a saga's write intent.
   var mayHaveIntents: Bool
   var parts: [PreparedPart]
+  var sagaLocks: SagaLocks
   /// See the properties of `LargeWrite`.
   var stagedParts: UInt32
   var isInSteps: Bool
@@ -165,6 +166,7 @@ package final class StateMachines<Store: StateStore> {
         published[slot: position].advance(to: groups[slot: slot].progress)
         published[slot: position].mayHaveIntents = !groups[slot: slot].sagas.intents.isEmpty
         published[slot: position].parts = groups[slot: slot].transactions.parts
+        published[slot: position].sagaLocks = groups[slot: slot].sagas.locks
         published[slot: position].stagedParts = groups[slot: slot].largeWrite.parts
         published[slot: position].isInSteps = false
       }
@@ -295,7 +297,8 @@ package final class StateMachines<Store: StateStore> {
     let entry = PublishedGroup(
       generation: state.generation, progress: state.progress, dropped: state.dropped,
       mayHaveIntents: !state.sagas.intents.isEmpty, parts: state.transactions.parts,
-      stagedParts: state.largeWrite.parts, isInSteps: state.largeWrite.isInSteps)
+      sagaLocks: state.sagas.locks, stagedParts: state.largeWrite.parts,
+      isInSteps: state.largeWrite.isInSteps)
     published.withLock { $0.set(state.group, to: entry) }
   }
 

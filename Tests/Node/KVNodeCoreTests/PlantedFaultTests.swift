@@ -26,6 +26,13 @@ import Testing
     #expect(times != Set(times).sorted())
   }
 
+  @Test(arguments: AtomicReadFault.allCases)
+  func anAtomicReadBreaks(fault: AtomicReadFault) throws {
+    let schedule = try AtomicReadTests().schedule(for: fault)
+    let outcome = try FaultPlanting.with(fault: fault, schedule.run)
+    #expect(outcome == schedule.faulty)
+  }
+
   @Test(arguments: TwoPhaseFault.allCases)
   func aTransactionAcrossPartitionsBreaks(fault: TwoPhaseFault) throws {
     let schedule = try TwoPhaseRuleTests().schedule(for: fault)

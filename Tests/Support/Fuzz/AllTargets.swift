@@ -49,5 +49,6 @@ extension FuzzTarget {
         }),
     ] + messages + stored + sagas + [gossip] + protocol1 + access + etcd + [
       accessNode, appliedTransaction, resp, appliedTwoPhase, twoPhaseRow, scanCursor, counts,
+      atomicRead,
     ]
 }

@@ -1,5 +1,7 @@
 import KVBase
+import KVCPEngine
 import KVCommand
+import KVSaga
 import KVState
 
 private let sampleMark = PartitionMark(PartitionID(0), at: LogIndex(2))
@@ -30,6 +32,22 @@ private let sampleMark = PartitionMark(PartitionID(0), at: LogIndex(2))
   ]
   let run = RunID(coordinator: own, number: sampleMark.position)
   return [.begin(plan)] + steps.map { .twoPhase(TwoPhaseMessage(run, in: .default, $0)) }
+}
+
+@Sendable private func atomicReadSamples() -> [AtomicReadMessage] {
+  let own = sampleMark.partition
+  let read = Transaction(then: [.get("a")])
+  let view = AtomicReadMessage.View(index: LogIndex(2), deadline: 9)
+  let runs = [SagaRun(coordinator: GroupID(1), index: LogIndex(3))]
+  let vote = PartVote(
+    version: .zero, holds: true, then: twoPhaseResultSamples()[0], otherwise: .done)
+  let steps: [AtomicReadMessage.Step] = [
+    .read(read, releasing: runs), .check(view, Footprint(read)),
+    .hold(Footprint(read), isParticipant: true), .forget, .hold(nil, isParticipant: false),
+    .result(own, view, vote, releasing: runs), .checked(own, isIntact: true, locking: runs),
+    .declined(own, reply: "reply"),
+  ]
+  return steps.map { AtomicReadMessage(RunID(coordinator: own, number: LogIndex(7)), $0) }
 }
 
 extension FuzzTarget {
@@ -81,6 +99,11 @@ extension FuzzTarget {
       } catch { return false }
       return true
     })
+
+  static let atomicRead = lenient(
+    "atomic read", samples: atomicReadSamples,
+    decode: { bytes throws(WireError) in try AtomicReadMessage(decoding: bytes) },
+    encode: { $1.append(raw: $0.encoded) })
 
   private static func rowKey(_ name: Bytes) -> Bytes { stateKey.record(.transactions, name) }
 

@@ -50,6 +50,7 @@ package enum SagaEntry: Hashable, Sendable {
   /// The version that a group must have applied before this entry is proposed to it.
   package var requiredVersion: ClusterVersion {
     switch self {
+    case .message(let message, _) where message.body == .release: .fifth
     case .message(let message, _) where message.operation.isExtended: .fourth
     case .answer(let answer) where answer.body == .undo(.outOfBounds): .fourth
     case .answer(let answer) where answer.body == .undo(.leftInPlace): .second
@@ -159,6 +160,7 @@ extension SagaMessage {
     case .end(let isFinal): isFinal ? 6 : 5
     case .version: 7
     case .write: 8
+    case .release: 9
     }
   }
 
@@ -176,7 +178,7 @@ extension SagaMessage {
     case .write(let version, let attempt):
       writer.append(attempt)
       version.encode(into: &writer)
-    case .compensate, .close, .fence, .end: break
+    case .compensate, .close, .fence, .end, .release: break
     }
   }
 
@@ -198,6 +200,7 @@ extension SagaMessage {
     case 8:
       let attempt = try reader.read(UInt32.self)
       body = .write(try Version(from: &reader), attempt: attempt)
+    case 9: body = .release
     default: throw .unknownValue(what: "saga message kind", value: UInt64(kind))
     }
   }

@@ -1,4 +1,5 @@
 package import KVBase
+internal import KVCommand
 
 /// A message from a saga's coordinator to a participant (the group that owns a step's key). It may
 /// be lost, duplicated, delayed or reordered.
@@ -14,6 +15,9 @@ package struct SagaMessage: Hashable, Sendable {
     /// Release the key, because the saga is ending (`isFinal`) or about to restart. One message
     /// covers all steps on the key; its step number is that of the first.
     case end(isFinal: Bool)
+    /// Like `end`, but from an atomic read that has seen the run release another key. It has no
+    /// step and gets no response, so the coordinator still sends its own `end`.
+    case release
     /// Reserve a version for the step. This case and `write` are sent to an ap replica.
     case version(attempt: UInt32)
     case write(Version, attempt: UInt32)
@@ -26,12 +30,25 @@ package struct SagaMessage: Hashable, Sendable {
   package var operation: SagaOperation
   package var body: Body
 
+  package var releasesKey: Bool { if case .end = body { true } else { body == .release } }
+
   /// The attempt number if the message is for an ap replica; `nil` if it is for a group's log.
   package var apAttempt: UInt32? {
     switch body {
     case .version(let attempt), .write(_, let attempt): attempt
-    case .step, .compensate, .close, .fence, .end: nil
+    case .step, .compensate, .close, .fence, .end, .release: nil
     }
+  }
+}
+
+extension SagaEntry {
+  /// The entry with which an atomic read releases a key that an ending run has locked.
+  package static func release(_ key: Bytes, in keyspace: KeyspaceID, from lock: WriteIntent) -> Self
+  {
+    let operation: SagaOperation = SagaOperation(keyspace, key, .delete(), role: .compensatable)
+    return .message(
+      SagaMessage(run: lock.run, saga: lock.saga, number: 0, operation: operation, body: .release),
+      SagaWatermark(live: [], applied: .zero))
   }
 }
 

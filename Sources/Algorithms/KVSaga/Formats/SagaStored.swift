@@ -88,13 +88,14 @@ extension Record? {
 
 /// The stored form of a participant's record of one step, in this order:
 ///
-/// - u8 state, u32 attempt, u8 `isClosed`
+/// - u8 state, u32 attempt, u8 1 if `isClosed`, or 2 if `hasReleased` as well
 /// - u64 `originBefore`, `baseBefore`, `origin` and `base`
 /// - the key's record before the step, and the step's result if the state has one
 extension SagaRow {
   /// The version that a group needs in order to store the encoded row.
   package static func requiredVersion(of stored: Bytes) -> ClusterVersion {
-    stored.hasPrefix(Bytes([7])) ? .fourth : .second
+    if stored.count > 5, stored[5..<6] == Bytes([2]) { return .fifth }
+    return stored.hasPrefix(Bytes([7])) ? .fourth : .second
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -117,7 +118,7 @@ extension SagaRow {
       result = nil
     }
     writer.append(attempt)
-    writer.append(isClosed)
+    writer.append(UInt8(hasReleased ? 2 : isClosed ? 1 : 0))
     for index in [originBefore, baseBefore, origin, base] { writer.append(index.rawValue) }
     before.encode(into: &writer)
     result?.encode(into: &writer)
@@ -126,7 +127,10 @@ extension SagaRow {
   package init(from reader: inout ByteReader) throws(WireError) {
     let kind = try reader.read(UInt8.self)
     self.init(.died, attempt: try reader.read(UInt32.self))
-    isClosed = try reader.readBool()
+    let end: UInt8 = try reader.read()
+    guard end < 3 else { throw .unknownValue(what: "saga step flags", value: UInt64(end)) }
+    isClosed = end > 0
+    hasReleased = end == 2
     originBefore = LogIndex(try reader.read(UInt64.self))
     baseBefore = LogIndex(try reader.read(UInt64.self))
     origin = LogIndex(try reader.read(UInt64.self))

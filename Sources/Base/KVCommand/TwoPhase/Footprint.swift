@@ -5,8 +5,8 @@ package import KVBase
 package struct Footprint: Hashable, Sendable {
   package let keyspace: KeyspaceID
   /// Both lists are sorted by their lower bounds, and have no empty range.
-  private let reads: [KeyRange]
-  private let writes: [KeyRange]
+  package let reads: [KeyRange]
+  package let writes: [KeyRange]
 
   package init(_ keyspace: KeyspaceID, reads: [KeyRange] = [], writes: [KeyRange] = []) {
     func sorted(_ ranges: [KeyRange]) -> [KeyRange] {
@@ -41,8 +41,8 @@ package struct Footprint: Hashable, Sendable {
     case .multiGet(let id, let keys): self.init(id, reads: keys.map(KeyRange.init(key:)))
     case .scan(let scan):
       var range = KeyRange(from: scan.from, to: scan.to)
-      if case .page(let records, more: true) = result, let last = records.last?.key.detached() {
-        if scan.descending { range.from = last } else { range.to = KeyOrder.successor(of: last) }
+      if case .page(let records, more: true) = result {
+        range.end(after: records, descending: scan.descending)
       }
       self.init(scan.keyspace, reads: [range])
     case .pending(let plain): self.init(plain, result)
@@ -51,6 +51,28 @@ package struct Footprint: Hashable, Sendable {
     case .history(let id, _, _): self.init(id)
     }
   }
+
+  /// The keys on which the results of reading operations depend. A full page ends at its last
+  /// record.
+  package init(
+    _ keyspace: KeyspaceID, comparing comparisons: [Comparison],
+    reading operations: some Sequence<(TransactionOperation, OperationResult)>
+  ) {
+    var reads: [KeyRange] = comparisons.map { KeyRange(key: $0.key) }
+    for (operation, result) in operations {
+      guard var keys: KeyRange = operation.keys else { continue }
+      if case .range(_, _, let descending, _) = operation,
+        case .page(let records, more: true) = result
+      {
+        keys.end(after: records, descending: descending)
+      }
+      reads.append(keys)
+    }
+    self.init(keyspace, reads: reads)
+  }
+
+  /// The size of all bounds.
+  package var bytes: Int { (reads + writes).reduce(0) { $0 + $1.from.count + ($1.to?.count ?? 0) } }
 
   package func conflicts(with other: Footprint) -> Bool {
     keyspace == other.keyspace
@@ -83,6 +105,13 @@ package struct Footprint: Hashable, Sendable {
     self.init(
       KeyspaceID(try reader.read(UInt32.self)), reads: try reader.readList(KeyRange.init(from:)),
       writes: try reader.readList(KeyRange.init(from:)))
+  }
+}
+
+extension KeyRange {
+  fileprivate mutating func end(after page: [ScannedRecord], descending: Bool) {
+    guard let last: Bytes = page.last?.key.detached() else { return }
+    if descending { from = last } else { to = KeyOrder.successor(of: last) }
   }
 }
 

@@ -17,4 +17,7 @@ package enum TwoPhaseFault: String, PlantedFault {
   case retryStartsSecondRun = "a retry starts a transaction again while its first run is unfinished"
   case finishNeedsSpace = "a full disk refuses to finish a committed transaction"
   case cutSplitsTransaction = "a backup takes its views between two finishes of a transaction"
+  case parallelPrepareWaits = "a part waits for a lock while its run holds a higher partition"
+  case abortedRunVotes = "a late vote of an aborted run counts for the run that replaces it"
+  case leaseGetsNoTurn = "overlapping transactions keep a lease from ending"
 }

@@ -30,6 +30,9 @@ package struct TwoPhaseMessage: Hashable, Sendable {
   package let step: Step
   /// In a prepare, the time since the coordinator received the transaction. No log stores it.
   package var ageMilliseconds: UInt16 = 0
+  /// Whether a prepare is sent together with the others, so that it must not wait for a lock.
+  /// Requires `ClusterVersion.fifth`. No log stores it.
+  package var isParallel: Bool = false
 
   package init(_ run: RunID, in keyspace: KeyspaceID, _ step: Step) {
     self.run = run
@@ -40,11 +43,12 @@ package struct TwoPhaseMessage: Hashable, Sendable {
   /// Returns another step of the same run.
   package func with(_ step: Step) -> Self { Self(run, in: keyspace, step) }
 
-  /// Encoding: as in a log entry, and then the age as a u16 unless it is 0.
+  /// Encoding: as in a log entry, the age as a u16 unless it is 0, and u8 1 if `isParallel`.
   package var encoded: Bytes {
     var writer = ByteWriter(capacity: 128)
     encode(into: &writer)
     if ageMilliseconds != 0 { writer.append(ageMilliseconds) }
+    if isParallel { writer.append(true) }
     return writer.take()
   }
 
@@ -93,9 +97,13 @@ package struct TwoPhaseMessage: Hashable, Sendable {
   package init(decoding bytes: Bytes) throws(WireError) {
     var reader = ByteReader(bytes)
     try self.init(from: &reader)
-    if reader.remaining > 0 {
+    if reader.remaining > 1 {
       ageMilliseconds = try reader.read()
       guard ageMilliseconds != 0 else { throw .invalid("age of a transaction") }
+    }
+    if reader.remaining > 0 {
+      isParallel = try reader.readBool()
+      guard isParallel else { throw .invalid("flags of a prepare") }
     }
     try reader.finish()
   }

@@ -65,14 +65,14 @@ package struct PartVote: Hashable, Sendable {
   }
 
   /// Encoding: u64 version, u8 holds, and both results.
-  func encode(into writer: inout ByteWriter) {
+  package func encode(into writer: inout ByteWriter) {
     writer.append(version.rawValue)
     writer.append(holds)
     then.encode(into: &writer)
     otherwise.encode(into: &writer)
   }
 
-  init(from reader: inout ByteReader) throws(WireError) {
+  package init(from reader: inout ByteReader) throws(WireError) {
     version = LogIndex(try reader.read(UInt64.self))
     holds = try reader.readBool()
     then = try CommandResult(from: &reader)

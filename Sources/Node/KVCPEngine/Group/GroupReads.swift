@@ -2,6 +2,7 @@ internal import KVBase
 internal import KVCommand
 internal import KVNodeContract
 internal import KVRaft
+internal import KVState
 internal import KVWire
 
 /// Manages the reads of one group, from the request until the driver reads the state store.
@@ -43,7 +44,8 @@ struct GroupReads: Sendable {
   ) {
     var read = request
     guard turn.shared.readBudget.reserve(read.bytes, for: read.caller) else {
-      return outputs.fail(read.caller, turn.status.overloaded("read queue"))
+      let failure: Failure = turn.status.overloaded("read queue")
+      return turn.shared.failRead(of: read.caller, charged: nil, with: failure, &outputs)
     }
     let applied = replica.appliedIndex
     switch constraints.level {
@@ -200,7 +202,9 @@ struct GroupReads: Sendable {
       index: replica.appliedIndex, replicas: read.served == .readIndex ? replica.raft.majority : 1)
     receipt.lineage = replica.applying.lineage
     var repeatable: PendingRead?
-    if read.checksExpiry || mayMeetLocks && read.served.isLinearizable {
+    // A transaction can also meet the lock of a saga.
+    let mayWait: Bool = if case .transaction = read.command { true } else { mayMeetLocks }
+    if read.checksExpiry || mayWait && read.served.isLinearizable {
       repeatable = read
       repeatable?.command = read.command.detached()
     }
@@ -216,11 +220,23 @@ struct GroupReads: Sendable {
     )
   }
 
+  /// Returns the reason why the state that a read has found must not be returned, if there is one.
+  @inline(__always) static func refusal(
+    of found: borrowing AppliedRead, for read: borrowing OpenReads.Read,
+    on replica: borrowing RaftReplica, _ node: NodeID
+  ) -> Failure? {
+    if replica.applying.isLoading(read.keyspace, at: found.index) {
+      return Refusals.restoreInProgress
+    }
+    guard found.meetsLargeWrite else { return found.lacksHead ? Refusals.historyNotOpen : nil }
+    return replica.raft.lacksState
+      ? Refusals.incomplete(replica.group, node) : Refusals.applyingLargeWrite(in: replica.group)
+  }
+
   private func fail(
     _ read: PendingRead, with failure: Failure, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    turn.shared.readBudget.release(read.bytes, of: read.caller)
-    outputs.fail(read.caller, failure)
+    turn.shared.failRead(of: read.caller, charged: read.bytes, with: failure, &outputs)
   }
 
   /// Fails the reads that wait for an index, after the group has removed this replica. The replica

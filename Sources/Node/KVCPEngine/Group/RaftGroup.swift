@@ -22,6 +22,7 @@ struct RaftGroup: Sendable {
   private(set) var writes = GroupWrites()
   var reads: GroupReads
   private(set) var transactions = GroupTransactions()
+  private var atomicReads: AtomicReads = AtomicReads()
   private var transfers: SnapshotTransfers
   private var retention: LogRetention
   var duties: LeaderDuties
@@ -81,10 +82,11 @@ struct RaftGroup: Sendable {
   }
 
   private mutating func otherDeadline() -> Instant {
-    let own = min(
+    var own = min(
       reads.nextDeadline, transfers.nextDeadline, duties.nextDeadline, writes.nextDeadline)
+    if !atomicReads.isEmpty { own = min(own, atomicReads.nextDeadline) }
     guard transactions.isActive else { return own }
-    return min(own, transactions.driver.nextDeadline, writes.waiting.locks.nextInquiry)
+    return min(own, transactions.driver.nextDeadline, writes.waiting.locks.nextDeadline)
   }
 
   /// Whether the replica needs no timer but that of its heartbeats or its election.
@@ -117,7 +119,7 @@ struct RaftGroup: Sendable {
     precondition(
       isLeader
         || writes.isEmpty && writes.waiting.locks.isEmpty && !transactions.isActive
-          && reads.waitingForRound == 0,
+          && reads.waitingForRound == 0 && atomicReads.isEmpty,
       "\(group): \(replica.raft.role) with \(writes.proposalCount) proposals, "
         + "\(reads.waitingForRound) reads")
   }
@@ -141,6 +143,8 @@ struct RaftGroup: Sendable {
       let read = PendingRead(command, from: caller, constraints, mayMeetOverdue: mayMeetOverdue)
       reads.request(read, constraints, on: &replica, in: &turn, &outputs)
     case .call(let call): writes.submit(call, from: caller, to: replica, in: &turn, &outputs)
+    case .atomicRead(let read):
+      atomicReads.begin(read, from: caller, on: replica, in: &turn, &outputs)
     }
   }
 
@@ -161,17 +165,10 @@ struct RaftGroup: Sendable {
     _ read: OpenReads.Read, _ found: AppliedRead, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    guard !replica.applying.isLoading(read.keyspace, at: found.index) else {
-      return read.fail(Refusals.restoreInProgress, &turn.shared.readBudget, &outputs)
-    }
-    guard !found.meetsLargeWrite else {
-      let failure =
-        replica.raft.lacksState
-        ? Refusals.incomplete(group, turn.status.node) : Refusals.applyingLargeWrite(in: group)
-      return read.fail(failure, &turn.shared.readBudget, &outputs)
-    }
-    guard !found.lacksHead else {
-      return read.fail(Refusals.historyNotOpen, &turn.shared.readBudget, &outputs)
+    if let failure: Failure = GroupReads.refusal(
+      of: found, for: read, on: replica, turn.status.node)
+    {
+      return read.fail(failure, &turn.shared, &outputs)
     }
     if found.meetsLock, read.receipt.served.isLinearizable,
       !TwoPhaseFault.readIgnoresLocks.isPlanted,
@@ -180,10 +177,18 @@ struct RaftGroup: Sendable {
       // The transaction may already be visible in another partition.
       guard let again = read.repeatable, !found.isShared, isLeader, turn.now.instant < read.deadline
       else {
-        return read.fail(Refusals.busy(in: group), &turn.shared.readBudget, &outputs)
+        return read.fail(Refusals.busy(in: group), &turn.shared, &outputs)
       }
       let keys = Footprint(again.command, found.result)
       return wait(again, for: .lock, keys: keys, in: &turn, &outputs)
+    }
+    if let locks: SagaLocks = found.sagaLocks, let again: PendingRead = read.repeatable,
+      let proposal = AtomicReads.release(locks, for: again, &writes, on: &replica, in: &turn)
+    {
+      guard let index: LogIndex = proposal.index else {
+        return read.fail(Refusals.busy(in: group), &turn.shared, &outputs)
+      }
+      return reads.serve(again, at: index, on: replica, in: &turn, &outputs)
     }
     var read = read
     var found = found
@@ -193,15 +198,17 @@ struct RaftGroup: Sendable {
     }
     let elapsed = duties.expiry.elapsed(at: turn.now.instant)
     switch OverdueReads.decide(&found, of: read.repeatable, elapsed: elapsed, in: &turn) {
+    case .reply where read.caller.connection == PartReads.connection:
+      atomicReads.respond(to: read, found, applied: replica.appliedIndex, in: &turn)
     case .reply: read.reply(found, &turn.shared.readBudget, &outputs)
     // A lock may have kept the first attempt from expiring the records.
     case .expire where duties.expiry.hasLocks && read.repeatable?.overdueAt != nil:
-      read.fail(Refusals.busy(in: group), &turn.shared.readBudget, &outputs)
+      read.fail(Refusals.busy(in: group), &turn.shared, &outputs)
     case .expire(let keys, let repeated):
       if turn.status.historyKeyspaces.contains(read.keyspace),
         let failure = LeaderSpace.refusalOfExpiry(by: replica.raft, in: &turn)
       {
-        return read.fail(failure, &turn.shared.readBudget, &outputs)
+        return read.fail(failure, &turn.shared, &outputs)
       }
       let canSweep: Bool = version >= .fifth && !duties.expiry.hasLocks
       let entry: CommandBody = OverdueReads.entry(expiring: keys, for: read, canSweep: canSweep)
@@ -214,7 +221,7 @@ struct RaftGroup: Sendable {
         return wait(repeated, for: .expiry, in: &turn, &outputs)
       }
       reads.serve(repeated, at: index, on: replica, in: &turn, &outputs)
-    case .refuse: read.fail(Refusals.notExpired(in: group), &turn.shared.readBudget, &outputs)
+    case .refuse: read.fail(Refusals.notExpired(in: group), &turn.shared, &outputs)
     }
   }
 
@@ -249,6 +256,16 @@ struct RaftGroup: Sendable {
   ) {
     guard version >= .fourth else { return }
     transactions.receive(message, through: &writes, to: &replica, in: &turn, &outputs)
+  }
+
+  mutating func message(
+    _ message: AtomicReadMessage, isQueued: Bool = false, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
+  ) {
+    guard isQueued || atomicReads.receive(message, &writes, on: replica, in: &turn, &outputs),
+      let part = atomicReads.start(message, on: replica, in: &turn)
+    else { return }
+    request(part.request, from: part.caller, in: &turn, &outputs)
   }
 
   mutating func message(
@@ -372,6 +389,7 @@ struct RaftGroup: Sendable {
       reads.mayMeetLocks = !writes.waiting.locks.isEmpty
       duties.expiry.hasLocks = writes.waiting.locks.locks.contains { $0.isTaken }
     }
+    if !atomicReads.isEmpty { atomicReads.tracker.applied(result) }
     duties.applied(result, on: replica, in: &turn, &outbox)
     writes.applied(result, from: first, on: replica, &outputs)
     reads.applied(on: replica, in: &turn, &outputs)
@@ -424,6 +442,7 @@ struct RaftGroup: Sendable {
     writes.failAll(with: failure, in: &turn, &outputs)
     writes.countUncommitted(replica.raft.unappliedBytes, in: &turn)
     transactions.endTerm(with: failure, &outputs)
+    atomicReads.endTerm(of: replica, in: &turn, &outputs)
     reads.mayMeetLocks = false
   }
 
@@ -465,8 +484,14 @@ struct RaftGroup: Sendable {
     if transactions.isActive || !writes.waiting.locks.isEmpty {
       let unlocked = transactions.advance(through: &writes, to: &replica, in: &turn, &outputs)
       reads.mayMeetLocks = !writes.waiting.locks.isEmpty
-      for read in unlocked { reads.serve(read, at: .zero, on: replica, in: &turn, &outputs) }
+      for request in unlocked {
+        if let read = request.read {
+          reads.serve(read, at: .zero, on: replica, in: &turn, &outputs)
+        }
+        if case .part(let part, _) = request { message(part, isQueued: true, in: &turn, &outputs) }
+      }
     }
+    if !atomicReads.isEmpty { atomicReads.advance(on: replica, in: &turn, &outputs) }
     if writes.usesLeaderJobs { writes.startJob(on: &replica, in: &turn, &outputs) }
     if replica.raft.needsFlush, !transfers.isResetting { replica.flush(in: &turn) }
     execute(in: &turn, &outputs)

@@ -70,8 +70,8 @@ struct GroupTransactions: Sendable {
     case .call(var call, let caller):
       // It counts as a new attempt, because later writes may have overtaken it.
       call.arrival = turn.now.instant
-      writes.submit(call, from: caller, to: replica, in: &turn, &outputs)
-    case .read: return
+      writes.enqueue(call, from: caller, to: replica, in: &turn, &outputs)
+    case .read, .part: return
     }
   }
 
@@ -101,7 +101,7 @@ struct GroupTransactions: Sendable {
       }
       return
     case .finish(nil):
-      writes.waiting.removePrepare(of: message.run)
+      writes.waiting.removePrepares { $0.run == message.run }
       guard writes.waiting.locks.locks.contains(where: { $0.run == message.run }) else { return }
     case .finish where TwoPhaseFault.finishNeedsSpace.isPlanted && turn.status.disk.isAnyFull:
       return
@@ -133,16 +133,38 @@ struct GroupTransactions: Sendable {
   ) {
     let now = turn.now.instant
     isActive = true
+    writes.waiting.locks.updateHolds { $0.removeEnded(now: now, changes: result.changes) }
     for event in result.transactions {
       switch event {
       case .begun(let run, let plan, let index):
         let caller = writes.takeCaller(at: index)
-        let own = caller.map {
-          LiveRun(run, plan, from: $0, claim: writes.waiting.locks.claim(at: index), in: &turn)
+        let claim: LockQueue.Claim? = writes.waiting.locks.claim(at: index)
+        var own = caller.map { LiveRun(run, plan, from: $0, claim: claim, in: &turn) }
+        // Keys for which the transaction has already waited will probably conflict again.
+        if result.version >= .fifth, plan.participants.count > 2, claim?.hasWaited == false {
+          own?.parallelWrite = claim?.request.write
         }
         driver.add(own ?? LiveRun(run, since: now))
       case .unfinished(let run): driver.update(run, in: &turn)
-      case .ended(let id): driver.end(id, on: replica, in: &turn, &outputs)
+      case .ended(let id):
+        guard let write = driver.end(id, on: replica, in: &turn, &outputs) else { continue }
+        // The write keeps its arrival. Since it has now waited, its next run is ordered.
+        let proposal: Proposal = writes.wait(
+          .write(write), for: .lock, keys: write.footprint, on: replica, in: &turn)
+        writes.reply(to: write, after: proposal, on: replica, &outputs)
+      case .contested(let keys):
+        // A turn is of no use while an unavailable coordinator keeps one of the keys locked.
+        let isStuck: Bool = writes.waiting.locks.locks.contains {
+          now - $0.since > TwoPhaseLimits.wait + turn.status.peers.network.delay * 8
+            && $0.keys.conflicts(with: keys)
+        }
+        guard !isStuck else { continue }
+        let network: NetworkTimes = turn.status.peers.network
+        writes.waiting.locks.updateHolds {
+          $0.contest(keys, now: now, network)
+          return true
+        }
+      case .lifetimeSet: break
       case .locked(let id, let keys): writes.waiting.locks.lock(keys, for: id, now: now)
       case .unlocked(let id): writes.waiting.locks.unlock { $0.run == id }
       case .send(let message, let partition):
@@ -165,20 +187,28 @@ struct GroupTransactions: Sendable {
   // MARK: Event loop iterations
 
   /// Starts the requests whose wait is over, and sends the messages that are due. Returns the reads
-  /// that must run again.
+  /// and the parts of atomic reads that must run now.
   mutating func advance(
     through writes: inout GroupWrites, to replica: inout RaftReplica, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
-  ) -> [PendingRead] {
+  ) -> [Waiter.Request] {
     let now = turn.now.instant
-    var reads: [PendingRead] = []
+    var reads: [Waiter.Request] = []
+    writes.waiting.locks.updateHolds { $0.removeEnded(now: now, changes: []) }
     writes.waiting.locks.removeProposed(applied: replica.appliedIndex)
     if writes.waiting.has(.lock) { writes.waiting.expire(of: replica.group, in: &turn, &outputs) }
     for takingLocks in [false, true] where !writes.isPaused {
       var cursor = 0
       while let next = writes.waiting.takeUnlocked(from: &cursor, takingLocks: takingLocks) {
-        if case .read(let read) = next.request { reads.append(read) }
+        if next.request.read != nil || next.request.isPartOfRead { reads.append(next.request) }
         start(next, through: &writes, to: &replica, in: &turn, &outputs)
+      }
+    }
+    if writes.waiting.has(.lock), !writes.isPaused, let own = replica.group.partition,
+      !TwoPhaseFault.parallelPrepareWaits.isPlanted
+    {
+      for message in writes.waiting.removePrepares(where: \.isParallel) {
+        Self.respond(.refused(own, .busy), to: message, in: &turn)
       }
     }
     if writes.waiting.has(.commit), mayCut(replica) {

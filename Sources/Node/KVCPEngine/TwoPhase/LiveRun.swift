@@ -8,7 +8,8 @@ internal import KVWire
 /// answered or applied. The run's own entries are messages to its own partition.
 struct LiveRun: Sendable {
   enum Phase: Sendable {
-    /// The parts are prepared one at a time in ascending order, which excludes deadlocks.
+    /// The parts are prepared one at a time in ascending order, or all at once without waiting for
+    /// a lock. Either way, runs cannot deadlock.
     case voting(until: Instant)
     case deciding(RunCommit?, isSent: Bool)
     /// The commit is applied, and these writers have yet to confirm their finish.
@@ -29,6 +30,8 @@ struct LiveRun: Sendable {
   /// The reply if the result is `busy`.
   private var failure: Failure?
   var sendAt = Instant.zero
+  /// The client's write, if the parts are prepared in parallel.
+  var parallelWrite: PendingWrite?
 
   /// Adopts the run of an earlier leader. Its votes are lost, so it aborts unless it is committed.
   init(_ run: TransactionRun, since: Instant) {
@@ -56,6 +59,19 @@ struct LiveRun: Sendable {
   var bytes: Int { requestBytes + (tally?.bytes ?? 0) }
   var hasCaller: Bool { caller != nil }
 
+  /// Valid once the run has ended. A parallel run that has met a lock is repeated in order.
+  var writeToRepeat: PendingWrite? {
+    guard case .deciding(nil, _) = phase, result == .busy, failure == nil else { return nil }
+    return parallelWrite
+  }
+
+  /// The partitions whose votes are due. The coordinator's own vote precedes all others.
+  private var voters: ArraySlice<PartitionID> {
+    let missing: [PartitionID] = tally?.missing ?? []
+    return parallelWrite == nil || missing.first == stored.id.coordinator
+      ? missing.prefix(1) : missing[...]
+  }
+
   /// Whether some partitions may have the run's writes while others lack them, now or after the
   /// entries in flight.
   var isCommitting: Bool {
@@ -69,7 +85,7 @@ struct LiveRun: Sendable {
   /// The partition from which the run needs a response.
   var awaited: PartitionID {
     if case .finishing(_, let writers) = phase, let first = writers.first { return first }
-    if case .voting = phase, let next = tally?.next { return next }
+    if case .voting = phase, let next = tally?.missing.first { return next }
     return stored.id.coordinator
   }
 
@@ -94,17 +110,19 @@ struct LiveRun: Sendable {
     if case .finished(let entry, let version) = step { return finished(entry, version: version) }
     guard case .voting = phase else { return }
     switch step {
-    case .vote(let entry, let vote) where entry.partition == awaited:
+    case .vote(let entry, let vote) where voters.contains(entry.partition):
       tally?.add(vote, of: entry)
-      guard tally?.next == nil, let decision = tally?.decision else {
+      guard tally?.missing.isEmpty == true, let decision = tally?.decision else {
+        // The other prepares of a parallel run are in flight.
+        guard parallelWrite == nil || entry.partition == stored.id.coordinator else { return }
         return enter(.voting(until: times.endOfWait(from: now)))
       }
       result = decision.result
       enter(.deciding(decision.commit, isSent: false))
-    case .refused(awaited, let refusal):
+    case .refused(let partition, let refusal) where voters.contains(partition):
       result = refusal
       enter(.deciding(nil, isSent: false))
-    case .declined(awaited, let reply):
+    case .declined(let partition, let reply) where voters.contains(partition):
       if case .failed(let failure)? = try? Reply(decoding: reply) { abort(with: failure) }
     default: break
     }
@@ -139,7 +157,7 @@ struct LiveRun: Sendable {
   /// Releases the parts of a run without a commit. A participant that misses this message asks.
   func ended(in turn: inout CPTurn) {
     guard case .deciding(nil, _) = phase else { return }
-    let last = tally?.next ?? PartitionID(.max)
+    let last: PartitionID = (parallelWrite == nil ? tally?.missing.first : nil) ?? PartitionID(.max)
     for partition in stored.participants.dropFirst() where partition <= last {
       send(.finish(nil), to: partition, in: &turn)
     }
@@ -161,7 +179,9 @@ struct LiveRun: Sendable {
       sendAt = min(sendAt, voteDeadline)
       guard let plan = tally?.plan else { return }
       let isReadOnly = plan.transaction.isReadOnly
-      send(.prepare(plan.part(in: awaited), isReadOnly: isReadOnly), to: awaited, in: &turn)
+      for partition in voters {
+        send(.prepare(plan.part(in: partition), isReadOnly: isReadOnly), to: partition, in: &turn)
+      }
     case .deciding(.some, isSent: false) where now < pauseEnd: sendAt = pauseEnd
     case .deciding(let commit, _):
       phase = .deciding(commit, isSent: true)
@@ -177,6 +197,7 @@ struct LiveRun: Sendable {
     var message = TwoPhaseMessage(stored.id, in: stored.keyspace, step)
     if case .voting = phase {
       message.ageMilliseconds = UInt16(clamping: (turn.now.instant - times.arrival).milliseconds)
+      message.isParallel = parallelWrite != nil
     }
     turn.shared.twoPhaseOutbox.append((message, partition))
   }
@@ -223,7 +244,7 @@ extension Refusals {
       after: .seconds(1))
   }
 
-  private static func retry(
+  static func retry(
     _ condition: String, after pause: TimeAmount, cause: FailureCause? = nil
   ) -> Failure {
     Failure(

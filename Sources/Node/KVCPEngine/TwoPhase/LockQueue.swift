@@ -11,6 +11,9 @@ internal import KVCommand
 /// A request that takes locks also waits behind earlier waiters, which it could otherwise starve.
 /// Any other request waits only for locks. A scan that waits for one unavailable key therefore does
 /// not stop the puts of its whole range.
+///
+/// No lock is delayed by a waiter that `KeyHolds` delays, or by a part of an atomic read. The
+/// reader may be waiting for that lock's run in another partition.
 struct LockQueue: Sendable {
   struct Lock: Sendable {
     fileprivate let ticket: UInt64
@@ -32,6 +35,7 @@ struct LockQueue: Sendable {
     let request: Waiter.Request
     let keys: Footprint
     let times: RequestTimes
+    var hasWaited: Bool = false
   }
 
   private struct Entry: Sendable {
@@ -39,6 +43,8 @@ struct LockQueue: Sendable {
     let waiter: Waiter
     let keys: Footprint
     let takesLocks: Bool
+    let isPartOfRead: Bool
+    var isHeld: Bool
     /// The waiter is not examined again while this ticket exists.
     var blocker: UInt64 = 0
   }
@@ -48,15 +54,17 @@ struct LockQueue: Sendable {
 
   private(set) var locks: [Lock] = []
   private var entries: [Entry] = []
+  private var holds: KeyHolds = KeyHolds()
   /// The tickets of all locks and waiters. Used only for lookups, never iterated.
   private var tickets: Set<UInt64> = []
   private var lastTicket: UInt64 = 0
 
-  var isEmpty: Bool { locks.isEmpty && entries.isEmpty }
-  var hasLocks: Bool { !locks.isEmpty }
+  var isEmpty: Bool { locks.isEmpty && entries.isEmpty && holds.isEmpty }
+  var hasHolds: Bool { !holds.isEmpty }
+  var mayBlock: Bool { !locks.isEmpty || !holds.isEmpty }
   var hasWaiters: Bool { !entries.isEmpty }
   var waiters: [Waiter] { entries.map(\.waiter) }
-  var nextInquiry: Instant { locks.indices.reduce(.distantFuture) { min($0, locks[$1].inquiryAt) } }
+  var nextDeadline: Instant { locks.indices.reduce(holds.nextEnd) { min($0, locks[$1].inquiryAt) } }
 
   private mutating func takeTicket() -> UInt64 {
     lastTicket += 1
@@ -114,25 +122,45 @@ struct LockQueue: Sendable {
     return due
   }
 
+  // MARK: Holds
+
+  /// `body` returns whether it has changed the holds.
+  mutating func updateHolds(_ body: (inout KeyHolds) -> Bool) {
+    guard body(&holds) else { return }
+    for at in entries.indices {
+      entries[at].isHeld = isHeld(entries[at].waiter, keys: entries[at].keys)
+      entries[at].blocker = 0
+    }
+  }
+
+  private func isHeld(_ waiter: Waiter, keys: Footprint) -> Bool {
+    !holds.isEmpty && holds.delays(waiter.request, keys: keys, arrival: waiter.times.arrival)
+  }
+
   // MARK: Waiters
 
   func isWaiting(_ run: RunID) -> Bool { entries.contains { $0.waiter.request.run == run } }
 
-  func blocks(_ keys: Footprint, takingLocks: Bool) -> Bool {
-    blocker(of: keys, behind: takingLocks ? entries.count : 0) != nil
+  func blocks(_ claim: Claim) -> Bool {
+    blocker(of: claim.keys, behind: claim.request.takesLocks ? entries.count : 0) != nil
+      || !holds.isEmpty
+        && holds.delays(claim.request, keys: claim.keys, arrival: claim.times.arrival)
   }
 
-  private func blocker(of keys: Footprint, behind count: Int) -> UInt64? {
-    if let at = (0..<count).last(where: { entries[$0].keys.conflicts(with: keys) }) {
-      return entries[at].ticket
+  private func blocker(of keys: Footprint, behind count: Int, isPartOfRead: Bool = false) -> UInt64?
+  {
+    func blocks(_ entry: Entry) -> Bool {
+      !entry.isPartOfRead && (isPartOfRead || !entry.isHeld) && entry.keys.conflicts(with: keys)
     }
+    if let at = (0..<count).last(where: { blocks(entries[$0]) }) { return entries[at].ticket }
     return locks.last { $0.keys.conflicts(with: keys) }?.ticket
   }
 
   /// Only `WaitingWrites` adds and removes waiters, because it counts their places.
   mutating func add(_ waiter: Waiter, keys: Footprint) {
     let entry: Entry = Entry(
-      ticket: takeTicket(), waiter: waiter, keys: keys, takesLocks: waiter.request.takesLocks)
+      ticket: takeTicket(), waiter: waiter, keys: keys, takesLocks: waiter.request.takesLocks,
+      isPartOfRead: waiter.request.isPartOfRead, isHeld: isHeld(waiter, keys: keys))
     let previous = entries.indices.last { entries[$0].waiter.times.arrival <= waiter.times.arrival }
     entries.insert(entry, at: (previous ?? -1) + 1)
   }
@@ -141,9 +169,13 @@ struct LockQueue: Sendable {
   /// among the others. Reserve its lock before the next call.
   mutating func next(from cursor: inout Int, takingLocks: Bool) -> (Waiter, Footprint)? {
     while cursor < entries.count {
-      if entries[cursor].takesLocks == takingLocks, !tickets.contains(entries[cursor].blocker) {
+      if entries[cursor].takesLocks == takingLocks, !entries[cursor].isHeld,
+        !tickets.contains(entries[cursor].blocker)
+      {
         let keys = entries[cursor].keys
-        guard let found = blocker(of: keys, behind: takingLocks ? cursor : 0) else {
+        let isPart: Bool = entries[cursor].isPartOfRead
+        let earlier: Int = takingLocks || isPart ? cursor : 0
+        guard let found = blocker(of: keys, behind: earlier, isPartOfRead: isPart) else {
           return (remove(at: cursor), keys)
         }
         entries[cursor].blocker = found

@@ -39,16 +39,19 @@ struct RunDriver: Sendable {
     runs[at].committed(run, in: &turn)
   }
 
+  /// Returns the client's write if it needs another run.
   mutating func end(
     _ id: RunID, on replica: borrowing RaftReplica, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
-  ) {
-    guard let at = position(of: id) else { return }
+  ) -> PendingWrite? {
+    guard let at = position(of: id) else { return nil }
     var run = runs.remove(at: at)
     run.ended(in: &turn)
+    if let write: PendingWrite = run.writeToRepeat { return write }
     // Only the abort of a restore can delete a run that is about to commit.
     if case .deciding(.some, _) = run.phase { run.fail(with: Refusals.restoreInProgress, &outputs) }
     run.reply(on: replica, &outputs)
+    return nil
   }
 
   /// Handles a participant's message. Returns false if this leader does not know the run.
@@ -56,7 +59,8 @@ struct RunDriver: Sendable {
     _ message: TwoPhaseMessage, on replica: borrowing RaftReplica, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) -> Bool {
-    guard let at = position(of: message.run) else { return false }
+    let successor: Int? = TwoPhaseFault.abortedRunVotes.isPlanted ? runs.indices.last : nil
+    guard let at = position(of: message.run) ?? successor else { return false }
     if runs.indices.reduce(0, { $0 + runs[$1].bytes }) > CPLimits.runBytes, at > 0 {
       runs[at].abort(with: turn.status.overloaded("transactions across partitions"))
     }

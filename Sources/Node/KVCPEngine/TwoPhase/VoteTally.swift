@@ -22,21 +22,23 @@ struct VoteTally: Sendable {
   private var then: Branch
   private var otherwise: Branch
   private var indexes: [PartitionMark] = []
+  /// The partitions that have not voted yet, in ascending order.
+  private(set) var missing: [PartitionID]
   /// Each partition has its own elapsed time, so deadlines move to that of the first result.
   private var elapsed: UInt64?
 
   init(_ plan: TransactionPlan) {
     self.plan = plan
+    missing = plan.participants
     then = Branch(results: plan.transaction.then.map { _ in nil })
     otherwise = Branch(results: plan.transaction.otherwise.map { _ in nil })
   }
 
   var bytes: Int { then.bytes + otherwise.bytes }
-  /// The partition whose vote is due, or `nil` if all have voted.
-  var next: PartitionID? { plan.participants.dropFirst(indexes.count).first }
 
   mutating func add(_ vote: PartVote, of entry: PartitionMark) {
-    indexes.append(entry)
+    missing.removeAll { $0 == entry.partition }
+    indexes.insert(entry, at: indexes.count { $0.partition < entry.partition })
     holds = holds && vote.holds
     let part = PartitionMark(entry.partition, at: vote.version)
     if holds { then = adding(vote.then, of: part, succeeded: true) }
@@ -106,7 +108,8 @@ struct VoteTally: Sendable {
   var decision: (result: CommandResult, commit: RunCommit?) {
     let branch = holds ? then : otherwise
     if let failure = branch.failure { return (failure.result, nil) }
-    let commit = RunCommit(succeeded: holds, writers: branch.writers)
+    let commit = RunCommit(
+      succeeded: holds, writers: branch.writers.sorted { $0.partition < $1.partition })
     return (.transaction(result(of: branch)), branch.writers.isEmpty ? nil : commit)
   }
 

@@ -50,7 +50,7 @@ struct GroupWrites: Sendable {
     _ write: PendingWrite, to replica: inout RaftReplica, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    let isDirect: Bool = write.kind == .plain && order.isUnrestricted && !waiting.locks.hasLocks
+    let isDirect: Bool = write.kind == .plain && order.isUnrestricted && !waiting.locks.mayBlock
     let proposal: Proposal =
       isDirect ? append(write, to: &replica, in: &turn) : propose(write, to: &replica, in: &turn)
     reply(to: write, after: proposal, on: replica, &outputs)
@@ -85,17 +85,17 @@ struct GroupWrites: Sendable {
     _ write: PendingWrite, to replica: inout RaftReplica, in turn: inout CPTurn
   ) -> Proposal {
     let takesLocks: Bool = write.kind == .begin
-    guard takesLocks || waiting.locks.hasLocks && write.kind != .transactionEnd,
+    guard takesLocks || waiting.locks.mayBlock && write.kind != .transactionEnd,
       let keys = write.footprint
     else {
       return passOrder(write, to: &replica, in: &turn)
     }
     let request: Waiter.Request = .write(write)
-    guard !waiting.locks.blocks(keys, takingLocks: takesLocks) else {
-      return wait(request, for: .lock, keys: keys, on: replica, in: &turn)
-    }
     let claim: LockQueue.Claim = LockQueue.Claim(
       request: request, keys: keys, times: request.times(now: turn.now.instant))
+    guard !waiting.locks.blocks(claim) else {
+      return wait(request, for: .lock, keys: keys, on: replica, in: &turn)
+    }
     return takesLocks
       ? start(write, claim, to: &replica, in: &turn) : passOrder(write, to: &replica, in: &turn)
   }
@@ -313,6 +313,19 @@ struct GroupWrites: Sendable {
   // MARK: Jobs
 
   mutating func submit(
+    _ call: LeaderJob.Call, from caller: Caller, to replica: borrowing RaftReplica,
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    guard waiting.locks.hasHolds else {
+      return enqueue(call, from: caller, to: replica, in: &turn, &outputs)
+    }
+    // The `LockQueue` returns the call in this event loop iteration, unless a hold delays it.
+    let result: Proposal = wait(
+      .call(call, caller), for: .lock, keys: Footprint(call.keyspace), on: replica, in: &turn)
+    if case .refused(let failure?) = result { outputs.fail(caller, failure) }
+  }
+
+  mutating func enqueue(
     _ call: LeaderJob.Call, from caller: Caller, to replica: borrowing RaftReplica,
     in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {

@@ -87,17 +87,20 @@ struct Waiter: Sendable {
     /// A read that needs a write. It keeps its charge in the `ReadBudget`.
     case read(PendingRead)
     indirect case call(LeaderJob.Call, Caller)
+    /// A part of an atomic read that has met a conflict. It lets the older writers finish first.
+    indirect case part(AtomicReadMessage, bytes: Int)
 
     var write: PendingWrite? { if case .write(let write) = self { write } else { nil } }
     var read: PendingRead? { if case .read(let read) = self { read } else { nil } }
     var run: RunID? { if case .prepare(let message) = self { message.run } else { nil } }
     var takesLocks: Bool { run != nil || write?.kind == .begin }
+    var isPartOfRead: Bool { if case .part = self { true } else { false } }
     var isSagaEntry: Bool { write?.kind == .saga }
 
     var caller: Caller? {
       switch self {
       case .write(let write): write.caller
-      case .prepare: nil
+      case .prepare, .part: nil
       case .read(let read): read.caller
       case .call(_, let caller): caller
       }
@@ -109,6 +112,7 @@ struct Waiter: Sendable {
       case .prepare(let message): message.encoded.count
       case .read(let read): read.bytes
       case .call(let call, _): call.bytes
+      case .part(_, let bytes): bytes
       }
     }
 
@@ -119,6 +123,7 @@ struct Waiter: Sendable {
         RequestTimes(arrival: min(write.arrival, now), deadline: write.deadline)
       case .prepare(let message):
         RequestTimes(arrival: now.earlier(by: .milliseconds(UInt64(message.ageMilliseconds))))
+      case .part(let message, _): RequestTimes(arrival: now.earlier(by: message.age))
       case .read(let read):
         RequestTimes(arrival: now, deadline: read.hasClientDeadline ? read.deadline : nil)
       case .call(let call, _):

@@ -95,14 +95,23 @@ struct WaitingWrites: Sendable {
       return nil
     }
     places.release(waiter)
-    return LockQueue.Claim(request: waiter.request, keys: keys, times: waiter.times)
+    return LockQueue.Claim(
+      request: waiter.request, keys: keys, times: waiter.times, hasWaited: true)
   }
 
   // MARK: Requests that fail
 
-  /// Drops the part of an aborted run, if it still waits for its keys.
-  mutating func removePrepare(of run: RunID) {
-    for waiter in locks.removeAll(where: { $0.request.run == run }) { places.release(waiter) }
+  /// Drops the matching prepares that still wait for their keys, and returns them.
+  @discardableResult
+  mutating func removePrepares(where matches: (TwoPhaseMessage) -> Bool) -> [TwoPhaseMessage] {
+    var removed: [TwoPhaseMessage] = []
+    let waiters: [Waiter] = locks.removeAll {
+      guard case .prepare(let message) = $0.request, matches(message) else { return false }
+      removed.append(message)
+      return true
+    }
+    for waiter in waiters { places.release(waiter) }
+    return removed
   }
 
   mutating func expire(of group: GroupID, in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
@@ -171,7 +180,10 @@ struct WaitingWrites: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     if let ticket = request.write?.lock { locks.update(ticket, after: .refused(nil)) }
-    if let read = request.read { turn.shared.readBudget.release(read.bytes, of: read.caller) }
-    if let caller = request.caller { outputs.fail(caller, failure) }
+    if let read = request.read {
+      turn.shared.failRead(of: read.caller, charged: read.bytes, with: failure, &outputs)
+    } else if let caller = request.caller {
+      outputs.fail(caller, failure)
+    }
   }
 }

@@ -101,18 +101,61 @@ struct LeaderRouter: Sendable {
     }
   }
 
+  /// Handles an envelope from another node or worker.
+  mutating func receive(
+    _ post: LeaderEnvelope, _ map: ClusterMap, _ cp: inout CPEngine, _ ap: inout APEngine,
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) throws(WireError) {
+    switch post.kind {
+    case .saga:
+      deliver(post, try SagaEntry(decoding: post.entry), map, &cp, &ap, in: &turn, &outputs)
+    case .transaction:
+      let message: TwoPhaseMessage = try TwoPhaseMessage(decoding: post.entry)
+      deliver(message, to: post.group, hops: post.hops, map, &cp, in: &turn, &outputs)
+    case .atomicRead:
+      let message: AtomicReadMessage = try AtomicReadMessage(decoding: post.entry)
+      deliver(message, to: post.group, hops: post.hops, map, &cp, in: &turn, &outputs)
+    }
+  }
+
+  /// Empties the outboxes of transactions and of atomic reads.
+  mutating func deliverTransactions(
+    _ map: ClusterMap, _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    for (message, partition) in exchange(&turn.shared.twoPhaseOutbox, with: []) {
+      deliver(message, to: GroupID(partition: partition), hops: 0, map, &cp, in: &turn, &outputs)
+    }
+    for (message, partition) in exchange(&turn.shared.partReads.outbox, with: []) {
+      deliver(message, to: GroupID(partition: partition), hops: 0, map, &cp, in: &turn, &outputs)
+    }
+  }
+
   /// Delivers or forwards a transaction's message, which has been forwarded `hops` times.
-  mutating func deliver(
+  private mutating func deliver(
     _ message: TwoPhaseMessage, to group: GroupID, hops: UInt8, _ map: ClusterMap,
     _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     guard !cp.receive(message, for: group, in: &turn, &outputs) else { return }
     // A decision rests on the votes that its own leader has collected.
     if case .decide = message.step { return }
+    forward((.transaction, message.encoded), to: group, hops: hops, map, &cp, in: &turn, &outputs)
+  }
+
+  private mutating func deliver(
+    _ message: AtomicReadMessage, to group: GroupID, hops: UInt8, _ map: ClusterMap,
+    _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    guard !cp.receive(message, for: group, in: &turn, &outputs) else { return }
+    forward((.atomicRead, message.encoded), to: group, hops: hops, map, &cp, in: &turn, &outputs)
+  }
+
+  private mutating func forward(
+    _ message: (kind: LeaderEnvelope.Kind, bytes: Bytes), to group: GroupID, hops: UInt8,
+    _ map: ClusterMap, _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
     let node = turn.status.node
-    var post = LeaderEnvelope(
-      from: node, to: node, group: group, hops: hops, entry: message.encoded)
-    post.kind = .transaction
+    var post = LeaderEnvelope(from: node, to: node, group: group, hops: hops, entry: message.bytes)
+    post.kind = message.kind
     guard turn.status.workers.owns(group) else { return mail.append(post) }
     // A vote is due sooner than a saga's response, so each repetition tries another replica.
     let interval: TimeAmount = turn.status.peers.network.twoPhaseResendInterval

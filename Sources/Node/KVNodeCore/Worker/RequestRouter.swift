@@ -262,7 +262,12 @@ struct RequestRouter: Sendable {
     if let failure = plan.problem.map(Refusals.malformed) ?? problem(reaching: .fourth) {
       return .refused(failure)
     }
-    // A read takes locks too, so it is served by the leaders at every level.
+    // The leaders serve a read at every level. Below this version, it takes locks like a write.
+    if transaction.isReadOnly, map.version >= .fifth {
+      let read: AtomicRead = AtomicRead(
+        plan, isQuorum: request.consistency == .quorum, arrival: now, timeout: request.deadline)
+      return .engine(plan.coordinator, .atomicRead(read), needs: .fourth)
+    }
     var writer = ByteWriter()
     let body: CommandBody = .begin(plan)
     Command(session: session, body: body).encode(into: &writer)

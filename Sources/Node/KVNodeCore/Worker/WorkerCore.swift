@@ -260,13 +260,7 @@ struct WorkerCore: Sendable {
     case .partition(let message):
       ap.message(message, now: now, turn.status, &turn.receiveBudget, &outputs)
     case .clock(let message): ap.message(message, now: now, turn.status, &outputs)
-    case .saga(let post) where post.kind == .transaction:
-      let message = try TwoPhaseMessage(decoding: post.entry)
-      leaders.deliver(
-        message, to: post.group, hops: post.hops, router.map, &cp, in: &turn, &outputs)
-    case .saga(let post):
-      let entry = try SagaEntry(decoding: post.entry)
-      leaders.deliver(post, entry, router.map, &cp, &ap, in: &turn, &outputs)
+    case .saga(let post): try leaders.receive(post, router.map, &cp, &ap, in: &turn, &outputs)
     case .holder(let message):
       HolderRouter.receive(message, router.map, &cp, &ap, in: &turn, &outputs)
     case .move(let report): moves.receive(report, &cp, in: &turn)
@@ -523,11 +517,8 @@ struct WorkerCore: Sendable {
     if !leaders.outbox.isEmpty { leaders.deliverOutbox(router, &cp, &ap, in: &turn, &outputs) }
     cp.finishTurn(in: &turn, &outputs)
     cp.offerLogSpace(in: &turn, &outputs)
-    while !turn.shared.twoPhaseOutbox.isEmpty {
-      for (message, partition) in exchange(&turn.shared.twoPhaseOutbox, with: []) {
-        let group = GroupID(partition: partition)
-        leaders.deliver(message, to: group, hops: 0, router.map, &cp, in: &turn, &outputs)
-      }
+    while !turn.shared.twoPhaseOutbox.isEmpty || !turn.shared.partReads.outbox.isEmpty {
+      leaders.deliverTransactions(router.map, &cp, in: &turn, &outputs)
       cp.finishTurn(in: &turn, &outputs)
     }
     logChanged()

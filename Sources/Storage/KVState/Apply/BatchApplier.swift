@@ -290,7 +290,7 @@ struct BatchApplier {
     to state: inout GroupState
   ) throws(StorageError) -> Execution {
     // No session records this refusal, so that a retry can run once the lock is released.
-    if !state.transactions.isEmpty, commands.isBlocked(decoded.command, by: state.transactions) {
+    if !state.transactions.isEmpty, commands.isBlocked(decoded.command, by: &state.transactions) {
       TwoPhaseApplier.refuse(decoded.command.body, in: &state)
       return .retryableRefusal
     }

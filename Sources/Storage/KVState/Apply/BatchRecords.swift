@@ -216,7 +216,12 @@ struct BatchRecords {
       reschedule(slot.name, from: slot.storedDeadline, to: record?.deadline ?? 0, of: &state)
       state.databases.replace(
         slot.name, deadline: slot.isStored ? slot.storedDeadline : nil, by: record?.deadline)
-      guard isChange else { continue }
+      guard isChange else {
+        if !keyspace.isInternal {
+          state.transactions.events.append(.lifetimeSet(keyspace, key: key))
+        }
+        continue
+      }
       publish(
         kind, keyspace, key, value: record?.value ?? Bytes(), at: state.progress, isFirst: true,
         event: event)
@@ -231,6 +236,7 @@ struct BatchRecords {
       }
     }
     writeSagas(of: &state)
+    for keys in effects.contested { state.transactions.events.append(.contested(keys)) }
     for row in effects.staleRows { store(nil, .deadlines, row.encoded, of: state.key) }
     for (queue, first) in effects.scannedQueues { state.deadlines.advance(queue, to: first) }
     if let redis = effects.redis { RedisApplier.commit(redis, to: &state, &self) }

@@ -32,7 +32,7 @@ struct CommandApplier {
   }
 
   /// Whether the prepared command meets a lock or a limit of the transactions across partitions.
-  func isBlocked(_ command: Command, by table: TwoPhaseTable) -> Bool {
+  func isBlocked(_ command: Command, by table: inout TwoPhaseTable) -> Bool {
     table.blocks(command, with: prepared?.effects)
   }
 
@@ -295,8 +295,11 @@ struct CommandApplier {
       if after != before { records.replace(before, by: after, name, of: &state) }
       if StateFault.appliedTwice.isPlanted { prepared?.record = after }
       // The index drops a row that becomes due while its record has a write intent.
-      if case .end = message.body, let after, !state.sagas.intents.contains(name) {
+      if message.releasesKey, let after, !state.sagas.intents.contains(name) {
         records.reschedule(name, from: 0, to: after.deadline, of: &state)
+        if after.deadline != 0 {
+          state.transactions.events.append(.lifetimeSet(name.keyspace, key: name.key))
+        }
       }
     case .answer(let answer): state.sagas.apply(answer, at: index, milliseconds: milliseconds)
     case .timedOut(let run, let saga, let number, let attempt):

@@ -21,6 +21,7 @@ struct SagaTable {
   private var coordinator: SagaCoordinator
   /// The sagas' write intents, by key.
   private var keys: [KeyName: SagaKey] = [:]
+  private(set) var locks: SagaLocks = SagaLocks()
   private var steps = SagaStepRows()
   private var watermarks = SagaWatermarks()
   /// Total bytes of the values that are pending under locks.
@@ -82,6 +83,7 @@ struct SagaTable {
     guard before != key else { return }
     pendingBytes += (key?.pendingBytes ?? 0) - (before?.pendingBytes ?? 0)
     keys[target] = key
+    locks.update(target, from: before?.lock, to: key?.lock)
     let name = SagaRowName.of(target.keyspace, target.key)
     guard let key else {
       changes.append(Change(keyspace: .sagaState, key: name, value: nil))
@@ -109,7 +111,8 @@ struct SagaTable {
     var participant = SagaParticipant(
       record: record, key: keys[target], row: steps.row(run, number),
       isDropped: isDropped, at: index, version: version)
-    let body: SagaResponse.Body
+    let wasLocked: Bool = participant.key.lock?.run == run
+    var body: SagaResponse.Body?
     switch message.body {
     case .step(let age, let attempt):
       let step = SagaStep(
@@ -129,14 +132,17 @@ struct SagaTable {
     case .end(let isFinal):
       if !hasEnded { participant.end(run, of: message.saga, isFinal: isFinal) }
       body = .end(isFinal: isFinal)
+    case .release: if !hasEnded { participant.end(run, of: message.saga, isFinal: false) }
     // These messages are never written to a Raft log.
     case .version, .write: return record
     }
     if !hasEnded {
       set(isDropped || participant.key.isEmpty ? nil : participant.key, at: target)
       if let row = participant.row { set(row, run, number) }
-      if case .end = message.body { close(run) }
+      if message.releasesKey { close(run, hasReleased: wasLocked && version >= .fifth) }
     }
+    let visible: Record? = hasEnded ? record : participant.visibleRecord
+    guard let body else { return visible }
     let response = SagaResponse(run, message.saga, number: number, body)
     // A response to this group itself needs no entry of its own.
     if version >= .second, run.coordinator == coordinator.group {
@@ -145,7 +151,7 @@ struct SagaTable {
     } else {
       updates.responses.append(response)
     }
-    return hasEnded ? record : participant.visibleRecord
+    return visible
   }
 
   private mutating func set(_ row: SagaRow, _ run: SagaRun, _ number: Int) {
@@ -155,9 +161,13 @@ struct SagaTable {
 
   /// Marks the steps of an ended saga run as final and drops their saved values, because they can
   /// no longer be compensated.
-  private mutating func close(_ run: SagaRun) {
-    for var step in steps.steps(of: run) {
+  private mutating func close(_ run: SagaRun, hasReleased: Bool = false) {
+    for var step in steps.steps(of: run).sorted(by: { $0.number < $1.number }) {
       step.row.close()
+      if hasReleased, !locks.releasing.contains(run) {
+        step.row.hasReleased = true
+        locks.releasing.append(run)
+      }
       set(step.row, run, step.number)
     }
   }
@@ -166,6 +176,7 @@ struct SagaTable {
   private mutating func advanceWatermark(_ watermark: SagaWatermark, of coordinator: GroupID) {
     guard watermarks.note(watermark, of: coordinator) else { return }
     change(SagaRowName.ofWatermark(coordinator)) { watermark.encode(into: &$0) }
+    if !locks.releasing.isEmpty { locks.releasing.removeAll(where: watermarks.hasEnded) }
     for name in steps.removeEnded(of: coordinator, watermarks) {
       changes.append(Change(keyspace: .sagaState, key: name, value: nil))
     }
@@ -388,12 +399,14 @@ extension SagaTable {
       let key = name.readRest().detached()
       let sagaKey = try SagaKey(from: &reader)
       keys[KeyName(keyspace, key)] = sagaKey
+      locks.update(KeyName(keyspace, key), from: nil, to: sagaKey.lock)
       pendingBytes += sagaKey.pendingBytes
     case .step:
       let run = try SagaRun(from: &name)
       let row = try SagaRow(from: &reader)
       let number = Int(try name.read(UInt8.self))
       _ = steps.set(row, run, number)
+      if row.hasReleased { locks.releasing.append(run) }
     case .watermark:
       let coordinator = GroupID(try name.read(UInt32.self))
       _ = watermarks.note(try SagaWatermark(from: &reader), of: coordinator)

@@ -58,6 +58,8 @@ struct EntryEffects: Sendable {
   var writes: [OverlaySlot] = []
   /// Due rows of the deadline index that expired nothing.
   var staleRows: [DeadlineRow] = []
+  /// The keys of the first records and leases that a lock has kept from expiring.
+  var contested: [Footprint] = []
   /// The first remaining row of each queue that was scanned.
   var scannedQueues: [(queue: DeadlineRow.Queue, first: DeadlineRow?)] = []
   var history: [HistoryEffects] = []
@@ -106,6 +108,8 @@ struct EntryEvaluation: Sendable {
   /// An `expireDue` entry starts no further row once it has visited `StateLimits.expiryRecords`,
   /// deleted this size of keys, or read `TransactionLimits.visitedBytes`. All replicas must agree.
   private static var dueKeyBytes: Int { 1 << 20 }
+  /// The number of locked rows that such an entry reports. A later entry reports the others.
+  private static var contestedRows: Int { 16 }
 
   let stateKey: StateKey
   let context: EntryContext
@@ -224,7 +228,8 @@ struct EntryEvaluation: Sendable {
         guard row.deadline.isDue(at: context.elapsedMilliseconds), !isExhausted(overlay),
           effects.redis?.isExhausted != true, remaining != 0
         else { return skipped.first ?? row }
-        if try overlay.isLockedByTransaction(row.target) {
+        if let keys: Footprint = try overlay.lockedKeys(of: row.target) {
+          if effects.contested.count < Self.contestedRows { effects.contested.append(keys) }
           skipped.append(row)
           if skipped.count == StateLimits.expiryRecords { return skipped.first }
           continue

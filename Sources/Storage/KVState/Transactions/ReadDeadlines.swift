@@ -19,6 +19,7 @@ extension PublishedGroup {
     var met = result?.expiringRecords(of: command) ?? []
     if case .transaction(let transaction) = command, !dropped.contains(transaction.keyspace) {
       read.result = .transaction(try run(transaction, on: source, met: &met, swept: &swept))
+      if !sagaLocks.isEmpty { read.sagaLocks = sagaLocks }
     }
     read.deadlines = try source.deadlines(
       of: met, in: command.keyspace, mayHaveIntents: mayHaveIntents)

@@ -131,14 +131,14 @@ struct RecordOverlay<Store: StateStore> {
     set(add(name, stored: try source.record(name.keyspace, name.key)), to: record, write)
   }
 
-  /// Whether a prepared transaction has locked the record, or a key of the lease.
-  mutating func isLockedByTransaction(_ name: KeyName) throws(Interruption) -> Bool {
-    guard !context.parts.isEmpty, !TwoPhaseFault.lockedKeyExpires.isPlanted else { return false }
+  /// Returns the key of a record or the keys of a lease, if a prepared transaction has locked one.
+  mutating func lockedKeys(of name: KeyName) throws(Interruption) -> Footprint? {
+    guard !context.parts.isEmpty, !TwoPhaseFault.lockedKeyExpires.isPlanted else { return nil }
     var keys = Footprint(name.keyspace, writing: name.key)
     if name.keyspace == .leases, let lease = try source.record(.leases, name.key) {
       keys = try source.footprint(ofLease: lease, in: name.owner)
     }
-    return context.parts.conflict(with: keys)
+    return context.parts.conflict(with: keys) ? keys : nil
   }
 
   /// Deletes a record, or a lease with all its keys. It checks no limit, because a lease must be

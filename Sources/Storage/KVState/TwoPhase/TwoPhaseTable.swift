@@ -3,8 +3,8 @@ package import KVCommand
 internal import KVLeaderless
 internal import KVSaga
 
-/// A change of a `TwoPhaseTable`, on which the group's leader acts. The first entry of a term
-/// reports every run and part again.
+/// An effect of an entry on transactions across partitions, on which the group's leader acts. The
+/// first entry of a term reports every run and part again.
 package enum TwoPhaseEvent: Sendable {
   /// The log index is that of the run's first entry.
   indirect case begun(TransactionRun, TransactionPlan, at: LogIndex)
@@ -13,6 +13,11 @@ package enum TwoPhaseEvent: Sendable {
   case locked(RunID, Footprint)
   case unlocked(RunID)
   case send(TwoPhaseMessage, to: PartitionID)
+  /// A lock has stopped a write whose keys the leader could not know, such as the end of a lease.
+  case contested(Footprint)
+  /// The record has another lifetime, or a write intent no longer suspends its deadline. Neither
+  /// is a `Change`.
+  case lifetimeSet(KeyspaceID, key: Bytes)
 }
 
 /// The runs that a group coordinates, and the parts that it has prepared. Both are kept in memory,
@@ -37,7 +42,7 @@ package struct TwoPhaseTable: Sendable {
 
   /// Whether an entry must have no effect. Its prepared `effects` also show
   /// the records that it would expire or delete with a lease.
-  @inline(never) func blocks(_ command: Command, with effects: EntryEffects?) -> Bool {
+  @inline(never) mutating func blocks(_ command: Command, with effects: EntryEffects?) -> Bool {
     switch command.body {
     case .begin(let plan):
       guard hasRoomForPart, hasRoom(for: plan) else { return true }
@@ -59,9 +64,13 @@ package struct TwoPhaseTable: Sendable {
         command.body.footprint
       }
     if let keys, parts.conflict(with: keys) { return true }
-    let writes = effects?.writes ?? []
-    return !TwoPhaseFault.lockedKeyExpires.isPlanted
-      && writes.contains { parts.conflict(with: Footprint($0.name.keyspace, writing: $0.name.key)) }
+    let names: [KeyName] = (effects?.writes ?? []).map(\.name).filter { !$0.keyspace.isInternal }
+    guard let first = names.first, !TwoPhaseFault.lockedKeyExpires.isPlanted else { return false }
+    let written: Footprint = Footprint(
+      first.keyspace, writes: names.map { KeyRange(key: $0.key.detached()) })
+    guard parts.conflict(with: written) else { return false }
+    events.append(.contested(written))
+    return true
   }
 
   private var hasRoomForPart: Bool {

@@ -140,9 +140,9 @@ import Testing
       waiting.add(Waiter(.write(write), for: .job, now: now), memory: nil),
       waiting.add(Waiter(.read(read), for: .expiry, now: now), memory: nil),
     ]
-    #expect(!added.contains(false) && waiting.locks.hasLocks)
+    #expect(!added.contains(false) && waiting.locks.mayBlock)
     expire(after: 1000)
-    #expect(!waiting.locks.hasLocks && !turn.shared.readBudget.isHeld(by: caller.connection))
+    #expect(!waiting.locks.mayBlock && !turn.shared.readBudget.isHeld(by: caller.connection))
   }
 
   @Test func aCancelledCallThatAJobReturnsFailsAsExpired() {

@@ -110,7 +110,7 @@ import Testing
     let write = TransactionOperation.mutate("n", .add(delta: 1), .standard)
     let twice = [TransactionOperation.get(keys[1]), .get(keys[1]), .get(keys[0])]
     for large in [
-      Transaction(then: [write, Self.all]), Transaction(then: twice, otherwise: twice),
+      Transaction(then: [write, Self.all]), Transaction(then: twice, otherwise: twice + [write]),
     ] {
       let reply = try cluster.roundTrip(0, cluster.mutation(.transaction(large)))
       #expect(reply?.commandResult == .transactionRefused(.tooLarge))

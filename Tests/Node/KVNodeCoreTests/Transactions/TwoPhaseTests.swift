@@ -129,7 +129,7 @@ import Testing
       isRead
       ? cluster.read(.get(pair.a), .get(pair.b)) : cluster.mutation(.transaction(pair.addition))
     request.deadline = .milliseconds(200)
-    pair.holds = [.prepare]
+    pair.alsoHolds = { _ in true }
     let reply = try pair.send(request, to: pair.coordinator)
     try cluster.run(milliseconds: 190)
     #expect(text(reply) == "retry")
@@ -161,6 +161,12 @@ import Testing
     message.ageMilliseconds = 300
     #expect(message.encoded.hexadecimal == plain + "012c")
     #expect(try TwoPhaseMessage(decoding: message.encoded) == message)
+    message.isParallel = true
+    for (age, suffix) in [(UInt16(300), "012c01"), (0, "01")] {
+      message.ageMilliseconds = age
+      #expect(message.encoded.hexadecimal == plain + suffix)
+      #expect(try TwoPhaseMessage(decoding: message.encoded) == message)
+    }
   }
 
   @Test func aWaitingReadOmitsARecordThatExpiredWhilePrepared() throws {
@@ -189,12 +195,17 @@ import Testing
   }
 
   @Test func readersShareALockButDoNotOvertakeAWriter() throws {
-    let audit = cluster.read(.get(pair.a), .get(pair.b))
-    pair.holds = [.response]
-    var replies = try (0..<2).map { _ in try pair.send(audit, to: pair.coordinator) }
+    // The write that never runs makes these readers take locks.
+    func reader(_ number: Int) throws -> () -> Reply? {
+      let unused = TransactionOperation.mutate(
+        cluster.keys(of: 0, 3, "o")[number], .delete(), .standard)
+      return try pair.begin(
+        Transaction(then: [.get(pair.a), .get(pair.b)], otherwise: [unused]), holding: .response)
+    }
+    var replies = try (0..<2).map(reader)
     #expect(try pair.held.count == 2 && text(pair.send(cluster.get(pair.b))) == "1")
     try pair.begin(holding: .response)
-    replies.append(try pair.send(audit, to: pair.coordinator))
+    replies.append(try reader(2))
     try pair.release()
     #expect(replies.map(text) == ["1 1", "1 1", "2 2"])
   }

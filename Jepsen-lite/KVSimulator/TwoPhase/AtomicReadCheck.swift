@@ -1,0 +1,79 @@
+import KVBase
+import KVCommand
+import KVLeaderless
+import KVPlacement
+
+/// Checks the result of an atomic read against the ledgers, without regard to its two rounds.
+///
+/// An entry takes effect when the first replica applies it. The read must equal a transaction on
+/// the states of all partitions at one instant, which is when its newest view took effect. No
+/// prepared part may then write the keys that the result depends on.
+struct AtomicReadCheck {
+  let transaction: Transaction
+  let result: TransactionResult
+
+  /// `ledgers` and `minimumIndexes` are indexed by group.
+  func problem(_ ledgers: [PartitionLedger], _ locks: TwoPhaseLedger, minimumIndexes: [UInt64])
+    -> String?
+  {
+    func group(_ mark: PartitionMark) -> Int { Int(GroupID(partition: mark.partition).rawValue) }
+    var instant: UInt64 = 0
+    for mark in result.indexes {
+      guard mark.position.rawValue >= minimumIndexes[group(mark)],
+        let time: UInt64 = locks.time(of: mark)
+      else { return "its view \(mark) is outdated or was never applied" }
+      instant = max(instant, time)
+    }
+    var state: ReferenceState = ReferenceState()
+    for mark in result.indexes {
+      let index: LogIndex = max(mark.position, locks.lastIndex(of: mark.partition, before: instant))
+      // A lock on a range also covers the keys that belong to other partitions.
+      let own: [KeyRange] = neededKeys.filter {
+        guard let key: Bytes = $0.onlyKey else { return true }
+        return Ring.partition(of: key, partitions: ledgers.count - 1) == mark.partition
+      }
+      if let run = locks.writer(of: own, in: transaction.keyspace, mark.partition, at: index) {
+        return "run \(run) may write its keys at entry \(index) of \(mark.partition)"
+      }
+      state.records.merge(ledgers[group(mark)][index]?.state.records ?? [:]) { first, _ in first }
+    }
+    let moment: ReferenceState.Moment = ReferenceState.Moment(version: .zero, elapsed: 0)
+    guard case .transaction(let expected) = state.run(transaction, at: moment) else {
+      return "the reference execution fails"
+    }
+    let isEqual: Bool =
+      expected.succeeded == result.succeeded && comparable(expected) == comparable(result)
+    return isEqual ? nil : "the state at \(instant) ns gives \(expected)"
+  }
+
+  /// The keys of the comparisons and of the branch that ran. A full page ends at its last record.
+  private var neededKeys: [KeyRange] {
+    let branch: [TransactionOperation] = result.succeeded ? transaction.then : transaction.otherwise
+    var ranges: [KeyRange] = transaction.comparisons.map { KeyRange(key: $0.key) }
+    for (operation, found) in zip(branch, result.results ?? []) {
+      ranges += Transaction(then: [operation]).usedRanges
+      guard case .range(_, _, let descending, _) = operation,
+        case .page(let records, more: true) = found, let last: Bytes = records.last?.key
+      else { continue }
+      if descending {
+        ranges[ranges.count - 1].from = last
+      } else {
+        ranges[ranges.count - 1].to = KeyOrder.successor(of: last)
+      }
+    }
+    return ranges
+  }
+
+  /// Each partition has its own elapsed time, so only the presence of a deadline is compared. The
+  /// records after a full page are not part of the snapshot.
+  private func comparable(_ whole: TransactionResult) -> [OperationResult] {
+    zip(whole.results ?? [], result.results ?? []).map { own, reported in
+      var own: OperationResult = own
+      own.updateRecords { _, record in record.deadline = min(record.deadline, 1) }
+      guard case .page(let records, _) = own, case .page(_, more: true) = reported else {
+        return own
+      }
+      return .page(records, more: true)
+    }
+  }
+}

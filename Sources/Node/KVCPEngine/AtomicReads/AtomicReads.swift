@@ -1,0 +1,179 @@
+internal import KVBase
+internal import KVCommand
+internal import KVNodeContract
+internal import KVRaft
+internal import KVSaga
+internal import KVState
+internal import KVWire
+
+/// A leader's share in atomic reads. It coordinates the reads whose lowest partition is its own,
+/// and serves its parts of all. None of this state outlives the term. See
+/// docs/internals/atomic-reads.md.
+struct AtomicReads: Sendable {
+  private var reads: [LiveRead] = []
+  private var lastAttempt: UInt32 = 0
+  var tracker: ReadTracker = ReadTracker()
+
+  var isEmpty: Bool { reads.isEmpty && tracker.isEmpty }
+  var nextDeadline: Instant {
+    reads.indices.reduce(tracker.nextDeadline) { min($0, reads[$1].sendAt) }
+  }
+
+  // MARK: Coordinator
+
+  mutating func begin(
+    _ read: AtomicRead, from caller: Caller, on replica: borrowing RaftReplica,
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    guard replica.isLeader else {
+      return outputs.fail(
+        caller, Refusals.notLeader(replica.raft, now: turn.now.instant, turn.status))
+    }
+    let own: Int = caller.user == .anonymous ? 0 : reads.count { $0.caller.user == caller.user }
+    guard reads.count < CPLimits.atomicReads, own < CPLimits.atomicReadsPerUser, !isFull else {
+      return outputs.fail(caller, turn.status.overloaded("atomic reads"))
+    }
+    let attempt: RunID = nextAttempt(of: read.plan.participants[0], in: replica.raft.term)
+    reads.append(LiveRead(read, from: caller, attempt: attempt, now: turn.now.instant))
+  }
+
+  private var isFull: Bool { reads.indices.reduce(0) { $0 + reads[$1].bytes } > CPLimits.runBytes }
+
+  private mutating func nextAttempt(of partition: PartitionID, in term: Term) -> RunID {
+    lastAttempt &+= 1
+    return RunID(
+      coordinator: partition, number: LogIndex(term.rawValue << 32 | UInt64(lastAttempt)))
+  }
+
+  private mutating func handle(
+    _ outcome: LiveRead.Outcome, at position: Int, on replica: borrowing RaftReplica,
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    let caller: Caller = reads[position].caller
+    switch outcome {
+    case .pending: return
+    case .conflict:
+      let next: RunID = nextAttempt(of: reads[position].attempt.coordinator, in: replica.raft.term)
+      if reads[position].retry(as: next, in: &turn) { return }
+      outputs.fail(caller, Refusals.busy(in: replica.group))
+    case .done(let result):
+      outputs.reply(caller, .applied(result, replica.receipt(forCommitOf: replica.appliedIndex)))
+    case .failed(let failure): outputs.fail(caller, failure)
+    }
+    reads.remove(at: position).end(in: &turn)
+  }
+
+  /// Sends the messages that are due.
+  mutating func advance(
+    on replica: borrowing RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    tracker.removeEnded(now: turn.now.instant)
+    for at in reads.indices.reversed() where reads[at].sendAt <= turn.now.instant {
+      handle(reads[at].sendDue(in: &turn), at: at, on: replica, in: &turn, &outputs)
+    }
+  }
+
+  mutating func endTerm(
+    of replica: borrowing RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    for read in exchange(&reads, with: []) {
+      read.end(in: &turn)
+      outputs.fail(
+        read.caller, Refusals.notLeader(replica.raft, now: turn.now.instant, turn.status))
+    }
+    tracker = ReadTracker()
+  }
+
+  // MARK: Messages
+
+  /// Handles a message on the leader. Returns true if `start` must run it now.
+  mutating func receive(
+    _ message: AtomicReadMessage, _ writes: inout GroupWrites, on replica: borrowing RaftReplica,
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) -> Bool {
+    switch message.step {
+    case .read(let part, _) where message.ageMilliseconds > 0 && !writes.waiting.locks.isEmpty:
+      let request: Waiter.Request = .part(message, bytes: ReadBudget.cost(of: .transaction(part)))
+      return writes.wait(request, for: .lock, keys: Footprint(part), on: replica, in: &turn)
+        .isRefused
+    case .read, .check: return true
+    case .forget: tracker.forget(message.attempt)
+    case .hold:
+      writes.waiting.locks.updateHolds {
+        $0.receive(message, now: turn.now.instant, turn.status.peers.network)
+        return true
+      }
+    case .result, .checked, .declined:
+      guard let at = reads.indices.first(where: { reads[$0].attempt == message.attempt }) else {
+        break
+      }
+      var outcome: LiveRead.Outcome = reads[at].receive(message.step, in: &turn)
+      if case .result = message.step, case .pending = outcome, at > 0, isFull {
+        outcome = .failed(turn.status.overloaded("atomic reads"))
+      }
+      handle(outcome, at: at, on: replica, in: &turn, &outputs)
+    }
+    return false
+  }
+
+  // MARK: Participant
+
+  /// Returns the read that serves a message of either round, unless it needs none.
+  mutating func start(
+    _ message: AtomicReadMessage, on replica: borrowing RaftReplica, in turn: inout CPTurn
+  ) -> (request: CPRequest, caller: Caller)? {
+    guard let own: PartitionID = replica.group.partition,
+      let transaction: Transaction = ReadTracker.transaction(for: message.step),
+      let caller: Caller = turn.shared.partReads.begin(message, in: own)
+    else { return nil }
+    let wait: TimeAmount = TwoPhaseLimits.wait + turn.status.peers.network.delay * 3
+    var level: Consistency = message.isQuorum ? .quorum : .linearizable
+    if case .read = message.step {
+      let end: Instant = turn.now.instant + wait * 2
+      let keys: Footprint = Footprint(transaction)
+      guard tracker.track(keys, for: message.attempt, after: replica.appliedIndex, end: end) else {
+        turn.shared.partReads.fail(caller, with: turn.status.overloaded("atomic reads"))
+        return nil
+      }
+    } else if AtomicReadFault.checkNotLinearizable.isPlanted {
+      level = .stale
+    }
+    let constraints: ReadConstraints = ReadConstraints(
+      level: level, deadline: turn.now.instant + wait, after: nil, maximumAge: nil)
+    return (.read(.transaction(transaction), constraints), caller)
+  }
+
+  @inline(never) mutating func respond(
+    to read: OpenReads.Read, _ found: AppliedRead, applied: LogIndex, in turn: inout CPTurn
+  ) {
+    turn.shared.readBudget.release(read.bytes, of: read.caller)
+    guard let part: PartReads.Open = turn.shared.partReads[read.caller] else { return }
+    turn.shared.partReads.finish(
+      read.caller, with: tracker.response(to: part, found, applied: applied))
+  }
+
+  /// Proposes to release the keys of a transaction that a saga still locks, although it has already
+  /// released another. Returns the last proposal, or `nil` if the read needs none.
+  @inline(never) static func release(
+    _ locks: SagaLocks, for read: PendingRead, _ writes: inout GroupWrites,
+    on replica: inout RaftReplica, in turn: inout CPTurn
+  ) -> Proposal? {
+    guard case .transaction(let transaction) = read.command,
+      !AtomicReadFault.sagaHalfRead.isPlanted
+    else { return nil }
+    var runs: [SagaRun] = locks.releasing
+    if case .read(_, let others)? = turn.shared.partReads[read.caller]?.message.step {
+      runs += others
+    }
+    var proposal: Proposal?
+    for lock in locks.locks(on: Footprint(transaction)) where runs.contains(lock.intent.run) {
+      guard replica.isLeader, replica.applying.version >= .fifth, turn.now.instant < read.deadline
+      else { return .refused(nil) }
+      let entry: SagaEntry = .release(lock.key, in: lock.keyspace, from: lock.intent)
+      let write: PendingWrite = PendingWrite(.saga(entry.encoded), now: turn.now)
+      proposal = writes.propose(write, to: &replica, in: &turn)
+      if proposal?.index == nil { break }
+    }
+    return proposal
+  }
+}

@@ -1,0 +1,158 @@
+internal import KVBase
+internal import KVCommand
+internal import KVSaga
+internal import KVState
+
+/// A leader's part in the two rounds of atomic reads. From the first round on, it records which of
+/// the keys the applied entries touch, and the second round asks for that.
+///
+/// The answer depends only on log indexes. A view is intact if the record is complete from the
+/// view's index on, so a lost or repeated message and a new leader need no further rule.
+struct ReadTracker: Sendable {
+  private struct Tracked: Sendable {
+    let attempt: RunID
+    let keys: Footprint
+    let end: Instant
+    /// The record is complete for the entries after this index.
+    var floor: LogIndex
+    var lastTouch: LogIndex = .zero
+    /// For each range of `keys`, the smallest range that contains all its touched keys. This shows
+    /// whether a page that ends early is touched, in constant memory.
+    var touched: [KeyRange?]
+
+    mutating func touch(_ key: Bytes, in keyspace: KeyspaceID, at index: LogIndex) {
+      guard keyspace == keys.keyspace, keys.reads.contains(where: { $0.contains(key) }) else {
+        return
+      }
+      touch(KeyRange(key: key.detached()), at: index)
+    }
+
+    mutating func touch(_ range: KeyRange, at index: LogIndex) {
+      for (at, own) in keys.reads.enumerated()
+      where own.contains(range.from) || range.contains(own.from) {
+        var hull: KeyRange = touched[at] ?? range
+        hull.from = min(hull.from, range.from)
+        hull.to = hull.to.flatMap { end in range.to.map { max(end, $0) } }
+        touched[at] = hull
+        lastTouch = max(lastTouch, index)
+      }
+    }
+
+    mutating func applied(_ result: ApplyResult) {
+      var isUnlisted: Bool = result.hasUnlistedChanges || result.isLoading
+      for change in result.changes where change.kind != .message {
+        if change.kind == .flush, change.keyspace == keys.keyspace { isUnlisted = true }
+        touch(change.key, in: change.keyspace, at: change.index)
+      }
+      if isUnlisted, !AtomicReadFault.unlistedChangeIgnored.isPlanted { floor = result.index }
+      for event in result.transactions {
+        switch event {
+        // The transaction may already be visible in another partition.
+        case .locked(_, let locked)
+        where locked.keyspace == keys.keyspace && !AtomicReadFault.prepareNotTracked.isPlanted:
+          for range in locked.writes { touch(range, at: result.index) }
+        case .lifetimeSet(let keyspace, let key)
+        where !AtomicReadFault.lifetimeNotTracked.isPlanted:
+          touch(key, in: keyspace, at: result.index)
+        default: break
+        }
+      }
+    }
+  }
+
+  private var tracked: [Tracked] = []
+  private var bytes: Int = 0
+
+  var isEmpty: Bool { tracked.isEmpty }
+  var nextDeadline: Instant { tracked.first?.end ?? .distantFuture }
+
+  private func position(of attempt: RunID) -> Int? {
+    tracked.indices.last { tracked[$0].attempt == attempt }
+  }
+
+  /// Must precede the read. Returns false if there is no room.
+  mutating func track(_ keys: Footprint, for attempt: RunID, after applied: LogIndex, end: Instant)
+    -> Bool
+  {
+    guard position(of: attempt) == nil else { return true }
+    guard tracked.count < CPLimits.trackedReads, bytes < CPLimits.trackedBytes else { return false }
+    bytes += keys.bytes
+    tracked.append(
+      Tracked(
+        attempt: attempt, keys: keys, end: end, floor: applied, touched: keys.reads.map { _ in nil }
+      )
+    )
+    return true
+  }
+
+  mutating func applied(_ result: ApplyResult) {
+    for at in tracked.indices { tracked[at].applied(result) }
+  }
+
+  mutating func forget(_ attempt: RunID) {
+    if let at: Int = position(of: attempt) { bytes -= tracked.remove(at: at).keys.bytes }
+  }
+
+  mutating func removeEnded(now: Instant) {
+    while now >= nextDeadline { bytes -= tracked.removeFirst().keys.bytes }
+  }
+
+  /// Returns the response to a message whose read has found `found`. `applied` is the last index
+  /// that this type has seen.
+  mutating func response(to part: PartReads.Open, _ found: AppliedRead, applied: LogIndex)
+    -> AtomicReadMessage.Step
+  {
+    var result: CommandResult = .keyspaceDropped
+    if case .transaction(let own) = found.result { result = own }
+    let position: Int? = position(of: part.message.attempt)
+    if case .read(let transaction, _) = part.message.step {
+      // The view contains the writes that were applied while the read waited.
+      if let at = position, tracked[at].lastTouch <= found.index {
+        tracked[at].floor = max(tracked[at].floor, found.index)
+        tracked[at].touched = tracked[at].touched.map { _ in nil }
+      }
+      let deadline: ExpiryDeadline = found.deadlines.map(\.deadline).min() ?? .distantFuture
+      return .result(
+        part.partition, AtomicReadMessage.View(index: found.index, deadline: deadline),
+        Self.vote(of: transaction, result), releasing: found.sagaLocks?.releasing ?? [])
+    }
+    guard case .check(let view, let keys) = part.message.step, let at = position else {
+      return .checked(part.partition, isIntact: false, locking: [])
+    }
+    let own: Tracked = tracked.remove(at: at)
+    bytes -= own.keys.bytes
+    guard case .transaction(let now) = result, found.index <= applied,
+      own.floor <= view.index || AtomicReadFault.earlierViewAccepted.isPlanted,
+      // A sweep expires records without a change.
+      !view.deadline.isDue(at: now.elapsedMilliseconds)
+        || AtomicReadFault.deadlineNotChecked.isPlanted,
+      !Footprint(keys.keyspace, writes: own.touched.compactMap { $0 }).conflicts(with: keys)
+    else { return .checked(part.partition, isIntact: false, locking: []) }
+    let locks: [SagaLocks.Lock] = found.sagaLocks?.locks(on: keys) ?? []
+    return .checked(part.partition, isIntact: true, locking: Set(locks.map(\.intent.run)).sorted())
+  }
+
+  /// The transaction that a message runs. A comparison in another part can still select the second
+  /// branch, so the first one includes it.
+  static func transaction(for step: AtomicReadMessage.Step) -> Transaction? {
+    switch step {
+    case .read(var part, _):
+      part.then += part.otherwise
+      return part
+    case .check(_, let keys): return Transaction(keyspace: keys.keyspace, then: [])
+    case .hold, .forget, .result, .checked, .declined: return nil
+    }
+  }
+
+  private static func vote(of part: Transaction, _ result: CommandResult) -> PartVote {
+    guard case .transaction(let both) = result, both.succeeded else {
+      return PartVote(version: .zero, holds: false, then: .done, otherwise: result)
+    }
+    var then: TransactionResult = both
+    var otherwise: TransactionResult = both
+    then.results = both.results.map { Array($0.prefix(part.then.count)) }
+    otherwise.results = both.results.map { Array($0.dropFirst(part.then.count)) }
+    return PartVote(
+      version: .zero, holds: true, then: .transaction(then), otherwise: .transaction(otherwise))
+  }
+}
