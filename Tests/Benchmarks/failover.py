@@ -5,7 +5,6 @@ slowest put includes the elections and the client's retries. A cut holds back al
 node and its peers. Exits with 1 if a median exceeds 1.1 times that of the other build.
 """
 
-import argparse
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -25,10 +24,6 @@ PARTITIONS, FAILING_NODE = 8, 1
 # At a fixed rate, kvbench also measures the calls that outlast the load.
 LOAD = ("--no-load", "--rate", 300, "--clients", 1000, "--warmup", 0, "--seconds", 2)
 HEALTHY_SECONDS = 1
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--against", required=True, help="a commit, or a folder of programs")
 
 
 def slowest_put(programs: Path, port: int | None, fault: str) -> float:

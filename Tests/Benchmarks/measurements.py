@@ -19,6 +19,7 @@ from Benchmarks import (
     round_trips,
     sick_node,
     slow_links,
+    transactions,
     transfer,
 )
 from System.builds import PROGRAMS, executable
@@ -38,6 +39,7 @@ MEASUREMENTS = {
     "round-trips": (round_trips, {}),
     "sick-node": (sick_node, {"seconds": 15}),
     "slow-links": (slow_links, {"seconds": 15}),
+    "transactions": (transactions, {"rounds": 5}),
     "transfer": (transfer, {"records": 1_000_000}),
 }
 
@@ -65,7 +67,10 @@ def main() -> None:
         add("--port", type=int, help="use PORT + 1 to PORT + 33; default: any free ports")
         for flag, n in sizes.items():
             add(f"--{flag}", type=size, default=n, metavar="N", help=f"smaller size; default: {n}")
-    failover.add_arguments(commands.choices["failover"])
+    for name in ("failover", "transactions"):
+        commands.choices[name].add_argument(
+            "--against", required=True, help="a commit, or a folder of programs"
+        )
     large_data.add_arguments(commands.choices["large-data"])
     options = vars(parser.parse_args())
     for program in PROGRAMS:

@@ -17,6 +17,7 @@ from Benchmarks import (
     round_trips,
     sick_node,
     slow_links,
+    transactions,
     transfer,
 )
 from Benchmarks.costs import Cost, growth_problems
@@ -112,6 +113,13 @@ def test_sick_node_and_round_trips(programs: Path, monkeypatch: pytest.MonkeyPat
     with round_trips.zoned_cluster(programs, "read-index") as cluster:
         [trips] = round_trips.measure(cluster, [round_trips.PUT]).values()
     assert all(trips[client] >= 1 for client in round_trips.CLIENTS)
+
+
+def test_transactions(programs, monkeypatch):
+    monkeypatch.setattr(transactions, "SECONDS", 0.5)
+    monkeypatch.setattr(transactions, "WRITERS", 4)
+    figures, _ = transactions.measure(programs, programs, None)
+    assert all(figure > 0 for figure in figures.values())
 
 
 def test_transfer(programs, capsys):

@@ -29,9 +29,9 @@ enum Bench {
           + " in a saga), steps (increment them one by one, without a saga), transfer (sagas that"
           + " move 1 between two accounts, half of the clients in each direction), txn (compare a"
           + " version, then put two keys), cross (a transaction that puts two keys in two"
-          + " partitions), watch (the time from the start of a put to its event at"
-          + " another client) or lock (the time from the start of a release to the next"
-          + " acquisition)"
+          + " partitions), atomic (one that gets them), watch (the time from the start of a put to"
+          + " its event at another client) or lock (the time from the start of a release to the"
+          + " next acquisition)"
       ),
       Flag(
         "steps", value: "N", default: "2",

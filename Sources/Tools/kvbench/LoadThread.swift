@@ -209,14 +209,14 @@ final class LoadThread: @unchecked Sendable {
     case .scan where plan.mix.isWrite(&random):
       call(client, .mutate(key: Mix.newKey(among: plan.keys, &random), nextPut()))
     case .scan: call(client, .scan(ScanQuery(from: key, limit: plan.mix.scanLength(&random))))
-    case .cross:
+    case .cross, .atomic:
       // A thread has no map before its first response.
       let map = drivers[0].map?.map
       let other = map.flatMap { plan.partner(of: choice, in: $0) { keys[$0] } } ?? key
-      let puts = [key, other].map {
-        TransactionOperation.mutate($0, nextPut(), .permanent)
+      let operations: [TransactionOperation] = [key, other].map {
+        plan.op == .atomic ? .get($0) : .mutate($0, nextPut(), .permanent)
       }
-      call(client, .transaction(Transaction(keyspace: .default, then: puts)))
+      call(client, .transaction(Transaction(keyspace: .default, then: operations)))
     // `SagaLoad` and `CoordinationLoad` run these operations.
     case .saga, .steps, .transfer, .txn, .watch, .lock: end()
     }

@@ -9,8 +9,9 @@ internal import KVWire
 /// The workload, as configured by the command-line flags.
 struct Plan: Sendable {
   enum Operation: String, Sendable, CaseIterable {
-    case put, get, mixed, scan, saga, steps, transfer, txn, watch, lock, cross, fill
-    var readsKeys: Bool { self == .get || self == .mixed || self == .scan }
+    case put, get, mixed, scan, saga, steps, transfer, txn, watch, lock, cross, atomic, fill
+    var readsKeys: Bool { self == .get || self == .mixed || self == .scan || self == .atomic }
+    var spansPartitions: Bool { self == .cross || self == .atomic }
     var onlyPuts: Bool { self == .put || self == .fill }
     /// Whether each operation changes several records.
     var hasSteps: Bool { self == .saga || self == .steps || self == .transfer }
@@ -78,7 +79,9 @@ struct Plan: Sendable {
     locks = settings.isOn("lock")
     endpoints = settings.texts("endpoints")
     let isAP = try settings.choice("mode", [("cp", false), ("ap", true)]) ?? false
-    if isAP, op.usesTasks || op == .cross { throw UsageError("--op \(op.name) requires --mode cp") }
+    if isAP, op.usesTasks || op.spansPartitions {
+      throw UsageError("--op \(op.name) requires --mode cp")
+    }
     if locks, op != .saga { throw UsageError("--lock requires --op saga") }
     if op == .transfer { keys = Transfers.accounts.count }
     if op.isCoordination { keys = op == .txn ? 2 * clients : clients }
@@ -91,7 +94,7 @@ struct Plan: Sendable {
     timeout = try settings.duration("timeout") ?? .seconds(10)
     options.timeout = TimeAmount(timeout)
     options.consistency = try settings.choice("consistency", Levels.reads)
-    if op.isCoordination || op == .cross, options.consistency != nil {
+    if op.isCoordination || op.spansPartitions, options.consistency != nil {
       throw UsageError("--consistency cannot be used with --op \(op.name)")
     }
     writeOptions = options
@@ -191,9 +194,9 @@ struct Plan: Sendable {
     let name = options.keyspace
     guard let keyspace = map.keyspace(named: name) else { return nil }
     guard apSettings == nil else { return problem(withExisting: keyspace) }
-    if op == .cross, partner(of: 0, in: map, key: KeyTable.key) == nil {
-      return "all keys of the workload are in one partition; --op cross needs several partitions,"
-        + " enough --keys, and a keyspace that is not pinned"
+    if op.spansPartitions, partner(of: 0, in: map, key: KeyTable.key) == nil {
+      return "all keys of the workload are in one partition; --op \(op.name) needs several"
+        + " partitions, enough --keys, and a keyspace that is not pinned"
     }
     guard keyspace.mode == .ap else { return nil }
     return "'\(name)' is an ap keyspace; use --mode ap --level LEVEL"
