@@ -125,6 +125,7 @@ def test_a_removed_node_is_restarted_only_once(programs, nodes):
         socket.create_connection(("127.0.0.1", 8402))
     restarted.send_signal(signal.SIGTERM)
     assert restarted.wait(WAIT_SECONDS) == 0
+    nodes.processes.remove(restarted)
 
 
 def test_the_memory_limit_covers_the_documented_bounds():
