@@ -88,7 +88,7 @@ def measure(programs: Path, tools: Path, port: int | None) -> tuple[dict[str, fl
         counts = successes(cluster, loads + [audit] * SCANNERS)
         figures[MIXED] = sum(counts[:WRITERS]) / (time.monotonic() - began)
         figures[SCANS] = sum(counts[WRITERS:]) / (time.monotonic() - began)
-        return figures, counts.count(0)
+    return figures, counts.count(0)
 
 
 def count_round_trips(programs: Path) -> list[str]:
