@@ -48,8 +48,13 @@ def test_expiry_on_a_full_disk(programs, port, is_short):
                 renewals.send(ID=1)
                 put = {"key": b"data/%d" % number, "value": values.randbytes(1 << 20), "lease": 1}
                 cluster.wait_until(partial(client.call, "Put", **put))
-        leave_free(RESERVE_MIB // 2)
-        seconds_until(lambda: client.call("LeaseTimeToLive", ID=1).TTL == -1, "the lease's end")
+
+        def has_lease_ended() -> bool:
+            # The node can still free space by trimming its log.
+            leave_free(RESERVE_MIB // 2)
+            return client.call("LeaseTimeToLive", ID=1).TTL == -1
+
+        seconds_until(has_lease_ended, "the lease's end")
         # The leader looks for overdue leases once per second.
         time.sleep(1.5)
         assert count() == keys

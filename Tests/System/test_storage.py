@@ -151,16 +151,21 @@ def test_snapshot(programs, port, keys, size, slow_paths):
     """With slow syncs, a snapshot causes no election in other groups and does not block the loop.
 
     Node 3 misses the writes to one partition, and leads others while it gets the snapshot. If only
-    the state's syncs are slow, writes arrive throughout the ingestion.
+    the state's syncs are slow, writes arrive throughout the ingestion. If the log is slow too, it
+    is slow on all nodes, because a node with a slower log would transfer its leaderships.
     """
     with Cluster(programs, port, partitions=8) as cluster:
         check_snapshot(cluster, keys, size, slow_paths)
 
 
 def check_snapshot(cluster: Cluster, keys, size: int, slow_paths: bytes) -> None:
-    def start(node: int, *wrapper: str) -> None:
+    disks = {node: DiskFaults(cluster, node) for node in cluster.ids}
+    library = cluster.programs / "libjepsen-faults.so"
+    wrappers = {node: disk.prepare(library, slow_paths) for node, disk in disks.items()}
+
+    def start(node: int) -> None:
         flags = ["--log-keep", "1MiB", "--events", cluster.folder / f"{node}.events"]
-        cluster.start_node(node, *flags, wrapper=wrapper)
+        cluster.start_node(node, *flags, wrapper=wrappers[node])
 
     for node in cluster.ids:
         start(node)
@@ -178,8 +183,7 @@ def check_snapshot(cluster: Cluster, keys, size: int, slow_paths: bytes) -> None
     # The low rate leaves node 3 time to become the leader of other groups.
     cluster.kvctl.run("moves", "limit", "--rate", "1MiB")
 
-    disk = DiskFaults(cluster, 3)
-    start(3, *disk.prepare(cluster.programs / "libjepsen-faults.so", slow_paths))
+    start(3)
     cluster.wait_ready()
 
     def is_installed() -> bool:
@@ -201,7 +205,8 @@ def check_snapshot(cluster: Cluster, keys, size: int, slow_paths: bytes) -> None
     is_over = threading.Event()
     with timed_trial(cluster):
         before = terms()
-        disk.set("SYNC_DELAY_NS", SYNC_DELAY_SECONDS)
+        for node in [3] if slow_paths else cluster.ids:
+            disks[node].set("SYNC_DELAY_NS", SYNC_DELAY_SECONDS)
         cluster.kvctl.run("moves", "limit", "--rate", "64MiB")
         with ThreadPoolExecutor(1) as pool:
             stall = pool.submit(longest_sleep, cluster.running[3].pid, is_over)
@@ -210,7 +215,7 @@ def check_snapshot(cluster: Cluster, keys, size: int, slow_paths: bytes) -> None
             finally:
                 is_over.set()
         time.sleep(2)
-        delays = disk.count("DELAYS")
+        delays = disks[3].count("DELAYS")
         slept = f"the event loop slept for {stall.result() * 1000:.0f} ms"
         print(f"{delays} delayed syncs; {slept}")
         assert delays > 0
