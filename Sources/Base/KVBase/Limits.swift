@@ -6,6 +6,9 @@ package enum Limits {
   /// Maximum bytes of a key and of a value. A request that exceeds either gets INVALID_ARGUMENT.
   @inlinable package static var keyBytes: Int { 4096 }
   @inlinable package static var valueBytes: Int { 1 << 20 }
+  /// Maximum bytes of a stored row's key; more fails to decode. The rows of deadlines, sagas and
+  /// histories embed a user's key, and a replaced record of a history adds the most.
+  @inlinable package static var rowKeyBytes: Int { keyBytes + 15 }
   /// Maximum bytes of a command (key, value, expected value, headers); more fails to decode.
   @inlinable package static var commandBytes: Int { 2 * valueBytes + keyBytes + 1024 }
   /// Maximum bytes of a log entry's payload; more fails to decode. Only the effects of Redis

@@ -154,10 +154,9 @@ extension KeyName {
     writer.append(short: name.key)
   }
 
-  /// The key of a saga's write intents embeds a user's key, and is up to 5 bytes longer.
   fileprivate static func backupRow(from reader: inout ByteReader) throws(WireError) -> KeyName? {
     guard try reader.readBool() else { return nil }
     let keyspace = KeyspaceID(try reader.read(UInt32.self))
-    return KeyName(keyspace, try reader.readShort(limit: Limits.keyBytes + 5, what: "key"))
+    return KeyName(keyspace, try reader.readShort(limit: Limits.rowKeyBytes, what: "key"))
   }
 }

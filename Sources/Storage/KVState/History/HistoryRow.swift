@@ -16,7 +16,6 @@ enum HistoryRow: UInt8 {
   case head, lease, attachment, span, past, change
 
   static var prefixSize: Int { 5 }
-  static var longestKey: Int { prefixSize + 10 + Limits.keyBytes }
 
   /// Appends a row's key. `number` is its revision or its lease. Each kind ignores the arguments
   /// that its key does not have.

@@ -29,11 +29,9 @@ package struct BackupPage: Hashable, Sendable {
 
   /// A page ends before it exceeds this size, unless it has only one row.
   package static let targetBytes = 512 << 10
-  /// The longest key is that of a `HistoryRow`, which embeds a user's key.
-  package static let rowKeyBytes = HistoryRow.longestKey
   /// The largest row that fits in a frame. Only an ap record with many siblings can exceed it.
   package static let rowValueBytes = Limits.frameBytes - 64 << 10
-  package static let maximumBytes = 10 + rowKeyBytes + rowValueBytes
+  package static let maximumBytes = 10 + Limits.rowKeyBytes + rowValueBytes
 
   package private(set) var rows: [Row] = []
   /// The size of the encoding.
@@ -66,7 +64,7 @@ package struct BackupPage: Hashable, Sendable {
       append(
         Row(
           keyspace: KeyspaceID(try reader.read(UInt32.self)),
-          key: try reader.readShort(limit: Self.rowKeyBytes, what: "key of a backup row"),
+          key: try reader.readShort(limit: Limits.rowKeyBytes, what: "key of a backup row"),
           value: try reader.readSized(limit: Self.rowValueBytes, what: "value of a backup row")))
     }
   }

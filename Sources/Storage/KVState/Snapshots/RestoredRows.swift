@@ -10,7 +10,7 @@ package enum RestoredRows {
     var records: [Record] = []
     for row in page.rows {
       let embedsKey = [.sagaState, .deadlines, .history].contains(row.keyspace)
-      let limit = embedsKey ? BackupPage.rowKeyBytes : Limits.keyBytes
+      let limit = embedsKey ? Limits.rowKeyBytes : Limits.keyBytes
       guard (1...limit).contains(row.key.count) else { throw .invalid("length of a row's key") }
       guard row.keyspace != .transactions else { throw .invalid("row of a transaction") }
       guard row.keyspace != .staging else { throw .invalid("row of a large write") }

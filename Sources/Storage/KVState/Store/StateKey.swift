@@ -27,9 +27,8 @@ internal import KVLeaderless
 package struct StateKey: Hashable, Sendable {
   /// Size in bytes of the key prefix, which identifies the replica and the copy of its state.
   package static let prefixSize = 9
-  /// Maximum size of a record's key without the prefix. The longest is that of a `HistoryRow`,
-  /// which embeds a user key.
-  package static let longestSuffix = 5 + BackupPage.rowKeyBytes
+  /// Maximum size of a record's key without the prefix.
+  package static let longestSuffix = 5 + Limits.rowKeyBytes
 
   package enum Kind: UInt8, Sendable {
     case meta = 1
