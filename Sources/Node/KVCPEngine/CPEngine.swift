@@ -191,23 +191,15 @@ package struct CPEngine: Sendable {
 
   /// Returns false unless this node leads the group.
   package mutating func receive(
-    _ message: TwoPhaseMessage, for group: GroupID, in turn: inout CPTurn,
+    _ message: LeaderMessage, for group: GroupID, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) -> Bool {
     guard let slot = table.slot(of: group), table[slot].isLeader else { return false }
     _ = touch(slot)
-    table[slot].message(message, in: &turn, &outputs)
-    return true
-  }
-
-  /// Returns false unless this node leads the group.
-  package mutating func receive(
-    _ message: AtomicReadMessage, for group: GroupID, in turn: inout CPTurn,
-    _ outputs: inout NodeOutputs
-  ) -> Bool {
-    guard let slot = table.slot(of: group), table[slot].isLeader else { return false }
-    _ = touch(slot)
-    table[slot].message(message, in: &turn, &outputs)
+    switch message {
+    case .transaction(let own): table[slot].message(own, in: &turn, &outputs)
+    case .atomicRead(let own): table[slot].message(own, in: &turn, &outputs)
+    }
     return true
   }
 

@@ -1,5 +1,5 @@
 package import KVBase
-package import KVCommand
+internal import KVCommand
 package import KVNodeContract
 internal import KVWire
 
@@ -25,8 +25,8 @@ package struct CPSharedState: Sendable {
   /// The number of the last `LeaderJob`.
   var lastJob: UInt64 = 0
   /// Messages for the leaders of partitions. The worker delivers them before its iteration ends.
-  package var twoPhaseOutbox: [(message: TwoPhaseMessage, to: PartitionID)] = []
-  package var partReads: PartReads = PartReads()
+  package var outbox: [(message: LeaderMessage, to: PartitionID)] = []
+  var partReads: PartReads = PartReads()
 
   init(_ configuration: NodeConfiguration, firstTransfer: UInt64) {
     linearizableReads = configuration.linearizableReads
@@ -44,7 +44,22 @@ package struct CPSharedState: Sendable {
   ) {
     if let bytes { readBudget.release(bytes, of: caller) }
     guard caller.connection == PartReads.connection else { return outputs.fail(caller, failure) }
-    partReads.fail(caller, with: failure)
+    declinePart(of: caller, with: failure)
+  }
+
+  mutating func send(_ message: TwoPhaseMessage, to partition: PartitionID) {
+    outbox.append((.transaction(message), partition))
+  }
+
+  /// Answers a message of an atomic read that `PartReads.finish` has returned.
+  mutating func respond(to part: PartReads.Open, with response: AtomicReadMessage.Step) {
+    let attempt: RunID = part.message.attempt
+    outbox.append((.atomicRead(AtomicReadMessage(attempt, response)), attempt.coordinator))
+  }
+
+  mutating func declinePart(of caller: Caller, with failure: Failure) {
+    guard let part: PartReads.Open = partReads.finish(caller) else { return }
+    respond(to: part, with: .declined(part.partition, reply: failure.reply(encodingCause: true)))
   }
 
   /// Whether the entries that are proposed but not yet applied have reached the node's limit.
@@ -94,4 +109,15 @@ struct OpenLogReads: Sendable {
   }
 
   mutating func finish(_ number: UInt64) -> Read? { open.removeValue(forKey: number) }
+}
+
+extension Failure {
+  /// The encoded reply with which a participant declines its part.
+  func reply(encodingCause: Bool) -> Bytes {
+    var writer: ByteWriter = ByteWriter()
+    var failure: Failure = self
+    failure.encodesCause = encodingCause
+    Reply.failed(failure).encode(into: &writer)
+    return writer.take()
+  }
 }

@@ -25,17 +25,7 @@ package struct TransactionResult: Hashable, Sendable {
   }
 
   /// The size of the keys and values in the results, plus an allowance for their other fields.
-  package var approximateSize: Int {
-    let perRecord = 32
-    return (results ?? []).reduce(0) { size, result in
-      switch result {
-      case .record(let record): size + perRecord + (record?.value.count ?? 0)
-      case .page(let records, _):
-        records.reduce(size + perRecord) { $0 + perRecord + $1.key.count + $1.record.value.count }
-      case .mutated, .count, .lease: size + perRecord
-      }
-    }
-  }
+  package var approximateSize: Int { results?.reduce(0) { $0 + $1.approximateSize } ?? 0 }
 
   /// Encoding: u64 version, u8 succeeded, u64 elapsed time, u8 flags, and the optional lists, each
   /// with a u32 count. Bit 1 announces the indexes, and bit 0 the results, which come last.
@@ -111,5 +101,17 @@ package enum TransactionRefusal: UInt8, Error, Sendable, CaseIterable {
 
   init(from reader: inout ByteReader) throws(WireError) {
     self = try reader.readCase(what: "transaction rejection reason")
+  }
+}
+
+extension OperationResult {
+  package var approximateSize: Int {
+    let perRecord: Int = 32
+    return switch self {
+    case .record(let record): perRecord + (record?.value.count ?? 0)
+    case .page(let records, _):
+      records.reduce(perRecord) { $0 + perRecord + $1.key.count + $1.record.value.count }
+    case .mutated, .count, .lease: perRecord
+    }
   }
 }

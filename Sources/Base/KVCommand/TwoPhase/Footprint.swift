@@ -26,10 +26,12 @@ package struct Footprint: Hashable, Sendable {
   package init(_ transaction: Transaction) {
     var reads = transaction.comparisons.map { KeyRange(key: $0.key) }
     var writes: [KeyRange] = []
-    for operation in [transaction.then, transaction.otherwise].joined() {
-      guard let keys = operation.keys else { continue }
+    func add(_ operation: TransactionOperation) {
+      guard let keys = operation.keys else { return }
       if operation.isRead { reads.append(keys) } else { writes.append(keys) }
     }
+    for operation in transaction.then { add(operation) }
+    for operation in transaction.otherwise { add(operation) }
     if TwoPhaseFault.comparedKeysUnlocked.isPlanted, !transaction.comparisons.isEmpty { reads = [] }
     self.init(transaction.keyspace, reads: reads, writes: writes)
   }
@@ -56,7 +58,7 @@ package struct Footprint: Hashable, Sendable {
   /// record.
   package init(
     _ keyspace: KeyspaceID, comparing comparisons: [Comparison],
-    reading operations: some Sequence<(TransactionOperation, OperationResult)>
+    reading operations: [(TransactionOperation, OperationResult)]
   ) {
     var reads: [KeyRange] = comparisons.map { KeyRange(key: $0.key) }
     for (operation, result) in operations {
@@ -72,7 +74,11 @@ package struct Footprint: Hashable, Sendable {
   }
 
   /// The size of all bounds.
-  package var bytes: Int { (reads + writes).reduce(0) { $0 + $1.from.count + ($1.to?.count ?? 0) } }
+  package var bytes: Int { Self.bytes(of: reads) + Self.bytes(of: writes) }
+
+  private static func bytes(of ranges: [KeyRange]) -> Int {
+    ranges.reduce(0) { $0 + $1.from.count + ($1.to?.count ?? 0) }
+  }
 
   package func conflicts(with other: Footprint) -> Bool {
     keyspace == other.keyspace

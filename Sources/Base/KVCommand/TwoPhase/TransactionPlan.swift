@@ -18,7 +18,14 @@ package struct TransactionPlan: Hashable, Sendable {
     self.homes = homes
     participants =
       homes.contains(nil)
-      ? (0..<partitions).map { PartitionID(UInt16($0)) } : Set(homes.compactMap { $0 }).sorted()
+      ? (0..<partitions).map { PartitionID(UInt16($0)) } : Self.distinct(homes)
+  }
+
+  private static func distinct(_ homes: [PartitionID?]) -> [PartitionID] {
+    var sorted: [PartitionID] = []
+    for case let home? in homes where !sorted.contains(home) { sorted.append(home) }
+    sorted.sort()
+    return sorted
   }
 
   package var coordinator: GroupID { GroupID(partition: participants[0]) }
@@ -49,10 +56,13 @@ package struct TransactionPlan: Hashable, Sendable {
     }
   }
 
+  package func comparisons(in partition: PartitionID) -> [Comparison] {
+    zip(transaction.comparisons, homes).compactMap { $1 == partition ? $0 : nil }
+  }
+
   package func part(in partition: PartitionID) -> Transaction {
     Transaction(
-      keyspace: transaction.keyspace,
-      comparisons: zip(transaction.comparisons, homes).compactMap { $1 == partition ? $0 : nil },
+      keyspace: transaction.keyspace, comparisons: comparisons(in: partition),
       then: positions(in: partition, succeeded: true).map { transaction.then[$0] },
       otherwise: positions(in: partition, succeeded: false).map { transaction.otherwise[$0] })
   }

@@ -132,7 +132,7 @@ struct AtomicReads: Sendable {
       let end: Instant = turn.now.instant + wait * 2
       let keys: Footprint = Footprint(transaction)
       guard tracker.track(keys, for: message.attempt, after: replica.appliedIndex, end: end) else {
-        turn.shared.partReads.fail(caller, with: turn.status.overloaded("atomic reads"))
+        turn.shared.declinePart(of: caller, with: turn.status.overloaded("atomic reads"))
         return nil
       }
     } else if AtomicReadFault.checkNotLinearizable.isPlanted {
@@ -147,9 +147,8 @@ struct AtomicReads: Sendable {
     to read: OpenReads.Read, _ found: AppliedRead, applied: LogIndex, in turn: inout CPTurn
   ) {
     turn.shared.readBudget.release(read.bytes, of: read.caller)
-    guard let part: PartReads.Open = turn.shared.partReads[read.caller] else { return }
-    turn.shared.partReads.finish(
-      read.caller, with: tracker.response(to: part, found, applied: applied))
+    guard let part: PartReads.Open = turn.shared.partReads.finish(read.caller) else { return }
+    turn.shared.respond(to: part, with: tracker.response(to: part, found, applied: applied))
   }
 
   /// Proposes to release the keys of a transaction that a saga still locks, although it has already

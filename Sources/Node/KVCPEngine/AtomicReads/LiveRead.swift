@@ -41,13 +41,15 @@ struct LiveRead: Sendable {
   private var releasing: Set<SagaRun> = []
   /// The partitions that have not answered the second round, or `nil` during the first.
   private var unchecked: [PartitionID]?
-  private var isIntact: Bool = true
+  /// The result of the first round, once all parts have answered.
+  private var found: TransactionResult?
   /// The runs that have released some of their keys, and were found to lock others.
   private var halfReleased: [SagaRun] = []
   private var held: [PartitionID] = []
   private var holdEnd: Instant?
   /// The only branch that the attempt reads, if both together have exceeded a limit.
   private var onlyBranch: Bool?
+  private var isThenTooLarge: Bool = false
   private var lastRefusal: Failure?
   private var roundEnd: Instant
   private(set) var sendAt: Instant = .zero
@@ -77,19 +79,21 @@ struct LiveRead: Sendable {
       releasing.formUnion(runs)
       guard tally.missing.isEmpty else { break }
       let result: CommandResult = tally.decision.result
-      guard case .transaction = result, !AtomicReadFault.readNotChecked.isPlanted else {
+      guard case .transaction(let whole) = result, !AtomicReadFault.readNotChecked.isPlanted else {
         return outcome(ofUnchecked: result)
       }
+      found = whole
       unchecked = plan.participants
       beginRound(now: turn.now.instant)
-    case .checked(let partition, let isOwnIntact, let locking)
+    case .checked(let partition, let isIntact, let locking)
     where unchecked?.contains(partition) == true:
       unchecked?.removeAll { $0 == partition }
       let torn: [SagaRun] = locking.filter(releasing.contains)
       halfReleased += torn.filter { !halfReleased.contains($0) }
-      isIntact = isIntact && isOwnIntact && (torn.isEmpty || AtomicReadFault.sagaHalfRead.isPlanted)
-      if !isIntact { return .conflict }
-      if awaited.isEmpty { return .done(tally.decision.result) }
+      guard isIntact, torn.isEmpty || AtomicReadFault.sagaHalfRead.isPlanted else {
+        return .conflict
+      }
+      if awaited.isEmpty, let found { return .done(.transaction(found)) }
     case .declined(let partition, let reply) where awaited.contains(partition):
       guard case .failed(let failure)? = try? Reply(decoding: reply) else { break }
       lastRefusal = failure
@@ -105,12 +109,14 @@ struct LiveRead: Sendable {
   private mutating func outcome(ofUnchecked result: CommandResult) -> Outcome {
     let tooLarge: CommandResult = .transactionRefused(.tooLarge)
     guard result == tooLarge || result == .busy else { return .done(result) }
-    guard onlyBranch != false,
+    if onlyBranch == true { isThenTooLarge = result == tooLarge }
+    // A write between two attempts can make the comparisons select the first branch after all.
+    guard onlyBranch != false || result == .busy && !isThenTooLarge,
       !plan.transaction.comparisons.isEmpty || !plan.transaction.otherwise.isEmpty
     else {
       return .done(tooLarge)
     }
-    onlyBranch = onlyBranch == nil
+    onlyBranch = onlyBranch != true
     return .conflict
   }
 
@@ -132,7 +138,11 @@ struct LiveRead: Sendable {
     let isSmall: Bool = all.bytes <= Self.wideHoldBytes
     // A transaction takes its first lock in its lowest partition, which the read may not use.
     let last: UInt16 = plan.participants.last?.rawValue ?? 0
-    held = isSmall && !held.isEmpty ? (0...last).map { PartitionID($0) } : plan.participants
+    if held.isEmpty {
+      held = plan.participants
+    } else if isSmall {
+      held = (0...last).map { PartitionID($0) }
+    }
     for partition in held {
       let isParticipant: Bool = plan.participants.contains(partition)
       send(
@@ -144,7 +154,7 @@ struct LiveRead: Sendable {
     views = [:]
     releasing = []
     unchecked = nil
-    isIntact = true
+    found = nil
     beginRound(now: now)
     return true
   }
@@ -154,7 +164,7 @@ struct LiveRead: Sendable {
   /// The keys on which the first round's result depends, in one partition or in all.
   private func keys(in partition: PartitionID?) -> Footprint {
     let whole: Transaction = plan.transaction
-    guard case .transaction(let result) = tally.decision.result, let results = result.results else {
+    guard let result: TransactionResult = found, let results = result.results else {
       return Footprint(whole)
     }
     let operations: [TransactionOperation] = plan.operations(succeeded: result.succeeded)
@@ -162,8 +172,7 @@ struct LiveRead: Sendable {
       partition.map { plan.positions(in: $0, succeeded: result.succeeded) }
       ?? Array(operations.indices)
     return Footprint(
-      whole.keyspace,
-      comparing: partition.map { plan.part(in: $0).comparisons } ?? whole.comparisons,
+      whole.keyspace, comparing: partition.map(plan.comparisons(in:)) ?? whole.comparisons,
       reading: positions.map { (operations[$0], results[$0]) })
   }
 
@@ -208,7 +217,7 @@ struct LiveRead: Sendable {
       let age: TimeAmount = turn.now.instant - request.times.arrival
       message.ageMilliseconds = max(1, UInt16(clamping: age.milliseconds))
     }
-    turn.shared.partReads.outbox.append((message, partition))
+    turn.shared.outbox.append((.atomicRead(message), partition))
   }
 }
 

@@ -1,12 +1,11 @@
-package import KVBase
+internal import KVBase
 internal import KVCommand
 internal import KVNodeContract
-internal import KVWire
 
 /// Runs the messages of both rounds of atomic reads as ordinary linearizable reads of their groups.
 /// Such a read has a caller without a connection, and its outcome becomes a message. The reads
 /// count against the `ReadBudget`, which also bounds this table.
-package struct PartReads: Sendable {
+struct PartReads: Sendable {
   struct Open: Sendable {
     let message: AtomicReadMessage
     let partition: PartitionID
@@ -25,8 +24,6 @@ package struct PartReads: Sendable {
 
   static var connection: ConnectionID { ConnectionID(.max) }
 
-  /// Messages for the leaders of partitions. The worker delivers them before its iteration ends.
-  package var outbox: [(message: AtomicReadMessage, to: PartitionID)] = []
   /// These two are used only for lookups, never iterated.
   private var open: [UInt32: Open] = [:]
   private var names: Set<Name> = []
@@ -45,19 +42,9 @@ package struct PartReads: Sendable {
     return Caller(connection: Self.connection, stream: lastStream)
   }
 
-  mutating func finish(_ caller: Caller, with response: AtomicReadMessage.Step) {
-    guard let part: Open = open.removeValue(forKey: caller.stream) else { return }
+  mutating func finish(_ caller: Caller) -> Open? {
+    guard let part: Open = open.removeValue(forKey: caller.stream) else { return nil }
     names.remove(part.name)
-    let attempt: RunID = part.message.attempt
-    outbox.append((AtomicReadMessage(attempt, response), attempt.coordinator))
-  }
-
-  mutating func fail(_ caller: Caller, with failure: Failure) {
-    guard let part: Open = self[caller] else { return }
-    var reply: ByteWriter = ByteWriter()
-    var failure: Failure = failure
-    failure.encodesCause = true
-    Reply.failed(failure).encode(into: &reply)
-    finish(caller, with: .declined(part.partition, reply: reply.take()))
+    return part
   }
 }

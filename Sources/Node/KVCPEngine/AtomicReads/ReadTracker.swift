@@ -109,7 +109,7 @@ struct ReadTracker: Sendable {
       // The view contains the writes that were applied while the read waited.
       if let at = position, tracked[at].lastTouch <= found.index {
         tracked[at].floor = max(tracked[at].floor, found.index)
-        tracked[at].touched = tracked[at].touched.map { _ in nil }
+        for range in tracked[at].touched.indices { tracked[at].touched[range] = nil }
       }
       let deadline: ExpiryDeadline = found.deadlines.map(\.deadline).min() ?? .distantFuture
       return .result(
@@ -126,10 +126,13 @@ struct ReadTracker: Sendable {
       // A sweep expires records without a change.
       !view.deadline.isDue(at: now.elapsedMilliseconds)
         || AtomicReadFault.deadlineNotChecked.isPlanted,
-      !Footprint(keys.keyspace, writes: own.touched.compactMap { $0 }).conflicts(with: keys)
+      own.touched.allSatisfy({ $0 == nil })
+        || !Footprint(keys.keyspace, writes: own.touched.compactMap { $0 }).conflicts(with: keys)
     else { return .checked(part.partition, isIntact: false, locking: []) }
-    let locks: [SagaLocks.Lock] = found.sagaLocks?.locks(on: keys) ?? []
-    return .checked(part.partition, isIntact: true, locking: Set(locks.map(\.intent.run)).sorted())
+    let runs: [SagaRun]? = found.sagaLocks.map {
+      Set($0.locks(on: keys).map(\.intent.run)).sorted()
+    }
+    return .checked(part.partition, isIntact: true, locking: runs ?? [])
   }
 
   /// The transaction that a message runs. A comparison in another part can still select the second
@@ -137,7 +140,7 @@ struct ReadTracker: Sendable {
   static func transaction(for step: AtomicReadMessage.Step) -> Transaction? {
     switch step {
     case .read(var part, _):
-      part.then += part.otherwise
+      if !part.otherwise.isEmpty { part.then += part.otherwise }
       return part
     case .check(_, let keys): return Transaction(keyspace: keys.keyspace, then: [])
     case .hold, .forget, .result, .checked, .declined: return nil
@@ -150,8 +153,10 @@ struct ReadTracker: Sendable {
     }
     var then: TransactionResult = both
     var otherwise: TransactionResult = both
-    then.results = both.results.map { Array($0.prefix(part.then.count)) }
     otherwise.results = both.results.map { Array($0.dropFirst(part.then.count)) }
+    if !part.otherwise.isEmpty {
+      then.results = both.results.map { Array($0.prefix(part.then.count)) }
+    }
     return PartVote(
       version: .zero, holds: true, then: .transaction(then), otherwise: .transaction(otherwise))
   }

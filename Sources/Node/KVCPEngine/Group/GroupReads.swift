@@ -206,7 +206,10 @@ struct GroupReads: Sendable {
     let mayWait: Bool = if case .transaction = read.command { true } else { mayMeetLocks }
     if read.checksExpiry || mayWait && read.served.isLinearizable {
       repeatable = read
-      repeatable?.command = read.command.detached()
+      // The keys of an atomic read are already detached from the receive buffer.
+      if read.caller.connection != PartReads.connection {
+        repeatable?.command = read.command.detached()
+      }
     }
     let deadline = read.hasClientDeadline ? read.deadline : .distantFuture
     let number = turn.shared.reads.begin(

@@ -62,11 +62,9 @@ struct GroupTransactions: Sendable {
         failure = Refusals.overloaded(replica.group, turn.status)
       }
       guard var failure, let own = replica.group.partition else { break }
-      var reply = ByteWriter()
       failure.leader = nil
-      failure.encodesCause = turn.status.clusterVersion >= .fifth
-      Reply.failed(failure).encode(into: &reply)
-      return Self.respond(.declined(own, reply: reply.take()), to: message, in: &turn)
+      let reply: Bytes = failure.reply(encodingCause: turn.status.clusterVersion >= .fifth)
+      return Self.respond(.declined(own, reply: reply), to: message, in: &turn)
     case .call(var call, let caller):
       // It counts as a new attempt, because later writes may have overtaken it.
       call.arrival = turn.now.instant
@@ -78,7 +76,7 @@ struct GroupTransactions: Sendable {
   private static func respond(
     _ step: TwoPhaseMessage.Step, to message: TwoPhaseMessage, in turn: inout CPTurn
   ) {
-    turn.shared.twoPhaseOutbox.append((message.with(step), message.run.coordinator))
+    turn.shared.send(message.with(step), to: message.run.coordinator)
   }
 
   // MARK: Messages and applied entries
@@ -114,7 +112,7 @@ struct GroupTransactions: Sendable {
       // This replica may be a deposed leader, so only an entry can show that the run has ended.
       guard case .inquiry(let partition) = entry.step else { return }
       if TwoPhaseFault.inquiryAnsweredLocally.isPlanted {
-        return turn.shared.twoPhaseOutbox.append((message.with(.finish(nil)), partition))
+        return turn.shared.send(message.with(.finish(nil)), to: partition)
       }
     }
     let applied = replica.appliedIndex
@@ -168,7 +166,7 @@ struct GroupTransactions: Sendable {
       case .locked(let id, let keys): writes.waiting.locks.lock(keys, for: id, now: now)
       case .unlocked(let id): writes.waiting.locks.unlock { $0.run == id }
       case .send(let message, let partition):
-        turn.shared.twoPhaseOutbox.append((message, partition))
+        turn.shared.send(message, to: partition)
         if case .finish = message.step, message.run.number.rawValue < turn.status.copiedAt {
           outputs.events.append(Self.releaseWarning(message.run, in: partition))
         }
@@ -224,7 +222,7 @@ struct GroupTransactions: Sendable {
       let isAlone = TwoPhaseFault.participantTimesOut.isPlanted
       let message = TwoPhaseMessage(
         run, in: lock.keys.keyspace, isAlone ? .finish(nil) : .inquiry(own))
-      turn.shared.twoPhaseOutbox.append((message, isAlone ? own : run.coordinator))
+      turn.shared.send(message, to: isAlone ? own : run.coordinator)
     }
     isActive = !writes.waiting.locks.isEmpty || !driver.runs.isEmpty || writes.waiting.has(.commit)
     return reads

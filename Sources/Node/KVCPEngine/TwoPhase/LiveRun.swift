@@ -199,7 +199,7 @@ struct LiveRun: Sendable {
       message.ageMilliseconds = UInt16(clamping: (turn.now.instant - times.arrival).milliseconds)
       message.isParallel = parallelWrite != nil
     }
-    turn.shared.twoPhaseOutbox.append((message, partition))
+    turn.shared.send(message, to: partition)
   }
 
   /// The retry of a read runs again, so its entry needs no result.

@@ -41,14 +41,15 @@ struct VoteTally: Sendable {
     indexes.insert(entry, at: indexes.count { $0.partition < entry.partition })
     holds = holds && vote.holds
     let part = PartitionMark(entry.partition, at: vote.version)
-    if holds { then = adding(vote.then, of: part, succeeded: true) }
-    otherwise = adding(vote.otherwise, of: part, succeeded: false)
+    if holds { Self.add(vote.then, of: (part, true), to: &then, plan, elapsed: &elapsed) }
+    Self.add(vote.otherwise, of: (part, false), to: &otherwise, plan, elapsed: &elapsed)
   }
 
-  private mutating func adding(_ vote: CommandResult, of part: PartitionMark, succeeded: Bool)
-    -> Branch
-  {
-    var branch = succeeded ? then : otherwise
+  private static func add(
+    _ vote: CommandResult, of voter: (part: PartitionMark, succeeded: Bool),
+    to branch: inout Branch, _ plan: TransactionPlan, elapsed: inout UInt64?
+  ) {
+    let (part, succeeded) = voter
     let operations = plan.operations(succeeded: succeeded)
     let positions = plan.positions(in: part.partition, succeeded: succeeded)
     switch vote {
@@ -65,7 +66,7 @@ struct VoteTally: Sendable {
         branch.results[at] = Self.merge(branch.results[at], result, of: operations[at])
       }
       if positions.contains(where: { !operations[$0].isRead }) { branch.writers.append(part) }
-      branch.bytes = result(of: branch).approximateSize
+      branch.bytes = branch.results.reduce(0) { $0 + ($1?.approximateSize ?? 0) }
       if branch.bytes > TwoPhaseLimits.resultBytes {
         branch.fail(with: .transactionRefused(.tooLarge))
       }
@@ -76,7 +77,6 @@ struct VoteTally: Sendable {
     case .transaction, .transactionFailed: branch.fail(with: .busy)
     default: branch.fail(with: vote)
     }
-    return branch
   }
 
   private static func merge(

@@ -106,56 +106,44 @@ struct LeaderRouter: Sendable {
     _ post: LeaderEnvelope, _ map: ClusterMap, _ cp: inout CPEngine, _ ap: inout APEngine,
     in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) throws(WireError) {
+    let message: LeaderMessage
     switch post.kind {
     case .saga:
-      deliver(post, try SagaEntry(decoding: post.entry), map, &cp, &ap, in: &turn, &outputs)
-    case .transaction:
-      let message: TwoPhaseMessage = try TwoPhaseMessage(decoding: post.entry)
-      deliver(message, to: post.group, hops: post.hops, map, &cp, in: &turn, &outputs)
-    case .atomicRead:
-      let message: AtomicReadMessage = try AtomicReadMessage(decoding: post.entry)
-      deliver(message, to: post.group, hops: post.hops, map, &cp, in: &turn, &outputs)
+      let entry: SagaEntry = try SagaEntry(decoding: post.entry)
+      return deliver(post, entry, map, &cp, &ap, in: &turn, &outputs)
+    case .transaction: message = .transaction(try TwoPhaseMessage(decoding: post.entry))
+    case .atomicRead: message = .atomicRead(try AtomicReadMessage(decoding: post.entry))
     }
+    deliver(message, to: post.group, hops: post.hops, map, &cp, in: &turn, &outputs)
   }
 
-  /// Empties the outboxes of transactions and of atomic reads.
+  /// Empties the outbox of transactions and atomic reads.
   mutating func deliverTransactions(
     _ map: ClusterMap, _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    for (message, partition) in exchange(&turn.shared.twoPhaseOutbox, with: []) {
-      deliver(message, to: GroupID(partition: partition), hops: 0, map, &cp, in: &turn, &outputs)
-    }
-    for (message, partition) in exchange(&turn.shared.partReads.outbox, with: []) {
+    for (message, partition) in exchange(&turn.shared.outbox, with: []) {
       deliver(message, to: GroupID(partition: partition), hops: 0, map, &cp, in: &turn, &outputs)
     }
   }
 
-  /// Delivers or forwards a transaction's message, which has been forwarded `hops` times.
+  /// Delivers or forwards a message that has been forwarded `hops` times.
   private mutating func deliver(
-    _ message: TwoPhaseMessage, to group: GroupID, hops: UInt8, _ map: ClusterMap,
+    _ message: LeaderMessage, to group: GroupID, hops: UInt8, _ map: ClusterMap,
     _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     guard !cp.receive(message, for: group, in: &turn, &outputs) else { return }
-    // A decision rests on the votes that its own leader has collected.
-    if case .decide = message.step { return }
-    forward((.transaction, message.encoded), to: group, hops: hops, map, &cp, in: &turn, &outputs)
-  }
-
-  private mutating func deliver(
-    _ message: AtomicReadMessage, to group: GroupID, hops: UInt8, _ map: ClusterMap,
-    _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
-  ) {
-    guard !cp.receive(message, for: group, in: &turn, &outputs) else { return }
-    forward((.atomicRead, message.encoded), to: group, hops: hops, map, &cp, in: &turn, &outputs)
-  }
-
-  private mutating func forward(
-    _ message: (kind: LeaderEnvelope.Kind, bytes: Bytes), to group: GroupID, hops: UInt8,
-    _ map: ClusterMap, _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
-  ) {
     let node = turn.status.node
-    var post = LeaderEnvelope(from: node, to: node, group: group, hops: hops, entry: message.bytes)
-    post.kind = message.kind
+    var post = LeaderEnvelope(from: node, to: node, group: group, hops: hops, entry: Bytes())
+    switch message {
+    case .transaction(let own):
+      // A decision rests on the votes that its own leader has collected.
+      if case .decide = own.step { return }
+      post.kind = .transaction
+      post.entry = own.encoded
+    case .atomicRead(let own):
+      post.kind = .atomicRead
+      post.entry = own.encoded
+    }
     guard turn.status.workers.owns(group) else { return mail.append(post) }
     // A vote is due sooner than a saga's response, so each repetition tries another replica.
     let interval: TimeAmount = turn.status.peers.network.twoPhaseResendInterval

@@ -258,12 +258,18 @@ struct RequestRouter: Sendable {
     if let partition = keyspace.partition(of: transaction, partitions: partitions) {
       return .engine(GroupID(partition: partition), local, needs: version)
     }
-    let plan = keyspace.plan(of: transaction, partitions: partitions)
+    // The leaders serve a read at every level. Below this version, it takes locks like a write.
+    let isAtomicRead: Bool = transaction.isReadOnly && map.version >= .fifth
+    var kept: Transaction = transaction
+    // The keys of a waiting read would otherwise keep the whole receive buffer alive.
+    if isAtomicRead, case .transaction(let copy) = ReadCommand.transaction(kept).detached() {
+      kept = copy
+    }
+    let plan = keyspace.plan(of: kept, partitions: partitions)
     if let failure = plan.problem.map(Refusals.malformed) ?? problem(reaching: .fourth) {
       return .refused(failure)
     }
-    // The leaders serve a read at every level. Below this version, it takes locks like a write.
-    if transaction.isReadOnly, map.version >= .fifth {
+    if isAtomicRead {
       let read: AtomicRead = AtomicRead(
         plan, isQuorum: request.consistency == .quorum, arrival: now, timeout: request.deadline)
       return .engine(plan.coordinator, .atomicRead(read), needs: .fourth)

@@ -517,7 +517,7 @@ struct WorkerCore: Sendable {
     if !leaders.outbox.isEmpty { leaders.deliverOutbox(router, &cp, &ap, in: &turn, &outputs) }
     cp.finishTurn(in: &turn, &outputs)
     cp.offerLogSpace(in: &turn, &outputs)
-    while !turn.shared.twoPhaseOutbox.isEmpty || !turn.shared.partReads.outbox.isEmpty {
+    while !turn.shared.outbox.isEmpty {
       leaders.deliverTransactions(router.map, &cp, in: &turn, &outputs)
       cp.finishTurn(in: &turn, &outputs)
     }

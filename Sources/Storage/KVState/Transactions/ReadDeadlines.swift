@@ -33,6 +33,13 @@ extension PublishedGroup {
     swept: inout [Bytes]
   ) throws(Interruption) -> CommandResult {
     if let refusal = progress.transactionRefusal { return refusal }
+    // The second round of an atomic read needs only the time.
+    if transaction.comparisons.isEmpty, transaction.then.isEmpty {
+      return .transaction(
+        TransactionResult(
+          version: progress.recordVersion, succeeded: true,
+          elapsedMilliseconds: progress.elapsedMilliseconds, results: []))
+    }
     var context = progress.readContext
     context.expiredThrough = progress.expiredThrough
     context.mayHaveIntents = mayHaveIntents

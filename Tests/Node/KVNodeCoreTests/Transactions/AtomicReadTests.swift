@@ -310,6 +310,72 @@ import Testing
     #expect(reply()?.transactionResult?.results?.count == (succeeds ? 2 : 3))
   }
 
+  /// The expiry of the compared key, which no hold delays, follows the attempt on the first branch.
+  @Test func aLargeReadReturnsToTheFirstBranch() throws {
+    let compared = cluster.keys(of: 0, 1, "o")[0]
+    try cluster.store(pair.b, Bytes([UInt8](repeating: 1, count: 1 << 20)))
+    try write(.mutate(compared, .put(value: "x"), .timeToLive(milliseconds: 300)), compared)
+    let twice = [TransactionOperation.get(pair.b), .get(pair.b)]
+    let transaction = Transaction(
+      comparisons: [Comparison(compared, .equal, .version(.zero))], then: twice + [.get(pair.a)],
+      otherwise: twice)
+    let reply = try read(Request(.read(.transaction(transaction))), holding: .first)
+    try pair.deliver(exchange(&pair.held, with: []))
+    try cluster.run(milliseconds: 400)
+    try pair.release()
+    #expect(reply()?.transactionResult?.results?.count == 3)
+  }
+
+  @Test func aReadFailsIfItConflictsAfterItsHolds() throws {
+    let reply = try readAfterConflict()
+    try cluster.run(milliseconds: 1_100)
+    try put(pair.b, "3")
+    try pair.release()
+    #expect(text(reply) == "retry")
+  }
+
+  /// The reader uses partitions 1 and 2. A run that locked `a` before it causes the second conflict.
+  @Test func aSecondConflictHoldsTheTransactionsOfLowerPartitions() throws {
+    let wide = Self(try TwoPhaseCluster(partitions: 4))
+    let (pair, cluster) = (wide.pair, wide.cluster)
+    let third = try cluster.key(in: GroupID(3))
+    try #require(![pair.coordinator, pair.participant].contains(cluster.leader(of: GroupID(3))))
+    let transfer = Transaction(
+      then: [pair.a, third].map { .mutate($0, .add(delta: 1), .standard) })
+    try pair.begin(transfer, holding: .prepare)
+    let prepare = exchange(&pair.held, with: [])
+    pair.holds = []
+    wide.hold(.second)
+    let reply = try pair.send(cluster.read(.get(pair.b), .get(third)))
+    try wide.put(third, "5")
+    for earlier in [[], prepare] {
+      let check = exchange(&pair.held, with: [])
+      try pair.deliver(earlier)
+      try cluster.run(milliseconds: 20)
+      try pair.deliver(check)
+      try cluster.run(milliseconds: 20)
+    }
+    let call = cluster.redisCall(["incrby \(pair.a.text ?? "") 10"], in: 1)
+    let counted = try pair.send(call, to: pair.coordinator)
+    try cluster.run(milliseconds: 20)
+    #expect(counted() != nil)
+    let later = try pair.begin(transfer)
+    try cluster.run(milliseconds: 20)
+    #expect(later() == nil)
+    try pair.release()
+    #expect(text(reply) == "1 6" && later()?.transactionResult != nil)
+  }
+
+  @Test func theTrackedReadsAreBounded() {
+    var tracker = ReadTracker()
+    let keys = Footprint(Transaction(then: [.get("k")]))
+    let accepted = (0...CPLimits.trackedReads).count {
+      let attempt = RunID(coordinator: PartitionID(0), number: LogIndex(UInt64($0)))
+      return tracker.track(keys, for: attempt, after: .zero, end: .distantFuture)
+    }
+    #expect(accepted == CPLimits.trackedReads)
+  }
+
   @Test func aSlowFirstAttemptStillGetsItsHolds() throws {
     let reply = try read(holding: .second)
     try cluster.run(milliseconds: 1_500)
