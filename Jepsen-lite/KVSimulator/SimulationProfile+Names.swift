@@ -1,3 +1,4 @@
+import KVBase
 import KVNodeContract
 
 extension SimulationProfile {
@@ -12,7 +13,7 @@ extension SimulationProfile {
     "keyspace-replaced", "history", "history-full", "redis", "redis-queue", "redis-clocks",
     "redis-members", "redis-full", "two-phase", "two-phase-members", "two-phase-backup",
     "large-redis", "large-history", "scans", "idle", "workers", "ap-workers", "ap-sloppy",
-    "absences", "discards", "two-phase-redis", "replication",
+    "absences", "discards", "two-phase-redis", "two-phase-upgrade", "replication",
     "ap-replication", "replication-members", "ap-replication-members", "distant", "distant-calm",
     "ap-distant", "thin", "thin-absences", "ap-thin", "sick", "ap-sick", SagaRulesRun.profile,
   ]
@@ -143,6 +144,7 @@ extension SimulationProfile {
     case "two-phase-members": sagaMembers.changingWorkers(as: name).spanningPartitions(as: name)
     case "two-phase-backup":
       sagas.fillingDisks(as: name).takingBackups(as: name).spanningPartitions(as: name)
+    case "two-phase-upgrade": sagas.spanningPartitions(as: name).upgrading(from: .fourth, as: name)
     case "two-phase-redis":
       sagas.takingBackups(as: name).spanningPartitions(as: name, withRedis: true)
     case "history": cp.keepingHistory(as: name)
@@ -177,10 +179,12 @@ extension SimulationProfile {
     return restoresCluster ? RestoreOperator.clientCount : takesBackups || controlsAccess ? 1 : 0
   }
 
-  private func upgrading(as name: String) -> SimulationProfile {
+  private func upgrading(from version: ClusterVersion = .first, as name: String)
+    -> SimulationProfile
+  {
     var profile = self
     profile.name = name
-    profile.upgrades = true
+    profile.upgradesFrom = version
     return profile
   }
 
@@ -316,6 +320,7 @@ extension SimulationProfile {
     "two-phase": "transactions across partitions, with a crash after each kind of entry",
     "two-phase-members": "transactions across partitions during moves, with several workers",
     "two-phase-backup": "transactions across partitions during backups, while disks fill up",
+    "two-phase-upgrade": "transactions across partitions while the cluster version rises from 4",
     "two-phase-redis": "transactions across partitions, Redis calls and backups on the same keys",
     "history": "revisions, compaction, leases and watches by revision, under all faults",
     "history-full": "a history keyspace; disks fill up and get space again",

@@ -26,8 +26,9 @@ package struct SimulationProfile: Sendable {
   package var holdsWrites = false
   /// Whether nodes move to new addresses while nodes of another cluster take over the old ones.
   var changesAddresses = false
-  /// Whether the cluster starts at the first version and raises it (see `UpgradeOperator`).
-  var upgrades = false
+  /// The cluster version from which the run upgrades, if it does (see `UpgradeOperator`).
+  var upgradesFrom: ClusterVersion?
+  var upgrades: Bool { upgradesFrom != nil }
   /// Whether backups are taken during the load (see `BackupOperator`).
   package var takesBackups = false
   /// How the whole cluster is restored during the load, if at all.
@@ -224,7 +225,10 @@ extension SimulationProfile {
     profile.diskSlowness = 20
     profile.reachesMemoryBounds = true
     profile.meanGapNanoseconds = 700_000_000
-    profile.longestFaultNanoseconds = 1_500_000_000
+    profile.longestFaultNanoseconds = 2_500_000_000
+    // These slow disks take longer to write the usual amount than a fault lasts, so no follower
+    // would need a snapshot.
+    profile.logKeepBytes = 0
     return profile
   }
 

@@ -44,6 +44,8 @@ package struct EffectChecks: Sendable {
 
   /// The index of each group's first version entry.
   private(set) var upgrades: [GroupID: LogIndex] = [:]
+  /// The groups that have applied the entry of the newest cluster version.
+  private(set) var upgradedGroups: Set<GroupID> = []
   /// All versions of each key, in ascending index order.
   private var versions: [GroupKey: [Version]] = [:]
   /// The key that each log entry changed.
@@ -85,6 +87,7 @@ package struct EffectChecks: Sendable {
     checkCreation(of: command.session.client, entry, group: group)
     checkIdentity(of: command, entry, result, group: group)
     if case .version = command.body, upgrades[group] == nil { upgrades[group] = entry.index }
+    if case .version(.newest) = command.body { upgradedGroups.insert(group) }
     let own = LogIndex(entry.index.rawValue + versionBases[group, default: 0])
     if case .raiseVersions(let threshold) = command.body, own.rawValue < threshold {
       versionBases[group] = threshold - entry.index.rawValue

@@ -6,6 +6,9 @@ import KVWire
 
 /// Raises the cluster version in the middle of a run. Every node starts with an upgrade hold. The
 /// last node keeps its hold for half of the client load, and the others release theirs early.
+///
+/// Nodes with a hold bootstrap at the first version. If the profile upgrades from a later one, the
+/// operator proposes that version itself.
 struct UpgradeOperator {
   static let stepInterval: UInt64 = 100_000_000
 
@@ -14,8 +17,14 @@ struct UpgradeOperator {
   /// Repeats each release until it is durable, and checks that the last hold is obeyed.
   func act(_ world: World) {
     let isHeld = world.time < world.loadEnds / 2
+    let held: ClusterVersion = world.options.profile.upgradesFrom ?? .first
+    if let map = nodes.newestMap, map.clusterID != 0, map.version < held,
+      let leader = world.leader(of: 0)
+    {
+      nodes[leader.node].propose(body: .version(held))
+    }
     for node in nodes {
-      if isHeld, let version = node.process.withCore({ $0.map.version }), version > .first {
+      if isHeld, let version = node.process.withCore({ $0.map.version }), version > held {
         world.violate(.upgrade, "\(node.id) has cluster version \(version) despite a hold")
       }
       let releasesAt = world.loadEnds / (node === nodes.last ? 2 : 4)

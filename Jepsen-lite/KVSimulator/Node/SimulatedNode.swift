@@ -203,10 +203,12 @@ final class SimulatedNode {
   }
 
   /// Proposes an operator's command to the meta group.
-  func propose(_ command: MetaCommand) {
+  func propose(_ command: MetaCommand) { propose(body: .meta(command)) }
+
+  func propose(body: CommandBody) {
     let now = now(world.time)
     FaultPlanting.with(plant) {
-      process.running?.driver.withCore { $0.propose(command, now: now, into: &$1) }
+      process.running?.driver.withCore { $0.propose(body, now: now, into: &$1) }
     }
     scheduleTurn()
   }

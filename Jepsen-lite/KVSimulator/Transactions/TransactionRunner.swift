@@ -126,7 +126,7 @@ struct TransactionThread: ClientThread {
 
   mutating func wake() {
     guard calls.isLoadRunning else { return }
-    let call = workload.next(time: calls.world.time, in: calls.world.options.profile)
+    let call = workload.next(in: calls.world)
     current = call
     _ = calls.start(call.operation, CallOptions(keyspace: call.keyspace.name, timeout: .seconds(2)))
   }

@@ -571,8 +571,8 @@ package struct NodeCore: Sendable {
   }
 
   /// Proposes a command to the meta group if this node is its leader. For simulations.
-  package mutating func propose(_ command: MetaCommand, now: Now, into outputs: inout NodeOutputs) {
-    worker.step(.propose(.meta(command)), now: now, &outputs)
+  package mutating func propose(_ body: CommandBody, now: Now, into outputs: inout NodeOutputs) {
+    worker.step(.propose(body), now: now, &outputs)
   }
 
   /// Describes memory and counters that ap operations still hold, or `nil` if there are none.

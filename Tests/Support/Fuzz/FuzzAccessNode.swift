@@ -178,7 +178,7 @@ private final class SecureNode: NodeIO {
         instant: now.instant + .milliseconds(20), wallMilliseconds: now.wallMilliseconds + 20)
       driver.tick(NodeGauges())
       for user in Self.users where step == 100 {
-        driver.withCore { $0.propose(.access(.addUser(user)), now: now, into: &$1) }
+        driver.withCore { $0.propose(.meta(.access(.addUser(user))), now: now, into: &$1) }
       }
       try finishWork(of: driver, log)
     }

@@ -159,7 +159,7 @@ struct AdmissionTests {
     let node = cluster.nodes[(leader + 1) % 3]
     node.holdsApplies = true
     cluster.nodes[leader].driver.withCore {
-      $0.propose(.createKeyspace(name: "new", mode: .cp), now: cluster.now, into: &$1)
+      $0.propose(.meta(.createKeyspace(name: "new", mode: .cp)), now: cluster.now, into: &$1)
     }
     try cluster.run(milliseconds: 1_000)
     let results = try node.machines.apply(node.heldApplies).map(ApplyReport.entries)
@@ -207,7 +207,7 @@ struct AdmissionTests {
     let leader = try #require(cluster.leader(of: .meta))
     let leaving = (leader + 1) % 3
     cluster.nodes[leader].driver.withCore {
-      $0.propose(.removeMember(NodeID(UInt32(leaving + 1))), now: cluster.now, into: &$1)
+      $0.propose(.meta(.removeMember(NodeID(UInt32(leaving + 1)))), now: cluster.now, into: &$1)
     }
     try cluster.run(milliseconds: 10_000)
     #expect(cluster.nodes[leader].map.members.count == 2)
