@@ -69,6 +69,8 @@ def successes(cluster: Cluster, loads: list[Load]) -> list[int]:
 
 def cpu_microseconds(cluster: Cluster, tools: Path, op: str) -> float:
     flags = ("--op", op, "--clients", 64, "--keys", KEYS, "--seconds", SECONDS)
+    # The first writes of a cluster cost more, and only the older build has logged its atomic gets.
+    cluster.kvbench(*flags, "--warmup", 0, "--no-load", programs=tools)
     before = sum(map(cluster.cpu_seconds, cluster.ids))
     result = cluster.kvbench(*flags, "--warmup", 0, "--no-load", programs=tools)
     return float(sum(map(cluster.cpu_seconds, cluster.ids)) - before) / int(result["ops"]) * 1e6
