@@ -334,10 +334,11 @@ import Testing
     #expect(text(reply) == "retry")
   }
 
-  /// The reader uses partitions 1 and 2. A run that locked `a` before it causes the second conflict.
+  /// The reader uses partitions 1 and 2. An earlier run causes the second conflict.
   @Test func aSecondConflictHoldsTheTransactionsOfLowerPartitions() throws {
     let wide = Self(try TwoPhaseCluster(partitions: 4))
-    let (pair, cluster) = (wide.pair, wide.cluster)
+    let pair = wide.pair
+    let cluster = wide.cluster
     let third = try cluster.key(in: GroupID(3))
     try #require(![pair.coordinator, pair.participant].contains(cluster.leader(of: GroupID(3))))
     let transfer = Transaction(
