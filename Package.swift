@@ -389,7 +389,7 @@ let package = Package(
     tests("KVNodeTests", in: .tools, ["kvnode"]),
     tests("AdviceTests", in: .node, ["KVServer", "RealCluster", "kvnode", "kvctl"]),
     tests("ReleaseAndUpgradeTests", in: .node, ["RealCluster", "kvnode", "kvctl"]),
-    tests("KvctlTests", in: .tools, ["kvctl", "kvnode", "kvbench", "Loopback"]),
+    tests("KvctlTests", in: .tools, ["kvctl", "kvnode", "kvbench", "Loopback", "GoldenBytes"]),
     tests("KvbenchTests", in: .tools, ["kvbench"]),
     tests("KVSimulatorTests", in: .harness, ["KVSimulator"]),
     tests("JepsenHistoryTests", in: .harness, ["JepsenHistory"]),

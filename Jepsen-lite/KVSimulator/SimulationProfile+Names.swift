@@ -13,7 +13,8 @@ extension SimulationProfile {
     "keyspace-replaced", "history", "history-full", "redis", "redis-queue", "redis-clocks",
     "redis-members", "redis-full", "two-phase", "two-phase-members", "two-phase-backup",
     "large-redis", "large-history", "scans", "idle", "workers", "ap-workers", "ap-sloppy",
-    "absences", "discards", "two-phase-redis", "two-phase-upgrade", "replication",
+    "absences", "discards", "two-phase-redis", "two-phase-upgrade", "two-phase-export",
+    "replication",
     "ap-replication", "replication-members", "ap-replication-members", "distant", "distant-calm",
     "ap-distant", "thin", "thin-absences", "ap-thin", "sick", "ap-sick", SagaRulesRun.profile,
   ]
@@ -145,6 +146,8 @@ extension SimulationProfile {
     case "two-phase-backup":
       sagas.fillingDisks(as: name).takingBackups(as: name).spanningPartitions(as: name)
     case "two-phase-upgrade": sagas.spanningPartitions(as: name).upgrading(from: .fourth, as: name)
+    case "two-phase-export":
+      sagas.takingBackups(as: name, asSnapshots: true).spanningPartitions(as: name)
     case "two-phase-redis":
       sagas.takingBackups(as: name).spanningPartitions(as: name, withRedis: true)
     case "history": cp.keepingHistory(as: name)
@@ -244,10 +247,11 @@ extension SimulationProfile {
     return profile
   }
 
-  private func takingBackups(as name: String) -> SimulationProfile {
+  private func takingBackups(as name: String, asSnapshots: Bool = false) -> SimulationProfile {
     var profile = self
     profile.name = name
     profile.takesBackups = true
+    profile.takesSnapshots = asSnapshots
     return profile
   }
 
@@ -321,6 +325,7 @@ extension SimulationProfile {
     "two-phase-members": "transactions across partitions during moves, with several workers",
     "two-phase-backup": "transactions across partitions during backups, while disks fill up",
     "two-phase-upgrade": "transactions across partitions while the cluster version rises from 4",
+    "two-phase-export": "snapshot scans during transactions across partitions",
     "two-phase-redis": "transactions across partitions, Redis calls and backups on the same keys",
     "history": "revisions, compaction, leases and watches by revision, under all faults",
     "history-full": "a history keyspace; disks fill up and get space again",

@@ -31,6 +31,8 @@ package struct SimulationProfile: Sendable {
   var upgrades: Bool { upgradesFrom != nil }
   /// Whether backups are taken during the load (see `BackupOperator`).
   package var takesBackups = false
+  /// Whether snapshot scans take the place of those backups (see `SnapshotChecks`).
+  var takesSnapshots: Bool = false
   /// How the whole cluster is restored during the load, if at all.
   var restore: RestoreOperator.Method?
   /// Whether the nodes require TLS and authentication (see `AccessOperator`).

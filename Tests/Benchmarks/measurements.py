@@ -19,6 +19,7 @@ from Benchmarks import (
     round_trips,
     sick_node,
     slow_links,
+    snapshots,
     transactions,
     transfer,
 )
@@ -39,6 +40,7 @@ MEASUREMENTS = {
     "round-trips": (round_trips, {}),
     "sick-node": (sick_node, {"seconds": 15}),
     "slow-links": (slow_links, {"seconds": 15}),
+    "snapshots": (snapshots, {"records": 1_000_000}),
     "transactions": (transactions, {"rounds": 5}),
     "transfer": (transfer, {"records": 1_000_000}),
 }

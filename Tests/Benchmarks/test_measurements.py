@@ -17,6 +17,7 @@ from Benchmarks import (
     round_trips,
     sick_node,
     slow_links,
+    snapshots,
     transactions,
     transfer,
 )
@@ -120,6 +121,14 @@ def test_transactions(programs, monkeypatch):
     monkeypatch.setattr(transactions, "WRITERS", 4)
     figures, _ = transactions.measure(programs, programs, None)
     assert all(figure > 0 for figure in figures.values())
+
+
+def test_snapshots(programs, capsys, monkeypatch):
+    monkeypatch.setattr(snapshots, "INCREMENTS", 2)
+    monkeypatch.setattr(snapshots, "PARTITIONS", (8,))
+    snapshots.report(programs, None, records=2000)
+    costs, pauses = read_tables(capsys.readouterr().out)
+    assert "Snapshot export" in column(costs, "Command") and column(pauses, "Partitions") == ["8"]
 
 
 def test_transfer(programs, capsys):

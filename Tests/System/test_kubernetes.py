@@ -104,7 +104,7 @@ def test_the_hook_outlasts_a_refill(cluster):
 
 
 @pytest.mark.unpacked("prometheus")
-def test_runbooks(cluster):
+def test_runbooks(programs, cluster):
     cluster.install()
     cluster.kvctl("put", "greeting", "hello")
     start_prometheus(cluster)
@@ -113,7 +113,14 @@ def test_runbooks(cluster):
     manifest = cluster.home / "deploy/kubernetes/backup.yaml"
     manifest.write_text(manifest.read_text().replace("s3://BUCKET/kvstore", "/bucket"))
     cluster.shell(f"AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b\n{manual_block('backup.key')}")
-    (backup,) = cluster.image.mounts["/bucket"].iterdir()
+    (full,) = cluster.image.mounts["/bucket"].iterdir()
+    cluster.shell("kubectl create job second --from cronjob/kvstore-backup")
+    cluster.shell("kubectl wait job/second --for condition=complete --timeout 12h")
+    (backup,) = set(cluster.image.mounts["/bucket"].iterdir()) - {full}
+    key = ("--encryption-key-file", cluster.home / "backup.key")
+    verified = run(programs / "kvctl", "backup", "verify", backup, *key)
+    is_new_day = "-" not in backup.name
+    assert is_new_day or "increment" in verified
     cluster.kvctl("put", "later", "kept")
     cluster.until(lambda: scraped_nodes() == 3, "the scrapes")
 

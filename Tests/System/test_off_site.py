@@ -136,6 +136,18 @@ def target(programs: Path, port: int) -> Iterator[Cluster]:
 # The store delays uploads for its first 15 s, so the checks that do not need it come first.
 
 
+def test_an_increment_and_its_key_in_pipes(source, proxy):
+    base, file = source.folder / "base", source.folder / "increment"
+    _, key = new_key(source.folder / "key")
+    piped = f"{{}} --encryption-key-file <(cat {key})"
+    expect(0, "created", backup(source, proxy, "create", base), piped)
+    expect(0, "needs", backup(source, proxy, "create", "-", "--base", base), f"{piped} >{file}")
+    verify = backup(source, proxy, "verify")
+    expect(0, "4 records", verify, f"{piped} <(cat {file}) --base {base}")
+    expect(1, "give its location with --base", verify, f"{piped} <(cat {file})")
+    expect(2, "cannot be a pipe", verify, f"{piped} {file} --base <(cat {base}/archive)")
+
+
 def test_pipes(source, proxy, target):
     file, key = source.folder / "piped", new_key(source.folder / "key")
     create, verify = backup(source, proxy, "create", "-"), backup(source, proxy, "verify", "-")
@@ -478,3 +490,15 @@ def test_https(source, store):
     expect(5, "after 1 attempt: SSL certificate", [*env, *create])
     expect(0, "created", [*env, f"AWS_CA_BUNDLE={source.certs}/ca.crt", *create])
     assert not proxy.violations
+
+
+def test_increments_in_the_store(source, proxy):
+    key = new_key(source.folder / "key")
+    full, increment = f"s3://{BUCKET}/chain/full", f"s3://{BUCKET}/chain/increment"
+    expect(1, "does not exist", backup(source, proxy, "create", increment, "--base", full, *key))
+    expect(0, "created", backup(source, proxy, "create", full, *key))
+    expect(4, "give its key", backup(source, proxy, "create", increment, "--base", full))
+    expect(0, "stores 0 B", backup(source, proxy, "create", increment, "--base", full, *key))
+    expect(0, full, backup(source, proxy, "verify", increment, *key))
+    scan = source.kvctl.command("scan", "-k", "carts", "--from-backup", increment, *key)
+    expect(0, "tea", ["env", *variables(proxy.server_port), *scan])

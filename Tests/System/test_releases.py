@@ -53,3 +53,13 @@ def test_an_archive_restores(programs, port, recording, expected, archive):
     with port_data.single_node(programs, port) as cluster:
         cluster.start_all().kvctl.run("backup", "restore", recording / archive, *flags)
         expect_current_data(cluster, expected)
+
+
+def test_an_archive_is_scanned_like_its_restore(programs, port, recording):
+    with port_data.single_node(programs, port) as cluster:
+        kvctl = cluster.start_all().kvctl
+        kvctl.run("backup", "restore", recording / "archive")
+        (backup,) = kvctl.json("backup", "verify", recording / "archive")
+        scans = [("scan", "-k", name, "--hex") for name in backup["keyspaces"]]
+        found = [kvctl.run(*scan, "--from-backup", recording / "archive") for scan in scans]
+        assert any(found) and found == [kvctl.run(*scan) for scan in scans]

@@ -1,11 +1,12 @@
-# A nightly, encrypted backup of the cluster of kvstore.yaml. Before you apply this file, set the
+# Hourly, encrypted backups of the cluster of kvstore.yaml. Before you apply this file, set the
 # image and the location, and create two Secrets as docs/operating/kubernetes.md describes.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: kvstore-backup
 data:
-  # Each backup gets a name below this location, such as 20270131-030000 (UTC).
+  # A day's full backup gets a name below this location, such as 20270131 (UTC). Its increments
+  # also have their time, as in 20270131-030000.
   BACKUP_LOCATION: s3://BUCKET/kvstore
   AWS_REGION: us-east-1
   # AWS_ENDPOINT_URL: https://objects.example.com
@@ -16,7 +17,7 @@ kind: CronJob
 metadata:
   name: kvstore-backup
 spec:
-  schedule: "0 3 * * *"
+  schedule: "0 * * * *"
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
@@ -44,9 +45,20 @@ spec:
                 - /bin/sh
                 - -ec
                 - |
-                  exec kvctl backup create "$BACKUP_LOCATION/$(date -u +%Y%m%d-%H%M%S)" \
-                    --encryption-key-file /etc/kvstore/backup/key \
-                    --endpoints kvstore:7401 --timeout 60s
+                  now=$BACKUP_LOCATION/$(date -u +%Y%m%d-%H%M%S)
+                  # kvctl must get the signal, so that it aborts its upload.
+                  trap 'kill $!; wait; exit 143' TERM
+                  create() {
+                    kvctl backup create "$@" --encryption-key-file /etc/kvstore/backup/key \
+                      --endpoints kvstore:7401 --timeout 60s &
+                    wait $! && exit 0 || code=$?
+                    # The base is unusable, the name is taken, or the credentials cannot read.
+                    case $code in 1 | 4 | 7) ;; *) exit $code ;; esac
+                  }
+                  create "$now" --base "${now%-*}"
+                  [ $code = 7 ] || create "${now%-*}"
+                  create "$now"
+                  exit $code
               envFrom:
                 - configMapRef: {name: kvstore-backup}
                 - secretRef: {name: kvstore-backup-store}

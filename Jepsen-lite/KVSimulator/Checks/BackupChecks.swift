@@ -9,7 +9,7 @@ import KVState
 /// Checks one attempt of a backup against the commits and acknowledgements that the observer saw.
 struct BackupChecks {
   /// The contents of one replica's view.
-  private struct View {
+  struct View {
     var node: NodeID
     /// See `BackupReply.page`.
     var state: Bytes
@@ -34,7 +34,11 @@ struct BackupChecks {
 
   /// Checks that every group's hold was still its last committed entry when all ap views were open.
   func checkInstant(of cut: BackupCut, _ world: World) {
-    let holds = commitIndexes.indices.compactMap { cut.holds[GroupID(UInt32($0))] }
+    // A snapshot holds only some groups. The checks of its records show whether they suffice.
+    let isPartial: Bool = world.options.profile.takesSnapshots
+    let holds: [LogIndex] = commitIndexes.indices.compactMap {
+      cut.holds[GroupID(UInt32($0))] ?? (isPartial ? commitIndexes[$0] : nil)
+    }
     guard holds != commitIndexes else { return }
     world.violate(
       .backup,
@@ -49,11 +53,7 @@ struct BackupChecks {
     var cut = cut
     for (at, set) in map.replicaSets.enumerated() {
       let group = GroupID(UInt32(at))
-      // A resent hold commits a second entry, at which a replica replaces its view.
-      let held = try await Self.views(of: group, .cp, on: set.nodes, reader).filter {
-        var state = ByteReader($0.state)
-        return try GroupMetaFormat.progress(from: &state).index == cut.holds[group]
-      }
+      let held: [View] = try await Self.heldViews(of: group, in: cut, on: set.nodes, reader)
       if let first = held.first {
         let what = "the view of \(group) on \(first.node)"
         for other in held where other.page != first.page {
@@ -81,6 +81,18 @@ struct BackupChecks {
       let group = GroupID(partition: partition)
       try Self.checkCP(backup.rows(of: partition, .cp), group, cut, what, world)
       try checkAP(backup.rows(of: partition, .ap), stored.ap, partition, map, what, world)
+    }
+  }
+
+  /// A resent hold commits a second entry, at which a replica replaces its view.
+  static func heldViews(
+    of group: GroupID, in cut: BackupCut, on nodes: [NodeID], _ reader: ViewReader
+  )
+    async throws -> [View]
+  {
+    try await views(of: group, .cp, on: nodes, reader).filter {
+      var state = ByteReader($0.state)
+      return try GroupMetaFormat.progress(from: &state).index == cut.holds[group]
     }
   }
 

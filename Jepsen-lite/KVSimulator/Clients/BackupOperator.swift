@@ -6,10 +6,12 @@ import KVCommand
 import KVLog
 import KVWire
 
-/// Runs `kvctl backup create` again and again during the load, through a client of its own.
+/// Runs `kvctl backup create` or `kvctl export --snapshot` again and again during the load, through
+/// a client of its own.
 struct BackupOperator {
   private let polled: PolledClient
   private let nodes: [SimulatedNode]
+  private let increments: IncrementChecks = IncrementChecks()
 
   init(_ client: SimulatedClient, nodes: [SimulatedNode]) {
     polled = PolledClient(client)
@@ -26,9 +28,16 @@ struct BackupOperator {
     world.schedule(.backupOperatorStep, at: world.time + client.random.below(400_000_000))
     guard polled.isIdle, let map = nodes.newestMap, map.isBootstrapped, map.version >= .second
     else { return }
-    let run = BackupRun(random: client.random.fork(), world)
+    let run = BackupRun(random: client.random.fork(), nodes: nodes.map(\.id), world)
     let process = OperatorProcess(
-      polled, plant: nodes[0].plant, world, intercept: run.willSend, command: run.create)
+      polled, plant: nodes[0].plant, world, intercept: run.willSend
+    ) { [increments, takesSnapshots = world.options.profile.takesSnapshots] process in
+      if takesSnapshots {
+        try await run.export(process)
+      } else {
+        try await run.create(process, increments)
+      }
+    }
     // The short timeout lets an attempt get past an unreachable node before the fault ends.
     if client.random.chance(3, in: 4) { process.longestTimeout = .milliseconds(200) }
     process.advance()
@@ -46,31 +55,62 @@ private final class BackupRun {
   private var stallEnd: UInt64 = 0
   private var isReleasing = false
   private var isInspecting = false
+  private var recreatesKeyspace: Bool = false
+  private let nodes: [NodeID]
+  /// The number of pages after which a snapshot loses its views, so that it needs another cut.
+  private var pagesUntilLoss: UInt64?
 
-  init(random: SeededRandom, _ world: World) {
+  init(random: SeededRandom, nodes: [NodeID], _ world: World) {
+    self.nodes = nodes
     self.random = random
     self.world = world
   }
 
-  func create(_ process: OperatorProcess) async throws {
+  func create(_ process: OperatorProcess, _ increments: IncrementChecks) async throws {
+    let directory = MemoryDirectory()
+    var accepted = BackupCut()
+    try await countingCuts(process) { taker in
+      _ = try await taker.run(into: increments.target(beside: directory)) { cut, map, reader in
+        accepted = cut
+        try await inspect(cut) { try await checks.checkViews(of: cut, map, reader, world) }
+      }
+      try Task.checkCancellation()
+      let backup: SimulatedBackup = try SimulatedBackup(in: directory)
+      try checks.checkFiles(of: backup, accepted, world)
+      try increments.check(against: backup, world)
+    }
+  }
+
+  func export(_ process: OperatorProcess) async throws {
+    var snapshots: SnapshotChecks = SnapshotChecks(&random)
+    recreatesKeyspace = snapshots.recreatesKeyspace
+    if random.chance(1, in: 4) { pagesUntilLoss = 2 + random.below(3) }
+    try await countingCuts(process) { taker in
+      try await taker.run(into: snapshots.spool) { cut, map, reader in
+        try await inspect(cut) { try await snapshots.readViews(of: cut, map, reader) }
+      }
+      try Task.checkCancellation()
+      try snapshots.check(world)
+    }
+  }
+
+  private func inspect(_ cut: BackupCut, _ body: () async throws -> Void) async throws {
+    isInspecting = true
+    defer { isInspecting = false }
+    checks.checkInstant(of: cut, world)
+    try await body()
+  }
+
+  private func countingCuts(_ process: OperatorProcess, _ body: (BackupTaker) async throws -> Void)
+    async throws
+  {
     var isAccepted = false
     defer {
       if process.wasKilled { world.observer.counts.abandonedCuts += 1 }
       let failed = attempts.dropLast(isAccepted || process.wasKilled ? 1 : 0)
       world.observer.counts.invalidCuts += UInt64(failed.count)
     }
-    let directory = MemoryDirectory()
-    var accepted = BackupCut()
-    let taker = BackupTaker(host: process, options: CallOptions(timeout: .seconds(2)))
-    _ = try await taker.run(into: DirectoryTarget(directory)) { cut, map, reader in
-      accepted = cut
-      isInspecting = true
-      defer { isInspecting = false }
-      checks.checkInstant(of: cut, world)
-      try await checks.checkViews(of: cut, map, reader, world)
-    }
-    try Task.checkCancellation()
-    try checks.checkFiles(of: SimulatedBackup(in: directory), accepted, world)
+    try await body(BackupTaker(host: process, options: CallOptions(timeout: .seconds(2))))
     isAccepted = true
     world.observer.counts.acceptedCuts += 1
   }
@@ -81,6 +121,17 @@ private final class BackupRun {
       attempts.append(request.attempt)
       phase = "prepare"
       isReleasing = false
+      // The command has already resolved the name.
+      if exchange(&recreatesKeyspace, with: false) {
+        await SnapshotChecks.recreateKeyspace(process)
+      }
+    }
+    if case .read = request.action, let pages: UInt64 = pagesUntilLoss {
+      pagesUntilLoss = pages == 0 ? nil : pages - 1
+      let close: BackupRequest = BackupRequest(attempt: request.attempt, .close)
+      for node in nodes where pages == 0 {
+        _ = await process.perform(.backup(node, close), PolledClient.options)
+      }
     }
     let step = step(of: request.action)
     if step != phase {

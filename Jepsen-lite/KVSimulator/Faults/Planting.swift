@@ -207,7 +207,14 @@ package enum Planting {
     ([CPEngineFault.replicaTakenForAnother], "replaced", [.admission]),
     ([ClusterMapFault.removedDiskAdmitted], "members", [.admission]),
     ([HostFault.upgradeHoldIgnored], "upgrade", [.upgrade]),
-    ([BackupFault.lateReleaseAccepted], "backup", [.backup]),
+    ([BackupFault.lateReleaseAccepted, BackupFault.incrementOmitsDeletions], "backup", [.backup]),
+    (
+      [
+        BackupFault.snapshotGroupsUnchecked, BackupFault.snapshotOfOldKeyspace,
+        BackupFault.snapshotKeepsEarlierRuns,
+      ],
+      "two-phase-export", [.backup]
+    ),
     ([BackupFault.tooFewViewsAccepted], "ap-backup", [.backup]),
     (
       [

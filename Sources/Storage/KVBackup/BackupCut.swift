@@ -10,8 +10,13 @@ package struct BackupCut: Sendable {
   /// The reason that an attempt cannot be used.
   package struct Problem: Error, Hashable, Sendable, CustomStringConvertible {
     package let description: String
+    /// Whether a leader had no view, as when other copies use all of its slots.
+    package let lacksViews: Bool
 
-    package init(_ description: String) { self.description = description }
+    package init(_ description: String, lacksViews: Bool = false) {
+      self.description = description
+      self.lacksViews = lacksViews
+    }
   }
 
   /// The log indexes of the entries that are known to be committed.
@@ -26,8 +31,8 @@ package struct BackupCut: Sendable {
 
   /// Throws unless each group's release directly follows its hold. All groups were then at their
   /// hold entries during the whole time in which the ap views were taken.
-  package func validate(groups: Int) throws(Problem) {
-    for group in (0..<groups).map({ GroupID(UInt32($0)) }) {
+  package func validate(groups: [GroupID]) throws(Problem) {
+    for group in groups {
       let name = group.partition.map { "partition \($0.rawValue)" } ?? "the meta group"
       guard let hold = holds[group], let release = releases[group] else {
         throw Problem("\(name) did not confirm its hold and its release in time")

@@ -35,7 +35,11 @@ package struct DataFileEncoder {
 
   /// Ends the current page and returns its bytes, unless it is empty.
   package mutating func flush() -> Bytes? {
-    guard !page.rows.isEmpty else { return nil }
+    page.rows.isEmpty ? nil : encode(exchange(&page, with: BackupPage()))
+  }
+
+  /// Returns the bytes of a page that the caller has filled instead of appending its rows.
+  package mutating func encode(_ page: BackupPage) -> Bytes {
     let encoded = page.encoded
     summary.checksum = DataFile.checksum(encoded, after: summary.checksum)
     var writer = ByteWriter(capacity: encoded.count + 12)
@@ -43,7 +47,6 @@ package struct DataFileEncoder {
     writer.append(summary.checksum)
     summary.bytes += UInt64(writer.count)
     summary.rows += UInt64(page.rows.count)
-    page = BackupPage()
     return writer.take()
   }
 }

@@ -8,10 +8,26 @@ package final class ArchiveFile: StoredArchive {
 
   package let name: String
   private let descriptor: Int32
+  /// The text before and after the reason for a failed write.
+  private let writeFailure: (action: String, remedy: String)
 
-  private init(_ descriptor: Int32, name: String) {
+  private init(_ descriptor: Int32, name: String, writeFailure: (String, String)? = nil) {
     self.descriptor = descriptor
     self.name = name
+    self.writeFailure = writeFailure ?? ("cannot write to \(name)", "; the backup is incomplete")
+  }
+
+  /// Creates an unlinked file that only the owner can open. `size` names the space that it needs.
+  package static func temporary(copyOf name: String, size: String) throws -> ArchiveFile {
+    // The default is on a disk, whereas the usual temporary directory is often in memory.
+    let folder = Console.environment["TMPDIR"].flatMap { $0.isEmpty ? nil : $0 } ?? "/var/tmp"
+    let action = "cannot keep a temporary copy of \(name) in \(folder)"
+    let remedy = "; set TMPDIR to a directory with room for \(size)"
+    var path = Array("\(folder)/kvctl-backup-XXXXXX".utf8CString)
+    let opened = unsafe mkstemp(&path)
+    guard opened >= 0 else { throw failure(action, remedy) }
+    unsafe unlink(path)
+    return ArchiveFile(opened, name: name, writeFailure: (action, remedy))
   }
 
   /// The path `-` means standard input.
@@ -49,24 +65,16 @@ package final class ArchiveFile: StoredArchive {
     return bytes
   }
 
-  /// Returns this file if it can be read at any offset. Otherwise copies it to an unlinked file
-  /// that only the owner can open. An encrypted archive stays encrypted there.
+  /// Returns this file if it can be read at any offset. Otherwise copies it to a temporary file,
+  /// in which an encrypted archive stays encrypted.
   package func seekable(key: BackupKey?) throws -> ArchiveFile {
     if isRegular, lseek(descriptor, 0, SEEK_CUR) == 0 { return self }
     var bytes = try read(count: ChunkSeal.headerBytes, at: nil)
     // Refuse a wrong key before the long copy.
     _ = try ChunkSeal(header: Bytes(bytes), key: key, name: name)
-    // The default is on a disk, whereas the usual temporary directory is often in memory.
-    let folder = Console.environment["TMPDIR"].flatMap { $0.isEmpty ? nil : $0 } ?? "/var/tmp"
-    let action = "cannot keep a temporary copy of \(name) in \(folder)"
-    let remedy = "; set TMPDIR to a directory with room for the whole backup"
-    var path = Array("\(folder)/kvctl-backup-XXXXXX".utf8CString)
-    let opened = unsafe mkstemp(&path)
-    guard opened >= 0 else { throw Self.failure(action, remedy) }
-    unsafe unlink(path)
-    let copy = ArchiveFile(opened, name: name)
+    let copy: ArchiveFile = try Self.temporary(copyOf: name, size: "the whole backup")
     while !bytes.isEmpty {
-      guard copy.writeAll(bytes) else { throw Self.failure(action, remedy) }
+      try copy.write(bytes)
       bytes = try read(count: Self.copyBytes, at: nil)
     }
     return copy
@@ -120,9 +128,7 @@ package final class ArchiveFile: StoredArchive {
 
 extension ArchiveFile: ArchiveOutput {
   package func write(_ bytes: [UInt8]) throws {
-    guard writeAll(bytes) else {
-      throw Self.failure("cannot write to \(name)", "; the backup is incomplete")
-    }
+    guard writeAll(bytes) else { throw Self.failure(writeFailure.action, writeFailure.remedy) }
   }
 
   package func commit() throws {

@@ -41,7 +41,7 @@ package struct ArchiveStream {
     }
     guard word == ArchiveFormat.endMarker else { throw cursor.malformed }
     let (manifest, offsets) = try cursor.end()
-    for (number, summary) in manifest.partitions.flatMap({ [$0.cpFile, $0.apFile] }).enumerated() {
+    for (number, summary) in manifest.files.enumerated() {
       guard let file = files[number], file == (offsets[number], summary) else {
         throw StorageError.damaged("file \(number) of \(name) does not match the manifest")
       }

@@ -42,7 +42,7 @@ private struct ClientHost: OperatorHost {
 extension Progress: ProgressDisplay {}
 
 extension OperatorError {
-  var clientError: KVError {
+  package var clientError: KVError {
     switch self {
     case .call(let outcome): KVError(outcome)
     case .result(let result): KVError(result)

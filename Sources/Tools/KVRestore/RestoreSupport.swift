@@ -11,9 +11,9 @@ extension Restorer {
 }
 
 extension BackupSource {
-  package init(directory: String) throws(StorageError) {
+  package static func opening(directory: String) throws(StorageError) -> BackupSource {
     let manifest = try BackupManifest(in: PosixDirectory(directory, isReadOnly: true))
-    self.init(name: directory, manifest: manifest) { partition, plane in
+    return BackupSource(name: directory, manifest: manifest) { partition, plane in
       var reader = try BackupFileReader(
         partition, plane, of: manifest, in: PosixDirectory(directory, isReadOnly: true))
       return { try reader.next() }

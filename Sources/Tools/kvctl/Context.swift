@@ -35,7 +35,9 @@ struct Context: Sendable {
 
   init(_ settings: Settings) throws {
     self.settings = settings
-    isOffline = Self.offlineCommands.contains { settings.command.hasPrefix("kvctl \($0)") }
+    isOffline =
+      Self.offlineCommands.contains { settings.command.hasPrefix("kvctl \($0)") }
+      || settings.all.contains { $0.name == "from-backup" && !$0.values.isEmpty }
     security = isOffline ? Client.Security() : try SecurityFlags.security(settings)
     client = try Client(endpoints: settings.texts("endpoints"), security: security)
     let chosen = try settings.choice("output", Self.formats) ?? .simple

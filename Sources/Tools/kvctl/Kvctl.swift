@@ -109,13 +109,13 @@ enum Kvctl {
   static func command(
     _ name: String, _ summary: String, examples: [(line: String, meaning: String)],
     positionals: [Positional] = [], flags: [Flag] = [], notes: [String] = [],
-    run: @escaping @Sendable (Context) async throws -> ExitCode
+    advice: [String: String] = [:], run: @escaping @Sendable (Context) async throws -> ExitCode
   ) -> Subcommand {
-    Subcommand(
-      name: name, summary: summary,
-      spec: CommandSpec(
-        "kvctl \(name)", summary, examples: examples, positionals: positionals,
-        flags: flags + commonFlags, notes: notes), run: run)
+    var spec: CommandSpec = CommandSpec(
+      "kvctl \(name)", summary, examples: examples, positionals: positionals,
+      flags: flags + commonFlags, notes: notes)
+    spec.advice = advice
+    return Subcommand(name: name, summary: summary, spec: spec, run: run)
   }
 
   /// The help note for commands that are not idempotent.

@@ -39,6 +39,18 @@ enum Overview {
     return commands.flatMap { TextLayout.item("  \($0.name)", $0.summary, column: column) }
   }
 
+  /// The verbs of other tools, together with those of `kvctl` that have the same meaning.
+  private static let synonyms: [[String]] = [
+    ["drop", "remove", "delete", "rm", "del"], ["add", "create"],
+    ["status", "get", "show", "info", "describe", "inspect"], ["abort", "cancel", "stop"],
+  ]
+  /// The commands of other tools, and their equivalents.
+  private static let aliases: [String: String] = [
+    "set": "put", "delete": "del", "rm": "del", "ls": "keyspace ls", "list": "keyspace ls",
+    "keys": "scan --keys-only", "range": "scan", "count": "scan --count", "dump": "export",
+    "load": "import", "restore": "backup restore", "snapshot": "backup create",
+  ]
+
   /// Returns the error for an unknown command, with a suggestion if possible. `words` must not be
   /// empty.
   static func unknown(_ words: [String]) -> UsageError {
@@ -46,25 +58,22 @@ enum Overview {
     let parts = Kvctl.commands.map(\.name).filter { $0.hasPrefix(first + " ") }
     if !parts.isEmpty, let second = words.dropFirst().first {
       let list = parts.map { "'kvctl \($0)'" }.joined(separator: ", ")
-      // Map verbs that other tools use to the `kvctl` equivalents.
-      let synonyms = [["drop", "remove", "delete", "rm", "del"], ["add", "create"]]
-      let nearest =
-        synonyms.first { $0.contains(second) }?.map { "\(first) \($0)" }.first(
-          where: parts.contains)
-        ?? Suggestion.nearest(to: "\(first) \(second)", among: parts)
+      // Only the verbs are compared, because the common first word would hide their difference.
+      let verbs: [String] = parts.map { String($0.dropFirst(first.count + 1)) }
+      let verb: String? =
+        synonyms.first { $0.contains(second) }?.first(where: verbs.contains)
+        ?? Suggestion.nearest(to: second, among: verbs)
+      let nearest: String? = verb.map { "\(first) \($0)" }
       let problem = "unknown command '\(first) \(second)'"
       guard let nearest else { return UsageError("\(problem); the subcommands are \(list)") }
       return UsageError("\(problem): did you mean 'kvctl \(nearest)'? The subcommands are \(list)")
     }
-    let known = Kvctl.commands.map(\.name) + ["help"]
-    let typed = words.prefix(2).joined(separator: " ")
-    // Map command names that other tools use to the `kvctl` equivalents.
-    let aliases = [
-      "set": "put", "delete": "del", "rm": "del", "ls": "keyspace ls", "list": "keyspace ls",
-    ]
-    let nearest =
-      aliases[first] ?? Suggestion.nearest(to: first, among: known)
-      ?? Suggestion.nearest(to: typed, among: known)
+    let known: [String] = Kvctl.commands.map(\.name) + ["help"]
+    // A word that resembles a group leads to the group's list, and not to one of its commands.
+    let group: String? = Suggestion.nearest(
+      to: first, among: known.map { String($0.prefix { $0 != " " }) })
+    let both: String? = group.flatMap { group in words.dropFirst().first.map { "\(group) \($0)" } }
+    let nearest: String? = aliases[first] ?? known.first { $0 == both } ?? group
     let problem = "unknown command '\(first)'"
     guard let nearest else { return UsageError("\(problem); 'kvctl help' lists the commands") }
     return UsageError("\(problem): did you mean '\(nearest)'? 'kvctl help' lists the commands")

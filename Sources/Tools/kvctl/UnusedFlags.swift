@@ -34,9 +34,17 @@ enum UnusedFlags {
     } else if context.form == .table, !hasTable {
       ignored.add(flags: ["output"], "'kvctl \(name)' has no table format")
     }
+    let isRead: Bool = name == "scan" || name == "export"
     if context.isOffline {
       let flags = Kvctl.commonFlags.map(\.name).filter { $0 != "output" && $0 != "config" }
-      ignored.add(flags: flags, "'kvctl \(name)' contacts no node")
+      let subject: String = isRead ? "--from-backup" : "'kvctl \(name)'"
+      ignored.add(flags: flags, "\(subject) contacts no node")
+    }
+    if isRead, !settings.isOn("snapshot") {
+      ignored.add(flags: ["rate"], "it applies only to --snapshot")
+    }
+    if isRead, !context.isOffline {
+      ignored.add(flags: ["base", "encryption-key-file"], "it applies only to --from-backup")
     }
     if name == "scan", settings.isOn("atomic") {
       ignored.add(flags: ["page-size"], "--atomic reads a single page")

@@ -176,7 +176,7 @@ struct RecoveredNode: Sendable {
     async throws -> RestoredUsers
   {
     let client = try Client(endpoints: [address], security: .init(tls: tls, token: nil))
-    let source = try BackupSource(directory: backup)
+    let source = try BackupSource.opening(directory: backup)
     let timeout = TimeAmount(Self.timeout)
     func restore() async throws -> RestoredUsers {
       try await client.operate {

@@ -49,14 +49,14 @@ import Testing
     var valid = BackupCut()
     valid.holds = [.meta: LogIndex(5), GroupID(1): LogIndex(5)]
     valid.releases = [.meta: LogIndex(6), GroupID(1): LogIndex(6)]
-    try valid.validate(groups: 2)
+    try valid.validate(groups: [.meta, group])
     for release in [nil, LogIndex(4), LogIndex(7)] {
       var cut = valid
       cut.releases[group] = release
-      #expect(throws: BackupCut.Problem.self) { try cut.validate(groups: 2) }
+      #expect(throws: BackupCut.Problem.self) { try cut.validate(groups: [.meta, group]) }
     }
     valid.holds[group] = nil
-    #expect(throws: BackupCut.Problem.self) { try valid.validate(groups: 2) }
+    #expect(throws: BackupCut.Problem.self) { try valid.validate(groups: [.meta, group]) }
   }
 
   @Test func aMajorityOfTheReplicasSuffices() throws {

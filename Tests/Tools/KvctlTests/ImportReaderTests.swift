@@ -203,7 +203,7 @@ import Testing
       read(lines.joined(separator: "\n")).warnings
         == #"warning: unknown fields were ignored: "ttl", "keyspace", "\x1b""#)
     let many = (0..<50).map { "{\"\($0)\(String(repeating: "x", count: 99))\":1}\n" }
-    let warning = read(many.joined()).warnings
+    let warning = read(many.joined()).warnings.prefix { $0 != "\n" }
     #expect(warning.hasSuffix("and others") && warning.count < 600)
     #expect(read("key,note,value\na,x,1").warnings.contains("\"note\""))
   }

@@ -72,6 +72,15 @@ import Testing
     #expect(create?.description.contains("did you mean --level?") == true)
   }
 
+  @Test(arguments: [
+    ("get", "--json", "did you mean --output json?"), ("get", "--prefix", "'kvctl scan PREFIX'"),
+    ("get", "--stale", "--consistency stale?"), ("scan", "--prefix", "as an argument"),
+  ])
+  func aFlagOfAnotherToolLeadsToItsEquivalent(command: String, flag: String, advice: String) {
+    let error = #expect(throws: UsageError.self) { try context(command, ["a", flag]) }
+    #expect(error?.description.contains(advice) == true)
+  }
+
   @Test func aSessionIsKeptInItsFileFromOneRunToTheNext() throws {
     let temporary = try TemporaryDirectory()
     let folder = temporary.url
@@ -135,13 +144,20 @@ import Testing
   }
 
   @Test func aMisspelledKeyspaceCommandGetsASuggestion() async throws {
-    let names = ["keyspace rm": "keyspace drop", "keyspace creat": "keyspace create"]
+    let names = [
+      "keyspace rm": "keyspace drop", "keyspace creat": "keyspace create",
+      "saga status": "saga get", "saga cancel": "saga abort", "user get": "user show",
+    ]
     for (typed, meant) in names {
       let error = Overview.unknown(typed.split(separator: " ").map(String.init))
       #expect(error.description.contains("did you mean 'kvctl \(meant)'?"), "\(error)")
     }
-    for (typed, meant) in ["set": "put", "delete": "del", "rm": "del", "ls": "keyspace ls"] {
-      let error = Overview.unknown([typed])
+    let commands = [
+      "set": "put", "delete": "del", "rm": "del", "ls": "keyspace ls", "keys": "scan --keys-only",
+      "keyspaces": "keyspace", "sagas ls": "saga ls",
+    ]
+    for (typed, meant) in commands {
+      let error = Overview.unknown(typed.split(separator: " ").map(String.init))
       #expect(error.description.contains("did you mean '\(meant)'?"), "\(error)")
     }
     let overview = Overview.text(ofGroup: ["keyspace"])

@@ -10,25 +10,21 @@ internal import KVState
 /// views do not suffice, the copier throws a `BackupCut.Problem`.
 struct BackupCopier {
   private var cut: BackupCut
-  private let leaders: [GroupID: NodeID]
-  private var reader: ViewReader
+  private let views: HeldViews
   private let target: any BackupTarget
-  /// The map before the cut, until the meta group's view has been read.
   private var map: ClusterMap
-  /// The nodes that have failed to deliver a page. They are tried last.
-  private var failed: Set<NodeID> = []
   private var progress: (any ProgressDisplay)?
   private var rows = 0
   private var share = 0.0
 
+  /// `map` is the cluster map at the cut.
   init(
-    _ cut: BackupCut, leaders: [GroupID: NodeID], map: ClusterMap, reader: ViewReader,
-    target: any BackupTarget, progress: (any ProgressDisplay)?
+    _ cut: BackupCut, _ views: HeldViews, map: ClusterMap, target: any BackupTarget,
+    progress: (any ProgressDisplay)?
   ) {
     self.cut = cut
-    self.leaders = leaders
+    self.views = views
     self.map = map
-    self.reader = reader
     self.target = target
     self.progress = progress
   }
@@ -36,10 +32,6 @@ struct BackupCopier {
   /// Returns the manifest, which the caller must write to complete the backup.
   mutating func copy(createdMilliseconds: UInt64, allowsGap: Bool) async throws -> BackupManifest {
     defer { progress?.clear() }
-    map = try await onAnyReplica(of: .meta) { copier, node in
-      var rest = try await copier.readHeld(.meta, on: node, from: nil).rest
-      return try ClusterMap(from: &rest)
-    }
     if !allowsGap { try cut.validateHolders(in: map) }
     let partitions = map.partitionIDs
     for partition in partitions {
@@ -49,9 +41,7 @@ struct BackupCopier {
     for (at, partition) in partitions.enumerated() {
       share = Double(at) / Double(partitions.count)
       var entry = BackupManifest.Partition()
-      (entry.cp, entry.cpFile) = try await onAnyReplica(of: GroupID(partition: partition)) {
-        try await $0.copyCP(partition, on: $1)
-      }
+      (entry.cp, entry.cpFile) = try await copyCP(partition)
       (entry.ap, entry.apFile) = try await copyAP(partition, allowsGap: allowsGap)
       manifest.partitions[at] = entry
     }
@@ -62,49 +52,18 @@ struct BackupCopier {
 
   // MARK: Cp replicas
 
-  private mutating func onAnyReplica<Value>(
-    of group: GroupID, _ body: (inout Self, NodeID) async throws -> Value
-  ) async throws -> Value {
-    let leader = leaders[group].map { [$0] } ?? []
-    let nodes = leader + (map.replicaSet(of: group)?.nodes ?? []).filter { !leader.contains($0) }
-    var reasons: [String] = []
-    for node in nodes.filter({ !failed.contains($0) }) + nodes.filter(failed.contains) {
-      do {
-        return try await body(&self, node)
-      } catch let error as ViewReader.Unavailable {
-        failed.insert(node)
-        reasons.append("node \(node.rawValue): \(error.reason)")
-      }
-    }
-    throw BackupCut.Problem("no replica delivered its view (\(reasons.joined(separator: "; ")))")
-  }
-
-  /// Reads a page, and checks that the view is at the group's hold entry. A resent hold commits a
-  /// second entry, at which a replica replaces its view.
-  private mutating func readHeld(_ group: GroupID, on node: NodeID, from start: KeyName?)
-    async throws -> (page: ViewReader.Page, state: GroupProgress, rest: ByteReader)
-  {
-    let page = try await reader.read(group, .cp, on: node, from: start)
-    var rest = ByteReader(page.state)
-    let state = try GroupMetaFormat.progress(from: &rest)
-    guard state.index == cut.holds[group] else {
-      throw ViewReader.Unavailable(node: node, reason: "its view is not at the hold entry")
-    }
-    return (page, state, rest)
-  }
-
-  private mutating func copyCP(_ partition: PartitionID, on node: NodeID) async throws
+  private mutating func copyCP(_ partition: PartitionID) async throws
     -> (GroupProgress, BackupManifest.FileSummary)
   {
-    try target.startFile(partition, .cp)
-    var next: KeyName?
-    while true {
-      let (page, state, _) = try await readHeld(GroupID(partition: partition), on: node, from: next)
-      for row in page.content.rows { try append(row) }
+    let target: any BackupTarget = target
+    let state: GroupProgress = try await views.read(partition, from: nil) {
+      try target.startFile(partition, .cp)
+    } consume: { page, _ in
+      for row in page.rows { try append(row) }
       progress?.update(count: rows, share: share)
-      next = page.next
-      if next == nil { return (state, try target.finishFile()) }
+      return true
     }
+    return (state, try target.finishFile())
   }
 
   // MARK: Ap replicas
@@ -117,7 +76,7 @@ struct BackupCopier {
         let nodes = try cut.apSources(of: partition, in: map, allowsGap: allowsGap)
         return try await merge(partition, on: nodes)
       } catch let error as ViewReader.Unavailable {
-        failed.insert(error.node)
+        views.failed.insert(error.node)
         cut.apViews[error.node] = nil
       }
     }
@@ -129,14 +88,14 @@ struct BackupCopier {
     let group = GroupID(partition: partition)
     try target.startFile(partition, .ap)
     var pages: [ViewReader.Page] = []
-    for node in nodes { pages.append(try await reader.read(group, .ap, on: node, from: nil)) }
+    for node in nodes { pages.append(try await views.reader.read(group, .ap, on: node, from: nil)) }
     var merge = APMerge(try pages.map { try APRowFormat.progress($0.state) })
     for (at, page) in pages.enumerated() {
       merge.add(page.content, isLast: page.next == nil, from: at)
     }
     while !merge.isDone {
       if let at = merge.starvedSource {
-        pages[at] = try await reader.read(group, .ap, on: nodes[at], from: pages[at].next)
+        pages[at] = try await views.reader.read(group, .ap, on: nodes[at], from: pages[at].next)
         merge.add(pages[at].content, isLast: pages[at].next == nil, from: at)
         progress?.update(count: rows, share: share)
       } else if let row = try merge.next() {

@@ -16,8 +16,13 @@ struct CutTaker {
   /// The cluster map before the cut.
   let map: ClusterMap
   let attempt: UInt64
+  /// The partitions of a snapshot, which ignores ap replicas and holders. `nil` for a backup.
+  let scope: [PartitionID]?
 
-  private var groups: [GroupID] { map.replicaSets.indices.map { GroupID(UInt32($0)) } }
+  var noun: String { scope == nil ? "backup" : "snapshot" }
+  private var groups: [GroupID] {
+    [.meta] + (scope ?? map.partitionIDs).map { GroupID(partition: $0) }
+  }
 
   /// Returns a valid cut, and the node that has confirmed each group's hold.
   func take(allowsGap: Bool) async throws -> (BackupCut, leaders: [GroupID: NodeID]) {
@@ -26,26 +31,38 @@ struct CutTaker {
     for (_, outcome) in await commit({ .release($0) }, timeout: timeout) {
       if case .applied = outcome { continue }
       if outcome.denial != nil { throw OperatorError.call(outcome) }
-      throw OperatorError.failed(.unavailable, "cannot start a backup: \(outcome.problem)")
+      throw OperatorError.failed(.unavailable, "cannot start a \(noun): \(outcome.problem)")
     }
     var cut = BackupCut()
-    cut.emptyHolders = allowsGap ? [] : map.holders
+    cut.emptyHolders = allowsGap || scope != nil ? [] : map.holders
     let holders = cut.emptyHolders.map(\.node)
     let before = try await generations(
       of: HolderFault.backupAsksAfterViews.isPlanted ? [] : holders)
-    cut.apViews = await send(.renew, to: map.members.map(\.node))
-    for at in 0..<map.partitions {
-      _ = try cut.apSources(of: PartitionID(UInt16(at)), in: map, allowsGap: allowsGap)
+    if scope == nil {
+      cut.apViews = Self.epochs(in: await request(.renew, from: map.members.map(\.node)))
+      for partition in map.partitionIDs {
+        _ = try cut.apSources(of: partition, in: map, allowsGap: allowsGap)
+      }
     }
 
     let holds = receipts(await commit({ .hold($0) }, timeout: Self.phaseTimeout))
     let hasAP = map.keyspaces.contains { $0.mode == .ap }
     let opens = hasAP && holds.count == groups.count
-    cut.apViews = await send(.open, to: opens ? cut.apViews.keys.sorted() : [])
+    let opened = await request(.open, from: opens ? cut.apViews.keys.sorted() : [])
+    cut.apViews = Self.epochs(in: opened)
     let releases = receipts(await commit({ .release($0) }, timeout: Self.phaseTimeout))
     cut.holds = holds.mapValues(\.index)
     cut.releases = releases.mapValues(\.index)
-    try cut.validate(groups: groups.count)
+    let skipsGroups: Bool = scope != nil && BackupFault.snapshotGroupsUnchecked.isPlanted
+    try cut.validate(groups: skipsGroups ? [.meta] : groups)
+    for case (let node, .rejected(let failure)) in opened where failure.code == .failedPrecondition
+    {
+      // The node has no slot for a view, which matters only if the other views do not suffice.
+      for partition in map.partitionIDs
+      where (try? cut.apSources(of: partition, in: map, allowsGap: allowsGap)) == nil {
+        throw BackupCut.Problem("node \(node.rawValue): \(failure.message)", lacksViews: true)
+      }
+    }
     // A write that was held and delivered in the meantime may have missed the views.
     let after = try await generations(of: holders)
     if let at = before.indices.first(where: { before[$0] != after[$0] }) {
@@ -84,19 +101,20 @@ struct CutTaker {
         + "--allow-missing-replicas")
   }
 
-  /// Runs `body` while keeping the attempt's views open, and then releases them.
+  /// Runs `body` while keeping the attempt's views open, and then releases them. In `kvctl`,
+  /// `body` blocks the main thread for its files, and the renewals run on another one.
   func keepingViews<Value: Sendable>(_ body: () async throws -> Value) async throws -> Value {
     let nodes = map.members.map(\.node)
     let result: Result<Value, any Error> = await withTaskGroup(of: Void.self) { renewals in
       renewals.addTask {
         while (try? await host.sleep(for: Self.renewalInterval)) != nil {
-          _ = await send(.renew, to: nodes)
+          _ = await request(.renew, from: nodes)
         }
       }
       defer { renewals.cancelAll() }
       do { return .success(try await body()) } catch { return .failure(error) }
     }
-    _ = await send(.close, to: nodes)
+    _ = await request(.close, from: nodes)
     return try result.get()
   }
 
@@ -115,16 +133,19 @@ struct CutTaker {
     return receipts
   }
 
-  /// Returns the epochs of the ap replicas on each node that has responded.
-  private func send(_ action: BackupRequest.Action, to nodes: [NodeID]) async -> [NodeID: [Epoch?]]
+  private func request(_ action: BackupRequest.Action, from nodes: [NodeID]) async
+    -> [(NodeID, Outcome)]
   {
     let request = BackupRequest(attempt: attempt, action)
     let outcomes = await host.perform(
       all: nodes.map { .backup($0, request) }, timeout: Self.phaseTimeout)
+    return Array(zip(nodes, outcomes))
+  }
+
+  /// Returns the epochs of the ap replicas on each node that has responded.
+  private static func epochs(in outcomes: [(NodeID, Outcome)]) -> [NodeID: [Epoch?]] {
     var epochs: [NodeID: [Epoch?]] = [:]
-    for case (let node, .backup(.replicas(let list))) in zip(nodes, outcomes) {
-      epochs[node] = list
-    }
+    for case (let node, .backup(.replicas(let list))) in outcomes { epochs[node] = list }
     return epochs
   }
 }

@@ -10,6 +10,8 @@ package struct ViewReader {
   package struct Unavailable: Error {
     var node: NodeID
     var reason: String
+    /// Whether the node has responded, and has no view of the attempt.
+    var lacksView: Bool = false
   }
 
   package struct Page {
@@ -42,6 +44,8 @@ package struct ViewReader {
       return Page(state: state, content: try BackupPage(decoding: rows), next: next)
     case .rejected(let failure) where failure.code == .outOfRange:
       throw StorageError.misuse(failure.message)
+    case .rejected(let failure) where failure.code == .notFound:
+      throw Unavailable(node: node, reason: failure.message, lacksView: true)
     case let outcome: throw Unavailable(node: node, reason: outcome.problem)
     }
   }

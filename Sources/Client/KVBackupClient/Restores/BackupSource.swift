@@ -20,6 +20,14 @@ package struct BackupSource: Sendable {
     self.open = open
   }
 
+  /// Throws for an increment, whose changes must not be taken for the whole data.
+  func fullManifest() throws -> BackupManifest {
+    guard manifest.base == nil else {
+      throw StorageError.foreign("\(name) is an increment, and was opened without its base")
+    }
+    return manifest
+  }
+
   /// Opens a data file, and returns a function that reads and checks its next page. That function
   /// blocks, and returns `nil` once the whole file has matched the manifest.
   package func pages(of partition: PartitionID, _ plane: Plane) throws -> () throws -> BackupPage? {

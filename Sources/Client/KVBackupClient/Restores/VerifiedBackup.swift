@@ -22,6 +22,7 @@ struct VerifiedBackup: Sendable {
   init(_ source: BackupSource, progress: (any ProgressDisplay)? = nil) throws {
     self.source = source
     let path = source.name
+    _ = try source.fullManifest()
     if manifest.map.keyspaces.contains(where: \.hasHistory) { requiredVersion = .third }
     if manifest.map.keyspaces.contains(where: \.apSettings.isSloppy) { requiredVersion = .fourth }
     var meter = RowMeter(progress, manifest)

@@ -1,16 +1,16 @@
-internal import KVBase
+package import KVBase
 
 /// A binary heap of partitions, in the order in which a scan reaches their next keys.
-struct PartitionHeap: Sendable {
+package struct PartitionHeap: Sendable {
   private let descending: Bool
   private var items: [(key: Bytes, partition: Int)] = []
 
-  init(descending: Bool) { self.descending = descending }
+  package init(descending: Bool) { self.descending = descending }
 
   var isEmpty: Bool { items.isEmpty }
-  var first: Int? { items.first?.partition }
+  package var first: Int? { items.first?.partition }
 
-  mutating func push(_ partition: Int, at key: Bytes) {
+  package mutating func push(_ partition: Int, at key: Bytes) {
     items.append((key, partition))
     var at = items.count - 1
     while at > 0, comes(at, before: (at - 1) / 2) {
@@ -20,7 +20,7 @@ struct PartitionHeap: Sendable {
   }
 
   /// Gives the first partition its next key, or removes it if `key` is `nil`.
-  mutating func advanceFirst(to key: Bytes?) {
+  package mutating func advanceFirst(to key: Bytes?) {
     if let key {
       items[0].key = key
     } else {

@@ -131,12 +131,20 @@ extension CommandSpec {
     throw unknown(written, String(short))
   }
 
+  /// Flags that are easily confused, or that have another name in other tools.
+  private static let synonyms: [String: String] = [
+    "level": "consistency", "consistency": "level", "write-out": "output", "w": "output",
+    "format": "output", "count-only": "count", "prefix": "key-prefix",
+    "incremental": "base",
+  ]
+
   private func unknown(_ written: String, _ name: String) -> UsageError {
-    // `--consistency` (the level of one call) and `--level` (a keyspace's default level) are easily
-    // confused, so suggest one for the other.
-    let meant = ["level": "consistency", "consistency": "level"][name].flatMap { flag(named: $0) }
-    let hint =
-      meant.map { ": did you mean --\($0.name)?" }
+    // A value can be mistaken for a flag, as in `--json`.
+    let meant: String? =
+      Self.synonyms[name].flatMap { flag(named: $0)?.name }
+      ?? flags.first { $0.choices.contains(name) }.map { "\($0.name) \(name)" }
+    let hint: String =
+      advice[name].map { ": \($0)." } ?? meant.map { ": did you mean --\($0)?" }
       ?? Suggestion.sentence(for: name, among: flags.map(\.name), prefix: "--")
     let dashes =
       positionals.isEmpty ? "" : ". To pass an argument that starts with a dash, put -- before it"

@@ -78,6 +78,8 @@ package struct CommandSpec: Sendable {
   package var flags: [Flag]
   /// Paragraphs printed at the end of the help text.
   package var notes: [String]
+  /// The remedies for flags that the command lacks but that users of other tools expect, by name.
+  package var advice: [String: String] = [:]
 
   package init(
     _ name: String, _ summary: String, examples: [(line: String, meaning: String)],

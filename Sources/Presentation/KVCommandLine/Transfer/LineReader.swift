@@ -26,8 +26,12 @@ package struct LineReader: ~Copyable {
   private let path: String
   private var buffer: [UInt8] = []
   private var decoder: TextDecoder?
+  /// The bytes that `peekUndecoded` has read.
+  private var peeked: [UInt8] = []
   private var start = 0
   private var isAtEnd = false
+  /// A terminal reports the end of its input only once.
+  private var hasReadEnd: Bool = false
   /// The number of bytes read so far.
   package private(set) var bytesRead = 0
   /// The size of the file in bytes, or `nil` if the input is not a regular file.
@@ -113,7 +117,26 @@ package struct LineReader: ~Copyable {
 
   private static let readBytes = 256 << 10
 
+  /// Returns the first bytes as they are stored. It waits for `count` bytes or a complete line.
+  /// Call it before any other read.
+  package mutating func peekUndecoded(count: Int) throws(FileError) -> [UInt8] {
+    while peeked.count < count, !peeked.contains(10), !hasReadEnd { peeked += try readPiece() }
+    return Array(peeked.prefix(count))
+  }
+
   private mutating func fill() throws(FileError) {
+    var piece: [UInt8] = []
+    swap(&piece, &peeked)
+    if piece.isEmpty, !hasReadEnd { piece = try readPiece() }
+    isAtEnd = piece.isEmpty
+    do {
+      buffer += try decoder?.decode(piece, isLast: isAtEnd) ?? piece
+    } catch {
+      throw FileError(path, error)
+    }
+  }
+
+  private mutating func readPiece() throws(FileError) -> [UInt8] {
     let chunk = Self.readBytes
     var count = 0
     var piece: [UInt8]
@@ -126,11 +149,7 @@ package struct LineReader: ~Copyable {
     } while count < 0 && errno == EINTR
     guard count >= 0 else { throw FileError("read", path, errno) }
     bytesRead += count
-    isAtEnd = count == 0
-    do {
-      buffer += try decoder?.decode(piece, isLast: isAtEnd) ?? piece
-    } catch {
-      throw FileError(path, error)
-    }
+    hasReadEnd = count == 0
+    return piece
   }
 }

@@ -6,6 +6,7 @@ internal import KVClient
 internal import KVCommand
 internal import KVCommandLine
 internal import KVRestore
+internal import KVText
 internal import KVWire
 
 /// The `kvctl backup` commands that create and check a backup.
@@ -16,6 +17,7 @@ enum BackupCommands {
     "backup create", "back up all keyspaces, sagas and users while the cluster runs",
     examples: [
       ("kvctl backup create /backups/monday", "write a backup into a new directory"),
+      ("kvctl backup create noon --base monday", "store only the changes since a backup"),
       ("kvctl backup create nightly --rate 10MiB", "reduce the impact on clients"),
       ("kvctl backup create s3://backups/monday", "upload a backup to an object store"),
       ("kvctl backup create - | gzip > monday.gz", "write a backup to standard output"),
@@ -25,8 +27,10 @@ enum BackupCommands {
     ],
     flags: [
       Flag(
-        "rate", value: "BYTES", default: "64MiB", isSetting: false,
-        "maximum bytes per second to read from the nodes, or 0 for no limit"),
+        BackupBases.flag.name, value: "PATH", repeats: true, isSetting: false,
+        "store only the changes since this backup, which a restore then needs too. Further values"
+          + " are its own bases, if they are not next to it"),
+      BackupLocation.rateFlag,
       Flag(
         "allow-missing-replicas", isSetting: false,
         "continue if a replica of an ap keyspace with the default level 'one' is unavailable, or"
@@ -38,20 +42,24 @@ enum BackupCommands {
       "The backup holds the cp keyspaces and sagas at one point in time, and every ap write that"
         + " was acknowledged at quorum before that point. Writes to cp keyspaces pause briefly at"
         + " the start. --timeout applies to each request.",
+      "With --base, the command still reads the whole cluster, and also the base. Up to 24"
+        + " increments can follow a full backup. All must have the same encryption key.",
       "An object store needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. AWS_SESSION_TOKEN,"
         + " AWS_REGION, AWS_ENDPOINT_URL, AWS_CA_BUNDLE and AWS_MAX_ATTEMPTS are optional.",
-      "Exits with 4 if the directory is not empty, the object exists or the cluster version has not"
-        + " been raised yet. Exits with 5 if the object store or too many nodes are unavailable,"
-        + " and with 6 if it is unknown whether the store has completed the upload.",
+      "Exits with 4 if the directory is not empty, the object exists, the cluster version has not"
+        + " been raised yet, or the base does not fit. Exits with 1 if the base is missing or"
+        + " damaged, with 5 if the object store or too many nodes are unavailable, and with 6 if it"
+        + " is unknown whether the store has completed the upload.",
     ]
   ) { context in
     let rate = try context.settings.bytes("rate") ?? 0
     let location = try BackupLocation(context, isTarget: true)
-    let version = try await context.client.map(try context.options()).map.version
-    guard version >= .second else {
-      throw KVError(.rejected, .conditionFailed, BackupRequest.versionMessage)
-    }
-    let target = try location.create()
+    let bases: BackupBases = try BackupBases(of: location, context)
+    let map: ClusterMap = try await mapForCut(context)
+    let extended = try bases.extendedChain(in: map)
+    var target: any BackupTarget = try location.create()
+    let increment: IncrementTarget? = extended.map { IncrementTarget(target, over: $0, $1) }
+    target = increment ?? target
     let manifest: BackupManifest
     do {
       manifest = try await context.client.operate { host in
@@ -65,13 +73,17 @@ enum BackupCommands {
       target.discard()
       throw error
     }
-    if version >= .third { await record(context) }
+    if map.version >= .third { await record(context) }
     if context.settings.isOn("allow-missing-replicas"),
       manifest.map.keyspaces.contains(where: \.apSettings.isSloppy)
     {
       Console.err("warning: the backup omits any write that a node still holds")
     }
-    let text = report(manifest, "created", location, context)
+    if let base = bases.given.first, location.isPipe || base.parts.folder != location.parts.folder {
+      Console.err("note: the base is not next to the increment, so verify and restore need --base")
+    }
+    let needed: [String] = extended?.chain.links.map(\.name) ?? []
+    let text = report(increment?.manifest ?? manifest, "created", location, needed, context)
     if location.isStandardStream { Console.err(text) } else { Console.out(text + "\n") }
     return .ok
   }
@@ -82,19 +94,47 @@ enum BackupCommands {
       ("kvctl backup verify /backups/monday", "read every file and check its checksums"),
       ("zcat monday.gz | kvctl backup verify -", "check a backup on standard input"),
     ],
-    positionals: [BackupLocation.source], flags: [BackupLocation.keyFlag],
+    positionals: [BackupLocation.source], flags: [BackupBases.flag, BackupLocation.keyFlag],
     notes: [
-      "The command needs no cluster. Exits with 1 if the backup is incomplete or damaged, or if the"
-        + " encryption key does not match."
+      "The command needs no cluster. It checks an increment together with its bases. Exits with 1"
+        + " if a backup is missing, incomplete or damaged, or if the encryption key does not match."
     ]
   ) { context in
     let location = try BackupLocation(context)
     var progress = Progress("verify")
     defer { progress.clear() }
-    let manifest = try location.verify { progress.update(count: $0, share: $1) }
+    let (manifest, needed) = try verify(location, try BackupBases(of: location, context)) {
+      progress.update(count: $0, share: $1)
+    }
     progress.clear()
-    Console.out(report(manifest, "verified", location, context) + "\n")
+    Console.out(report(manifest, "verified", location, needed, context) + "\n")
     return .ok
+  }
+
+  /// Returns the backup's manifest, and the names of its bases.
+  private static func verify(
+    _ location: BackupLocation, _ bases: BackupBases, progress: (Int, Double?) -> Void
+  ) throws -> (BackupManifest, needed: [String]) {
+    // A pipe can be read only once, and shows only at its end whether it has an increment.
+    if bases.given.isEmpty {
+      let manifest: BackupManifest = try location.verify(progress: progress)
+      guard let base: BackupManifest.Base = manifest.base else { return (manifest, []) }
+      if location.isPipe {
+        throw bases.missing(base, of: location, BackupBases.pipeReason)
+      }
+    }
+    let chain: BackupChain = try bases.chain(endingWith: location)
+    try chain.verify(progress: progress)
+    return (chain.links[0].manifest, chain.links.dropFirst().map(\.name))
+  }
+
+  /// Returns the cluster map, or throws if the nodes cannot take a cut yet.
+  static func mapForCut(_ context: Context) async throws -> ClusterMap {
+    let map: ClusterMap = try await context.client.map(context.baseOptions.core()).map
+    guard map.version >= .second else {
+      throw KVError(.rejected, .conditionFailed, BackupRequest.versionMessage)
+    }
+    return map
   }
 
   /// The backup is complete, so a failure here only leaves the metric out of date.
@@ -109,9 +149,11 @@ enum BackupCommands {
   }
 
   private static func report(
-    _ manifest: BackupManifest, _ verb: String, _ location: BackupLocation, _ context: Context
+    _ manifest: BackupManifest, _ verb: String, _ location: BackupLocation, _ needed: [String],
+    _ context: Context
   ) -> String {
-    let (rows, bytes) = manifest.totals
+    let (rows, bytes) = manifest.full.totals
+    let stored: UInt64 = manifest.totals.bytes
     let map = manifest.map
     guard context.form == .json else {
       let time = Console.time("%Y-%m-%dT%H:%M:%SZ", at: Int(manifest.createdMilliseconds / 1000))
@@ -120,7 +162,10 @@ enum BackupCommands {
         Measure.counted(map.partitions, "partition"), Measure.records(Int(clamping: rows)),
         Measure.show(bytes: bytes), "taken at \(time)",
       ]
-      return "\(verb) the backup in \(location.name): \(parts.joined(separator: ", "))"
+      let line: String = "\(verb) the backup in \(location.name): \(parts.joined(separator: ", "))"
+      guard !needed.isEmpty else { return line }
+      return line + "\nIt is an increment that stores \(Measure.show(bytes: stored)), and needs:"
+        + needed.map { "\n  \($0.escaped)" }.joined()
     }
     let members: [JSON.Member] = [
       .init("directory", .text(location.argument)),
@@ -128,6 +173,7 @@ enum BackupCommands {
       .init("partitions", .unsigned(UInt64(map.partitions))),
       .init("keyspaces", .array(map.keyspaces.map { .text($0.name) })),
       .init("records", .unsigned(rows)), .init("bytes", .unsigned(bytes)),
+      .init("stored_bytes", .unsigned(stored)), .init("bases", .array(needed.map { .text($0) })),
     ]
     return JSON.object(members).line
   }

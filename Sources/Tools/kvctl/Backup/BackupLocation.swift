@@ -16,6 +16,10 @@ struct BackupLocation {
     "encryption-key-file", value: "FILE",
     "the key that encrypts and authenticates the backup, as written by 'openssl rand -hex 32'")
 
+  static let rateFlag: Flag = Flag(
+    "rate", value: "BYTES", default: "64MiB", isSetting: false,
+    "maximum bytes per second to read from the nodes, or 0 for no limit")
+
   let argument: String
   /// The location, for messages.
   let name: String
@@ -25,8 +29,22 @@ struct BackupLocation {
 
   var isStandardStream: Bool { argument == "-" }
 
-  init(_ context: Context, isTarget: Bool = false) throws(UsageError) {
-    let argument = context.positional(0) ?? ""
+  var hasKey: Bool { key != nil }
+  /// Whether the backup can be read only once.
+  var isPipe: Bool {
+    var status: stat = stat()
+    let exists: Bool = unsafe stat(argument, &status) == 0
+    return isStandardStream || exists && status.st_mode & S_IFMT == S_IFIFO
+  }
+
+  /// Returns another backup with the same key, whose file may be readable only once.
+  func other(at path: String) throws(UsageError) -> BackupLocation {
+    try BackupLocation(path, context, isTarget: false, key: key)
+  }
+
+  /// Takes the command's first argument, unless `path` is given.
+  init(_ context: Context, path: String? = nil, isTarget: Bool = false) throws(UsageError) {
+    let argument: String = path ?? context.positional(0) ?? ""
     do {
       try self.init(argument, context, isTarget: isTarget)
     } catch {
@@ -34,7 +52,9 @@ struct BackupLocation {
     }
   }
 
-  private init(_ argument: String, _ context: Context, isTarget: Bool) throws(UsageError) {
+  private init(_ argument: String, _ context: Context, isTarget: Bool, key known: BackupKey? = nil)
+    throws(UsageError)
+  {
     guard !argument.isEmpty else { throw UsageError("the directory name is empty") }
     let scheme = PathSetting.scheme(of: argument)
     // A mistyped S3 URL must not become a directory either.
@@ -54,7 +74,19 @@ struct BackupLocation {
     if argument == "-", keyFile == "-", !isTarget {
       throw UsageError("the backup and its key cannot both come from standard input")
     }
-    key = if let keyFile { try BackupKey(file: keyFile) } else { nil }
+    key = if known == nil, let keyFile { try BackupKey(file: keyFile) } else { known }
+  }
+
+  /// The location without symbolic links, divided before its last component.
+  var parts: (folder: String, name: String) {
+    var path: String = argument
+    if object == nil, let resolved = unsafe realpath(argument, nil) {
+      path = unsafe String(cString: resolved)
+      unsafe free(resolved)
+    }
+    let cut: String.Index =
+      path.utf8.lastIndex(of: UInt8(ascii: "/")).map(path.utf8.index(after:)) ?? path.startIndex
+    return (String(path[..<cut]), String(path[cut...]))
   }
 
   // MARK: Writing
@@ -121,9 +153,8 @@ struct BackupLocation {
     do { return try readAll(progress: progress) } catch { throw advised(error) }
   }
 
-  func open() async throws -> BackupSource {
-    // A pipe can be read only once, so an unreachable cluster must be reported before that.
-    if isStandardStream { _ = try await context.client.map(context.baseOptions.core()) }
+  /// Opens only this backup, even if it is an increment.
+  func open() throws -> BackupSource {
     do { return try openSource() } catch { throw advised(error) }
   }
 
@@ -153,7 +184,7 @@ struct BackupLocation {
     } else if let file = try archiveFile() {
       archive = try file.seekable(key: key)
     } else {
-      let source = try BackupSource(directory: argument)
+      let source = try BackupSource.opening(directory: argument)
       try BackupKey.check(key, isEncrypted: false, name: name)
       return source
     }

@@ -21,7 +21,7 @@ enum RestoreCommand {
       "discard-unfinished", isSetting: false,
       "omit the unfinished sagas and leases that cannot continue, and the keys of those leases"),
     Flag("abort", isSetting: false, "discard an unfinished restore instead of continuing it"),
-    Restorer.keepTokensFlag, BackupLocation.keyFlag,
+    Restorer.keepTokensFlag, BackupBases.flag, BackupLocation.keyFlag,
   ]
 
   static let restore = Kvctl.command(
@@ -64,7 +64,11 @@ enum RestoreCommand {
       let text = isAborted ? "The restore was aborted." : "The cluster has no unfinished restore."
       return show(.object(["done": .bool(true), "aborted": .bool(isAborted)]), [text], context)
     }
-    let source = try await BackupLocation(context).open()
+    let place: BackupLocation = try BackupLocation(context)
+    let bases: BackupBases = try BackupBases(of: place, context)
+    // A pipe can be read only once, so an unreachable cluster must be reported before that.
+    if place.isStandardStream { _ = try await context.client.map(context.baseOptions.core()) }
+    let source: BackupSource = try bases.chain(endingWith: place).merged
     if let name = settings.text("keyspace") {
       let new = settings.text("as") ?? name
       let hasReplaced = try await context.client.operate { host in

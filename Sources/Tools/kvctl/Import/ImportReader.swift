@@ -14,11 +14,15 @@ struct ImportRecord: Sendable {
   var content: Result<TransferLine, TextError>
 
   var valueBytes: Int { (try? content.get())?.value.count ?? 0 }
-  var place: String { "line \(line)" + (ordinal.map { ", record \($0)" } ?? "") }
+  var place: String { Self.place(line: line, ordinal: ordinal) }
+
+  static func place(line: Int, ordinal: Int?) -> String {
+    "line \(line)" + (ordinal.map { ", record \($0)" } ?? "")
+  }
 }
 
-/// Reads the records of an import in any `ImportFormat`. Its memory does not depend on the size of
-/// the input.
+/// Reads the records of an import in any `ImportFormat`. Its memory is bounded, whatever the size
+/// of the input.
 struct ImportReader {
   private var input: ImportInput
   private var splitter = JSONSplitter(.lines)
@@ -26,6 +30,8 @@ struct ImportReader {
   private var table: TableSchema?
   private var assignments = EnvSplitter()
   private var decoder: RecordDecoder
+  /// If set, each row becomes the value of its key.
+  private var rowKeys: RowKeys?
   private let isDetected: Bool
   /// The format that the input may have instead of the one in which it is read.
   private var alternative: ImportFormat?
@@ -82,6 +88,34 @@ struct ImportReader {
     self.input = input
   }
 
+  /// Reads an ordinary table, whose rows need no fields named key and value.
+  init(_ source: ImportInput, path: String, format: ImportFormat?, hasHeader: Bool?, keys: RowKeys)
+    throws
+  {
+    guard [nil, .csv, .tsv, .json, .jsonl].contains(format) else {
+      throw UsageError("--key applies only to the formats csv, tsv, json and jsonl")
+    }
+    guard hasHeader != false else { throw UsageError("--key needs a header with the column names") }
+    var input: ImportInput = source
+    let name: String = path.lowercased()
+    let layout: JSONSplitter.Layout? = [nil, .json].contains(format) ? try .detect(&input) : nil
+    let isJSON: Bool =
+      format.map { $0 == .json || $0 == .jsonl }
+      ?? (layout != nil || [".jsonl", ".ndjson", ".json"].contains(where: name.hasSuffix))
+    if isJSON {
+      splitter = JSONSplitter(layout == nil || layout == .lines ? .lines : .values)
+      decoder = RecordDecoder(format: splitter.layout == .lines ? .jsonl : .json)
+    } else {
+      let isTabSeparated: Bool = format == .tsv || format == nil && name.hasSuffix(".tsv")
+      table = try TableSchema(
+        &input, isTabSeparated: isTabSeparated, hasHeader: hasHeader, keys: keys)
+      decoder = RecordDecoder(format: isTabSeparated ? .tsv : .csv)
+    }
+    isDetected = false
+    rowKeys = keys
+    self.input = input
+  }
+
   /// Whether `name` is standard input or a shell's process substitution.
   private static func isPipe(_ name: String) -> Bool {
     name == "-" || ["/dev/stdin", "/dev/fd/", "/proc/"].contains { name.hasPrefix($0) }
@@ -102,7 +136,7 @@ struct ImportReader {
     if name.hasSuffix(".csv") || hasHeader != nil { return .csv }
     let start = try input.lookahead()
     if !isForRecords(name), EnvSplitter.isRecognized(start, path: name) { return .env }
-    return TableSchema.isRecognized(start) ? .csv : .jsonl
+    return TableSchema.isRecognized(start) || TableSchema.isWide(start) ? .csv : .jsonl
   }
 
   /// Returns the next record, or `nil` at the end of the input. After an error, the rest of the
@@ -136,16 +170,28 @@ struct ImportReader {
     _ text: RecordText, line: Int, _ fields: Result<[JSON.Member], TextError>
   ) -> ImportRecord {
     var key: Bytes?
+    let ordinal: Int? = splitter.layout == .lines ? nil : count
     let content = Result { () throws(TextError) in
       guard !text.isOversized else {
         throw TextError(
           "the record is longer than \(Measure.grouped(RecordText.maximumBytes)) bytes; it was"
             + " skipped and is not saved for a retry")
       }
-      return try decoder.decode(fields.get(), source: text.bytes, key: &key)
+      let members: [JSON.Member] = try fields.get()
+      guard
+        let own = try rowKeys?.key(of: members, source: text.bytes, line: line, ordinal: ordinal)
+      else { return try decoder.decode(members, source: text.bytes, key: &key) }
+      key = own
+      var value: [UInt8] = []
+      if table == nil {
+        value = RecordDecoder.withoutWhitespace(text.bytes.drop { $0 != UInt8(ascii: "{") })
+      } else {
+        JSON.object(members).write(into: &value)
+      }
+      return TransferLine(key: own, value: Bytes(value), expiry: nil)
     }
     return ImportRecord(
-      line: line, ordinal: splitter.layout == .lines ? nil : count,
+      line: line, ordinal: ordinal,
       text: text.isOversized ? nil : text.bytes, key: key, content: content)
   }
 
@@ -163,7 +209,8 @@ struct ImportReader {
         "invalid JSON (\(place ?? "")\(error.text))" + (text.contains(0) ? cause : ""))
     }
     guard case .object(let fields) = json else {
-      throw TextError("a record must be a JSON object with the fields \"key\" and \"value\"")
+      let fields: String = rowKeys == nil ? " with the fields \"key\" and \"value\"" : ""
+      throw TextError("a record must be a JSON object\(fields)")
     }
     return fields
   }
@@ -177,14 +224,15 @@ struct ImportReader {
 
   /// The messages to print after the last record.
   var warnings: [String] {
-    var warnings = decoder.warnings
+    var warnings: [String] = rowKeys?.warnings ?? decoder.warnings
     if splitter.isPartial {
       warnings.append(
         "the etcd response has \"more\": true, so it lacks keys; run etcdctl without --limit")
     }
     if table?.assumesNoHeader == true {
       warnings.append(
-        "no header was found, so the first row was read as a record; --header yes skips it")
+        "no header was found, so the first row was read as a record; --header yes skips it, and"
+          + " --key COLUMN stores each row as a JSON object")
     }
     if paddedCount > 0 {
       warnings.append("spaces around cells were kept in \(Measure.records(paddedCount))")

@@ -63,7 +63,8 @@ struct RecordDecoder {
     case .array where !isValueEncoded, .object where !isValueEncoded:
       nestedCount += 1
       fallthrough
-    default: if !isValueEncoded { value = .text(Self.valueText(in: source)) }
+    default:
+      if !isValueEncoded { value = .text(Self.text(ofField: ["value", "Value"], in: source)) }
     }
     return TransferLine(
       key: decodedKey, value: try bytes("value", value, isBase64: isValueEncoded),
@@ -72,9 +73,8 @@ struct RecordDecoder {
 
   private var isForeign: Bool { format == .etcd || format == .consul }
 
-  /// Returns the field `value` of a valid JSON record without the whitespace between its tokens.
-  /// Formatting the parsed value instead would change numbers such as `1.10`.
-  private static func valueText(in record: [UInt8]) -> String {
+  /// Returns the first of the named fields that a valid JSON record has, as it is written.
+  static func text(ofField names: [String], in record: [UInt8]) -> String {
     let start = record.firstIndex(of: UInt8(ascii: "{")) ?? 0
     var cursor = JSONCursor(record, from: start, to: record.count, maximumDepth: 64)
     var ranges: [String: Range<Int>] = [:]
@@ -84,14 +84,20 @@ struct RecordDecoder {
       try cursor.skipValue()
       ranges[name] = from..<cursor.at
     }
+    let range: Range<Int> = names.lazy.compactMap { ranges[$0] }.first ?? 0..<0
+    return String(decoding: withoutWhitespace(record[range]), as: UTF8.self)
+  }
+
+  /// Removes the whitespace between the tokens of valid JSON. Formatting the parsed value instead
+  /// would change numbers such as `1.10`.
+  static func withoutWhitespace(_ json: ArraySlice<UInt8>) -> [UInt8] {
     var isInString = false
     var isEscaped = false
-    let text = record[ranges["value"] ?? ranges["Value"] ?? 0..<0].filter { byte in
+    return json.filter { byte in
       if byte == .quote, !isEscaped { isInString.toggle() }
       isEscaped = !isEscaped && byte == UInt8(ascii: "\\")
       return isInString || !byte.isWhitespace
     }
-    return String(decoding: text, as: UTF8.self)
   }
 
   /// Renames the fields `Key` and `Value`, which PowerShell writes. Consul's HTTP API uses the same
@@ -206,6 +212,9 @@ struct RecordDecoder {
       warnings.append(
         "unknown fields were ignored: \(names)\(hasMoreIgnored ? " and others" : "")\(remedy ?? "")"
       )
+    }
+    if !ignored.isEmpty, !hasValues, format == .json || format == .jsonl {
+      warnings.append("no record has a value; to store each whole object, use --key FIELD")
     }
     if annotatedCount > 0 {
       let records = Measure.records(annotatedCount)

@@ -13,10 +13,9 @@ struct RowSplitter {
     /// Whether an unquoted cell starts or ends with a space.
     var isPadded = false
 
-    /// The cells as column names: in lowercase and without surrounding whitespace.
-    var names: [String] {
-      cells.map { Substring(decoding: $0, as: UTF8.self).trimmed.lowercased() }
-    }
+    /// The cells without surrounding whitespace.
+    var titles: [String] { cells.map { String(Substring(decoding: $0, as: UTF8.self).trimmed) } }
+    var names: [String] { titles.map { $0.lowercased() } }
 
     var isHeader: Bool { problem == nil && Set(names).isSuperset(of: ["key", "value"]) }
   }

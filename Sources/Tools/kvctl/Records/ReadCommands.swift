@@ -43,7 +43,13 @@ enum ReadCommands {
       "If a value has a time to live, --meta prints its expiry time.",
       "For a Redis collection, the text formats print its type, such as (Redis hash). Read its"
         + " elements through the Redis port.",
-    ] + ReplicaRecords.notes
+    ] + ReplicaRecords.notes,
+    advice: [
+      "prefix": "to read a range of keys, use 'kvctl scan PREFIX'",
+      "from-key": "to read a range of keys, use 'kvctl scan --from KEY'",
+      "keys-only": "to list keys, use 'kvctl scan --keys-only'",
+      "from-backup": "to read a backup, use 'kvctl scan KEY --from-backup PATH'",
+    ]
   ) { context in
     var keys: [Bytes] = []
     for typed in context.settings.positionals { keys.append(try context.bytes(typed, "the key")) }

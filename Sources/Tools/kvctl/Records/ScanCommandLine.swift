@@ -14,6 +14,8 @@ enum ScanCommandLine {
       ("kvctl scan --desc --keys-only", "print all keys in descending order"),
       ("kvctl scan user/ --count", "count keys that start with user/"),
       ("kvctl scan account/ --atomic", "read all accounts from one snapshot"),
+      ("kvctl scan account/ --snapshot --count", "count a range of any size at one instant"),
+      ("kvctl scan account/7 --from-backup monday", "read a backup without restoring it"),
     ],
     positionals: [Positional("PREFIX", optional: true, "scan only keys that start with PREFIX")],
     flags: [
@@ -29,12 +31,15 @@ enum ScanCommandLine {
       HistoryCommands.revisionFlag,
       Flag(
         "atomic", isSetting: false,
-        "read up to 1024 records of a cp keyspace from one snapshot. A larger range needs --limit"),
-    ] + Kvctl.readFlags + [Kvctl.pendingFlag, Kvctl.hexFlag],
+        "read up to 1024 records of a cp keyspace from one snapshot. A larger range needs --limit"
+          + " or --snapshot"),
+    ] + SnapshotPages.flags + Kvctl.readFlags + [Kvctl.pendingFlag, Kvctl.hexFlag],
     notes: [
-      "Without --atomic or --revision, a scan is not a snapshot, because each page is read at a"
-        + " different time. In an ap keyspace, each sibling is printed as a separate record."
-    ]
+      "Without --atomic, --snapshot or --revision, each page is read at a different time. In an ap"
+        + " keyspace, each sibling is printed as a separate record.",
+      SnapshotPages.note,
+    ],
+    advice: ["prefix": "give the prefix as an argument, as in 'kvctl scan user/'"]
   ) { context in
     let revision = try context.revision(excluding: ["pending", "atomic"])
     if context.settings.isOn("count") { return try await count(at: revision, context) }
@@ -42,18 +47,25 @@ enum ScanCommandLine {
     let options = try context.options()
     let givenLimit = try context.settings.integer("limit", in: 1...Int.max)
     let limit = givenLimit ?? Int.max
+    // One more key shows whether records remain.
+    var snapshot: SnapshotPages? = try await SnapshotPages(
+      KeyRange(from: query.from, to: query.to), keepsValues: !query.keysOnly,
+      limit: min(limit, .max - 1) + 1, context)
+    var hasMore: Bool
     let pageSize = query.limit
     var printed = 0
     var rows: [ShownRecord] = []
     repeat {
       query.limit = min(pageSize, limit - printed)
       let records: [ShownRecord]
-      if let revision {
+      if snapshot != nil {
+        records = try snapshot?.next(limit: query.limit) ?? []
+      } else if let revision {
         let page = try await HistoryCalls(context.client, options).page(query, at: revision)
         records = page.records.map { ShownRecord($0) }
         query.token = page.next
       } else if context.settings.isOn("atomic") {
-        let found = try await context.client.readAtomically(query, limit: givenLimit, options)
+        let found = try await readAtomically(query, limit: givenLimit, context)
         if found.more { Console.err("more records remain beyond --limit") }
         records = found.records.map { ShownRecord($0.key, $0.record) }
       } else {
@@ -73,14 +85,32 @@ enum ScanCommandLine {
       }
       Console.out(text)
       printed += records.count
-    } while query.token != nil && printed < limit && rows.count < tableLimit
+      hasMore = snapshot == nil ? query.token != nil : !records.isEmpty
+    } while hasMore && printed < limit && rows.count < tableLimit
     if context.form == .table {
       Console.out(ShownRecord.table(rows, keysOnly: query.keysOnly, context))
     }
     if let token = query.token {
       Console.err("more records remain; continue with --token \(Encodings.base64(token.array))")
+    } else if try snapshot?.next(limit: 1) != nil {
+      Console.err("more records remain beyond \(printed < limit ? "the table's size" : "--limit")")
     }
     return .ok
+  }
+
+  private static func readAtomically(_ query: ScanQuery, limit: Int?, _ context: Context)
+    async throws -> (records: [ScannedRecord], more: Bool)
+  {
+    let options: CallOptions = try context.options()
+    do throws(KVError) {
+      return try await context.client.readAtomically(query, limit: limit, options)
+    } catch {
+      var advised: KVError = error
+      if error.isAtFixedLimit {
+        advised.message += ". To read all of it, use --snapshot instead of --atomic"
+      }
+      throw advised
+    }
   }
 
   private static func count(at revision: Int64?, _ context: Context) async throws -> ExitCode {
@@ -90,13 +120,15 @@ enum ScanCommandLine {
     var query = try query(context)
     if !context.settings.isExplicit("page-size") { query.limit = Limits.pageRecords }
     var count: Int64 = 0
-    if let revision {
+    let range: KeyRange = KeyRange(from: query.from, to: query.to)
+    if let snapshot = try await SnapshotPages(range, keepsValues: false, context) {
+      count = Int64(snapshot.count)
+    } else if let revision {
       let calls = HistoryCalls(context.client, try context.options())
       count = try await calls.page(query, at: revision, counts: true).count
     } else if context.settings.isOn("atomic") {
       query.keysOnly = true
-      let found = try await context.client.readAtomically(query, limit: nil, try context.options())
-      count = Int64(found.records.count)
+      count = Int64(try await readAtomically(query, limit: nil, context).records.count)
     } else {
       var pages = KeyPages(query, try context.options(), context.client)
       while let keys = try await pages.next() { count += Int64(keys.count) }

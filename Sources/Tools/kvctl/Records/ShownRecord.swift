@@ -17,6 +17,8 @@ struct ShownRecord: Sendable {
   /// The expiry time, or `nil` if the value has no time to live.
   var expiry: Expiry?
   var isLeased = false
+  /// Only a snapshot has this flag, because it is not on the wire.
+  var isCollection: Bool = false
   /// For a record that was read at a revision, these fields replace the version.
   private var revisionMembers: [JSON.Member]?
 
@@ -29,11 +31,15 @@ struct ShownRecord: Sendable {
 
   /// For a record that a transaction has read. Its deadline is converted with this machine's clock.
   init(_ key: Bytes, _ record: KVCommand.Record, elapsedMilliseconds: UInt64) {
+    self.init(key, record, expiry: record.wallExpiry(elapsedMilliseconds: elapsedMilliseconds))
+  }
+
+  /// `expiry` is in milliseconds since 1970.
+  init(_ key: Bytes, _ record: KVCommand.Record, expiry: UInt64?) {
     self.init(key, record)
     isLeased = record.lease != 0
-    expiry = record.wallExpiry(elapsedMilliseconds: elapsedMilliseconds).map {
-      Expiry(milliseconds: $0)
-    }
+    isCollection = record.isCollection
+    self.expiry = expiry.map { Expiry(milliseconds: $0) }
   }
 
   init(_ key: Bytes, _ record: KVCommand.Record) {

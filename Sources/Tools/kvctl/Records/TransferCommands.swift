@@ -14,6 +14,7 @@ enum TransferCommands {
       ("kvctl import data.jsonl", "import a file written by 'export'"),
       ("zcat data.gz | kvctl import -", "import from standard input"),
       ("kvctl import settings.csv", "import a table with the columns key and value"),
+      ("kvctl import users.csv --key id", "store each row of a table as a JSON object"),
       ("kvctl import app.env", "import NAME=VALUE lines"),
       ("etcdctl get '' --prefix -w json | kvctl import", "copy all keys from etcd"),
       ("kvctl import data.jsonl.failed", "retry the lines that failed earlier"),
@@ -26,6 +27,12 @@ enum TransferCommands {
         "format", value: "FORMAT", isSetting: false,
         "jsonl, json, etcd, consul, csv, tsv, env or object. By default the format is detected"
       ).offering(ImportFormat.allCases.map(\.rawValue)),
+      Flag(
+        "key", value: "COLUMN", isSetting: false,
+        "store each row of a table, or each JSON object, as a JSON object under the key in this"
+          + " column or field. Its letter case matters only if several names fit"),
+      Flag(
+        "key-prefix", value: "PREFIX", isSetting: false, "with --key, put PREFIX before each key"),
       Flag(
         "header", value: "WHETHER", isSetting: false,
         "yes or no: whether the first row of a table is a header. By default it is a header if it"
@@ -48,7 +55,8 @@ enum TransferCommands {
       "A value that is a number, a boolean, an array or an object is stored as its JSON text. The"
         + " format object is one JSON object whose fields are the keys.",
       "The last record for a key wins. In a keyspace that keeps siblings, every record becomes a"
-        + " sibling instead.",
+        + " sibling instead. With --key, a row fails if its key is missing or repeats an earlier"
+        + " one.",
       "Exits with 1 if any record failed or the input is incomplete, and with 7 if permission for"
         + " any record was denied.",
     ]
@@ -60,6 +68,7 @@ enum TransferCommands {
     let parallel = try settings.integer("parallel", in: 1...1000) ?? 128
     let options = try context.options()
     let client = context.client
+    let keys: RowKeys? = try rowKeys(context)
     var file = try LineReader(path: path, isText: true)
     InterruptionNote.enable(
       prefix: "kvctl: the import was interrupted (records imported: ",
@@ -72,8 +81,15 @@ enum TransferCommands {
     } catch {
       if error.kind == .invalidArgument || error.kind == .permissionDenied { throw error }
     }
-    var reader = try ImportReader(
-      ImportInput { try file.nextChunk() }, path: path, format: format, hasHeader: hasHeader)
+    try BinaryInput.check(
+      try file.peekUndecoded(count: BinaryInput.sampleBytes), name: path == "-" ? "the input" : path
+    )
+    let input: ImportInput = ImportInput { try file.nextChunk() }
+    var reader: ImportReader =
+      try keys.map {
+        try ImportReader(input, path: path, format: format, hasHeader: hasHeader, keys: $0)
+      }
+      ?? ImportReader(input, path: path, format: format, hasHeader: hasHeader)
     let given = settings.text("failures")
     let isInput = given.map { $0 != "-" && file.isSameFile(as: $0) } ?? false
     let retryFile = RetryFile(input: path, given: given, isInput: isInput)
@@ -102,11 +118,22 @@ enum TransferCommands {
     return importer.isComplete ? .ok : .other
   }
 
+  private static func rowKeys(_ context: Context) throws(UsageError) -> RowKeys? {
+    let prefix: String? = context.settings.text("key-prefix")
+    guard let column: String = context.settings.text("key") else {
+      guard prefix == nil else { throw UsageError("--key-prefix needs --key") }
+      return nil
+    }
+    return RowKeys(column: column, prefix: try context.bytes(prefix ?? "", "the prefix"))
+  }
+
   static let exportRecords = Kvctl.command(
     "export", "export records to a JSON Lines file",
     examples: [
       ("kvctl export data.jsonl", "export to a file"),
       ("kvctl export - | gzip > data.gz", "export to standard output"),
+      ("kvctl export data.jsonl --snapshot", "export the records of one instant"),
+      ("kvctl export data.jsonl --from-backup monday", "export from a backup"),
     ],
     positionals: [
       Positional("FILE", optional: true, "output file, or - for standard output (the default)")
@@ -114,11 +141,12 @@ enum TransferCommands {
     flags: [
       Flag("prefix", value: "PREFIX", isSetting: false, "export only keys that start with PREFIX"),
       Kvctl.keyspaceFlag,
-    ] + Kvctl.readFlags,
+    ] + Kvctl.readFlags + SnapshotPages.flags,
     notes: [
-      "An export is not a snapshot: a record that changes during the export has its old or its new"
-        + " value. FILE is replaced only after all records are written, so a failed export leaves"
-        + " it unchanged.",
+      "Without --snapshot, a record that changes during the export has its old or its new value."
+        + " FILE is replaced only after all records are written, so a failed export leaves it"
+        + " unchanged.",
+      SnapshotPages.note,
       "An export covers one keyspace. The other keyspaces are named on standard error.",
       "If a key in an ap keyspace has siblings, each is exported as a separate line. To preserve"
         + " them, import the file into a keyspace that keeps siblings; other keyspaces keep one"
@@ -126,7 +154,8 @@ enum TransferCommands {
         + " time in milliseconds since 1970. Keys that have a lease are skipped and counted.",
       "Redis hashes, lists, sets, sorted sets and streams are skipped and counted too. A backup"
         + " includes them.",
-    ]
+    ],
+    advice: ["format": "an export always contains JSON Lines"]
   ) { context in
     let path = context.positional(0) ?? "-"
     try PathSetting.refuseURL(path, for: "FILE")
@@ -134,7 +163,7 @@ enum TransferCommands {
     var output = try FileWriter(path: path)
     var progress = Progress("export")
     let prefix = try context.bytes(context.settings.text("prefix") ?? "", "the prefix")
-    var pages = try await ExportPages(prefix: prefix, context.client, options)
+    var pages = try await ExportPages(prefix: prefix, context)
     var done = 0
     var line: [UInt8] = []
     do {
@@ -146,23 +175,31 @@ enum TransferCommands {
           try output.write(line: line)
         }
         done += records.count
-        progress.update(count: done, share: nil)
+        progress.update(count: done, share: pages.snapshot.map { Double(done) / Double($0.count) })
       }
     }
     try output.commit()
     for warning in pages.warnings { Console.err(warning) }
+    if tableExtensions.contains(where: path.lowercased().hasSuffix) {
+      Console.err(
+        "kvctl: warning: \(path.escaped) contains JSON Lines, the only format of an export")
+    }
     Console.err("\(Measure.records(done)) exported in \(Measure.decimal(progress.seconds)) s")
     do throws(KVError) {
-      let all = try await context.client.keyspaces(options: context.baseOptions)
-      if let note = omissionNote(exported: options.keyspace, of: all.map(\.name)) {
-        Console.err(note)
-      }
+      let all: [String] =
+        if let snapshot: SnapshotPages = pages.snapshot {
+          snapshot.keyspaces
+        } else {
+          try await context.client.keyspaces(options: context.baseOptions).map(\.name)
+        }
+      if let note = omissionNote(exported: options.keyspace, of: all) { Console.err(note) }
     } catch {
       Console.err("cannot list the keyspaces that were not exported: \(error.message)")
     }
     return .ok
   }
 
+  private static let tableExtensions: [String] = [".csv", ".tsv", ".xls", ".xlsx", ".ods"]
   /// Further keyspaces are only counted in the note.
   private static let maximumNamedKeyspaces = 20
 

@@ -39,7 +39,7 @@ import Testing
     try manifest.write(in: directory)
     // Release the directory's lock.
     _ = consume directory
-    try body(VerifiedBackup(BackupSource(directory: path)))
+    try body(VerifiedBackup(BackupSource.opening(directory: path)))
   }
 
   private func row(_ keyspace: KeyspaceID, _ encode: (inout ByteWriter) -> Void = { _ in })
@@ -73,7 +73,7 @@ import Testing
       manifest.partitions[0].cpFile.bytes = .max
       try manifest.write(in: PosixDirectory(backup.source.name))
       #expect(throws: StorageError.self) {
-        try VerifiedBackup(BackupSource(directory: backup.source.name))
+        try VerifiedBackup(BackupSource.opening(directory: backup.source.name))
       }
     }
   }
