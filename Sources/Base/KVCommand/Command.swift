@@ -99,7 +99,7 @@ package enum CommandBody: Hashable, Sendable {
   indirect case twoPhase(TwoPhaseMessage)
   indirect case stage(StagedPart)
   /// Meta group only.
-  case meta(MetaCommand)
+  indirect case meta(MetaCommand)
 
   package var onlyMaintainsLeases: Bool {
     switch self {

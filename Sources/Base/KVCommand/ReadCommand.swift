@@ -46,11 +46,7 @@ package enum ReadCommand: Hashable, Sendable {
       scan.to = scan.to?.detached()
       return .scan(scan)
     case .pending(let read): return .pending(read.detached())
-    case .transaction(let transaction):
-      var writer = ByteWriter()
-      transaction.encode(into: &writer)
-      var reader = ByteReader(writer.take())
-      return .transaction((try? Transaction(from: &reader)) ?? transaction)
+    case .transaction(let transaction): return .transaction(transaction.detached())
     case .history(let keyspace, let request, let settings):
       var reader = ByteReader(request.encoded)
       return .history(keyspace, (try? HistoryRequest(from: &reader)) ?? request, settings)
@@ -109,6 +105,13 @@ package struct ScanCommand: Hashable, Sendable {
   }
 
   @inlinable package var canExpire: Bool { deadline.rawValue | lease != 0 }
+
+  /// Converts the deadline into milliseconds since 1970. `elapsed` is the group's elapsed time at
+  /// the time `wall`. Returns `nil` if the record is permanent or has a lease.
+  package func wallExpiry(elapsed: UInt64, wall: UInt64) -> UInt64? {
+    guard lease == 0, deadline != 0 else { return nil }
+    return wall + min(deadline.remainingMilliseconds(at: elapsed), .max - wall)
+  }
 
   /// Returns an error message if `value` exceeds the size limit, and `nil` otherwise.
   static func problem(withValue value: Bytes) -> String? {

@@ -38,6 +38,7 @@ package struct Request: Sendable {
   package var traceparent: TraceParent?
   /// Whether the client can try another replica, so that a node with a slow disk should refuse.
   package var hasAlternative: Bool = false
+  private let layout: PassedByAddress = nil
 
   package init(
     _ body: Body, deadline: TimeAmount? = nil, consistency: Consistency? = nil,

@@ -26,6 +26,7 @@ package struct APEngine: Sendable {
   private var holder: Holder
   private let workers: WorkerLayout
   package var otherWorkers: [APSummary] = []
+  private let layout: PassedByAddress = nil
 
   package init(_ recovery: NodeRecovery, _ configuration: NodeConfiguration, random: SeededRandom) {
     let limits = configuration.replicaLimits

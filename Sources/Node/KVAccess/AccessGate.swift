@@ -24,6 +24,7 @@ package struct AccessGate: Sendable {
   private var dismissals: [(ConnectionID, Goaway)] = []
   private var rates = RateLimiter()
   private var audit = AuditTrail()
+  private let layout: PassedByAddress = nil
 
   package init(_ configuration: NodeConfiguration, map: ClusterMap, holdsPartitions: Bool) {
     node = configuration.node
@@ -159,7 +160,7 @@ package struct AccessGate: Sendable {
 
   /// False if the request needs neither `authorize` nor `started`, as a permitted read does. It is
   /// `mutating` only so that a caller in another module does not copy the gate first.
-  package mutating func mustCheck(_ request: borrowing Request, from caller: Caller, now: Now)
+  package mutating func mustCheck(_ request: Request, from caller: Caller, now: Now)
     -> Bool
   {
     guard policy.enforcement == .off else {

@@ -25,6 +25,7 @@ package struct CPEngine: Sendable {
   private var idle: IdleGroups
   private var pauses: PauseDetector
   private var traffic: PeerTraffic
+  private let layout: PassedByAddress = nil
 
   package init(
     _ configuration: NodeConfiguration, recovery: NodeRecovery, partitions: Int,
@@ -208,7 +209,7 @@ package struct CPEngine: Sendable {
   /// Handles a durable log write. Returns the cluster map if the write installed a new one.
   package mutating func persisted(
     _ completion: LogBatch.Completion, in turn: inout CPTurn, _ outputs: inout NodeOutputs
-  ) -> ClusterMap? {
+  ) -> Boxed<ClusterMap>? {
     // Delete a removed group's state, unless a new replica of the group has been added meanwhile.
     if case .removed(let group) = completion.kind, table.slot(of: group) == nil {
       outputs.removals.append(group)
@@ -226,7 +227,7 @@ package struct CPEngine: Sendable {
   package mutating func applied(
     _ result: ApplyResult, in turn: inout CPTurn, _ outbox: inout [SagaOutboxEntry],
     _ outputs: inout NodeOutputs
-  ) -> ClusterMap? {
+  ) -> Boxed<ClusterMap>? {
     guard let slot = touch(table.slot(of: result.group)) else { return nil }
     if let sagas = result.sagas, table[slot].isLeader { totals.countEnded(sagas) }
     return table[slot].applied(result, in: &turn, &outbox, &outputs)
@@ -520,7 +521,7 @@ package struct CPEngine: Sendable {
   }
 
   /// Whether no read or proposal is open, and no leadership is left that a peer could take over.
-  package func isDrained(in turn: borrowing CPTurn) -> Bool {
+  package func isDrained(in turn: CPTurn) -> Bool {
     let hasPeers = turn.status.peers.hasAnyUp
     return turn.shared.reads.isEmpty
       && !table.live.contains { table[$0].hasOpenProposals || table[$0].isLeader && hasPeers }
@@ -551,7 +552,7 @@ package struct CPEngine: Sendable {
     return count
   }
 
-  package mutating func measure(in turn: borrowing CPTurn, into held: inout HeldItems) {
+  package mutating func measure(in turn: CPTurn, into held: inout HeldItems) {
     for slot in table.live { table[slot].measure(into: &held) }
     held.reads += turn.shared.reads.all.map { ($0.caller.connection, $0.bytes) }
   }

@@ -27,6 +27,7 @@ package struct CPSharedState: Sendable {
   /// Messages for the leaders of partitions. The worker delivers them before its iteration ends.
   package var outbox: [(message: LeaderMessage, to: PartitionID)] = []
   var partReads: PartReads = PartReads()
+  private let layout: PassedByAddress = nil
 
   init(_ configuration: NodeConfiguration, firstTransfer: UInt64) {
     linearizableReads = configuration.linearizableReads

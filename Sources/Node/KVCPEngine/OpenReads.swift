@@ -16,7 +16,7 @@ struct OpenReads: Sendable {
     var keyspace: KeyspaceID
     var deadline = Instant.distantFuture
     /// The request, if it may have to run again because of an overdue record or a lock.
-    var repeatable: PendingRead?
+    var repeatable: Boxed<PendingRead>?
 
     func reply(_ found: AppliedRead, _ budget: inout ReadBudget, _ outputs: inout NodeOutputs) {
       budget.release(bytes, of: caller)
@@ -44,7 +44,7 @@ struct OpenReads: Sendable {
   var isEmpty: Bool { free.count == slots.count }
   var isFull: Bool { slots.count - free.count >= NodeLimits.openReads }
 
-  mutating func begin(_ read: consuming Read) -> UInt64 {
+  mutating func begin(_ read: Read) -> UInt64 {
     if free.isEmpty {
       free.append(UInt32(slots.count))
       slots.append(Slot())

@@ -34,6 +34,7 @@ package struct Host: Sendable {
   private var pauses: PauseDetector
   private var shutdownAt: Instant?
   private var hasStarted = false
+  private let layout: PassedByAddress = nil
 
   package init(
     _ configuration: NodeConfiguration, recovery: NodeRecovery, map: ClusterMap,

@@ -38,6 +38,7 @@ package struct NodeStatus: Sendable {
   package var isLogFull = false
   /// The receive budget as of its last refill, which determines the tickets that are due.
   package var receiveBudget = ReceiveBudget()
+  private let layout: PassedByAddress = nil
 
   package init(_ configuration: NodeConfiguration) {
     node = configuration.node

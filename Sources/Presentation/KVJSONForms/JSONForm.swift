@@ -2,7 +2,6 @@ package import KVBase
 package import KVClient
 package import KVCommand
 internal import KVCommandLine
-internal import KVLoop
 
 /// The JSON of keys, records and watch events, which `kvctl` and the HTTP API have in common.
 package struct JSONForm: Sendable {
@@ -58,16 +57,5 @@ package struct JSONForm: Sendable {
       members.append(.init("partition", .integer(Int64(event.partition))))
     }
     return members
-  }
-}
-
-extension Record {
-  /// Converts the deadline of a record that a transaction has read into milliseconds since 1970,
-  /// with this machine's clock. Returns `nil` if the record is permanent or has a lease.
-  package func wallExpiry(elapsedMilliseconds: UInt64) -> UInt64? {
-    guard lease == 0, deadline != 0 else { return nil }
-    let remaining = deadline.remainingMilliseconds(at: elapsedMilliseconds)
-    let (time, overflow) = SystemClock.wallMilliseconds().addingReportingOverflow(remaining)
-    return overflow ? .max : time
   }
 }

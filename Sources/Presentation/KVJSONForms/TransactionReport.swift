@@ -1,6 +1,7 @@
 package import KVBase
 package import KVClient
 package import KVCommand
+internal import KVLoop
 
 /// The operations of the branch that a transaction has run, with their results.
 package struct TransactionReport {
@@ -49,7 +50,8 @@ package struct TransactionReport {
 
   private func json(_ step: Step, _ form: JSONForm) -> JSON {
     func fields(_ key: Bytes, _ record: Record) -> [JSON.Member] {
-      let expiry = record.wallExpiry(elapsedMilliseconds: result.elapsedMilliseconds)
+      let expiry = record.wallExpiry(
+        elapsed: result.elapsedMilliseconds, wall: SystemClock.wallMilliseconds())
       return form.members(key, record, keysOnly: step.isKeysOnly)
         + form.lifetimeMembers(expiry: expiry, isLeased: record.lease != 0)
     }

@@ -49,7 +49,7 @@ package struct ApplyResult: Sendable {
   /// The chained hash of all entries applied so far (see `GroupStatus.digest`).
   package var digest: UInt64
   /// The new cluster map, if this is the meta group and the batch changed the map.
-  package var meta: ClusterMap?
+  package var meta: Boxed<ClusterMap>?
   /// All dropped keyspaces of this group, if the batch dropped a keyspace.
   package var droppedKeyspaces: KeyspaceIDSet?
   /// False if some of the request's entries were not applied yet. Their results come in a later
@@ -99,7 +99,7 @@ package struct ApplyResult: Sendable {
 
   package init(
     group: GroupID, generation: Generation, index: LogIndex, term: Term, results: [CommandResult],
-    digest: UInt64, meta: ClusterMap?, droppedKeyspaces: KeyspaceIDSet? = nil,
+    digest: UInt64, meta: Boxed<ClusterMap>?, droppedKeyspaces: KeyspaceIDSet? = nil,
     isComplete: Bool = true, logTimeMilliseconds: UInt64 = 0
   ) {
     self.isComplete = isComplete

@@ -89,7 +89,7 @@ import Testing
   @Test func settingsThatTheCurrentFlagsRejectAreFound() throws {
     let cluster = try #require(Self.cluster(zones: ["east", "any"]))
     let first = try cluster.imported(Self.entry(1), of: .meta)
-    let map = try #require(try Self.apply([first], to: .meta).meta)
+    let map = try #require(try Self.apply([first], to: .meta).meta).value
     #expect(map.members.map(\.zone) == ["east", ""] && map.members.map(\.address) == ["", ""])
     #expect(map.partitions == 8 && map.replication == 5)
     #expect(Self.cluster(zones: ["west", "any"]) == nil)
@@ -103,8 +103,8 @@ import Testing
       Self.entry(3, naming(7)), Self.entry(4, naming(8)),
     ]
     let applied = try Self.apply(try old.map { try cluster.imported($0, of: .meta) }, to: .meta)
-    #expect(applied.meta?.keyspaces.map(\.name) == ["default", "early"])
-    #expect(applied.meta?.clusterID == 7 && applied.meta?.epoch == Epoch(3))
+    #expect(applied.meta?.value.keyspaces.map(\.name) == ["default", "early"])
+    #expect(applied.meta?.value.clusterID == 7 && applied.meta?.value.epoch == Epoch(3))
   }
 
   // MARK: Logs

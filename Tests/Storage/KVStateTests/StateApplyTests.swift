@@ -107,7 +107,7 @@ import Testing
         let entry = log.append(.meta(step.0))
         let result = try machines.apply([log.request(after: entry.index.previous)])[0]
         #expect(result.results == [step.1], "\(step.0)")
-        #expect(result.meta?.epoch.rawValue == (step.epoch == epoch ? nil : step.epoch))
+        #expect(result.meta?.value.epoch.rawValue == (step.epoch == epoch ? nil : step.epoch))
         epoch = step.epoch
         #expect(machines.status(.meta)?.meta?.epoch.rawValue == epoch)
       }

@@ -34,6 +34,7 @@ struct Replication: Sendable {
   private(set) var isMajorityStrained = false
   /// The limit on each peer's unacknowledged bytes.
   var windowBytes: Int
+  private let layout: PassedByAddress = nil
 
   init(settings: RaftSettings) {
     self.settings = settings

@@ -33,7 +33,7 @@ package struct SagaResponse: Hashable, Sendable {
 
 /// A saga entry in a group's log. A group is the coordinator of some sagas and a participant in
 /// others.
-package enum SagaEntry: Hashable, Sendable {
+package indirect enum SagaEntry: Hashable, Sendable {
   /// A message from a coordinator to a participant.
   case message(SagaMessage, SagaWatermark)
   /// A response from a participant to a coordinator.

@@ -29,6 +29,14 @@ package struct Transaction: Hashable, Sendable {
     idempotencyKey == nil && then.allSatisfy(\.isRead) && otherwise.allSatisfy(\.isRead)
   }
 
+  /// Returns a copy of a read-only transaction that shares no storage with a receive buffer.
+  package func detached() -> Transaction {
+    var writer: ByteWriter = ByteWriter()
+    encode(into: &writer)
+    var reader: ByteReader = ByteReader(writer.take())
+    return (try? Transaction(from: &reader)) ?? self
+  }
+
   /// Whether this only renews or revokes leases. It may also look up the first key of a lock.
   package var onlyMaintainsLeases: Bool {
     func isUpkeep(_ operation: TransactionOperation) -> Bool {

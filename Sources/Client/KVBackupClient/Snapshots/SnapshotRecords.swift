@@ -53,10 +53,8 @@ package struct SnapshotRecords {
     heap.advanceFirst(to: try readKey(of: at))
     guard mode == .cp else { return (key, .ap(try APRecord(decoding: stored).live)) }
     let record: Record = try RecordFormat.decode(stored)
-    let remaining: UInt64 = record.deadline.remainingMilliseconds(
-      at: cursors[at].elapsedMilliseconds)
-    let expiry: UInt64 = wallMilliseconds + min(remaining, .max - wallMilliseconds)
-    return (key, .cp(record, expiry: record.deadline == 0 || record.lease != 0 ? nil : expiry))
+    let elapsed: UInt64 = cursors[at].elapsedMilliseconds
+    return (key, .cp(record, expiry: record.wallExpiry(elapsed: elapsed, wall: wallMilliseconds)))
   }
 
   private mutating func readKey(of at: Int) throws -> Bytes? {

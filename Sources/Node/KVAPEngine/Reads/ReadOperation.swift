@@ -76,6 +76,7 @@ struct ReadOperation: Sendable {
   private var known: ReadResponse?
   /// Bytes of the local record's values, which are held while the read waits for other replicas.
   private(set) var heldBytes = 0
+  private let layout: PassedByAddress = nil
 
   init(_ request: APRequest, of name: KeyName, quorum: ReadQuorum, caller: ReadCaller) {
     self.name = name

@@ -46,7 +46,7 @@ struct FollowerSpace: Sendable {
   /// Updates `isPaused` before a message is handled. Returns false for a part of a snapshot that is
   /// declined.
   mutating func admits(
-    _ message: PeerMessage, on replica: borrowing RaftReplica, _ duties: borrowing LeaderDuties,
+    _ message: PeerMessage, on replica: borrowing RaftReplica, _ duties: LeaderDuties,
     in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Bool {
     guard turn.status.disk.isFull, message.group != .meta else { return reset() }

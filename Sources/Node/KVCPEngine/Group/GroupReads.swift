@@ -201,15 +201,14 @@ struct GroupReads: Sendable {
       served: read.served, node: turn.status.node, group: replica.group, term: replica.raft.term,
       index: replica.appliedIndex, replicas: read.served == .readIndex ? replica.raft.majority : 1)
     receipt.lineage = replica.applying.lineage
-    var repeatable: PendingRead?
+    var repeatable: Boxed<PendingRead>?
     // A transaction can also meet the lock of a saga.
     let mayWait: Bool = if case .transaction = read.command { true } else { mayMeetLocks }
     if read.checksExpiry || mayWait && read.served.isLinearizable {
-      repeatable = read
+      var kept: PendingRead = read
       // The keys of an atomic read are already detached from the receive buffer.
-      if read.caller.connection != PartReads.connection {
-        repeatable?.command = read.command.detached()
-      }
+      if read.caller.connection != PartReads.connection { kept.command = read.command.detached() }
+      repeatable = .stored(kept)
     }
     let deadline = read.hasClientDeadline ? read.deadline : .distantFuture
     let number = turn.shared.reads.begin(

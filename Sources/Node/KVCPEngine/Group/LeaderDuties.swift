@@ -23,6 +23,7 @@ struct LeaderDuties: Sendable {
   var sagas: SagaDriver
   var moves = MoveDriver()
   var expiry = ExpiryDriver()
+  private let layout: PassedByAddress = nil
 
   init(of group: GroupID, dropped: KeyspaceIDSet) {
     drops = DropProposals(dropped: dropped)

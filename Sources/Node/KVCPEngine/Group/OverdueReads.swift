@@ -13,18 +13,20 @@ enum OverdueReads {
   enum Decision: Sendable {
     case reply
     /// Expire the records with these keys, or the leases if there are none, and then read again.
-    case expire(keys: [Bytes], thenRepeat: PendingRead)
+    indirect case expire(keys: [Bytes], thenRepeat: PendingRead)
     /// The node is overloaded or no longer leads, or the read's deadline has passed.
     case refuse
   }
 
   /// `elapsed` is the leader's estimate of the elapsed time; see `ExpiryDriver.elapsed`.
   static func decide(
-    _ found: inout AppliedRead, of read: PendingRead?, elapsed: UInt64?, in turn: inout CPTurn
+    _ found: inout AppliedRead, of repeatable: Boxed<PendingRead>?, elapsed: UInt64?,
+    in turn: inout CPTurn
   ) -> Decision {
     // A former leader can neither tell whether a record is overdue, nor expire it.
     guard let elapsed else {
-      return read?.checksExpiry == true && !found.overdueKeys(at: .max).isEmpty ? .refuse : .reply
+      return repeatable?.value.checksExpiry == true && !found.overdueKeys(at: .max).isEmpty
+        ? .refuse : .reply
     }
     var results: [OperationResult] = []
     if case .transaction(.transaction(var result)) = found.result {
@@ -32,7 +34,8 @@ enum OverdueReads {
       found.result = .transaction(.transaction(result))
       results = result.results ?? []
     }
-    guard var read, read.checksExpiry, !turn.status.isRestoring else { return .reply }
+    guard var read: PendingRead = repeatable?.value, read.checksExpiry, !turn.status.isRestoring
+    else { return .reply }
     let limit = read.overdueAt ?? elapsed
     read.overdueAt = limit
     let keys = found.overdueKeys(at: limit)
@@ -55,7 +58,7 @@ enum OverdueReads {
   static func entry(expiring keys: [Bytes], for read: OpenReads.Read, canSweep: Bool) -> CommandBody
   {
     let size: UInt16 = SweepPace.unpacedRecords
-    return canSweep && keys.count > size && read.repeatable?.overdueAt == nil
+    return canSweep && keys.count > size && read.repeatable?.value.overdueAt == nil
       ? .sweep(records: size) : .expire(read.keyspace, keys: keys)
   }
 

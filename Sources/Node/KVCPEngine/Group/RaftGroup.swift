@@ -175,14 +175,15 @@ struct RaftGroup: Sendable {
       read.repeatable != nil || !TwoPhaseFault.locksCheckedBeforeView.isPlanted
     {
       // The transaction may already be visible in another partition.
-      guard let again = read.repeatable, !found.isShared, isLeader, turn.now.instant < read.deadline
+      guard let again = read.repeatable?.value, !found.isShared, isLeader,
+        turn.now.instant < read.deadline
       else {
         return read.fail(Refusals.busy(in: group), &turn.shared, &outputs)
       }
       let keys = Footprint(again.command, found.result)
       return wait(again, for: .lock, keys: keys, in: &turn, &outputs)
     }
-    if let locks: SagaLocks = found.sagaLocks, let again: PendingRead = read.repeatable,
+    if let locks: SagaLocks = found.sagaLocks, let again: PendingRead = read.repeatable?.value,
       let proposal = AtomicReads.release(locks, for: again, &writes, on: &replica, in: &turn)
     {
       guard let index: LogIndex = proposal.index else {
@@ -202,7 +203,7 @@ struct RaftGroup: Sendable {
       atomicReads.respond(to: read, found, applied: replica.appliedIndex, in: &turn)
     case .reply: read.reply(found, &turn.shared.readBudget, &outputs)
     // A lock may have kept the first attempt from expiring the records.
-    case .expire where duties.expiry.hasLocks && read.repeatable?.overdueAt != nil:
+    case .expire where duties.expiry.hasLocks && read.repeatable?.value.overdueAt != nil:
       read.fail(Refusals.busy(in: group), &turn.shared, &outputs)
     case .expire(let keys, let repeated):
       if turn.status.historyKeyspaces.contains(read.keyspace),
@@ -325,7 +326,7 @@ struct RaftGroup: Sendable {
   /// Returns the cluster map if the write has installed a snapshot of the meta group.
   mutating func persisted(
     _ completion: LogBatch.Completion.Kind, in turn: inout CPTurn, _ outputs: inout NodeOutputs
-  ) -> ClusterMap? {
+  ) -> Boxed<ClusterMap>? {
     defer { execute(in: &turn, &outputs) }
     switch completion {
     case .removed, .partition, .batch: break
@@ -339,7 +340,7 @@ struct RaftGroup: Sendable {
       outputs.events.append(
         .snapshotInstalled(group: group, index: state.appliedIndex, term: state.appliedTerm))
       reads.applied(on: replica, in: &turn, &outputs)
-      return state.meta
+      return state.meta.map(Boxed.stored)
     case .raft(let token):
       unsynced.persisted(token)
       replica.raft.persisted(token, now: turn.now.instant, into: &replica.raftOutputs)
@@ -374,7 +375,7 @@ struct RaftGroup: Sendable {
   mutating func applied(
     _ result: ApplyResult, in turn: inout CPTurn, _ outbox: inout [SagaOutboxEntry],
     _ outputs: inout NodeOutputs
-  ) -> ClusterMap? {
+  ) -> Boxed<ClusterMap>? {
     guard let first = replica.applying.applied(result) else { return nil }
     replica.raft.setElapsedTimePaused(false, now: turn.now.instant)
     if result.index >= first, !writes.scanning.isEmpty {

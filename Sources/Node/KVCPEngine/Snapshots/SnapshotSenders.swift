@@ -186,7 +186,7 @@ struct SnapshotSenders: Sendable {
 
   /// One chunk per 5 ms of the round trip sustains the default transfer rate. Below cluster version
   /// 5, a follower may drop a chunk that it has not requested.
-  private static func chunksAhead(_ status: borrowing NodeStatus) -> Int {
+  private static func chunksAhead(_ status: NodeStatus) -> Int {
     guard status.clusterVersion >= .fifth else { return 0 }
     return min(Int(status.peers.network.roundTrip.milliseconds / 5), CPLimits.snapshotChunksAhead)
   }

@@ -23,6 +23,7 @@ struct GroupWrites: Sendable {
   private var raised = (threshold: UInt64(0), term: Term.zero)
   /// The history keyspaces for which this replica has proposed `openHistory` in that term.
   private var opened = (keyspaces: KeyspaceIDSet(), term: Term.zero)
+  private let layout: PassedByAddress = nil
 
   var isEmpty: Bool { proposals.isEmpty && waiting.isEmpty && jobs.isEmpty && !order.isPaused }
   var isPaused: Bool { order.isPaused }

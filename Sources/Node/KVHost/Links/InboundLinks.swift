@@ -6,7 +6,7 @@ package import KVWire
 /// Where a received frame has to be delivered.
 package enum Delivery: Sendable {
   case none
-  case validate(Hello)
+  indirect case validate(Hello)
   case request
   case cancel
   case peer(NodeID)

@@ -40,7 +40,7 @@ struct Verifier: Sendable {
   /// Replies to an operator, who waits for a comparison at an index above `after`. Returns `nil` if
   /// this node has no replica of the group.
   mutating func serve(
-    _ group: GroupID, after: LogIndex?, now: Instant, _ status: NodeStatus, _ cp: borrowing CPEngine
+    _ group: GroupID, after: LogIndex?, now: Instant, _ status: NodeStatus, _ cp: CPEngine
   ) -> Reply? {
     guard let replica = cp.summary(of: group) else { return nil }
     if let after, let latest = results.latest(of: group), latest.index > after {
@@ -85,7 +85,7 @@ struct Verifier: Sendable {
   }
 
   mutating func receive(
-    _ message: VerificationMessage, now: Instant, _ status: NodeStatus, _ cp: borrowing CPEngine,
+    _ message: VerificationMessage, now: Instant, _ status: NodeStatus, _ cp: CPEngine,
     _ outputs: inout NodeOutputs
   ) {
     switch message.body {
@@ -108,7 +108,7 @@ struct Verifier: Sendable {
   }
 
   private mutating func send(
-    _ message: VerificationMessage, now: Instant, _ status: NodeStatus, _ cp: borrowing CPEngine,
+    _ message: VerificationMessage, now: Instant, _ status: NodeStatus, _ cp: CPEngine,
     _ outputs: inout NodeOutputs
   ) {
     if message.to.node == status.node {
@@ -145,7 +145,7 @@ struct Verifier: Sendable {
 
   /// Divides the interval into one time slot per group. The slots follow the wall clock, so the
   /// groups take turns across the whole cluster, and a restart does not reset the schedule.
-  private mutating func schedule(_ map: ClusterMap, now: Now, _ cp: borrowing CPEngine) {
+  private mutating func schedule(_ map: ClusterMap, now: Now, _ cp: CPEngine) {
     guard let interval, map.isBootstrapped else { return }
     let groups = UInt64(map.replicaSets.count)
     let current = now.wallMilliseconds / max(1, interval.milliseconds / groups)
@@ -167,7 +167,7 @@ struct Verifier: Sendable {
   /// comparison while an alarm is open. Other replicas resend theirs only while they have an alarm,
   /// which informs a leader that has restarted.
   private mutating func refreshAlarms(
-    now: Instant, _ status: NodeStatus, _ cp: borrowing CPEngine, _ outputs: inout NodeOutputs
+    now: Instant, _ status: NodeStatus, _ cp: CPEngine, _ outputs: inout NodeOutputs
   ) {
     guard now >= nextResend else { return }
     nextResend = now + VerificationLimits.resendInterval
@@ -183,7 +183,7 @@ struct Verifier: Sendable {
 
   /// Sends the group's results to its other replicas.
   private mutating func announce(
-    _ group: GroupID, now: Instant, _ status: NodeStatus, _ cp: borrowing CPEngine,
+    _ group: GroupID, now: Instant, _ status: NodeStatus, _ cp: CPEngine,
     _ outputs: inout NodeOutputs
   ) {
     guard let own = cp.summary(of: group) else { return }
@@ -212,7 +212,7 @@ struct Verifier: Sendable {
   }
 
   private mutating func advanceRound(
-    now: Instant, _ status: NodeStatus, _ cp: borrowing CPEngine, _ outputs: inout NodeOutputs
+    now: Instant, _ status: NodeStatus, _ cp: CPEngine, _ outputs: inout NodeOutputs
   ) {
     guard var current = round.take() else { return }
     let group = current.comparison.group

@@ -31,7 +31,7 @@ struct BackupRequests: Sendable {
     }
   }
 
-  mutating func finishTurn(_ ap: borrowing APEngine, _ outputs: inout NodeOutputs) {
+  mutating func finishTurn(_ ap: APEngine, _ outputs: inout NodeOutputs) {
     guard !waiting.isEmpty else { return }
     let current = ap.backupStatuses
     waiting.removeAll { request, caller, earlier in

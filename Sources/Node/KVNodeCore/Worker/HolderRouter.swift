@@ -28,7 +28,7 @@ struct HolderRouter: Sendable {
   /// Starts a diverted write, or returns its error. The client's map may be newer than the node's.
   static func hold(
     _ write: APRequest, in partition: PartitionID, _ arrival: inout RequestArrival,
-    _ router: RequestRouter, _ ap: inout APEngine, in turn: borrowing CPTurn
+    _ router: RequestRouter, _ ap: inout APEngine, in turn: CPTurn
   ) -> Failure? {
     arrival.mode = .ap
     arrival.group = GroupID(partition: partition)

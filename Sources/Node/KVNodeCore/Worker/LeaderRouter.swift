@@ -53,7 +53,7 @@ struct LeaderRouter: Sendable {
   /// Whether a step can be proposed to the group. The map no longer shows whether a dropped
   /// keyspace was pinned, so its steps wait until the group has dropped it too and refuses them.
   private static func belongs(
-    _ operation: SagaOperation, to group: GroupID, _ map: ClusterMap, _ cp: borrowing CPEngine
+    _ operation: SagaOperation, to group: GroupID, _ map: ClusterMap, _ cp: CPEngine
   ) -> Bool {
     guard map.keyspace(operation.keyspace) != nil else {
       return cp.hasDropped(operation.keyspace, in: group)

@@ -8,7 +8,7 @@ internal import KVWire
 enum RequestLoad {
   /// For most gets and mutations, this only counts down.
   @inline(__always) static func count(
-    _ request: borrowing Request, _ arrival: RequestArrival, into load: inout LoadSampler,
+    _ request: Request, _ arrival: RequestArrival, into load: inout LoadSampler,
     _ outputs: inout NodeOutputs, earlierReplies: Int
   ) {
     guard arrival.group != nil else { return }

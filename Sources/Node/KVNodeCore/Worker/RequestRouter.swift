@@ -86,6 +86,7 @@ struct RequestRouter: Sendable {
   private var isFenced = false
   /// The reason that the node is not serving yet, for error messages.
   private var waitReason = "the node has just started"
+  private let layout: PassedByAddress = nil
 
   init(node: NodeID, readTimeout: TimeAmount, map: ClusterMap, copiedAt: UInt64) {
     histories = HistoryKeyspaces(copiedAt: copiedAt)
@@ -114,12 +115,17 @@ struct RequestRouter: Sendable {
   mutating func fenced() { isFenced = true }
   mutating func setWaitReason(for reason: String) { waitReason = reason }
 
+  /// `ClusterMap.keyspace` would copy the whole map, because it is in another module.
+  private func descriptor(of id: KeyspaceID) -> KeyspaceDescriptor? {
+    map.keyspaces.first { $0.id == id }
+  }
+
   private func partition(of key: Bytes) -> PartitionID {
     Ring.partition(of: key, partitions: partitions)
   }
 
   private func group(of key: Bytes, in id: KeyspaceID) -> GroupID {
-    guard hasPinnedKeyspaces, let keyspace = map.keyspace(id) else {
+    guard hasPinnedKeyspaces, let keyspace = descriptor(of: id) else {
       return GroupID(partition: partition(of: key))
     }
     return GroupID(partition: keyspace.partition(of: key, partitions: partitions))
@@ -171,7 +177,7 @@ struct RequestRouter: Sendable {
     _ command: Command, _ encoded: Bytes, _ request: Request, now: Instant
   ) -> Route {
     if case .mutate(let id, let key, let mutation) = command.body,
-      let keyspace = map.keyspace(id), keyspace.mode == .ap, id != fencedKeyspace
+      let keyspace = descriptor(of: id), keyspace.mode == .ap, id != fencedKeyspace
     {
       let route = apRoute.write(
         keyspace, key, mutation, request, partition: partition(of: key), now: now)
@@ -226,7 +232,8 @@ struct RequestRouter: Sendable {
 
   private func problem(withKeyspace id: KeyspaceID) -> Failure? {
     if id == fencedKeyspace { return Refusals.keyspaceFenced }
-    return id == .sagas || map.keyspace(id) != nil ? nil : Refusals.unlisted(id, in: map, on: node)
+    return id == .sagas || descriptor(of: id) != nil
+      ? nil : Refusals.unlisted(id, in: map, on: node)
   }
 
   // MARK: Transactions and watches
@@ -234,7 +241,7 @@ struct RequestRouter: Sendable {
   /// Checks the keyspace and the cluster version for a feature that only cp keyspaces have.
   private func problem(using feature: String, in id: KeyspaceID) -> Failure? {
     if let failure = problem(withKeyspace: id) { return failure }
-    guard let keyspace = map.keyspace(id) else {
+    guard let keyspace = descriptor(of: id) else {
       return Refusals.malformed("\(feature) cannot use an internal keyspace")
     }
     guard keyspace.mode == .cp else { return Self.needsCP(feature, keyspace) }
@@ -254,17 +261,14 @@ struct RequestRouter: Sendable {
       if !transaction.isReadOnly { session = command.session }
       if Command.hasIdempotencyKey(inEncoded: encoded) { version = .third }
     }
-    let keyspace = map.keyspace(transaction.keyspace) ?? .sagas
+    let keyspace = descriptor(of: transaction.keyspace) ?? .sagas
     if let partition = keyspace.partition(of: transaction, partitions: partitions) {
       return .engine(GroupID(partition: partition), local, needs: version)
     }
     // The leaders serve a read at every level. Below this version, it takes locks like a write.
     let isAtomicRead: Bool = transaction.isReadOnly && map.version >= .fifth
-    var kept: Transaction = transaction
     // The keys of a waiting read would otherwise keep the whole receive buffer alive.
-    if isAtomicRead, case .transaction(let copy) = ReadCommand.transaction(kept).detached() {
-      kept = copy
-    }
+    let kept: Transaction = isAtomicRead ? transaction.detached() : transaction
     let plan = keyspace.plan(of: kept, partitions: partitions)
     if let failure = plan.problem.map(Refusals.malformed) ?? problem(reaching: .fourth) {
       return .refused(failure)
@@ -284,7 +288,7 @@ struct RequestRouter: Sendable {
 
   private func route(history id: KeyspaceID, as request: CPRequest) -> Route {
     guard let partition = histories[id]?.pinnedPartition else {
-      let message = (map.keyspace(id) ?? .sagas).noHistoryMessage
+      let message = (descriptor(of: id) ?? .sagas).noHistoryMessage
       return .refused(problem(withKeyspace: id) ?? Refusals.wrongMode(message))
     }
     return .engine(GroupID(partition: partition), request, needs: .second)
@@ -294,7 +298,7 @@ struct RequestRouter: Sendable {
     if let failure = problem(using: "Redis calls", in: call.keyspace) ?? problem(reaching: .third) {
       return .refused(failure)
     }
-    guard let keyspace = map.keyspace(call.keyspace), !keyspace.hasHistory else {
+    guard let keyspace = descriptor(of: call.keyspace), !keyspace.hasHistory else {
       return .refused(Refusals.wrongMode("a history keyspace cannot be a Redis database"))
     }
     guard let partition = request.group?.partition,
@@ -351,7 +355,7 @@ struct RequestRouter: Sendable {
       }
       return .engine(group, .read(command, constraints), needs: version)
     }
-    if let keyspace = map.keyspace(command.keyspace), keyspace.mode == .ap {
+    if let keyspace = descriptor(of: command.keyspace), keyspace.mode == .ap {
       guard let partition = group.partition else {
         return .refused(Refusals.malformed("a read of an ap keyspace must target a partition"))
       }
@@ -391,7 +395,7 @@ struct RequestRouter: Sendable {
     guard let partition = request.group?.partition else {
       return .refused(Refusals.malformed("a repair request must specify the partition to repair"))
     }
-    guard let keyspace = map.keyspace(command.keyspace), keyspace.mode == .ap else {
+    guard let keyspace = descriptor(of: command.keyspace), keyspace.mode == .ap else {
       return .refused(Refusals.wrongMode(RepairCommand.cpKeyspaceMessage))
     }
     return apRoute.repair(keyspace, command, request, partition: partition, now: now)

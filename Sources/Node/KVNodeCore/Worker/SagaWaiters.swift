@@ -28,7 +28,7 @@ struct SagaWaiters: Sendable {
 
   /// Returns false if the request must be executed now.
   mutating func add(
-    _ request: CPRequest, of group: GroupID, caller: Caller, now: Instant, _ cp: borrowing CPEngine
+    _ request: CPRequest, of group: GroupID, caller: Caller, now: Instant, _ cp: CPEngine
   ) -> Bool {
     guard case .read(.pending(let read), let constraints) = request,
       case .get(.sagas, let saga) = read, constraints.level == .linearizable,

@@ -22,7 +22,7 @@ struct WatchRouter: Sendable {
 
   /// Admits a poll, or returns the error for it.
   mutating func poll(
-    _ watch: WatchRequest, deadline: TimeAmount?, caller: Caller, _ router: borrowing RequestRouter,
+    _ watch: WatchRequest, deadline: TimeAmount?, caller: Caller, _ router: RequestRouter,
     now: Instant, _ status: NodeStatus, _ cp: inout CPEngine
   ) -> Failure? {
     guard router.isAdmitted else { return router.notServing }
@@ -72,7 +72,7 @@ struct WatchRouter: Sendable {
   }
 
   mutating func finishTurn(
-    _ router: borrowing RequestRouter, now: Instant, _ outputs: inout NodeOutputs
+    _ router: RequestRouter, now: Instant, _ outputs: inout NodeOutputs
   ) {
     if watches.pollCount > 0, router.map.dropped.count != droppedCount {
       droppedCount = router.map.dropped.count

@@ -38,7 +38,7 @@ struct WorkerCore: Sendable {
   /// Bytes submitted to the log but not yet durable. This excludes the records in `turn.log`.
   private var inFlightLogBytes = 0
   /// The cluster map that the meta group's replica last applied, until the host has taken it.
-  private var appliedMap: ClusterMap?
+  private var appliedMap: Boxed<ClusterMap>?
   private var abandoned = AbandonedRequests()
   /// Only the host's worker uses these.
   var outboxes: Outboxes
@@ -539,7 +539,7 @@ struct WorkerCore: Sendable {
   var hasAppliedMap: Bool { if case .some = appliedMap { true } else { false } }
 
   /// Returns the latest cluster map if one was applied since the previous call.
-  mutating func takeAppliedMap() -> ClusterMap? { appliedMap.take() }
+  mutating func takeAppliedMap() -> ClusterMap? { appliedMap.take()?.value }
 
   /// Returns the next batch of log records and completions to write, or `nil` if there is none. One
   /// event loop iteration may produce several batches.

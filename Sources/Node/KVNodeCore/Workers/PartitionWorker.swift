@@ -34,7 +34,7 @@ package struct PartitionWorker: Sendable {
   }
 
   private mutating func handle(
-    _ item: borrowing WorkerMessage.Item, now: Now, _ outputs: inout NodeOutputs
+    _ item: WorkerMessage.Item, now: Now, _ outputs: inout NodeOutputs
   ) {
     switch item {
     case .request(let request, let caller, let arrival):

@@ -189,7 +189,7 @@ struct BatchApplier {
     var result = ApplyResult(
       group: state.group, generation: state.generation, index: state.progress.index,
       term: state.progress.term, results: results, digest: state.progress.digest,
-      meta: state.meta?.epoch == epochBefore ? nil : state.meta,
+      meta: state.meta?.epoch == epochBefore ? nil : state.meta.map(Boxed.stored),
       droppedKeyspaces: state.changed.contains(.dropped) ? state.dropped : nil,
       isComplete: results.count == entries.count,
       logTimeMilliseconds: state.progress.logTimeMilliseconds)

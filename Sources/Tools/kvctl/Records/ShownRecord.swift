@@ -31,13 +31,14 @@ struct ShownRecord: Sendable {
 
   /// For a record that a transaction has read. Its deadline is converted with this machine's clock.
   init(_ key: Bytes, _ record: KVCommand.Record, elapsedMilliseconds: UInt64) {
-    self.init(key, record, expiry: record.wallExpiry(elapsedMilliseconds: elapsedMilliseconds))
+    let now: UInt64 = SystemClock.wallMilliseconds()
+    self.init(key, record, expiry: record.wallExpiry(elapsed: elapsedMilliseconds, wall: now))
   }
 
   /// `expiry` is in milliseconds since 1970.
   init(_ key: Bytes, _ record: KVCommand.Record, expiry: UInt64?) {
     self.init(key, record)
-    isLeased = record.lease != 0
+    isLeased = record.lease != 0 || record.stamp.lease != 0
     isCollection = record.isCollection
     self.expiry = expiry.map { Expiry(milliseconds: $0) }
   }
