@@ -148,6 +148,13 @@ def test_an_increment_and_its_key_in_pipes(source, proxy):
     expect(2, "cannot be a pipe", verify, f"{piped} {file} --base <(cat {base}/archive)")
 
 
+def test_the_error_of_an_unencrypted_base_has_its_whole_name(source, proxy):
+    base, key = source.folder / "a;b", new_key(source.folder / "key")
+    expect(0, "created", backup(source, proxy, "create", base))
+    text = "a;b is not encrypted, so it cannot be authenticated; omit --base"
+    expect(4, text, backup(source, proxy, "create", source.folder / "next", "--base", base, *key))
+
+
 def test_pipes(source, proxy, target):
     file, key = source.folder / "piped", new_key(source.folder / "key")
     create, verify = backup(source, proxy, "create", "-"), backup(source, proxy, "verify", "-")
@@ -502,3 +509,42 @@ def test_increments_in_the_store(source, proxy):
     expect(0, full, backup(source, proxy, "verify", increment, *key))
     scan = source.kvctl.command("scan", "-k", "carts", "--from-backup", increment, *key)
     expect(0, "tea", ["env", *variables(proxy.server_port), *scan])
+
+
+@pytest.mark.full
+def test_a_stalled_base_does_not_repeat_the_cut(source, proxy):
+    """A view ends after 30 s without a renewal. A new cut would have the later write."""
+    full, increment = f"s3://{BUCKET}/stalled/full", f"s3://{BUCKET}/stalled/increment"
+    expect(0, "created", backup(source, proxy, "create", full))
+    is_uploading, stalls = Event(), []
+
+    def choose(method: str, target: str) -> None:
+        if method == "POST":
+            is_uploading.set()
+        if is_uploading.is_set() and target.endswith("/full") and not stalls:
+            stalls.append(source.kvctl.run("put", "later", "1"))
+            time.sleep(35)
+
+    proxy.choose = choose
+    expect(0, "stores 0 B", backup(source, proxy, "create", increment, "--base", full))
+    assert stalls
+    source.kvctl.run("del", "later")
+
+
+@pytest.mark.full
+def test_requests_of_the_longest_chain(programs, port, proxy):
+    """Each link costs one request per data file, and a few for its header and its manifest."""
+    links, requests = [f"s3://{BUCKET}/long/{number}" for number in range(25)], []
+    proxy.choose = lambda method, _: requests.append(method)
+    with Cluster(programs, port + 2, 1, partitions=32) as cluster:
+        load(cluster, 1000, 100)
+        expect(0, "created", backup(cluster, proxy, "create", links[0]))
+        for base, link in itertools.pairwise(links):
+            cluster.kvbench("--op", "fill", "-k", "default", "--keys", 1000, "--value-size", 100)
+            requests.clear()
+            expect(0, "created", backup(cluster, proxy, "create", link, "--base", base))
+        created = len(requests)
+        expect(0, links[0], backup(cluster, proxy, "verify", links[-1]))
+    verified = len(requests) - created
+    print(f"requests for the 24th increment: {created}; for its verification: {verified}")
+    assert max(created, verified) <= len(links) * (32 + 6)

@@ -15,9 +15,12 @@ import pytest
 
 from System.cluster import Cluster
 from System.processes import Failure, started
+from System.resp import ErrorReply
 
 ACCOUNTS = 3000
 KEY_BYTES, VALUE_BYTES = 4096, 1 << 20
+# With these flags, a node that was down needs a snapshot and anti-entropy.
+SHORT_MEMORY = ("--log-keep", "1MiB", "--hint-keep", "0")
 
 
 @pytest.fixture
@@ -120,6 +123,9 @@ def test_a_snapshot_is_no_backup_and_needs_no_ap_replica(cluster):
     for flags in (["--desc"], ["--atomic"], ["--consistency", "stale"], ["--from-backup", "x"]):
         code, _, errors = kvctl.attempt("scan", "--snapshot", *flags)
         assert code == 2 and "cannot be used together" in errors
+    for length in (KEY_BYTES + 1, 70_000):
+        code, _, errors = kvctl.attempt("scan", "k" * length, "--snapshot")
+        assert code == 2 and "scan bound too long" in errors
 
 
 def test_waiting_output_keeps_no_view(cluster, is_short):
@@ -168,6 +174,8 @@ def test_a_chain_is_checked_before_it_is_restored(cluster, is_encrypted):
     assert report["records"] == 1000 and report["stored_bytes"] < 200 and len(report["bases"]) == 2
     expected = exported(cluster)
     folder = folder.rename(cluster.folder / "moved")
+    if is_encrypted:
+        kvctl.run("backup", "verify", folder / "last/archive", *key)
     restore = ["backup", "restore", folder / "last", "-k", "default", "--as", "copy", *key]
 
     def is_refused():
@@ -195,10 +203,9 @@ def test_rows_of_the_largest_size(programs, port):
     """Each kind of keyspace passes a snapshot, verification, repair, a backup and a restore."""
     kinds = {"plain": [], "history": ["--history"], "lww": ["--mode", "ap"]}
     kinds["siblings"] = ["--mode", "ap", "--conflict", "siblings"]
-    flags = ("--log-keep", "1MiB", "--hint-keep", "0")
     keys = [str(number).zfill(KEY_BYTES) for number in range(200)]
     large = base64.b64encode(random.randbytes(VALUE_BYTES * 3 // 4)).decode()
-    with Cluster(programs, port, partitions=1, flags=flags) as cluster:
+    with Cluster(programs, port, partitions=1, flags=SHORT_MEMORY) as cluster:
         kvctl = cluster.start_all().kvctl.using(timeout="60s")
         for name, settings in kinds.items():
             kvctl.run("keyspace", "create", name, *settings)
@@ -226,3 +233,104 @@ def test_rows_of_the_largest_size(programs, port):
             assert len(plain) > len(keys)
             assert sorted(without_expiry(exported(cluster, "-k", f"{name}-copy"))) == sorted(plain)
             assert without_expiry(exported(cluster, "-k", name, "--from-backup", backup)) == plain
+
+
+def longest(name):
+    return name.ljust(KEY_BYTES, "-")
+
+
+def write_largest_rows(cluster, value):
+    """Write collections, leases, a lock and a stored result with the longest keys and values."""
+    stream, name = longest("stream"), longest("name")
+    commands = [
+        ("SET", longest("string"), value, "EX", 9999),
+        ("HSET", longest("hash"), value, value),
+        ("RPUSH", longest("list"), value, value),
+        ("SADD", longest("set"), value),
+        ("ZADD", longest("zset"), 1, value),
+        ("EXPIRE", longest("zset"), 9999),
+        ("XADD", stream, 1, "f", value[:-64]),
+        ("XGROUP", "CREATE", stream, name, 0),
+        ("XREADGROUP", "GROUP", name, name, "STREAMS", stream, ">"),
+    ]
+    with cluster.redis() as redis:
+        for command in commands:
+            reply = redis.call(*command)
+            assert not isinstance(reply, ErrorReply), f"{command[0]}: {reply}"
+    etcd = cluster.gateway()
+    lease = etcd.call("lease/grant", TTL=9999)["ID"]
+    etcd.call("kv/put", key=longest("etcd").encode(), value=(value * 2)[:1_500_000].encode())
+    etcd.call("kv/put", key=longest("leased").encode(), value=b"v", lease=lease)
+    keys = [longest(f"{{tag}}{number}") for number in range(15)]
+    lease = cluster.kvctl.run("lease", "grant", keys[0], "--ttl", "1h").strip()
+    puts = [{"put": {"key": key, "value": "v", "lease": lease}} for key in keys]
+    assert cluster.http().send("POST /v1/txn/default", {"then": puts}).status == 200
+    cluster.kvctl.run("put", longest("read"), value[:3900])
+
+
+def read_largest_rows(cluster):
+    stream, name = longest("stream"), longest("name")
+    queries = [
+        ("GET", longest("string")),
+        ("HGETALL", longest("hash")),
+        ("LRANGE", longest("list"), 0, -1),
+        ("SMEMBERS", longest("set")),
+        ("ZRANGE", longest("zset"), 0, -1, "WITHSCORES"),
+        ("XREADGROUP", "GROUP", name, name, "STREAMS", stream, 0),
+    ]
+    with cluster.redis() as redis:
+        replies = [redis.call(*query) for query in queries]
+    assert all(len(repr(reply)) >= VALUE_BYTES for reply in replies)
+    records = cluster.gateway().call("kv/range", key=b"a", range_end=b"z")["kvs"]
+    # The result is just below the 8 KiB that are stored. The addition would reveal a second run.
+    steps = [{"get": {"key": longest("read")}}] * 2 + [{"add": {"key": longest("n"), "delta": 1}}]
+    header = {"Idempotency-Key": "k" * 128}
+    result = cluster.http().send("POST /v1/txn/default", {"then": steps}, header)
+    assert result.status == 200 and len(records) == 2
+    return replies, [record["value"] for record in records], result.json, cluster.kvctl.run("scan")
+
+
+def test_the_largest_rows_of_the_ports(programs, port):
+    ports = {"has_http": True, "has_redis": True, "has_etcd": True}
+    flags = (*SHORT_MEMORY, "--http-api")
+    with Cluster(programs, port, partitions=1, flags=flags, **ports) as source:
+        kvctl = source.start_all().kvctl.using(timeout="60s")
+        kvctl.run("backup", "create", source.folder / "base")
+        source.stop_node(3)
+        write_largest_rows(source, random.randbytes(VALUE_BYTES // 2).hex())
+        expected = read_largest_rows(source)
+        source.start_node(3)
+        kvctl.run("health", "--wait", "60s")
+        source.wait_until(lambda: kvctl.run("verify"))
+        backup = source.folder / "increment"
+        (report,) = kvctl.json("backup", "create", backup, "--base", source.folder / "base")
+        for name in report["keyspaces"]:
+            plain = without_expiry(exported(source, "-k", name))
+            for origin in (["--snapshot"], ["--from-backup", backup]):
+                assert without_expiry(exported(source, "-k", name, *origin)) == plain
+        with Cluster(programs, port + 50, 1, partitions=1, flags=flags, **ports) as target:
+            target.start_all().kvctl.using(timeout="60s").run("backup", "restore", backup)
+            assert read_largest_rows(target) == expected
+
+
+@pytest.mark.release("b4924f01")
+def test_a_backup_of_the_first_format_is_exported_and_extended(programs, old_programs, port):
+    """Later releases have recorded archives, which `test_releases.py` scans."""
+    with Cluster(programs, port, 1) as cluster:
+        cluster.start_node(1, programs=old_programs)
+        cluster.wait_ready()
+        old, backup = cluster.kvctl.using(programs=old_programs), cluster.folder / "old"
+        old.run("upgrade", "finalize")
+        old.run("keyspace", "create", "carts", "--mode", "ap")
+        for name in ("default", "carts"):
+            old.run("put", "permanent", name, "-k", name)
+            old.run("put", "expiring", name, "-k", name, "--ttl", "1h")
+        old.run("backup", "create", backup)
+        cluster.stop_node(1)
+        cluster.start_all().kvctl.run("upgrade", "finalize")
+        for name in ("default", "carts"):
+            found = without_expiry(exported(cluster, "-k", name, "--from-backup", backup))
+            assert found == [("expiring", name, True), ("permanent", name, False)]
+        cluster.kvctl.run("del", "expiring")
+        cluster.kvctl.run("backup", "create", cluster.folder / "new", "--base", backup)
+        assert exported(cluster, "--from-backup", cluster.folder / "new") == exported(cluster)

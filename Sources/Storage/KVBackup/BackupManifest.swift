@@ -98,6 +98,11 @@ package struct BackupManifest: Hashable, Sendable {
   /// Identifies the backup, because it covers the checksums of all files.
   package var id: UInt64 { XXH3.hash(encoded) }
 
+  /// Returns the position of a file in `files`.
+  package static func fileNumber(_ partition: PartitionID, _ plane: Plane) -> Int {
+    2 * Int(partition.rawValue) + (plane == .cp ? 0 : 1)
+  }
+
   /// The cp and the ap file of each partition.
   package private(set) var files: [FileSummary] {
     get { partitions.flatMap { [$0.cpFile, $0.apFile] } }

@@ -114,7 +114,7 @@ package struct ArchiveReader: Sendable {
     let expected = manifest.partitions[Int(partition.rawValue)].file(plane)
     // An empty file needs no request.
     guard expected != BackupManifest.FileSummary() else { return { nil } }
-    let start = offsets[ArchiveFormat.number(partition, plane)] + 8
+    let start = offsets[BackupManifest.fileNumber(partition, plane)] + 8
     let end = start + Int(min(expected.bytes, UInt64(content.size)))
     var cursor = try content.cursor(from: start, to: end)
     var file = DataFileDecoder()

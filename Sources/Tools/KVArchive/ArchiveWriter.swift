@@ -22,10 +22,6 @@ enum ArchiveFormat {
   static let fileMarker = UInt32.max - 1
   static let endMarker = UInt32.max
   static let maximumFiles = 2 << 16
-
-  static func number(_ partition: PartitionID, _ plane: Plane) -> Int {
-    2 * Int(partition.rawValue) + (plane == .cp ? 0 : 1)
-  }
 }
 
 /// Writes a backup as one archive. It only ever appends, so no chunk number is sealed twice.
@@ -51,7 +47,7 @@ package final class ArchiveWriter {
   private var offset: UInt64 { UInt64(chunks * ChunkSeal.contentBytes + pending.count) }
 
   package func startFile(_ partition: PartitionID, _ plane: Plane) throws {
-    let number = ArchiveFormat.number(partition, plane)
+    let number = BackupManifest.fileNumber(partition, plane)
     file = DataFileEncoder()
     offsets[number] = offset
     var marker = ByteWriter()

@@ -10,6 +10,9 @@ package struct BackupKey: Sendable {
   /// This refuses placeholders such as a row of zeros. Random digits almost never have fewer.
   private static let minimumDistinctCharacters = 7
 
+  /// Ends the error for an unencrypted backup. It suits only a command that writes no backup.
+  package static let adviceToOmitKey: String = "; if you trust it, omit --encryption-key-file"
+
   private let secret: [UInt8]
 
   /// Takes the decoded text of the file at `path`. Line breaks, the spaces around them and the case
@@ -56,8 +59,7 @@ package struct BackupKey: Sendable {
     throw .foreign(
       isEncrypted
         ? "\(name) is encrypted; give its key with --encryption-key-file"
-        : "\(name) is not encrypted, so it cannot be authenticated; if you trust it, omit"
-          + " --encryption-key-file")
+        : "\(name) is not encrypted, so it cannot be authenticated\(adviceToOmitKey)")
   }
 
   /// Returns 32 bytes of HKDF-SHA256 (RFC 5869), for which one round of expansion suffices.

@@ -55,6 +55,12 @@ import Testing
     #expect(read(#"{"id":7,"kvs":[]}"#) == [#"7 {"id":7,"kvs":[]}"#])
   }
 
+  @Test(arguments: [#"{"id":1,"n":"a""#, #"{"id":1,"kvs":["#])
+  func aDamagedFirstLineFailsAlone(first: String) {
+    let found = read(first + "\n{\"id\":2}\n{\"id\":3}\n")
+    #expect(found.dropFirst().prefix(2) == [#"2 {"id":2}"#, #"3 {"id":3}"#], "\(found)")
+  }
+
   @Test func missingAndRepeatedKeysNameTheirLines() {
     #expect(
       read("id,name\n1,\"a\nb\"\n ,c\n1,d\n").dropFirst().prefix(2) == [
@@ -94,6 +100,10 @@ import Testing
       ([0x7F, 0x45, 2, 0, 0, 0, 0], "binary file"), ([0, 0, 0, 0] + Array("\n{}".utf8), nil),
       ([UInt8](repeating: 0, count: 16) + [0xED, 0xDA, 0x0C, 0xED, 2], "etcd snapshot"),
       (Array("REDIS0011".utf8) + [0xFA, 9], "Redis dump"), (Array("REDIS0011,a\nPAR1,é".utf8), nil),
+      (Array("key,value\nbin,\u{1}\0\0\0x\n".utf8), nil), (Array("\0\0\0\u{1},v\n".utf8), nil),
+      (Array("REDIS0_HOST=h\nCOLOR=\u{1B}[1m\n".utf8), nil),
+      (Array("PAR1,".utf8) + [0xE9, 10], nil),
+      (Array("PAR1".utf8) + [0x15, 4], "Parquet"), (Array("BZh91AY&SY".utf8) + [0x9C, 3], "bzcat"),
     ] as [([UInt8], String?)])
   func aBinaryFileIsNamed(start: [UInt8], name: String?) {
     var message: String?

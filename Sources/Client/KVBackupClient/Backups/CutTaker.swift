@@ -55,13 +55,13 @@ struct CutTaker {
     cut.releases = releases.mapValues(\.index)
     let skipsGroups: Bool = scope != nil && BackupFault.snapshotGroupsUnchecked.isPlanted
     try cut.validate(groups: skipsGroups ? [.meta] : groups)
-    for case (let node, .rejected(let failure)) in opened where failure.code == .failedPrecondition
-    {
-      // The node has no slot for a view, which matters only if the other views do not suffice.
-      for partition in map.partitionIDs
-      where (try? cut.apSources(of: partition, in: map, allowsGap: allowsGap)) == nil {
-        throw BackupCut.Problem("node \(node.rawValue): \(failure.message)", lacksViews: true)
-      }
+    // A node without a slot for a view matters only if the other views do not suffice.
+    let lacksViews: Bool = map.partitionIDs.contains {
+      (try? cut.apSources(of: $0, in: map, allowsGap: allowsGap)) == nil
+    }
+    for case (let node, .rejected(let failure)) in opened
+    where lacksViews && failure.code == .failedPrecondition {
+      throw BackupCut.Problem("node \(node.rawValue): \(failure.message)", lacksViews: true)
     }
     // A write that was held and delivered in the meantime may have missed the views.
     let after = try await generations(of: holders)

@@ -27,7 +27,7 @@ package final class IncrementTarget: BackupTarget {
   }
 
   package func startFile(_ partition: PartitionID, _ plane: Plane) throws {
-    let number: Int = 2 * Int(partition.rawValue) + (plane == .cp ? 0 : 1)
+    let number: Int = BackupManifest.fileNumber(partition, plane)
     guard number < stored.count else { throw otherCluster }
     if file != number || !IncrementFault.baseNotRewound.isPlanted {
       // The buffers of the previous file are freed first.

@@ -38,7 +38,6 @@ package final class SnapshotSpool {
   private var wallMilliseconds: UInt64 = 0
   private var runs: [Run] = []
   private var current: Run?
-  private var finishedCount: Int = 0
 
   package init(keyspace: String, range: KeyRange, makeFile: @escaping () throws -> any SpoolFile) {
     keyspaceName = keyspace
@@ -47,7 +46,7 @@ package final class SnapshotSpool {
   }
 
   /// The number of keys.
-  package var count: Int { finishedCount + (current?.count ?? 0) }
+  package var count: Int { runs.reduce(current?.count ?? 0) { $0 + $1.count } }
 
   /// Returns the records in key order.
   package func records() throws -> SnapshotRecords {
@@ -98,10 +97,10 @@ package final class SnapshotSpool {
     file = try makeFile()
     size = 0
     runs = []
-    finishedCount = 0
     return found
   }
 
+  /// Only the planted fault `snapshotKeepsEarlierRuns` leaves a run from an earlier cut.
   func hasRun(of partition: PartitionID) -> Bool { runs.contains { $0.partition == partition } }
 
   /// Discards an unfinished run.
@@ -134,7 +133,6 @@ package final class SnapshotSpool {
   func finishRun() {
     guard let run: Run = current.take() else { preconditionFailure("no run was started") }
     runs.append(run)
-    finishedCount += run.count
   }
 
   /// Returns `nil` if a read at the time of the cut would not have found the key.

@@ -1,3 +1,4 @@
+internal import KVArchive
 internal import KVBackup
 internal import KVBackupClient
 internal import KVBase
@@ -38,7 +39,7 @@ struct BackupBases {
         return found.source
       }
       if increment.isPipe { throw missing(base, of: increment, Self.pipeReason) }
-      let next: BackupLocation = try increment.other(at: increment.parts.folder + base.name)
+      let next: BackupLocation = try increment.sibling(named: base.name)
       defer { increment = next }
       do {
         return try next.open()
@@ -61,19 +62,17 @@ struct BackupBases {
   func extendedChain(in map: ClusterMap) throws -> (chain: BackupChain, base: BackupManifest.Base)?
   {
     guard let newest: BackupLocation = given.first else { return nil }
-    func refusal(_ reason: String, isMissingKey: Bool = false) -> KVError {
-      // A full backup without the key would not be encrypted.
-      let remedy: String =
-        isMissingKey ? "give its key with --encryption-key-file" : "omit --base for a full backup"
-      return KVError(
-        .rejected, .conditionFailed, "unusable base: \(reason); \(remedy)")
+    func refusal(_ reason: String, remedy: String = "; omit --base for a full backup") -> KVError {
+      KVError(.rejected, .conditionFailed, "unusable base: \(reason)\(remedy)")
     }
     let chain: BackupChain
     do {
       chain = try self.chain(endingWith: newest)
     } catch StorageError.foreign(let reason) {
-      // The advice of that error is for a reader.
-      throw refusal(String(reason.prefix { $0 != ";" }), isMissingKey: !newest.hasKey)
+      // No advice may lead to a backup without encryption.
+      guard newest.hasKey else { throw refusal(reason, remedy: "") }
+      let advice: String = BackupKey.adviceToOmitKey
+      throw refusal(String(reason.dropLast(reason.hasSuffix(advice) ? advice.count : 0)))
     }
     if let reason: String = chain.refusal(ofIncrementIn: map) { throw refusal(reason) }
     guard let base = BackupManifest.Base(id: chain.links[0].manifest.id, name: newest.parts.name)

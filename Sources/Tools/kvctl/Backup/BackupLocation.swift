@@ -89,6 +89,14 @@ struct BackupLocation {
     return (String(path[..<cut]), String(path[cut...]))
   }
 
+  /// An encrypted directory can also be given as the archive in it.
+  func sibling(named name: String) throws(UsageError) -> BackupLocation {
+    let (folder, own): (String, String) = parts
+    let isInside: Bool =
+      object == nil && own == DirectoryArchive.fileName && !Files.exists(folder + name)
+    return try other(at: folder + (isInside ? "../" : "") + name)
+  }
+
   // MARK: Writing
 
   func create() throws -> any BackupTarget {

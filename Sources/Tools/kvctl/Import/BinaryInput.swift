@@ -12,6 +12,8 @@ enum BinaryInput {
     let remedy: String
   }
 
+  /// The bytes that can end the first key of a text file.
+  private static let separators: [UInt8] = TableSchema.delimiters + [UInt8(ascii: "=")]
   private static let saveSheet: String =
     "save its sheet as CSV in UTF-8, and import that with --key COLUMN"
 
@@ -45,20 +47,27 @@ enum BinaryInput {
     compressed(Array("BZh".utf8), "a bzip2 file", tool: "bzcat"),
   ]
 
-  /// Throws if `start`, which is not decoded yet, begins such a file.
+  /// Throws if the undecoded bytes are the start of a binary file.
   static func check(_ start: [UInt8], name: String) throws(TextError) {
-    // A key can start with the same letters. The sample can end inside its last character.
-    let text: String = String(decoding: start.prefix(sampleBytes), as: UTF8.self)
-    let isBinary: Bool = text.unicodeScalars.dropLast().contains {
-      $0 == "\u{FFFD}" || $0.value < 32 && !UInt8($0.value).isWhitespace
+    // A key can start with the same letters, and a value can have control characters.
+    func isBinary(_ bytes: ArraySlice<UInt8>) -> Bool {
+      // The sample can end inside its last character.
+      String(decoding: bytes, as: UTF8.self).unicodeScalars.dropLast().contains {
+        $0 == "\u{FFFD}" || $0.value < 32 && !UInt8($0.value).isWhitespace
+      }
     }
-    guard isBinary else { return }
-    if let kind: Kind = kinds.first(where: { start.dropFirst($0.offset).starts(with: $0.magic) }) {
+    let line: ArraySlice<UInt8> = start.prefix(sampleBytes).prefix { $0 != .lineFeed }
+    let firstCell: ArraySlice<UInt8> = line.prefix { !separators.contains($0) }
+    if let kind: Kind = kinds.first(where: { start.dropFirst($0.offset).starts(with: $0.magic) }),
+      isBinary(start.prefix(firstCell.count + 1)) || kind.offset > 0
+    {
       throw TextError("\(name) is \(kind.name), which cannot be imported; \(kind.remedy)")
     }
     // UTF-16 has no three zero bytes in a row, and a crash leaves only zeros in a text file.
-    let hasZeros: Bool = start.indices.contains { start[$0...].starts(with: [0, 0, 0]) }
-    if hasZeros, start.contains(where: { (1...8).contains($0) }) {
+    let hasZeros: Bool = line.indices.contains { line[$0...].starts(with: [0, 0, 0]) }
+    let isRecord: Bool =
+      firstCell.count < line.count && String(validating: line, as: UTF8.self) != nil
+    if hasZeros, line.contains(where: { (1...8).contains($0) }), !isRecord {
       throw TextError("\(name) is a binary file; convert its data to CSV or JSON Lines first")
     }
   }

@@ -103,7 +103,11 @@ struct ImportReader {
       format.map { $0 == .json || $0 == .jsonl }
       ?? (layout != nil || [".jsonl", ".ndjson", ".json"].contains(where: name.hasSuffix))
     if isJSON {
-      splitter = JSONSplitter(layout == nil || layout == .lines ? .lines : .values)
+      // A damaged first line looks like the start of one large object.
+      let second: ArraySlice<UInt8> = try input.lookahead().drop(while: \.isWhitespace)
+        .drop { $0 != .lineFeed }
+      let hasLines: Bool = layout != .values && second.starts(with: "\n{".utf8)
+      splitter = JSONSplitter(layout == nil || layout == .lines || hasLines ? .lines : .values)
       decoder = RecordDecoder(format: splitter.layout == .lines ? .jsonl : .json)
     } else {
       let isTabSeparated: Bool = format == .tsv || format == nil && name.hasSuffix(".tsv")

@@ -32,8 +32,6 @@ struct RecordDecoder {
 
   /// Limits the number of names in the warning.
   private static let maximumNames = 10
-  /// A longer name is cut off in the warning.
-  private static let maximumNameBytes = 40
 
   init(format: ImportFormat) { self.format = format }
 
@@ -161,8 +159,7 @@ struct RecordDecoder {
       if name == "flags" { suggestion = suggestion ?? .consul }
     }
     guard !hasMoreIgnored else { return }
-    let isLong = name.utf8.count > Self.maximumNameBytes
-    let shown = isLong ? Escaping.printable(name.utf8.prefix(Self.maximumNameBytes)) + "..." : name
+    let shown: String = RowKeys.shown(name)
     guard !ignored.contains(shown) else { return }
     if ignored.count < Self.maximumNames { ignored.append(shown) } else { hasMoreIgnored = true }
   }
@@ -204,7 +201,7 @@ struct RecordDecoder {
   var warnings: [String] {
     var warnings: [String] = []
     if !ignored.isEmpty {
-      let names = ignored.map { "\"\($0.escaped)\"" }.joined(separator: ", ")
+      let names = ignored.map { "\"\($0)\"" }.joined(separator: ", ")
       let remedy = suggestion.map {
         "; if the records come from \($0 == .etcd ? "etcd" : "Consul"), their base64 text was not"
           + " decoded: import them with --format \($0)"

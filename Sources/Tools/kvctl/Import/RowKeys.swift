@@ -29,7 +29,7 @@ struct RowKeys {
   mutating func key(of fields: [JSON.Member], source: [UInt8], line: Int, ordinal: Int?)
     throws(TextError) -> Bytes
   {
-    let name: String = "\"\(column.escaped)\""
+    var name: String { "\"\(column.escaped)\"" }
     let found: [Int] = positions(in: fields.map(\.name))
     guard found.count < 2 else { throw TextError("the field \(name) appears twice") }
     guard let field: JSON.Member = found.first.map({ fields[$0] }) else {
@@ -73,7 +73,8 @@ struct RowKeys {
     return names.isEmpty ? "no fields" : first + (names.count > 20 ? " and others" : "")
   }
 
-  private static func shown(_ text: String) -> String {
+  /// Escapes and shortens a name or a key for a message.
+  static func shown(_ text: String) -> String {
     Escaping.printable(text.utf8.prefix(40)) + (text.utf8.count > 40 ? "..." : "")
   }
 }

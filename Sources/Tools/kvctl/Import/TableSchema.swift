@@ -137,7 +137,7 @@ struct TableSchema {
     }
     let titles: [String] = row.titles
     unnamed = Set(titles.indices.filter { titles[$0].isEmpty })
-    columns = titles.enumerated().map { $1.isEmpty ? "column \($0 + 1)" : $1 }
+    adoptHeader(row, names: titles)
     var seen: Set<String> = []
     let found: [Int] = keys.positions(in: columns)
     if let name = columns.first(where: { !seen.insert($0).inserted })
@@ -151,17 +151,19 @@ struct TableSchema {
         "the table has no column \(RowKeys.list([keys.column])); its columns are"
           + " \(RowKeys.list(columns))")
     }
-    header = row.cells
-    prologue.append(row.text.bytes)
   }
 
   private mutating func readNamedHeader(_ input: inout ImportInput) throws {
     guard let row = try splitter.next(&input) else { return }
-    columns = row.names.enumerated().map { $1.isEmpty ? "column \($0 + 1)" : $1 }
+    adoptHeader(row, names: row.names)
     for name in ["key", "value"] where columns.count(where: { $0 == name }) > 1 {
       throw TextError("the header has more than one column named \(name); rename the others")
     }
     splitter.trimsSpaces = row.cells.dropFirst().allSatisfy { $0.first == .space }
+  }
+
+  private mutating func adoptHeader(_ row: RowSplitter.Row, names: [String]) {
+    columns = names.enumerated().map { $1.isEmpty ? "column \($0 + 1)" : $1 }
     header = row.cells
     prologue.append(row.text.bytes)
   }

@@ -50,6 +50,10 @@ struct SnapshotPages {
       let own: String = backup == nil ? "snapshot" : "from-backup"
       throw UsageError("--\(other.name) cannot be used together with --\(own)")
     }
+    guard max(range.from.count, range.to?.count ?? 0) <= Limits.keyBytes else {
+      throw UsageError(
+        "scan bound too long: the limit is \(Limits.keyBytes) bytes, the maximum key length")
+    }
     let name: String = settings.text("keyspace") ?? "default"
     let spool: SnapshotSpool = SnapshotSpool(keyspace: name, range: range) {
       try ArchiveFile.temporary(copyOf: "the records", size: "all of them")
