@@ -31,7 +31,7 @@ struct Availability: Sendable {
   private let ap: Levels
 
   /// - Parameters:
-  ///   - fullNodes: The nodes that store no new data because their disk is full.
+  ///   - fullNodes: The nodes that store no new data because their disk is full or stalled.
   ///   - pinned: The only partition to count, or `nil` for all.
   init(_ status: ClusterStatus, fullNodes: [NodeID], pinned: PartitionID? = nil) {
     let map = status.view.map

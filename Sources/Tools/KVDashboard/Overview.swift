@@ -24,7 +24,7 @@ struct Overview: Sendable {
   func json() -> JSON {
     let map = status.view.map
     let summary = status.json()
-    let fullNodes = alarms.filter { $0.alarm.kind == .diskFull }.map(\.node)
+    let fullNodes = alarms.filter { [.diskFull, .diskStalled].contains($0.alarm.kind) }.map(\.node)
     let availability = Availability(status, fullNodes: fullNodes)
     let moves = MovesListing(status)
     let keyspaces = map.keyspaces.map { keyspace in

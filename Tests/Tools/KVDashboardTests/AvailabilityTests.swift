@@ -112,6 +112,10 @@ import Testing
     #expect(Scenario(full: [1, 2, 3]).levels(.ap) == "all quorum one / -")
   }
 
+  @Test func aStalledDiskStoresNoWrite() {
+    #expect(Scenario(stalled: [3]).levels(.ap) == "all quorum one / quorum one")
+  }
+
   @Test func aNodeWithASkewedClockCoordinatesNoWrites() {
     #expect(Scenario(side: [3], quarantined: [3]).levels(.ap) == "one / -")
     #expect(Scenario(quarantined: [3]).levels(.ap) == "all quorum one / all quorum one")

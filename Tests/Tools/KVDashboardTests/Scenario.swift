@@ -18,6 +18,7 @@ struct Scenario {
   var move: (to: [UInt32], stage: MoveStage)?
   var reportedVoters: [UInt32] = []
   var full: [UInt32] = []
+  var stalled: [UInt32] = []
   var quarantined: [UInt32] = []
   /// The report of every responding node. It makes the ap keyspace sloppy.
   var holder: HolderReport?
@@ -79,6 +80,7 @@ struct Scenario {
     return Overview(
       node: NodeID(side[0]), status: ClusterStatus(view: view, rows: rows),
       alarms: full.map { NodeAlarm(node: NodeID($0), alarm: Alarm(.diskFull, "disk full")) }
+        + stalled.map { NodeAlarm(node: NodeID($0), alarm: Alarm(.diskStalled, "disk stalled")) }
     ).json()
   }
 

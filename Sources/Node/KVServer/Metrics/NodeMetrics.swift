@@ -17,7 +17,7 @@ struct NodeMetrics: Sendable {
   private static let alarmKinds: [Alarm.Kind] = [
     .diskLow, .diskFull, .clockSkew, .clockStep, .divergence, .compactionFailed, .certificateExpiry,
     .certificateUnusable, .auditDropping, .diskStalled, .lateHeldWrites, .replicasBehind,
-    .writesSlowed, .snapshotSpace, .diskSlow, .networkSlow, .linkBroken,
+    .writesSlowed, .snapshotSpace, .diskSlow, .networkSlow, .linkBroken, .unknownPeers,
   ]
 
   private let core: NodeMeasurements

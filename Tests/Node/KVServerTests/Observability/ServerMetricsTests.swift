@@ -94,6 +94,7 @@ import Testing
     let source =
       try Repository.text(of: "Sources/Base/KVBase/Diagnostics/Alarm.swift")
       + Repository.text(of: "Sources/Node/KVServer/Security/SecurityWarnings.swift")
+      + Repository.text(of: "Sources/Node/KVServer/Logging/UnknownPeers.swift")
     let kinds = source.matches(of: /Kind\("(\w+)"\)/).map(\.1)
     #expect(kinds.sorted() == page.matches(of: /kv_alarm\{kind="(\w+)"/).map(\.1))
     for kind in kinds { #expect(rules.contains(kind), "no alert covers \(kind)") }
