@@ -114,16 +114,22 @@ class Run:
                     system.place_leaders()
             yield
 
-    def record(self, system: Side, title: str, load: Load, may_fail: bool = False) -> None:
-        """Run a load once. Its CPU time includes the background work that follows it."""
+    def record(
+        self, system: Side, title: str, load: Load, may_fail: bool = False, prepares: bool = True
+    ) -> None:
+        """Run a load once. Its CPU time includes the background work that follows it.
+
+        Without `prepares`, the caches are not filled first, and the next load follows at once.
+        """
         nodes = self.clusters[system]
-        if load.op in ("get", "ap-get") and (nodes, load.mode) not in self.warmed:
+        if prepares and load.op in ("get", "ap-get") and (nodes, load.mode) not in self.warmed:
             self.warmed.add((nodes, load.mode))
             fill_caches(system, load)
         warmup = 0 if load.op == "list" else sizes.REPORT_WARMUP_SECONDS
         used = cpu_meter(nodes)
         result = system.measure(load.using(seed=next(SEEDS)), self.seconds, warmup)
-        settle(nodes)
+        if prepares:
+            settle(nodes)
         # The generators do not count the warm-up, so it is assumed to have had the same rate.
         result["cpu_us"] = 1e6 * sum(used()) / (result["ops"] * (1 + warmup / self.seconds))
         if result["failed"] and not may_fail:

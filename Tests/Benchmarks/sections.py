@@ -18,6 +18,9 @@ ONE_PUT = Load("put", 1, 1)
 AP_PUT, AP_GET = Load("ap-put", 64, 8), Load("ap-get", 64, 8)
 SCANS = Load("scan", 64, 8).using(distribution="zipfian", writes=5, min_scan=1)
 
+PUTS_ALONE = "put, alone"
+COLD_GETS, WARM_GETS = "get, right after the puts", "get, with filled caches"
+
 # The time in which a cluster seals its logs and becomes quiescent.
 IDLE_DELAY_SECONDS = 3
 
@@ -34,6 +37,16 @@ LARGE_KEYS, LARGE_VALUE_BYTES = 660_000, 1000
 # The numbers of nodes and of partitions. The first shape is the default.
 CLUSTER_SHAPES = ((3, 32), (3, 1), (3, 256), (5, 32))
 WORKER_COUNTS = (1, 2, 4)
+
+
+def measure_alone(run: Run, etcd: Etcd) -> str:
+    """Repeat the puts and gets on new clusters that run one at a time."""
+    for system in run.turns([run.stores()[0], etcd]):
+        with run.started([system], sizes.KEYS):
+            run.record(system, PUTS_ALONE, PUT, prepares=False)
+            run.record(system, COLD_GETS, GET, prepares=False)
+            run.record(system, WARM_GETS, GET)
+    return run.table((PUTS_ALONE, COLD_GETS, WARM_GETS), etcd)
 
 
 def throughput(run: Run, etcd: Etcd) -> Output:
@@ -59,21 +72,28 @@ def throughput(run: Run, etcd: Etcd) -> Output:
         run.compare([*stores, etcd], ap)
         # These come last, so that both builds have the same history while they are compared.
         run.compare(stores[:1], variants)
+    alone = measure_alone(run, etcd)
     cost, spread = median_and_range(ratios(*(run.values(CURRENT, title) for title in sagas)))
     parts = [
         run.table(one | cp | ap, etcd),
+        "On new clusters that run [one at a time](#why-the-ratios-vary):",
+        alone,
         "With 8 partitions and [gathered leaders](#nodes-and-partitions):",
         run.table(cp, etcd, gathered.name),
         f"In the default layout, a two-step saga costs {cost} times its writes ({spread}):",
         run.table(sagas | variants),
     ]
+
+    def span(*titles: str) -> str:
+        factors = [median(run.ratios(CURRENT, etcd.name, title)) for title in titles]
+        return f"{min(factors):.1f} to {max(factors):.1f}"
+
     headline = (
-        "With 64 clients, a cp keyspace served {:.1f} times the puts and {:.1f} times the"
-        " linearizable gets\nof {}. With 8 partitions and `kvctl leader gather`, it served"
-        " {:.1f} and {:.1f} times."
+        f"With 64 clients, a cp keyspace served {span('put', PUTS_ALONE)} times the puts and"
+        f" {span('linearizable get', COLD_GETS, WARM_GETS)} times the\nlinearizable gets of"
+        f" {etcd.name}, depending on [the conditions](docs/benchmarks.md#why-the-ratios-vary)."
     )
-    factors = [median(run.ratios(n, etcd.name, t)) for n in (CURRENT, gathered.name) for t in cp]
-    return Output("\n\n".join(parts), headline.format(*factors[:2], etcd.name, *factors[2:]))
+    return Output("\n\n".join(parts), headline)
 
 
 def ycsb(run: Run, etcd: Etcd) -> Output:

@@ -48,7 +48,7 @@ def test_ratios_to_the_baseline_are_paired_by_round():
 
 
 def test_throughput_by_its_former_name(run_section):
-    assert [len(table) for table in run_section("floors")] == [5, 2, 5, 17]
+    assert [len(table) for table in run_section("floors")] == [5, 3, 2, 5, 23]
     assert_rewritten("throughput")
     assert report.README.read_text() != README.read_text()
 
