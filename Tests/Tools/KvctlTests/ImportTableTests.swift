@@ -52,12 +52,13 @@ import Testing
   @Test func jsonKeepsItsNumbersAndNesting() {
     let row = #"{"ID":1.10,"tags":[{"value":12345678901234567890123}]}"#
     #expect(read(row, "one.json", prefix: "user/") == ["user/1.10 \(row)"])
+    #expect(read("{\"id\":1,\"a\":[\n{\"id\":2}\n]}") == [#"1 {"id":1,"a":[{"id":2}]}"#])
     #expect(read(#"{"id":7,"kvs":[]}"#) == [#"7 {"id":7,"kvs":[]}"#])
   }
 
   @Test(arguments: [#"{"id":1,"n":"a""#, #"{"id":1,"kvs":["#])
   func aDamagedFirstLineFailsAlone(first: String) {
-    let found = read(first + "\n{\"id\":2}\n{\"id\":3}\n")
+    let found = read(first + "\n{\"id\":2}\n{\"id\":3}\n", "a.jsonl")
     #expect(found.dropFirst().prefix(2) == [#"2 {"id":2}"#, #"3 {"id":3}"#], "\(found)")
   }
 
@@ -103,7 +104,8 @@ import Testing
       (Array("key,value\nbin,\u{1}\0\0\0x\n".utf8), nil), (Array("\0\0\0\u{1},v\n".utf8), nil),
       (Array("REDIS0_HOST=h\nCOLOR=\u{1B}[1m\n".utf8), nil),
       (Array("PAR1,".utf8) + [0xE9, 10], nil),
-      (Array("PAR1".utf8) + [0x15, 4], "Parquet"), (Array("BZh91AY&SY".utf8) + [0x9C, 3], "bzcat"),
+      (Array("PAR1".utf8) + [0x15, 4], "Parquet"), (Array("BZh91AY&SY".utf8) + [10, 3], "bzcat"),
+      ([0x89, 0x50, 0x4E, 0x47, 13, 10, 0x1A, 10, 0, 0, 0, 13, 0, 0, 1], "binary file"),
     ] as [([UInt8], String?)])
   func aBinaryFileIsNamed(start: [UInt8], name: String?) {
     var message: String?

@@ -17,9 +17,12 @@ enum BinaryInput {
   private static let saveSheet: String =
     "save its sheet as CSV in UTF-8, and import that with --key COLUMN"
 
-  private static func compressed(_ magic: [UInt8], _ name: String, tool: String) -> Kind {
+  private static func compressed(_ magic: [UInt8], at offset: Int = 0, _ name: String, tool: String)
+    -> Kind
+  {
     Kind(
-      magic: magic, name: name, remedy: "use '\(tool) FILE | kvctl import -' with the same flags")
+      offset: offset, magic: magic, name: name,
+      remedy: "use '\(tool) FILE | kvctl import -' with the same flags")
   }
 
   private static let kinds: [Kind] = [
@@ -44,7 +47,7 @@ enum BinaryInput {
     compressed([0x1F, 0x8B], "a gzip file", tool: "zcat"),
     compressed([0x28, 0xB5, 0x2F, 0xFD], "a Zstandard file", tool: "zstdcat"),
     compressed([0xFD, 0x37, 0x7A, 0x58, 0x5A], "an xz file", tool: "xzcat"),
-    compressed(Array("BZh".utf8), "a bzip2 file", tool: "bzcat"),
+    compressed(Array("1AY&SY".utf8), at: 4, "a bzip2 file", tool: "bzcat"),
   ]
 
   /// Throws if the undecoded bytes are the start of a binary file.
@@ -64,10 +67,11 @@ enum BinaryInput {
       throw TextError("\(name) is \(kind.name), which cannot be imported; \(kind.remedy)")
     }
     // UTF-16 has no three zero bytes in a row, and a crash leaves only zeros in a text file.
-    let hasZeros: Bool = line.indices.contains { line[$0...].starts(with: [0, 0, 0]) }
-    let isRecord: Bool =
-      firstCell.count < line.count && String(validating: line, as: UTF8.self) != nil
-    if hasZeros, line.contains(where: { (1...8).contains($0) }), !isRecord {
+    let isText: Bool = String(validating: line, as: UTF8.self) != nil
+    let hasSeparator: Bool = firstCell.count < line.count
+    let part: ArraySlice<UInt8> = isText || hasSeparator ? line : start.prefix(sampleBytes)
+    let hasZeros: Bool = part.indices.contains { part[$0...].starts(with: [0, 0, 0]) }
+    if hasZeros, part.contains(where: { (1...8).contains($0) }), !(isText && hasSeparator) {
       throw TextError("\(name) is a binary file; convert its data to CSV or JSON Lines first")
     }
   }

@@ -103,10 +103,9 @@ struct ImportReader {
       format.map { $0 == .json || $0 == .jsonl }
       ?? (layout != nil || [".jsonl", ".ndjson", ".json"].contains(where: name.hasSuffix))
     if isJSON {
-      // A damaged first line looks like the start of one large object.
-      let second: ArraySlice<UInt8> = try input.lookahead().drop(while: \.isWhitespace)
-        .drop { $0 != .lineFeed }
-      let hasLines: Bool = layout != .values && second.starts(with: "\n{".utf8)
+      // A damaged first line looks like the start of one large object, so the name decides.
+      let hasLines: Bool =
+        layout != .values && [".jsonl", ".ndjson"].contains(where: name.hasSuffix)
       splitter = JSONSplitter(layout == nil || layout == .lines || hasLines ? .lines : .values)
       decoder = RecordDecoder(format: splitter.layout == .lines ? .jsonl : .json)
     } else {
