@@ -106,6 +106,9 @@ package struct ScanCommand: Hashable, Sendable {
 
   @inlinable package var canExpire: Bool { deadline.rawValue | lease != 0 }
 
+  /// The number of the record's native or etcd lease, or 0. A record has at most one of them.
+  package var anyLease: UInt64 { lease | UInt64(bitPattern: stamp.lease.rawValue) }
+
   /// Converts the deadline into milliseconds since 1970. `elapsed` is the group's elapsed time at
   /// the time `wall`. Returns `nil` if the record is permanent or has a lease.
   package func wallExpiry(elapsed: UInt64, wall: UInt64) -> UInt64? {

@@ -172,10 +172,13 @@ extension ClientOperation {
     return "key too long: \(key.count) bytes (limit \(Limits.keyBytes))"
   }
 
+  package static func problem(scanFrom from: Bytes, to: Bytes?) -> String? {
+    guard max(from.count, to?.count ?? 0) > Limits.keyBytes else { return nil }
+    return "scan bound too long: the limit is \(Limits.keyBytes) bytes, the maximum key length"
+  }
+
   private static func problem(query: ScanQuery) -> String? {
-    if query.from.count > Limits.keyBytes || (query.to?.count ?? 0) > Limits.keyBytes {
-      return "scan bound too long: the limit is \(Limits.keyBytes) bytes, the maximum key length"
-    }
+    if let problem: String = problem(scanFrom: query.from, to: query.to) { return problem }
     guard query.limit >= 1, query.limit <= Limits.pageRecords else {
       return "invalid page size \(query.limit): expected 1 to \(Limits.pageRecords) records"
     }

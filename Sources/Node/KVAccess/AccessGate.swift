@@ -158,11 +158,8 @@ package struct AccessGate: Sendable {
     return caller
   }
 
-  /// False if the request needs neither `authorize` nor `started`, as a permitted read does. It is
-  /// `mutating` only so that a caller in another module does not copy the gate first.
-  package mutating func mustCheck(_ request: Request, from caller: Caller, now: Now)
-    -> Bool
-  {
+  /// False if the request needs neither `authorize` nor `started`, as a permitted read does.
+  package mutating func mustCheck(_ request: Request, from caller: Caller, now: Now) -> Bool {
     guard policy.enforcement == .off else {
       guard policy.enforcement == .on, case .read = request.body, now.wallMilliseconds < nextExpiry,
         let at = clients.index(forKey: caller.connection)

@@ -38,7 +38,7 @@ package struct RequestArrival: Sendable {
   }
 
   /// Borrows `request`, because the caller of an initializer would otherwise have to copy it.
-  package init(_ request: Request, from caller: Caller, at time: Instant) {
+  package init(_ request: borrowing Request, from caller: Caller, at time: Instant) {
     self.caller = caller
     self.time = time
     level = request.consistency

@@ -13,6 +13,8 @@ package import KVBase
 ///     47      pause moves      bool
 ///     48      limit moves      u16 concurrent moves, u64 move rate
 ///     49      abort moves
+///     55      set replication  u8 factor; needs cluster version 3
+///     56      record backup    needs cluster version 3
 ///     59      gather leaders   u32 node; needs cluster version 4
 ///     60      gather in zone   zone (u16 length, bytes), choices; needs cluster version 5
 package enum MetaCommand: Hashable, Sendable {

@@ -118,11 +118,9 @@ package enum OperationResult: Hashable, Sendable {
   }
 
   private static func encode(_ record: Record, into writer: inout ByteWriter) {
-    // A record has at most one kind of lease.
-    let lease = record.lease | UInt64(bitPattern: record.stamp.lease.rawValue)
     writer.append(record.version.rawValue)
     writer.append(record.deadline)
-    writer.append(lease)
+    writer.append(record.anyLease)
     writer.append(sized: record.value)
   }
 

@@ -56,11 +56,12 @@ struct CutTaker {
     let skipsGroups: Bool = scope != nil && BackupFault.snapshotGroupsUnchecked.isPlanted
     try cut.validate(groups: skipsGroups ? [.meta] : groups)
     // A node without a slot for a view matters only if the other views do not suffice.
-    let lacksViews: Bool = map.partitionIDs.contains {
-      (try? cut.apSources(of: $0, in: map, allowsGap: allowsGap)) == nil
-    }
-    for case (let node, .rejected(let failure)) in opened
-    where lacksViews && failure.code == .failedPrecondition {
+    for case (let node, .rejected(let failure)) in opened where failure.code == .failedPrecondition
+    {
+      let lacksViews: Bool = map.partitionIDs.contains {
+        (try? cut.apSources(of: $0, in: map, allowsGap: allowsGap)) == nil
+      }
+      guard lacksViews else { break }
       throw BackupCut.Problem("node \(node.rawValue): \(failure.message)", lacksViews: true)
     }
     // A write that was held and delivered in the meantime may have missed the views.

@@ -140,9 +140,10 @@ enum ClusterCommands {
         + " the exit code. Exits with 7 without the role monitor or admin.",
       "--safe-to-stop exits with 5 and names the groups that would have no quorum, or with 3 if"
         + " the node is not a member. It counts no replica that is behind or still being copied,"
-        + " and no node that is down, drained, shutting down or out of disk space. A group with"
-        + " one or two replicas needs all of them, so --wait does not wait for it. With -o json,"
-        + " worth_waiting is false if each named group is that small or has no majority already.",
+        + " and no node that is down, drained, shutting down or out of disk space. Two replicas"
+        + " that cannot reach each other count as one. A group with one or two replicas needs all"
+        + " of them, so --wait does not wait for it. With -o json, worth_waiting is false if each"
+        + " named group is that small or has no majority already.",
       "--safe-to-stop also warns of each ap keyspace whose default level is all, because that level"
         + " needs every replica. A warning does not change the exit code.",
     ]

@@ -99,13 +99,13 @@ struct ImportReader {
     var input: ImportInput = source
     let name: String = path.lowercased()
     let layout: JSONSplitter.Layout? = [nil, .json].contains(format) ? try .detect(&input) : nil
+    let isNamedForLines: Bool = name.hasSuffix(".jsonl") || name.hasSuffix(".ndjson")
     let isJSON: Bool =
       format.map { $0 == .json || $0 == .jsonl }
-      ?? (layout != nil || [".jsonl", ".ndjson", ".json"].contains(where: name.hasSuffix))
+      ?? (layout != nil || isNamedForLines || name.hasSuffix(".json"))
     if isJSON {
       // A damaged first line looks like the start of one large object, so the name decides.
-      let hasLines: Bool =
-        layout != .values && [".jsonl", ".ndjson"].contains(where: name.hasSuffix)
+      let hasLines: Bool = layout != .values && isNamedForLines
       splitter = JSONSplitter(layout == nil || layout == .lines || hasLines ? .lines : .values)
       decoder = RecordDecoder(format: splitter.layout == .lines ? .jsonl : .json)
     } else {

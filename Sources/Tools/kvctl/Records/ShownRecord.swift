@@ -38,7 +38,7 @@ struct ShownRecord: Sendable {
   /// `expiry` is in milliseconds since 1970.
   init(_ key: Bytes, _ record: KVCommand.Record, expiry: UInt64?) {
     self.init(key, record)
-    isLeased = record.lease != 0 || record.stamp.lease != 0
+    isLeased = record.anyLease != 0
     isCollection = record.isCollection
     self.expiry = expiry.map { Expiry(milliseconds: $0) }
   }

@@ -50,9 +50,8 @@ struct SnapshotPages {
       let own: String = backup == nil ? "snapshot" : "from-backup"
       throw UsageError("--\(other.name) cannot be used together with --\(own)")
     }
-    guard max(range.from.count, range.to?.count ?? 0) <= Limits.keyBytes else {
-      throw UsageError(
-        "scan bound too long: the limit is \(Limits.keyBytes) bytes, the maximum key length")
+    if let problem: String = ClientOperation.problem(scanFrom: range.from, to: range.to) {
+      throw UsageError(problem)
     }
     let name: String = settings.text("keyspace") ?? "default"
     let spool: SnapshotSpool = SnapshotSpool(keyspace: name, range: range) {
