@@ -4,7 +4,7 @@ import os
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from itertools import count
 from pathlib import Path
@@ -26,6 +26,8 @@ CACHE_WARMUP_PASSES = 3
 SETTLED_SHARE = 0.15
 SETTLE_WINDOW_SECONDS = 0.1
 SETTLE_LIMIT_SECONDS = 20
+# The files from which the nodes of kvstore and of etcd serve reads.
+DATA_FILES = ("*/state/*.sst", "*/member/snap/db")
 
 # The names of the measured build and of the build of --against.
 CURRENT, BASELINE = "kvstore", "baseline"
@@ -68,6 +70,18 @@ def settle(nodes: Nodes) -> None:
             note(f"warning: a node is still busy after {SETTLE_LIMIT_SECONDS} s of rest")
             break
     os.sync()
+
+
+def fill_page_cache(nodes: Nodes) -> None:
+    """Read the data files, because some virtual machines evict pages that have been idle.
+
+    The cluster that was loaded first would otherwise read more from the disk than the others.
+    """
+    for path in [path for pattern in DATA_FILES for path in nodes.folder.glob(pattern)]:
+        # A compaction can remove the file.
+        with suppress(FileNotFoundError), path.open("rb", buffering=0) as file:
+            while file.read(1 << 20):
+                pass
 
 
 def fill_caches(system: Side, load: Load) -> None:
@@ -125,6 +139,8 @@ class Run:
         if prepares and load.op in ("get", "ap-get") and (nodes, load.mode) not in self.warmed:
             self.warmed.add((nodes, load.mode))
             fill_caches(system, load)
+        if prepares:
+            fill_page_cache(nodes)
         warmup = 0 if load.op == "list" else sizes.REPORT_WARMUP_SECONDS
         used = cpu_meter(nodes)
         result = system.measure(load.using(seed=next(SEEDS)), self.seconds, warmup)

@@ -1,5 +1,6 @@
 """deploy/bench --report, which here writes into copies of the pages."""
 
+import os
 import re
 import shutil
 from pathlib import Path
@@ -8,8 +9,11 @@ from xml.etree import ElementTree
 import pytest
 
 from Benchmarks import report, sections
+from Benchmarks.backup import evict
+from Benchmarks.loads import PUT
 from Benchmarks.printed import NUMBER, column, read_tables
 from Benchmarks.section_run import BASELINE, CURRENT, Run
+from System.processes import Nodes
 
 PAGE, README = report.PAGE, report.README
 pytestmark = pytest.mark.debian("golang-go", "golang-etcd-server-dev")
@@ -45,6 +49,30 @@ def test_ratios_to_the_baseline_are_paired_by_round():
     for name, values in ((CURRENT, (2, 30, 4)), (BASELINE, (1, 10, 8))):
         run.results[name, "put"] = [dict.fromkeys(figures, value) for value in values]
     assert run.details()[1].endswith("| put |" + " 2.00 | 0.50 to 3.00 |" * 4)
+
+
+@pytest.mark.parametrize("name", ["n1/state/000007.sst", "1/member/snap/db"])
+def test_a_turn_starts_with_the_data_in_the_page_cache(name):
+    size = 16 << 20
+
+    class Reader:
+        name = "reader"
+
+        def measure(self, *_):
+            with path.open("rb") as file:
+                # This raises BlockingIOError if the byte has to come from the disk.
+                count = os.preadv(file.fileno(), [bytearray(1)], size - 1, os.RWF_NOWAIT)
+            return {"ops": count, "failed": 0}
+
+    with Nodes() as nodes:
+        nodes.start("sleep", 60)
+        (path := nodes.folder / name).parent.mkdir(parents=True)
+        path.write_bytes(bytes(size))
+        evict([path])
+        reader = Reader()
+        run = Run({}, rounds=1, seconds=1, clusters={reader: nodes})
+        run.record(reader, "put", PUT)
+    assert run.values("reader", "put", "ops") == [1]
 
 
 def test_throughput_by_its_former_name(run_section):
