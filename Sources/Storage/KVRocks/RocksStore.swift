@@ -45,6 +45,7 @@ package final class RocksStore: StateStore, Sendable {
     let hash = XXH3.hash(key)
     var ticket: UInt64 = 0
     if let recent = recent(key, hash, &ticket) { return recent }
+    database.gets.add(1, ordering: .relaxed)
     if misses.withLock({ $0.skipsRead() }) { return .incomplete }
     let found = try search(key, hash, .memory, ticket: ticket)
     misses.withLock { $0.record(isMiss: found == .incomplete) }
@@ -226,6 +227,9 @@ final class Database: @unchecked Sendable {
   let rangeTombstones: Locked<RangeTombstones>
   /// The number of scans since `RocksCompactor` last looked.
   let scans = Atomic<Int>(0)
+  /// The same for the gets that missed the record cache. The reads of applies do not count, because
+  /// their writes would soon undo a merge.
+  let gets: Atomic<Int> = Atomic(0)
   let recent: Locked<RecentRows>
   let gate = IngestionGate()
   let closing = Atomic<Bool>(false)

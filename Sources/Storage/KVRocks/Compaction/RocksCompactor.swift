@@ -17,7 +17,7 @@ package struct RocksCompactor: Sendable {
     package var replicas: Bool
     /// Whether to compress a store whose data is mostly in level 0, which is not compressed.
     package var compresses: Bool
-    /// Whether to merge the memtables and level 0 if they slow down frequent scans.
+    /// Whether to merge the memtables and level 0 if they slow down frequent reads.
     package var merges: Bool
     /// Whether space is so short that the `CompactionBudget` does not apply.
     package var isUrgent: Bool = false
@@ -46,6 +46,8 @@ package struct RocksCompactor: Sendable {
   private static let lastKey = Bytes([0xFF])
   /// A seek in one memtable or file takes about as long as the compaction of this many bytes.
   private static let bytesPerSeek = 1024
+  /// The same for a get and one file. The filter of a memtable costs too little to count.
+  private static let bytesPerLookup: Int = 256
 
   private let store: RocksStore
   private var database: Database { store.database }
@@ -55,8 +57,8 @@ package struct RocksCompactor: Sendable {
   /// RocksDB's sequence number at the last pass over deleted rows.
   private var passSequence: UInt64 = 0
   private var seenErrors: UInt64 = 0
-  /// The cost of recent seeks in full memtables and level 0, in compacted bytes.
-  private var seekCost = 0
+  /// The cost of recent reads in full memtables and level 0, in compacted bytes.
+  private var readCost: Int = 0
   /// The sequence number at the first call of `RocksLoader.resetSpaceEstimate` for the latest
   /// deletion, and the number of calls since then.
   private var resets: (sequence: UInt64, count: Int)?
@@ -108,26 +110,28 @@ package struct RocksCompactor: Sendable {
     {
       try compactStore(deletedAt: 0)
     }
-    try mergeForScans(isAllowed: scope.merges)
+    try mergeForReads(isAllowed: scope.merges)
     let errors = database.backgroundErrors
     defer { seenErrors = errors }
     if errors > 0 { try store.writer.checkWritable() }
     if errors > seenErrors { throw RocksError.compactionFailed }
   }
 
-  /// A scan seeks in every memtable and every file of level 0, which RocksDB merges only as writes
-  /// arrive. They are merged once those seeks have cost as much as the merge will. The cost decays,
-  /// so that occasional scans never add up to that.
-  private mutating func mergeForScans(isAllowed: Bool) throws(StorageError) {
+  /// A read visits the memtables and the files of level 0, which RocksDB merges only as writes
+  /// arrive. They are merged once those visits have cost as much as the merge will. The cost
+  /// decays, so that occasional reads never add up to that.
+  private mutating func mergeForReads(isAllowed: Bool) throws(StorageError) {
     let scans = database.scans.exchange(0, ordering: .relaxed)
-    seekCost -= seekCost / 16
-    guard scans > 0, isAllowed else { return }
+    let gets: Int = database.gets.exchange(0, ordering: .relaxed)
+    readCost -= readCost / 16
+    guard scans + gets > 0, isAllowed else { return }
     let memtables = Int(database.property("rocksdb.num-immutable-mem-table"))
     let levelZeroFiles: Int = database.fileCount(inLevel: 0) ?? 0
-    seekCost += scans * (memtables + levelZeroFiles) * Self.bytesPerSeek
+    readCost += scans * (memtables + levelZeroFiles) * Self.bytesPerSeek
+    readCost += gets * levelZeroFiles * Self.bytesPerLookup
     let input = Int(fileBytes) + (memtables + 1) * store.options.memtableBytes
-    guard seekCost >= min(input, store.options.usualCompactionBytes) else { return }
-    seekCost = 0
+    guard readCost >= min(input, store.options.usualCompactionBytes) else { return }
+    readCost = 0
     try store.flush()
     // The files of level 0 overlap, so one key selects all of them, but few files of other levels.
     // RocksDB skips a level in which the key does not exist.

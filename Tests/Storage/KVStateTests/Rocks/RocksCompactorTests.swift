@@ -79,6 +79,27 @@ import Testing
     #expect(try store.makeView().all().count == 100)
   }
 
+  enum PointReads: CaseIterable { case frequent, occasional, cached, ofApplies }
+
+  @Test(arguments: PointReads.allCases)
+  func onlyFrequentUncachedGetsCauseAMerge(reads: PointReads) throws {
+    let store = try open()
+    for _ in 0..<4 { try fill(store, 0..<100, bytes: 100) }
+    var compactor = RocksCompactor(store)
+    let scope = RocksCompactor.Scope(rows: false, replicas: false, compresses: false, merges: true)
+    _ = try store.get(key(0), tier: .all)
+    let count = reads == .occasional ? 80 : 400
+    for pass in 0..<40 {
+      for row in pass * count..<(pass + 1) * count {
+        let key = key(reads == .cached ? 0 : row)
+        _ = try reads == .ofApplies ? store.get(key, tier: .all) : store.probe(key)
+      }
+      try compactor.runPass(scope)
+    }
+    #expect(store.filesByLevel[0] == (reads == .frequent ? 0 : 4))
+    #expect(try store.makeView().all().count == 100)
+  }
+
   @Test(arguments: [false, true])
   func deletedDataIsFreed(isDrop: Bool) throws {
     let (store, surveyed) = try filled()
