@@ -382,7 +382,7 @@ package struct NodeCore: Sendable {
   }
 
   /// Whether a running worker is so far behind that further requests would only wait for it.
-  package func hasWorkerBacklog(now: Instant) -> Bool {
+  package mutating func hasWorkerBacklog(now: Instant) -> Bool {
     others.haveBacklog(in: worker.outboxes, now: now)
   }
 
@@ -554,8 +554,10 @@ package struct NodeCore: Sendable {
 
   /// The nodes for `PortMessage`s, or `nil` while this node cannot exchange them.
   package var portPeers: PeerTable? {
-    guard host.isAdmitted, worker.turn.status.clusterVersion >= .fourth else { return nil }
-    return worker.turn.status.peers
+    mutating get {
+      guard host.isAdmitted, worker.turn.status.clusterVersion >= .fourth else { return nil }
+      return worker.turn.status.peers
+    }
   }
 
   /// The alarm about replicas whose state has diverged, if any.
