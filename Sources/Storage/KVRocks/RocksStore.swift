@@ -227,8 +227,7 @@ final class Database: @unchecked Sendable {
   let rangeTombstones: Locked<RangeTombstones>
   /// The number of scans since `RocksCompactor` last looked.
   let scans = Atomic<Int>(0)
-  /// The same for the gets that missed the record cache. The reads of applies do not count, because
-  /// their writes would soon undo a merge.
+  /// The same for the calls of `probe` that missed the record cache.
   let gets: Atomic<Int> = Atomic(0)
   let recent: Locked<RecentRows>
   let gate = IngestionGate()

@@ -63,9 +63,10 @@ struct CompactionSchedule: Sendable {
     let rowsAt = lastRows.end + .milliseconds(lastRows.milliseconds * factor)
     let rows: Bool = isQuiet || now >= rowsAt || status.problem != nil
     var scope: RocksCompactor.Scope = RocksCompactor.Scope(
-      rows: rows, replicas: rows || isIdle || isShort, compresses: isQuiet && !isShort,
-      merges: !isShort)
+      rows: rows, replicas: rows || isIdle || isShort, compresses: isQuiet && !isShort)
     scope.isUrgent = usage.freeBytes / 2 < reserveBytes
+    // A merge frees its input only at its end, and must not take the node below its reserve.
+    scope.merges = !isShort && !scope.isUrgent
     scope.waitsForDeletions = !isShort && !scope.isUrgent && status.problem == nil
     return .pass(scope)
   }

@@ -57,8 +57,11 @@ package struct RocksCompactor: Sendable {
   /// RocksDB's sequence number at the last pass over deleted rows.
   private var passSequence: UInt64 = 0
   private var seenErrors: UInt64 = 0
-  /// The cost of recent reads in full memtables and level 0, in compacted bytes.
-  private var readCost: Int = 0
+  /// The cost of recent seeks in full memtables and level 0, in compacted bytes.
+  private var seekCost: Int = 0
+  /// The same for the gets since the number of files in level 0 has last changed.
+  private var lookupCost: Int = 0
+  private var seenLevelZeroFiles: Int = 0
   /// The sequence number at the first call of `RocksLoader.resetSpaceEstimate` for the latest
   /// deletion, and the number of calls since then.
   private var resets: (sequence: UInt64, count: Int)?
@@ -123,15 +126,18 @@ package struct RocksCompactor: Sendable {
   private mutating func mergeForReads(isAllowed: Bool) throws(StorageError) {
     let scans = database.scans.exchange(0, ordering: .relaxed)
     let gets: Int = database.gets.exchange(0, ordering: .relaxed)
-    readCost -= readCost / 16
+    let levelZeroFiles: Int = database.fileCount(inLevel: 0) ?? 0
+    seekCost -= seekCost / 16
+    lookupCost += gets * levelZeroFiles * Self.bytesPerLookup - lookupCost / 16
+    // Gets must justify a merge between two flushes, or steady writes would soon undo it.
+    if exchange(&seenLevelZeroFiles, with: levelZeroFiles) != levelZeroFiles { lookupCost = 0 }
     guard scans + gets > 0, isAllowed else { return }
     let memtables = Int(database.property("rocksdb.num-immutable-mem-table"))
-    let levelZeroFiles: Int = database.fileCount(inLevel: 0) ?? 0
-    readCost += scans * (memtables + levelZeroFiles) * Self.bytesPerSeek
-    readCost += gets * levelZeroFiles * Self.bytesPerLookup
+    seekCost += scans * (memtables + levelZeroFiles) * Self.bytesPerSeek
     let input = Int(fileBytes) + (memtables + 1) * store.options.memtableBytes
-    guard readCost >= min(input, store.options.usualCompactionBytes) else { return }
-    readCost = 0
+    guard seekCost + lookupCost >= min(input, store.options.usualCompactionBytes) else { return }
+    seekCost = 0
+    lookupCost = 0
     try store.flush()
     // The files of level 0 overlap, so one key selects all of them, but few files of other levels.
     // RocksDB skips a level in which the key does not exist.

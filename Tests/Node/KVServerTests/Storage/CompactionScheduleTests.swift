@@ -59,6 +59,13 @@ import Testing
     #expect(run(load: 900)?.isUrgent == true)
   }
 
+  @Test mutating func readsCauseNoMergeNearTheReserve() {
+    usage.stateBytes = 1 << 28
+    #expect(run(load: 900)?.merges == true)
+    usage.freeBytes = 3 << 29
+    #expect(run(load: 900)?.merges == false)
+  }
+
   @Test(arguments: [(9, 8), (0, 1)] as [(Int, UInt64)])
   mutating func onlyANodeWithRoomWaitsForTheEndOfDeletions(stateGiB: Int, freeGiB: UInt64) {
     #expect(run(load: 900)?.waitsForDeletions == true)

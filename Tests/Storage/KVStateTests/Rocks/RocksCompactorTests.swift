@@ -79,7 +79,7 @@ import Testing
     #expect(try store.makeView().all().count == 100)
   }
 
-  enum PointReads: CaseIterable { case frequent, occasional, cached, ofApplies }
+  enum PointReads: CaseIterable { case frequent, occasional, cached, ofApplies, betweenFlushes }
 
   @Test(arguments: PointReads.allCases)
   func onlyFrequentUncachedGetsCauseAMerge(reads: PointReads) throws {
@@ -89,14 +89,15 @@ import Testing
     let scope = RocksCompactor.Scope(rows: false, replicas: false, compresses: false, merges: true)
     _ = try store.get(key(0), tier: .all)
     let count = reads == .occasional ? 80 : 400
-    for pass in 0..<40 {
+    for pass in 0..<(reads == .betweenFlushes ? 14 : 40) {
+      if reads == .betweenFlushes, pass % 2 == 1 { try fill(store, 0..<100, bytes: 100) }
       for row in pass * count..<(pass + 1) * count {
         let key = key(reads == .cached ? 0 : row)
         _ = try reads == .ofApplies ? store.get(key, tier: .all) : store.probe(key)
       }
       try compactor.runPass(scope)
     }
-    #expect(store.filesByLevel[0] == (reads == .frequent ? 0 : 4))
+    #expect(store.filesByLevel[0] == [.frequent: 0, .betweenFlushes: 11][reads, default: 4])
     #expect(try store.makeView().all().count == 100)
   }
 
