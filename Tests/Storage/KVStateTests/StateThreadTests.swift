@@ -41,11 +41,11 @@ import Testing
       { try Self.readUntil(isDone, machines) },
       {
         var flushes = 0
-        while !isDone.isRaised {
+        repeat {
           _ = try machines.flush()
           flushes += 1
           usleep(2_000)
-        }
+        } while !isDone.isRaised
         return flushes
       },
     ])
@@ -106,13 +106,18 @@ private final class Flag: Sendable {
   var isRaised: Bool { raised.load(ordering: .acquiring) }
 }
 
-/// Runs each body on its own thread and waits for all. The result of a body that throws is -1.
+/// Runs each body on its own thread and waits for all. The result of a body that throws is -1. The
+/// bodies start together, because a short one could otherwise end before the next thread runs.
 func onThreads(_ bodies: [@Sendable () throws -> Int]) -> [Int] {
   let counts = Results(bodies.count)
   let group = DispatchGroup()
+  let started = DispatchGroup()
+  for _ in bodies { started.enter() }
   for (place, body) in bodies.enumerated() {
     group.enter()
     Thread.detachNewThread {
+      started.leave()
+      started.wait()
       do {
         counts.set(place, to: try body())
       } catch {
