@@ -33,6 +33,10 @@ private final class Service: HTTPService {
         return HTTPResponse(text: "released.")
       case "/s/two", "/s/open", "/s/flood", "/s/hoard":
         return HTTPResponse(type: "text/event-stream") { await self.stream(request.path, $0) }
+      case "/s/overtaken":
+        return HTTPResponse(type: "text/event-stream") {
+          await self.drain($0, after: Int(request.query) ?? 0, on: loop)
+        }
       default:
         let words = [request.method, request.path, request.query, request.header("x-a") ?? "none"]
         return HTTPResponse(text: words.joined(separator: "|") + ".")
@@ -43,6 +47,21 @@ private final class Service: HTTPService {
   private func hold() async {
     counts.withLock { $0.started += 1 }
     while !Task.isCancelled { try? await Task.sleep(for: .seconds(60)) }
+    counts.withLock { $0.ended += 1 }
+  }
+
+  /// The congestion ends after the given number of jobs, while `drain` is about to suspend.
+  private func drain(_ output: ResponseStream, after jobs: Int, on loop: EventLoop) async {
+    @Sendable func endCongestion(after jobs: Int) {
+      _ = loop.post {
+        guard jobs == 0 else { return endCongestion(after: jobs - 1) }
+        output.finish()
+        output.connectionDrained()
+      }
+    }
+    while !output.isCongested { output.send([UInt8](repeating: 46, count: 1 << 20)) }
+    endCongestion(after: jobs)
+    await output.drain()
     counts.withLock { $0.ended += 1 }
   }
 
@@ -206,6 +225,14 @@ private let chunked = "PUT /s/echo HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\
   @Test func theMemoryOfAStreamCountsAgainstTheBudget() async throws {
     try start()
     let client = try await connect(sending: get("/s/hoard"))
+    try await wait { $0.ended == 1 }
+    client.disconnect()
+  }
+
+  @Test(arguments: 0..<5)
+  func aStreamNoticesAnEventJustBeforeItSuspends(jobs: Int) async throws {
+    try start { $0.requestTimeout = .seconds(600) }
+    let client = try await connect(sending: get("/s/overtaken?\(jobs)"))
     try await wait { $0.ended == 1 }
     client.disconnect()
   }

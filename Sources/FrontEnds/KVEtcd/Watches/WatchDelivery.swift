@@ -78,7 +78,9 @@ final class WatchDelivery: @unchecked Sendable {
 
   /// The stream's one task must call this just before it sends a response or removes a watcher.
   func waitForLargeRevision() async {
-    while isWithinRevision { await withCheckedContinuation { waiter = $0 } }
+    while isWithinRevision {
+      await withCheckedContinuation { if isWithinRevision { waiter = $0 } else { $0.resume() } }
+    }
   }
 
   func drained() {
@@ -260,11 +262,11 @@ final class WatchDelivery: @unchecked Sendable {
   /// Sends one response for all watchers, with at least the revision `head`. There is none if a
   /// watcher starts in the future, because its client would then resume too early.
   func reportProgress(at head: Revision) async {
-    let revision = max(head, highestSent)
-    guard !watchers.isEmpty, watchers.values.allSatisfy({ $0.request.start <= revision }) else {
-      return
-    }
-    await withCheckedContinuation { done in
+    await withCheckedContinuation { (done: CheckedContinuation<Void, Never>) in
+      let revision = max(head, highestSent)
+      guard !watchers.isEmpty, watchers.values.allSatisfy({ $0.request.start <= revision }) else {
+        return done.resume()
+      }
       barrier = Barrier(
         revision: revision, deadline: SystemClock.instant() + EtcdLimits.progressWait,
         lagging: Set(watchers.keys), done: done)

@@ -19,8 +19,12 @@ final class Pacer: @unchecked Sendable {
     async throws(Failure) -> Result
   {
     var hasWaited = false
-    while used[user, default: .zero] >= RedisLimits.timeSlice {
-      await withCheckedContinuation { hasWaited ? passedOver.append($0) : arrived.append($0) }
+    var mustWait: Bool { used[user, default: .zero] >= RedisLimits.timeSlice }
+    while mustWait {
+      await withCheckedContinuation { (caller: CheckedContinuation<Void, Never>) in
+        guard mustWait else { return caller.resume() }
+        hasWaited ? passedOver.append(caller) : arrived.append(caller)
+      }
       hasWaited = true
     }
     return try charge(user, work)

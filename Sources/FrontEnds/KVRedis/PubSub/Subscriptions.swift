@@ -146,9 +146,9 @@ final class Subscriptions {
       if timer == nil { timer = LoopTimer(loop: store.loop) { [weak self] in self?.sweep() } }
       timer?.start(after: Self.linger)
     }
-    if stream.feed?.hasStarted == false {
-      await withCheckedContinuation { stream.awaitingStart.append($0) }
-    }
+    var isStarting: Bool { stream.feed?.hasStarted == false }
+    guard isStarting else { return stream }
+    await withCheckedContinuation { isStarting ? stream.awaitingStart.append($0) : $0.resume() }
     return stream
   }
 
