@@ -76,6 +76,8 @@ def longest_sleep(process: int, is_over: threading.Event) -> float:
 @pytest.mark.cluster(size=1, partitions=None)
 def test_drop(cluster, size):
     """After a drop, the whole data directory shrinks by 90 % of the keyspace in two minutes."""
+    # Up to 16 MiB are still in memtables and free no space, so a tenth must be more than that.
+    size = max(size, 256 * MIB)
     cluster.start_all()
     cluster.kvctl.run("put", "kept", "value")
     cluster.kvctl.run("keyspace", "create", "junk")
