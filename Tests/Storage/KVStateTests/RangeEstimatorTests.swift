@@ -22,8 +22,9 @@ import Testing
 
     func store() throws -> RocksStore { try #require(opened) }
 
+    /// A compaction starts a new file for each replica, so all keys must belong to the same one.
     private func key(_ prefix: String, _ number: Int) -> Bytes {
-      Bytes("\(prefix)\(1_000_000 + number)")
+      Bytes(String(repeating: "r", count: StateKey.prefixSize) + "\(prefix)\(1_000_000 + number)")
     }
 
     func put(_ prefix: String, _ numbers: Range<Int>, bytes: Int, isRandom: Bool = true) throws {
