@@ -47,8 +47,7 @@ package final class ResponseStream: @unchecked Sendable {
   package func drain() async {
     guard isCongested else { return }
     deadline.start(after: limits.requestTimeout)
-    // Other jobs of the loop can run before this closure does, and may end the congestion.
-    await withCheckedContinuation { if isCongested { writer = $0 } else { $0.resume() } }
+    await suspendTask(if: isCongested) { writer = $0 }
     becameIdle()
   }
 

@@ -45,6 +45,12 @@ enum Banned {
   @Sendable private static func source(_ file: SourceFile) -> Bool { file.isSource }
   @Sendable private static func everything(_ file: SourceFile) -> Bool { true }
 
+  /// Whether the file's tasks run on an event loop.
+  @Sendable private static func servesRequests(_ file: SourceFile) -> Bool {
+    file.path.hasPrefix("Sources/FrontEnds/") || ["KVHTTP", "KVGRPC"].contains(file.module)
+  }
+
+  private static let suspension = "suspendTask(if:_:), which misses no wake-up"
   private static let advice = "DirectoryAdvice, which has a test for each case"
 
   static let rules: [Rule] = [
@@ -96,6 +102,9 @@ enum Banned {
     Rule(word: "await ", instead: "an input and an output", applies: isCore),
     Rule(word: "Locked", instead: "state owned by one worker", applies: isCore),
     Rule(word: "Mutex", instead: "Locked, the project's one lock") { $0.isSwift },
+    Rule(word: "withChecked", instead: suspension, applies: servesRequests),
+    Rule(word: "withUnsafeContinuation", instead: suspension, applies: servesRequests),
+    Rule(word: "withUnsafeThrowingContinuation", instead: suspension, applies: servesRequests),
     Rule(word: "@escaping", instead: "a value that describes the action", applies: isCore),
     Rule(word: "any ", instead: "a generic or an enum") { isHot($0) && $0.path != layoutMarker },
     Rule(word: "unsafe ", instead: "Bytes, ByteReader and ByteWriter") {

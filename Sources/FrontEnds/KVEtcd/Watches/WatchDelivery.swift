@@ -78,9 +78,7 @@ final class WatchDelivery: @unchecked Sendable {
 
   /// The stream's one task must call this just before it sends a response or removes a watcher.
   func waitForLargeRevision() async {
-    while isWithinRevision {
-      await withCheckedContinuation { if isWithinRevision { waiter = $0 } else { $0.resume() } }
-    }
+    while isWithinRevision { await suspendTask(if: isWithinRevision) { waiter = $0 } }
   }
 
   func drained() {
@@ -262,11 +260,12 @@ final class WatchDelivery: @unchecked Sendable {
   /// Sends one response for all watchers, with at least the revision `head`. There is none if a
   /// watcher starts in the future, because its client would then resume too early.
   func reportProgress(at head: Revision) async {
-    await withCheckedContinuation { (done: CheckedContinuation<Void, Never>) in
-      let revision = max(head, highestSent)
-      guard !watchers.isEmpty, watchers.values.allSatisfy({ $0.request.start <= revision }) else {
-        return done.resume()
-      }
+    var revision: Revision { max(head, highestSent) }
+    var canReport: Bool {
+      !watchers.isEmpty && watchers.values.allSatisfy { $0.request.start <= revision }
+    }
+    guard canReport else { return }
+    await suspendTask(if: canReport) { done in
       barrier = Barrier(
         revision: revision, deadline: SystemClock.instant() + EtcdLimits.progressWait,
         lagging: Set(watchers.keys), done: done)

@@ -61,8 +61,20 @@ final class BlockedClients {
 
   /// Returns when the waiter should try again, was cancelled or has reached `end`.
   func sleep(_ waiter: Waiter, as user: FrontEndUser, until end: Instant?) async {
-    guard waiter.maySleep() else { return }
-    let now = SystemClock.instant()
+    var alarm: LoopTimer?
+    await suspendTask(if: waiter.maySleep()) { continuation in
+      let now: Instant = SystemClock.instant()
+      watchKeys(of: waiter, as: user, now: now)
+      if let end {
+        alarm = LoopTimer(loop: store.loop) { waiter.wake() }
+        alarm?.start(after: max(end, now) - now + .milliseconds(1))
+      }
+      waiter.sleep { continuation.resume() }
+    }
+    alarm?.close()
+  }
+
+  private func watchKeys(of waiter: Waiter, as user: FrontEndUser, now: Instant) {
     for line in waiter.lines {
       guard let queue = queues[line.scope] else { continue }
       queue.lastSleep = now
@@ -72,10 +84,6 @@ final class BlockedClients {
       timer = LoopTimer(loop: store.loop) { [weak self] in self?.renew() }
       timer?.start(after: Self.renewal)
     }
-    let alarm = end == nil ? nil : LoopTimer(loop: store.loop) { waiter.wake() }
-    if let end { alarm?.start(after: max(end, now) - now + .milliseconds(1)) }
-    await withCheckedContinuation { continuation in waiter.sleep { continuation.resume() } }
-    alarm?.close()
   }
 
   private func startFeed(of scope: KeyFeed.Scope, as user: FrontEndUser) {

@@ -21,10 +21,7 @@ final class Pacer: @unchecked Sendable {
     var hasWaited = false
     var mustWait: Bool { used[user, default: .zero] >= RedisLimits.timeSlice }
     while mustWait {
-      await withCheckedContinuation { (caller: CheckedContinuation<Void, Never>) in
-        guard mustWait else { return caller.resume() }
-        hasWaited ? passedOver.append(caller) : arrived.append(caller)
-      }
+      await suspendTask(if: mustWait) { hasWaited ? passedOver.append($0) : arrived.append($0) }
       hasWaited = true
     }
     return try charge(user, work)

@@ -146,9 +146,7 @@ final class Subscriptions {
       if timer == nil { timer = LoopTimer(loop: store.loop) { [weak self] in self?.sweep() } }
       timer?.start(after: Self.linger)
     }
-    var isStarting: Bool { stream.feed?.hasStarted == false }
-    guard isStarting else { return stream }
-    await withCheckedContinuation { isStarting ? stream.awaitingStart.append($0) : $0.resume() }
+    await suspendTask(if: stream.feed?.hasStarted == false) { stream.awaitingStart.append($0) }
     return stream
   }
 
