@@ -4,6 +4,11 @@ internal import KVNodeContract
 internal import KVRocks
 internal import KVWire
 
+/// The planted faults of `CompactionSchedule`, which unit tests catch.
+enum CompactionFault: String, PlantedFault {
+  case mergesNearReserve = "reads cause a merge of level 0 although the disk is nearly full"
+}
+
 /// Decides which compactions run on the compaction thread, one job at a time, and collects their
 /// results. The worker asks for a job once per second.
 struct CompactionSchedule: Sendable {
@@ -65,9 +70,10 @@ struct CompactionSchedule: Sendable {
     var scope: RocksCompactor.Scope = RocksCompactor.Scope(
       rows: rows, replicas: rows || isIdle || isShort, compresses: isQuiet && !isShort)
     scope.isUrgent = usage.freeBytes / 2 < reserveBytes
+    let hasRoom: Bool = !isShort && !scope.isUrgent
     // A merge frees its input only at its end, and must not take the node below its reserve.
-    scope.merges = !isShort && !scope.isUrgent
-    scope.waitsForDeletions = !isShort && !scope.isUrgent && status.problem == nil
+    scope.merges = hasRoom || CompactionFault.mergesNearReserve.isPlanted
+    scope.waitsForDeletions = hasRoom && status.problem == nil
     return .pass(scope)
   }
 
