@@ -128,6 +128,13 @@ class Run:
                     system.place_leaders()
             yield
 
+    def prepare(self, system: Side, load: Load) -> None:
+        nodes = self.clusters[system]
+        if load.op in ("get", "ap-get") and (nodes, load.mode) not in self.warmed:
+            self.warmed.add((nodes, load.mode))
+            fill_caches(system, load)
+        fill_page_cache(nodes)
+
     def record(
         self, system: Side, title: str, load: Load, may_fail: bool = False, prepares: bool = True
     ) -> None:
@@ -136,11 +143,8 @@ class Run:
         Without `prepares`, the caches are not filled first, and the next load follows at once.
         """
         nodes = self.clusters[system]
-        if prepares and load.op in ("get", "ap-get") and (nodes, load.mode) not in self.warmed:
-            self.warmed.add((nodes, load.mode))
-            fill_caches(system, load)
         if prepares:
-            fill_page_cache(nodes)
+            self.prepare(system, load)
         warmup = 0 if load.op == "list" else sizes.REPORT_WARMUP_SECONDS
         used = cpu_meter(nodes)
         result = system.measure(load.using(seed=next(SEEDS)), self.seconds, warmup)

@@ -173,8 +173,7 @@ extension ClientOperation {
   }
 
   package static func problem(scanFrom from: Bytes, to: Bytes?) -> String? {
-    guard max(from.count, to?.count ?? 0) > Limits.keyBytes else { return nil }
-    return "scan bound too long: the limit is \(Limits.keyBytes) bytes, the maximum key length"
+    KeyRange(from: from, to: to).problem(calling: "scan")
   }
 
   private static func problem(query: ScanQuery) -> String? {

@@ -382,6 +382,7 @@ package struct NodeCore: Sendable {
   }
 
   /// Whether a running worker is so far behind that further requests would only wait for it.
+  /// Without `mutating`, a caller in another module would copy the whole core.
   package mutating func hasWorkerBacklog(now: Instant) -> Bool {
     others.haveBacklog(in: worker.outboxes, now: now)
   }
@@ -554,7 +555,7 @@ package struct NodeCore: Sendable {
 
   /// The nodes for `PortMessage`s, or `nil` while this node cannot exchange them.
   package var portPeers: PeerTable? {
-    mutating get {
+    mutating get {  // As in `hasWorkerBacklog`, this avoids a copy.
       guard host.isAdmitted, worker.turn.status.clusterVersion >= .fourth else { return nil }
       return worker.turn.status.peers
     }

@@ -83,9 +83,11 @@ extension Lifetime {
 }
 
 extension KeyRange {
-  var problem: String? {
+  var problem: String? { problem(calling: "range") }
+
+  func problem(calling noun: String) -> String? {
     guard max(from.count, to?.count ?? 0) > Limits.keyBytes else { return nil }
-    return "range bound too long: the limit is \(Limits.keyBytes) bytes, the maximum key length"
+    return "\(noun) bound too long: the limit is \(Limits.keyBytes) bytes, the maximum key length"
   }
 }
 
