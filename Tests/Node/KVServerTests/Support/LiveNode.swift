@@ -28,6 +28,7 @@ final class LiveNode: Sendable {
     let listen = try ListenAddress.find(configuration.listen)
     try Self.awaitStore(configuration.dataDirectory + "/state")
     stores = try OpenedStores(&configuration, log: { _ in })
+    skipEarlierExitHandlers()
     loop = try EventLoop()
     let isStopped = isStopped
     worker = try Worker(
@@ -163,5 +164,18 @@ extension Server {
   convenience init(
     _ configuration: ServerConfiguration, log: @escaping @Sendable (String) -> Void,
     onStop: @escaping @Sendable (String?) -> Void
-  ) throws { try self.init(configuration, jobs: RedisJobRunner(), log: log, onStop: onStop) }
+  ) throws {
+    try self.init(configuration, jobs: RedisJobRunner(), log: log, onStop: onStop)
+    skipEarlierExitHandlers()
+  }
+}
+
+/// A node closes its store shortly after it has stopped. RocksDB's static destructors can abort the
+/// process during that time, so the tests exit without them, as `kvnode` does.
+private func skipEarlierExitHandlers() {
+  unsafe on_exit(
+    { status, _ in
+      fflush(nil)
+      _exit(status)
+    }, nil)
 }
