@@ -84,14 +84,14 @@ def throughput(run: Run, etcd: Etcd) -> Output:
         run.table(sagas | variants),
     ]
 
-    def span(*titles: str) -> str:
-        factors = [median(run.ratios(CURRENT, etcd.name, title)) for title in titles]
-        return f"{min(factors):.1f} to {max(factors):.1f}"
-
+    puts, gets = (
+        [median(run.ratios(CURRENT, etcd.name, title)) for title in titles]
+        for titles in (("put", PUTS_ALONE), ("linearizable get", COLD_GETS, WARM_GETS))
+    )
     headline = (
-        f"With 64 clients, a cp keyspace served {span('put', PUTS_ALONE)} times the puts and"
-        f" {span('linearizable get', COLD_GETS, WARM_GETS)} times the\nlinearizable gets of"
-        f" {etcd.name}, depending on [the conditions](docs/benchmarks.md#why-the-ratios-vary)."
+        f"With 64 clients, a cp keyspace served {min(puts):.1f} times the puts of {etcd.name}."
+        f" It served {min(gets):.1f} to {max(gets):.1f} times\nthe linearizable gets,"
+        " depending on [the conditions](docs/benchmarks.md#why-the-ratios-vary)."
     )
     return Output("\n\n".join(parts), headline)
 
