@@ -92,7 +92,7 @@ enum OlderClients {
       receipt.lineage = 0
       reply = .read(result, receipt)
     case .admin(.status(var report)):
-      report.timers = nil
+      if version < .fifth { report.timers = nil }
       if version < .fourth {
         report.holder = nil
         report.transaction = nil

@@ -12,9 +12,11 @@
   case fourth = 4
   /// Protocol 11, and the formats and rules of release 0.6.0.
   case fifth = 5
+  /// Protocol 12, and the formats and rules of release 0.7.0.
+  case sixth = 6
 
   /// The newest version that this build supports.
-  package static var newest: ClusterVersion { .fifth }
+  package static var newest: ClusterVersion { .sixth }
 
   /// The newest version that a build supports whose highest protocol version is `protocol`. Each
   /// cluster version comes with one protocol version.

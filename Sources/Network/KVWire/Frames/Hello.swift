@@ -39,7 +39,7 @@ package struct Hello: Hashable, Sendable {
 
   /// The protocol versions that this build speaks. A connection uses the highest version that both
   /// sides support. Each version only adds to the one before it.
-  package static let protocols: ClosedRange<UInt16> = 7...11
+  package static let protocols: ClosedRange<UInt16> = 7...12
   package static var protocolsText: String { "\(protocols.lowerBound) to \(protocols.upperBound)" }
 
   package var role: Role

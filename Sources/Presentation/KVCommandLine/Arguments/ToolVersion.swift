@@ -1,4 +1,4 @@
 /// The version number shared by `kvnode`, `kvctl` and `kvbench`.
 package enum ToolVersion {
-  package static let current = "0.6.0"
+  package static let current = "0.7.0"
 }
