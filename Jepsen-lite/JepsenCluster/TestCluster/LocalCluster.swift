@@ -3,7 +3,7 @@ internal import JepsenFaults
 package import JepsenHistory
 internal import JepsenNetwork
 package import JepsenSupport
-package import KVBase
+internal import KVBase
 
 /// An error in setting up or operating the test cluster.
 package struct ClusterFailure: Error, CustomStringConvertible {
@@ -41,17 +41,16 @@ package final class LocalCluster: Sendable {
   private let network: Network?
   private let ports: [HeldPort]
   package let spawner: Spawner
-  /// Called when a fault starts or ends.
-  package let faultObserver = Locked<(@Sendable (FaultNotice) -> Void)?>(nil)
   /// Runs from `launchAll` until `shutDown`.
   package let stalls = StallMonitor()
   private let runState = Locked(RunState())
 
-  /// State that is set by `start` and `startMonitor`.
+  /// State that is set by `start`, `startMonitor` and `observeFaults`.
   private struct RunState: Sendable {
     var system: (any SystemUnderTest)?
     var monitor: ClusterMonitor?
     var stallSampling: Task<Void, Never>?
+    var faultObserver: (@Sendable (FaultNotice) -> Void)?
     /// One of the workload's keys. A fault that targets "the leader" hits the leader of this key's
     /// Raft group, or a random node if the system has no leaders.
     var hotKey = ""
@@ -273,6 +272,13 @@ package final class LocalCluster: Sendable {
     guard let leader = await system?.leader(of: key), node(leader).isRunning else { return nil }
     return (leader, key)
   }
+
+  /// `observer` is called when a fault starts or ends.
+  package func observeFaults(_ observer: @escaping @Sendable (FaultNotice) -> Void) {
+    runState.withLock { $0.faultObserver = observer }
+  }
+
+  package func announce(_ notice: FaultNotice) { runState.withLock { $0.faultObserver }?(notice) }
 
   package func startMonitor(clock: RunClock, hotKey: String) {
     guard let system else { return }

@@ -133,7 +133,7 @@ struct ComparisonPlan {
     let load = arguments.load
     let end = UInt64(load.seconds * 1e9)
     let live = LiveReport(load, columns.map { ($0.name, $0.recorder) })
-    cluster.faultObserver.withLock { $0 = { live.note($0) } }
+    cluster.observeFaults { live.note($0) }
     let faults = Task {
       await cluster.inject(load.faults, clock: clock, hotKey: columns[0].workload.hotKey)
     }

@@ -150,7 +150,7 @@ struct FaultInjection: Sendable {
   }
 
   private func notify(isStart: Bool, _ text: String, _ nodes: [Int]) {
-    cluster.faultObserver.withLock { $0 }?(FaultNotice(isStart: isStart, text: text, nodes: nodes))
+    cluster.announce(FaultNotice(isStart: isStart, text: text, nodes: nodes))
   }
 
   /// Returns the reason why the fault cannot be injected now, or `nil` if it can.

@@ -200,7 +200,7 @@ struct RunPlan {
     let end = UInt64(arguments.seconds * 1e9)
     let isOver = StopFlag()
     let live = LiveReport(arguments, [("", recorder)])
-    cluster.faultObserver.withLock { $0 = { live.note($0) } }
+    cluster.observeFaults { live.note($0) }
     let faults = Task {
       let records = await inject(on: cluster, clock)
       if !changes.all.isEmpty {

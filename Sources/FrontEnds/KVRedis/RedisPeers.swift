@@ -7,6 +7,8 @@ internal import KVRedisStore
 package final class RedisPeers: Sendable {
   package typealias Send = @Sendable (PortMessage.Topic, Bytes, NodeID) -> Void
 
+  private struct Sender { let send: Send }
+
   /// The number of counts that change while publishers wait for the lock.
   private static var countsPerStep: Int { 1024 }
 
@@ -14,20 +16,22 @@ package final class RedisPeers: Sendable {
   let own = Locked(OwnCounts())
   /// The sum over this node and the connected ones.
   let subscriptions = Locked(SubscriptionCounts(), isFair: true)
-  private let send = Locked<Send?>(nil)
+  private let sender = Locked<Sender?>(nil)
   /// `nil` announces a change of `own`.
   private let inbox = AsyncStream.makeStream(
     of: PortEvent?.self, bufferingPolicy: .bufferingOldest(RedisLimits.peerEvents))
 
   package init() {
-    cursors = ScanCursors { [send] payload, node in send.withLock { $0 }?(.cursors, payload, node) }
+    cursors = ScanCursors { [sender] payload, node in
+      sender.withLock { $0 }?.send(.cursors, payload, node)
+    }
   }
 
   deinit { inbox.continuation.finish() }
 
   /// Call this once. A task handles the counts, because many of them would delay an event loop.
   package func start(sending send: @escaping Send) {
-    self.send.withLock { $0 = send }
+    sender.withLock { $0 = Sender(send: send) }
     Task { [weak self, events = inbox.stream] in
       var copies = PeerCounts()
       for await event in events {

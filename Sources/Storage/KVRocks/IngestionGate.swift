@@ -5,12 +5,14 @@ internal import Synchronization
 /// Keeps ingestions and the workers' writes apart, without ever blocking a worker. Each
 /// side announces itself before it checks for the other, so at least one of them sees the other.
 final class IngestionGate: Sendable {
+  private struct Callback { let run: @Sendable () -> Void }
+
   private let ingestions = Atomic<Int>(0)
   private let writers = Atomic<Int>(0)
   /// The number of running calls of `runOutsideIngestions`.
   private let callers = Atomic<Int>(0)
   /// Holds at most one entry for each view that was open during the ingestion.
-  private let deferred = Locked<[@Sendable () -> Void]>([])
+  private let deferred = Locked<[Callback]>([])
 
   var isIngesting: Bool { ingestions.load(ordering: .sequentiallyConsistent) > 0 }
 
@@ -30,7 +32,7 @@ final class IngestionGate: Sendable {
     defer { callers.subtract(1, ordering: .sequentiallyConsistent) }
     let isDeferred = deferred.withLock { deferred in
       guard isIngesting else { return false }
-      deferred.append(work)
+      deferred.append(Callback(run: work))
       return true
     }
     if !isDeferred { work() }
@@ -44,11 +46,11 @@ final class IngestionGate: Sendable {
   }
 
   func endIngestion() {
-    var due: [@Sendable () -> Void] = []
+    var due: [Callback] = []
     deferred.withLock { deferred in
       let remaining = ingestions.subtract(1, ordering: .sequentiallyConsistent).newValue
       if remaining == 0 { swap(&due, &deferred) }
     }
-    for work in due { work() }
+    for work in due { work.run() }
   }
 }

@@ -123,6 +123,25 @@ struct RedisPeersTests {
     }
   }
 
+  @Test func sendingACursorNeedsNoMoreStackThanBefore() throws {
+    let depths = Locked<Set<UInt>>([])
+    let node = RedisPeers()
+    node.start { topic, _, _ in
+      guard topic == .cursors else { return }
+      var local = 0
+      let address = unsafe withUnsafePointer(to: &local) { UInt(bitPattern: $0) }
+      depths.withLock { _ = $0.insert(address) }
+    }
+    var writer = ByteWriter()
+    for cursor: UInt64 in [9, 8] { writer.append(cursor) }
+    writer.append(UInt32(5))
+    for text: String in ["u", "k"] { writer.append(short: text) }
+    let announcement = writer.take()
+    try node.cursors.receive(announcement, from: NodeID(2))
+    for _ in 0..<100 { try node.cursors.receive(announcement[0..<8], from: NodeID(2)) }
+    #expect(depths.withLock { $0.count } == 1)
+  }
+
   @Test func messagesMatchTheirGoldenBytes() throws {
     let position = CountMessage.Position(stream: 7, sequence: 2)
     let key = CountKey(kind: .pattern, keyspace: "k", user: "u", name: "*")
