@@ -163,7 +163,7 @@ let package = Package(
     // MARK: Layer 4
 
     // The client's core.
-    library("KVClientCore", in: .client, ["KVLink"]),
+    library("KVClientCore", in: .client, ["KVLink", "KVText"]),
     // The types that the host and the engines share.
     library("KVNodeContract", in: .node, ["KVWire", "KVLog", "KVState", "KVRaft"]),
     // Authentication, authorization, rate limits and audit records.

@@ -3,6 +3,7 @@ internal import JepsenHistory
 package import JepsenSupport
 internal import KVBase
 package import KVCommandLine
+internal import KVText
 
 /// `jepsen-lite crash`: runs crash scenarios against real nodes through the real client library and
 /// reports the results.
@@ -72,7 +73,7 @@ package enum CrashCommand: HarnessCommand {
     if arguments.directory == nil, verdict == .passed {
       Scratch.remove(directory)
     } else {
-      Terminal.printError("node data and logs are in \(directory)")
+      Terminal.printError("node data and logs are in \(directory.escaped)")
     }
     return HarnessExit(verdict)
   }

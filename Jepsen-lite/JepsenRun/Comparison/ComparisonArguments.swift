@@ -2,6 +2,7 @@ internal import JepsenCluster
 internal import JepsenSupport
 internal import KVBase
 internal import KVCommandLine
+internal import KVText
 
 /// Command-line arguments of `jepsen-lite compare`.
 struct ComparisonArguments {
@@ -149,7 +150,7 @@ struct ComparisonArguments {
     } else if let schedule = load.schedule {
       let seconds = Self.seconds(Int((load.seconds * 1000).rounded()))
       let source =
-        scenarioArgument.map(Settings.quoted) ?? "--schedule \(Settings.quoted(schedule))"
+        scenarioArgument.map(\.shellWord) ?? Shell.flag("schedule", schedule)
       words.append("\(source) --seconds \(seconds)")
     } else {
       words.append("--nemesis \(requestedNemeses.joined(separator: ",")) --seconds \(faultSeconds)")
@@ -161,7 +162,7 @@ struct ComparisonArguments {
     words.append("--seed \(load.seed)")
     if let timeout = load.timeoutFlag { words.append(timeout) }
     if load.usesTLS { words.append("--tls") }
-    if let bin = load.bin { words.append("--bin \(Settings.quoted(bin))") }
+    if let bin = load.bin { words.append(Shell.flag("bin", bin)) }
     return words.joined(separator: " ")
   }
 

@@ -2,6 +2,7 @@ internal import JepsenCluster
 internal import JepsenHistory
 package import JepsenSupport
 package import KVCommandLine
+internal import KVText
 
 /// `jepsen-lite replay DIR`: repeats a run's faults on the same nodes at the same times.
 package enum ReplayCommand: HarnessCommand {
@@ -106,7 +107,7 @@ package enum ReplayCommand: HarnessCommand {
     let changes = all.filter { $0.action.change != nil }
     let faults = all.filter { $0.action.change == nil }
     if Verdict.Status(of: try JudgeCommand.check(request.folder)) == .passed {
-      Terminal.show("nothing to shrink: the run in \(request.folder) passed")
+      Terminal.show("nothing to shrink: the run in \(request.folder.escaped) passed")
       return .passed
     }
     var number = 0

@@ -320,31 +320,31 @@ struct RunArguments: Hashable, Sendable {
     let schedule = shortCommand == nil ? schedule : "\(out)/\(StoredRun.schedule)"
     var words = [
       "jepsen-lite run", "--workload \(workload)",
-      schedule.map { "--schedule \(Settings.quoted($0))" }
+      schedule.map { Shell.flag("schedule", $0) }
         ?? "--nemesis \(nemeses.joined(separator: ","))",
       "--seconds \(Self.short(seconds))", "--rate \(rate)", "--clients \(clients)",
       "--nodes \(nodes)", "--seed \(seed)",
     ]
     if let replication, system == .kvnode { words.append("--replication \(replication)") }
     if system != .kvnode { words.append("--system \(system.rawValue)") }
-    if let bin { words.append("--bin \(Settings.quoted(bin))") }
+    if let bin { words.append(Shell.flag("bin", bin)) }
     if let groups { words.append("--groups \(NetworkPartition.groups(groups).scheduleText)") }
     if mode == .ap { words.append("--mode ap --level \(level.name)") }
     if keepsSiblings { words.append("--conflict siblings") }
     if isSloppy { words.append("--sloppy") }
     if reads != "read-index" { words.append("--reads \(reads)") }
     if let workers { words.append("--workers " + workers.map(String.init).joined(separator: ",")) }
-    if let logKeep { words.append("--log-keep \(Settings.quoted(logKeep))") }
+    if let logKeep { words.append(Shell.flag("log-keep", logKeep)) }
     if let keys { words.append("--keys \(keys)") }
     if let timeoutFlag { words.append(timeoutFlag) }
     if let minimumRate { words.append("--min-rate \(Self.short(minimumRate))") }
-    if let plant { words.append("--plant \(Settings.quoted(plant))") }
+    if let plant { words.append(Shell.flag("plant", plant)) }
     if let frontEnd { words.append("--via \(frontEnd.rawValue)") }
     if redelivers { words.append("--redeliver") }
     if hasLocalClients { words.append("--local-clients") }
     if usesTLS { words.append("--tls") }
     if keepsData { words.append("--keep-data") }
-    words.append("--out \(Settings.quoted(out))")
+    words.append(Shell.flag("out", out))
     return words.joined(separator: " ")
   }
 

@@ -2,7 +2,7 @@ internal import KVCommandLine
 
 /// Splits the command line in a run's metadata file into arguments.
 ///
-/// `RunArguments.command` quotes values with `Settings.quoted`. Earlier releases wrote them without
+/// `RunArguments.command` quotes values with `Shell.word`. Earlier releases wrote them without
 /// quotes, so an unquoted value extends to the next flag, including any spaces.
 enum StoredCommand {
   /// - Parameter line: The text after `jepsen-lite run`.
@@ -37,15 +37,31 @@ enum StoredCommand {
   private static func quotedValue(_ rest: inout Substring) -> String? {
     var scalars = rest.unicodeScalars[...]
     guard scalars.popFirst() == "\"" else { return nil }
-    var value = ""
+    var value: [UInt8] = []
     while let scalar = scalars.popFirst() {
-      if scalar == "\"" {
+      if scalar != "\"" {
+        value += (scalar == "\\" ? scalars.popFirst() ?? scalar : scalar).utf8
+      } else if let byte = interruption(&scalars) {
+        value.append(byte)
+      } else {
         guard scalars.isEmpty || scalars.first == " " else { return nil }
         rest = Substring(scalars)
-        return value
+        return String(decoding: value, as: UTF8.self)
       }
-      value.unicodeScalars.append(scalar == "\\" ? scalars.popFirst() ?? scalar : scalar)
     }
     return nil
+  }
+
+  /// Consumes `\!"` or `$'\xNN'"`, for which `Shell.word` interrupts the quotes.
+  private static func interruption(_ rest: inout Substring.UnicodeScalarView) -> UInt8? {
+    if rest.starts(with: #"\!""#.unicodeScalars) {
+      rest.removeFirst(3)
+      return UInt8(ascii: "!")
+    }
+    guard rest.starts(with: #"$'\x"#.unicodeScalars),
+      let byte = UInt8(Substring(rest.dropFirst(4).prefix(2)), radix: 16)
+    else { return nil }
+    rest = rest.dropFirst(8)
+    return byte
   }
 }

@@ -50,7 +50,7 @@ struct StoredRun {
       throw SystemProblem(
         "\(folder) was written by jepsen-lite compare: specify one keyspace's subdirectory,"
           + " such as \(folder)/cp, or repeat the comparison with"
-          + " jepsen-lite compare --schedule \(Settings.quoted("\(folder)/\(Self.schedule)"))")
+          + " jepsen-lite compare --schedule \("\(folder)/\(Self.schedule)".shellWord)")
     }
     guard words.count == 3, words.prefix(2) == ["jepsen-lite", "run"] else {
       throw SystemProblem("\(folder) is not a run directory: specify the --out directory of a run")

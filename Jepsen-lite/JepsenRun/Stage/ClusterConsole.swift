@@ -4,6 +4,7 @@ internal import JepsenNetwork
 internal import JepsenSupport
 internal import KVBase
 internal import KVCommandLine
+internal import KVText
 internal import KVWire
 
 /// Executes the interactive commands of `jepsen-lite stage`.
@@ -20,7 +21,7 @@ struct ClusterConsole {
   /// Writes one kvctl wrapper script per node. Each script connects through proxies that put kvctl
   /// on that node's side of any network partition.
   func writeClientScripts(in folder: RunFolder, bin: String) throws {
-    let kvctl = Settings.quoted("\(bin)/kvctl")
+    let kvctl = "\(bin)/kvctl".shellWord
     // The scripts may run from any directory.
     let security = system.usesTLS ? #"KVCTL_CERTS_DIR="$(dirname "$0")/certs" "# : ""
     for node in 1...system.nodes {

@@ -1,6 +1,7 @@
 internal import JepsenCluster
 package import JepsenSupport
 package import KVCommandLine
+internal import KVText
 
 /// `jepsen-lite stage`: runs a local cluster into which the user injects faults interactively.
 package enum StageCommand: HarnessCommand {
@@ -39,8 +40,8 @@ package enum StageCommand: HarnessCommand {
     let system = try KVSystem(nodes: nodes, settings: settings)
     guard !CommandReader.hasReader(pipe: "\(out)/orders") else {
       throw UsageError(
-        "jepsen-lite stage is already running in \(out): stop it first"
-          + " (echo quit >\(Settings.quoted(out))/orders), or choose another --out")
+        "jepsen-lite stage is already running in \(out.escaped): stop it first"
+          + " (echo quit >\(out.shellWord)/orders), or choose another --out")
     }
     // Overwrite only the output of an earlier `jepsen-lite stage`, never the results of a run.
     let earlier = try RunCommand.read("\(out)/\(StoredRun.file)") ?? ""
@@ -84,7 +85,7 @@ package enum StageCommand: HarnessCommand {
   }
 
   private static func welcome(_ folder: RunFolder, _ nodes: Int) -> String {
-    let path = Settings.quoted(folder.path.contains("/") ? folder.path : "./\(folder.path)")
+    let path = (folder.path.contains("/") ? folder.path : "./\(folder.path)").shellWord
     return """
       All \(nodes) nodes are ready. In another terminal, run kvctl through a node's script:
         \(path)/n1 put color blue

@@ -26,7 +26,7 @@ package enum Escaping {
     return text
   }
 
-  private static func escape(_ byte: UInt8) -> String {
+  static func escape(_ byte: UInt8) -> String {
     (byte < 16 ? "\\x0" : "\\x") + String(byte, radix: 16)
   }
 

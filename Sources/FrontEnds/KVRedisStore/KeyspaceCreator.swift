@@ -1,6 +1,7 @@
 internal import KVClient
 internal import KVFrontEnd
 internal import KVLoop
+internal import KVText
 
 /// Looks up the keyspace of a database, and creates it with the caller's rights if there is none.
 actor KeyspaceCreator {
@@ -31,7 +32,7 @@ actor KeyspaceCreator {
         if error.kind == .permissionDenied {
           error.message =
             "the keyspace '\(name)' does not exist, and only an admin can create it with"
-            + " 'kvctl keyspace create \(name) --pinned'"
+            + " '\(Shell.command("kvctl keyspace create", [name], flags: ["--pinned"]))'"
         }
         throw StoreError(withoutEffect: error)
       }

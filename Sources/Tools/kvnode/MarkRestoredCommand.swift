@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVCommandLine
 internal import KVFiles
+internal import KVText
 
 /// `kvnode mark-restored`: declares that a data directory comes from a disk snapshot.
 enum MarkRestoredCommand {
@@ -25,7 +26,7 @@ enum MarkRestoredCommand {
     do {
       try DataDirectory.checkAccess(path)
       try OriginFile(in: path).save(asRestored: true)
-      Console.out("marked \(path) as restored\n")
+      Console.out("marked \(path.escaped) as restored\n")
     } catch {
       Console.reportError("kvnode", error.withRemedy)
       ExitCode.other.exit()

@@ -21,6 +21,13 @@ import Testing
     #expect(first.frontEnd != nil && first.timeoutMilliseconds == milliseconds)
   }
 
+  @Test(arguments: ["a b", "a!b", "a\n\"$b", "--force"])
+  func aReplayKeepsAnyPath(path: String) throws {
+    let first = try RunArguments(["--out=\(path)"]) { _ in nil }
+    let stored = StoredCommand.arguments(first.command.dropFirst("jepsen-lite run".count))
+    #expect(try RunArguments(stored) { _ in nil } == first)
+  }
+
   @Test(arguments: [
     "--via grpc", "--via http --workload watch", "--via redis --workload locks",
     "--via redis --mode ap", "--via http --system etcd --bin bin",

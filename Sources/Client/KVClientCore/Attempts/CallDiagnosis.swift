@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVCommand
+internal import KVText
 internal import KVWire
 
 /// Explains why no node has served a call, from the call's attempts and the state of the peers.
@@ -123,8 +124,9 @@ struct CallDiagnosis {
     let isExplained = call.lastFailure != nil || refusal != nil || call.state == .waitingForSession
     guard !isExplained else { return "retry" }
     guard lacksSloppy else { return advice(on: candidates) }
+    let command = Shell.command("kvctl keyspace set", [call.options.keyspace], flags: ["--sloppy"])
     return advice(on: candidates) + "; to let any node accept writes at level one, run"
-      + " 'kvctl keyspace set \(call.options.keyspace) --sloppy' while all nodes are reachable"
+      + " '\(command)' while all nodes are reachable"
   }
 
   private func advice(on candidates: [Int32]) -> String {

@@ -4,6 +4,7 @@ internal import KVClientCore
 internal import KVCommand
 internal import KVEtcdWire
 internal import KVFrontEnd
+internal import KVText
 internal import KVWire
 
 /// The keyspace of a port, and the identity under which etcd's clients see it.
@@ -80,7 +81,7 @@ final class ServedKeyspace: Sendable {
         throw EtcdError(
           .failedPrecondition,
           "the keyspace '\(name)' does not exist, and only an admin can create it with "
-            + "'kvctl keyspace create \(name) --history'")
+            + "'\(Shell.command("kvctl keyspace create", [name], flags: ["--history"]))'")
       case let outcome: throw EtcdError(outcome)
       }
     }

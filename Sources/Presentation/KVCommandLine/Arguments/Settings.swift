@@ -35,7 +35,7 @@ package struct Settings: Sendable {
     }
 
     /// Names the setting and its origin in an error message.
-    var source: String { origin == .flag ? "--\(name)" : "\(name) (\(origin))" }
+    package var source: String { origin == .flag ? "--\(name)" : "\(name) (\(origin))" }
   }
 
   package let command: String
@@ -144,22 +144,14 @@ extension Settings {
   /// Builds a command line that repeats this command with different `positionals`. It includes the
   /// flags from the original command line, except those in `omitted`.
   package func command(again positionals: [String], omitting omitted: Set<String>) -> String {
-    var words = command.split(separator: " ").map(String.init) + positionals
-    for setting in all where setting.origin == .flag && !omitted.contains(setting.name) {
-      for value in setting.values { words.append("--\(setting.name)=\(value)") }
+    let flags = all.filter { $0.origin == .flag && !omitted.contains($0.name) }.flatMap { flag in
+      flag.values.map { Shell.word(RawText.bytes("--\(flag.name)=\($0)")) }
     }
-    return words.map { Self.quoted($0) }.joined(separator: " ")
+    return ([command] + positionals.map(\.shellWord) + flags).joined(separator: " ")
   }
 
   /// Quotes `word` if necessary, so that a shell reads it as a single argument.
-  package static func quoted(_ word: String) -> String {
-    let isPlain = word.allSatisfy { character in
-      character.isASCII
-        && (character.isLetter || character.isNumber || "-_./:,=@%+".contains(character))
-    }
-    if isPlain, !word.isEmpty { return word }
-    return "\"" + word.map { "\"\\$`".contains($0) ? "\\\($0)" : "\($0)" }.joined() + "\""
-  }
+  package static func quoted(_ word: String) -> String { word.shellWord }
 }
 
 /// Typed access to settings. Asking for a flag that the command does not declare is a programming

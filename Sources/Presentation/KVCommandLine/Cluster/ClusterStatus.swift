@@ -1,6 +1,7 @@
 package import KVBase
 package import KVCommand
 internal import KVMoves
+internal import KVText
 package import KVWire
 
 /// The cluster map together with every member's status report. This is the output of `kvctl status`
@@ -284,7 +285,7 @@ package struct ClusterStatus: Sendable {
   /// Describes the layout of `kvctl leader gather`, if it is in effect.
   var gathering: String? {
     if let zone: String = view.map.gatheringZone {
-      return "Leaders are gathered in zone \(zone) until 'kvctl leader balance'."
+      return "Leaders are gathered in zone \(zone.escaped) until 'kvctl leader balance'."
     }
     guard let node = view.map.gatheringNode else { return nil }
     let text = "Leaders are gathered on \(node)"

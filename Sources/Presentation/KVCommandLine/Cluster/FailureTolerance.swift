@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVCommand
 internal import KVMoves
+internal import KVText
 internal import KVWire
 
 /// The further failures after which every partition still has a majority of usable replicas.
@@ -43,7 +44,7 @@ struct FailureTolerance {
   }
 
   var text: String {
-    summary
+    summary.escaped
       + causes.filter { !$0.nodes.isEmpty }.map { " \($0.text): \($0.nodes.listed)." }.joined()
   }
 

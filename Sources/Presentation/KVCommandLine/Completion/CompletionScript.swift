@@ -1,3 +1,5 @@
+internal import KVText
+
 /// Generates a program's shell completion script from its commands. The script never runs the
 /// program. File names are completed for the placeholders `FILE`, `DIR` and `PATH`.
 package struct CompletionScript {
@@ -85,16 +87,14 @@ package struct CompletionScript {
   }
 
   private func lookupFunction(_ format: (CompletionTable.Word) -> String) -> String {
-    func quoted(_ text: String) -> String {
-      "'" + text.map { $0 == "'" ? #"'\''"# : String($0) }.joined() + "'"
-    }
     let cases = table.rows.map { keys, candidates in
       let action =
         switch candidates {
         case .files: "files=1"
-        case .words(let words): "found=(\(words.map { quoted(format($0)) }.joined(separator: " ")))"
+        case .words(let words):
+          "found=(\(words.map { format($0).shellWord }.joined(separator: " ")))"
         }
-      return "    \(keys.map(quoted).joined(separator: " | \\\n    ")))\n      \(action) ;;"
+      return "    \(keys.map(\.shellWord).joined(separator: " | \\\n    ")))\n      \(action) ;;"
     }
     return """
       _\(program)_lookup() {

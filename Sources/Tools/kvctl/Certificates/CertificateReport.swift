@@ -3,13 +3,15 @@ internal import KVCertificates
 internal import KVCommand
 internal import KVCommandLine
 internal import KVLoop
+internal import KVText
 
 /// The output of the `kvctl certs` commands: the certificates concerned, and the next steps.
 struct CertificateReport {
   let path: String
   let isJSON: Bool
 
-  private var directory: String { Settings.quoted(path) }
+  private var directory: String { path.shellWord }
+  private var directoryFlag: String { Shell.flag("certs-dir", path) }
   private static let reload =
     "Send SIGHUP to each node ('systemctl reload kvnode'), and restart the clients."
 
@@ -20,7 +22,7 @@ struct CertificateReport {
         "Keep ca.key private and off the nodes. Only 'kvctl certs' needs it.", "",
         "Start each node with the directory that holds its files, and check the cluster:",
         "  kvnode --id ID --peers ID=HOST:PORT,… --certs-dir DIR",
-        "  kvctl health --endpoints HOST:PORT --certs-dir \(directory)",
+        "  kvctl health --endpoints HOST:PORT \(directoryFlag)",
       ])
   }
 
@@ -38,8 +40,8 @@ struct CertificateReport {
     show(
       ["Copy these files from \(directory):"] + copies(certificates) + [
         "", "Create the user if the cluster does not have it yet, and try the certificate:",
-        "  kvctl user add \(name) --no-token --certs-dir \(directory)",
-        "  kvctl whoami --certs-dir \(directory) --user \(name)",
+        "  kvctl user add \(name) --no-token \(directoryFlag)",
+        "  kvctl whoami \(directoryFlag) --user \(name)",
       ])
   }
 
@@ -47,7 +49,7 @@ struct CertificateReport {
     list(certificates)
     let next = [
       "", "When all of them use the new certificates, finish the CA rotation:",
-      "  kvctl certs drop-old-ca \(directory)",
+      "  " + Shell.command("kvctl certs drop-old-ca", [path]),
     ]
     show(
       ["Copy these files from \(directory):"] + copies(certificates) + [Self.reload]
@@ -57,16 +59,16 @@ struct CertificateReport {
   func rotated(_ authority: CertificateSummary) {
     list([authority])
     show([
-      "Copy \(path)/ca.crt, which now has the old and the new CA, to all nodes and clients.",
+      "Copy \(directory)/ca.crt, which now has the old and the new CA, to all nodes and clients.",
       Self.reload, "", "When all of them trust the new CA, replace the certificates:",
-      "  kvctl certs renew \(directory)",
+      "  " + Shell.command("kvctl certs renew", [path]),
     ])
   }
 
   func dropped(_ authorities: [CertificateSummary]) {
     guard !isJSON else { return list(authorities) }
     guard !authorities.isEmpty else {
-      return Console.out("\(path)/ca.crt has only the current CA. Nothing was changed.\n")
+      return Console.out("\(directory)/ca.crt has only the current CA. Nothing was changed.\n")
     }
     for authority in authorities { Console.out("Dropped the CA '\(authority.commonName)'.\n") }
     show([

@@ -3,6 +3,7 @@ internal import KVClient
 internal import KVCommand
 internal import KVCommandLine
 internal import KVMoves
+internal import KVText
 internal import KVWire
 
 /// The `kvctl leader` commands, which list and move Raft leaders.
@@ -155,7 +156,7 @@ enum LeaderCommands {
     }
     guard hasMoved else {
       return reportTransferTimeout(
-        "zone \(zone) is now preferred, but its nodes have not taken over every partition")
+        "zone \(zone.escaped) is now preferred, but its nodes have not taken over every partition")
     }
     return cluster.done(
       "Zone \(zone) leads \(count) of \(Measure.counted(map.partitions, "partition")).",
