@@ -2,6 +2,8 @@ internal import JepsenCluster
 internal import JepsenHistory
 internal import KVBase
 internal import KVClient
+internal import KVClientCore
+internal import KVWire
 
 /// Measures how long replicas take to converge after a fault ends, while the load continues.
 ///
@@ -82,9 +84,14 @@ struct ConvergenceProbe {
       while !missing.isEmpty, clock.now < deadline {
         let asked = Array(missing.prefix(Self.batchSize))
         let options = Options(keyspace: keyspace.name, timeout: .seconds(1))
-        let level: Consistency = keyspace.level == nil ? .stale() : .one
-        let found = try? await client.multiGet(asked, consistency: level, options: options)
-        let count = (found ?? []).prefix { $0 != nil }.count
+        let level: KVClient.Consistency = keyspace.level == nil ? .stale() : .one
+        let read = ClientOperation.multiGet(keys: asked.map { Bytes($0) })
+        let count =
+          switch await client.perform(read, options.core(level)) {
+          case .records(let records, _): records.prefix { $0 != nil }.count
+          case .valuesOfKeys(let found, _): found.prefix { !$0.values.isEmpty }.count
+          default: 0
+          }
         missing = missing.dropFirst(count)
         if count < asked.count { try? await Task.sleep(for: Self.poll) }
       }

@@ -101,15 +101,23 @@ extension Client {
   ///   - key: The key, 1 to 4,096 bytes.
   ///   - consistency: The consistency level, or `nil` for the keyspace's default.
   ///   - options: The keyspace, timeout and other options.
-  /// - Returns: The value, or `nil` if the key does not exist. If the key has siblings, only the
-  ///   value with the latest version is returned; use `find` to get all of them.
-  /// - Throws: `KVError`: `invalidArgument` if the keyspace does not support the level, or a common
-  ///   error (see `Client`). A failed read is always safe to repeat.
+  /// - Returns: The value, or `nil` if the key does not exist.
+  /// - Throws: `KVError`: `conditionFailed` if the key has several siblings, which only `find`
+  ///   returns, `invalidArgument` if the keyspace does not support the level, or a common error
+  ///   (see `Client`). A failed read is always safe to repeat.
   public func get(
     _ key: some KeyConvertible, consistency: Consistency? = nil,
     options: Options = Options()
   ) async throws(KVError) -> Value? {
-    try await find(key, consistency: consistency, options: options).value
+    let found = try await find(key, consistency: consistency, options: options)
+    return try Self.onlyValue(among: found.siblings, of: key)
+  }
+
+  private static func onlyValue(among siblings: [Value], of key: some KeyConvertible)
+    throws(KVError) -> Value?
+  {
+    guard siblings.count > 1 else { return siblings.first }
+    throw KVError(siblings: siblings.count, of: key.keyBytes, remedy: "find")
   }
 
   /// Reads a key and returns its receipt, siblings and read context along with the value.
@@ -152,11 +160,10 @@ extension Client {
   ///   - keys: Up to 16,384 keys.
   ///   - consistency: The consistency level, or `nil` for the keyspace's default.
   ///   - options: The keyspace, timeout and other options.
-  /// - Returns: The values in the order of `keys`, with `nil` for a key that does not exist. If a
-  ///   key has siblings, only the value with the latest version is returned; use `find` to get all
-  ///   of them.
-  /// - Throws: `KVError`: `invalidArgument` for too many keys or an unsupported level, or a common
-  ///   error (see `Client`). A failed read is always safe to repeat.
+  /// - Returns: The values in the order of `keys`, with `nil` for a key that does not exist.
+  /// - Throws: `KVError`: `conditionFailed` if a key has several siblings, which only `find`
+  ///   returns, `invalidArgument` for too many keys or an unsupported level, or a common error (see
+  ///   `Client`). A failed read is always safe to repeat.
   public func multiGet(
     _ keys: [some KeyConvertible], consistency: Consistency? = nil,
     options: Options = Options()
@@ -165,7 +172,10 @@ extension Client {
       .multiGet(keys: keys.map { Bytes($0.keyBytes) }), options.core(consistency))
     switch outcome {
     case .records(let records, _): return records.map { $0.map { Value($0) } }
-    case .valuesOfKeys(let found, _): return found.map { $0.values.last.map { Value($0) } }
+    case .valuesOfKeys(let found, _):
+      return try zip(keys, found).map { key, found throws(KVError) in
+        try Self.onlyValue(among: found.values.map { Value($0) }, of: key)
+      }
     default: throw KVError(outcome)
     }
   }

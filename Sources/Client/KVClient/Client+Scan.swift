@@ -49,6 +49,13 @@ public struct Scan: AsyncSequence, Sendable {
   let client: Client
   let query: ScanQuery
   let options: CallOptions
+  var allowsSiblings = false
+
+  /// The same scan for a caller that reads `Entry.siblings`. Any other scan of values throws
+  /// `conditionFailed` at a key that has several siblings.
+  public var withSiblings: Scan {
+    Scan(client: client, query: query, options: options, allowsSiblings: true)
+  }
 
   /// Creates an iterator. No request is sent until `next()` is called.
   ///
@@ -72,15 +79,20 @@ public struct Scan: AsyncSequence, Sendable {
     ///
     /// - Returns: The next record, or `nil` after the last record.
     /// - Throws: `KVError`: `invalidArgument` if the page size, a bound or the consistency level is
-    ///   invalid, or a common error (see `Client`). After an error the iterator keeps its position,
-    ///   so calling this method again retries the page.
+    ///   invalid, or a common error (see `Client`). After such an error the iterator keeps its
+    ///   position, so calling this method again retries the page. After `conditionFailed` for a key
+    ///   with siblings (see `Scan.withSiblings`), it continues with the next key.
     public mutating func next() async throws(KVError) -> Entry? {
       while position == page.count {
         if isLast { return nil }
         try await fetch()
       }
       position += 1
-      return page[position - 1]
+      let entry = page[position - 1]
+      guard entry.siblings.count == 1 || scan.allowsSiblings || query.keysOnly else {
+        throw KVError(siblings: entry.siblings.count, of: entry.key, remedy: "Scan.withSiblings")
+      }
+      return entry
     }
 
     /// Advances to the next record, like `next()`.

@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVCommand
+internal import KVText
 package import KVWire
 
 /// The error thrown by a failed client call. `kind` identifies the cause, and `outcome` tells you
@@ -23,7 +24,8 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
     case notFound
     /// A keyspace with this name already exists.
     case alreadyExists
-    /// The condition of a write did not hold. `currentVersion` has the record's version.
+    /// The condition of a write did not hold, and `currentVersion` has the record's version. Also,
+    /// a read that returns one value per key found several siblings.
     case conditionFailed
     /// The write cannot be applied to the current value. For example, a counter is not an integer
     /// or would leave its bounds, or an append would make the value too long.
@@ -102,6 +104,14 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
     self.message = message
     self.currentVersion = currentVersion
     self.isNoQuorum = isNoQuorum
+  }
+
+  /// Creates the error for a read that cannot return the `count` siblings of `key`.
+  init(siblings count: Int, of key: [UInt8], remedy: String) {
+    self.init(
+      .rejected, .conditionFailed,
+      "key '\(Escaping.printable(key))' has \(count) siblings, but this call returns one value: use"
+        + " \(remedy) to get all of them")
   }
 
   package init(_ outcome: Outcome, _ failure: Failure) {

@@ -1,7 +1,7 @@
 internal import KVBase
 package import KVCommand
 internal import KVLeaderless
-internal import KVWire
+package import KVWire
 
 /// A stored value and its metadata.
 public struct Value: Hashable, Sendable {
@@ -46,12 +46,21 @@ public struct Value: Hashable, Sendable {
   }
 }
 
+extension FoundValues {
+  /// The time at which the last sibling expires, in milliseconds since 1970. `nil` if there is a
+  /// permanent sibling or none.
+  package var latestExpiry: UInt64? {
+    let times = values.compactMap { Value($0).expiry }
+    return times.count == values.count ? times.max() : nil
+  }
+}
+
 /// A key and its value, as returned by a scan.
 public struct Entry: Hashable, Sendable {
   /// The bytes of the key.
   public var key: [UInt8]
-  /// The value. Its bytes are empty in a keys-only scan. If the key has several concurrent values,
-  /// this is the last element of `siblings`.
+  /// The value. Its bytes are empty in a keys-only scan. If a scan `withSiblings` finds several
+  /// concurrent values, this is the last element of `siblings`.
   public var value: Value
   /// The values of the key, ordered by version. Only an ap keyspace that keeps siblings can return
   /// more than one. If they do not fit in one response, only the oldest are returned.

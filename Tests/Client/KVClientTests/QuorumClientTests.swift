@@ -17,6 +17,24 @@ import Testing
     await client.close()
   }
 
+  @Test func noReadHidesASibling() async throws {
+    try await with { client in
+      try await client.put("7", "tea", options: carts)
+      try await client.put("7", "milk", timeToLive: .seconds(60), options: carts)
+      let scan = client.scan(options: carts)
+      let errors = [
+        await #expect(throws: KVError.self) { try await client.get("7", options: carts) },
+        await #expect(throws: KVError.self) { try await client.multiGet(["7"], options: carts) },
+        await #expect(throws: KVError.self) { for try await _ in scan {} },
+      ]
+      #expect(errors.allSatisfy { $0?.kind == .conditionFailed })
+      var counts: [Int] = []
+      for try await entry in scan.withSiblings { counts.append(entry.siblings.count) }
+      #expect(counts == [2])
+      #expect(try await client.timeToLive(of: "7", options: carts) == .permanent)
+    }
+  }
+
   @Test func siblingsAreReturnedAndResolvedWithAStoredContext() async throws {
     try await with { client in
       try await client.put("7", "tea", consistency: .one, options: carts)

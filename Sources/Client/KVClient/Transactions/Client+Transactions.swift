@@ -64,7 +64,7 @@ extension Client {
   ///   - consistency: The consistency level, or `nil` for the keyspace's default.
   ///   - options: The keyspace, timeout and other options.
   /// - Returns: `nil` if the key does not exist. In an ap keyspace, the time is measured by this
-  ///   machine's clock, and refers to the value with the latest version.
+  ///   machine's clock, and refers to the sibling that expires last.
   /// - Throws: `KVError`: `unimplemented` in a cp keyspace below cluster version 2, or an error of
   ///   `get`. The call is always safe to repeat.
   public func timeToLive(
@@ -87,8 +87,8 @@ extension Client {
       guard case .record(let record?)? = result.results?.first else { return (nil, outcome) }
       return (TimeToLive(record, elapsedMilliseconds: result.elapsedMilliseconds), outcome)
     case .values(let found, _):
-      guard let latest = found.values.last else { return (nil, outcome) }
-      guard let expiry = Value(latest).expiry else { return (.permanent, outcome) }
+      guard !found.values.isEmpty else { return (nil, outcome) }
+      guard let expiry = found.latestExpiry else { return (.permanent, outcome) }
       return (TimeToLive(deadline: expiry, now: SystemClock.wallMilliseconds()), outcome)
     default: throw KVError(outcome)
     }

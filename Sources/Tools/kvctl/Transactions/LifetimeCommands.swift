@@ -32,13 +32,7 @@ enum LifetimeCommands {
     let (latest, outcome) = try await context.client.timeToLive(of: key, options)
     if case .applied(_, let receipt) = outcome { try context.remember(receipt) }
     if case .values(_, let receipt) = outcome { try context.remember(receipt, key, options) }
-    guard var found = latest else { return notFound(key, context) }
-    // The client reports only the sibling with the latest version.
-    if case .values(let values, _) = outcome {
-      let now = SystemClock.wallMilliseconds()
-      let left = Expiry(ofKey: values).map { $0.timeToLive(at: now).milliseconds }
-      found = left.map { .remaining(.milliseconds($0)) } ?? .permanent
-    }
+    guard let found = latest else { return notFound(key, context) }
     var line = found == .leased ? "leased" : "permanent"
     var milliseconds = JSON.null
     if case .remaining(let duration) = found {
