@@ -181,7 +181,12 @@ class Cluster(Nodes):
         seconds: float = STEP_SECONDS,
         may_fail: bool = False,
     ) -> Any:
-        """Return the result of a load. With `may_fail`, it is returned despite an exit code."""
+        """Return the result of a load. With `may_fail`, it is returned despite an exit code.
+
+        A cp load uses the keyspace `default` unless it names another, whatever the release.
+        """
+        if not {"-k", "--keyspace", "ap"} & set(map(str, flags)):
+            flags = (*flags, "-k", "default")
         command = [(programs or self.programs) / "kvbench", "--endpoints", self.peers, *flags]
         code, output, errors = attempt(*command, *(user or self.kvctl.user).flags, seconds=seconds)
         require(output and (may_fail or not code), f"kvbench exited with {code}: {output}{errors}")

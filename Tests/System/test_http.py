@@ -306,14 +306,13 @@ def test_saga_conditions_and_bounds(api, cluster):
         body = {"definition": definition, "inputs": {"name": name}}
         return api(status, f"POST sagas?wait={wait}", body).json
 
-    missing = start(200, "15s", "")
+    assert "input 'name' is empty" in str(start(400, "15s", ""))
+    missing = start(200, "15s", "0")
     assert missing["reason"] == "step 'credit' was refused: the record does not exist"
-    assert "input 'name' is empty" in missing["warnings"][0]
-    api(404, "GET kv/cp/purse")
+    api(404, "GET kv/cp/purse0")
 
     api(200, "PUT kv/cp/purse1", b"0")
     started = start(202, "0s", "1", retry={"times": 100})
-    assert "warnings" not in started
     path = f"sagas/{started['id']}"
     seconds_until(lambda: api.send("GET kv/cp/purse1").body == b"5", "the credit")
     cluster.kvctl.run("incr", "purse1", "-5", "-k", "cp")

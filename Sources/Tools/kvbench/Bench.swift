@@ -2,6 +2,7 @@ internal import KVBase
 internal import KVClient
 internal import KVClientCore
 internal import KVCommandLine
+internal import KVText
 internal import KVWire
 
 /// The `kvbench` tool. It parses the settings, runs the phases on the load threads, and prints the
@@ -67,7 +68,7 @@ enum Bench {
           + " two apply only to reads, and puts ignore them"),
       Flag(
         "mode", value: "MODE", default: "cp",
-        "keyspace mode, cp or ap; an ap keyspace is created if it does not exist"),
+        "keyspace mode, cp or ap; any ap keyspace is created if it does not exist"),
       Flag(
         "level", value: "LEVEL",
         "with --mode ap, the consistency level: one, quorum (the default) or all"),
@@ -77,7 +78,8 @@ enum Bench {
           + " periodic (before fsync)"),
       Flag(
         "keyspace", short: "k", value: "NAME",
-        "keyspace to use; the default is 'default' with --mode cp and 'bench-ap' with --mode ap"),
+        "keyspace to use. The default is 'bench-cp' with --mode cp and 'bench-ap' with --mode ap,"
+          + " which is created if it does not exist"),
       Flag(
         "distribution", value: "NAME", default: "uniform", "key distribution: uniform or zipfian"),
       Flag(
@@ -87,7 +89,7 @@ enum Bench {
         "endpoints", value: "LIST", default: "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403",
         repeats: true, "comma-separated node addresses"),
       Flag("seed", value: "N", default: "1", "random seed"),
-      Flag("no-load", "skip preloading the keys for --op get, mixed or scan"),
+      Flag("no-load", "skip preloading the missing keys for --op get, mixed or scan"),
       Flag("config", value: "FILE", "config file with 'flag = value' lines"),
     ] + SecurityFlags.client,
     notes: [
@@ -102,10 +104,11 @@ enum Bench {
       "With --op txn, watch or lock, each client has its own keys and stops at its first failure."
         + " watch and lock open a second set of connections, for the watchers and the contenders.",
       "kvbench stops and exits with 7 if a node denies a call. It needs the admin role only to"
-        + " create a missing ap keyspace.",
-      "kvbench leaves its records (key-000000000000 and so on) in the keyspace. For easy cleanup,"
-        + " use a separate keyspace: 'kvctl keyspace create bench', 'kvbench -k bench', 'kvctl"
-        + " keyspace drop bench'.",
+        + " create a missing keyspace.",
+      "kvbench leaves its records (key-000000000000 and so on) in the keyspace. Remove them with"
+        + " 'kvctl keyspace drop bench-cp'. Workloads that write also overwrite existing records.",
+      "Preloading changes no existing record. With --op get, value_size is therefore the average"
+        + " size of the values that were read.",
     ])
 
   static func run(_ arguments: [String]) -> ExitCode {
@@ -131,24 +134,29 @@ enum Bench {
         spec, parsed, environmentPrefix: environmentPrefix, environment: Console.environment,
         read: Console.readText)
       let plan = try Plan(settings)
-      for warning in plan.warnings(settings, environment: Console.environment) {
+      for warning in try plan.check(settings, environment: Console.environment) {
         Console.err(warning)
       }
       return try run(plan)
     } catch let error as UsageError {
-      Console.reportError("kvbench", "\(error)")
+      Console.reportError("kvbench", "\(error)".escaped)
       return .usage
     } catch let error as KVError {
-      Console.reportError("kvbench", error.message)
+      Console.reportError("kvbench", error.message.escaped)
       return ExitCode(error)
     } catch {
-      Console.reportError("kvbench", "\(error)")
+      Console.reportError("kvbench", "\(error)".escaped)
       return .other
     }
   }
 
   private static func run(_ plan: Plan) throws -> ExitCode {
     if plan.op.usesTasks {
+      if plan.createsKeyspace {
+        let thread = try LoadThread(index: 0, plan: plan)
+        defer { thread.stop() }
+        try prepare(thread)
+      }
       let result = try plan.op.hasSteps ? SagaLoad(plan).run() : CoordinationLoad(plan).run()
       if let denial = result.denial { throw denial }
       if let problem = result.firstProblem { Console.err("first failure: \(problem)") }
@@ -160,9 +168,7 @@ enum Bench {
       threads.append(try LoadThread(index: index, plan: plan))
     }
     defer { for thread in threads { thread.stop() } }
-    if let problem = try phase(Array(threads.prefix(1)), .prepare).firstProblem {
-      throw UsageError(problem)
-    }
+    try prepare(threads[0])
     if plan.op == .fill { return try fill(threads, plan) }
     if plan.loads {
       let clock = Progress("load")
@@ -177,6 +183,10 @@ enum Bench {
     let result = try phase(threads, .measure)
     Console.out(result.line(plan) + "\n")
     return result.histogram.count > 0 ? .ok : .unavailable
+  }
+
+  private static func prepare(_ thread: LoadThread) throws {
+    if let problem = try phase([thread], .prepare).firstProblem { throw UsageError(problem) }
   }
 
   private static func fill(_ threads: [LoadThread], _ plan: Plan) throws -> ExitCode {
@@ -201,7 +211,7 @@ enum Bench {
 }
 
 enum Phase: Sendable {
-  /// Checks that the keyspace suits the workload, and creates a missing ap keyspace.
+  /// Checks that the keyspace suits the workload, and creates a missing one.
   case prepare
   case load, measure
 }
@@ -212,6 +222,8 @@ struct LoadResult: Sendable {
   /// The calls in `histogram` that finished before the end of the measurement time.
   var finishedInTime = 0
   var failed = 0
+  /// The total size of the values that the gets in `histogram` have returned.
+  var bytesRead: UInt64 = 0
   var firstProblem: String?
   /// The first denial, which ends the run.
   var denial: KVError?
@@ -221,6 +233,7 @@ struct LoadResult: Sendable {
     histogram.merge(other.histogram)
     finishedInTime += other.finishedInTime
     failed += other.failed
+    bytesRead += other.bytesRead
     firstProblem = firstProblem ?? other.firstProblem
     denial = denial ?? other.denial
     transfers.merge(other.transfers)
@@ -230,12 +243,14 @@ struct LoadResult: Sendable {
     func perSecond(_ calls: Double) -> JSON { .number((calls / plan.seconds * 10).rounded() / 10) }
     func microseconds(_ share: Double) -> JSON { .unsigned(histogram.quantile(share) / 1000) }
     let level = plan.options.consistency?.name ?? "linearizable"
+    let hasRead = plan.op == .get && histogram.count > 0
+    let valueSize = hasRead ? bytesRead / histogram.count : UInt64(plan.valueSize)
     let fields: KeyValuePairs<String, JSON> = [
       "system": .text("kvstore"), "op": .text(plan.op.name),
       "mode": .text(plan.apSettings == nil ? "cp" : "ap"), "level": .text(level),
       "durability": .text(plan.apSettings?.isPeriodic == true ? "periodic" : "synced"),
       "clients": .integer(Int64(plan.clients)), "conns": .integer(Int64(plan.conns)),
-      "value_size": .integer(Int64(plan.valueSize)), "keys": .integer(Int64(plan.keys)),
+      "value_size": .unsigned(valueSize), "keys": .integer(Int64(plan.keys)),
       "ops": .unsigned(histogram.count), "failed": .integer(Int64(failed)),
       "ops_per_s": perSecond(Double(histogram.count)), "p50_us": microseconds(0.5),
       "p90_us": microseconds(0.9), "p99_us": microseconds(0.99), "p999_us": microseconds(0.999),

@@ -3,6 +3,7 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
+internal import KVLeaderless
 internal import KVLoop
 internal import KVWire
 
@@ -44,6 +45,8 @@ final class LoadThread: @unchecked Sendable {
   /// With `--rate`, the calls that have started since the loop last polled its sockets.
   @safe @exclusivity(unchecked) private var started: (poll: UInt64, calls: Int) = (0, 0)
   private var nextToLoad = 0
+  /// While an ap keyspace is preloaded, the key that each client is looking up.
+  private var lookups: [Int: Bytes] = [:]
   private var preparationStep = 0
   private var running = 0
   private var paceTimer: LoopTimer?
@@ -179,10 +182,11 @@ final class LoadThread: @unchecked Sendable {
     let name = plan.options.keyspace
     preparationStep += 1
     if preparationStep == 1 { return drivers[0].call(CallID(0), .map, options: options) }
-    guard preparationStep == 2, let settings = plan.apSettings,
+    guard preparationStep == 2, plan.createsKeyspace,
       drivers[0].map?.map.keyspace(named: name) == nil
     else { return end() }
-    let create = ClientOperation.createKeyspace(name: name, mode: .ap, quorum: settings)
+    let create = ClientOperation.createKeyspace(
+      name: name, mode: plan.apSettings == nil ? .cp : .ap, quorum: plan.apSettings ?? APSettings())
     drivers[0].call(CallID(0), create, options: options)
   }
 
@@ -190,10 +194,19 @@ final class LoadThread: @unchecked Sendable {
 
   private func loadNext(_ client: Int) {
     guard nextToLoad < plan.keys else { return end() }
-    let key = plan.loadedKey(at: nextToLoad)
+    let key = keys[plan.loadedKey(at: nextToLoad)]
     nextToLoad += plan.threads
     startTimes[client] = now.instant
-    call(client, .mutate(key: keys[key], nextPut()))
+    if plan.op == .fill { return call(client, .mutate(key: key, nextPut())) }
+    guard plan.apSettings != nil else {
+      return call(
+        client, .mutate(key: key, .put(value: values.next(&random), condition: .ifAbsent)))
+    }
+    // An ap keyspace has no conditional writes, and a read at `one` could miss the record.
+    var options = plan.options
+    if options.consistency == .one { options.consistency = .quorum }
+    lookups[client] = key
+    drivers[client % drivers.count].call(CallID(UInt64(client)), .get(key: key), options: options)
   }
 
   private func measureNext(_ client: Int, at time: Instant) {
@@ -230,6 +243,11 @@ final class LoadThread: @unchecked Sendable {
   private func completed(_ client: Int, _ outcome: Outcome) {
     self.now = SystemClock.now()
     let now = self.now.instant
+    if phase == .load, let key = lookups.removeValue(forKey: client),
+      case .values(let found, _) = outcome, found.values.isEmpty
+    {
+      return call(client, .mutate(key: key, nextPut()))
+    }
     // With a fixed rate, also measure calls that finish after the end of the run, so that a stall
     // at the end is not missed.
     let isMeasured = phase != .measure || now >= measureFrom && (now <= measureUntil || pace != nil)
@@ -247,8 +265,17 @@ final class LoadThread: @unchecked Sendable {
     } else if isMeasured {
       result.histogram.record((now - startTimes[client]).nanoseconds)
       if now <= measureUntil { result.finishedInTime += 1 }
+      if plan.op == .get { result.bytesRead += UInt64(Self.valueSize(in: outcome)) }
     }
     if case .rejected = outcome, pace == nil { pause(client) } else { next(client) }
+  }
+
+  private static func valueSize(in outcome: Outcome) -> Int {
+    switch outcome {
+    case .record(let record, _): record?.value.count ?? 0
+    case .values(let found, _): found.values.last?.value?.count ?? 0
+    default: 0
+    }
   }
 
   private func pause(_ client: Int) {
@@ -267,7 +294,7 @@ final class LoadThread: @unchecked Sendable {
   private func problem(_ outcome: Outcome) -> String? {
     switch outcome {
     case .applied(.written, _), .applied(.keyspace, _), .stored, .page, .keyPage: nil
-    case .applied(.transaction, _): nil
+    case .applied(.transaction, _), .applied(.conditionFailed, _): nil
     case .record(let record, _): record == nil ? "key not found" : nil
     case .values(let found, _): found.values.isEmpty ? "key not found" : nil
     case .applied(.keyspaceExists(let keyspace), _): plan.problem(withExisting: keyspace)

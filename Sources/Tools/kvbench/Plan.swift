@@ -39,8 +39,9 @@ struct Plan: Sendable {
   var distribution: Distribution
   var seed: UInt64
   var loads: Bool
-  /// The settings of the ap keyspace, which is created if it does not exist. `nil` in cp mode,
-  /// which uses an existing keyspace.
+  /// Whether a missing keyspace is created. A cp keyspace that the user names must exist.
+  var createsKeyspace: Bool
+  /// The settings of the ap keyspace, or `nil` in cp mode.
   var apSettings: APSettings?
   /// The number of counters that each operation increments with `--op saga` or `--op steps`.
   var steps: Int
@@ -90,7 +91,8 @@ struct Plan: Sendable {
       throw UsageError("--\(extra) requires --mode ap")
     }
     options = CallOptions(
-      keyspace: settings.text("keyspace") ?? (isAP ? "bench-ap" : "default"))
+      keyspace: settings.text("keyspace") ?? (isAP ? "bench-ap" : "bench-cp"))
+    createsKeyspace = isAP || !settings.has("keyspace")
     timeout = try settings.duration("timeout") ?? .seconds(10)
     options.timeout = TimeAmount(timeout)
     options.consistency = try settings.choice("consistency", Levels.reads)
@@ -120,9 +122,9 @@ struct Plan: Sendable {
     security = try SecurityFlags.security(settings)
   }
 
-  /// Returns a warning for each given count that is higher than the workload can use, and for each
-  /// flag or variable that it does not use.
-  func warnings(_ settings: Settings, environment: [String: String]) -> [String] {
+  /// Throws for the input that must not be ignored. Returns a warning for each given count that is
+  /// higher than the workload can use, and for each flag that it does not use.
+  func check(_ settings: Settings, environment: [String: String]) throws(UsageError) -> [String] {
     let counts = [("conns", conns, "clients"), ("threads", threads, "conns")]
     let reduced = counts.compactMap { name, used, limit -> String? in
       guard settings.isExplicit(name), (settings.text(name).flatMap({ Int($0) }) ?? 0) > used else {
@@ -130,15 +132,21 @@ struct Plan: Sendable {
       }
       return "warning: using --\(name) \(used), because it can't exceed --\(limit)"
     }
-    var ignored = IgnoredInput(
+    var ignored = try IgnoredInput(
       settings, flags: Bench.spec.flags, environmentPrefix: Bench.environmentPrefix,
       environment: environment)
-    // Following these variables would send an existing script's load to another cluster.
-    for name in ["endpoints", "keyspace", "certs-dir", "ca-file", "token-file"] {
+    // The user may mean the cluster and the credentials of kvctl, or the defaults of kvbench.
+    let replacements: KeyValuePairs = [
+      "endpoints": ["endpoints"], "config": ["endpoints", "config"],
+      "certs-dir": ["certs-dir", "ca-file"], "ca-file": ["ca-file", "certs-dir"],
+      "token-file": ["token-file", "user", "cert-file"],
+      "user": ["user", "token-file", "cert-file"],
+    ]
+    for (name, flags) in replacements where !flags.contains(where: settings.isExplicit) {
       let variable = Settings.variable(name, prefix: "KVCTL_")
-      guard environment[variable] != nil, !settings.isExplicit(name) else { continue }
+      guard environment[variable]?.isEmpty == false else { continue }
       let own = Settings.variable(name, prefix: Bench.environmentPrefix)
-      ignored.add(variable, "kvbench reads --\(name) or \(own)")
+      throw UsageError("\(variable) is set, but only kvctl reads it: pass --\(name), or set \(own)")
     }
     let hasCounters = op == .saga || op == .steps
     let hasValues: Bool = !op.hasSteps && op != .lock
@@ -172,9 +180,13 @@ struct Plan: Sendable {
     return nil
   }
 
-  /// Returns the reason why the ap workload cannot use this existing keyspace, or `nil` if it can.
+  /// Returns the reason why the workload cannot use this existing keyspace, or `nil` if it can.
   func problem(withExisting keyspace: KeyspaceDescriptor) -> String? {
-    guard keyspace.mode == .ap, keyspace.apSettings.isPeriodic == apSettings?.isPeriodic else {
+    guard let apSettings else {
+      guard keyspace.mode == .ap else { return nil }
+      return "'\(keyspace.name)' is an ap keyspace; use --mode ap --level LEVEL"
+    }
+    guard keyspace.mode == .ap, keyspace.apSettings.isPeriodic == apSettings.isPeriodic else {
       return "keyspace '\(keyspace.name)' already exists with a different mode or durability than"
         + " requested; choose another keyspace with -k"
     }
@@ -191,14 +203,11 @@ struct Plan: Sendable {
   /// Returns the reason why the workload cannot use its keyspace, or `nil` if it can. A missing cp
   /// keyspace is reported later by the workload's own calls.
   func problem(in map: ClusterMap) -> String? {
-    let name = options.keyspace
-    guard let keyspace = map.keyspace(named: name) else { return nil }
-    guard apSettings == nil else { return problem(withExisting: keyspace) }
+    guard let keyspace = map.keyspace(named: options.keyspace) else { return nil }
     if op.spansPartitions, partner(of: 0, in: map, key: KeyTable.key) == nil {
       return "all keys of the workload are in one partition; --op \(op.name) needs several"
         + " partitions, enough --keys, and a keyspace that is not pinned"
     }
-    guard keyspace.mode == .ap else { return nil }
-    return "'\(name)' is an ap keyspace; use --mode ap --level LEVEL"
+    return problem(withExisting: keyspace)
   }
 }

@@ -10,17 +10,19 @@ struct Invocation {
   /// The command that the line names if this command's name is read as the value of a flag.
   private var alternative: String?
 
-  var warning: String? {
+  /// Throws if the line has a second reading.
+  func checkAmbiguity() throws(UsageError) {
     if arguments.contains(where: { $0.hasSuffix(",") }),
       CommandSpec.joiningLists(in: arguments, flags: Kvctl.commonFlags) != arguments
     {
-      return "warning: the word after the last comma of --endpoints is read as an argument of"
-        + " 'kvctl \(command.name)'; if it is an address, write the list without spaces"
+      throw UsageError(
+        "ambiguous command line: the word after the last comma of --endpoints can be an address or"
+          + " an argument. Write the list without spaces and without a final comma")
     }
-    return alternative.map {
-      "warning: the command line is ambiguous and runs 'kvctl \(command.name)'; to run"
-        + " 'kvctl \($0)', put the command before its flags"
-    }
+    guard let alternative else { return }
+    throw UsageError(
+      "ambiguous command line: it can be read as the command '\(command.name)' or as"
+        + " '\(alternative)'. Put the command before its flags")
   }
 
   /// The flags that take a value in every command that has them.
@@ -66,8 +68,8 @@ struct Invocation {
       .sorted { $0.command.words.count > $1.command.words.count }
   }
 
-  /// Joins the address lists that the shell has split. A line that is valid as it stands keeps its
-  /// meaning, because a key such as `user:42` looks like an address.
+  /// Joins the address lists that the shell has split. A line that is also valid as it stands is
+  /// left to `checkAmbiguity`, because a key such as `user:42` looks like an address.
   static func joiningLists(in arguments: [String]) -> [String] {
     guard arguments.contains(where: { $0.hasSuffix(",") || $0.hasPrefix(",") }),
       Invocation(arguments)?.isValid != true

@@ -178,13 +178,13 @@ enum Kvctl {
       Console.out(command.spec.help(environmentPrefix: environmentPrefix))
       return .ok
     }
+    try invocation.checkAmbiguity()
     let settings = try Settings(
       command.spec, parsed, environmentPrefix: environmentPrefix,
       environment: Console.environment, otherFlags: commands.flatMap(\.spec.flags),
       read: Console.readText)
     let context = try Context(settings)
-    if let warning = invocation.warning { Console.reportError("kvctl", warning) }
-    for warning in UnusedFlags.warnings(command, context, environment: Console.environment) {
+    for warning in try UnusedFlags.check(command, context, environment: Console.environment) {
       Console.reportError("kvctl", warning)
     }
     let exitCode: ExitCode

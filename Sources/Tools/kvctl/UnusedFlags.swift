@@ -1,7 +1,7 @@
 internal import KVArchive
 internal import KVCommandLine
 
-/// Finds the flags and variables that a `kvctl` command accepts but does not use.
+/// Finds the flags and variables that a `kvctl` command does not use.
 enum UnusedFlags {
   private static let withoutJSON = [
     "saga validate", "saga plan", "saga abort", "saga retry", "saga skip", "saga resolve", "import",
@@ -14,12 +14,13 @@ enum UnusedFlags {
     "role list", "role show", "auth status", "auth enable", "certs list", "top",
   ]
 
-  static func warnings(
+  /// Throws for the input that must not be ignored, and returns warnings about the rest.
+  static func check(
     _ command: Subcommand, _ context: Context, environment: [String: String]
-  ) -> [String] {
+  ) throws(UsageError) -> [String] {
     let name = command.name
     let settings = context.settings
-    var ignored = IgnoredInput(
+    var ignored = try IgnoredInput(
       settings, flags: command.spec.flags, otherFlags: Kvctl.commands.flatMap(\.spec.flags),
       environmentPrefix: Kvctl.environmentPrefix, environment: environment)
     let hasTable =
@@ -41,10 +42,16 @@ enum UnusedFlags {
       ignored.add(flags: flags, "\(subject) contacts no node")
     }
     if isRead, !settings.isOn("snapshot") {
-      ignored.add(flags: ["rate"], "it applies only to --snapshot")
+      try ignored.refuse(flags: ["rate"], "it applies only to --snapshot")
+    }
+    if name == "export", !context.isOffline, settings.has("encryption-key-file") {
+      throw UsageError(
+        "\(settings.setting("encryption-key-file").source) is set, but an export is never"
+          + " encrypted: remove the setting to write plaintext, or use 'kvctl backup create'")
     }
     if isRead, !context.isOffline {
-      ignored.add(flags: ["base", "encryption-key-file"], "it applies only to --from-backup")
+      try ignored.refuse(
+        flags: ["base", "encryption-key-file"], "it applies only to --from-backup")
     }
     if name == "scan", settings.isOn("atomic") {
       ignored.add(flags: ["page-size"], "--atomic reads a single page")
@@ -58,9 +65,9 @@ enum UnusedFlags {
     case "elect" where settings.isOn("observe"):
       ignored.add(flags: ["ttl", "wait"], "--observe does not campaign")
     case "grant" where !settings.has("prefix"), "revoke" where !settings.has("prefix"):
-      ignored.add(flags: ["hex"], "it applies only to --prefix")
+      try ignored.refuse(flags: ["hex"], "it applies only to --prefix")
     case "backup create" where context.positional(0)?.hasPrefix("s3://") != true:
-      ignored.add(flags: S3Storage.flags.map(\.name), "it applies only to an object store")
+      try ignored.refuse(flags: S3Storage.flags.map(\.name), "it applies only to an object store")
     default: break
     }
     return ignored.warnings

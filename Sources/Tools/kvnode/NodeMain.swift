@@ -58,21 +58,25 @@ enum NodeMain {
     ) { path throws(UsageError) in try Console.readText(path, original: &file) }
     try FormerDataDirectory.check(settings, file: file)
     // A node logs its warnings once it knows the log format.
-    if spec.name != NodeFlags.run.name { warnings(spec, settings).forEach(Console.err) }
+    if spec.name != NodeFlags.run.name { try check(spec, settings).forEach(Console.err) }
     return settings
   }
 
-  /// Returns a warning for each flag or variable that the command does not use.
-  private static func warnings(_ spec: CommandSpec, _ settings: Settings) -> [String] {
-    var ignored = IgnoredInput(
+  /// Throws for the input that must not be ignored, and returns warnings about the rest.
+  private static func check(_ spec: CommandSpec, _ settings: Settings) throws(UsageError)
+    -> [String]
+  {
+    var ignored = try IgnoredInput(
       settings, flags: spec.flags, otherFlags: allFlags,
       environmentPrefix: NodeFlags.environmentPrefix, environment: Console.environment)
     switch spec.name {
     case NodeFlags.run.name, NodeFlags.config.name:
-      for (flag, needed) in ["redis-keyspace": "redis", "token-file": "join", "zones": "peers"]
-        as KeyValuePairs where settings.texts(needed).isEmpty
-      {
-        ignored.add(flags: [flag], "it applies only with --\(needed)")
+      for (flag, needed) in ["token-file": "join", "zones": "peers"] as KeyValuePairs
+      where settings.texts(needed).isEmpty {
+        try ignored.refuse(flags: [flag], "it applies only with --\(needed)")
+      }
+      if settings.texts("redis").isEmpty {
+        ignored.add(flags: ["redis-keyspace"], "it applies only with --redis")
       }
     case MarkRestoredCommand.spec.name where settings.has("data-dir"):
       ignored.add(flags: ["id"], "--data-dir names the directory")
@@ -125,6 +129,7 @@ enum NodeMain {
 
   private static func serve(_ arguments: [String]) throws(UsageError) {
     guard let settings = try settings(NodeFlags.run, arguments) else { return }
+    let warnings = try check(NodeFlags.run, settings)
     var configuration = try NodeSettings.configuration(settings, version: ToolVersion.current)
     let id = configuration.node.node.rawValue
     let planted = try NodePlant.plant(on: configuration.node.node, environment: Console.environment)
@@ -138,7 +143,7 @@ enum NodeMain {
     let log: @Sendable (String) -> Void = { format.write($0) }
     // As an error, this message is logged at every level.
     if let planted { log("error: \(planted)") }
-    warnings(NodeFlags.run, settings).forEach(log)
+    warnings.forEach(log)
     if settings.isOn("idle-if-fenced") { idleIfFenced(configuration, until: stopped, log: log) }
     let join = try NodeSettings.join(settings, configuration)
     let service = ServiceNotifier(socketName: Console.environment["NOTIFY_SOCKET"], log: log)

@@ -32,20 +32,42 @@ import Testing
   @Test(
     arguments: [
       (#""add": {"key": "${x}", "delta": "${x}"}"#, nil),
-      (#""put": {"key": "ticket", "value": 1}"#, "not allowed after the pivot"),
+      (#""put": {"key": "1", "value": 1}"#, "only with some inputs"),
       (
         #""put": {"keyspace": "cache", "key": "t", "value": 1}"#,
         "only if 'cache' is an ap keyspace"
       ),
-      (#""add": {"key": "${x}", "delta": "one ${x}"}"#, "is not an integer"),
-      (#""put": {"keyspace": "${x}", "key": "t", "value": 1}"#, "a keyspace name must"),
-      (#""add": {"key": "", "delta": 1}"#, "invalid key length"),
     ] as [(String, String?)])
-  func theWarningCoversTheRulesOfThePlan(last: String, expected: String?) throws {
-    let warning = try saga(
-      #""add": {"key": "${x}", "delta": 1}"#, #""pivot": true, "add": {"key": "p", "delta": 1}"#,
-      last
-    ).warning
+  func aSagaThatMayRunIsValid(last: String, expected: String?) throws {
+    let warning = try saga(endingWith: last).validate()
     #expect(expected.map { warning?.contains($0) == true } ?? (warning == nil), "\(warning as Any)")
+  }
+
+  @Test(arguments: [
+    (#""put": {"key": "ticket", "value": 1}"#, "not allowed after the pivot"),
+    (#""add": {"key": "${x}", "delta": "one ${x}"}"#, "is not an integer"),
+    (#""put": {"keyspace": "${x}", "key": "t", "value": 1}"#, "a keyspace name must"),
+    (#""add": {"key": "", "delta": 1}"#, "invalid key length"),
+  ])
+  func aSagaThatCannotRunIsInvalid(last: String, expected: String) throws {
+    let definition = try saga(endingWith: last)
+    let problem = #expect(throws: SagaProblem.self) { try definition.validate() }
+    #expect(problem?.description.contains(expected) == true, "\(problem as Any)")
+  }
+
+  private func saga(endingWith last: String) throws -> SagaDefinition {
+    try saga(
+      #""add": {"key": "${x}", "delta": 1}"#, #""pivot": true, "add": {"key": "p", "delta": 1}"#,
+      last)
+  }
+
+  @Test func onlyAValueMayHaveAnEmptyInput() throws {
+    func plan(_ step: String) throws -> SagaPlan {
+      try saga(step).plan(inputs: ["x": ""], createdMilliseconds: 1) {
+        KeyspaceDescriptor(id: .default, name: $0, mode: .cp)
+      }
+    }
+    #expect(try plan(#""put": {"key": "a", "value": "${x}"}"#).steps.count == 1)
+    #expect(throws: SagaProblem.self) { try plan(#""put": {"key": "a/${x}", "value": 1}"#) }
   }
 }

@@ -46,9 +46,9 @@ import Testing
     #expect(output == "OK\ntea\nendpoint 'db:0'\n")
   }
 
-  @Test func aKeyAfterATrailingCommaStaysAKey() async throws {
-    let output = try await run("kvctl put --endpoints $KVCTL_ENDPOINTS, a:1 tea; kvctl get a:1")
-    #expect(output.contains("last comma of --endpoints") && output.hasSuffix("OK\ntea\n"))
+  @Test func aKeyAfterATrailingCommaIsAmbiguous() async throws {
+    let output = try await run("kvctl put --endpoints $KVCTL_ENDPOINTS, a:1 tea; echo $?")
+    #expect(output.contains("last comma of --endpoints") && output.hasSuffix("\n2\n"))
   }
 
   @Test func oneConfigFileServesAllCommands() async throws {
@@ -75,7 +75,7 @@ import Testing
 
   @Test func moreConnectionsThanClientsAreReducedWithAWarning() async throws {
     let output = try await run(
-      "kvbench --rate 100 --seconds 100ms --warmup 0 --clients 1 --conns 2")
+      "kvbench -k default --rate 100 --seconds 100ms --warmup 0 --clients 1 --conns 2")
     #expect(output.contains("ops_per_s"), "\(output)")
     #expect(output.contains("using --conns 1"))
   }

@@ -102,7 +102,7 @@ import Testing
   func aDenialEndsABenchmark(_ operation: String) async throws {
     let server = try await start()
     defer { server.stop() }
-    #expect(await bench("--seconds 10m --op \(operation)", server) == .notAuthorised)
+    #expect(await bench("-k default --seconds 10m --op \(operation)", server) == .notAuthorised)
   }
 
   @Test func aBenchmarkDoesNotAskToCreateAnExistingKeyspace() async throws {

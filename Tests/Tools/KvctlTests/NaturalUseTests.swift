@@ -23,22 +23,24 @@ import Testing
   @Test(arguments: [
     ("keyspace list", "keyspace ls"), ("saga --limit 5 list", "saga ls"), ("user ls", "user list"),
     ("role ls", "role list"), ("certs ls d", "certs list"), ("hints ls", "hints"),
-    ("moves --wait 1s list", "moves"), ("-- get --a", "get"), ("--prefix del export", "del"),
+    ("moves --wait 1s list", "moves"), ("-- get --a", "get"),
   ])
   func otherSpellingsAreAccepted(_ line: String, _ name: String) throws {
     let invocation = try #require(Invocation(line.split(separator: " ").map(String.init)))
     #expect(invocation.command.name == name)
-    #expect((invocation.warning != nil) == line.hasPrefix("--prefix"))
+    try invocation.checkAmbiguity()
     _ = try invocation.parse()
   }
 
   @Test func kvbenchNamesWhatItDoesNotUse() throws {
     func warnings(_ arguments: [String], _ environment: [String: String] = [:]) throws -> [String] {
       let settings = Settings(Bench.spec, try Bench.spec.parse(arguments))
-      return try Plan(settings).warnings(settings, environment: environment)
+      return try Plan(settings).check(settings, environment: environment)
         .map { String($0.split(separator: " ")[1]) }
     }
-    #expect(try warnings([], ["KVCTL_ENDPOINTS": "a:1"]) == ["KVCTL_ENDPOINTS"])
+    for variable in ["KVCTL_ENDPOINTS", "KVCTL_CERTS_DIR", "KVCTL_CONFIG", "KVBENCH_KEYSPCE"] {
+      #expect(throws: UsageError.self) { try warnings([], [variable: "a:1"]) }
+    }
     #expect(try warnings(["--endpoints=a:1", "--keys=5"], ["KVCTL_ENDPOINTS": "a:1"]) == [])
     #expect(try warnings(["--steps=3", "--consistency=stale"]) == ["--steps", "--consistency"])
     #expect(try warnings(["--op=saga", "--steps=3", "--value-size=1"]) == ["--value-size"])
@@ -51,17 +53,10 @@ import Testing
       kvctl keyspace create ap --mode ap
       has '--output is ignored' kvctl put a 1 -o table
       has '--output is ignored' kvctl export -o simple
-      has "to run 'kvctl scan'" kvctl --prefix del scan
-      has 'did you mean KVNODE_ID?' env KVNODE_DI=1 kvnode --id 1 config
-      KVNODE_IP=1 KVNODE_PID=1 KVNODE_UID=1 kvnode --id 1 config >out 2>&1
-      [ "$(grep -c 'is ignored' out)" = 0 ]
       has '--keys-only is ignored' kvctl scan --count --keys-only
       has '--timeout is ignored' kvctl version --timeout 1s
       has '--pending is ignored' kvctl scan -k ap --pending
       has 'takes no more arguments' kvctl help get a
-      has 'did you mean KVCTL_KEYSPACE?' env KVCTL_KEYSPCE=ap kvctl get a
-      has 'pass --ttl as a flag' env KVCTL_TTL=1s kvctl put a 1
-      has 'stored as text' kvctl put 62 --hex <<<00ff
       has '--redis-keyspace is ignored' kvnode --id 1 --redis-keyspace r config
       has 'takes no more arguments' kvnode version 2
       has 'usage: kvnode recover' kvnode help recover
@@ -79,9 +74,30 @@ import Testing
       export KVCTL_KEYSPACE=s
       kvctl put a 1 --ttl 9h; kvctl put a 2 --ttl 1h; [ "$(kvctl ttl a)" -gt 30000 ]
       kvctl put b 1; kvctl put b 2 --ttl 1h; has permanent kvctl ttl b
-      [ "$(kvctl resolve b 3 2>&1)" = OK ]
-      [ "$(kvctl resolve a 3 --ttl 2h 2>&1)" = OK ]; [ "$(kvctl ttl a)" -le 7200 ]
-      has 'the new value is permanent' kvctl resolve a 4; has permanent kvctl ttl a
+      context() { kvctl siblings $1 2>&1 | sed -n 's/^context: //p'; }
+      resolve() { kvctl resolve "$@" --context "$(context $1)"; }
+      resolve b 3; has permanent kvctl ttl b
+      resolve a 3; [ "$(kvctl ttl a)" -gt 30000 ]; [ "$(kvctl ttl a)" -le 32400 ]
+      resolve a 4 --ttl 2h; [ "$(kvctl ttl a)" -le 7200 ]
+      """#)
+  }
+
+  @Test func resolveKeepsTheSiblingsThatItsUserHasNotRead() throws {
+    try NodeShell().run(
+      #"""
+      start data
+      kvctl keyspace create s --mode ap --conflict siblings
+      export KVCTL_KEYSPACE=s
+      kvctl put a tea --ttl 1h; kvctl put a milk --ttl 1h; kvctl put b 1
+      read=$(kvctl siblings a -o json | sed -n '1s/.*"context":"\([^"]*\)".*/\1/p')
+      kvctl put a sugar
+      exits 2 kvctl resolve a tea,milk; saw 'missing --context'
+      exits 2 kvctl resolve b 2 --context "$read"
+      exits 2 kvctl resolve a --context "$read" --pick "$(kvctl siblings a | grep sugar | cut -f 1)"
+      kvctl resolve a tea,milk --context "$read"
+      [ "$(kvctl siblings a | cut -f 2 | paste -sd ' ')" = 'sugar tea,milk' ]
+      [ "$(kvctl get a --meta 2>&1 | grep -c expires)" = 1 ]
+      exits 4 kvctl resolve a again --context "$read"
       """#)
   }
 

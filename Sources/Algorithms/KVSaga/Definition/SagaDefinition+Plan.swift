@@ -44,54 +44,52 @@ extension SagaDefinition {
     return plan
   }
 
-  /// Returns a warning for each empty input that is part of a key. Such an input often comes from
-  /// an unset variable. A JSON definition that is invalid has no warnings.
-  package static func warnings(about json: String, inputs given: [String: String]) -> [String] {
-    guard given.values.contains(""), let saga = try? SagaDefinition(parsing: Array(json.utf8))
-    else { return [] }
-    let inKeys = Set(saga.steps.flatMap(\.mutation.key.inputs))
-    return saga.inputs.filter { given[$0] == "" && inKeys.contains($0) }
-      .map { "input '\($0)' is empty, but it is part of a key; check its value" }
-  }
-
-  /// Returns the reason why the saga may be refused, as far as it shows without inputs and without
-  /// a cluster. Each input is assumed to be a different integer.
-  package var warning: String? {
-    var samples: [String: String] = [:]
-    for (at, name) in inputs.enumerated() {
-      let bounds: ClosedRange<Int64> = inputBounds[name] ?? Int64.min...Int64.max
-      samples[name] = String(min(max(1_000_003 + Int64(at), bounds.lowerBound), bounds.upperBound))
+  /// Checks the definition as far as that is possible without inputs and without a cluster, by
+  /// assuming that each input is an integer. Throws if the saga cannot run.
+  ///
+  /// - Returns: A warning if the saga can run only under some condition.
+  package func validate() throws(SagaProblem) -> String? {
+    for (at, step) in steps.enumerated() {
+      let name: String = step.mutation.keyspace
+      guard let rule: String = KeyspaceDescriptor.problem(withName: name) else { continue }
+      throw SagaProblem(line: step.line, path: "steps[\(at)]", text: "'\(name)': \(rule)")
     }
-    let names: [String] = steps.map(\.mutation.keyspace)
-    for name in names {
-      if let rule: String = KeyspaceDescriptor.problem(withName: name) {
-        return "'\(name)': \(rule)"
-      }
-    }
-    if let name: String = inputs.first(where: { $0.contains("=") }) {
-      return "kvctl cannot pass the input '\(name)', because its name contains '='"
-    }
-    func problem(withAP ap: [String]) -> String? {
-      do {
-        let plan: SagaPlan = try plan(inputs: samples, createdMilliseconds: 0) { name in
-          let id: KeyspaceID = KeyspaceID(UInt32(1 + (names.firstIndex(of: name) ?? 0)))
-          return KeyspaceDescriptor(id: id, name: name, mode: ap.contains(name) ? .ap : .cp)
-        }
-        _ = try SagaRequest(decoding: SagaRequest.start(plan).encoded)
-        return nil
-      } catch {
-        return "\(error)"
-      }
-    }
-    guard let asCP: String = problem(withAP: []) else { return nil }
     let needCP: [String] = steps.indices.filter {
       guard let pivot, $0 > pivot else { return true }
       return !steps[$0].mutation.action.suitsAP
-    }.map { names[$0] }
-    let ap: [String] = Set(names).subtracting(needCP).sorted()
-    if let problem: String = ap.isEmpty ? asCP : problem(withAP: ap) { return problem }
-    let list: String = ap.map { "'\($0)'" }.joined(separator: " or ")
-    return "the saga runs only if \(list) is an ap keyspace. In a cp keyspace: \(asCP)"
+    }.map { steps[$0].mutation.keyspace }
+    let ap: [String] = Set(steps.map(\.mutation.keyspace)).subtracting(needCP).sorted()
+    let different: (Int) -> Int64 = { 1_000_003 + Int64($0) }
+    guard let asCP: SagaProblem = problem(withAP: [], inputs: different) else {
+      return inputs.first { $0.contains("=") }
+        .map { "kvctl cannot pass the input '\($0)', because its name contains '='" }
+    }
+    guard let problem: SagaProblem = problem(withAP: ap, inputs: different) else {
+      let list: String = ap.map { "'\($0)'" }.joined(separator: " or ")
+      return "the saga runs only if \(list) is an ap keyspace. In a cp keyspace: \(asCP)"
+    }
+    guard self.problem(withAP: ap, inputs: { _ in 1 }) == nil else { throw problem }
+    return "the saga runs only with some inputs. With others: \(problem)"
+  }
+
+  /// `sample` returns the value of the input at a position, before it is clamped to its bounds.
+  private func problem(withAP ap: [String], inputs sample: (Int) -> Int64) -> SagaProblem? {
+    var samples: [String: String] = [:]
+    for (at, name) in inputs.enumerated() {
+      let bounds: ClosedRange<Int64> = inputBounds[name] ?? Int64.min...Int64.max
+      samples[name] = String(min(max(sample(at), bounds.lowerBound), bounds.upperBound))
+    }
+    let names: [String] = steps.map(\.mutation.keyspace)
+    do {
+      let plan: SagaPlan = try plan(inputs: samples, createdMilliseconds: 0) { name in
+        let id = KeyspaceID(UInt32(1 + (names.firstIndex(of: name) ?? 0)))
+        return KeyspaceDescriptor(id: id, name: name, mode: ap.contains(name) ? .ap : .cp)
+      }
+      _ = try SagaRequest(decoding: SagaRequest.start(plan).encoded)
+      return nil
+    } catch {
+      return error as? SagaProblem ?? SagaProblem(line: 1, path: "steps", text: "\(error)")
+    }
   }
 
   private func check(_ input: String, _ text: String) throws(SagaProblem) {
@@ -158,6 +156,10 @@ private struct SagaPlanner {
 
   func operation(_ at: Int, in keyspace: KeyspaceID) throws(SagaProblem) -> SagaOperation {
     let step = definition.steps[at]
+    // An empty input often comes from an unset variable, and would select another record.
+    if let empty = step.mutation.key.inputs.first(where: { values[$0] == "" }) {
+      throw problem(at, "input '\(empty)' is empty, but it is part of the key; give it a value")
+    }
     let key = try constant(step.mutation.key, of: at, "the key")
     guard (1...Limits.keyBytes).contains(key.count) else {
       throw problem(at, "invalid key length \(key.count): must be 1 to \(Limits.keyBytes) bytes")

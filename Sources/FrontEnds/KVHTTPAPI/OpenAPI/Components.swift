@@ -153,8 +153,6 @@ enum Components {
   ])
   .described("An object or an array is stored as compact JSON.")
   private static let mutation = Schema.named("SagaOperation")
-  private static let warnings = Schema.array(.string)
-    .described("In the response to a start, the empty inputs that are part of a key.")
 
   private static let sagas: Schema.Fields = [
     "SagaStart": .object(
@@ -194,7 +192,7 @@ enum Components {
     ).described(
       "A step's operation has keyspace and key. A compensation has neither, and cannot have "
         + "if_present, if_version or a time to live."),
-    "SagaID": .object(["id": .string], optional: ["existed": .boolean, "warnings": warnings]),
+    "SagaID": .object(["id": .string], optional: ["existed": .boolean]),
     "Saga": .object(
       [
         "id": .string, "name": .string,
@@ -208,7 +206,7 @@ enum Components {
             optional: ["left_in_place": .boolean, "out_of_bounds": .boolean])),
       ],
       optional: [
-        "reason": .string, "ended_ms": integer, "existed": .boolean, "warnings": warnings,
+        "reason": .string, "ended_ms": integer, "existed": .boolean,
       ]),
     "SagaPage": .object(["sagas": .array(.named("Saga")), "next": next]),
   ]

@@ -31,20 +31,20 @@ enum SagaRoutes {
   ) { call in
     let wait = try call.wait()
     let options = try call.options()
-    let (id, existed, warnings) = try await ParserExecutor.run(bodyBytes: call.body.count) {
+    let (id, existed) = try await ParserExecutor.run(bodyBytes: call.body.count) {
       try await begin(call, options)
     }
     let pending = HTTPResponse(
-      status: 202, json: .object(["id": .text(id), "existed": .bool(existed)]).adding(warnings))
+      status: 202, json: .object(["id": .text(id), "existed": .bool(existed)]))
     guard wait > .zero else { return pending }
     return try await call.frontEnd.untilStop {
       let saga = await end(of: id, within: wait, call.client, options)
-      return saga.map { HTTPResponse(json: $0.json(existed: existed).adding(warnings)) } ?? pending
+      return saga.map { HTTPResponse(json: $0.json(existed: existed)) } ?? pending
     }
   }
 
   private static func begin(_ call: Call, _ options: Options) async throws -> (
-    String, existed: Bool, warnings: [String]
+    String, existed: Bool
   ) {
     try Task.checkCancellation()
     let fields = try JSONBody.fields(
@@ -69,7 +69,7 @@ enum SagaRoutes {
       let id = try await call.client.startSaga(
         text, inputs: inputs, id: try sagaID(.idempotencyKey, call), options: options
       ) { submission = $0 }
-      return (id, submission?.existed == true, SagaDefinition.warnings(about: text, inputs: inputs))
+      return (id, submission?.existed == true)
     } catch {
       var problem = Problem(error)
       problem.saga = submission

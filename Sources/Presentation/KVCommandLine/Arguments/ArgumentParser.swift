@@ -32,6 +32,7 @@ extension CommandSpec {
         return parsed
       }
       guard Self.looksLikeFlag(argument) else {
+        if argument == "-" { try checkDash(at: parsed.positionals.count) }
         parsed.positionals.append(argument)
         continue
       }
@@ -65,6 +66,15 @@ extension CommandSpec {
       return nil
     }
     return flags.first { $0.short == letter }
+  }
+
+  /// Refuses a lone `-` as a key or a value, because many programs take it for standard input.
+  private func checkDash(at index: Int) throws(UsageError) {
+    guard let positional = positionals.prefix(index + 1).last, positional.takesBytes else { return }
+    let input =
+      positional.help.contains("standard input") ? "omit it to read standard input, or " : ""
+    throw UsageError(
+      "ambiguous argument '-' for \(positional.name): \(input)put -- before it to pass the dash")
   }
 
   private static func looksLikeFlag(_ argument: String) -> Bool {

@@ -17,13 +17,6 @@ struct Expiry: Hashable, Sendable {
     self.init(milliseconds: value.expiry.milliseconds)
   }
 
-  /// The time at which the last sibling expires. Returns `nil` if there is a permanent one or none.
-  init?(ofKey found: FoundValues) {
-    let times = found.values.compactMap { Expiry($0)?.milliseconds }
-    guard times.count == found.values.count, let last = times.max() else { return nil }
-    self.init(milliseconds: last)
-  }
-
   func hasPassed(at wallMilliseconds: UInt64) -> Bool { milliseconds <= wallMilliseconds }
 
   /// Describes the expiry, such as `expires 2026-01-31T12:00:00Z (in 9 m 59 s)`.

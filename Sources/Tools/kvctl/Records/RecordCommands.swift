@@ -215,32 +215,29 @@ enum RecordCommands {
 
   /// Returns the VALUE argument, or all of standard input if the argument is omitted.
   private static func value(_ context: Context) throws -> Bytes {
-    if context.positional(1) == "-", !context.isHexadecimal {
-      Console.err(
-        "kvctl: warning: the value is the character '-'; to read it from standard input, omit"
-          + " VALUE: \(context.settings.command) KEY < FILE")
-    }
     if let typed = context.positional(1) { return try context.bytes(typed, "the value") }
     if Console.isInputTerminal { Console.err("type the value, then press Ctrl-D") }
     var input = try LineReader(path: "-")
+    // With --hex, each byte takes two digits, and tools such as `od` add whitespace.
+    let limit = Limits.valueBytes * (context.isHexadecimal ? 4 : 1)
+    let bytes: [UInt8]
     do throws(FileError) {
-      let bytes = try input.readAll(limit: Limits.valueBytes)
-      let digits = bytes.last == .lineFeed ? bytes.dropLast() : bytes[...]
-      if context.isHexadecimal, !digits.isEmpty,
-        Encodings.bytes(hexadecimal: String(decoding: digits, as: UTF8.self)) != nil
-      {
-        Console.err(
-          "kvctl: warning: --hex does not apply to standard input, so the digits are stored as"
-            + " text; pass them as VALUE to decode them")
-      }
-      return Bytes(bytes)
+      bytes = try input.readAll(limit: limit)
     } catch {
       // Report a usage error, so that the exit code is the same as when a node rejects an oversized
       // value.
       guard error.isTooLong else { throw error }
-      let limit = Measure.grouped(Limits.valueBytes)
-      throw UsageError("value too large: standard input exceeds the limit of \(limit) bytes")
+      throw UsageError(
+        "value too large: standard input exceeds the limit of \(Measure.grouped(limit)) bytes")
     }
+    guard context.isHexadecimal else { return Bytes(bytes) }
+    let digits = bytes.filter { !" \t\r\n".utf8.contains($0) }
+    guard let value = Encodings.bytes(hexadecimal: String(decoding: digits, as: UTF8.self)) else {
+      throw UsageError(
+        "standard input is not hexadecimal, although --hex is set: convert it with 'od -An -v -tx1'"
+      )
+    }
+    return Bytes(value)
   }
 
   static func timeToLive(_ context: Context) throws(UsageError) -> TimeAmount? {
@@ -248,7 +245,7 @@ enum RecordCommands {
   }
 
   /// Decodes `--context`, which identifies the values that a write to an ap keyspace supersedes.
-  private static func versionContext(_ context: Context) throws(UsageError) -> Bytes? {
+  static func versionContext(_ context: Context) throws(UsageError) -> Bytes? {
     guard let token = context.settings.text("context") else { return nil }
     guard let bytes = Encodings.bytes(base64: token), !bytes.isEmpty else {
       throw context.settings.invalidValue("context", "a token printed by 'kvctl get --context'")

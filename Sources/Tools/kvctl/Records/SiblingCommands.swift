@@ -19,41 +19,58 @@ enum SiblingCommands {
     ],
     positionals: [Positional("KEY", "key to read")],
     flags: [Kvctl.keyspaceFlag, Kvctl.apLevelFlag, Kvctl.hexFlag],
-    notes: ["Exits with 3 if the key does not exist."]
+    notes: [
+      "Also prints the context for 'kvctl resolve', on standard error or in each line of JSON. Exits"
+        + " with 3 if the key does not exist."
+    ]
   ) { context in
     let key = try context.bytes(context.positional(0) ?? "", "the key")
     let found = try await readValues(key, try context.options(), context)
     let records = ShownRecord.all(key, found)
+    let token = found.context.isEmpty ? nil : Encodings.base64(found.context.array)
+    let more = token.map { [JSON.Member("context", .text($0))] } ?? []
     switch context.form {
     case .simple: for record in records { Console.out(record.sibling(context)) }
-    case .json: for record in records { Console.out(record.line(context)) }
+    case .json:
+      for record in records {
+        let members = context.members("key", key) + context.members("value", record.value)
+        Console.out(JSON.object(members + record.versionMembers(context) + more).line + "\n")
+      }
     case .table: Console.out(ShownRecord.table(records, context))
     }
+    if let token, context.form != .json { Console.err("context: \(token)") }
     return .ok
   }
 
   static let resolve = Kvctl.command(
     "resolve", "replace the siblings of a key with a single value",
     examples: [
-      ("kvctl resolve cart 'tea,milk' -k carts", "replace all siblings with this value"),
-      ("kvctl resolve cart --pick 1760000000000.0@r2 -k carts", "keep only this version's value"),
+      ("kvctl resolve cart 'tea,milk' -k carts --context $c", "replace the siblings of a read"),
+      (
+        "kvctl resolve cart --pick 1760000000000.0@r2 -k carts --context $c",
+        "keep only this version's value"
+      ),
     ],
     positionals: [
       Positional("KEY", "key to resolve"), Positional("VALUE", optional: true, "new value"),
     ],
     flags: [
       Flag(
+        "context", value: "CONTEXT", isSetting: false,
+        "the token that 'kvctl siblings' or 'kvctl get --context' printed with the siblings to"
+          + " replace; required"),
+      Flag(
         "pick", value: "VERSION", isSetting: false,
         "keep the sibling with this version, as printed by 'kvctl siblings'"),
       Flag(
         "ttl", value: "TIME", isSetting: false,
-        "the result's time to live, such as 30s or 1h. Without it, VALUE is permanent, and a picked"
-          + " sibling keeps its expiry time"),
+        "the result's time to live, such as 30s or 1h. Without it, VALUE expires with the last"
+          + " sibling that it replaces, and a picked sibling keeps its expiry time"),
       Kvctl.keyspaceFlag, Kvctl.apLevelFlag, Kvctl.hexFlag, Kvctl.metaFlag,
     ],
     notes: [
-      "The command reads the key and replaces the values that it read. A value that another client"
-        + " writes in the meantime is kept as a sibling. Exits with 3 if the key does not exist."
+      "A value that another client has written since your read is kept as a sibling. Exits with 3"
+        + " if the key does not exist, and with 4 if a sibling of your read has been replaced."
     ]
   ) { context in
     let key = try context.bytes(context.positional(0) ?? "", "the key")
@@ -63,29 +80,52 @@ enum SiblingCommands {
       throw UsageError("specify either VALUE or --pick VERSION")
     }
     let timeToLive = try RecordCommands.timeToLive(context)
-    let found = try await readValues(key, options, context)
+    guard let token = try RecordCommands.versionContext(context) else {
+      throw UsageError(
+        "missing --context, which identifies the siblings that you have merged: pass the token"
+          + " that 'kvctl siblings' prints")
+    }
+    var found = try await readValues(key, options, context)
+    found.values = try await siblings(of: key, found, namedBy: token, context)
     let value: Bytes
+    var expiry = found.latestExpiry.map(Expiry.init(milliseconds:))
     if let picked {
       guard let match = found.values.first(where: { "\($0.version)" == picked }) else {
         throw UsageError(
-          "key '\(context.cell(key))' has no version \(picked); its versions are "
+          "key '\(context.cell(key))' has no version \(picked) in this context; its versions are "
             + found.values.map { "\($0.version)" }.joined(separator: ", "))
       }
       value = match.value ?? Bytes()
-      options.timeToLive = Expiry(match)?.timeToLive(at: SystemClock.wallMilliseconds())
+      expiry = Expiry(match)
     } else {
       value = try context.bytes(context.positional(1) ?? "", "the value")
     }
-    options.timeToLive = timeToLive ?? options.timeToLive
-    options.context = found.context
-    if options.timeToLive == nil, let expiry = Expiry(ofKey: found) {
-      Console.err(
-        "kvctl: warning: key '\(context.cell(key))'"
-          + " \(expiry.text(at: SystemClock.wallMilliseconds())), but the new value is permanent;"
-          + " pass --ttl to let it expire")
-    }
+    options.timeToLive = timeToLive ?? expiry?.timeToLive(at: SystemClock.wallMilliseconds())
+    options.context = token
     return try await RecordCommands.write(
       .mutate(key: key, .put(value: value)), key, options, context)
+  }
+
+  /// Returns the values of `found` that the user's read returned too. Throws if one of that read's
+  /// values is gone, because its expiry time is then unknown.
+  private static func siblings(
+    of key: Bytes, _ found: FoundValues, namedBy token: Bytes, _ context: Context
+  ) async throws -> [VersionedValue] {
+    guard let keyspace = try await context.keyspaceDescriptor(), keyspace.keepsSiblings else {
+      throw UsageError("the keyspace keeps no siblings, so there is nothing to resolve")
+    }
+    let name = KeyName(keyspace.id, key)
+    guard let earlier = try? VersionContext(decoding: token, for: name) else {
+      throw context.settings.invalidValue("context", "the token of a read of this key")
+    }
+    let current = try VersionContext(decoding: found.context, for: name)
+    let values = found.values.filter { earlier.live.contains($0.version) }
+    guard !values.isEmpty, earlier.live.allSatisfy(current.live.contains) else {
+      throw KVError(
+        .rejected, .conditionFailed,
+        "the siblings of key '\(context.cell(key))' have changed since your read; read them again")
+    }
+    return values
   }
 
   /// Reads all values of the key. Throws `notFound` if the key has none.

@@ -64,7 +64,7 @@ enum SagaCommands {
   ) { context in
     let (id, existed) = try await startSaga(context)
     let json = JSON.object(["id": .text(id), "existed": .bool(existed)])
-    Console.out((context.form == .json ? json.line : id) + "\n")
+    Console.out((context.form == .json ? json.line : id.escaped) + "\n")
     return .ok
   }
 
@@ -163,8 +163,9 @@ enum SagaCommands {
     let text = try Console.readText(context.positional(0) ?? "-")
     do throws(SagaProblem) {
       let saga = try SagaDefinition(parsing: Array(text.utf8))
+      let warning: String? = try saga.validate()
       Console.out("OK: '\(saga.name.escaped)' has \(saga.steps.count) steps\n")
-      if let warning: String = saga.warning {
+      if let warning {
         Console.reportError("kvctl", "warning: \(warning.escaped)")
       }
       Console.err("Run 'kvctl saga plan' to check that the keyspaces exist and support the steps.")
@@ -264,16 +265,11 @@ enum SagaCommands {
       guard let (name, value) = RawText.assignment(word) else {
         throw UsageError("invalid input '\(word)': expected NAME=VALUE")
       }
-      if inputs.updateValue(value, forKey: name) != nil {
-        let warning = IgnoredInput.warning("an earlier value of '\(name)'", "the last one is used")
-        Console.reportError("kvctl", warning)
+      guard inputs.updateValue(value, forKey: name) == nil else {
+        throw UsageError("repeated input '\(name)': give each input once")
       }
     }
-    let text = try Console.readText(context.positional(0) ?? "-")
-    for warning in SagaDefinition.warnings(about: text, inputs: inputs) {
-      Console.reportError("kvctl", "warning: \(warning.escaped)")
-    }
-    return (text, inputs)
+    return (try Console.readText(context.positional(0) ?? "-"), inputs)
   }
 
   /// Prints the ID before the request is sent, because the saga may start even if kvctl gets no
@@ -311,8 +307,9 @@ enum SagaCommands {
       Console.out(JSON.object(members).line + "\n")
     }
     guard error.outcome == .unknown else { return }
-    let id = Settings.quoted(id).escaped
-    Console.err("Check the saga with 'kvctl saga get \(id)', or repeat the command with --id \(id)")
+    let check = Shell.command("kvctl saga get", [id])
+    Console.err(
+      "Check the saga with '\(check)', or repeat the command with \(Shell.flag("id", id))")
   }
 
   /// Prints the saga's events as they occur, unless the output format is JSON. When the saga ends
@@ -372,10 +369,10 @@ enum SagaCommands {
     let lines = TextLayout.wrapped(line.escaped, width: Console.outputWidth)
     Console.out(lines.joined(separator: "\n") + "\n")
     guard saga.state == .stuck else { return }
-    let id = saga.id.escaped
+    func command(_ name: String) -> String { Shell.command(name, [saga.id]) }
     Console.err("The saga needs an operator. Run one of:")
-    Console.err("  kvctl saga retry \(id)    retry after fixing the cause")
-    Console.err("  kvctl saga skip \(id)     skip the failed step or compensation")
-    Console.err("  kvctl saga resolve \(id)  end the saga and keep its effects")
+    Console.err("  \(command("kvctl saga retry"))    retry after fixing the cause")
+    Console.err("  \(command("kvctl saga skip"))     skip the failed step or compensation")
+    Console.err("  \(command("kvctl saga resolve"))  end the saga and keep its effects")
   }
 }
