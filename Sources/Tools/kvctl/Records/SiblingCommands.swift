@@ -20,8 +20,8 @@ enum SiblingCommands {
     positionals: [Positional("KEY", "key to read")],
     flags: [Kvctl.keyspaceFlag, Kvctl.apLevelFlag, Kvctl.hexFlag],
     notes: [
-      "Also prints the context for 'kvctl resolve', on standard error or in each line of JSON. Exits"
-        + " with 3 if the key does not exist."
+      "Also prints the context for 'kvctl resolve', on standard error or in each line of JSON."
+        + " Exits with 3 if the key does not exist."
     ]
   ) { context in
     let key = try context.bytes(context.positional(0) ?? "", "the key")
