@@ -13,7 +13,7 @@ from System.builds import PROGRAMS, build_commit, executable
 from System.processes import CACHE, ENVIRONMENT, Failure, Nodes
 
 # The commits of the releases, newest first. The short form upgrades only from the first two.
-RELEASES = ("5b965be7", "898219cf", "b4924f01", "1ddabd9", "e36daf3")
+RELEASES = ("6f696813", "5b965be7", "898219cf", "b4924f01", "1ddabd9", "e36daf3")
 PORTS_PER_MODULE = 100
 INTERRUPTS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 

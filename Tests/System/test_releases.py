@@ -1,4 +1,7 @@
-"""The Redis collections, history keyspaces and archives of each release open in this build."""
+"""The Redis collections, history keyspaces and archives of each release open in this build.
+
+The work that a release has left unfinished is completed, also below that release's cluster version.
+"""
 
 import json
 import shutil
@@ -6,10 +9,14 @@ import tarfile
 
 import pytest
 
-from System import port_data
+from System import port_data, unfinished_work
+from System.credentials import Credentials
 from System.processes import ROOT
 
 RECORDINGS = sorted((ROOT / "Tests/Releases").glob("*/ports.tar.gz"))
+UNFINISHED = sorted(
+    path for name in ("unfinished", "held") for path in ROOT.glob(f"Tests/Releases/*/{name}.tar.gz")
+)
 
 
 @pytest.fixture(params=RECORDINGS, ids=lambda path: path.parent.name)
@@ -35,7 +42,7 @@ def expect_current_data(cluster, expected):
 
 
 def test_a_release_is_recorded():
-    assert RECORDINGS
+    assert RECORDINGS and UNFINISHED
 
 
 def test_the_data_directory_opens(programs, port, recording, expected):
@@ -63,3 +70,52 @@ def test_an_archive_is_scanned_like_its_restore(programs, port, recording):
         scans = [("scan", "-k", name, "--hex") for name in backup["keyspaces"]]
         found = [kvctl.run(*scan, "--from-backup", recording / "archive") for scan in scans]
         assert any(found) and found == [kvctl.run(*scan) for scan in scans]
+
+
+def resume(cluster, recording):
+    """Start the recorded nodes at the ports of this module, which differ from those in the map."""
+    with tarfile.open(recording) as archive:
+        archive.extractall(cluster.folder)
+    addresses = {node: f"{node}={cluster.address(node)}" for node in unfinished_work.NODES}
+    for node in addresses:
+        (cluster.data(node) / "origin").unlink()
+        others = ",".join(address for other, address in addresses.items() if other != node)
+        join = [] if node in cluster.ids else ["--join", cluster.address(1)]
+        cluster.start_node(node, "--peer-address", others, *join)
+    kvctl = cluster.kvctl.using(endpoints=",".join(addresses.values()))
+    cluster.wait_until(lambda: kvctl.run("health"))
+    return kvctl
+
+
+@pytest.mark.parametrize("path", UNFINISHED, ids=lambda path: f"{path.parent.name}-{path.stem}")
+def test_unfinished_work_is_completed(programs, port, path):
+    with unfinished_work.founders(programs, port) as cluster:
+        kvctl = resume(cluster, path)
+        expected = json.loads((cluster.folder / "expected.json").read_text())
+        if path.name == "held.tar.gz":
+            (status,) = kvctl.json("upgrade", "status")
+            assert status["held"] and status["cluster_version"] == expected["version"]
+
+        # Each part of the committed transaction takes effect once, and releases its lock.
+        for key in expected["keys"]:
+            assert kvctl.run("incr", key, 1, "-k", "spread") == "2\n"
+
+        cluster.wait_until(lambda: kvctl.run("get", "held", "-k", "sloppy", "--consistency", "all"))
+        assert kvctl.run("get", "held", "-k", "sloppy", "--consistency", "all") == "value\n"
+
+        assert kvctl.run("get", "leased", "-k", "leases") == "value\n"
+        kvctl.run("lease", "renew", expected["lease"], "-k", "leases")
+        kvctl.run("lease", "revoke", expected["lease"], "-k", "leases")
+        assert kvctl.attempt("get", "leased", "-k", "leases")[0] == 3
+
+        assert "restore" in kvctl.run("status") and "restored" not in kvctl.run("keyspace", "ls")
+        kvctl.run("backup", "restore", cluster.folder / "backup", *unfinished_work.RESTORE)
+        records = kvctl.run("scan", "-k", "source")
+        assert records and kvctl.run("scan", "-k", "restored") == records
+
+        alice = kvctl.using(user=Credentials(token_file=cluster.folder / "alice.token"))
+        identity = alice.run("whoami")
+        assert "alice" in identity and "source" in identity
+
+        kvctl.run("upgrade", "finalize")
+        kvctl.run("verify")

@@ -50,7 +50,7 @@ import Testing
   }
 
   @Test(
-    arguments: [(7, 7, 7), (7, 8, 8), (7, 9, 9), (1, 99, 11), (12, 12, nil), (2, 6, nil)]
+    arguments: [(7, 7, 7), (7, 8, 8), (7, 9, 9), (1, 99, 12), (13, 13, nil), (2, 6, nil)]
       as [(UInt16, UInt16, UInt16?)])
   func theHighestSharedVersionIsNegotiated(lowest: UInt16, highest: UInt16, expected: UInt16?) {
     var hello = Hello(

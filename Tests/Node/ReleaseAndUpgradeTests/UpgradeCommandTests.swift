@@ -11,7 +11,7 @@ import Testing
     nodes.extraFlags = []
     func expect(version: Int, isHeld: Bool) throws {
       let status = try nodes.runKvctl("upgrade", "status", "-o", "json").text
-      let expected = #""cluster_version":\#(version),"newest_version":5,"held":\#(isHeld)"#
+      let expected = #""cluster_version":\#(version),"newest_version":6,"held":\#(isHeld)"#
       #expect(status.contains(expected), "\(status)")
     }
     #expect(try nodes.runKvctl("upgrade", "hold").code == 0)
@@ -25,7 +25,7 @@ import Testing
     try expect(version: 1, isHeld: true)
 
     #expect(try nodes.runKvctl("upgrade", "finalize").code == 0)
-    try expect(version: 5, isHeld: false)
+    try expect(version: 6, isHeld: false)
     #expect(try nodes.runKvctl("upgrade", "hold").code == 4)
     #expect(try nodes.runKvctl("verify").code == 0)
   }

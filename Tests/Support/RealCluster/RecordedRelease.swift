@@ -8,7 +8,7 @@ internal import Testing
 /// Hints, saga steps and values with a time to live expire. The nodes' wall clocks are therefore
 /// set relative to the time of the recording, so that a test has the same result on every date.
 package final class RecordedRelease {
-  package static let names = ["1ddabd9", "b4924f01", "898219cf", "5b965be7"]
+  package static let names = ["1ddabd9", "b4924f01", "898219cf", "5b965be7", "6f696813"]
 
   package let nodes: RealNodes
   private let files: String

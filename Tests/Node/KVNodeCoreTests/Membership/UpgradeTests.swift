@@ -60,7 +60,7 @@ import Testing
   @Test func aNewClusterStartsAtTheNewestVersion() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 2000)
-    #expect(try versions(cluster) == [5, 5, 5])
+    #expect(try versions(cluster) == [6, 6, 6])
     #expect(cluster.nodes.allSatisfy { $0.directoryVersion == .newest })
   }
 
@@ -73,7 +73,7 @@ import Testing
     #expect(try versions(cluster) == [1, 1, 1])
     _ = try report(cluster, 2, .release)
     try cluster.run(milliseconds: 1000)
-    #expect(try versions(cluster) == [5, 5, 5])
+    #expect(try versions(cluster) == [6, 6, 6])
   }
 
   @Test(.fullOnly) func aHoldThatIsSetLaterReachesConnectedNodes() throws {
