@@ -19,13 +19,15 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     let received: ContinuousClock.Instant
     /// The result of `Publisher.prepare`, once that has run.
     var receivers: [Bytes: Int]?
+    /// Whether the batch is one pop that no request follows, so that it serves only its reply.
+    var isLonePop = false
   }
 
   let client: ClientState
   private let connection: Connection
   private let table: SessionTable
   private let runner: CommandRunner
-  private let order = PipelineOrder()
+  private let order: PipelineOrder
   private var input: ConnectionInput
   private var batch: Batch?
   /// Whether a call to the store or a deferred step is pending.
@@ -48,6 +50,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   init(_ connection: Connection, table: SessionTable) {
     self.connection = connection
     self.table = table
+    order = PipelineOrder { connection.hasPeerStoppedSending }
     input = ConnectionInput(connection, order: order)
     client = ClientState(
       remote: connection.remoteAddress ?? "", frontEnd: table.frontEnd, directory: table.directory)
@@ -64,6 +67,8 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     isBusy && blocking?.isSleeping != true || connection.pendingBytes > 0
   }
   var hasSentAllReplies: Bool { !connection.mayHaveLostOutput && connection.pendingBytes == 0 }
+  /// Whether `task` runs a lone pop, which waits for its reply in order to put the element back.
+  private var isPopping = false
   /// Whether `task` only scans a database, so that it can end with the connection.
   private var isScanning = false
 
@@ -153,7 +158,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
 
   /// A pop with an unknown outcome is retried only while a client can receive its element.
   private func limitCurrentCall() {
-    guard isBusy, let task else { return }
+    guard isBusy, !isPopping, let task else { return }
     Task(executorPreference: table.executor) {
       try await Task.sleep(for: Caller.standardTimeLimit)
       task.cancel()
@@ -296,6 +301,8 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       batch.commands.append(command)
       batch.bytes += request.arguments.memoryBytes
     }
+    batch.isLonePop =
+      batch.commands.count == 1 && input.requests.isEmpty && batch.commands[0].canBeUndone
     return batch
   }
 
@@ -316,10 +323,12 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
 
   private func run(_ current: Batch, on store: isolated RedisStore) {
     isBusy = true
-    let caller = caller(current.user, received: current.received, bytes: current.bytes)
+    var caller = caller(current.user, received: current.received, bytes: current.bytes)
+    caller.needsReceiver = current.isLonePop
+    isPopping = current.isLonePop
     let mayPublish = current.commands.contains { $0.mayPublish }
     if !mayPublish, store.start(current.commands, for: caller, { self.batchRan($0) }) { return }
-    task = Task(executorPreference: table.executor) { [self] in
+    task = Task(executorPreference: table.executor) { [self, caller] in
       var receivers = current.receivers
       if mayPublish, receivers == nil {
         receivers = await runner.publisher.prepare(current.commands, for: caller)
@@ -335,6 +344,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   }
 
   private func batchRan(_ replies: [RESPValue]) {
+    isPopping = false
     if let count = batch?.commands.count, replies.count < count {
       batch?.commands.removeFirst(replies.count)
     } else {

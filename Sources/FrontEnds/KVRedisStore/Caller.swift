@@ -11,6 +11,8 @@ package struct Caller: Sendable {
   package var isRESP3 = false
   /// See `RedisCall.isBlocked`.
   package var isBlocked = false
+  /// Whether the call is a pop that must have no effect unless its client receives the element.
+  package var needsReceiver = false
   package let user: FrontEndUser
   package let database: Int
   var received: ContinuousClock.Instant
@@ -56,8 +58,13 @@ package final class PipelineOrder: Sendable {
   let popClock = Locked(PopClock())
   /// The keyspace of the connection's last pop, which is the only one that can be put back.
   let popKeyspace = Locked<KeyspaceID?>(nil)
+  private let hasInputEnded: @Sendable () -> Bool
 
-  package init() {}
+  /// - Parameter hasInputEnded: Asks the socket, because a connection notices nothing while it is
+  ///   not reading. It runs on the connection's loop.
+  package init(hasInputEnded: @escaping @Sendable () -> Bool = { false }) {
+    self.hasInputEnded = hasInputEnded
+  }
 
   /// Call this when the connection has closed.
   package func clientLeft() {
@@ -75,7 +82,14 @@ package final class PipelineOrder: Sendable {
 
   func recordUnknownOutcome() { barrier.withLock { $0 = .now } }
 
-  var hasClientLeft: Bool { popClock.withLock { $0.hasClientLeft } }
+  /// A client that has closed only its sending side counts too, because a server cannot tell the
+  /// difference.
+  package var hasClientLeft: Bool {
+    noticeDeparture()
+    return popClock.withLock { $0.hasClientLeft }
+  }
+
+  func noticeDeparture() { if hasInputEnded() { clientLeft() } }
 
   /// A client that has left cannot learn that its pop had no effect, so its pipeline ends there.
   func recordDroppedPop() {

@@ -290,6 +290,7 @@ struct ExecutedCalls {
     -> RedisResult
   {
     let order = database.requests.caller.order
+    if database.requests.caller.needsReceiver, order.hasClientLeft { throw .clientLeft }
     order.popKeyspace.withLock { $0 = layout.keyspace.id }
     var call = call
     var current = self
@@ -306,6 +307,7 @@ struct ExecutedCalls {
         order.popClock.withLock { $0.narrow(start: start, end: end) }
         return result
       }
+      order.noticeDeparture()
       var reader = ByteReader(result.replyList.first ?? Bytes())
       guard let arrival = try? reader.read(UInt64.self),
         order.popClock.withLock({ $0.correct(arrival: arrival, start: start, end: end) })

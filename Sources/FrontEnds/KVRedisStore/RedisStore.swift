@@ -107,10 +107,8 @@ package actor RedisStore {
       if case .error? = replies.first, !caller.order.admitsCommand(received: caller.received) {
         layouts[caller.database] = nil
       }
-      if first.spec.removal == .pop || replies.count > 1, caller.order.hasClientLeft {
-        await undoDelayedPops(commands, replies, for: caller)
-      }
-      return replies
+      guard first.spec.removal == .pop || replies.count > 1 else { return replies }
+      return await undoUnreceivedPops(commands, replies, for: caller)
     } catch {
       return [error.reply]
     }
@@ -134,24 +132,34 @@ package actor RedisStore {
   /// The number of writes on this port that may have failed to put back popped elements.
   package nonisolated var failedPutBacks: Int { shared.failedPutBacks.withLock { $0 } }
 
-  /// Returns the elements of a blocking pop to their key, because the client has left.
-  package func putBack(_ reply: RESPValue, of command: StoreCommand, for caller: Caller) async {
-    await putBack(UnreceivedPop(command, reply: reply).undo, for: caller)
+  /// Returns the elements of a blocking pop to their key, because the client has left. The result
+  /// replaces the reply, which a client that has only ended its input could still read.
+  @discardableResult package func putBack(
+    _ reply: RESPValue, of command: StoreCommand, isTracked: Bool = false, for caller: Caller
+  ) async -> RESPValue {
+    // An unconfirmed element returns by itself.
+    if !isTracked { await putBack(UnreceivedPop(command, reply: reply).undo, for: caller) }
+    caller.order.recordDroppedPop()
+    return StoreError.clientLeft.reply
   }
 
-  /// A client may send a plain pop and leave on purpose, so only a delayed one is undone. No later
-  /// command of its pipeline may have run, or run afterwards.
-  private func undoDelayedPops(
+  /// Returns the final replies. A client may send a pipeline and leave on purpose, so its pops are
+  /// undone only if they were delayed. No later command of it may have run, or run afterwards.
+  private func undoUnreceivedPops(
     _ commands: ArraySlice<StoreCommand>, _ replies: [RESPValue], for caller: Caller
-  ) async {
-    guard caller.received + .milliseconds(PopClock.marginMilliseconds) < .now else { return }
-    let undo = zip(commands, replies).reversed()
+  ) async -> [RESPValue] {
+    guard
+      caller.needsReceiver || caller.received + .milliseconds(PopClock.marginMilliseconds) < .now
+    else { return replies }
+    let pops = zip(commands, replies).reversed()
       .prefix { UnreceivedPop.plainCommands.contains($0.0.spec.name) }
-      .flatMap { UnreceivedPop($0.0, reply: $0.1).undo }
-    guard !undo.isEmpty else { return }
+    guard !pops.isEmpty, caller.order.hasClientLeft else { return replies }
+    let undo = pops.flatMap { UnreceivedPop($0.0, reply: $0.1).undo }
+    guard !undo.isEmpty else { return replies }
     // The connection cancels its own task soon after it has closed.
     await Task { await putBack(undo, for: caller) }.value
     caller.order.recordDroppedPop()
+    return replies.dropLast(pops.count) + pops.map { _ in StoreError.clientLeft.reply }
   }
 
   func putBack(

@@ -93,6 +93,10 @@ struct StoreError: Error {
       + " is unknown")
   static let popDelayed = Self(
     .unavailable, .tryAgain, "the pop took too long to reach the leader; nothing was changed")
+  static let clientLeft = Self(
+    .unavailable, .tryAgain,
+    "the client has ended its input, so the pop took nothing; keep the connection open in both"
+      + " directions until the reply arrives")
   static let outOfMemory = Self(
     .unavailable, .tryAgain, "overloaded: too many large commands are running; nothing was changed")
   static let modeChanged = Self(.keyspace, .tryAgain, "the keyspace was replaced; retry")

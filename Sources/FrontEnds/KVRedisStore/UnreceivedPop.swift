@@ -11,6 +11,9 @@ struct UnreceivedPop {
   static let plainCommands: Set = [
     "lmpop", "lpop", "rpop", "spop", "zmpop", "zpopmax", "zpopmin",
   ]
+  fileprivate static let blockingCommands: Set = [
+    "blmpop", "blpop", "brpop", "bzmpop", "bzpopmax", "bzpopmin",
+  ]
   /// A command of `undo` takes no further element beyond this many arguments or bytes, so that it
   /// stays within the limits of a call.
   private static var pushedArguments: Int { 2048 }
@@ -67,5 +70,14 @@ struct UnreceivedPop {
     case "bzpopmin", "bzpopmax", "bzmpop", "zmpop": return (["ZADD", first, "NX"], items[1...])
     default: return nil
     }
+  }
+}
+
+extension StoreCommand {
+  /// Whether the command is a pop whose elements can be put back.
+  package var canBeUndone: Bool {
+    spec.removal == .pop
+      && (UnreceivedPop.plainCommands.contains(spec.name)
+        || UnreceivedPop.blockingCommands.contains(spec.name))
   }
 }

@@ -94,6 +94,28 @@ import Testing
     #expect(calls == [line, "incr n"])
   }
 
+  // MARK: Clients whose connection is not reading
+
+  /// The input ends when the leader has got so many calls.
+  private func caller(_ answers: [PreparedLeader.Answer], leavingAfter count: Int) -> Caller {
+    var caller = caller(answers, hasLeft: false, age: -60)
+    caller.order = PipelineOrder { [leader] in leader.calls.withLock { $0.count } >= count }
+    return caller
+  }
+
+  @Test(arguments: [(0, []), (1, ["lpop q", "LPUSH q a"])])
+  func aLonePopTakesNothingWithoutAReceiver(count: Int, expected: [String]) async throws {
+    var caller = caller([], leavingAfter: count)
+    caller.needsReceiver = true
+    #expect(try await run("lpop q", for: caller) == ["-TRYAGAIN"])
+    #expect(calls == expected)
+  }
+
+  @Test func aLatePopIsNotRepeatedAfterTheInputHasEnded() async throws {
+    #expect(try await run("getdel k", for: caller([.late], leavingAfter: 1)) == ["-TRYAGAIN"])
+    #expect(calls == ["getdel k"])
+  }
+
   // MARK: Failed put-backs
 
   @Test func aRefusedPutBackIsRepeated() async throws {

@@ -91,12 +91,13 @@ final class BlockingCommand {
       do { caller = try nextCaller() } catch { return (error.reply, nil) }
       guard !waiter.isCancelled else { return (.nullArray, nil) }
       caller.isBlocked = isBlocked
+      caller.needsReceiver = command.canBeUndone
       waiter.beginAttempt()
       let (reply, delivery) = await attempt(for: caller, on: store)
-      guard !waiter.isCancelled else {
-        // An unconfirmed element returns by itself.
-        if delivery == nil { await store.putBack(reply, of: command, for: caller) }
-        return (.nullArray, nil)
+      let needsReceiver = caller.needsReceiver && !reply.isNull && !reply.isError
+      if waiter.isCancelled || needsReceiver && caller.order.hasClientLeft {
+        let isTracked = delivery != nil
+        return (await store.putBack(reply, of: command, isTracked: isTracked, for: caller), nil)
       }
       let mustRetry: Bool =
         reply.errorMessage?.hasPrefix("TRYAGAIN") == true && !caller.order.isRejecting

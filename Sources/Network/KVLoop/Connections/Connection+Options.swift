@@ -16,6 +16,15 @@ extension Connection {
     #endif
   }
 
+  /// Whether the peer has closed at least its sending side, even if reading has not reached the end
+  /// of the input. This costs a system call.
+  package var hasPeerStoppedSending: Bool {
+    guard isOpen, let descriptor else { return true }
+    // This is POLLRDHUP, which Glibc declares only with `_GNU_SOURCE`.
+    var request = pollfd(fd: descriptor, events: 0x2000, revents: 0)
+    return unsafe poll(&request, 1, 0) > 0
+  }
+
   private func set(_ descriptor: Int32, _ option: Int32, _ value: Int32) {
     var value = value
     // Ignore errors. If the system does not support an option, its default timeouts apply.
