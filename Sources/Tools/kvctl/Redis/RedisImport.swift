@@ -197,7 +197,10 @@ struct RedisImport {
 
   private mutating func report(_ key: Bytes, _ text: String) {
     progress.clear()
-    let name = Escaping.printable(key.array.prefix(200)) + (key.count > 200 ? "…" : "")
-    Console.err("kvctl: key '\(name)' \(text)")
+    Console.err("kvctl: key '\(Self.shown(key))' \(text)")
+  }
+
+  static func shown(_ key: Bytes) -> String {
+    Escaping.printable(key.array.prefix(200)) + (key.count > 200 ? "…" : "")
   }
 }

@@ -28,6 +28,9 @@ enum RedisImportCommand {
       Flag(
         "replace", isSetting: false,
         "accept a keyspace that has keys, and replace those that the source has too"),
+      Flag(
+        "one-shard", isSetting: false,
+        "accept a source that is a node of a Redis Cluster, and copy only its own keys"),
       Flag("redis-ca", value: "FILE", "CAs of Redis's certificate (default: those of the system)"),
       Flag("redis-cert", value: "FILE", "client certificate for Redis"),
       Flag("redis-key", value: "FILE", "private key of that certificate"),
@@ -38,8 +41,9 @@ enum RedisImportCommand {
     ],
     notes: [
       "Stop the clients of both systems first, because the copy is not a snapshot. Keys may expire."
-        + " If the numbers of keys differ at the end, the command exits with 4. After a failure,"
-        + " run it again with --replace.",
+        + " The command also reads the database before and after the copy. If a key has changed,"
+        + " or the numbers of keys differ at the end, it exits with 4. After a failure, run it"
+        + " again with --replace.",
       "The command names the data that it cannot copy, continues, and exits with 1. It skips a key"
         + " that is empty or exceeds 4 KiB, has a value or an element above 1 MiB, or has a"
         + " module's type. It copies a hash without the expiry of its fields. Scripts, functions"
@@ -57,6 +61,11 @@ enum RedisImportCommand {
     let source = try RedisConnection(
       url, files, hasCertificate: context.settings.has("redis-cert"), timeout: timeout)
     let before = try information(of: source)
+    guard before["cluster_enabled"] != "1" || context.settings.isOn("one-shard") else {
+      throw UsageError(
+        "the source is one shard of a Redis Cluster, and lacks the keys of the others; import each"
+          + " primary with --one-shard --replace")
+    }
     let target = try await target(context.client, options)
     var transfer = RedisImport(from: source, to: target)
     let wasEmpty = try await countKeys(context.client, options, atLeast: 1) == 0
@@ -73,13 +82,13 @@ enum RedisImportCommand {
       )
     }
     do {
+      let digests = try KeyDigests(of: source)
       try await transfer.run()
+      if !isUnwritten(before, try information(of: source)) { try digests.requireUnchanged() }
       let found = try source.call(["DBSIZE"]).number
       let stored = try await countKeys(context.client, options)
       try compare(transfer, source: found, target: wasEmpty ? stored : min(stored, transfer.copied))
-      for warning in warnings(before, try information(of: source), database: url.database) {
-        Console.err("kvctl: warning: \(warning)")
-      }
+      noteOtherDatabases(in: before, than: url.database)
     } catch var error as KVError {
       error.message += ". The import is incomplete; repeat it with --replace"
       throw error
@@ -185,26 +194,21 @@ enum RedisImportCommand {
     return fields
   }
 
-  private static func warnings(
-    _ before: [String: String], _ after: [String: String], database: Int
-  ) -> [String] {
-    var warnings: [String] = []
-    // This counter covers all databases, so a change does not prove that the copy is outdated.
-    let changes = [before, after].map { Int($0["rdb_changes_since_last_save"] ?? "") ?? 0 }
-    if changes[1] > changes[0] {
-      warnings.append("Redis was written during the import, so the copy may be outdated")
+  /// Whether two replies to `INFO` prove that no database was written between them. A save resets
+  /// the counter.
+  private static func isUnwritten(_ before: [String: String], _ after: [String: String]) -> Bool {
+    ["run_id", "rdb_changes_since_last_save", "rdb_last_save_time"].allSatisfy {
+      before[$0] != nil && before[$0] == after[$0]
     }
-    let databases = after.keys.compactMap { $0.hasPrefix("db") ? Int($0.dropFirst(2)) : nil }
+  }
+
+  private static func noteOtherDatabases(in information: [String: String], than database: Int) {
+    let databases = information.keys.compactMap { $0.hasPrefix("db") ? Int($0.dropFirst(2)) : nil }
     let others = databases.filter { $0 != database }.sorted().map(\.description)
-    if !others.isEmpty {
-      warnings.append(
-        "other databases have keys too (\(others.joined(separator: ", "))); import each with its"
-          + " number in the URL")
-    }
-    if after["cluster_enabled"] == "1" {
-      warnings.append("this is one shard of a Redis Cluster; import the others with --replace")
-    }
-    return warnings
+    guard !others.isEmpty else { return }
+    Console.err(
+      "kvctl: warning: other databases have keys too (\(others.joined(separator: ", "))); import"
+        + " each with its number in the URL")
   }
 
   private static func summary(
