@@ -114,6 +114,9 @@ let package = Package(
       providers: [.apt(["libssl-dev"])]),
     .systemLibrary(name: "CMalloc", path: "Sources/System/CMalloc"),
     .systemLibrary(name: "CStatx", path: "Sources/System/CStatx"),
+    // RocksDB's version, which its C API does not offer.
+    .target(
+      name: "CRocksVersion", dependencies: ["CRocksDB"], path: "Sources/System/CRocksVersion"),
     // The confined child process that interprets Lua scripts, in C.
     .target(name: "CLuaSandbox", path: "Sources/System/CLuaSandbox", linkerSettings: lua),
     // A module map for epoll.
@@ -181,7 +184,7 @@ let package = Package(
     // The table of Redis commands, their data types and the runner of their jobs.
     library("KVRedisCommands", in: .frontEnds, ["KVRESP", "KVNodeContract"]),
     // The state store on RocksDB.
-    library("KVRocks", in: .storage, ["KVState", "CRocksDB"]),
+    library("KVRocks", in: .storage, ["KVState", "CRocksDB", "CRocksVersion"]),
     // POSIX files, the data directory, the on-disk log.
     library("KVFiles", in: .storage, ["KVLog", "CStatx"]),
     // The files of a backup, the validity of its cut and the merge of ap replicas.

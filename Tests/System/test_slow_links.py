@@ -78,6 +78,7 @@ def subscribe(cluster):
     """Return a connection to a Redis port without TLS, and one that has subscribed to `jobs`."""
     peers = f"1={cluster.address(1)}"
     flags = ["--id", 1, "--peers", peers, "--partitions", 1, "--data-dir", cluster.data(1)]
+    flags.append("--insecure")
     port = f"{host_address(1)}:6379"
     cluster.start(*cluster.on(1), cluster.programs / "kvnode", *flags, "--redis", port)
     run(cluster.programs / "kvctl", "health", "--wait", "60s", "--endpoints", peers)

@@ -103,8 +103,6 @@ def test_every_port_is_counted_once(cluster):
         status = http.get("/v1/status").json
         assert "top" in status and hot_keys(status["top"])[:1] == ["hot"]
         assert status["cluster_version"] >= 3
-        rebound = http.send("GET /v1/status", headers={"Host": "rebound.example"}).json
-        assert rebound["top"]["keyspaces"] and not rebound["top"]["keys"]
 
     cluster.wait_until(counted)
     cluster.wait_until(shown)

@@ -31,7 +31,7 @@ class UnevenCluster(WideAreaCluster):
     def start_all(self, *flags: object) -> Self:
         for node, disk in self.disks.items():
             wrapper = disk.prepare(self.programs / "libjepsen-faults.so")
-            self.start_node(node, "--http-api", *flags, wrapper=wrapper)
+            self.start_node(node, "--http-api", "--insecure", *flags, wrapper=wrapper)
         self.wait_ready()
         return self
 

@@ -29,10 +29,18 @@ package struct AccessGate: Sendable {
   package init(_ configuration: NodeConfiguration, map: ClusterMap, holdsPartitions: Bool) {
     node = configuration.node
     settings = configuration.security
+    let map = Self.enforced(map, settings)
     self.map = map
     trust = MapTrust(configuration, holdsPartitions: holdsPartitions)
     policy = AccessPolicy(map.access, trust.enforcement(of: map))
     policy.keyspaces = map.keyspaces
+  }
+
+  /// An insecure node may have turned authentication off. That must not open the other nodes.
+  private static func enforced(_ map: ClusterMap, _ settings: SecuritySettings) -> ClusterMap {
+    var map = map
+    if settings.demandsCredentials { map.access.isEnabled = true }
+    return map
   }
 
   /// The epoch of the map from which `policy` was derived.
@@ -103,6 +111,7 @@ package struct AccessGate: Sendable {
   // MARK: Changes of the table
 
   package mutating func update(_ map: ClusterMap, now: Now, _ outputs: inout NodeOutputs) {
+    let map = Self.enforced(map, settings)
     self.map = map
     defer { policy.keyspaces = map.keyspaces }
     let enforcement = trust.enforcement(of: map)
@@ -202,6 +211,12 @@ package struct AccessGate: Sendable {
     {
       return failure
     }
+    if settings.demandsCredentials, Self.disablesAuthentication(request.body) {
+      let message =
+        "permission denied: the TLS mode require demands credentials. To turn authentication off, "
+        + "first restart every node with --insecure"
+      return deny(.of(request, map), to: clients.values[at], message, now: now, &outputs)
+    }
     if policy.enforcement != .off, case .redis(var call) = request.body {
       let user = clients.values[at].principal
       let keyspace = call.keyspace
@@ -219,6 +234,13 @@ package struct AccessGate: Sendable {
   private static func concernsOnlyTheNode(_ request: Request) -> Bool {
     guard case .admin(let call) = request.body else { return false }
     return [.process, .directory].contains(call.descriptor.target)
+  }
+
+  @inline(never) private static func disablesAuthentication(_ body: Request.Body) -> Bool {
+    guard case .mutate(let command, _) = body,
+      case .meta(.access(.setEnabled(false))) = command.body
+    else { return false }
+    return true
   }
 
   private mutating func refusal(

@@ -47,23 +47,17 @@ package final class Server: Sendable {
     guard (configuration.tls == nil) == (configuration.node.security.mode == .off) else {
       throw StartError("the TLS mode does not match the loaded certificates")
     }
-    // Check the listen address before creating the data directory, so that a failure leaves nothing
-    // behind.
-    let listen = try ListenAddress.find(
-      configuration.listen, timeout: configuration.listenNameTimeout, log: log)
+    // A refused start must leave the data directory as it is, so that an older build still runs.
+    let listen = try Self.checkSettings(configuration, log: log)
     address = listen.description
     let descriptors = try DescriptorBudget(configuration)
     configuration.node.clientLimit = descriptors.clients
     configuration.node.catchUpLogBytes = descriptors.catchUpLogBytes
     configuration.clientDescriptors.setLimit(descriptors.clients)
     let opened = try OpenedStores(&configuration, openTables: descriptors.tables, log: log)
-    if configuration.isJoinGiven, let map = opened.map,
-      map.members.map(\.node) == [configuration.node.node], map.lastMove == 0
-    {
-      throw StartError(
-        "\(configuration.dataDirectory) holds a single-node cluster that this node created when it "
-          + "was started without --join. To keep that cluster, remove the join setting. To join "
-          + "another cluster, \(DirectoryAdvice.joins)")
+    // After a crash, the map is known only now.
+    if let map = opened.map {
+      try StoredCluster(identity: opened.directory.identity, map: map).check(configuration)
     }
     try opened.recordStart(&configuration)
     try opened.recordOrigin(&configuration, log: log)
@@ -105,8 +99,6 @@ package final class Server: Sendable {
     }
     for notice in notices.all { log(notice) }
     if let warning = StartNotices.loopbackWarning(configuration, bound: listen) { log(warning) }
-    let mode = configuration.node.security.mode
-    if let warning = SecurityWarnings.plaintext(mode: mode, bound: listen) { log(warning) }
   }
 
   deinit { reloader?.stop() }
@@ -123,12 +115,25 @@ package final class Server: Sendable {
     }
   }
 
+  /// Returns the numeric listen address. Writes nothing.
+  private static func checkSettings(_ configuration: ServerConfiguration, log: (String) -> Void)
+    throws -> HostPort
+  {
+    try RocksLibrary.check()
+    let listen = try ListenAddress.find(
+      configuration.listen, timeout: configuration.listenNameTimeout, log: log)
+    let plaintext = PlaintextRule(configuration)
+    try plaintext.check("the node's port", on: listen)
+    try plaintext.checkPeers()
+    try StoredCluster.peek(in: configuration.dataDirectory)?.check(configuration)
+    return listen
+  }
+
   /// Checks that a new node could use the listen address, the data directory and the audit log,
   /// and can open enough files. Call it before adding the node to a cluster.
   package static func checkStart(_ configuration: ServerConfiguration, log: (String) -> Void) throws
   {
-    _ = try ListenAddress.find(
-      configuration.listen, timeout: configuration.listenNameTimeout, log: log)
+    _ = try checkSettings(configuration, log: log)
     _ = try DescriptorBudget(configuration)
     if let path = configuration.auditFile {
       try AuditFile.checkAccess(path, dataDirectory: configuration.dataDirectory)
@@ -270,9 +275,9 @@ struct OpenedStores: Sendable {
     if log.tornTailBytes > 0 {
       report("dropped a torn write of \(log.tornTailBytes) unacknowledged bytes at the log's end")
     }
-    // RocksDB would let every user read its files, and earlier releases let it create the folder.
+    // Earlier releases let every user read these files, and the log reuses its segments.
     try Files.makeDirectory(path + "/state")
-    try PosixDirectory(path + "/state").makePrivate()
+    for folder in ["/log", "/state"] { try Files.makePrivate(directory: path + folder) }
     let state = RocksOptions(configuration, openTables: openTables, replicas: log.recovered.count)
     // `NodeStores` explains why the stores may be shared between threads.
     machines = Unchecked(
@@ -282,7 +287,7 @@ struct OpenedStores: Sendable {
     configuration.node.directoryVersion = directory.identity.version
     configuration.node.incarnation = try directory.incarnation()
     configuration.node.recordedDigest = digest
-    configuration.node.commitMarks = try directory.commitMarks()
+    configuration.node.commitMarks = try DataDirectory.commitMarks(in: path)
     // `recordStart` reports a damaged lineage, which must not prevent an export.
     configuration.node.lineage = (try? directory.lineage()) ?? DirectoryLineage()
     apStates = Unchecked(APStates(store: machines.value.store))

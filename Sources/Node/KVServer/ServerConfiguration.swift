@@ -44,9 +44,9 @@ package struct ServerConfiguration: Sendable {
   package var givenPartitions: Int?
   package var givenReplication: Int?
   package var givenMode: KeyspaceMode?
-  /// Whether `--join` was specified, meaning that the node should belong to a cluster that other
-  /// nodes created.
-  package var isJoinGiven = false
+  /// The addresses of `--join`. With any, the node should belong to a cluster that other nodes
+  /// created.
+  package var contacts: [String] = []
   /// Size of a log segment in bytes. Small segments are for tests.
   package var segmentBytes = defaultSegmentBytes
   static let defaultSegmentBytes = 16 << 20

@@ -48,7 +48,7 @@ actor Worker {
   /// The utilization of the busiest worker.
   private var load: UInt16 = 0
   private var pauses = PauseMonitor()
-  private var warnings: SecurityWarnings
+  private var warnings = SecurityWarnings(mode: .off)
   private var unknownPeers: UnknownPeers
   private var ports: PortRelay?
   private var hasBeenReady = false
@@ -88,7 +88,6 @@ actor Worker {
     reports = io.logger.lines
     auditLog = io.logger.audits
     certificates = CertificateMonitor(configuration)
-    warnings = SecurityWarnings(mode: configuration.node.security.mode)
     unknownPeers = UnknownPeers(configuration.node)
     metricsThread = io.threads.metrics
     let reporter = RequestReporter(configuration, io: io)
@@ -270,12 +269,6 @@ actor Worker {
     policyEpoch = driver.mapEpoch
     let policy = driver.withCore { core, _ in core.accessPolicy }
     accessPolicy.withLock { $0 = policy }
-    let table: AccessTable? =
-      switch policy.enforcement {
-      case .off, .on: map.access
-      case .pending, .provisional: nil
-      }
-    if let warning = warnings.update(table) { report(warning) }
   }
 
   private func checkAlarms() {

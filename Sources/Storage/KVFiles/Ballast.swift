@@ -20,7 +20,7 @@ package struct Ballast: Sendable {
       _ = unsafe unlink(path)
       return
     }
-    let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o644)
+    let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else { return }
     if ftruncate(descriptor, off_t(bytes)) == 0 { _ = posix_fallocate(descriptor, 0, off_t(bytes)) }
     _ = close(descriptor)

@@ -63,12 +63,15 @@ package struct DataDirectory {
     return DataDirectory(path: path, identity: identity, isNew: true, lock: lock)
   }
 
+  /// Returns `nil` if the identity file is missing or cannot be read.
+  package static func identity(in path: String) -> Identity? {
+    guard let found = try? Files.read(path + "/identity", limit: 4096) else { return nil }
+    return try? IdentityFormat.decode(found, file: path)
+  }
+
   /// Whether `path` is the data directory of a node that has recorded its cluster ID.
   package static func hasJoined(_ path: String) -> Bool {
-    guard let found = try? Files.read(path + "/identity", limit: 4096),
-      let identity = try? IdentityFormat.decode(found, file: path)
-    else { return false }
-    return identity.clusterID != 0
+    identity(in: path).map { $0.clusterID != 0 } ?? false
   }
 
   /// Whether the directory has certainly lost its identity file.

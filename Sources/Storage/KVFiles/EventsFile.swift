@@ -8,7 +8,7 @@ package final class EventsFile {
   private let node: NodeID
 
   package init(path: String, node: NodeID) throws(StorageError) {
-    file = try LineFile(path: path, mode: 0o644, name: "events file")
+    file = try LineFile(path: path, name: "events file")
     self.node = node
   }
 

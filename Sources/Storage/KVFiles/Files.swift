@@ -35,7 +35,7 @@ package enum Files {
   /// Creates a directory and any missing parents, and makes each new directory entry durable.
   /// Existing directories are not modified. If `path` already exists and its parent is readable,
   /// its entry is synced too, because the process that created it may have been interrupted before
-  /// syncing (etcd#6378). Only the owner has access to a newly created `path`.
+  /// syncing (etcd#6378). Only the owner has access to a new directory.
   package static func makeDirectory(_ path: String) throws(StorageError) {
     try makeDirectory(path, syncing: syncDirectory)
   }
@@ -44,7 +44,7 @@ package enum Files {
     _ path: String, syncing sync: (String) throws(StorageError) -> Void
   ) throws(StorageError) {
     for partial in prefixes(of: path) where partial == path || !exists(partial) {
-      let isMade = unsafe mkdir(partial, partial == path ? 0o700 : 0o755) == 0
+      let isMade = unsafe mkdir(partial, 0o700) == 0
       guard isMade || errno == EEXIST else {
         throw systemError("cannot create directory \(partial)")
       }
@@ -52,6 +52,16 @@ package enum Files {
       let isReadable = unsafe access(above, R_OK) == 0
       // If the directory already existed, this process may lack permission to read its parent.
       if isMade || isReadable { try sync(above) }
+    }
+  }
+
+  /// Takes a directory and its entries away from the group and other users. Those that belong to
+  /// another user, such as a mount point, or whose file system has no permissions stay as they are.
+  package static func makePrivate(directory: String) throws(StorageError) {
+    for path in [directory] + (try names(in: directory)).map({ directory + "/" + $0 }) {
+      var status = stat()
+      guard unsafe stat(path, &status) == 0, status.st_mode & 0o077 != 0 else { continue }
+      unsafe chmod(path, status.st_mode & 0o7700)
     }
   }
 
@@ -159,7 +169,7 @@ package enum Files {
   /// Locks a file until `unlock` is called or the process exits. Returns `nil` if another process
   /// holds the lock.
   package static func lock(_ path: String) throws(StorageError) -> Int32? {
-    let descriptor = unsafe open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o644)
+    let descriptor = unsafe open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else { throw systemError("cannot open \(path)") }
     guard flock(descriptor, LOCK_EX | LOCK_NB) == 0 else {
       let isHeld = errno == EWOULDBLOCK

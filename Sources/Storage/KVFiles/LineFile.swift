@@ -5,14 +5,14 @@ package import KVBase
 package struct LineFile: ~Copyable {
   private var handle: FileHandle
   /// `nil` if the file was given as a descriptor, so that it cannot be reopened.
-  private let origin: (path: String, mode: UInt32, name: String)?
+  private let origin: (path: String, name: String)?
   /// Whether the last line was only partially written.
   private var isLastLinePartial = false
 
-  /// `mode` applies if the file is created. `name` describes the file in error messages.
-  package init(path: String, mode: UInt32, name: String) throws(StorageError) {
-    handle = try Self.open(path, mode, name)
-    origin = (path, mode, name)
+  /// `name` describes the file in error messages.
+  package init(path: String, name: String) throws(StorageError) {
+    handle = try Self.open(path, name)
+    origin = (path, name)
   }
 
   init(_ handle: consuming FileHandle) {
@@ -20,10 +20,8 @@ package struct LineFile: ~Copyable {
     origin = nil
   }
 
-  private static func open(
-    _ path: String, _ mode: UInt32, _ name: String
-  ) throws(StorageError) -> FileHandle {
-    let opened = unsafe Glibc.open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, mode)
+  private static func open(_ path: String, _ name: String) throws(StorageError) -> FileHandle {
+    let opened = unsafe Glibc.open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o600)
     guard opened >= 0 else { throw systemError("cannot open \(name) \(path)") }
     return FileHandle(opened)
   }
@@ -31,7 +29,7 @@ package struct LineFile: ~Copyable {
   /// Opens the path again. Keeps the previous file if that fails.
   package mutating func reopen() throws(StorageError) {
     guard let origin else { return }
-    handle = try Self.open(origin.path, origin.mode, origin.name)
+    handle = try Self.open(origin.path, origin.name)
     isLastLinePartial = false
   }
 

@@ -7,17 +7,11 @@ package final class PosixDirectory: SegmentDirectory {
   package let path: String
   private let handle: FileHandle
   private let isReadOnly: Bool
-  private let fileMode: mode_t
 
   /// Opens the directory and locks it against other processes for the lifetime of this object.
   /// Several read-only users can share the lock.
-  ///
-  /// - Parameter createsPrivateFiles: Whether only the owner has access to new files.
-  package init(_ path: String, isReadOnly: Bool = false, createsPrivateFiles: Bool = false)
-    throws(StorageError)
-  {
+  package init(_ path: String, isReadOnly: Bool = false) throws(StorageError) {
     self.isReadOnly = isReadOnly
-    fileMode = createsPrivateFiles ? 0o600 : 0o644
     let opened = unsafe Glibc.open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     guard opened >= 0 else { throw systemError("cannot open directory \(path)") }
     handle = FileHandle(opened)
@@ -81,7 +75,7 @@ package final class PosixDirectory: SegmentDirectory {
     -> PosixFile
   {
     let opened = unsafe openat(
-      handle.descriptor, name, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, fileMode)
+      handle.descriptor, name, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
     guard opened >= 0 else { throw systemError("cannot create \(path)/\(name)") }
     let file = PosixFile(FileHandle(opened), path: "\(path)/\(name)")
     let chunk = [UInt8](repeating: 0, count: min(size, 1 << 20))

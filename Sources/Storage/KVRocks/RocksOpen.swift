@@ -6,6 +6,7 @@ internal import KVState
 extension DatabaseHandle {
   /// Opens the database in the directory `path`, creating it if necessary.
   static func open(_ path: String, _ options: RocksOptions) throws(StorageError) -> DatabaseHandle {
+    try RocksLibrary.check()
     // Without CURRENT, RocksDB would create an empty database and delete the SST files.
     if unsafe access(path + "/CURRENT", F_OK) != 0, errno == ENOENT,
       !RocksFiles.matching("*.sst", in: path).isEmpty
@@ -43,7 +44,9 @@ extension DatabaseHandle {
       unsafe rocksdb_get_options_from_string(chosen.raw, text, complete.raw, message)
     }
     let opened = try unsafe RocksError.check("open of the \"state\" directory") { message in
-      unsafe rocksdb_open(complete.raw, path, message)
+      unsafe options.isReadOnly
+        ? rocksdb_open_for_read_only(complete.raw, path, 0, message)
+        : rocksdb_open(complete.raw, path, message)
     }
     guard let opened = unsafe opened else {
       throw .io("RocksDB open: returned neither a database nor an error")
@@ -56,7 +59,7 @@ extension DatabaseHandle {
 
 extension OptionsHandle {
   fileprivate func set(_ options: RocksOptions, compresses: Bool) {
-    unsafe rocksdb_options_set_create_if_missing(raw, 1)
+    unsafe rocksdb_options_set_create_if_missing(raw, options.isReadOnly ? 0 : 1)
     unsafe rocksdb_options_set_write_buffer_size(raw, options.memtableBytes)
     unsafe rocksdb_options_set_max_write_buffer_number(raw, Int32(options.maximumMemtables))
     unsafe rocksdb_options_set_min_write_buffer_number_to_merge(

@@ -40,6 +40,8 @@ package struct RocksOptions: Sendable, Hashable {
   package var filterBitsPerKey: Double
   /// Whether to compress with LZ4. Ignored if the library was built without LZ4.
   package var compresses: Bool
+  /// Whether the store changes no file. Its writes then fail.
+  package var isReadOnly = false
 
   package init() {
     memtableBytes = 2 << 20

@@ -25,7 +25,7 @@ package final class RocksStore: StateStore, Sendable {
     writer = RocksWriter(database)
     self.path = path
     self.options = options
-    RocksLoader.removeLeftoverFiles(in: path)
+    if !options.isReadOnly { RocksLoader.removeLeftoverFiles(in: path) }
     pressure = PressureGauge(options)
   }
 

@@ -16,30 +16,34 @@ struct EtcdPorts: Sendable {
 
   init(
     _ settings: FrontEndSettings, _ frontEnd: FrontEnd, _ configuration: ServerConfiguration
-  ) throws(FrontEnds.StartError) {
+  ) throws {
     let mode = configuration.node.security.mode
     advertised = settings.hostNames.advertised
     for (address, keyspace) in settings.etcd {
       do {
+        let bound = try ListenAddress.numeric(address)
+        try PlaintextRule(configuration).check("the etcd port", on: bound)
         let server = try GRPCServer(
-          on: ListenAddress.numeric(address), tls: configuration.tls,
+          on: bound, tls: configuration.tls,
           requiresTLS: mode == .require, budget: frontEnd.budget,
           makeLoan: configuration.clientDescriptors.makeLoan,
           services: EtcdService.make(
             configuration.node.workers.count, frontEnd: frontEnd, keyspace: keyspace))
         let url = Self.url(HostPort(host: address.host, port: server.address.port), configuration)
         all.append((server, EtcdURL(keyspace: keyspace, url: url)))
+      } catch let refusal as Server.StartError {
+        throw refusal
       } catch {
-        throw .init(description: "\(error); choose another address with --etcd")
+        throw FrontEnds.StartError(description: "\(error); choose another address with --etcd")
       }
     }
     guard urls.count <= EtcdURL.limits.count else {
-      throw .init(
+      throw FrontEnds.StartError(
         description: "the etcd ports have \(urls.count) URLs; the limit is \(EtcdURL.limits.count)")
     }
     let bytes = urls.map { ($0.keyspace + $0.url).utf8.count }.reduce(0, +)
     guard bytes <= EtcdURL.limits.bytes else {
-      throw .init(
+      throw FrontEnds.StartError(
         description:
           "the URLs and keyspace names of the etcd ports are too long (\(bytes) bytes, limit "
           + "\(EtcdURL.limits.bytes)): use fewer ports or shorter names")

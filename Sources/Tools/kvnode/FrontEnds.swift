@@ -57,15 +57,10 @@ final class FrontEnds: Sendable {
       hostNames: settings.hostNames.accepted(by: addresses + settings.etcd.map { "\($0.address)" }))
     etcd = try EtcdPorts(settings, frontEnd, configuration)
     http = HTTPPort(frontEnd, etcd: etcd)
-    for (server, url) in etcd.all {
+    for (_, url) in etcd.all {
       log("serving the keyspace '\(url.keyspace)' to etcd clients at \(url.url)")
-      warnOfPlaintext("the etcd port", server.address)
     }
-    if let bound = try http.open(configuration, servesAPI: settings.servesHTTPAPI, log: log),
-      settings.servesHTTPAPI
-    {
-      warnOfPlaintext("the HTTP API", bound)
-    }
+    try http.open(configuration, servesAPI: settings.servesHTTPAPI, log: log)
     if let address = settings.redis.flatMap(HostPort.init(parsing:)) {
       try openRedis(address)
     }
@@ -85,28 +80,21 @@ final class FrontEnds: Sendable {
   private func openRedis(_ address: HostPort) throws {
     let mode = configuration.node.security.mode
     do {
+      let bound = try ListenAddress.numeric(address)
+      try PlaintextRule(configuration).check("the Redis port", on: bound)
       let server = try RedisServer(
-        on: ListenAddress.numeric(address), frontEnd: frontEnd,
+        on: bound, frontEnd: frontEnd,
         keyspace: settings.redisKeyspace, masterName: settings.redisMasterName,
         makeLoan: configuration.clientDescriptors.makeLoan, peers: redisPeers,
         tls: configuration.tls, requiresTLS: mode == .require, redelivers: settings.redisRedelivers,
         loops: configuration.node.workers.count)
       redis.withLock { $0 = server }
       log("serving the Redis protocol \(mode == .off ? "" : "with TLS ")on \(server.address)")
-      warnOfPlaintext("the Redis port", server.address)
+    } catch let refusal as Server.StartError {
+      throw refusal
     } catch {
       throw StartError(description: "\(error); choose another address with --redis")
     }
-  }
-
-  private func warnOfPlaintext(_ name: String, _ bound: HostPort) {
-    guard configuration.node.security.mode != .require,
-      !bound.host.hasPrefix("127."), bound.host != "::1"
-    else { return }
-    log(
-      "warning: \(name) accepts plaintext connections on \(bound), so anyone who reaches it can "
-        + "read or change all data unless authentication is on: use a loopback address, or "
-        + "--certs-dir with --tls-mode require")
   }
 
   /// Call this once the node has stopped.
@@ -192,10 +180,10 @@ final class FrontEnds: Sendable {
   /// Reads the CA file again. Like the node, it keeps the previous CAs if the new files do not suit
   /// the node. The node reports that case.
   func reloadCertificates() {
-    guard let callerTLS, let files = configuration.tlsFiles else { return }
+    guard let callerTLS else { return }
     reloads.async { [self] in
-      guard let next = try? TLSContext(files), next.commonName == configuration.tls?.commonName
-      else { return }
+      var next = configuration
+      guard (try? next.loadCertificates { _ in }) != nil else { return }
       do { try callerTLS.reload() } catch {
         log("error: can't reload the CA file for the HTTP, Redis and etcd ports: \(error)")
       }

@@ -11,7 +11,7 @@ import KVWire
 /// Decides whether a request to the HTTP port may see the state of the node and the cluster.
 enum HTTPAccess {
   case granted(Viewer, token: AccessToken?)
-  /// The record is `nil` if the node cannot decide yet.
+  /// The record is `nil` unless the caller's credentials are the reason.
   case refused(HTTPResponse, AuditRecord?)
 
   private static let challenges = [
@@ -19,10 +19,11 @@ enum HTTPAccess {
     ("WWW-Authenticate", #"Bearer realm="kvstore""#),
   ]
 
-  /// `servesAPI` is whether the port also serves keys and values. See `FrontEnd.hostNames`.
+  /// `servesAPI` is whether the port also serves keys and values. `hostNames` is
+  /// `FrontEnd.hostNames`, or `nil` if the path answers for any host.
   init(
     _ request: HTTPRequest, path: String, _ policy: AccessPolicy, servesAPI: Bool,
-    hostNames: Set<String>, wallMilliseconds: UInt64
+    hostNames: Set<String>?, wallMilliseconds: UInt64
   ) {
     func refusal(_ status: UInt32, _ reason: String, user: String = "") -> HTTPAccess {
       .refused(
@@ -34,10 +35,14 @@ enum HTTPAccess {
     switch policy.enforcement {
     // In both states, the node's own port also reports the node's status to anyone.
     case .off, .provisional:
+      do throws(BrowserGuard.Refusal) {
+        if let hostNames { try BrowserGuard.checkHost(request, names: hostNames) }
+      } catch {
+        self = .refused(HTTPResponse(status: 403, text: error.message), nil)
+        return
+      }
       // An anonymous caller sees keys only if the API would let the same request read them.
-      let showsKeys =
-        servesAPI && policy.enforcement == .off
-        && (try? BrowserGuard.checkHost(request, names: hostNames)) != nil
+      let showsKeys = servesAPI && policy.enforcement == .off
       self = .granted(Viewer(isAdmin: true) { _ in showsKeys ? [Bytes()] : [] }, token: nil)
     case .pending:
       self = .refused(

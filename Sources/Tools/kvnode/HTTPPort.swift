@@ -44,6 +44,9 @@ final class HTTPPort: Sendable {
     case liveness = "/livez"
     case readiness = "/readyz"
 
+    /// Monitoring systems and load balancers use names that the node does not know.
+    var acceptsAnyHost: Bool { [.metrics, .liveness, .readiness].contains(self) }
+
     /// The switch has no `default`, so a new route does not compile until it has a rule.
     var rule: Rule {
       switch self {
@@ -94,12 +97,10 @@ final class HTTPPort: Sendable {
     self.etcd = etcd
   }
 
-  /// Serves the routes until the process exits, and returns the port's address. Does nothing
-  /// without `--http`.
-  func open(_ configuration: ServerConfiguration, servesAPI: Bool, log: (String) -> Void) throws
-    -> HostPort?
-  {
-    guard let address = try configuration.resolveHTTPAddress(log: log) else { return nil }
+  /// Serves the routes until the process exits. Does nothing without `--http`.
+  func open(_ configuration: ServerConfiguration, servesAPI: Bool, log: (String) -> Void) throws {
+    guard let address = try configuration.resolveHTTPAddress(log: log) else { return }
+    try PlaintextRule(configuration).check("the HTTP port", on: address)
     let mode = configuration.node.security.mode
     var routes: [String: HTTPHandler] = [:]
     for route in Route.allCases {
@@ -114,7 +115,6 @@ final class HTTPPort: Sendable {
       makeLoan: configuration.clientDescriptors.makeLoan)
     log("serving \(mode == .off ? "HTTP" : "HTTPS") on \(server.address)")
     http.withLock { $0 = server }
-    return server.address
   }
 
   /// Whether a request of the API is in progress.
@@ -145,7 +145,8 @@ final class HTTPPort: Sendable {
     }
     let access = HTTPAccess(
       request, path: route.rawValue, node.server.accessPolicy, servesAPI: servesAPI,
-      hostNames: frontEnd.hostNames, wallMilliseconds: SystemClock.wallMilliseconds())
+      hostNames: route.acceptsAnyHost ? nil : frontEnd.hostNames,
+      wallMilliseconds: SystemClock.wallMilliseconds())
     switch (route.rule, access) {
     case (.monitor(let content), .granted(let viewer, let token)):
       return await content(node, viewer, token)

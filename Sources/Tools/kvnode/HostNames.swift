@@ -18,8 +18,9 @@ struct HostNames {
         + " KEYSPACE defaults to that of the first --etcd (default: the addresses of --etcd)"),
     Flag(
       "allow-host", value: "NAME", repeats: true,
-      "further DNS name, such as a load balancer's, that the HTTP API and etcd's JSON gateway"
-        + " accept without TLS or a token. The node always accepts the names in its own addresses"),
+      "further DNS name, such as a load balancer's, that the dashboard, the HTTP API and etcd's"
+        + " JSON gateway accept without TLS or a token. The node always accepts the names in its"
+        + " own addresses"),
   ]
 
   private(set) var advertised: [EtcdURL] = []

@@ -25,6 +25,8 @@ struct JoinCluster: Sendable {
   let overrides: [String]
   /// The token from `--token-file`, which takes precedence over the node's certificate.
   let token: AccessToken?
+  /// See `SecuritySettings.demandsCredentials`.
+  var demandsCredentials = false
 
   /// The contacts as they appear in messages.
   var contact: String { contacts.joined(separator: ", ") }
@@ -95,7 +97,21 @@ struct JoinCluster: Sendable {
     return max(report.epoch, later.epoch)
   }
 
+  /// Returns why the node must not become a member, if it would lock out the cluster's clients.
+  private func lockout(_ perform: Perform) async -> Problem? {
+    guard demandsCredentials else { return nil }
+    let outcome = await perform(.access(nil, .caller))
+    guard case .access(let report) = outcome else { return Self.problem(KVError(outcome)) }
+    guard !report.table.isEnabled else { return nil }
+    return Problem(
+      description:
+        "the TLS mode require demands credentials, but authentication is off in that cluster, so "
+        + "its clients would be locked out of this node. Create the users and run "
+        + "'kvctl auth enable' first, or pass --insecure")
+  }
+
   func map(calling perform: Perform) async -> Result<ClusterMap, Problem> {
+    if let problem = await lockout(perform) { return .failure(problem) }
     let outcome = await perform(.changeMembers(.addMember(member)))
     let addedAt: LogIndex
     switch outcome {

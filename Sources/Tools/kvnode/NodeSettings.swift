@@ -93,7 +93,7 @@ enum NodeSettings {
     if settings.isExplicit("partitions") { configuration.givenPartitions = node.partitions }
     if settings.isExplicit("replication") { configuration.givenReplication = node.replication }
     if settings.isExplicit("mode") { configuration.givenMode = node.defaultMode }
-    configuration.isJoinGiven = checked { try contacts(settings) } != nil
+    configuration.contacts = checked { try contacts(settings) } ?? []
     guard problems.isEmpty else {
       let heading = problems.count > 1 ? ["\(problems.count) settings are invalid:"] : []
       throw UsageError((heading + problems.map(\.escaped)).joined(separator: "\n  "))
@@ -173,7 +173,8 @@ enum NodeSettings {
       contacts: contacts,
       member: member,
       overrides: configuration.node.peerAddresses.map { "\($0.node.rawValue)=\($0.address)" },
-      token: try SecurityFlags.token(settings, [:]))
+      token: try SecurityFlags.token(settings, [:]),
+      demandsCredentials: configuration.node.security.demandsCredentials)
   }
 
   /// Returns the listen address: `--listen` if given, otherwise the node's own entry in `--peers`,

@@ -38,7 +38,7 @@ struct RecoverCommand {
       Flag("backup-only", isSetting: false, "write the backup, but create no cluster"),
       Flag("yes", isSetting: false, "skip the confirmation; required without a terminal"),
       Restorer.keepTokensFlag,
-    ] + SecurityFlags.node,
+    ] + SecurityFlags.node + [NodeSecurityFlags.insecure],
     notes: [
       "Use this command only if a majority of some group's disks is permanently lost. Acknowledged"
         + " writes that reached no survivor are lost.",
@@ -143,7 +143,7 @@ struct RecoverCommand {
       .filter { !Files.exists($0) }
     defer { for path in created where isDryRun { unsafe rmdir(path) } }
     try Files.makeDirectory(backup)
-    let directory = try PosixDirectory(backup, createsPrivateFiles: true)
+    let directory = try PosixDirectory(backup)
     let scratch = "\(backup)/\(Self.scratchName)"
     guard try directory.list().allSatisfy([Self.scratchName, "lost+found"].contains) else {
       throw StorageError.foreign("\(backup) is not empty: choose a new directory with --backup")

@@ -25,6 +25,7 @@ struct RecoveredNode: Sendable {
   private let localAddress: String
   /// The flags that name the node's certificate files. They are empty without TLS.
   private let certificateFlags: [String]
+  private let isInsecure: Bool
   private let keepsTokens: Bool
 
   init(_ settings: Settings) throws(UsageError) {
@@ -33,6 +34,7 @@ struct RecoveredNode: Sendable {
     }
     self.directory = directory
     id = try settings.integer("id", in: UInt32(1)...65_535) ?? 1
+    isInsecure = settings.isOn(NodeSecurityFlags.insecure.name)
     keepsTokens = settings.isOn("keep-tokens")
     _ = try SecurityFlags.tlsFiles(settings, node: NodeID(id))
     certificateFlags = SecurityFlags.node.flatMap { flag in
@@ -64,14 +66,16 @@ struct RecoveredNode: Sendable {
     return try NodeSettings.configuration(settings, version: ToolVersion.current)
   }
 
+  private var securityFlags: [String] { certificateFlags + (isInsecure ? ["--insecure"] : []) }
+
   private var flags: [String] {
-    ["--id", "\(id)", "--listen", address, "--data-dir", directory] + certificateFlags
+    ["--id", "\(id)", "--listen", address, "--data-dir", directory] + securityFlags
   }
 
   /// The flags of the node during the restore. The cluster map gets `address` in either case.
   private var localFlags: [String] {
     ["--id", "\(id)", "--listen", localAddress, "--peers", "\(id)=\(address)"]
-      + ["--data-dir", directory] + certificateFlags
+      + ["--data-dir", directory] + securityFlags
   }
 
   /// Throws if the node could not start, so that a long recovery does not fail at its end.
@@ -125,14 +129,14 @@ struct RecoveredNode: Sendable {
     }
     Console.out((users.isEmpty ? "" : "\n") + TextLayout.sentences(users, width: 80))
     if configuration.tls != nil { Console.out("  \(line(kvctl + ["user", "list"]))\n") }
-    let certificates = configuration.tls == nil ? "" : " --certs-dir DIR"
+    let security = configuration.tls != nil ? " --certs-dir DIR" : isInsecure ? " --insecure" : ""
     Console.out(
       """
 
       The new cluster is ready. Start its first node:
         \(start)
       It holds the only replica of each partition. Add further nodes, each with an empty directory:
-        kvnode --id ID --listen HOST:PORT --data-dir DIR\(certificates) --join \(address)
+        kvnode --id ID --listen HOST:PORT --data-dir DIR\(security) --join \(address)
 
       """)
   }

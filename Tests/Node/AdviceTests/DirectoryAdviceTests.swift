@@ -394,9 +394,7 @@ import Testing
     try nodes.start(1, of: 1...1)
     try nodes.put("a")
     try nodes.stop(1)
-    try nodes.start(1)
-    try nodes.awaitText("\(DirectoryAdvice.formed)", of: 1)
-    try nodes.stop(1)
+    #expect(try nodes.refusal(of: 1).contains("\(DirectoryAdvice.formed)"))
     for id in 1...3 { try nodes.start(id, in: "\(nodes.folder)/new-\(id)") }
     try nodes.awaitReady()
   }

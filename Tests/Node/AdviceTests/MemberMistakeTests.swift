@@ -53,6 +53,7 @@ import Testing
   @Test func aNodeWithOnlyAWildcardAddressServesClientsAndRefusesJoins() throws {
     let nodes = try RealNodes(1...2)
     nodes.wildcards = [1]
+    nodes.extraFlags = ["--insecure"]
     for _ in 1...2 {
       try nodes.start(1, of: 1...1)
       try nodes.put("a")

@@ -17,21 +17,24 @@ import Testing
   }
 
   /// `DirectoryAdviceTests` follows the third remedy, which creates a new cluster.
-  @Test func theWarningEndsWhenItsRemediesAreFollowed() throws {
+  @Test func theRefusalAndTheWarningEndWhenTheirRemediesAreFollowed() throws {
     let nodes = try RealNodes()
     try nodes.start(1, of: 1...1, partitions: 1)
     try nodes.awaitText("the cluster is ready", of: 1)
     try nodes.put("a")
     try nodes.stop(1)
-    try nodes.start(1, partitions: 1)
-    for text in try reports(nodes) {
-      #expect(text.contains("none of its data: n2, n3."), "\(text)")
-      #expect(text.contains("\(DirectoryAdvice.joins)"), "\(text)")
-    }
+    let refusal = try nodes.refusal(of: 1, partitions: 1)
+    #expect(refusal.contains("its data: n2, n3.") && refusal.contains("\(DirectoryAdvice.joins)"))
 
+    try nodes.start(1, of: 1...1, partitions: 1)
     try nodes.start(2, partitions: 1, joining: 1)
     try nodes.awaitMoves()
-    try nodes.awaitText("none of its data: n3.", of: 1)
+    try nodes.stop(1)
+    try nodes.start(1, partitions: 1)
+    for text in try reports(nodes) {
+      #expect(text.contains("none of its data: n3."), "\(text)")
+      #expect(text.contains("\(DirectoryAdvice.joins)"), "\(text)")
+    }
 
     try nodes.stop(1)
     try nodes.start(1, of: 1...2, partitions: 1)

@@ -119,7 +119,7 @@ import Testing
     let variables = ["KVNODE_JOIN": "db:7401", "KVNODE_DATA_DIR": folder + "/new"]
     let settings = try settings("", environment: variables)
     #expect(try NodeSettings.join(settings, try server(settings))?.contact == "db:7401")
-    #expect(try server(settings).isJoinGiven)
+    #expect(try !server(settings).contacts.isEmpty)
   }
 
   @Test func durationsKeepTheirFraction() throws {

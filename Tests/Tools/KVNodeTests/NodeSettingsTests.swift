@@ -222,7 +222,7 @@ import Testing
   ])
   func addressListsMayOmitOrPrefixTheirIDs(_ list: String) throws {
     let found = try server(["--id", "2", "--peers", list, "--zones", "x, y, z", "--join", list])
-    #expect(found.listen == "[::1]:2" && found.isJoinGiven)
+    #expect(found.listen == "[::1]:2" && !found.contacts.isEmpty)
     let members = found.node.members.map { "\($0.node) \($0.address) \($0.zone)" }
     #expect(members == ["n1 a:1 x", "n2 [::1]:2 y", "n3 c:3 z"])
   }

@@ -5,10 +5,15 @@ package import KVWire
 /// The part of a node's configuration that concerns TLS and authentication.
 package struct SecuritySettings: Sendable {
   package var mode = TLSMode.off
+  /// Whether the operator accepts plaintext beyond loopback, and TLS without authentication.
+  package var isInsecure = false
   /// Computes SHA-256, for which the core has no library. Without it, no token is valid.
   package var sha256: (@Sendable (Bytes) -> Bytes)?
 
   package init() {}
+
+  /// Whether the node enforces authentication even if the cluster's access table does not.
+  package var demandsCredentials: Bool { mode == .require && !isInsecure }
 }
 
 /// The protection of a connection, as the driver reports it.

@@ -24,17 +24,6 @@ struct StartNotices: Sendable {
         "creating a single-node cluster in \(directory) because --peers lists no other node. Data "
           + "is not replicated until other nodes join. \(DirectoryAdvice.clusterOfOne)")
     }
-    // Warn that `--peers` differs from the cluster map only if no replica has ever moved. After a
-    // membership change, a difference is expected.
-    if let map, map.isBootstrapped, map.lastMove == 0, given.count > 1,
-      given.map(\.node) != map.members.map(\.node)
-    {
-      all.append(
-        "warning: --peers is ignored except for this node's own address. The data directory "
-          + "\(directory) belongs to a cluster that was created with "
-          + "\(Self.list(map.members.map(\.node))), but --peers lists "
-          + "\(Self.list(given.map(\.node))). \(DirectoryAdvice.formed)")
-    }
     if let map, map.isBootstrapped { all += Self.ignored(configuration, map) }
     let member = map?.member(configuration.node.node)
     // Without `--peers` the node advertises no address, so the cluster map keeps the old one.
@@ -44,11 +33,6 @@ struct StartNotices: Sendable {
       all.append(
         "warning: other nodes expect this node at \(member.address), but it listens on "
           + "\(configuration.listen): set --listen or --peers")
-    }
-    if let version = Self.rocksVersion(in: directory), Self.losesDataInCompactions(version) {
-      all.append(
-        "warning: RocksDB \(version) can lose data if a read fails during a compaction: "
-          + "upgrade the library to 8.5.1 or later")
     }
     self.all = all
   }
@@ -60,14 +44,11 @@ struct StartNotices: Sendable {
     return address.isEmpty || address == listen || MemberRecord.isWildcard(listen) && isSamePort
   }
 
-  static func isLoopback(_ host: String) -> Bool {
-    host.hasPrefix("127.") || host == "::1" || host == "localhost"
-  }
-
   /// Returns a warning if the node's host name has resolved to the loopback address `bound`,
   /// although a peer is on another host. Debian's `/etc/hosts` maps the machine's own name to
   /// 127.0.1.1.
   static func loopbackWarning(_ configuration: ServerConfiguration, bound: HostPort) -> String? {
+    let isLoopback = PlaintextRule.isLoopback
     let hosts = configuration.node.members.compactMap { HostPort(parsing: $0.address)?.host }
     guard let own = HostPort(parsing: configuration.listen)?.host, isLoopback(bound.host),
       !isLoopback(own), let remote = hosts.first(where: { $0 != own && !isLoopback($0) })
@@ -76,24 +57,8 @@ struct StartNotices: Sendable {
       + "'\(remote)' can't reach: correct the name, or set --listen 0.0.0.0:\(bound.port)"
   }
 
-  /// Returns the version of the RocksDB library that last opened the data directory. The C API has
-  /// no call for it, but RocksDB records it in a new, numbered OPTIONS file at every start.
-  static func rocksVersion(in directory: String) -> Substring? {
-    let names = (try? Files.names(in: directory + "/state")) ?? []
-    let newest = names.filter { $0.hasPrefix("OPTIONS-") && $0.last?.isNumber == true }
-      .max { ($0.count, $0) < ($1.count, $1) }
-    guard let newest, let head = try? Files.read("\(directory)/state/\(newest)", limit: 1024)
-    else { return nil }
-    let words = String(decoding: head, as: UTF8.self).split { $0.isWhitespace || $0 == "=" }
-    return words.drop { $0 != "rocksdb_version" }.dropFirst().first
-  }
-
-  private static func losesDataInCompactions(_ version: Substring) -> Bool {
-    let numbers = version.split(separator: ".").compactMap { Int($0) }
-    return numbers.first == 8 && numbers.lexicographicallyPrecedes([8, 5, 1])
-  }
-
   /// Returns a warning about bootstrap flags that differ from the existing cluster's settings.
+  /// `StoredCluster` refuses those that would mislead the operator.
   private static func ignored(
     _ configuration: ServerConfiguration, _ map: ClusterMap
   ) -> [String] {
@@ -116,10 +81,5 @@ struct StartNotices: Sendable {
       "warning: flags ignored because the cluster already exists: "
         + ignored.joined(separator: ", ") + "; remove these flags"
     ]
-  }
-
-  private static func list(_ nodes: [NodeID]) -> String {
-    (nodes.count == 1 ? "node " : "nodes ")
-      + nodes.map { "\($0.rawValue)" }.joined(separator: ", ")
   }
 }

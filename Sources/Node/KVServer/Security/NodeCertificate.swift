@@ -26,6 +26,13 @@ struct NodeCertificate: Sendable {
   func load() throws -> TLSContext {
     let context = try TLSContext(files)
     if let problem = problem(withName: context.commonName) { throw Server.StartError(problem) }
+    var status = stat()
+    // Access by the group is accepted, because that is how a service often gets its key.
+    if let key = files.key, unsafe stat(key, &status) == 0, status.st_mode & S_IROTH != 0 {
+      throw Server.StartError(
+        "the private key \(key) is readable by all users, and gives full access to the cluster: "
+          + "run 'chmod o-rwx' on it")
+    }
     return context
   }
 
@@ -44,15 +51,7 @@ struct NodeCertificate: Sendable {
   }
 
   func warnings(_ context: TLSContext) -> [String] {
-    var warnings: [String] = []
-    var status = stat()
-    // Access by the group is not reported, because that is how a service often gets its key.
-    if let key = files.key, unsafe stat(key, &status) == 0, status.st_mode & S_IROTH != 0 {
-      warnings.append(
-        "warning: the private key \(key) is readable by all users: run 'chmod 600' on it")
-    }
-    if let problem = handshakeProblem(context) { warnings.append("warning: \(problem)") }
-    return warnings
+    handshakeProblem(context).map { ["warning: \($0)"] } ?? []
   }
 
   /// Returns why peers would reject the certificate. `nil` if they would not, or if the node's host

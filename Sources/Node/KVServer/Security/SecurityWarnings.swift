@@ -19,7 +19,7 @@ struct SecurityWarnings {
 
   /// Returns a warning if the node accepts plaintext from other machines.
   static func plaintext(mode: TLSMode, bound: HostPort) -> String? {
-    guard mode != .require, !StartNotices.isLoopback(bound.host) else { return nil }
+    guard mode != .require, !PlaintextRule.isLoopback(bound.host) else { return nil }
     return "warning: this node accepts plaintext connections on \(bound), so anyone who reaches "
       + "the port can pose as a node, and read or change all data: "
       + (mode == .off

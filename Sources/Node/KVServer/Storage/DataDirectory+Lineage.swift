@@ -25,7 +25,7 @@ extension DataDirectory: DirectoryFiles {
 
   /// Reads the `committed` file. Returns `nil` if it is missing or damaged, because a leader can
   /// supply the commit indexes instead.
-  func commitMarks() throws(StorageError) -> CommitMarks? {
+  static func commitMarks(in path: String) throws(StorageError) -> CommitMarks? {
     try Files.read(path + "/committed", limit: Self.commitMarkBytes).flatMap {
       try? CommitMarks(decoding: Bytes($0))
     }

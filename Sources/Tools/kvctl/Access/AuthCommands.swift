@@ -59,7 +59,11 @@ enum AuthCommands {
 
   static let disable = Kvctl.command(
     "auth disable", "permit every request without credentials",
-    examples: [("kvctl auth disable", "the users and roles are kept")]
+    examples: [("kvctl auth disable", "the users and roles are kept")],
+    notes: [
+      "Nodes in the TLS mode require always demand credentials, unless they run with --insecure."
+        + " They refuse this command, which then exits with 7."
+    ]
   ) { context in
     let access = AccessAdministration(context)
     let confirmation = try await access.change(.setEnabled(false))

@@ -107,7 +107,7 @@ struct BackupLocation {
       return ArchiveWriter(to: upload, key: key)
     }
     try Files.makeDirectory(argument)
-    let directory = try PosixDirectory(argument, createsPrivateFiles: true)
+    let directory = try PosixDirectory(argument)
     guard try directory.list().isEmpty else {
       throw KVError(
         .rejected, .alreadyExists, "directory is not empty: \(name); use a new one for each backup")

@@ -84,6 +84,27 @@ import Testing
     #expect(open.nodes[0].audits.isEmpty)
   }
 
+  @Test(arguments: [false, true])
+  func theModeRequireDemandsCredentials(isInsecure: Bool) throws {
+    let cluster = try TestCluster.secured(.prefer)
+    try cluster.restart(0) {
+      $0.security.mode = .require
+      $0.security.isInsecure = isInsecure
+    }
+    try cluster.run(milliseconds: 1_500)
+    #expect(try TestConnection(cluster).goaway?.reason == (isInsecure ? nil : .unauthenticated))
+  }
+
+  @Test func onlyAnInsecureNodeDisablesAuthenticationInTheModeRequire() throws {
+    let cluster = try TestCluster.secured()
+    let disable = cluster.mutation(.meta(.access(.setEnabled(false))))
+    #expect(try cluster.admin().roundTrip(disable)?.refusal?.code == .permissionDenied)
+    try cluster.restart(0) { $0.security.isInsecure = true }
+    try cluster.run(milliseconds: 1_500)
+    try cluster.admin().change(.setEnabled(false))
+    #expect(try TestConnection(cluster).goaway == nil)
+  }
+
   @Test(arguments: TLSMode.allCases) func onlyANodeWithoutCertificatesReadsDatagrams(mode: TLSMode)
   {
     var configuration = TestCluster.configuration(1, of: 1, partitions: 1)
@@ -103,14 +124,16 @@ import Testing
     #expect(cluster.nodes[0].warnings.contains { $0.contains("different --tls-mode") })
   }
 
-  @Test(.fullOnly) func aClusterMovesToTLSAndStaysOpen() throws {
+  @Test(.fullOnly) func anInsecureClusterMovesToTLSAndStaysOpen() throws {
     let cluster = try TestCluster.secured(nodes: 5, .accept, down: 4..<5)
+    for at in 0..<4 { try cluster.restart(at) { $0.security.isInsecure = true } }
     for mode in [TLSMode.prefer, .require] {
       for at in 0..<4 { try cluster.restart(at) { $0.security.mode = mode } }
     }
     // The last founder creates its directory only now.
     var late = cluster.nodes[4].configuration
     late.security.mode = .require
+    late.security.isInsecure = true
     try cluster.setUp(
       4, TestNode(late, log: TestCluster.makeLog(node: 5), state: MemoryState(), now: cluster.now))
     try cluster.run(milliseconds: 2_500)
@@ -131,6 +154,7 @@ import Testing
   func aMapFromBeforeTheDataDirectoryIsNotTrusted(mode: TLSMode) {
     var configuration = TestCluster.configuration(1, of: 3, partitions: 1)
     configuration.security.mode = mode
+    configuration.security.isInsecure = true
     var outputs = NodeOutputs()
     let now = Now(instant: .zero, wallMilliseconds: 0)
     var gate = AccessGate(configuration, map: .empty, holdsPartitions: false)

@@ -89,19 +89,6 @@ import Testing
     #expect(notices(of: 3, map: nil, clusterID: 0).isEmpty)
   }
 
-  @Test func peersThatDifferFromTheMembersCauseAWarning() {
-    let said = notices(of: 3, map: Self.map([1]), clusterID: 7)
-    #expect(said.count == 1)
-    // The node's own entry still applies.
-    #expect(
-      said[0].hasPrefix("warning: --peers is ignored except for this node's own address"), "\(said)"
-    )
-    #expect(said[0].contains("created with node 1, but --peers lists nodes 1, 2, 3"), "\(said)")
-    #expect(notices(of: 3, map: Self.map([1, 2, 3]), clusterID: 7).isEmpty)
-    // Later starts need no --peers.
-    #expect(notices(of: 1, map: Self.map([1, 2, 3]), clusterID: 7).isEmpty)
-  }
-
   @Test func aModeThatDiffersFromTheClustersCausesAWarning() {
     var configuration = DataDirectoryTests.configuration("./kvnode-1", nodes: 3)
     let map = Self.map([1, 2, 3])

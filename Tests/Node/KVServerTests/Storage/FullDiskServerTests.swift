@@ -52,10 +52,10 @@ import Testing
     // Marks of the same size need no new file.
     var marks = CommitMarks(directoryID: 2, start: 2)
     #expect(try directory.save(marks))
-    #expect(try directory.commitMarks() == marks)
+    #expect(try DataDirectory.commitMarks(in: directory.path) == marks)
     marks.marks.append(CommitMarks.Mark(group: .meta, index: LogIndex(1), term: Term(1)))
     #expect(try !directory.save(marks))
-    #expect(try directory.commitMarks() == nil)
+    #expect(try DataDirectory.commitMarks(in: directory.path) == nil)
   }
 
   @Test func aFailedBallastAllocationIsRetried() throws {
