@@ -1,11 +1,12 @@
 internal import COpenSSL
+internal import KVBase
 
 /// An `SSL_CTX` with the contents that the files had at one time. It does not change after `init`.
 @safe
 final class LoadedContext: @unchecked Sendable {
   let raw: OpaquePointer
   let files: TLSFiles
-  private(set) var commonName: String?
+  private(set) var identity: CertificateIdentity?
   private(set) var certificateExpiry: UInt64?
   private(set) var certificateStart: UInt64?
   private(set) var authorityExpiry: UInt64 = 0
@@ -110,7 +111,7 @@ final class LoadedContext: @unchecked Sendable {
     else {
       throw TLSError("can't use \(file.name): \(OpenSSL.takeError().text); issue a new certificate")
     }
-    commonName = chain[0].commonName
+    identity = chain[0].identity
     certificateStart = chain[0].start
     certificateExpiry = chain[0].expiry
   }

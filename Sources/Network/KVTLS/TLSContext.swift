@@ -1,4 +1,4 @@
-internal import KVBase
+package import KVBase
 
 /// The trusted CAs and the local certificate, for connections in both directions. Thread-safe.
 package final class TLSContext: Sendable {
@@ -36,14 +36,15 @@ package final class TLSContext: Sendable {
     accepting: (_ commonName: String?) -> String? = { _ in nil }
   ) throws(TLSError) {
     let next = try LoadedContext(files)
-    if let problem = accepting(next.commonName) { throw TLSError(problem) }
+    if let problem = accepting(next.identity?.commonName) { throw TLSError(problem) }
     loaded.withLock { $0 = next }
   }
 
   var current: LoadedContext { loaded.withLock { $0 } }
 
-  /// The common name of the local certificate, if it has exactly one.
-  package var commonName: String? { current.commonName }
+  /// The local certificate, if it has exactly one common name.
+  package var identity: CertificateIdentity? { current.identity }
+  package var commonName: String? { identity?.commonName }
 
   /// When the local certificate expires, in wall-clock milliseconds. `nil` without a certificate.
   package var certificateExpiry: UInt64? { current.certificateExpiry }

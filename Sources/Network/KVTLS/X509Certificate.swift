@@ -1,5 +1,6 @@
 internal import COpenSSL
 internal import Glibc
+package import KVBase
 
 /// A reference to a parsed certificate. Descriptions contain only printable ASCII, because a peer
 /// chooses their content.
@@ -19,6 +20,35 @@ package final class X509Certificate {
   /// The subject's common name. `nil` if it has none or several, or if the name is empty or is not
   /// printable ASCII. Swift's `==` treats some other characters as ASCII, such as U+212A as `K`.
   package var commonName: String? { unsafe Self.commonName(in: X509_get_subject_name(raw)) }
+
+  /// `nil` without a `commonName`.
+  package var identity: CertificateIdentity? {
+    commonName.map { CertificateIdentity(commonName: $0, issuedMilliseconds: issueTime) }
+  }
+
+  /// The certificates of `kvctl` start this early, so that a machine with a slow clock accepts them
+  /// at once.
+  package static let backdatingSeconds: Int = 3600
+
+  /// Returns a new serial number, which records the exact time of issue. It has the 20 bytes that
+  /// RFC 5280 allows: u8 0x40, the u64 time and 11 random bytes.
+  package static func serialNumber(issuedMilliseconds: UInt64) -> [UInt8] {
+    var writer = ByteWriter()
+    writer.append(UInt8(0x40))
+    writer.append(issuedMilliseconds)
+    writer.append(raw: Crypto.randomBytes(11))
+    return writer.take().array
+  }
+
+  /// Another issuer's serial number does not fit the start of the validity period. That start is
+  /// then the only known time, and an issuer that backdates it only causes more refusals.
+  private var issueTime: UInt64 {
+    let serial = unsafe X509_get0_serialNumber(raw)
+    guard unsafe ASN1_STRING_length(serial) == 20 else { return start }
+    let digits = unsafe Array(UnsafeBufferPointer(start: ASN1_STRING_get0_data(serial), count: 20))
+    let time: UInt64 = Bytes(digits).load(UInt64.self, at: 1)
+    return time / 1000 == start / 1000 + UInt64(Self.backdatingSeconds) ? time : start
+  }
 
   /// The issuer's common name, by the same rules.
   package var issuerName: String? { unsafe Self.commonName(in: X509_get_issuer_name(raw)) }

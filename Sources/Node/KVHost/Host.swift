@@ -45,6 +45,7 @@ package struct Host: Sendable {
     membership = Membership(configuration, isBlank: recovery.isBlank, map: map)
     membership.joiningMove = recovery.joiningMove(of: configuration.node)
     links = NodeLinks(configuration, random: random.fork())
+    links.revocations = map.access.revocations
     readiness = Readiness(configuration, recovery: recovery)
     maintenance = Maintenance(configuration, random: random.fork(), now: now)
     members = MemberMonitor(configuration, random: random)
@@ -262,6 +263,8 @@ package struct Host: Sendable {
 
   package var mayWrite: Bool { mutating get { log.mayWrite } }
 
+  package var isSavingAccessTable: Bool { log.accessFlush != .done }
+
   package mutating func write(_ batch: LogBatch, now: Instant, _ outputs: inout NodeOutputs) {
     log.write(batch, now: now, &outputs)
   }
@@ -299,6 +302,7 @@ package struct Host: Sendable {
     let old = membership.map
     log.mapChanged(from: old, to: map, now: now)
     membership.update(map)
+    links.revocations = map.access.revocations
     transferRate.setMoves(map.moveNumbers, now: now)
     membership.saveIdentity(&outputs)
     readiness.mapChanged()

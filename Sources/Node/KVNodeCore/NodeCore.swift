@@ -246,7 +246,8 @@ package struct NodeCore: Sendable {
     let isTransaction = OlderClients.isTransaction(request.body)
     if worker.restrictsOlderClients || isTransaction,
       case let version = host.newestVersion(of: caller.connection),
-      version < .third || version < .fourth && (isTransaction || request.method == .backup),
+      version < .third || version < .fourth && isTransaction
+        || version < .sixth && request.method == .backup,
       let failure = OlderClients.refusal(of: request, from: version, host.map)
     {
       return failure
@@ -283,7 +284,9 @@ package struct NodeCore: Sendable {
     case .admin(.compact(let id)):
       reply = .admin(.compaction(compactions.request(id, host.gauges.compactions)))
     case .admin(.access(let query)):
-      reply = .admin(.access(gate.report(query, for: caller.connection)))
+      var report: AccessReport = gate.report(query, for: caller.connection)
+      report.isSaving = host.isSavingAccessTable
+      reply = .admin(.access(report))
     case .admin(.usage(let query)):
       return outputs.usage.append(usage(query, for: caller, now: now.instant))
     case .admin(.repair), .admin(.verify), .admin(.backup), .admin(.restore), .read, .mutate,

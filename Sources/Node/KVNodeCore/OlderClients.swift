@@ -12,11 +12,18 @@ internal import KVWire
 /// Likewise, a client of protocol 8 sees a history keyspace as a pinned one, and cannot use it.
 enum OlderClients {
   /// Returns the error for a client that uses a keyspace which its version does not know, that
-  /// would take a backup without asking the holders, or whose transaction spans partitions.
+  /// would take a backup without the holders or the revocations, or whose transaction spans
+  /// partitions.
   static func refusal(of request: Request, from version: ClusterVersion, _ map: ClusterMap)
     -> Failure?
   {
-    if request.method == .backup, !map.holders.isEmpty {
+    if request.method == .backup, !map.access.revocations.isEmpty {
+      return Failure(
+        .unimplemented, .wrongMode, notStarted: true,
+        "this client is too old to back up a cluster from which a user or node was removed: "
+          + "upgrade the client")
+    }
+    if request.method == .backup, version < .fourth, !map.holders.isEmpty {
       return Failure(
         .unimplemented, .wrongMode, notStarted: true,
         "this client is too old to back up a cluster with sloppy keyspaces: upgrade the client")
@@ -103,8 +110,12 @@ enum OlderClients {
     case .admin(.health(var report)) where version == .first:
       report.alarms = []
       reply = .admin(.health(report))
-    case .admin(.access(var report)) where version < .fourth:
-      for at in report.table.users.indices { report.table.users[at].mayUseScripts = true }
+    case .admin(.access(var report)) where version < .sixth:
+      report.table.revocations = Revocations()
+      report.isSaving = false
+      for at in report.table.users.indices where version < .fourth {
+        report.table.users[at].mayUseScripts = true
+      }
       reply = .admin(.access(report))
     case .applied(.keyspace(let keyspace), let receipt):
       reply = .applied(.keyspace(adapted(keyspace, to: version)), receipt)

@@ -19,7 +19,7 @@ package struct CertificateDirectory {
   package static let lifetime = Duration.seconds(730 * 86_400)
   package static let authorityLifetime = Duration.seconds(3650 * 86_400)
   /// How long before its creation a certificate becomes valid.
-  package static var backdatingSeconds: Int { KeyPair.backdatingSeconds }
+  package static var backdatingSeconds: Int { X509Certificate.backdatingSeconds }
 
   private let files: StagedDirectory
   private var path: String { files.path }

@@ -9,9 +9,6 @@ struct KeyPair {
   let certificate: X509Certificate
   let key: PrivateKey
 
-  /// Certificates start this early, so that a machine with a slow clock accepts them at once.
-  static let backdatingSeconds = 3600
-
   /// Creates a self-signed CA. Its name is unique, so that the CAs of a rotation can be told apart.
   static func authority(validFor lifetime: Duration) throws(CertificateError) -> KeyPair {
     try create(
@@ -58,10 +55,11 @@ struct KeyPair {
     let pair = KeyPair(certificate: unsafe X509Certificate(owning: handle), key: key)
     let issuer = issuer ?? pair
     defer { withExtendedLifetime(issuer) {} }
-    // The fixed high bits give every serial number the same length.
-    var serial = Crypto.randomBytes(16).array
-    serial[0] = serial[0] & 0x3F | 0x40
-    let start = min(time(nil), expiry) - backdatingSeconds
+    var now = timespec()
+    unsafe clock_gettime(CLOCK_REALTIME, &now)
+    let serial: [UInt8] = X509Certificate.serialNumber(
+      issuedMilliseconds: UInt64(now.tv_sec * 1000 + now.tv_nsec / 1_000_000))
+    let start = min(now.tv_sec, expiry) - X509Certificate.backdatingSeconds
     guard unsafe X509_set_version(handle, Int(X509_VERSION_3)) == 1,
       unsafe ASN1_STRING_set(X509_get_serialNumber(handle), serial, Int32(serial.count)) == 1,
       unsafe X509_NAME_add_entry_by_NID(

@@ -103,7 +103,7 @@ struct RecoveryListing {
       lines.append(
         "The logs are trimmed, so torn transactions up to \(Self.time(time)) may not be listed.")
     }
-    if case let access = report.keyspaces.map.access, !access.isEmpty {
+    if case let access = report.keyspaces.map.access, !access.names.isEmpty {
       lines.append(
         "Authentication: \(access.isEnabled ? "on" : "off"), with "
           + "\(Measure.counted(access.users.count, "user")) and "

@@ -12,7 +12,7 @@ extension FuzzTarget {
       return true
     },
     value(
-      "access table", samples: { [AccessTable(), .secure, sampleTable] },
+      "access table", samples: { [AccessTable(), .secure, sampleTable, tableAfterARemoval] },
       decode: { (reader: inout ByteReader) throws(WireError) in try AccessTable(from: &reader) },
       encode: { $0.encode(into: &$1) }),
     lenient(
@@ -119,6 +119,13 @@ private let sampleTable = {
   table.users.append(user)
   table.roles = [Role(name: "team", grants: sampleGrants)]
   return table
+}()
+
+private let tableAfterARemoval = {
+  var map = sampleAccessMap
+  map.version = .sixth
+  _ = map.apply(.access(.removeUser("ann")), wallMilliseconds: 9)
+  return map.access
 }()
 
 private let sampleAccessMap = {

@@ -27,7 +27,7 @@ import Testing
   }
 
   private func after(_ surveys: [Outcome]...) -> AccessConfirmation {
-    var confirmation = AccessConfirmation(members: nodes, leader: nodes[0])
+    var confirmation = AccessConfirmation(members: nodes, leader: nodes[0], needsSaving: true)
     for outcomes in surveys { confirmation.add(survey(outcomes)) }
     return confirmation
   }
@@ -44,9 +44,17 @@ import Testing
     #expect(after([at(5), denied, at(4)], [denied, denied, denied]).unconfirmed.isEmpty)
   }
 
-  @Test func withoutTheLeadersEpochNoOtherNodeIsConfirmed() {
+  @Test func withoutTheLeadersEpochNoNodeIsConfirmed() {
     let end = after([down, at(4), at(4)])
-    #expect(end.nodesToQuery.isEmpty && end.unconfirmed == [nodes[1], nodes[2]])
+    #expect(end.nodesToQuery.isEmpty && end.unconfirmed == nodes)
+  }
+
+  @Test func aNodeConfirmsOnlyAfterItHasSavedTheChange() {
+    var report = AccessReport(epoch: Epoch(5), mode: .require, caller: "a", table: .secure)
+    report.isSaving = true
+    let saving = [Outcome.access(report), at(5), .access(report)]
+    #expect(after(saving).nodesToQuery == [nodes[0], nodes[2]])
+    #expect(after(saving, [at(5), at(5), at(5)]).unconfirmed.isEmpty)
   }
 
   @Test func listingsUseTheNewestNode() {

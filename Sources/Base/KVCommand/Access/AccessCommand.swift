@@ -21,6 +21,7 @@ package import KVBase
 package enum AccessCommand: Hashable, Sendable {
   case setEnabled(Bool)
   case addUser(User)
+  /// Also revokes the user's certificates, from `ClusterVersion.sixth` on.
   case removeUser(String)
   case addToken(user: String, TokenRecord)
   case revokeToken(user: String, id: UInt64)
@@ -43,6 +44,16 @@ package enum AccessCommand: Hashable, Sendable {
     case .allowScripts: .fourth
     case .addUser(let user) where !user.mayUseScripts: .fourth
     default: .second
+    }
+  }
+
+  /// Whether the command takes access away, which a node that has not applied it still grants.
+  package var isRevocation: Bool {
+    switch self {
+    case .removeUser, .revokeToken, .removeRole, .unassignRole, .revoke: true
+    case .setEnabled(let isEnabled): isEnabled
+    case .allowScripts(_, let isAllowed): !isAllowed
+    case .addUser, .addToken, .addRole, .assignRole, .grant, .limitRate: false
     }
   }
 

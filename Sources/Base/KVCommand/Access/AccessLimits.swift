@@ -11,6 +11,9 @@ package enum AccessLimits {
   package static var rolesPerUser: Int { 16 }
   /// Maximum number of tokens of one user, expired ones included. Further tokens are rejected.
   package static var tokensPerUser: Int { 16 }
+  /// Maximum number of removed users and nodes that `Revocations` lists by name. The oldest
+  /// removal then revokes the earlier certificates of every name that is not in use.
+  package static var removedNames: Int { 1024 }
   /// Maximum bytes of a token. A HELLO with a longer one is a protocol violation.
   package static var tokenBytes: Int { 128 }
 }

@@ -8,6 +8,7 @@ package struct AccessTable: Hashable, Sendable {
   package var users: [User] = []
   /// The built-in roles are not listed.
   package var roles: [Role] = []
+  package var revocations: Revocations = .init()
 
   package init() {}
 
@@ -19,11 +20,18 @@ package struct AccessTable: Hashable, Sendable {
     return table
   }
 
-  package var isEmpty: Bool { !isEnabled && users.isEmpty && roles.isEmpty }
+  package var isEmpty: Bool { !isEnabled && users.isEmpty && roles.isEmpty && revocations.isEmpty }
 
   /// The lowest version of a cluster that can enforce a table with users.
   package var requiredVersion: ClusterVersion {
-    users.allSatisfy(\.mayUseScripts) ? .second : .fourth
+    guard revocations.isEmpty else { return .sixth }
+    return users.allSatisfy(\.mayUseScripts) ? .second : .fourth
+  }
+
+  /// Explains a `requiredVersion` above the second.
+  package var versionText: String {
+    guard !revocations.isEmpty else { return AccessRefusal.scriptVersionText }
+    return TransactionRefusal.text(needing: .sixth, for: "the list of removed users and nodes")
   }
 
   package var names: [String] { users.map(\.name) + roles.map(\.name) }
@@ -85,23 +93,30 @@ package struct AccessTable: Hashable, Sendable {
     return merged.encodedSize <= 2 * AccessLimits.tableBytes ? merged : nil
   }
 
+  /// The size without the revocations, which have their own limit and must not prevent a removal.
   package var encodedSize: Int {
     var writer = ByteWriter()
-    encode(into: &writer)
+    var limited: AccessTable = self
+    limited.revocations = Revocations()
+    limited.encode(into: &writer)
     return writer.count
   }
 
-  /// Encoding: u8 whether it is enabled, users (u32 count; `User`), roles (u32 count; `Role`).
+  /// Encoding: u8 flags (1: enabled; 2: revocations follow), users (u32 count; `User`), roles (u32
+  /// count; `Role`), `Revocations`.
   package func encode(into writer: inout ByteWriter) {
-    writer.append(isEnabled)
+    writer.append(UInt8(isEnabled ? 1 : 0) | (revocations.isEmpty ? 0 : 2))
     writer.append(UInt32(users.count))
     for user in users { user.encode(into: &writer) }
     writer.append(UInt32(roles.count))
     for role in roles { role.encode(into: &writer) }
+    if !revocations.isEmpty { revocations.encode(into: &writer) }
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
-    isEnabled = try reader.readBool()
+    let flags: UInt8 = try reader.read()
+    guard flags < 4 else { throw .unknownValue(what: "access flags", value: UInt64(flags)) }
+    isEnabled = flags & 1 != 0
     let limit = AccessLimits.tableBytes
     for _ in 0..<(try reader.readCount(limit: limit, minimumSize: 18, what: "users")) {
       users.append(try User(from: &reader))
@@ -109,6 +124,7 @@ package struct AccessTable: Hashable, Sendable {
     for _ in 0..<(try reader.readCount(limit: limit, minimumSize: 6, what: "roles")) {
       roles.append(try Role(from: &reader))
     }
+    if flags & 2 != 0 { revocations = try Revocations(from: &reader) }
   }
 
   static func name(from reader: inout ByteReader) throws(WireError) -> String {

@@ -21,3 +21,7 @@ package enum CertificateSubject: Hashable, Sendable {
     }
   }
 }
+
+extension CertificateIdentity {
+  package var subject: CertificateSubject { CertificateSubject(commonName: commonName) }
+}

@@ -44,9 +44,9 @@ extension ClusterMap {
     case .move(let group, let voters, let learners): move(group, voters, learners)
     case .advanceMove(let group, let number, let stage): advance(group, number, to: stage)
     case .completeMove(let group, let number): completeMove(group, number)
-    case .deleteMember(let node): deleteMember(node)
+    case .deleteMember(let node): deleteMember(node, atMilliseconds: wallMilliseconds)
     case .bootstrap(let map): bootstrap(map)
-    case .access(let command): changeAccess(command)
+    case .access(let command): changeAccess(command, atMilliseconds: wallMilliseconds)
     }
   }
 
@@ -187,11 +187,16 @@ extension ClusterMap {
     return .done
   }
 
-  private mutating func changeAccess(_ command: AccessCommand) -> CommandResult {
+  private mutating func changeAccess(_ command: AccessCommand, atMilliseconds time: UInt64)
+    -> CommandResult
+  {
     do throws(AccessRefusal) {
       let table = try AccessEditor.table(after: command, in: self)
       guard table != access else { return .done }
       access = table
+      if case .removeUser(let name) = command {
+        revokeCertificates(of: .user(name), atMilliseconds: time)
+      }
       advanceEpoch()
       return .done
     } catch {

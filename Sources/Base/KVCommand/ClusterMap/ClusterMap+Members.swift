@@ -104,9 +104,10 @@ extension ClusterMap {
     }
   }
 
-  mutating func deleteMember(_ node: NodeID) -> CommandResult {
+  mutating func deleteMember(_ node: NodeID, atMilliseconds time: UInt64) -> CommandResult {
     guard let member = member(node), canDelete(member) else { return .done }
     members.removeAll { $0.node == node }
+    revokeCertificates(of: .node(node), atMilliseconds: time)
     // The map format of version 1 cannot list the directories of deleted members.
     if version >= .second {
       let removed = (member.lostDirectoryIDs + [member.directoryID]).filter { $0 != 0 }

@@ -80,6 +80,7 @@ extension ClusterMap {
       let own = Set(access.names)
       if version >= .third { restoredNames = merged.names.filter { !own.contains($0) } }
       access = merged
+      restoreRevocations(restored.revocations)
       if isUnused { self.dropped = dropped }
       replaceKeyspaces(by: installed, next: next)
       restore?.stage = .loading

@@ -43,6 +43,7 @@ package struct KeyspaceRestorer: Sendable {
       try await cluster.awaitVersion(.fourth, toRestore: "a sloppy keyspace")
     }
     // Refuse an unsuitable cluster early, because verifying a large backup takes long.
+    try await cluster.requireProtection(of: source)
     let partitions = try await plan(for: old, as: newName).map.partitions
     let backup = try VerifiedBackup(source, progress: cluster.host.makeProgress("verify"))
     try backup.checkConversion(

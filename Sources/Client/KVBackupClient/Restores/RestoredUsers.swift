@@ -36,6 +36,15 @@ package struct RestoredUsers: Hashable, Sendable {
     }
   }
 
+  /// Returns a role that a restored user would lose, because the target keeps its own user or role
+  /// of that name.
+  static func conflictingRole(of restored: AccessTable, in target: AccessTable) -> String? {
+    let taken = Set(target.names)
+    return restored.users.filter { !taken.contains($0.name) }.flatMap(\.roles).first {
+      taken.contains($0) && target.role($0) != restored.role($0)
+    }
+  }
+
   /// Returns the table to install. A token may have been revoked since the backup was taken.
   static func table(from source: AccessTable, keepsTokens: Bool) -> AccessTable {
     var table = source

@@ -18,6 +18,8 @@ package struct Restorer: Sendable {
 
   /// Whether to omit the sagas and leases that cannot continue, instead of refusing the backup.
   package var discardsUnfinished = false
+  /// The certificate with which the host authenticates, unless it has a token.
+  package var callerCertificate: CertificateIdentity?
   private let cluster: TargetCluster
   private let source: BackupSource
   private let keepsTokens: Bool
@@ -40,19 +42,15 @@ package struct Restorer: Sendable {
   package func run(versionWait: TimeAmount = .seconds(5)) async throws -> RestoredUsers {
     try await cluster.awaitVersion(.second, for: versionWait, BackupRequest.versionMessage)
     if case let needed = source.manifest.map.access.requiredVersion, needed > .second {
-      let message = "cannot restore this backup's users: \(AccessRefusal.scriptVersionText)"
+      let message = "cannot restore this backup's users: \(source.manifest.map.access.versionText)"
       try await cluster.awaitVersion(needed, for: versionWait, message)
     }
+    try await cluster.requireProtection(of: source)
     if try await cluster.map().restore?.isAborted == true {
       _ = try await RestoreAborter(cluster: cluster).run()
     }
     // Refuse an unsuitable cluster early, because verifying a large backup takes long.
     _ = try await suitableMap(after: nil)
-    if source.manifest.map.access.isEnabled, try await !cluster.accessReport().table.isEnabled {
-      cluster.host.warn(
-        "the backup's cluster required authentication, but this cluster does not. Every"
-          + " client can read and change the restored data until you run 'kvctl auth enable'")
-    }
     let backup = try VerifiedBackup(source, progress: cluster.host.makeProgress("verify"))
     try await cluster.awaitVersion(
       backup.requiredVersion, toRestore: "this backup", for: versionWait)
@@ -82,7 +80,29 @@ package struct Restorer: Sendable {
     }
     if let obstacle = map.obstacleToRestore { throw OperatorError(obstacle, in: map) }
     guard try await cluster.isEmpty(map) else { throw OperatorError.restoreRefused(.notEmpty) }
+    try await cluster.requireNoHistory(in: map)
     return map
+  }
+
+  /// Throws if installing the backup's users would lock the caller out, or cost a user a role.
+  private func checkUsers(_ restored: AccessTable, into target: AccessTable, _ map: ClusterMap)
+    throws(OperatorError)
+  {
+    if let caller: CertificateIdentity = callerCertificate, target.isEnabled,
+      restored.revocations.contains(caller),
+      !map.members.contains(where: { caller.subject == .node($0.node) })
+    {
+      throw .failed(
+        .failedPrecondition,
+        "the backup's cluster has revoked this certificate of '\(caller.commonName)', so the"
+          + " restore would end your access: issue a new one with 'kvctl certs renew'")
+    }
+    guard let role: String = RestoredUsers.conflictingRole(of: restored, in: target) else { return }
+    let kind: String = target.user(role) == nil ? "role" : "user"
+    throw .failed(
+      .failedPrecondition,
+      "the cluster's \(kind) '\(role)' differs from the backup's role of that name, which restored"
+        + " users have. Remove it with 'kvctl \(kind) remove \(role)', and run the restore again")
   }
 
   /// Whether the backup has unfinished sagas, and only keyspaces such as those that ports create
@@ -113,15 +133,13 @@ package struct Restorer: Sendable {
     let isInstalled = map.restore?.stage == .loading || map.restore?.stage == .resuming
     let users = RestoredUsers(access, into: target.table, isInstalled: isInstalled)
     if map.restore == nil {
+      try checkUsers(access, into: target.table, map)
       let step = backup.manifest.startStep(
         highestVersion: backup.highestVersion, wallMilliseconds: cluster.host.now.wallMilliseconds,
         as: conversion?.backupID)
       let start = RestoreEntry(map.epoch, step)
       try await cluster.send(.entry(start), to: .meta)
       _ = map.apply(start)
-      for keyspace in map.keyspaces where keyspace.hasHistory {
-        cluster.host.warn("the restore discards the history of keyspace '\(keyspace.name)'")
-      }
     }
     if run.attempt == nil, !BackupFault.abortTakenForData.isPlanted {
       run.startsAgain = map.restore?.stage == .cancelling

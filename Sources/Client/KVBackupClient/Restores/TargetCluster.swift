@@ -1,3 +1,4 @@
+internal import KVBackup
 internal import KVBase
 internal import KVClientCore
 internal import KVCommand
@@ -145,6 +146,41 @@ struct TargetCluster: Sendable {
     let outcome = try await perform(.access(nil, .everyone), options)
     guard case .access(let report) = outcome else { throw OperatorError.call(outcome) }
     return report
+  }
+
+  /// Throws if the backup's cluster required authentication, and this one does not.
+  func requireProtection(of source: BackupSource) async throws {
+    guard source.manifest.map.access.isEnabled else { return }
+    let isEnabled: Bool = try await repeatingIfOutdated {
+      let epoch: Epoch = try await map().epoch
+      let report: AccessReport = try await accessReport()
+      guard report.epoch >= epoch else { throw Outdated() }
+      return report.table.isEnabled
+    }
+    guard !isEnabled else { return }
+    throw OperatorError.failed(
+      .failedPrecondition,
+      "the backup's cluster required authentication, but this cluster does not, so every client"
+        + " could read the restored data. Nothing was changed. Add an administrator with 'kvctl"
+        + " user add NAME --role admin', and run 'kvctl auth enable' as that user first")
+  }
+
+  /// Throws if a keyspace still has the earlier values of its deleted keys.
+  func requireNoHistory(in map: ClusterMap) async throws {
+    var options = options
+    for keyspace in map.keyspaces where keyspace.hasHistory {
+      options.keyspace = keyspace.name
+      let outcome = try await perform(.history(.head), options)
+      guard case .applied(.history(let head), _) = outcome else {
+        throw OperatorError.call(outcome)
+      }
+      guard head.revision > max(head.floor, keyspace.history?.firstRevision ?? 1) else { continue }
+      throw OperatorError.failed(
+        .failedPrecondition,
+        "the cluster is not empty: keyspace '\(keyspace.name)' has a history, which a full restore"
+          + " would discard. Delete it with 'kvctl keyspace drop \(keyspace.name)', or restore"
+          + " into a new cluster")
+    }
   }
 
   /// Whether the cluster has no records. Before the third version, those of sagas count too.

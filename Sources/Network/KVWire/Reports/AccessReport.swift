@@ -30,6 +30,11 @@ package struct AccessReport: Hashable, Sendable {
   package var caller: String
   /// The users and roles that the query asks for.
   package var table: AccessTable
+  /// Whether a crash could still return the node to an older table. Always false for a client below
+  /// protocol 12.
+  package var isSaving: Bool = false
+
+  private static var savingBit: UInt8 { 0x80 }
 
   package init(epoch: Epoch, mode: TLSMode, caller: String, table: AccessTable) {
     self.epoch = epoch
@@ -38,18 +43,23 @@ package struct AccessReport: Hashable, Sendable {
     self.table = table
   }
 
-  /// Encoding: u64 epoch, u8 TLS mode, caller (u16 length, bytes), `AccessTable`.
+  /// Encoding: u64 epoch, u8 TLS mode (plus 0x80 for `isSaving`), caller (u16 length, bytes),
+  /// `AccessTable`.
   func encode(into writer: inout ByteWriter) {
     writer.append(epoch.rawValue)
-    writer.append(mode.rawValue)
+    writer.append(mode.rawValue | (isSaving ? Self.savingBit : 0))
     writer.append(short: caller)
     table.encode(into: &writer)
   }
 
   init(from reader: inout ByteReader) throws(WireError) {
     epoch = Epoch(try reader.read(UInt64.self))
-    let mode: TLSMode = try reader.readCase(what: "TLS mode")
+    let raw: UInt8 = try reader.read()
+    guard let mode = TLSMode(rawValue: raw & ~Self.savingBit) else {
+      throw .unknownValue(what: "TLS mode", value: UInt64(raw))
+    }
     self.mode = mode
+    isSaving = raw & Self.savingBit != 0
     caller = try reader.readText(limit: AccessLimits.nameBytes, what: "user name")
     table = try AccessTable(from: &reader)
   }

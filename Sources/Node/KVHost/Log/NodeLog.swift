@@ -6,6 +6,8 @@ internal import KVNodeContract
 /// Manages the node's log for the host. Tracks in-flight writes, monitors the disk, seals the log
 /// when it is idle, and schedules the state store flushes that allow log compaction.
 struct NodeLog: Sendable {
+  enum FlushProgress: Sendable { case requested, running, done }
+
   /// Delay between the end of a replica move and the flush that saves the new cluster map. Moves
   /// that end close together share one flush.
   private static let moveFlushDelay = TimeAmount.seconds(5)
@@ -15,6 +17,8 @@ struct NodeLog: Sendable {
   private(set) var fastestWrite: TimeAmount?
   private(set) var load: WriteLoad = WriteLoad()
   private(set) var syncTimes: SyncTimes = SyncTimes()
+  /// The state of the flush that saves the newest access table.
+  private(set) var accessFlush: FlushProgress = .done
   private var writes = LogWrites()
   private var disk: DiskMonitor
   private var flushes: FlushSchedule
@@ -80,7 +84,10 @@ struct NodeLog: Sendable {
     if old.isBootstrapped, old.members.map(\.address) != new.members.map(\.address) {
       flushes.request()
     }
-    if old.access != new.access { flushes.request() }
+    if old.access != new.access {
+      flushes.request()
+      accessFlush = .requested
+    }
     if new.hasHadAPKeyspace,
       zip(old.replicaSets, new.replicaSets).contains(where: { $0.epoch != $1.epoch })
     {
@@ -96,12 +103,14 @@ struct NodeLog: Sendable {
     if trimming.tick(gauges, now: now, &outputs) { flushes.request() }
     guard flushes.isDue(gauges) else { return }
     outputs.flushState = true
+    if accessFlush == .requested { accessFlush = .running }
     trimming.flushStarted()
   }
 
   mutating func stateFlushed(
     _ groups: [FlushedGroup], _ gauges: NodeGauges, _ workerInputs: inout [WorkerInput]
   ) {
+    if accessFlush == .running { accessFlush = .done }
     let groups = trimming.flushEnded(groups)
     if flushes.ended(gauges) { workerInputs.append(.flushed(groups)) }
   }

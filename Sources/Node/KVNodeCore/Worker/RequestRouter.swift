@@ -100,7 +100,8 @@ struct RequestRouter: Sendable {
     epochs = map.replicaSets.map(\.epoch)
     partitions = map.partitions
     hasPinnedKeyspaces = map.keyspaces.contains { $0.pinnedPartition != nil }
-    restrictsOlderClients = hasPinnedKeyspaces || !map.holders.isEmpty
+    restrictsOlderClients =
+      hasPinnedKeyspaces || !map.holders.isEmpty || !map.access.revocations.isEmpty
     histories.update(map)
     let swapped = map.staged?.isSwapping == true ? map.staged?.replaced : nil
     fencedKeyspace = map.keyspaces.first { $0.id == swapped && $0.mode == .ap }?.id

@@ -131,9 +131,7 @@ enum RestoreRoute {
       guard Set(keyspaces.map(\.name)).count == ids.count else {
         return "a keyspace name is repeated"
       }
-      if access.requiredVersion > max(map.version, .second) {
-        return AccessRefusal.scriptVersionText
-      }
+      if access.requiredVersion > max(map.version, .second) { return access.versionText }
       return keyspaces.compactMap { problem(with: $0, map) }.first
         ?? problem(with: access, keyspaces: Set(ids), target: map.access)
     case .stage(let keyspace), .stageReplacement(let keyspace, _):

@@ -8,7 +8,12 @@ internal import KVWire
 /// Reads and changes the users and roles. Every node has its own copy of the access table, which
 /// can lag behind the meta group's leader.
 struct AccessAdministration {
-  /// How long a command waits for the nodes to apply a change.
+  /// The note in the help of each command that takes access away.
+  static let revocationNote: String =
+    "Exits with 6 if the change is committed, but a node has not confirmed it. That node permits"
+    + " the previous access until it has caught up; see 'kvctl auth confirm'."
+
+  /// How long a command waits for the nodes to apply a change that is not a revocation.
   private static let confirmationTime = Duration.seconds(2)
   /// Limits each query of that wait, so that a stalled node does not delay polling the others.
   private static let queryTime = Duration.milliseconds(500)
@@ -54,7 +59,7 @@ struct AccessAdministration {
       guard case .access(let complete) = outcome else { throw KVError(outcome) }
       report = complete
     }
-    let keyspaces = try await keyspaces(asOf: report.epoch)
+    let keyspaces = try await map(asOf: report.epoch).keyspaces
     return (
       AccessListing(table: report.table, keyspaces: keyspaces, context: context), report.caller
     )
@@ -62,9 +67,9 @@ struct AccessAdministration {
 
   /// Returns the ID of a keyspace, even if it is so new that some nodes do not know it.
   func keyspace(named name: String) async throws -> KeyspaceID {
-    var keyspaces = try await keyspaces(asOf: Epoch(0))
+    var keyspaces = try await map(asOf: Epoch(0)).keyspaces
     if !keyspaces.contains(where: { $0.name == name }) {
-      keyspaces = try await self.keyspaces(asOf: survey().newest.epoch)
+      keyspaces = try await map(asOf: survey().newest.epoch).keyspaces
     }
     guard let found = keyspaces.first(where: { $0.name == name }) else {
       throw Self.error(.noSuchKeyspace, about: name)
@@ -72,12 +77,12 @@ struct AccessAdministration {
     return found.id
   }
 
-  /// Returns the keyspaces of an older map if the wait for `epoch` times out.
-  private func keyspaces(asOf epoch: Epoch) async throws -> [KeyspaceDescriptor] {
+  /// Returns an older map if the wait for `epoch` times out.
+  private func map(asOf epoch: Epoch) async throws -> ClusterMap {
     let end = ContinuousClock.now + Self.confirmationTime
     while true {
       let map = try await context.client.map(try context.options()).map
-      if map.epoch >= epoch || ContinuousClock.now >= end { return map.keyspaces }
+      if map.epoch >= epoch || ContinuousClock.now >= end { return map }
       try await Task.sleep(for: Self.pollInterval)
     }
   }
@@ -95,7 +100,8 @@ struct AccessAdministration {
 
   // MARK: Changing
 
-  /// Commits a change, and waits until the reachable nodes have applied it.
+  /// Commits a change, and waits until the reachable nodes have applied it. Throws with an
+  /// unknown outcome unless all nodes confirm a revocation.
   ///
   /// - Parameter mayHaveCommitted: Runs before the wait, and also if the outcome is unknown.
   func change(_ command: AccessCommand, mayHaveCommitted: () -> Void = {}) async throws
@@ -112,7 +118,14 @@ struct AccessAdministration {
     switch outcome {
     case .applied(.done, let receipt):
       mayHaveCommitted()
-      return try await confirm(on: map.members.map(\.node), leader: receipt.node)
+      guard !command.isRevocation else { return try await confirmOnAll(map, leader: receipt.node) }
+      let confirmation = try await confirm(on: map, leader: receipt.node, isRevocation: false)
+      if !confirmation.unconfirmed.isEmpty {
+        Console.err(
+          "note: the change takes effect on \(confirmation.unconfirmed.listed) after a delay; see"
+            + " 'kvctl status'")
+      }
+      return confirmation
     case .applied(.accessRefused(.tooLarge), _):
       throw Self.limitError(for: command)
     case .applied(.accessRefused(let refusal), _):
@@ -124,20 +137,47 @@ struct AccessAdministration {
     }
   }
 
-  private func confirm(on members: [NodeID], leader: NodeID) async throws -> AccessConfirmation {
-    var confirmation = AccessConfirmation(members: members, leader: leader)
-    let end = ContinuousClock.now + Self.confirmationTime
+  /// Waits until all nodes have applied every change that was committed before the call.
+  func confirmEarlierChanges() async throws -> AccessConfirmation {
+    let map: ClusterMap = try await map(asOf: Epoch(0))
+    // No node has the ID 0, so this command only passes through the meta group's log.
+    let outcome = await context.client.perform(
+      .changeMembers(.undrainMember(NodeID(0))), try context.options())
+    guard case .applied(_, let receipt) = outcome else { throw KVError(outcome) }
+    return try await confirmOnAll(map, leader: receipt.node)
+  }
+
+  private func confirmOnAll(_ map: ClusterMap, leader: NodeID) async throws -> AccessConfirmation {
+    var confirmation = try await confirm(on: map, leader: leader, isRevocation: true)
+    // The map may have been too old to list every node that has joined.
+    if confirmation.unconfirmed.isEmpty, let epoch: Epoch = confirmation.report?.epoch,
+      epoch.rawValue > map.epoch.rawValue + 1, let newer = try? await self.map(asOf: epoch)
+    {
+      confirmation = try await confirm(on: newer, leader: leader, isRevocation: true)
+    }
+    guard !confirmation.unconfirmed.isEmpty else { return confirmation }
+    if context.form == .json { _ = done(confirmation) }
+    throw KVError(
+      .unknown, .unavailable,
+      "the change is committed, but not confirmed by \(confirmation.unconfirmed.listed). Such a"
+        + " node permits the previous access until it has caught up. When it is back or removed,"
+        + " run 'kvctl auth confirm'")
+  }
+
+  private func confirm(on map: ClusterMap, leader: NodeID, isRevocation: Bool) async throws
+    -> AccessConfirmation
+  {
+    // A node that is expected to join trusts only a map that registers it, which is newer.
+    let members: [NodeID] = map.members.filter { !$0.isExpected }.map(\.node)
+    var confirmation = AccessConfirmation(
+      members: members, leader: leader, needsSaving: isRevocation)
+    let end = ContinuousClock.now + (isRevocation ? context.timeout : Self.confirmationTime)
     var options = try context.options()
     options.timeoutIfDistant = options.timeout
     while !confirmation.nodesToQuery.isEmpty, case let left = end - .now, left > Self.pollInterval {
       options.timeout = TimeAmount(min(left, Self.queryTime))
       confirmation.add(await query(confirmation.nodesToQuery, options))
       if !confirmation.nodesToQuery.isEmpty { try await Task.sleep(for: Self.pollInterval) }
-    }
-    if !confirmation.unconfirmed.isEmpty {
-      Console.err(
-        "warning: the change is committed, but not confirmed by \(confirmation.unconfirmed.listed)."
-          + " A node uses its previous users and roles until it has caught up; see 'kvctl status'")
     }
     return confirmation
   }

@@ -44,6 +44,8 @@ struct AccessSurvey: Sendable {
 /// refusal then shows that it has applied the change too.
 struct AccessConfirmation {
   private let leader: NodeID
+  /// Whether a node must also have saved the change, so that a crash cannot undo it there.
+  private let needsSaving: Bool
   /// The leader's first report after the change.
   private(set) var report: AccessReport?
   private var isDeniedByLeader = false
@@ -51,18 +53,17 @@ struct AccessConfirmation {
   /// The members that are not known to have applied the change.
   private(set) var unconfirmed: [NodeID]
 
-  init(members: [NodeID], leader: NodeID) {
+  init(members: [NodeID], leader: NodeID, needsSaving: Bool) {
     self.leader = leader
+    self.needsSaving = needsSaving
     unconfirmed = members.sorted()
   }
 
   /// The nodes of the next survey. It is empty if waiting cannot confirm any further node.
   var nodesToQuery: [NodeID] {
-    let others = unconfirmed.filter { $0 != leader && !unreachable.contains($0) }
-    guard report != nil || isDeniedByLeader else {
-      return unreachable.contains(leader) ? [] : [leader] + others
-    }
-    return others.isEmpty ? [] : [leader] + others
+    let pending: [NodeID] = unconfirmed.filter { !unreachable.contains($0) }
+    let lacksEpoch: Bool = report == nil && !isDeniedByLeader && unreachable.contains(leader)
+    return pending.isEmpty || lacksEpoch ? [] : [leader] + pending.filter { $0 != leader }
   }
 
   mutating func add(_ survey: AccessSurvey) {
@@ -70,10 +71,10 @@ struct AccessConfirmation {
       report = report ?? row.report
       isDeniedByLeader = isDeniedByLeader || row.isDenied
     }
-    unconfirmed.removeAll { $0 == leader }
     for row in survey.rows {
       if row.error != nil, !row.isDenied, !row.hasTimedOut { unreachable.insert(row.node) }
       let hasEpoch = report.flatMap { wanted in row.report.map { $0.epoch >= wanted.epoch } }
+      if needsSaving, row.report?.isSaving == true { continue }
       if hasEpoch == true || row.isDenied && isDeniedByLeader {
         unconfirmed.removeAll { $0 == row.node }
       }

@@ -57,7 +57,8 @@ enum GrantCommands {
     ], positionals: positionals, flags: flags,
     notes: [
       "The keyspace and the prefix must equal those of the grant. Otherwise the command exits with"
-        + " 3. Other grants, including those of the user's roles, can still cover the same keys."
+        + " 3. Other grants, including those of the user's roles, can still cover the same keys.",
+      AccessAdministration.revocationNote,
     ]
   ) { context in
     let access = AccessAdministration(context)

@@ -45,7 +45,7 @@ enum RoleCommands {
   static let remove = Kvctl.command(
     "role remove", "remove a role",
     examples: [("kvctl role remove auditors", "its users lose its grants")],
-    positionals: [Positional("ROLE", "role name")]
+    positionals: [Positional("ROLE", "role name")], notes: [AccessAdministration.revocationNote]
   ) { context in
     let access = AccessAdministration(context)
     return try await access.run(.removeRole(try access.name()))
@@ -64,7 +64,10 @@ enum RoleCommands {
     "role unassign", "take a role from a user",
     examples: [("kvctl role unassign monitor ana", "ana keeps her other roles and grants")],
     positionals: [roleArgument, userArgument],
-    notes: ["Exits with 4 if authentication is on and no user would have the role admin."]
+    notes: [
+      "Exits with 4 if authentication is on and no user would have the role admin.",
+      AccessAdministration.revocationNote,
+    ]
   ) { context in
     let access = AccessAdministration(context)
     return try await access.run(.unassignRole(user: access.name(at: 1), role: access.name()))

@@ -86,12 +86,19 @@ enum UserCommands {
     examples: [("kvctl user remove shop", "invalidate its tokens and certificates")],
     positionals: [nameArgument],
     notes: [
-      "The user's certificates become valid again if a user with the same name is added.",
+      "The certificates that were issued until now stay invalid, even if the name is used again."
+        + " This needs cluster version 6.",
       "Exits with 4 if authentication is on and no other user has the role admin.",
+      AccessAdministration.revocationNote,
     ]
   ) { context in
     let access = AccessAdministration(context)
-    return try await access.run(.removeUser(try access.name()))
+    let confirmation = try await access.change(.removeUser(try access.name()))
+    // Other issuers record whole seconds, so their next certificate must fall into a later one.
+    if context.security.tls != nil {
+      try await Task.sleep(for: .milliseconds(1000 - SystemClock.wallMilliseconds() % 1000))
+    }
+    return access.done(confirmation)
   }
 
   static let token = Kvctl.command(
@@ -107,7 +114,8 @@ enum UserCommands {
   static let revokeToken = Kvctl.command(
     "user revoke-token", "revoke one of a user's tokens",
     examples: [("kvctl user revoke-token shop 3f9a0c1d5e7b2468", "also close its connections")],
-    positionals: [nameArgument, Positional("ID", "the token's ID, from 'kvctl user show'")]
+    positionals: [nameArgument, Positional("ID", "the token's ID, from 'kvctl user show'")],
+    notes: [AccessAdministration.revocationNote]
   ) { context in
     let access = AccessAdministration(context)
     // The message omits the argument, which could be the token itself.
@@ -153,7 +161,10 @@ enum UserCommands {
         "whether the user may run and manage scripts on the Redis port"
       ).offering(["deny", "allow"])
     ],
-    notes: ["It applies while authentication is on. Exits with 4 below cluster version 4."]
+    notes: [
+      "It applies while authentication is on. Exits with 4 below cluster version 4.",
+      AccessAdministration.revocationNote,
+    ]
   ) { context in
     let access = AccessAdministration(context)
     guard let choice = context.settings.text("scripts"), ["deny", "allow"].contains(choice) else {

@@ -4,6 +4,7 @@ internal import KVClient
 internal import KVCommand
 internal import KVCommandLine
 internal import KVRestore
+internal import KVTLS
 
 /// The `kvctl backup restore` command.
 enum RestoreCommand {
@@ -37,6 +38,7 @@ enum RestoreCommand {
     notes: [
       "The whole backup is verified before anything is written. All nodes must be running. If the"
         + " command is interrupted, run it again.",
+      "If the backup's cluster required authentication, this cluster must require it too.",
       "A full restore needs a cluster without records and unfinished sagas, and replaces its"
         + " keyspaces. The cluster serves no data until the restore is complete. It keeps its own"
         + " users and roles, and whether it requires authentication. It gains the backup's users"
@@ -49,9 +51,10 @@ enum RestoreCommand {
         + " grants. Its contents are then lost. If the command is interrupted, the keyspace has"
         + " either its old or its new contents. This needs cluster version 4.",
       "Exits with 1 if the backup is incomplete or damaged, and with 3 if it lacks the keyspace."
-        + " Exits with 4 if the cluster is not empty, the name is taken, the cluster version is too"
-        + " low, or unfinished sagas or leases cannot continue. Exits with 5 if a node stays"
-        + " unavailable or its disk stays full for 30s, or for --timeout if that is longer.",
+        + " Exits with 4 if the cluster is not empty or lacks authentication, a name is taken, the"
+        + " cluster version is too low, or unfinished sagas or leases cannot continue. Exits with 5"
+        + " if a node stays unavailable or its disk stays full for 30s, or for --timeout if that is"
+        + " longer.",
     ]
   ) { context in
     let settings = context.settings
@@ -85,6 +88,9 @@ enum RestoreCommand {
       var restorer = Restorer(
         host: host, source: source, timeout: timeout, keepsTokens: settings.isOn("keep-tokens"))
       restorer.discardsUnfinished = settings.isOn("discard-unfinished")
+      if context.security.token == nil {
+        restorer.callerCertificate = context.security.tls?.identity
+      }
       return try await restorer.run()
     }
     func names(_ names: [String]) -> JSON { .array(names.map { .text($0) }) }

@@ -61,6 +61,8 @@ enum MemberChanges {
     notes: [
       "The node's process exits once it has no more replicas or held writes. Use 'kvctl plan leave'"
         + " to preview the moves and 'kvctl members undrain' to cancel the removal.",
+      "Once the node has left, its certificates are revoked. To use its ID again, issue a new one"
+        + " after that. This needs cluster version 6.",
       "The command fails with exit code 4 if the removal is unsafe: a Raft group would lack a"
         + " majority of live replicas, too few nodes would remain for the current number of"
         + " replicas, or a partition would no longer survive the loss of a zone. Even with"
