@@ -1,3 +1,4 @@
+internal import Glibc
 package import KVBase
 internal import KVCommand
 internal import KVFiles
@@ -24,6 +25,7 @@ package struct UnstableRecords {
     guard DataDirectory.hasJoined(directory) else {
       throw .foreign("\(directory) is not the data directory of a cluster member")
     }
+    Self.actAsOwner(of: directory)
     var configuration = ServerConfiguration(
       node: NodeConfiguration(node: node, members: [], directoryID: 0), dataDirectory: directory,
       listen: "")
@@ -46,6 +48,17 @@ package struct UnstableRecords {
     keyspace = id
     let writes = stores.recovery.held.writes.map(\.record).filter { $0.name.keyspace == id }
     held = Dictionary(writes.map { ($0.name.key, $0.record) }, uniquingKeysWith: Self.merge)
+  }
+
+  /// Opening the stores creates private files, which the node could not read if root owned them.
+  private static func actAsOwner(of directory: String) {
+    let identity = directory + "/identity"
+    var status = stat()
+    guard geteuid() == 0, unsafe stat(identity, &status) == 0, seteuid(status.st_uid) == 0 else {
+      return
+    }
+    // The directory may be a copy in a place that only root can reach.
+    if unsafe faccessat(AT_FDCWD, directory, W_OK | X_OK, AT_EACCESS) != 0 { seteuid(0) }
   }
 
   /// Ignores the stable times, which would remove a late held write.
