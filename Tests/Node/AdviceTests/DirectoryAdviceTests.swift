@@ -373,7 +373,7 @@ import Testing
     try nodes.startAll()
     try nodes.stop(3)
     // Node 3 now knows no peers, but the other nodes still dial it.
-    try nodes.start(3, in: other.directory(3))
+    try nodes.start(3, of: 3...3, in: other.directory(3))
     for id in 1...2 { try nodes.awaitText("\(DirectoryAdvice.otherCluster)", of: id) }
     try nodes.stop(3)
     try nodes.start(3)
