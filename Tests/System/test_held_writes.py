@@ -211,11 +211,12 @@ def test_the_writes_of_a_lost_holder_can_be_exported(cluster):
     code, _, errors = cluster.majority.attempt("members", "remove", HOLDER, "--lost")
     assert code == 0 and "kvnode export" in errors
     cluster.majority.run("moves", "--wait", "2m")
-    _, lines, errors = attempt(
+    _, lines, _ = attempt(
         kvnode, "export", "--id", HOLDER, "--data-dir", cluster.data(HOLDER), *CARTS
     )
-    assert [json.loads(line)["value"] for line in lines.splitlines()] == ["second"]
-    assert f'deleted: {{"key":"{tag}b"}}' in errors
+    records = {record["key"]: record for record in map(json.loads, lines.splitlines())}
+    assert records.pop(f"{tag}b") == {"key": f"{tag}b", "deleted": True}
+    assert [record["value"] for record in records.values()] == ["second"]
 
 
 @pytest.mark.full

@@ -308,8 +308,8 @@ def test_native_tools_recognize_collections(running, client):
         assert "existing\ta\t(Redis hash)\n" in watcher.log.read_text()
 
     send(client, ("SET", "d", LIKE_A_HEAD))
-    code, output, errors = kvctl.attempt("export", "-k", "redis")
-    assert code == 0 and "skipped 2 Redis collections" in errors and "backup create" in errors
+    code, output, errors = kvctl.attempt("export", "-k", "redis", "--allow-loss")
+    assert code == 0 and "skipped 2 Redis collections" in errors
     exported = {line["key"]: line["value"] for line in map(json.loads, output.splitlines())}
     assert exported == {"c": "text", "d": base64.b64encode(LIKE_A_HEAD).decode()}
 

@@ -103,9 +103,9 @@ def test_all_kinds_of_export_are_equal(cluster):
     backup = cluster.folder / "backup"
     kvctl.run("backup", "create", backup)
     for name in kinds:
-        plain = exported(cluster, "-k", name)
+        plain = exported(cluster, "-k", name, "--allow-loss")
         for source in [["--from-backup", backup]] + [["--snapshot"]] * (name != "siblings"):
-            found = exported(cluster, "-k", name, *source)
+            found = exported(cluster, "-k", name, "--allow-loss", *source)
             assert without_expiry(found) == without_expiry(plain)
             assert abs(found[0]["expires_at_ms"] - plain[0]["expires_at_ms"]) < 5000
             for flags in (["--count"], ["k1", "--limit", 7], ["--to", "k2", "--keys-only"]):
@@ -305,9 +305,10 @@ def test_the_largest_rows_of_the_ports(programs, port):
         backup = source.folder / "increment"
         (report,) = kvctl.json("backup", "create", backup, "--base", source.folder / "base")
         for name in report["keyspaces"]:
-            plain = without_expiry(exported(source, "-k", name))
+            plain = without_expiry(exported(source, "-k", name, "--allow-loss"))
             for origin in (["--snapshot"], ["--from-backup", backup]):
-                assert without_expiry(exported(source, "-k", name, *origin)) == plain
+                found = exported(source, "-k", name, "--allow-loss", *origin)
+                assert without_expiry(found) == plain
         with Cluster(programs, port + 50, 1, partitions=1, flags=flags, **ports) as target:
             target.start_all().kvctl.using(timeout="60s").run("backup", "restore", backup)
             assert read_largest_rows(target) == expected

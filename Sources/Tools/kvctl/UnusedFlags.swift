@@ -35,13 +35,13 @@ enum UnusedFlags {
     } else if context.form == .table, !hasTable {
       ignored.add(flags: ["output"], "'kvctl \(name)' has no table format")
     }
-    let isRead: Bool = name == "scan" || name == "export"
+    let isRead: Bool = ["get", "scan", "export"].contains(name)
     if context.isOffline {
       let flags = Kvctl.commonFlags.map(\.name).filter { $0 != "output" && $0 != "config" }
       let subject: String = isRead ? "--from-backup" : "'kvctl \(name)'"
       ignored.add(flags: flags, "\(subject) contacts no node")
     }
-    if isRead, !settings.isOn("snapshot") {
+    if isRead, name != "get", !settings.isOn("snapshot") {
       try ignored.refuse(flags: ["rate"], "it applies only to --snapshot")
     }
     if name == "export", !context.isOffline, settings.has("encryption-key-file") {

@@ -9,7 +9,10 @@ enum ExportCommand {
   static let spec = CommandSpec(
     "kvnode export", "print a stopped node's possibly unreplicated ap writes",
     examples: [
-      ("kvnode export --id 3 --keyspace carts > left.jsonl", "save the writes for 'kvctl import'")
+      ("kvnode export --id 3 --keyspace carts left.jsonl", "save the writes for 'kvctl import'")
+    ],
+    positionals: [
+      Positional("FILE", optional: true, "output file, or - for standard output (the default)")
     ],
     flags: NodeFlags.flags.filter { ["id", "data-dir"].contains($0.name) } + [
       Flag("keyspace", value: "NAME", default: "default", "an ap keyspace, by name or by id")
@@ -17,9 +20,11 @@ enum ExportCommand {
     notes: [
       "Use this command to recover writes from a data directory that was declared lost. It prints"
         + " each value unless the node knew that all replicas had it, and the writes that it"
-        + " holds for a sloppy keyspace. Recently deleted keys are listed on standard error.",
+        + " holds for a sloppy keyspace. A recently deleted key has a line with \"deleted\":true."
+        + " FILE gets the mode 0600, and is replaced only after all records are written.",
       "Review the lines before you import them. An import is a new write: it overwrites any later"
-        + " write or deletion of that key. \"written_at_ms\" is the time of the original write.",
+        + " write or deletion of that key. \"written_at_ms\" is the time of the original write."
+        + " An import reports each deletion as a failed record, and deletes nothing.",
     ])
 
   static func run(_ settings: Settings) throws(UsageError) {
@@ -27,20 +32,23 @@ enum ExportCommand {
       throw UsageError("--id is missing: specify the id of the node that owns the data directory")
     }
     do {
+      var output = try ExportFile.open(settings.positionals.first ?? "-")
       var records = try UnstableRecords(
         directory: settings.text("data-dir") ?? "./kvnode-\(id)", node: NodeID(id),
         keyspace: settings.text("keyspace") ?? "default")
-      var output = try FileWriter(path: "-")
       var count = 0
       while let page = try records.next() {
         for (key, values) in page {
-          if values.isEmpty { Console.err("deleted: \(JSON.object(members("key", key)).line)") }
-          for value in values { try output.write(line: Array(json(key, value).line.utf8)) }
-          count += values.count
+          let deletion: JSON = .object(members("key", key) + [.init("deleted", .bool(true))])
+          let lines: [JSON] = values.isEmpty ? [deletion] : values.map { json(key, $0) }
+          for line in lines { try output.write(line: Array(line.line.utf8)) }
+          count += lines.count
         }
       }
       try output.commit()
       Console.err("\(Measure.records(count)) exported")
+    } catch let error as UsageError {
+      throw error
     } catch {
       Console.reportError("kvnode", (error as? StorageError)?.withRemedy ?? "\(error)")
       ExitCode.other.exitImmediately()

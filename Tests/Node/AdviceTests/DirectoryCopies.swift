@@ -90,15 +90,16 @@ struct DirectoryCopies {
     try succeed(nodes.runKvctl("members", "replace", "3"))
     try expect(nodes.refusal(of: 3), "\(DirectoryAdvice.setAside)")
     #expect(try nodes.runKvctl("get", "only", "--keyspace", "carts").code != 0)
-    let export = try RealNodes.run(
-      "kvnode", ["export", "--id", "3", "--data-dir", nodes.directory(3), "--keyspace", "carts"])
-    try succeed(export)
-    expect(export.text, #"deleted: {"key":"gone"}"#)
-    let lines = export.text.split(separator: "\n").filter { $0.hasPrefix("{") }
-    #expect(lines.count == 1, "\(export.text)")
     let file = nodes.folder + "/left.jsonl"
-    try Data(lines.joined(separator: "\n").utf8).write(to: URL(filePath: file))
-    try succeed(nodes.runKvctl("import", file, "--keyspace", "carts"))
+    try succeed(
+      RealNodes.run(
+        "kvnode",
+        ["export", file, "--id", "3", "--data-dir", nodes.directory(3), "--keyspace", "carts"]))
+    let lines = try String(contentsOfFile: file, encoding: .utf8).split(separator: "\n")
+    #expect(lines.count == 2 && lines.contains(#"{"key":"gone","deleted":true}"#), "\(lines)")
+    let imported = try nodes.runKvctl("import", file, "--keyspace", "carts")
+    #expect(imported.code == 1)
+    expect(imported.text, "the record is a deletion")
     try expect(nodes.runKvctl("get", "only", "--keyspace", "carts").text, "v-only")
     try expectOldDeleted()
   }

@@ -46,6 +46,18 @@ import Testing
     }
   }
 
+  @Test func unfinishedOutputToAPipeEndsInsideALine() throws {
+    let pipe = Pipe()
+    var writer = try FileWriter(path: "/proc/self/fd/\(pipe.fileHandleForWriting.fileDescriptor)")
+    // With its line feed, this line fills the writer's buffer.
+    try writer.write(line: [UInt8](repeating: 65, count: (64 << 10) - 2) + Array("}".utf8))
+    #expect(try pipe.fileHandleForReading.read(upToCount: (64 << 10) - 2)?.last == 65)
+    try writer.write(line: [66])
+    try pipe.fileHandleForWriting.write(contentsOf: [33])
+    try writer.commit()
+    #expect(try pipe.fileHandleForReading.read(upToCount: 5) == Data("!}\nB\n".utf8))
+  }
+
   private static func write(_ line: String, to path: String, ends: Bool) throws {
     var writer = try FileWriter(path: path)
     // This line exceeds the writer's buffer, so it reaches the disk.

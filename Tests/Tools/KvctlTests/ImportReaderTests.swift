@@ -12,10 +12,13 @@ import Testing
     var records: [String] = []
     var warnings = ""
     var error = ""
+
+    var messages: String { (records + [warnings, error]).joined(separator: "\n") }
   }
 
   private func read(
-    _ bytes: [UInt8], chunk: Int, _ path: String, _ format: ImportFormat?, _ header: Bool?
+    _ bytes: [UInt8], chunk: Int, _ path: String, _ format: ImportFormat?, _ header: Bool?,
+    allowsLoss: Bool = false
   ) -> Reading {
     var rest = bytes[...]
     let input = ImportInput {
@@ -25,6 +28,7 @@ import Testing
     var reading = Reading()
     do {
       var reader = try ImportReader(input, path: path, format: format, hasHeader: header)
+      reader.allowsLoss = allowsLoss
       while let record = try reader.next() {
         switch record.content {
         case .success(let line):
@@ -41,10 +45,11 @@ import Testing
 
   /// Reads `text` in one piece and byte by byte, which must give the same result.
   private func read(
-    _ text: String, _ path: String = "-", format: ImportFormat? = nil, header: Bool? = nil
+    _ text: String, _ path: String = "-", format: ImportFormat? = nil, header: Bool? = nil,
+    allowsLoss: Bool = false
   ) -> Reading {
-    let whole = read(Array(text.utf8), chunk: .max, path, format, header)
-    #expect(read(Array(text.utf8), chunk: 1, path, format, header) == whole)
+    let whole = read(Array(text.utf8), chunk: .max, path, format, header, allowsLoss: allowsLoss)
+    #expect(read(Array(text.utf8), chunk: 1, path, format, header, allowsLoss: allowsLoss) == whole)
     return whole
   }
 
@@ -52,7 +57,8 @@ import Testing
     for type in ["System.Management.Automation.PSCustomObject", "Pair`2[[A, B],[C, D]]"] {
       #expect(read("#TYPE \(type)\r\n\"Key\",\"Value\"\r\na,1") == Reading(records: ["a=1"]))
     }
-    #expect(read("#TYPE a,1\nb,2", "t.csv").records == ["#TYPE a=1", "b=2"])
+    #expect(read("#TYPE a,1\nb,2", "t.csv", header: false).records == ["#TYPE a=1", "b=2"])
+    #expect(read(#"[{"Key":"a","Value":"1","Name":"a"}]"#) == Reading(records: ["a=1"]))
     #expect(read(#"[{"Key":"a","Value":"1"}]"#) == Reading(records: ["a=1"]))
     #expect(read(#"[{"Key":"a","Flags":0,"Value":"MQ=="}]"#).records[0].contains("lowercase"))
     #expect(read("\(Self.a)\n{\0\"\0k\0").records[1].contains("UTF-16"))
@@ -100,14 +106,15 @@ import Testing
   func doubtfulSettingsNeedTheFormat(_ text: String, _ path: String, _ format: String) {
     let reading = read(text, path)
     #expect(reading.records.allSatisfy { $0.hasPrefix("line ") })
-    #expect(reading.warnings.contains("--format \(format)"))
+    #expect(reading.messages.contains("--format \(format)"))
+    #expect(!reading.records.isEmpty || !reading.error.isEmpty)
   }
 
   @Test func anEnvFileIsATableOnlyIfItsRowsFit() {
     #expect(read("C=id,key,value\na=1", "a.env").records == ["C=id,key,value", "a=1"])
     #expect(read("C=id,key,value", ".envrc").records == ["C=id,key,value"])
     for text in ["C=id,key,value\nD=x,a,1", "key,value\na,1\nb"] {
-      let reading = read(text, "a.env")
+      let reading = read(text, "a.env", allowsLoss: true)
       #expect(reading.records.first == "a=1" && reading.warnings.contains("--format env"))
     }
   }
@@ -124,25 +131,55 @@ import Testing
     #expect(read(Self.a, "export.csv").records == ["a=1"])
     #expect(read("# note\n\(Self.a)").records.last == "a=1")
     #expect(read("{\"key\":\"x\",\n\(Self.a)").records.last == "a=1")
-    #expect(read(#"{"header":{},"kvs":[],"key":"a","value":"1"}"#).records == ["a=1"])
+    let record = #"{"header":{},"kvs":[],"key":"a","value":"1"}"#
+    #expect(read(record, allowsLoss: true).records == ["a=1"])
     #expect(read("a,1\n").warnings.contains("--format csv"))
   }
 
   @Test func etcdResponses() {
-    let records = #"[\#(Self.etcd),"value":"MQ==","lease":7},{"key":"Yg==","version":1}]"#
-    let reading = read(#"{"header":{"revision":4},"kvs":\#(records),"more":true,"count":9}"#)
-    #expect(reading.records == ["a=1", "b="])
-    #expect(reading.warnings.contains("1 record with a lease") && reading.warnings.contains("more"))
+    let records = #"[\#(Self.etcd),"value":"MQ==","lease":0},{"key":"Yg==","version":1}]"#
+    let reading = read(#"{"header":{"revision":4},"kvs":\#(records),"more":false,"count":2}"#)
+    #expect(reading.records == ["a=1", "b="] && reading.error.isEmpty)
     #expect(read("{\n \"count\": 2,\n \"kvs\": \(records)\n}").records == ["a=1", "b="])
     #expect(read(records).records == ["a=1", "b="])
-    #expect(read(#"{"header":{"revision":1}}"#).records.isEmpty)
-    #expect(read("[\(Self.etcd)}]").warnings.contains("--keys-only"))
+    let empty = read(#"{"header":{"revision":1}}"#)
+    #expect(empty.records.isEmpty && empty.error.isEmpty)
+    #expect(read(#"[\#(Self.etcd)},{"key":"Yg==","value":"Mg=="}]"#).records == ["a=", "b=2"])
+  }
+
+  @Test func aPartialEtcdResponseIsAnError() {
+    let text = #"{"header":{},"kvs":[\#(Self.etcd),"value":"MQ=="}],"more":true,"count":9}"#
+    #expect(read(text).error.contains("--limit") && read(text, allowsLoss: true).error.isEmpty)
+  }
+
+  @Test(arguments: [
+    ("[\(etcd)}]", "--keys-only", ["a="]),
+    (#"[\#(etcd),"value":"MQ==","lease":7}]"#, "never expire", ["a=1"]),
+    (#"[{"key":"a","flags":3,"value":"MQ=="}]"#, "\"flags\"", ["a=1"]),
+    (#"[{"key":"a","flags":0,"value":"MQ==","namespace":"n"}]"#, "\"namespace\"", ["a=1"]),
+    (#"[{"Key":"a","Flags":3,"Value":"MQ==","ModifyIndex":5}]"#, "\"Flags\"", ["a=1"]),
+    (#"{"key":"a","value":"1","ttl":60}"#, "expires_at_ms", ["a=1"]),
+    (#"{"key":"a","value":"1","\u001b":1}"#, #""\x1b""#, ["a=1"]),
+    ("key,note,value\na,x,1", "\"note\"", ["a=1"]), ("a=${B}", "single quotes", ["a=${B}"]),
+    ("a=\"$(pwd)\"", "single quotes", ["a=$(pwd)"]), (#"a="\\$B""#, "single quotes", [#"a=\$B"#]),
+    (#"{"key":"a","deleted":true}"#, "kvctl del", []),
+  ])
+  func aRecordWithALossNeedsTheFlag(text: String, cause: String, accepted: [String]) {
+    let records = read(text).records
+    #expect(records.count == 1 && records[0].hasPrefix("line "))
+    #expect(records.allSatisfy { $0.contains(cause) && $0.contains("--allow-loss") })
+    #expect(read(text, allowsLoss: true).records == accepted)
+  }
+
+  @Test func emptyFieldsAndLiteralDollarSignsLoseNothing() {
+    #expect(read(#"{"key":"a","value":"1","ttl":null,"note":""}"#) == Reading(records: ["a=1"]))
+    #expect(read("a='${B}'\nb=\"\\$B\"\nc=$5").records == ["a=${B}", "b=$B", "c=$5"])
   }
 
   @Test func consulExports() {
-    let text = "[\n\t{\n\t\t\"key\": \"a\",\n\t\t\"flags\": 3,\n\t\t\"value\": \"MQ==\"\n\t}\n]\n"
-    #expect(read(text).records == ["a=1"] && read(text).warnings.contains("flags of 1 record"))
-    #expect(read(text, format: .json).records == ["a=MQ=="])
+    let text = "[\n\t{\n\t\t\"key\": \"a\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"MQ==\"\n\t}\n]\n"
+    #expect(read(text).records == ["a=1"])
+    #expect(read(text, format: .json, allowsLoss: true).records == ["a=MQ=="])
   }
 
   @Test func consulResponses() {
@@ -165,15 +202,15 @@ import Testing
     let records = read("a=1\rno value\rb='1'2\rd=\(Self.pem)\rc=2", "a.env").records
     #expect(records.map { $0.prefix(6) } == ["a=1", "line 2", "line 3", "line 4", "c=2"])
     #expect(read("a=1\nb=\"2\nc=3", "a.env").error.contains("starts on line 2"))
-    let variables = "a=${B}\nb='${B}'\nc=$(pwd)\nd=$home\ne=$5"
-    #expect(read(variables).warnings.contains("not expanded in 3 records"))
   }
 
   @Test func recordsAreNotMistakenForTheNewerFormats() {
     let long = #"{"note":"\#(String(repeating: "x", count: 70_000))","key":"a","value":"1"}"#
-    for text in ["x=y\n\(Self.a)", "{\"x\":1}\n\(Self.a)", "sep=;\na;1", long] {
-      #expect(read(Array(text.utf8), chunk: 999, "a.env", nil, nil).records.last == "a=1")
+    for text in ["x=y\n\(Self.a)", "{\"x\":1}\n\(Self.a)", long] {
+      let reading = read(Array(text.utf8), chunk: 999, "a.env", nil, nil, allowsLoss: true)
+      #expect(reading.records.last == "a=1")
     }
+    #expect(read("sep=;\na;1", "a.env").error.contains("--header"))
     for (text, path) in [
       (#"{"name":"a","value":"1"}"#, "s"), (#"{"items":[\#(Self.a)]}"#, "s"),
       (#"{"a":1}"#, "in.json.failed"), ("a=1", "in.jsonl"),
@@ -185,27 +222,15 @@ import Testing
     #expect(explicit.records[0].hasPrefix("line 1") && explicit.warnings.contains("format object"))
   }
 
-  /// Earlier releases stored these lines as they are, so only `--format` decodes them.
+  /// `jq` may have decoded the text of such lines, so only `--format` decodes it.
   @Test(arguments: [
     (etcd + #","value":"MQ=="}"#, ImportFormat.etcd, "\"mod_revision\""),
     (#"{"key":"a","flags":0,"value":"MQ=="}"#, .consul, "\"flags\""),
   ])
   func foreignLinesNameTheFormat(line: String, format: ImportFormat, field: String) {
-    let plain = read(line)
-    #expect(plain.records[0].hasSuffix("=MQ=="))
-    #expect(plain.warnings.contains(field) && plain.warnings.contains("--format \(format)"))
+    let problem = read(line).records[0]
+    #expect(problem.contains(field) && problem.contains("--format \(format)"))
     #expect(read(line, format: format) == Reading(records: ["a=1"]))
-  }
-
-  @Test func unknownFieldsGetOneBoundedWarning() {
-    let lines = ["ttl", "ttl", "keyspace", #"\u001b"#].map { #"{"key":"a","value":"","\#($0)":1}"# }
-    #expect(
-      read(lines.joined(separator: "\n")).warnings
-        == #"warning: unknown fields were ignored: "ttl", "keyspace", "\x1b""#)
-    let many = (0..<50).map { "{\"\($0)\(String(repeating: "x", count: 99))\":1}\n" }
-    let warning = read(many.joined()).warnings.prefix { $0 != "\n" }
-    #expect(warning.hasSuffix("and others") && warning.count < 600)
-    #expect(read("key,note,value\na,x,1").warnings.contains("\"note\""))
   }
 
   @Test(arguments: [
@@ -246,10 +271,9 @@ import Testing
   }
 
   @Test func tablesWithoutAHeader() {
-    #expect(read("a,1\nb,2", "t.CSV").records == ["a=1", "b=2"])
-    #expect(read("a,1", "t.csv").warnings.contains("--header yes"))
-    #expect(read("a;1,5\nb;2", format: .csv).records == ["a=1,5", "b=2"])
-    #expect(read("a\t1,5", "t.tsv").records == ["a=1,5"])
+    #expect(read("a,1\nb,2", "t.CSV", header: false).records == ["a=1", "b=2"])
+    #expect(read("a;1,5\nb;2", format: .csv, header: false).records == ["a=1,5", "b=2"])
+    #expect(read("a\t1,5", "t.tsv", header: false).records == ["a=1,5"])
     #expect(read("name,value\na,1", header: true) == Reading(records: ["a=1"]))
     #expect(read("value,name\n1,a", header: true) == Reading(records: ["a=1"]))
     #expect(read("key,value", header: false) == Reading(records: ["key=value"]))
@@ -259,6 +283,7 @@ import Testing
   @Test(arguments: [
     ("a;1,5\nb;2,5", "the delimiter could be ',' or ';'"), ("a,1,x", "neither a header"),
     ("name,value\na,1", "could be a header or a record"), ("key,value,Key", "more than one column"),
+    ("colour,shade\na,1", "could be a header or a record"),
     ("Title,\nkey,value\na,1", "line 2 looks like the header"),
     ("key,value\na,\"1\nb,2", "inside a quoted cell of the row on line 2"),
   ])

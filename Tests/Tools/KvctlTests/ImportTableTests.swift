@@ -75,6 +75,18 @@ import Testing
     #expect(found[4].contains("must be a string or a number"))
   }
 
+  @Test(arguments: [false, true]) func aRowThatMayBeRepeatedUnnoticedFails(allowsLoss: Bool) throws
+  {
+    var keys = RowKeys(column: "id")
+    keys.maximumRemembered = 1
+    var reader = try ImportReader(
+      ImportInput(Array("id,name\n1,a\n2,b\n".utf8)), path: "-", format: nil, hasHeader: nil,
+      keys: keys)
+    reader.allowsLoss = allowsLoss
+    let lines = try (0..<2).map { _ in try reader.next().flatMap { try? $0.content.get() } }
+    #expect(lines.map { $0?.key } == ["1", allowsLoss ? "2" : nil])
+  }
+
   @Test(arguments: [
     ("no;name\n1;a\n", #"no column "id"; its columns are "no", "name""#),
     ("id,a,a\n1,2,3\n", #"more than one column named "a""#),

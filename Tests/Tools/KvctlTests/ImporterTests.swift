@@ -19,15 +19,16 @@ import Testing
 
   private func run(
     _ text: String, parallel: Int = 16, keepsSiblings: Bool = false,
-    timeout: Duration = .seconds(5),
+    timeout: Duration = .seconds(5), allowsLoss: Bool = false,
     put: @escaping @Sendable (TransferLine) async -> Importer.PutResult
   ) async throws -> (summary: String, saved: String?, isComplete: Bool) {
     var reader = try ImportReader(
       ImportInput(Array(text.utf8)), path: "-", format: nil, hasHeader: nil)
+    reader.allowsLoss = allowsLoss
     var importer = Importer(
       parallel: parallel, timeout: timeout,
-      retryFile: RetryFile(input: "-", given: folder + "/failed"), put: put
-    ) { keepsSiblings }
+      retryFile: RetryFile(input: "-", given: folder + "/failed"), keepsSiblings: keepsSiblings,
+      put: put)
     await importer.run(&reader) { nil }
     let path = try importer.retryFile.commit()
     let saved = try path.map { try String(contentsOfFile: $0, encoding: .utf8) }
@@ -87,7 +88,7 @@ import Testing
     let server = try await LoopbackServer.start()
     defer { server.stop() }
     let client = try Client(endpoints: [server.endpoint])
-    let result = try await run("key,value,expires_at_ms\na,old,\na,new,1\n") {
+    let result = try await run("key,value,expires_at_ms\na,old,\nb,1,\na,new,1\n") {
       await Importer.put($0, client, CallOptions())
     }
     #expect(result.isComplete && result.summary.contains("1 left out as already expired"))
@@ -151,17 +152,39 @@ import Testing
       ImportInput(Array("{}".utf8)), path: "-", format: nil, hasHeader: nil)
     let file = RetryFile(input: "-", given: "/dev/full")
     var importer = Importer(
-      parallel: 1, timeout: .seconds(5), retryFile: file, put: { _ in .imported }
-    ) { false }
+      parallel: 1, timeout: .seconds(5), retryFile: file, keepsSiblings: false
+    ) { _ in .imported }
     await importer.run(&reader) { nil }
     #expect(throws: FileError.self) { try file.commit() }
     #expect(importer.summary(path: nil, command: "").contains("were not saved"))
   }
 
   @Test func failedElementsAreSavedAsAnArray() async throws {
-    let record = #"{"key":"a","value":"1"}"#
-    let result = try await run("[\(record),\(record)]") { _ in .failed("down", isPermanent: false) }
-    #expect(result.saved == "[\n\(record)\n,\(record)\n]\n")
+    let a = #"{"key":"a","value":"1"}"#
+    let b = #"{"key":"b","value":"1"}"#
+    let result = try await run("[\(a),\(b)]") { _ in .failed("down", isPermanent: false) }
+    #expect(result.saved == "[\n\(a)\n,\(b)\n]\n")
+  }
+
+  @Test(arguments: [(false, false), (true, false), (false, true)])
+  func noSiblingIsWrittenIfOneWouldBeLost(keepsSiblings: Bool, allowsLoss: Bool) async throws {
+    let written = Locked([String]())
+    let result = try await run(
+      "key,value\na,1\nb,2\nb,3\nb,4\nc,5\n", parallel: 1, keepsSiblings: keepsSiblings,
+      allowsLoss: allowsLoss
+    ) { line in
+      written.withLock { $0.append(line.value.text ?? "") }
+      return .imported
+    }
+    let isAccepted = keepsSiblings || allowsLoss
+    #expect(written.withLock { $0.joined() } == (isAccepted ? "12345" : "15"))
+    #expect(result.saved == (isAccepted ? nil : "key,value\nb,2\nb,3\nb,4\n"))
+    #expect(result.isComplete == isAccepted)
+  }
+
+  @Test(arguments: ["key,value\na,1\na,1\n", "A=1\nA=2\n", "key,value\na,1\nb,2\na,3\n"])
+  func otherRepeatedKeysAreNoSiblings(text: String) async throws {
+    #expect(try await run(text) { _ in .imported }.isComplete)
   }
 
   @Test func aTruncatedArrayReportsItsProgress() async throws {

@@ -171,7 +171,9 @@ import Testing
     let input = ["expiring", "gone", "leased", "plain"].map { #"{"key":"\#($0)","value":"v"}"# }
     try input.joined(separator: "\n").write(to: file, atomically: false, encoding: .utf8)
     #expect(await run(["import", file.path], server) == .ok)
-    #expect(await run(["export", file.path], server) == .ok)
+    #expect(await run(["export", file.path], server) == .conflict)
+    #expect(try String(contentsOf: file, encoding: .utf8) == input.joined(separator: "\n"))
+    #expect(await run(["export", file.path, "--allow-loss"], server) == .ok)
     let lines = try String(contentsOf: file, encoding: .utf8).split(separator: "\n")
     #expect(lines.count == 2 && lines.last == #"{"key":"plain","value":"v"}"#)
     #expect(lines.first?.hasPrefix(#"{"key":"expiring","value":"v","expires_at_ms":"#) == true)

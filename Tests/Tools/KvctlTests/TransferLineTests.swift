@@ -48,15 +48,6 @@ extension TransferLine {
     #expect(try TransferLine(parsing: Array(null.utf8)).expiry == nil)
   }
 
-  @Test func repeatedLinesOfOneKeyAreCountedForAWarning() {
-    var siblings = ImportedSiblings()
-    for key: Bytes in ["a", "b", "b", "b", "c", "a"] { siblings.add(key) }
-    #expect(siblings.count == 2)
-    #expect(
-      siblings.warning(in: "notes").contains(
-        "2 lines repeat the previous line's key; keyspace 'notes'"))
-  }
-
   @Test(arguments: ["\"soon\"", "-1", "0", "1.5", "true"])
   func anInvalidExpiryTimeIsRefused(_ time: String) {
     let line = #"{"key":"a","value":"b","expires_at_ms":\#(time)}"#

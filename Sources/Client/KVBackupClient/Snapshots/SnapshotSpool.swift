@@ -1,5 +1,5 @@
 internal import KVBackup
-internal import KVBase
+package import KVBase
 package import KVCommand
 internal import KVLeaderless
 internal import KVState
@@ -26,6 +26,8 @@ package final class SnapshotSpool {
 
   package let keyspaceName: String
   package let range: KeyRange
+  /// If set, the other keys of the range are left out.
+  package var keys: Set<Bytes>?
   package var keepsValues: Bool = true
   /// A run ends after this number of keys.
   package var limit: Int = .max
@@ -114,6 +116,7 @@ package final class SnapshotSpool {
     var writer: ByteWriter = ByteWriter()
     for row in page.rows where row.keyspace == keyspace.id && range.contains(row.key) {
       guard run.count < limit else { break }
+      guard keys?.contains(row.key) != false else { continue }
       guard let value: Bytes = try kept(of: row, elapsed: elapsedMilliseconds) else { continue }
       writer.append(UInt16(row.key.count))
       writer.append(UInt32(value.count))

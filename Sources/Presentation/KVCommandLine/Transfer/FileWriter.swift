@@ -6,7 +6,8 @@ internal import Glibc
 /// target path. Until then, an existing file stays unchanged. The temporary file has no name, so it
 /// disappears however the process ends. On a file system without `O_TMPFILE`, it has a name and
 /// `TemporaryFiles` removes it, except after SIGKILL. A path that is not a regular file, such as a
-/// pipe, is written directly.
+/// pipe, is written directly. Such output ends inside a line until `commit`, so that its reader can
+/// tell that it is incomplete.
 package struct FileWriter: ~Copyable {
   private let descriptor: Int32
   /// The name of the output in error messages.
@@ -83,13 +84,23 @@ package struct FileWriter: ~Copyable {
   /// The buffer size at which the output is flushed.
   private static let bufferBytes = 64 << 10
 
+  /// The end of the last line, which only `commit` or a further line releases.
+  private static let withheldBytes = 2
+
+  /// Whether a reader can see the output before `commit`.
+  package var isDirect: Bool { target == nil }
+
   /// Gives only the owner access, even if the replaced file had wider permissions.
   package func makePrivate() { if target != nil { fchmod(descriptor, 0o600) } }
 
   package mutating func write(line: [UInt8]) throws(FileError) {
     buffer += line
     buffer.append(10)
-    if buffer.count >= Self.bufferBytes { try flush() }
+    guard buffer.count >= Self.bufferBytes else { return }
+    let withheld: [UInt8] = buffer.suffix(Self.withheldBytes)
+    buffer.removeLast(withheld.count)
+    try flush()
+    buffer += withheld
   }
 
   /// Flushes the output. If there is a temporary file, syncs it and moves it to the target path.

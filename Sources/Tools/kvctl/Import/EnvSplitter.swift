@@ -2,16 +2,15 @@ internal import KVBase
 internal import KVText
 
 /// Splits a `.env` file into `NAME=VALUE` assignments. Variables are not expanded.
-struct EnvSplitter {
+enum EnvSplitter {
   struct Assignment {
     var line: Int
     /// The assignment as it is written, without a comment.
     var text = RecordText()
     var fields: Result<[JSON.Member], TextError> = .success([])
+    /// Whether a shell would expand a variable or a command in the value.
+    var hasVariable: Bool = false
   }
-
-  /// The number of values in which a shell would have expanded a variable or a command.
-  private(set) var unexpandedCount = 0
 
   private static let apostrophe = UInt8(ascii: "'")
   private static let backslash = UInt8(ascii: "\\")
@@ -48,11 +47,10 @@ struct EnvSplitter {
 
   /// A row such as `YQ==,1` does not count, because its `=` is probably base64 padding.
   private static func hasOnlyAssignments(_ sample: [UInt8], isCut: Bool) -> Bool {
-    var splitter = Self()
     var input = ImportInput(sample)
     var hasAssignment = false
     do {
-      while let found = try splitter.next(&input) {
+      while let found = try next(&input) {
         let first = found.text.bytes.drop { $0 != equals }.dropFirst().first ?? .space
         guard case .success = found.fields, first != equals, !TableSchema.delimiters.contains(first)
         else { return false }
@@ -82,11 +80,11 @@ struct EnvSplitter {
   }
 
   /// Returns the next assignment, or `nil` at the end of the input.
-  mutating func next(_ input: inout ImportInput) throws -> Assignment? {
-    while let byte = try input.peek(), byte.isWhitespace || byte == Self.hash {
+  static func next(_ input: inout ImportInput) throws -> Assignment? {
+    while let byte = try input.peek(), byte.isWhitespace || byte == hash {
       if try input.skip(.carriageReturn) {
         if try input.peek() != .lineFeed { input.line += 1 }
-      } else if byte == Self.hash {
+      } else if byte == hash {
         try input.consume(while: { !$0.isLineBreak })
       } else {
         _ = try input.skip(byte)
@@ -94,8 +92,8 @@ struct EnvSplitter {
     }
     guard try input.peek() != nil else { return nil }
     var found = Assignment(line: input.line)
-    let name = Self.name(try read(&found, &input) { $0 != Self.equals && !$0.isLineBreak })
-    guard try skip(Self.equals, &found, &input), let name else {
+    let name = Self.name(try read(&found, &input) { $0 != equals && !$0.isLineBreak })
+    guard try skip(equals, &found, &input), let name else {
       _ = try read(&found, &input) { !$0.isLineBreak }
       found.fields = .failure(
         TextError("expected NAME=VALUE, with letters, digits and _ . - / : in the name"))
@@ -111,7 +109,7 @@ struct EnvSplitter {
     return found
   }
 
-  private mutating func value(_ found: inout Assignment, _ input: inout ImportInput) throws
+  private static func value(_ found: inout Assignment, _ input: inout ImportInput) throws
     -> Result<[UInt8], TextError>
   {
     let padding = try read(&found, &input) { $0 == .space || $0 == .tab }
@@ -120,7 +118,7 @@ struct EnvSplitter {
     // A comment starts at a `#` that follows whitespace or the closing quote.
     var previous = quote == nil ? padding.last : .space
     var rest = try read(&found, &input) { byte in
-      if byte.isLineBreak || byte == Self.hash && previous?.isWhitespace == true { return false }
+      if byte.isLineBreak || byte == hash && previous?.isWhitespace == true { return false }
       previous = byte
       return true
     }
@@ -133,17 +131,19 @@ struct EnvSplitter {
       return .failure(
         TextError("text follows the closing quote; put the whole value in one pair of quotes"))
     }
-    let value = inside ?? rest
-    let hasVariable = zip(value, value.dropFirst()).contains { (byte: UInt8, next: UInt8) in
-      byte == Self.dollar && Self.expansionStarts.contains(next)
+    // The value of a double-quoted text no longer shows which dollar signs were escaped.
+    let written: [UInt8] = quote == .quote ? found.text.bytes : inside ?? rest
+    var isEscaped: Bool = false
+    for (byte, next) in zip(written, written.dropFirst()) where quote != apostrophe {
+      if byte == dollar, !isEscaped, expansionStarts.contains(next) { found.hasVariable = true }
+      isEscaped = quote == .quote && !isEscaped && byte == backslash
     }
-    if hasVariable, quote != Self.apostrophe { unexpandedCount += 1 }
-    return .success(value)
+    return .success(inside ?? rest)
   }
 
   /// Reads the other lines of an unquoted PEM block, if `first` starts one. Otherwise the value
   /// would be truncated, and a line with base64 padding would become a key.
-  private func skipPEMBlock(
+  private static func skipPEMBlock(
     startingWith first: [UInt8], _ found: inout Assignment, _ input: inout ImportInput
   ) throws -> Bool {
     func isLast(_ line: [UInt8]) -> Bool {
@@ -159,30 +159,31 @@ struct EnvSplitter {
   }
 
   /// Reads a value with its quotes. Each line ending inside becomes LF.
-  private func quoted(by quote: UInt8, _ found: inout Assignment, _ input: inout ImportInput) throws
+  private static func quoted(by quote: UInt8, _ found: inout Assignment, _ input: inout ImportInput)
+    throws
     -> [UInt8]
   {
     var value = RecordText()
     _ = try skip(quote, &found, &input)
     while true {
       let part = try read(&found, &input) {
-        $0 != quote && $0 != .carriageReturn && ($0 != Self.backslash || quote != .quote)
+        $0 != quote && $0 != .carriageReturn && ($0 != backslash || quote != .quote)
       }
       value.append(part[...])
       if try skip(quote, &found, &input) { return value.bytes }
       if try skip(.carriageReturn, &found, &input) {
         if try !skip(.lineFeed, &found, &input) { input.line += 1 }
         value.append([.lineFeed])
-      } else if try skip(Self.backslash, &found, &input), let next = try input.peek() {
-        value.append([Self.escapes[next] ?? Self.backslash])
-        if Self.escapes[next] != nil { _ = try skip(next, &found, &input) }
+      } else if try skip(backslash, &found, &input), let next = try input.peek() {
+        value.append([escapes[next] ?? backslash])
+        if escapes[next] != nil { _ = try skip(next, &found, &input) }
       } else {
         throw TextError("the input ends inside the quoted value that starts on line \(found.line)")
       }
     }
   }
 
-  private func read(
+  private static func read(
     _ found: inout Assignment, _ input: inout ImportInput, while predicate: (UInt8) -> Bool
   ) throws -> [UInt8] {
     var part = RecordText()
@@ -193,7 +194,8 @@ struct EnvSplitter {
     return part.bytes
   }
 
-  private func skip(_ byte: UInt8, _ found: inout Assignment, _ input: inout ImportInput) throws
+  private static func skip(_ byte: UInt8, _ found: inout Assignment, _ input: inout ImportInput)
+    throws
     -> Bool
   {
     guard try input.skip(byte) else { return false }

@@ -28,7 +28,6 @@ struct ImportReader {
   private var splitter = JSONSplitter(.lines)
   /// `nil` for the JSON formats.
   private var table: TableSchema?
-  private var assignments = EnvSplitter()
   private var decoder: RecordDecoder
   /// If set, each row becomes the value of its key.
   private var rowKeys: RowKeys?
@@ -41,6 +40,14 @@ struct ImportReader {
   private var hasDamagedJSON = false
   private var paddedCount = 0
 
+  /// Whether to import what can be stored of a record, instead of failing the record.
+  var allowsLoss: Bool {
+    get { decoder.allowsLoss }
+    set {
+      decoder.allowsLoss = newValue
+      rowKeys?.allowsLoss = newValue
+    }
+  }
   var format: ImportFormat { decoder.format }
   /// The format of a file of failed records.
   var retryFormat: ImportFormat { format == .object ? .json : format }
@@ -79,6 +86,11 @@ struct ImportReader {
     decoder = RecordDecoder(format: format ?? .jsonl)
     if format == .csv || format == .tsv {
       table = try TableSchema(&input, isTabSeparated: format == .tsv, hasHeader: hasHeader)
+      if table?.isHeaderUnknown == true {
+        throw TextError(
+          "the first row could be a header or a record; name the columns key and value, or use"
+            + " --header yes or --header no. To store each row as a JSON object, use --key COLUMN")
+      }
     } else if hasHeader != nil {
       throw UsageError("--header applies only to the formats csv and tsv")
     } else if layout == .responses, format != .etcd {
@@ -145,16 +157,36 @@ struct ImportReader {
   /// Returns the next record, or `nil` at the end of the input. After an error, the rest of the
   /// input cannot be read.
   mutating func next() throws -> ImportRecord? {
+    while let (text, line, fields) = try nextFields() {
+      if let record: ImportRecord = record(text, line: line, fields) { return record }
+    }
+    if splitter.layout == .responses, !splitter.hasResponse, !hasObjects {
+      throw TextError("no record was found; if each field is a key, use --format object")
+    }
+    if splitter.isPartial, !allowsLoss {
+      throw TextError.loss(
+        "the etcd response has \"more\": true, so it lacks keys; run etcdctl without --limit",
+        accepted: "accept a part of the keys")
+    }
+    return nil
+  }
+
+  private typealias Fields = Result<[JSON.Member], TextError>
+
+  private mutating func nextFields() throws -> (RecordText, line: Int, Fields)? {
     count += 1
     if let table {
       guard let row = try table.splitter.next(&input) else { return nil }
       if row.isPadded { paddedCount += 1 }
-      return record(
-        row.text, line: row.line, Result { () throws(TextError) in try table.fields(of: row) })
+      return (row.text, row.line, Result { () throws(TextError) in try table.fields(of: row) })
     }
     if format == .env {
-      guard let found = try assignments.next(&input) else { return nil }
-      return record(found.text, line: found.line, found.fields)
+      guard let found = try EnvSplitter.next(&input) else { return nil }
+      guard found.hasVariable, !allowsLoss else { return (found.text, found.line, found.fields) }
+      let problem: TextError = .loss(
+        "the value has a variable or a command, which an import does not expand; put a literal"
+          + " value in single quotes", accepted: "store the text as it is")
+      return (found.text, found.line, .failure(problem))
     }
     guard let (text, line) = try splitter.next(&input) else { return nil }
     let fields = Result { () throws(TextError) in try self.fields(of: text.bytes) }
@@ -165,16 +197,20 @@ struct ImportReader {
     if !hasObjects, case .success(let first) = fields {
       hasObjects = true
       if isDetected, format == .json { decoder.format = .of(firstRecord: first) }
+      if format == .etcd, !first.contains(where: { $0.name == "value" }) {
+        // etcd omits an empty value, and only a later value tells that from `--keys-only`.
+        let rest: [UInt8] = try input.lookahead(limit: RecordText.maximumBytes)
+        decoder.hasValues = rest.indices.contains { rest[$0...].starts(with: #""value":"#.utf8) }
+      }
     }
-    return record(text, line: line, fields)
+    return (text, line, fields)
   }
 
-  private mutating func record(
-    _ text: RecordText, line: Int, _ fields: Result<[JSON.Member], TextError>
-  ) -> ImportRecord {
+  /// Returns `nil` for a record that is skipped.
+  private mutating func record(_ text: RecordText, line: Int, _ fields: Fields) -> ImportRecord? {
     var key: Bytes?
     let ordinal: Int? = splitter.layout == .lines ? nil : count
-    let content = Result { () throws(TextError) in
+    let decoded = Result { () throws(TextError) -> TransferLine? in
       guard !text.isOversized else {
         throw TextError(
           "the record is longer than \(Measure.grouped(RecordText.maximumBytes)) bytes; it was"
@@ -192,6 +228,12 @@ struct ImportReader {
         JSON.object(members).write(into: &value)
       }
       return TransferLine(key: own, value: Bytes(value), expiry: nil)
+    }
+    let content: Result<TransferLine, TextError>
+    switch decoded {
+    case .success(nil): return nil
+    case .success(let line?): content = .success(line)
+    case .failure(let error): content = .failure(error)
     }
     return ImportRecord(
       line: line, ordinal: ordinal,
@@ -227,22 +269,9 @@ struct ImportReader {
 
   /// The messages to print after the last record.
   var warnings: [String] {
-    var warnings: [String] = rowKeys?.warnings ?? decoder.warnings
-    if splitter.isPartial {
-      warnings.append(
-        "the etcd response has \"more\": true, so it lacks keys; run etcdctl without --limit")
-    }
-    if table?.assumesNoHeader == true {
-      warnings.append(
-        "no header was found, so the first row was read as a record; --header yes skips it, and"
-          + " --key COLUMN stores each row as a JSON object")
-    }
+    var warnings: [String] = []
     if paddedCount > 0 {
       warnings.append("spaces around cells were kept in \(Measure.records(paddedCount))")
-    }
-    if assignments.unexpandedCount > 0 {
-      let records = Measure.records(assignments.unexpandedCount)
-      warnings.append("variables and commands were not expanded in \(records)")
     }
     if isDetected, format == .jsonl, !hasObjects, !hasDamagedJSON, count > 1 {
       warnings.append("no line is a JSON object; use --format csv, --format tsv or --format env")
@@ -250,9 +279,7 @@ struct ImportReader {
     if alternative == .env {
       warnings.append("the file was read as a table; for NAME=VALUE lines, use --format env")
     }
-    let lacksRecord =
-      splitter.layout == .responses
-      ? !hasObjects : [.json, .jsonl].contains(format) && count == 2 && hasObjects
+    let lacksRecord = [.json, .jsonl].contains(format) && count == 2 && hasObjects
     if alternative == .object || isDetected && lacksRecord && !decoder.hasValues {
       warnings.append("no record was found; if each field is a key, use --format object")
     }

@@ -23,6 +23,8 @@ struct Importer {
     /// The record counts as imported, but only a holder has it so far.
     case held
     case expired
+    /// The key exists, and the import keeps existing keys.
+    case existing
     /// `isOutage` is whether the cluster was unavailable or the put timed out.
     case failed(String, isPermanent: Bool, isOutage: Bool = false)
     case unknown(String, isOutage: Bool = false)
@@ -42,7 +44,7 @@ struct Importer {
 
     var after: KeyState {
       switch result {
-      case .imported, .held, .expired: before
+      case .imported, .held, .expired, .existing: before
       case .failed, .refused, .denied: max(before, .failed)
       case .unknown: .unknown
       }
@@ -55,15 +57,13 @@ struct Importer {
 
   let retryFile: RetryFile
   private var failures = ImportFailures()
-  private(set) var siblings = ImportedSiblings()
   /// Whether permission for a record was denied.
   private(set) var wasDenied = false
   private let parallel: Int
   private let put: @Sendable (TransferLine) async -> PutResult
   private let supervisor: PutSupervisor
   private var hasReportedOutage = false
-  private let keepsSiblings: () async -> Bool
-  private var isSiblingKeyspace: Bool?
+  private let keepsSiblings: Bool
   /// The latest record of each key that is in flight. It has at most `parallel` entries.
   private var latest: [Bytes: (number: Int, task: Task<Completion, Never>)] = [:]
   /// The keys with a failed record, by hash. Limited like the saved records.
@@ -75,6 +75,7 @@ struct Importer {
     var imported = 0
     var held = 0
     var expired = 0
+    var existing = 0
     /// The records that did not fail but are saved for the retry.
     var retried = 0
     /// The line that explains why the input was not read to its end.
@@ -82,9 +83,8 @@ struct Importer {
   }
 
   init(
-    parallel: Int, timeout: Duration, retryFile: RetryFile,
-    put: @escaping @Sendable (TransferLine) async -> PutResult,
-    keepsSiblings: @escaping () async -> Bool
+    parallel: Int, timeout: Duration, retryFile: RetryFile, keepsSiblings: Bool,
+    put: @escaping @Sendable (TransferLine) async -> PutResult
   ) {
     self.parallel = parallel
     self.retryFile = retryFile
@@ -98,16 +98,19 @@ struct Importer {
   mutating func run(_ reader: inout ImportReader, share: () -> Double?) async {
     var number = 0
     var readError: (any Error)?
+    // In a `.env` file, a later assignment is meant to replace an earlier one.
+    let acceptsRepeats: Bool = keepsSiblings || reader.allowsLoss || reader.format == .env
+    var siblings: SiblingFilter = SiblingFilter()
     await withTaskGroup(of: (Int, ImportRecord, Completion).self) { group in
       var inFlight: (records: Int, bytes: Int) = (0, 0)
       do {
-        while let record = try reader.next() {
+        while let record = try acceptsRepeats ? reader.next() : siblings.next(from: &reader) {
           inFlight = (inFlight.records + 1, inFlight.bytes + record.valueBytes)
           while inFlight.records > parallel || inFlight.bytes > Self.windowBytes,
             let (number, record, completion) = await group.next()
           {
             inFlight = (inFlight.records - 1, inFlight.bytes - record.valueBytes)
-            await finish(number, record, completion, reader)
+            finish(number, record, completion, reader)
           }
           number += 1
           let task = start(number, record)
@@ -118,7 +121,7 @@ struct Importer {
         readError = error
       }
       for await (number, record, completion) in group {
-        await finish(number, record, completion, reader)
+        finish(number, record, completion, reader)
       }
     }
     progress.clear()
@@ -142,13 +145,12 @@ struct Importer {
       }
     }
     if let key = record.key { latest[key] = (number, task) }
-    if case .success(let line) = record.content, !line.key.isEmpty { siblings.add(line.key) }
     return task
   }
 
   private mutating func finish(
     _ number: Int, _ record: ImportRecord, _ completion: Completion, _ reader: ImportReader
-  ) async {
+  ) {
     if let key = record.key {
       if latest[key]?.number == number { latest[key] = nil }
       if completion.after != .clean, failedKeys.count < ImportFailures.maximumKept {
@@ -165,12 +167,10 @@ struct Importer {
       problem = .init(text, isPermanent: false)
       wasDenied = true
     case .expired: tally.expired += 1
+    case .existing: tally.existing += 1
     case .imported, .held:
       if case .held = completion.result { tally.held += 1 }
-      if completion.before != .clean, isSiblingKeyspace == nil {
-        isSiblingKeyspace = await keepsSiblings()
-      }
-      let before = isSiblingKeyspace == true ? .clean : completion.before
+      let before = keepsSiblings ? .clean : completion.before
       if before == .unknown {
         problem = .init(
           "the record was written, but an earlier record for its key has an unknown outcome and"
@@ -207,6 +207,9 @@ struct Importer {
     if tally.expired > 0 {
       text += ", \(Measure.grouped(tally.expired)) left out as already expired"
     }
+    if tally.existing > 0 {
+      text += ", \(Measure.grouped(tally.existing)) left out because the key exists"
+    }
     text += failures.summary(path: path, command: command, isSaveRequested: retryFile.isRequested)
     if tally.held > 0 {
       text += "\n" + Context.heldNote("the nodes hold \(Measure.records(tally.held))")
@@ -216,9 +219,10 @@ struct Importer {
       + " the last record for each key still wins after the retry"
   }
 
-  static func put(_ record: TransferLine, _ client: Client, _ options: CallOptions) async
-    -> PutResult
-  {
+  static func put(
+    _ record: TransferLine, if condition: KVCommand.Condition = .always, _ client: Client,
+    _ options: CallOptions
+  ) async -> PutResult {
     var options = options
     if let expiry = record.expiry {
       let now = SystemClock.wallMilliseconds()
@@ -231,13 +235,14 @@ struct Importer {
     }
     let deadline: Instant = SystemClock.instant() + options.timeout
     let outcome = await client.perform(
-      .mutate(key: record.key, .put(value: record.value)), options)
+      .mutate(key: record.key, .put(value: record.value, condition: condition)), options)
     return result(of: outcome, hasUsedTimeout: SystemClock.instant() >= deadline)
   }
 
   static func result(of outcome: Outcome, hasUsedTimeout: Bool) -> PutResult {
     switch outcome {
     case .applied(.written, _), .stored: return outcome.isHeld ? .held : .imported
+    case .applied(.conditionFailed, _): return .existing
     default: break
     }
     if let denial = outcome.denial {

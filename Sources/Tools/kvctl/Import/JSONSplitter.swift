@@ -20,6 +20,8 @@ struct JSONSplitter {
   let layout: Layout
   /// Whether an etcd response had `"more": true`.
   private(set) var isPartial = false
+  /// Whether the input has a member that only an etcd response has.
+  private(set) var hasResponse: Bool = false
   private var containers: [Container] = []
   private var needsComma = false
 
@@ -100,8 +102,14 @@ struct JSONSplitter {
   private mutating func readMember(_ input: inout ImportInput) throws {
     let name = String(decoding: try Self.name(&input).bytes, as: UTF8.self)
     guard name != #""key""# else { throw TextError("expected an etcd response, found a record") }
-    if name == #""kvs""#, try enter(.array, &input) { return }
+    if name == #""kvs""#, try enter(.array, &input) {
+      hasResponse = true
+      return
+    }
     let value = try Self.value(&input).text.bytes
+    if name == #""header""#, case .object(let fields)? = try? JSON(parsing: value) {
+      hasResponse = hasResponse || fields.contains { $0.name == "revision" }
+    }
     if name == #""more""#, value.elementsEqual("true".utf8) { isPartial = true }
     needsComma = true
   }

@@ -15,52 +15,55 @@ enum ImportFormat: String, CaseIterable, Sendable {
   }
 }
 
-/// Converts the fields of records to keys and values, and collects warnings about ignored data.
+extension TextError {
+  /// The failure of input that cannot be stored as it was meant. `accepted` is the effect of
+  /// `--allow-loss`.
+  static func loss(_ problem: String, accepted: String) -> TextError {
+    TextError("\(problem), or use --allow-loss to \(accepted)")
+  }
+}
+
+/// Converts the fields of records to keys and values. A record fails if a part of it would be lost.
 struct RecordDecoder {
   var format: ImportFormat
-  private var ignored: [String] = []
-  private var hasMoreIgnored = false
-  /// The format to which an ignored field belongs.
-  private var suggestion: ImportFormat?
-  /// The number of records with an etcd lease or with Consul flags.
-  private var annotatedCount = 0
-  /// The number of arrays and objects that were stored as JSON text.
-  private var nestedCount = 0
+  var allowsLoss: Bool = false
   private(set) var hasConsulResponse = false
-  private var hasRecords = false
-  private(set) var hasValues = false
-
-  /// Limits the number of names in the warning.
-  private static let maximumNames = 10
+  /// Whether the input is known to have a record with a value.
+  var hasValues = false
 
   init(format: ImportFormat) { self.format = format }
 
   /// The fields that determine a record.
   private struct Known {
     var key, value, keyFlag, valueFlag, commonFlag, expiry: JSON?
+    var isDeletion: Bool = false
+    /// The names of the other fields that hold data.
+    var others: [String] = []
   }
 
   /// Sets `key` as soon as it is known, so that the caller has it even if the record is invalid.
-  /// `source` is the record as it is written.
+  /// `source` is the record as it is written. Returns `nil` for a deletion that may be skipped.
   mutating func decode(
     _ fields: [JSON.Member], source: [UInt8], key: inout Bytes?
-  ) throws(TextError) -> TransferLine {
+  ) throws(TextError) -> TransferLine? {
     let known = try collect(normalized(fields))
     let common = try Self.flag("base64", known.commonFlag)
     let isKeyEncoded = try Self.flag("key_base64", known.keyFlag) || common || format == .etcd
+    if known.value == nil, !known.others.isEmpty, !known.isDeletion, isPlainJSON {
+      key = try? bytes("key", known.key, isBase64: isKeyEncoded)
+      throw TextError("the field \"value\" is missing; to store each whole object, use --key FIELD")
+    }
     let decodedKey = try bytes("key", known.key, isBase64: isKeyEncoded)
     key = decodedKey
     let isValueEncoded = try Self.flag("value_base64", known.valueFlag) || common || isForeign
-    hasRecords = true
     hasValues = hasValues || known.value != nil
+    if !allowsLoss, let loss: TextError = loss(in: known) { throw loss }
+    if known.isDeletion { return nil }
     // etcd omits an empty value.
     var value = known.value ?? (format == .etcd ? .text("") : nil)
     switch value {
     case nil, .text: break
     case .null: throw TextError("the value is null; use \"\" for an empty value")
-    case .array where !isValueEncoded, .object where !isValueEncoded:
-      nestedCount += 1
-      fallthrough
     default:
       if !isValueEncoded { value = .text(Self.text(ofField: ["value", "Value"], in: source)) }
     }
@@ -69,7 +72,36 @@ struct RecordDecoder {
       expiry: try Self.expiry(known.expiry))
   }
 
+  private var isPlainJSON: Bool { format == .json || format == .jsonl }
   private var isForeign: Bool { format == .etcd || format == .consul }
+
+  private func loss(in record: Known) -> TextError? {
+    if record.isDeletion {
+      return .loss("the record is a deletion; repeat it with 'kvctl del'", accepted: "skip it")
+    }
+    if format == .etcd, !hasValues {
+      return .loss(
+        "no record has a value; run etcdctl without --keys-only", accepted: "store empty values")
+    }
+    let names: [String] = record.others
+    guard !names.isEmpty, record.value != nil || format == .etcd else { return nil }
+    let remedy: String =
+      if isPlainJSON, names.contains(where: ["create_revision", "mod_revision"].contains) {
+        "if the records come from etcd, decode their base64 text with --format etcd"
+      } else if isPlainJSON, names.contains("flags") {
+        "if the records come from Consul, decode their base64 text with --format consul"
+      } else if format == .etcd, names.contains("lease") {
+        "the key would never expire; copy leases with 'kvctl etcd import'"
+      } else if names.contains(where: { $0.lowercased() == "ttl" }) {
+        "the key would never expire; give its expiry time as \"\(TransferLine.expiryName)\""
+      } else if isForeign {
+        "remove such fields"
+      } else {
+        "store each whole record with --key NAME"
+      }
+    return .loss(
+      "\(RowKeys.list(names)) cannot be stored: \(remedy)", accepted: "ignore such fields")
+  }
 
   /// Returns the first of the named fields that a valid JSON record has, as it is written.
   static func text(ofField names: [String], in record: [UInt8]) -> String {
@@ -102,7 +134,9 @@ struct RecordDecoder {
   /// names for a base64 value, but its records have further fields.
   private mutating func normalized(_ fields: [JSON.Member]) throws(TextError) -> [JSON.Member] {
     func has(_ name: String) -> Bool { fields.contains { $0.name == name } }
-    guard has("Key"), !has("key") else { return fields }
+    guard let key: JSON = fields.first(where: { $0.name == "Key" })?.value, !has("key") else {
+      return fields
+    }
     if format == .consul || format != .etcd && has("Flags") && has("ModifyIndex") {
       hasConsulResponse = true
       return [.init("value_base64", .bool(true))] + fields.compactMap { consulField($0) }
@@ -113,22 +147,26 @@ struct RecordDecoder {
         "the field \"key\" is missing; rename \"Key\" and \"Value\" to lowercase, or use --format"
           + " consul if the records come from Consul")
     }
-    return fields.map { $0.name == "Name" ? $0 : .init($0.name.lowercased(), $0.value) }
+    // An entry of a hash table repeats its key as `Name`.
+    return fields.filter { $0.name != "Name" || $0.value != key }
+      .map { $0.name == "Name" ? $0 : .init($0.name.lowercased(), $0.value) }
   }
 
   /// Translates a field of Consul's HTTP API, which writes an empty value as null.
-  private mutating func consulField(_ field: JSON.Member) -> JSON.Member? {
+  private func consulField(_ field: JSON.Member) -> JSON.Member? {
     switch field.name {
     case "Key": return .init("key", field.value)
     case "Value": return .init("value", field.value == .null ? .text("") : field.value)
-    case "Flags": if field.value != .integer(0) { annotatedCount += 1 }
+    case "Flags" where field.value == .integer(0): break
+    case "Namespace" where field.value == .text("default"): break
+    case "Partition" where field.value == .text("default"): break
     case "CreateIndex", "ModifyIndex", "LockIndex": break
     default: return field
     }
     return nil
   }
 
-  private mutating func collect(_ fields: [JSON.Member]) throws(TextError) -> Known {
+  private func collect(_ fields: [JSON.Member]) throws(TextError) -> Known {
     var known = Known()
     for field in fields {
       func set(_ slot: inout JSON?) throws(TextError) {
@@ -145,23 +183,21 @@ struct RecordDecoder {
       // `kvnode export` writes this field for the operator who reviews its output.
       case ("written_at_ms", _): break
       case ("create_revision", .etcd), ("mod_revision", .etcd), ("version", .etcd): break
+      case ("deleted", _) where field.value == .bool(true):
+        known.isDeletion = !fields.contains { $0.name == "value" }
+        known.others.append(field.name)
       case ("lease", .etcd), ("flags", .consul):
-        if ![.integer(0), .text("0"), .null].contains(field.value) { annotatedCount += 1 }
-      default: ignore(field.name)
+        if ![.integer(0), .text("0"), .null].contains(field.value) {
+          known.others.append(field.name)
+        }
+      case ("namespace", .consul), ("partition", .consul):
+        if ![.text("default"), .text(""), .null].contains(field.value) {
+          known.others.append(field.name)
+        }
+      default: if ![.text(""), .null].contains(field.value) { known.others.append(field.name) }
       }
     }
     return known
-  }
-
-  private mutating func ignore(_ name: String) {
-    if format != .csv, format != .tsv {
-      if ["create_revision", "mod_revision", "lease"].contains(name) { suggestion = .etcd }
-      if name == "flags" { suggestion = suggestion ?? .consul }
-    }
-    guard !hasMoreIgnored else { return }
-    let shown: String = RowKeys.shown(name)
-    guard !ignored.contains(shown) else { return }
-    if ignored.count < Self.maximumNames { ignored.append(shown) } else { hasMoreIgnored = true }
   }
 
   private static func flag(_ name: String, _ json: JSON?) throws(TextError) -> Bool {
@@ -196,37 +232,5 @@ struct RecordDecoder {
       throw TextError(
         "the field \"\(TransferLine.expiryName)\" is not a time in milliseconds since 1970")
     }
-  }
-
-  var warnings: [String] {
-    var warnings: [String] = []
-    if !ignored.isEmpty {
-      let names = ignored.map { "\"\($0)\"" }.joined(separator: ", ")
-      let remedy = suggestion.map {
-        "; if the records come from \($0 == .etcd ? "etcd" : "Consul"), their base64 text was not"
-          + " decoded: import them with --format \($0)"
-      }
-      warnings.append(
-        "unknown fields were ignored: \(names)\(hasMoreIgnored ? " and others" : "")\(remedy ?? "")"
-      )
-    }
-    if !ignored.isEmpty, !hasValues, format == .json || format == .jsonl {
-      warnings.append("no record has a value; to store each whole object, use --key FIELD")
-    }
-    if annotatedCount > 0 {
-      let records = Measure.records(annotatedCount)
-      warnings.append(
-        format == .etcd
-          ? "etcd leases are not imported: \(records) with a lease will not expire"
-          : "Consul flags are not imported: the flags of \(records) were ignored")
-    }
-    if nestedCount > 0 {
-      warnings.append(
-        "arrays and objects were stored as JSON text in \(Measure.records(nestedCount))")
-    }
-    if format == .etcd, hasRecords, !hasValues {
-      warnings.append("all values are empty; check that etcdctl ran without --keys-only")
-    }
-    return warnings
   }
 }

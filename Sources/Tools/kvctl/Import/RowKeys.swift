@@ -4,14 +4,14 @@ internal import KVText
 
 /// Finds the key of each row of an ordinary table, as `kvctl import --key` does.
 struct RowKeys {
-  /// The number of keys whose repetition is detected. Their hashes take 64 MiB.
-  private static let maximumRemembered: Int = 3_000_000
-
   let column: String
   private let prefix: Bytes
+  /// The number of keys whose repetition is detected. Their hashes take up to 512 MiB. Further rows
+  /// fail, unless `allowsLoss` is set.
+  var maximumRemembered: Int = 25_000_000
+  var allowsLoss: Bool = false
   /// The first line and the position of each key, by its hash.
   private var places: [UInt64: (line: UInt32, ordinal: UInt32)] = [:]
-  private var hasUnremembered: Bool = false
 
   init(column: String, prefix: Bytes = Bytes()) {
     self.column = column
@@ -54,17 +54,14 @@ struct RowKeys {
       throw TextError(
         "the key \"\(Self.shown(text))\" repeats that of \(place), which a retry would replace")
     }
-    if places.count < Self.maximumRemembered {
+    if places.count < maximumRemembered {
       places[hash] = (UInt32(clamping: line), UInt32(clamping: ordinal ?? 0))
-    } else {
-      hasUnremembered = true
+    } else if !allowsLoss {
+      throw .loss(
+        "a repeated key cannot be detected after \(Measure.grouped(maximumRemembered)) rows; split"
+          + " the input", accepted: "let the last row for a key win")
     }
     return key
-  }
-
-  var warnings: [String] {
-    let count: String = Measure.grouped(Self.maximumRemembered)
-    return hasUnremembered ? ["only repetitions of the first \(count) keys were detected"] : []
   }
 
   /// Lists column names for a message.

@@ -7,8 +7,8 @@ struct TableSchema {
   private var columns = ["key", "value"]
   /// The lines that give a file of failed rows the same schema.
   private(set) var prologue: [[UInt8]] = []
-  /// Whether the first row was taken as a record although `--header` was not given.
-  private(set) var assumesNoHeader = false
+  /// Whether the first row could be a header as well as a record.
+  private(set) var isHeaderUnknown = false
   /// The cells of a detected header. A row that repeats them may be a record or a second header.
   private var header: [[UInt8]]?
   /// The positions of the columns without a name, if each row is stored as a whole.
@@ -16,11 +16,6 @@ struct TableSchema {
 
   static let delimiters = Array(",;\t|".utf8)
   private static let sampleRows = 20
-  /// A first row that consists of these words could be a header as well as a record.
-  private static let headerWords: Set = [
-    "k", "v", "keys", "values", "val", "name", "id", "path", "setting", "property", "parameter",
-    "variable", "field", "data", "content", "text",
-  ]
 
   /// Whether the input starts with a `sep=` line or has a header in its first rows.
   static func isRecognized(_ start: [UInt8]) -> Bool {
@@ -96,14 +91,8 @@ struct TableSchema {
     if hasHeader == true {
       _ = try splitter.next(&input)
       if names.first == "value" || names.last == "key" { columns.reverse() }
-    } else if hasHeader == nil, !names.isEmpty {
-      guard !names.contains(where: columns.contains), !Self.headerWords.isSuperset(of: names) else {
-        throw TextError(
-          "the first row could be a header or a record; name the columns key and value, or use"
-            + " --header yes or --header no. To store each row as a JSON object, use --key COLUMN")
-      }
-      assumesNoHeader = true
     }
+    isHeaderUnknown = hasHeader == nil && !names.isEmpty
     prologue.append(Array(columns[0].utf8) + [splitter.delimiter] + columns[1].utf8)
   }
 

@@ -20,6 +20,7 @@ enum ReadCommands {
       ("kvctl get greeting --meta -o json", "include the version, node and term"),
       ("kvctl get cart -k carts --context", "also print the token for 'put --context'"),
       ("kvctl get greeting --replicas", "show the version and value on each replica"),
+      ("kvctl get greeting --from-backup monday", "read a backup without restoring it"),
     ],
     positionals: [Positional("KEY", repeats: true, "keys to read")],
     flags: [
@@ -34,7 +35,8 @@ enum ReadCommands {
         "also print a context token. Pass the token to 'put --context' to replace the values that"
           + " were read. Needs a single key in an ap keyspace that keeps siblings"),
       ReplicaRecords.flag,
-    ] + Kvctl.readFlags + [Kvctl.pendingFlag, Kvctl.sessionFlag, Kvctl.hexFlag, Kvctl.metaFlag],
+    ] + SnapshotPages.backupFlags + Kvctl.readFlags
+      + [Kvctl.pendingFlag, Kvctl.sessionFlag, Kvctl.hexFlag, Kvctl.metaFlag],
     notes: [
       "Exits with 3 if a key does not exist.",
       "On a terminal, control characters and invalid UTF-8 are escaped, such as \\x1b.",
@@ -48,7 +50,6 @@ enum ReadCommands {
       "prefix": "to read a range of keys, use 'kvctl scan PREFIX'",
       "from-key": "to read a range of keys, use 'kvctl scan --from KEY'",
       "keys-only": "to list keys, use 'kvctl scan --keys-only'",
-      "from-backup": "to read a backup, use 'kvctl scan KEY --from-backup PATH'",
     ]
   ) { context in
     var keys: [Bytes] = []
@@ -58,8 +59,11 @@ enum ReadCommands {
     {
       throw UsageError("--\(flag) cannot be used together with --atomic")
     }
-    if context.settings.isOn("replicas") { return try await ReplicaRecords.show(keys, context) }
+    if context.settings.isOn("replicas"), !context.isOffline {
+      return try await ReplicaRecords.show(keys, context)
+    }
     if context.isRaw, keys.count > 1 { throw UsageError("--raw requires a single key") }
+    if context.isOffline { return try await getFromBackup(keys, context) }
     if let revision = try context.revision(excluding: ["context", "pending", "atomic"]) {
       return try await getAtRevision(keys, revision, context)
     }
@@ -104,18 +108,34 @@ enum ReadCommands {
         members.append(.init("context", .text(token)))
         if context.form != .json { Console.err("context: \(token)") }
       }
-      let records = ShownRecord.all(key, found)
-      for record in records { record.printExpiry(context) }
-      if records.count > 1, context.isRaw {
-        throw KVError(
-          .rejected, .conditionFailed,
-          "--raw requires a single value, but key '\(context.cell(key))' has \(records.count)"
-            + " siblings; list them with 'kvctl siblings' or merge them with 'kvctl resolve'")
-      }
-      if records.count > 1 { return showSiblings(records, members, context) }
-      return show(records.first, key, members, context)
+      return try show(all: ShownRecord.all(key, found), key, members, context)
     default: throw KVError(outcome)
     }
+  }
+
+  private static func getFromBackup(_ keys: [Bytes], _ context: Context) async throws -> ExitCode {
+    var pages: SnapshotPages? = try await SnapshotPages(keys: Set(keys), context)
+    var found: [Bytes: [ShownRecord]] = [:]
+    while let page: [ShownRecord] = try pages?.next() {
+      for record in page { found[record.key, default: []].append(record) }
+    }
+    guard keys.count == 1 else { return showSeveral(keys, keys.map { found[$0] ?? [] }, context) }
+    return try show(all: found[keys[0]] ?? [], keys[0], [], context)
+  }
+
+  /// Prints the values of one key.
+  private static func show(
+    all records: [ShownRecord], _ key: Bytes, _ more: [JSON.Member], _ context: Context
+  ) throws(KVError) -> ExitCode {
+    for record in records { record.printExpiry(context) }
+    guard records.count > 1 else { return show(records.first, key, more, context) }
+    guard !context.isRaw else {
+      throw KVError(
+        .rejected, .conditionFailed,
+        "--raw requires a single value, but key '\(context.cell(key))' has \(records.count)"
+          + " siblings; list them with 'kvctl siblings' or merge them with 'kvctl resolve'")
+    }
+    return showSiblings(records, more, context)
   }
 
   /// Reads with transactions. Returns `nil` unless `--atomic` is set, or `--meta` is set and the

@@ -7,14 +7,17 @@ internal import KVCommand
 internal import KVCommandLine
 internal import KVRestore
 
-/// The records of `scan` and `export` with `--snapshot` or `--from-backup`.
+/// The records of a read with `--snapshot` or `--from-backup`. A copy continues on its own.
 struct SnapshotPages {
-  static let flags: [Flag] = [
-    Flag(
-      "snapshot", isSetting: false,
-      "read a cp keyspace of any size at one instant. This needs the role admin, because it briefly"
-        + " pauses the cluster's writes"),
-    BackupLocation.rateFlag,
+  static let flags: [Flag] =
+    [
+      Flag(
+        "snapshot", isSetting: false,
+        "read a cp keyspace of any size at one instant. This needs the role admin, because it"
+          + " briefly pauses the cluster's writes"),
+      BackupLocation.rateFlag,
+    ] + backupFlags
+  static let backupFlags: [Flag] = [
     Flag(
       "from-backup", value: "PATH", isSetting: false,
       "read the keyspace from a backup instead of a cluster: a directory, a file, s3://BUCKET/KEY"
@@ -29,6 +32,7 @@ struct SnapshotPages {
 
   private static let refusedFlags: [String] = [
     "desc", "token", "pending", "revision", "atomic", "consistency", "after", "max-age",
+    "replicas", "context", "session",
   ]
 
   /// The number of keys. With a limit, it can be lower than the number in the range.
@@ -36,12 +40,20 @@ struct SnapshotPages {
   let keyspaces: [String]
   private var records: SnapshotRecords
 
+  /// Reads exactly these keys, of which there is at least one.
+  init?(keys: Set<Bytes>, _ context: Context) async throws {
+    let range: KeyRange = KeyRange(
+      from: keys.min() ?? Bytes(), to: keys.max().flatMap { KeyOrder.successor(of: $0) })
+    try await self.init(range, keys: keys, context)
+  }
+
   /// Returns `nil` if the command has neither flag.
   ///
   /// - Parameter limit: The number of keys after which the caller stops.
-  init?(_ range: KeyRange, keepsValues: Bool = true, limit: Int = .max, _ context: Context)
-    async throws
-  {
+  init?(
+    _ range: KeyRange, keys: Set<Bytes>? = nil, keepsValues: Bool = true, limit: Int = .max,
+    _ context: Context
+  ) async throws {
     let settings: Settings = context.settings
     let backup: String? = settings.text("from-backup")
     guard backup != nil || settings.isOn("snapshot") else { return nil }
@@ -58,6 +70,7 @@ struct SnapshotPages {
       try ArchiveFile.temporary(copyOf: "the records", size: "all of them")
     }
     spool.keepsValues = keepsValues
+    spool.keys = keys
     spool.limit = limit
     if let backup {
       let location: BackupLocation = try BackupLocation(context, path: backup)

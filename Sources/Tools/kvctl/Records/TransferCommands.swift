@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVClient
 internal import KVClientCore
+internal import KVCommand
 internal import KVCommandLine
 internal import KVText
 
@@ -17,6 +18,7 @@ enum TransferCommands {
       ("kvctl import users.csv --key id", "store each row of a table as a JSON object"),
       ("kvctl import app.env", "import NAME=VALUE lines"),
       ("etcdctl get '' --prefix -w json | kvctl import", "copy all keys from etcd"),
+      ("kvctl import data.jsonl --if-absent", "add only the keys that do not exist"),
       ("kvctl import data.jsonl.failed", "retry the lines that failed earlier"),
     ],
     positionals: [
@@ -35,8 +37,15 @@ enum TransferCommands {
         "key-prefix", value: "PREFIX", isSetting: false, "with --key, put PREFIX before each key"),
       Flag(
         "header", value: "WHETHER", isSetting: false,
-        "yes or no: whether the first row of a table is a header. By default it is a header if it"
+        "yes or no: whether the first row of a table is a header. It is required unless that row"
           + " names the columns key and value"),
+      Flag(
+        "if-absent", isSetting: false,
+        "skip the keys that exist, so that the first record for a key wins. Needs a cp keyspace"),
+      Flag(
+        "allow-loss", isSetting: false,
+        "accept input that cannot be stored completely, such as unknown fields, leases, siblings"
+          + " or a partial etcd response"),
       Flag(
         "parallel", value: "N", default: "128",
         "number of requests in flight, 1 to 1000, with at most 2 MiB of values in all"),
@@ -54,9 +63,10 @@ enum TransferCommands {
         + " already expired are skipped and counted.",
       "A value that is a number, a boolean, an array or an object is stored as its JSON text. The"
         + " format object is one JSON object whose fields are the keys.",
-      "The last record for a key wins. In a keyspace that keeps siblings, every record becomes a"
-        + " sibling instead. With --key, a row fails if its key is missing or repeats an earlier"
-        + " one.",
+      "The last record for a key wins, but consecutive records with different values count as"
+        + " siblings. In a keyspace that keeps siblings, every record becomes a sibling. With"
+        + " --key, a row fails if its key is missing or repeats an earlier one.",
+      "Without --allow-loss, a record fails and is not written if a part of it would be lost.",
       "Exits with 1 if any record failed or the input is incomplete, and with 7 if permission for"
         + " any record was denied.",
     ]
@@ -74,12 +84,11 @@ enum TransferCommands {
       prefix: "kvctl: the import was interrupted (records imported: ",
       suffix: "); you can repeat it with the same input")
     defer { InterruptionNote.disable() }
-    // Endpoints of two clusters and invalid credentials end the import. Any other failure is
-    // reported for each record.
-    do throws(KVError) {
-      _ = try await client.keyspaces(options: context.baseOptions)
-    } catch {
-      if error.kind == .invalidArgument || error.kind == .permissionDenied { throw error }
+    let keyspace: KeyspaceDescriptor? = try await target(options.keyspace, context)
+    let condition: KVCommand.Condition = settings.isOn("if-absent") ? .ifAbsent : .always
+    if settings.isOn("if-absent"), keyspace?.mode == .ap {
+      throw UsageError(
+        "--if-absent needs a cp keyspace, but '\(options.keyspace)' is an ap keyspace")
     }
     try BinaryInput.check(
       try file.peekUndecoded(count: BinaryInput.sampleBytes), name: path == "-" ? "the input" : path
@@ -90,16 +99,18 @@ enum TransferCommands {
         try ImportReader(input, path: path, format: format, hasHeader: hasHeader, keys: $0)
       }
       ?? ImportReader(input, path: path, format: format, hasHeader: hasHeader)
+    reader.allowsLoss = settings.isOn("allow-loss")
     let given = settings.text("failures")
     let isInput = given.map { $0 != "-" && file.isSameFile(as: $0) } ?? false
     let retryFile = RetryFile(input: path, given: given, isInput: isInput)
-    var importer = Importer(parallel: parallel, timeout: context.timeout, retryFile: retryFile) {
-      let result = await Importer.put($0, client, options)
+    // If the keyspace is unknown, assume the case in which a value could be lost.
+    var importer = Importer(
+      parallel: parallel, timeout: context.timeout, retryFile: retryFile,
+      keepsSiblings: keyspace?.keepsSiblings ?? false
+    ) {
+      let result = await Importer.put($0, if: condition, client, options)
       if case .imported = result { InterruptionNote.increment() }
       return result
-    } keepsSiblings: {
-      // If the lookup fails, assume the case in which a retry could lose the last value.
-      (try? await context.keepsSiblings()) ?? false
     }
     await importer.run(&reader) { file.size.map { Double(file.bytesRead) / Double(max(1, $0)) } }
     for warning in reader.warnings { Console.err(warning) }
@@ -112,10 +123,22 @@ enum TransferCommands {
     Console.err(importer.summary(path: kept, command: again))
     _ = try saved.get()
     if importer.wasDenied { return .notAuthorised }
-    if importer.siblings.count > 0, try await !context.keepsSiblings() {
-      Console.err(importer.siblings.warning(in: options.keyspace))
-    }
     return importer.isComplete ? .ok : .other
+  }
+
+  /// Endpoints of two clusters and invalid credentials end the import. Any other failure returns
+  /// `nil`, and is reported for each record.
+  private static func target(_ name: String, _ context: Context) async throws(KVError)
+    -> KeyspaceDescriptor?
+  {
+    var options: CallOptions = context.baseOptions.core()
+    options.keyspace = name
+    do {
+      return try await context.client.mapWithKeyspace(options).keyspace(named: name)
+    } catch {
+      if error.kind == .invalidArgument || error.kind == .permissionDenied { throw error }
+      return nil
+    }
   }
 
   private static func rowKeys(_ context: Context) throws(UsageError) -> RowKeys? {
@@ -134,36 +157,44 @@ enum TransferCommands {
       ("kvctl export - | gzip > data.gz", "export to standard output"),
       ("kvctl export data.jsonl --snapshot", "export the records of one instant"),
       ("kvctl export data.jsonl --from-backup monday", "export from a backup"),
+      ("kvctl export --key user/1 --from-backup monday | kvctl import", "restore one key"),
     ],
     positionals: [
       Positional("FILE", optional: true, "output file, or - for standard output (the default)")
     ],
     flags: [
       Flag("prefix", value: "PREFIX", isSetting: false, "export only keys that start with PREFIX"),
+      Flag(
+        "key", value: "KEY", repeats: true, isSetting: false,
+        "export only this key, and exit with 3 if it does not exist. Can be repeated"),
+      Flag(
+        "allow-loss", isSetting: false,
+        "export only strings: skip Redis collections and the keys that have a lease"),
       Kvctl.keyspaceFlag,
     ] + Kvctl.readFlags + SnapshotPages.flags,
     notes: [
       "Without --snapshot, a record that changes during the export has its old or its new value."
         + " FILE is replaced only after all records are written, so a failed export leaves it"
-        + " unchanged.",
+        + " unchanged. FILE gets the mode 0600, and its extension must not name another format.",
       SnapshotPages.note,
       "An export covers one keyspace. The other keyspaces are named on standard error.",
       "If a key in an ap keyspace has siblings, each is exported as a separate line. To preserve"
         + " them, import the file into a keyspace that keeps siblings; other keyspaces keep one"
         + " value per key. A value with a time to live has the field \"expires_at_ms\", its expiry"
-        + " time in milliseconds since 1970. Keys that have a lease are skipped and counted.",
-      "Redis hashes, lists, sets, sorted sets and streams are skipped and counted too. A backup"
-        + " includes them.",
+        + " time in milliseconds since 1970.",
+      "An export cannot contain leases, or Redis hashes, lists, sets, sorted sets and streams."
+        + " If it finds such a key, it exits with 4, unless --allow-loss is given. A backup"
+        + " includes them. An export to standard output or a pipe reads the keys twice, to find"
+        + " them before it writes.",
     ],
     advice: ["format": "an export always contains JSON Lines"]
   ) { context in
     let path = context.positional(0) ?? "-"
-    try PathSetting.refuseURL(path, for: "FILE")
     let options = try context.options()
-    var output = try FileWriter(path: path)
+    var output = try ExportFile.open(path)
     var progress = Progress("export")
-    let prefix = try context.bytes(context.settings.text("prefix") ?? "", "the prefix")
-    var pages = try await ExportPages(prefix: prefix, context)
+    var pages = try await ExportPages(context)
+    if output.isDirect { try await pages.check() }
     var done = 0
     var line: [UInt8] = []
     do {
@@ -179,12 +210,9 @@ enum TransferCommands {
       }
     }
     try output.commit()
-    for warning in pages.warnings { Console.err(warning) }
-    if tableExtensions.contains(where: path.lowercased().hasSuffix) {
-      Console.err(
-        "kvctl: warning: \(path.escaped) contains JSON Lines, the only format of an export")
-    }
-    Console.err("\(Measure.records(done)) exported in \(Measure.decimal(progress.seconds)) s")
+    Console.err(
+      "\(Measure.records(done)) exported in \(Measure.decimal(progress.seconds)) s\(pages.summary)")
+    guard !context.settings.has("key") else { return .ok }
     do throws(KVError) {
       let all: [String] =
         if let snapshot: SnapshotPages = pages.snapshot {
@@ -199,7 +227,6 @@ enum TransferCommands {
     return .ok
   }
 
-  private static let tableExtensions: [String] = [".csv", ".tsv", ".xls", ".xlsx", ".ods"]
   /// Further keyspaces are only counted in the note.
   private static let maximumNamedKeyspaces = 20
 

@@ -1,25 +1,6 @@
 internal import KVBase
 internal import KVCommandLine
 
-/// Detects siblings (several values of one key) in an import. `export` writes siblings on
-/// consecutive lines, so this type counts the lines that repeat the previous line's key.
-struct ImportedSiblings: Hashable, Sendable {
-  private(set) var count = 0
-  private var last: Bytes?
-
-  mutating func add(_ key: Bytes) {
-    if key == last { count += 1 }
-    last = key
-  }
-
-  /// Returns the warning to print if the target keyspace does not keep siblings.
-  func warning(in keyspace: String) -> String {
-    "duplicate keys: \(Measure.grouped(count)) line\(count == 1 ? " repeats" : "s repeat") the"
-      + " previous line's key; keyspace '\(keyspace)' does not keep siblings, so only the last"
-      + " value of each key was kept"
-  }
-}
-
 /// One record in the format that `export` writes and `import` reads: a JSON object with `key` and
 /// `value`.
 ///
