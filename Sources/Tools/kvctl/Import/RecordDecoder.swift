@@ -95,7 +95,7 @@ struct RecordDecoder {
       } else if names.contains(where: { $0.lowercased() == "ttl" }) {
         "the key would never expire; give its expiry time as \"\(TransferLine.expiryName)\""
       } else if isForeign {
-        "remove such fields"
+        "edit the input"
       } else {
         "store each whole record with --key NAME"
       }

@@ -1,3 +1,4 @@
+internal import KVBase
 internal import KVText
 
 /// Fails the siblings in an import into a keyspace that would keep only one of them.
@@ -13,7 +14,8 @@ struct SiblingFilter {
     guard var record: ImportRecord = try (ahead.take() ?? Result { try reader.next() }).get() else {
       return nil
     }
-    guard case .success(let line) = record.content else { return record }
+    // The put of an empty key fails with the true cause.
+    guard case .success(let line) = record.content, line.key != Bytes() else { return record }
     var following: TransferLine?
     repeat {
       ahead = Result { try reader.next() }
