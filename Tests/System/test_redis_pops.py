@@ -1,8 +1,8 @@
 """Pops on a node that is cut off from the leader, and blocked pops whose key changes its type.
 
 A delayed pop serves a client that stays, and takes nothing for one that has left. A blocked pop
-outlasts a key of another type. No job is lost if 2,000 clients leave after a pop that is their first
-command.
+outlasts a key of another type. No job is lost if 2,000 clients leave after a pop that is their
+first command.
 """
 
 import re

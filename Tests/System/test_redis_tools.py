@@ -7,7 +7,10 @@ count native writes too, and one `FLUSHDB` deletes 1,000,000 keys.
 
 import base64
 import json
+import select
+import socket
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from hashlib import sha1
 
 import pytest
@@ -15,7 +18,7 @@ import pytest
 from System import processes
 from System.cluster import REDIS, Cluster
 from System.processes import HOST, Nodes, expect, seconds_until
-from System.resp import ErrorReply, RESPClient, decode
+from System.resp import ErrorReply, RESPClient, decode, encode
 from System.tools import skip_outside_ci, valkey_server
 
 MIB = 1 << 20
@@ -260,6 +263,55 @@ def test_import_compares_counts(running, client, valkey):
     send(valkey.start_server(*renamings), ("SET", "a", 1))
     code, output, errors = running.kvctl.attempt("redis", "import", valkey.url)
     assert (code, output) == (4, "") and "counts differ" in errors
+
+
+def import_with_writes(running: Cluster, port: int, source: RESPClient, writes: str):
+    """Import through a proxy, which runs the commands before the INFO that follows the copy."""
+    target = source.socket.getpeername()
+
+    def relay() -> None:
+        with listener.accept()[0] as near, socket.create_connection(target) as far:
+            queries = 0
+            while data := (side := select.select([near, far], [], [], 60)[0][0]).recv(1 << 16):
+                if side is near and data == encode("INFO") and (queries := queries + 1) == 2:
+                    send(source, *(command.split() for command in writes.split(";")))
+                (far if side is near else near).sendall(data)
+
+    with socket.create_server((HOST, port)) as listener, ThreadPoolExecutor() as pool:
+        listener.settimeout(60)
+        relayed = pool.submit(relay)
+        words = ("redis", "import", f"redis://{HOST}:{port}", "-k", "redis-5", "--replace")
+        code, _, errors = running.kvctl.attempt(*words)
+        relayed.result()
+    return code, errors
+
+
+@pytest.mark.valkey
+@pytest.mark.parametrize("is_kvstore", [False, True])
+def test_import_fails_if_its_source_changes(running, client, valkey, port, is_kvstore):
+    source = client if is_kvstore else valkey.start_server()
+    setup = "mset a 1 b 1;expire b 3600;hset h f 1;rpush l 1 2;xadd x 1 f v;xgroup create x g 0"
+    changes = [
+        *("set a 2", "rename a c", "del a", "expire b 7200", "persist b", "hset h f 2"),
+        *("lmove l l left right", "xreadgroup group g c streams x >"),
+        *([] if is_kvstore else ["set a 2;save"]),
+    ]
+    for writes in [*changes, "select 1;set a 2;select 0"]:
+        send(source, ["flushall"], *(command.split() for command in setup.split(";")))
+        code, errors = import_with_writes(running, port + 52, source, writes)
+        expected = (4, True) if writes in changes else (0, False)
+        assert (code, "written during the import" in errors) == expected, (writes, errors)
+
+
+@pytest.mark.valkey
+def test_import_refuses_one_shard_of_a_cluster(running, client, valkey):
+    source = valkey.start_server("--cluster-enabled", "yes", "--cluster-port", valkey.port + 2)
+    code, _, errors = running.kvctl.attempt("redis", "import", valkey.url)
+    assert code == 2 and "--one-shard" in errors
+    send(source, ("CLUSTER", "ADDSLOTSRANGE", 0, 16383))
+    seconds_until(lambda: source.call("SET", "a", 1) == "OK", "the shard to serve")
+    running.kvctl.run("redis", "import", valkey.url, "--one-shard")
+    assert client.call("GET", "a") == "1"
 
 
 @pytest.mark.valkey
