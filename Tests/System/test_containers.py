@@ -54,7 +54,8 @@ def nodes():
 
 def in_image(programs: Path, settings: dict[str, str]) -> list[str]:
     """Return the prefix that gives a command the image's variables, without TLS."""
-    variables = image_in(Path()).environment | {"KVNODE_PARTITIONS": "2"} | settings
+    variables = image_in(Path()).environment | {"KVNODE_PARTITIONS": "2"}
+    variables |= {"KVNODE_INSECURE": "true"} | settings
     words = [f"{name}={value}" for name, value in variables.items() if "CERTS" not in name]
     return ["env", f"PATH={programs}:{os.environ['PATH']}", *words]
 
@@ -92,6 +93,22 @@ def test_every_port_serves(programs, nodes, network, addresses):
             redis.sendall(b"SET greeting hello\r\n")
             assert redis.recv(4096) == b"+OK\r\n"
         http.open(f"http://{host}:2379/v3/kv/range", b'{"key": "YQ=="}', WAIT_SECONDS).close()
+
+
+def test_the_image_refuses_plaintext(programs, nodes):
+    """Removing the setting for the certificates does not open the node."""
+    data = nodes.folder / "data"
+    image = in_image(programs, {"KVNODE_INSECURE": "false", "KVNODE_DATA_DIR": str(data)})
+    code, _, errors = attempt(*image, "kvnode", "--id", 1, seconds=WAIT_SECONDS)
+    assert code == 1 and "KVNODE_INSECURE=true" in errors and not data.exists(), errors
+
+
+def test_no_deployment_is_insecure():
+    files = [*MANIFESTS.iterdir(), *COMPOSE_FILE.parent.iterdir(), *ROOT.glob("deploy/debian/kv*")]
+    assert not [path for path in files if re.search(r"(?im)^[^#\n]*insecure", path.read_text())]
+    services = documents(COMPOSE_FILE.read_text())[0]["services"].values()
+    ports = [port for service in services for port in service.get("ports", [])]
+    assert ports and all(port.startswith("127.0.0.1:") for port in ports)
 
 
 def test_compose_survives_a_reboot():

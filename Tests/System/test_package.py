@@ -120,10 +120,15 @@ def check_upgrade(root: Path, packages: Path) -> None:
     note("installing the package over an existing configuration")
     settings = root / "etc/kvstore/kvnode.conf"
     assert "\ncache-percent = " in settings.read_text(), "a new installation has fixed caches"
-    settings.write_text("id = 1\n")
     deb = f"/packages/{only(packages, 'kvstore_*.deb').name}"
-    Container(root, mounts={"/packages": packages}).run("dpkg", "--install", deb)
-    assert settings.read_text() == "id = 1\n", "the upgrade changed the settings"
+    upgrade = Container(root, mounts={"/packages": packages}).command("dpkg", "--install", deb)
+    plaintext = "id = 1\nlisten = 0.0.0.0:7401\n"
+    for text, is_refused in ((plaintext, True), (f"{plaintext}insecure = true\n", False)):
+        settings.write_text(text)
+        code, _, errors = attempt(*upgrade)
+        assert code == 0 and ("will not start" in errors) == is_refused, errors
+        assert ("would accept plaintext" in errors) == is_refused, errors
+        assert settings.read_text() == text, "the upgrade changed the settings"
 
 
 def check_purge(root: Path) -> None:

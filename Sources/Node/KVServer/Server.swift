@@ -119,14 +119,19 @@ package final class Server: Sendable {
   private static func checkSettings(_ configuration: ServerConfiguration, log: (String) -> Void)
     throws -> HostPort
   {
-    try RocksLibrary.check()
     let listen = try ListenAddress.find(
       configuration.listen, timeout: configuration.listenNameTimeout, log: log)
+    try checkSafety(configuration, listen: listen)
+    return listen
+  }
+
+  /// Throws if a start would be refused as unsafe. Another process may be using the data directory.
+  package static func checkSafety(_ configuration: ServerConfiguration, listen: HostPort) throws {
+    try RocksLibrary.check()
     let plaintext = PlaintextRule(configuration)
     try plaintext.check("the node's port", on: listen)
     try plaintext.checkPeers()
     try StoredCluster.peek(in: configuration.dataDirectory)?.check(configuration)
-    return listen
   }
 
   /// Checks that a new node could use the listen address, the data directory and the audit log,

@@ -91,6 +91,7 @@ enum NodeMain {
   private static func showConfig(_ arguments: [String]) throws(UsageError) {
     guard let settings = try settings(NodeFlags.config, arguments) else { return }
     try NodeSettings.validate(settings)
+    if settings.isOn(StartCheck.flag.name) { return try StartCheck.run(settings) }
     var table = Table([.left("setting"), .elastic("value"), .left("from")])
     // Do not truncate values if the output goes to another program or a pager.
     if !Console.isOutputTerminal { table.width = .max }

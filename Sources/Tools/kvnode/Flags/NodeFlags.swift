@@ -152,5 +152,5 @@ enum NodeFlags {
   static let config = CommandSpec(
     "kvnode config", "validate the settings of kvnode and show their sources",
     examples: [("kvnode config --id 1", "the settings that 'kvnode --id 1' would run with")],
-    flags: flags)
+    flags: flags + [StartCheck.flag])
 }
