@@ -17,6 +17,8 @@ class Credentials:
     # The path of the certificate. The key is next to it.
     certificate: Path | None = None
     token_file: Path | None = None
+    # The address to which the Python clients connect. The node's certificate must name it.
+    host: str = HOST
 
     @property
     def flags(self) -> list[object]:
@@ -40,10 +42,10 @@ class Credentials:
         return context
 
     def connect(self, port: int, seconds: float = WAIT_SECONDS) -> socket.socket:
-        """Connect to a port on loopback. `seconds` limits each operation on the socket."""
-        raw = socket.create_connection((HOST, port), seconds)
+        """Connect to a port of `host`. `seconds` limits each operation on the socket."""
+        raw = socket.create_connection((self.host, port), seconds)
         raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return self.context.wrap_socket(raw, server_hostname=HOST) if self.authority else raw
+        return self.context.wrap_socket(raw, server_hostname=self.host) if self.authority else raw
 
 
 PLAINTEXT = Credentials()

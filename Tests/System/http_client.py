@@ -8,7 +8,7 @@ from http.client import HTTPConnection, HTTPMessage, HTTPResponse, HTTPSConnecti
 from typing import Any
 
 from System.credentials import PLAINTEXT, Credentials
-from System.processes import HOST, WAIT_SECONDS, Failure
+from System.processes import WAIT_SECONDS, Failure
 
 JSON = {"Content-Type": "application/json"}
 
@@ -38,9 +38,10 @@ class HTTPClient:
     user: Credentials = PLAINTEXT
 
     def connect(self) -> HTTPConnection:
+        host = self.user.host
         if not self.user.authority:
-            return HTTPConnection(HOST, self.port, WAIT_SECONDS)
-        return HTTPSConnection(HOST, self.port, timeout=WAIT_SECONDS, context=self.user.context)
+            return HTTPConnection(host, self.port, WAIT_SECONDS)
+        return HTTPSConnection(host, self.port, timeout=WAIT_SECONDS, context=self.user.context)
 
     def open(
         self,
