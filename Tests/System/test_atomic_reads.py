@@ -46,13 +46,33 @@ def test_one_guard_fences_all_partitions(cluster):
     assert [record["value"] for record in cluster.kvctl.json("scan", "f/")] == ["1"] * 20
 
 
-def test_a_failed_operation_and_a_doubtful_comparison_are_named(cluster):
+def test_a_failed_operation_is_named(cluster):
     api, line = cluster.http(), "POST /v1/txn/default"
     debit = {"add": {"key": "e/stock", "delta": -1, "minimum": 0}}
     failed = api.send(line, {"then": [{"put": {"key": "e/a", "value": {"n": [1]}}}, debit]}).json
     assert failed["failed_operation"] == {"branch": "then", "index": 1, "key": "e/stock"}
-    reply = api.send(line, {"compare": [{"key": "e/stock", "op": ">=", "value": 60}]}).json
-    assert ['"number"' in warning for warning in reply["warnings"]] == [True]
+
+
+@pytest.mark.parametrize("count", [1, 20])
+@pytest.mark.parametrize("is_write", [False, True])
+def test_an_ordering_by_a_number_compares_numbers(cluster, count, is_write):
+    """With 20 keys, the transaction spans partitions."""
+    api, prefix = cluster.http(), f"n/{count}{is_write}/"
+    keys = [f"{prefix}{n:03}" for n in range(count)]
+    branch = [{"add": {"key": f"{{{key}}}", "delta": 1}} for key in keys]
+    branch = branch if is_write else [{"get": {"key": key}} for key in keys]
+
+    def send(stored, number):
+        cluster.kvctl.run("put", keys[-1], stored)
+        compare = [{"key": keys[-1], "op": ">=", "value": number}]
+        body = {"compare": compare, "then": branch, "else": branch}
+        return api.send("POST /v1/txn/default", body)
+
+    refused = send("many", 60)
+    assert refused.status == 412 and "not a number" in refused.json["detail"]
+    assert cluster.kvctl.json("scan", "{" + prefix) == []
+    cases = [("9", 60), ("9", "60"), ("100", 60), ("59.95", 59.96), (10**30, 1e29)]
+    assert [send(*case).json["succeeded"] for case in cases] == [False, True, True, False, True]
 
 
 def test_a_saga_stores_a_json_value(cluster):

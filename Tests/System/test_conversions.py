@@ -33,6 +33,8 @@ STEP = {"name": "a", "add": {"keyspace": "default", "key": "sagas", "delta": 1}}
 PUT = {"name": "b", "put": {"keyspace": "default", "key": "saga-put", "value": "v"}}
 SAGA = {"definition": {"name": "s", "steps": [STEP, PUT]}}
 PORTS: dict[str, Any] = {"has_http": True, "has_redis": True, "flags": ["--http-api"]}
+# These keys have a time to live. The imported ones have absolute deadlines.
+TIMED = [f"timed-{number}" for number in range(4)]
 
 Export = list[tuple[str, str, int | None]]
 
@@ -49,13 +51,17 @@ class Source:
 
 
 def export(cluster: Cluster, keyspace: str) -> Export:
-    """Return the keys, the values and the expiry times, which in cp mode are relative to now."""
+    """Return the keys, values and expiry times. Those are relative to now for TIMED keys."""
     is_ap = keyspace.startswith(("carts", "siblings"))
     output = cluster.kvctl.run("export", "-k", keyspace)
     now = 0 if is_ap else int(time.time() * 1000)
     records = map(json.loads, output.splitlines())
     return sorted(
-        (r["key"], r["value"], r["expires_at_ms"] - now if "expires_at_ms" in r else None)
+        (
+            r["key"],
+            r["value"],
+            r["expires_at_ms"] - now if r["key"] in TIMED else r.get("expires_at_ms"),
+        )
         for r in records
     )
 
@@ -65,7 +71,7 @@ def check_equal(found: Export, expected: Export, seconds: float) -> None:
     assert [row[:2] for row in found] == [row[:2] for row in expected]
     for (key, _, new), (_, _, old) in zip(found, expected):
         assert (new is None) == (old is None), key
-        assert abs((new or 0) - (old or 0)) <= seconds * 1000, key
+        assert abs((new or 0) - (old or 0)) <= (seconds * 1000 if key in TIMED else 0), key
 
 
 def repeat_requests(cluster: Cluster) -> list[bool]:
@@ -94,6 +100,8 @@ def source(programs, port, is_short) -> Iterator[Source]:
             if name != "default":
                 kvctl.run("keyspace", "create", name, *flags)
             load(cluster, name, 200 if is_short else 20_000, 500)
+            for hours, key in enumerate(TIMED, 1):
+                kvctl.run("put", key, "v", "--ttl", f"{hours}h", "-k", name)
             if name != "siblings":
                 kvctl.run("del", "k1", "-k", name)
         kvctl.run("put", "k0", "sibling", "-k", "siblings")
@@ -142,6 +150,43 @@ def check_full_restore(source: Source, target: Cluster) -> None:
 def test_other_partition_count(source, programs, port, partitions):
     with Cluster(programs, port + 50, size=1, partitions=partitions, **PORTS) as target:
         check_full_restore(source, target.start_all())
+
+
+def test_absolute_deadlines_pass_during_an_outage(programs, port):
+    with Cluster(programs, port + 50, size=1, partitions=2, **PORTS) as cluster:
+        kvctl, backup = cluster.start_all().kvctl, cluster.folder / "backup"
+        kvctl.run("keyspace", "create", "redis-1", "--history")
+        now, file = int(time.time() * 1000), cluster.folder / "record.jsonl"
+        soon, late = now + 5000, now + 3_600_000
+        file.write_text(json.dumps({"key": "imported", "value": "v", "expires_at_ms": soon}))
+        kvctl.run("import", file)
+        with cluster.redis() as redis:
+            send(redis, ("RPUSH", "list", *range(900)), ("PEXPIREAT", "list", soon))
+            for database in (0, 1):
+                send(redis, ("SELECT", database), ("SET", "soon", "v", "PXAT", soon))
+                send(redis, ("SET", "timed", "v", "PX", 3_600_000), ("SET", "old", "v"))
+                send(redis, ("GETEX", "old", "PXAT", late), ("RENAME", "old", "late"))
+                assert redis.call("PEXPIREAT", "late", late, "GT") == 0
+                assert redis.call("PEXPIRETIME", "soon") == soon
+        kvctl.run("backup", "create", backup)
+        cluster.stop_node(1)
+        time.sleep(max(0, soon / 1000 - time.time()))
+
+        def check(target: Cluster) -> None:
+            assert target.kvctl.attempt("get", "imported", "--consistency", "stale")[0] == 3
+            assert target.kvctl.run("export") == ""
+            with target.redis() as redis:
+                for database in (0, 1):
+                    send(redis, ("SELECT", database))
+                    assert sorted(redis.call("KEYS", "*")) == ["late", "timed"]
+                    assert redis.call("PEXPIRETIME", "late") == late
+                    target.wait_until(lambda: require(redis.call("DBSIZE") == 2, "not deleted"))
+
+        check(cluster.start_all())
+        cluster.stop_node(1)
+        with Cluster(programs, port + 50, size=1, partitions=4, **PORTS) as target:
+            target.start_all().kvctl.run("backup", "restore", backup)
+            check(target)
 
 
 def test_used_cluster(source, programs, port):

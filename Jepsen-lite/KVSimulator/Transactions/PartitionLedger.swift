@@ -29,6 +29,7 @@ struct PartitionLedger {
   private(set) var state = ReferenceState()
   /// The state and the elapsed time after each entry, starting with index 0.
   private var states = [(state: ReferenceState(), elapsed: UInt64(0))]
+  private var logTimes: [UInt64] = [0]
   /// The sweeps that met no known lock, in log order.
   var sweeps: [ReferenceState.Moment] = []
   /// The latest result of each client command, which a retry may return again.
@@ -51,9 +52,16 @@ struct PartitionLedger {
     index.rawValue < UInt64(states.count) ? states[Int(index.rawValue)] : nil
   }
 
-  /// Whether reads at `index` may omit the stored record, because a sweep has covered its deadline.
-  /// The deadline of an unmodeled key is unknown.
+  /// Whether the log time has reached the absolute deadline of a record that is still stored.
+  func hasReachedDeadline(of name: KeyName, at index: LogIndex) -> Bool {
+    self[index]?.state.records[name]?.deadline.wallMilliseconds
+      .map { $0 <= logTimes[Int(index.rawValue)] } == true
+  }
+
+  /// Whether a listing at `index` may omit the stored record, because a sweep has covered its
+  /// deadline. The deadline of an unmodeled key is unknown, as is the clock of the serving node.
   func isSwept(_ name: KeyName, at index: LogIndex) -> Bool {
+    if self[index]?.state.records[name]?.deadline.isAbsolute == true { return true }
     guard let record: Record = self[index]?.state.records[name],
       let elapsed: UInt64 = sweeps.last(where: { $0.version <= index })?.elapsed
     else { return false }
@@ -72,8 +80,10 @@ struct PartitionLedger {
     _ entry: LogEntry, _ result: CommandResult, _ observed: [Change], elapsed: UInt64,
     finishing part: ReferencePart? = nil
   ) -> Transaction? {
-    let moment = ReferenceState.Moment(version: entry.index, elapsed: elapsed)
-    var before = state.withoutOverdue(at: elapsed)
+    let moment = ReferenceState.Moment(
+      version: entry.index, elapsed: elapsed, wall: entry.wallMilliseconds)
+    logTimes.append(entry.logTimeMilliseconds)
+    var before = state.withoutOverdue(at: moment)
     // A locked record does not expire.
     before.records.merge(part?.visible ?? [:]) { current, _ in current }
     var after = before

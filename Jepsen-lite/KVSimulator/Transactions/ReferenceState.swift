@@ -13,6 +13,7 @@ struct ReferenceState {
   struct Moment {
     var version: LogIndex
     var elapsed: UInt64
+    var wall: UInt64 = 0
   }
 
   private enum Refusal: Error {
@@ -25,14 +26,16 @@ struct ReferenceState {
       .subtracting([0])
   }
 
-  /// Returns the state without the records and leases that are overdue at this elapsed time.
-  func withoutOverdue(at elapsed: UInt64) -> ReferenceState {
+  /// Returns the state without the records and leases that are overdue at this moment.
+  func withoutOverdue(at moment: Moment) -> ReferenceState {
+    let elapsed: UInt64 = moment.elapsed
     var state = self
     for number in leases.keys.sorted() where leases[number]?.deadline.isDue(at: elapsed) == true {
       state.leases[number] = nil
     }
     state.removeRecords { [leases = state.leases] record in
       record.deadline != 0 && record.deadline.isDue(at: elapsed)
+        || record.deadline.wallMilliseconds.map { $0 <= moment.wall } == true
         || record.lease != 0 && leases[record.lease] == nil
     }
     return state
@@ -81,6 +84,9 @@ struct ReferenceState {
       case .version(let version): order(record?.version ?? .zero, version)
       case .value(let value): order(record?.value, value)
       case .number(let number): order(DecimalText.parse(record?.value ?? "0"), number)
+      // The numbers of the workload are exact as floating-point numbers.
+      case .decimal(let number):
+        order(record.flatMap { Double($0.value.string) }, Double(number.string) ?? .nan)
       }
     guard let sign else { return comparison.relation == .notEqual }
     return switch comparison.relation {
@@ -163,6 +169,9 @@ struct ReferenceState {
     case .timeToLiveIfNone where record.deadline != 0 || record.lease != 0: break
     case .timeToLive(let milliseconds), .timeToLiveIfNone(let milliseconds):
       record.deadline = ExpiryDeadline(moment.elapsed + milliseconds)
+      record.lease = 0
+    case .until(let milliseconds):
+      record.deadline = ExpiryDeadline(wallMilliseconds: milliseconds)
       record.lease = 0
     case .lease(let lease):
       guard leases[lease.number] != nil else { throw .noSuchLease }

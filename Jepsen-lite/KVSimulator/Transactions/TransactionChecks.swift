@@ -55,12 +55,13 @@ struct TransactionChecks {
     counts[feature, default: 0] += number
   }
 
-  /// The groups in which a record or a lease has not expired yet.
+  /// The groups in which a record or a lease has not expired yet. A leader's clock can be too far
+  /// behind for an absolute deadline.
   var groupsWithDeadlines: [Int] {
     ledgers.indices.filter { group in
       let state = ledgers[group].state
       return hasDeadline[group]
-        || state.records.values.contains { $0.deadline != 0 || $0.lease != 0 }
+        || state.records.values.contains { $0.canExpire && !$0.deadline.isAbsolute }
     }
   }
 
@@ -85,7 +86,8 @@ struct TransactionChecks {
       {
         executed[group][entry.index] = (transaction, outcome)
         close(transaction)
-        for deadline in ledgers[group].state.deadlines.subtracting(deadlines) {
+        for deadline in ledgers[group].state.deadlines.subtracting(deadlines)
+        where !deadline.isAbsolute {
           let shortest = (deadline.rawValue - elapsed - 1) * (1_000_000 - clockBoundPartsPerMillion)
           earliest[group][deadline] = (calls[transaction]?.start ?? 0) + shortest
         }
@@ -268,6 +270,7 @@ struct TransactionChecks {
     let state = ledger[receipt.index]?.state
     let expected = state?.records[name]
     let what = "a read of key \(name.key) at entry \(receipt.index) of \(receipt.group)"
+    if record == nil, ledger.hasReachedDeadline(of: name, at: receipt.index) { return }
     if record?.version != expected?.version || record?.value != expected?.value {
       findings.append(
         (

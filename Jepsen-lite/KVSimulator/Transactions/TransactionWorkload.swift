@@ -41,6 +41,8 @@ struct TransactionWorkload {
   private var tag = TransactionKeys.tags[0]
   /// Whether the current call may use keys of several partitions, and therefore no lease.
   private var isSpanning = false
+  /// Whether the cluster has version 6 from the start.
+  private var comparesDecimals: Bool = false
   /// The records that this thread has last read, for comparisons that can hold.
   private var seen: [KeyName: Record] = [:]
   /// The last lease that this thread was granted for each anchor. It may have ended.
@@ -61,6 +63,7 @@ struct TransactionWorkload {
     let profile: SimulationProfile = world.options.profile
     let spansPartitions: Bool = profile.spansPartitions
     if let call = planned.popLast() { return call }
+    comparesDecimals = !profile.upgrades
     keyspace = pick(keyspaces)
     tag = pick(TransactionKeys.tags)
     if spansPartitions { keyspace = keyspaces.first { $0.id == .default } ?? keyspace }
@@ -78,6 +81,8 @@ struct TransactionWorkload {
     case 0..<2: return saga(time: time)
     case 2: return call(.mutate(key: key(), mutation()))
     case 3: return call(.get(key: key()))
+    case 4 where !profile.upgrades && random.chance(1, in: 2):
+      return writeAtAbsoluteDeadline(time: time)
     case 4..<6: return readAtDeadline()
     case 6:
       let lifetime = lifetime()
@@ -152,6 +157,18 @@ struct TransactionWorkload {
     return write
   }
 
+  /// Writes a record with an absolute deadline, and uses it around that time. It is outside the
+  /// ranges, because their reference execution has no wall clock.
+  private mutating func writeAtAbsoluteDeadline(time: UInt64) -> Call {
+    let key: Bytes = Bytes(tag + "dated/0")
+    for _ in 0..<3 {
+      let add: TransactionOperation = .mutate(key, .add(delta: 1), .keep)
+      planned.append(random.chance(1, in: 2) ? call(.get(key: key)) : call(then: [add]))
+    }
+    let deadline: UInt64 = SimulatedClock.wallStart + time / 1_000_000 + random.below(400)
+    return call(then: [.mutate(key, .put(value: value()), .until(wallMilliseconds: deadline))])
+  }
+
   /// Starts a saga on both hash tags, and then writes one of its keys. Most of these sagas fail in
   /// their last step, whose retries leave time for that write before the compensation.
   private mutating func saga(time: UInt64) -> Call {
@@ -221,6 +238,7 @@ struct TransactionWorkload {
       let value = record?.value ?? "0"
       let operand: Comparison.Operand = pick([
         .version(record?.version ?? .zero), .value(value), .number(DecimalText.parse(value) ?? 0),
+        comparesDecimals ? .decimal(Bytes(value.string + "5e-1")) : .value(value),
       ])
       return Comparison(key, pick(Comparison.Relation.allCases), operand)
     }

@@ -23,7 +23,7 @@ struct ReferencePart {
       Transaction(then: (transaction.then + transaction.otherwise).filter { !$0.isRead })
       .usedRanges
     stored = lockedRecords(of: state)
-    visible = lockedRecords(of: state.withoutOverdue(at: moment.elapsed))
+    visible = lockedRecords(of: state.withoutOverdue(at: moment))
   }
 
   var hasWrites: Bool { !branch.allSatisfy(\.isRead) }

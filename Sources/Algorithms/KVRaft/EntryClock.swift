@@ -10,9 +10,6 @@ internal import KVBase
 /// At cluster version 1, log time also serves as elapsed time and wall time, and stands still while
 /// it is ahead of the leader's clock. Elapsed time counts from the entry for version 2.
 struct EntryClock: Sendable {
-  /// A smaller lead of log time over the wall clock is ordinary skew, and entries omit it.
-  private static let smallestLeadMilliseconds: UInt64 = 1_000
-
   /// The highest entry timestamp ("log time") that this replica has seen, in milliseconds. New
   /// entries are never stamped earlier.
   private(set) var logTime: UInt64
@@ -74,7 +71,7 @@ struct EntryClock: Sendable {
     logTime = max(logTime, wallMilliseconds)
     entry.logTimeMilliseconds = logTime
     let lead = logTime - wallMilliseconds
-    if version >= .second, wallMilliseconds > 0, lead >= Self.smallestLeadMilliseconds {
+    if version >= .second, wallMilliseconds > 0, lead >= LogEntry.smallestLeadMilliseconds {
       entry.logTimeLead = lead
     }
   }

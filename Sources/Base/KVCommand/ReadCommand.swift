@@ -89,8 +89,8 @@ package struct ScanCommand: Hashable, Sendable {
 @usableFromInline package struct Record: Hashable, Sendable {
   package var version: LogIndex
   package var value: Bytes
-  /// The group's elapsed time at which the record expires, or 0. On the wire, only the results of
-  /// transactions have this field and the next.
+  /// When the record expires, or 0. On the wire, only the results of transactions have this field
+  /// and the next.
   @usableFromInline package var deadline: ExpiryDeadline = 0
   /// The number of the lease whose end deletes the record, or 0.
   @usableFromInline package var lease: UInt64 = 0
@@ -113,6 +113,7 @@ package struct ScanCommand: Hashable, Sendable {
   /// the time `wall`. Returns `nil` if the record is permanent or has a lease.
   package func wallExpiry(elapsed: UInt64, wall: UInt64) -> UInt64? {
     guard lease == 0, deadline != 0 else { return nil }
+    if let absolute: UInt64 = deadline.wallMilliseconds { return absolute }
     return wall + min(deadline.remainingMilliseconds(at: elapsed), .max - wall)
   }
 

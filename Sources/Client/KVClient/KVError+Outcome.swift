@@ -22,6 +22,7 @@ extension KVError {
         case .usedBySaga: .aborted
         case .oldVersion, .idempotencyKeysUnsupported: .unimplemented
         case .idempotencyKeyReused: .invalidArgument
+        case .notANumber: .conditionFailed
         }
       self.init(.rejected, kind, refusal.text)
       isAtFixedLimit = refusal == .tooLarge || refusal == .leaseFull

@@ -83,6 +83,9 @@ package struct CallOptions: Sendable {
   /// For a put, the time until the value expires. An add in a cp keyspace sets it only if the
   /// record does not expire yet.
   package var timeToLive: TimeAmount?
+  /// The absolute time at which `timeToLive` ends, in milliseconds since 1970. From cluster version
+  /// 6 on, a put in a cp keyspace stores it instead.
+  package var expiryMilliseconds: UInt64?
   /// Whether to retry a mutation after an attempt whose outcome is unknown. In a cp keyspace this
   /// is safe, because the Raft group deduplicates retries. If `false`, the call ends as `unknown`
   /// instead. A write to an ap keyspace ignores this option and is never retried after such an

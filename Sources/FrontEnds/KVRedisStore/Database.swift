@@ -53,7 +53,9 @@ struct DatabaseLayout: Sendable {
   /// Below cluster version 4, no reply is kept, a blocked pop fails if its key has another type,
   /// and a command does not wait for a busy leader.
   let hasPopRules: Bool
-  /// During an upgrade, the layout expires, because the two flags above will soon change.
+  /// Whether a transaction can store an absolute deadline. Every expiry in an ap keyspace is one.
+  let allowsAbsoluteDeadlines: Bool
+  /// During an upgrade, the layout expires, because the flags above will soon change.
   private let expiry: ContinuousClock.Instant?
 
   init?(name: String, in map: ClusterMap) {
@@ -62,7 +64,10 @@ struct DatabaseLayout: Sendable {
     partitions = map.partitions
     isExecuted = map.version >= .third && keyspace.mode == .cp && !keyspace.hasHistory
     hasPopRules = map.version >= .fourth
-    expiry = map.version < .fourth ? .now + .milliseconds(250) : nil
+    allowsAbsoluteDeadlines = map.version >= .sixth && keyspace.mode == .cp
+    expiry =
+      map.version < .fourth || map.version < .sixth && keyspace.hasHistory
+      ? .now + .milliseconds(250) : nil
   }
 
   var hasExpired: Bool { expiry.map { .now > $0 } ?? false }
@@ -144,7 +149,8 @@ struct Database: Sendable {
     do {
       return try DataCommand(
         command.spec.name, arguments: command.arguments, database: requests.caller.database,
-        wallMilliseconds: SystemClock.wallMilliseconds())
+        wallMilliseconds: SystemClock.wallMilliseconds(),
+        keepsAbsoluteTimes: layout.allowsAbsoluteDeadlines)
     } catch {
       throw StoreError(errorReply: error.message)
     }

@@ -10,8 +10,8 @@ package struct DatabaseSize: Sendable {
     UInt64(clamping: totalMilliseconds / UInt128(max(1, expiringKeys)))
   }
 
-  /// Adds a partition whose elapsed time is `now`.
-  mutating func add(_ summary: DatabaseSummary, at now: UInt64) {
+  /// Adds a partition whose time is `now`.
+  mutating func add(_ summary: DatabaseSummary, at now: GroupTime) {
     keys &+= summary.keys
     expiringKeys &+= summary.expiringKeys
     totalMilliseconds &+= UInt128(summary.meanTimeToLive(at: now)) * UInt128(summary.expiringKeys)

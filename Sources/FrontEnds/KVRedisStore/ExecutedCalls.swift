@@ -203,7 +203,7 @@ struct ExecutedCalls {
       guard let summary = try? DatabaseSummary(from: &summary),
         let now = try? time.read(UInt64.self)
       else { throw .modeChanged }
-      size.add(summary, at: now)
+      size.add(summary, at: GroupTime(elapsed: now, wall: SystemClock.wallMilliseconds()))
       remaining.removeFirst()
     }
     return size

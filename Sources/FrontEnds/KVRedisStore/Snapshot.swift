@@ -41,13 +41,10 @@ struct Snapshot {
     if layout.isExecuted, records.values.contains(where: { CollectionHead($0.value) != nil }) {
       throw .valuesTooLarge
     }
-    var view = KeyView(wallMilliseconds: SystemClock.wallMilliseconds())
-    for (key, record) in records {
-      // A key with a saga's write intent can outlive its deadline.
-      let remaining = max(1, record.deadline.remainingMilliseconds(at: elapsedMilliseconds))
-      let timeToLive = record.deadline == 0 ? nil : remaining
-      view.load(key, KeyView.Entry(value: record.value, remainingMilliseconds: timeToLive))
-    }
+    let now: GroupTime = GroupTime(
+      elapsed: elapsedMilliseconds, wall: SystemClock.wallMilliseconds())
+    var view = KeyView(wallMilliseconds: now.wall)
+    for (key, record) in records { view.load(key, KeyView.Entry(record, at: now)) }
     return view
   }
 

@@ -174,7 +174,7 @@ struct Permissions: Hashable, Sendable {
   private func permits(_ lifetime: Lifetime, _ keyspace: KeyspaceID) -> Bool {
     switch lifetime {
     case .lease(let lease): has(.write, keyspace, lease.anchor)
-    case .standard, .keep, .permanent, .timeToLive, .timeToLiveIfNone: true
+    case .standard, .keep, .permanent, .timeToLive, .timeToLiveIfNone, .until: true
     }
   }
 

@@ -51,7 +51,10 @@ struct ReadBudget: Sendable {
     var bytes = keys.reduce(overhead) { $0 + $1.count + operationOverhead }
     for range in ranges { bytes += range.from.count + (range.to?.count ?? 0) + operationOverhead }
     for comparison in transaction.comparisons {
-      if case .value(let value) = comparison.operand { bytes += value.count }
+      switch comparison.operand {
+      case .value(let value), .decimal(let value): bytes += value.count
+      case .version, .number: break
+      }
     }
     return bytes
   }

@@ -74,7 +74,7 @@ final class ReadScheduler<IO: WorkerIO> {
   }
 
   private func serve(_ read: NodeOutputs.Read) throws(StorageError) {
-    if let found = try machines.readInMemory(read.group, read.command) {
+    if let found = try machines.readInMemory(read.group, read.command, by: read.clock) {
       return runner.step(.readDone(read.number, found))
     }
     let kind: JobKind =
@@ -88,7 +88,7 @@ final class ReadScheduler<IO: WorkerIO> {
     guard admit(.group(read), as: kind) else { return }
     let cancellation = track(.group(read), as: kind)
     // Copy the command, because a slice would keep the request's whole receive buffer alive.
-    let started = try machines.beginRead(read.group, read.command.detached())
+    let started = try machines.beginRead(read.group, read.command.detached(), by: read.clock)
     if let cancellation { started?.observe(cancellation) }
     runner.inBackground(kind) { () throws(StorageError) -> AppliedRead?? in
       try ReadCancellation.attempt { () throws(StorageError) -> AppliedRead? in
@@ -103,7 +103,7 @@ final class ReadScheduler<IO: WorkerIO> {
   private func serve(_ scans: [NodeOutputs.Read]) throws(StorageError) {
     guard admit(.groups(scans), as: .pageRead) else { return }
     let cancellation = track(.groups(scans), as: .pageRead)
-    let started = try machines.beginScans(scans.map { ($0.group, $0.command) })
+    let started = try machines.beginScans(scans.map { ($0.group, $0.command) }, by: scans[0].clock)
     if let cancellation { started.observe(cancellation) }
     runner.inBackground(.pageRead) { () throws(StorageError) -> [AppliedRead?]? in
       try ReadCancellation.attempt { () throws(StorageError) in try started.finish() }

@@ -100,11 +100,13 @@ package struct NodeOutputs: Sendable {
     package var deadline: Instant
     /// The request that waits for the result.
     package var caller: Caller
+    package var clock: ReadClock
 
     package init(
       number: UInt64, group: GroupID, command: ReadCommand, caller: Caller,
-      deadline: Instant = .distantFuture
+      deadline: Instant = .distantFuture, clock: ReadClock = ReadClock()
     ) {
+      self.clock = clock
       self.deadline = deadline
       self.number = number
       self.group = group

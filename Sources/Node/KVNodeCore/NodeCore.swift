@@ -376,7 +376,7 @@ package struct NodeCore: Sendable {
     worker.sharedScans.finishTurn(&outputs)
     if others.exist { others.joinOwnReplies(&worker, &outputs) }
     gate.finishTurn(now: now.instant, &outputs)
-    OlderClients.encodeCauses(in: &outputs, &host)
+    OlderClients.adaptOutcomes(in: &outputs, &host, now: now)
   }
 
   /// The driver passes every PEER frame through this flow control.

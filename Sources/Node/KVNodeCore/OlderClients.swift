@@ -73,10 +73,13 @@ enum OlderClients {
     return plan.steps.map(\.keyspace)
   }
 
-  /// Includes the cause in the failures for clients of protocol 11. It must follow the last reply
-  /// of an event loop iteration.
-  static func encodeCauses(in outputs: inout NodeOutputs, _ host: inout Host) {
-    for at in outputs.replies.indices where isFailure(&outputs.replies[at].reply) {
+  /// Includes the cause in the failures for clients of protocol 11, and adapts the results of
+  /// transactions. It must follow the last reply of an event loop iteration.
+  static func adaptOutcomes(in outputs: inout NodeOutputs, _ host: inout Host, now: Now) {
+    for at in outputs.replies.indices where mayNeedAdapting(&outputs.replies[at].reply) {
+      if host.newestVersion(of: outputs.replies[at].caller.connection) < .sixth {
+        adaptTransaction(in: &outputs.replies[at].reply, wallMilliseconds: now.wallMilliseconds)
+      }
       guard case .failed(var failure) = outputs.replies[at].reply else { continue }
       failure.encodesCause = host.decodesCauses(outputs.replies[at].caller.connection)
       outputs.replies[at].reply = .failed(failure)
@@ -84,8 +87,35 @@ enum OlderClients {
   }
 
   /// `reply` is `inout` only for speed, because the caller would otherwise copy it from its array.
-  @inline(never) private static func isFailure(_ reply: inout Reply) -> Bool {
-    if case .failed = reply { true } else { false }
+  @inline(never) private static func mayNeedAdapting(_ reply: inout Reply) -> Bool {
+    switch reply {
+    case .failed, .read(.transaction, _), .applied(.transaction, _),
+      .applied(.transactionRefused, _):
+      true
+    default: false
+    }
+  }
+
+  /// A client of protocol 11 would take an absolute deadline for an elapsed time.
+  static func adaptTransaction(in reply: inout Reply, wallMilliseconds: UInt64) {
+    func adapted(_ result: TransactionResult) -> CommandResult {
+      var result: TransactionResult = result
+      let now: GroupTime = GroupTime(elapsed: result.elapsedMilliseconds, wall: wallMilliseconds)
+      for at in 0..<(result.results?.count ?? 0) {
+        result.results?[at].updateRecords { $1.deadline = $1.deadline.inElapsedTime(at: now) }
+      }
+      return .transaction(result)
+    }
+    switch reply {
+    case .applied(.transaction(let result), let receipt): reply = .applied(adapted(result), receipt)
+    case .read(.transaction(.transaction(let result)), let receipt):
+      reply = .read(.transaction(adapted(result)), receipt)
+    case .applied(.transactionRefused(.notANumber), _),
+      .read(.transaction(.transactionRefused(.notANumber)), _):
+      let text: String = TransactionRefusal.notANumber.text
+      reply = .failed(Failure(.failedPrecondition, .malformed, notStarted: true, text))
+    default: break
+    }
   }
 
   static func adapt(_ reply: inout Reply, to version: ClusterVersion) {

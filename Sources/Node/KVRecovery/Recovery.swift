@@ -219,10 +219,7 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
           else { return }
           // The repair of the sagas has written keys without counting them.
           try cp.append(row.withoutCounts.withoutLogIndexes)
-          if [.idempotencyKeys, .redis, .sagas, .sagaState].contains(keyspace) || row.hasGroupFormat
-          {
-            manifest.map.raise(to: row.requiredVersion)
-          }
+          if row.requiredVersion > .second { manifest.map.raise(to: row.requiredVersion) }
         }
       }
       for saga in orphanedSagas[at] { if let row = saga.row { try cp.append(row) } }

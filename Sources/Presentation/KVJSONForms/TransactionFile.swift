@@ -20,8 +20,7 @@ package struct TransactionFile {
 
   package init(isHexadecimal: Bool = false) { self.isHexadecimal = isHexadecimal }
 
-  /// The warnings are about parts that are valid, but probably wrong.
-  package func parse(_ text: String) throws(SagaProblem) -> (Transaction, warnings: [String]) {
+  package func parse(_ text: String) throws(SagaProblem) -> Transaction {
     guard text.first(where: { !$0.isWhitespace }) == "{" else {
       throw SagaProblem(
         line: 1, path: "",
@@ -30,15 +29,11 @@ package struct TransactionFile {
     }
     var fields = try SagaFields(LocatedJSON(parsing: Array(text.utf8)), "", "a transaction")
     try rejectKeyspace(fields)
-    var warnings: [String] = []
-    let comparisons: [Comparison] = try list("compare", &fields) { json, path throws(SagaProblem) in
-      try comparison(json, path, &warnings)
-    }
     let transaction = Transaction(
-      comparisons: comparisons,
+      comparisons: try list("compare", &fields, comparison),
       then: try list("then", &fields, operation), otherwise: try list("else", &fields, operation))
     try fields.finish()
-    return (transaction, warnings)
+    return transaction
   }
 
   private func list<Element>(
@@ -66,7 +61,7 @@ package struct TransactionFile {
     throw fields.problem("", "expected exactly one of the fields \(names.joined(separator: ", "))")
   }
 
-  private func comparison(_ json: LocatedJSON, _ path: String, _ warnings: inout [String])
+  private func comparison(_ json: LocatedJSON, _ path: String)
     throws(SagaProblem) -> Comparison
   {
     var fields = try SagaFields(json, path, "a comparison")
@@ -82,14 +77,8 @@ package struct TransactionFile {
     }
     let operand: Comparison.Operand
     switch try one(of: ["value", "number", "version", "exists"], &fields) {
-    case "value":
-      if fields.isInteger("value"), relation != .equal, relation != .notEqual {
-        let text: String =
-          "values are compared as text, so 9 is greater than 60; use the field \"number\" to"
-          + " compare integers, or quote the value"
-        warnings.append(fields.problem("value", text).description)
-      }
-      operand = .value(try bytes("value", &fields))
+    case "value" where relation.isOrdering: operand = try orderedValue(&fields)
+    case "value": operand = .value(try bytes("value", &fields))
     case "number": operand = .number(try integer("number", &fields))
     case "version": operand = .version(try version("version", &fields))
     default:
@@ -98,6 +87,21 @@ package struct TransactionFile {
     }
     try fields.finish()
     return Comparison(key, relation, operand)
+  }
+
+  /// As bytes, 9 would be greater than 60, so a JSON number is compared as a number.
+  private func orderedValue(_ fields: inout SagaFields) throws(SagaProblem) -> Comparison.Operand {
+    guard let number: String = fields.unquotedNumber("value") else {
+      return .value(try bytes("value", &fields))
+    }
+    let isBase64: Bool = fields.has("value_base64") ? try fields.flag("value_base64") : false
+    guard !isBase64, !isHexadecimal else {
+      throw fields.problem(
+        "value",
+        "an unquoted number is ambiguous in \(isBase64 ? "base64" : "hexadecimal"): quote it to"
+          + " compare bytes, or use the field \"number\"")
+    }
+    return .decimal(Bytes(number))
   }
 
   private func operation(

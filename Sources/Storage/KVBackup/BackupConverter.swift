@@ -132,7 +132,7 @@ package struct BackupConverter: Sendable {
 
   private mutating func add(_ keyspace: KeyspaceID, _ key: Bytes, _ record: Record, to at: Int) {
     var record = record
-    if record.deadline != 0 {
+    if record.deadline != 0, !record.deadline.isAbsolute {
       record.deadline = ExpiryDeadline(max(1, rebased(record.deadline.rawValue, for: at)))
     }
     converted.append((PartitionID(UInt16(at)), BackupPage.Row(keyspace, key, record)))

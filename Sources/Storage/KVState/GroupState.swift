@@ -135,7 +135,7 @@ struct GroupState {
     var history: ExpiryDeadline?
     if !databases.isEmpty, databases.nextToCount != nil { plain = 0 }
     var unpaced: ExpiryDeadline? = plain
-    for bound in activeDeadlines.bounds {
+    for bound in activeDeadlines.bounds where bound.first.queue.kind != .absoluteRecord {
       if histories.copiesExpiries(of: bound.first.queue) {
         history = min(history ?? .distantFuture, bound.first.deadline)
       } else {
@@ -145,6 +145,21 @@ struct GroupState {
       }
     }
     return (plain, unpaced, history)
+  }
+
+  /// See `ApplyResult.nextAbsoluteDeadlines`.
+  var nextAbsoluteDeadlines: (plain: ExpiryDeadline?, history: ExpiryDeadline?) {
+    guard !progress.isRestoring else { return (nil, nil) }
+    var plain: ExpiryDeadline?
+    var history: ExpiryDeadline?
+    for bound in activeDeadlines.bounds where bound.first.queue.kind == .absoluteRecord {
+      if histories.copiesExpiries(of: bound.first.queue) {
+        history = min(history ?? .distantFuture, bound.first.deadline)
+      } else {
+        plain = min(plain ?? .distantFuture, bound.first.deadline)
+      }
+    }
+    return (plain, history)
   }
 
   var status: GroupStatus {

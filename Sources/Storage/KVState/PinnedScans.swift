@@ -20,6 +20,7 @@ struct GroupScan {
 package struct PinnedScans<Store: StateStore> {
   let view: Store.View
   let scans: [GroupScan?]
+  let clock: ReadClock
 
   package func observe(_ cancellation: ReadCancellation) { view.observe(cancellation) }
 
@@ -52,7 +53,7 @@ package struct PinnedScans<Store: StateStore> {
   private func read(_ command: ScanCommand, of scan: GroupScan) throws(StorageError) -> AppliedRead
   {
     if let refusal = scan.state.refusalOfReads { return refusal }
-    let expired: ExpiredRecords = .init(in: command.keyspace, of: scan.key, scan.state)
+    let expired: ExpiredRecords = .init(in: command.keyspace, of: scan.key, scan.state, clock)
     let result =
       scan.state.dropped.contains(command.keyspace)
       ? .keyspaceDropped
@@ -64,7 +65,7 @@ package struct PinnedScans<Store: StateStore> {
     }
     do throws(Interruption) {
       let source = RecordSource<Store>(scan.key, .view(view))
-      return try scan.state.complete(.scan(command), result, from: source)
+      return try scan.state.complete(.scan(command), result, by: clock, from: source)
     } catch {
       throw error.storageError
     }

@@ -91,6 +91,8 @@ package struct ApplyResult: Sendable {
   package var nextHistoryDeadline: ExpiryDeadline?
   /// Like `nextDeadline`, for the work that the size of a `CommandBody.sweep` does not limit.
   package var nextUnpacedDeadline: ExpiryDeadline?
+  /// Like `nextDeadline` and `nextHistoryDeadline`, for the absolute deadlines that those omit.
+  package var nextAbsoluteDeadlines: (plain: ExpiryDeadline?, history: ExpiryDeadline?)
   /// The number of deadlines that these entries have given to records.
   package var newDeadlines: Int = 0
 
@@ -102,6 +104,7 @@ package struct ApplyResult: Sendable {
     digest: UInt64, meta: Boxed<ClusterMap>?, droppedKeyspaces: KeyspaceIDSet? = nil,
     isComplete: Bool = true, logTimeMilliseconds: UInt64 = 0
   ) {
+    nextAbsoluteDeadlines = (nil, nil)
     self.isComplete = isComplete
     self.group = group
     self.generation = generation

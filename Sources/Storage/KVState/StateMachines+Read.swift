@@ -22,12 +22,12 @@ package struct AppliedRead: Sendable {
   package var meetsLargeWrite = false
 
   /// Returns the keys for the `CommandBody.expire` entry that a linearizable read must wait for,
-  /// before it reads again. `elapsedMilliseconds` must not exceed the time of that entry. Keys that
+  /// before it reads again. `time` must not exceed the time of that entry. Keys that
   /// do not fit in one entry are left for the next attempt.
-  package func overdueKeys(at elapsedMilliseconds: UInt64) -> [Bytes] {
+  package func overdueKeys(at time: GroupTime) -> [Bytes] {
     var keys = [Bytes]()
     var bytes = 0
-    for (key, deadline) in deadlines where deadline.isDue(at: elapsedMilliseconds) {
+    for (key, deadline) in deadlines where deadline.isDue(at: time) {
       bytes += key.count
       guard keys.count < Limits.pageRecords, bytes <= Limits.pageBytes else { break }
       keys.append(key)
@@ -49,6 +49,7 @@ package struct PinnedRead<Store: StateStore> {
   private let command: ReadCommand
   private let state: PublishedGroup
   private let history: HistoryRead<Store>
+  fileprivate var clock: ReadClock = ReadClock()
 
   fileprivate init(
     _ view: Store.View, _ group: GroupID, _ command: ReadCommand, _ state: PublishedGroup,
@@ -76,7 +77,7 @@ package struct PinnedRead<Store: StateStore> {
       if case .history(let id, let request, let settings) = command, !state.dropped.contains(id) {
         return try history.run(request, in: id, settings, state.progress, on: source)
       }
-      return try state.complete(command, result, swept: swept, from: source)
+      return try state.complete(command, result, swept: swept, by: clock, from: source)
     } catch {
       throw error.storageError
     }
@@ -95,7 +96,7 @@ package struct PinnedRead<Store: StateStore> {
     _ command: ReadCommand, pending: PendingRecords<Store.View>?, _ swept: inout [Bytes]
   ) throws(StorageError) -> ReadResult {
     let stateKey = StateKey(group, state.generation)
-    let expired: ExpiredRecords = .init(in: command.keyspace, of: stateKey, state)
+    let expired: ExpiredRecords = .init(in: command.keyspace, of: stateKey, state, clock)
     func record(_ keyspace: KeyspaceID, _ key: Bytes) throws(StorageError) -> Record? {
       if let pending, let record = try pending.record(keyspace, key) { return record }
       let stored = try view.get(stateKey.record(keyspace, key))
@@ -150,7 +151,7 @@ extension StateMachines {
   /// Reads from the group's current state. Returns `nil` if that may need file I/O, if `command`
   /// is a multi-get or a scan, or if the group is not open. Call on the apply thread.
   package func readInMemory(
-    _ group: GroupID, _ command: ReadCommand
+    _ group: GroupID, _ command: ReadCommand, by clock: ReadClock = ReadClock()
   ) throws(StorageError) -> AppliedRead? {
     guard let slot = groups.slot(of: group) else { return nil }
     guard !groups[slot: slot].largeWrite.isInSteps, !groups[slot: slot].progress.isDiscarded else {
@@ -172,7 +173,9 @@ extension StateMachines {
         let record = try RecordFormat.record(stored, of: group, key)
         guard record.canExpire || hasLocks else { return AppliedRead(.record(record), at: index) }
         // `ExpiredRecords` needs a view.
-        if record.isCovered(bySweepAt: groups[slot: slot].progress.expiredThrough) { return nil }
+        let time: GroupTime = groups[slot: slot].progress.expiredTime(
+          for: clock, hasLocks: hasLocks)
+        if record.hasExpired(by: time) { return nil }
         result = .record(record)
       case .absent where hasLocks: result = .record(nil)
       case .absent: return AppliedRead(.record(nil), at: index)
@@ -188,7 +191,7 @@ extension StateMachines {
     guard let state = published.withLock({ $0[group] }) else { return nil }
     do throws(Interruption) {
       let source = RecordSource(stateKey, .batch(LookedUpRecords(), store, .memory))
-      return try state.complete(command, result, from: source)
+      return try state.complete(command, result, by: clock, from: source)
     } catch {
       if case .storage(let error) = error { throw error }
       return nil
@@ -199,19 +202,21 @@ extension StateMachines {
   /// node. On the apply thread, the read reports the exact applied index. On other threads, the
   /// data that it returns may be a few entries newer than the index that it reports.
   package func beginRead(
-    _ group: GroupID, _ command: ReadCommand
+    _ group: GroupID, _ command: ReadCommand, by clock: ReadClock = ReadClock()
   ) throws(StorageError) -> PinnedRead<Store>? {
     while let state = published.withLock({ $0[group] }) {
       let view = try makeView(for: command, groups: 1)
       guard state.isIntact(in: published.withLock { $0[group] }) else { continue }
-      return PinnedRead(view, group, command, state, HistoryRead(store: store, counts: counts))
+      var read = PinnedRead(view, group, command, state, HistoryRead(store: store, counts: counts))
+      read.clock = clock
+      return read
     }
     return nil
   }
 
   /// Like `beginRead`, but all scans share one view. There must be at least one.
   package func beginScans(
-    _ reads: [(group: GroupID, command: ReadCommand)]
+    _ reads: [(group: GroupID, command: ReadCommand)], by clock: ReadClock = ReadClock()
   ) throws(StorageError) -> PinnedScans<Store> {
     while true {
       let scans = published.withLock { all in
@@ -221,7 +226,7 @@ extension StateMachines {
       let isIntact = published.withLock { all in
         scans.indices.allSatisfy { scans[$0]?.state.isIntact(in: all[reads[$0].group]) ?? true }
       }
-      if isIntact { return PinnedScans(view: view, scans: scans) }
+      if isIntact { return PinnedScans(view: view, scans: scans, clock: clock) }
     }
   }
 

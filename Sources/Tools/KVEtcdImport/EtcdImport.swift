@@ -21,12 +21,14 @@ package final class EtcdImport {
   package func run(
     to target: HistoryCalls
   ) async throws -> (revision: Int64, keys: Int, leases: Int) {
-    keyspace = try await target.perform(.beginImport(revision: source.revision)).reply.keyspace
+    let start: HistoryReply = try await target.perform(.beginImport(revision: source.revision))
+      .reply
+    keyspace = start.keyspace
     do {
       let keys = try await copyRecords(to: target)
       try await copyLeases(to: target)
       try await send(.finishImport, to: target)
-      return (source.revision.rawValue, keys, leaseIDs.count)
+      return (start.revision.rawValue, keys, leaseIDs.count)
     } catch {
       var failure = error as? KVError ?? KVError(.rejected, .internal, "\(error)")
       failure.message += ". To repeat the import, first remove it with 'kvctl keyspace drop'"

@@ -50,6 +50,10 @@ enum TransactionSamples {
     large.nextPart = ResultPart.Position(digest: 259, number: 2)
     history.append(("redis-next-part", Request(.redis(large), group: GroupID(1))))
     history.append(("create-history-keyspace", mutate(.meta(creation))))
+    let sixth = Transaction(
+      comparisons: [Comparison("k", .less, .decimal("-1.5e3"))],
+      then: [.setLifetime("k", .until(wallMilliseconds: 258))])
+    history.append(("transaction-of-version-6", mutate(.transaction(sixth))))
     return [
       ("read-transaction", Request(.read(.transaction(read)))),
       ("transaction", mutate(.transaction(write))),
@@ -82,6 +86,11 @@ enum TransactionSamples {
     result.indexes = [PartitionMark(PartitionID(3), at: LogIndex(40))]
     result.results = [.count(3)]
     all.append(("transaction-across-partitions", .transaction(result)))
+    var dated = Record(version: LogIndex(31), value: "v")
+    dated.deadline = ExpiryDeadline(wallMilliseconds: 258)
+    result.indexes = []
+    result.results = [.record(dated)]
+    all.append(("transaction-with-absolute-deadline", .transaction(result)))
     all += TransactionRefusal.allCases.map {
       ("transaction-refused.\($0)", .transactionRefused($0))
     }

@@ -25,7 +25,7 @@ import Testing
        "else": [{"get": {"key": "a"}}, {"delete_range": {"from": "a", "to": "c"}},
                 {"range": {"prefix": "a", "limit": 2, "descending": true}}]}
       """
-    let (parsed, _) = try TransactionFile().parse(text)
+    let parsed = try TransactionFile().parse(text)
     let comparisons: [Comparison] = [
       .init("a", .notEqual, .version(.zero)), .init("a", .greaterOrEqual, .number(-3)),
       .init("a", .equal, .version(LogIndex(7))), .init(Bytes([255]), .equal, .value("")),
@@ -55,17 +55,19 @@ import Testing
       .mutate("a", put, .timeToLive(milliseconds: 20)),
       .setLifetime("a", .timeToLive(milliseconds: 5)),
     ]
-    #expect(try TransactionFile().parse(text).0.then == expected)
+    #expect(try TransactionFile().parse(text).then == expected)
   }
 
-  @Test(arguments: [(">=", "60", 1), ("<", "60", 1), (">=", #""60""#, 0), ("!=", "60", 0)])
-  func anOrderingOfBytesByANumberHasAWarning(relation: String, value: String, count: Int) throws {
+  @Test(arguments: [
+    (">=", "60", Comparison.Operand.decimal("60")), ("<", "-1.50e3", .decimal("-1.50e3")),
+    (">", "18446744073709551616", .decimal("18446744073709551616")), (">=", #""60""#, .value("60")),
+    ("!=", "60", .value("60")),
+  ])
+  func anOrderingByANumberComparesNumbers(
+    relation: String, value: String, operand: Comparison.Operand
+  ) throws {
     let text = #"{"compare": [{"key": "a", "op": "\#(relation)", "value": \#(value)}]}"#
-    let (parsed, warnings) = try TransactionFile().parse(text)
-    #expect(parsed.comparisons.map(\.operand) == [.value("60")])
-    #expect(
-      warnings.map { $0.contains("compare[0].value") && $0.contains("number") }
-        == Array(repeating: true, count: count))
+    #expect(try TransactionFile().parse(text).comparisons.map(\.operand) == [operand])
   }
 
   @Test func anErrorNamesTheFailedOperation() {
@@ -95,6 +97,7 @@ import Testing
     (#"{"then": [{"expire": {"key": "a", "ttl": 0}}]}"#, "at least 1 ms"),
     (#"{"compare": [{"key": "a", "op": "<", "exists": true}]}"#, "unknown field 'op'"),
     (#"{"compare": [{"key": "a", "op": "~", "value": ""}]}"#, "unknown operator"),
+    (#"{"compare": [{"key": "a", "op": "<", "value": 1234, "value_base64": true}]}"#, "quote it"),
     (#"{"compare": [{"key": "a", "version": -1}]}"#, "cannot be negative"),
   ])
   func mistakesAreExplained(text: String, message: String) {

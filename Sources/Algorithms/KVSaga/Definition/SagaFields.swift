@@ -97,12 +97,11 @@ package struct SagaFields {
     }
   }
 
-  /// Whether the field is an unquoted integer, and has not been consumed.
-  package func isInteger(_ name: String) -> Bool {
-    if case .integer? = members.first(where: { $0.name == name })?.value.value {
-      true
-    } else {
-      false
+  /// Consumes the field and returns its text, but only if it is an unquoted number.
+  package mutating func unquotedNumber(_ name: String) -> String? {
+    switch members.first(where: { $0.name == name })?.value.value {
+    case .integer?, .otherNumber?: take(name)?.compact
+    default: nil
     }
   }
 

@@ -94,6 +94,8 @@ extension Record? {
 extension SagaRow {
   /// The version that a group needs in order to store the encoded row.
   package static func requiredVersion(of stored: Bytes) -> ClusterVersion {
+    var reader = ByteReader(stored)
+    if (try? SagaRow(from: &reader))?.before?.deadline.isAbsolute == true { return .sixth }
     if stored.count > 5, stored[5..<6] == Bytes([2]) { return .fifth }
     return stored.hasPrefix(Bytes([7])) ? .fourth : .second
   }

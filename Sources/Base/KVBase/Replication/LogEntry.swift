@@ -40,6 +40,9 @@ package struct LogEntry: Hashable, Sendable {
     self.payload = payload
   }
 
+  /// A smaller lead of log time over the wall clock is ordinary skew, and entries omit it.
+  package static var smallestLeadMilliseconds: UInt64 { 1_000 }
+
   /// The leader's wall clock when it appended a command, in milliseconds since 1970. Unlike log
   /// time, it may decrease.
   package var wallMilliseconds: UInt64 { logTimeMilliseconds - logTimeLead }

@@ -3,7 +3,8 @@ package import KVBase
 /// The counters of a Redis database in one partition. Apply rules keep them up to date.
 package struct DatabaseSummary: Hashable, Sendable {
   package private(set) var keys: UInt64 = 0
-  /// The number of keys with a deadline, and the sum of their deadlines.
+  /// The number of keys with a deadline, and the sum of their deadlines. The sum's highest 40 bits
+  /// count the absolute ones.
   package private(set) var expiringKeys: UInt64 = 0
   private var deadlineSum: UInt128 = 0
   /// The ID of the next collection that needs pages.
@@ -27,14 +28,20 @@ package struct DatabaseSummary: Hashable, Sendable {
     if let uncounted, key >= uncounted { return }
     if let old {
       keys &-= 1
-      deadlineSum &-= UInt128(old.rawValue)
+      deadlineSum &-= Self.summand(old)
       if old != 0 { expiringKeys &-= 1 }
     }
     if let new {
       keys &+= 1
-      deadlineSum &+= UInt128(new.rawValue)
+      deadlineSum &+= Self.summand(new)
       if new != 0 { expiringKeys &+= 1 }
     }
+  }
+
+  private static var absoluteUnit: UInt128 { 1 << 88 }
+
+  private static func summand(_ deadline: ExpiryDeadline) -> UInt128 {
+    deadline.wallMilliseconds.map { UInt128($0) + absoluteUnit } ?? UInt128(deadline.rawValue)
   }
 
   package mutating func removeAllKeys() {
@@ -45,10 +52,13 @@ package struct DatabaseSummary: Hashable, Sendable {
     isUnwritten = false
   }
 
-  /// The mean time to live of the keys with a deadline, at the elapsed time `now`.
-  package func meanTimeToLive(at now: UInt64) -> UInt64 {
-    let deadline = expiringKeys == 0 ? 0 : UInt64(clamping: deadlineSum / UInt128(expiringKeys))
-    return deadline - min(deadline, now)
+  /// The mean time to live of the keys with a deadline.
+  package func meanTimeToLive(at now: GroupTime) -> UInt64 {
+    let count: UInt128 = UInt128(expiringKeys)
+    let (absolute, sum) = deadlineSum.quotientAndRemainder(dividingBy: Self.absoluteUnit)
+    guard count > 0, absolute <= count else { return 0 }
+    let past: UInt128 = absolute * UInt128(now.wall) + (count - absolute) * UInt128(now.elapsed)
+    return UInt64(clamping: (sum - min(sum, past)) / count)
   }
 
   /// Encoding: u64 keys, u64 expiring keys, u128 sum, u64 next collection, u8 (bit 0: keys are

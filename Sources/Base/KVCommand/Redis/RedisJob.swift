@@ -19,6 +19,8 @@ package struct RedisJob: Sendable {
     package var elapsedMilliseconds: UInt64 = 1
     package var appliedMilliseconds: UInt64 = 0
     package var wallMilliseconds: UInt64 = 0
+    /// The wall time that the applied entries have reached.
+    package var appliedWallMilliseconds: UInt64 = 0
     /// The earliest time that a script may see, in microseconds since 1970.
     package var scriptMicroseconds: UInt64 = 0
     package var seed: UInt64 = 0
@@ -37,12 +39,23 @@ package struct RedisJob: Sendable {
     package var isDiskFull = false
     /// Whether the group's version permits the stream format that has consumer groups.
     package var allowsStreamGroups = false
+    /// Whether the group's version permits absolute deadlines.
+    package var allowsAbsoluteDeadlines = false
     /// Whether the partition has a prepared transaction.
     package var hasLocks = false
     /// Whether the job runs on the event loop, where it must not block or work for long.
     package var isInline = false
 
     package init() {}
+
+    /// The time at which the job compares deadlines.
+    package var time: GroupTime {
+      GroupTime(elapsed: elapsedMilliseconds, wall: max(wallMilliseconds, appliedWallMilliseconds))
+    }
+
+    package var appliedTime: GroupTime {
+      GroupTime(elapsed: appliedMilliseconds, wall: appliedWallMilliseconds)
+    }
 
     /// The newest write of a name in `unapplied`, if there is one.
     package func unappliedWrite(of name: Bytes, isRow: Bool) -> Record?? {

@@ -46,6 +46,8 @@ package enum Lifetime: Hashable, Sendable {
   case timeToLiveIfNone(milliseconds: UInt64)
   /// The record is deleted when the lease ends.
   case lease(LeaseID)
+  /// An absolute deadline within `TransactionLimits.wallTime`. Requires `ClusterVersion.sixth`.
+  case until(wallMilliseconds: UInt64)
 
   /// Encoding: u8 kind, from 0 in the order of the cases, and the associated value.
   func encode(into writer: inout ByteWriter) {
@@ -62,6 +64,9 @@ package enum Lifetime: Hashable, Sendable {
     case .lease(let lease):
       writer.append(UInt8(5))
       lease.encode(into: &writer)
+    case .until(let milliseconds):
+      writer.append(UInt8(6))
+      writer.append(milliseconds)
     }
   }
 
@@ -73,6 +78,12 @@ package enum Lifetime: Hashable, Sendable {
     case 3: self = .timeToLive(milliseconds: try Self.milliseconds(from: &reader))
     case 4: self = .timeToLiveIfNone(milliseconds: try Self.milliseconds(from: &reader))
     case 5: self = .lease(try LeaseID(from: &reader))
+    case 6:
+      let milliseconds: UInt64 = try reader.read()
+      guard TransactionLimits.wallTime.contains(milliseconds) else {
+        throw .invalid("expiry time: must be between the years 1970 and 9999")
+      }
+      self = .until(wallMilliseconds: milliseconds)
     case let kind: throw .unknownValue(what: "lifetime", value: UInt64(kind))
     }
   }

@@ -57,7 +57,24 @@ package struct Transaction: Hashable, Sendable {
     }
   }
 
-  package var requiredVersion: ClusterVersion { idempotencyKey == nil ? .second : .third }
+  package var requiredVersion: ClusterVersion {
+    if comparesDecimals || setsAbsoluteDeadline { return .sixth }
+    return idempotencyKey == nil ? .second : .third
+  }
+
+  package var comparesDecimals: Bool {
+    comparisons.contains { if case .decimal = $0.operand { true } else { false } }
+  }
+
+  private var setsAbsoluteDeadline: Bool {
+    func isAbsolute(_ operation: TransactionOperation) -> Bool {
+      switch operation {
+      case .mutate(_, _, .until), .setLifetime(_, .until): true
+      default: false
+      }
+    }
+    return then.contains(where: isAbsolute) || otherwise.contains(where: isAbsolute)
+  }
 
   /// The keys, lease anchors and ranges of the comparisons and of both branches. They select
   /// the partition.

@@ -18,4 +18,6 @@ package enum TransactionLimits {
   package static var leaseKeyBytes: Int { 64 << 10 }
   /// The range of a time to live in milliseconds: up to 100 years. Others fail to decode.
   package static var timeToLive: ClosedRange<UInt64> { 1...100 * 365 * 86_400_000 }
+  /// The range of absolute deadlines, in milliseconds since 1970. It ends with the year 9999.
+  package static let wallTime: ClosedRange<UInt64> = 1...253_402_300_799_999
 }

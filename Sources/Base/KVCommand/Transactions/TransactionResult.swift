@@ -64,6 +64,8 @@ package enum TransactionRefusal: UInt8, Error, Sendable, CaseIterable {
   case noSuchLease, leaseFull, usedBySaga, oldVersion
   /// A client of the second cluster version never gets these three.
   case idempotencyKeysUnsupported, idempotencyKeyReused, tooManyIdempotencyKeys
+  /// From `ClusterVersion.sixth` on.
+  case notANumber
 
   /// The message of a cluster or a group that has not reached `version`. The features of the
   /// second version share one message.
@@ -96,6 +98,9 @@ package enum TransactionRefusal: UInt8, Error, Sendable, CaseIterable {
         + "unchanged, or use a new key"
     case .tooManyIdempotencyKeys:
       "idempotency key limit reached in this partition: retry when older keys have expired"
+    case .notANumber:
+      "a comparison orders numbers, but the value of its key is not a number, so the transaction "
+        + "changed nothing: store a number, or compare bytes with a quoted \"value\""
     }
   }
 

@@ -59,7 +59,7 @@ struct BackupCopier {
     let state: GroupProgress = try await views.read(partition, from: nil) {
       try target.startFile(partition, .cp)
     } consume: { page, _ in
-      for row in page.rows { try append(row) }
+      for row in page.rows { try append(row, .cp) }
       progress?.update(count: rows, share: share)
       return true
     }
@@ -99,7 +99,7 @@ struct BackupCopier {
         merge.add(pages[at].content, isLast: pages[at].next == nil, from: at)
         progress?.update(count: rows, share: share)
       } else if let row = try merge.next() {
-        try append(row)
+        try append(row, .ap)
       }
     }
     return (merge.progress, try target.finishFile())
@@ -108,10 +108,10 @@ struct BackupCopier {
   // MARK: Files
 
   /// Skips the rows of a dropped keyspace, which a replica may not have deleted yet.
-  private mutating func append(_ row: BackupPage.Row) throws {
+  private mutating func append(_ row: BackupPage.Row, _ plane: Plane) throws {
     guard !map.dropped.contains(row.keyspace) else { return }
     try target.append(row)
-    if row.keyspace.isInternal || row.hasGroupFormat { map.raise(to: row.requiredVersion) }
+    if plane == .cp { map.raise(to: row.requiredVersion) }
     rows += 1
   }
 }

@@ -142,7 +142,8 @@ package final class SnapshotSpool {
   private func kept(of row: BackupPage.Row, elapsed: UInt64) throws(WireError) -> Bytes? {
     if keyspace.mode == .cp {
       var record: Record = try RecordFormat.decode(row.value)
-      guard record.deadline == 0 || !record.deadline.isDue(at: elapsed) else { return nil }
+      let cut: GroupTime = GroupTime(elapsed: elapsed, wall: wallMilliseconds)
+      guard record.deadline == 0 || !record.deadline.isDue(at: cut) else { return nil }
       guard !keepsValues else { return row.value }
       record.value = Bytes()
       return BackupPage.Row(row.keyspace, row.key, record).value

@@ -16,8 +16,9 @@ extension Client {
   ///     linearizable.
   ///   - options: The keyspace, timeout and other options.
   /// - Returns: Which branch ran, and its results. A comparison that does not hold is not an error.
-  /// - Throws: `KVError`: `conditionFailed` or `outOfRange` if a write fails, `aborted` if a saga
-  ///   has locked a key, `resourceExhausted` if the transaction reads or writes too much,
+  /// - Throws: `KVError`: `conditionFailed` or `outOfRange` if a write fails, `conditionFailed` if
+  ///   a comparison orders a value that is not a number, `aborted` if a saga has locked a key,
+  ///   `resourceExhausted` if the transaction reads or writes too much,
   ///   `invalidArgument` in an ap keyspace, for too many partitions, or for a lease across
   ///   partitions, `unimplemented` below cluster version 2 (4 across partitions), or a common
   ///   error (see `Client`). If the outcome is `unknown`, all of it may have taken effect.

@@ -1,5 +1,6 @@
 internal import KVBase
 package import KVCommand
+internal import KVLoop
 
 extension KVTransaction {
   /// The result of a transaction that has run one of its branches.
@@ -85,6 +86,8 @@ extension Client {
         self = .leased
       } else if record.deadline == 0 {
         self = .permanent
+      } else if let absolute: UInt64 = record.deadline.wallMilliseconds {
+        self.init(deadline: absolute, now: SystemClock.wallMilliseconds())
       } else {
         self.init(deadline: record.deadline.rawValue, now: elapsedMilliseconds)
       }

@@ -95,12 +95,21 @@ public struct KVTransaction: Hashable, Sendable {
       Self(.init(Bytes(key.keyBytes), relation.core, .value(Bytes(value.keyBytes))))
     }
 
-    /// Compares a counter. A key that does not exist counts as 0. If the value is not an integer,
-    /// only `notEqual` holds.
+    /// Compares the value, as a decimal number, with an integer. A key that does not exist counts
+    /// as 0. A value that is not a number equals no number, and ordering it makes the transaction
+    /// throw `conditionFailed`.
     public static func number(
       _ key: some KeyConvertible, _ relation: Relation, _ number: Int64
     ) -> Self {
       Self(.init(Bytes(key.keyBytes), relation.core, .number(number)))
+    }
+
+    /// Like `number`, for an exact decimal number such as `"59.95"` or `"1e30"`. If the key does
+    /// not exist, only `notEqual` holds. It needs cluster version 6.
+    public static func decimal(
+      _ key: some KeyConvertible, _ relation: Relation, _ number: String
+    ) -> Self {
+      Self(.init(Bytes(key.keyBytes), relation.core, .decimal(Bytes(number))))
     }
   }
 
@@ -119,6 +128,12 @@ public struct KVTransaction: Hashable, Sendable {
     /// The record expires after `duration`, which is rounded up to whole milliseconds.
     public static func timeToLive(_ duration: Duration) -> Self {
       Self(.timeToLive(milliseconds: TimeAmount(duration).millisecondsRoundedUp))
+    }
+
+    /// The record expires at a time of the nodes' wall clocks, in milliseconds since 1970. Unlike a
+    /// time to live, an outage or a restore does not delay it. It needs cluster version 6.
+    public static func until(unixMilliseconds: UInt64) -> Self {
+      Self(.until(wallMilliseconds: unixMilliseconds))
     }
 
     /// The record expires after `duration`, unless it already has a time to live or a lease.

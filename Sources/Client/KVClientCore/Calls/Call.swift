@@ -433,14 +433,18 @@ struct Call: Sendable {
       return nil
     }
     let milliseconds = time.millisecondsRoundedUp
-    if case .put = mutation { return .timeToLive(milliseconds: milliseconds) }
-    return .timeToLiveIfNone(milliseconds: milliseconds)
+    guard case .put = mutation else { return .timeToLiveIfNone(milliseconds: milliseconds) }
+    guard let expiry: UInt64 = options.expiryMilliseconds,
+      TransactionLimits.timeToLive.contains(milliseconds)
+    else { return .timeToLive(milliseconds: milliseconds) }
+    return .until(wallMilliseconds: expiry)
   }
 
   var requiredVersion: ClusterVersion {
     switch work {
     case .transaction(let transaction): transaction.requiredVersion
-    case .readTransaction, .watch, .meta(.createPinnedKeyspace): .second
+    case .readTransaction(let transaction): transaction.requiredVersion
+    case .watch, .meta(.createPinnedKeyspace): .second
     case .routed(let request, _): request.requiredVersion
     case .history, .meta(.createHistoryKeyspace), .meta(.setDefaultLevel),
       .meta(.setReplication), .meta(.recordBackup):

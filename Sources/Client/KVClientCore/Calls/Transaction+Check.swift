@@ -38,8 +38,13 @@ extension Transaction {
 
 extension Comparison {
   fileprivate var problem: String? {
-    guard case .value(let value) = operand else { return ClientOperation.problem(key: key) }
-    return ClientOperation.problem(key: key) ?? problemWithValue(value)
+    if let problem = ClientOperation.problem(key: key) { return problem }
+    return switch operand {
+    case .version, .number: nil
+    case .decimal(let text) where DecimalNumber(text) == nil:
+      "expected a decimal number, such as -12, 0.5 or 6e1, whose exponent has at most 15 digits"
+    case .value(let value), .decimal(let value): problemWithValue(value)
+    }
   }
 }
 
@@ -78,6 +83,9 @@ extension Lifetime {
       TransactionLimits.timeToLive.contains(milliseconds)
         ? nil : "the time to live must be greater than 0 and at most 100 years"
     case .lease(let lease): ClientOperation.problem(key: lease.anchor)
+    case .until(let milliseconds):
+      TransactionLimits.wallTime.contains(milliseconds)
+        ? nil : "the expiry time must be between the years 1970 and 9999"
     }
   }
 }

@@ -170,7 +170,19 @@ enum CallRouter {
   /// Returns a step if the call needs a later cluster version than the cluster map has. A node of
   /// an earlier release could not decode its request.
   private static func checkVersion(_ call: inout Call, _ version: ClusterVersion?) -> CallStep? {
-    guard let version, version < .newest, version < call.requiredVersion else { return nil }
+    guard let version, version < .newest else { return nil }
+    if version < .sixth { call.options.expiryMilliseconds = nil }
+    guard version < call.requiredVersion else { return nil }
+    switch call.work {
+    case .transaction(let own) where own.comparesDecimals,
+      .readTransaction(let own) where own.comparesDecimals:
+      let text: String = TransactionRefusal.text(
+        needing: .sixth, for: "comparing a value with a number")
+      return tooEarly(
+        &call,
+        text + "; until then, use \"number\" for integers, or quote the value to compare bytes")
+    default: break
+    }
     return tooEarly(&call, TransactionRefusal.text(needing: call.requiredVersion))
   }
 

@@ -86,10 +86,14 @@ enum Components {
     "Comparison": .object(
       ["key": scalar],
       optional: [
-        "op": .choice(["==", "=", "!=", "<", "<=", ">", ">="]), "value": value, "number": scalar,
+        "op": .choice(["==", "=", "!=", "<", "<=", ">", ">="]),
+        "value": Schema.either([value, .number]), "number": scalar,
         "version": scalar, "exists": .boolean,
       ], binary: ["key", "value"]
-    ).described("It has exactly one of value, number, version and exists."),
+    ).described(
+      "It has exactly one of value, number, version and exists. With <, <=, > or >=, a value that"
+        + " is a JSON number compares numbers, and the request fails if the stored value is not"
+        + " one."),
     "Operation": .object([:], optional: operationFields).withOneField,
     "TransactionResult": .object(
       [
@@ -97,9 +101,6 @@ enum Components {
         "version": .either([integer, .null]).described("It is null across partitions."),
         "results": .either([.array(.named("OperationResult")), .null])
           .described("It is null if the transaction took effect, but its results were lost."),
-      ],
-      optional: [
-        "warnings": Schema.array(.string).described("Comparisons that are probably wrong.")
       ]),
     "OperationResult": .object(
       ["op": .choice(operationFields.map(\.key))],

@@ -22,6 +22,7 @@ struct Schema: Sendable {
   /// of its text.
   static let anything = Schema([:])
   static let string = Schema(["type": .text("string")])
+  static let number = Schema(["type": .text("number")])
   static let boolean = Schema(["type": .text("boolean")])
   static let null = Schema(["type": .text("null")])
   static let key = string.with("minLength", .integer(1))

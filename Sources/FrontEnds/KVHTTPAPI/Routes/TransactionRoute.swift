@@ -18,7 +18,7 @@ enum TransactionRoute {
       .init(summary: "One branch ran.", schema: .named("TransactionResult"), headers: [.session])
     ]
   ) { call in
-    var (transaction, warnings) = try await ParserExecutor.run(bodyBytes: call.body.count) {
+    var transaction: Transaction = try await ParserExecutor.run(bodyBytes: call.body.count) {
       try parse(call.body)
     }
     transaction.idempotencyKey = try Idempotency.key(of: call, route: "transaction")
@@ -36,10 +36,10 @@ enum TransactionRoute {
     let report: JSON = .object(TransactionReport(transaction, result).members(Call.form))
     return try await HTTPResponse(
       headers: call.sessionHeaders(after: outcome, options),
-      records: report.adding(warnings), for: call)
+      records: report, for: call)
   }
 
-  private static func parse(_ body: [UInt8]) throws -> (Transaction, warnings: [String]) {
+  private static func parse(_ body: [UInt8]) throws -> Transaction {
     try Task.checkCancellation()
     try JSONBody.check(body)
     return try TransactionFile().parse(String(decoding: body, as: UTF8.self))

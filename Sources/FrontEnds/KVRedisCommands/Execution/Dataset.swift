@@ -294,10 +294,10 @@ package final class Dataset {
 
   /// Hides an overdue record. That is permanent once any entry with the job's time has committed.
   func live(_ key: Bytes, _ record: Record?) -> Record? {
-    guard let record, record.deadline != 0, record.deadline.isDue(at: context.elapsedMilliseconds),
+    guard let record, record.deadline != 0, record.deadline.isDue(at: context.time),
       reader.claim(on: key) == .none
     else { return record }
-    if !record.deadline.isDue(at: context.appliedMilliseconds) { needsEntry = true }
+    if !record.deadline.isDue(at: context.appliedTime) { needsEntry = true }
     return nil
   }
 

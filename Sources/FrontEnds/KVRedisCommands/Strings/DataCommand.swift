@@ -6,6 +6,8 @@ package enum Expiry: Hashable, Sendable {
   case permanent
   /// Within `TransactionLimits.timeToLive`.
   case after(milliseconds: UInt64)
+  /// An absolute time, which is as far ahead as a valid time to live.
+  case at(wallMilliseconds: UInt64)
   /// The time has already passed, so the key is deleted.
   case elapsed
 }
@@ -67,19 +69,21 @@ package enum DataCommand: Hashable, Sendable {
   /// `DEL` and `UNLINK`.
   case delete([Bytes])
   case deleteIfEqual(Bytes, value: Bytes)
-  /// `EXPIRE` and its variants. The expiry is `after` or `elapsed`.
+  /// `EXPIRE` and its variants. The expiry is `after`, `at` or `elapsed`.
   case expire(Bytes, Expiry, conditions: ExpiryConditions)
   case persist(Bytes)
   case rename(Bytes, to: Bytes, replaces: Bool)
   case copy(Bytes, to: Bytes, replaces: Bool)
 
   /// `name` is that of the result of `CommandTable.resolve`. `database` is the selected one, if it
-  /// is known. The wall clock converts absolute times to durations.
+  /// is known. Without `keepsAbsoluteTimes`, the wall clock converts them to durations.
   package init(
-    _ name: String, arguments: [Bytes], database: Int?, wallMilliseconds: UInt64
+    _ name: String, arguments: [Bytes], database: Int?, wallMilliseconds: UInt64,
+    keepsAbsoluteTimes: Bool = false
   ) throws(CommandError) {
     let parser = DataCommandParser(
-      name: name, arguments: arguments, database: database, now: Int64(wallMilliseconds))
+      name: name, arguments: arguments, database: database, now: Int64(wallMilliseconds),
+      keepsAbsoluteTimes: keepsAbsoluteTimes)
     self = try parser.parse()
     guard keys.allSatisfy({ (1...Limits.keyBytes).contains($0.count) }) else { throw .keySize }
     guard arguments.allSatisfy({ $0.count <= Limits.valueBytes }) else { throw .valueSize }

@@ -9,6 +9,7 @@ struct DataCommandParser {
   let database: Int?
   /// The wall clock in milliseconds.
   let now: Int64
+  let keepsAbsoluteTimes: Bool
 
   /// The unit and origin of a time argument. The names are those of the options of `SET`.
   private enum TimeForm: String {
@@ -222,6 +223,9 @@ struct DataCommandParser {
     guard scaled >= Int64.min, deadline <= Int64.max else { throw invalidTime }
     guard deadline > now else { return .elapsed }
     let remaining = UInt64(deadline - Int128(now))
+    if form.isAbsolute, keepsAbsoluteTimes, TransactionLimits.timeToLive.contains(remaining) {
+      return .at(wallMilliseconds: UInt64(deadline))
+    }
     return .after(milliseconds: min(remaining, TransactionLimits.timeToLive.upperBound))
   }
 }

@@ -53,7 +53,8 @@ enum Evaluator<Keys: EvaluatedKeys> {
     case .timeToLive(let key, let inMilliseconds, let isAbsolute):
       guard let entry = try view.entry(key) else { return .integer(-2) }
       guard let remaining = entry.remainingMilliseconds else { return .integer(-1) }
-      let time = Int64(remaining + (isAbsolute ? view.wallMilliseconds : 0))
+      let end: UInt64 = entry.expiryMilliseconds ?? view.wallMilliseconds + remaining
+      let time = Int64(clamping: isAbsolute ? end : remaining)
       return .integer(inMilliseconds ? time : (time + 500) / 1000)
     case .set(let key, let value, let condition, let expiry, let reply):
       return try set([KeyValuePair(key: key, value: value)], condition, expiry, reply, on: &view)
@@ -82,7 +83,7 @@ enum Evaluator<Keys: EvaluatedKeys> {
       return .flag(try view.string(key) == value ? try view.delete(key) : false)
     case .expire(let key, let expiry, let conditions):
       let isAllowed = allows(
-        conditions, expiry, current: try view.entry(key)?.remainingMilliseconds)
+        conditions, expiry, of: try view.entry(key), now: view.wallMilliseconds)
       return .flag(isAllowed ? try setExpiry(expiry, of: key, on: &view) : false)
     case .persist(let key): return .flag(try setExpiry(.permanent, of: key, on: &view))
     case .rename(let source, let target, let replaces):
@@ -159,15 +160,24 @@ enum Evaluator<Keys: EvaluatedKeys> {
 
   /// A permanent key counts as expiring later than any time.
   private static func allows(
-    _ conditions: ExpiryConditions, _ expiry: Expiry, current: UInt64?
+    _ conditions: ExpiryConditions, _ expiry: Expiry, of entry: KeyView.Entry?, now: UInt64
   ) -> Bool {
-    guard let current else { return conditions.isDisjoint(with: [.ifExpiring, .ifLater]) }
-    let new: UInt64 = if case .after(let milliseconds) = expiry { milliseconds } else { 0 }
+    guard let remaining: UInt64 = entry?.remainingMilliseconds else {
+      return conditions.isDisjoint(with: [.ifExpiring, .ifLater])
+    }
+    let current: UInt64 = entry?.expiryMilliseconds ?? now + remaining
+    let new: UInt64 =
+      switch expiry {
+      case .after(let milliseconds): now + milliseconds
+      case .at(let time): time
+      case .keep, .permanent, .elapsed: 0
+      }
     return !conditions.contains(.ifPermanent) && (new > current || !conditions.contains(.ifLater))
       && (new < current || !conditions.contains(.ifEarlier))
   }
 
   private static func expiry(of entry: KeyView.Entry) -> Expiry {
+    if let time: UInt64 = entry.expiryMilliseconds { return .at(wallMilliseconds: time) }
     let limits = TransactionLimits.timeToLive
     return entry.remainingMilliseconds.map {
       .after(milliseconds: min(max($0, limits.lowerBound), limits.upperBound))

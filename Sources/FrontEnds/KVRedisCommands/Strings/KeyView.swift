@@ -8,6 +8,8 @@ package struct KeyView: EvaluatedKeys, Sendable {
     package var value: Bytes
     /// The remaining time to live, or `nil` if the key does not expire.
     package var remainingMilliseconds: UInt64?
+    /// The time of an absolute deadline, in milliseconds since 1970.
+    var expiryMilliseconds: UInt64?
     /// `nil` for a string. Otherwise the value is a `CollectionHead`.
     var kind: CollectionHead.Kind?
 
@@ -15,10 +17,18 @@ package struct KeyView: EvaluatedKeys, Sendable {
       self.value = value
       self.remainingMilliseconds = remainingMilliseconds
     }
+
+    package init(_ record: Record, at now: GroupTime) {
+      value = record.value
+      guard record.deadline != 0 else { return }
+      // A key with a saga's write intent can outlive its deadline.
+      remainingMilliseconds = max(1, record.deadline.remainingMilliseconds(at: now))
+      expiryMilliseconds = record.deadline.wallMilliseconds
+    }
   }
 
   package enum Write: Hashable, Sendable {
-    /// The lifetime is `keep`, `permanent` or `timeToLive`.
+    /// The lifetime is `keep`, `permanent`, `timeToLive` or `until`.
     case put(Bytes, value: Bytes, lifetime: Lifetime)
     case delete(Bytes)
   }
@@ -57,8 +67,13 @@ package struct KeyView: EvaluatedKeys, Sendable {
     case .after(let milliseconds):
       entry.remainingMilliseconds = milliseconds
       lifetime = .timeToLive(milliseconds: milliseconds)
+    case .at(let time):
+      entry.remainingMilliseconds = max(1, time - min(time, wallMilliseconds))
+      entry.expiryMilliseconds = time
+      lifetime = .until(wallMilliseconds: time)
     case .keep:
       entry.remainingMilliseconds = entries[key]?.remainingMilliseconds
+      entry.expiryMilliseconds = entries[key]?.expiryMilliseconds
       // This write replaces any earlier one, so it must include that write's effect on the expiry.
       switch writeIndexes[key].map({ writes[$0] }) {
       case nil: lifetime = .keep

@@ -55,7 +55,8 @@ enum StringCommands {
       // The connection removes the option `DB` of `COPY` if it names the selected database.
       let command = try DataCommand(
         name, arguments: arguments, database: nil,
-        wallMilliseconds: dataset.context.wallMilliseconds)
+        wallMilliseconds: dataset.context.wallMilliseconds,
+        keepsAbsoluteTimes: dataset.context.allowsAbsoluteDeadlines)
       // Extended precision is computed in software.
       if case .incrementFloat = command { try dataset.charge(1 << 17) }
       var keys = DatasetKeys(dataset: dataset)
@@ -82,11 +83,7 @@ private struct DatasetKeys: EvaluatedKeys {
 
   func entry(_ key: Bytes) throws(CommandError) -> KeyView.Entry? {
     guard let record = try dataset.record(key) else { return nil }
-    var entry = KeyView.Entry(value: record.value)
-    // A key with a saga's write intent can outlive its deadline.
-    if record.deadline != 0 {
-      entry.remainingMilliseconds = max(1, record.deadline.remainingMilliseconds(at: now))
-    }
+    var entry = KeyView.Entry(record, at: dataset.context.time)
     entry.kind = record.head?.kind
     return entry
   }
@@ -103,6 +100,7 @@ private struct DatasetKeys: EvaluatedKeys {
     case .permanent: break
     case .after(let milliseconds):
       record.deadline = ExpiryDeadline(milliseconds: milliseconds, after: now)
+    case .at(let time): record.deadline = ExpiryDeadline(wallMilliseconds: time)
     case .keep:
       guard let old = try dataset.current(key) else { break }
       record.deadline = old.deadline

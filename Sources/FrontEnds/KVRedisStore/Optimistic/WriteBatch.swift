@@ -122,6 +122,7 @@ extension Lifetime {
     case .keep: self = .keep
     case .permanent: self = .standard
     case .after(let milliseconds): self = .timeToLive(milliseconds: milliseconds)
+    case .at(let time): self = .until(wallMilliseconds: time)
     case .elapsed: return nil
     }
   }

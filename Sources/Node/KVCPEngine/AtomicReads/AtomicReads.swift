@@ -148,7 +148,9 @@ struct AtomicReads: Sendable {
   ) {
     turn.shared.readBudget.release(read.bytes, of: read.caller)
     guard let part: PartReads.Open = turn.shared.partReads.finish(read.caller) else { return }
-    turn.shared.respond(to: part, with: tracker.response(to: part, found, applied: applied))
+    let response: AtomicReadMessage.Step = tracker.response(
+      to: part, found, applied: applied, wallMilliseconds: turn.now.wallMilliseconds)
+    turn.shared.respond(to: part, with: response)
   }
 
   /// Proposes to release the keys of a transaction that a saga still locks, although it has already

@@ -99,7 +99,9 @@ struct ReadTracker: Sendable {
 
   /// Returns the response to a message whose read has found `found`. `applied` is the last index
   /// that this type has seen.
-  mutating func response(to part: PartReads.Open, _ found: AppliedRead, applied: LogIndex)
+  mutating func response(
+    to part: PartReads.Open, _ found: AppliedRead, applied: LogIndex, wallMilliseconds: UInt64
+  )
     -> AtomicReadMessage.Step
   {
     var result: CommandResult = .keyspaceDropped
@@ -111,7 +113,10 @@ struct ReadTracker: Sendable {
         tracked[at].floor = max(tracked[at].floor, found.index)
         for range in tracked[at].touched.indices { tracked[at].touched[range] = nil }
       }
-      let deadline: ExpiryDeadline = found.deadlines.map(\.deadline).min() ?? .distantFuture
+      var time: GroupTime = GroupTime(elapsed: 0, wall: wallMilliseconds)
+      if case .transaction(let own) = result { time.elapsed = own.elapsedMilliseconds }
+      let deadline: ExpiryDeadline =
+        found.deadlines.map { $0.deadline.inElapsedTime(at: time) }.min() ?? .distantFuture
       return .result(
         part.partition, AtomicReadMessage.View(index: found.index, deadline: deadline),
         Self.vote(of: transaction, result), releasing: found.sagaLocks?.releasing ?? [])

@@ -23,9 +23,11 @@ struct ExpiryDriver: Sendable {
   /// The elapsed time of an entry of this leader's term, and the instant when it was applied. The
   /// entry was stamped before that instant, so counting from there never overestimates.
   private var reference: (elapsed: UInt64, time: Instant)?
-  /// The earlier of the two deadlines of an `ApplyResult`.
+  /// The earliest of the deadlines of an `ApplyResult`. Both are in elapsed time. They follow a
+  /// step of the wall clock with the next entry.
   private var earliestExpiry: ExpiryDeadline?
   private var historyDeadline: ExpiryDeadline?
+  private var earliestAbsolute: ExpiryDeadline?
   private var inFlight: (index: LogIndex, since: Instant, elapsed: UInt64)?
   private var sweeps: SweepPace = SweepPace()
   private var pausedUntil = Instant.zero
@@ -45,9 +47,13 @@ struct ExpiryDriver: Sendable {
 
   /// Whether a read that starts now can meet an overdue record or lease. The deadline of a prepared
   /// write can pass before its finish adds it to the index.
-  func mayHaveOverdue(at now: Instant) -> Bool {
+  func mayHaveOverdue(at now: Now) -> Bool {
     guard reference != nil, !hasLocks else { return true }
-    return earliestExpiry.map { $0.isDue(at: elapsed(at: now) ?? .max) } ?? false
+    guard let earliestExpiry else { return false }
+    // An entry's wall time can be ahead of the clock.
+    let wall: UInt64 = now.wallMilliseconds + LogEntry.smallestLeadMilliseconds
+    let time: GroupTime = GroupTime(elapsed: elapsed(at: now.instant) ?? .max, wall: wall)
+    return earliestExpiry.isDue(at: time) || earliestAbsolute?.isDue(at: time) == true
   }
 
   /// Pauses elapsed time until the next complete entry, because renewals wait behind the steps. A
@@ -73,20 +79,18 @@ struct ExpiryDriver: Sendable {
       reference = (result.elapsedMilliseconds, now)
     }
     let previous = earliestExpiry
-    earliestExpiry = result.nextDeadline
-    historyDeadline = result.nextHistoryDeadline
-    if let historyDeadline {
-      earliestExpiry = min(historyDeadline, earliestExpiry ?? .distantFuture)
-    }
+    let plain: ExpiryDeadline? = noteDeadlines(of: result, at: turn.now)
     sweeps.noteWrites(result)
     if let batch = inFlight, batch.index <= result.index {
       if result.version >= .fifth {
-        sweeps.swept(result, proposedAt: batch.elapsed, hasLocks: hasLocks, in: &turn)
+        sweeps.swept(leaving: plain, proposedAt: batch.elapsed, hasLocks: hasLocks, in: &turn)
       }
       // Pausing for as long as the batch took leaves half of the time to the clients' entries.
       pausedUntil = now + min(now - batch.since, Self.longestPause)
       // A batch skips the keys that transactions have locked, so their deadline stays due.
-      if hasLocks, earliestExpiry == previous { pausedUntil = now + Self.longestPause }
+      let isStuck: Bool =
+        earliestExpiry == previous || earliestAbsolute != nil && result.changes.isEmpty
+      if hasLocks, isStuck { pausedUntil = now + Self.longestPause }
       let copied = result.changes.reduce(0) { $0 + ($1.kind == .expire ? $1.event?.count ?? 0 : 0) }
       let size = UInt64(Self.mebibytes(turn.status.disk)) << 20
       // At most one entry's size is copied between two measurements of the disk. The changes of
@@ -101,12 +105,28 @@ struct ExpiryDriver: Sendable {
       return
     }
     var due: ExpiryDeadline =
-      (sweeps.slot == nil ? result.nextDeadline : result.nextUnpacedDeadline) ?? .distantFuture
+      (sweeps.slot == nil ? plain : result.nextUnpacedDeadline) ?? .distantFuture
     if let historyDeadline, historyMayExpire(raft, in: &turn) { due = min(due, historyDeadline) }
     var remaining = min(due.remainingMilliseconds(at: elapsed), Self.tickInterval.milliseconds)
     if CPEngineFault.overdueHiddenLocally.isPlanted { remaining = Self.tickInterval.milliseconds }
     let next: Instant = min(now + .milliseconds(remaining), sweeps.slot ?? .distantFuture)
     nextDeadline = max(pausedUntil, next)
+  }
+
+  /// Returns the earliest deadline outside the history keyspaces, in elapsed time.
+  private mutating func noteDeadlines(of result: ApplyResult, at now: Now) -> ExpiryDeadline? {
+    func earlier(_ a: ExpiryDeadline?, _ b: ExpiryDeadline?) -> ExpiryDeadline? {
+      if let a, let b { min(a, b) } else { a ?? b }
+    }
+    let time: GroupTime = GroupTime(
+      elapsed: elapsed(at: now.instant) ?? 0, wall: now.wallMilliseconds)
+    let absolute = result.nextAbsoluteDeadlines
+    let plain: ExpiryDeadline? = earlier(
+      result.nextDeadline, absolute.plain?.inElapsedTime(at: time))
+    historyDeadline = earlier(result.nextHistoryDeadline, absolute.history?.inElapsedTime(at: time))
+    earliestExpiry = earlier(plain, historyDeadline)
+    earliestAbsolute = earlier(absolute.plain, absolute.history)
+    return plain
   }
 
   /// The size of an entry's copies. The default reserve of a large disk allows the maximum.

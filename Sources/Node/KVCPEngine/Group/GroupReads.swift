@@ -215,10 +215,12 @@ struct GroupReads: Sendable {
       .init(
         replica: replica.handle, caller: read.caller, receipt: receipt, bytes: read.bytes,
         keyspace: read.command.keyspace, deadline: deadline, repeatable: repeatable))
+    let clock: ReadClock = ReadClock(
+      wallMilliseconds: turn.now.wallMilliseconds, isLinearizable: read.served.isLinearizable)
     outputs.reads.append(
       NodeOutputs.Read(
         number: number, group: replica.group, command: read.command, caller: read.caller,
-        deadline: deadline)
+        deadline: deadline, clock: clock)
     )
   }
 

@@ -25,7 +25,8 @@ enum OverdueReads {
   ) -> Decision {
     // A former leader can neither tell whether a record is overdue, nor expire it.
     guard let elapsed else {
-      return repeatable?.value.checksExpiry == true && !found.overdueKeys(at: .max).isEmpty
+      let end: GroupTime = GroupTime(elapsed: .max, wall: .max)
+      return repeatable?.value.checksExpiry == true && !found.overdueKeys(at: end).isEmpty
         ? .refuse : .reply
     }
     var results: [OperationResult] = []
@@ -36,7 +37,10 @@ enum OverdueReads {
     }
     guard var read: PendingRead = repeatable?.value, read.checksExpiry, !turn.status.isRestoring
     else { return .reply }
-    let limit = read.overdueAt ?? elapsed
+    let wall: UInt64 = turn.now.wallMilliseconds
+    var limit: GroupTime = read.overdueAt ?? GroupTime(elapsed: elapsed, wall: wall)
+    // The wall clock can step back, and no entry would then expire the records.
+    limit.wall = min(limit.wall, wall)
     read.overdueAt = limit
     let keys = found.overdueKeys(at: limit)
     let hasOverdueLease = results.contains {
@@ -63,7 +67,7 @@ enum OverdueReads {
   }
 
   /// Planted fault: removes the overdue records from a result.
-  private static func hide(overdueAt limit: UInt64, in result: inout ReadResult) {
+  private static func hide(overdueAt limit: GroupTime, in result: inout ReadResult) {
     func visible(_ record: Record?) -> Record? {
       record.flatMap { $0.deadline == 0 || !$0.deadline.isDue(at: limit) ? $0 : nil }
     }

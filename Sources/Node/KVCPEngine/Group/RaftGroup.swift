@@ -139,7 +139,7 @@ struct RaftGroup: Sendable {
         writes.submit(write, to: &replica, in: &turn, &outputs)
       }
     case .read(let command, let constraints):
-      let mayMeetOverdue = duties.expiry.mayHaveOverdue(at: turn.now.instant)
+      let mayMeetOverdue = duties.expiry.mayHaveOverdue(at: turn.now)
       let read = PendingRead(command, from: caller, constraints, mayMeetOverdue: mayMeetOverdue)
       reads.request(read, constraints, on: &replica, in: &turn, &outputs)
     case .call(let call): writes.submit(call, from: caller, to: replica, in: &turn, &outputs)

@@ -27,11 +27,12 @@ struct SweepPace: Sendable {
 
   mutating func noteWrites(_ result: ApplyResult) { newDeadlines += result.newDeadlines }
 
-  /// `result` includes an expiry entry that was proposed at the elapsed time `proposedAt`.
+  /// `oldest` is the earliest deadline that is left after an expiry entry, which was proposed at
+  /// the elapsed time `proposedAt`.
   mutating func swept(
-    _ result: ApplyResult, proposedAt: UInt64, hasLocks: Bool, in turn: inout CPTurn
+    leaving oldest: ExpiryDeadline?, proposedAt: UInt64, hasLocks: Bool, in turn: inout CPTurn
   ) {
-    guard let oldest: ExpiryDeadline = result.nextDeadline, oldest.isDue(at: proposedAt) else {
+    guard let oldest, oldest.isDue(at: proposedAt) else {
       slot = nil
       return
     }

@@ -18,8 +18,8 @@ struct PendingRead: Sendable {
   var bytes = 0
   /// Whether the result must be checked for overdue records (`OverdueReads`).
   var checksExpiry = false
-  /// The elapsed time at which the read first met an overdue record.
-  var overdueAt: UInt64?
+  /// The time at which the read first met an overdue record.
+  var overdueAt: GroupTime?
 }
 
 extension PendingRead {

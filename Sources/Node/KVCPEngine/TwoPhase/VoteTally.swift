@@ -59,7 +59,7 @@ struct VoteTally: Sendable {
       elapsed = now
       for (at, var result) in zip(positions, own.results ?? []) {
         result.updateRecords { _, record in
-          guard record.deadline != 0 else { return }
+          guard record.deadline != 0, !record.deadline.isAbsolute else { return }
           let remaining = record.deadline.remainingMilliseconds(at: own.elapsedMilliseconds)
           record.deadline = max(1, ExpiryDeadline(milliseconds: remaining, after: now))
         }

@@ -344,7 +344,9 @@ struct GroupWrites: Sendable {
     on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     if !staging.isEmpty, !order.isPaused { stage(on: &replica, in: &turn, &outputs) }
-    if activity == .waiting, order.mayStartJob(applied: replica.appliedIndex) {
+    if activity == .waiting, order.mayStartJob(applied: replica.appliedIndex),
+      !order.hasLaterExpiry(on: replica, now: turn.now)
+    {
       waiting.expire(of: replica.group, in: &turn, &outputs)
       jobs.startJob(on: replica, &waiting.calls, in: &turn, &outputs)
     }

@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVNodeContract
+internal import KVRaft
 
 /// Decides when a group's leader may propose a write or start a job. Only the leader appends in its
 /// term, so none of this state is replicated.
@@ -28,6 +29,7 @@ struct WriteOrder: Sendable {
   private(set) var pauseDeadline = Instant.distantFuture
   private var claimed: [KeyspaceID] = []
   private var barrier = LogIndex.zero
+  private var lastExpiry: LogIndex = .zero
 
   var isPaused: Bool { pausingAttempt != nil }
   var hasClaims: Bool { !claimed.isEmpty }
@@ -61,7 +63,8 @@ struct WriteOrder: Sendable {
   mutating func proposed(_ write: PendingWrite, at index: LogIndex) {
     switch hasClaims ? conflict(with: write.kind, in: write.keyspace) : .none {
     case .write, .drop: setBarrier(at: index)
-    case .none, .expiry: break
+    case .expiry: lastExpiry = index
+    case .none: break
     }
   }
 
@@ -76,6 +79,13 @@ struct WriteOrder: Sendable {
   }
 
   func mayStartJob(applied: LogIndex) -> Bool { !isPaused && applied >= barrier }
+
+  /// Whether an expiry that is not applied yet may have a later wall time than a job that starts
+  /// now. It could then delete a collection that the job still finds alive.
+  func hasLaterExpiry(on replica: borrowing RaftReplica, now: Now) -> Bool {
+    guard replica.appliedIndex < lastExpiry else { return false }
+    return replica.raft.logTimeMilliseconds > now.wallMilliseconds
+  }
 
   // MARK: Pauses
 

@@ -257,10 +257,10 @@ struct RequestRouter: Sendable {
     _ transaction: Transaction, of request: Request, as local: CPRequest, now: Instant
   ) -> Route {
     var session: SessionStamp = .none
-    var version: ClusterVersion = .second
+    var version: ClusterVersion = transaction.requiredVersion
     if case .mutate(let command, let encoded) = request.body {
       if !transaction.isReadOnly { session = command.session }
-      if Command.hasIdempotencyKey(inEncoded: encoded) { version = .third }
+      if Command.hasIdempotencyKey(inEncoded: encoded) { version = max(version, .third) }
     }
     let keyspace = descriptor(of: transaction.keyspace) ?? .sagas
     if let partition = keyspace.partition(of: transaction, partitions: partitions) {
@@ -284,7 +284,7 @@ struct RequestRouter: Sendable {
     Command(session: session, body: body).encode(into: &writer)
     let write: PendingWrite = PendingWrite(
       writer.take(), body: body, arrival: now, timeout: request.deadline)
-    return .engine(plan.coordinator, .write(write), needs: .fourth)
+    return .engine(plan.coordinator, .write(write), needs: max(version, .fourth))
   }
 
   private func route(history id: KeyspaceID, as request: CPRequest) -> Route {
@@ -340,7 +340,10 @@ struct RequestRouter: Sendable {
       }
       group = named
     case .transaction(let transaction):
-      return problem(using: "transactions", in: transaction.keyspace).map(Route.refused)
+      let failure: Failure? =
+        problem(using: "transactions", in: transaction.keyspace)
+        ?? problem(reaching: transaction.requiredVersion)
+      return failure.map(Route.refused)
         ?? route(
           transaction, of: request, as: .read(command, constraints(of: request, now: now)), now: now
         )

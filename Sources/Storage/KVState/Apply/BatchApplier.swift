@@ -223,6 +223,9 @@ struct BatchApplier {
     }
     (result.nextDeadline, result.nextUnpacedDeadline, result.nextHistoryDeadline) =
       state.nextDeadlines
+    if !state.deadlines.bounds.isEmpty {
+      result.nextAbsoluteDeadlines = state.nextAbsoluteDeadlines
+    }
     swap(&result.newDeadlines, &commands.records.newDeadlines)
     result.lineage = state.progress.lineage
     result.isLoading = state.progress.isLoading

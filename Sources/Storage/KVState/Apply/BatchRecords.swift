@@ -138,7 +138,7 @@ struct BatchRecords {
     let row = DeadlineRow(name, deadline: new)
     store(DeadlineRow.record, .deadlines, row.encoded, of: state.key, isBlind: true)
     state.deadlines.inserted(row)
-    if row.queue.kind == .record { newDeadlines += 1 }
+    if row.queue.kind.isOfRecords { newDeadlines += 1 }
   }
 
   mutating func writeSagas(of state: inout GroupState) {

@@ -135,7 +135,8 @@ struct PreparedEntry {
     _ reader: inout BatchReader, _ store: some StateStore, tier: ReadTier
   ) throws(StorageError) -> PreparedEntry? {
     let entry = reader.requests[position.request].entries[position.entry]
-    let now = state.progress.elapsedMilliseconds(at: entry)
+    let now = GroupTime(
+      elapsed: state.progress.elapsedMilliseconds(at: entry), wall: entry.wallMilliseconds)
     var prepared = PreparedEntry()
     let work: EntryEvaluation.Work
     let keyspace: KeyspaceID?
@@ -239,6 +240,7 @@ extension EntryContext {
     var context = EntryContext(
       version: GroupProgress.recordVersion(at: entry.index, base: state.progress.versionBase),
       elapsedMilliseconds: state.progress.elapsedMilliseconds(at: entry),
+      wallMilliseconds: entry.wallMilliseconds, rules: state.progress.version,
       intents: state.sagas.intents, idempotencyKeyLimit: state.idempotencyKeyLimit)
     let body = command.body
     context.spaceAllowance = command.spaceAllowance

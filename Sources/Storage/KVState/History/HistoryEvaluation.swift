@@ -33,6 +33,7 @@ enum HistoryEvaluation<Store: StateStore> {
       effects.result = own.head.reply(body)
       effects.writes = source.writes
       effects.remainder = source.remainder(body)
+      effects.deadlines = source.deadlines
     } catch {
       guard case .failed(let result) = error else { throw error }
       effects.result = result
@@ -81,9 +82,12 @@ enum HistoryEvaluation<Store: StateStore> {
       for lease in granted { try leases.grant(lease) }
     case .finishImport: effects.head.isImporting = false
     case _ where head.isImporting: throw head.refusal(.importing)
-    case .beginImport(let revision):
+    case .beginImport(var revision):
       let isUnwritten = head.revision == head.settings.firstRevision
       guard isUnwritten else { throw head.refusal(.cannotImport) }
+      // Clients of an earlier keyspace of this name would miss the events below their revisions.
+      // Below version 6, the import lowers the revision nevertheless.
+      if source.context.rules >= .sixth { revision = max(revision, head.revision) }
       effects.head.revision = revision
       effects.head.floor = revision
       effects.head.oldest = RevisionPosition(revision.next)

@@ -14,7 +14,7 @@ struct HistoryRead<Store: StateStore> {
     var source = RecordSource(key, .batch(LookedUpRecords(), store, .memory))
     do throws(Interruption) {
       let effects = try HistoryEvaluation.run(request, head, progress.readContext, on: &source)
-      return AppliedRead(.transaction(effects.result), at: progress.index)
+      return AppliedRead(effects, at: progress.index)
     } catch {
       if case .storage(let error) = error { throw error }
       return nil
@@ -49,6 +49,13 @@ struct HistoryRead<Store: StateStore> {
         + store.approximateBytes(from: key.record(.history, first), to: key.record(.history, end))
     }
     let effects = try HistoryEvaluation.run(request, head, context, on: &source)
-    return AppliedRead(.transaction(effects.result), at: progress.index)
+    return AppliedRead(effects, at: progress.index)
+  }
+}
+
+extension AppliedRead {
+  fileprivate init(_ effects: EntryEffects, at index: LogIndex) {
+    self.init(.transaction(effects.result), at: index)
+    deadlines = effects.deadlines
   }
 }

@@ -17,6 +17,9 @@ final class HistorySource<Store: StateStore> {
   @safe @exclusivity(unchecked) private(set) var changed = (keys: 0, bytes: 0)
   /// Whether an earlier step of the entry has changed keys, so that this one must not fail.
   let isLaterStep: Bool
+  /// See `EntryEffects.deadlines`.
+  @safe @exclusivity(unchecked) private(set) var deadlines:
+    [(key: Bytes, deadline: ExpiryDeadline)] = []
   /// Set once the entry has left work for a further step.
   @safe @exclusivity(unchecked) var nextStep: StepCursor.Position?
 
@@ -51,7 +54,12 @@ final class HistorySource<Store: StateStore> {
     let record = try store.record(name.keyspace, name.key)
     try countVisit(bytes: record?.value.count ?? 0)
     lastRead = (name, record)
+    if let record, record.deadline.isAbsolute { note(record.deadline, of: name.key) }
     return record
+  }
+
+  private func note(_ deadline: ExpiryDeadline, of key: Bytes) {
+    if context.isRead { deadlines.append((key.detached(), deadline)) }
   }
 
   /// Visits stored records until `visit` returns false. Returns whether it has reached the end.
@@ -65,6 +73,7 @@ final class HistorySource<Store: StateStore> {
     return try store.scan(keyspace, in: KeyRange(from: from, to: to), descending: descending) {
       (key, record) throws(Interruption) in
       try countVisit(bytes: key.count + record.value.count)
+      if record.deadline.isAbsolute, keyspace == head.keyspace { note(record.deadline, of: key) }
       return try visit(key, record)
     }
   }

@@ -155,7 +155,9 @@ enum RedisApplier {
     records.batch.deleteRange(
       from: key.record(.redis, keyspace.redisRow(RedisRow.page(0, of: RedisRow.unconfirmedPops))),
       to: key.record(.redis, keyspace.redisRow(RedisRow.page(0, of: .max))))
-    records.clear(DeadlineRow.Queue(kind: .record, keyspace: keyspace), of: &state)
+    for kind in DeadlineRow.Kind.allCases where kind.isOfRecords {
+      records.clear(DeadlineRow.Queue(kind: kind, keyspace: keyspace), of: &state)
+    }
     state.databases[keyspace]?.removeAllKeys()
     records.publish(.flush, keyspace, "*", value: Bytes(), at: state.progress, isFirst: true)
     // Later entries of this batch would still find the deleted records in the store.

@@ -93,11 +93,13 @@ extension StateMachines {
     let progress = groups[slot: slot].progress
     context.summary = groups[slot: slot].databases[keyspace]
     context.allowsStreamGroups = progress.version >= .fourth
+    context.allowsAbsoluteDeadlines = progress.version >= .sixth
     context.isInline = isInline
     // Without the prior state of a key in the entry, every replica has to read it.
     context.allowsPriors = progress.version >= .fourth
     if progress.version >= .fourth { context.largeWrites = limits.largeWrites }
     context.appliedMilliseconds = progress.elapsedMilliseconds
+    context.appliedWallMilliseconds = progress.wallMilliseconds(by: context.wallMilliseconds)
     // The job is discarded if entries of a later term have made the difference negative.
     let applied = min(groups[slot: slot].millisecondsInTerm, job.millisecondsInTerm)
     context.elapsedMilliseconds = progress.elapsedMilliseconds + job.millisecondsInTerm - applied

@@ -79,15 +79,12 @@ extension BackupPage.Row {
   /// that is the user keyspace in its key.
   package var owner: KeyspaceID { deadlineRow?.queue.keyspace ?? KeyName(keyspace, key).owner }
 
-  /// Whether the row is the head of a Redis stream that can have consumer groups.
-  package var hasGroupFormat: Bool {
-    (try? RecordFormat.decode(value))?.head?.hasGroupFormat == true
-  }
-
   /// The version that a restore of the row needs, because an older build would misread it.
   package var requiredVersion: ClusterVersion {
-    if hasGroupFormat { return .fourth }
-    if isSagaRow, let stored = try? RecordFormat.decode(value).value {
+    let record: Record? = try? RecordFormat.decode(value)
+    if record?.deadline.isAbsolute == true { return .sixth }
+    if record?.head?.hasGroupFormat == true { return .fourth }
+    if isSagaRow, let stored = record?.value {
       if keyspace == .sagas { return SagaRecord.requiredVersion(of: stored) }
       let isStep = key.hasPrefix(Bytes([SagaRowName.Kind.step.rawValue]))
       if isStep { return SagaRow.requiredVersion(of: stored) }
@@ -95,12 +92,16 @@ extension BackupPage.Row {
     return switch deadlineRow?.queue.kind ?? DeadlineRow.Kind(of: keyspace) {
     case .idempotencyKey, .historyLease, .redisRow: .third
     case .lease, .record: .second
+    case .absoluteRecord: .sixth
     }
   }
 
   /// Decodes the record of a cp row. Throws if the expiry rules could not process the row.
   func checkedRecord() throws(WireError) -> Record {
     let record = try RecordFormat.decode(value)
+    guard !record.deadline.isAbsolute || !keyspace.isInternal else {
+      throw .invalid("internal row: it cannot have an absolute deadline")
+    }
     if keyspace == .leases {
       guard key.count == LeaseRow.keyBytes, !owner.isInternal, record.deadline != 0 else {
         throw .invalid("row of a lease")

@@ -11,12 +11,16 @@ internal import KVLeaderless
 struct DeadlineRow {
   enum Kind: UInt8, CaseIterable {
     case lease, record, idempotencyKey, historyLease, redisRow
+    /// A record with an absolute deadline, which has no order with the other deadlines.
+    case absoluteRecord
+
+    var isOfRecords: Bool { keyspace == nil }
 
     /// The internal keyspace of the expiring rows, whose keys start with the u32 user keyspace.
     var keyspace: KeyspaceID? {
       switch self {
       case .lease: .leases
-      case .record: nil
+      case .record, .absoluteRecord: nil
       case .idempotencyKey: .idempotencyKeys
       case .historyLease: .history
       case .redisRow: .redis
@@ -31,7 +35,7 @@ struct DeadlineRow {
     fileprivate var keyLengths: ClosedRange<Int> {
       switch self {
       case .lease: LeaseRow.keyBytes...LeaseRow.keyBytes
-      case .record: 1...Limits.keyBytes
+      case .record, .absoluteRecord: 1...Limits.keyBytes
       case .idempotencyKey: IdempotencyRow.keyLengths
       case .historyLease: HistoryRow.prefixSize + 8...HistoryRow.prefixSize + 8
       case .redisRow: 13...37
@@ -75,7 +79,8 @@ struct DeadlineRow {
 
 extension DeadlineRow {
   init(_ target: KeyName, deadline: ExpiryDeadline) {
-    let queue = Queue(kind: Kind(of: target.keyspace), keyspace: target.owner)
+    let kind: Kind = deadline.isAbsolute ? .absoluteRecord : Kind(of: target.keyspace)
+    let queue = Queue(kind: kind, keyspace: target.owner)
     self.init(queue: queue, deadline: deadline, key: target.key)
   }
 

@@ -7,13 +7,17 @@ struct EntryContext: Sendable {
   /// The version of the entry's writes, or of the state that a read sees.
   var version: LogIndex
   var elapsedMilliseconds: UInt64
+  /// The entry's wall time. A read does not use it.
+  var wallMilliseconds: UInt64 = 0
+  /// The group's version.
+  var rules: ClusterVersion
   var intents = SagaIntents()
   /// Only set for a batch of expiries, which skips their keys.
   var parts: [PreparedPart] = []
   /// A read expires nothing. It reports the deadlines instead (`AppliedRead.deadlines`).
   var isRead = false
-  /// Only a read has these two, with which it omits the records that a sweep has expired.
-  var expiredThrough: UInt64 = 0
+  /// Only a read has these two, with which it omits the `ExpiredRecords`.
+  var expiredThrough: GroupTime = GroupTime(elapsed: 0, wall: 0)
   var mayHaveIntents: Bool = false
   var idempotencyKeyLimit = 0
   /// False for a `RedisEntry`, whose size the leader has checked.
@@ -35,6 +39,7 @@ struct EntryContext: Sendable {
   var counts: CountCache?
   var keyspaceBytes: Int?
 
+  var time: GroupTime { GroupTime(elapsed: elapsedMilliseconds, wall: wallMilliseconds) }
   var leaseKeys: Int { hasHistory ? HistoryLimits.nativeLeaseKeys : TransactionLimits.leaseKeys }
 
   func deadline(after milliseconds: UInt64) -> ExpiryDeadline {
@@ -63,6 +68,8 @@ struct EntryEffects: Sendable {
   /// The first remaining row of each queue that was scanned.
   var scannedQueues: [(queue: DeadlineRow.Queue, first: DeadlineRow?)] = []
   var history: [HistoryEffects] = []
+  /// The absolute deadlines that a read of a history keyspace has met.
+  var deadlines: [(key: Bytes, deadline: ExpiryDeadline)] = []
   var redis: RedisEffects?
   var vote = Vote.absent
   /// The cursor of the entry's next step, if it needs one. The last step has the result.
@@ -175,7 +182,7 @@ struct EntryEvaluation: Sendable {
         try effects.redis?.count(in: context.databases ?? DatabaseTable(), from: overlay.source)
         try HistoryEvaluation.expireDue(index, histories, context, on: overlay.source, &effects)
         for bound in index.bounds
-        where bound.isLoose || bound.first.deadline.isDue(at: context.elapsedMilliseconds) {
+        where bound.isLoose || bound.first.deadline.isDue(at: context.time) {
           guard !isExhausted(overlay), bound.first.queue.kind != .historyLease else { break }
           let first = try expire(from: bound.first, &overlay, &effects)
           effects.scannedQueues.append((bound.first.queue, first))
@@ -216,7 +223,7 @@ struct EntryEvaluation: Sendable {
     from first: DeadlineRow, _ overlay: inout RecordOverlay<Store>, _ effects: inout EntryEffects
   ) throws(Interruption) -> DeadlineRow? {
     var rest = KeyRange(from: first.encoded, to: first.queue.end)
-    var remaining: Int? = first.queue.kind == .record ? context.sweptRecords : nil
+    var remaining: Int? = first.queue.kind.isOfRecords ? context.sweptRecords : nil
     // One more row supplies the queue's new bound.
     var chunk: Int = remaining.map { min($0, StateLimits.expiryRecords) + 1 } ?? 4
     var skipped: [DeadlineRow] = []
@@ -225,7 +232,7 @@ struct EntryEvaluation: Sendable {
         .deadlines, in: rest, descending: false, limit: chunk)
       for scanned in rows {
         let row = try overlay.source.decode(scanned.key, DeadlineRow.init(from:))
-        guard row.deadline.isDue(at: context.elapsedMilliseconds), !isExhausted(overlay),
+        guard row.deadline.isDue(at: context.time), !isExhausted(overlay),
           effects.redis?.isExhausted != true, remaining != 0
         else { return skipped.first ?? row }
         if let keys: Footprint = try overlay.lockedKeys(of: row.target) {

@@ -7,33 +7,69 @@ package enum SweepFault: String, PlantedFault {
   case intentIgnored = "reads omit an overdue record that has a saga's write intent"
 }
 
-/// Recognizes the records of a keyspace that a sweep has expired but not deleted yet. Reads omit
-/// them. See docs/internals/time.md.
+/// The wall clock of the node that serves a read.
+package struct ReadClock: Sendable {
+  fileprivate let wallMilliseconds: UInt64
+  fileprivate let isLinearizable: Bool
+
+  package init(wallMilliseconds: UInt64 = 0, isLinearizable: Bool = false) {
+    self.wallMilliseconds = wallMilliseconds
+    self.isLinearizable = isLinearizable
+  }
+}
+
+extension GroupProgress {
+  /// The wall time that the applied entries have reached. No later entry is stamped earlier, unless
+  /// a clock is wrong. That is the log time, except while it is too far ahead of `clock`.
+  func wallMilliseconds(by clock: UInt64) -> UInt64 {
+    logTimeMilliseconds < clock + LogEntry.smallestLeadMilliseconds ? logTimeMilliseconds : clock
+  }
+
+  /// The time through which a read omits records that are still stored.
+  ///
+  /// A linearizable read cannot rely on the clock. An entry that is not applied yet, or a prepared
+  /// transaction, may have found the record alive. Such a read waits for an entry instead.
+  func expiredTime(for clock: ReadClock, hasLocks: Bool) -> GroupTime {
+    var wall: UInt64 = clock.wallMilliseconds
+    if clock.isLinearizable { wall = hasLocks ? 0 : wallMilliseconds(by: wall) }
+    return GroupTime(elapsed: expiredThrough, wall: wall)
+  }
+}
+
+extension PublishedGroup {
+  func expiredTime(for clock: ReadClock) -> GroupTime {
+    progress.expiredTime(for: clock, hasLocks: !parts.isEmpty)
+  }
+}
+
+/// Recognizes the records of a keyspace that have expired but are not deleted yet, because of a
+/// sweep or an absolute deadline. Reads omit them. See docs/internals/time.md.
 struct ExpiredRecords: Sendable {
   private let keyspace: KeyspaceID
   private let stateKey: StateKey
-  private let through: UInt64
+  private let through: GroupTime
   private let mayHaveIntents: Bool
 
-  init(in keyspace: KeyspaceID, of stateKey: StateKey, _ state: PublishedGroup) {
+  init(in keyspace: KeyspaceID, of stateKey: StateKey, _ state: PublishedGroup, _ clock: ReadClock)
+  {
     self.keyspace = keyspace
     self.stateKey = stateKey
-    through = keyspace.isInternal ? 0 : state.progress.expiredThrough
+    through = state.expiredTime(for: clock)
     mayHaveIntents = state.mayHaveIntents
   }
 
   func contains(_ record: Record, at key: Bytes, in view: some StateView) throws(StorageError)
     -> Bool
   {
-    guard record.isCovered(bySweepAt: through) else { return false }
+    guard record.hasExpired(by: through), !keyspace.isInternal else { return false }
     guard mayHaveIntents, !SweepFault.intentIgnored.isPlanted else { return true }
     return try !PendingRecords(view, stateKey).hasIntent(keyspace, key)
   }
 }
 
 extension Record {
-  /// In a history keyspace, an expiry takes effect only with its revision.
-  func isCovered(bySweepAt elapsed: UInt64) -> Bool {
-    deadline != 0 && deadline.isDue(at: elapsed) && !hasStamp
+  /// In a history keyspace, a time to live ends only with the revision of its expiry.
+  func hasExpired(by time: GroupTime) -> Bool {
+    deadline != 0 && deadline.isDue(at: time) && (!hasStamp || deadline.isAbsolute)
   }
 }

@@ -11,14 +11,15 @@ extension PublishedGroup {
   /// reader puts the key again.
   func complete<Store>(
     _ command: ReadCommand, _ result: ReadResult?, swept: [Bytes] = [],
-    from source: RecordSource<Store>
+    by clock: ReadClock, from source: RecordSource<Store>
   ) throws(Interruption) -> AppliedRead {
     var source = source
     var swept = swept
     var read = AppliedRead(result ?? .keyspaceDropped, at: appliedIndex)
     var met = result?.expiringRecords(of: command) ?? []
     if case .transaction(let transaction) = command, !dropped.contains(transaction.keyspace) {
-      read.result = .transaction(try run(transaction, on: source, met: &met, swept: &swept))
+      read.result = .transaction(
+        try run(transaction, by: clock, on: source, met: &met, swept: &swept))
       if !sagaLocks.isEmpty { read.sagaLocks = sagaLocks }
     }
     read.deadlines = try source.deadlines(
@@ -29,7 +30,8 @@ extension PublishedGroup {
   }
 
   private func run<Store>(
-    _ transaction: Transaction, on source: RecordSource<Store>, met: inout [ScannedRecord],
+    _ transaction: Transaction, by clock: ReadClock, on source: RecordSource<Store>,
+    met: inout [ScannedRecord],
     swept: inout [Bytes]
   ) throws(Interruption) -> CommandResult {
     if let refusal = progress.transactionRefusal { return refusal }
@@ -41,7 +43,7 @@ extension PublishedGroup {
           elapsedMilliseconds: progress.elapsedMilliseconds, results: []))
     }
     var context = progress.readContext
-    context.expiredThrough = progress.expiredThrough
+    context.expiredThrough = expiredTime(for: clock)
     context.mayHaveIntents = mayHaveIntents
     var overlay = RecordOverlay(source, context)
     var executor = TransactionExecutor<Store>(transaction, context)
@@ -63,7 +65,9 @@ extension PublishedGroup {
 
 extension GroupProgress {
   var readContext: EntryContext {
-    EntryContext(version: recordVersion, elapsedMilliseconds: elapsedMilliseconds, isRead: true)
+    EntryContext(
+      version: recordVersion, elapsedMilliseconds: elapsedMilliseconds, rules: version, isRead: true
+    )
   }
 }
 

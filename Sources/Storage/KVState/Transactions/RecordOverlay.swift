@@ -98,7 +98,7 @@ struct RecordOverlay<Store: StateStore> {
     if stored.lease != 0 {
       let lease = try load(KeyName(.leases, LeaseRow.key(name.keyspace, stored.lease)))
       if slots[lease].record == nil, !slots[at].hasExpired { try remove(at, isExpiry: true) }
-    } else if stored.deadline.isDue(at: context.elapsedMilliseconds) {
+    } else if stored.deadline.isDue(at: context.time) {
       try remove(at, isExpiry: true)
     }
     try checkLimits()
@@ -106,8 +106,8 @@ struct RecordOverlay<Store: StateStore> {
   }
 
   private mutating func isSwept(_ name: KeyName, _ stored: Record?) throws(Interruption) -> Bool {
-    guard context.expiredThrough != 0, !name.keyspace.isInternal, let stored,
-      stored.isCovered(bySweepAt: context.expiredThrough)
+    guard context.isRead, !name.keyspace.isInternal, let stored,
+      stored.hasExpired(by: context.expiredThrough)
     else { return false }
     let met = [ScannedRecord(key: name.key, record: stored)]
     return try !source.deadlines(of: met, in: name.keyspace, mayHaveIntents: context.mayHaveIntents)

@@ -26,7 +26,10 @@ struct TransactionExecutor<Store: StateStore> {
     // All comparisons are evaluated, so that their order does not decide which keys are touched.
     for comparison in transaction.comparisons where !StateFault.comparisonsIgnored.isPlanted {
       let at = try load(comparison.key, &overlay)
-      if !comparison.holds(for: overlay.slots[at].record) { succeeded = false }
+      guard let holds = comparison.holds(for: overlay.slots[at].record, rules: context.rules) else {
+        throw refusal(.notANumber)
+      }
+      if !holds { succeeded = false }
     }
     let branch = succeeded ? transaction.then : transaction.otherwise
     var results: [OperationResult] = []
@@ -145,6 +148,9 @@ struct TransactionExecutor<Store: StateStore> {
       record.lease = 0
     case .timeToLive(let milliseconds), .timeToLiveIfNone(let milliseconds):
       record.deadline = context.deadline(after: milliseconds)
+      record.lease = 0
+    case .until(let milliseconds):
+      record.deadline = ExpiryDeadline(wallMilliseconds: milliseconds)
       record.lease = 0
     case .lease(let id):
       try attach(key, to: id, &overlay)

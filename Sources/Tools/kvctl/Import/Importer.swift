@@ -232,6 +232,7 @@ struct Importer {
         return .failed(message, isPermanent: true, isOutage: false)
       }
       options.timeToLive = expiry.timeToLive(at: now)
+      options.expiryMilliseconds = expiry.milliseconds
     }
     let deadline: Instant = SystemClock.instant() + options.timeout
     let outcome = await client.perform(

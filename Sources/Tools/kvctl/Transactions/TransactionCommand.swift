@@ -25,6 +25,9 @@ enum TransactionCommand {
         + " comparison is {\"key\": K, \"op\": \">=\", \"number\": 30}, or has \"value\","
         + " \"version\" or \"exists\" instead of \"number\". An operation is {\"put\": {\"key\": K,"
         + " \"value\": V}}, or get, range, delete, delete_range, add, append, expire or persist.",
+      "With <, <=, > or >=, an unquoted \"value\" such as 59.5 compares numbers, and a quoted one"
+        + " compares bytes. If numbers are ordered and the stored value is not a number, nothing is"
+        + " changed, and the exit code is 4.",
       "A transaction can use any keys of a cp keyspace. It is cheaper if they are in one"
         + " partition, as {user1}/a and {user1}/b are. One that uses a lease requires that.",
       "If a comparison does not hold, the else operations run, their results are printed, and the"
@@ -83,10 +86,7 @@ enum TransactionCommand {
     }
     let text = try Console.readText(path)
     do {
-      let file: TransactionFile = TransactionFile(isHexadecimal: context.isHexadecimal)
-      let (transaction, warnings) = try file.parse(text)
-      for warning in warnings { Console.reportError("kvctl", "warning: \(warning)") }
-      return transaction
+      return try TransactionFile(isHexadecimal: context.isHexadecimal).parse(text)
     } catch {
       throw UsageError("\(path == "-" ? "standard input" : path): \(error)")
     }

@@ -118,7 +118,9 @@ extension FakeCluster.State {
     if !transaction.isReadOnly { index += 1 }
     let before = records
     let version = LogIndex(index)
-    let holds = transaction.comparisons.allSatisfy { $0.holds(for: records[$0.key]) }
+    let holds = transaction.comparisons.allSatisfy {
+      $0.holds(for: records[$0.key], rules: .newest) == true
+    }
     var results: [OperationResult] = []
     for operation in holds ? transaction.then : transaction.otherwise {
       let result = execute(operation)

@@ -128,6 +128,44 @@ import Testing
     #expect(try #require(try storedRecords()) <= 400)
   }
 
+  private func put(_ keys: [Bytes], endingIn milliseconds: UInt64) throws {
+    let deadline = Lifetime.until(wallMilliseconds: cluster.now.wallMilliseconds + milliseconds)
+    let puts: [TransactionOperation] = keys.map { .mutate($0, .put(value: "1"), deadline) }
+    let request: Request = cluster.mutation(.transaction(Transaction(then: puts)))
+    try #require(try cluster.askLeader(request)?.transactionResult != nil)
+  }
+
+  @Test func theLeaderDeletesARecordAtItsAbsoluteDeadline() throws {
+    try put(["k"], endingIn: 1500)
+    try cluster.run(milliseconds: 1490)
+    #expect(try storedRecords() == 1)
+    try cluster.run(milliseconds: 20)
+    #expect(try storedRecords() == 0)
+    let ticks: Int = try entries()
+    try cluster.run(milliseconds: 2500)
+    #expect(try entries() == ticks)
+  }
+
+  /// The step of the wall clock stands for an outage, in which elapsed time stands still.
+  @Test(arguments: [Consistency.linearizable, .session, .stale])
+  func noReadFindsARecordAfterItsAbsoluteDeadline(level: Consistency) throws {
+    try put((0..<100).map { Bytes("k\($0)") }, endingIn: 60_000)
+    try put("timed", for: 60_000)
+    cluster.wallOrigin += 60_000
+    var scan = Request(
+      .read(
+        .scan(
+          ScanCommand(
+            keyspace: .default, from: "", to: nil, descending: false, keysOnly: true, limit: 2))),
+      group: group)
+    scan.consistency = level
+    #expect(try count(scan) == 1)
+    #expect(try #require(try storedRecords()) > 50)
+    #expect(try count(cluster.get("k99", level)) == 0)
+    try cluster.run(milliseconds: 2000)
+    #expect(try storedRecords() == 1)
+  }
+
   @Test func oneBatchIsInFlight() throws {
     try put("k", for: 20)
     cluster.nodes[leader].holdsApplies = true

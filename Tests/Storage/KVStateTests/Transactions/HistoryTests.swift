@@ -205,6 +205,14 @@ import Testing
     #expect(replica.changes.map(\.key) == ["added", "kept"])
   }
 
+  @Test(arguments: [(ClusterVersion.fifth, Revision(9)), (.sixth, 500)])
+  func anImportKeepsARaisedRevision(version: ClusterVersion, expected: Revision) throws {
+    let replica = try TransactionReplica(version: version)
+    try replica.apply(.openHistory(.default, .init(retentionSeconds: 0, firstRevision: 500)))
+    let reply = try replica.history(.beginImport(revision: 9))
+    #expect(reply.revision == expected && reply.floor == expected)
+  }
+
   @Test func anImportHasNoChangesAndBlocksOtherRequests() throws {
     let record = RevisionedRecord(
       key: "k", value: "v", stamp: RevisionStamp(created: 5, modified: 9, writes: 2, lease: 7))

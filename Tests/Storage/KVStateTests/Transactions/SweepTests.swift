@@ -95,7 +95,7 @@ import Testing
     for read: ReadCommand in [
       .get(keyspace: .default, key: "b"), .transaction(Transaction(then: [.get("b")])),
     ] {
-      #expect(try replica.read(read).overdueKeys(at: 1) == ["b"])
+      #expect(try replica.read(read).overdueKeys(at: .elapsed(1)) == ["b"])
     }
   }
 

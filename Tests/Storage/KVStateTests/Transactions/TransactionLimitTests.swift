@@ -111,9 +111,12 @@ import Testing
     ]
     for command in reads {
       let read = try replica.read(command)
-      #expect(read.overdueKeys(at: 19) == ["a"] && read.overdueKeys(at: 20) == ["a", "b"])
+      #expect(
+        read.overdueKeys(at: .elapsed(19)) == ["a"]
+          && read.overdueKeys(at: .elapsed(20)) == ["a", "b"])
     }
-    #expect(try replica.read(.get(keyspace: .default, key: "b")).overdueKeys(at: 20) == ["b"])
+    #expect(
+      try replica.read(.get(keyspace: .default, key: "b")).overdueKeys(at: .elapsed(20)) == ["b"])
     try replica.apply(.expire(.default, keys: ["a", "b", "c"]))
     #expect(try replica.rows().map(\.key) == ["c"])
   }
@@ -171,7 +174,7 @@ import Testing
     }
     let read = ReadCommand.transaction(Transaction(then: [.all()]))
     for attempt in 0..<3 {
-      let keys = try replica.read(read).overdueKeys(at: 10)
+      let keys = try replica.read(read).overdueKeys(at: .elapsed(10))
       var writer = ByteWriter()
       Command(session: .none, body: .expire(.default, keys: keys)).encode(into: &writer)
       #expect(!keys.isEmpty && writer.take().count <= Limits.commandBytes)

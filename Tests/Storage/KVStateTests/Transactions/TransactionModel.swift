@@ -40,7 +40,9 @@ struct TransactionModel {
   }
 
   private mutating func run(_ transaction: Transaction) throws(Failure) -> CommandResult {
-    let succeeded = transaction.comparisons.allSatisfy { $0.holds(for: records[$0.key]) }
+    let succeeded = transaction.comparisons.allSatisfy {
+      $0.holds(for: records[$0.key], rules: .second) == true
+    }
     var results: [OperationResult] = []
     for operation in succeeded ? transaction.then : transaction.otherwise {
       let result = try execute(operation)
@@ -127,6 +129,7 @@ struct TransactionModel {
       if record.deadline == 0, record.lease == 0 {
         record.deadline = ExpiryDeadline(now + milliseconds)
       }
+    case .until: preconditionFailure("the model has no wall clock")
     case .lease(let id):
       guard state(of: id) != nil else { throw Failure(result: .transactionRefused(.noSuchLease)) }
       record.deadline = 0

@@ -93,9 +93,9 @@ final class TransactionReplica {
 
   func get(_ key: Bytes) throws -> Record? { try machines.get(Self.group, key) }
 
-  func read(_ command: ReadCommand) throws -> AppliedRead {
-    if let read = try machines.readInMemory(Self.group, command) { return read }
-    return try #require(try machines.beginRead(Self.group, command)).finish()
+  func read(_ command: ReadCommand, by clock: ReadClock = ReadClock()) throws -> AppliedRead {
+    if let read = try machines.readInMemory(Self.group, command, by: clock) { return read }
+    return try #require(try machines.beginRead(Self.group, command, by: clock)).finish()
   }
 
   func history(_ request: HistoryRequest) throws -> HistoryReply {
@@ -131,6 +131,10 @@ final class TransactionReplica {
     nextDeadline = try machines.install(chunks, Self.group, generation).nextDeadline
     #expect(nextDeadline == machines.status(of: Self.group)?.nextDeadline)
   }
+}
+
+extension GroupTime {
+  static func elapsed(_ milliseconds: UInt64) -> Self { Self(elapsed: milliseconds, wall: 0) }
 }
 
 extension TransactionOperation {
