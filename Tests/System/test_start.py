@@ -132,6 +132,17 @@ def test_files_are_private_under_any_umask(programs, port):
         assert list(data.glob("state/*.sst")) and public_paths(data, outputs) == []
 
 
+def test_an_export_by_root_leaves_the_files_to_the_node(programs, port):
+    if os.geteuid() != 0:
+        skip_outside_ci("changing the owner needs root")
+    with Cluster(programs, port, 1) as cluster:
+        cluster.start_all("--mode", "ap").stop_node(1)
+        run("chown", "-R", "12345", cluster.folder)
+        export = [programs / "kvnode", "export", "--id", 1, "--data-dir", cluster.data(1).name]
+        run("env", "-C", cluster.folder, *export)
+        assert {path.stat().st_uid for path in cluster.data(1).rglob("*")} == {12345}
+
+
 def test_only_probes_and_metrics_answer_any_host(programs, port):
     with Cluster(programs, port, 1, has_http=True) as cluster:
         http = cluster.start_all("--allow-host", "allowed.example").http()
