@@ -114,7 +114,11 @@ class Application:
         self.clients: dict[str, tuple[Client, str]] = {}
         self.kvctl.run("user", "add", "app", "--no-token")
         self.connect_with_tokens()
-        run(cluster.programs / "kvctl", "certs", "add-user", cluster.certs, "app")
+        self.connect_with_certificates()
+
+    def connect_with_certificates(self) -> None:
+        cluster = self.cluster
+        run(cluster.programs / "kvctl", "certs", "add-user", cluster.certs, "app", "--replace")
         user = replace(cluster.anonymous, certificate=cluster.certs / "user-app.crt")
         for port, keyspace, accepts_certificates in PORTS:
             if accepts_certificates:
@@ -184,12 +188,13 @@ def revoke_and_grant(app: Application) -> None:
 def remove_and_add_user(app: Application) -> None:
     app.kvctl.run("user", "remove", "app")
     # An import gives up for good when its credentials are refused.
-    paused = app.clients.pop("native-certificate")
+    del app.clients["native-certificate"]
     assert not app.served("removed")
-    app.clients["native-certificate"] = paused
     app.kvctl.run("user", "add", "app", "--no-token")
     app.permit()
-    assert app.served("added") == {"native-certificate", "etcd-certificate"}
+    app.clients = {"etcd-certificate": app.clients["etcd-certificate"]}
+    assert not app.served("added")
+    app.connect_with_certificates()
     app.connect_with_tokens()
 
 

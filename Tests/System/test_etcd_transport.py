@@ -265,6 +265,21 @@ def test_a_certificate_has_only_the_rights_of_its_user(programs):
             assert "etcdserver" in refusal(lambda: [watch.receive(), watch.receive()]).text
 
 
+def test_a_reused_name_revives_no_certificate(programs):
+    with Cluster(programs, size=1, is_secure=True, has_etcd=True) as cluster:
+        cluster.start_all().add_user("app", "--role", "admin")
+        app = certificate(cluster, "app")
+        connected = [(cluster.etcd(1, app), "Put"), (cluster.gateway(1, app), "kv/put")]
+        for client, put in connected:
+            client.call(put, key=b"a")
+        cluster.kvctl.run("user", "remove", "app")
+        cluster.kvctl.run("user", "add", "app", "--no-token", "--role", "admin")
+        for client, put in connected:
+            assert refusal(lambda c=client, p=put: c.call(p, key=b"a")).code == DENIED
+        run(programs / "kvctl", "certs", "renew", cluster.certs, "user-app")
+        cluster.etcd(1, replace(app)).call("Put", key=b"a")
+
+
 def member_urls(client: EtcdClient) -> dict[int, list[str]]:
     return {member.ID: list(member.clientURLs) for member in client.call("MemberList").members}
 

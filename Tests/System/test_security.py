@@ -435,6 +435,35 @@ def test_revoke(cluster):
     )
 
 
+def test_certificates_of_another_issuer_end_with_their_user(cluster):
+    cluster.add_user("outsider")
+    old = replace(cluster.admin, certificate=sign(cluster, "old", "outsider", days=1))
+    assert call(cluster, old, "whoami")[0] == 0
+    cluster.kvctl.run("user", "remove", "outsider")
+    new = replace(cluster.admin, certificate=sign(cluster, "new", "outsider", days=1))
+    cluster.kvctl.run("user", "add", "outsider", "--no-token")
+    assert call(cluster, old, "whoami")[0] == 7
+    assert call(cluster, new, "whoami")[0] == 0
+
+
+def test_a_removed_node_needs_a_new_certificate(programs, port):
+    with Cluster(programs, port, size=2, partitions=1, is_secure=True) as cluster:
+        cluster.start_all().processes.remove(process := cluster.running.pop(2))
+        cluster.kvctl.run("members", "remove", 2, "--force")
+        assert process.wait(WAIT_SECONDS) == 0
+        node = replace(cluster.admin, certificate=cluster.certs / "node-2.crt")
+        code, text = call(cluster, node, "user", "list")
+        assert code == 7
+        assert "is revoked" in text
+        shutil.rmtree(cluster.data(2))
+        run(programs / "kvctl", "certs", "renew", cluster.certs, "node-2")
+        cluster.ids = range(1, 2)
+        cluster.start_node(2, "--join", cluster.address(1), "--certs-dir", cluster.certs)
+        cluster.kvctl.run("moves", "--wait", "2m")
+        cluster.wait_ready()
+        assert call(cluster, node, "user", "list")[0] == 0
+
+
 def flood(cluster: Cluster) -> None:
     """Flood node 1 with handshakes and idle connections, and write meanwhile."""
     ports = [cluster.port(1), cluster.port(1, HTTP)]

@@ -16,7 +16,7 @@ enum AccessModel {
     table.users.first { user in
       switch credential {
       case .none: false
-      case .certificate(let name): user.name == name
+      case .certificate(let name): user.name == name && table.revocations.time(of: name) == 0
       case .token(let hash): user.tokens.contains { $0.hash == hash }
       }
     }

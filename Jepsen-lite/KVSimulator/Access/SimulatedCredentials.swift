@@ -45,6 +45,10 @@ enum SimulatedCredentials {
       case profile.workload.clients: .user(guests[0])
       default: token(ofClient: client) == nil ? .user(workloadUser) : nil
       }
-    return ChannelSecurity(isEncrypted: true, subject: subject)
+    // A user's certificate is older than every removal. A node gets a new one whenever it joins.
+    let certificate: CertificateIdentity? = subject.map {
+      CertificateIdentity(commonName: $0.commonName, issuedMilliseconds: client < 0 ? .max : 0)
+    }
+    return ChannelSecurity(isEncrypted: true, certificate: certificate)
   }
 }

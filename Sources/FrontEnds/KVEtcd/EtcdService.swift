@@ -52,7 +52,7 @@ package final class EtcdService: GRPCService, HTTPService, @unchecked Sendable {
         throw EtcdMethod.unimplemented(call.path)
       }
       let caller = Caller(
-        token: call.token, commonName: call.peerCommonName, isConfidential: call.isConfidential,
+        token: call.token, certificate: call.peerIdentity, isConfidential: call.isConfidential,
         remote: call.remote, requiresLeader: call.requiresLeader, deadline: call.deadline)
       if !method.needsCredentials { call.messageLimit = EtcdLimits.anonymousBytes }
       let accepted = try EtcdCall(

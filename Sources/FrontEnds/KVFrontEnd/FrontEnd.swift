@@ -156,15 +156,16 @@ package final class FrontEnd: Sendable {
   /// Identifies the owner of `token`, and audits a failure under the name `action`. While
   /// authentication is off, it ignores the token and returns `FrontEndUser.anonymous`.
   ///
-  /// - Parameter commonName: The name in the caller's verified certificate. A token overrides it.
+  /// - Parameter certificate: The caller's verified certificate. A token overrides it.
   /// - Parameter isConfidential: Whether the connection is encrypted or on loopback.
   package func authenticate(
-    _ token: AccessToken?, commonName: String? = nil, isConfidential: Bool, remote: String,
+    _ token: AccessToken?, certificate: CertificateIdentity? = nil, isConfidential: Bool,
+    remote: String,
     action: String
   ) throws(FrontEndRefusal) -> FrontEndUser {
-    let subject = token == nil ? commonName.map(CertificateSubject.init(commonName:)) : nil
-    return try identify(
-      token, credential: subject.map(Credential.certificate), isConfidential: isConfidential,
+    try identify(
+      token, credential: token == nil ? certificate.map(Credential.certificate) : nil,
+      isConfidential: isConfidential,
       remote: remote, action: action)
   }
 
@@ -210,7 +211,7 @@ package final class FrontEnd: Sendable {
     case .failure(let failure): throw refusal(.invalidCredentials, failure.message)
     case .success(let owner):
       // Without a token, the forwarding client would have the rights of the node's certificate.
-      guard let token = token ?? AccessToken(actingFor: owner.name) else {
+      guard let token = token ?? policy.delegation(for: credential) else {
         throw refusal(.invalidCredentials, AuthenticationFailure.unknownUser(owner.name).message)
       }
       var user = FrontEndUser(

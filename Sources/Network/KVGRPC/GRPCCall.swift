@@ -65,8 +65,8 @@ package final class GRPCCall: @unchecked Sendable {
   package var requiresLeader: Bool { headers.requiresLeader }
   package var remote: String { owner.remote }
   package var isConfidential: Bool { owner.connection.isEncrypted || owner.connection.isLoopback }
-  /// The common name of the client's verified certificate.
-  package var peerCommonName: String? { owner.connection.peerCommonName }
+  /// The client's verified certificate.
+  package var peerIdentity: CertificateIdentity? { owner.connection.peerIdentity }
   package var executor: LoopTaskExecutor { owner.port.executor }
   package var isOpen: Bool { output.status == nil }
   /// Whether the service should wait for `callDidDrain`. No message is delivered until then.

@@ -1,3 +1,5 @@
+package import KVBase
+
 /// The head of a request, and the properties of its connection that are needed to authorize it.
 package struct HTTPRequest: Sendable {
   package var method: String
@@ -13,13 +15,13 @@ package struct HTTPRequest: Sendable {
   package var isLoopback: Bool
   /// The client's address.
   package var remote: String
-  /// The common name of the client's verified certificate, on a port that asks for one.
-  package var peerCommonName: String?
+  /// The client's verified certificate, on a port that asks for one.
+  package var peerIdentity: CertificateIdentity?
 
   package init(
     method: String = "GET", path: String = "/", query: String = "",
     headers: [(name: String, value: String)] = [], isEncrypted: Bool, isLoopback: Bool,
-    remote: String, peerCommonName: String? = nil
+    remote: String, peerIdentity: CertificateIdentity? = nil
   ) {
     self.method = method
     self.path = path
@@ -28,7 +30,7 @@ package struct HTTPRequest: Sendable {
     self.isEncrypted = isEncrypted
     self.isLoopback = isLoopback
     self.remote = remote
-    self.peerCommonName = peerCommonName
+    self.peerIdentity = peerIdentity
   }
 
   /// Returns the value of the header with the lowercase `name`. The values of a repeated header are

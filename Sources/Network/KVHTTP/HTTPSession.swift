@@ -186,7 +186,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
       method: exchange.method, path: mark.map { String(target[..<$0]) } ?? target,
       query: mark.map { String(target[target.utf8.index(after: $0)...]) } ?? "",
       headers: request.headers(), isEncrypted: connection.isEncrypted,
-      isLoopback: connection.isLoopback, remote: remote, peerCommonName: connection.peerCommonName)
+      isLoopback: connection.isLoopback, remote: remote, peerIdentity: connection.peerIdentity)
   }
 
   private func suspend(_ request: Daemon.Request) {

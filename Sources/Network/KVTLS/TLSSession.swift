@@ -100,11 +100,11 @@ package final class TLSSession {
     return nil
   }
 
-  /// The common name of the peer's verified certificate, if it has exactly one.
-  package var peerCommonName: String? {
+  /// The peer's verified certificate, if it has exactly one common name.
+  package var peerIdentity: CertificateIdentity? {
     defer { ERR_clear_error() }
     guard unsafe SSL_get_verify_result(ssl) == X509_V_OK else { return nil }
-    return unsafe X509Certificate(retaining: SSL_get0_peer_certificate(ssl))?.commonName
+    return unsafe X509Certificate(retaining: SSL_get0_peer_certificate(ssl))?.identity
   }
 
   private func takeFailure() -> TLSError {

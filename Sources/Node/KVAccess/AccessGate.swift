@@ -34,6 +34,7 @@ package struct AccessGate: Sendable {
     trust = MapTrust(configuration, holdsPartitions: holdsPartitions)
     policy = AccessPolicy(map.access, trust.enforcement(of: map))
     policy.keyspaces = map.keyspaces
+    policy.version = map.version
   }
 
   /// An insecure node may have turned authentication off. That must not open the other nodes.
@@ -61,7 +62,7 @@ package struct AccessGate: Sendable {
     _ hello: Hello, on connection: ConnectionID, _ channel: ChannelSecurity, remote: String,
     now: Now, _ outputs: inout NodeOutputs
   ) -> Goaway? {
-    if let refusal = channel.refusal(of: hello, mode: settings.mode) {
+    if let refusal = channel.refusal(of: hello, mode: settings.mode, map) {
       guard requiresAuthentication else { return refusal }
       let record = AuditRecord(
         user: "", remote: remote, action: hello.role == .node ? "connect_peer" : "connect",
@@ -70,7 +71,9 @@ package struct AccessGate: Sendable {
       return refusal
     }
     guard hello.role == .client else { return nil }
-    let client = ClientAccess(credential(hello, channel), remote: remote, policy, now: now)
+    let delegate: CertificateIdentity? = hello.token?.actsFor == nil ? nil : channel.certificate
+    let client = ClientAccess(
+      credential(hello, channel), delegate: delegate, remote: remote, policy, now: now)
     if let failure = client.failure {
       record(failure, "connect", remote: remote, now: now, &outputs)
       return failure.goaway
@@ -86,11 +89,9 @@ package struct AccessGate: Sendable {
     guard let sha256 = settings.sha256 else { return nil }
     var mayActForOthers = AccessFault.userActsForOthers.isPlanted
     if channel.isEncrypted, case .node = channel.subject { mayActForOthers = true }
-    if mayActForOthers, let name = hello.token?.actsFor {
-      return .certificate(CertificateSubject(commonName: name))
-    }
+    if mayActForOthers, let holder = hello.token?.actsFor { return .certificate(holder) }
     if let token = hello.token { return .token(hash: sha256(token.secret)) }
-    return channel.isEncrypted ? channel.subject.map(Credential.certificate) : nil
+    return channel.isEncrypted ? channel.certificate.map(Credential.certificate) : nil
   }
 
   package mutating func remove(_ connection: ConnectionID) {
@@ -113,7 +114,10 @@ package struct AccessGate: Sendable {
   package mutating func update(_ map: ClusterMap, now: Now, _ outputs: inout NodeOutputs) {
     let map = Self.enforced(map, settings)
     self.map = map
-    defer { policy.keyspaces = map.keyspaces }
+    defer {
+      policy.keyspaces = map.keyspaces
+      policy.version = map.version
+    }
     let enforcement = trust.enforcement(of: map)
     guard enforcement != policy.enforcement || map.access != policy.table else { return }
     policy = AccessPolicy(map.access, enforcement)

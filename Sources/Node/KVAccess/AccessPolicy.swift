@@ -1,11 +1,12 @@
 package import KVBase
 package import KVCommand
+package import KVWire
 
 /// The proof of identity that a client has presented. It may be invalid.
 package enum Credential: Hashable, Sendable {
   /// The SHA-256 hash of the token's text.
   case token(hash: Bytes)
-  case certificate(CertificateSubject)
+  case certificate(CertificateIdentity)
 }
 
 /// An authenticated user or node.
@@ -49,6 +50,8 @@ package struct AccessPolicy: Sendable {
   let table: AccessTable
   /// The keyspaces of the same cluster map as `table`, whose grants have their IDs.
   package internal(set) var keyspaces: [KeyspaceDescriptor] = []
+  /// The version of that map.
+  package internal(set) var version: ClusterVersion = .first
   /// Positions in `table.users`.
   private var usersByName: [String: Int] = [:]
   private var tokensByHash: [Bytes: (user: Int, record: TokenRecord)] = [:]
@@ -68,15 +71,18 @@ package struct AccessPolicy: Sendable {
   package func authenticate(
     _ credential: Credential?, wallMilliseconds: UInt64
   ) -> Result<Principal, AuthenticationFailure> {
+    if case .certificate(let certificate) = credential, case .node = certificate.subject {
+      if let failure = table.revocations.failure(of: certificate) { return .failure(failure) }
+      return .success(Principal(name: certificate.commonName, permissions: .unrestricted))
+    }
     switch credential {
-    case .certificate(.node(let node)):
-      let name = CertificateSubject.node(node).commonName
-      return .success(Principal(name: name, permissions: .unrestricted))
     case _ where enforcement == .pending || enforcement == .provisional:
       return .failure(.tableUnknown)
     case nil: return .failure(.noCredentials)
-    case .certificate(.user(let name)):
+    case .certificate(let certificate):
+      let name: String = certificate.commonName
       guard let at = usersByName[name] else { return .failure(.unknownUser(name)) }
+      if let failure = table.revocations.failure(of: certificate) { return .failure(failure) }
       return .success(principal(table.users[at]))
     case .token(let hash):
       guard let (at, token) = tokensByHash[hash] else { return .failure(.unknownToken) }
@@ -90,6 +96,14 @@ package struct AccessPolicy: Sendable {
       }
       return .success(principal)
     }
+  }
+
+  /// Returns the token with which a front end acts for the holder of a certificate.
+  package func delegation(for credential: Credential) -> AccessToken? {
+    guard case .certificate(let certificate) = credential else { return nil }
+    return AccessToken(
+      actingFor: certificate.commonName,
+      issuedMilliseconds: version >= .sixth ? certificate.issuedMilliseconds : nil)
   }
 
   private func principal(_ user: User) -> Principal {

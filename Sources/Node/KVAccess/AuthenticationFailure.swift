@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVWire
 
 /// The reason why a client was not authenticated. The messages reveal nothing about the cluster.
@@ -9,6 +10,8 @@ package enum AuthenticationFailure: Error, Hashable, Sendable {
   case disabledToken(of: String)
   /// The certificate is valid, but no user has its name.
   case unknownUser(String)
+  /// The certificate's user or node was removed this many seconds after its time of issue.
+  case revokedCertificate(of: String, seconds: UInt64)
   /// The node cannot decide yet, and the client should retry.
   case tableUnknown
 
@@ -26,6 +29,10 @@ package enum AuthenticationFailure: Error, Hashable, Sendable {
     case .unknownUser(let name):
       "the certificate is for the user '\(name)', who does not exist: an administrator can add "
         + "the user with 'kvctl user add'"
+    case .revokedCertificate(let name, let seconds):
+      "the certificate is revoked, because '\(name)' was removed \(seconds) s after its date: "
+        + "issue a new one with 'kvctl certs renew'. If it is new, its issuer has a slow clock or "
+        + "backdates it, so issue it again that much later"
     case .tableUnknown:
       "the node is not serving yet: it has not received the cluster's users and roles; retry, "
         + "and see the node's log if this persists"
@@ -36,6 +43,7 @@ package enum AuthenticationFailure: Error, Hashable, Sendable {
   var claimedUser: String {
     switch self {
     case .expiredToken(let name), .disabledToken(let name), .unknownUser(let name): name
+    case .revokedCertificate(let name, _): name
     case .noCredentials, .unknownToken, .tableUnknown: ""
     }
   }
@@ -50,5 +58,13 @@ package enum AuthenticationFailure: Error, Hashable, Sendable {
     }
     return Failure(
       .unavailable, .starting, notStarted: true, message, retryAfter: .milliseconds(20))
+  }
+}
+
+extension Revocations {
+  func failure(of certificate: CertificateIdentity?) -> AuthenticationFailure? {
+    guard let certificate, contains(certificate) else { return nil }
+    let age: UInt64 = time(of: certificate.commonName) - certificate.issuedMilliseconds
+    return .revokedCertificate(of: certificate.commonName, seconds: age / 1000 + 1)
   }
 }

@@ -6,6 +6,8 @@ internal import KVWire
 /// The identity and the permissions of one client connection.
 struct ClientAccess: Sendable {
   let credential: Credential?
+  /// The certificate of the node that acts for the holder of `credential`, if any.
+  private let delegate: CertificateIdentity?
   /// The client's address, for audit records.
   let remote: String
   private(set) var identity: Result<Principal, AuthenticationFailure> = .failure(.noCredentials)
@@ -16,7 +18,11 @@ struct ClientAccess: Sendable {
   /// The last client ID on this connection, and its replacement.
   private var session = (sent: ClientID.none, bound: ClientID.none)
 
-  init(_ credential: Credential?, remote: String, _ policy: AccessPolicy, now: Now) {
+  init(
+    _ credential: Credential?, delegate: CertificateIdentity? = nil, remote: String,
+    _ policy: AccessPolicy, now: Now
+  ) {
+    self.delegate = delegate
     self.credential = credential
     self.remote = remote
     evaluate(policy, now: now)
@@ -41,6 +47,7 @@ struct ClientAccess: Sendable {
 
   mutating func evaluate(_ policy: AccessPolicy, now: Now) {
     identity = policy.authenticate(credential, wallMilliseconds: now.wallMilliseconds)
+    if let failure = policy.table.revocations.failure(of: delegate) { identity = .failure(failure) }
     user = UserID(name: name)
     hasRateLimit = (principal?.requestsPerSecond ?? 0) > 0
     permissions =
@@ -89,9 +96,9 @@ struct ClientAccess: Sendable {
     case .token(let hash):
       writer.append(UInt8(1))
       writer.append(raw: hash)
-    case .certificate(let subject):
+    case .certificate(let certificate):
       writer.append(UInt8(2))
-      writer.append(raw: Bytes(subject.commonName))
+      writer.append(raw: Bytes(certificate.commonName))
     }
     return writer.take()
   }

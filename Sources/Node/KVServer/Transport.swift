@@ -146,7 +146,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     isDescribed = true
     let security = ChannelSecurity(
       isEncrypted: connection.isEncrypted, isLoopback: connection.isLoopback,
-      subject: connection.peerCommonName.map(CertificateSubject.init(commonName:)))
+      certificate: connection.peerIdentity)
     driver.step(.secured(id, security))
   }
 

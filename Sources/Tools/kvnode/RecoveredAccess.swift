@@ -7,13 +7,15 @@ import KVWire
 
 /// Prepares the users of a recovered cluster that has certificates.
 ///
-/// A new cluster starts with the user `admin`, and a restore keeps existing users. The old cluster
-/// may have removed that user to revoke its certificate, or given it other roles or tokens. A
-/// placeholder without credentials is therefore the only user while the backup is restored.
+/// A new cluster normally starts with the user `admin`, and a restore keeps existing users. The old
+/// cluster may have removed that user, or given it other roles or tokens. A placeholder without
+/// credentials is therefore the only user while the backup is restored.
 struct RecoveredAccess {
+  /// The first user of the new cluster, if the old one required authentication.
+  static let placeholder: String = "recovery-" + Crypto.randomBytes(8).hexadecimal
+
   private let client: Client
   private let options: CallOptions
-  private let placeholder = "recovery-" + Crypto.randomBytes(8).hexadecimal
 
   /// `client` must present the node's certificate.
   init(client: Client, timeout: Duration) {
@@ -33,15 +35,10 @@ struct RecoveredAccess {
       throw KVError(.rejected, .internal, "the new node does not require TLS and authentication")
     }
     guard old.isEnabled else { return try await restore() }
-    try await change(.addUser(User(name: placeholder, roles: [Role.admin])))
-    try await change(.removeUser(Role.admin))
     let value = try await restore()
-    try await change(.removeUser(placeholder))
+    let removal = await client.perform(
+      .changeMembers(.access(.removeUser(Self.placeholder))), options)
+    guard case .applied(.done, _) = removal else { throw KVError(removal) }
     return value
-  }
-
-  private func change(_ command: AccessCommand) async throws {
-    let outcome = await client.perform(.changeMembers(.access(command)), options)
-    guard case .applied(.done, _) = outcome else { throw KVError(outcome) }
   }
 }

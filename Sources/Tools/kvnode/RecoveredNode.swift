@@ -108,6 +108,9 @@ struct RecoveredNode: Sendable {
     // As a flag, a replication factor above the number of `--peers` would be refused.
     configuration.node.partitions = map.partitions
     configuration.node.replication = Int(map.replication)
+    if map.access.isEnabled {
+      configuration.node.security.firstAdministrator = RecoveredAccess.placeholder
+    }
     // A node's certificate has the admin role, even if no user has valid credentials.
     var kvctl = ["kvctl", "--endpoints", address]
     if let files = configuration.tlsFiles, let certificate = files.certificate, let key = files.key

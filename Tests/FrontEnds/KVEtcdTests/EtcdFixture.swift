@@ -66,7 +66,7 @@ final class EtcdFixture: @unchecked Sendable {
     let recorded = try RecordedCall(method, on: loop)
     _ = loop.post { [service, loop] in
       let caller = Caller(
-        token: nil, commonName: nil, isConfidential: true, remote: "test",
+        token: nil, certificate: nil, isConfidential: true, remote: "test",
         requiresLeader: requiresLeader, deadline: nil)
       do {
         recorded.call = try EtcdCall(

@@ -67,12 +67,13 @@ private func token(_ name: String) -> AccessToken? { AccessToken(Bytes("kvt_" + 
   @Test func aCertificateIsForwardedByNameUnlessThereIsAToken() throws {
     func present(_ name: String, _ token: AccessToken? = nil) throws -> FrontEndUser {
       try frontEnd.authenticate(
-        token, commonName: name, isConfidential: true, remote: "", action: "")
+        token, certificate: CertificateIdentity(commonName: name, issuedMilliseconds: 1),
+        isConfidential: true, remote: "", action: "")
     }
     #expect(try present("app").isAnonymous)
     enforce(.on)
     let app = try frontEnd.revalidate(present("app"), remote: "")
-    #expect(app.token?.actsFor == "app" && app.prefixes(.read, in: .default).isEmpty)
+    #expect(app.token?.actsFor?.commonName == "app" && app.prefixes(.read, in: .default).isEmpty)
     #expect(try present("root", token("app")).token == token("app"))
     #expect(refusal { try present("app", AccessToken(actingFor: "root")) } == .invalidCredentials)
     enforce(.on, users: ["root"])

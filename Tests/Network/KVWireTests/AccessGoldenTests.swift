@@ -51,6 +51,24 @@ import Testing
     #expect(problems.isEmpty, "\(problems.joined(separator: "\n"))")
   }
 
+  @Test func revocationsHaveTheirGoldenBytes() throws {
+    let set = ReplicaSet(epoch: Epoch(1), voters: [ReplicaID(node: NodeID(1))])
+    var map = ClusterMap(forming: 1, members: [], replicaSets: [set, set], defaultMode: .cp)
+    map.version = .sixth
+    map.access = Self.table
+    _ = map.apply(.access(.removeUser("alice")), wallMilliseconds: 258)
+    var writer = ByteWriter()
+    map.access.encode(into: &writer)
+    let bytes = writer.take()
+    var reader = ByteReader(bytes)
+    #expect(try AccessTable(from: &reader) == map.access)
+    let token = try #require(AccessToken(actingFor: "alice", issuedMilliseconds: 259))
+    #expect(token.actsFor == CertificateIdentity(commonName: "alice", issuedMilliseconds: 259))
+    let samples = [("table", bytes.hexadecimal), ("delegation", token.secret.hexadecimal)]
+    let problems = try GoldenBytes.problems("revocations", version: 12, samples)
+    #expect(problems.isEmpty, "\(problems.joined(separator: "\n"))")
+  }
+
   @Test func theAdditionsHaveTheirGoldenBytes() throws {
     var samples: [(name: String, bytes: String)] = []
     func sample(_ name: String, _ write: (inout ByteWriter) -> Void) -> Bytes {

@@ -128,7 +128,8 @@ final class ServedConnection: ConnectionHandler {
   private func take(_ frame: Frame, _ connection: Connection) throws(WireError) {
     switch frame.type {
     case .hello:
-      let name = try Hello(decoding: frame.payload).token?.secret.text ?? connection.peerCommonName
+      let name =
+        try Hello(decoding: frame.payload).token?.secret.text ?? connection.peerIdentity?.commonName
       server.shared.withLock { $0.credentials.append(name ?? "") }
       if let refusal = server.shared.withLock({ $0.refusal }) {
         let position = FrameEncoder.begin(.goaway, stream: 0, into: &connection.output)

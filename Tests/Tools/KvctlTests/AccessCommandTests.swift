@@ -138,7 +138,14 @@ import Testing
       [ -z "$(find backup -perm /077)" ]
 
       start open
-      has 'required authentication' kvctl backup restore backup --keep-tokens
+      for flags in '' '-k carts' '-k default --replace'; do
+        exits 4 kvctl backup restore backup $flags; saw 'required authentication'
+      done
+      exits 3 kvctl get a -k carts
+      root=$(kvctl user add root --role admin); kvctl role add readers; with $root auth enable
+      exits 4 with $root backup restore backup; saw "'kvctl role remove readers'"
+      with $root role remove readers
+      exits 0 with $root backup restore backup --keep-tokens
       saw 'Restored 2 users and 1 role'
       has 'user: shop' with $shop whoami
 
@@ -149,6 +156,37 @@ import Testing
       has disabled kvctl user show shop; saw 'scripts: denied'
       exits 7 with $shop whoami
       has tea with "$(kvctl user token shop)" get a -k carts
+      """#)
+  }
+
+  @Test func aRestoreDiscardsNoHistory() throws {
+    try run(
+      #"""
+      start source; kvctl upgrade finalize; kvctl backup create backup
+      start new; kvctl upgrade finalize
+      for name in past unwritten; do kvctl keyspace create $name --history; done
+      kvctl put a 1 -k past; kvctl del a -k past
+      exits 4 kvctl backup restore backup; saw "'kvctl keyspace drop past'"
+      kvctl keyspace drop past </dev/null; kvctl backup restore backup
+      """#)
+  }
+
+  @Test func aRemovedCertificateStaysInvalidEvenAfterARestore() throws {
+    try run(
+      #"""
+      kvctl certs init certs --nodes 1=127.0.0.1; export KVCTL_CERTS_DIR=certs
+      start source --certs-dir certs
+      ann() { kvctl whoami --user ann --certs-dir $1; }
+      kvctl user add ann --no-token; kvctl certs add-user certs ann; cp -a certs stolen; ann stolen
+      kvctl user remove ann; kvctl certs renew certs user-ann; kvctl user add ann --no-token
+      exits 7 ann stolen; saw "'kvctl certs renew'"; ann certs
+      kvctl backup create backup
+
+      start new --certs-dir certs
+      kvctl user add ann --no-token --role admin
+      exits 4 kvctl backup restore backup --user ann --certs-dir stolen; saw 'end your access'
+      kvctl backup restore backup
+      exits 7 ann stolen; ann certs
       """#)
   }
 
@@ -188,6 +226,17 @@ import Testing
       recover second --certs-dir certs --keep-tokens
       start second --certs-dir certs
       has tea with $root get a
+      """#)
+  }
+
+  @Test func recoveryRevokesNoCertificate() throws {
+    try run(
+      #"""
+      kvctl certs init certs --nodes 1=127.0.0.1; export KVCTL_CERTS_DIR=certs
+      start old --certs-dir certs; kvctl put a tea; kvctl user add ann; stop
+      kvnode recover --from old --listen $KVCTL_ENDPOINTS --yes --backup backup --data-dir new \
+        --certs-dir certs
+      start new --certs-dir certs; has tea kvctl get a
       """#)
   }
 }

@@ -7,7 +7,7 @@ internal import KVWire
 /// The metadata and the connection of a call.
 struct Caller {
   var token: Bytes?
-  let commonName: String?
+  let certificate: CertificateIdentity?
   let isConfidential: Bool
   let remote: String
   /// Whether the call must fail instead of waiting for a leader.
@@ -24,7 +24,7 @@ struct Caller {
   func authenticate(with frontEnd: FrontEnd) throws(EtcdError) -> FrontEndUser {
     do {
       return try frontEnd.authenticate(
-        token.flatMap(AccessToken.init), commonName: token == nil ? commonName : nil,
+        token.flatMap(AccessToken.init), certificate: token == nil ? certificate : nil,
         isConfidential: isConfidential, remote: remote, action: "etcd")
     } catch {
       throw self.error(for: error)

@@ -75,7 +75,7 @@ extension Caller {
     if token.hasPrefix("Bearer ") { token.removeFirst("Bearer ".count) }
     self.init(
       token: token.isEmpty || token.hasPrefix("Basic ") ? nil : Bytes(token),
-      commonName: request.peerCommonName, isConfidential: request.isEncrypted || request.isLoopback,
+      certificate: request.peerIdentity, isConfidential: request.isEncrypted || request.isLoopback,
       remote: request.remote, requiresLeader: request.header("grpc-metadata-hasleader") == "true",
       deadline: nil)
   }

@@ -88,9 +88,12 @@ struct KeyspaceProbe {
 
   /// Returns `nil` if authentication is on and the node has no certificate.
   private func client(on loop: EventLoop) -> Client? {
+    // The nodes check the age of this node's certificate when the client presents it.
+    let own = CertificateIdentity(
+      commonName: CertificateSubject.node(frontEnd.nodeID).commonName, issuedMilliseconds: .max)
     guard frontEnd.isAuthenticationOff || frontEnd.localNode.hasCertificate,
       let user = try? frontEnd.authenticate(
-        nil, commonName: CertificateSubject.node(frontEnd.nodeID).commonName, isConfidential: true,
+        nil, certificate: own, isConfidential: true,
         remote: "", action: "etcd")
     else { return nil }
     return try? frontEnd.client(for: user, on: loop)

@@ -51,9 +51,9 @@ package final class Connection: LoopHandle, @unchecked Sendable {
 
   /// Whether a TLS handshake has completed. Valid from `connectionDidOpen` or the first `didRead`.
   package private(set) var isEncrypted = false
-  /// The common name of the peer's verified certificate. `nil` if there is no certificate, or if it
-  /// has no single, well-formed common name. Valid when `isEncrypted` is.
-  package private(set) var peerCommonName: String?
+  /// The peer's verified certificate. `nil` if there is none, or if it has no single, well-formed
+  /// common name. Valid when `isEncrypted` is.
+  package private(set) var peerIdentity: CertificateIdentity?
   /// Whether the peer's address is a loopback address.
   package private(set) var isLoopback = false
 
@@ -123,9 +123,9 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     if !isLoopback { DeadPeerMonitor.start(on: loop) }
   }
 
-  func didSecure(peerCommonName: String?) {
+  func didSecure(peerIdentity: CertificateIdentity?) {
     isEncrypted = true
-    self.peerCommonName = peerCommonName
+    self.peerIdentity = peerIdentity
     becomeReady()
   }
 

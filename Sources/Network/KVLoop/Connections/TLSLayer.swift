@@ -177,7 +177,7 @@ final class TLSLayer {
     guard case .handshaking = phase else { return }
     endHandshake()
     phase = .established
-    connection.didSecure(peerCommonName: session?.peerCommonName)
+    connection.didSecure(peerIdentity: session?.peerIdentity)
     if !rest.isEmpty { unsafe rest.withUnsafeBytes { unsafe received($0) } }
   }
 

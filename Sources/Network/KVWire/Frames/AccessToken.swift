@@ -17,14 +17,22 @@ package struct AccessToken: Hashable, Sendable, CustomStringConvertible, CustomR
 
   /// Creates the token with which a node acts for the holder of a certificate. It is not a secret,
   /// and is valid only together with a node's certificate.
-  package init?(actingFor commonName: String) {
-    self.init(Bytes(Self.delegationPrefix.array + commonName.utf8))
+  ///
+  /// - Parameter issuedMilliseconds: Only nodes of `ClusterVersion.sixth` accept this time.
+  package init?(actingFor commonName: String, issuedMilliseconds: UInt64? = nil) {
+    let text: String = commonName + (issuedMilliseconds.map { "@\($0)" } ?? "")
+    self.init(Bytes(Self.delegationPrefix.array + text.utf8))
   }
 
-  /// The common name in a token from `init(actingFor:)`.
-  package var actsFor: String? {
+  /// The certificate in a token from `init(actingFor:)`. Without a time, it counts as older than
+  /// every removal.
+  package var actsFor: CertificateIdentity? {
     let prefix = Self.delegationPrefix
-    return secret.hasPrefix(prefix) ? secret[prefix.count..<secret.count].text : nil
+    guard secret.hasPrefix(prefix), let text: String = secret[prefix.count..<secret.count].text
+    else { return nil }
+    let name: Substring = text.prefix { $0 != "@" }
+    return CertificateIdentity(
+      commonName: String(name), issuedMilliseconds: UInt64(text.dropFirst(name.count + 1)) ?? 0)
   }
 
   package var description: String { "(token)" }

@@ -96,7 +96,7 @@ struct NodeLinks: Sendable {
     _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs
   ) -> Change {
     guard let node = peers.node(at: connection) else { return .none }
-    if peers.channel(to: node).refusal(ofDialed: node, mode: tlsMode) == nil {
+    if peers.channel(to: node).refusal(ofDialed: node, mode: tlsMode, revocations) == nil {
       workerInputs.append(.peerContact(node))
     } else if frame.type != .hello {
       // A GOAWAY can stop this node, so the link must not see one from an impostor. A HELLO is
@@ -177,7 +177,7 @@ struct NodeLinks: Sendable {
     let own = membership.hello
     // The outbound link is not established yet, so the rollback check cannot change it.
     let problem =
-      peers.channel(to: node).refusal(ofDialed: node, mode: tlsMode)
+      peers.channel(to: node).refusal(ofDialed: node, mode: tlsMode, revocations)
       ?? membership.problem(withDialed: hello, expected: node)
       ?? checkForRollback(hello, own: own, now: now, &outputs).problem
     let change = peers.decide(node, hello, problem, own: own, now: now, &outputs)

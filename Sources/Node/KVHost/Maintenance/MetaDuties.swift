@@ -58,6 +58,7 @@ struct MetaDuties: Sendable {
         // No build of the first version can join a cluster that requires TLS.
         first.version = max(first.version, .second)
         first.access = .secure
+        first.access.users[0].name = own.security.firstAdministrator
       }
       return .meta(.bootstrap(first))
     }

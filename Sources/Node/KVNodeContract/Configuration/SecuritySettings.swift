@@ -9,6 +9,8 @@ package struct SecuritySettings: Sendable {
   package var isInsecure = false
   /// Computes SHA-256, for which the core has no library. Without it, no token is valid.
   package var sha256: (@Sendable (Bytes) -> Bytes)?
+  /// The only user of a cluster that this node creates in the mode `require`.
+  package var firstAdministrator: String = Role.admin
 
   package init() {}
 
@@ -21,14 +23,16 @@ package struct ChannelSecurity: Hashable, Sendable {
   package var isEncrypted: Bool
   /// Whether the other side has a loopback address.
   package var isLoopback: Bool
-  /// The owner of the other side's verified certificate, or `nil` if it sent none.
-  package var subject: CertificateSubject?
+  /// The other side's verified certificate, or `nil` if it sent none.
+  package var certificate: CertificateIdentity?
 
   package init(
-    isEncrypted: Bool = false, isLoopback: Bool = false, subject: CertificateSubject? = nil
+    isEncrypted: Bool = false, isLoopback: Bool = false, certificate: CertificateIdentity? = nil
   ) {
     self.isEncrypted = isEncrypted
     self.isLoopback = isLoopback
-    self.subject = subject
+    self.certificate = certificate
   }
+
+  package var subject: CertificateSubject? { certificate?.subject }
 }

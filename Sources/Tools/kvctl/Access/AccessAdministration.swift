@@ -11,9 +11,10 @@ struct AccessAdministration {
   /// The note in the help of each command that takes access away.
   static let revocationNote: String =
     "Exits with 6 if the change is committed, but a node has not confirmed it. That node permits"
-    + " the previous access until it has caught up; see 'kvctl auth confirm'."
+    + " the previous access until it has caught up."
 
-  /// How long a command waits for the nodes to apply a change that is not a revocation.
+  /// How long a command waits for the nodes to apply a change that is not a revocation, and how
+  /// long it repeats the failed queries after a revocation.
   private static let confirmationTime = Duration.seconds(2)
   /// Limits each query of that wait, so that a stalled node does not delay polling the others.
   private static let queryTime = Duration.milliseconds(500)
@@ -121,9 +122,7 @@ struct AccessAdministration {
       guard !command.isRevocation else { return try await confirmOnAll(map, leader: receipt.node) }
       let confirmation = try await confirm(on: map, leader: receipt.node, isRevocation: false)
       if !confirmation.unconfirmed.isEmpty {
-        Console.err(
-          "note: the change takes effect on \(confirmation.unconfirmed.listed) after a delay; see"
-            + " 'kvctl status'")
+        Console.err("note: the change reaches \(confirmation.unconfirmed.listed) after a delay")
       }
       return confirmation
     case .applied(.accessRefused(.tooLarge), _):
@@ -171,12 +170,15 @@ struct AccessAdministration {
     let members: [NodeID] = map.members.filter { !$0.isExpected }.map(\.node)
     var confirmation = AccessConfirmation(
       members: members, leader: leader, needsSaving: isRevocation)
+    // A node closes the connection of a caller that has lost a permission, which fails a query.
+    let endOfRetries = ContinuousClock.now + (isRevocation ? Self.confirmationTime : .zero)
     let end = ContinuousClock.now + (isRevocation ? context.timeout : Self.confirmationTime)
     var options = try context.options()
     options.timeoutIfDistant = options.timeout
     while !confirmation.nodesToQuery.isEmpty, case let left = end - .now, left > Self.pollInterval {
       options.timeout = TimeAmount(min(left, Self.queryTime))
-      confirmation.add(await query(confirmation.nodesToQuery, options))
+      let survey: AccessSurvey = await query(confirmation.nodesToQuery, options)
+      confirmation.add(survey, retriesFailures: .now < endOfRetries)
       if !confirmation.nodesToQuery.isEmpty { try await Task.sleep(for: Self.pollInterval) }
     }
     return confirmation

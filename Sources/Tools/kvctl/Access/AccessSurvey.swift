@@ -66,13 +66,16 @@ struct AccessConfirmation {
     return pending.isEmpty || lacksEpoch ? [] : [leader] + pending.filter { $0 != leader }
   }
 
-  mutating func add(_ survey: AccessSurvey) {
+  /// - Parameter retriesFailures: Whether a node whose query has failed is queried again.
+  mutating func add(_ survey: AccessSurvey, retriesFailures: Bool = false) {
     if let row = survey.rows.first(where: { $0.node == leader }) {
       report = report ?? row.report
       isDeniedByLeader = isDeniedByLeader || row.isDenied
     }
     for row in survey.rows {
-      if row.error != nil, !row.isDenied, !row.hasTimedOut { unreachable.insert(row.node) }
+      if row.error != nil, !row.isDenied, !row.hasTimedOut, !retriesFailures {
+        unreachable.insert(row.node)
+      }
       let hasEpoch = report.flatMap { wanted in row.report.map { $0.epoch >= wanted.epoch } }
       if needsSaving, row.report?.isSaving == true { continue }
       if hasEpoch == true || row.isDenied && isDeniedByLeader {

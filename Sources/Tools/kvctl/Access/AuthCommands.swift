@@ -6,7 +6,7 @@ internal import KVWire
 
 /// The `kvctl auth` commands and `whoami`.
 enum AuthCommands {
-  static let all: [Subcommand] = [whoami, status, enable, disable]
+  static let all: [Subcommand] = [whoami, status, enable, disable, confirm]
 
   static let whoami = Kvctl.command(
     "whoami", "show the caller's user, roles and grants",
@@ -43,7 +43,7 @@ enum AuthCommands {
     notes: [
       "The caller must present the credentials of a user with the role admin, so that the cluster"
         + " stays accessible. Otherwise the command exits with 7. Connections without valid"
-        + " credentials are closed."
+        + " credentials are closed.", AccessAdministration.revocationNote,
     ]
   ) { context in
     _ = try await AccessAdministration(context).change(.setEnabled(true))
@@ -69,6 +69,15 @@ enum AuthCommands {
     let confirmation = try await access.change(.setEnabled(false))
     Console.err("warning: authentication is off, so every client has full access")
     return access.done(confirmation)
+  }
+
+  static let confirm = Kvctl.command(
+    "auth confirm", "check that every node enforces the current users and roles",
+    examples: [("kvctl auth confirm", "run this after a revocation has exited with 6")],
+    notes: ["Exits with 6 if a node is unreachable, or has not caught up within --timeout."]
+  ) { context in
+    let access = AccessAdministration(context)
+    return access.done(try await access.confirmEarlierChanges())
   }
 
   private static func showStatus(_ context: Context) async throws -> ExitCode {

@@ -42,7 +42,7 @@ import Testing
     try await withClient("\(version) -cert user.crt -key user.key") { client, accepted in
       try client.send("marco\n")
       #expect(client.read(until: "marco").contains(cipher))
-      #expect(try await accepted.with { $0.peerCommonName } == "alice")
+      #expect(try await accepted.with { $0.peerIdentity?.commonName } == "alice")
       try await accepted.with { $0.closeAfterFlush() }
       // `s_client` prints "closed" only after `close_notify`.
       let output = client.read(until: "\nclosed")

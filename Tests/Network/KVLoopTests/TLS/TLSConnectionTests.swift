@@ -35,8 +35,10 @@ import Testing
       for side in [client, accepted] {
         #expect(try await side.with { $0.isEncrypted == usesTLS && $0.isLoopback })
       }
-      #expect(try await client.with { $0.peerCommonName } == (usesTLS ? "kvnode-1" : nil))
-      #expect(try await accepted.with { $0.peerCommonName } == (usesTLS && asks ? "alice" : nil))
+      #expect(try await client.with { $0.peerIdentity?.commonName } == (usesTLS ? "kvnode-1" : nil))
+      #expect(
+        try await accepted.with { $0.peerIdentity?.commonName } == (usesTLS && asks ? "alice" : nil)
+      )
     }
   }
 

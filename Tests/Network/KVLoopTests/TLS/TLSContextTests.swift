@@ -84,7 +84,8 @@ import Testing
     try pki.copy("rsa.key", to: "node.key")
     #expect(tlsError { try server.reload { "not \($0 ?? "")" } } == "not rsa")
     #expect(
-      try TLSSession.pair(client: foreign, server: server).client.peerCommonName == "kvnode-1")
+      try TLSSession.pair(client: foreign, server: server).client.peerIdentity?.commonName
+        == "kvnode-1")
 
     try server.reload()
     #expect(server.commonName == "rsa")
@@ -115,8 +116,8 @@ import Testing
   ])
   func identity(certificate: String?, expected: String?) throws {
     let pair = try TLSSession.pair(client: pki.context(certificate), server: pki.context("chain"))
-    #expect(pair.server.peerCommonName == expected)
-    #expect(pair.client.peerCommonName == "leaf")
+    #expect(pair.server.peerIdentity?.commonName == expected)
+    #expect(pair.client.peerIdentity?.commonName == "leaf")
   }
 
   @Test(arguments: [1, 5, 4099, 16406, 100_000])

@@ -36,7 +36,7 @@ import Testing
     #expect(sum(try admin.result(add)) == 2)
     #expect(try admin.result(end) == .done)
     // The session outlives the connection, a change of the table and the other user's request.
-    try admin.change(.setEnabled(false))
+    try admin.change(.addRole("team"))
     #expect(sum(try TestConnection(cluster, token: "token-alice").result(add)) == 1)
     #expect(try alice.result(end) == .done)
     #expect(try alice.result(add)?.conclusion == .sessionRefused)
@@ -62,7 +62,8 @@ import Testing
   @Test func theBoundClientIDHasAFixedPreimage() {
     let policy = AccessPolicy(AccessTable(), .off)
     let cases: [(Credential, String)] = [
-      (.token(hash: "h"), "0168"), (.certificate(.user("u")), "0275"),
+      (.token(hash: "h"), "0168"),
+      (.certificate(.init(commonName: "u", issuedMilliseconds: 7)), "0275"),
     ]
     for (credential, suffix) in cases {
       var client = ClientAccess(credential, remote: "", policy, now: cluster.now)

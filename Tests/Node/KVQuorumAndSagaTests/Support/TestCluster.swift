@@ -210,8 +210,9 @@ final class TestCluster {
   var certificates: [Int: CertificateSubject] = [:]
 
   private func channel(to at: Int) -> ChannelSecurity {
-    ChannelSecurity(
-      isEncrypted: true, subject: certificates[at] ?? .node(nodes[at].configuration.node))
+    let subject = certificates[at] ?? .node(nodes[at].configuration.node)
+    return ChannelSecurity(
+      isEncrypted: true, certificate: .init(commonName: subject.commonName, issuedMilliseconds: 0))
   }
 
   private func execute(_ order: NodeOutputs.ConnectionAction, of from: Int) throws {

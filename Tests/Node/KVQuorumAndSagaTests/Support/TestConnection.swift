@@ -26,6 +26,7 @@ struct TestConnection {
   /// Sends a client's HELLO, or that of the node at position `peer`.
   init(
     _ cluster: TestCluster, at node: Int = 0, token: String? = nil, certificate: String? = nil,
+    issuedMilliseconds: UInt64 = 0,
     channel: ChannelSecurity = ChannelSecurity(isEncrypted: true), asPeer peer: Int? = nil,
     version: UInt16 = Hello.protocols.upperBound
   ) throws {
@@ -46,7 +47,9 @@ struct TestConnection {
     hello.token = token.flatMap { AccessToken(Bytes($0)) }
     var channel = channel
     var writer = ByteWriter()
-    channel.subject = certificate.map(CertificateSubject.init(commonName:))
+    channel.certificate = certificate.map {
+      CertificateIdentity(commonName: $0, issuedMilliseconds: issuedMilliseconds)
+    }
     hello.encode(into: &writer)
     cluster.nodes[node].step(.accepted(id, from: "10.0.0.9:1"), cluster.now)
     cluster.nodes[node].step(.secured(id, channel), cluster.now)

@@ -169,7 +169,8 @@ import Testing
     // The HTTP port's copy of the policy has each change by the time it is acknowledged.
     for name in ["a", "b", "c"] {
       _ = await admin.perform(.changeMembers(.access(.addUser(User(name: name)))), CallOptions())
-      _ = try server.accessPolicy.authenticate(.certificate(.user(name)), wallMilliseconds: 0).get()
+      let certificate = CertificateIdentity(commonName: name, issuedMilliseconds: 0)
+      _ = try server.accessPolicy.authenticate(.certificate(certificate), wallMilliseconds: 0).get()
     }
     await admin.close()
 
