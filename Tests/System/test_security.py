@@ -694,9 +694,9 @@ class Migration:
         for keyspace in ("default", "carts"):
             self.manage("grant", "app", "readwrite", keyspace)
         self.switch_clients(app)
+        self.manage("auth", "enable")
         note("restarting without --tls-mode")
         self.restart_nodes()
-        self.manage("auth", "enable")
         seconds_until(lambda: call(cluster, cluster.anonymous, "status")[0] == DENIED, "a denial")
 
     def rotate_authority(self) -> None:

@@ -48,7 +48,7 @@ actor Worker {
   /// The utilization of the busiest worker.
   private var load: UInt16 = 0
   private var pauses = PauseMonitor()
-  private var warnings = SecurityWarnings(mode: .off)
+  private var warnings = SecurityWarnings()
   private var unknownPeers: UnknownPeers
   private var ports: PortRelay?
   private var hasBeenReady = false

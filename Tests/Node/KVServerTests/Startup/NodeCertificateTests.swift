@@ -59,18 +59,29 @@ import Testing
     }
   }
 
-  @Test func aReadableKeyAndAMissingHostAreWarnings() throws {
+  @Test func aMissingHostIsAWarning() throws {
     var configuration = configuration()
     var warnings = [String]()
     try configuration.loadCertificates { warnings.append($0) }
     #expect(warnings == [])
-    try FileManager.default.setAttributes(
-      [.posixPermissions: 0o644], ofItemAtPath: certs + "/node-1.key")
     configuration.node.address = "db1.example:7401"
     try configuration.loadCertificates { warnings.append($0) }
-    try #require(warnings.count == 2)
-    #expect(warnings[0].contains("readable by all users"))
-    #expect(warnings[1].contains("not valid for the host name or address db1.example"))
+    try #require(warnings.count == 1)
+    #expect(warnings[0].contains("not valid for the host name or address db1.example"))
+  }
+
+  @Test func aKeyThatAllUsersCanReadIsRefused() throws {
+    func setMode(_ mode: Int) throws {
+      try FileManager.default.setAttributes(
+        [.posixPermissions: mode], ofItemAtPath: certs + "/node-1.key")
+    }
+    var configuration = configuration()
+    try setMode(0o640)
+    try configuration.loadCertificates { _ in }
+    try setMode(0o604)
+    let reload = try #require(CertificateMonitor(configuration).reload().first)
+    #expect(reload.contains("previous ones stay in use") && reload.contains("readable by all"))
+    #expect(throws: Server.StartError.self) { try configuration.loadCertificates { _ in } }
   }
 
   @Test func aFailedReloadKeepsTheCertificateAndARenewalEndsTheAlarm() throws {
@@ -191,17 +202,5 @@ import Testing
     #expect(!page.contains(#"kv_tls_handshake_failures_total{direction="inbound"} 0"#))
     server.beginShutdown()
     for await _ in stopped {}
-  }
-
-  @Test func weakProtectionIsReported() {
-    for mode in TLSMode.allCases {
-      let open = SecurityWarnings.plaintext(mode: mode, bound: HostPort(host: "0.0.0.0", port: 1))
-      #expect((open == nil) == (mode == .require))
-      #expect(SecurityWarnings.plaintext(mode: mode, bound: HostPort(host: "::1", port: 1)) == nil)
-      var warnings = SecurityWarnings(mode: mode)
-      let tables: [AccessTable?] = [nil, .secure, AccessTable(), AccessTable(), .secure, .init()]
-      let warned = tables.indices.filter { warnings.update(tables[$0]) != nil }
-      #expect(warned == (mode == .require ? [2, 5] : []))
-    }
   }
 }
