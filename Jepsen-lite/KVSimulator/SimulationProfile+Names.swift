@@ -14,7 +14,7 @@ extension SimulationProfile {
     "redis-members", "redis-full", "two-phase", "two-phase-members", "two-phase-backup",
     "large-redis", "large-history", "scans", "idle", "workers", "ap-workers", "ap-sloppy",
     "absences", "discards", "two-phase-redis", "two-phase-upgrade", "two-phase-export",
-    "replication",
+    "damage", "damage-members", "damage-discards", "replication",
     "ap-replication", "replication-members", "ap-replication-members", "distant", "distant-calm",
     "ap-distant", "thin", "thin-absences", "ap-thin", "sick", "ap-sick", SagaRulesRun.profile,
   ]
@@ -29,6 +29,9 @@ extension SimulationProfile {
     case "snapshot": .snapshot
     case "absences": .absences
     case "discards": .discards
+    case "damage": cp.damagingReplicas(as: name)
+    case "damage-members": members.damagingReplicas(as: name)
+    case "damage-discards": discards.damagingReplicas(as: name)
     case "network": .network
     case "disk": .disk
     case "restored": cp.restoring(as: name)
@@ -354,6 +357,9 @@ extension SimulationProfile {
     "workers": "transactions, watches and sagas; each start has one to four workers",
     "absences": "nodes miss many writes, and must catch up without a snapshot",
     "discards": "replicas discard their state to make room for snapshots",
+    "damage": "cp replicas are damaged, and must be quarantined and rebuilt",
+    "damage-members": "cp replicas are damaged while nodes join, leave and are replaced",
+    "damage-discards": "damaged replicas must discard their state before they are rebuilt",
     "ap-workers": "an ap keyspace; each start has one to four workers",
     "idle": "requests are so rare that the nodes become quiescent between them",
     "replication": "the replication factor goes from 1 to 3, 5 and 3, under all faults",

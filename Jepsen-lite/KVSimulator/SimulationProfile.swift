@@ -109,6 +109,8 @@ package struct SimulationProfile: Sendable {
   var paths: SimulatedPath.Range?
   /// Whether each node draws its own heartbeat interval and election timeout.
   var hasUnequalTimers: Bool = false
+  /// Whether rows of cp replicas change by themselves during the load (see `ReplicaDamage`).
+  package var damagesReplicas: Bool = false
   /// Whether the plan also has the long faults of `SickNodes`.
   var hasSickNodes: Bool = false
 

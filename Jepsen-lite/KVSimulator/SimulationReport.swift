@@ -41,6 +41,7 @@ package struct SimulationCounts: Hashable, Sendable {
   package var restoresUnderLock: UInt64 = 0
   package var snapshotChunks: UInt64 = 0
   package var snapshotsInstalled: UInt64 = 0
+  package var quarantines: UInt64 = 0
   package var framesWithoutConnection: UInt64 = 0
   package var elections: UInt64 = 0
   package var entriesChecked: UInt64 = 0
@@ -131,6 +132,7 @@ extension SimulationCounts {
     restoresUnderLock += other.restoresUnderLock
     snapshotChunks += other.snapshotChunks
     snapshotsInstalled += other.snapshotsInstalled
+    quarantines += other.quarantines
     framesWithoutConnection += other.framesWithoutConnection
     elections += other.elections
     entriesChecked += other.entriesChecked

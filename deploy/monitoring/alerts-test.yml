@@ -230,6 +230,17 @@ tests:
         eval_time: 60m
         exp_samples: [{labels: "{}", value: 1}]
 
+  # The rebuild ends between two scrapes, so the alarm is never seen.
+  - interval: 1m
+    input_series:
+      - series: kv_raft_quarantines_total
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVReplicasDiverged",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
   - interval: 1m
     input_series:
       - series: 'kv_alarm{kind="clock_skew"}'

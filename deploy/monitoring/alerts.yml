@@ -177,7 +177,7 @@ groups:
           runbook: docs/operating/monitoring.md#kvunknownpeers
 
       - alert: KVReplicasDiverged
-        expr: kv_alarm{kind="divergence"} == 1
+        expr: kv_alarm{kind="divergence"} == 1 or increase(kv_raft_quarantines_total[1d]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} found replicas that have diverged."

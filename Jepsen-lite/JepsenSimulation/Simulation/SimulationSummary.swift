@@ -16,6 +16,7 @@ struct SimulationSummary: Sendable {
   private var expectsSnapshots = false
   private var abortsMoves = false
   private var takesBackups = false
+  private var damagesReplicas = false
   private var hasLargeWrites = false
   private var restoresCluster = false
   private var controlsAccess = false
@@ -52,6 +53,7 @@ struct SimulationSummary: Sendable {
     expectsSnapshots = SimulationProfile.named(report.profile)?.logKeepBytes != nil
     hasLargeWrites = SimulationProfile.named(report.profile)?.hasLargeWrites ?? false
     takesBackups = SimulationProfile.named(report.profile)?.takesBackups ?? false
+    damagesReplicas = SimulationProfile.named(report.profile)?.damagesReplicas ?? false
     restoresCluster = SimulationProfile.named(report.profile)?.restoresCluster ?? false
     controlsAccess = SimulationProfile.named(report.profile)?.controlsAccess ?? false
     hasTransactions = SimulationProfile.named(report.profile)?.workload.hasTransactions ?? false
@@ -103,6 +105,9 @@ struct SimulationSummary: Sendable {
     }
     if restoresCluster, counts.restores < UInt64(runs) || counts.restoresUnderLock == 0 {
       found.append("too few restores in \(runs) runs: \(restoreText)")
+    }
+    if damagesReplicas, counts.quarantines < UInt64(runs) {
+      found.append("too few replicas were quarantined: \(counts.quarantines) in \(runs) runs")
     }
     if takesBackups, counts.acceptedCuts < UInt64(runs) {
       found.append("too few backup cuts were accepted: \(counts.acceptedCuts) in \(runs) runs")
@@ -201,6 +206,7 @@ struct SimulationSummary: Sendable {
       let sagas = counts.sagas.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }
       lines.append("sagas: " + sagas.joined(separator: ", "))
     }
+    if damagesReplicas { lines.append("\(counts.quarantines) replicas quarantined") }
     if takesBackups {
       lines.append(
         "backup cuts: \(counts.acceptedCuts) accepted, \(counts.invalidCuts) invalid, "

@@ -88,7 +88,7 @@ struct MemoryChecks {
   private func isOwn(_ record: LogRecord) -> Bool {
     switch record {
     case .hardState(let group, _), .entries(let group, _), .reset(let group, _, _, _, _),
-      .removed(let group):
+      .generation(let group, _), .removed(let group):
       worker.owns(group)
     case .data(_, let partition, _): partition == .holder ? worker.isHost : worker.owns(partition)
     }

@@ -22,6 +22,7 @@ struct Observer {
   var effects: EffectChecks
   var states = StateChecks()
   var verification = VerificationChecks()
+  var damage = ReplicaDamage()
   var staleness: StalenessChecks
   var elapsed: ElapsedTimeChecks
   var ap: APChecks

@@ -13,6 +13,8 @@ struct Recovery {
     // A receiver keeps an interrupted snapshot for 60 s by its own clock, and a transfer may be
     // interrupted just as the faults end.
     if profile.changesMembers { return 65_000_000_000 }
+    // A comparison waits 10 s for a stalled replica, and a transfer as long for a silent one.
+    if profile.damagesReplicas { return 30_000_000_000 }
     // A conflicting saga or an election can take many round trips.
     if profile.paths != nil { return 65_000_000_000 }
     // A held element returns after 30 s, and an election can lose the time since the last entry.
@@ -49,6 +51,7 @@ struct Recovery {
     else { return false }
     return divergedGroups(world).isEmpty && unconvergedReplicas(world).isEmpty
       && nodes.allSatisfy { $0.process.leftOver == nil && $0.sagaInProgress == nil }
+      && ReplicaDamage.unhealed(nodes, world).isEmpty
       && moveLeftovers(world).isEmpty && members.undiscovered(at: world.time).isEmpty
   }
 
@@ -100,6 +103,7 @@ struct Recovery {
         world.violate(.sagas, "unfinished saga on \(node.id): \(saga)")
       }
     }
+    for what in ReplicaDamage.unhealed(nodes, world) { world.violate(.convergence, what) }
     for what in moveLeftovers(world) { world.violate(.leftOver, what) }
     for what in members.undiscovered(at: world.time) { world.violate(.liveness, what) }
     for (group, applied) in divergedGroups(world) {

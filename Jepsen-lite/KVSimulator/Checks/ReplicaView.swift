@@ -39,6 +39,8 @@ struct ReplicaView: Sendable {
   private(set) var generation: Generation?
   private(set) var durableGeneration: Generation?
   var isLeader = false
+  /// A quarantined replica has no limit on its backlog.
+  var isQuarantined = false
   var term: UInt64 = 0
   var appliedIndex: UInt64 = 0
   private var unappliedAtRemoval: Range<UInt64> = 0..<0
@@ -91,14 +93,19 @@ struct ReplicaView: Sendable {
     pendingHardStates.append((number, state))
   }
 
+  mutating func replaceState(by generation: Generation) {
+    self.generation = generation
+    isQuarantined = false
+    backlog = ReceivedEntries()
+  }
+
   /// Resets the log to start after `base`. The disk keeps the old log until the reset is durable.
   mutating func reset(base: UInt64, term: UInt64, generation: Generation) {
-    self.generation = generation
+    replaceState(by: generation)
     self.base = base
     baseTerm = term
     fingerprints = []
     durableLast = min(durableLast, base)
-    backlog = ReceivedEntries()
     for at in pending.indices { pending[at].last = min(pending[at].last, base) }
   }
 

@@ -37,7 +37,8 @@ package enum Check: String, Sendable, CaseIterable {
   /// Replicas at the same applied index hold byte-identical records, sessions, configuration and
   /// dropped keyspaces. Each record has the value that follows from the log.
   case equalState = "equal state"
-  /// No node raises a divergence alarm, and a learner's state is compared before it votes.
+  /// No node raises a false divergence alarm, a learner's state is compared before it votes, and a
+  /// replica serves nothing between a verdict against it and its rebuild.
   case verification
   /// A client's mutation takes effect at most once.
   case exactlyOnce = "exactly once"

@@ -92,6 +92,8 @@ package enum Planting {
     ([CPEngineFault.absentVoterForgotten], "absences", [.cost]),
     ([CPEngineFault.transferLogDropped], "discards", [.cost]),
     ([StateFault.discardForgotten], "discards", [.equalState, .readContent]),
+    ([StateFault.verdictIgnored, StateFault.quarantineForgotten], "damage", [.verification]),
+    ([RaftFault.rebuildDropsEntries], "damage", [.durability]),
     ([CPEngineFault.fullDiskPausesForever], "full", [.convergence, .liveness]),
     ([DriverFault.diskReadsUnbounded, StateFault.batchesUnbounded], "cp", [.memory]),
     ([StateFault.lookupsUnbounded, CPEngineFault.heldReadsUnbounded], "pressure", [.memory]),

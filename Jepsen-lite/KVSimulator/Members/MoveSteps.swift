@@ -40,7 +40,7 @@ struct MoveSteps {
 
   private static func isStep(_ record: LogRecord) -> Bool {
     switch record {
-    case .reset, .removed, .hardState: true
+    case .reset, .generation, .removed, .hardState: true
     case .entries(let group, let entries):
       group == .meta || entries.contains { $0.kind != .command }
     case .data(_, _, let payload):

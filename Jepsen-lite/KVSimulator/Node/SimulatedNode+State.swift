@@ -39,6 +39,7 @@ extension SimulatedNode {
     case .discardState where world.time < world.loadEnds && random.chance(1, in: 4):
       if random.chance(2, in: 3) { try state.machines.store.flush() }
       world.schedule(.powerLoss(life), at: world.time)
+    case .saveRows(_, _, let cursor) where cursor.isEmpty: world.observer.counts.quarantines += 1
     case .activate(let group, _):
       world.observer.counts.snapshotsInstalled += 1
       try checkState(of: group, isRead: true)
@@ -51,10 +52,12 @@ extension SimulatedNode {
   func checkState(
     of group: GroupID, isRead: Bool
   ) throws(StorageError) {
-    guard state.machines(of: group).status(of: group)?.isDiscarded != true,
-      let snapshot = try state.machines(of: group).stateSnapshot(of: group)
+    guard let status = state.machines(of: group).status(of: group), !status.isDiscarded,
+      !status.isQuarantined, let snapshot = try state.machines(of: group).stateSnapshot(of: group)
     else { return }
-    world.observer.states.compare(snapshot, group, "\(id)", world.observer.effects)
+    var undamaged = snapshot
+    if world.options.profile.damagesReplicas { ReplicaDamage.remove(from: &undamaged) }
+    world.observer.states.compare(undamaged, group, "\(id)", world.observer.effects)
     if world.options.profile.workload.hasTransactions {
       world.observer.transactions.compare(snapshot, group, on: id)
     }
@@ -200,11 +203,31 @@ extension SimulatedNode {
     }
   }
 
-  /// The replicas of a run are equal, so any divergence alarm is false.
+  func replicaID(in group: GroupID) -> ReplicaID? {
+    world.observer.raft.groups[Int(group.rawValue)].identities.present[index]
+  }
+
+  /// Records a verdict, and sometimes damages the replica that has applied the entries.
+  func damage(after result: ApplyResult) throws(StorageError) {
+    world.observer.damage.applied(result, by: replicaID(in: result.group))
+    let key = StateKey(result.group, result.generation)
+    if world.time < world.loadEnds {
+      guard random.chance(1, in: result.group == .meta ? 20 : 400) else { return }
+    } else {
+      // A lost disk can leave two voters that differ. Only an operator can resolve that.
+      guard let members = process.map?.members, let set = process.map?.replicaSet(of: key.group),
+        members.live(of: set.voters).count.isMultiple(of: 2),
+        ReplicaDamage.isDamaged(key, in: state.machines.store)
+      else { return }
+    }
+    try ReplicaDamage.toggle(on: key, in: state.machines.store)
+  }
+
+  /// Unless the run damages replicas, any divergence alarm is false.
   private func checkVerification(_ events: [NodeEvent]) {
     for event in events {
       switch event {
-      case .note(.error, _):
+      case .note(.error, _) where !world.options.profile.damagesReplicas:
         guard let alarm = process.withCore({ $0.divergenceAlarm }) ?? nil else { continue }
         world.violate(.verification, "\(id) raised an alarm: \(alarm.message)")
       case .configuration(let group, _, let configuration):

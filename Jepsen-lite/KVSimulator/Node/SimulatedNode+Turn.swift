@@ -214,6 +214,10 @@ extension SimulatedNode {
     observeAPWrites(outputs, now: now)
     checkWipedNodeIsInactive(outputs)
     checkDurability(of: outputs)
+    for (_, reply) in world.options.profile.damagesReplicas ? outputs.replies : [] {
+      guard let problem = world.observer.damage.problem(with: reply, from: self) else { continue }
+      world.violate(.verification, problem)
+    }
     learnedClusterID = outputs.identity?.clusterID ?? learnedClusterID
     willUseState(&outputs, state.machines) {
       process.withCore { $0.measurements(now: now).report.groups } ?? []
@@ -322,6 +326,7 @@ extension SimulatedNode {
         5, UInt64(index) << 32 | UInt64(request.group.rawValue), result.digest,
         "\(id) applies \(request.group) through \(result.index) (\(result.results))")
       try checkEffects(of: request)
+      if world.options.profile.damagesReplicas { try damage(after: result) }
       for record in result.sagas?.records ?? [] {
         world.observer.unclearSagas.add(record)
         if let problem = world.observer.finishedSagas.add(record) { world.violate(.sagas, problem) }

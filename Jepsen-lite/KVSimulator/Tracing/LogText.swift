@@ -13,6 +13,7 @@ enum LogText {
           + entries.map { "\($0.index)@\($0.term)" }.joined(separator: " ")
       case .reset(let group, let generation, let index, let term, _):
         "\(group) reset to \(index)@\(term) generation \(generation)"
+      case .generation(let group, let generation): "\(group) generation \(generation)"
       case .removed(let group): "\(group) removed"
       case .data(let plane, let partition, let payload):
         "\(plane) \(partition) data of \(payload.count) bytes"

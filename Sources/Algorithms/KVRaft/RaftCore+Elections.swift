@@ -69,11 +69,13 @@ extension RaftCore {
   mutating func handleTimeoutNow(
     from: ReplicaID, now: Instant, into outputs: inout RaftOutputs
   ) {
-    guard roleState.knownLeader == from, mayCampaign, !volatile.isInstalling else { return }
+    guard roleState.knownLeader == from, mayCampaign, !volatile.isInstalling, !isQuarantined else {
+      return
+    }
     startElection(isTransfer: true, now: now, into: &outputs)
   }
 
-  private var mayCampaign: Bool { persistent.isVoter && !volatile.lacksState }
+  private var mayCampaign: Bool { persistent.isVoter && !volatile.needsSnapshot }
 
   private func requestVotes(
     isPreVote: Bool, isTransfer: Bool, into outputs: inout RaftOutputs

@@ -27,7 +27,7 @@ extension RaftCore {
     into outputs: inout RaftOutputs
   ) {
     guard follow(from, now: now, into: &outputs), isWellFormed(request) else { return }
-    guard !volatile.isInstalling, !volatile.lacksState else {
+    guard !volatile.isInstalling, !volatile.needsSnapshot else {
       outputs.send(
         .heartbeatResponse(.init(round: request.round, condition: volatile.condition)),
         term: persistent.term, to: from)
@@ -197,15 +197,26 @@ extension RaftCore {
     // covers only committed entries.
     advanceCommit(to: index, into: &outputs)
     outputs.send(
-      .appendResponse(.init(outcome: .accepted(match: volatile.commitIndex), round: 0)),
+      .appendResponse(
+        .init(
+          outcome: .accepted(match: volatile.commitIndex), round: 0,
+          condition: volatile.condition.intersection(.quarantined))),
       term: persistent.term, to: from, after: persistent.durability.outstanding)
     return false
   }
 
   /// Returns whether a snapshot is needed: it ends after the commit index, and the log lacks its
-  /// last entry (Raft paper §7).
+  /// last entry (Raft paper §7). A quarantined replica needs any that is not older than its state.
   package func isNeeded(snapshot index: LogIndex, term: Term) -> Bool {
-    index > volatile.commitIndex && persistent.log.term(at: index) != term
+    if isQuarantined { return index >= volatile.dispatchedIndex }
+    return index > volatile.commitIndex && persistent.log.term(at: index) != term
+  }
+
+  /// Returns whether a needed snapshot replaces only the state. The log then has the snapshot's
+  /// last entry, and the replica may have acknowledged later ones.
+  package func keepsLog(atSnapshot index: LogIndex, term: Term) -> Bool {
+    if RaftFault.rebuildDropsEntries.isPlanted, index >= volatile.commitIndex { return false }
+    return persistent.log.term(at: index) == term
   }
 
   /// Acknowledges an installed snapshot, so that replication can continue after `index`. The leader

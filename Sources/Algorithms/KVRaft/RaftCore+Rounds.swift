@@ -72,7 +72,7 @@ extension RaftCore {
   /// Whether the group needs nothing but heartbeats. Only an input or an expired timer ends that.
   package var isSettled: Bool {
     guard commitIndex == lastIndex, appliedIndex == lastIndex, stableIndex == lastIndex,
-      persistent.durability.outstandingHardState == nil, !volatile.isInstalling
+      persistent.durability.outstandingHardState == nil, !volatile.isInstalling, !isQuarantined
     else { return false }
     guard roleState.isLeader else { return roleState.knownLeader != nil }
     return hasCommittedInOwnTerm && !isTransferring && replication.isSettled(at: lastIndex)

@@ -125,9 +125,12 @@ package struct RaftCore: Sendable {
     }
   }
 
-  /// Whether this replica is the leader and has committed in its own term, as reads require.
+  /// Whether this replica is the leader, and not only because the others need its log.
+  package var isServingLeader: Bool { roleState.isLeader && !volatile.isQuarantined }
+
+  /// Whether this replica is such a leader and has committed in its own term, as reads require.
   package var hasCommittedInOwnTerm: Bool {
-    roleState.isLeader && leadership.hasCommittedInOwnTerm(volatile.commitIndex)
+    isServingLeader && leadership.hasCommittedInOwnTerm(volatile.commitIndex)
   }
 
   package var isTransferring: Bool { leadership.isTransferring }
@@ -270,7 +273,7 @@ package struct RaftCore: Sendable {
     reservedBytes: Int = 0, into outputs: inout RaftOutputs
   ) throws(ProposeRefusal) -> LogIndex {
     precondition(kind != .configuration, "configurations must go through proposeConfiguration")
-    guard roleState.isLeader else { throw .notLeader }
+    guard isServingLeader else { throw .notLeader }
     guard !leadership.isTransferring else { throw .transferring }
     guard replication.majorityAcceptsEntries else { throw .followersAreFull }
     let bytes = LogEntry.headerSize + persistent.clock.largestFieldBytes + payload.count
@@ -313,7 +316,7 @@ package struct RaftCore: Sendable {
   /// Starts a linearizable read with ReadIndex (dissertation §6.4). The result arrives in
   /// `outputs.reads`. Returns `nil` if this replica is not the leader.
   package mutating func requestRead() -> ReadTicket? {
-    roleState.isLeader ? rounds.issueTicket() : nil
+    isServingLeader ? rounds.issueTicket() : nil
   }
 
   /// Returns the index that must be applied before a linearizable lease read (dissertation §6.4.1).
@@ -431,19 +434,22 @@ package struct RaftCore: Sendable {
   /// Reports that a snapshot install was abandoned without changes. Call `nextToApply` afterwards.
   package mutating func installAbandoned() { volatile.abandonInstall() }
 
-  /// Reports that a snapshot was installed durably. The log now starts after `index`.
+  /// Reports that a snapshot was installed durably. Unless the replica `keepsLog`, the log now
+  /// starts after `index`.
   package mutating func installed(
     index: LogIndex, term: Term, configuration: GroupConfiguration, now: Instant,
     into outputs: inout RaftOutputs
   ) {
     precondition(!roleState.isLeader, "a leader installed a snapshot (index \(index))")
-    precondition(
-      index >= volatile.commitIndex, "snapshot index \(index) < commit index \(commitIndex)")
-    let before = role
-    persistent.install(index: index, term: term, configuration: configuration)
+    if !keepsLog(atSnapshot: index, term: term) {
+      precondition(
+        index >= volatile.commitIndex, "snapshot index \(index) < commit index \(commitIndex)")
+      let before = role
+      persistent.install(index: index, term: term, configuration: configuration)
+      outputs.configurationChanged = true
+      if role != before { outputs.roleChanged = true }
+    }
     volatile.installed(through: index)
-    outputs.configurationChanged = true
-    if role != before { outputs.roleChanged = true }
     acknowledgeSnapshot(index, into: &outputs)
   }
 

@@ -28,5 +28,6 @@ package enum RaftFault: String, PlantedFault {
     "a leader tells followers that they are up to date before verifying that it still leads"
   case configurationAtApply = "elections use the last applied configuration, not the last appended"
   case removedReplicaVotes = "the vote of a removed replica counts"
+  case rebuildDropsEntries = "the rebuild of a replica discards entries that it has acknowledged"
   case elapsedCountedTwice = "a new leader adds the time before its election to the elapsed time"
 }

@@ -17,18 +17,31 @@ struct VolatileState: Sendable {
   private(set) var isInstalling = false
   /// Whether the state was discarded, and no snapshot has replaced it yet.
   private(set) var lacksState: Bool = false
+  /// Whether the state is known to be wrong, and no snapshot has replaced it yet.
+  private(set) var isQuarantined: Bool = false
   /// The commit index in the last heartbeat. It may be beyond the end of the local log.
   var leaderCommit: LogIndex = .zero
   private var freshness: Freshness
   private(set) var backlog = ApplyBacklog()
   /// The backpressure and health flags that this replica reports in its responses to the leader.
-  var condition: FollowerCondition = []
+  private(set) var condition: FollowerCondition = []
 
   init(applied: LogIndex, stampOffset: UInt64, now: Instant) {
     freshness = Freshness(offset: stampOffset, now: now)
     commitIndex = applied
     dispatchedIndex = applied
     appliedIndex = applied
+  }
+
+  var hasUsableState: Bool { !lacksState && !isQuarantined }
+  /// Whether the log cannot continue without a snapshot. That of a quarantined replica can.
+  var needsSnapshot: Bool { lacksState && !isQuarantined }
+
+  /// Sets `condition` to the given flags and those that describe the state.
+  mutating func report(as flags: FollowerCondition) {
+    condition = flags.subtracting([.needsSnapshot, .quarantined])
+    if needsSnapshot { condition.insert(.needsSnapshot) }
+    if isQuarantined { condition.insert(.quarantined) }
   }
 
   /// Returns true if the commit index advanced.
@@ -44,7 +57,7 @@ struct VolatileState: Sendable {
   /// Returns the next range of entries to dispatch for applying, or `nil` if there is none.
   func readyToApply(stable: LogIndex) -> (from: LogIndex, through: LogIndex)? {
     let through = applicableIndex(stable: stable)
-    guard dispatchedIndex < through, !isInstalling, !lacksState else { return nil }
+    guard dispatchedIndex < through, !isInstalling, hasUsableState else { return nil }
     return (dispatchedIndex.next, through)
   }
 
@@ -73,6 +86,8 @@ struct VolatileState: Sendable {
   /// Adds the entries of an append request to the backlog of unapplied entries. The entries must
   /// already be in the log; duplicates are not counted twice. Follower only.
   mutating func received(_ entries: [LogEntry], logEnd: LogIndex) {
+    // A full backlog would refuse entries until the rebuild, and the group may need them stored.
+    guard !isQuarantined else { return }
     backlog.received(entries, logEnd: logEnd)
     // A late duplicate may hold only applied entries. No later apply is certain to remove them.
     backlog.applied(through: appliedIndex)
@@ -88,15 +103,22 @@ struct VolatileState: Sendable {
 
   mutating func discardState() {
     lacksState = true
-    condition.insert(.needsSnapshot)
+    report(as: condition)
+    backlog = ApplyBacklog()
+  }
+
+  mutating func quarantine() {
+    isQuarantined = true
+    report(as: condition)
     backlog = ApplyBacklog()
   }
 
   mutating func installed(through index: LogIndex) {
     lacksState = false
-    condition.remove(.needsSnapshot)
+    isQuarantined = false
+    report(as: condition)
     isInstalling = false
-    commitIndex = index
+    commitIndex = max(commitIndex, index)
     dispatchedIndex = index
     appliedIndex = index
     backlog = ApplyBacklog()
@@ -122,7 +144,7 @@ struct VolatileState: Sendable {
 
   /// The latest time at which the applied state is known to have been up to date: it includes every
   /// entry committed by then. `nil` if unknown.
-  var asOf: Instant? { freshness.asOf(applied: appliedIndex) }
+  var asOf: Instant? { isQuarantined ? nil : freshness.asOf(applied: appliedIndex) }
 
   /// Describes the first violated invariant, or returns `nil` if all invariants hold.
   func brokenInvariant(base: LogIndex, stable: LogIndex, last: LogIndex) -> String? {

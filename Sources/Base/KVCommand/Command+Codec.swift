@@ -37,6 +37,7 @@ extension Command {
     case stage = 134
     case stagedRedis = 135
     case sweep = 137
+    case quarantine = 140
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -46,20 +47,19 @@ extension Command {
       writer.append(keyspace.rawValue)
       writer.append(short: key)
       mutation.encode(into: &writer)
-    case .dropKeyspaceRecords(let keyspace):
-      encodeHeader(Kind.dropKeyspaceRecords.rawValue, into: &writer)
-      writer.append(keyspace.rawValue)
+    case .dropKeyspaceRecords(let id): encode(.dropKeyspaceRecords, id.rawValue, into: &writer)
     case .expireSessions(let milliseconds): encode(.expireSessions, milliseconds, into: &writer)
     case .endSession: encodeHeader(Kind.endSession.rawValue, into: &writer)
     case .digestState: encodeHeader(Kind.digestState.rawValue, into: &writer)
+    case .quarantine(let comparison):
+      encodeHeader(Kind.quarantine.rawValue, into: &writer)
+      comparison.encode(into: &writer)
     case .backupHold(let attempt): encode(.backupHold, attempt, into: &writer)
     case .backupRelease(let attempt): encode(.backupRelease, attempt, into: &writer)
     case .saga(let entry):
       encodeHeader(Kind.saga.rawValue, into: &writer)
       writer.append(sized: entry)
-    case .version(let version):
-      encodeHeader(Kind.version.rawValue, into: &writer)
-      writer.append(version.rawValue)
+    case .version(let version): encode(.version, version.rawValue, into: &writer)
     case .restore(let entry):
       encodeHeader(Kind.restore.rawValue, into: &writer)
       entry.encode(into: &writer)
@@ -108,7 +108,9 @@ extension Command {
     }
   }
 
-  private func encode(_ kind: Kind, _ field: UInt64, into writer: inout ByteWriter) {
+  private func encode(
+    _ kind: Kind, _ field: some FixedWidthInteger, into writer: inout ByteWriter
+  ) {
     encodeHeader(kind.rawValue, into: &writer)
     writer.append(field)
   }
@@ -171,6 +173,7 @@ extension Command {
       body = .expireSessions(createdThroughMilliseconds: try reader.read(UInt64.self))
     case .endSession: body = .endSession
     case .digestState: body = .digestState
+    case .quarantine: body = .quarantine(try StateComparison(from: &reader))
     case .backupHold: body = .backupHold(attempt: try reader.read(UInt64.self))
     case .backupRelease: body = .backupRelease(attempt: try reader.read(UInt64.self))
     case .saga:

@@ -59,6 +59,9 @@ package enum CommandBody: Hashable, Sendable {
   /// Changes no state. Each replica takes a view of its state at this entry, so that the leader can
   /// compare the replicas. Requires `ClusterVersion.second`.
   case digestState
+  /// The verdict of a comparison. Each contradicted replica stops using its state at this entry.
+  /// The state of the others does not change. Requires `ClusterVersion.sixth`.
+  indirect case quarantine(StateComparison)
   /// Changes no state. Each replica takes a view of its state at this entry for a backup, and the
   /// leader holds back other entries until the release. Requires `ClusterVersion.second`.
   case backupHold(attempt: UInt64)

@@ -91,7 +91,8 @@ struct Permissions: Hashable, Sendable {
     case .history(let keyspace, let request): isAdmin || permits(request, keyspace)
     case .endSession: true
     case .meta(let command): permits(command)
-    case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .backupHold,
+    case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .quarantine,
+      .backupHold,
       .backupRelease, .restore, .expireDue, .expireDueWithHistory, .sweep, .expire, .raiseVersions,
       .openHistory, .raiseRevisions, .redis, .begin, .twoPhase, .stage:
       false

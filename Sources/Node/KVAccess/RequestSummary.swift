@@ -80,7 +80,8 @@ struct RequestSummary: Hashable, Sendable {
       return Self(action ?? "history", name(keyspace, map), action == nil ? .ordinary : .action)
     case .endSession: return Self("end_session", "", .ordinary)
     case .meta(let command): return of(command, map)
-    case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .backupHold,
+    case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .quarantine,
+      .backupHold,
       .backupRelease, .restore, .expireDue, .expireDueWithHistory, .sweep, .expire, .raiseVersions,
       .openHistory, .raiseRevisions, .redis, .begin, .twoPhase, .stage:
       return Self("internal_command")

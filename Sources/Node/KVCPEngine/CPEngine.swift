@@ -229,6 +229,7 @@ package struct CPEngine: Sendable {
     _ outputs: inout NodeOutputs
   ) -> Boxed<ClusterMap>? {
     guard let slot = touch(table.slot(of: result.group)) else { return nil }
+    if result.isQuarantined, !table[slot].replica.raft.isQuarantined { totals.countQuarantine() }
     if let sagas = result.sagas, table[slot].isLeader { totals.countEnded(sagas) }
     return table[slot].applied(result, in: &turn, &outbox, &outputs)
   }
@@ -538,7 +539,7 @@ package struct CPEngine: Sendable {
   package var statistics: CPStatistics { totals.measuring(table) }
   package var groupCount: Int { table.live.reduce(0) { count, _ in count + 1 } }
   package var groupsWithLeader: Int {
-    table.live.reduce(0) { $0 + (table[$1].leader == nil ? 0 : 1) }
+    table.live.count { table[$0].leader != nil && !table[$0].replica.raft.isQuarantined }
   }
 
   /// The number of groups in which the map makes this node a voter, but whose replica is behind.

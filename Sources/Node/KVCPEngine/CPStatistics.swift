@@ -5,7 +5,7 @@ internal import KVSaga
 internal import KVState
 package import KVWire
 
-/// Figures about the groups that a node leads, for its metrics.
+/// Figures about a node's groups, mostly those that it leads, for its metrics.
 package struct CPStatistics: Sendable {
   /// Sagas that ended while this node led their coordinator partition, since the node started.
   package private(set) var completedSagas: UInt64 = 0
@@ -13,6 +13,8 @@ package struct CPStatistics: Sendable {
   package private(set) var resolvedSagas: UInt64 = 0
   /// The ended sagas in which a compensation broke the bounds of its step.
   package private(set) var outOfBoundsSagas: UInt64 = 0
+  /// The local replicas that a verdict has named since the node started.
+  package private(set) var quarantines: UInt64 = 0
   package private(set) var runningSagas = 0
   package private(set) var stuckSagas = 0
   /// The committed entries that each node has not acknowledged, summed over the groups.
@@ -26,6 +28,8 @@ package struct CPStatistics: Sendable {
     transaction.ageMilliseconds = (now - since).milliseconds
     return transaction
   }
+
+  mutating func countQuarantine() { quarantines += 1 }
 
   mutating func countEnded(_ updates: SagaUpdates) {
     for record in updates.records {
@@ -90,6 +94,7 @@ package struct CPStatistics: Sendable {
     compensatedSagas += other.compensatedSagas
     resolvedSagas += other.resolvedSagas
     outOfBoundsSagas += other.outOfBoundsSagas
+    quarantines += other.quarantines
     runningSagas += other.runningSagas
     stuckSagas += other.stuckSagas
     if let (transaction, since) = other.oldest { note(transaction, since: since) }

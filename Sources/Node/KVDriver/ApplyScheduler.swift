@@ -35,11 +35,12 @@ final class ApplyScheduler<IO: WorkerIO> {
   func apply(_ requests: [ApplyRequest]) throws(StorageError) {
     let outcome = try machines.applyInMemory(requests)
     try runner.io.didApply(requests, outcome.reports)
-    // The entries after a digest or hold entry wait only for the view, so they continue at once.
+    // The entries after a digest entry, a hold or a verdict wait for no record, and continue now.
     var resumed: [ApplyRequest] = []
     for result in outcome.awaitsView ? outcome.results : [] where result.awaitsView {
       if result.endsAtDigestEntry { try digests.takeView(of: result.group) }
       if let attempt = result.backupAttempt { try backups.takeView(of: result.group, for: attempt) }
+      if result.isQuarantined { backups.releaseViews(of: result.group) }
       resumed += outcome.parked.map(\.request).filter { $0.group == result.group }
     }
     if !outcome.reports.isEmpty { runner.step(.applied(outcome.reports)) }

@@ -55,6 +55,11 @@ final class BackupIO<IO: WorkerIO> {
     attempt.groups[group] = try machines.beginBackup(of: group)
   }
 
+  /// Releases the views of a quarantined replica, so that backups read another one.
+  func releaseViews(of group: GroupID) {
+    for attempt in attempts { attempt.groups[group] = nil }
+  }
+
   func execute(_ operation: NodeOutputs.Backup) throws(StorageError) {
     let id = operation.request.attempt
     let caller = operation.caller

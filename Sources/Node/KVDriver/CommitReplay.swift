@@ -9,6 +9,7 @@ internal import KVWire
 /// lost these entries if they were not flushed before a crash.
 struct CommitReplay<Store: StateStore, Log: LogStore> {
   private let stores: NodeStores<Store, Log>
+  private let node: NodeID
   private var marks: [GroupID: CommitMarks.Mark] = [:]
   /// Whether the previous process wrote the marks. Otherwise a process may have applied much more
   /// without saving marks, as release 1ddabd9 does.
@@ -17,6 +18,7 @@ struct CommitReplay<Store: StateStore, Log: LogStore> {
   /// The lineage in `configuration` must not include the start of this process yet.
   init(_ stores: NodeStores<Store, Log>, _ configuration: NodeConfiguration) {
     self.stores = stores
+    node = configuration.node
     let lastStart = configuration.lineage.starts.count
     // Indexes and terms identify entries only within one lineage of one cluster. Ignore a file from
     // another directory, or one that was left in place when an older backup was restored.
@@ -28,7 +30,7 @@ struct CommitReplay<Store: StateStore, Log: LogStore> {
   }
 
   func replay(_ replica: inout NodeRecovery.Group) throws(StorageError) {
-    guard !replica.status.isDiscarded else { return }
+    guard !replica.status.isDiscarded, !replica.status.isQuarantined else { return }
     let log = replica.log.outline
     var committed = marks[replica.group].flatMap { mark in
       mark.index <= log.baseIndex || log.term(at: mark.index) == mark.term ? mark.index : nil
@@ -64,7 +66,9 @@ struct CommitReplay<Store: StateStore, Log: LogStore> {
   ) throws(StorageError) {
     let entries = try read(replica.group, after: replica.status.appliedIndex, through: last)
     _ = try stores.machines.apply([
-      ApplyRequest(group: replica.group, generation: replica.log.generation, entries: entries)
+      ApplyRequest(
+        group: replica.group, generation: replica.log.generation, entries: entries,
+        of: replica.identity(on: node))
     ])
     guard let status = stores.machines.status(of: replica.group),
       status.appliedIndex > replica.status.appliedIndex

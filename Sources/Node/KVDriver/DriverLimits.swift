@@ -11,6 +11,8 @@ package struct DriverLimits: Sendable {
   static var jobWait: TimeAmount { .milliseconds(100) }
   /// The number of users whose last leader job is remembered. Any other user precedes them.
   static var servedUsers: Int { 64 }
+  /// The bytes that one step saves of a quarantined replica. Snapshots wait for the same thread.
+  static var savedRowBytes: Int { 1 << 20 }
 
   /// Bytes of replies in one event loop iteration after which further reads wait for the next.
   package var turnReplyBytes = 4 << 20

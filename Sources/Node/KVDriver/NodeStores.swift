@@ -16,6 +16,11 @@ package protocol DirectoryFiles {
   func save(_ marks: CommitMarks) throws(StorageError) -> Bool
 }
 
+/// Appends lines to the file that keeps the rows of a quarantined replica. The first lines replace
+/// the group's earlier file. Any thread may call it.
+package typealias SaveRows =
+  @Sendable (_ lines: [UInt8], GroupID, _ areFirst: Bool) throws(StorageError) -> Void
+
 /// A node's log, and the cp and ap state that share one state store.
 ///
 /// The log allows one thread to read while another writes. Background jobs call only those methods
@@ -24,8 +29,13 @@ package struct NodeStores<Store: StateStore, Log: LogStore> {
   package let log: Log
   package let machines: StateMachines<Store>
   package let apStates: APStates<Store>
+  let saveRows: SaveRows?
 
-  package init(log: Log, machines: StateMachines<Store>, apStates: APStates<Store>) {
+  package init(
+    log: Log, machines: StateMachines<Store>, apStates: APStates<Store>,
+    saveRows: SaveRows? = nil
+  ) {
+    self.saveRows = saveRows
     self.log = log
     self.machines = machines
     self.apStates = apStates
@@ -35,7 +45,8 @@ package struct NodeStores<Store: StateStore, Log: LogStore> {
   package func split(for worker: WorkerLayout) -> NodeStores {
     NodeStores(
       log: log, machines: machines.split(taking: worker.owns),
-      apStates: apStates.split { $0.partition != .holder && worker.owns($0) })
+      apStates: apStates.split { $0.partition != .holder && worker.owns($0) },
+      saveRows: saveRows)
   }
 
   /// Opens the state of every replica that the log knows, deletes all other state, and replays the

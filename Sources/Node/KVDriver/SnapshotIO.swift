@@ -8,13 +8,18 @@ final class SnapshotIO<IO: WorkerIO> {
   private let runner: CoreRunner<IO>
   private let machines: StateMachines<IO.Store>
   private let gate: WriteGate<IO.Store>
+  private let save: SaveRows?
   private var readers: [TransferID: SnapshotReader<IO.Store.View>] = [:]
   /// Snapshots that are installed but not yet activated.
   private var prepared: [GroupID: PreparedGeneration] = [:]
   /// The transfers whose groups must finish a large write first. The core limits their number.
   private var delayed: [(transfer: TransferID, group: GroupID)] = []
 
-  init(_ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>, _ gate: WriteGate<IO.Store>) {
+  init(
+    _ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>, _ gate: WriteGate<IO.Store>,
+    _ save: SaveRows?
+  ) {
+    self.save = save
     self.runner = runner
     self.machines = machines
     self.gate = gate
@@ -50,6 +55,7 @@ final class SnapshotIO<IO: WorkerIO> {
       }
       try machines.activate(prepared)
     case .discardState(let group): try machines.discardState(of: group)
+    case .saveRows(let transfer, let group, let cursor): saveRows(transfer, group, from: cursor)
     case .abandonInstall(let group, let generation):
       discardLoader(of: group)
       if prepared[group]?.generation == generation { prepared[group] = nil }
@@ -90,6 +96,24 @@ final class SnapshotIO<IO: WorkerIO> {
       }
       readers[transfer] = reader
       runner.step(.snapshot(transfer, .opened(reader.status)))
+    }
+  }
+
+  /// The file is only for inspection, so a failure to write it does not stop the node.
+  private func saveRows(_ transfer: TransferID, _ group: GroupID, from cursor: Bytes) {
+    runner.inBackground(.snapshot) {
+      [machines, save] () throws(StorageError) -> SnapshotStep in
+      if cursor.isEmpty { try machines.store.flush() }
+      let rows = try machines.quarantinedRows(
+        of: group, from: cursor, maxBytes: DriverLimits.savedRowBytes)
+      do throws(StorageError) {
+        try save?(rows.lines, group, cursor.isEmpty)
+      } catch {
+        return .stepDone(problem: "\(error)")
+      }
+      return rows.next.map(SnapshotStep.rowsSaved) ?? .stepDone(problem: nil)
+    } then: { [runner] step in
+      runner.step(.snapshot(transfer, step))
     }
   }
 

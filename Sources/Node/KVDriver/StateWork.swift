@@ -42,7 +42,7 @@ final class StateWork<IO: WorkerIO> {
     jobThreads = JobThreads(runner, limits: limits)
     runJob =
       JobScheduler(runner: runner, machines: stores.machines, threads: jobThreads, jobs: jobs).run
-    snapshots = SnapshotIO(runner, stores.machines, gate)
+    snapshots = SnapshotIO(runner, stores.machines, gate, stores.saveRows)
   }
 
   func halt() {

@@ -184,6 +184,9 @@ package struct NodeOutputs: Sendable {
     case abandonInstall(GroupID, Generation)
     /// Delete the current state to make room for the snapshot. No response.
     case discardState(GroupID)
+    /// Save the rows of a quarantined replica from `cursor` on. With an empty cursor, flush the
+    /// state first. Response: `rowsSaved`, or `stepDone` after the last row or a failure.
+    case saveRows(TransferID, GroupID, cursor: Bytes)
   }
 
   /// An operation on the view of a group's state that the driver took at a digest entry.

@@ -88,7 +88,12 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
     let map = survivors.compactMap { $0.replica(of: .meta)?.status.meta }.max {
       $0.epoch < $1.epoch
     }
-    let logs = survivors.indices.compactMap { at in
+    // A quarantined replica is used only if it is the last copy.
+    let usable = survivors.indices.filter {
+      survivors[$0].replica(of: group).map { !$0.status.isQuarantined && $0.log.lastIndex > .zero }
+        ?? false
+    }
+    let logs = (usable.isEmpty ? Array(survivors.indices) : usable).compactMap { at in
       let survivor = survivors[at]
       return survivor.replica(of: group).map {
         SurvivingLog(
@@ -101,7 +106,9 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
     let survivor = survivors[choice.survivor]
     let time = try survivor.logTime(of: group, at: choice.confirmedIndex)
     let state = try survivor.applyWholeLog(of: group)
-    return (state, .init(choice: choice, confirmedMilliseconds: time))
+    return (
+      state, .init(choice: choice, confirmedMilliseconds: time, isQuarantined: usable.isEmpty)
+    )
   }
 
   private static func transactions(

@@ -96,7 +96,8 @@ actor Worker {
     driver = NodeDriver(
       configuration: configuration.node, recovery: stores.recovery,
       stores: NodeStores(
-        log: stores.log, machines: stores.machines.value, apStates: stores.apStates.value),
+        log: stores.log, machines: stores.machines.value, apStates: stores.apStates.value,
+        saveRows: QuarantineFolder(in: stores.directory.path).save),
       files: stores.directory, io: io, jobs: jobs, random: SeededRandom(seed: seed.next()),
       reporting: reporter.reporting)
     self.io = io
@@ -154,7 +155,8 @@ actor Worker {
         loop.postEventually { [self] in self?.assumeIsolated { $0.stop(for: reason) } }
       })
     let all = NodeStores(
-      log: stores.log, machines: stores.machines.value, apStates: stores.apStates.value)
+      log: stores.log, machines: stores.machines.value, apStates: stores.apStates.value,
+      saveRows: QuarantineFolder(in: stores.directory.path).save)
     var node = configuration.node
     for index in 1..<node.workers.count {
       node.workers = WorkerLayout(count: node.workers.count, index: index)

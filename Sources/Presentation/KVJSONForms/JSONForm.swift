@@ -19,14 +19,9 @@ package struct JSONForm: Sendable {
     self.showsLifetimes = showsLifetimes
   }
 
-  /// Returns the fields that represent `bytes` under `name`. Bytes that are not text are encoded in
-  /// base64, and a second field such as `key_base64` is set to `true`.
+  /// Returns the fields that represent `bytes` under `name`. See `JSON.members`.
   package func members(_ name: String, _ bytes: Bytes) -> [JSON.Member] {
-    if isHexadecimal { return [.init(name, .text(bytes.hexadecimal))] }
-    if let text = bytes.text { return [.init(name, .text(text))] }
-    return [
-      .init(name, .text(Encodings.base64(bytes.array))), .init("\(name)_base64", .bool(true)),
-    ]
+    isHexadecimal ? [.init(name, .text(bytes.hexadecimal))] : JSON.members(name, bytes)
   }
 
   package func members(_ key: Bytes, _ record: Record, keysOnly: Bool = false) -> [JSON.Member] {

@@ -133,6 +133,13 @@ package enum Files {
     try write(bytes, to: path, flags: 0, sync: fdatasync)
   }
 
+  /// Durably appends to an existing file.
+  package static func append(
+    _ bytes: [UInt8], to name: String, in directory: String
+  ) throws(StorageError) {
+    try write(bytes, to: directory + "/" + name, flags: O_APPEND, sync: fdatasync)
+  }
+
   /// Durably removes a file, if it exists.
   package static func remove(_ name: String, in directory: String) throws(StorageError) {
     guard unsafe unlink(directory + "/" + name) == 0 || errno == ENOENT else {

@@ -31,6 +31,9 @@ package struct LogGroups: Sendable, Hashable {
       logs[group] = RecoveredLog(
         hardState: logs[group]?.hardState ?? HardState(), generation: generation,
         outline: LogOutline(baseIndex: index, baseTerm: term, configuration: configuration))
+    case .generation(let group, let generation):
+      guard let slot = logs.index(forKey: group) else { throw Self.unknown(group) }
+      logs.values[slot].generation = generation
     case .removed(let group):
       logs[group] = nil
     case .data(let plane, let partition, let payload):

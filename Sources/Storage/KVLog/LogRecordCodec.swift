@@ -12,6 +12,7 @@ package import KVBase
 /// | u8 6, data | u64 checksum, u8 plane, u16 partition, u32 bytes, that many bytes |
 /// | u8 7, partition (in checkpoints only) | u8 plane, u16 partition, u64 released before, u64 |
 /// | | needed from |
+/// | u8 8, generation | u32 group, u32 generation |
 ///
 /// Entries and data records have their own checksum (XXH3-64 of the rest of the record, XORed with
 /// the segment's salt), so that a reader can verify one record without reading the whole batch.
@@ -26,6 +27,7 @@ package enum LogRecordCodec {
     static var group: UInt8 { 5 }
     static var data: UInt8 { 6 }
     static var partition: UInt8 { 7 }
+    static var generation: UInt8 { 8 }
   }
 
   /// Size of the header of an entries record, in bytes.
@@ -51,6 +53,7 @@ package enum LogRecordCodec {
       return size
     case .reset(_, _, _, _, let configuration):
       return 25 + encodedSize(configuration)
+    case .generation: return 9
     case .removed: return 5
     case .data(_, _, let payload): return dataHeaderSize + payload.count
     }
@@ -78,6 +81,10 @@ package enum LogRecordCodec {
       writer.append(index.rawValue)
       writer.append(term.rawValue)
       configuration.encode(into: &writer)
+    case .generation(let group, let generation):
+      writer.append(Kind.generation)
+      writer.append(group.rawValue)
+      writer.append(generation.rawValue)
     case .removed(let group):
       writer.append(Kind.removed)
       writer.append(group.rawValue)
@@ -197,6 +204,8 @@ package enum LogRecordCodec {
       return .record(
         .reset(
           group, generation: generation, index: index, term: term, configuration: configuration))
+    case Kind.generation:
+      return .record(.generation(group, Generation(try reader.read(UInt32.self))))
     case Kind.removed:
       return .record(.removed(group))
     case Kind.group:

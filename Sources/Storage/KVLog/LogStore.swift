@@ -16,6 +16,9 @@ package enum LogRecord: Sendable, Hashable {
   /// `generation` as the live copy of the group's state. An existing group keeps its hard state.
   case reset(
     GroupID, generation: Generation, index: LogIndex, term: Term, configuration: GroupConfiguration)
+  /// Selects another generation as the live copy of the group's state, and keeps the entries. The
+  /// log must have the last entry of that state. Requires `ClusterVersion.sixth`.
+  case generation(GroupID, Generation)
   /// The group's replica was removed from this node.
   case removed(GroupID)
   /// A change to an ap replica, which has no Raft log. The log does not interpret the bytes, which

@@ -199,7 +199,7 @@ extension RecordIndex.State {
 extension RecordIndex.State {
   mutating func add(_ record: LogRecord, at position: LogPosition, length: Int) {
     switch record {
-    case .hardState: break
+    case .hardState, .generation: break
     case .entries(let group, let entries):
       guard let first = entries.first, let last = entries.last,
         let slot = groups.index(forKey: group)

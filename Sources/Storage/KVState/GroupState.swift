@@ -175,6 +175,7 @@ struct GroupState {
     status.isLoading = progress.isLoading
     status.stagedKeyspace = progress.stagedKeyspace
     status.isDiscarded = progress.isDiscarded
+    status.isQuarantined = progress.isQuarantined
     status.fence = progress.fence
     return status
   }

@@ -40,6 +40,8 @@ package enum StateFault: String, PlantedFault {
   case sealedGroupTakesRows = "delayed rows change a keyspace after its restore"
   case redisReplyForgotten = "a retry of a Redis call runs again, because no session has its result"
   case orphanKept = "the pages of a deleted Redis collection are never reclaimed"
+  case verdictIgnored = "a replica keeps serving although the majority has contradicted it"
+  case quarantineForgotten = "a quarantined replica serves again after a restart"
   case discardForgotten = "a replica takes its discarded state for an empty one after a restart"
 }
 

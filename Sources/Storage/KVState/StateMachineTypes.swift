@@ -7,13 +7,18 @@ package struct ApplyRequest: Sendable {
   package var group: GroupID
   package var generation: Generation
   package var entries: [LogEntry]
+  /// The replica that has the state, which a verdict may name.
+  var replica: ReplicaID?
   /// The current records of the keys that the first entries depend on. Filled only if the request
   /// had to wait for them to be read from disk (`ParkedApply`).
   package var records = LookedUpRecords()
   /// Whether the first entry has been parked before.
   var wasParked = false
 
-  package init(group: GroupID, generation: Generation, entries: [LogEntry]) {
+  package init(
+    group: GroupID, generation: Generation, entries: [LogEntry], of replica: ReplicaID? = nil
+  ) {
+    self.replica = replica
     self.group = group
     self.generation = generation
     self.entries = entries
@@ -72,13 +77,18 @@ package struct ApplyResult: Sendable {
   package var isLoading = false
   package var stagedKeyspace: KeyspaceID?
   package var fence: KeyspaceFence?
-  /// Whether `changes` is incomplete, because of a restore, or a restart between two steps.
+  /// Whether `changes` is incomplete, because of a restore, a restart between two steps, or a
+  /// quarantine.
   package var hasUnlistedChanges = false
   /// Whether `applyInMemory` has stopped at a digest entry, so that the caller can take a view of
   /// the state at `index` (`StateMachines.beginDigest`).
   package var endsAtDigestEntry = false
   /// The backup attempt at whose hold entry `applyInMemory` has stopped, for the same purpose.
   package var backupAttempt: UInt64?
+  /// The verdict at whose entry `applyInMemory` has stopped.
+  package var verdict: Boxed<StateComparison>?
+  /// See `GroupProgress.isQuarantined`. If it is set, the other results may be wrong.
+  package var isQuarantined: Bool = false
 
   /// The changes of records in user keyspaces that readers can see, in log order.
   package var changes: [Change] = []
@@ -96,8 +106,10 @@ package struct ApplyResult: Sendable {
   /// The number of deadlines that these entries have given to records.
   package var newDeadlines: Int = 0
 
-  /// Whether the remaining entries wait only until the caller has taken a view.
-  package var awaitsView: Bool { endsAtDigestEntry || backupAttempt != nil }
+  /// Whether the remaining entries wait only until the caller has taken or released a view.
+  package var awaitsView: Bool {
+    if case .some = verdict { true } else { endsAtDigestEntry || backupAttempt != nil }
+  }
 
   package init(
     group: GroupID, generation: Generation, index: LogIndex, term: Term, results: [CommandResult],
@@ -145,6 +157,7 @@ package struct GroupStatus: Sendable, Hashable {
   package var stagedKeyspace: KeyspaceID?
   package var fence: KeyspaceFence?
   package var isDiscarded: Bool = false
+  package var isQuarantined: Bool = false
   /// See `ApplyResult.nextDeadline`.
   package var nextDeadline: ExpiryDeadline?
 

@@ -130,7 +130,7 @@ package struct PinnedRead<Store: StateStore> {
 
 extension PublishedGroup {
   var refusalOfReads: AppliedRead? {
-    guard progress.isDiscarded || isInSteps && !LargeWriteFault.readBetweenSteps.isPlanted else {
+    guard !progress.isUsable || isInSteps && !LargeWriteFault.readBetweenSteps.isPlanted else {
       return nil
     }
     var refusal = AppliedRead(.transaction(.busy), at: appliedIndex)
@@ -143,7 +143,7 @@ extension PublishedGroup {
   /// Likewise, it may have only some steps of a large write.
   fileprivate func isIntact(in later: PublishedGroup?) -> Bool {
     later?.generation == generation && later?.dropped.count == dropped.count
-      && later?.steps == steps && later?.progress.isDiscarded == progress.isDiscarded
+      && later?.steps == steps && later?.progress.isUsable == progress.isUsable
   }
 }
 
@@ -154,7 +154,7 @@ extension StateMachines {
     _ group: GroupID, _ command: ReadCommand, by clock: ReadClock = ReadClock()
   ) throws(StorageError) -> AppliedRead? {
     guard let slot = groups.slot(of: group) else { return nil }
-    guard !groups[slot: slot].largeWrite.isInSteps, !groups[slot: slot].progress.isDiscarded else {
+    guard !groups[slot: slot].largeWrite.isInSteps, groups[slot: slot].progress.isUsable else {
       return published.withLock { $0[group]?.refusalOfReads }
     }
     let stateKey = groups[slot: slot].key

@@ -39,7 +39,7 @@ enum ExportCommand {
       var count = 0
       while let page = try records.next() {
         for (key, values) in page {
-          let deletion: JSON = .object(members("key", key) + [.init("deleted", .bool(true))])
+          let deletion: JSON = .object(JSON.members("key", key) + [.init("deleted", .bool(true))])
           let lines: [JSON] = values.isEmpty ? [deletion] : values.map { json(key, $0) }
           for line in lines { try output.write(line: Array(line.line.utf8)) }
           count += lines.count
@@ -56,20 +56,11 @@ enum ExportCommand {
   }
 
   private static func json(_ key: Bytes, _ value: VersionedValue) -> JSON {
-    var all = members("key", key) + members("value", value.value ?? Bytes())
+    var all = JSON.members("key", key) + JSON.members("value", value.value ?? Bytes())
     all.append(.init("written_at_ms", .unsigned(value.version.time.milliseconds)))
     if value.expiry > .zero {
       all.append(.init("expires_at_ms", .unsigned(value.expiry.milliseconds)))
     }
     return .object(all)
-  }
-
-  private static func members(_ name: String, _ bytes: Bytes) -> [JSON.Member] {
-    if let text = bytes.text {
-      return [.init(name, .text(text))]
-    }
-    return [
-      .init(name, .text(Encodings.base64(bytes.array))), .init("\(name)_base64", .bool(true)),
-    ]
   }
 }

@@ -37,7 +37,8 @@ struct RecoveryListing {
       let tail = since == 0 ? "any write" : "writes after \(Self.time(since))"
       return [
         name, "node \(choice.node.rawValue)", "\(choice.lastIndex)", "\(choice.unconfirmedEntries)",
-        choice.isComplete ? "nothing" : tail,
+        group.isQuarantined
+          ? "any record (quarantined copy)" : choice.isComplete ? "nothing" : tail,
       ]
     }
     return Self.table(

@@ -63,6 +63,14 @@ enum Samples {
     (.expireSessions(createdThroughMilliseconds: 77), head("11") + "000000000000004d"),
     (.endSession, head("12")),
     (.digestState, head("15")),
+    (
+      .quarantine(
+        StateComparison(
+          group: GroupID(2), index: LogIndex(9),
+          replicas: [.init(ReplicaID(rawValue: 3), isVoter: true, digest: 7)])),
+      head("8c") + "00000002" + "0000000000000009" + "00000001" + "0000000000000003" + "0101"
+        + "0000000000000007"
+    ),
     (.backupHold(attempt: 9), head("16") + "0000000000000009"),
     (.backupRelease(attempt: 9), head("17") + "0000000000000009"),
     (.restore(RestoreEntry(Epoch(2), .lock)), head("18") + "0000000000000002" + "06"),

@@ -33,7 +33,6 @@ import Testing
     case .clusterOfOne: try clusterOfOne()
     case .formed: try formed()
     case .lostVotes: try lostVotes()
-    case .diverged: try DivergedReplica.isFoundAndReplaced()
     }
   }
 

@@ -26,6 +26,16 @@ import Testing
     }
   }
 
+  @Test func generationRecord() throws {
+    let record = LogRecord.generation(GroupID(6), Generation(7))
+    var writer = ByteWriter()
+    LogRecordCodec.encode(record, salt: 0x5A, into: &writer)
+    #expect(hexadecimal(writer.bytes) == "080000000600000007")
+    #expect(LogRecordCodec.encodedSize(record) == writer.count)
+    var reader = ByteReader(writer.take())
+    #expect(try LogRecordCodec.decode(from: &reader) == .record(record))
+  }
+
   @Test func batchWithEveryKindOfRecord() throws {
     let records: [LogRecord] = [
       .hardState(GroupID(1), HardState(term: Term(2), vote: ReplicaID(rawValue: 3))),

@@ -9,13 +9,14 @@ struct DurableLog: Sendable {
   private enum Write: Sendable {
     case entries(from: UInt64, [EntryFingerprint])
     case reset(base: UInt64, Generation)
+    case generation(Generation)
     case hardState(HardState)
     case removed
 
     var isReset: Bool {
       switch self {
       case .reset, .removed: true
-      case .entries, .hardState: false
+      case .entries, .generation, .hardState: false
       }
     }
   }
@@ -50,6 +51,10 @@ struct DurableLog: Sendable {
     pending.append((number, .reset(base: base, generation)))
   }
 
+  mutating func submitGeneration(_ number: UInt64, _ generation: Generation) {
+    pending.append((number, .generation(generation)))
+  }
+
   mutating func submitHardState(_ number: UInt64, _ state: HardState) {
     pending.append((number, .hardState(state)))
   }
@@ -75,6 +80,7 @@ struct DurableLog: Sendable {
         self.base = base
         self.generation = generation
         fingerprints = []
+      case .generation(let generation): self.generation = generation
       case .hardState(let state): hardState = state
       case .removed:
         base = 0

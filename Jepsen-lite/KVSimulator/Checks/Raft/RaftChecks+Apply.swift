@@ -38,6 +38,7 @@ extension RaftChecks {
       groups[group].replicas[at].appliedIndex = index
       groups[group].replicas[at].backlog.applied(through: index)
     }
+    groups[group].replicas[at].isQuarantined = result.isQuarantined
     checkDigest(group, at, index: result.index.rawValue, digest: result.digest)
     return compareResults(request, result, group, at)
   }
@@ -50,7 +51,7 @@ extension RaftChecks {
     let replica = groups[group].replicas[node]
     // A new leader writes its first entry before it reports its role.
     let author = groups[group].leaders[entries[0].term.rawValue] ?? node
-    guard !replica.isLeader, author != node else { return }
+    guard !replica.isLeader, !replica.isQuarantined, author != node else { return }
     let bytes = replica.backlog.bytes(committedThrough: replica.commitClaimed)
     if bytes > 2 * backlogBytes {
       report(
@@ -164,6 +165,7 @@ extension RaftChecks {
       base: log.baseIndex.rawValue, baseTerm: log.baseTerm.rawValue, marks: marks,
       hardState: log.hardState, generation: log.generation,
       applied: status.appliedIndex.rawValue)
+    groups[group].replicas[at].isQuarantined = status.isQuarantined
     if status.appliedIndex > .zero {
       checkDigest(group, at, index: status.appliedIndex.rawValue, digest: status.digest)
     }

@@ -154,6 +154,11 @@ package struct RaftChecks: Sendable {
         base: index.rawValue, term: term.rawValue, generation: generation)
       groups[group].replicas[node].awaits(number, generation)
       groups[group].disks[node].submitReset(number, base: index.rawValue, generation)
+    case .generation(let id, let generation):
+      let group = Int(id.rawValue)
+      groups[group].replicas[node].replaceState(by: generation)
+      groups[group].replicas[node].awaits(number, generation)
+      groups[group].disks[node].submitGeneration(number, generation)
     case .removed(let id):
       groups[Int(id.rawValue)].identities.remove(from: node)
       groups[Int(id.rawValue)].replicas[node].remove()
@@ -262,6 +267,12 @@ package struct RaftChecks: Sendable {
           + "entries up to \(replica.appliedIndex) and logged entries up to \(replica.last)")
     }
     guard index > 0 else { return }
+    if replica.term(at: index) == term, replica.last > index {
+      report(
+        .durability,
+        "\(name(node)) discarded entries \(index + 1) to \(replica.last) of g\(group), which "
+          + "continue its snapshot")
+    }
     guard index <= UInt64(groups[group].committed.count) else {
       report(
         .stateMachineSafety,

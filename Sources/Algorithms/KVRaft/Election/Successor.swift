@@ -5,7 +5,7 @@ package import KVBase
 ///
 /// Peers are ranked first by being nearly caught up, so that they can take over quickly, then by
 /// reported health, then by log length. A peer that needs a snapshot is never a successor, because
-/// it can neither win an election nor catch up in time.
+/// it can neither win an election nor catch up in time. Neither is a quarantined one.
 package struct Successor: Sendable {
   /// How the successor takes over.
   package enum Mode: Sendable {
@@ -26,7 +26,10 @@ package struct Successor: Sendable {
   /// Returns `nil` if the peer cannot take over. The peer counts as nearly caught up if its match
   /// index is at least `needed`.
   fileprivate init?(_ peer: borrowing Progress, needed: LogIndex) {
-    guard peer.isIncomingVoter, peer.state != .snapshot else { return nil }
+    guard peer.isIncomingVoter, peer.state != .snapshot, !peer.condition.contains(.quarantined)
+    else {
+      return nil
+    }
     replica = peer.replica
     match = peer.match
     isCaughtUp = peer.state == .replicate && match >= needed

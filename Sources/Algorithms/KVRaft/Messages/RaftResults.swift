@@ -86,6 +86,7 @@ extension RaftCore {
     /// Whether the peer is a voter that is not being removed or demoted, is replicating normally,
     /// and reports no overload or disk stall.
     package var isReadyToLead: Bool
+    package var isQuarantined: Bool
     /// The time of the peer's last response to this leader, or `nil` if there was none.
     package var lastContact: Instant?
   }
@@ -110,6 +111,7 @@ extension RaftCore {
         replica: peers[position].replica, match: peers[position].match, next: peers[position].next,
         state: state,
         isLearner: !peers[position].isVoter, isReadyToLead: peers[position].isReadyToLead,
+        isQuarantined: peers[position].condition.contains(.quarantined),
         lastContact: peers[position].lastContact)
     }
   }

@@ -26,7 +26,11 @@ internal import KVBase
   @inlinable package static var unhealthy: Self { Self(rawValue: 2) }
   /// The follower has discarded its state, so no entry can help it. Needs cluster version 5.
   @inlinable package static var needsSnapshot: Self { Self(rawValue: 4) }
-  @inlinable package static var all: Self { [.refusesEntries, .unhealthy, .needsSnapshot] }
+  /// The follower accepts entries, but needs a snapshot to apply them. Needs cluster version 6.
+  @inlinable package static var quarantined: Self { Self(rawValue: 8) }
+  @inlinable package static var all: Self {
+    [.refusesEntries, .unhealthy, .needsSnapshot, .quarantined]
+  }
 }
 
 /// Tracks the size of the entries received from a leader but not yet applied. Sizes are stored per
@@ -79,15 +83,21 @@ struct ApplyBacklog: Sendable {
 
 extension RaftCore {
   /// Sets the backpressure and health flags that this replica reports to the leader from now on.
-  package mutating func report(as condition: FollowerCondition) {
-    volatile.condition = lacksState ? condition.union(.needsSnapshot) : condition
-  }
+  package mutating func report(as condition: FollowerCondition) { volatile.report(as: condition) }
 
   /// Reports that a follower's state is gone. Until it has installed a snapshot, it neither
   /// appends, applies nor campaigns. It keeps its log and still votes, so every entry that it has
   /// acknowledged remains protected by the election restriction (Raft paper §5.4.1).
   package mutating func stateDiscarded() { volatile.discardState() }
   package var lacksState: Bool { volatile.lacksState }
+
+  /// Reports that the state is wrong. Until the replica has installed a snapshot, it neither
+  /// applies entries nor takes proposals or reads. It still stores entries and votes, so the group
+  /// keeps its majority. It also campaigns, because no other voter may have all of its entries. A
+  /// leader must step down after this call.
+  package mutating func quarantine() { volatile.quarantine() }
+  package var isQuarantined: Bool { volatile.isQuarantined }
+  package var hasUsableState: Bool { volatile.hasUsableState }
 
   /// The number of entries that a leader has reported as committed, and that are not applied here.
   package var missingEntries: Int { max(0, volatile.leaderCommit - volatile.appliedIndex) }

@@ -235,7 +235,7 @@ struct Progress: Sendable {
   /// failed. Returns true if `match` advanced.
   mutating func snapshotEnded(at index: LogIndex?, now: Instant) -> Bool {
     var hasRisen = false
-    if index != nil { condition.remove(.needsSnapshot) }
+    if index != nil { condition.subtract([.needsSnapshot, .quarantined]) }
     if let index, index > match {
       match = index
       hasRisen = true

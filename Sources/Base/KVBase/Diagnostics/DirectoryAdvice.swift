@@ -51,8 +51,6 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
   case formed
   /// Nodes have lost their data directories before the cluster finished bootstrapping.
   case lostVotes
-  /// The state of a replica in the directory differs from that of the majority.
-  case diverged
 
   package var description: String {
     switch self {
@@ -122,9 +120,6 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
         + "every node with the same --peers, "
         + "such as --peers 1=127.0.0.1:7401,2=127.0.0.1:7402,3=127.0.0.1:7403"
     case .formed: "To create a new cluster, start every node with an empty --data-dir"
-    case .diverged:
-      "For each node that differs, one at a time: stop the node and keep its data directory, "
-        + "\(Self.replace). Run 'kvctl verify' again after 'kvctl moves --wait 1h'"
     case .lostVotes:
       "Start the nodes with their original data directories. If those are lost and this cluster "
         + "has never served requests, stop all nodes, move their data directories away, and start "

@@ -23,6 +23,15 @@ package enum JSON: Hashable, Sendable {
     .object(members.map { Member($0.key, $0.value) })
   }
 
+  /// Returns the fields that represent `bytes` under `name`. Bytes that are not text are encoded in
+  /// base64, and a second field such as `key_base64` is set to `true`.
+  package static func members(_ name: String, _ bytes: Bytes) -> [Member] {
+    if let text = bytes.text { return [Member(name, .text(text))] }
+    return [
+      Member(name, .text(Encodings.base64(bytes.array))), Member("\(name)_base64", .bool(true)),
+    ]
+  }
+
   package subscript(name: String) -> JSON? {
     guard case .object(let members) = self else { return nil }
     return members.first { $0.name == name }?.value

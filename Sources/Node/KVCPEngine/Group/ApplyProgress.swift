@@ -80,17 +80,19 @@ struct ApplyProgress: Sendable {
     from raft: inout RaftCore, of replica: ReplicaHandle, isUrgent: Bool, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    guard !raft.lacksState else { return }
     guard unfinished.isEmpty else {
       guard hasRoomForStep(on: turn.status.disk) else { return }
       let entries = exchange(&unfinished, with: [])
       return outputs.applies.append(
-        ApplyRequest(group: raft.group, generation: generation, entries: entries))
+        ApplyRequest(group: raft.group, generation: generation, entries: entries, of: raft.id))
     }
-    guard let maxBytes = turn.shared.applyBudget.room(for: replica) else { return }
+    guard raft.hasUsableState, let maxBytes = turn.shared.applyBudget.room(for: replica) else {
+      return
+    }
     switch next(from: &raft, isUrgent: isUrgent, maxBytes: maxBytes) {
     case .nothing: return
-    case .entries(let entries): apply(entries, of: raft.group, in: &turn, &outputs)
+    case .entries(let entries):
+      apply(entries, of: ReplicaIdentity(group: raft.group, id: raft.id), in: &turn, &outputs)
     case .readLog(let from, let through):
       let read = OpenLogReads.Read(replica: replica, from: from, purpose: .apply(through: through))
       logRead = turn.shared.logReads.begin(
@@ -123,12 +125,14 @@ struct ApplyProgress: Sendable {
   }
 
   private mutating func apply(
-    _ entries: [LogEntry], of group: GroupID, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    _ entries: [LogEntry], of own: ReplicaIdentity, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
   ) {
     isApplying = true
     stepBegan = turn.now.instant
     turn.shared.applyBudget.spend(entries)
-    outputs.applies.append(ApplyRequest(group: group, generation: generation, entries: entries))
+    outputs.applies.append(
+      ApplyRequest(group: own.group, generation: generation, entries: entries, of: own.id))
   }
 
   /// Completes a log read. Returns false if its result is no longer wanted.
@@ -141,14 +145,15 @@ struct ApplyProgress: Sendable {
 
   /// Starts a batch with the result of a log read. Stops the node if the entries are missing.
   mutating func applyFromLog(
-    _ entries: [LogEntry]?, from: LogIndex, of group: GroupID, in turn: inout CPTurn,
+    _ entries: [LogEntry]?, from: LogIndex, of own: ReplicaIdentity, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
     guard let entries, !entries.isEmpty else {
-      outputs.fatal = "group \(group) cannot apply entry \(from): the entry is no longer in the log"
+      outputs.fatal =
+        "group \(own.group) cannot apply entry \(from): the entry is no longer in the log"
       return
     }
-    apply(entries, of: group, in: &turn, &outputs)
+    apply(entries, of: own, in: &turn, &outputs)
   }
 
   /// Records that the driver applied a batch or a part of one. Returns the first index applied, or

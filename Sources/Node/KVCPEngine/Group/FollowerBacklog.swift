@@ -51,11 +51,13 @@ enum Candidacy {
   private static let campaignDelay: UInt64 = 8
 
   /// Returns whether the Raft core's timers may run. They never run while the disk is stalled,
-  /// because they could cause a log write. If committed entries are not yet durable or the state
-  /// store is under pressure, they run only on the leader or after a long time without a leader.
+  /// because they could cause a log write. If committed entries are not yet durable, the state
+  /// store is under pressure or the replica is quarantined, they run only on the leader or after a
+  /// long time without a leader.
   static func mayTick(_ raft: RaftCore, in turn: inout CPTurn) -> Bool {
     guard !turn.status.isDiskStalled else { return false }
-    guard raft.role != .leader, turn.status.isUnderPressure || raft.stableIndex < raft.commitIndex
+    guard raft.role != .leader,
+      turn.status.isUnderPressure || raft.stableIndex < raft.commitIndex || raft.isQuarantined
     else { return true }
     return raft.timeWithoutQuorum(now: turn.now.instant) >= turn.status.electionTimeout
       * campaignDelay

@@ -61,11 +61,11 @@ struct GroupReads: Sendable {
       }
       waitForRound(read, on: &replica, in: &turn, &outputs)
     case .stale where isIncomplete(replica.raft, applied: applied),
-      .session where replica.raft.lacksState,
+      .session where !replica.raft.hasUsableState,
       .session
     where (constraints.after == nil || constraints.after == .zero)
       && isIncomplete(replica.raft, applied: applied):
-      fail(read, with: Refusals.incomplete(replica.group, turn.status.node), in: &turn, &outputs)
+      fail(read, with: Refusals.incomplete(replica.raft), in: &turn, &outputs)
     case .session:
       read.served = .session
       if CPEngineFault.sessionReadTooEarly.isPlanted {
@@ -90,9 +90,9 @@ struct GroupReads: Sendable {
   }
 
   /// Whether the replica has yet to replay its log after a restart, or is new to its group and
-  /// still empty, or has discarded its state.
+  /// still empty, or has no usable state.
   private func isIncomplete(_ raft: borrowing RaftCore, applied: LogIndex) -> Bool {
-    if raft.lacksState { return true }
+    if !raft.hasUsableState { return true }
     if applied == .zero, raft.role == .learner { return true }
     guard let unconfirmedTail else { return false }
     return !unconfirmedTail.isReplayed(byIndex: applied, term: raft.term(at: applied) ?? .zero)
@@ -227,14 +227,16 @@ struct GroupReads: Sendable {
   /// Returns the reason why the state that a read has found must not be returned, if there is one.
   @inline(__always) static func refusal(
     of found: borrowing AppliedRead, for read: borrowing OpenReads.Read,
-    on replica: borrowing RaftReplica, _ node: NodeID
+    on replica: borrowing RaftReplica
   ) -> Failure? {
+    // The read may have started before the verdict.
+    if replica.raft.isQuarantined { return Refusals.incomplete(replica.raft) }
     if replica.applying.isLoading(read.keyspace, at: found.index) {
       return Refusals.restoreInProgress
     }
     guard found.meetsLargeWrite else { return found.lacksHead ? Refusals.historyNotOpen : nil }
-    return replica.raft.lacksState
-      ? Refusals.incomplete(replica.group, node) : Refusals.applyingLargeWrite(in: replica.group)
+    return replica.raft.hasUsableState
+      ? Refusals.applyingLargeWrite(in: replica.group) : Refusals.incomplete(replica.raft)
   }
 
   private func fail(

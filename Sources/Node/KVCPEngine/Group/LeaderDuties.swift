@@ -78,6 +78,15 @@ struct LeaderDuties: Sendable {
       guard !replica.isLeader else { return false }
       replica.raft.nodeUnreachable(node, now: now)
     case .stepDown: stepDowns.stepDown(.diskStalled, &replica, now: now)
+    case .checkProgress where replica.raft.isQuarantined:
+      // Such a replica leads only until another voter has its entries.
+      let last = replica.raft.lastIndex
+      guard
+        replica.raft.progress.contains(where: {
+          !$0.isLearner && !$0.isQuarantined && $0.match == last
+        })
+      else { return false }
+      stepDowns.stepDown(.quarantined, &replica, now: now)
     case .checkProgress(let grace):
       progress.grace = grace
       progress.networkDelay = turn.status.peers.network.delay

@@ -36,7 +36,7 @@ struct LogRetention: Sendable {
   private var inherited: (base: LogIndex, term: Term) = (.zero, .zero)
   private var budget: TransferBudget = TransferBudget()
   private var transferringSince: Instant?
-  private(set) var demand: CatchUpDemand = CatchUpDemand()
+  private var demand: CatchUpDemand = CatchUpDemand()
   /// The size of the state of the last request's sender, which predicts that of its snapshot.
   var peerStateBytes: Int?
 
@@ -56,8 +56,26 @@ struct LogRetention: Sendable {
     }
   }
 
+  /// Advances the group's catch-ups, and adds their status to that of the worker.
+  mutating func checkCatchUps(
+    _ transfers: inout SnapshotTransfers, _ replica: inout RaftReplica, _ turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
+  ) {
+    transfers.advanceRebuilds(on: &replica, in: &turn, &outputs)
+    maintain(&transfers, on: &replica, in: &turn, &outputs)
+    turn.shared.catchUps.demand.add(demand)
+    if transfers.restoresRedundancy(replica.raft, in: &turn) {
+      turn.shared.catchUps.demand.raise(to: .redundancy)
+    }
+    let missing = replica.raft.missingEntries
+    guard !replica.isLeader, missing > 0, replica.raft.role != .learner else { return }
+    if let age = replica.raft.age(now: turn.now.instant), age <= CPLimits.voterLag { return }
+    let bytes: Int = peerStateBytes ?? turn.status.disk.replicas[replica.group]
+    turn.shared.catchUps.behind.append((replica.group, missing, bytes))
+  }
+
   /// Repeats this replica's requests, and updates `demand`.
-  mutating func maintain(
+  private mutating func maintain(
     _ transfers: inout SnapshotTransfers, on replica: inout RaftReplica, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {

@@ -6,7 +6,7 @@ internal import KVRaft
 /// The result of an attempt to advance a replica move.
 package enum MoveStep: Hashable, Sendable {
   case wait
-  /// These learners have caught up, but their state has yet to be compared with the voters'.
+  /// These replicas have caught up, but their state has yet to be compared with the voters'.
   case verify([ReplicaID])
   /// A configuration was proposed to the Raft core, which may have rejected it.
   case proposed
@@ -62,6 +62,10 @@ struct MoveDriver: Sendable {
     else { return .wait }
     let unverified = joining.filter { !verified.contains($0) }
     guard unverified.isEmpty else { return .verify(unverified) }
+    // A move that only removes voters must not remove every correct copy.
+    guard target.voters == current.voters || target.voters.contains(where: verified.contains) else {
+      return .verify(target.voters)
+    }
     return propose(voters: target.voters, learners: target.learners)
   }
 }

@@ -42,6 +42,7 @@ struct RaftGroup: Sendable {
     replica = RaftReplica(
       handle: handle, raft: raft, applying: ApplyProgress(recovered.status, generation: generation))
     if recovered.status.isDiscarded { replica.raft.stateDiscarded() }
+    if recovered.status.isQuarantined { replica.raft.quarantine() }
     retention = LogRetention(now: now)
     unsynced = UnsyncedMessages(delaysAll: !isDurable)
     reads = GroupReads(unconfirmedTail: recovered.unconfirmedTail)
@@ -55,7 +56,7 @@ struct RaftGroup: Sendable {
   var handle: ReplicaHandle { replica.handle }
   var version: ClusterVersion { replica.applying.version }
   var hasOpenProposals: Bool { !writes.isEmpty || transactions.hasCallers }
-  var summary: ReplicaSummary { ReplicaSummary(replica.raft, replica.applying) }
+  var summary: ReplicaSummary { ReplicaSummary(replica.raft, replica.applying, transfers.saver) }
 
   /// The highest number given to a copy of this replica's state, even to a half-installed snapshot.
   var highestGeneration: Generation { transfers.highestGeneration }
@@ -165,9 +166,7 @@ struct RaftGroup: Sendable {
     _ read: OpenReads.Read, _ found: AppliedRead, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    if let failure: Failure = GroupReads.refusal(
-      of: found, for: read, on: replica, turn.status.node)
-    {
+    if let failure: Failure = GroupReads.refusal(of: found, for: read, on: replica) {
       return read.fail(failure, &turn.shared, &outputs)
     }
     if found.meetsLock, read.receipt.served.isLinearizable,
@@ -361,7 +360,8 @@ struct RaftGroup: Sendable {
     case .apply(let through):
       let isWanted = replica.applying.finishLogRead(number, through: through)
       guard isWanted, !transfers.isResetting else { return }
-      replica.applying.applyFromLog(entries, from: read.from, of: group, in: &turn, &outputs)
+      replica.applying.applyFromLog(
+        entries, from: read.from, of: replica.identity, in: &turn, &outputs)
     }
   }
 
@@ -383,6 +383,7 @@ struct RaftGroup: Sendable {
       writes.scanning.applied(through: result.index, began: began, now: turn.now.instant)
     }
     replica.raft.applied(through: result.index)
+    if result.isQuarantined, !replica.raft.isQuarantined { quarantine(in: &turn, &outputs) }
     replica.raft.noteLogTime(result.logTimeMilliseconds, version: result.version)
     _ = backlog.condition(of: replica.raft, in: &turn)
     if transactions.isActive || !result.transactions.isEmpty, isLeader {
@@ -394,7 +395,15 @@ struct RaftGroup: Sendable {
     duties.applied(result, on: replica, in: &turn, &outbox)
     writes.applied(result, from: first, on: replica, &outputs)
     reads.applied(on: replica, in: &turn, &outputs)
-    return result.meta
+    return result.isQuarantined ? nil : result.meta
+  }
+
+  /// Stepping down fails the waiting writes, whose results would come from the wrong state.
+  private mutating func quarantine(in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
+    replica.raft.quarantine()
+    duties.stepDowns.stepDown(.quarantined, &replica, now: turn.now.instant)
+    transfers.quarantined(replica, in: &turn, &outputs)
+    execute(in: &turn, &outputs)
   }
 
   // MARK: Executing the core's outputs
@@ -421,7 +430,7 @@ struct RaftGroup: Sendable {
       if replica.raftOutputs.roleChanged {
         isLeader = replica.isLeader
         leader = replica.raft.leader?.node
-        if isLeader { duties.stepDowns.leadershipBegan(in: replica.raft.term) }
+        if replica.raft.role == .leader { duties.stepDowns.leadershipBegan(in: replica.raft.term) }
         duties.roleChanged(isLeader: isLeader, leader: leader, now: turn.now.instant)
       }
       replica.reportEvents(into: &outputs)
@@ -529,21 +538,9 @@ struct RaftGroup: Sendable {
     _ duty: ReplicaDuty, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Bool {
     defer { execute(in: &turn, &outputs) }
-    if case .checkProgress = duty { checkCatchUps(in: &turn, &outputs) }
+    if case .checkProgress = duty { retention.checkCatchUps(&transfers, &replica, &turn, &outputs) }
     let hasScanningWrites = writes.scanning.hasProposals || writes.waiting.has(.window)
     return duties.perform(duty, on: &replica, hasScanningWrites: hasScanningWrites, in: &turn)
-  }
-
-  private mutating func checkCatchUps(in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
-    retention.maintain(&transfers, on: &replica, in: &turn, &outputs)
-    turn.shared.catchUps.demand.add(retention.demand)
-    if transfers.restoresRedundancy(replica.raft, in: &turn) {
-      turn.shared.catchUps.demand.raise(to: .redundancy)
-    }
-    guard !isLeader, replica.raft.missingEntries > 0, replica.raft.role != .learner else { return }
-    if let age = replica.raft.age(now: turn.now.instant), age <= CPLimits.voterLag { return }
-    let bytes: Int = retention.peerStateBytes ?? turn.status.disk.replicas[group]
-    turn.shared.catchUps.behind.append((group, replica.raft.missingEntries, bytes))
   }
 
   /// Transfers leadership to the preferred node, if due. Returns true if a transfer started.

@@ -17,7 +17,7 @@ struct RaftReplica: Sendable {
 
   var group: GroupID { raft.group }
   var identity: ReplicaIdentity { ReplicaIdentity(group: raft.group, id: raft.id) }
-  var isLeader: Bool { raft.role == .leader }
+  var isLeader: Bool { raft.isServingLeader }
   var appliedIndex: LogIndex { applying.index }
 
   /// Whether `map` lists this replica as a voter, and it has yet to catch up with its group. That

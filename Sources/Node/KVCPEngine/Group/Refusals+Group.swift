@@ -104,11 +104,16 @@ extension Refusals {
       .advising(age == nil ? .omitMaximumAge : .raiseMaximumAge)
   }
 
-  static func incomplete(_ group: GroupID, _ node: NodeID) -> Failure {
-    Failure(
-      .unavailable, .tooOld, notStarted: true,
-      "replica is incomplete: node \(node.rawValue) needs a leader to recover its records of "
-        + "\(name(of: group)); retry once a majority of the replicas is running")
+  static func incomplete(_ raft: borrowing RaftCore) -> Failure {
+    let node = raft.id.node.rawValue
+    let name = name(of: raft.group)
+    let text =
+      raft.isQuarantined
+      ? "replica is quarantined: the records of \(name) on node \(node) differ from those of the "
+        + "majority; use another node until they are rebuilt"
+      : "replica is incomplete: node \(node) needs a leader to recover its records of \(name); "
+        + "retry once a majority of the replicas is running"
+    return Failure(.unavailable, .tooOld, notStarted: true, text)
   }
 
   static func readLevel(_ level: Consistency) -> Failure {

@@ -11,6 +11,7 @@ enum StepDownCause: String, Sendable {
   case commitsStalled = "the followers respond but store no entries"
   case logBehind = "the log on this node is slower than on the followers"
   case appliesStalled = "committed entries are not being applied"
+  case quarantined = "the state of this replica differs from that of the majority"
   case stopping = "transferred, because the node is stopping"
   case overloaded = "transferred, because the state store is overloaded"
   case diskFull = "transferred, because the disk is full"

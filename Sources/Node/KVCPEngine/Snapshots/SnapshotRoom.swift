@@ -5,7 +5,8 @@ internal import KVRaft
 /// Discards a follower's outdated state if the disk cannot hold it beside an incoming snapshot.
 ///
 /// This risks no acknowledged write. The replica lacks the snapshot's last entry, so a majority of
-/// other replicas has committed that entry, and has everything that the discarded state had.
+/// other replicas has committed that entry, and has everything that the discarded state had. A
+/// quarantined replica keeps its log, and has no use for its state.
 enum SnapshotRoom {
   /// Whether further chunks would fill the disk before the store has freed the discarded state.
   static func isAwaited(by replica: borrowing RaftReplica, in turn: inout CPTurn) -> Bool {

@@ -99,13 +99,17 @@ struct SnapshotSenders: Sendable {
         return !raft.configuration.contains(transfer.to)
       }
       return transfer.phase != .opening && transfer.index < raft.baseIndex
-        || transfer.requested == nil && peer.state == .replicate
+        || transfer.requested == nil && peer.state == .replicate && !peer.isQuarantined
     }
     var followers: [ReplicaID] = []
     for at in transfers.indices.reversed() where isUseless(transfers[at], now: turn.now.instant) {
       followers.append(end(at, succeeded: false, in: &turn, &outputs).to)
     }
     return followers
+  }
+
+  mutating func endAll(in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
+    while !transfers.isEmpty { _ = end(0, succeeded: false, in: &turn, &outputs) }
   }
 
   func isSending(to follower: ReplicaID) -> Bool {

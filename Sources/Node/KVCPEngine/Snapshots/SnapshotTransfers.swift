@@ -13,6 +13,9 @@ internal import KVState
 /// On the follower, the core decides whether the offered snapshot is needed. The driver writes the
 /// chunks into a new copy of the group's state and makes them durable. One log record then switches
 /// to that copy, and the core continues from the snapshot.
+///
+/// A quarantined follower is rebuilt in the same way, while it keeps receiving entries. It declines
+/// offers until it has saved its rows. See docs/internals/divergence.md.
 struct SnapshotTransfers: Sendable {
   /// The replica that sent a message, and its term.
   struct Sender {
@@ -25,6 +28,7 @@ struct SnapshotTransfers: Sendable {
   private(set) var senders: SnapshotSenders
   private var receiver: SnapshotReceiver
   var catchUps = CatchUps()
+  private(set) var saver = RowSaver()
   /// Until this time, a snapshot that restores redundancy counts as waiting for its turn.
   private var waitsUntil: Instant = .zero
   /// The follower that has last declined a snapshot, and the time of its next offer.
@@ -114,6 +118,26 @@ struct SnapshotTransfers: Sendable {
     outputs.snapshots.append(.open(id, replica.group))
   }
 
+  /// Starts the transfers to the leader's quarantined followers, or saves this replica's own rows.
+  mutating func advanceRebuilds(
+    on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    saver.start(on: replica, in: &turn, &outputs)
+    for peer in replica.raft.progress
+    where peer.isQuarantined && turn.status.peers.connection(to: peer.replica.node) != nil {
+      begin(to: peer.replica, from: &replica, in: &turn, &outputs)
+    }
+  }
+
+  /// Ends all transfers of a replica that has just been quarantined. Its snapshots are wrong.
+  mutating func quarantined(
+    _ replica: borrowing RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    senders.endAll(in: &turn, &outputs)
+    if !isResetting { abandon(on: replica, in: &turn, &outputs) }
+    saver.start(on: replica, in: &turn, &outputs)
+  }
+
   mutating func tick(
     on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
@@ -169,10 +193,9 @@ struct SnapshotTransfers: Sendable {
   ) {
     let now = turn.now.instant
     // Even for the same snapshot, another sender would first have to read the received part.
-    if turn.status.clusterVersion >= .fifth, let active = receiver.activeOffer(now: now),
-      active.from != offer.from,
-      turn.status.peers.connection(to: active.from.node) != nil
-    {
+    let sender = turn.status.clusterVersion >= .fifth ? receiver.activeOffer(now: now)?.from : nil
+    let isBusy = sender.map { $0 != offer.from && turn.status.peers.connection(to: $0.node) != nil }
+    if isBusy == true || replica.raft.isQuarantined && !saver.isDone {
       let done = SnapshotMessage.done(transfer: offer.remote, succeeded: false)
       return replica.send(done, to: offer.from, in: &turn, &outputs)
     }
@@ -257,7 +280,12 @@ struct SnapshotTransfers: Sendable {
     _ step: SnapshotStep, of id: TransferID, on replica: inout RaftReplica,
     in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> GroupStatus? {
+    guard !saver.owns(id) else {
+      saver.completed(step, of: id, replica.group, in: &turn, &outputs)
+      return nil
+    }
     switch step {
+    case .rowsSaved: break
     case .opened(let snapshot):
       let isWanted = senders.opened(id, snapshot, in: &turn, &outputs)
       if !isWanted { outputs.snapshots.append(.close(id)) }
@@ -279,9 +307,9 @@ struct SnapshotTransfers: Sendable {
     return nil
   }
 
-  /// Writes the record that resets the log to start after the snapshot. Abandons the install
-  /// instead if the snapshot is no longer needed, because the reset could then discard entries that
-  /// this replica has acknowledged since the offer.
+  /// Writes the record that switches to the snapshot, and normally resets the log to start after
+  /// it. Abandons the install instead if the snapshot is no longer needed, because the reset could
+  /// then discard entries that this replica has acknowledged since the offer.
   mutating func reset(
     _ replica: inout RaftReplica, to snapshot: GroupStatus, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
@@ -300,9 +328,11 @@ struct SnapshotTransfers: Sendable {
     var configuration = snapshot.configuration.adding(learner: replica.raft.id)
     if CPEngineFault.replicaTakenForAnother.isPlanted { configuration = snapshot.configuration }
     turn.log.append(
-      .reset(
-        replica.group, generation: generation, index: index, term: term,
-        configuration: configuration))
+      replica.raft.keepsLog(atSnapshot: index, term: term)
+        ? .generation(replica.group, generation)
+        : .reset(
+          replica.group, generation: generation, index: index, term: term,
+          configuration: configuration))
     turn.log.append(LogBatch.Completion(replica: replica.handle, kind: .reset))
   }
 
@@ -313,6 +343,11 @@ struct SnapshotTransfers: Sendable {
   ) -> GroupStatus? {
     guard let (snapshot, sender, done) = receiver.finishReset() else { return nil }
     outputs.snapshots.append(.activate(replica.group, snapshot.generation))
+    if replica.raft.isQuarantined {
+      let name = Refusals.name(of: replica.group)
+      outputs.events.append(.note(.info, "rebuilt the replica of \(name) from \(sender.node)"))
+    }
+    saver = RowSaver()
     replica.raft.installed(
       index: snapshot.appliedIndex, term: snapshot.appliedTerm,
       configuration: snapshot.configuration, now: turn.now.instant,

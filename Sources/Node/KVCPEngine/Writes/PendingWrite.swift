@@ -78,7 +78,8 @@ package struct PendingWrite: Sendable {
     case .restore: return (.restore, nil)
     case .expireDue, .expireDueWithHistory, .sweep, .expire: return (.expiry, nil)
     case .dropKeyspaceRecords(let keyspace): return (.drop, keyspace)
-    case .expireSessions, .endSession, .version, .digestState, .raiseVersions, .openHistory,
+    case .expireSessions, .endSession, .version, .digestState, .quarantine, .raiseVersions,
+      .openHistory,
       .raiseRevisions, .meta, .redis, .stage:
       return (.plain, nil)
     }

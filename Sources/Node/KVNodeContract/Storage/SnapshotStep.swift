@@ -20,4 +20,6 @@ package enum SnapshotStep: Sendable {
   /// The installation has ended. With a status, the snapshot is complete and durable. `nil` means
   /// that the snapshot was incomplete.
   case installed(GroupStatus?)
+  /// Some rows of a quarantined replica are saved, and more follow at this cursor.
+  case rowsSaved(next: Bytes)
 }

@@ -1,9 +1,10 @@
 internal import KVBase
+internal import KVCommand
 internal import KVNodeContract
-internal import KVWire
 
 /// Collects the digests of one comparison on the group's leader. It polls the replicas, and gives
-/// up on those that are unreachable or make no progress.
+/// up on those that are unreachable or make no progress. The same queries show when the replicas
+/// that a verdict names have applied it.
 struct ComparisonRound: Sendable {
   private struct Awaited: Sendable {
     let id: ReplicaID
@@ -30,8 +31,10 @@ struct ComparisonRound: Sendable {
 
   var isComplete: Bool { awaited.isEmpty }
 
-  /// Returns the replicas to query now. The interval grows with the duration of the round.
-  mutating func poll(_ status: NodeStatus, now: Instant) -> [ReplicaID] {
+  /// Returns the queries to send now. The interval grows with the duration of the round.
+  mutating func poll(from own: ReplicaID, isUrgent: Bool, _ status: NodeStatus, now: Instant)
+    -> [VerificationMessage]
+  {
     guard now >= nextPoll else { return [] }
     let interval = TimeAmount(nanoseconds: (now - startedAt).nanoseconds / 4)
     nextPoll = now + min(interval, VerificationLimits.longestPollInterval)
@@ -39,13 +42,19 @@ struct ComparisonRound: Sendable {
       now - $0.progressedAt >= VerificationLimits.stallTimeout
         || $0.id.node != status.node && status.peers.connection(to: $0.id.node) == nil
     }
-    return awaited.map(\.id)
+    let query = VerificationMessage.Body.query(
+      comparison.group, comparison.index, isUrgent: isUrgent)
+    return awaited.map { VerificationMessage(from: own, to: $0.id, body: query) }
   }
 
+  /// Ignores a response about another entry.
   mutating func receive(
-    _ digest: VerificationMessage.DigestStatus, from replica: ReplicaID, now: Instant
+    _ digest: VerificationMessage.DigestStatus, at entry: (GroupID, LogIndex),
+    from replica: ReplicaID, now: Instant
   ) {
-    guard let at = awaited.firstIndex(where: { $0.id == replica }) else { return }
+    guard entry == (comparison.group, comparison.index),
+      let at = awaited.firstIndex(where: { $0.id == replica })
+    else { return }
     switch digest {
     case .pending(let progress):
       if awaited[at].progress != progress { awaited[at].progressedAt = now }

@@ -29,6 +29,8 @@ enum VerificationLimits {
   /// A leader with an open alarm compares again after this time, or after the retry delay if that
   /// is longer.
   static let alarmRecheckDelay = TimeAmount.seconds(120)
+  /// A leader compares again this long after it last had a quarantined follower.
+  static let rebuildRecheckDelay = TimeAmount.milliseconds(500)
   /// The interval at which results are resent, for replicas that were disconnected or restarted.
   static let resendInterval = TimeAmount.seconds(30)
   /// Views that exist within this time after a keyspace is dropped are read at the urgent rate. The

@@ -1,6 +1,6 @@
 package import KVBase
+package import KVCommand
 package import KVNodeContract
-package import KVWire
 
 /// A message between the leader that compares a group's replicas and one of those replicas.
 package struct VerificationMessage: PeerEncodable, Hashable, Sendable {

@@ -5,13 +5,16 @@ internal import KVNodeContract
 internal import KVState
 internal import KVWire
 
-/// Detects cp replicas whose state has diverged.
+/// Detects cp replicas whose state has diverged, and has them quarantined.
 ///
 /// A group's leader proposes a digest entry, at which every replica takes a view of its state. The
 /// leader then collects the digests of those views (`ComparisonRound`, `DigestQueue`) and sends the
 /// result to the replicas (`ComparisonResults`). An operator, a replica move or the background
 /// schedule requests a comparison. A worker leads one comparison at a time, and abandons it if it
 /// loses the group's leadership. All three repeat their requests at the next leader.
+///
+/// If a majority contradicts a replica, the result goes into the log as a verdict instead. See
+/// docs/internals/divergence.md.
 struct Verifier: Sendable {
   private let interval: TimeAmount?
   /// The number of the background schedule's time slot at the last tick.
@@ -23,6 +26,10 @@ struct Verifier: Sendable {
   /// The groups that wait for a comparison, each at most once.
   private var waiting: [(group: GroupID, isUrgent: Bool)] = []
   private var round: ComparisonRound?
+  /// The configuration at the start of `round`, or `nil` once its verdict is in the log.
+  private var compared: GroupConfiguration?
+  /// The verdicts that their replicas have yet to confirm, at most one per group.
+  private var confirmations: [ComparisonRound] = []
   private var digests = DigestQueue()
   private var results = ComparisonResults()
   /// The node's current budget for replica transfers, which also paces the comparisons of moves.
@@ -44,16 +51,18 @@ struct Verifier: Sendable {
   ) -> Reply? {
     guard let replica = cp.summary(of: group) else { return nil }
     if let after, let latest = results.latest(of: group), latest.index > after {
-      return .admin(.verify(.done(latest)))
+      let isConfirmed = !confirmations.contains { $0.comparison.group == group }
+      return .admin(.verify(isConfirmed ? .done(latest) : .running(after: after)))
     }
     if let failure = cp.notLeader(of: group, now: now, status) { return .failed(failure) }
     request(group, isUrgent: true)
     return .admin(.verify(.running(after: after ?? replica.report.applied)))
   }
 
-  /// Returns the replicas that a move may promote to voters.
+  /// Returns the replicas on whose state a move may rely.
   func verifiedReplicas(of group: GroupID, now: Instant) -> [ReplicaID] {
-    results.recent(of: group, now: now)?.matching ?? []
+    if round?.comparison.group == group, compared == nil { return [] }
+    return results.recent(of: group, now: now)?.matching ?? []
   }
 
   /// Requests a comparison for a move, unless one of these learners is in its retry delay.
@@ -74,8 +83,19 @@ struct Verifier: Sendable {
 
   // MARK: Inputs
 
-  mutating func viewTaken(of group: GroupID, at index: LogIndex, now: Instant) {
-    digests.viewTaken(of: group, at: index, now: now)
+  /// Handles entries that end at a digest entry, a hold or a verdict.
+  mutating func applied(_ result: ApplyResult, now: Instant, _ outputs: inout NodeOutputs) {
+    let group = result.group
+    if result.endsAtDigestEntry { digests.viewTaken(of: group, at: result.index, now: now) }
+    guard let verdict = result.verdict?.value else { return }
+    let isOwn = round?.comparison == verdict
+    if isOwn { round = nil }
+    results.record(verdict, isOwn: isOwn, now: now, &outputs)
+    results.awaitRebuild(in: group, now: now)
+    let named = verdict.replicas.filter { verdict.contradicted.contains($0.id) }
+    let awaited = StateComparison(group: group, index: result.index, replicas: named)
+    confirmations.removeAll { $0.comparison.group == group }
+    confirmations.append(ComparisonRound(awaited, term: result.term, isUrgent: false, now: now))
   }
 
   mutating func digested(
@@ -92,15 +112,21 @@ struct Verifier: Sendable {
     case .query(let group, let index, let isUrgent):
       var digest = VerificationMessage.DigestStatus.unavailable
       if let replica = cp.summary(of: group), replica.id == message.to {
-        digest = digests.query(
-          group, index, isUrgent: isUrgent, applied: replica.report.applied, now: now)
+        if replica.awaitsFlush {
+          digest = .pending(progress: 0)
+        } else if !replica.isQuarantined {
+          digest = digests.query(
+            group, index, isUrgent: isUrgent, applied: replica.report.applied, now: now)
+        }
       }
       let response = VerificationMessage(
         from: message.to, to: message.from, body: .response(group, index, digest))
       send(response, now: now, status, cp, &outputs)
     case .response(let group, let index, let digest):
-      guard round?.comparison.group == group, round?.comparison.index == index else { return }
-      round?.receive(digest, from: message.from, now: now)
+      round?.receive(digest, at: (group, index), from: message.from, now: now)
+      for at in confirmations.indices {
+        confirmations[at].receive(digest, at: (group, index), from: message.from, now: now)
+      }
     case .concluded(let comparison):
       guard cp.replica(of: comparison.group) == message.to else { return }
       results.record(comparison, isOwn: false, now: now, &outputs)
@@ -127,9 +153,11 @@ struct Verifier: Sendable {
     for found in results.divergences where cp.replica(of: found.group) == nil {
       results.forget(found.group)
     }
+    results.clusterVersion = map.version
+    if !confirmations.isEmpty { confirm(now: now.instant, turn.status, cp, &outputs) }
     if map.version >= .second, !turn.status.isShuttingDown {
       schedule(map, now: now, cp)
-      advanceRound(now: now.instant, turn.status, cp, &outputs)
+      advanceRound(&cp, in: &turn, &outputs)
       refreshAlarms(now: now.instant, turn.status, cp, &outputs)
       while round == nil, !waiting.isEmpty, !turn.shared.isUncommittedFull {
         let next = waiting.removeFirst()
@@ -169,15 +197,19 @@ struct Verifier: Sendable {
   private mutating func refreshAlarms(
     now: Instant, _ status: NodeStatus, _ cp: CPEngine, _ outputs: inout NodeOutputs
   ) {
+    for group in results.divergences.map(\.group) where cp.leads(group) {
+      if cp.summary(of: group)?.hasQuarantinedFollower == true
+        || confirmations.contains(where: { $0.comparison.group == group })
+      {
+        results.awaitRebuild(in: group, now: now)
+      }
+      if results.isRecheckDue(of: group, now: now) { request(group, isUrgent: false) }
+    }
     guard now >= nextResend else { return }
     nextResend = now + VerificationLimits.resendInterval
     for group in cp.ledGroups { announce(group, now: now, status, cp, &outputs) }
-    for group in results.divergences.map(\.group) {
-      if !cp.leads(group) {
-        announce(group, now: now, status, cp, &outputs)
-      } else if results.isRecheckDue(of: group, now: now) {
-        request(group, isUrgent: false)
-      }
+    for group in results.divergences.map(\.group) where !cp.leads(group) {
+      announce(group, now: now, status, cp, &outputs)
     }
   }
 
@@ -209,28 +241,57 @@ struct Verifier: Sendable {
     round = ComparisonRound(
       StateComparison(group: group, index: index, replicas: replicas), term: replica.report.term,
       isUrgent: isUrgent, now: turn.now.instant)
+    compared = replica.configuration
   }
 
   private mutating func advanceRound(
-    now: Instant, _ status: NodeStatus, _ cp: CPEngine, _ outputs: inout NodeOutputs
+    _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     guard var current = round.take() else { return }
+    let now = turn.now.instant
     let group = current.comparison.group
-    let index = current.comparison.index
     guard let own = cp.summary(of: group), cp.leads(group), own.report.term == current.term else {
       return
     }
-    if current.isComplete {
-      results.record(current.comparison, isOwn: true, now: now, &outputs)
-      return announce(group, now: now, status, cp, &outputs)
-    }
+    if current.isComplete { return conclude(current, on: own, &cp, in: &turn, &outputs) }
     // A background comparison must not delay an urgent one that waits behind it.
     let isUrgent = current.isUrgent || waiting.contains { $0.isUrgent }
-    let body = VerificationMessage.Body.query(group, index, isUrgent: isUrgent)
-    let recipients = current.poll(status, now: now)
+    let queries = current.poll(from: own.id, isUrgent: isUrgent, turn.status, now: now)
     round = current
-    for to in recipients {
-      send(VerificationMessage(from: own.id, to: to, body: body), now: now, status, cp, &outputs)
+    for query in queries { send(query, now: now, turn.status, cp, &outputs) }
+  }
+
+  /// A round with a verdict stays open until that entry is applied. No verdict can therefore
+  /// overtake another one, and each leaves a majority of the voters with a usable state.
+  private mutating func conclude(
+    _ complete: ComparisonRound, on own: ReplicaSummary, _ cp: inout CPEngine,
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    let comparison = complete.comparison
+    guard own.version >= .sixth, !comparison.contradicted.isEmpty else {
+      results.record(comparison, isOwn: true, now: turn.now.instant, &outputs)
+      return announce(comparison.group, now: turn.now.instant, turn.status, cp, &outputs)
+    }
+    // The majority may have left the group.
+    guard compared == nil || compared == own.configuration else {
+      return request(comparison.group, isUrgent: complete.isUrgent)
+    }
+    round = complete
+    if compared != nil, cp.propose(.quarantine(comparison), to: comparison.group, in: &turn) != nil
+    {
+      compared = nil
+    }
+  }
+
+  private mutating func confirm(
+    now: Instant, _ status: NodeStatus, _ cp: CPEngine, _ outputs: inout NodeOutputs
+  ) {
+    confirmations.removeAll { $0.isComplete || cp.replica(of: $0.comparison.group) == nil }
+    for at in confirmations.indices {
+      guard let own = cp.replica(of: confirmations[at].comparison.group) else { continue }
+      for query in confirmations[at].poll(from: own, isUrgent: false, status, now: now) {
+        send(query, now: now, status, cp, &outputs)
+      }
     }
   }
 }

@@ -323,9 +323,7 @@ struct WorkerCore: Sendable {
         cp.stepApplied(step, now: now.instant)
       case .entries(let result):
         if result.group == .meta { includesMeta = true }
-        if result.endsAtDigestEntry {
-          verifier.viewTaken(of: result.group, at: result.index, now: now.instant)
-        }
+        if result.awaitsView { verifier.applied(result, now: now.instant, &outputs) }
         if turn.status.workers.isHost { watchRouter.watches.applied(result) }
         if let map = cp.applied(result, in: &turn, &leaders.outbox, &outputs) { appliedMap = map }
         leaders.waiters.applied(result, &cp, in: &turn, &outputs)

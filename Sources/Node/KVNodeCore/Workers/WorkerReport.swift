@@ -1,6 +1,7 @@
 internal import KVAPEngine
 package import KVBase
 internal import KVCPEngine
+internal import KVCommand
 internal import KVLeaderless
 package import KVNodeContract
 internal import KVState

@@ -155,6 +155,9 @@ struct NodeMetrics: Sendable {
     ) { peer in core.cp.followerLag.first { $0.node == peer.node }?.entries ?? 0 }
     writer.single(
       "raft_snapshots_installed_total", .counter, "Snapshots installed.", events.snapshots)
+    writer.single(
+      "raft_quarantines_total", .counter, "Local replicas that differed from their majority.",
+      core.cp.quarantines)
   }
 
   private func writeAP(to writer: inout MetricsWriter) {

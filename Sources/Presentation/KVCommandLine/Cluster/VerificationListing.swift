@@ -1,5 +1,5 @@
 package import KVBase
-package import KVWire
+package import KVCommand
 
 /// The output of `kvctl verify`.
 package struct VerificationListing: ClusterListing {
@@ -15,7 +15,9 @@ package struct VerificationListing: ClusterListing {
 
   private var rows: [Row] = []
 
-  package init() {}
+  private let version: ClusterVersion
+
+  package init(at version: ClusterVersion) { self.version = version }
 
   package mutating func add(_ comparison: StateComparison) {
     rows.append(Row(group: comparison.group, comparison: comparison))
@@ -39,7 +41,9 @@ package struct VerificationListing: ClusterListing {
   private var remedies: [String] {
     var remedies: [String] = []
     for row in rows where row.differs {
-      if let remedy = row.comparison?.remedy, !remedies.contains(remedy) { remedies.append(remedy) }
+      if let remedy = row.comparison?.remedy(at: version), !remedies.contains(remedy) {
+        remedies.append(remedy)
+      }
     }
     return remedies
   }
@@ -70,11 +74,11 @@ package struct VerificationListing: ClusterListing {
     return .object([
       .init("equal", .integer(Int64(equal))), .init("diverged", .integer(Int64(diverged))),
       .init("incomplete", .integer(Int64(incomplete))),
-      .init("groups", .array(rows.map(Self.json))),
+      .init("groups", .array(rows.map(json))),
     ])
   }
 
-  private static func json(_ row: Row) -> JSON {
+  private func json(_ row: Row) -> JSON {
     let comparison = row.comparison
     let replicas = (comparison?.replicas ?? []).map { replica in
       JSON.object([
@@ -86,7 +90,8 @@ package struct VerificationListing: ClusterListing {
     let index: JSON = comparison.map { .unsigned($0.index.rawValue) } ?? .null
     let differing: JSON = (comparison?.differing ?? []).map(\.node).json
     let missing: JSON = (comparison?.missing ?? []).map(\.node).json
-    let remedy: JSON = comparison.flatMap { row.differs ? .text($0.remedy) : nil } ?? .null
+    let remedy: JSON =
+      comparison.flatMap { row.differs ? .text($0.remedy(at: version)) : nil } ?? .null
     return .object([
       .init("partition", row.group.partitionJSON), .init("result", .text(result)),
       .init("index", index), .init("differing", differing), .init("missing", missing),

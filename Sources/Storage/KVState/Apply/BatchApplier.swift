@@ -137,8 +137,7 @@ struct BatchApplier {
     var next = Preparation.ready
     var results: [CommandResult] = []
     results.reserveCapacity(entries.count)
-    var endsAtDigestEntry = false
-    var backupAttempt: UInt64?
+    var last: CommandBody?
     for position in entries.indices {
       let entry = entries[position]
       guard state.progress.isFollowed(by: entry) else { throw Self.outOfOrder(entry, state) }
@@ -174,17 +173,14 @@ struct BatchApplier {
       results.append(try applyOnce(decoded, of: entry, at, to: &state).reported)
       // Only `applyInMemory` stops at the entries that need a view.
       guard !isBlindPut, tier == .memory else { continue }
+      switch decoded.command.body {
       // Only the last digest entry matters, because its view would replace the earlier ones.
-      if case .digestState = decoded.command.body,
-        !entries[(position + 1)...].contains(where: Command.digestsState)
-      {
-        endsAtDigestEntry = true
-        break
+      case .digestState where entries[(position + 1)...].contains(where: Command.digestsState):
+        continue
+      case .digestState, .backupHold, .quarantine: last = decoded.command.body
+      default: continue
       }
-      if case .backupHold(let attempt) = decoded.command.body {
-        backupAttempt = attempt
-        break
-      }
+      break
     }
     var result = ApplyResult(
       group: state.group, generation: state.generation, index: state.progress.index,
@@ -193,8 +189,7 @@ struct BatchApplier {
       droppedKeyspaces: state.changed.contains(.dropped) ? state.dropped : nil,
       isComplete: results.count == entries.count,
       logTimeMilliseconds: state.progress.logTimeMilliseconds)
-    result.endsAtDigestEntry = endsAtDigestEntry
-    result.backupAttempt = backupAttempt
+    if let last { result.stop(at: last) }
     if !results.isEmpty || !state.largeWrite.isInSteps { moveEffects(of: &state, into: &result) }
     result.checkInvariants(after: indexBefore)
     return (result, next)
@@ -233,6 +228,10 @@ struct BatchApplier {
     result.fence = state.progress.fence
     swap(&result.marks, &commands.marks)
     swap(&result.hasUnlistedChanges, &commands.hasUnlistedChanges)
+    guard state.progress.isQuarantined else { return }
+    result.isQuarantined = true
+    // The gap discards the earlier changes too, which were derived from the same state.
+    result.hasUnlistedChanges = true
   }
 
   /// Advances the group's progress to an entry, and passes the times of a saga's entry to the saga
@@ -332,6 +331,13 @@ extension GroupProgress {
 }
 
 extension ApplyResult {
+  /// Records the command whose view the remaining entries wait for.
+  fileprivate mutating func stop(at command: CommandBody) {
+    if case .digestState = command { endsAtDigestEntry = true }
+    if case .backupHold(let attempt) = command { backupAttempt = attempt }
+    if case .quarantine(let comparison) = command { verdict = .stored(comparison) }
+  }
+
   /// The engine matches results to entries by position, and watches resume by index.
   @inline(__always) fileprivate func checkInvariants(after before: LogIndex) {
     requireInvariant(

@@ -104,8 +104,20 @@ struct CommandApplier {
       return .result(.done)
     case .begin, .twoPhase: return try executeTwoPhase(decoded.command, position, on: &state)
     case .digestState, .backupHold, .backupRelease: return .result(.done)
+    case .quarantine(let comparison): return .result(obey(comparison, position, on: &state))
     case .meta(let command): return .result(executeMeta(command, position, on: &state))
     }
+  }
+
+  private func obey(
+    _ verdict: StateComparison, _ position: BatchWrites.Position, on state: inout GroupState
+  ) -> CommandResult {
+    if let own = records.reader.requests[position.request].replica,
+      verdict.contradicted.contains(own), !StateFault.verdictIgnored.isPlanted
+    {
+      state.progress.isQuarantined = true
+    }
+    return .done
   }
 
   private func executeMeta(

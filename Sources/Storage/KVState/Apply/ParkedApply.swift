@@ -25,8 +25,8 @@ internal import KVLeaderless
 package struct ParkedApply: Sendable {
   /// The entries that have not been applied yet.
   package var request: ApplyRequest
-  /// The reads that the next entries need. The list can be empty after a full batch or a digest
-  /// entry (`ApplyResult.endsAtDigestEntry`).
+  /// The reads that the next entries need. The list can be empty after a full batch, a digest
+  /// entry (`ApplyResult.endsAtDigestEntry`) or a verdict.
   package private(set) var lookups: [ApplyLookup] = []
 
   /// Defers the entries of a request after the first `applied`. Unless the next entry has an

@@ -62,9 +62,9 @@ package struct BackupView<View: StateView> {
 
 extension StateMachines {
   /// Takes a view of the group's state at its applied index, without file I/O. Returns `nil` if the
-  /// group is not open. Call on the apply thread.
+  /// group is not open or is unusable. Call on the apply thread.
   package func beginBackup(of group: GroupID) throws(StorageError) -> BackupView<Store.View>? {
-    guard let state = groups[group] else { return nil }
+    guard let state = groups[group], state.progress.isUsable else { return nil }
     return BackupView(state, in: try store.makeView())
   }
 }

@@ -150,7 +150,8 @@ extension SnapshotReader: @unchecked Sendable where View: Sendable {}
 
 extension StateMachines {
   /// Takes a consistent snapshot of the group's current state. Returns `nil` if the group is not
-  /// open on this node, or is between two steps of a large write. May be called on any thread.
+  /// open on this node, is unusable, or is between two steps of a large write. May be called on any
+  /// thread.
   package func beginSnapshot(
     _ group: GroupID
   ) throws(StorageError) -> SnapshotReader<Store.View>? {
@@ -161,7 +162,7 @@ extension StateMachines {
         if state.largeWrite.isInSteps, !LargeWriteFault.snapshotBetweenSteps.isPlanted {
           return nil
         }
-        return state.progress.isDiscarded ? nil : SnapshotReader(state, view: view)
+        return state.progress.isUsable ? SnapshotReader(state, view: view) : nil
       }
       // The view lacks the group's state. That is expected if the group's generation changed in the
       // meantime, because a snapshot was installed or the replica was removed, so retry. Otherwise

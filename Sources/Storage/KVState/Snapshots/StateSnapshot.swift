@@ -16,7 +16,7 @@ package struct StateSnapshot: Hashable, Sendable {
 
   package let index: LogIndex
   /// The state's key-value pairs, sorted by key.
-  package let rows: [Row]
+  package var rows: [Row]
 
   init<View: StateView>(_ state: GroupState, _ view: View) throws(StorageError) {
     var rows: [Row] = []

@@ -27,6 +27,10 @@ package struct GroupProgress: Hashable, Sendable {
   /// Whether this replica has deleted its rows to make room for a snapshot. It is local to the
   /// replica, and needs `ClusterVersion.fifth`.
   package var isDiscarded: Bool = false
+  /// Whether a verdict has named this replica (`CommandBody.quarantine`). It is local too.
+  package var isQuarantined: Bool = false
+  /// Whether the state may be read. Only a snapshot makes it usable again.
+  package var isUsable: Bool { !isDiscarded && !isQuarantined }
   /// The keyspace whose rows the group accepts from that restore, if it restores only one.
   package var stagedKeyspace: KeyspaceID?
   /// Always `nil` before `ClusterVersion.fourth`.
@@ -83,7 +87,7 @@ package struct ProgressRow: Hashable, Sendable {
 ///   and the u64 version base follow the elapsed time. From the third cluster version on, the u32
 ///   lineage mark and a u8 (bit 0: no command in the term, bit 1: loading, bit 2: a u32 staged
 ///   keyspace follows, bit 3: a `KeyspaceFence` follows, bit 4: the u64 time of the last sweep
-///   follows, bit 5: discarded) come last.
+///   follows, bit 5: discarded, bit 6: quarantined) come last.
 /// - configuration: see `GroupConfiguration`
 /// - dropped keyspaces: u8 2, `KeyspaceIDSet`
 /// - cluster map: see `ClusterMap`
@@ -120,7 +124,7 @@ package enum GroupMetaFormat {
     let flags: UInt8 = (progress.awaitsCommand ? 1 : 0) | (progress.isLoading ? 2 : 0)
     let fields: UInt8 = (progress.stagedKeyspace == nil ? 0 : 4) | (progress.fence == nil ? 0 : 8)
     let newer: UInt8 = (progress.expiredThrough == 0 ? 0 : 16) | (progress.isDiscarded ? 32 : 0)
-    writer.append(flags | fields | newer)
+    writer.append(flags | fields | newer | (progress.isQuarantined ? 64 : 0))
     if let staged = progress.stagedKeyspace { writer.append(staged.rawValue) }
     progress.fence?.encode(into: &writer)
     if progress.expiredThrough != 0 { writer.append(progress.expiredThrough) }
@@ -151,6 +155,7 @@ package enum GroupMetaFormat {
     progress.awaitsCommand = flags & 1 != 0
     progress.isLoading = flags & 2 != 0
     progress.isDiscarded = flags & 32 != 0 && !StateFault.discardForgotten.isPlanted
+    progress.isQuarantined = flags & 64 != 0 && !StateFault.quarantineForgotten.isPlanted
     if flags & 4 != 0 { progress.stagedKeyspace = KeyspaceID(try reader.read(UInt32.self)) }
     if flags & 8 != 0 { progress.fence = try KeyspaceFence(from: &reader) }
     if flags & 16 != 0 { progress.expiredThrough = try reader.read(UInt64.self) }

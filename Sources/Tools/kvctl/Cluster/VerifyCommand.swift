@@ -24,8 +24,9 @@ enum VerifyCommand {
     positionals: [Positional("PARTITION", optional: true, "partition number, or meta")],
     notes: [
       "Every replica computes a digest of its state at the same log index, while the cluster keeps"
-        + " serving requests. The majority decides which replica differs. The command changes no"
-        + " data. For ap keyspaces, use 'kvctl repair'.",
+        + " serving requests. The majority decides which replica differs. That replica stops"
+        + " serving, saves its rows in its data directory, and is rebuilt from the majority. For ap"
+        + " keyspaces, use 'kvctl repair'.",
       "Exits with 1 if replicas differ. Otherwise exits with 5 if a replica could not be compared."
         + " Exits with 4 if the cluster version has not been raised yet.",
     ]
@@ -43,7 +44,7 @@ enum VerifyCommand {
           "invalid partition '\(name)': expected 0 to \(map.partitions - 1), or meta")
       }
     }
-    var listing = VerificationListing()
+    var listing = VerificationListing(at: map.version)
     // A node that has missed one comparison gets no second attempt in the later groups.
     var absent: Set<NodeID> = []
     for group in groups {

@@ -145,6 +145,7 @@ import Testing
     staged.stagedParts = 1
     let internalBodies: [CommandBody] = [
       .dropKeyspaceRecords(.default), .expireSessions(createdThroughMilliseconds: 1), .saga("x"),
+      .quarantine(StateComparison(group: .meta, index: .zero, replicas: [])),
       .version(.second), .digestState, .backupHold(attempt: 1), .backupRelease(attempt: 1),
       .restore(RestoreEntry(Epoch(1), .lock)), .expireDue, .expire(.default, keys: ["a/k"]),
       .raiseVersions(above: 1), .raiseRevisions(copiedAt: 1), .stage(.abort), .redis(staged),

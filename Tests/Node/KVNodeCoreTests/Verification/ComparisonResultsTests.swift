@@ -1,6 +1,6 @@
 import KVBase
+import KVCommand
 import KVNodeContract
-import KVWire
 import Testing
 
 @testable import KVNodeCore
@@ -58,7 +58,16 @@ import Testing
       #expect(results.backedOff(in: group, now: before) == [learner])
       #expect(results.backedOff(in: group, now: after).isEmpty)
     }
-    #expect(results.alarm()?.message.contains("kvctl moves abort") == true)
+  }
+
+  @Test mutating func aRebuildThatDoesNotHelpIsNotRepeatedAtOnce() {
+    let soon = Instant.zero + TimeAmount.seconds(1)
+    record(voters: [7, 7, 8], learner: nil)
+    results.awaitRebuild(in: group, now: .zero)
+    #expect(results.isRecheckDue(of: group, now: soon))
+    record(voters: [7, 7, 8], learner: nil)
+    results.awaitRebuild(in: group, now: .zero)
+    #expect(!results.isRecheckDue(of: group, now: soon))
   }
 
   @Test mutating func theHistoryKeepsAnUnresolvedDivergence() {

@@ -1,5 +1,6 @@
 import GoldenBytes
 import KVBase
+import KVCommand
 import KVNodeContract
 import KVWire
 import Testing

@@ -10,76 +10,7 @@ import Testing
 @testable import KVQuorumAndSagaTests
 
 /// Comparisons of replicas, run by whole nodes with one partition.
-@Suite struct VerificationTests {
-  private let group = GroupID(1)
-
-  private func cluster(nodes: Int = 3, interval: TimeAmount? = nil) throws -> TestCluster {
-    let cluster = try TestCluster(nodes: nodes, partitions: 1) { $0.verifyInterval = interval }
-    try cluster.run(milliseconds: 3000)
-    for key: Bytes in ["a", "b"] {
-      _ = try cluster.roundTrip(try leader(cluster), cluster.put(key, "v"), timeout: 500)
-    }
-    try cluster.run(milliseconds: 200)
-    return cluster
-  }
-
-  private func leader(_ cluster: TestCluster, of group: GroupID = GroupID(1)) throws -> Int {
-    try #require(
-      cluster.nodes.indices.first {
-        !cluster.isDown[$0] && cluster.nodes[$0].report(group, cluster.now)?.role == .leader
-      })
-  }
-
-  private func followers(_ cluster: TestCluster) throws -> [Int] {
-    let leader = try leader(cluster)
-    return cluster.nodes.indices.filter {
-      $0 != leader && cluster.nodes[$0].replicas.contains(group)
-    }
-  }
-
-  private func removeRecord(_ key: Bytes, from node: TestNode) throws {
-    let generation = try #require(node.machines.status(of: group)).generation
-    var batch = MemoryBatch()
-    batch.delete(key: StateKey(group, generation).record(.default, key))
-    try node.machines.store.write(&batch)
-  }
-
-  private func verify(_ cluster: TestCluster, _ group: GroupID = GroupID(1)) throws
-    -> StateComparison
-  {
-    var after: LogIndex?
-    for _ in 0..<2000 {
-      let request = Request(.verify, after: after, group: group)
-      switch try cluster.roundTrip(try leader(cluster, of: group), request) {
-      case .admin(.verify(.done(let comparison))): return comparison
-      case .admin(.verify(.running(let index))): after = index
-      case let reply: throw TestCluster.TestFailure("\(String(describing: reply))")
-      }
-      try cluster.run(milliseconds: 10)
-    }
-    throw TestCluster.TestFailure("the comparison did not end")
-  }
-
-  private func loseVerificationMessages(from sender: Int, _ cluster: TestCluster) {
-    cluster.loses = { from, _, frame in
-      guard from == sender, frame.type == .peer else { return false }
-      var reader = ByteReader(frame.payload)
-      var envelope: PeerEnvelope?
-      while let payload = try? PeerPayload(from: &reader, after: &envelope) {
-        if case .verification = payload { return true }
-      }
-      return false
-    }
-  }
-
-  private func alarms(_ cluster: TestCluster) -> [String] {
-    cluster.nodes.flatMap { $0.core.health.alarms.map(\.message) }
-  }
-
-  private func ids(_ positions: Int...) -> [ReplicaID] {
-    positions.map { ReplicaID(node: NodeID(UInt32($0 + 1))) }
-  }
-
+@Suite struct VerificationTests: VerificationSuite {
   @Test(arguments: [GroupID.meta, GroupID(1)])
   func equalReplicasRaiseNoAlarm(_ group: GroupID) throws {
     let cluster = try cluster()
@@ -92,11 +23,12 @@ import Testing
     let cluster = try cluster()
     try removeRecord("a", from: cluster.nodes[damaged])
     #expect(try verify(cluster).differing == ids(damaged))
+    try cluster.run(milliseconds: 100)
     #expect(alarms(cluster).count == 3)
     for alarm in alarms(cluster) {
       #expect(alarm.contains("partition 0 have diverged: the state on n\(damaged + 1) differs"))
     }
-    #expect(cluster.nodes.allSatisfy { $0.core.health.isReady && $0.errors.count == 1 })
+    #expect(cluster.nodes.allSatisfy { $0.errors.count == 1 })
   }
 
   @Test func theAlarmStaysUntilTheReplicaIsComparedAgainAndIsEqual() throws {
@@ -109,9 +41,7 @@ import Testing
     #expect(partial.missing == ids(damaged) && partial.differing.isEmpty)
     #expect(alarms(cluster).count == 3)
     try cluster.setUp(damaged)
-    _ = try cluster.roundTrip(try leader(cluster), cluster.put("a", "again"), timeout: 500)
-    try cluster.run(milliseconds: 3000)
-    #expect(try verify(cluster).matching.count == 3)
+    try cluster.run(milliseconds: 5000)
     #expect(alarms(cluster).isEmpty)
   }
 
@@ -123,6 +53,9 @@ import Testing
     let comparison = try verify(cluster)
     #expect(comparison.differing.count == 2 && comparison.matching.isEmpty)
     #expect(alarms(cluster).first?.contains("do not replace a node") == true)
+    try cluster.run(milliseconds: 1000)
+    #expect(cluster.nodes.allSatisfy { $0.machines.status(of: group)?.isQuarantined == false })
+    #expect(try value(of: "b", on: followers[0], cluster) == "v")
   }
 
   @Test(.fullOnly) func aStalledReplicaIsReportedAsMissing() throws {
@@ -142,7 +75,7 @@ import Testing
     #expect(try entries() == before + 2 && alarms(cluster).isEmpty)
     try removeRecord("a", from: cluster.nodes[1])
     try cluster.run(milliseconds: 2500)
-    #expect(alarms(cluster).count == 3)
+    #expect(cluster.nodes.allSatisfy { $0.errors.count == 1 })
   }
 
   @Test(.fullOnly) func theNextLeaderRepeatsAnInterruptedBackgroundCheck() throws {
@@ -209,19 +142,21 @@ import Testing
     cluster.nodes[at].report(group, cluster.now)?.role
   }
 
-  @Test(.fullOnly) func aLearnerThatDiffersIsReportedAndNotPromoted() throws {
+  @Test(.fullOnly) func aLearnerThatDiffersIsRebuiltBeforeItIsPromoted() throws {
     let cluster = try cluster(nodes: 4)
     let (learner, _) = try beginMove(cluster)
     try removeRecord("a", from: cluster.nodes[learner])
     // The digest that the learner has already computed expires with the leader's round.
     try cluster.run(milliseconds: 10_000)
     cluster.loses = { _, _, _ in false }
+    holdSnapshots(true, cluster)
     try cluster.run(milliseconds: 3000)
     #expect(role(cluster, learner) == .learner)
     #expect(alarms(cluster).first?.contains("the state on n\(learner + 1) differs") == true)
-    _ = try cluster.roundTrip(try leader(cluster), cluster.put("a", "again"), timeout: 500)
-    try cluster.run(milliseconds: 30_000)
+    holdSnapshots(false, cluster)
+    try cluster.run(milliseconds: 3000)
     #expect(role(cluster, learner) != .learner && alarms(cluster).isEmpty)
+    #expect(try value(of: "a", on: learner, cluster) == "v")
   }
 
   @Test(.fullOnly, arguments: [false, true])

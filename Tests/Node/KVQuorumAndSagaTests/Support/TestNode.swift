@@ -108,6 +108,9 @@ final class TestNode {
   /// The number of installed snapshot chunks, by group.
   var chunksInstalled: [GroupID: Int] = [:]
   var snapshotsBegun: [GroupID] = []
+  /// While set, the node opens no snapshot for another replica.
+  var holdsSnapshots = false
+  private var heldSnapshots: [NodeOutputs.Snapshot] = []
   /// Called with each request that takes 10 ms or longer.
   var onSlowRequest: ((FinishedRequest, StageClock) -> Void)?
 
@@ -368,6 +371,13 @@ extension TestNode: DriverObserver {
   /// Takes out the work that the test holds back. A request to stop is only recorded, so that a
   /// test can see the core's later outputs.
   func willExecute(_ outputs: inout NodeOutputs, now _: Now) throws(StorageError) {
+    if holdsSnapshots {
+      let held = outputs.snapshots.partition { if case .open = $0 { true } else { false } }
+      heldSnapshots += outputs.snapshots[held...]
+      outputs.snapshots.removeSubrange(held...)
+    } else if !heldSnapshots.isEmpty {
+      outputs.snapshots += exchange(&heldSnapshots, with: [])
+    }
     machines.store.missesMemory = holdsLookups || quorumHolds.lookups || holdsLeaderJobs
     startedLeaderJobs += outputs.jobs
     fatal = outputs.fatal.take() ?? fatal

@@ -108,6 +108,7 @@ struct LogExperiment {
       return .hardState(
         group,
         HardState(term: state.hardState.term.next, vote: ReplicaID(rawValue: random.below(9))))
+    case 4: return .generation(group, state.generation.next)
     default: return .entries(group, makeEntries(state))
     }
   }

@@ -72,6 +72,7 @@ struct LogModel: Equatable {
       groups[group] = Group(
         life: lives, hardState: groups[group]?.hardState ?? HardState(), generation: generation,
         resetIndex: index.rawValue, resetTerm: term, resetConfiguration: configuration)
+    case .generation(let group, let generation): groups[group]?.generation = generation
     case .removed(let group): groups[group] = nil
     case .data(_, let partition, let payload):
       partitions[partition, default: []].append(Data(position: position, payload: payload))

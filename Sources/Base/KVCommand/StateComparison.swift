@@ -51,6 +51,9 @@ package struct StateComparison: Hashable, Sendable {
     return replicas.filter { $0.digest != nil && $0.digest != digest }.map(\.id)
   }
 
+  /// The replicas that differ from a majority. The list is empty if no digest has one.
+  package var contradicted: [ReplicaID] { majorityDigest == nil ? [] : differing }
+
   package var missing: [ReplicaID] { replicas.filter { $0.digest == nil }.map(\.id) }
 
   /// Describes the divergence without the group's name, or returns `nil` if there is none.
@@ -62,24 +65,20 @@ package struct StateComparison: Hashable, Sendable {
       : "the state on \(nodes(differing)) differs from that on \(nodes(matching)) at entry \(index)"
   }
 
-  /// Whether a partition's new replica differs, so that its move cannot finish.
-  package var blocksMove: Bool {
-    let differing = self.differing
-    return group != .meta && replicas.contains { !$0.isVoter && differing.contains($0.id) }
-  }
-
-  /// The remedy for `divergence`.
-  package var remedy: String {
-    if !matching.isEmpty {
-      guard blocksMove else { return "\(DirectoryAdvice.diverged)" }
-      // 'kvctl moves --wait' is not advised here, because it also waits for the paused moves.
-      return "Run 'kvctl moves abort' to discard the new replica. When 'kvctl moves' shows no "
-        + "partition moving, run 'kvctl verify' again and replace any node that it names. Then run "
-        + "'kvctl moves resume'"
+  /// The remedy for `divergence` in a cluster with this version.
+  package func remedy(at version: ClusterVersion) -> String {
+    guard majorityDigest != nil else {
+      return "If no state has a majority, do not replace a node. Start the nodes that are down and "
+        + "run 'kvctl verify' again. If there is still no majority, export the data into a new "
+        + "cluster, or restore a backup"
     }
-    return "If no state has a majority, do not replace a node. Start the nodes that are down and "
-      + "run 'kvctl verify' again. If there is still no majority, export the data into a new "
-      + "cluster, or restore a backup"
+    guard version >= .sixth else {
+      return "Rebuilding a replica needs cluster version 6. Stop each node that differs if clients "
+        + "must not read from it. Run 'kvctl upgrade finalize' with all nodes up, and then 'kvctl "
+        + "verify'"
+    }
+    return "A replica that differs from the majority stops serving and is rebuilt. Its node keeps "
+      + "the rows in the folder 'quarantine' of its data directory. Check that node's hardware"
   }
 
   /// Encoding: u32 group, u64 index, u32 count; then for each replica u64 ID, u8 whether it votes,
@@ -109,41 +108,6 @@ package struct StateComparison: Hashable, Sendable {
       let hasDigest = try reader.readBool()
       let digest = try reader.read(UInt64.self)
       replicas.append(Replica(id, isVoter: isVoter, digest: hasDigest ? digest : nil))
-    }
-  }
-}
-
-/// The reply to a `verify` request. A comparison can take minutes, so the client polls.
-///
-/// The request goes to the group's leader, and gets status code 9 at cluster version 1.
-package enum VerificationStep: Hashable, Sendable {
-  /// The comparison is queued or running. The client repeats the request with this index as
-  /// `Request.after`, at whichever node then leads the group.
-  case running(after: LogIndex)
-  case done(StateComparison)
-
-  /// Explains why a cluster cannot be verified before its version is raised.
-  package static let versionMessage =
-    "replicas cannot be compared until the cluster version is raised: upgrade every node, then "
-    + "check 'kvctl upgrade status'"
-
-  /// Encoding: u8 0 and u64 index, or u8 1 and the comparison.
-  func encode(into writer: inout ByteWriter) {
-    switch self {
-    case .running(let index):
-      writer.append(false)
-      writer.append(index.rawValue)
-    case .done(let comparison):
-      writer.append(true)
-      comparison.encode(into: &writer)
-    }
-  }
-
-  init(from reader: inout ByteReader) throws(WireError) {
-    if try reader.readBool() {
-      self = .done(try StateComparison(from: &reader))
-    } else {
-      self = .running(after: LogIndex(try reader.read(UInt64.self)))
     }
   }
 }
