@@ -2,6 +2,7 @@ import KVBase
 import KVCommandLine
 import KVLeaderless
 import KVServer
+internal import KVText
 
 /// `kvnode export`: prints the writes of an ap keyspace that may exist only in one stopped node's
 /// data directory, typically one that was declared lost.
@@ -50,7 +51,7 @@ enum ExportCommand {
     } catch let error as UsageError {
       throw error
     } catch {
-      Console.reportError("kvnode", (error as? StorageError)?.withRemedy ?? "\(error)")
+      Console.reportError("kvnode", ((error as? StorageError)?.withRemedy ?? "\(error)").escaped)
       ExitCode.other.exitImmediately()
     }
   }

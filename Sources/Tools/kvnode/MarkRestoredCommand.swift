@@ -21,14 +21,15 @@ enum MarkRestoredCommand {
       throw UsageError("--data-dir is missing: specify the restored data directory")
     }
     guard DataDirectory.hasJoined(path) else {
-      throw UsageError("\(path) is not the data directory of a cluster's node: check --data-dir")
+      throw UsageError(
+        "\(path.escaped) is not the data directory of a cluster's node: check --data-dir")
     }
     do {
       try DataDirectory.checkAccess(path)
       try OriginFile(in: path).save(asRestored: true)
       Console.out("marked \(path.escaped) as restored\n")
     } catch {
-      Console.reportError("kvnode", error.withRemedy)
+      Console.reportError("kvnode", error.withRemedy.escaped)
       ExitCode.other.exit()
     }
   }

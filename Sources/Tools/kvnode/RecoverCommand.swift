@@ -6,6 +6,7 @@ import KVCommandLine
 import KVFiles
 import KVRecovery
 import KVRestore
+internal import KVText
 
 /// `kvnode recover`: builds a new cluster from the survivors of one that has lost its majority.
 struct RecoverCommand {
@@ -130,7 +131,7 @@ struct RecoverCommand {
       try node?.restore(backup, map)
       ExitCode.ok.exitImmediately()
     } catch {
-      Console.reportError("kvnode", "\(error)")
+      Console.reportError("kvnode", "\(error)".escaped)
       (error is UsageError ? ExitCode.usage : .other).exitImmediately()
     }
   }
@@ -185,7 +186,7 @@ struct RecoverCommand {
       progress.update(count: total, share: done / Double(recovery.report.partitions.count))
     }
     progress.clear()
-    Console.err("wrote \(Measure.records(total)) to the backup \(backup)")
+    Console.err("wrote \(Measure.records(total)) to the backup \(backup.escaped)")
     return recovery.report.keyspaces.map
   }
 

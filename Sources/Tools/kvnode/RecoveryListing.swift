@@ -127,8 +127,8 @@ struct RecoveryListing {
       let name = report.keyspaces.map.keyspace(held.keyspace)?.name ?? "\(held.keyspace.rawValue)"
       lines.append(
         "Not recovered: \(Measure.counted(held.count, "held write")) on node \(held.node.rawValue)."
-          + " Run 'kvnode export --id \(held.node.rawValue) --keyspace \(name)' with its old"
-          + " --data-dir, and pass the output to 'kvctl import'."
+          + " Run 'kvnode export --id \(held.node.rawValue) \(Shell.flag("keyspace", name))' with"
+          + " its old --data-dir, and pass the output to 'kvctl import'."
           + " Then repeat the deletes that the export lists.")
     }
     if lost.isEmpty, groups.allSatisfy(\.choice.isComplete) {

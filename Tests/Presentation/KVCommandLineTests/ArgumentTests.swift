@@ -45,7 +45,8 @@ import Testing
   }
 
   @Test func negativeNumbersAndDashesAreNotFlags() throws {
-    #expect(try spec.parse(["-5", "-"]).positionals == ["-5", "-"])
+    #expect(try spec.parse(["-5", "--", "-"]).positionals == ["-5", "-"])
+    #expect(problem(["-5", "-"])?.contains("ambiguous argument '-' for VALUE") == true)
   }
 
   @Test func mistakesAreExplained() {

@@ -3,6 +3,7 @@ internal import KVBase
 internal import KVClientCore
 internal import KVCommand
 internal import KVSaga
+internal import KVText
 internal import KVWire
 
 /// The requests that a restore sends to the cluster.
@@ -175,11 +176,11 @@ struct TargetCluster: Sendable {
         throw OperatorError.call(outcome)
       }
       guard head.revision > max(head.floor, keyspace.history?.firstRevision ?? 1) else { continue }
+      let drop = Shell.command("kvctl keyspace drop", [keyspace.name])
       throw OperatorError.failed(
         .failedPrecondition,
         "the cluster is not empty: keyspace '\(keyspace.name)' has a history, which a full restore"
-          + " would discard. Delete it with 'kvctl keyspace drop \(keyspace.name)', or restore"
-          + " into a new cluster")
+          + " would discard. Delete it with '\(drop)', or restore into a new cluster")
     }
   }
 

@@ -142,12 +142,14 @@ package struct Settings: Sendable {
 
 extension Settings {
   /// Builds a command line that repeats this command with different `positionals`. It includes the
-  /// flags from the original command line, except those in `omitted`.
-  package func command(again positionals: [String], omitting omitted: Set<String>) -> String {
+  /// flags from the original command line, except those in `omitted`, after the `added` ones.
+  package func command(
+    again positionals: [String], adding added: [String] = [], omitting omitted: Set<String>
+  ) -> String {
     let flags = all.filter { $0.origin == .flag && !omitted.contains($0.name) }.flatMap { flag in
       flag.values.map { Shell.word(RawText.bytes("--\(flag.name)=\($0)")) }
     }
-    return ([command] + positionals.map(\.shellWord) + flags).joined(separator: " ")
+    return Shell.command(command, positionals, flags: added.map(\.shellWord) + flags)
   }
 
   /// Quotes `word` if necessary, so that a shell reads it as a single argument.

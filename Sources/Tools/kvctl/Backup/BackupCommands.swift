@@ -162,7 +162,8 @@ enum BackupCommands {
         Measure.counted(map.partitions, "partition"), Measure.records(Int(clamping: rows)),
         Measure.show(bytes: bytes), "taken at \(time)",
       ]
-      let line: String = "\(verb) the backup in \(location.name): \(parts.joined(separator: ", "))"
+      let name: String = location.name.escaped
+      let line: String = "\(verb) the backup in \(name): \(parts.joined(separator: ", "))"
       guard !needed.isEmpty else { return line }
       return line + "\nIt is an increment that stores \(Measure.show(bytes: stored)), and needs:"
         + needed.map { "\n  \($0.escaped)" }.joined()

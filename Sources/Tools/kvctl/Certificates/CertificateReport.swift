@@ -10,8 +10,7 @@ struct CertificateReport {
   let path: String
   let isJSON: Bool
 
-  private var directory: String { path.shellWord }
-  private var directoryFlag: String { Shell.flag("certs-dir", path) }
+  private var directory: String { (path.hasPrefix("-") ? "./" + path : path).shellWord }
   private static let reload =
     "Send SIGHUP to each node ('systemctl reload kvnode'), and restart the clients."
 
@@ -22,7 +21,7 @@ struct CertificateReport {
         "Keep ca.key private and off the nodes. Only 'kvctl certs' needs it.", "",
         "Start each node with the directory that holds its files, and check the cluster:",
         "  kvnode --id ID --peers ID=HOST:PORT,… --certs-dir DIR",
-        "  kvctl health --endpoints HOST:PORT \(directoryFlag)",
+        "  kvctl health --endpoints HOST:PORT --certs-dir \(directory)",
       ])
   }
 
@@ -40,8 +39,8 @@ struct CertificateReport {
     show(
       ["Copy these files from \(directory):"] + copies(certificates) + [
         "", "Create the user if the cluster does not have it yet, and try the certificate:",
-        "  kvctl user add \(name) --no-token \(directoryFlag)",
-        "  kvctl whoami \(directoryFlag) --user \(name)",
+        "  kvctl user add \(name) --no-token --certs-dir \(directory)",
+        "  kvctl whoami --certs-dir \(directory) --user \(name)",
       ])
   }
 
@@ -49,7 +48,7 @@ struct CertificateReport {
     list(certificates)
     let next = [
       "", "When all of them use the new certificates, finish the CA rotation:",
-      "  " + Shell.command("kvctl certs drop-old-ca", [path]),
+      "  kvctl certs drop-old-ca \(directory)",
     ]
     show(
       ["Copy these files from \(directory):"] + copies(certificates) + [Self.reload]
@@ -61,7 +60,7 @@ struct CertificateReport {
     show([
       "Copy \(directory)/ca.crt, which now has the old and the new CA, to all nodes and clients.",
       Self.reload, "", "When all of them trust the new CA, replace the certificates:",
-      "  " + Shell.command("kvctl certs renew", [path]),
+      "  kvctl certs renew \(directory)",
     ])
   }
 

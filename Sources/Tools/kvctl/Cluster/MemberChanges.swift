@@ -4,6 +4,7 @@ internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
 internal import KVMoves
+internal import KVText
 internal import KVWire
 
 /// The `kvctl members` subcommands `add`, `remove`, `replace`, `drain` and `undrain`.
@@ -49,7 +50,7 @@ enum MemberChanges {
     let contact = Self.contact(for: node, status)
     return cluster.done(
       "Node \(node.rawValue) is expected to join. Start it with an empty --data-dir:",
-      "kvnode --id \(node.rawValue) --listen \(address) --join \(contact)")
+      "kvnode --id \(node.rawValue) --listen \(address.shellWord) --join \(contact)")
   }
 
   static let remove = Kvctl.command(
@@ -191,6 +192,7 @@ enum MemberChanges {
   /// Returns the address of a responding node other than `node`, for use with `--join`. Returns a
   /// placeholder if there is none.
   private static func contact(for node: NodeID, _ status: ClusterStatus) -> String {
-    status.rows.first { $0.node.node != node && $0.report != nil }?.node.address ?? "HOST:PORT"
+    let row = status.rows.first { $0.node.node != node && $0.report != nil }
+    return row?.node.address.shellWord ?? "HOST:PORT"
   }
 }

@@ -118,7 +118,7 @@ enum TransferCommands {
     let kept = try? saved.get()
     // The saved records have a header if they need one, and their format must not be guessed again.
     let again = settings.command(
-      again: [kept ?? path, "--format=\(reader.retryFormat)"],
+      again: [kept ?? path], adding: ["--format=\(reader.retryFormat)"],
       omitting: ["failures", "format", "header"])
     Console.err(importer.summary(path: kept, command: again))
     _ = try saved.get()
