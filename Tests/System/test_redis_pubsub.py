@@ -134,16 +134,50 @@ def test_counts_cover_the_cluster(connect):
         assert fields <= set(client.call("info").split())
 
 
-def test_channels_belong_to_a_database(connect):
-    subscribers = [connect(), connect()]
-    for database, subscriber in enumerate(subscribers):
-        subscriber.pipeline(f"select {database}", "subscribe a")
-    replies = connect().pipeline(
-        "publish a 0", "select 1", "publish a 1", "select 0", "publish a 2"
-    )
-    assert replies == [1, "OK", 1, "OK", 1]
-    assert [message for *_, message in pushes(subscribers[0], 2)] == ["0", "2"]
-    assert subscribers[1].read() == ["message", "a", "1"]
+def test_databases_share_their_channels(cluster, connect):
+    """Database 2 is sharded, 3 is ap, and the publisher creates 4 after the subscriptions."""
+    cluster.kvctl.run("keyspace", "create", "redis-2")
+    cluster.kvctl.run("keyspace", "create", "redis-3", "--mode", "ap")
+    channel, pattern, publisher = connect(1), connect(2, 3), connect(3)
+    publisher.pipeline("select 2", "publish a before")
+    channel.call("subscribe", "a")
+    assert pattern.pipeline("select 1", "psubscribe a*", "select 0")[2] == "OK"
+
+    def publish_in(database: int) -> None:
+        assert publisher.call("select", database) == "OK"
+        for command in (
+            ["publish", "a"],
+            ["eval", "return redis.call('publish', 'a', ARGV[1])", 1, "a"],
+        ):
+            assert publisher.call(*command, database) == 2
+            assert channel.read() == ["message", "a", str(database)]
+            assert pattern.read() == ["pmessage", "a*", "a", str(database)]
+        assert publisher.pipeline("pubsub numsub a", "pubsub numpat") == [["a", 1], 1]
+
+    for database in (0, 1, 2, 4):
+        publish_in(database)
+    cluster.kvctl.run("keyspace", "drop", "redis-4", "--yes")
+    for database in (0, 4, 1):
+        publish_in(database)
+    for database in (2, 3, 4):
+        cluster.kvctl.run("keyspace", "drop", f"redis-{database}", "--yes")
+    publish_in(0)
+
+
+def test_the_first_message_of_a_database_arrives_after_a_restart(programs, port):
+    """Without its saved history, no partition's feed starts at the beginning of its log."""
+    with Cluster(programs, port + 50, 1, partitions=1, has_redis=True) as node:
+        with node.start_all().redis() as client:
+            node.wait_until(lambda: expect(client.call("set", "key", 1), "OK", "SET"))
+        node.stop_node(1)
+        (node.data(1) / "watch-history").unlink()
+        node.start_node(1)
+        node.wait_ready()
+        with node.redis() as subscriber, node.redis() as publisher:
+            subscriber.call("subscribe", "a")
+            for database in range(1, 6):
+                assert publisher.pipeline(f"select {database}", f"publish a {database}")[1] == 1
+                assert subscriber.read() == ["message", "a", str(database)]
 
 
 def test_publish_in_transactions_and_scripts(connect):
@@ -229,6 +263,17 @@ def test_grants(programs, port):
         assert reader.call("subscribe", "a") == ["subscribe", "a", 1]
         assert writer.call("publish", "a", 1) == 1
         assert reader.read() == ["message", "a", "1"]
+
+        kvctl.run("grant", "write", "write", "redis-1")
+        for prefix in ("b", "bb"):
+            kvctl.run("grant", "read", "read", "redis-1", "--prefix", prefix)
+        assert reader.call("psubscribe", "*") == ["psubscribe", "*", 2]
+        assert writer.pipeline("select 1", "publish a 2", "publish bb 3") == ["OK", 0, 1]
+        assert reader.read() == ["pmessage", "*", "bb", "3"]
+        for prefix in ("b", "bb"):
+            kvctl.run("revoke", "read", "read", "redis-1", "--prefix", prefix)
+        assert writer.pipeline("publish bb 4", "select 0", "publish c 5") == [0, "OK", 1]
+        assert reader.read() == ["pmessage", "*", "c", "5"]
 
 
 # --- Blocking pops ---

@@ -1,9 +1,11 @@
+internal import KVAccess
 internal import KVBase
 internal import KVFrontEnd
 internal import KVLoop
 internal import KVNodeContract
 internal import KVRedisCommands
 internal import KVRedisStore
+internal import KVTLS
 internal import KVWire
 internal import Synchronization
 
@@ -114,15 +116,29 @@ final class ClientState {
       guard error.kind != .noCredentials else { throw CommandError(invalid) }
       throw Self.commandError(error, ifInvalid: invalid)
     }
-    guard owner.token == nil || name == "default" || name == Bytes(owner.name) else {
+    // An OK to an invented password would make an open port look protected.
+    guard let ownerName = owner.isAnonymous ? presented.flatMap(nameOfOwner) : owner.name else {
+      throw CommandError(
+        "WRONGPASS authentication is off, and the password is not a valid token; remove it from"
+          + " the client, or replace it with a token from 'kvctl user add' and run"
+          + " 'kvctl auth enable'")
+    }
+    guard name == "default" || name == Bytes(ownerName) else {
       frontEnd.record(
         AuditRecord(
           user: "", remote: remote, action: "connect", .unauthenticated,
-          reason: "the token belongs to the user \(owner.name), but AUTH names another user"))
+          reason: "the token belongs to the user \(ownerName), but AUTH names another user"))
       throw CommandError(invalid)
     }
     user = owner
     token = presented
+  }
+
+  /// The front end ignores tokens while authentication is off.
+  private func nameOfOwner(of token: AccessToken) -> String? {
+    try? frontEnd.localNode.accessPolicy()?.authenticate(
+      .token(hash: Crypto.sha256(token.secret)), wallMilliseconds: SystemClock.wallMilliseconds()
+    ).get().name
   }
 
   /// Returns `nil` unless the request is a command on named keys that does not block.

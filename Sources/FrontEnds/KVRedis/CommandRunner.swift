@@ -108,8 +108,6 @@ final class CommandRunner {
     switch spec.name {
     case "multi": transaction = QueuedTransaction()
     case "unwatch": discard()
-    case "select" where subscriber.count > 0:
-      throw CommandError("ERR channels belong to a database, so a subscribed client cannot SELECT")
     case "watch": return .call(.watch(Array(arguments.dropFirst())), user)
     case "client" where arguments.count == 2 && arguments[1].keyword == "list":
       return .call(.clientList, user)

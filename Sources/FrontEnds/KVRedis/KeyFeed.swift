@@ -36,11 +36,11 @@ final class KeyFeed {
 
   /// `handle` runs only after this initializer has returned.
   init(
-    _ content: WatchRequest.Content, in range: KeyRange, keyspace: String, client: Client,
-    handle: @escaping (Event) -> Void
+    _ content: WatchRequest.Content, in range: KeyRange, start: WatchPlan.Start = .now,
+    keyspace: String, client: Client, handle: @escaping (Event) -> Void
   ) {
     let options = CallOptions(keyspace: keyspace, timeout: TimeAmount(Caller.standardTimeLimit))
-    var plan = WatchPlan(range, start: .now, options: options)
+    var plan = WatchPlan(range, start: start, options: options)
     plan.content = content
     watcher = Watcher(plan)
     // One message can have many receivers.

@@ -1,3 +1,4 @@
+package import KVAccess
 package import KVBase
 package import KVNodeContract
 internal import KVRedisStore
@@ -53,9 +54,9 @@ package final class RedisPeers: Sendable {
   }
 
   /// The number of the cluster's subscriptions that a message on the channel reaches.
-  package func receivers(of channel: Bytes, keyspace: String) -> Int {
+  package func receivers(of channel: Bytes, keyspace: String, policy: AccessPolicy?) -> Int {
     guard channel != Sentinel.switchChannel else { return 0 }
-    return subscriptions.withLock { $0.counter(for: channel, keyspace: keyspace) }()
+    return subscriptions.withLock { $0.counter(for: channel, keyspace: keyspace, policy: policy) }()
   }
 
   func count(_ key: CountKey, by sign: Int) {

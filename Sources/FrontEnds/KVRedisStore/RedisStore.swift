@@ -1,7 +1,7 @@
 package import KVBase
 internal import KVClient
 internal import KVClientCore
-internal import KVCommand
+package import KVCommand
 package import KVFrontEnd
 package import KVLoop
 internal import KVNodeContract
@@ -397,7 +397,50 @@ package actor RedisStore {
     }
   }
 
+  /// Like the other `positions`, in a database that the caller has not selected. It creates no
+  /// keyspace, and adds nothing if that one has been dropped.
+  package func positions(
+    of channels: [Bytes], arePrefixes: Bool, in other: (number: Int, keyspace: KeyspaceID),
+    known: [PartitionID: LogIndex], for caller: Caller
+  ) async throws(CommandError) -> [PartitionID: LogIndex] {
+    do throws(StoreError) {
+      let requests = try admit(caller)
+      if layouts[other.number]?.keyspace.id != other.keyspace {
+        let map = try await requests.fetchMap()
+        layouts[other.number] = DatabaseLayout(name: name(of: other.number), in: map)
+      }
+      guard let layout = layouts[other.number] else { return known }
+      return try await ChannelPositions(database: Database(layout: layout, requests: requests))
+        .read(channels, arePrefixes: arePrefixes, known: known)
+    } catch {
+      guard error.cause == .dropped else { throw CommandError(error.message) }
+      return known
+    }
+  }
+
+  /// The databases in which a client can publish.
+  package nonisolated func databasesWithChannels(among keyspaces: [KeyspaceDescriptor])
+    -> [(number: Int, keyspace: KeyspaceID)]
+  {
+    keyspaces.filter { $0.mode == .cp && !$0.hasHistory && $0.name.hasPrefix(keyspace) }
+      .compactMap { found in
+        (0..<Self.databases).first { name(of: $0) == found.name }.map { ($0, found.id) }
+      }
+  }
+
   // MARK: Keyspaces
+
+  /// Whether two keyspaces can be databases of one port. A node that runs a script may have no
+  /// port, and therefore not know the name of database 0.
+  package static func areDatabasesOfOnePort(_ first: String, _ second: String) -> Bool {
+    func candidates(_ name: String) -> [Substring] {
+      guard let dash = name.lastIndex(of: "-"), let number = Int(name[dash...].dropFirst()),
+        (1..<databases).contains(number)
+      else { return [name[...]] }
+      return [name[...], name[..<dash]]
+    }
+    return first == second || candidates(first).contains(where: candidates(second).contains)
+  }
 
   package nonisolated func name(of database: Int) -> String {
     database == 0 ? keyspace : "\(keyspace)-\(database)"

@@ -127,6 +127,10 @@ struct ChangeFeed: Sendable {
         _ = partitions[partition].sealed.popFirst()
         raiseHorizon(of: partition, to: chunk.lastIndex)
         bytes -= chunk.bytes
+        for header in chunk.headers where header.kind == .message {
+          let highest = partitions[partition].evictedPublisher ?? header.keyspace
+          partitions[partition].evictedPublisher = max(highest, header.keyspace)
+        }
       }
     }
   }

@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVCommand
+internal import KVWire
 
 /// Consecutive whole entries of one partition. Keys and values are copied into one buffer, because
 /// a `Change` can keep a much larger frame or log batch alive.
@@ -96,8 +97,17 @@ struct PartitionFeed: Sendable {
   var sealed = RingQueue<FeedChunk>(limit: .max)
   var open = FeedChunk()
   var revisions = FeedRevisions()
+  /// The highest keyspace of which a message has been evicted.
+  var evictedPublisher: KeyspaceID?
 
   var chunkCount: Int { sealed.count + (open.headers.isEmpty ? 0 : 1) }
+
+  /// Whether changes after the cursor are missing. A poll for messages with the cursor 0 asks for
+  /// all that the feed has of a new keyspace, whose first log index the client cannot know.
+  func hasGap(after cursor: LogIndex, for request: WatchRequest) -> Bool {
+    guard cursor == .zero, request.content == .messages else { return cursor < horizon }
+    return evictedPublisher.map { $0 >= request.keyspace } ?? false
+  }
 
   func chunk(_ position: Int) -> FeedChunk { position < sealed.count ? sealed[position] : open }
 

@@ -37,7 +37,7 @@ struct ReplyBuilder {
       let needed = mark?.index ?? (request.hasMarks ? cursor.after : .zero)
       if replicas[at]?.isAvailable != true || needed > feed.partitions[at].applied {
         part.status = .unavailable
-      } else if cursor.after < feed.partitions[at].horizon, !skipsGaps {
+      } else if feed.partitions[at].hasGap(after: cursor.after, for: request), !skipsGaps {
         part.status = .tooOld
       } else if let mark, mark.index >= feed.partitions[at].horizon,
         feed.partitions[at].marks.value(at: mark.index) != mark.value

@@ -26,7 +26,9 @@ final class FrontEnds: Sendable {
   /// A node needs this even without a Redis port, because other nodes' ports send it their calls.
   var jobs: RedisJobRunner {
     RedisJobRunner(scripts: lua) { [frontEnd, redisPeers] channel, keyspace in
-      frontEnd.name(of: keyspace).map { redisPeers.receivers(of: channel, keyspace: $0) } ?? 0
+      guard let name = frontEnd.name(of: keyspace) else { return 0 }
+      return redisPeers.receivers(
+        of: channel, keyspace: name, policy: frontEnd.localNode.accessPolicy())
     }
   }
   private let redisPeers = RedisPeers()
@@ -120,6 +122,7 @@ final class FrontEnds: Sendable {
     node.etcdURLs = { ownURLs + server.peerEtcdURLs }
     node.local.hasCertificate = configuration.tls != nil
     node.local.livenessProblem = { server.health.notLive.first?.message }
+    node.local.accessPolicy = { server.accessPolicy }
     node.local.redisNodes = { server.redisNodes }
     node.local.state = { await server.state() }
     redisPeers.start { [id = node.id] topic, payload, peer in

@@ -108,8 +108,21 @@ import Testing
     }
   }
 
+  @Test func anOpenPortAcceptsOnlyExistingTokens() async throws {
+    let fixture = try RedisFixture()
+    fixture.setUsers(["ann"], .off)
+    let client = try fixture.connect()
+    for command in ["AUTH wrong", "AUTH ''", "AUTH default wrong", "HELLO 3 AUTH ann wrong"] {
+      let replies = try await client.call(command, "PING")
+      #expect(replies[0].hasPrefix("-WRONGPASS authentication is off") && replies[1] == "+PONG")
+    }
+    #expect(try await client.call("AUTH bob ann-token")[0].hasPrefix("-WRONGPASS "))
+    #expect(try await client.call("AUTH ann ann-token") == ["+OK"])
+  }
+
   @Test func anOpenConnectionFollowsChangesOfTheUsers() async throws {
     let fixture = try RedisFixture()
+    fixture.setUsers(["ann"], .off)
     let prepared = try fixture.connect()
     let anonymous = try fixture.connect()
     #expect(try await prepared.call("AUTH ann-token") == ["+OK"])

@@ -42,7 +42,7 @@ private final class TwoNodes {
   }
 
   func receivers(_ name: String) -> [Int] {
-    nodes.map { $0.receivers(of: Bytes(name), keyspace: "k") }
+    nodes.map { $0.receivers(of: Bytes(name), keyspace: "k", policy: nil) }
   }
 
   var isAcknowledged: Bool { nodes[0].own.withLock { $0.isAcknowledged($0.lastChange) } }
@@ -58,7 +58,8 @@ struct RedisPeersTests {
     pair.deliverAll()
     for _ in 0..<10 { pair.tick() }
     #expect(pair.receivers("news") == [3, 3])
-    #expect(pair.nodes[1].receivers(of: "news", keyspace: "other") == 0)
+    #expect(pair.nodes[1].receivers(of: "news", keyspace: "other", policy: nil) == 0)
+    #expect(pair.nodes[1].receivers(of: "news", keyspace: "k-15", policy: nil) == 3)
     let fields = pair.nodes[1].subscriptions.withLock { $0.statistics }
     #expect(fields == ["pubsub_channels:1", "pubsub_patterns:1"])
   }

@@ -46,6 +46,22 @@ import Testing
     #expect(try bench.read(after: [5])[0].changes.map(\.key) == (isFollowedByEntry ? ["b"] : []))
   }
 
+  @Test func theMessagesOfANewKeyspaceNeedNoCursor() throws {
+    var bench = WatchBench(feedBytes: 16 << 10)
+    func evictAll() {
+      for _ in 0..<200 {
+        bench.put("key", bytes: 300)
+        bench.turn()
+      }
+    }
+    evictAll()
+    bench.put("channel", kind: .message)
+    bench.content = .messages
+    #expect(try bench.read()[0].changes.map(\.key) == ["channel"])
+    evictAll()
+    #expect(try bench.read()[0].status == .tooOld)
+  }
+
   @Test func entriesThatANewReplicaAppliesAgainAreIgnored() throws {
     var bench = WatchBench()
     let first = bench.put("a")

@@ -9,9 +9,9 @@ package struct CountKey: Hashable, Sendable {
   static let clients = CountKey(kind: .clients, keyspace: "", user: "", name: Bytes())
 
   let kind: Kind
-  /// Nodes can give the same keyspace different database numbers.
+  /// The subscriber's database. Nodes can give the same keyspace different numbers.
   let keyspace: String
-  var user: String
+  let user: String
   let name: Bytes
 
   /// The encoded size of the key and its count.

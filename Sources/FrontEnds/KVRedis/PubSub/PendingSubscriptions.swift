@@ -8,12 +8,11 @@ internal import KVRedisStore
 ///
 /// Many clients publish on another connection without waiting for the confirmation. A subscription
 /// starts after a read, which such a message could overtake. A command that can publish therefore
-/// waits for the earlier subscriptions in its database. The wait is limited from the arrival of the
-/// subscription, so that one that is stuck or throttled delays other commands only at first.
+/// waits for the earlier subscriptions. The wait is limited from the arrival of the subscription,
+/// so that one that is stuck or throttled delays other commands only at first.
 final class PendingSubscriptions: Sendable {
   private struct Command {
     let user: String
-    let database: Int
     let received: ContinuousClock.Instant
   }
 
@@ -33,7 +32,7 @@ final class PendingSubscriptions: Sendable {
 
   /// Returns the ticket for `remove`.
   func add(for caller: Caller, received: ContinuousClock.Instant) -> Int {
-    let command = Command(user: caller.user.name, database: caller.database, received: received)
+    let command = Command(user: caller.user.name, received: received)
     return state.withLock {
       $0.lastTicket += 1
       $0.commands[$0.lastTicket] = command
@@ -68,7 +67,7 @@ final class PendingSubscriptions: Sendable {
     let now = ContinuousClock.now
     return state.withLock {
       $0.commands.values.contains { command in
-        guard command.database == caller.database, command.received <= cutoff else { return false }
+        guard command.received <= cutoff else { return false }
         let waited = now - min(command.received, start)
         let isOwn = command.user == caller.user.name
         return waited < (isOwn ? limits.ownSubscriptionWait : limits.otherSubscriptionWait)

@@ -51,7 +51,9 @@ struct Publisher {
     if let count = known[channel] { return count }
     guard connection.isOpen else { return 0 }
     return await table.subscriptions.pacer.run(for: caller.user.name) {
-      table.directory.peers.receivers(of: channel, keyspace: table.store.name(of: caller.database))
+      table.directory.peers.receivers(
+        of: channel, keyspace: table.store.name(of: caller.database),
+        policy: table.frontEnd.localNode.accessPolicy())
     }
   }
 }

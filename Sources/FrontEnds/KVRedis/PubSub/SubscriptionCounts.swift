@@ -1,8 +1,10 @@
+internal import KVAccess
 internal import KVBase
 internal import KVFrontEnd
 internal import KVLoop
 internal import KVRESP
 internal import KVRedisCommands
+internal import KVRedisStore
 
 /// Counts the subscriptions of the cluster, for `PUBLISH`, `PUBSUB` and `INFO`.
 struct SubscriptionCounts: Sendable {
@@ -18,9 +20,9 @@ struct SubscriptionCounts: Sendable {
   }
 
   private var owners: [Owner: Names] = [:]
-  /// The sums over all users.
-  private var channels: [CountKey: Int] = [:]
-  private var patterns: [CountKey: Int] = [:]
+  /// The sums over all users and databases.
+  private var channels: [Bytes: Int] = [:]
+  private var patterns: [Bytes: Int] = [:]
   private(set) var clients = 0
 
   /// The fields of `INFO stats`.
@@ -31,15 +33,13 @@ struct SubscriptionCounts: Sendable {
   mutating func count(_ key: CountKey, by amount: Int) {
     let owner = Owner(user: key.user, keyspace: key.keyspace)
     var names = owners.removeValue(forKey: owner) ?? Names()
-    var sum = key
-    sum.user = ""
     switch key.kind {
     case .clients: clients += amount
     case .channel:
-      channels.adjust(sum, by: amount)
+      channels.adjust(key.name, by: amount)
       names.channels.adjust(key.name, by: amount)
     case .pattern:
-      patterns.adjust(sum, by: amount)
+      patterns.adjust(key.name, by: amount)
       names.patterns.adjust(key.name, by: amount)
       let exists = names.patterns[key.name] != nil
       exists ? names.matcher.insert(key.name) : names.matcher.remove(key.name)
@@ -48,10 +48,16 @@ struct SubscriptionCounts: Sendable {
   }
 
   /// The result counts the receivers of the channel. Matching can be slow, so it needs no lock.
-  func counter(for channel: Bytes, keyspace: String) -> @Sendable () -> Int {
+  /// A subscriber in another database counts if its user may read the channel in `keyspace`.
+  func counter(for channel: Bytes, keyspace: String, policy: AccessPolicy?) -> @Sendable () -> Int {
     var direct = 0
     var sets: [(matcher: GlobSet, counts: [Bytes: Int])] = []
-    for (owner, names) in owners where owner.keyspace == keyspace {
+    for (owner, names) in owners where names.channels[channel] != nil || !names.patterns.isEmpty {
+      guard
+        owner.keyspace == keyspace
+          || RedisStore.areDatabasesOfOnePort(owner.keyspace, keyspace)
+            && policy?.allows(owner.user, toRead: channel, in: keyspace) != false
+      else { continue }
       direct += names.channels[channel] ?? 0
       if !names.patterns.isEmpty { sets.append((names.matcher, names.patterns)) }
     }
@@ -65,7 +71,8 @@ struct SubscriptionCounts: Sendable {
   /// A user sees only its own subscriptions, unless it may monitor.
   func visible(to user: FrontEndUser, keyspace: String) -> VisibleSubscriptions {
     let names = owners.filter {
-      $0.key.keyspace == keyspace && (user.mayMonitor || $0.key.user == user.name)
+      (user.mayMonitor || $0.key.user == user.name)
+        && RedisStore.areDatabasesOfOnePort($0.key.keyspace, keyspace)
     }.values
     return VisibleSubscriptions(channels: names.map(\.channels), patterns: names.map(\.patterns))
   }

@@ -35,8 +35,8 @@ final class Subscription {
   }
 }
 
-/// The subscriptions of a loop. Those of one user in one database share a feed of all messages that
-/// the user's grant covers, so a subscription costs one read and no watch of its own.
+/// The subscriptions of a loop. Those of one user in one database share the feeds of all messages
+/// that the user's grant covers, so a subscription costs reads and no watch of its own.
 final class Subscriptions {
   /// The encoding of a message up to its channel. The rest is the same for all receivers.
   struct Head {
@@ -55,7 +55,7 @@ final class Subscriptions {
   final class Stream {
     fileprivate let scope: KeyFeed.Scope
     fileprivate let user: String
-    fileprivate var feed: KeyFeed?
+    fileprivate var feeds: ChannelFeeds?
     fileprivate var channels: [Bytes: Receivers] = [:]
     fileprivate var patterns: [Bytes: Receivers] = [:]
     fileprivate var matcher = GlobSet()
@@ -70,6 +70,8 @@ final class Subscriptions {
 
   /// A stream ends when it has had no subscription for this long, which exceeds any command's time.
   private static var linger: TimeAmount { .seconds(10) }
+  /// A stream notices a new database or grant within this time.
+  private static var updateInterval: TimeAmount { .milliseconds(200) }
 
   private let frontEnd: FrontEnd
   private let store: RedisStore
@@ -104,6 +106,7 @@ final class Subscriptions {
       arePatterns ? names.map { GlobPattern($0).literalPrefix } : names
     }
     let readable = try await store.readablePrefixes(for: caller)
+    var byPrefix: [Bytes: Stream] = [:]
     var streams: [Stream] = []
     for (name, given) in zip(covered, names) {
       guard let prefix = readable.filter(name.hasPrefix).min() else {
@@ -111,11 +114,22 @@ final class Subscriptions {
           "NOPERM permission denied: the user '\(caller.user.name)' may not read the channel"
             + " '\(given.excerpt())'; 'kvctl whoami' lists the user's roles and grants")
       }
-      streams.append(await started(prefix, for: caller))
+      let stream =
+        if let known = byPrefix[prefix] { known } else {
+          await started(prefix, for: caller)
+        }
+      byPrefix[prefix] = stream
+      streams.append(stream)
     }
     var start = known ?? Subscription.Start()
     start.indexes = try await store.positions(
       of: covered, arePrefixes: arePatterns, known: start.indexes, for: caller)
+    for source in Set(byPrefix.values.flatMap { $0.feeds.map { Array($0.sources) } ?? [] }) {
+      start.indexes = try await store.positions(
+        of: covered.compactMap { source.overlap(with: $0, isPrefix: arePatterns) },
+        arePrefixes: arePatterns, in: (source.database, source.keyspace), known: start.indexes,
+        for: caller)
+    }
     return zip(names, streams).map {
       Subscription($0.detached(), isPattern: arePatterns, in: $1, of: session, start: start)
     }
@@ -123,7 +137,7 @@ final class Subscriptions {
 
   /// Throws unless the subscriptions of one command can be activated now.
   func admit(_ prepared: [Subscription]) throws(CommandError) {
-    guard prepared.allSatisfy({ $0.stream.feed?.hasStarted == true }) else {
+    guard prepared.allSatisfy({ $0.stream.feeds?.haveStarted == true }) else {
       throw CommandError("TRYAGAIN the cluster cannot serve the subscription now")
     }
     let names = prepared.map(\.name)
@@ -137,16 +151,16 @@ final class Subscriptions {
     let scope = KeyFeed.Scope(token: caller.user.token, database: caller.database, name: prefix)
     let stream = streams[scope] ?? Stream(scope, user: caller.user.name)
     stream.lastUse = SystemClock.instant()
-    if stream.feed == nil, let client = try? frontEnd.client(for: caller.user, on: store.loop) {
-      streams[scope] = stream
-      stream.feed = KeyFeed(
-        .messages, in: KeyRange(from: prefix, to: KeyOrder.end(ofPrefix: prefix)),
-        keyspace: store.name(of: caller.database), client: client
-      ) { [weak self, weak stream] event in if let stream { self?.handle(event, of: stream) } }
+    if stream.feeds == nil {
+      stream.feeds = ChannelFeeds(scope, user: caller.user, frontEnd: frontEnd, store: store) {
+        [weak self, weak stream] event in if let stream { self?.handle(event, of: stream) }
+      }
       if timer == nil { timer = LoopTimer(loop: store.loop) { [weak self] in self?.sweep() } }
-      timer?.start(after: Self.linger)
+      if streams.isEmpty { timer?.start(after: Self.updateInterval) }
+      if stream.feeds != nil { streams[scope] = stream }
     }
-    await suspendTask(if: stream.feed?.hasStarted == false) { stream.awaitingStart.append($0) }
+    stream.feeds?.update()
+    await suspendTask(if: stream.feeds?.areStarting == true) { stream.awaitingStart.append($0) }
     return stream
   }
 
@@ -197,17 +211,21 @@ final class Subscriptions {
     for stream in streams.values where stream.channels.isEmpty && stream.patterns.isEmpty {
       if stream.lastUse <= idle { handle(.failed, of: stream) }
     }
-    if !streams.isEmpty { timer?.start(after: Self.linger) }
+    for stream in streams.values { stream.feeds?.update() }
+    if !streams.isEmpty { timer?.start(after: Self.updateInterval) }
   }
 
   // MARK: Messages
 
-  private func handle(_ event: KeyFeed.Event, of stream: Stream) {
+  private func handle(_ event: ChannelFeeds.Event, of stream: Stream) {
     switch event {
-    case .started: break
-    case .items(let items): for item in items where item.kind == .put { deliver(item, in: stream) }
+    case .attemptEnded(let hasFailed):
+      guard hasFailed || stream.feeds?.areStarting != true else { return }
+    case .items(let items):
+      for item in items where item.kind == .put { deliver(item, in: stream) }
+      return
     case .failed:
-      stream.feed = nil
+      stream.feeds = nil
       streams[stream.scope] = nil
       // Only a closed connection tells a client that it may have missed a message.
       let all = [stream.patterns.values, stream.channels.values].joined().flatMap(\.values)

@@ -44,7 +44,7 @@ struct WatchBench {
   /// Applies one entry that puts the keys.
   @discardableResult mutating func put(
     _ keys: Bytes..., in partition: Int = 0, keyspace: KeyspaceID = .default, bytes: Int = 1,
-    gaps: [KeyspaceID] = []
+    gaps: [KeyspaceID] = [], kind: Change.Kind = .put
   ) -> ApplyResult {
     let index = applied[partition].next
     var result = ApplyResult(
@@ -52,7 +52,7 @@ struct WatchBench {
       index: index, term: Term(1), results: [.done], digest: 0, meta: nil)
     let value = Bytes(Array(repeating: UInt8(truncatingIfNeeded: index.rawValue), count: bytes))
     result.changes = keys.map {
-      Change(.put, index: index, version: index + 100, keyspace: keyspace, key: $0, value: value)
+      Change(kind, index: index, version: index + 100, keyspace: keyspace, key: $0, value: value)
     }
     for at in keys.indices where content != .changes {
       let stamp = RevisionStamp().written(at: Revision(Int64(index.rawValue) + 10), lease: 0)
