@@ -292,11 +292,13 @@ package struct AccessGate: Sendable {
     return deny(.sagaRead, to: client, now: now, &outputs)
   }
 
-  package func report(_ query: AccessQuery, for connection: ConnectionID) -> AccessReport {
-    let principal = clients[connection]?.principal
-    return AccessReport(
+  package func report(_ query: AccessQuery, for caller: Caller, isSaving: Bool) -> AccessReport {
+    let principal = clients[caller.connection]?.principal
+    var report = AccessReport(
       epoch: map.epoch, mode: settings.mode, caller: principal?.name ?? "",
       table: query == .everyone ? policy.table : policy.table(of: principal))
+    report.isSaving = isSaving
+    return report
   }
 
   package func usageRights(of connection: ConnectionID) -> UsageRights {

@@ -246,8 +246,7 @@ package struct NodeCore: Sendable {
     let isTransaction = OlderClients.isTransaction(request.body)
     if worker.restrictsOlderClients || isTransaction,
       case let version = host.newestVersion(of: caller.connection),
-      version < .third || version < .fourth && isTransaction
-        || version < .sixth && request.method == .backup,
+      version < (request.method == .backup ? .sixth : isTransaction ? .fourth : .third),
       let failure = OlderClients.refusal(of: request, from: version, host.map)
     {
       return failure
@@ -284,9 +283,7 @@ package struct NodeCore: Sendable {
     case .admin(.compact(let id)):
       reply = .admin(.compaction(compactions.request(id, host.gauges.compactions)))
     case .admin(.access(let query)):
-      var report: AccessReport = gate.report(query, for: caller.connection)
-      report.isSaving = host.isSavingAccessTable
-      reply = .admin(.access(report))
+      reply = .admin(.access(gate.report(query, for: caller, isSaving: host.isSavingAccessTable)))
     case .admin(.usage(let query)):
       return outputs.usage.append(usage(query, for: caller, now: now.instant))
     case .admin(.repair), .admin(.verify), .admin(.backup), .admin(.restore), .read, .mutate,
