@@ -38,7 +38,8 @@ def native(cluster: Cluster, user: Credentials) -> Client:
     log = pipe.with_suffix(".log")
     os.mkfifo(pipe)
     lines = cluster.enter_context(open(pipe, "r+b", buffering=0))  # noqa: SIM115
-    flags = ["--format", "jsonl", "--parallel", 1, "--keyspace", "orders"]
+    # Without --allow-loss, the import holds each record until it has read the next one.
+    flags = ["--format", "jsonl", "--parallel", 1, "--keyspace", "orders", "--allow-loss"]
     with open(log, "wb") as output:
         command = cluster.kvctl.using(user=user).command("import", pipe, *flags)
         cluster.enter_context(started(command, output.fileno(), output.fileno()))

@@ -11,6 +11,7 @@ import KVRedisCommands
 import KVRestore
 import KVServer
 import KVTLS
+internal import KVText
 
 /// The first node of the cluster that `kvnode recover` creates.
 struct RecoveredNode: Sendable {
@@ -102,7 +103,7 @@ struct RecoveredNode: Sendable {
   /// Runs the node until it has restored `backup`, and prints the next steps.
   func restore(_ backup: String, _ map: ClusterMap) throws {
     let shape = ["--partitions", "\(map.partitions)", "--replication", "\(map.replication)"]
-    func line(_ words: [String]) -> String { words.map(Settings.quoted).joined(separator: " ") }
+    func line(_ words: [String]) -> String { words.map(\.shellWord).joined(separator: " ") }
     let start = line(["kvnode"] + flags)
     var configuration = try Self.configuration(localFlags)
     // As a flag, a replication factor above the number of `--peers` would be refused.
@@ -139,7 +140,7 @@ struct RecoveredNode: Sendable {
       The new cluster is ready. Start its first node:
         \(start)
       It holds the only replica of each partition. Add further nodes, each with an empty directory:
-        kvnode --id ID --listen HOST:PORT --data-dir DIR\(security) --join \(address)
+        kvnode --id ID --listen HOST:PORT --data-dir DIR\(security) --join \(address.shellWord)
 
       """)
   }

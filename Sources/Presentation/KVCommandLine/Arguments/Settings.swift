@@ -151,9 +151,6 @@ extension Settings {
     }
     return Shell.command(command, positionals, flags: added.map(\.shellWord) + flags)
   }
-
-  /// Quotes `word` if necessary, so that a shell reads it as a single argument.
-  package static func quoted(_ word: String) -> String { word.shellWord }
 }
 
 /// Typed access to settings. Asking for a flag that the command does not declare is a programming
