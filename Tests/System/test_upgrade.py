@@ -343,11 +343,6 @@ class Upgrade:
         self.workload.check()
         print(f"client sessions: each of {self.sessions.count} took effect once")
         print(self.cluster.kvctl.run("verify"), end="")
-        if offers(self.old, "backup create"):
-            for name, programs in {"old": self.old, "new": self.new}.items():
-                backup = self.cluster.folder / f"backup-{name}"
-                self.cluster.kvctl.using(programs=programs).run("backup", "create", backup)
-                run(self.old / "kvctl", "backup", "verify", backup)
         print(f"no call failed: {dict(self.workload.calls)}")
 
     def upgrade_offline(self) -> None:
@@ -409,7 +404,16 @@ class Upgrade:
         is_raised = status["cluster_version"] == status["newest_version"] and not status["held"]
         assert is_raised, f"finalize did not raise the cluster version: {status}"
         self.check_transaction(status["cluster_version"])
+        self.check_backups()
         self.workload.advance()
+
+    def check_backups(self) -> None:
+        """The earlier kvctl takes and verifies backups until the cluster has revocations."""
+        if offers(self.old, "backup create"):
+            for name, programs in {"old": self.old, "new": self.new}.items():
+                backup = self.cluster.folder / f"backup-{name}"
+                self.cluster.kvctl.using(programs=programs).run("backup", "create", backup)
+                run(self.old / "kvctl", "backup", "verify", backup)
 
     @contextmanager
     def stopped(self, node: int, programs: Path, *flags: object) -> Iterator[None]:
@@ -452,7 +456,18 @@ class Upgrade:
         for member in self.cluster.kvctl.json("members")[len(self.cluster.ids) :]:
             assert member["incarnation"] is None, f"the old build joined: {member}"
             self.cluster.kvctl.json("members", "remove", member["id"])
+            if offers(self.old, "backup create"):
+                self.expect_refused_backup()
         self.cluster.wait_ready()
+
+    def expect_refused_backup(self) -> None:
+        """A backup by the earlier kvctl would omit the revocation of a removed node."""
+        kvctl, backup = self.cluster.kvctl, self.cluster.folder / "backup-after-removal"
+        kvctl.run("moves", "--wait", "2m")
+        code, _, errors = kvctl.using(programs=self.old).attempt("backup", "create", backup)
+        assert code != 0 and "upgrade the client" in errors, errors
+        kvctl.run("backup", "create", backup)
+        run(self.new / "kvctl", "backup", "verify", backup)
 
 
 @contextmanager
