@@ -17,6 +17,10 @@ struct JoinCluster: Sendable {
   /// How long to wait for the cluster to assign the node a replica of the meta group.
   private static let joinTimeout = Duration.seconds(30)
 
+  static let revokedCertificate: String =
+    "this node's certificate was revoked when a node with its id was removed from the cluster:"
+    + " issue a new one with 'kvctl certs renew'"
+
   /// The `HOST:PORT` of one or more nodes of the cluster.
   let contacts: [String]
   let member: MemberRecord
@@ -27,6 +31,7 @@ struct JoinCluster: Sendable {
   let token: AccessToken?
   /// See `SecuritySettings.demandsCredentials`.
   var demandsCredentials = false
+  var certificate: CertificateIdentity?
 
   /// The contacts as they appear in messages.
   var contact: String { contacts.joined(separator: ", ") }
@@ -36,9 +41,10 @@ struct JoinCluster: Sendable {
   func prepare(_ configuration: inout ServerConfiguration) throws(Problem) {
     let answer = Locked<Result<ClusterMap, Problem>?>(nil)
     let done = DispatchSemaphore(value: 0)
-    let join = self
+    var join = self
+    join.certificate = configuration.tls?.identity
     let security = Client.Security(tls: configuration.outboundTLS, token: token)
-    Task.detached {
+    Task.detached { [join] in
       let found = await join.map(as: security)
       answer.withLock { $0 = found }
       done.signal()
@@ -97,12 +103,16 @@ struct JoinCluster: Sendable {
     return max(report.epoch, later.epoch)
   }
 
-  /// Returns why the node must not become a member, if it would lock out the cluster's clients.
+  /// Returns why the node must not become a member: its peers would refuse it, or it would lock out
+  /// the cluster's clients.
   private func lockout(_ perform: Perform) async -> Problem? {
-    guard demandsCredentials else { return nil }
-    let outcome = await perform(.access(nil, .caller))
+    guard demandsCredentials || certificate != nil else { return nil }
+    let outcome = await perform(.access(nil, .everyone))
     guard case .access(let report) = outcome else { return Self.problem(KVError(outcome)) }
-    guard !report.table.isEnabled else { return nil }
+    if let certificate, report.table.revocations.contains(certificate) {
+      return Problem(description: Self.revokedCertificate)
+    }
+    guard demandsCredentials, !report.table.isEnabled else { return nil }
     return Problem(
       description:
         "the TLS mode require demands credentials, but authentication is off in that cluster, so "

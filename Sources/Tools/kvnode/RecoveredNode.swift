@@ -92,7 +92,12 @@ struct RecoveredNode: Sendable {
   }
 
   /// Throws if the node would serve data without the authentication that protected it.
-  func check(protects old: AccessTable) throws(UsageError) {
+  func check(protects old: AccessTable) throws {
+    var configuration = try Self.configuration(localFlags)
+    try configuration.loadCertificates { _ in }
+    if let own: CertificateIdentity = configuration.tls?.identity, old.revocations.contains(own) {
+      throw UsageError(JoinCluster.revokedCertificate)
+    }
     guard old.isEnabled, certificateFlags.isEmpty else { return }
     throw UsageError(
       "the old cluster required authentication, so the recovered node needs certificates: add"
@@ -188,8 +193,10 @@ struct RecoveredNode: Sendable {
     let timeout = TimeAmount(Self.timeout)
     func restore() async throws -> RestoredUsers {
       try await client.operate {
-        try await Restorer(host: $0, source: source, timeout: timeout, keepsTokens: keepsTokens)
-          .run(versionWait: timeout)
+        var restorer = Restorer(
+          host: $0, source: source, timeout: timeout, keepsTokens: keepsTokens)
+        restorer.callerCertificate = tls?.identity
+        return try await restorer.run(versionWait: timeout)
       }
     }
     do {

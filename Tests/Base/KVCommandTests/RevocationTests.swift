@@ -78,12 +78,13 @@ import Testing
     #expect(!isRevoked("admin", issued: 0) && !isRevoked("kvnode-1", issued: 0))
   }
 
-  @Test mutating func aRestoreKeepsTheRevocationsOfBothClustersAndSparesMembers() {
+  @Test mutating func aRestoreKeepsTheRevocationsOfBothClustersExceptForExemptedNames() {
     remove(user: "ann", at: 100)
     remove(user: "bob", at: 100)
     remove(node: 3, at: 100)
     remove(node: 4, at: 100)
-    let backup = map.forBackup
+    var backup = map.forBackup
+    backup.access.revocations.exempt("kvnode-3")
     #expect(backup.version == .sixth && backup.access.requiredVersion == .sixth)
     self = Self()
     map.members.append(Self.member(3))

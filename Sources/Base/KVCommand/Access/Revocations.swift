@@ -26,18 +26,17 @@ package struct Revocations: Hashable, Sendable {
     evict(inUse: inUse)
   }
 
-  /// Adds the revocations of a backup. They spare this cluster's members, which would otherwise be
-  /// cut off in the middle of the restore.
-  mutating func merge(_ other: Revocations, members: [String], users: [String]) {
+  /// Makes all certificates of the name valid.
+  package mutating func exempt(_ commonName: String) { times[commonName] = 0 }
+
+  /// Adds the revocations of a backup.
+  mutating func merge(_ other: Revocations, inUse: [String]) {
     let own: Revocations = self
     for name in own.times.keys.sorted() + other.times.keys.sorted() {
       times[name] = max(own.time(of: name), other.time(of: name))
     }
     horizon = max(own.horizon, other.horizon)
-    for name in members where time(of: name) != own.time(of: name) {
-      times[name] = own.time(of: name)
-    }
-    evict(inUse: members + users)
+    evict(inUse: inUse)
   }
 
   private mutating func evict(inUse: [String]) {
@@ -89,6 +88,6 @@ extension ClusterMap {
   }
 
   mutating func restoreRevocations(_ restored: Revocations) {
-    access.revocations.merge(restored, members: memberNames, users: access.users.map(\.name))
+    access.revocations.merge(restored, inUse: memberNames + access.users.map(\.name))
   }
 }

@@ -85,12 +85,11 @@ package struct Restorer: Sendable {
   }
 
   /// Throws if installing the backup's users would lock the caller out, or cost a user a role.
-  private func checkUsers(_ restored: AccessTable, into target: AccessTable, _ map: ClusterMap)
+  private func checkUsers(_ restored: AccessTable, into target: AccessTable)
     throws(OperatorError)
   {
-    if let caller: CertificateIdentity = callerCertificate, target.isEnabled,
-      restored.revocations.contains(caller),
-      !map.members.contains(where: { caller.subject == .node($0.node) })
+    if let caller: CertificateIdentity = callerCertificate, restored.revocations.contains(caller),
+      target.isEnabled
     {
       throw .failed(
         .failedPrecondition,
@@ -124,6 +123,12 @@ package struct Restorer: Sendable {
       of: backup.manifest, to: map, isForced: run.forcesConversion,
       keepsSagas: try await canKeepSagas(of: backup, in: map))
     var access = RestoredUsers.table(from: backup.manifest.map.access, keepsTokens: keepsTokens)
+    // The age of another member's certificate is unknown, and revoking it would end the restore.
+    let exempted: [String] = map.members.map { CertificateSubject.node($0.node).commonName }.filter
+    {
+      $0 != callerCertificate?.commonName && access.revocations.time(of: $0) != 0
+    }
+    for name in exempted { access.revocations.exempt(name) }
     if let conversion { access.moveGrants { conversion.byOldID[$0]?.id } }
     if conversion?.keepsSagas == false {
       try backup.checkConversion(
@@ -131,9 +136,10 @@ package struct Restorer: Sendable {
         host: cluster.host)
     }
     let isInstalled = map.restore?.stage == .loading || map.restore?.stage == .resuming
-    let users = RestoredUsers(access, into: target.table, isInstalled: isInstalled)
+    var users = RestoredUsers(access, into: target.table, isInstalled: isInstalled)
+    if target.table.isEnabled { users.exemptedNodes = exempted }
     if map.restore == nil {
-      try checkUsers(access, into: target.table, map)
+      try checkUsers(access, into: target.table)
       let step = backup.manifest.startStep(
         highestVersion: backup.highestVersion, wallMilliseconds: cluster.host.now.wallMilliseconds,
         as: conversion?.backupID)
