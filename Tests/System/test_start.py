@@ -139,7 +139,9 @@ def test_an_export_by_root_leaves_the_files_to_the_node(programs, port):
         cluster.start_all("--mode", "ap").stop_node(1)
         run("chown", "-R", "12345", cluster.folder)
         export = [programs / "kvnode", "export", "--id", 1, "--data-dir", cluster.data(1).name]
-        run("env", "-C", cluster.folder, *export)
+        (cluster.folder / "private").mkdir(0o700)
+        run("env", "-C", cluster.folder, *export, "private/left.jsonl")
+        assert (cluster.folder / "private/left.jsonl").stat().st_uid == 0
         assert {path.stat().st_uid for path in cluster.data(1).rglob("*")} == {12345}
 
 

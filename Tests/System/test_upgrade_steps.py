@@ -67,16 +67,15 @@ def files(cluster, node):
     return {path: (path.stat().st_mode, path.is_file() and path.read_bytes()) for path in paths}
 
 
-def upgrade_nodes(upgrade, advice, step, is_known_in_advance=True):
+def upgrade_nodes(upgrade, advice, step):
     """`step` prepares a node for the new build, and returns its further flags."""
     cluster = upgrade.cluster
     upgrade.workload.prepare(upgrade.old)
     with upgrade.workload.running({"old": upgrade.old, "new": upgrade.new}):
         for node in cluster.ids:
             check = [*cluster.command(node), "config", "--check"]
-            if is_known_in_advance:
-                code, _, errors = attempt(*check)
-                assert code == 1 and advice in errors, errors
+            code, _, errors = attempt(*check)
+            assert code == 1 and advice in errors, errors
             note(f"starting the new build on node {node} without its step")
             with upgrade.stopped(node, upgrade.old):
                 before = files(cluster, node)
@@ -124,4 +123,4 @@ def test_tls_without_authentication(programs, port, is_short, old_programs):
         upgrade = Upgrade(cluster, old_programs, is_short)
         upgrade.start_old()
         cluster.kvctl.using(programs=old_programs).run("auth", "disable")
-        upgrade_nodes(upgrade, "auth enable", lambda _: ["--insecure"], is_known_in_advance=False)
+        upgrade_nodes(upgrade, "auth enable", lambda _: ["--insecure"])

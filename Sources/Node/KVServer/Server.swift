@@ -121,17 +121,33 @@ package final class Server: Sendable {
   {
     let listen = try ListenAddress.find(
       configuration.listen, timeout: configuration.listenNameTimeout, log: log)
-    try checkSafety(configuration, listen: listen)
+    try checkPort(configuration, listen: listen)
+    try StoredCluster.peek(in: configuration.dataDirectory)?.check(configuration)
     return listen
   }
 
   /// Throws if a start would be refused as unsafe. Another process may be using the data directory.
-  package static func checkSafety(_ configuration: ServerConfiguration, listen: HostPort) throws {
+  ///
+  /// - Returns: `false` if the settings could not be compared with the node's cluster.
+  package static func checkSafety(_ configuration: ServerConfiguration, listen: HostPort) throws
+    -> Bool
+  {
+    try checkPort(configuration, listen: listen)
+    let path: String = configuration.dataDirectory
+    guard let cluster = StoredCluster.peek(in: path, mayBeOutdated: true),
+      cluster.map.isBootstrapped
+    else {
+      return !Files.exists(path + "/state")
+    }
+    try cluster.check(configuration)
+    return true
+  }
+
+  private static func checkPort(_ configuration: ServerConfiguration, listen: HostPort) throws {
     try RocksLibrary.check()
     let plaintext = PlaintextRule(configuration)
     try plaintext.check("the node's port", on: listen)
     try plaintext.checkPeers()
-    try StoredCluster.peek(in: configuration.dataDirectory)?.check(configuration)
   }
 
   /// Checks that a new node could use the listen address, the data directory and the audit log,

@@ -34,16 +34,18 @@ enum ExportCommand {
     }
     do {
       var output = try ExportFile.open(settings.positionals.first ?? "-")
-      var records = try UnstableRecords(
-        directory: settings.text("data-dir") ?? "./kvnode-\(id)", node: NodeID(id),
-        keyspace: settings.text("keyspace") ?? "default")
+      let directory: String = settings.text("data-dir") ?? "./kvnode-\(id)"
       var count = 0
-      while let page = try records.next() {
-        for (key, values) in page {
-          let deletion: JSON = .object(JSON.members("key", key) + [.init("deleted", .bool(true))])
-          let lines: [JSON] = values.isEmpty ? [deletion] : values.map { json(key, $0) }
-          for line in lines { try output.write(line: Array(line.line.utf8)) }
-          count += lines.count
+      try UnstableRecords.asOwner(of: directory) {
+        var records = try UnstableRecords(
+          directory: directory, node: NodeID(id), keyspace: settings.text("keyspace") ?? "default")
+        while let page = try records.next() {
+          for (key, values) in page {
+            let deletion: JSON = .object(JSON.members("key", key) + [.init("deleted", .bool(true))])
+            let lines: [JSON] = values.isEmpty ? [deletion] : values.map { json(key, $0) }
+            for line in lines { try output.write(line: Array(line.line.utf8)) }
+            count += lines.count
+          }
         }
       }
       try output.commit()

@@ -1,6 +1,7 @@
 import KVCommandLine
 import KVLoop
 import KVServer
+internal import KVText
 
 /// `kvnode config --check`, which finds unsafe settings while the previous build still runs.
 enum StartCheck {
@@ -20,7 +21,12 @@ enum StartCheck {
       for case (let name, let address?) in ports {
         try PlaintextRule(configuration).check("the \(name) port", on: numeric(address))
       }
-      try Server.checkSafety(configuration, listen: numeric(configuration.listen))
+      guard try Server.checkSafety(configuration, listen: numeric(configuration.listen)) else {
+        throw UsageError(
+          "can't read the cluster's settings from \(configuration.dataDirectory.escaped), so"
+            + " authentication and --peers are unchecked: repeat the check as the node's user"
+            + " while the node is stopped")
+      }
     } catch {
       Console.reportError("kvnode", "\(error)")
       ExitCode.other.exit()

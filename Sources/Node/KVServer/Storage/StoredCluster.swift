@@ -17,7 +17,10 @@ struct StoredCluster {
 
   /// Reads the map without changing any file. Returns `nil` if only a recovery can provide it, as
   /// after a crash, or if the directory has a problem, which the start then reports.
-  static func peek(in path: String) -> StoredCluster? {
+  ///
+  /// - Parameter mayBeOutdated: Whether to accept a map that lacks the latest changes, as that of a
+  ///   running node does.
+  static func peek(in path: String, mayBeOutdated: Bool = false) -> StoredCluster? {
     var options = RocksOptions()
     options.isReadOnly = true
     options.recordCacheBytes = 0
@@ -25,7 +28,8 @@ struct StoredCluster {
     guard let identity = DataDirectory.identity(in: path), identity.clusterID != 0,
       let store = try? RocksStore(path: path + "/state", options: options),
       let stored = try? StoredMap(in: store.makeView()),
-      !marks.contains(where: { $0.group == .meta && $0.index > stored.appliedIndex })
+      mayBeOutdated
+        || !marks.contains(where: { $0.group == .meta && $0.index > stored.appliedIndex })
     else { return nil }
     return StoredCluster(identity: identity, map: stored.map)
   }

@@ -25,7 +25,6 @@ package struct UnstableRecords {
     guard DataDirectory.hasJoined(directory) else {
       throw .foreign("\(directory) is not the data directory of a cluster member")
     }
-    Self.actAsOwner(of: directory)
     var configuration = ServerConfiguration(
       node: NodeConfiguration(node: node, members: [], directoryID: 0), dataDirectory: directory,
       listen: "")
@@ -50,7 +49,17 @@ package struct UnstableRecords {
     held = Dictionary(writes.map { ($0.name.key, $0.record) }, uniquingKeysWith: Self.merge)
   }
 
-  /// Opening the stores creates private files, which the node could not read if root owned them.
+  /// Runs `body` as the owner of the directory, if the caller is root. Open stores create private
+  /// files, which the node could not read if root owned them, so they must not outlive `body`.
+  package static func asOwner<Value>(of directory: String, _ body: () throws -> Value) rethrows
+    -> Value
+  {
+    let caller: uid_t = geteuid()
+    actAsOwner(of: directory)
+    defer { seteuid(caller) }
+    return try body()
+  }
+
   private static func actAsOwner(of directory: String) {
     let identity = directory + "/identity"
     var status = stat()

@@ -94,6 +94,8 @@ struct RecordDecoder {
         "the key would never expire; copy leases with 'kvctl etcd import'"
       } else if names.contains(where: { $0.lowercased() == "ttl" }) {
         "the key would never expire; give its expiry time as \"\(TransferLine.expiryName)\""
+      } else if isPlainJSON, names == ["version"] {
+        "if the records come from 'kvctl scan', which omits expiry times, use 'kvctl export'"
       } else if isForeign {
         "edit the input"
       } else {
