@@ -274,7 +274,7 @@ package struct RaftCore: Sendable {
   ) throws(ProposeRefusal) -> LogIndex {
     precondition(kind != .configuration, "configurations must go through proposeConfiguration")
     guard isServingLeader else { throw .notLeader }
-    guard !leadership.isTransferring else { throw .transferring }
+    guard !leadership.isTransferring, !leadership.isClosed else { throw .transferring }
     guard replication.majorityAcceptsEntries else { throw .followersAreFull }
     let bytes = LogEntry.headerSize + persistent.clock.largestFieldBytes + payload.count
     guard leadership.admits(bytes: bytes, limit: settings.uncommittedBytes + reservedBytes) else {
@@ -285,6 +285,9 @@ package struct RaftCore: Sendable {
     leadership.proposed(upTo: entry.index, bytes: entry.bytes)
     return entry.index
   }
+
+  /// Refuses all further proposals of this term, because the leader is about to step down.
+  package mutating func closeLog() { leadership.isClosed = true }
 
   /// Changes the membership to `voters` and `learners`. If the voters change, the group passes
   /// through a joint configuration, which it leaves automatically once committed (dissertation

@@ -10,6 +10,8 @@ struct SurvivingLog: Sendable {
   var committed: LogIndex
   /// False if the cluster has replaced the directory, or has removed the node.
   var isMember = true
+  /// Whether the replica's state is known to be wrong. Its log is intact.
+  var isQuarantined = false
 
   /// Whether this log agrees with the entries that `other` knows to be committed.
   fileprivate func includesCommitted(of other: SurvivingLog) -> Bool {
@@ -20,7 +22,12 @@ struct SurvivingLog: Sendable {
 
 /// The log from which a Raft group is recovered.
 package struct LogChoice: Hashable, Sendable {
+  /// The survivors that supply the state and the log. They differ if the best log belongs to a
+  /// quarantined replica.
   let survivor: Int
+  let logSurvivor: Int
+  /// Whether the state is quarantined, because no other one has survived.
+  package let isQuarantined: Bool
   package let node: NodeID
   package let lastIndex: LogIndex
   /// The number of entries at the end of the log that no survivor knows to be committed. They are
@@ -36,15 +43,23 @@ package struct LogChoice: Hashable, Sendable {
   /// Chooses the most up-to-date log: by last term, then by last index (Raft paper §5.4.1). Returns
   /// `nil` if no survivor has an entry.
   init?(among replicas: [SurvivingLog]) {
-    let logs = replicas.filter { $0.outline.lastIndex > .zero }
+    let all = replicas.filter { $0.outline.lastIndex > .zero }
+    let usable = all.filter { !$0.isQuarantined }
+    func state(for log: SurvivingLog) -> SurvivingLog? {
+      guard log.isQuarantined, !usable.isEmpty else { return log }
+      return usable.first { $0.committed >= log.outline.baseIndex && log.includesCommitted(of: $0) }
+    }
+    let logs = all.filter { state(for: $0) != nil }
     // A deposed leader can have the highest term although its entries were overwritten (Raft paper,
     // figure 8).
     let valid = logs.filter { log in logs.allSatisfy(log.includesCommitted) }
     let best = (valid.isEmpty ? logs : valid).max {
       ($0.outline.lastTerm, $0.outline.lastIndex) < ($1.outline.lastTerm, $1.outline.lastIndex)
     }
-    guard let best else { return nil }
-    survivor = best.survivor
+    guard let best, let state = state(for: best) else { return nil }
+    survivor = state.survivor
+    logSurvivor = best.survivor
+    isQuarantined = state.isQuarantined
     node = best.node
     lastIndex = best.outline.lastIndex
     let committed = logs.filter(best.includesCommitted).map(\.committed).max() ?? .zero

@@ -88,27 +88,21 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
     let map = survivors.compactMap { $0.replica(of: .meta)?.status.meta }.max {
       $0.epoch < $1.epoch
     }
-    // A quarantined replica is used only if it is the last copy.
-    let usable = survivors.indices.filter {
-      survivors[$0].replica(of: group).map { !$0.status.isQuarantined && $0.log.lastIndex > .zero }
-        ?? false
-    }
-    let logs = (usable.isEmpty ? Array(survivors.indices) : usable).compactMap { at in
+    let logs = survivors.indices.compactMap { at in
       let survivor = survivors[at]
       return survivor.replica(of: group).map {
         SurvivingLog(
           survivor: at, node: survivor.node, outline: $0.log.outline,
           committed: $0.status.appliedIndex,
-          isMember: map?.member(survivor.node)?.directoryID == survivor.directoryID)
+          isMember: map?.member(survivor.node)?.directoryID == survivor.directoryID,
+          isQuarantined: $0.status.isQuarantined)
       }
     }
     guard let choice = LogChoice(among: logs) else { return nil }
-    let survivor = survivors[choice.survivor]
-    let time = try survivor.logTime(of: group, at: choice.confirmedIndex)
-    let state = try survivor.applyWholeLog(of: group)
-    return (
-      state, .init(choice: choice, confirmedMilliseconds: time, isQuarantined: usable.isEmpty)
-    )
+    let source = survivors[choice.logSurvivor]
+    let time = try source.logTime(of: group, at: choice.confirmedIndex)
+    let state = try survivors[choice.survivor].applyWholeLog(of: group, from: source)
+    return (state, .init(choice: choice, confirmedMilliseconds: time))
   }
 
   private static func transactions(

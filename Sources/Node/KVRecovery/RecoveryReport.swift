@@ -7,8 +7,6 @@ package struct RecoveryReport: Sendable {
     /// The log time of the last entry that is known to be committed. Later entries may be from a
     /// deposed leader, whose successor acknowledged other writes in the meantime.
     package var confirmedMilliseconds: UInt64
-    /// Whether the only surviving replica is one that its majority had contradicted.
-    package var isQuarantined: Bool = false
   }
 
   package struct Partition: Sendable {

@@ -49,15 +49,17 @@ package final class Survivor<Store: StateStore, Log: LogStore> {
     return max(status.logTimeMilliseconds, entries.last?.logTimeMilliseconds ?? 0)
   }
 
-  /// Applies every entry of the group's log, committed or not. A version entry follows, so that a
-  /// directory of an earlier release yields the formats of a backup.
-  func applyWholeLog(of group: GroupID) throws(StorageError) -> RecoveredGroup<Store> {
-    guard let replica = replica(of: group) else { throw .misuse("no replica of \(group)") }
+  /// Applies every entry of the source's log of the group, committed or not. A version entry
+  /// follows, so that a directory of an earlier release yields the formats of a backup.
+  func applyWholeLog(of group: GroupID, from source: Survivor) throws(StorageError)
+    -> RecoveredGroup<Store>
+  {
+    guard let replica = replica(of: group), let last = source.replica(of: group)?.log.lastIndex
+    else { throw .misuse("no replica of \(group)") }
     let generation = replica.log.generation
-    let last = replica.log.lastIndex
     var applied = replica.status.appliedIndex
     while applied < last {
-      let entries = try stores.log.read(
+      let entries = try source.stores.log.read(
         group, from: applied.next, through: last, maxBytes: NodeLimits.applyBytes)
       applied = try apply(entries, to: group, generation).index
     }

@@ -37,7 +37,7 @@ struct RecoveryListing {
       let tail = since == 0 ? "any write" : "writes after \(Self.time(since))"
       return [
         name, "node \(choice.node.rawValue)", "\(choice.lastIndex)", "\(choice.unconfirmedEntries)",
-        group.isQuarantined
+        choice.isQuarantined
           ? "any record (quarantined copy)" : choice.isComplete ? "nothing" : tail,
       ]
     }
@@ -131,7 +131,10 @@ struct RecoveryListing {
           + " its old --data-dir, and pass the output to 'kvctl import'."
           + " Then repeat the deletes that the export lists.")
     }
-    if lost.isEmpty, groups.allSatisfy(\.choice.isComplete) {
+    if groups.contains(where: \.choice.isQuarantined) {
+      lines.append("Some records may be wrong, because only a quarantined copy of them survives.")
+    }
+    if lost.isEmpty, groups.allSatisfy({ $0.choice.isComplete && !$0.choice.isQuarantined }) {
       lines.append("No acknowledged cp write is lost, if these are the nodes' latest directories.")
     } else {
       lines.append("Acknowledged writes that reached none of these survivors are lost.")

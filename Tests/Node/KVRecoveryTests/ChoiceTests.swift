@@ -42,6 +42,15 @@ private func replicas(_ nodes: [UInt32]) -> [ReplicaID] {
     #expect(LogChoice(among: logs)?.confirmedIndex == LogIndex(3))
   }
 
+  @Test func aQuarantinedReplicaSuppliesItsLogAndAnotherOneTheState() throws {
+    var wrong = log(1, terms: [1, 1, 1], committed: 3)
+    wrong.isQuarantined = true
+    let choice = try #require(LogChoice(among: [wrong, log(2, terms: [1], committed: 1)]))
+    #expect(choice.logSurvivor == 1 && choice.lastIndex == LogIndex(3))
+    #expect(choice.survivor == 2 && !choice.isQuarantined)
+    #expect(LogChoice(among: [wrong])?.isQuarantined == true)
+  }
+
   @Test func anEmptyLogIsNotASurvivor() { #expect(LogChoice(among: [log(1, terms: [])]) == nil) }
 
   @Test func aLogIsCompleteOnlyIfEveryMajorityHasASurvivor() {

@@ -23,6 +23,8 @@ struct Leadership: Sendable {
   let firstIndex: LogIndex
   private(set) var heartbeatAt: Instant
   private var transfer: Transfer?
+  /// Whether the leader takes no further proposal in this term.
+  var isClosed: Bool = false
   /// Bytes proposed but not yet applied: the total, and its breakdown by log index.
   private(set) var unappliedBytes = 0
   private var unapplied = RingQueue<Proposals>(limit: RaftLimits.unappliedProposals)

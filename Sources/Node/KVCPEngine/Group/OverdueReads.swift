@@ -23,6 +23,11 @@ enum OverdueReads {
     _ found: inout AppliedRead, of repeatable: Boxed<PendingRead>?, elapsed: UInt64?,
     in turn: inout CPTurn
   ) -> Decision {
+    // A history cannot omit a record without a new revision, which only the leader can assign.
+    if case .transaction(.history) = found.result, repeatable?.value.checksExpiry != true {
+      let time: GroupTime = GroupTime(elapsed: 0, wall: turn.now.wallMilliseconds)
+      guard found.overdueKeys(at: time).isEmpty else { return .refuse }
+    }
     // A former leader can neither tell whether a record is overdue, nor expire it.
     guard let elapsed else {
       let end: GroupTime = GroupTime(elapsed: .max, wall: .max)

@@ -237,7 +237,9 @@ struct RaftGroup: Sendable {
   /// Returns the index of the entry, or `nil` if the command is not in the log.
   mutating func propose(_ body: CommandBody, in turn: inout CPTurn) -> LogIndex? {
     guard replica.isLeader else { return nil }
-    return writes.propose(PendingWrite(body, now: turn.now), to: &replica, in: &turn).index
+    let index = writes.propose(PendingWrite(body, now: turn.now), to: &replica, in: &turn).index
+    if index != nil { replica.proposed(body) }
+    return index
   }
 
   mutating func mustOpenHistory(of keyspace: KeyspaceID) -> Bool {
@@ -275,6 +277,7 @@ struct RaftGroup: Sendable {
       throw .invalid("peer message: its Raft term is too far above the group's current term")
     }
     guard message.to == replica.raft.id, !transfers.isResetting else { return }
+    if case .snapshot(.offer) = message.body { transfers.prepare(&replica, in: &turn, &outputs) }
     guard backlog.space.admits(message, on: replica, duties, in: &turn, &outputs) else { return }
     switch message.body {
     // A node with a stalled disk cannot lead, so it ignores requests to campaign.

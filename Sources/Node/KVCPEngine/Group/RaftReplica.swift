@@ -39,6 +39,13 @@ struct RaftReplica: Sendable {
     return reachable * 2 > voters.count
   }
 
+  /// No entry may follow a verdict against the leader itself. The entry of a Redis command holds
+  /// values that the leader has computed from its state, so it would spread the damage.
+  mutating func proposed(_ command: CommandBody) {
+    guard case .quarantine(let verdict) = command else { return }
+    if verdict.contradicted.contains(raft.id) { raft.closeLog() }
+  }
+
   /// Adds the core's writes to the log batch. The core requests writes only when it is flushed.
   mutating func flush(in turn: inout CPTurn) {
     raft.flush(now: turn.now.instant, into: &raftOutputs)

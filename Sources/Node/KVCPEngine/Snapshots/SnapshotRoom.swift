@@ -29,6 +29,25 @@ enum SnapshotRoom {
       replica.raft.role == .follower || replica.raft.role == .learner,
       !replica.raft.lacksState, replica.applying.isIdle
     else { return }
+    discard(on: &replica, in: &turn, &outputs)
+  }
+
+  /// A full disk declines every snapshot, and a quarantined replica applies no delete that could
+  /// free space. The offer shows that the leader has a usable state.
+  static func makeForRebuild(
+    of replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    guard turn.status.disk.isFull, replica.group != .meta, !replica.raft.lacksState,
+      replica.applying.isIdle
+    else { return }
+    discard(on: &replica, in: &turn, &outputs)
+  }
+
+  private static func discard(
+    on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    let bytes = turn.status.disk.replicas[replica.group]
+    let spare = turn.status.disk.spareBytes ?? 0
     replica.raft.stateDiscarded()
     outputs.snapshots.append(.discardState(replica.group))
     let text =

@@ -162,6 +162,11 @@ struct SnapshotTransfers: Sendable {
 
   // MARK: Messages
 
+  /// Must precede the decision whether the disk has room for an offered snapshot.
+  func prepare(_ replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
+    if saver.isDone { SnapshotRoom.makeForRebuild(of: &replica, in: &turn, &outputs) }
+  }
+
   mutating func receive(
     _ message: SnapshotMessage, from sender: Sender, on replica: inout RaftReplica,
     in turn: inout CPTurn, _ outputs: inout NodeOutputs

@@ -183,6 +183,8 @@ struct EntryEvaluation: Sendable {
         try HistoryEvaluation.expireDue(index, histories, context, on: overlay.source, &effects)
         for bound in index.bounds
         where bound.isLoose || bound.first.deadline.isDue(at: context.time) {
+          // Older entries stop at this queue, although only some replicas may have a loose bound.
+          if bound.first.queue.kind == .historyLease, context.rules >= .sixth { continue }
           guard !isExhausted(overlay), bound.first.queue.kind != .historyLease else { break }
           let first = try expire(from: bound.first, &overlay, &effects)
           effects.scannedQueues.append((bound.first.queue, first))

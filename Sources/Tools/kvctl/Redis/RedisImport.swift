@@ -2,6 +2,7 @@ internal import KVBase
 internal import KVClient
 internal import KVCommand
 internal import KVCommandLine
+internal import KVLoop
 internal import KVRESP
 internal import KVText
 
@@ -96,7 +97,7 @@ struct RedisImport {
         skip(key, "its value exceeds \(Limits.valueBytes) bytes")
         continue
       }
-      let expiry = count(timeToLive: timeToLive).map { time -> [Bytes] in ["PX", time] }
+      let expiry = count(timeToLive: timeToLive).map { time -> [Bytes] in ["PXAT", time] }
       try await writer.add("SET", key, [value] + (expiry ?? []))
     }
   }
@@ -126,7 +127,7 @@ struct RedisImport {
     }
     try await writer.expect(length: page.length, of: key, kind)
     if let time = count(timeToLive: page.timeToLive) {
-      try await writer.add("PEXPIRE", key, [time])
+      try await writer.add("PEXPIREAT", key, [time])
     }
   }
 
@@ -175,14 +176,15 @@ struct RedisImport {
     try await writer.add("XDEL", key, [id])
   }
 
-  /// Counts a copied key, and returns its time to live as an argument if it has one.
+  /// Counts a copied key, and returns its deadline as an argument if it has one. Redis keeps every
+  /// expiry as an absolute time, so the copy does too.
   private mutating func count(timeToLive milliseconds: Int) -> Bytes? {
     copied += 1
     guard milliseconds >= 0 else { return nil }
     if milliseconds / 1000 < Self.trackedSeconds {
       expiries[Int(progress.seconds) + milliseconds / 1000, default: 0] += 1
     }
-    return Bytes(max(1, milliseconds).description)
+    return Bytes((SystemClock.wallMilliseconds() + UInt64(max(1, milliseconds))).description)
   }
 
   private mutating func skip(_ key: Bytes, _ problem: String) {

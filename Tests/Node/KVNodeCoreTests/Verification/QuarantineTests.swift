@@ -52,6 +52,34 @@ import Testing
     #expect(try verify(cluster).matching == ids(0, 1, 2))
   }
 
+  @Test func aLeaderAppendsNothingAfterItsOwnVerdict() throws {
+    let cluster = try cluster()
+    let damaged = try leader(cluster)
+    let node = cluster.nodes[damaged]
+    try removeRecord("a", from: node)
+    // The verdict cannot commit while the leader's log write is the only one.
+    cluster.loses = { from, _, _ in from == damaged && (try? self.hasVerdict(node)) == true }
+    _ = try cluster.roundTrip(damaged, Request(.verify, group: group))
+    for _ in 0..<100 where try !hasVerdict(node) { try cluster.run(milliseconds: 10) }
+    let reply = try cluster.roundTrip(damaged, cluster.put("late", "v"), timeout: 20)
+    #expect(try TestCluster.failure(reply).notStarted && hasVerdict(node))
+  }
+
+  private func hasVerdict(_ node: TestNode) throws -> Bool {
+    if case .quarantine? = try node.commands(of: group).last?.body { true } else { false }
+  }
+
+  @Test func onAFullDiskItDiscardsItsRowsForTheRebuild() throws {
+    let (cluster, damaged) = try quarantine()
+    try cluster.fill([damaged], to: .full)
+    holdSnapshots(false, cluster)
+    try cluster.run(milliseconds: 1000)
+    #expect(cluster.nodes[damaged].machines.status(of: group)?.isDiscarded == true)
+    try put("c", cluster)
+    try cluster.fill([damaged], to: .ample)
+    try expectRebuild(of: damaged, with: ["a", "c"], cluster)
+  }
+
   @Test func theMetaGroupIsRebuiltToo() throws {
     let cluster = try cluster()
     let node = cluster.nodes[try leader(cluster, of: .meta)]

@@ -101,6 +101,19 @@ import Testing
     }
   }
 
+  /// A renewal makes the bound of the lease's queue loose, and a restart makes it tight again.
+  @Test(arguments: [false, true]) func anExpiryDoesNotDependOnARestart(restarts: Bool) throws {
+    let replica = try TransactionReplica(version: .sixth)
+    try replica.apply(.openHistory(.default, .init(retentionSeconds: 0)))
+    _ = try replica.history(.grant(HistoryLease(id: 7, seconds: 60)))
+    try replica.run([.put("dated", "1", .until(wallMilliseconds: 5000))], after: 10)
+    _ = try replica.history(.renew([7]))
+    if restarts { try replica.restart() }
+    replica.log.time = 5000
+    try replica.apply(.expireDueWithHistory(mebibytes: 32))
+    #expect(replica.changes.map(\.kind) == [.expire])
+  }
+
   @Test func theRowsOfABackupNeedVersionSix() throws {
     #expect(try replica.rows().map(\.requiredVersion) == [.sixth, .second, .second, .sixth])
   }
