@@ -9,6 +9,7 @@ import base64
 import json
 import select
 import socket
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from hashlib import sha1
@@ -178,6 +179,21 @@ def test_import(running, client, valkey, size):
     assert (code, client.call("GET", "large-set")) == (4, "1") and "--replace" in errors
     running.kvctl.run("redis", "import", valkey.url, "--replace")
     assert contents(client) == expected | {b"own": ("string", "1", 0)}
+
+
+@pytest.mark.valkey
+def test_imported_keys_expire_during_an_outage(programs, port, valkey):
+    source = valkey.start_server()
+    with Cluster(programs, port + 60, size=1, partitions=2, has_redis=True) as cluster:
+        cluster.start_all().wait_ready()
+        send(source, ("SET", "text", 1), ("SADD", "set", 1), ("SET", "kept", 1))
+        send(source, ("EXPIRE", "text", 5), ("EXPIRE", "set", 5))
+        assert cluster.kvctl.json("redis", "import", valkey.url)[0]["keys"] == 3
+        cluster.stop_node(1)
+        time.sleep(5.5)
+        cluster.start_node(1)
+        cluster.wait_ready()
+        assert cluster.enter_context(cluster.redis()).call("EXISTS", "text", "set", "kept") == 1
 
 
 @pytest.mark.valkey

@@ -258,6 +258,25 @@ import Testing
     return try cluster.roundTrip(node, get)?.recordCount
   }
 
+  @Test func aStaleHistoryReadRefusesARecordPastItsAbsoluteDeadline() throws {
+    let history = try createHistory()
+    let deadline = Lifetime.until(wallMilliseconds: cluster.now.wallMilliseconds + 60_000)
+    _ = try cluster.askLeader(cluster.write(.mutate("a", .put(value: "1"), deadline), in: history))
+    try cluster.run(milliseconds: 200)
+    let read = Request(
+      .read(.history(history, .operation(.range(RangeQuery(.key("a")))))), consistency: .stale)
+    func isRefused() throws -> Bool {
+      try #require(try cluster.roundTrip((leader + 1) % 3, read)).refusal != nil
+    }
+    #expect(try !isRefused())
+    cluster.loses = { _, _, _ in true }
+    cluster.wallOrigin += 60_000
+    #expect(try isRefused())
+    cluster.loses = { _, _, _ in false }
+    try cluster.run(milliseconds: 2000)
+    #expect(try !isRefused())
+  }
+
   @Test(.fullOnly) func fullDisksDelayExpiryOnlyInHistoryKeyspaces() throws {
     let history = try createHistory()
     try put("k", for: 3000)
