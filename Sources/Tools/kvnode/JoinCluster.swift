@@ -6,6 +6,7 @@ import KVCommand
 internal import KVNodeContract
 import KVNodeCore
 import KVServer
+import KVTLS
 import KVWire
 
 /// Implements `--join`. Before a new node starts serving, it is added to the members of an existing
