@@ -37,13 +37,20 @@ import Testing
 
   @Test func aDeadlineKeepsItsRemainingTime() throws {
     var converter = converter(elapsed: [7_000])
+    let longest = TransactionLimits.timeToLive.upperBound
+    let absolute = ExpiryDeadline(wallMilliseconds: 51_000)
     let rows = page(
-      row(old, deadline: 51_000), row(old, deadline: 10), row(old, deadline: .distantFuture))
+      row(old, deadline: 51_000), row(old, deadline: 10),
+      row(old, deadline: ExpiryDeadline(longest)), row(old, deadline: absolute))
     let deadlines = try [0, 1].map { (source: UInt16) in
       try converter.convert(rows, of: PartitionID(source), .cp)
         .map { try RecordFormat.decode($0.row.value).deadline.rawValue }
     }
-    #expect(deadlines == [[57_000, 6_010, .max], [8_000, 1, .max - 43_000]])
+    #expect(
+      deadlines == [
+        [57_000, 6_010, longest + 6_000, absolute.rawValue],
+        [8_000, 1, longest - 43_000, absolute.rawValue],
+      ])
   }
 
   @Test func onlyALeasedRecordKeepsItsVersion() throws {

@@ -114,6 +114,17 @@ package struct Restorer: Sendable {
     return try await cluster.isEmpty(.sagas)
   }
 
+  /// The age of another member's certificate is unknown, and revoking it would end the restore.
+  /// Returns the names that had a revocation.
+  private func exemptMembers(of map: ClusterMap, from revocations: inout Revocations) -> [String] {
+    let members: [String] = map.members.map { CertificateSubject.node($0.node).commonName }
+    let names: [String] = members.filter {
+      $0 != callerCertificate?.commonName && revocations.time(of: $0) != 0
+    }
+    for name in names { revocations.exempt(name) }
+    return names
+  }
+
   private func restore(_ backup: VerifiedBackup, _ run: inout Run) async throws -> RestoredUsers {
     // This copy of the map only tracks the stages. It lacks the cluster's users and roles.
     var map = try await suitableMap(after: run.attempt)
@@ -123,12 +134,7 @@ package struct Restorer: Sendable {
       of: backup.manifest, to: map, isForced: run.forcesConversion,
       keepsSagas: try await canKeepSagas(of: backup, in: map))
     var access = RestoredUsers.table(from: backup.manifest.map.access, keepsTokens: keepsTokens)
-    // The age of another member's certificate is unknown, and revoking it would end the restore.
-    let exempted: [String] = map.members.map { CertificateSubject.node($0.node).commonName }.filter
-    {
-      $0 != callerCertificate?.commonName && access.revocations.time(of: $0) != 0
-    }
-    for name in exempted { access.revocations.exempt(name) }
+    let exempted: [String] = exemptMembers(of: map, from: &access.revocations)
     if let conversion { access.moveGrants { conversion.byOldID[$0]?.id } }
     if conversion?.keepsSagas == false {
       try backup.checkConversion(
