@@ -453,6 +453,7 @@ package struct RaftCore: Sendable {
       if role != before { outputs.roleChanged = true }
     }
     volatile.installed(through: index)
+    persistent.evict(applied: index, settings: settings)
     acknowledgeSnapshot(index, into: &outputs)
   }
 

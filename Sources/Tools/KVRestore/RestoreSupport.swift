@@ -36,12 +36,6 @@ extension RestoredUsers {
         "Disabled \(Measure.counted(disabledTokens, "restored token")). Generate new ones with"
           + " 'kvctl user token NAME'.")
     }
-    if !exemptedNodes.isEmpty {
-      sentences.append(
-        "The backup's cluster had removed nodes with the names of these members:"
-          + " \(exemptedNodes.joined(separator: ", ")). If both clusters trust the same CA, replace"
-          + " it, because the certificates of the removed nodes are valid here.")
-    }
     return sentences
   }
 }

@@ -170,7 +170,7 @@ import Testing
       (["id": "o1"], "", "", "missing input 'count'"),
       (good.merging(["idd": "x"]) { $1 }, "", "", "did you mean 'id'"),
       (["id": "o1", "count": "many"], "", "", "'-many' is not an integer"),
-      (["id": "", "count": "3"], "", "", "invalid key length 0"),
+      (["id": "", "count": "3"], "", "", "input 'id' is empty"),
       (good, "\"stock\"", "\"lost\"", "unknown keyspace 'lost'"),
       (good, "\"stock\"", "\"carts\"", "an ap keyspace"),
       (good, "\"key\": \"paid/${id}\"", "\"key\": \"${book.version}\"", "the key cannot depend"),

@@ -78,13 +78,12 @@ import Testing
     #expect(!isRevoked("admin", issued: 0) && !isRevoked("kvnode-1", issued: 0))
   }
 
-  @Test mutating func aRestoreKeepsTheRevocationsOfBothClustersExceptForExemptedNames() {
+  @Test mutating func aRestoreKeepsTheRevocationsOfBothClustersEvenForMembers() {
     remove(user: "ann", at: 100)
     remove(user: "bob", at: 100)
     remove(node: 3, at: 100)
     remove(node: 4, at: 100)
-    var backup = map.forBackup
-    backup.access.revocations.exempt("kvnode-3")
+    let backup = map.forBackup
     #expect(backup.version == .sixth && backup.access.requiredVersion == .sixth)
     self = Self()
     map.members.append(Self.member(3))
@@ -94,6 +93,7 @@ import Testing
       backup.keyspaces, dropped: [], next: backup.nextKeyspace, access: backup.access)
     #expect(map.apply(RestoreEntry(map.restore?.attempt ?? map.epoch, install)) == .done)
     #expect(isRevoked("ann", issued: 100) && isRevoked("bob", issued: 200))
-    #expect(isRevoked("kvnode-4", issued: 100) && !isRevoked("kvnode-3", issued: 0))
+    #expect(isRevoked("kvnode-4", issued: 100) && isRevoked("kvnode-3", issued: 100))
+    #expect(!isRevoked("kvnode-3", issued: 101))
   }
 }

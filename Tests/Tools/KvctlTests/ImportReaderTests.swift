@@ -171,6 +171,15 @@ import Testing
     #expect(read(text, allowsLoss: true).records == accepted)
   }
 
+  @Test(arguments: [
+    (#"{"key":"a","flags":0,"value":"MQ=="}"#, "--format consul"),
+    (#"{"key":"a","value":"1","expires_at_ms":1900000000}"#, "seconds"),
+  ])
+  func noFlagAcceptsAMisreadRecord(text: String, cause: String) {
+    let records = read(text, allowsLoss: true).records
+    #expect(records.count == 1 && records[0].contains(cause))
+  }
+
   @Test func emptyFieldsAndLiteralDollarSignsLoseNothing() {
     #expect(read(#"{"key":"a","value":"1","ttl":null,"note":""}"#) == Reading(records: ["a=1"]))
     #expect(read("a='${B}'\nb=\"\\$B\"\nc=$5").records == ["a=${B}", "b=$B", "c=$5"])

@@ -26,9 +26,6 @@ package struct Revocations: Hashable, Sendable {
     evict(inUse: inUse)
   }
 
-  /// Makes all certificates of the name valid.
-  package mutating func exempt(_ commonName: String) { times[commonName] = 0 }
-
   /// Adds the revocations of a backup.
   mutating func merge(_ other: Revocations, inUse: [String]) {
     let own: Revocations = self

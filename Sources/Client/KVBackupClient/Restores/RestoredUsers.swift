@@ -8,8 +8,6 @@ package struct RestoredUsers: Hashable, Sendable {
   /// The names in the backup for which the cluster kept its own user or role.
   package private(set) var kept: [String] = []
   package private(set) var disabledTokens = 0
-  /// The names of the cluster's members whose certificates the backup's cluster had revoked.
-  package var exemptedNodes: [String] = []
 
   /// - Parameters:
   ///   - restored: The table that the restore installs.

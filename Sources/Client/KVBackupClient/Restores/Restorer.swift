@@ -114,15 +114,18 @@ package struct Restorer: Sendable {
     return try await cluster.isEmpty(.sagas)
   }
 
-  /// The age of another member's certificate is unknown, and revoking it would end the restore.
-  /// Returns the names that had a revocation.
-  private func exemptMembers(of map: ClusterMap, from revocations: inout Revocations) -> [String] {
-    let members: [String] = map.members.map { CertificateSubject.node($0.node).commonName }
-    let names: [String] = members.filter {
-      $0 != callerCertificate?.commonName && revocations.time(of: $0) != 0
+  /// Only a member knows the age of its certificate, so the restore cannot refuse in advance.
+  private func reportRevokedMembers(of map: ClusterMap, _ restored: AccessTable) {
+    for member in map.members {
+      let name: String = CertificateSubject.node(member.node).commonName
+      guard name != callerCertificate?.commonName, restored.revocations.time(of: name) != 0 else {
+        continue
+      }
+      cluster.host.warn(
+        "the backup's cluster once removed a node \(member.node.rawValue). If this cluster's node has"
+          + " a certificate from before that removal, its peers will refuse it. In that case, renew"
+          + " the certificate, send SIGHUP to the node, and repeat the restore")
     }
-    for name in names { revocations.exempt(name) }
-    return names
   }
 
   private func restore(_ backup: VerifiedBackup, _ run: inout Run) async throws -> RestoredUsers {
@@ -134,7 +137,6 @@ package struct Restorer: Sendable {
       of: backup.manifest, to: map, isForced: run.forcesConversion,
       keepsSagas: try await canKeepSagas(of: backup, in: map))
     var access = RestoredUsers.table(from: backup.manifest.map.access, keepsTokens: keepsTokens)
-    let exempted: [String] = exemptMembers(of: map, from: &access.revocations)
     if let conversion { access.moveGrants { conversion.byOldID[$0]?.id } }
     if conversion?.keepsSagas == false {
       try backup.checkConversion(
@@ -142,10 +144,10 @@ package struct Restorer: Sendable {
         host: cluster.host)
     }
     let isInstalled = map.restore?.stage == .loading || map.restore?.stage == .resuming
-    var users = RestoredUsers(access, into: target.table, isInstalled: isInstalled)
-    if target.table.isEnabled { users.exemptedNodes = exempted }
+    let users = RestoredUsers(access, into: target.table, isInstalled: isInstalled)
     if map.restore == nil {
       try checkUsers(access, into: target.table)
+      if target.mode != .off { reportRevokedMembers(of: map, access) }
       let step = backup.manifest.startStep(
         highestVersion: backup.highestVersion, wallMilliseconds: cluster.host.now.wallMilliseconds,
         as: conversion?.backupID)

@@ -109,7 +109,8 @@ enum CertificateCommands {
     flags: [lifetimeFlag],
     notes: [
       "The new certificates have the same names and hosts, and the newest CA signs them. The old"
-        + " ones stay valid until they expire or their CA is dropped."
+        + " ones stay valid until they expire, their CA is dropped, or their user or node is"
+        + " removed from the cluster."
     ]
   ) { context, report in
     let names = Array(context.settings.positionals.dropFirst())

@@ -57,6 +57,7 @@ struct RecordDecoder {
     key = decodedKey
     let isValueEncoded = try Self.flag("value_base64", known.valueFlag) || common || isForeign
     hasValues = hasValues || known.value != nil
+    if isPlainJSON, !isValueEncoded { try refuseEncodedText(in: known) }
     if !allowsLoss, let loss: TextError = loss(in: known) { throw loss }
     if known.isDeletion { return nil }
     // etcd omits an empty value.
@@ -75,6 +76,19 @@ struct RecordDecoder {
   private var isPlainJSON: Bool { format == .json || format == .jsonl }
   private var isForeign: Bool { format == .etcd || format == .consul }
 
+  /// `--allow-loss` does not apply, because ignoring these fields would store base64 text.
+  private func refuseEncodedText(in record: Known) throws(TextError) {
+    let isFromEtcd: Bool = record.others.contains(
+      where: ["create_revision", "mod_revision"].contains)
+    guard isFromEtcd || record.others.contains("flags"),
+      (try? bytes("value", record.value, isBase64: true)) != nil
+    else { return }
+    throw TextError(
+      isFromEtcd
+        ? "the records seem to come from etcd: decode their base64 text with --format etcd"
+        : "the records seem to come from Consul: decode their base64 text with --format consul")
+  }
+
   private func loss(in record: Known) -> TextError? {
     if record.isDeletion {
       return .loss("the record is a deletion; repeat it with 'kvctl del'", accepted: "skip it")
@@ -86,11 +100,7 @@ struct RecordDecoder {
     let names: [String] = record.others
     guard !names.isEmpty, record.value != nil || format == .etcd else { return nil }
     let remedy: String =
-      if isPlainJSON, names.contains(where: ["create_revision", "mod_revision"].contains) {
-        "if the records come from etcd, decode their base64 text with --format etcd"
-      } else if isPlainJSON, names.contains("flags") {
-        "if the records come from Consul, decode their base64 text with --format consul"
-      } else if format == .etcd, names.contains("lease") {
+      if format == .etcd, names.contains("lease") {
         "the key would never expire; copy leases with 'kvctl etcd import'"
       } else if names.contains(where: { $0.lowercased() == "ttl" }) {
         "the key would never expire; give its expiry time as \"\(TransferLine.expiryName)\""
@@ -226,6 +236,10 @@ struct RecordDecoder {
   private static func expiry(_ json: JSON?) throws(TextError) -> Expiry? {
     switch json {
     case nil, .null: return nil
+    // In milliseconds, these times are before 1974, and the record would be left out as expired.
+    case .integer(1_000_000_000..<100_000_000_000), .unsigned(1_000_000_000..<100_000_000_000):
+      throw TextError(
+        "the field \"\(TransferLine.expiryName)\" seems to count seconds instead of milliseconds")
     case .integer(let milliseconds) where milliseconds > 0:
       return Expiry(milliseconds: UInt64(milliseconds))
     case .unsigned(let milliseconds) where milliseconds > 0:
