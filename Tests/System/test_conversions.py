@@ -205,6 +205,9 @@ def test_used_cluster(source, programs, port):
             code, _, errors = kvctl.attempt("backup", "restore", source.backup)
             assert code == 4 and "not empty" in errors
             kvctl.run("del", "k0", "-k", name)
+        code, _, errors = kvctl.attempt("backup", "restore", source.backup)
+        assert code == 4 and "keyspace drop smoke" in errors
+        kvctl.run("keyspace", "drop", "smoke", "--yes")
         check_full_restore(source, target)
 
 

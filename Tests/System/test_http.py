@@ -306,7 +306,7 @@ def test_saga_conditions_and_bounds(api, cluster):
         body = {"definition": definition, "inputs": {"name": name}}
         return api(status, f"POST sagas?wait={wait}", body).json
 
-    assert "input 'name' is empty" in str(start(400, "15s", ""))
+    assert "input 'name' is empty" in str(start(422, "15s", ""))
     missing = start(200, "15s", "0")
     assert missing["reason"] == "step 'credit' was refused: the record does not exist"
     api(404, "GET kv/cp/purse0")

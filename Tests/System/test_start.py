@@ -154,6 +154,8 @@ def test_only_probes_and_metrics_answer_any_host(programs, port):
 
         for path in ("/", "/v1/status", "/v1/activity"):
             assert [status(path, f"{name}.example") for name in ("page", "allowed")] == [403, 200]
+        # A healthy cluster may still have a replica that is catching up.
+        cluster.wait_until(lambda: require(status("/readyz", "allowed.example") == 200, "unready"))
         for path in ("/livez", "/readyz", "/metrics"):
             assert status(path, "page.example") == 200
 

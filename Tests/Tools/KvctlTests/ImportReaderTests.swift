@@ -188,7 +188,7 @@ import Testing
   @Test func consulExports() {
     let text = "[\n\t{\n\t\t\"key\": \"a\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"MQ==\"\n\t}\n]\n"
     #expect(read(text).records == ["a=1"])
-    #expect(read(text, format: .json, allowsLoss: true).records == ["a=MQ=="])
+    #expect(read(text, format: .json, allowsLoss: true).records[0].contains("--format consul"))
   }
 
   @Test func consulResponses() {

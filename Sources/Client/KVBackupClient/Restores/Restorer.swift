@@ -122,9 +122,9 @@ package struct Restorer: Sendable {
         continue
       }
       cluster.host.warn(
-        "the backup's cluster once removed a node \(member.node.rawValue). If this cluster's node has"
-          + " a certificate from before that removal, its peers will refuse it. In that case, renew"
-          + " the certificate, send SIGHUP to the node, and repeat the restore")
+        "the backup's cluster once removed a node \(member.node.rawValue). If this cluster's node"
+          + " has a certificate from before that removal, its peers will refuse it. In that case,"
+          + " renew the certificate, send SIGHUP to the node, and repeat the restore")
     }
   }
 

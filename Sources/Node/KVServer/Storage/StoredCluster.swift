@@ -49,7 +49,7 @@ struct StoredCluster {
     return "the TLS mode require demands credentials, but authentication is off in the cluster of "
       + "\(configuration.dataDirectory), so its clients would be locked out. Start the node with "
       + "--insecure, create the users, and run 'kvctl auth enable'. The flag is then no longer "
-      + "needed. If the other nodes have no certificates yet, the node also needs the TLS mode accept"
+      + "needed. If the other nodes have no certificates yet, also set the TLS mode accept"
   }
 
   private func missingMembers(_ configuration: ServerConfiguration) -> String? {

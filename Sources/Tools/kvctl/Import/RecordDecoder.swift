@@ -83,10 +83,12 @@ struct RecordDecoder {
     guard isFromEtcd || record.others.contains("flags"),
       (try? bytes("value", record.value, isBase64: true)) != nil
     else { return }
-    throw TextError(
+    let remedy: String =
       isFromEtcd
-        ? "the records seem to come from etcd: decode their base64 text with --format etcd"
-        : "the records seem to come from Consul: decode their base64 text with --format consul")
+      ? "if the records come from etcd, decode their base64 text with --format etcd"
+      : "if the records come from Consul, decode their base64 text with --format consul"
+    throw TextError(
+      "\(RowKeys.list(record.others)) cannot be stored: \(remedy). Otherwise, remove such fields")
   }
 
   private func loss(in record: Known) -> TextError? {
