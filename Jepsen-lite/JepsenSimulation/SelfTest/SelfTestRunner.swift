@@ -96,7 +96,8 @@ struct SelfTestRunner: Sendable {
       let first = plant.map(Planting.firstSeed) ?? 1
       words += ["sim", "--profile", profile, "--seeds", "\(first)..\(first + UInt64(seeds) - 1)"]
       words += ["--seconds", "20"]
-      words += plant == nil ? [] : ["--first", "--no-shrink"]
+      // In a parallel run, a later seed could crash the process before an earlier one has reported.
+      words += plant == nil ? [] : ["--first", "--no-shrink", "--jobs", "1"]
     case .run(let workload, let nemesis, let extra):
       words += [
         "run", "--workload", workload, "--seconds", "\(arguments.seconds)", "--seed", "\(attempt)",

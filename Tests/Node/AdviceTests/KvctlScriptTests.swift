@@ -121,9 +121,10 @@ import Testing
     #expect(try run("kvctl cas a y --if-absent -o json").contains(#""found_value":"open""#))
   }
 
-  @Test func aDashIsStoredWithAWarning() throws {
-    let output = try run("echo data | kvctl put blob - 2>&1; kvctl get blob")
-    #expect(output.contains("omit VALUE: kvctl put KEY < FILE") && output.hasSuffix("OK\n-\n"))
+  @Test func aLoneDashIsNotStored() throws {
+    let output = try run("echo data | kvctl put blob - 2>&1; echo $?")
+    #expect(output.contains("omit it to read standard input") && output.hasSuffix("\n2\n"))
+    #expect(try run("kvctl put blob -- -; kvctl get blob") == "OK\n-\n")
   }
 
   @Test func sagaFilesAreDecodedOrRefused() throws {
@@ -146,7 +147,8 @@ import Testing
     let transfer = #"kvctl saga run "$EXAMPLES/sagas/transfer.json" from=a to=b"#
     #expect(try run(transfer + " amount=-30 2>&1; echo $?").hasSuffix("must be at least 0\n2\n"))
     #expect(try run(transfer + " amount=1 --id '' 2>&1").contains("invalid saga ID"))
-    #expect(try run(transfer + " to= amount=1 2>&1").contains("warning: input 'to' is empty"))
+    let empty = try run(transfer.replacing("to=b", with: "to=") + " amount=1 2>&1; echo $?")
+    #expect(empty.contains("input 'to' is empty") && empty.hasSuffix("\n2\n"), "\(empty)")
     let large = try run(
       """
       echo '{"name":"n","inputs":["v"],"steps":[{"name":"s","put":
