@@ -55,8 +55,8 @@ package enum Files {
     }
   }
 
-  /// Takes a directory and its entries away from the group and other users. Those that belong to
-  /// another user, such as a mount point, or whose file system has no permissions stay as they are.
+  /// Restricts a directory and its entries to their owner. An entry is unchanged if it belongs to
+  /// another user, as a mount point may, or if its file system has no permissions.
   package static func makePrivate(directory: String) throws(StorageError) {
     for path in [directory] + (try names(in: directory)).map({ directory + "/" + $0 }) {
       var status = stat()

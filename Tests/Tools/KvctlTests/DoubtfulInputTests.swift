@@ -1,7 +1,7 @@
 import TestSupport
 import Testing
 
-/// Input that is probably a mistake does what was meant, or exits with 2 and changes nothing.
+/// For a probable mistake, kvctl follows the user's intent, or exits with 2 and changes nothing.
 @Suite(.ownProcess) struct DoubtfulInputTests {
   @Test func aMisspelledVariableIsRefused() throws {
     try NodeShell().run(

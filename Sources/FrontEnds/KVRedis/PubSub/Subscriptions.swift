@@ -35,8 +35,8 @@ final class Subscription {
   }
 }
 
-/// The subscriptions of a loop. Those of one user in one database share the feeds of all messages
-/// that the user's grant covers, so a subscription costs reads and no watch of its own.
+/// The subscriptions of a loop. A user's subscriptions in one database share the feeds of all
+/// messages that the user's grant covers, so a subscription costs reads and no watch of its own.
 final class Subscriptions {
   /// The encoding of a message up to its channel. The rest is the same for all receivers.
   struct Head {

@@ -17,7 +17,7 @@ struct NodeLinks: Sendable {
   private(set) var network: NetworkMonitor = NetworkMonitor()
   private var positions = PositionReports()
   private let tlsMode: TLSMode
-  /// Those of the current cluster map.
+  /// The revocations in the current cluster map.
   var revocations: Revocations = .init()
 
   init(_ configuration: NodeConfiguration, random: SeededRandom) {

@@ -39,8 +39,8 @@ package struct IgnoredInput {
     }
   }
 
-  /// Whether Kubernetes sets such a variable for a Service. Those of a Service `kvnode-peers`
-  /// include `KVNODE_PEERS_SERVICE_HOST`, `KVNODE_PEERS_PORT` and `KVNODE_PEERS_PORT_7401_TCP`.
+  /// Whether Kubernetes sets such a variable for a Service. For the Service `kvnode-peers`, it
+  /// sets `KVNODE_PEERS_SERVICE_HOST`, `KVNODE_PEERS_PORT` and `KVNODE_PEERS_PORT_7401_TCP`.
   private static func describesService(_ name: String) -> Bool {
     name.split(separator: "_").contains { $0 == "SERVICE" || $0 == "PORT" }
   }

@@ -7,7 +7,7 @@ package struct StoredMap {
   package let appliedIndex: LogIndex
 
   /// Returns `nil` unless the store has exactly one copy of the meta group's state, because only
-  /// the log says which copy is current.
+  /// the log records the current generation.
   package init?(in view: some StateView) throws(StorageError) {
     let all = StateKey.range(of: .meta)
     guard let row = try view.firstRow(from: all.from, to: all.to),
