@@ -62,7 +62,7 @@ struct MemoryChecks {
       (try? suffix.read(UInt8.self)) == StateKey.Kind.record.rawValue,
       let keyspace = try? KeyspaceID(suffix.read(UInt32.self))
     else { return false }
-    return keyspace != .sagas && keyspace != .sagaState
+    return ![.sagas, .sagaState, .sagaArchive].contains(keyspace)
   }
 
   // MARK: The log

@@ -34,7 +34,7 @@ struct SagaChecks {
         let saga = try SagaRecord(decoding: record.value)
         add(saga)
         if key.hasPrefix(Bytes(SagaProbe.prefix)), saga.outcome != nil { probes.append(saga) }
-      } else if keyspace < .sagas, key.hasPrefix(Bytes(Workload.accountPrefix)) {
+      } else if !keyspace.isInternal, key.hasPrefix(Bytes(Workload.accountPrefix)) {
         balances[key] = DecimalText.parse(record.value) ?? .min
       } else if !keyspace.isInternal, !Self.isOrdinaryKey(keyspace, key) {
         records[key.text ?? "\(key)"] = record.value.text

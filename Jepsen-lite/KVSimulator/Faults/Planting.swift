@@ -286,10 +286,8 @@ package enum Planting {
       [StateFault.idempotencyKeyIgnored, StateFault.idempotencyReuseIgnored],
       "transactions", [.transactions]
     ),
-    (
-      [StateFault.idempotencyKeyShared, StateFault.fullKeyTableSkipped],
-      "transactions", [.transactions]
-    ),
+    ([StateFault.idempotencyKeyShared], "transactions", [.transactions]),
+    ([StateFault.receiptOmitted], "sagas", [.sagas]),
     (
       [
         TwoPhaseFault.readIgnoresLocks,

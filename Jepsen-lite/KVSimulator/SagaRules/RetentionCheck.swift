@@ -15,7 +15,7 @@ struct RetentionCheck {
   ) throws {
     var ends = endTimes[sagas.group] ?? [:]
     if let changed, changed.outcome != nil { ends[changed.id] = now }
-    for id in sagas.purge(at: now + now / 500 * Self.year) {
+    for id in sagas.purge(at: now + now / 500 * Self.year).map(\.saga.id) {
       let age = now - (ends.removeValue(forKey: id) ?? now)
       guard age > limits.keptSagaMilliseconds || ends.count >= limits.keptSagas else {
         throw SagaViolation("saga \(id) was purged only \(age) ms after it ended")

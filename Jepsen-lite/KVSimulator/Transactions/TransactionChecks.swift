@@ -94,7 +94,7 @@ struct TransactionChecks {
       }
       checkDeadlines(group, elapsed: elapsed, time: time)
       count(.expiry, changes.count { $0.kind == .expire })
-      hasDeadline[group] = result.nextDeadline != nil
+      hasDeadline[group] = result.nextDeadline != nil && !result.onlyReceiptsExpire
       count(.compensation, ledgers[group].compensations - compensations)
     }
     findings += ledgers[group].findings.map { ($0.check, "\(result.group): \($0.what)") }

@@ -1,11 +1,19 @@
 internal import KVBase
 
+/// An ended saga that its coordinator no longer remembers.
+package struct PurgedSaga: Sendable {
+  package let saga: EndedSaga
+  /// The elapsed time until which its ID must still be known, or `nil` if that time has passed.
+  package let knownUntil: UInt64?
+}
+
 /// Remembers a coordinator's ended sagas, so that their IDs cannot start a new saga. They are
 /// indexed by end order and by ID.
 ///
 /// The earliest ones are purged when there are too many or they are too old. The coordinator then
 /// cannot tell whether an old, unknown ID has already been used. It therefore rejects every unknown
-/// ID that was created no later than a purged one.
+/// ID that was created no later than a purged one. An ID that the caller chose gets a new creation
+/// time with each request, so it needs a `SagaReceipt` instead.
 struct EndedSagaIndex: Sendable {
   private let limits: ReplicaLimits
   /// The sagas, earliest end first. Elements before index `first` have been purged.
@@ -42,21 +50,22 @@ struct EndedSagaIndex: Sendable {
 
   mutating func restore(cutoffMilliseconds cutoff: UInt64?) { cutoffMilliseconds = cutoff }
 
-  /// Purges the ended sagas that are too old or exceed the count limit, and returns their IDs.
+  /// Purges the ended sagas that are too old or exceed the count limit, and returns them.
   /// Age is measured in `elapsed` time or, before the version entry, in the log time
   /// `milliseconds`. One call purges at most `ReplicaLimits.sagasPurgedAtOnce` sagas.
-  mutating func purge(at milliseconds: UInt64, elapsed: UInt64?) -> [SagaID] {
+  mutating func purge(at milliseconds: UInt64, elapsed: UInt64?) -> [PurgedSaga] {
     let elapsed = SagaFault.retentionByLogTime.isPlanted ? nil : elapsed
-    var forgotten: [SagaID] = []
+    var forgotten: [PurgedSaga] = []
     while first < sagas.count, forgotten.count < limits.sagasPurgedAtOnce {
       let oldest = sagas[first]
       let end = elapsed == nil ? oldest.milliseconds : endTimes[oldest.id.name] ?? 0
-      let isTooOld = end + limits.keptSagaMilliseconds < (elapsed ?? milliseconds)
+      let until: UInt64 = end + limits.keptSagaMilliseconds + 1
+      let isTooOld: Bool = until <= (elapsed ?? milliseconds)
       guard isTooOld || sagas.count - first > limits.keptSagas else { break }
       first += 1
       positions[oldest.id.name] = nil
       endTimes[oldest.id.name] = nil
-      forgotten.append(oldest.id)
+      forgotten.append(PurgedSaga(saga: oldest, knownUntil: isTooOld ? nil : until))
       cutoffMilliseconds = max(cutoffMilliseconds ?? 0, oldest.id.createdMilliseconds)
     }
     if first > 64, first * 2 > sagas.count {

@@ -14,6 +14,9 @@ package enum SagaLimits {
   package static var unfinishedSagasNamed: Int { 128 }
   /// Maximum attempts of a saga that keeps conflicting with others. It then ends as compensated.
   package static var attempts: Int { 100 }
+  /// Bytes of its first step's key that a `SagaReceipt` keeps. A grant on a longer prefix does not
+  /// permit reading the receipt.
+  static var receiptKeyBytes: Int { 128 }
   /// Bytes of saved and pending values up to which a participant accepts steps of any size.
   package static var savedValueBytes: Int { 16 << 20 }
 

@@ -95,7 +95,9 @@ package struct KeyspaceID: RawRepresentable, Hashable, Comparable, Sendable,
   @inlinable package static var transactions: KeyspaceID { KeyspaceID(.max - 7) }
   /// Built-in keyspace for the staged parts and the cursor of an unfinished large write.
   @inlinable package static var staging: KeyspaceID { KeyspaceID(.max - 8) }
-  @inlinable package static var firstInternal: KeyspaceID { staging }
+  /// Built-in keyspace for the receipts of purged sagas, by saga ID.
+  @inlinable package static var sagaArchive: KeyspaceID { KeyspaceID(.max - 9) }
+  @inlinable package static var firstInternal: KeyspaceID { sagaArchive }
   /// Whether this is one of the built-in keyspaces that the cluster map does not list.
   @inlinable package var isInternal: Bool { rawValue >= Self.firstInternal.rawValue }
   @inlinable package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }

@@ -9,8 +9,8 @@ package struct ReplicaLimits: Sendable {
   /// the least recently used one if none has ended. Clients created ahead of the log's clock are
   /// spared. A client without a session is then rejected unless it is newer than the evicted one.
   package var sessionsPerGroup = 4096
-  /// Maximum number of idempotency keys per partition and keyspace. Another key is refused until
-  /// one expires, because a retry would run again after an eviction.
+  /// Maximum number of idempotency keys per partition and keyspace below `ClusterVersion.sixth`.
+  /// Another key is refused until one expires, because a retry would run again after an eviction.
   package var idempotencyKeys = 1_000_000
 
   /// Bytes written, or bytes of records read, at which an apply batch ends. The remaining entries
@@ -22,7 +22,7 @@ package struct ReplicaLimits: Sendable {
   /// first step. Later steps conflict at twice this number.
   package var sagaIntentsPerKey = 64
   /// Maximum number and age (in milliseconds) of finished sagas that a partition remembers. The
-  /// oldest are then purged. Submitting a remembered ID does not start a new saga.
+  /// oldest are then purged. A caller's ID leaves a receipt until it reaches that age.
   package var keptSagas = 10_000
   package var keptSagaMilliseconds: UInt64 = 7 * 86_400_000
   /// Maximum number of finished sagas that one log entry purges. Later entries purge the rest.

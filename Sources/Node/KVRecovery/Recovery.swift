@@ -203,7 +203,9 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
     let map = manifest.map
     let keyspaces = manifest.map.keyspaces
     // A restore rebuilds the deadline index from the records.
-    let internals = [KeyspaceID.redis, .history, .idempotencyKeys, .leases, .sagas, .sagaState]
+    let internals: [KeyspaceID] = [
+      .sagaArchive, .redis, .history, .idempotencyKeys, .leases, .sagas, .sagaState,
+    ]
     var rows: UInt64 = 0
     for (at, group) in groups.enumerated() {
       let partition = PartitionID(UInt16(at))

@@ -67,6 +67,7 @@ extension Saga {
           + Self.marks(isLeftInPlace: $0.isLeftInPlace, isOutOfBounds: $0.isOutOfBounds))
     }
     members.append(.init("steps", .array(steps)))
+    if isPurged { members.append(.init("purged", .bool(true))) }
     if let existed { members.append(.init("existed", .bool(existed))) }
     return .object(members)
   }

@@ -39,7 +39,6 @@ package struct BackupConverter: Sendable {
   /// The new partition of each collection of `source`, if its keyspace is partitioned again.
   private var collections: [Collection: Int] = [:]
   private var nextCollections: [Place: UInt64] = [:]
-  private var idempotencyKeys: [Place: UInt64] = [:]
   private var sagaCutoffs: [UInt64?]
 
   package init(
@@ -74,7 +73,7 @@ package struct BackupConverter: Sendable {
     }
     defer { converted = [] }
     for var row in page.rows where row.keyspace != .deadlines {
-      if row.keyspace == .sagas || row.keyspace == .sagaState {
+      if row.keyspace == .sagas || row.keyspace == .sagaState || row.keyspace == .sagaArchive {
         if version == nil { try convertSaga(row.keyspace, row.key, RecordFormat.decode(row.value)) }
       } else if let keyspace = keyspaces[row.owner] {
         guard plane == .ap else {
@@ -96,9 +95,6 @@ package struct BackupConverter: Sendable {
     for (place, next) in nextCollections.sorted(by: { $0.key < $1.key }) {
       let summary = BackupPage.Row(uncounted: place.keyspace, nextCollection: next)
       converted.append((PartitionID(UInt16(place.partition)), summary))
-    }
-    for (place, count) in idempotencyKeys.sorted(by: { $0.key < $1.key }) {
-      add(.idempotencyKeys, place.keyspace.rowPrefix, Self.record(of: count), to: place.partition)
     }
     for case (let partition, let cutoff?) in sagaCutoffs.enumerated() {
       let name = Bytes([SagaRowName.Kind.cutoff.rawValue])
@@ -178,11 +174,9 @@ package struct BackupConverter: Sendable {
       }
       return
     } else if row.keyspace == .idempotencyKeys {
-      // A row does not name the keys of its request, so every successor gets a copy.
+      // A row does not name the keys of its request, so every successor gets a copy. The row
+      // without a name is a counter, which only limits the keys of an older cluster version.
       guard !name.isEmpty else { return }
-      for at in targets {
-        idempotencyKeys[Place(partition: at, keyspace: keyspace.id), default: 0] += 1
-      }
     } else if isRepartitioned {
       guard row.keyspace == .redis, let page = movedPage(name, in: keyspace.id) else { return }
       (name, receivers) = page
@@ -213,13 +207,20 @@ package struct BackupConverter: Sendable {
   {
     var record = record
     var value = ByteReader(record.value)
+    // No converted keyspace gets the first ID, so it stands for the dropped ones.
+    let successor: (KeyspaceID) -> KeyspaceID = { [keyspaces] in keyspaces[$0]?.id ?? .default }
+    if keyspace == .sagaArchive {
+      var receipt = try SagaReceipt(of: key, decoding: record.value)
+      receipt.move(to: successor)
+      record.value = receipt.encoded
+      return add(.sagaArchive, key, record, to: home(of: key))
+    }
     guard keyspace == .sagaState else {
       var saga = try SagaRecord(decoding: record.value)
       guard saga.outcome != nil || keepsSagas else {
         return raiseCutoff(of: home(of: key), to: saga.id.createdMilliseconds)
       }
-      // No converted keyspace gets the first ID, so it stands for the dropped ones.
-      saga.moveSteps { keyspaces[$0]?.id ?? .default }
+      saga.moveSteps(to: successor)
       var writer = ByteWriter()
       saga.encode(into: &writer)
       record.value = writer.take()

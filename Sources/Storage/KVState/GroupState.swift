@@ -131,13 +131,16 @@ struct GroupState {
   }
 
   /// See `ApplyResult.nextDeadline`. Nothing expires during a restore.
-  var nextDeadlines: (plain: ExpiryDeadline?, unpaced: ExpiryDeadline?, history: ExpiryDeadline?) {
-    guard !progress.isRestoring else { return (nil, nil, nil) }
+  var nextDeadlines:
+    (plain: ExpiryDeadline?, unpaced: ExpiryDeadline?, history: ExpiryDeadline?, onlyReceipts: Bool)
+  {
+    guard !progress.isRestoring else { return (nil, nil, nil, false) }
     var own = histories.isEmpty ? nil : histories.nextToTrim?.trimAt
     if !databases.isEmpty, databases.nextToCount != nil { own = 0 }
     let all = firstDeadlines(before: own) { $0 != .absoluteRecord }
-    let unpaced = firstDeadlines(before: own) { $0 != .absoluteRecord && $0 != .record }
-    return (all.plain, unpaced.plain, all.history)
+    let unpaced = firstDeadlines(before: own) { !$0.isPaced }
+    let onlyReceipts: Bool = own == nil && deadlines.bounds.count == 1 && deadlines.mayHaveReceipts
+    return (all.plain, unpaced.plain, all.history, onlyReceipts)
   }
 
   /// See `ApplyResult.nextAbsoluteDeadlines`.
@@ -155,7 +158,7 @@ struct GroupState {
       if histories.copiesExpiries(of: bound.first.queue) {
         history = min(history ?? .distantFuture, bound.first.deadline)
       } else {
-        plain = min(plain ?? .distantFuture, bound.first.deadline)
+        plain = min(plain ?? .distantFuture, bound.sweepDeadline)
       }
     }
     return (plain, history)

@@ -21,6 +21,8 @@ package enum StateLimits {
   static var pendingChangeBytes: Int { 8 << 20 }
   /// The records after which an expiry entry starts no further row. All replicas must agree.
   package static var expiryRecords: Int { 1024 }
+  /// The time by which an idempotency key or a receipt is overdue when its sweep begins.
+  static var idSweepDelayMilliseconds: UInt64 { 1000 }
   /// Number of threads per pool for state store reads. Further jobs are queued.
   package static var readThreads: Int { 4 }
   /// Bytes after which one step of a background scan or scrub stops. The rest follow.

@@ -94,17 +94,19 @@ package struct ApplyResult: Sendable {
   package var changes: [Change] = []
   /// The history keyspaces whose new revisions `changes` does not list completely and in order.
   package var historyGaps: [KeyspaceID] = []
-  /// A `CommandBody.expireDue` entry has no work before this elapsed time. It is a lower bound,
+  /// A `CommandBody.expireDue` entry is not needed before this elapsed time. It is a lower bound,
   /// which such an entry raises. `nil` if nothing has a deadline.
   package var nextDeadline: ExpiryDeadline?
   /// The same for the additional work of `CommandBody.expireDueWithHistory`.
   package var nextHistoryDeadline: ExpiryDeadline?
-  /// Like `nextDeadline`, for the work that the size of a `CommandBody.sweep` does not limit.
+  /// Like `nextDeadline`, for the work that must not wait for the group's turn to sweep.
   package var nextUnpacedDeadline: ExpiryDeadline?
   /// Like `nextDeadline` and `nextHistoryDeadline`, for the absolute deadlines that those omit.
   package var nextAbsoluteDeadlines: (plain: ExpiryDeadline?, history: ExpiryDeadline?)
-  /// The number of deadlines that these entries have given to records.
+  /// The number of deadlines that these entries have given to records, keys and receipts.
   package var newDeadlines: Int = 0
+  /// Whether the receipts of sagas are the only rows with a deadline.
+  package var onlyReceiptsExpire: Bool = false
 
   /// Whether the remaining entries wait only until the caller has taken or released a view.
   package var awaitsView: Bool {

@@ -100,6 +100,9 @@ package struct PinnedRead<Store: StateStore> {
     func record(_ keyspace: KeyspaceID, _ key: Bytes) throws(StorageError) -> Record? {
       if let pending, let record = try pending.record(keyspace, key) { return record }
       let stored = try view.get(stateKey.record(keyspace, key))
+      if stored == nil, keyspace == .sagas {
+        return try SagaArchive.record(of: key, stateKey, in: view)
+      }
       let found: Record? = try RecordFormat.record(ifStored: stored, of: group, key)
       guard let found, try expired.contains(found, at: key, in: view) else { return found }
       swept.append(key)
@@ -177,6 +180,9 @@ extension StateMachines {
           for: clock, hasLocks: hasLocks)
         if record.hasExpired(by: time) { return nil }
         result = .record(record)
+      case .absent where keyspace == .sagas && groups[slot: slot].deadlines.mayHaveReceipts:
+        guard case .absent = try store.probe(stateKey.record(.sagaArchive, key)) else { return nil }
+        result = .record(nil)
       case .absent where hasLocks: result = .record(nil)
       case .absent: return AppliedRead(.record(nil), at: index)
       case .incomplete: return nil

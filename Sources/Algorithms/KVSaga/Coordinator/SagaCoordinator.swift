@@ -62,10 +62,12 @@ package struct SagaCoordinator: Sendable {
   /// Applies the log entry at `index`, which starts a saga. Nothing starts if the ID is known or
   /// expired, or if a limit is reached.
   ///
-  /// - Parameter milliseconds: The entry's timestamp.
+  /// - Parameters:
+  ///   - milliseconds: The entry's timestamp.
+  ///   - receipt: The stored receipt with this ID, if any.
   package mutating func start(
     _ id: SagaID, title: String = "", digest: UInt64, _ operations: [SagaOperation],
-    at index: LogIndex, milliseconds: UInt64, version: ClusterVersion
+    at index: LogIndex, milliseconds: UInt64, version: ClusterVersion, receipt: SagaReceipt? = nil
   ) -> Start {
     advance(to: index)
     if let known = record(of: id) {
@@ -73,9 +75,10 @@ package struct SagaCoordinator: Sendable {
         known.digest == digest || known.digest == SagaRecord.movedDigest(title: title, operations)
       return isSame ? .known(known.age.first.index) : .differentPlan
     }
-    if let known = ended.saga(id) {
+    if let known = ended.saga(id) ?? receipt?.saga {
       let isSame =
         known.digest == digest || known.digest == SagaRecord.movedDigest(title: title, operations)
+        || known.digest == SagaRecord.portableDigest(title: title, operations)
       return isSame ? .known(known.first) : .differentPlan
     }
     if ended.isExpired(id) { return .expired }
@@ -132,9 +135,9 @@ package struct SagaCoordinator: Sendable {
     return after == before ? nil : after
   }
 
-  /// Purges old ended sagas, and returns the IDs whose records can be deleted. Must be called after
+  /// Purges old ended sagas, and returns those whose records can be deleted. Must be called after
   /// each `start` and `apply`, with the same timestamp.
-  package mutating func purge(at milliseconds: UInt64) -> [SagaID] {
+  package mutating func purge(at milliseconds: UInt64) -> [PurgedSaga] {
     ended.purge(at: milliseconds, elapsed: time?.elapsedMilliseconds)
   }
 

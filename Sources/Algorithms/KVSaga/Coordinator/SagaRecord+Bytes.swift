@@ -107,6 +107,8 @@ package struct EndedSaga: Hashable, Sendable {
   package var milliseconds: UInt64
   /// Index of the log entry that started the saga.
   package var first: LogIndex
+  /// `nil` if the saga needs no `SagaReceipt`.
+  var details: SagaReceipt.Details?
 
   /// The header of a stored saga record.
   fileprivate struct Head {
@@ -135,6 +137,10 @@ package struct EndedSaga: Hashable, Sendable {
     guard head.hasEnded else { return nil }
     var saga = head.saga
     saga.id.name = saga.id.name.detached()
+    let title: String = try reader.readText(limit: Limits.metadataBytes, what: "saga title")
+    if !saga.id.isGenerated(for: title) {
+      saga.details = SagaReceipt.Details(try SagaRecord(decoding: record))
+    }
     return saga
   }
 
@@ -149,5 +155,6 @@ package struct EndedSaga: Hashable, Sendable {
     self.init(
       id: record.id, digest: record.digest, milliseconds: record.endedMilliseconds,
       first: record.age.first.index)
+    details = SagaReceipt.Details(record)
   }
 }

@@ -21,7 +21,7 @@ extension Client {
   ///   - inputs: The values of the definition's `${name}` references.
   ///   - id: The saga ID, at most 128 bytes, or `nil` to generate one. Starting the same saga twice
   ///     with one ID runs it once. For a generated ID this holds forever. For an ID that you chose,
-  ///     it holds for as long as the cluster retains the saga.
+  ///     it holds until 7 days after the saga has ended.
   ///   - options: Options for the call. The keyspace is ignored, because each step names its own.
   /// - Returns: The saga ID.
   /// - Throws: `KVError`: `invalidArgument` if the definition or the inputs are invalid (the
@@ -284,6 +284,8 @@ extension Client {
   ///   - id: The saga ID.
   ///   - options: Options for the call. The keyspace is ignored.
   /// - Returns: The saga, or `nil` if no saga has this ID or the cluster no longer retains it.
+  ///   A saga with an ID that you chose is retained for 7 days, but may lose its details earlier
+  ///   (`Saga.isPurged`).
   /// - Throws: `KVError`: `internal` if the saga's record cannot be decoded, or a common error (see
   ///   `Client`). The call changes nothing and is safe to repeat.
   public func saga(_ id: String, options: Options = Options()) async throws(KVError) -> Saga? {
@@ -307,8 +309,8 @@ extension Client {
     }
   }
 
-  /// Lists the sagas that the cluster retains. A saga may be removed 7 days after it ends. If a
-  /// partition has more than 10,000 ended sagas, it removes the oldest earlier.
+  /// Lists the sagas that the cluster retains. A saga may be purged 7 days after it ends. If a
+  /// partition has more than 10,000 ended sagas, it purges the oldest earlier. The list omits them.
   ///
   /// - Parameters:
   ///   - limit: The maximum number of sagas to return.

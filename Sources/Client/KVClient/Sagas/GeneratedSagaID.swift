@@ -1,22 +1,19 @@
 internal import KVBase
 internal import KVPlacement
+internal import KVSaga
 
 /// Generates and parses saga IDs for callers that do not supply their own. A generated ID contains
 /// the time at which it was generated. The cluster can therefore reject a reused ID as too old,
 /// even after it has deleted the saga's record.
 enum GeneratedSagaID {
-  private static let timeDigits = 8
-  private static let digits = 16
-  private static let alphabet = Array("0123456789abcdefghijklmnopqrstuvwxyz".utf8)
-  private static let sinceMilliseconds: UInt64 = 1_750_000_000_000
+  private typealias Format = SagaIDFormat
 
-  /// Returns a new saga ID: the start of `title`, a hyphen, and 16 lowercase base-36 digits. The
-  /// digits hold the timestamp, a random part and a check digit.
+  /// Returns a new saga ID in the `SagaIDFormat`.
   static func make(_ title: String, createdMilliseconds: UInt64) -> String {
-    let time = text(createdMilliseconds, digits: timeDigits)
-    let chance = text(UInt64.random(in: 0...UInt64.max), digits: digits - timeDigits - 1)
-    let check = Unicode.Scalar(checkDigit(of: (time + chance).utf8))
-    return "\(prefix(for: title))\(time)\(chance)\(check)"
+    let time = text(createdMilliseconds, digits: Format.timeDigits)
+    let chance = text(.random(in: 0 ... .max), digits: Format.digits - Format.timeDigits - 1)
+    let check = Unicode.Scalar(Format.checkDigit(of: (time + chance).utf8))
+    return "\(start(of: title))-\(time)\(chance)\(check)"
   }
 
   /// Returns a new saga ID in the partition of `refused`, an earlier ID for `title`. A partition's
@@ -42,8 +39,8 @@ enum GeneratedSagaID {
       if Ring.partition(of: Bytes(bytes), partitions: partitions) == partition {
         return String(decoding: bytes, as: UTF8.self)
       }
-      for at in last - 4..<last { bytes[at] = alphabet[Int(random.below(36))] }
-      bytes[last] = checkDigit(of: bytes[last + 1 - digits..<last])
+      for at in last - 4..<last { bytes[at] = Format.alphabet[Int(random.below(36))] }
+      bytes[last] = Format.checkDigit(of: bytes[last + 1 - Format.digits..<last])
     }
     return id
   }
@@ -51,29 +48,19 @@ enum GeneratedSagaID {
   /// Returns the time at which `id` was generated, in milliseconds since 1970, or `nil` if `id` is
   /// not an ID that `make` can return for `title`.
   static func createdMilliseconds(of id: String, title: String) -> UInt64? {
-    let last = String(decoding: id.utf8.suffix(digits), as: UTF8.self)
-    guard id.utf8.dropLast(digits).elementsEqual(prefix(for: title).utf8),
-      last.utf8.allSatisfy(alphabet.contains),
-      last.utf8.last == checkDigit(of: last.utf8.dropLast()),
-      let time = UInt64(last.prefix(timeDigits), radix: 36), time >= sinceMilliseconds
-    else { return nil }
-    return time
+    Format.createdMilliseconds(of: Array(id.utf8), after: start(of: title).utf8)
   }
 
-  /// Returns up to 40 characters of `title`, as many as fit in an ID, followed by a hyphen.
-  private static func prefix(for title: String) -> String {
-    var start = title.prefix(40)
-    while start.utf8.count + 1 + digits > Limits.sagaIDBytes { start.removeLast() }
-    return "\(start)-"
+  /// Returns up to 40 characters of `title`, as many as fit in an ID.
+  private static func start(of title: String) -> Substring {
+    var start = title.prefix(Format.titleCharacters)
+    while start.utf8.count + 1 + Format.digits > Limits.sagaIDBytes { start.removeLast() }
+    return start
   }
 
   /// Returns the last `digits` base-36 digits of `number`, padded with leading zeros.
   private static func text(_ number: UInt64, digits: Int) -> String {
     let text = String(number, radix: 36)
     return String(repeating: "0", count: max(0, digits - text.count)) + text.suffix(digits)
-  }
-
-  private static func checkDigit(of text: some Sequence<UInt8>) -> UInt8 {
-    alphabet[Int(text.reduce(UInt64(7)) { $0 &* 31 &+ UInt64($1) } % 36)]
   }
 }

@@ -118,6 +118,9 @@ public struct Saga: Hashable, Sendable {
   /// The saga's history, oldest event first. At most the last 64 events are kept. A restart
   /// discards the earlier events, except for the conflict that caused it.
   public var events: [Event]
+  /// Whether the cluster has purged the saga's record, and keeps only its ID, state and times. The
+  /// name, the steps and the events are then empty, and `runs` is 0.
+  public var isPurged: Bool { runs == 0 }
 
   /// Creates a saga, for example in a test double.
   public init(
@@ -157,7 +160,7 @@ public struct Saga: Hashable, Sendable {
     let events = record.events.map { Event($0, names) }
     self.events = events
     reason = SagaReason(record).message
-    steps = record.operations.indices.map { at in
+    steps = record.operations.indices.prefix(record.isPurged ? 0 : .max).map { at in
       let operation = record.operations[at]
       let answer = record.results[at].flatMap { Answer($0) }
       let last = events.last { $0.step == operation.name }

@@ -207,7 +207,7 @@ enum Components {
             optional: ["left_in_place": .boolean, "out_of_bounds": .boolean])),
       ],
       optional: [
-        "reason": .string, "ended_ms": integer, "existed": .boolean,
+        "reason": .string, "ended_ms": integer, "purged": .boolean, "existed": .boolean,
       ]),
     "SagaPage": .object(["sagas": .array(.named("Saga")), "next": next]),
   ]

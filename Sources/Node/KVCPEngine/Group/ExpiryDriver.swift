@@ -15,6 +15,8 @@ struct ExpiryDriver: Sendable {
   /// While deadlines exist, an idle leader proposes an entry at this interval. An election loses
   /// the time since the last entry.
   private static let tickInterval = TimeAmount.seconds(1)
+  /// The same if only receipts have deadlines, which may pass late.
+  private static let receiptTickInterval: TimeAmount = .seconds(3600)
   /// The longest pause between two batches while deadlines have passed.
   private static let longestPause = TimeAmount.milliseconds(100)
   /// The delay before a refused proposal is repeated.
@@ -100,7 +102,8 @@ struct ExpiryDriver: Sendable {
     var due: ExpiryDeadline =
       (sweeps.slot == nil ? plain : result.nextUnpacedDeadline) ?? .distantFuture
     if let historyDeadline, historyMayExpire(raft, in: &turn) { due = min(due, historyDeadline) }
-    var remaining = min(due.remainingMilliseconds(at: elapsed), Self.tickInterval.milliseconds)
+    let tick: TimeAmount = result.onlyReceiptsExpire ? Self.receiptTickInterval : Self.tickInterval
+    var remaining = min(due.remainingMilliseconds(at: elapsed), tick.milliseconds)
     if CPEngineFault.overdueHiddenLocally.isPlanted { remaining = Self.tickInterval.milliseconds }
     let next: Instant = min(now + .milliseconds(remaining), sweeps.slot ?? .distantFuture)
     nextDeadline = max(pausedUntil, next)

@@ -21,8 +21,8 @@ struct SweepPace: Sendable {
   /// When the group may continue with its backlog, or `nil` if it has none.
   private(set) var slot: Instant?
   private var backlogMilliseconds: UInt64 = 0
-  /// The deadlines that records have received since the last sweep. A slot deletes two more records
-  /// for each, so that expiry outpaces the writers.
+  /// The `ApplyResult.newDeadlines` since the last sweep. A slot deletes two more rows for each, so
+  /// that expiry outpaces the writers.
   private var newDeadlines: Int = 0
 
   mutating func noteWrites(_ result: ApplyResult) { newDeadlines += result.newDeadlines }

@@ -214,8 +214,10 @@ struct BatchApplier {
     if !state.sessions.released.isEmpty {
       RedisApplier.deleteReleasedReplies(of: &state, &commands.records)
     }
-    (result.nextDeadline, result.nextUnpacedDeadline, result.nextHistoryDeadline) =
-      state.nextDeadlines
+    (
+      result.nextDeadline, result.nextUnpacedDeadline, result.nextHistoryDeadline,
+      result.onlyReceiptsExpire
+    ) = state.nextDeadlines
     if !state.deadlines.bounds.isEmpty {
       result.nextAbsoluteDeadlines = state.nextAbsoluteDeadlines
     }

@@ -138,13 +138,17 @@ struct BatchRecords {
     let row = DeadlineRow(name, deadline: new)
     store(DeadlineRow.record, .deadlines, row.encoded, of: state.key, isBlind: true)
     state.deadlines.inserted(row)
-    if row.queue.kind.isOfRecords { newDeadlines += 1 }
+    if row.queue.kind.isPaced { newDeadlines += 1 }
   }
 
   mutating func writeSagas(of state: inout GroupState) {
     for change in state.sagas.takeChanges() {
-      let record = change.value.map { Record(version: state.progress.recordVersion, value: $0) }
+      var record = change.value.map { Record(version: state.progress.recordVersion, value: $0) }
+      record?.deadline = change.deadline
       store(record, change.keyspace, change.key, of: state.key)
+      guard change.keyspace == .sagaArchive else { continue }
+      reader.writes.note(state.group, change.keyspace, change.key, record)
+      reschedule(KeyName(change.keyspace, change.key), from: 0, to: change.deadline, of: &state)
     }
   }
 

@@ -284,9 +284,13 @@ struct CommandApplier {
     guard case .put(let put) = mutation,
       let request = try? SagaRequest(decoding: put.value.detached())
     else { throw .damaged("entry \(index) of \(state.group) is not a valid saga request") }
+    let group: GroupID = state.group
+    let receipt: SagaReceipt? = try prepared?.record.map { (row) throws(StorageError) in
+      try SagaArchive.receipt(row, of: name, in: group)
+    }
     let result = state.sagas.request(
-      name, request, at: index, milliseconds: state.progress.logTimeMilliseconds,
-      version: state.progress.version)
+      name, request, receipt: receipt, at: index,
+      milliseconds: state.progress.logTimeMilliseconds, version: state.progress.version)
     records.writeSagas(of: &state)
     return result
   }

@@ -35,8 +35,8 @@ struct DecodedEntry {
 
   /// Whether the command is a mutation that reads nothing, which is the most common command.
   var isBlindPut: Bool {
-    guard case .mutate(_, _, let mutation) = command.body else { return false }
-    return !mutation.needsRecord && !alwaysReads
+    guard case .mutate(let keyspace, _, let mutation) = command.body else { return false }
+    return !mutation.needsRecord && !alwaysReads && keyspace != .sagas
   }
 
   /// Whether the command is a request to a saga's coordinator or an entry of a saga.
@@ -47,13 +47,13 @@ struct DecodedEntry {
     }
   }
 
-  /// The record that a mutation or a saga message depends on.
+  /// The record that a mutation or a saga message depends on, or the receipt of a saga.
   var recordNeeded: KeyName? {
     if case .message(let message, _)? = saga {
       return KeyName(message.operation.keyspace, message.operation.key)
     }
     guard case .mutate(let keyspace, let key, _) = command.body, !isBlindPut else { return nil }
-    return KeyName(keyspace, key)
+    return KeyName(keyspace == .sagas ? .sagaArchive : keyspace, key)
   }
 
   /// The records that the command names, which are worth reading in advance.
@@ -83,7 +83,7 @@ struct DecodedEntry {
       }
     }
     if let id = transaction.idempotencyKey {
-      names += [IdempotencyRow.name(id, of: transaction), IdempotencyRow.counterName(keyspace)]
+      names.append(IdempotencyRow.name(id, of: transaction))
     }
     return names
   }
@@ -175,6 +175,7 @@ struct PreparedEntry {
       keyspace = id
     default:
       guard let name = decoded.recordNeeded, !state.isDropped(name.keyspace) else { return nil }
+      if name.keyspace == .sagaArchive, !state.deadlines.mayHaveReceipts { return nil }
       let records = reader.requests[position.request].records
       guard
         let found = try reader.record(
@@ -183,7 +184,7 @@ struct PreparedEntry {
       prepared.record = found
       // A record with a lease has the deadline 0, so its lease is always checked.
       guard let found, found.canExpire, found.deadline.isDue(at: now),
-        state.progress.transactionRefusal == nil
+        state.progress.transactionRefusal == nil, name.keyspace != .sagaArchive
       else { return prepared }
       work = .expire(name.keyspace, keys: [name.key])
       keyspace = name.keyspace

@@ -6,15 +6,17 @@ internal import KVSaga
 /// A group's saga state, both as a coordinator partition and as a participant.
 ///
 /// The state is held in memory, with only a summary of each ended saga. Each change is also written
-/// to the store, in the same batch as the log entry that caused it. The changes go to two internal
+/// to the store, in the same batch as the log entry that caused it. The changes go to internal
 /// keyspaces that are not in the cluster map. `sagas` is keyed by saga ID and is read by clients.
-/// `SagaRowName` describes the keys of `sagaState`.
+/// `SagaRowName` describes the keys of `sagaState`, and `SagaArchive` those of `sagaArchive`.
 struct SagaTable {
   /// A record to write, or to delete if `value` is `nil`.
   struct Change {
     var keyspace: KeyspaceID
     var key: Bytes
     var value: Bytes?
+    /// Only a receipt has one.
+    var deadline: ExpiryDeadline = 0
   }
 
   private let limits: ReplicaLimits
@@ -202,8 +204,8 @@ struct SagaTable {
 
   /// Executes a client's request to start a saga, or an operator command for a saga.
   mutating func request(
-    _ name: Bytes, _ request: SagaRequest, at index: LogIndex, milliseconds: UInt64,
-    version: ClusterVersion
+    _ name: Bytes, _ request: SagaRequest, receipt: SagaReceipt?, at index: LogIndex,
+    milliseconds: UInt64, version: ClusterVersion
   ) -> CommandResult {
     switch request {
     case .start(let plan):
@@ -215,7 +217,7 @@ struct SagaTable {
       let id = SagaID(createdMilliseconds: plan.createdMilliseconds, name: name.detached())
       let start = coordinator.start(
         id, title: plan.title, digest: plan.digest, plan.steps, at: index,
-        milliseconds: milliseconds, version: version)
+        milliseconds: milliseconds, version: version, receipt: receipt)
       purgeEnded(at: milliseconds)
       switch start {
       case .started:
@@ -301,9 +303,17 @@ struct SagaTable {
   private mutating func purgeEnded(at milliseconds: UInt64) {
     let purged = coordinator.purge(at: milliseconds)
     guard !purged.isEmpty, let cutoff = coordinator.cutoffMilliseconds else { return }
-    for id in purged {
+    for ended in purged {
+      let id: SagaID = ended.saga.id
       changes.append(Change(keyspace: .sagas, key: id.name, value: nil))
       changes.append(Change(keyspace: .sagaState, key: SagaRowName.ofEndTime(id), value: nil))
+      guard coordinator.version >= .sixth, let until: UInt64 = ended.knownUntil,
+        let receipt = SagaReceipt(ended.saga), !StateFault.receiptOmitted.isPlanted
+      else { continue }
+      changes.append(
+        Change(
+          keyspace: .sagaArchive, key: id.name, value: receipt.encoded,
+          deadline: ExpiryDeadline(until)))
     }
     change(Bytes([SagaRowName.Kind.cutoff.rawValue])) { $0.append(cutoff) }
   }

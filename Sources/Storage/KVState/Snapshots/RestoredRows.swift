@@ -92,7 +92,7 @@ extension BackupPage.Row {
     return switch deadlineRow?.queue.kind ?? DeadlineRow.Kind(of: keyspace) {
     case .idempotencyKey, .historyLease, .redisRow: .third
     case .lease, .record: .second
-    case .absoluteRecord: .sixth
+    case .absoluteRecord, .sagaReceipt: .sixth
     }
   }
 
@@ -117,6 +117,9 @@ extension BackupPage.Row {
       } else {
         _ = try GroupState.decode(record.value, IdempotencyRow.init(from:))
       }
+    } else if keyspace == .sagaArchive {
+      guard record.deadline != 0, record.lease == 0 else { throw .invalid("row of a receipt") }
+      _ = try SagaReceipt(of: key, decoding: record.value)
     } else if keyspace == .history {
       _ = try HistoryRow.check(key, record)
     } else if keyspace == .redis {

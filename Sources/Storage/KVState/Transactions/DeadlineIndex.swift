@@ -3,7 +3,7 @@ internal import KVCommand
 internal import KVLeaderless
 
 /// A row of the keyspace `deadlines`, which schedules the expiry of a record, a lease, an
-/// idempotency key or a `RedisRow`.
+/// idempotency key, a `RedisRow` or a saga's receipt.
 ///
 /// The row's key is u8 kind, u32 user keyspace, u64 deadline, and the key of the expiring row. Its
 /// value is empty. The kind and the keyspace form a *queue*. Leases thus never wait for a mass
@@ -13,10 +13,17 @@ struct DeadlineRow {
     case lease, record, idempotencyKey, historyLease, redisRow
     /// A record with an absolute deadline, which has no order with the other deadlines.
     case absoluteRecord
+    /// Its queue has `sagaArchive` in place of a user keyspace.
+    case sagaReceipt
 
     var isOfRecords: Bool { keyspace == nil }
+    /// Whether nothing waits for the deletion of the rows.
+    var isOfIDs: Bool { self == .idempotencyKey || self == .sagaReceipt }
+    /// Whether the leader spreads out the deletion of a backlog.
+    var isPaced: Bool { isOfRecords || isOfIDs }
 
-    /// The internal keyspace of the expiring rows, whose keys start with the u32 user keyspace.
+    /// The internal keyspace of the expiring rows. Except for receipts, their keys start with the
+    /// u32 user keyspace.
     var keyspace: KeyspaceID? {
       switch self {
       case .lease: .leases
@@ -24,6 +31,7 @@ struct DeadlineRow {
       case .idempotencyKey: .idempotencyKeys
       case .historyLease: .history
       case .redisRow: .redis
+      case .sagaReceipt: .sagaArchive
       }
     }
 
@@ -39,6 +47,7 @@ struct DeadlineRow {
       case .idempotencyKey: IdempotencyRow.keyLengths
       case .historyLease: HistoryRow.prefixSize + 8...HistoryRow.prefixSize + 8
       case .redisRow: 13...37
+      case .sagaReceipt: 1...Limits.sagaIDBytes
       }
     }
   }
@@ -91,7 +100,9 @@ extension DeadlineRow {
     queue = Queue(kind: kind, keyspace: KeyspaceID(try reader.read(UInt32.self)))
     deadline = try reader.readDeadline()
     key = reader.readRest()
-    guard !queue.keyspace.isInternal, deadline > 0, kind.keyLengths.contains(key.count) else {
+    let hasOwner: Bool =
+      kind == .sagaReceipt ? queue.keyspace == .sagaArchive : !queue.keyspace.isInternal
+    guard hasOwner, deadline > 0, kind.keyLengths.contains(key.count) else {
       throw .invalid("row of the deadline index")
     }
   }
@@ -109,7 +120,8 @@ extension KeyspaceID {
 extension KeyName {
   /// The user keyspace of a row whose key starts with a `rowPrefix`. Otherwise its own.
   var owner: KeyspaceID {
-    guard DeadlineRow.Kind(of: keyspace) != .record, key.count >= 4 else { return keyspace }
+    let kind = DeadlineRow.Kind(of: keyspace)
+    guard kind != .record, kind != .sagaReceipt, key.count >= 4 else { return keyspace }
     return KeyspaceID(key.load(UInt32.self, at: 0))
   }
 }
@@ -125,10 +137,19 @@ struct DeadlineBounds: Sendable {
     /// Whether the first row may have been deleted. The next `expireDue` entry then scans the
     /// queue, so that the leader stops ticking once nothing has a deadline.
     var isLoose = false
+
+    /// When the queue needs an expiry entry. IDs wait, so that one entry deletes many of them.
+    var sweepDeadline: ExpiryDeadline {
+      guard first.queue.kind.isOfIDs else { return first.deadline }
+      return ExpiryDeadline(
+        milliseconds: StateLimits.idSweepDelayMilliseconds, after: first.deadline.rawValue)
+    }
   }
 
   /// In the order of the queues.
   private(set) var bounds: [Bound] = []
+
+  var mayHaveReceipts: Bool { bounds.last?.first.queue.kind == .sagaReceipt }
 
   /// Returns the bounds of the other queues.
   func excluding(_ isExcluded: (DeadlineRow.Queue) -> Bool) -> Self {

@@ -129,19 +129,17 @@ struct EntryEvaluation: Sendable {
     }
     if case .history = work { return try execute(on: &overlay) }
     if case .twoPhase = work { return try execute(on: &overlay) }
-    let table = IdempotencyTable<Store>(context: context)
     guard case .transaction(let transaction) = work else {
       var effects = try execute(on: &overlay)
-      effects.writes += try table.writes(after: effects.writes, &overlay.source)
+      effects.writes += try IdempotencyTable.writes(after: effects.writes, context, &overlay.source)
       return effects
     }
     guard let id = transaction.idempotencyKey else { return try execute(on: &overlay) }
-    if let result = try table.response(to: transaction, id, &overlay.source) {
-      return EntryEffects(result: result)
-    }
-    var effects = try execute(on: &overlay)
     let name = IdempotencyRow.name(id, of: transaction)
-    effects.writes += try table.writes(storing: effects.result, under: name, id, &overlay.source)
+    let table = try IdempotencyTable(id, under: name, context, &overlay.source)
+    if let result = try table.response(&overlay.source) { return EntryEffects(result: result) }
+    var effects = try execute(on: &overlay)
+    effects.writes += try table.writes(storing: effects.result, &overlay.source)
     return effects
   }
 

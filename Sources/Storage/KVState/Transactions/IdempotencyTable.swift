@@ -5,8 +5,10 @@ internal import KVLeaderless
 /// A row of the keyspace `idempotencyKeys`: the result of the transaction that first used a key.
 ///
 /// The row's key is u32 keyspace, u8 whether the transaction is a claim, the user (u16 length,
-/// bytes) and the idempotency key. Its value is u64 fingerprint and the result. The row whose key
-/// is only the u32 keyspace has the number of the other rows, as a u64.
+/// bytes) and the idempotency key. Its value is u64 fingerprint and the result.
+///
+/// Below `ClusterVersion.sixth`, the row whose key is only the u32 keyspace has the number of the
+/// other rows, as a u64. From then on, the first expiry in the keyspace deletes that counter.
 struct IdempotencyRow {
   static var keyLengths: ClosedRange<Int> {
     8...7 + IdempotencyKey.userBytes + IdempotencyKey.keyBytes
@@ -68,20 +70,31 @@ extension BackupPage.Row {
   }
 }
 
-/// The apply rules of idempotency keys. The rows bypass the `RecordOverlay`, so they do not count
+/// The apply rules of an idempotency key. The rows bypass the `RecordOverlay`, so they do not count
 /// against a transaction's limits, and are also written if one of its operations fails.
 struct IdempotencyTable<Store: StateStore> {
-  let context: EntryContext
+  private let id: IdempotencyKey
+  private let name: KeyName
+  private let context: EntryContext
+  private let stored: Record?
+
+  /// Reads the row of one key.
+  init(
+    _ id: IdempotencyKey, under name: KeyName, _ context: EntryContext,
+    _ source: inout RecordSource<Store>
+  ) throws(Interruption) {
+    self.id = id
+    self.name = name
+    self.context = context
+    stored = try source.record(name.keyspace, name.key)
+  }
 
   /// Returns the result that replaces the execution of the transaction, if there is one.
-  func response(
-    to transaction: Transaction, _ id: IdempotencyKey, _ source: inout RecordSource<Store>
-  ) throws(Interruption) -> CommandResult? {
-    let name = IdempotencyRow.name(id, of: transaction)
-    guard let stored = try source.record(name.keyspace, name.key) else {
-      let isFull = try count(transaction.keyspace, &source) >= context.idempotencyKeyLimit
-      let refuses = isFull && !StateFault.fullKeyTableSkipped.isPlanted
-      return refuses ? .transactionRefused(.tooManyIdempotencyKeys) : nil
+  func response(_ source: inout RecordSource<Store>) throws(Interruption) -> CommandResult? {
+    guard let stored else {
+      guard context.rules < .sixth else { return nil }
+      let isFull: Bool = try Self.count(name.owner, &source) >= context.idempotencyKeyLimit
+      return isFull ? .transactionRefused(.tooManyIdempotencyKeys) : nil
     }
     guard !stored.deadline.isDue(at: context.elapsedMilliseconds),
       !StateFault.idempotencyKeyIgnored.isPlanted
@@ -98,15 +111,9 @@ struct IdempotencyTable<Store: StateStore> {
   }
 
   /// Returns the writes that store a result. A refusal is not stored, so that a retry can run.
-  func writes(
-    storing result: CommandResult, under name: KeyName, _ id: IdempotencyKey,
-    _ source: inout RecordSource<Store>
-  ) throws(Interruption) -> [OverlaySlot] {
-    if StateFault.fullKeyTableSkipped.isPlanted,
-      try count(name.owner, &source) >= context.idempotencyKeyLimit
-    {
-      return []
-    }
+  func writes(storing result: CommandResult, _ source: inout RecordSource<Store>)
+    throws(Interruption) -> [OverlaySlot]
+  {
     var row = IdempotencyRow(fingerprint: id.fingerprint, result: result)
     switch result {
     case .transaction(var outcome):
@@ -117,27 +124,27 @@ struct IdempotencyTable<Store: StateStore> {
     }
     var record = Record(version: context.version, value: row.encoded)
     record.deadline = context.deadline(after: id.milliseconds)
-    let overdue = try source.record(name.keyspace, name.key)
     let slot = OverlaySlot(
-      name: name, record: record, isStored: overdue != nil, storedDeadline: overdue?.deadline ?? 0,
+      name: name, record: record, isStored: stored != nil, storedDeadline: stored?.deadline ?? 0,
       write: .replacement)
-    return overdue == nil ? [slot, try counter(name.owner, adding: 1, &source)] : [slot]
+    guard stored == nil, context.rules < .sixth else { return [slot] }
+    return [slot, try Self.counter(name.owner, adding: 1, context, &source)]
   }
 
   /// Returns the writes that subtract the rows among `expired` from their counters.
-  func writes(after expired: [OverlaySlot], _ source: inout RecordSource<Store>)
-    throws(Interruption) -> [OverlaySlot]
-  {
+  static func writes(
+    after expired: [OverlaySlot], _ context: EntryContext, _ source: inout RecordSource<Store>
+  ) throws(Interruption) -> [OverlaySlot] {
     var owners = expired.filter { $0.name.keyspace == .idempotencyKeys }.map(\.name.owner)
     var writes: [OverlaySlot] = []
     while let owner = owners.first {
-      writes.append(try counter(owner, adding: -owners.count { $0 == owner }, &source))
+      writes.append(try counter(owner, adding: -owners.count { $0 == owner }, context, &source))
       owners.removeAll { $0 == owner }
     }
     return writes
   }
 
-  private func count(_ keyspace: KeyspaceID, _ source: inout RecordSource<Store>)
+  private static func count(_ keyspace: KeyspaceID, _ source: inout RecordSource<Store>)
     throws(Interruption) -> Int
   {
     let name = IdempotencyRow.counterName(keyspace)
@@ -146,14 +153,13 @@ struct IdempotencyTable<Store: StateStore> {
   }
 
   /// A counter that reaches 0 is deleted, so an empty table has no rows.
-  private func counter(
-    _ keyspace: KeyspaceID, adding delta: Int, _ source: inout RecordSource<Store>
-  )
-    throws(Interruption) -> OverlaySlot
-  {
+  private static func counter(
+    _ keyspace: KeyspaceID, adding delta: Int, _ context: EntryContext,
+    _ source: inout RecordSource<Store>
+  ) throws(Interruption) -> OverlaySlot {
     let before = try count(keyspace, &source)
     var record: Record?
-    if before + delta > 0 {
+    if before + delta > 0, context.rules < .sixth {
       var writer = ByteWriter(capacity: 8)
       writer.append(UInt64(before + delta))
       record = Record(version: context.version, value: writer.take())

@@ -49,11 +49,10 @@ enum TwoPhaseEvaluation: Sendable {
   func run<Store>(on overlay: inout RecordOverlay<Store>) throws(Interruption) -> EntryEffects {
     switch self {
     case .prepare(let run, let part, let isReadOnly):
-      if let id = part.idempotencyKey,
-        let result = try IdempotencyTable<Store>(context: overlay.context).response(
-          to: part, id, &overlay.source)
-      {
-        return EntryEffects(result: result)
+      if let id = part.idempotencyKey {
+        let name = IdempotencyRow.name(id, of: part)
+        let table = try IdempotencyTable(id, under: name, overlay.context, &overlay.source)
+        if let result = try table.response(&overlay.source) { return EntryEffects(result: result) }
       }
       var evaluation = PartEvaluation(isReadOnly: isReadOnly)
       return try evaluation.prepare(part, of: run, on: &overlay)
@@ -65,8 +64,8 @@ enum TwoPhaseEvaluation: Sendable {
       var effects = EntryEffects(writes: overlay.takeWrites(hasFailed: false))
       guard let (id, result) = stored else { return effects }
       let name = IdempotencyRow.name(id, in: keyspace, isClaim: false)
-      let table = IdempotencyTable<Store>(context: overlay.context)
-      effects.writes += try table.writes(storing: result, under: name, id, &overlay.source)
+      let table = try IdempotencyTable(id, under: name, overlay.context, &overlay.source)
+      effects.writes += try table.writes(storing: result, &overlay.source)
       return effects
     }
   }

@@ -78,7 +78,7 @@ enum SagaCommands {
   ) { context in
     let saga = try await find(try sagaID(context), context)
     show(saga, context)
-    guard context.form != .json else { return .ok }
+    guard context.form != .json, !saga.isPurged else { return .ok }
     var table = Table([.elastic("STEP"), .elastic("KEY"), .left("STATE")])
     for step in saga.steps {
       var state = step.state.rawValue + (step.isLeftInPlace ? " (left in place)" : "")
@@ -95,7 +95,9 @@ enum SagaCommands {
     positionals: [id]
   ) { context in
     let saga = try await find(try sagaID(context), context)
-    if context.form == .json {
+    if saga.isPurged {
+      Console.err("saga \(saga.id.escaped) \(saga.state.rawValue): \(purgeNote)")
+    } else if context.form == .json {
       for line in SagaTimeline.json(saga) { Console.out(line.line + "\n") }
     } else {
       Console.out(SagaTimeline.table(saga))
@@ -350,8 +352,11 @@ enum SagaCommands {
     }
   }
 
+  private static let purgeNote: String = "its steps and events are no longer retained"
+
   /// The saga's reason, followed by the steps whose compensations need attention.
   private static func details(_ saga: Saga) -> String? {
+    if saga.isPurged { return purgeNote }
     func list(_ label: String, _ isMarked: (Saga.Step) -> Bool) -> String? {
       let names = saga.steps.filter(isMarked).map { "'\($0.name)'" }
       return names.isEmpty ? nil : "\(label): \(names.joined(separator: ", "))"
