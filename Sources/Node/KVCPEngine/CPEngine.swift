@@ -14,6 +14,7 @@ package struct CPEngine: Sendable {
   private var factory: ReplicaFactory
   private var schedule: GroupSchedule
   private var totals = CPStatistics()
+  private var resolvedSagas = ResolvedSagaLog()
 
   package init(
     _ configuration: NodeConfiguration, recovery: NodeRecovery, partitions: Int,
@@ -182,7 +183,10 @@ package struct CPEngine: Sendable {
   ) -> Boxed<ClusterMap>? {
     guard let slot = touch(table.slot(of: result.group)) else { return nil }
     if result.isQuarantined, !table[slot].replica.raft.isQuarantined { totals.countQuarantine() }
-    if let sagas = result.sagas, table[slot].isLeader { totals.countEnded(sagas) }
+    if let sagas = result.sagas, table[slot].isLeader {
+      totals.countEnded(sagas)
+      resolvedSagas.report(sagas, now: turn.now.instant, &outputs)
+    }
     return table[slot].applied(result, in: &turn, &outbox, &outputs)
   }
 

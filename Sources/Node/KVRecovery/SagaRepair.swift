@@ -165,7 +165,10 @@ struct SagaRepair: Sendable {
       // A saga without an outcome is about to restart.
       case .compensated, nil: true
       case .resolved:
-        record.events.contains { [.undone, .outOfBounds].contains($0.kind) && $0.step == number }
+        record.isRolledBack
+          || record.events.contains {
+            [.undone, .outOfBounds].contains($0.kind) && $0.step == number
+          }
       }
     }
   }
@@ -178,11 +181,14 @@ struct SagaRepair: Sendable {
       let isReleased = rows.compactMap(\.self).contains {
         if case .undone = $0.state { true } else { $0.isClosed }
       }
-      // A check returns an old version, so only its row shows whether its lock has survived.
-      let hasLostLock = zip(record.operations, rows).prefix(running.step).contains { step, row in
-        if case .applied? = row?.state { false } else { step.isCheck && step.takesLock }
+      // A check or a kept step has an old version, so only its row shows whether its write intent
+      // has survived.
+      let hasLostIntent = (0..<running.step).contains { at in
+        if case .applied? = rows[at]?.state { return false }
+        let step = record.operations[at]
+        return step.takesIntent && (step.isCheck || record.isKept(at))
       }
-      return !isReleased && !hasLostLock && !hasLostStep(record)
+      return !isReleased && !hasLostIntent && !hasLostStep(record)
         && rows.dropFirst(running.step + 1).allSatisfy { $0 == nil }
     case .compensating, .ending, .ended: return !hasLostCompensation(record)
     }

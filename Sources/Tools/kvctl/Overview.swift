@@ -6,8 +6,8 @@ enum Overview {
   static let exitCodes =
     "Exit codes: 0 success, 1 other error, 2 usage error, 3 not found, 4 precondition failed or"
     + " conflict, 5 unavailable (the failed request changed nothing), 6 timeout or outcome"
-    + " unknown, 7 permission denied, 8 saga compensated, 9 saga needs an operator or was resolved"
-    + " by one."
+    + " unknown, 7 permission denied, 8 saga compensated, 9 saga needs an operator (stuck or"
+    + " resolved)."
 
   static var text: String {
     var lines = [

@@ -119,6 +119,7 @@ package struct SagaCoordinator: Sendable {
       return nil
     }
     let before = live[at]
+    if version >= .sixth { live[at].adoptExactRules() }
     change(&live[at])
     live[at].trimEvents(version)
     if time != nil { live[at].omitPivotRelease() }

@@ -12,6 +12,10 @@ internal import KVCommand
 ///
 /// An absent result or cause is encoded as u8 0. A record has the lowest format version that can
 /// hold it. Format 2 needs `ClusterVersion.second`, and format 3 needs `ClusterVersion.fourth`.
+///
+/// An unfinished saga has no end time, and readers ignore that field. From `ClusterVersion.sixth`
+/// on, it holds the state of a restart: u32 `isExact` (0 or 1) and the u32 mask of the kept steps.
+/// Clients decode these records themselves, and could not follow a saga in a further format.
 extension SagaRecord {
   private var format: UInt8 {
     if outOfBounds != 0 || operations.contains(where: \.isExtended) { return 3 }
@@ -20,14 +24,18 @@ extension SagaRecord {
 
   /// The version that a group needs in order to restore the encoded record.
   package static func requiredVersion(of stored: Bytes) -> ClusterVersion {
-    stored.hasPrefix(Bytes([3])) ? .fourth : .second
+    var reader = ByteReader(stored)
+    if let head = try? EndedSaga.Head(from: &reader), !head.hasEnded, head.saga.milliseconds != 0 {
+      return .sixth
+    }
+    return stored.hasPrefix(Bytes([3])) ? .fourth : .second
   }
 
   package func encode(into writer: inout ByteWriter) {
     let format = format
     writer.append(format)
     writer.append(outcome?.rawValue ?? 0)
-    writer.append(endedMilliseconds)
+    writer.append(isExact ? 1 << 32 | UInt64(kept.mask) : endedMilliseconds)
     writer.append(age.first.index.rawValue)
     id.encode(into: &writer)
     writer.append(digest)
@@ -69,7 +77,13 @@ extension SagaRecord {
     let head = try EndedSaga.Head(from: &reader)
     id = head.saga.id
     digest = head.saga.digest
-    endedMilliseconds = head.saga.milliseconds
+    if head.hasEnded {
+      endedMilliseconds = head.saga.milliseconds
+    } else if head.saga.milliseconds != 0 {
+      guard head.saga.milliseconds >> 32 == 1 else { throw .invalid("saga record: restart state") }
+      isExact = true
+      kept.mask = UInt32(truncatingIfNeeded: head.saga.milliseconds)
+    }
     title = try reader.readText(limit: Limits.metadataBytes, what: "saga title")
     operations = try reader.readSagaOperations()
     age = try SagaAge(from: &reader)
@@ -89,6 +103,9 @@ extension SagaRecord {
     try reader.finish()
     guard reached <= operations.count else {
       throw .invalid("saga record: the count of started steps exceeds the number of steps")
+    }
+    guard kept.mask >> reached == 0 else {
+      throw .invalid("saga record: a step that has not started is kept")
     }
     guard head.hasEnded == (outcome != nil), head.saga.first == age.first.index,
       format <= head.format

@@ -4,10 +4,12 @@ package import KVCommand
 /// The states of a saga, and the per-step information in each state.
 extension SagaRecord {
   package enum Outcome: UInt8, Sendable {
+    /// Each step took effect once.
     case completed = 1
+    /// No effect remains.
     case compensated = 2
-    /// An operator intervened by skipping a stuck step or compensation, or by ending the saga. The
-    /// saga may have taken effect only partly.
+    /// The saga may have taken effect only partly. A compensation left a step in place or broke a
+    /// bound, or an operator skipped a step or a compensation, or ended the saga.
     case resolved = 3
   }
 
@@ -39,8 +41,8 @@ extension SagaRecord {
     /// The compensation status of each step.
     package internal(set) var steps: [CompensationStatus]
     /// Whether the saga should restart after compensating, because it conflicted with another saga.
-    /// It ends instead if it has reached `SagaLimits.attempts` or an operator skipped a
-    /// compensation.
+    /// It ends instead if it has reached `SagaLimits.attempts`, if an operator skipped a
+    /// compensation, or if a step that was left in place has used a result of this run.
     package var restarts: Bool
 
     var isDone: Bool { steps.allSatisfy { $0 == .unnecessary || $0 == .done } }
@@ -78,6 +80,21 @@ extension SagaRecord {
       }
     }
   }
+
+  /// Whether the saga has ended after all its compensations were executed, whatever they achieved.
+  package var isRolledBack: Bool {
+    outcome == .compensated
+      || outcome == .resolved && !isIncomplete && !events.contains { $0.kind == .resolved }
+  }
+
+  /// Whether a restart before `ClusterVersion.sixth` may have repeated a step or run a custom
+  /// compensation.
+  package var hasInexactRestart: Bool {
+    isIncomplete && !events.contains { $0.kind == .skipped }
+  }
+
+  /// Returns whether the current run only takes the step's write intent.
+  package func isKept(_ step: Int) -> Bool { kept.contains(step) }
 
   /// Returns whether a compensation left the step's effect in place, in this run or an earlier one.
   package func isLeftInPlace(_ step: Int) -> Bool { leftInPlace & (1 << step) != 0 }

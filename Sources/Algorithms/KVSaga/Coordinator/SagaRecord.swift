@@ -7,6 +7,7 @@ package import KVCommand
 ///     running ── all steps done ─────────────▶ ending ──▶ completed
 ///       │ a step failed, or aborted               ▲
 ///       └──▶ compensating ── all compensated ─────┤────▶ compensated, or the next run
+///                │       └── an effect remains ───┤────▶ resolved, or the next run
 ///                │ a compensation rejected        │
 ///                └──▶ stuck ── operator command ──┘────▶ resolved
 ///
@@ -24,7 +25,7 @@ package struct SagaRecord: Hashable, Sendable {
   package internal(set) var run: SagaRun
   package internal(set) var runs = 1
   package internal(set) var state = State.running(Running())
-  /// The result of each step since the saga last started or restarted.
+  /// The result of each step that the current run has executed or kept.
   package internal(set) var results: [CommandResult?]
   /// The reason that the saga was most recently compensated.
   package internal(set) var cause: Cause?
@@ -37,12 +38,18 @@ package struct SagaRecord: Hashable, Sendable {
   /// before restarts. The current step is counted once the saga moves past it or starts
   /// compensating.
   var reached = 0
-  /// Whether an operator's skip has left out a step or a compensation.
+  /// Whether the saga must end as `resolved`, because an operator's skip has left out a step or a
+  /// compensation, or because a restart under the old rules may have repeated one.
   var isIncomplete = false
   /// Bit `n` is set if a compensation left step `n` in place, in this run or an earlier one.
   var leftInPlace: UInt32 = 0
   /// Bit `n` is set if a compensation broke the bounds of step `n`, in this run or an earlier one.
   var outOfBounds: UInt32 = 0
+  /// The steps that the current run does not execute again.
+  var kept = KeptSteps()
+  /// Whether the rules of `ClusterVersion.sixth` apply. Between entries, only a saga that
+  /// `hasRestarted` has this flag, which tells it from one that restarted under the old rules.
+  var isExact = false
 
   package init(
     _ id: SagaID, title: String = "", digest: UInt64, _ operations: [SagaOperation], run: SagaRun,
@@ -69,6 +76,40 @@ package struct SagaRecord: Hashable, Sendable {
     case .stuck: true
     case .compensating(let undoing): compensations(undoing).isEmpty
     case .running, .ending, .ended: false
+    }
+  }
+
+  /// Whether the saga is compensating or releasing its keys in order to run again.
+  var isRestarting: Bool {
+    switch state {
+    case .compensating(let undoing): undoing.restarts
+    case .ending(let ending): ending.outcome == nil
+    case .running, .stuck, .ended: false
+    }
+  }
+
+  private var hasRestarted: Bool { runs > 1 || isRestarting }
+
+  /// Applies the rules of `ClusterVersion.sixth` to the entry that follows.
+  ///
+  /// The old rules repeat a step that was left in place, and run custom compensations on a restart.
+  /// A saga to which either may have happened does not restart again, and ends as `resolved`. This
+  /// depends only on the record, so it also holds for one from a backup.
+  mutating func adoptExactRules() {
+    guard !isExact else { return }
+    isExact = true
+    // No run has compensated the last step that was reached and then restarted.
+    let hasCustom = operations.prefix(reached).dropLast().contains { !$0.compensatesExactly }
+    guard hasRestarted, leftInPlace != 0 || hasCustom, !SagaFault.oldRestartTrusted.isPlanted
+    else { return }
+    isIncomplete = true
+    switch state {
+    case .running(let running) where leftInPlace >> running.step != 0:
+      compensate(mayHaveRun: true, restarts: false)
+    case .compensating(let undoing):
+      state = .compensating(Compensating(steps: undoing.steps, restarts: false))
+    case .ending where isRestarting: end(.resolved)
+    case .running, .stuck, .ending, .ended: break
     }
   }
 
@@ -170,8 +211,10 @@ package struct SagaRecord: Hashable, Sendable {
 
   private mutating func advance(_ result: CommandResult?) {
     guard case .running(let running) = state else { return }
-    if result != nil { note(.done, running.step) }
-    results[running.step] = result
+    if !kept.contains(running.step) {
+      if result != nil { note(.done, running.step) }
+      results[running.step] = result
+    }
     reached = max(reached, running.step + 1)
     let next = running.step + 1
     if next == operations.count { return end(isIncomplete ? .resolved : .completed) }
@@ -217,7 +260,9 @@ package struct SagaRecord: Hashable, Sendable {
     reached = max(reached, running.step + 1)
     let last = mayHaveRun ? running.step : running.step - 1
     let steps = operations.indices.map { $0 <= last ? CompensationStatus.waiting : .unnecessary }
-    state = .compensating(Compensating(steps: steps, restarts: restarts))
+    // The last run is a rollback, which uses the custom compensations.
+    let isLast = isExact && (isIncomplete || runs >= SagaLimits.attempts)
+    state = .compensating(Compensating(steps: steps, restarts: restarts && !isLast))
     finishCompensation()
   }
 
@@ -230,6 +275,8 @@ package struct SagaRecord: Hashable, Sendable {
     case .waiting, .stuck, .closing: break
     }
     switch answer {
+    // The effect of a kept step belongs to an earlier run, and stays.
+    case .undone where kept.contains(number): undoing.steps[number] = .done
     case .undone, .leftInPlace:
       note(answer == .undone ? .undone : .leftInPlace, number)
       if answer == .leftInPlace { leftInPlace |= 1 << number }
@@ -257,7 +304,18 @@ package struct SagaRecord: Hashable, Sendable {
   private mutating func finishCompensation() {
     guard case .compensating(let undoing) = state, undoing.isDone else { return }
     if isIncomplete { return end(.resolved) }
-    end(undoing.restarts && runs < SagaLimits.attempts ? nil : .compensated)
+    end(undoing.restarts && canRunAgain ? nil : .compensated)
+  }
+
+  private var canRunAgain: Bool {
+    runs < SagaLimits.attempts
+      && (!keptByNextRun.usesRecomputedResult(of: operations)
+        || SagaFault.staleResultKept.isPlanted)
+  }
+
+  private var keptByNextRun: KeptSteps {
+    guard isExact, !SagaFault.leftStepRepeated.isPlanted else { return KeptSteps() }
+    return KeptSteps(leftInPlace: leftInPlace, of: operations)
   }
 
   // MARK: Ending
@@ -294,8 +352,11 @@ package struct SagaRecord: Hashable, Sendable {
   mutating func finish(next: SagaRun, at milliseconds: UInt64) {
     if case .ending(let ending) = state, ending.keys.isEmpty {
       if let outcome = ending.outcome {
-        state = .ended(outcome)
+        state = .ended(isExact && needsOperator(outcome) ? .resolved : outcome)
         endedMilliseconds = milliseconds
+        // The kept steps of a completed saga took effect once, like the others.
+        if isExact, self.outcome == .completed { leftInPlace = 0 }
+        kept = KeptSteps()
         // An ended saga is kept only as history, so drop the values in its steps.
         operations = operations.map(\.withoutValues)
       } else {
@@ -304,14 +365,23 @@ package struct SagaRecord: Hashable, Sendable {
         // A saga may restart often, so discard all earlier events except the last conflict.
         events = events.filter { $0.kind == .died }.suffix(1)
         note(.restarted, 0)
-        results = Array(repeating: nil, count: operations.count)
+        kept = keptByNextRun
+        for at in results.indices where !kept.contains(at) { results[at] = nil }
         state = .running(Running())
       }
     }
+    if outcome != nil || !hasRestarted { isExact = false }
     for at in events.indices.reversed() {
       guard events[at].milliseconds == 0 else { break }
       events[at].milliseconds = milliseconds
     }
+  }
+
+  /// Returns whether the saga's effects differ from what `outcome` promises.
+  private func needsOperator(_ outcome: Outcome) -> Bool {
+    let hasLeft = leftInPlace != 0 && !SagaFault.leftStepCalledCompensated.isPlanted
+    let hasBroken = outOfBounds != 0 && !SagaFault.brokenBoundCalledCompensated.isPlanted
+    return isIncomplete || outcome == .compensated && (hasLeft || hasBroken)
   }
 
   // MARK: Operator commands
@@ -382,13 +452,8 @@ package struct SagaRecord: Hashable, Sendable {
 
   /// False once the saga's outcome has been decided.
   private var canBeAborted: Bool {
-    switch state {
-    case .running(let running):
-      operations[running.step].role != .retriable && !running.isAborted
-    case .compensating(let undoing): undoing.restarts
-    case .ending(let ending): ending.outcome == nil
-    case .stuck, .ended: false
-    }
+    guard case .running(let running) = state else { return isRestarting }
+    return operations[running.step].role != .retriable && !running.isAborted
   }
 
   private mutating func abort() {

@@ -12,9 +12,8 @@ internal import KVCommand
 /// - 16: u8 retries and the u32 first retry delay in milliseconds follow
 /// - 32: the key is in an ap keyspace
 /// - 64: the condition, u8 `isCheck` and the u64 time to live in milliseconds follow
+/// - 128: the step is kept
 extension SagaOperation {
-  private static let flags: UInt8 = 127
-
   package func encode(into writer: inout ByteWriter) {
     writer.append(short: name)
     writer.append(keyspace.rawValue)
@@ -28,6 +27,7 @@ extension SagaOperation {
     if retries > 0 { flags |= 16 }
     if isAP { flags |= 32 }
     if isExtended { flags |= 64 }
+    if isKept { flags |= 128 }
     writer.append(flags)
     writer.append(timeoutMilliseconds)
     if case .mutation(let mutation) = compensation { mutation.encodeWithKind(into: &writer) }
@@ -50,9 +50,6 @@ extension SagaOperation {
     let mutation = try KeyMutation(withKindFrom: &reader)
     let role: Role = try reader.readCase(what: "saga step role")
     let flags = try reader.read(UInt8.self)
-    guard flags & ~Self.flags == 0 else {
-      throw .unknownValue(what: "saga step flags", value: UInt64(flags))
-    }
     self.init(
       keyspace, key, mutation, role: role, takesLock: flags & 1 != 0,
       isReplacedLater: flags & 2 != 0)
@@ -65,6 +62,7 @@ extension SagaOperation {
       retryMilliseconds = try reader.read(UInt32.self)
     }
     isAP = flags & 32 != 0
+    isKept = flags & 128 != 0
     guard flags & 64 != 0 else { return }
     condition = try Condition(from: &reader)
     isCheck = try reader.readBool()

@@ -53,6 +53,9 @@ package struct SagaOperation: Hashable, Sendable {
   package var isCheck = false
   /// The time to live of the record that a put writes, or 0 for a permanent record.
   package var timeToLiveMilliseconds: UInt64 = 0
+  /// Whether an earlier run has executed the step, so that it only takes its write intent. Only
+  /// the messages of a coordinator at `ClusterVersion.sixth` have this flag, and no plan.
+  package internal(set) var isKept = false
 
   package init(
     _ keyspace: KeyspaceID, _ key: Bytes, _ mutation: KeyMutation, role: Role,
@@ -73,7 +76,22 @@ package struct SagaOperation: Hashable, Sendable {
 
   var isAddition: Bool { mutation.kind == .add }
 
-  package var takesIntent: Bool { role == .compensatable && (takesLock || !isCheck) }
+  /// Whether executing the step changes the record.
+  package var writes: Bool { !isCheck && !isKept }
+
+  package var takesIntent: Bool {
+    role == .compensatable && (takesLock || !isCheck)
+      && !(isKept && SagaFault.keptKeyUnclaimed.isPlanted)
+  }
+
+  /// Whether the compensation is the default one, or subtracts exactly what the step adds.
+  var compensatesExactly: Bool {
+    guard case .mutation(let custom) = compensation else { return true }
+    guard value == nil, case .add(let step) = mutation, case .add(let inverse) = custom else {
+      return false
+    }
+    return inverse.delta == 0 &- step.delta
+  }
 
   /// Whether the step uses a field that `ClusterVersion.fourth` has introduced.
   var isExtended: Bool { isCheck || condition != .always || timeToLiveMilliseconds != 0 }

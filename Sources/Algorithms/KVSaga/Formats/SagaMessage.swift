@@ -90,7 +90,18 @@ extension SagaRecord {
 
   /// Builds the message for a step, with the results of earlier steps substituted.
   private func message(_ number: Int, _ body: SagaMessage.Body) -> SagaMessage {
-    let operation = operations[number].resolved(results) ?? operations[number]
+    var operation = operations[number].resolved(results) ?? operations[number]
+    // A conflict is invisible to the caller, so it must not have the effects of a cancellation.
+    if isExact, isRestarting, !operations[number].compensatesExactly,
+      !SagaFault.restartRunsCustomCompensation.isPlanted
+    {
+      operation.compensation = .inverse
+    }
+    if kept.contains(number) {
+      operation = operation.withoutValues
+      operation.timeToLiveMilliseconds = 0
+      operation.isKept = true
+    }
     return SagaMessage(run: run, saga: id, number: number, operation: operation, body: body)
   }
 

@@ -166,6 +166,9 @@ extension ByteReader {
     }
     var operations: [SagaOperation] = []
     for _ in 0..<count { operations.append(try SagaOperation(from: &self)) }
+    guard !operations.contains(where: \.isKept) else {
+      throw .invalid("saga step: only a coordinator can keep a step")
+    }
     return operations
   }
 }

@@ -142,7 +142,7 @@ package struct SagaKey: Hashable, Sendable {
 
   /// Records that the step took effect in the log entry at `index`.
   mutating func stepApplied(_ step: SagaStep, at index: LogIndex, _ version: ClusterVersion) {
-    if !step.operation.isCheck { note(index, isAddition: step.operation.isAddition) }
+    if step.operation.writes { note(index, isAddition: step.operation.isAddition) }
     // A check without a write intent keeps the reservation for the saga's later steps and runs.
     if step.operation.isCheck, !step.operation.takesIntent { return }
     // A saga that adds to the key and locks it in a later step keeps its reservation until that
@@ -184,8 +184,9 @@ package struct SagaKey: Hashable, Sendable {
     }
     if intents.count > 1 { return true }
     guard let row, case .applied = row.state, !row.isClosed else { return false }
-    // A check saves no record, and the saved record of a put lacks the put's own deadline.
-    if first.isCheck || first.timeToLiveMilliseconds != 0 { return false }
+    // A check or a kept step writes and saves no record, and the saved record of a put lacks the
+    // put's own deadline.
+    if row.origin == row.originBefore || first.timeToLiveMilliseconds != 0 { return false }
     if let before = row.before, before.deadline != 0 { return false }
     return origin == row.origin && lifetimeIndex == .zero
   }

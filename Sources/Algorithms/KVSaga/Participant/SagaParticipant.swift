@@ -63,7 +63,7 @@ package struct SagaParticipant: Sendable {
     } else if !key.admits(step, limits, version) {
       return conflict(step)
     }
-    let onlyReads = step.operation.isCheck && !step.operation.takesIntent
+    let onlyReads = step.operation.isKept || step.operation.isCheck && !step.operation.takesIntent
     if !onlyReads, let record, record.lease != 0 || record.isCollection {
       return refuse(step, .sagaRefused(.leased))
     }
@@ -74,7 +74,7 @@ package struct SagaParticipant: Sendable {
     guard case .effective = effect.result.conclusion else { return refuse(step, effect.result) }
     if isOverLimit, !fitsReserve(step, effect.change, used: retainedBytes) { return conflict(step) }
     var row = SagaRow(.applied(effect.result), attempt: step.attempt)
-    if step.operation.role == .compensatable, !step.operation.isCheck {
+    if step.operation.role == .compensatable, step.operation.writes {
       row.before = record
       if let record { row.before?.value = record.value.detached() }
     }
@@ -97,10 +97,10 @@ package struct SagaParticipant: Sendable {
     of operation: SagaOperation
   ) -> (change: MutationEffect.Change, result: CommandResult) {
     let current = record?.version ?? .zero
-    guard operation.condition.holds(for: record) else {
+    guard operation.isKept || operation.condition.holds(for: record) else {
       return (.none, .conditionFailed(current: current))
     }
-    if operation.isCheck { return (.none, .written(version: current)) }
+    if !operation.writes { return (.none, .written(version: current)) }
     let effect = operation.mutation.effect(on: record, at: index)
     return (effect.change, effect.result)
   }
@@ -172,7 +172,7 @@ package struct SagaParticipant: Sendable {
     case .undone where !SagaFault.undoneTwice.isPlanted: return Self.response(toUndone: row)
     case .applied where row.isClosed: return .closed
     case .applied(let result), .undone(let result):
-      if !isDropped, !operation.isCheck {
+      if !isDropped, operation.writes {
         let replaced = record
         if let refusal = undo(operation, &row) { return .stuck(refusal) }
         row.isOutOfBounds = hasBrokenBounds(of: operation, row, replacing: replaced)
@@ -242,10 +242,8 @@ package struct SagaParticipant: Sendable {
   /// Returns whether the custom compensation that was just executed had the same effect as the
   /// default one. Only then may an earlier step restore its saved value over the result.
   private func hasReversed(_ operation: SagaOperation, _ row: SagaRow) -> Bool {
-    if case .add(let step) = operation.mutation,
-      case .mutation(.add(let compensation)) = operation.compensation
-    {
-      return compensation.delta == 0 &- step.delta
+    if operation.isAddition, case .mutation(.add) = operation.compensation {
+      return operation.compensatesExactly
     }
     return record?.value == row.before?.value
   }

@@ -11,7 +11,7 @@ extension Saga {
       /// The step was refused, so the earlier steps are compensated.
       case refused
       /// Another saga was using the step's record. This saga compensates its completed steps and
-      /// then restarts, unless it is aborted or has made 100 attempts.
+      /// then restarts, unless it is aborted, has made 100 attempts or must end as `resolved`.
       case displaced
       /// The step received no response within its timeout.
       case timedOut = "timed_out"

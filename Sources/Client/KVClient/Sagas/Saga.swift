@@ -4,9 +4,9 @@ package import KVSaga
 
 /// The state of a saga at the time it was read.
 ///
-/// A saga is a workflow that changes several records, which may be in different partitions. Unless
-/// an operator intervenes, either all its steps take effect or the completed steps are compensated
-/// (rolled back).
+/// A saga is a workflow that changes several records, which may be in different partitions. Either
+/// each step takes effect once, or the completed steps are compensated (rolled back). In any other
+/// case, the saga is `stuck` or `resolved`.
 public struct Saga: Hashable, Sendable {
   /// The lifecycle state of a saga.
   public enum State: String, Hashable, Sendable {
@@ -18,12 +18,13 @@ public struct Saga: Hashable, Sendable {
     case ending
     /// The saga needs an operator; see `retrySaga`, `skipSagaStep` and `resolveSaga`.
     case stuck
-    /// All steps have taken effect.
+    /// Each step has taken effect once.
     case completed
-    /// The saga was rolled back: each step that had taken effect was compensated, unless it
-    /// was left in place (`Step.isLeftInPlace`).
+    /// The saga was rolled back: each step that had taken effect was compensated.
     case compensated
-    /// The saga ended through an operator's intervention. Some of its effects may remain.
+    /// The saga has ended, but some of its effects may remain, so a person must check its records.
+    /// A step was left in place (`Step.isLeftInPlace`), a compensation broke a bound
+    /// (`Step.isOutOfBounds`), or an operator intervened.
     case resolved
 
     /// Whether the state is final.
@@ -76,8 +77,8 @@ public struct Saga: Hashable, Sendable {
     /// remains after the step is compensated.
     public var answer: Answer?
     /// Whether a compensation of the step changed nothing, because the record had been written
-    /// since. The later write may have built on the step's effect. This stays `true` if the saga
-    /// restarts, so a completed saga may have applied the step more than once.
+    /// since. The later write may have built on the step's effect. A saga that restarts does not
+    /// execute the step again. If it then completes, this is `false`.
     public var isLeftInPlace: Bool
     /// Whether a compensation of the step took the counter beyond the step's bounds, for example
     /// because a credit had already been spent. This stays `true` if the saga restarts.
@@ -164,9 +165,11 @@ public struct Saga: Hashable, Sendable {
       let operation = record.operations[at]
       let answer = record.results[at].flatMap { Answer($0) }
       let last = events.last { $0.step == operation.name }
+      var state = last?.kind.stepState ?? .open
+      // A step that an earlier run left in place has a result, even if it has since conflicted.
+      if answer != nil, last == nil || state == .refused { state = .done }
       var step = Step(
-        name: operation.name, key: operation.key.array,
-        state: last?.kind.stepState ?? (answer == nil ? .open : .done), answer: answer,
+        name: operation.name, key: operation.key.array, state: state, answer: answer,
         isLeftInPlace: record.isLeftInPlace(at))
       step.isOutOfBounds = record.isOutOfBounds(at)
       return step
@@ -188,13 +191,19 @@ extension Saga.Answer {
   }
 }
 
-/// Builds the message that explains why a saga is stuck or was compensated.
+/// Builds the message that explains why a saga is stuck, was compensated or is resolved.
 private struct SagaReason {
   private let record: SagaRecord
 
   init(_ record: SagaRecord) { self.record = record }
 
   var message: String? {
+    guard record.hasInexactRestart else { return cause }
+    return (cause.map { "\($0); " } ?? "")
+      + "a restart before cluster version 6 may have repeated a step or a compensation"
+  }
+
+  private var cause: String? {
     switch record.state {
     case .stuck(let running, let refusal): return refused(running.step, refusal)
     case .compensating(let undoing):

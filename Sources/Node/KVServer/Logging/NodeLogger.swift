@@ -97,24 +97,3 @@ struct RefusalReports {
     return suppressed
   }
 }
-
-/// Allows at most one message per interval, so that a flood of messages does not fill the log.
-struct RateLimit {
-  let interval: TimeAmount
-  private var last: Instant?
-  private var suppressed = 0
-
-  init(every interval: TimeAmount) { self.interval = interval }
-
-  /// Returns `nil` if this message should be suppressed. Otherwise returns the number of messages
-  /// suppressed since the last one was allowed.
-  mutating func take(_ now: Instant) -> Int? {
-    if let last, now - last < interval {
-      suppressed += 1
-      return nil
-    }
-    last = now
-    defer { suppressed = 0 }
-    return suppressed
-  }
-}

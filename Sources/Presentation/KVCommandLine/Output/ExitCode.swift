@@ -18,7 +18,7 @@ package enum ExitCode: Int32, Sendable, CaseIterable {
   case notAuthorised = 7
   /// The saga was compensated.
   case compensated = 8
-  /// The saga needs an operator, or an operator has resolved it.
+  /// The saga is stuck or resolved, so it needs an operator.
   case stuck = 9
 
   package init(_ error: KVError) {

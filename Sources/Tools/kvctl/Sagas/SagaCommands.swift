@@ -36,9 +36,9 @@ enum SagaCommands {
     ],
     positionals: inputs, flags: [idFlag],
     notes: [
-      "Exits with 0 if all steps took effect, 8 if the saga was compensated, and 9 if it needs an"
-        + " operator or was resolved by one. Interrupting kvctl does not stop the saga; check it"
-        + " with 'kvctl saga get ID'."
+      "Exits with 0 if each step took effect once, 8 if the saga was compensated, and 9 if it is"
+        + " stuck or resolved, so that some effects may remain. Interrupting kvctl does not stop"
+        + " the saga; check it with 'kvctl saga get ID'."
     ]
   ) { context in
     let (id, existed) = try await startSaga(context)
@@ -111,7 +111,7 @@ enum SagaCommands {
     positionals: [id],
     notes: [
       "Exits like 'kvctl saga run': with 0 if the saga completed, 8 if it was compensated, and 9 if"
-        + " it needs an operator or was resolved by one."
+        + " it is stuck or resolved."
     ]
   ) { context in
     try await follow(try sagaID(context), context)
@@ -119,20 +119,21 @@ enum SagaCommands {
 
   static let list = Kvctl.command(
     "saga ls", "list sagas, newest first",
-    examples: [("kvctl saga ls --stuck", "list sagas that need an operator")],
+    examples: [("kvctl saga ls --stuck --resolved", "list sagas that need an operator")],
     flags: [
-      Flag("stuck", isSetting: false, "list only sagas that need an operator"),
+      Flag("stuck", isSetting: false, "list only sagas that cannot continue without an operator"),
+      Flag("resolved", isSetting: false, "list only ended sagas of which some effects may remain"),
       Flag("limit", value: "N", default: "1000", "list at most N sagas"),
     ]
   ) { context in
-    let isStuck = context.settings.isOn("stuck")
+    let states = [Saga.State.stuck, .resolved].filter { context.settings.isOn($0.rawValue) }
     let limit = try context.settings.integer("limit", in: 1...1_000_000) ?? 1000
     var sagas: [Saga] = []
     var left = 0
     // The cluster may hold far more than `limit` sagas. Keep only the newest ones in memory while
     // scanning.
     _ = try await context.client.sagas(options: context.baseOptions) { saga in
-      guard !isStuck || saga.state == .stuck else { return false }
+      guard states.isEmpty || states.contains(saga.state) else { return false }
       sagas.append(saga)
       if sagas.count >= 2 * limit {
         sagas.sort { $0.startedMilliseconds > $1.startedMilliseconds }
@@ -345,8 +346,7 @@ enum SagaCommands {
   private static func exitCode(_ saga: Saga) -> ExitCode {
     switch saga.state {
     case .completed: .ok
-    // A resolved saga also exits with 9, because it needed an operator and may have left partial
-    // effects.
+    // A resolved saga also needs an operator, because it may have left partial effects.
     case .stuck, .resolved: .stuck
     case .running, .compensating, .ending, .compensated: .compensated
     }
