@@ -299,7 +299,7 @@ package enum Planting {
     (
       [
         AtomicReadFault.readNotChecked, AtomicReadFault.prepareNotTracked,
-        AtomicReadFault.sagaHalfRead,
+        AtomicReadFault.sagaHalfRead, AtomicReadFault.liveRecordOmitted,
       ], "two-phase", [.transactions]
     ),
     ([TwoPhaseFault.latePartKept], "two-phase", [.leftOver, .expiry, .sagas]),

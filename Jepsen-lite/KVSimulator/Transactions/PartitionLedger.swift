@@ -69,6 +69,16 @@ struct PartitionLedger {
       || record.deadline != 0 && record.deadline.isDue(at: elapsed)
   }
 
+  /// The first entry from `index` on after which reads omit the record, unless it is written first.
+  func expiry(of name: KeyName, from index: LogIndex) -> LogIndex? {
+    let next: Change? = changes(after: index, through: lastIndex).first {
+      KeyName($0.keyspace, $0.key) == name
+    }
+    let swept: LogIndex? = (index.rawValue...(next?.index.previous ?? lastIndex).rawValue).lazy
+      .map { LogIndex($0) }.first { isSwept(name, at: $0) }
+    return swept ?? (next?.kind == .expire ? next?.index : nil)
+  }
+
   func changes(after: LogIndex, through: LogIndex) -> ArraySlice<Change> {
     let end = changes.lastIndex { $0.index <= through }.map { $0 + 1 } ?? 0
     return changes[(changes[..<end].lastIndex { $0.index <= after }.map { $0 + 1 } ?? 0)..<end]

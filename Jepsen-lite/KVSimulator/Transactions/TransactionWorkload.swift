@@ -72,6 +72,7 @@ struct TransactionWorkload {
     }
     isSpanning = spansPartitions && random.chance(3, in: 5)
     if isSpanning, random.chance(1, in: 16) { return vaultTransfer(time: time) }
+    if isSpanning, random.chance(1, in: 12) { return readDuringExpiries() }
     if isSpanning, random.chance(1, in: 2) { return call(Bank.operation(&random)) }
     // The cases from 10 on are the transactions with several keys.
     switch isSpanning ? 10 + random.below(6) : random.below(20) {
@@ -151,6 +152,25 @@ struct TransactionWorkload {
     let lifetime = Lifetime.timeToLive(milliseconds: milliseconds)
     var write = call(then: [.mutate(key, .put(value: value()), lifetime)])
     write.pause = (milliseconds - random.below(4)) * 1_000_000
+    return write
+  }
+
+  /// Writes records in several partitions that expire one after the other, and reads them
+  /// atomically meanwhile.
+  private mutating func readDuringExpiries() -> Call {
+    let prefix: String = "brief\(thread % 2)/"
+    let page: TransactionOperation = .range(
+      KeyRange(prefix: Bytes(prefix)), limit: pick([2, 100]), descending: false, keysOnly: false)
+    for _ in 0..<3 {
+      planned.append(call(then: [page, .get(Bytes(prefix + "0"))]))
+      planned[planned.count - 1].pause = 0
+    }
+    var write: Call = call(
+      then: (0..<8).map {
+        let lifetime: Lifetime = .timeToLive(milliseconds: 10 + random.below(150))
+        return .mutate(Bytes(prefix + "\($0)"), .put(value: value()), lifetime)
+      })
+    write.pause = 0
     return write
   }
 

@@ -8,15 +8,21 @@ import KVPlacement
 /// An entry takes effect when the first replica applies it. The read must equal a transaction on
 /// the states of all partitions at one instant, which is when its newest view took effect. No
 /// prepared part may then write the keys that the result depends on.
+///
+/// The read may omit records of that state if they expire later. It must have waited for that, and
+/// no write of its keys may precede the last of these expiries.
 struct AtomicReadCheck {
   let transaction: Transaction
   let result: TransactionResult
+  /// The number of records that have expired after the newest view, once `problem` has run.
+  var expired: Int = 0
 
   /// `ledgers` and `minimumIndexes` are indexed by group.
-  func problem(_ ledgers: [PartitionLedger], _ locks: TwoPhaseLedger, minimumIndexes: [UInt64])
+  mutating func problem(
+    _ ledgers: [PartitionLedger], _ locks: TwoPhaseLedger, minimumIndexes: [UInt64]
+  )
     -> String?
   {
-    func group(_ mark: PartitionMark) -> Int { Int(GroupID(partition: mark.partition).rawValue) }
     var instant: UInt64 = 0
     for mark in result.indexes {
       guard mark.position.rawValue >= minimumIndexes[group(mark)],
@@ -25,6 +31,8 @@ struct AtomicReadCheck {
       instant = max(instant, time)
     }
     var state = ReferenceState()
+    var lastExpiry: UInt64 = instant
+    var firstWrite: UInt64 = .max
     for mark in result.indexes {
       let index: LogIndex = max(mark.position, locks.lastIndex(of: mark.partition, before: instant))
       // A lock on a range also covers the keys that belong to other partitions.
@@ -35,7 +43,29 @@ struct AtomicReadCheck {
       if let run = locks.writer(of: own, in: transaction.keyspace, mark.partition, at: index) {
         return "run \(run) may write its keys at entry \(index) of \(mark.partition)"
       }
-      state.records.merge(ledgers[group(mark)][index]?.state.records ?? [:]) { first, _ in first }
+      let ledger: PartitionLedger = ledgers[group(mark)]
+      func time(of index: LogIndex?) -> UInt64? {
+        index.flatMap { locks.time(of: PartitionMark(mark.partition, at: $0)) }
+      }
+      for (name, record) in (ledger[index]?.state.records ?? [:]).sorted(by: { $0.key < $1.key }) {
+        guard isOmitted(name) else {
+          state.records[name] = record
+          continue
+        }
+        guard let expiry: UInt64 = time(of: ledger.expiry(of: name, from: index)) else {
+          return "it omits \(name.key), which has not expired"
+        }
+        if expiry > instant { expired += 1 }
+        lastExpiry = max(lastExpiry, expiry)
+      }
+      let write: Change? = ledger.changes(after: index, through: ledger.lastIndex).first { change in
+        change.kind != .expire && change.keyspace == transaction.keyspace
+          && own.contains { $0.contains(change.key) }
+      }
+      firstWrite = min(firstWrite, time(of: write?.index) ?? .max)
+    }
+    guard firstWrite >= lastExpiry else {
+      return "it has an expiry at \(lastExpiry) ns without a write at \(firstWrite) ns"
     }
     let moment = ReferenceState.Moment(version: .zero, elapsed: 0)
     guard case .transaction(let expected) = state.run(transaction, at: moment) else {
@@ -44,6 +74,21 @@ struct AtomicReadCheck {
     let isEqual: Bool =
       expected.succeeded == result.succeeded && comparable(expected) == comparable(result)
     return isEqual ? nil : "the state at \(instant) ns gives \(expected)"
+  }
+
+  private func group(_ mark: PartitionMark) -> Int {
+    Int(GroupID(partition: mark.partition).rawValue)
+  }
+
+  /// Whether an operation reports that the key is absent.
+  private func isOmitted(_ name: KeyName) -> Bool {
+    let ranges = neededKeys.dropFirst(transaction.comparisons.count)
+    return name.keyspace == transaction.keyspace
+      && zip(ranges, result.results ?? []).contains { range, found in
+        guard range.contains(name.key) else { return false }
+        guard case .page(let records, _) = found else { return found == .record(nil) }
+        return !records.contains { $0.key == name.key }
+      }
   }
 
   /// The keys of the comparisons and of the branch that ran. A full page ends at its last record.

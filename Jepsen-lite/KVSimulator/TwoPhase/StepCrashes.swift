@@ -6,6 +6,7 @@ package enum TwoPhaseFeature: String, Sendable, CaseIterable {
   case commit = "two-phase commits"
   case audit = "audits"
   case atomicRead = "atomic reads"
+  case expiryDuringRead = "expiries during atomic reads"
   case scan = "plain scans"
   case repetition = "results from idempotency keys"
   case blockedEntry = "entries that met a lock"

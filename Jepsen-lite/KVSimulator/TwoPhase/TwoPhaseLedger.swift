@@ -174,10 +174,11 @@ struct TwoPhaseLedger {
       if run.number.rawValue <= minimumIndex { counts[.repetition, default: 0] += 1 }
     } else if transaction.isReadOnly {
       counts[.atomicRead, default: 0] += 1
-      let check = AtomicReadCheck(transaction: transaction, result: result)
+      var check = AtomicReadCheck(transaction: transaction, result: result)
       if let problem: String = check.problem(ledgers, self, minimumIndexes: minimumIndexes) {
         report("an atomic read has returned \(result), but \(problem): \(transaction)")
       }
+      counts[.expiryDuringRead, default: 0] += check.expired
     } else {
       return report("no finished run has \(result): \(transaction)")
     }

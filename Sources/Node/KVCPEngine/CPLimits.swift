@@ -80,6 +80,10 @@ package enum CPLimits {
   /// part of an atomic read.
   static var trackedReads: Int { 2048 }
   static var trackedBytes: Int { 8 << 20 }
+  /// The size of the expiring keys that a part of an atomic read lists, and the number of checks in
+  /// one attempt. The expiry of a further key, or the need for a further check, is a conflict.
+  static var expiringKeyBytes: Int { 256 << 10 }
+  static var readChecks: UInt8 { 8 }
   /// The number and size of each kind of a group's `KeyHolds`, from which it ignores further ones.
   static var holds: Int { 256 }
   static var holdBytes: Int { 2 << 20 }

@@ -55,9 +55,14 @@ package struct CPSharedState: Sendable {
   }
 
   /// Answers a message of an atomic read that `PartReads.finish` has returned.
-  mutating func respond(to part: PartReads.Open, with response: AtomicReadMessage.Step) {
-    let attempt: RunID = part.message.attempt
-    outbox.append((.atomicRead(AtomicReadMessage(attempt, response)), attempt.coordinator))
+  mutating func respond(
+    to part: PartReads.Open, with step: AtomicReadMessage.Step,
+    expiring: [AtomicReadMessage.Expiring] = []
+  ) {
+    var response = AtomicReadMessage(part.message.attempt, step)
+    response.round = part.message.round
+    response.expiring = expiring
+    outbox.append((.atomicRead(response), response.attempt.coordinator))
   }
 
   mutating func declinePart(_ number: PartReads.Number, with failure: Failure) {

@@ -47,7 +47,11 @@ private let sampleMark = PartitionMark(PartitionID(0), at: LogIndex(2))
     .result(own, view, vote, releasing: runs), .checked(own, isIntact: true, locking: runs),
     .declined(own, reply: "reply"),
   ]
-  return steps.map { AtomicReadMessage(RunID(coordinator: own, number: LogIndex(7)), $0) }
+  let messages = steps.map { AtomicReadMessage(RunID(coordinator: own, number: LogIndex(7)), $0) }
+  var check = messages[1]
+  check.round = 1
+  check.expiring = [AtomicReadMessage.Expiring(key: "a", wallMilliseconds: 9)]
+  return messages + [check]
 }
 
 extension FuzzTarget {

@@ -8,12 +8,23 @@ package struct AtomicReadMessage: Hashable, Sendable {
   /// The state from which a part was read.
   package struct View: Hashable, Sendable {
     package let index: LogIndex
-    /// The earliest deadline of the records that were read.
+    /// The earliest deadline of the records that were read, apart from those in `expiring`.
     package let deadline: ExpiryDeadline
 
     package init(index: LogIndex, deadline: ExpiryDeadline) {
       self.index = index
       self.deadline = deadline
+    }
+  }
+
+  /// A record that is about to expire, with its deadline by its leader's wall clock.
+  package struct Expiring: Hashable, Sendable {
+    package let key: Bytes
+    package let wallMilliseconds: UInt64
+
+    package init(key: Bytes, wallMilliseconds: UInt64) {
+      self.key = key
+      self.wallMilliseconds = wallMilliseconds
     }
   }
 
@@ -24,7 +35,7 @@ package struct AtomicReadMessage: Hashable, Sendable {
     case check(View, Footprint)
     /// Replaces or removes the reader's entry in `KeyHolds`.
     case hold(Footprint?, isParticipant: Bool)
-    /// Ends an attempt that has no second round.
+    /// Ends the tracking of an attempt.
     case forget
     /// The others are responses.
     case result(PartitionID, View, PartVote, releasing: [SagaRun])
@@ -40,6 +51,11 @@ package struct AtomicReadMessage: Hashable, Sendable {
   package var isQuorum: Bool = false
   /// The time since the read arrived, or 0 in its first attempt.
   package var ageMilliseconds: UInt16 = 0
+  /// A `result` lists these records, a `check` asks about them, and `checked` has those that are
+  /// gone. The list is empty before `ClusterVersion.sixth`.
+  package var expiring: [Expiring] = []
+  /// The `ExpiringRecords.round` of a check and of its response. Only round 0 ends the tracking.
+  package var round: UInt8 = 0
 
   package init(_ attempt: RunID, _ step: Step) {
     self.attempt = attempt
@@ -49,7 +65,8 @@ package struct AtomicReadMessage: Hashable, Sendable {
   var age: TimeAmount { .milliseconds(UInt64(ageMilliseconds)) }
 
   /// Encoding: the attempt, u8 `isQuorum`, u16 age, u8 kind from 1 in the order of the cases, and
-  /// the associated values. A view has two u64, and a list of runs has a u32 count.
+  /// the associated values. A view has two u64, and a list has a u32 count. The u8 round and the
+  /// expiring records follow, unless the round is 0 and the list is empty.
   package var encoded: Bytes {
     var writer = ByteWriter(capacity: 128)
     func append(_ view: View) {
@@ -91,6 +108,12 @@ package struct AtomicReadMessage: Hashable, Sendable {
       writer.append(partition.rawValue)
       writer.append(sized: reply)
     }
+    guard round > 0 || !expiring.isEmpty else { return writer.take() }
+    writer.append(round)
+    writer.append(list: expiring) { record, writer in
+      writer.append(short: record.key)
+      writer.append(record.wallMilliseconds)
+    }
     return writer.take()
   }
 
@@ -125,6 +148,12 @@ package struct AtomicReadMessage: Hashable, Sendable {
       let reply: Bytes = try reader.readSized(limit: Limits.metadataBytes, what: "reply")
       step = .declined(partition, reply: reply)
     case let kind: throw .unknownValue(what: "step of an atomic read", value: UInt64(kind))
+    }
+    guard !reader.isAtEnd else { return }
+    round = try reader.read()
+    expiring = try reader.readList(limit: TransactionLimits.visitedRecords) {
+      reader throws(WireError) in
+      Expiring(key: try reader.readKey().detached(), wallMilliseconds: try reader.read())
     }
     try reader.finish()
   }

@@ -52,7 +52,7 @@ struct AtomicReads: Sendable {
     case .conflict:
       let next: RunID = nextAttempt(of: reads[position].attempt.coordinator, in: replica.raft.term)
       if reads[position].retry(as: next, in: &turn) { return }
-      outputs.fail(caller, Refusals.busy(in: replica.group))
+      outputs.fail(caller, Refusals.keysKeepChanging)
     case .done(let result):
       outputs.reply(caller, .applied(result, replica.receipt(forCommitOf: replica.appliedIndex)))
     case .failed(let failure): outputs.fail(caller, failure)
@@ -99,7 +99,7 @@ struct AtomicReads: Sendable {
       guard let at = reads.indices.first(where: { reads[$0].attempt == message.attempt }) else {
         break
       }
-      var outcome: LiveRead.Outcome = reads[at].receive(message.step, in: &turn)
+      var outcome: LiveRead.Outcome = reads[at].receive(message, in: &turn)
       if case .result = message.step, case .pending = outcome, at > 0, isFull {
         outcome = .failed(turn.status.overloaded("atomic reads"))
       }
@@ -115,7 +115,7 @@ struct AtomicReads: Sendable {
     _ message: AtomicReadMessage, on replica: borrowing RaftReplica, in turn: inout CPTurn
   ) -> (number: PartReads.Number, command: ReadCommand, constraints: ReadConstraints)? {
     guard let own: PartitionID = replica.group.partition,
-      let transaction: Transaction = ReadTracker.transaction(for: message.step),
+      let transaction: Transaction = ReadTracker.transaction(for: message),
       let number = turn.shared.partReads.begin(message, in: own)
     else { return nil }
     let wait: TimeAmount = TwoPhaseLimits.wait + turn.status.peers.network.delay * 3

@@ -45,6 +45,9 @@ struct LiveRead: Sendable {
   private var found: TransactionResult?
   /// The runs that have released some of their keys, and were found to lock others.
   private var halfReleased: [SagaRun] = []
+  private var expiring = ExpiringRecords()
+  /// The number of records that each page reads beyond its limit, to replace those that expire.
+  private var spare: Int = 0
   private var held: [PartitionID] = []
   private var holdEnd: Instant?
   /// The only branch that the attempt reads, if both together have exceeded a limit.
@@ -64,25 +67,28 @@ struct LiveRead: Sendable {
     roundEnd = request.times.endOfWait(from: now)
   }
 
-  var bytes: Int { requestBytes + tally.bytes }
+  var bytes: Int { requestBytes + tally.bytes + expiring.bytes }
   private var plan: TransactionPlan { request.plan }
   private var awaited: [PartitionID] { unchecked ?? tally.missing }
 
   // MARK: Inputs
 
-  mutating func receive(_ step: AtomicReadMessage.Step, in turn: inout CPTurn) -> Outcome {
-    switch step {
+  mutating func receive(_ message: AtomicReadMessage, in turn: inout CPTurn) -> Outcome {
+    guard message.round == expiring.round else { return .pending }
+    switch message.step {
     case .result(let partition, let view, let vote, let runs)
     where tally.missing.contains(partition):
       tally.add(vote, of: PartitionMark(partition, at: view.index))
       views[partition] = view
       releasing.formUnion(runs)
+      expiring.add(message.expiring, of: partition)
       guard tally.missing.isEmpty else { break }
       let result: CommandResult = tally.decision.result
       guard case .transaction(let whole) = result, !AtomicReadFault.readNotChecked.isPlanted else {
         return outcome(ofUnchecked: result)
       }
       found = whole
+      expiring.beginChecks(of: keys(in: nil))
       unchecked = plan.participants
       beginRound(now: turn.now.instant)
     case .checked(let partition, let isIntact, let locking)
@@ -93,7 +99,8 @@ struct LiveRead: Sendable {
       guard isIntact, torn.isEmpty || AtomicReadFault.sagaHalfRead.isPlanted else {
         return .conflict
       }
-      if awaited.isEmpty, let found { return .done(.transaction(found)) }
+      expiring.noteGone(message.expiring)
+      if awaited.isEmpty, let found { return endCheck(of: found, now: turn.now.instant) }
     case .declined(let partition, let reply) where awaited.contains(partition):
       guard case .failed(let failure)? = try? Reply(decoding: reply, .fixed) else { break }
       lastRefusal = failure
@@ -104,11 +111,25 @@ struct LiveRead: Sendable {
     return .pending
   }
 
+  private mutating func endCheck(of found: TransactionResult, now: Instant) -> Outcome {
+    guard let result: TransactionResult = expiring.snapshot(from: found, of: plan) else {
+      spare = min(2 * (spare + expiring.goneCount), Limits.pageRecords)
+      return .conflict
+    }
+    guard expiring.needsAnotherRound else { return .done(.transaction(result)) }
+    guard expiring.beginNextRound() else { return .conflict }
+    unchecked = plan.participants
+    beginRound(now: now)
+    return .pending
+  }
+
   /// The limits apply to each branch alone, so a read that is too large tries them one at a time.
   /// The result is `busy` if the comparisons have selected the other branch.
   private mutating func outcome(ofUnchecked result: CommandResult) -> Outcome {
     let tooLarge: CommandResult = .transactionRefused(.tooLarge)
     guard result == tooLarge || result == .busy else { return .done(result) }
+    // The spare records do not count against the limits.
+    guard exchange(&spare, with: 0) == 0 else { return .conflict }
     if onlyBranch == true { isThenTooLarge = result == tooLarge }
     // A write between two attempts can make the comparisons select the first branch after all.
     guard onlyBranch != false || result == .busy && !isThenTooLarge,
@@ -150,7 +171,8 @@ struct LiveRead: Sendable {
         in: &turn)
     }
     attempt = next
-    tally = VoteTally(plan)
+    tally = VoteTally(plan, spare: spare)
+    expiring = ExpiringRecords()
     views = [:]
     releasing = []
     unchecked = nil
@@ -188,6 +210,8 @@ struct LiveRead: Sendable {
         send(.check(view, keys(in: partition)), to: partition, in: &turn)
       } else {
         var part: Transaction = plan.part(in: partition)
+        part.then = part.then.map { $0.reading(spare: spare) }
+        part.otherwise = part.otherwise.map { $0.reading(spare: spare) }
         if onlyBranch == true { part.otherwise = [] }
         if onlyBranch == false { part.then = [] }
         send(.read(part, releasing: halfReleased), to: partition, in: &turn)
@@ -201,9 +225,9 @@ struct LiveRead: Sendable {
     for partition in held { send(.hold(nil, isParticipant: false), to: partition, in: &turn) }
   }
 
-  /// The second round ends the tracking by itself.
+  /// A single check ends the tracking by itself.
   private func forgetAttempt(in turn: inout CPTurn) {
-    guard unchecked == nil else { return }
+    guard unchecked == nil || expiring.round > 0 else { return }
     for partition in plan.participants { send(.forget, to: partition, in: &turn) }
   }
 
@@ -213,6 +237,10 @@ struct LiveRead: Sendable {
     let isHold: Bool = if case .hold = step { true } else { false }
     var message = AtomicReadMessage(isHold ? firstAttempt : attempt, step)
     message.isQuorum = request.isQuorum
+    if case .check = step {
+      message.round = expiring.round
+      message.expiring = expiring.records(in: partition)
+    }
     if !held.isEmpty, turn.now.instant >= request.times.arrival {
       let age: TimeAmount = turn.now.instant - request.times.arrival
       message.ageMilliseconds = max(1, UInt16(clamping: age.milliseconds))
@@ -221,7 +249,21 @@ struct LiveRead: Sendable {
   }
 }
 
+extension TransactionOperation {
+  fileprivate func reading(spare: Int) -> Self {
+    guard case .range(let range, let limit, let descending, let keysOnly) = self else {
+      return self
+    }
+    let raised: Int = min(limit + spare, Limits.pageRecords)
+    return .range(range, limit: raised, descending: descending, keysOnly: keysOnly)
+  }
+}
+
 extension Refusals {
+  static var keysKeepChanging: Failure {
+    retry("the keys of the atomic read changed during every attempt", after: .milliseconds(5))
+  }
+
   fileprivate static func noAnswer(from partition: PartitionID, after refusal: Failure?) -> Failure
   {
     let reason: String = refusal.map { " (\($0.message))" } ?? ""

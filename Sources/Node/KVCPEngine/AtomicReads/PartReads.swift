@@ -14,14 +14,15 @@ struct PartReads: Sendable {
 
     fileprivate var name: Name {
       let isCheck: Bool = if case .check = message.step { true } else { false }
-      return Name(attempt: message.attempt, partition: partition, isCheck: isCheck)
+      return Name(
+        attempt: message.attempt, partition: partition, check: isCheck ? message.round : nil)
     }
   }
 
   fileprivate struct Name: Hashable, Sendable {
     let attempt: RunID
     let partition: PartitionID
-    let isCheck: Bool
+    let check: UInt8?
   }
 
   /// These two are used only for lookups, never iterated.

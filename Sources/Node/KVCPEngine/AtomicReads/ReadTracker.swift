@@ -10,6 +10,8 @@ internal import KVState
 /// The answer depends only on log indexes. A view is intact if the record is complete from the
 /// view's index on, so a lost or repeated message and a new leader need no further rule.
 struct ReadTracker: Sendable {
+  typealias Response = (step: AtomicReadMessage.Step, expiring: [AtomicReadMessage.Expiring])
+
   private struct Tracked: Sendable {
     let attempt: RunID
     let keys: Footprint
@@ -20,6 +22,8 @@ struct ReadTracker: Sendable {
     /// For each range of `keys`, the smallest range that contains all its touched keys. This shows
     /// whether a page that ends early is touched, in constant memory.
     var touched: [KeyRange?]
+    /// A step of the wall clock can bring this deadline before `View.deadline`.
+    var absoluteDeadline: UInt64 = .max
 
     mutating func touch(_ key: Bytes, in keyspace: KeyspaceID, at index: LogIndex) {
       guard keyspace == keys.keyspace, keys.reads.contains(where: { $0.contains(key) }) else {
@@ -41,7 +45,8 @@ struct ReadTracker: Sendable {
 
     mutating func applied(_ result: ApplyResult) {
       var isUnlisted: Bool = result.hasUnlistedChanges || result.isLoading
-      for change in result.changes where change.kind != .message {
+      // The deadlines of the view reveal an expiry, even that of a sweep, which has no change.
+      for change in result.changes where change.kind != .message && change.kind != .expire {
         if change.kind == .flush, change.keyspace == keys.keyspace { isUnlisted = true }
         touch(change.key, in: change.keyspace, at: change.index)
       }
@@ -106,18 +111,20 @@ struct ReadTracker: Sendable {
     }
     turn.shared.readBudget.release(read.bytes, of: read.origin)
     let part: PartReads.Open = turn.shared.partReads.finish(number)
-    let step: AtomicReadMessage.Step = response(
-      to: part, found, applied: applied, wallMilliseconds: turn.now.wallMilliseconds)
-    turn.shared.respond(to: part, with: step)
+    let horizon: TimeAmount =
+      turn.status.clusterVersion >= .sixth ? turn.status.peers.network.readHold : .zero
+    let (step, expiring) = response(
+      to: part, found, applied: applied, wallMilliseconds: turn.now.wallMilliseconds,
+      horizon: horizon)
+    turn.shared.respond(to: part, with: step, expiring: expiring)
   }
 
   /// Returns the response to a message whose read has found `found`. `applied` is the last index
-  /// that this type has seen.
+  /// that this type has seen. The first round lists the records that expire within `horizon`.
   mutating func response(
-    to part: PartReads.Open, _ found: AppliedRead, applied: LogIndex, wallMilliseconds: UInt64
-  )
-    -> AtomicReadMessage.Step
-  {
+    to part: PartReads.Open, _ found: AppliedRead, applied: LogIndex, wallMilliseconds: UInt64,
+    horizon: TimeAmount
+  ) -> Response {
     var result: CommandResult = .keyspaceDropped
     if case .transaction(let own) = found.result { result = own }
     let position: Int? = position(of: part.message.attempt)
@@ -129,37 +136,70 @@ struct ReadTracker: Sendable {
       }
       var time = GroupTime(elapsed: 0, wall: wallMilliseconds)
       if case .transaction(let own) = result { time.elapsed = own.elapsedMilliseconds }
-      let deadline: ExpiryDeadline =
-        found.deadlines.map { $0.deadline.inElapsedTime(at: time) }.min() ?? .distantFuture
-      return .result(
-        part.partition, AtomicReadMessage.View(index: found.index, deadline: deadline),
-        Self.vote(of: transaction, result), releasing: found.sagaLocks?.releasing ?? [])
+      let (soon, later) = Self.divide(found, at: time, horizon: horizon)
+      if let at = position, let first: UInt64 = later.compactMap(\.wallMilliseconds).min() {
+        tracked[at].absoluteDeadline = min(tracked[at].absoluteDeadline, first)
+      }
+      let view = AtomicReadMessage.View(
+        index: found.index,
+        deadline: later.map { $0.inElapsedTime(at: time) }.min() ?? .distantFuture)
+      let vote: PartVote = Self.vote(of: transaction, result)
+      let runs: [SagaRun] = found.sagaLocks?.releasing ?? []
+      return (.result(part.partition, view, vote, releasing: runs), soon)
     }
+    let conflict: Response = (.checked(part.partition, isIntact: false, locking: []), [])
     guard case .check(let view, let keys) = part.message.step, let at = position else {
-      return .checked(part.partition, isIntact: false, locking: [])
+      return conflict
     }
-    let own: Tracked = tracked.remove(at: at)
-    bytes -= own.keys.bytes
+    let own: Tracked = tracked[at]
+    if part.message.round == 0 { forget(own.attempt) }
     guard case .transaction(let now) = result, found.index <= applied, own.floor <= view.index,
-      // A sweep expires records without a change.
-      !view.deadline.isDue(at: now.elapsedMilliseconds),
+      !view.deadline.isDue(at: now.elapsedMilliseconds), wallMilliseconds < own.absoluteDeadline,
       own.touched.allSatisfy({ $0 == nil })
         || !Footprint(keys.keyspace, writes: own.touched.compactMap { $0 }).conflicts(with: keys)
-    else { return .checked(part.partition, isIntact: false, locking: []) }
+    else { return conflict }
     let runs: [SagaRun]? = found.sagaLocks.map {
       Set($0.locks(on: keys).map(\.intent.run)).sorted()
     }
-    return .checked(part.partition, isIntact: true, locking: runs ?? [])
+    let gone = zip(part.message.expiring, now.results ?? []).filter {
+      $1 == .page([], more: false) || AtomicReadFault.liveRecordOmitted.isPlanted
+    }
+    return (.checked(part.partition, isIntact: true, locking: runs ?? []), gone.map(\.0))
+  }
+
+  /// Returns the records that expire within `horizon`, and the deadlines of the others.
+  private static func divide(_ found: AppliedRead, at time: GroupTime, horizon: TimeAmount)
+    -> (soon: [AtomicReadMessage.Expiring], later: [ExpiryDeadline])
+  {
+    var soon: [AtomicReadMessage.Expiring] = []
+    var later: [ExpiryDeadline] = []
+    var bytes: Int = 0
+    for (key, deadline) in found.deadlines {
+      let remaining: UInt64 = deadline.remainingMilliseconds(at: time)
+      if remaining < horizon.milliseconds, bytes < CPLimits.expiringKeyBytes {
+        let wall: UInt64 = deadline.wallMilliseconds ?? time.wall + remaining
+        soon.append(AtomicReadMessage.Expiring(key: key.detached(), wallMilliseconds: wall))
+        bytes += key.count
+      } else {
+        later.append(deadline)
+      }
+    }
+    return (soon, later)
   }
 
   /// The transaction that a message runs. A comparison in another part can still select the second
   /// branch, so the first one includes it.
-  static func transaction(for step: AtomicReadMessage.Step) -> Transaction? {
-    switch step {
+  static func transaction(for message: AtomicReadMessage) -> Transaction? {
+    switch message.step {
     case .read(var part, _):
       if !part.otherwise.isEmpty { part.then += part.otherwise }
       return part
-    case .check(_, let keys): return Transaction(keyspace: keys.keyspace, then: [])
+    case .check(_, let keys):
+      // A get would return the value, and wait for the deletion of a record that has expired.
+      let probes: [TransactionOperation] = message.expiring.map {
+        .range(KeyRange(key: $0.key), limit: 1, descending: false, keysOnly: true)
+      }
+      return Transaction(keyspace: keys.keyspace, then: probes)
     case .hold, .forget, .result, .checked, .declined: return nil
     }
   }

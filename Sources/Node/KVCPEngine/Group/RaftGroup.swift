@@ -156,7 +156,9 @@ struct RaftGroup: Sendable {
       }
     case .blocked(let blocked) where isLeader:
       leadership?.unblock(blocked, on: &replica, &reads, in: &turn, &outputs)
-    case .blocked: read.fail(Refusals.busy(in: group), &turn.shared, &outputs)
+    case .blocked:
+      let failure = Refusals.notLeader(replica.raft, now: turn.now.instant, turn.status)
+      read.fail(failure, &turn.shared, &outputs)
     case .fail(let failure): read.fail(failure, &turn.shared, &outputs)
     }
   }

@@ -9,6 +9,8 @@ struct VoteTally: Sendable {
     var failure: (position: Int, result: CommandResult)?
     var writers: [PartitionMark] = []
     var bytes = 0
+    /// The number of records that a page may have beyond its limit.
+    let spare: Int
 
     mutating func fail(at position: Int = -1, with result: CommandResult) {
       if position < failure?.position ?? .max { failure = (position, result) }
@@ -27,11 +29,11 @@ struct VoteTally: Sendable {
   /// Each partition has its own elapsed time, so deadlines move to that of the first result.
   private var elapsed: UInt64?
 
-  init(_ plan: TransactionPlan) {
+  init(_ plan: TransactionPlan, spare: Int = 0) {
     self.plan = plan
     missing = plan.participants
-    then = Branch(results: plan.transaction.then.map { _ in nil })
-    otherwise = Branch(results: plan.transaction.otherwise.map { _ in nil })
+    then = Branch(results: plan.transaction.then.map { _ in nil }, spare: spare)
+    otherwise = Branch(results: plan.transaction.otherwise.map { _ in nil }, spare: spare)
   }
 
   var bytes: Int { then.bytes + otherwise.bytes }
@@ -63,7 +65,8 @@ struct VoteTally: Sendable {
           let remaining = record.deadline.remainingMilliseconds(at: own.elapsedMilliseconds)
           record.deadline = max(1, ExpiryDeadline(milliseconds: remaining, after: now))
         }
-        branch.results[at] = Self.merge(branch.results[at], result, of: operations[at])
+        branch.results[at] = Self.merge(
+          branch.results[at], result, of: operations[at], spare: branch.spare)
       }
       if positions.contains(where: { !operations[$0].isRead }) { branch.writers.append(part) }
       branch.bytes = branch.results.reduce(0) { $0 + ($1?.approximateSize ?? 0) }
@@ -80,7 +83,8 @@ struct VoteTally: Sendable {
   }
 
   private static func merge(
-    _ earlier: OperationResult?, _ new: OperationResult, of operation: TransactionOperation
+    _ earlier: OperationResult?, _ new: OperationResult, of operation: TransactionOperation,
+    spare: Int
   ) -> OperationResult {
     if case .count(let a)? = earlier, case .count(let b) = new { return .count(a &+ b) }
     guard case .page(let a, let hadMore)? = earlier, case .page(let b, let more) = new,
@@ -93,7 +97,11 @@ struct VoteTally: Sendable {
       return copy
     }
     let all = (a + copies).sorted { descending ? $1.key < $0.key : $0.key < $1.key }
-    return .page(Array(all.prefix(limit)), more: hadMore || more || all.count > limit)
+    // Nothing is known about the keys after the last record of an incomplete page.
+    let ends: [Bytes?] = [hadMore ? a.last?.key : nil, more ? b.last?.key : nil]
+    let known: Int = all.firstIndex { ends.contains($0.key) }.map { $0 + 1 } ?? all.count
+    let count: Int = min(known, limit + spare)
+    return .page(Array(all.prefix(count)), more: hadMore || more || all.count > count)
   }
 
   private func result(of branch: Branch) -> TransactionResult {

@@ -119,8 +119,10 @@ import Testing
     let state = TransactionResult(
       version: .zero, succeeded: true, elapsedMilliseconds: 100, results: [])
     let found = AppliedRead(.transaction(.transaction(state)), at: last)
-    let response = tracker.response(to: part, found, applied: last, wallMilliseconds: 0)
-    return response == .checked(PartitionID(1), isIntact: true, locking: []) ? "intact" : "touched"
+    let response = tracker.response(
+      to: part, found, applied: last, wallMilliseconds: 0, horizon: .zero)
+    return response.step == .checked(PartitionID(1), isIntact: true, locking: [])
+      ? "intact" : "touched"
   }
 
   private func checkWithoutMajority(at level: Consistency) throws -> String {
