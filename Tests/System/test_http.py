@@ -317,7 +317,7 @@ def test_saga_conditions_and_bounds(api, cluster):
     seconds_until(lambda: api.send("GET kv/cp/purse1").body == b"5", "the credit")
     cluster.kvctl.run("incr", "purse1", "-5", "-k", "cp")
     api(200, f"POST {path}/abort")
-    seconds_until(lambda: api(200, f"GET {path}").json["state"] == "compensated", "the end")
+    seconds_until(lambda: api(200, f"GET {path}").json["state"] == "resolved", "the end")
     assert api(200, f"GET {path}").json["steps"][0]["out_of_bounds"]
     assert any(e.get("out_of_bounds") for e in cluster.kvctl.json("saga", "history", started["id"]))
 

@@ -365,6 +365,19 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'kv_sagas_ended_total{outcome="compensated"}'
+        values: 0+5x110
+      - series: 'kv_sagas_ended_total{outcome="resolved"}'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVSagasResolved",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+      - {expr: ALERTS, eval_time: 75m, exp_samples: []}
+
+  - interval: 1m
+    input_series:
       - series: 'kv_moves_in_progress'
         values: 1x110
       - series: 'kv_cluster_map_epoch'

@@ -259,6 +259,13 @@ groups:
           summary: "{{ $value }} sagas on {{ $labels.instance }} are stuck."
           runbook: docs/operating/monitoring.md#kvsagasstuck
 
+      - alert: KVSagasResolved
+        expr: increase(kv_sagas_ended_total{outcome="resolved"}[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Sagas on {{ $labels.instance }} have ended with effects that may remain."
+          runbook: docs/operating/monitoring.md#kvsagasresolved
+
       - alert: KVMovesStalled
         expr: |
           max by (job) (kv_moves_in_progress) > 0

@@ -145,6 +145,7 @@ final class KVSystemClient: SystemClient {
       var options = SagaStepOptions(keyspace: keyspace, pivot: at == workflow.steps.count - 1)
       switch step.change {
       case .add(let delta): saga.add(step.key, delta, within: 0...Int64.max, as: options)
+      case .append(let text): saga.append(step.key, SagaText(text), as: options)
       case .create(let text):
         options.takesLock = !options.isPivot
         saga.put(step.key, SagaText(text), ifAbsent: true, as: options)
@@ -196,7 +197,8 @@ extension Saga {
     switch state {
     case .completed: .completed
     case .compensated: .undone
-    case .stuck, .resolved: .stuck
+    case .resolved: .resolved
+    case .stuck: .stuck
     case .running, .compensating, .ending: nil
     }
   }

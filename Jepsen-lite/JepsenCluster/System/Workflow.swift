@@ -7,6 +7,8 @@ package struct Workflow: Hashable, Sendable {
     /// Creates a record that must not exist yet. The record is invisible until the workflow has
     /// ended.
     case create(String)
+    /// Appends text to a record, which other clients can read and write meanwhile.
+    case append(String)
   }
 
   package struct Step: Hashable, Sendable {
@@ -34,6 +36,8 @@ package enum WorkflowEnd: String, Sendable {
   case completed
   /// The workflow was compensated, and none of its changes remain.
   case undone
-  /// The workflow was neither completed nor compensated and needs an operator.
+  /// The workflow has ended, but some of its changes may remain.
+  case resolved
+  /// The workflow cannot continue without an operator.
   case stuck
 }

@@ -4,7 +4,8 @@ internal import JepsenHistory
 /// Checks that every workflow (saga) is either completed or compensated, exactly once. Each
 /// counter's final value must equal the result of the completed workflows, unless a workflow with
 /// an unknown outcome uses it. No counter may ever be negative. No read may see a record created by
-/// a workflow that was compensated.
+/// a workflow that was compensated. A workflow may end as resolved only if another client has
+/// written one of its journals (see `JournalCheck`).
 struct WorkflowCheck {
   static let name = "workflows end whole or undone"
 
@@ -19,10 +20,12 @@ struct WorkflowCheck {
   private var expected: [String: HistoryValue] = [:]
   /// Keys of the records created by compensated workflows. No read may ever see them.
   private var compensatedRecords: Set<String> = []
+  private var journals: JournalCheck
 
   init(_ history: [HistoryOperation], finalFrom: UInt64) {
     self.history = history
     self.finalFrom = finalFrom
+    journals = JournalCheck(history)
   }
 
   mutating func verdict() -> Verdict {
@@ -36,14 +39,20 @@ struct WorkflowCheck {
       guard operation.outcome == .ok else { continue }
       if let violation = note(operation) { return violation }
     }
+    do throws(Violation) {
+      try journals.check()
+    } catch {
+      return violated(error.operations, error.text)
+    }
     let open = started.keys.filter { ends[$0] == nil }
     // Keys changed by a workflow with an unknown outcome have no predictable final value.
     let uncertain = Set(open.flatMap { Self.changes(of: started[$0]).map(\.name) })
     var unread = expected.filter { $0.value.integer != nil && !uncertain.contains($0.key) }
     if let violation = checkReads(uncertain, &unread) { return violation }
     let text =
-      "\(counts[.completed, default: 0]) workflows completed and "
-      + "\(counts[.undone, default: 0]) were compensated; none reported two different outcomes"
+      "\(counts[.completed, default: 0]) workflows completed, "
+      + "\(counts[.undone, default: 0]) were compensated and \(counts[.resolved, default: 0]) "
+      + "ended as resolved; none reported two different outcomes"
     guard open.isEmpty, unread.isEmpty else {
       return Verdict(
         Self.name, .unknown, method: "counting",
@@ -54,10 +63,12 @@ struct WorkflowCheck {
       Self.name, ends.isEmpty ? .invalid : .passed, method: "counting", text: text + ".")
   }
 
-  /// Records a workflow's outcome. Returns a violation if the workflow is stuck, or if an earlier
-  /// operation reported a different outcome.
+  /// Records a workflow's outcome. Returns a violation if the workflow needs an operator without a
+  /// reason, or if an earlier operation reported a different outcome.
   private mutating func note(_ operation: HistoryOperation) -> Verdict? {
-    guard let end = operation.result?.text.flatMap({ WorkflowEnd(rawValue: $0) }), end != .stuck
+    let isContested = Self.changes(of: operation.value).contains { journals.isContested($0.name) }
+    guard let end = operation.result?.text.flatMap({ WorkflowEnd(rawValue: $0) }), end != .stuck,
+      end != .resolved || isContested
     else {
       return violated(
         [operation], "workflow \(operation.key) was neither completed nor compensated")
@@ -78,6 +89,7 @@ struct WorkflowCheck {
         expected[change.name] = .integer(before + delta)
       case (.text, .completed): expected[change.name] = change.value
       case (.text, _): compensatedRecords.insert(change.name)
+      case (.list(let lines), _): journals.note(lines, in: change.name, end, by: operation)
       default: break
       }
     }
@@ -94,6 +106,7 @@ struct WorkflowCheck {
     _ uncertain: Set<String>, _ unread: inout [String: HistoryValue]
   ) -> Verdict? {
     for read in history where read.kind == .read && read.outcome == .ok {
+      if case .list? = read.value { continue }
       if read.value != nil, compensatedRecords.contains(read.key) {
         return violated(
           [read],

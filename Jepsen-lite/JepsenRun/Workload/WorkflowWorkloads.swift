@@ -158,6 +158,65 @@ struct OrderWorkload: Workload {
   }
 }
 
+/// Sagas whose first step appends to a journal that other clients append to as well, so that its
+/// compensation often cannot remove the line.
+///
+/// The second step appends to a journal that a few consecutive sagas share, on which they conflict
+/// and restart. The last step of every third saga is refused. No key is used for long, so a slow
+/// machine does not build up a queue of conflicting sagas.
+struct JournalWorkload: Workload {
+  private static let sagasPerGroup = 3
+  /// Maximum number of sagas, counted from the last one, whose journals get a final read.
+  private static let finalReads = 4000
+
+  private let clients = WorkflowClients()
+  private let last = Locked(0)
+
+  var hotKey: String { "tally" }
+  var checks: [Check] { [.workflows] }
+  var kinds: [HistoryOperation.Kind] { [.read, .append, .transfer] }
+
+  func prepare(_ caller: Caller) async { await caller.open(hotKey, with: 0) }
+
+  func step(_ caller: Caller) async {
+    let newest = "journal-\(last.withLock { $0 })"
+    switch caller.random.below(4) {
+    case 0: await runSaga(caller)
+    case 1: await caller.readJournal(newest)
+    default:
+      let line = caller.uniqueText()
+      let operation = caller.begin(.append, newest, value: .text(line))
+      caller.end(operation, await caller.readAndReplace(newest) { ($0.last ?? "") + line + ";" })
+    }
+  }
+
+  private func runSaga(_ caller: Caller) async {
+    let number = last.withLock { last in
+      last += 1
+      return last
+    }
+    let line = Workflow.Change.append(caller.uniqueText() + ";")
+    await clients.run(
+      caller,
+      [
+        Workflow.Step("journal-\(number)", line),
+        Workflow.Step("group-\(number / Self.sagasPerGroup)", line),
+        Workflow.Step(hotKey, .add(1)),
+        Workflow.Step("empty", .add(caller.random.chance(1, in: 3) ? -1 : 0)),
+      ])
+  }
+
+  func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
+    await clients.finish(caller)
+    for key in [hotKey, "empty"] { await caller.retryRead { await caller.readCounter(key) } }
+    for number in (0...last.withLock { $0 }).suffix(Self.finalReads) {
+      await caller.retryRead { await caller.readJournal("journal-\(number)") }
+      guard number % Self.sagasPerGroup == 0 else { continue }
+      await caller.retryRead { await caller.readJournal("group-\(number / Self.sagasPerGroup)") }
+    }
+  }
+}
+
 extension HistoryOperation {
   /// For a workflow operation, the key of the record that it creates.
   fileprivate var createdKey: String? {
@@ -171,7 +230,14 @@ extension Workflow.Change {
     switch self {
     case .add(let delta): .integer(delta)
     case .create(let text): .text(text)
+    case .append(let text): .lines(of: text)
     }
+  }
+}
+
+extension HistoryValue {
+  fileprivate static func lines(of journal: String) -> HistoryValue {
+    .list(journal.split(separator: ";").map { .text(String($0)) })
   }
 }
 
@@ -179,6 +245,11 @@ extension Caller {
   func open(_ key: String, with balance: Int64) async {
     let operation = begin(.write, key, value: .integer(balance))
     end(operation, await perform(.write(key: key, value: "\(balance)")))
+  }
+
+  @discardableResult
+  fileprivate func readJournal(_ key: String) async -> CallResult {
+    await read(key, .linearizable) { .lines(of: $0 ?? "") }
   }
 
   @discardableResult

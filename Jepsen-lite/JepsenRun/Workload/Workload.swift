@@ -132,6 +132,9 @@ enum WorkloadCatalog {
     WorkloadEntry(name: "transfers", text: "sagas that transfer money across partitions") {
       TransferWorkload(accounts: $0 ?? 16)
     },
+    WorkloadEntry(name: "journals", text: "sagas that append to journals beside other clients") {
+      _ in JournalWorkload()
+    },
     WorkloadEntry(name: "orders", text: "sagas that reserve stock, create an order and pay") {
       OrderWorkload(items: $0 ?? 6)
     },

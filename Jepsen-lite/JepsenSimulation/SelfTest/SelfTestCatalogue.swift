@@ -4,6 +4,7 @@ internal import KVCPEngine
 internal import KVCommand
 internal import KVLog
 internal import KVRaft
+internal import KVSaga
 internal import KVSimulator
 internal import KVState
 internal import KVWatch
@@ -48,6 +49,8 @@ enum SelfTestCatalogue {
       .run(workload: "register", nemesis: "two-slow-disks", extra: ["--mode", "ap"])
     ],
     StateFault.transactionTorn.name: [.run(workload: "fencing", nemesis: "none")],
+    SagaFault.leftStepRepeated.name: [.run(workload: "journals", nemesis: "none")],
+    SagaFault.leftStepCalledCompensated.name: [.run(workload: "journals", nemesis: "none")],
     StateFault.sagaNotToldOfWrite.name: [.run(workload: "txn-sagas", nemesis: "none")],
     TwoPhaseFault.lockedKeyWritten.name: [
       .run(workload: "cross-list", nemesis: "none"),

@@ -43,7 +43,7 @@ struct ExpectedValue: CustomStringConvertible {
   /// Compensates a step. Returns false if later writes keep the default compensation from removing
   /// the step's effect.
   mutating func compensate(_ tag: Tag, _ operation: SagaOperation) -> Bool {
-    if operation.isCheck { return true }
+    if !operation.writes { return true }
     switch (operation.mutation, operation.compensation) {
     case (.add(let step), .mutation(.add(let custom))):
       // A custom compensation runs regardless of later writes, and its effect is permanent.

@@ -45,6 +45,9 @@ struct SagaGroup {
   /// The compensated steps that the coordinator must report as left in place.
   private var leftInPlace: Set<ExpectedValue.Tag> = []
   private var ended: Set<SagaRun> = []
+  /// The writes of each run, and the values that they replaced.
+  private(set) var writes: [SagaRun: [SagaEffects.Write]] = [:]
+  private var replaced: [ExpectedValue.Tag: Bytes] = [:]
 
   /// Applies a coordinator's watermark, which tells participants which saga attempts have finished.
   /// Throws if the watermark includes one of the running attempts in `live`.
@@ -96,6 +99,7 @@ struct SagaGroup {
     var participant = participant(step.run, step.number, step.operation)
     let before = participant.row
     let lock = participant.key.lock
+    let hasIntent = participant.key.intent(of: step.run) != nil
     let found = keys[name]?.value
     let answer = participant.step(step, limits, retainedBytes: stuckBytes)
     try store(participant, step.run, step.number, name)
@@ -114,14 +118,21 @@ struct SagaGroup {
     if ended.contains(step.run) {
       throw SagaViolation("a step was applied after its saga attempt had ended: \(tag)")
     }
-    guard step.operation.condition.holds(for: found) else {
+    guard step.operation.isKept || step.operation.condition.holds(for: found) else {
       throw SagaViolation("a step was applied although its condition was false: \(tag)")
     }
-    if case .add(let add) = step.operation.mutation {
-      keys[name]?.expected.add(add.delta, by: tag)
-    } else if !step.operation.isCheck {
-      let value = keys[name]?.value?.value
-      keys[name]?.expected.replace(value, by: tag)
+    if step.operation.role == .retriable, !hasIntent {
+      throw SagaViolation("a step after the pivot has no write intent on its key: \(tag)")
+    }
+    if step.operation.writes {
+      writes[step.run, default: []].append(SagaEffects.Write(tag: tag))
+      replaced[tag] = found?.value
+      if case .add(let add) = step.operation.mutation {
+        keys[name]?.expected.add(add.delta, by: tag)
+      } else {
+        let value = keys[name]?.value?.value
+        keys[name]?.expected.replace(value, by: tag)
+      }
     }
     try check(name, "after applying \(tag)")
     return answer
@@ -134,6 +145,7 @@ struct SagaGroup {
     guard !watermarks.hasEnded(run) else { return .ended }
     var participant = participant(run, number, operation)
     let wasApplied = if case .applied? = participant.row?.state { true } else { false }
+    let found = keys[operation.key]?.value?.value
     let answer = body(&participant)
     try store(participant, run, number, operation.key)
     let tag = ExpectedValue.Tag(run: run, step: number)
@@ -147,6 +159,7 @@ struct SagaGroup {
       if !isRemoved, version.rules.marksStepsLeftInPlace, keys[operation.key]?.isDropped == false {
         leftInPlace.insert(tag)
       }
+      noteCompensation(of: tag, operation, replacing: found)
       if operation.takesLock, keys[operation.key]?.seen.contains(tag) ?? false {
         throw SagaViolation(
           "dirty read: a client saw the write of \(tag), although the step took a lock and was "
@@ -160,6 +173,27 @@ struct SagaGroup {
     }
     try check(operation.key, "after compensating \(tag)")
     return answer
+  }
+
+  private mutating func noteCompensation(
+    of tag: ExpectedValue.Tag, _ operation: SagaOperation, replacing found: Bytes?
+  ) {
+    guard var write = writes[tag.run]?.first(where: { $0.tag == tag }) else { return }
+    write.fate = leftInPlace.contains(tag) ? .leftInPlace : .removed
+    switch (operation.mutation, operation.compensation) {
+    case (.add(let step), .mutation(.add(let custom))) where step.delta == 0 - custom.delta: break
+    case (_, .mutation): write.fate = .cancelled
+    case (_, .inverse): break
+    }
+    if case .add(let add) = operation.mutation, version.rules.marksBrokenBounds,
+      let value = keys[operation.key]?.value?.value, value != replaced[tag],
+      let new = DecimalText.parse(value)
+    {
+      let old = found.flatMap { DecimalText.parse($0) } ?? 0
+      write.hasBrokenBound = new < add.minimum && new < old || new > add.maximum && new > old
+    }
+    writes[tag.run]?.removeAll { $0.tag == tag }
+    writes[tag.run]?.append(write)
   }
 
   mutating func end(
@@ -214,7 +248,7 @@ struct SagaGroup {
   /// Checks that a saga's record reports the steps that its finished attempt `run` left in place.
   /// An operator can resolve a saga before all responses have arrived.
   func checkReport(_ record: SagaRecord, of run: SagaRun) throws {
-    guard record.outcome != .resolved else { return }
+    guard record.outcome != .resolved || record.isRolledBack else { return }
     for step in record.operations.indices where !record.isLeftInPlace(step) {
       let tag = ExpectedValue.Tag(run: run, step: step)
       if leftInPlace.contains(tag) {

@@ -45,6 +45,10 @@ package struct SagaRulesRun {
   private var nextSaga = 0
   private var sagas: RandomSagas
   private var started: Set<SagaID> = []
+  /// The finished runs of each saga.
+  private var runs: [SagaID: [SagaRun]] = [:]
+  /// The sagas that conflicted while their coordinators were below `ClusterVersion.sixth`.
+  private var oldConflicts: Set<SagaID> = []
   private var retention = RetentionCheck()
   private var register = APRegister()
   private var wasStuck = false
@@ -74,16 +78,16 @@ package struct SagaRulesRun {
       Coordinator(
         sagas: SagaCoordinator(GroupID($0), liveLimit: limits.liveSagas, limits: limits))
     }
-    let upgrades = random.chance(1, in: 4)
+    let version = [ClusterVersion.first, .fifth, .newest, .newest][Int(random.below(4))]
     groups = (0..<3).map { group in
       var made = SagaGroup()
-      if upgrades { made.version = .first }
+      made.version = version
       if random.chance(1, in: 8) { made.stuckBytes = 2 * SagaLimits.savedValueBytes }
       made.keys[RandomSagas.key(2 * group)] = SagaGroup.Key("50")
       made.keys[RandomSagas.key(2 * group + 1)] = SagaGroup.Key("text")
       return made
     }
-    sagas = RandomSagas(&random, isInexact: !upgrades)
+    sagas = RandomSagas(&random, isInexact: version != .first)
     losses = [0, 5, 20][Int(random.below(3))]
     duplicates = [0, 10, 30][Int(random.below(3))]
     timeouts = [0, 1, 4, 10][Int(random.below(4))]
@@ -229,26 +233,43 @@ package struct SagaRulesRun {
   ) throws {
     let before = coordinators[coordinator].sagas.record(of: id)
     let index = coordinators[coordinator].next(at: now)
+    let version = groups[coordinator].version
+    coordinators[coordinator].sagas.version = version
     let after = coordinators[coordinator].sagas.apply(
       id, run: run, at: index, milliseconds: now, change)
     try retention.purge(&coordinators[coordinator].sagas, after: after, now: now, limits)
     if let after { try checkStored(after) }
+    if version < .sixth, case .died? = after?.cause { oldConflicts.insert(id) }
     guard let before, let after, after.run != before.run || after.outcome != nil else { return }
     if coordinators.contains(where: { $0.sagas.live.contains(where: \.isStuck) }) {
       wasStuck = true
     }
     // Starvation is a violation unless some saga had to wait for an operator, which may have
     // blocked the other sagas indefinitely.
-    if after.outcome == .compensated, !wasStuck, case .died = after.cause {
+    let hasGivenUp = after.outcome == .compensated || after.runs == SagaLimits.attempts
+    if hasGivenUp, after.isRolledBack, !wasStuck, case .died = after.cause {
       throw SagaViolation(
         "starvation: saga \(id) was aborted after \(after.runs) attempts because of key conflicts "
           + "with other sagas")
     }
-    try check(before, after.outcome)
+    try check(before, after.isRolledBack ? .compensated : after.outcome)
+    runs[id, default: []].append(before.run)
+    if after.outcome != nil, version >= .sixth { try checkOutcome(after, before.operations) }
     for group in groups { try group.checkReport(after, of: before.run) }
     if after.operations.indices.contains(where: after.isLeftInPlace) { count("left in place") }
     if after.operations.indices.contains(where: after.isOutOfBounds) { count("out of bounds") }
     for at in groups.indices { groups[at].noteEnd(of: before.run) }
+  }
+
+  private mutating func checkOutcome(_ record: SagaRecord, _ operations: [SagaOperation]) throws {
+    let writes = (runs[record.id] ?? []).flatMap { run in groups.flatMap { $0.writes[run] ?? [] } }
+    let effects = SagaEffects(
+      writes: writes, operations: operations, hasOldConflict: oldConflicts.contains(record.id))
+    try effects.check(record)
+    if record.hasInexactRestart { count("old restart") }
+    if record.outcome == .completed, writes.contains(where: { $0.fate == .leftInPlace }) {
+      count("kept")
+    }
   }
 
   /// Checks that a saga record is unchanged by encoding and decoding. A restarted coordinator
@@ -337,7 +358,7 @@ package struct SagaRulesRun {
         let record = coordinators[coordinator].sagas.live.randomElement(using: &random)
       else { return }
       coordinators[coordinator].pending.append(.command(record.id, .abort))
-    case 995..<998 where groups.contains { !$0.version.isServed }:
+    case 995..<998 where groups.contains { $0.version != .newest }:
       groups[Int(random.below(UInt64(groups.count)))].version = .newest
     case 995... where drops && random.chance(1, in: 20):
       let key = sagas.pick(&random)

@@ -30,6 +30,10 @@ final class FakeStore: Sendable {
     case repeatedWorkflow
     /// A record that a compensated workflow created stays visible.
     case leakedRecord
+    /// A workflow sometimes appends its text twice.
+    case repeatedStep
+    /// The first step of a compensated workflow sometimes remains.
+    case remainingStep
     /// A pop sometimes returns a job without its last byte.
     case shortJob
   }
@@ -169,11 +173,15 @@ final class FakeStore: Sendable {
       return (state.records[step.key]?.value.flatMap { Int64($0) } ?? 0) + delta >= 0
     }
     let end = isPossible ? WorkflowEnd.completed : .undone
-    let done = isPossible ? strikes(.halfWorkflow, &state) ? 1 : workflow.steps.count : 0
+    let isPartial = strikes(isPossible ? .halfWorkflow : .remainingStep, &state)
+    let done = isPartial ? 1 : isPossible ? workflow.steps.count : 0
     for step in workflow.steps.prefix(done) {
       switch step.change {
       case .add(let delta): _ = add(step.key, delta, &state)
       case .create(let text): _ = set(step.key, text, &state)
+      case .append(let text):
+        let suffix = strikes(.repeatedStep, &state) ? text + text : text
+        _ = set(step.key, (state.records[step.key]?.value ?? "") + suffix, &state)
       }
     }
     if !isPossible, fault == .leakedRecord {

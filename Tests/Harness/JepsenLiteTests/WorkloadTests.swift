@@ -81,7 +81,8 @@ import Testing
     ("scan", .resurrection), ("session", .staleRead), ("session", .lostWrite),
     ("transfers", .halfWorkflow), ("transfers", .repeatedWorkflow), ("transfers", .doubleAdd),
     ("orders", .halfWorkflow), ("orders", .leakedRecord), ("queue", .lostWrite),
-    ("queue", .shortJob),
+    ("queue", .shortJob), ("journals", .repeatedStep), ("journals", .remainingStep),
+    ("journals", .lostReplace),
   ])
   func plantedFaultsAreFound(workload: String, fault: FakeStore.Fault) async throws {
     try await expectViolation(judge(workload, FakeStore(fault), operations: 2000))
@@ -109,6 +110,28 @@ import Testing
     let fenced = LockWorkload(keys: 2, lease: .milliseconds(5))
     let result = try await judge(fenced, FakeStore(), 2000)
     for verdict in result.verdicts { #expect(verdict.status == .passed, "\(verdict)") }
+  }
+
+  @Test(arguments: [
+    ("completed", ["s", "c"], true, true), ("completed", ["s", "c", "s"], true, false),
+    ("completed", ["c"], true, false), ("undone", ["c"], true, true),
+    ("undone", ["s", "c"], true, false), ("resolved", ["s", "c"], true, true),
+    ("resolved", ["s", "c", "s"], true, false), ("resolved", ["s"], false, false),
+  ])
+  func aJournalMustMatchTheOutcome(end: String, lines: [String], isContested: Bool, passes: Bool) {
+    func operation(_ kind: HistoryOperation.Kind, _ value: HistoryValue, at start: UInt64)
+      -> HistoryOperation
+    {
+      HistoryOperation(
+        process: 0, kind: kind, key: kind == .transfer ? "w" : "j", value: value,
+        result: kind == .transfer ? .text(end) : nil, startNanoseconds: start,
+        endNanoseconds: start + 1, outcome: .ok)
+    }
+    var history = [operation(.transfer, .map([.init("j", .list([.text("s")]))]), at: 0)]
+    if isContested { history.append(operation(.append, .text("c"), at: 0)) }
+    history.append(operation(.read, .list(lines.map { .text($0) }), at: 10))
+    var check = WorkflowCheck(history, finalFrom: 10)
+    #expect(check.verdict().status == (passes ? .passed : .violated))
   }
 
   /// A workflow with an unknown outcome is neither a violation nor a success. The others are still

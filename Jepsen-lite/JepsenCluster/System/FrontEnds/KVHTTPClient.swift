@@ -135,6 +135,9 @@ final class KVHTTPClient: SystemClient {
           "keyspace": space, "key": key, "delta": .integer(delta), "minimum": .integer(0),
         ])
         return .object(["name": name, "pivot": .bool(isLast), "add": add])
+      case .append(let text):
+        let append = JSON.object(["keyspace": space, "key": key, "value": .text(text)])
+        return .object(["name": name, "pivot": .bool(isLast), "append": append])
       case .create(let text):
         let put = JSON.object([
           "keyspace": space, "key": key, "value": .text(text), "if_absent": .bool(true),
@@ -152,7 +155,8 @@ final class KVHTTPClient: SystemClient {
         switch json["state"]?.text {
         case "completed": result.value = WorkflowEnd.completed.rawValue
         case "compensated": result.value = WorkflowEnd.undone.rawValue
-        case "stuck", "resolved": result.value = WorkflowEnd.stuck.rawValue
+        case "resolved": result.value = WorkflowEnd.resolved.rawValue
+        case "stuck": result.value = WorkflowEnd.stuck.rawValue
         default: result.outcome = .unknown("timed out waiting for the saga to finish")
         }
         return result

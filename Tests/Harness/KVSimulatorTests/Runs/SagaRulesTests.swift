@@ -4,8 +4,8 @@ import Testing
 
 /// Tests the saga state machines in isolation, without a cluster.
 @Suite struct SagaRulesTests {
-  /// Despite lost, delayed and duplicated messages, every saga completes or is compensated, each
-  /// effect happens once, and no state is left over.
+  /// Despite lost, delayed and duplicated messages, every saga ends with an outcome that describes
+  /// its effects, each effect happens once, and no state is left over.
   @Test(arguments: Effort.sample(1, of: 0..<8)) func sagasCompleteOrAreCompensated(part: Int) throws
   {
     var total: [String: Int] = [:]
@@ -23,7 +23,7 @@ import Testing
     for what in ["started", "died", "compensation", "fence", "left in place"] {
       #expect(total[what, default: 0] > 20, "\(what): \(total)")
     }
-    for what in ["retry", "skip", "resolve", "abort", "out of bounds"] {
+    for what in ["retry", "skip", "resolve", "abort", "out of bounds", "kept", "old restart"] {
       #expect(total[what, default: 0] > 0, "\(what): \(total)")
     }
   }

@@ -1,0 +1,83 @@
+"""A saga's outcome and exit code describe its effects, although other clients write its keys.
+
+A contested append appears once. A remaining effect or a broken bound exits with 9, and is logged.
+"""
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from System.cluster import Cluster
+from System.processes import seconds_until
+
+NOTE: dict[str, Any] = {"name": "note", "append": {"key": "journal", "value": "ORDER;"}}
+CREDIT: dict[str, Any] = {"name": "credit", "add": {"key": "purse", "delta": 50, "minimum": 0}}
+# The saga stays at this step until the key `go` exists.
+WAIT: dict[str, Any] = {
+    "name": "wait",
+    "retry": {"times": 100, "pause_ms": 10},
+    "check": {"key": "go", "if_present": True},
+}
+
+
+@pytest.fixture
+def cluster(programs, port) -> Iterator[Cluster]:
+    with Cluster(programs, port, size=1) as one:
+        yield one.start_all()
+
+
+def start(cluster: Cluster, name: str, *steps: dict[str, Any]) -> None:
+    path = cluster.folder / f"{name}.json"
+    path.write_text(json.dumps({"name": name, "keyspace": "default", "steps": steps}))
+    cluster.kvctl.run("saga", "start", path, "--id", name)
+
+
+def saga(cluster: Cluster, name: str) -> Any:
+    return cluster.kvctl.json("saga", "get", name)[0]
+
+
+def await_first_step(cluster: Cluster, name: str) -> None:
+    seconds_until(lambda: saga(cluster, name)["steps"][0]["state"] == "done", "the first step")
+
+
+def test_a_contested_append_appears_once(cluster):
+    kvctl = cluster.kvctl
+    take = {"name": "take", "put": {"key": "stock", "value": "0"}}
+    start(cluster, "holder", take, {**WAIT, "check": {"key": "release", "if_present": True}})
+    await_first_step(cluster, "holder")
+    start(cluster, "order", NOTE, WAIT, take)
+    await_first_step(cluster, "order")
+    kvctl.run("append", "journal", "other;")
+    kvctl.run("put", "go", "1")
+    seconds_until(lambda: saga(cluster, "order")["runs"] > 1, "the restart")
+    kvctl.run("saga", "abort", "holder")
+
+    kvctl.run("saga", "watch", "order")
+    assert kvctl.run("get", "journal").strip() == "ORDER;other;"
+    assert saga(cluster, "order")["steps"][0] == {"name": "note", "state": "done"}
+    assert kvctl.attempt("saga", "watch", "holder")[0] == 8
+
+
+@pytest.mark.parametrize(
+    ("step", "write", "text"),
+    [
+        (NOTE, ["append", "journal", "other;"], "left in place"),
+        (CREDIT, ["incr", "purse", "-50"], "out of bounds"),
+    ],
+)
+def test_an_inexact_rollback_exits_with_9(cluster, step, write, text):
+    kvctl = cluster.kvctl
+    start(cluster, "other", {"name": "put", "put": {"key": "other", "value": "1"}})
+    start(cluster, "order", step, WAIT)
+    await_first_step(cluster, "order")
+    kvctl.run(*write)
+    kvctl.run("saga", "abort", "order")
+
+    code, output, _ = kvctl.attempt("saga", "watch", "order")
+    assert code == 9
+    assert "order resolved" in output and text in " ".join(output.split())
+    assert [found["id"] for found in kvctl.json("saga", "ls", "--resolved")] == ["order"]
+    line = f"'order' ended as resolved: some of its effects may remain; check step '{step['name']}'"
+    seconds_until(lambda: line in cluster.log.read_text(), "the log line")
