@@ -30,6 +30,7 @@ struct RunLimits {
       raft.appendBytes = 1
       raft.inflightBytes = 1
     }
+    if profile.workload.repeatsSagaIDs { replica.keptSagas = Int(options.seed % 4) }
     if profile.hasLargeWrites {
       replica.largeWrites.stepKeys = 1 + Int(options.seed % 2)
       replica.largeWrites.unstagedBytes = 300

@@ -16,7 +16,8 @@ extension SimulationProfile {
     "absences", "discards", "two-phase-redis", "two-phase-upgrade", "two-phase-export",
     "damage", "damage-members", "damage-discards", "replication",
     "ap-replication", "replication-members", "ap-replication-members", "distant", "distant-calm",
-    "ap-distant", "thin", "thin-absences", "ap-thin", "sick", "ap-sick", SagaRulesRun.profile,
+    "ap-distant", "thin", "thin-absences", "ap-thin", "sick", "ap-sick", "saga-ids",
+    SagaRulesRun.profile,
   ]
 
   package static func named(_ name: String) -> SimulationProfile? {
@@ -44,6 +45,7 @@ extension SimulationProfile {
     case "keyspace-replaced": cp.restoringCluster(from: .replacement, as: name)
     case "upgrade": sagas.upgrading(as: name)
     case "ap-upgrade": ap.upgrading(as: name)
+    case "saga-ids": sagas.repeatingSagaIDs.upgrading(from: .oldestServed, as: name)
     case "backup": sagas.takingBackups(as: name)
     case "ap-backup": ap.takingBackups(as: name)
     case "access": sagas.controllingAccess(as: name)
@@ -184,6 +186,13 @@ extension SimulationProfile {
     if hasHistory { return HistoryRunner.clientCount + (takesBackups ? 1 : 0) }
     if redis != nil { return RedisRunner.clientCount }
     return restoresCluster ? RestoreOperator.clientCount : takesBackups || controlsAccess ? 1 : 0
+  }
+
+  private var repeatingSagaIDs: SimulationProfile {
+    var profile: SimulationProfile = self
+    profile.workload.repeatsSagaIDs = true
+    profile.workload.sagasOfTwenty = 8
+    return profile
   }
 
   private func upgrading(from version: ClusterVersion = .first, as name: String)
@@ -342,6 +351,7 @@ extension SimulationProfile {
     "large-history": "deletes in steps under crashes, elections, full disks and backups",
     "full": "disks fill up and get space again",
     "ap-full": "an ap keyspace; disks fill up and get space again",
+    "saga-ids": "clients repeat the IDs of purged sagas while the cluster version rises from 5",
     "saga-full": "sagas run while disks fill up and get space again",
     "clocks": "clock drift far beyond the bound, with ReadIndex reads",
     "sessions": "retries with lost responses, evicted sessions and faulty clients",

@@ -16,19 +16,26 @@ CONNECTIONS = 64
 VALUE = "v" * sizes.VALUE_BYTES
 KEYS_PER_MSET = 100
 WARMUP_REQUESTS = 10_000
+# In the text after its key, each request replaces this with a new ID.
+RANDOM_ID = "<random ID>"
 
-# The arguments are a file of keys, and the text of a request before and after its key.
+# The arguments are a file of keys, and the text of a request before and after its key. A further
+# argument follows a random ID.
 WRK_SCRIPT = """
-local keys, before, after = {}
+local keys, before, after, last = {}
 
 function init(arguments)
   for key in io.lines(arguments[1]) do keys[#keys + 1] = key end
-  before, after = arguments[2], arguments[3]
+  before, after, last = arguments[2], arguments[3], arguments[4]
   math.randomseed(os.time())
 end
 
 function request()
-  return before .. keys[math.random(#keys)] .. after
+  local text = before .. keys[math.random(#keys)] .. after
+  if not last then return text end
+  local random, limit = math.random, 2^31 - 1
+  return text .. string.format("%08x-%08x-%08x-%08x", random(limit), random(limit), random(limit),
+    os.time()) .. last
 end
 
 function done(summary, latency)
@@ -87,8 +94,9 @@ def measure_gateway(folder: Path, address: str, op: str, seconds: float) -> Figu
     )
 
 
-def http_request(line: str, address: str, content_type: str, body: str) -> str:
+def http_request(line: str, address: str, content_type: str, body: str, *others: str) -> str:
     headers = [f"Content-Type: {content_type}", f"Content-Length: {len(body)}"] if body else []
+    headers += others
     return "\r\n".join([f"{line} HTTP/1.1", f"Host: {address}", *headers, "", body])
 
 
@@ -103,7 +111,8 @@ def wrk(
 
     def load(duration: int) -> str:
         flags = ["-t", 1, "-c", CONNECTIONS, "-d", duration, "--timeout", 10, "-s", script]
-        command = ["wrk", *flags, f"http://{address}", "--", key_file, before, after]
+        texts = [before, *after.split(RANDOM_ID)]
+        command = ["wrk", *flags, f"http://{address}", "--", key_file, *texts]
         return run(*command, seconds=duration + STEP_SECONDS)
 
     if sizes.WARMUP_SECONDS:

@@ -11,6 +11,7 @@ from Benchmarks import (
     etcd_deletes,
     failover,
     hints,
+    idempotency,
     overload,
     redis_port,
     redis_sizes,
@@ -62,6 +63,16 @@ def test_hints(programs, capsys):
     [table] = read_tables(capsys.readouterr().out)
     assert column(table, "Missed keys") == ["20", "200"]
     assert all(number(row["Hints delivered"]) <= number(row["Converged"]) for row in table)
+
+
+@pytest.mark.debian("wrk")
+def test_idempotency(programs, capsys, monkeypatch):
+    monkeypatch.setattr(idempotency, "SAMPLE_SECONDS", 1)
+    problems = idempotency.report(programs, None, seconds=2)
+    assert [problem for problem in problems if "failed" in problem] == []
+    [table] = read_tables(capsys.readouterr().out)
+    assert column(table, "Idempotency key") == ["no", "yes", "no", "yes", "no"]
+    assert all(number(cell) > 0 for cell in column(table, "Requests/s"))
 
 
 def test_overload(programs, capsys, monkeypatch, tmp_path):

@@ -12,6 +12,7 @@ struct Observer {
   /// The keys and values that sagas wrote, if the workload is a fixed script of sagas.
   var sagaRecords: [String: String] = [:]
   var finishedSagas = FinishedSagas()
+  var sagaIDs = SagaIDChecks()
   var unclearSagas = UnclearSagas()
   /// The steps of backups and restores at which an `OperatorProcess` has crashed.
   var crashedSteps: Set<String> = []

@@ -92,9 +92,11 @@ struct FinishedSagas {
   private var positions: [Bytes: Int] = [:]
 
   /// Returns a problem if a different saga with the same ID has already finished. The workloads
-  /// never reuse an ID, so the cluster has then run one saga twice.
+  /// reuse only the IDs of `SagaIDChecks`, so the cluster has then run one saga twice.
   mutating func add(_ record: SagaRecord) -> String? {
-    guard record.outcome != nil else { return nil }
+    guard record.outcome != nil, !record.id.name.hasPrefix(Bytes(SagaIDChecks.prefix)) else {
+      return nil
+    }
     guard let at = positions[record.id.name] else {
       positions[record.id.name] = records.count
       records.append(record)

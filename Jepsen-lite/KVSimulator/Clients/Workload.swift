@@ -102,6 +102,8 @@ package struct Workload: Sendable {
   package var deletesOfTwenty: UInt64 = 3
   /// How many out of every twenty operations are saga operations (`PlannedOperation.isSaga`).
   package var sagasOfTwenty: UInt64 = 0
+  /// Whether half of the sagas reuse a recent ID, for the `SagaIDChecks`.
+  var repeatsSagaIDs: Bool = false
   /// Whether further clients use transactions, expiry, watches and locks (`TransactionRunner`).
   package var hasTransactions = false
   /// Whether half of the linearizable reads of cp registers are scans.
@@ -226,6 +228,12 @@ package struct Workload: Sendable {
     time: UInt64, lastSeen: [String: String?], random: inout SeededRandom
   ) -> PlannedOperation {
     if sagasOfTwenty > 0, random.chance(sagasOfTwenty, in: 20) {
+      if repeatsSagaIDs, random.chance(1, in: 2) {
+        // An ID recurs for three seconds.
+        let number: UInt64 = time / 250_000_000 + random.below(12)
+        let plan = SagaIDChecks.plan(createdMilliseconds: Self.sagaCreation(time))
+        return PlannedOperation(kind: .saga(plan), key: "\(SagaIDChecks.prefix)\(number)")
+      }
       if let abort = abortOfRecentSaga(&random) { return abort }
       if let probe = nextProbeOperation(time: time, &random) { return probe }
       return PlannedOperation(kind: .saga(transfer(time: time, &random)), key: unique())

@@ -287,7 +287,7 @@ package enum Planting {
       "transactions", [.transactions]
     ),
     ([StateFault.idempotencyKeyShared], "transactions", [.transactions]),
-    ([StateFault.receiptOmitted], "sagas", [.sagas]),
+    ([StateFault.receiptOmitted], "saga-ids", [.sagas]),
     (
       [
         TwoPhaseFault.readIgnoresLocks,

@@ -285,6 +285,16 @@ extension SimulatedNode {
     return losesPower
   }
 
+  private func checkSagas(after entries: [LogEntry], _ result: ApplyResult) {
+    for record in result.sagas?.records ?? [] {
+      world.observer.unclearSagas.add(record)
+      if let problem = world.observer.finishedSagas.add(record) { world.violate(.sagas, problem) }
+    }
+    guard world.options.profile.workload.repeatsSagaIDs else { return }
+    let problem = world.observer.sagaIDs.problem(applying: entries, result, world.limits.replica)
+    if let problem { world.violate(.sagas, problem) }
+  }
+
   func didApply(_ requests: [ApplyRequest], _ reports: [ApplyReport]) throws(StorageError) {
     var losesPower = false
     for report in reports {
@@ -327,10 +337,7 @@ extension SimulatedNode {
         "\(id) applies \(request.group) through \(result.index) (\(result.results))")
       try checkEffects(of: request)
       if world.options.profile.damagesReplicas { try damage(after: result) }
-      for record in result.sagas?.records ?? [] {
-        world.observer.unclearSagas.add(record)
-        if let problem = world.observer.finishedSagas.add(record) { world.violate(.sagas, problem) }
-      }
+      checkSagas(after: request.entries, result)
     }
     world.collectFindings()
     let before = world.observer.counts.entriesApplied

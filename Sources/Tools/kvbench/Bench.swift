@@ -38,6 +38,11 @@ enum Bench {
         "steps", value: "N", default: "2",
         "with --op saga or --op steps, the number of counters that each operation increments"),
       Flag("lock", "with --op saga, each step except the last locks its key"),
+      Flag("ids", "with --op saga, choose a random ID for each saga, as an application would"),
+      Flag(
+        "idempotent", value: "TIME",
+        "with --op steps, give each increment an idempotency key that holds for TIME, at most 24h."
+          + " This needs a cluster without authentication"),
       Flag(
         "writes", value: "PERCENT",
         "with --op mixed, the share of puts (default: 50); with --op scan, the share of calls that"

@@ -46,6 +46,9 @@ struct Plan: Sendable {
   /// The number of counters that each operation increments with `--op saga` or `--op steps`.
   var steps: Int
   var locks: Bool
+  var choosesIDs: Bool
+  /// The lifetime of the idempotency keys of `--op steps`, or `nil` if it uses none.
+  var keyMilliseconds: UInt64?
   var endpoints: [String]
   var timeout: Duration
   var options: CallOptions
@@ -78,6 +81,8 @@ struct Plan: Sendable {
     loads = op.readsKeys && !settings.isOn("no-load")
     steps = try settings.integer("steps", in: 1...SagaLimits.steps) ?? 2
     locks = settings.isOn("lock")
+    choosesIDs = settings.isOn("ids")
+    keyMilliseconds = try Self.keyMilliseconds(settings)
     endpoints = settings.texts("endpoints")
     let isAP = try settings.choice("mode", [("cp", false), ("ap", true)]) ?? false
     if isAP, op.usesTasks || op.spansPartitions {
@@ -156,11 +161,18 @@ struct Plan: Sendable {
       "value-size": hasValues, "distinct-values": hasValues,
       "seconds": op != .fill, "warmup": op != .fill,
       "distribution": !op.usesTasks && op != .fill, "threads": !op.usesTasks,
-      "no-load": op.readsKeys,
+      "no-load": op.readsKeys, "ids": op == .saga, "idempotent": op == .steps,
       "consistency": !op.hasSteps && options.consistency != nil,
     ]
     ignored.add(flags: isUsed.filter { !$0.value }.map(\.key), "--op \(op.name) does not use it")
     return reduced + ignored.warnings
+  }
+
+  private static func keyMilliseconds(_ settings: Settings) throws -> UInt64? {
+    guard let time: Duration = try settings.duration("idempotent") else { return nil }
+    guard (.milliseconds(1) ... .milliseconds(IdempotencyKey.longestMilliseconds)).contains(time)
+    else { throw UsageError("invalid --idempotent: the time must be between 1ms and 24h") }
+    return TimeAmount(time).milliseconds
   }
 
   /// Returns the index of the key that is loaded at `position`. Ascending keys need little

@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVClient
 internal import KVClientCore
+internal import KVCommand
 internal import KVCommandLine
 
 /// The `saga`, `transfer` and `steps` workloads, which change counters in a saga or with plain
@@ -95,7 +96,8 @@ final class SagaLoad: Sendable {
     _ saga: SagaBuilder, _ client: Client
   ) async -> (state: Saga.State?, problem: String?) {
     do throws(KVError) {
-      let ended = try await client.runSaga(saga, options: options)
+      let id: String? = plan.choosesIDs && plan.op == .saga ? Self.randomID() : nil
+      let ended = try await client.runSaga(saga, id: id, options: options)
       let problem = ended.state == .completed ? nil : ended.reason ?? "a saga was compensated"
       return (ended.state, problem)
     } catch {
@@ -105,11 +107,29 @@ final class SagaLoad: Sendable {
 
   private func addToEach(of keys: [String], _ client: Client) async -> String? {
     do throws(KVError) {
-      for key in keys { try await client.add(key, 1, options: options) }
+      for key in keys { try await add(to: key, client) }
       return nil
     } catch {
       return note(error)
     }
+  }
+
+  private func add(to key: String, _ client: Client) async throws(KVError) {
+    guard let milliseconds: UInt64 = plan.keyMilliseconds else {
+      try await client.add(key, 1, options: options)
+      return
+    }
+    let id = IdempotencyKey(
+      user: Bytes(), key: Bytes(Self.randomID()), fingerprint: 0, milliseconds: milliseconds)
+    let outcome: Outcome = try await client.performGuarded(
+      .add(delta: 1), key: Bytes(key), lifetime: .standard, fence: nil, idempotencyKey: id,
+      options: plan.writeOptions)
+    guard case .applied(.added, _) = outcome else { throw KVError(outcome) }
+  }
+
+  /// As random as a UUID. It ignores the seed, because a second run must not repeat the IDs.
+  private static func randomID() -> String {
+    (0..<2).map { _ in String(UInt64.random(in: 0 ... .max), radix: 16) }.joined(separator: "-")
   }
 
   /// Ends the run if `error` is a denial. Returns its message.

@@ -175,6 +175,24 @@ import Testing
     #expect(restored.lastResult == .sagaRefused(.otherBody))
   }
 
+  @Test func aReceiptSurvives() throws {
+    var writer = ByteWriter()
+    try #require(partitions[0].history.last?.sagas.first).record.encode(into: &writer)
+    let ended: EndedSaga = try #require(try EndedSaga.read(writer.take()))
+    var record = Record(version: LogIndex(1), value: try #require(SagaReceipt(ended)).encoded)
+    record.deadline = 5000
+    var page = BackupPage()
+    page.append(BackupPage.Row(.sagaArchive, "s", record))
+    let source = try Partition(0)
+    try source.apply(.version(.sixth))
+    let activation = RestoreEntry.Activation(
+      versionBase: 100, logTimeMilliseconds: 1, elapsedMilliseconds: 0, dropped: KeyspaceIDSet())
+    for step in [RestoreEntry.Step.lock, .rows(page.encoded), .activate(activation)] {
+      try source.apply(.restore(RestoreEntry(Epoch(1), step)))
+    }
+    #expect(try recoveredRows([source.entries])?.rows == page.rows)
+  }
+
   /// After any combination of lost tails, only a saga that will finish keeps a lock.
   @Test func noLockOutlivesItsSaga() throws {
     for cut in 0..<6 * 4 * 4 {

@@ -16,6 +16,9 @@ struct DeadlineRow {
     /// Its queue has `sagaArchive` in place of a user keyspace.
     case sagaReceipt
 
+    /// `allCases` would allocate an array for each row.
+    private static let all: [Kind] = allCases
+
     var isOfRecords: Bool { keyspace == nil }
     /// Whether nothing waits for the deletion of the rows.
     var isOfIDs: Bool { self == .idempotencyKey || self == .sagaReceipt }
@@ -36,8 +39,7 @@ struct DeadlineRow {
     }
 
     init(of keyspace: KeyspaceID) {
-      self =
-        keyspace.isInternal ? Self.allCases.first { $0.keyspace == keyspace } ?? .record : .record
+      self = keyspace.isInternal ? Self.all.first { $0.keyspace == keyspace } ?? .record : .record
     }
 
     fileprivate var keyLengths: ClosedRange<Int> {

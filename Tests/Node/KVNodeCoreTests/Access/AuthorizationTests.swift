@@ -336,6 +336,18 @@ import Testing
     }
   }
 
+  @Test func aReceiptNeedsReadPermissionOnItsFirstKey() throws {
+    let cluster = try TestCluster.secured(limits: ReplicaLimits { $0.keptSagas = 0 })
+    let admin = try cluster.admin()
+    for name in ["a", "c"] { try admin.addUser(name, Grant(.read, nil, prefix: Bytes(name))) }
+    _ = try admin.roundTrip(cluster.mutation(Self.saga("s", ["a/1", "c/1"])))
+    try cluster.run(milliseconds: 500)
+    let get = Request(.read(.get(keyspace: .sagas, key: "s")))
+    #expect(try TestConnection(cluster, token: "token-a").roundTrip(get)?.recordCount == 1)
+    let refusal = try TestConnection(cluster, token: "token-c").roundTrip(get)?.refusal
+    #expect(refusal?.code == .permissionDenied)
+  }
+
   @Test func onlyAnAdminSeesOtherUsers() throws {
     let cluster = try TestCluster.secured()
     let admin = try cluster.admin()

@@ -100,12 +100,13 @@ extension TestCluster {
   /// Starts a cluster with one partition, whose nodes have the given TLS mode.
   static func secured(
     nodes: Int = 1, _ mode: TLSMode = .require, down: Range<Int> = 0..<0, workers: Int = 1,
-    partitions: Int = 1
+    partitions: Int = 1, limits: ReplicaLimits = ReplicaLimits()
   ) throws
     -> TestCluster
   {
     let cluster = try TestCluster(nodes: nodes, partitions: partitions, down: down) {
       $0.security.mode = mode
+      $0.replicaLimits = limits
       $0.workers = WorkerLayout(count: workers)
       $0.security.sha256 = TestConnection.hash
     }

@@ -81,6 +81,21 @@ import Testing
     #expect(try replica.rows().isEmpty && replica.nextDeadline == nil)
   }
 
+  @Test func theUpgradeLiftsTheLimitAndKeepsTheKeys() throws {
+    let first = try replica.apply(command("a"))
+    for key: Bytes in ["b", "c"] { try replica.apply(command(key)) }
+    try replica.apply(.version(.sixth), after: 50)
+    for key: Bytes in ["d", "e", "f", "g"] { try replica.apply(command(key)) }
+    guard case .transaction(var repeated) = first else { throw StorageError.misuse("\(first)") }
+    repeated.elapsedMilliseconds = 50
+    #expect(try replica.apply(command("a")) == .transaction(repeated))
+    #expect(try replica.get("n")?.value == "7")
+    try replica.apply(.expireDue, after: 50)
+    #expect(try replica.rows().count { $0.keyspace == .idempotencyKeys } == 4)
+    try replica.apply(.expireDue, after: 50)
+    #expect(try replica.rows().map(\.key) == ["n"])
+  }
+
   @Test(arguments: [true, false]) func aRestoreKeepsTheKeys(hasIndex: Bool) throws {
     let first = try replica.apply(command("k"))
     var page = BackupPage()
