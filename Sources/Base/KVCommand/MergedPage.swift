@@ -40,5 +40,11 @@ extension ScannedRecord {
     self.init(key: key, record: Record(version: LogIndex(UInt64.max), value: Bytes()))
   }
 
+  /// Stands for a key of a multi-get that has no record. A page of such results has no keys.
+  package init(found record: Record?) {
+    self =
+      record.map { ScannedRecord(key: Bytes(), record: $0) } ?? ScannedRecord(boundary: Bytes())
+  }
+
   package var isBoundary: Bool { record.version.rawValue == .max }
 }

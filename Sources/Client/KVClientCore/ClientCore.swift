@@ -60,7 +60,7 @@ package struct ClientCore: Sendable {
   private var cluster: KnownCluster
   private var concurrency = ConcurrencyLimit()
   private var mapFetch: MapFetch
-  private var splitter = CallSplitter()
+  private var splitter: CallSplitter
   private var sessions: Sessions
   private let dispatcher: Dispatcher
   private var replies = ReplyReader()
@@ -77,6 +77,7 @@ package struct ClientCore: Sendable {
     mapFetch = MapFetch(interval: settings.mapInterval)
     dispatcher = Dispatcher(settings: settings)
     retries = RetryPolicy(settings: settings, random: random)
+    splitter = CallSplitter(random: random.fork())
   }
 
   /// The newest cluster map that the client has received.
@@ -459,15 +460,15 @@ package struct ClientCore: Sendable {
       finish(slot, outcome, now, &outputs)
     case .endSessions:
       let used = sessions.endAll(now: now)
-      guard let outcome = splitter.endSessions(used, for: slot, &calls) else { return }
-      finish(slot, outcome, now, &outputs)
-    case .halve: splitter.halve(slot, &calls)
-    case .switchKeyspace: perform(switchKeyspace(slot, now, &outputs), slot, now, &outputs)
-    case .mergePages(let pages, let peer):
-      guard let done = splitter.merge(pages, of: slot, from: peer, cluster.peers, &calls) else {
+      guard let outcome = splitter.endSessions(used, for: slot, cluster.routes, &calls) else {
         return
       }
-      finish(done.slot, done.outcome, now, &outputs)
+      finish(slot, outcome, now, &outputs)
+    case .halve: splitter.halve(slot, cluster.routes, &calls)
+    case .switchKeyspace: perform(switchKeyspace(slot, now, &outputs), slot, now, &outputs)
+    case .mergePages(let pages, let peer):
+      let done = splitter.merge(pages, of: slot, from: peer, cluster.peers, cluster.routes, &calls)
+      if let done { finish(done.slot, done.outcome, now, &outputs) }
     case .installMap(let view, let peer): install(view, from: peer, for: slot, now, &outputs)
     case .renewSession(let time):
       perform(sessions.renew(&calls[slot], createdAt: time), slot, now, &outputs)
@@ -502,6 +503,7 @@ package struct ClientCore: Sendable {
       failure.reason = .otherCluster
       outcome = .rejected(failure)
     }
+    if calls[slot].holder != nil { outcome = .rejected(.scanExpired) }
     let call = calls.ref(slot)
     let id = calls[slot].id
     let parent = calls[slot].parent
@@ -520,7 +522,7 @@ package struct ClientCore: Sendable {
     if let id {
       outputs.completions.append(.init(call: id, outcome: outcome))
     } else if let parent, let work, calls.isLive(parent),
-      let whole = splitter.finished(call, work, outcome, of: calls[parent.slot].composite)
+      let whole = splitter.finished(call, work, outcome, of: parent.slot, cluster.routes, &calls)
     {
       finish(parent.slot, whole, now, &outputs)
     }

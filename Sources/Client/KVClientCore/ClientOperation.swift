@@ -6,11 +6,17 @@ package import KVWire
 package enum ClientOperation: Sendable {
   case mutate(key: Bytes, KeyMutation)
   case get(key: Bytes)
-  /// Reads several keys, which may be in different partitions. The keys are not read from a single
-  /// snapshot; see `Client.multiGet`.
+  /// Reads several keys, which may be in different partitions. See `CallOptions.usesCut`.
   case multiGet(keys: [Bytes])
   /// Reads one page of a scan across all partitions, in key order.
   case scan(ScanQuery)
+  /// Finds a cut of the partitions of these keys, for `CallOptions.cut`. The outcome is an empty
+  /// `page`, whose `cut` is `nil` if reads with these options have none.
+  case openCut(keys: [Bytes])
+  /// These two extend and end the claims of a cut. They do not wait for the nodes, and their outcome
+  /// is an empty `page`.
+  case renewCut(ReadCut)
+  case releaseCut(ReadCut)
   /// Runs a transaction in a cp keyspace. The outcome is `applied`. A transaction without a write
   /// in either branch is sent as a read, so the options of reads apply to it.
   indirect case transaction(Transaction)
@@ -97,6 +103,9 @@ extension ClientOperation {
     case .get(let key): .get(key: key)
     case .multiGet(let keys): .multiGet(keys)
     case .scan(let query): .scan(query)
+    case .openCut(let keys): .cut(.open(keys: keys))
+    case .renewCut(let cut): .cut(.notify(.renew, cut))
+    case .releaseCut(let cut): .cut(.notify(.release, cut))
     case .createKeyspace(let name, let mode, let quorum):
       .meta(.createKeyspace(name: name, mode: mode, quorum: quorum))
     case .transaction(let transaction):
@@ -138,6 +147,7 @@ extension ClientOperation {
         if let problem = Self.problem(key: key) { return problem }
       }
       return nil
+    case .openCut(let keys): return keys.lazy.compactMap(Self.problem(key:)).first
     case .scan(let query): return Self.problem(query: query)
     case .createKeyspace(let name, _, let quorum):
       return KeyspaceDescriptor.problem(withName: name) ?? quorum.problem
@@ -162,7 +172,7 @@ extension ClientOperation {
       return call.bytes <= limit ? nil : "request too large: the limit is \(limit) bytes"
     case .watch(_, let request): return request.range.problem
     case .partitionPage(_, let scan): return KeyRange(from: scan.from, to: scan.to).problem
-    case .changeMembers, .endSessions, .map, .admin: return nil
+    case .changeMembers, .endSessions, .map, .admin, .renewCut, .releaseCut: return nil
     }
   }
 

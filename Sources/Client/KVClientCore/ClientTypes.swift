@@ -52,6 +52,17 @@ package struct CallOptions: Sendable {
   /// Whether reads in cp keyspaces also return uncommitted values, which unfinished sagas have
   /// written to the records that they have locked.
   package var includesPending = false
+  /// Whether a multi-get or a scan at level `linearizable` or `quorum` reads one cut, in which each
+  /// transaction is complete or absent. See docs/internals/cuts.md.
+  package var usesCut = true
+  /// Whether a scan's first page saves its views at once, so that each partition's pages all come
+  /// from one state.
+  package var savesViews = false
+  /// Whether the records of a multi-get or a scan have their leases and deadlines. Those refer to
+  /// the elapsed time 0. Only the nodes that support `ClusterVersion.sixth` supply them.
+  package var includesLifetimes = false
+  /// The result of `ClientOperation.openCut`. The call fails with `scanExpired` if it is lost.
+  package var cut: ReadCut?
   /// Validates a transaction, and then sends only the claim of its idempotency key.
   package var onlyClaims = false
   /// The keyspace for whose placement the caller has planned the call. If another keyspace has
@@ -170,6 +181,8 @@ package struct ScanPage<Element: Sendable>: Sendable {
   package var next: Bytes?
   /// Set only for a page from one partition.
   package var receipt: Receipt?
+  /// The cut in which the scan continues, if it has one.
+  package var cut: ReadCut?
   var readAhead: ScanReadAhead?
 
   package init(records: [Element], next: Bytes?) {

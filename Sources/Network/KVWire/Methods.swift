@@ -46,6 +46,7 @@ enum ReplyKind: UInt8 {
   case watch = 18
   case usage = 19
   case pages = 20
+  case pagesInCut = 21
 }
 
 /// The body of an administrative request. The client core, the access gate and the router handle

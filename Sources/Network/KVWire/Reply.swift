@@ -16,6 +16,7 @@ package enum Reply: Sendable {
   case applied(CommandResult, Receipt)
   case read(ReadResult, Receipt)
   /// Answers a scan with `otherPartitions`. It omits the partitions that the node did not serve.
+  /// It also answers a scan or a multi-get with a `CutRequest`.
   case pages([GroupPage])
   /// A put or delete in an ap keyspace has met its consistency level.
   case stored(APReceipt)
@@ -69,9 +70,8 @@ extension Reply {
     case .read(let result, let receipt):
       Self.encode(result, receipt, into: &writer)
     case .pages(let pages):
-      Self.encodeHeader(.pages, into: &writer)
-      writer.append(UInt32(pages.count))
-      for page in pages { page.encode(into: &writer) }
+      Self.encodeHeader(pages.first?.cut == nil ? .pages : .pagesInCut, into: &writer)
+      GroupPage.encode(pages, into: &writer)
     case .stored(let receipt):
       Self.encodeHeader(.stored, into: &writer)
       receipt.encode(into: &writer)
@@ -175,7 +175,8 @@ extension Reply {
       var page = try GroupPage(from: &reader)
       if !reader.isAtEnd { page.receipt.lineage = try reader.read(UInt32.self) }
       self = .read(.page(page.records, more: page.more), page.receipt)
-    case .pages: self = .pages(try GroupPage.list(from: &reader))
+    case .pages, .pagesInCut:
+      self = .pages(try GroupPage.list(from: &reader, inCut: kind == .pagesInCut))
     case .stored: self = .stored(try APReceipt(from: &reader))
     case .values:
       let receipt = try APReceipt(from: &reader)

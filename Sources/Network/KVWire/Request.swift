@@ -38,6 +38,8 @@ package struct Request: Sendable {
   package var traceparent: TraceParent?
   /// Whether the client can try another replica, so that a node with a slow disk should refuse.
   package var hasAlternative: Bool = false
+  /// Only a multi-get or a scan of a user's keyspace has a cut, and not for pending values.
+  package var cut: Boxed<CutRequest>?
   private let layout: PassedByAddress = nil
 
   package init(
@@ -89,6 +91,15 @@ extension Request {
     case mayHold = 14
     case mergedPage = 15
     case hasAlternative = 16
+    case cut = 17
+
+    var largestValue: Int {
+      switch self {
+      case .context: LeaderlessLimits.contextBytes
+      case .cut: CutRequest.largestEncodedSize
+      default: Limits.metadataBytes
+      }
+    }
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -142,7 +153,17 @@ extension Request {
       writer.append(short: traceparent.text)
       count += 1
     }
+    if let cut = cut?.value {
+      writer.append(Tag.cut.rawValue)
+      writer.append(UInt16(cut.encodedSize))
+      cut.encode(into: &writer)
+      count += 1
+    }
     writer.overwrite(count, at: countAt)
+    encodeBody(into: &writer)
+  }
+
+  @inline(__always) private func encodeBody(into writer: inout ByteWriter) {
     switch body {
     case .read(let command): command.encode(into: &writer)
     case .mutate(_, let encoded): writer.append(raw: encoded)
@@ -165,7 +186,7 @@ extension Request {
     var page: MergedPage?
     for _ in 0..<(try reader.read(UInt8.self)) {
       let tag = try reader.read(UInt8.self)
-      let limit = tag == Tag.context.rawValue ? LeaderlessLimits.contextBytes : Limits.metadataBytes
+      let limit = Tag(rawValue: tag)?.largestValue ?? Limits.metadataBytes
       let value = try reader.readShort(limit: limit, what: "metadata")
       if tag == Tag.pending.rawValue { isPending = true }
       if tag == Tag.otherPartitions.rawValue { partitions = value }
@@ -194,6 +215,7 @@ extension Request {
       body = .read(.transaction(transaction))
     default: body = .admin(try AdminCall(method, from: &reader))
     }
+    if cut != nil, !body.admitsCut { throw .invalid("cut: this request cannot have one") }
     try reader.finish()
   }
 
@@ -243,6 +265,7 @@ extension Request {
       let mayHold = try reader.readBool()
       apOptions = updatedAPOptions { $0.mayHold = mayHold }
     case .hasAlternative: hasAlternative = try reader.readBool()
+    case .cut: cut = .stored(try CutRequest(from: &reader))
     case .pending, .otherPartitions, .mergedPage: _ = reader.readRest()
     case .traceparent: traceparent = TraceParent(reader.readRest())
     }
@@ -258,6 +281,17 @@ extension Request {
   /// Decodes a duration in microseconds, capped at one day.
   private static func microseconds(_ reader: inout ByteReader) throws(WireError) -> TimeAmount {
     .microseconds(min(try reader.read(UInt64.self), 86_400_000_000))
+  }
+}
+
+extension Request.Body {
+  /// The records of sagas are authorized by their replies, which must have the ordinary form.
+  fileprivate var admitsCut: Bool {
+    switch self {
+    case .read(.multiGet(let keyspace, _)): !keyspace.isInternal
+    case .read(.scan(let scan)): !scan.keyspace.isInternal
+    default: false
+    }
   }
 }
 

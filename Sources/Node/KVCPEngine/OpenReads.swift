@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVNodeContract
 internal import KVState
 internal import KVWire
@@ -30,7 +31,19 @@ struct OpenReads: Sendable {
       // The read may have seen later entries, whose mark can differ.
       if found.index > replica.appliedIndex { receipt.lineage = 0 }
       if receipt.lineage != replica.applying.lineage { receipt.lineage = 0 }
-      outputs.reply(caller, .read(found.result, receipt))
+      guard let cut = found.cut else { return outputs.reply(caller, .read(found.result, receipt)) }
+      outputs.reply(caller, Self.reply(found.result, in: cut.value, receipt))
+    }
+
+    @inline(never) private static func reply(
+      _ result: ReadResult, in cut: CutStatus, _ receipt: Receipt
+    ) -> Reply {
+      switch result {
+      case .page(let records, let more): .pages([GroupPage(records, more: more, receipt, cut: cut)])
+      case .records(let records):
+        .pages([GroupPage(records.map(ScannedRecord.init(found:)), more: false, receipt, cut: cut)])
+      default: .read(result, receipt)
+      }
     }
 
     func fail(_ failure: Failure, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs) {

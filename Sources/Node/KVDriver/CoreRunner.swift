@@ -21,6 +21,7 @@ class CoreRunner<IO: WorkerIO> {
   func step(_: NodeInput, now _: Now) { needsTurn = true }
   /// See `NodeCore.heldReadBytes`.
   var heldReadBytes: Int { 0 }
+  var freeDiskBytes: UInt64 { 0 }
   func withLoad(_: (inout LoadSampler) -> Void) {}
 
   /// Runs the blocking `work` outside the event loop, then `next` with its result on the event
@@ -47,6 +48,7 @@ final class NodeRunner<IO: WorkerIO>: CoreRunner<IO> {
   }
 
   override var heldReadBytes: Int { core.heldReadBytes }
+  override var freeDiskBytes: UInt64 { core.freeDiskBytes }
   override func withLoad(_ body: (inout LoadSampler) -> Void) { body(&core.load) }
 }
 
@@ -64,6 +66,7 @@ final class WorkerRunner<IO: WorkerIO>: CoreRunner<IO> {
   }
 
   override var heldReadBytes: Int { core.heldReadBytes }
+  override var freeDiskBytes: UInt64 { core.freeDiskBytes }
   override func withLoad(_ body: (inout LoadSampler) -> Void) { body(&core.load) }
 }
 

@@ -44,6 +44,11 @@ package struct DriverLimits: Sendable {
   /// The time after its last request at which a backup attempt's views are released.
   package var backupLease = TimeAmount.seconds(30)
 
+  /// Maximum number of views that are saved for cuts. See `SavedViews` for the behavior at the limit.
+  package var savedViews = StateLimits.savedViews
+  /// Maximum time for which a read waits for a prepared part before it looks at the state again.
+  static var partWait: TimeAmount { .milliseconds(100) }
+
   /// Maximum number of leader jobs in the background. See `JobThreads`.
   package var jobThreads = 4
 
@@ -56,6 +61,7 @@ package struct DriverLimits: Sendable {
     // With only one, a user's long read would block all others.
     share.pageReads = max(workers.share(of: pageReads), min(pageReads, 2))
     share.apReadBytes = workers.share(of: apReadBytes)
+    share.savedViews = workers.share(of: savedViews)
     share.jobThreads = max(2, workers.share(of: jobThreads))
     // A group's lookup needs a part for each read thread.
     let oneGroup = StateLimits.readThreads * ApplyLookups.partBytes

@@ -3,6 +3,7 @@ internal import KVCommand
 internal import KVLeaderless
 internal import KVNodeContract
 internal import KVNodeCore
+internal import KVState
 
 /// Reads that are deferred because a resource is exhausted. A read waits if this event loop
 /// iteration has produced too many reply bytes, if its client is not reading replies, if the disk
@@ -106,6 +107,9 @@ struct ReadQueue {
   /// iterating.
   private var congestions: [ConnectionID: Congestion] = [:]
 
+  /// The reads in a cut that wait for the finish of a part. They hold no thread and no lock.
+  private var blocked: [(read: Read, part: PreparedPart, until: Instant)] = []
+
   init(_ limits: DriverLimits = DriverLimits()) {
     records = DiskReads(limit: limits.recordReads)
     pages = DiskReads(limit: limits.pageReads)
@@ -120,7 +124,7 @@ struct ReadQueue {
 
   var isIdle: Bool {
     records.isIdle && pages.isIdle && apReads.isEmpty && nextTurnReads.isEmpty
-      && congestions.isEmpty
+      && congestions.isEmpty && !awaitsParts
   }
 
   /// Removes and returns the waiting reads of the requests.
@@ -130,6 +134,8 @@ struct ReadQueue {
     removed += pages.waiting.removeAll(where: matches)
     removed += apReads.removeAll(where: matches)
     removed += nextTurnReads.removeAll(where: matches)
+    removed += blocked.map(\.read).filter(matches)
+    blocked.removeAll { matches($0.read) }
     for connection in congestions.keys.sorted() {
       removed += congestions[connection]?.reads.filter(matches) ?? []
       congestions[connection]?.reads.removeAll(where: matches)
@@ -139,6 +145,23 @@ struct ReadQueue {
 
   mutating func holdForNextTurn(_ read: Read) {
     nextTurnReads.append(read.detached, for: read.user)
+  }
+
+  var awaitsParts: Bool { !blocked.isEmpty }
+
+  mutating func hold(_ read: Read, for part: PreparedPart, now: Instant) {
+    blocked.append((read.detached, part, now + DriverLimits.partWait))
+  }
+
+  /// Makes the reads whose parts have finished, or whose wait is over, run with the deferred ones.
+  mutating func releaseBlocked(now: Instant) {
+    for waiter in exchange(&blocked, with: []) {
+      if waiter.part.isFinished || now >= waiter.until {
+        nextTurnReads.append(waiter.read, for: waiter.read.user)
+      } else {
+        blocked.append(waiter)
+      }
+    }
   }
 
   mutating func holdAPRead(_ read: Read) { apReads.append(read.detached, for: read.user) }

@@ -43,6 +43,7 @@ final class ReadScheduler<IO: WorkerIO> {
   /// Resumes the reads that were deferred to this event loop iteration, until their connection
   /// drained, or by the memory limit for ap reads.
   func resume() throws(StorageError) {
+    if queue.awaitsParts { queue.releaseBlocked(now: runner.io.now.instant) }
     while !queue.nextTurnReads.isEmpty, hasRoomForReply, let read = queue.nextTurnReads.popFirst() {
       try begin(read)
     }
@@ -77,6 +78,8 @@ final class ReadScheduler<IO: WorkerIO> {
     if let found = try machines.readInMemory(read.group, read.command, by: read.clock) {
       return runner.step(.readDone(read.number, found))
     }
+    let cut = reader(of: read)
+    if let cut, try !needsJob([read], .group(read), in: cut) { return }
     let kind: JobKind =
       switch read.command {
       case .get: .recordRead
@@ -88,7 +91,8 @@ final class ReadScheduler<IO: WorkerIO> {
     guard admit(.group(read), as: kind) else { return }
     let cancellation = track(.group(read), as: kind)
     // Copy the command, because a slice would keep the request's whole receive buffer alive.
-    let started = try machines.beginRead(read.group, read.command.detached(), by: read.clock)
+    let started = try machines.beginRead(
+      read.group, read.command.detached(), by: read.clock, in: cut)
     if let cancellation { started?.observe(cancellation) }
     runner.inBackground(kind) { () throws(StorageError) -> AppliedRead?? in
       try ReadCancellation.attempt { () throws(StorageError) -> AppliedRead? in
@@ -101,9 +105,12 @@ final class ReadScheduler<IO: WorkerIO> {
   }
 
   private func serve(_ scans: [NodeOutputs.Read]) throws(StorageError) {
+    let cut = reader(of: scans[0])
+    if let cut, try !needsJob(scans, .groups(scans), in: cut) { return }
     guard admit(.groups(scans), as: .pageRead) else { return }
     let cancellation = track(.groups(scans), as: .pageRead)
-    let started = try machines.beginScans(scans.map { ($0.group, $0.command) }, by: scans[0].clock)
+    let started = try machines.beginScans(
+      scans.map { ($0.group, $0.command) }, by: scans[0].clock, in: cut)
     if let cancellation { started.observe(cancellation) }
     runner.inBackground(.pageRead) { () throws(StorageError) -> [AppliedRead?]? in
       try ReadCancellation.attempt { () throws(StorageError) in try started.finish() }
@@ -115,6 +122,33 @@ final class ReadScheduler<IO: WorkerIO> {
       }
       try diskReadEnded(.pageRead, of: scans[0].caller?.user ?? .anonymous, cancellation)
     }
+  }
+
+  private func reader(of read: NodeOutputs.Read) -> CutReader? {
+    let user = read.caller?.user ?? .anonymous
+    return read.cut.map { CutReader($0.value, user: user.rawValue, now: runner.io.now.instant) }
+  }
+
+  /// Returns false if the step of a cut has ended without reading records, or waits for a part.
+  private func needsJob(_ reads: [NodeOutputs.Read], _ whole: ReadQueue.Read, in cut: CutReader)
+    throws(StorageError) -> Bool
+  {
+    guard cut.request.step.readsRecords else {
+      let results = try machines.perform(cut, in: reads[0].command.keyspace, of: reads.map(\.group))
+      for (read, found) in zip(reads, results) { runner.step(.readDone(read.number, found)) }
+      return false
+    }
+    for read in reads where cut.request.step == .read {
+      guard let part = try machines.blocker(of: read.command, in: read.group, cut) else { continue }
+      let now = runner.io.now.instant
+      if now > whole.deadline {
+        reportStopped(whole)
+      } else {
+        queue.hold(whole, for: part, now: now)
+      }
+      return false
+    }
+    return true
   }
 
   private func serve(_ read: NodeOutputs.APRead) throws(StorageError) {
@@ -160,8 +194,8 @@ final class ReadScheduler<IO: WorkerIO> {
 
   // MARK: Stopping reads
 
-  /// Whether a running read needs `stopExpired`.
-  var needsTicks: Bool { !pageReads.isEmpty }
+  /// Whether a running read needs `stopExpired`, or a waiting one `resume`.
+  var needsTicks: Bool { !pageReads.isEmpty || queue.awaitsParts }
 
   /// Returns `nil` for a job that is too short to be worth cancelling.
   private func track(_ read: ReadQueue.Read, as kind: JobKind) -> ReadCancellation? {

@@ -33,6 +33,7 @@ final class StateWork<IO: WorkerIO> {
   ) {
     self.runner = runner
     self.stores = stores
+    stores.machines.savedViews.limit = limits.savedViews
     gate = WriteGate(stores.machines.store)
     reads = ReadScheduler(runner, stores.machines, stores.apStates, gate, limits: limits)
     digests = DigestIO(runner, stores.machines)
@@ -47,13 +48,16 @@ final class StateWork<IO: WorkerIO> {
 
   func halt() {
     snapshots.closeAll()
+    stores.machines.savedViews.removeAll()
     digests.closeAll()
     backups.closeAll()
     jobThreads.discard()
     gate.discard()
   }
 
-  var needsTicks: Bool { reads.needsTicks || applies.needsTicks }
+  var needsTicks: Bool {
+    reads.needsTicks || applies.needsTicks || stores.machines.savedViews.count > 0
+  }
 
   /// Retries the deferred work. The work that blocked it may have ended without causing a retry.
   func tick(now: Instant) throws(StorageError) {
@@ -63,6 +67,7 @@ final class StateWork<IO: WorkerIO> {
     _ = try gate.runNow { () throws(StorageError) in applies.tick() }
     snapshots.openDelayed()
     backups.expire(now: now)
+    stores.machines.savedViews.expire(now: now, freeBytes: runner.freeDiskBytes)
     jobThreads.expire(now: now)
   }
 

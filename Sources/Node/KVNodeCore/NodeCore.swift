@@ -401,6 +401,7 @@ package struct NodeCore: Sendable {
   /// Bytes of values that ap reads hold while they wait for other replicas. At
   /// `DriverLimits.apReadBytes`, the driver defers the reads that have `ReadingClient.isHeld` set.
   package var heldReadBytes: Int { mutating get { worker.heldReadBytes } }
+  package var freeDiskBytes: UInt64 { mutating get { worker.freeDiskBytes } }
 
   /// The driver saves and loads the feed of the watches.
   package var watches: Watches {

@@ -6,10 +6,30 @@ internal import Synchronization
 
 /// A RocksDB snapshot, which is released when this object is deallocated.
 @safe
+private final class RocksSnapshot: @unchecked Sendable {
+  let database: Database
+  let raw: OpaquePointer?
+
+  init(_ database: Database) {
+    self.database = database
+    unsafe raw = rocksdb_create_snapshot(database.handle.raw)
+  }
+
+  deinit {
+    // The release takes RocksDB's lock, which an ingestion holds during a sync.
+    let address = unsafe UInt(bitPattern: raw)
+    database.gate.runOutsideIngestions { [database] in
+      unsafe rocksdb_release_snapshot(database.handle.raw, OpaquePointer(bitPattern: address))
+    }
+  }
+}
+
+/// Reads a snapshot, which its forks share.
+@safe
 package final class RocksView: StateView, @unchecked Sendable {
   // A RocksDB snapshot is safe to read from several threads, and only `idleScanner` changes then.
   private let database: Database
-  private let snapshot: OpaquePointer?
+  private let snapshot: RocksSnapshot
   private let options = ReadOptionsHandle()
   /// For the point reads of scans. A scan's own options would ignore range tombstones.
   private let uncached = ReadOptionsHandle()
@@ -22,24 +42,33 @@ package final class RocksView: StateView, @unchecked Sendable {
   private let idleScanner = Locked<BlockScanner?>(nil)
   private var cancellation: ReadCancellation?
 
-  init(_ database: Database, ticket: UInt64, rowsPerScan: Int? = nil, fillsCache: Bool = false) {
-    self.database = database
+  convenience init(
+    _ database: Database, ticket: UInt64, rowsPerScan: Int? = nil, fillsCache: Bool = false
+  ) {
+    self.init(RocksSnapshot(database), ticket, rowsPerScan: rowsPerScan, fillsCache: fillsCache)
+  }
+
+  private init(_ snapshot: RocksSnapshot, _ ticket: UInt64, rowsPerScan: Int?, fillsCache: Bool) {
+    database = snapshot.database
+    self.snapshot = snapshot
     self.ticket = ticket
     self.rowsPerScan = rowsPerScan
     self.fillsCache = fillsCache
-    unsafe snapshot = rocksdb_create_snapshot(database.handle.raw)
-    unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot)
-    unsafe rocksdb_readoptions_set_snapshot(uncached.raw, snapshot)
+    unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot.raw)
+    unsafe rocksdb_readoptions_set_snapshot(uncached.raw, snapshot.raw)
     unsafe rocksdb_readoptions_set_fill_cache(uncached.raw, 0)
   }
 
   deinit {
-    // The releases take RocksDB's lock, which an ingestion holds during a sync.
-    let address = unsafe UInt(bitPattern: snapshot)
-    database.gate.runOutsideIngestions { [database, idleScanner] in
-      idleScanner.withLock { $0 = nil }
-      unsafe rocksdb_release_snapshot(database.handle.raw, OpaquePointer(bitPattern: address))
+    guard idleScanner.withLock({ $0 != nil }) else { return }
+    // An iterator's release takes RocksDB's lock too.
+    database.gate.runOutsideIngestions { [snapshot, idleScanner] in
+      withExtendedLifetime(snapshot) { idleScanner.withLock { $0 = nil } }
     }
+  }
+
+  package func fork(forScansOf rows: Int?, fillsCache: Bool) -> RocksView {
+    RocksView(snapshot, ticket, rowsPerScan: rows, fillsCache: fillsCache)
   }
 
   /// The C API cannot interrupt one step of an iterator, which skips all consecutive deleted rows.
@@ -84,13 +113,13 @@ package final class RocksView: StateView, @unchecked Sendable {
       let idle = idleScanner.withLock { $0?.descending == descending ? $0.take() : nil }
       let scanner =
         unsafe idle
-        ?? BlockScanner(database, at: snapshot, descending: descending, fillsCache: fillsCache)
+        ?? BlockScanner(database, at: snapshot.raw, descending: descending, fillsCache: fillsCache)
       try scanner.scan(
         from: from, to: to, expectedRows: rowsPerScan, until: cancellation, visit: visit)
       return idleScanner.withLock { $0 = scanner }
     }
     let options = ReadOptionsHandle()
-    unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot)
+    unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot.raw)
     unsafe rocksdb_readoptions_set_fill_cache(options.raw, fillsCache ? 1 : 0)
     try options.withBounds(from: from, to: to) { () throws(StorageError) in
       var gaps = ScanGaps(database, from..<to, descending: descending, iterators: isExact ? 1 : 2)

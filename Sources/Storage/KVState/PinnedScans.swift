@@ -2,10 +2,11 @@ package import KVBase
 internal import KVCommand
 
 /// A scan of one group, with the group's state when the scan started.
-struct GroupScan {
-  let key: StateKey
+struct GroupScan<View: StateView> {
+  private(set) var key: StateKey
   let command: ScanCommand
-  let state: PublishedGroup
+  private(set) var state: PublishedGroup
+  private(set) var cut: CutPlan<View>?
 
   /// Returns `nil` if the group is not open, or if `read` is not a scan.
   init?(_ group: GroupID, _ read: ReadCommand, _ state: PublishedGroup?) {
@@ -14,15 +15,24 @@ struct GroupScan {
     self.command = command
     self.state = state
   }
+
+  mutating func follow(_ plan: CutPlan<View>) {
+    key = StateKey(key.group, plan.state.generation)
+    state = plan.state
+    cut = plan
+  }
 }
 
 /// Like a `PinnedRead`, for the scans of several groups on one view.
 package struct PinnedScans<Store: StateStore> {
   let view: Store.View
-  let scans: [GroupScan?]
+  let scans: [GroupScan<Store.View>?]
   let clock: ReadClock
 
-  package func observe(_ cancellation: ReadCancellation) { view.observe(cancellation) }
+  package func observe(_ cancellation: ReadCancellation) {
+    view.observe(cancellation)
+    for at in scans.indices { scans[at]?.cut?.savedView?.observe(cancellation) }
+  }
 
   /// Once the pages have `Limits.pageBytes` together, the remaining results are `nil`, so that one
   /// reply can hold them all.
@@ -35,7 +45,7 @@ package struct PinnedScans<Store: StateStore> {
       guard let scan = scans[at] else { continue }
       var found = try read(boundary.narrowed(scan.command), of: scan)
       found.isShared = true
-      if case .page(let records, _) = found.result {
+      if found.hasRecords, case .page(let records, _) = found.result {
         bytes += records.pageBytes
         boundary.add(records)
       }
@@ -44,20 +54,36 @@ package struct PinnedScans<Store: StateStore> {
     // Locks and deadlines were checked for all that was read, which includes the trimmed pages.
     for at in results.indices {
       guard var found = results[at].take() else { continue }
-      boundary.trim(&found.result)
+      if found.hasRecords { boundary.trim(&found.result) }
       results[at] = found
     }
     return results
   }
 
-  private func read(_ command: ScanCommand, of scan: GroupScan) throws(StorageError) -> AppliedRead
+  private func read(_ command: ScanCommand, of scan: GroupScan<Store.View>) throws(StorageError)
+    -> AppliedRead
   {
     if let refusal = scan.state.refusalOfReads { return refusal }
+    guard let cut = scan.cut else { return try read(command, of: scan, in: view, []) }
+    if let result = cut.resultWithoutRecords { return result }
+    // The boundary may have narrowed the range.
+    let overlay = cut.overlay.filter {
+      KeyRange(from: command.from, to: command.to).contains($0.key)
+    }
+    return cut.finish(try read(command, of: scan, in: cut.savedView ?? view, overlay))
+  }
+
+  private func read(
+    _ command: ScanCommand, of scan: GroupScan<Store.View>, in view: Store.View,
+    _ overlay: [PendingRecord]
+  ) throws(StorageError) -> AppliedRead {
+    var clock = clock
+    clock.readsSavedView = view !== self.view
     let expired = ExpiredRecords(in: command.keyspace, of: scan.key, scan.state, clock)
     let result =
       scan.state.dropped.contains(command.keyspace)
       ? .keyspaceDropped
-      : try RecordPage.read(command, of: scan.key, in: view, [], omitting: expired)
+      : try RecordPage.read(command, of: scan.key, in: view, overlay, omitting: expired)
     if case .page(let records, _) = result, scan.state.parts.isEmpty,
       !records.indices.contains(where: { records[$0].record.canExpire })
     {

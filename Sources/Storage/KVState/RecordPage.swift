@@ -14,7 +14,7 @@ struct RecordPage {
   private var bytes = 0
   private var failure: StorageError?
 
-  /// `pending` contains the uncommitted saga writes in the range, in scan order. They take
+  /// `pending` has the writes of sagas or of prepared parts in the range, in scan order. They take
   /// precedence over the stored records.
   static func read(
     _ scan: ScanCommand, of stateKey: StateKey, in view: some StateView, _ pending: [PendingRecord],
@@ -54,7 +54,7 @@ struct RecordPage {
   }
 
   /// Adds a record, or returns false if it does not fit. A `nil` record is skipped: it stands for a
-  /// key that a running saga has deleted.
+  /// key that a pending write deletes.
   private mutating func add(_ key: Bytes, _ found: Record?) -> Bool {
     guard var record = found else { return true }
     if keysOnly { record.value = Bytes() }

@@ -32,6 +32,12 @@ package enum StateLimits {
   static var journalBytesPerRecentKey: Int { 2048 }
   /// Bytes of keys after which a lookup of hints stops, so that the keys fit in one log record.
   package static var hintPageBytes: Int { 256 << 10 }
+  /// Maximum number of views that a node saves for the cuts of readers (see `SavedViews`).
+  package static var savedViews: Int { 4096 }
+  /// Maximum number of a view's claims that their readers can release. Further ones only expire.
+  static var namedClaims: Int { 64 }
+  /// Maximum number of searches for a cut for which a replica records a keyspace's states.
+  static var recordingReaders: Int { 64 }
   /// A client's scan fills the store's block cache if it asks for at most this many records.
   static var cachedScanRecords: (group: Int, view: Int) { (16, 320) }
 }

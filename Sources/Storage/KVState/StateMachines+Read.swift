@@ -20,6 +20,11 @@ package struct AppliedRead: Sendable {
   /// Whether the read did not run, because the group was between two steps of a large write, or
   /// had discarded its state.
   package var meetsLargeWrite = false
+  /// The response to the read's `CutRequest`.
+  package var cut: Boxed<CutStatus>?
+
+  /// False if a cut has left the result empty.
+  var hasRecords: Bool { cut?.value.kind != .locked && cut?.value.kind != .lost }
 
   /// Returns the keys for the `CommandBody.expire` entry that a linearizable read must wait for,
   /// before it reads again. `time` must not exceed the time of that entry. Keys that
@@ -50,6 +55,7 @@ package struct PinnedRead<Store: StateStore> {
   private let state: PublishedGroup
   private let history: HistoryRead<Store>
   fileprivate var clock: ReadClock = ReadClock()
+  fileprivate var cut: CutPlan<Store.View>?
 
   fileprivate init(
     _ view: Store.View, _ group: GroupID, _ command: ReadCommand, _ state: PublishedGroup,
@@ -66,6 +72,12 @@ package struct PinnedRead<Store: StateStore> {
 
   package func finish() throws(StorageError) -> AppliedRead {
     if let refusal = state.refusalOfReads { return refusal }
+    guard let cut else { return try read() }
+    if let result = cut.resultWithoutRecords { return result }
+    return cut.finish(try read())
+  }
+
+  private func read() throws(StorageError) -> AppliedRead {
     let source = RecordSource<Store>(StateKey(group, state.generation), .view(view))
     var result: ReadResult?
     var swept: [Bytes] = []
@@ -98,6 +110,7 @@ package struct PinnedRead<Store: StateStore> {
     let stateKey = StateKey(group, state.generation)
     let expired = ExpiredRecords(in: command.keyspace, of: stateKey, state, clock)
     func record(_ keyspace: KeyspaceID, _ key: Bytes) throws(StorageError) -> Record? {
+      if let record = cut?.overlaid(key) { return record }
       if let pending, let record = try pending.record(keyspace, key) { return record }
       let stored = try view.get(stateKey.record(keyspace, key))
       if stored == nil, keyspace == .sagas {
@@ -122,8 +135,8 @@ package struct PinnedRead<Store: StateStore> {
       }
       return .records(records)
     case .scan(let scan):
-      return try RecordPage.read(
-        scan, of: stateKey, in: view, pending?.all(in: scan) ?? [], omitting: expired)
+      let overlay = try pending?.all(in: scan) ?? cut?.overlay ?? []
+      return try RecordPage.read(scan, of: stateKey, in: view, overlay, omitting: expired)
     case .pending(let plain): return try read(plain, pending: pending, &swept)
     // A transaction cannot read pending values, so it is never wrapped.
     case .transaction, .history: return .transaction(.noSuchKeyspace)
@@ -206,15 +219,24 @@ extension StateMachines {
 
   /// Starts a read of the group's current state, or returns `nil` if the group is not open on this
   /// node. On the apply thread, the read reports the exact applied index. On other threads, the
-  /// data that it returns may be a few entries newer than the index that it reports.
+  /// data that it returns may be a few entries newer than the index that it reports. A read in a
+  /// `cut` must begin on the apply thread.
   package func beginRead(
-    _ group: GroupID, _ command: ReadCommand, by clock: ReadClock = ReadClock()
+    _ group: GroupID, _ command: ReadCommand, by clock: ReadClock = ReadClock(),
+    in cut: CutReader? = nil
   ) throws(StorageError) -> PinnedRead<Store>? {
     while let state = published.withLock({ $0[group] }) {
       let view = try makeView(for: command, groups: 1)
       guard state.isIntact(in: published.withLock { $0[group] }) else { continue }
-      var read = PinnedRead(view, group, command, state, HistoryRead(store: store, counts: counts))
+      var planner = cut.map { self.planner(for: $0, keeping: view) }
+      let plan = try planner?.plan(command, of: group, state)
+      let saved = plan?.savedView.map { fork($0, for: command, groups: 1) }
+      var read = PinnedRead(
+        saved ?? view, group, command, plan?.state ?? state,
+        HistoryRead(store: store, counts: counts))
       read.clock = clock
+      read.clock.readsSavedView = saved != nil
+      read.cut = plan
       return read
     }
     return nil
@@ -222,21 +244,61 @@ extension StateMachines {
 
   /// Like `beginRead`, but all scans share one view. There must be at least one.
   package func beginScans(
-    _ reads: [(group: GroupID, command: ReadCommand)], by clock: ReadClock = ReadClock()
+    _ reads: [(group: GroupID, command: ReadCommand)], by clock: ReadClock = ReadClock(),
+    in cut: CutReader? = nil
   ) throws(StorageError) -> PinnedScans<Store> {
     while true {
-      let scans = published.withLock { all in
-        reads.map { GroupScan($0.group, $0.command, all[$0.group]) }
+      var scans = published.withLock { all in
+        reads.map { GroupScan<Store.View>($0.group, $0.command, all[$0.group]) }
       }
       let view = try makeView(for: reads[0].command, groups: reads.count)
       let isIntact = published.withLock { all in
         scans.indices.allSatisfy { scans[$0]?.state.isIntact(in: all[reads[$0].group]) ?? true }
       }
-      if isIntact { return PinnedScans(view: view, scans: scans, clock: clock) }
+      guard isIntact else { continue }
+      if let cut { try plan(&scans, for: cut, keeping: view) }
+      return PinnedScans(view: view, scans: scans, clock: clock)
+    }
+  }
+
+  /// A saved view is a fork of the read's own, because that one keeps its iterator.
+  private func planner(for cut: CutReader, keeping view: Store.View) -> CutPlanner<Store.View> {
+    CutPlanner(cut, savedViews, current: LazyView { view.fork(forScansOf: nil, fillsCache: false) })
+  }
+
+  private func plan(
+    _ scans: inout [GroupScan<Store.View>?], for cut: CutReader, keeping view: Store.View
+  ) throws(StorageError) {
+    var planner = planner(for: cut, keeping: view)
+    // Groups whose states were saved together share an iterator.
+    var last: (saved: Store.View, fork: Store.View)?
+    for at in scans.indices {
+      guard let scan = scans[at] else { continue }
+      var plan = try planner.plan(.scan(scan.command), of: scan.key.group, scan.state)
+      if let saved = plan.savedView {
+        if last?.saved !== saved {
+          last = (saved, fork(saved, for: .scan(scan.command), groups: scans.count))
+        }
+        plan.savedView = last?.fork
+      }
+      scans[at]?.follow(plan)
     }
   }
 
   private func makeView(for command: ReadCommand, groups: Int) throws(StorageError) -> Store.View {
+    guard let (rows, fillsCache) = Self.scans(of: command, groups: groups) else {
+      return try store.makeView()
+    }
+    return try store.makeView(forScansOf: rows, fillsCache: fillsCache)
+  }
+
+  private func fork(_ view: Store.View, for command: ReadCommand, groups: Int) -> Store.View {
+    let scans = Self.scans(of: command, groups: groups)
+    return view.fork(forScansOf: scans?.rows, fillsCache: scans?.fillsCache ?? false)
+  }
+
+  private static func scans(of command: ReadCommand, groups: Int) -> (rows: Int, fillsCache: Bool)?
+  {
     switch command {
     case .scan(let scan):
       // Long scans would evict the blocks that point reads need.
@@ -244,11 +306,11 @@ extension StateMachines {
       let limit = min(scan.limit, Limits.pageRecords)
       let isShort = limit <= cached.group && limit * groups <= cached.view
       // One more row shows whether the page is the last.
-      return try store.makeView(forScansOf: limit + 1, fillsCache: isShort)
+      return (limit + 1, isShort)
     case .history(_, .operation(.range), _):
       // The search for a replaced record needs only one row.
-      return try store.makeView(forScansOf: 1, fillsCache: false)
-    default: return try store.makeView()
+      return (1, false)
+    default: return nil
     }
   }
 

@@ -10,6 +10,7 @@ struct PublishedGroup: Sendable {
   /// False only if no key has a saga's write intent.
   var mayHaveIntents: Bool
   var parts: [PreparedPart]
+  var cuts: CutTable
   var sagaLocks: SagaLocks
   /// See the properties of `LargeWrite`.
   var stagedParts: UInt32
@@ -86,6 +87,7 @@ package final class StateMachines<Store: StateStore> {
   var groupsAtStart: [GroupID]?
   let published: Locked<GroupSlots<PublishedGroup>>
   let counts: CountCache
+  package let savedViews = SavedViews<Store.View>()
   @safe @exclusivity(unchecked) var applier: BatchApplier
   /// The store key of the current `readInMemory`.
   @safe @exclusivity(unchecked) var readKey = ByteWriter()
@@ -142,10 +144,12 @@ package final class StateMachines<Store: StateStore> {
       applier.end()
       return outcome
     }
+    if savedViews.hasClaims { try saveClaimedStates() }
     // Publish keyspace drops before writing the batch, so that a reader never finds a dropped
     // keyspace's records missing without knowing about the drop.
     for result in outcome.dropsKeyspaces ? outcome.results : [] {
       guard let dropped = result.droppedKeyspaces else { continue }
+      savedViews.retain { $0 != result.group || !dropped.contains($1.keyspace) }
       published.withLock { published in
         guard let slot = published.slot(of: result.group) else { return }
         published[slot: slot].dropped = dropped
@@ -166,6 +170,7 @@ package final class StateMachines<Store: StateStore> {
         published[slot: position].advance(to: groups[slot: slot].progress)
         published[slot: position].mayHaveIntents = !groups[slot: slot].sagas.intents.isEmpty
         published[slot: position].parts = groups[slot: slot].transactions.parts
+        published[slot: position].cuts = groups[slot: slot].transactions.cuts
         published[slot: position].sagaLocks = groups[slot: slot].sagas.locks
         published[slot: position].stagedParts = groups[slot: slot].largeWrite.parts
         published[slot: position].isInSteps = false
@@ -213,6 +218,7 @@ package final class StateMachines<Store: StateStore> {
   /// Deletes all of a group's state on this node.
   package func remove(_ group: GroupID) throws(StorageError) {
     groups.remove(group)
+    savedViews.retain { owner, _ in owner != group }
     installs[group] = nil
     published.withLock { $0.remove(group) }
     let range = StateKey.range(of: group)
@@ -297,8 +303,8 @@ package final class StateMachines<Store: StateStore> {
     let entry = PublishedGroup(
       generation: state.generation, progress: state.progress, dropped: state.dropped,
       mayHaveIntents: !state.sagas.intents.isEmpty, parts: state.transactions.parts,
-      sagaLocks: state.sagas.locks, stagedParts: state.largeWrite.parts,
-      isInSteps: state.largeWrite.isInSteps)
+      cuts: state.transactions.cuts, sagaLocks: state.sagas.locks,
+      stagedParts: state.largeWrite.parts, isInSteps: state.largeWrite.isInSteps)
     published.withLock { $0.set(state.group, to: entry) }
   }
 

@@ -73,6 +73,10 @@ import Testing
 
     func observe(_ cancellation: ReadCancellation) { base.observe(cancellation) }
 
+    func fork(forScansOf rows: Int?, fillsCache: Bool) -> RecordingView {
+      RecordingView(base.fork(forScansOf: rows, fillsCache: fillsCache))
+    }
+
     func get(_ key: Bytes) throws(StorageError) -> Bytes? { try base.get(key) }
 
     func scan(

@@ -51,15 +51,20 @@ struct ReplyReader: Sendable {
       return .finish(.records(records, [receipt]))
     case (.page(_, let partition), .read(.page(let records, let more), let receipt)):
       routes.learnLeader(peer, of: call.route, from: receipt)
-      if call.id == nil { return .mergePages([(partition, .records(records), more)], peer: peer) }
+      if call.id == nil {
+        let page = ReceivedPage(
+          partition: partition, contents: .records(records, receipt), more: more)
+        return .mergePages([page], peer: peer)
+      }
       var page = ScanPage(records: records, next: more ? records.last?.key : nil)
       page.receipt = receipt
       return .finish(.page(page))
     case (.page(let scan, _), .pages(let pages)) where !scan.otherPartitions.isEmpty:
-      let found = pages.map {
-        (Int($0.receipt.group.rawValue) - 1, PartitionPage.records($0.records), $0.more)
-      }
-      return .mergePages(found, peer: peer)
+      return .mergePages(pages.map(ReceivedPage.init), peer: peer)
+    case (.page, .pages(let pages)) where call.cut != nil && pages.count == 1,
+      (.gets, .pages(let pages)) where call.cut != nil && pages.count == 1:
+      routes.learnLeader(peer, of: call.route, from: pages[0].receipt)
+      return .mergePages([ReceivedPage(pages[0])], peer: peer)
     case (.get, .read(.keyspaceDropped, _)), (.gets, .read(.keyspaceDropped, _)),
       (.page, .read(.keyspaceDropped, _)), (.get, .applied(.keyspaceDropped, _)),
       (.gets, .applied(.keyspaceDropped, _)), (.page, .applied(.keyspaceDropped, _)),
@@ -103,7 +108,8 @@ struct ReplyReader: Sendable {
       return .finish(.valuesOfKeys(found, [receipt]))
     case (.page(_, let partition), .keyPage(let keys, let more, let receipt)):
       clock = max(clock, receipt.clock)
-      return .mergePages([(partition, .keys(keys), more)], peer: peer)
+      let page = ReceivedPage(partition: partition, contents: .keys(keys), more: more)
+      return .mergePages([page], peer: peer)
     case (.routed(let request, _), _):
       return request.outcome(of: reply).map(CallStep.finish) ?? Self.mismatch(peer)
     default: return Self.mismatch(peer)

@@ -165,6 +165,8 @@ struct RetryPolicy: Sendable {
     if call.round.denials == 0 || failure.isDenial { call.lastFailure = failure }
     if call.work.isWatch, failure.reason == .unknownKeyspace { cluster.routes.needsMap = true }
     if !isDefinite || call.work.isWatch, !call.mayResend { return .fail(failure) }
+    // No other node can take the place of a holder.
+    if call.holder != nil, failure.code != .resourceExhausted { return .fail(failure) }
     if failure.isDenial {
       // A node of release 0.4.0 also denies a request for a keyspace that has been dropped.
       if !call.isMapFetch { cluster.routes.needsMap = true }
@@ -200,7 +202,7 @@ struct RetryPolicy: Sendable {
       call.route = .unresolved
       return .backOff(atLeast: .zero)
     case .createdAhead: return call.sessionRefused(failure, isCurrent: true)
-    case .wrongMode, .malformed: return .fail(failure)
+    case .wrongMode, .malformed, .scanExpired: return .fail(failure)
     case .none: return refusedWithoutReason(call, failure)
     }
   }

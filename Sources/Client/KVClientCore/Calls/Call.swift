@@ -27,9 +27,10 @@ enum Work: Sendable {
   case gets(keys: [Bytes], positions: [Int32])
   /// A request for one page of records from a single partition, on behalf of a scan.
   case page(ScanCommand, partition: Int)
-  /// This case and the next two send no request themselves. They start sub-calls and wait for them.
+  /// This case and the next three send no request themselves. They start sub-calls and wait for them.
   case multiGet([Bytes])
   case scan(ScanQuery)
+  indirect case cut(CutWork)
   case endSessions
   /// Ends the client's session in one Raft group, on behalf of `endSessions`.
   case endSession(ClientID, group: Int)
@@ -40,7 +41,7 @@ enum Work: Sendable {
     case .mutate, .meta, .transaction: true
     case .history(_, let writes), .routed(_, let writes): writes
     case .get, .gets, .page, .multiGet, .scan, .endSessions, .endSession, .map, .readTransaction,
-      .watch:
+      .watch, .cut:
       false
     }
   }
@@ -117,7 +118,7 @@ enum Work: Sendable {
     case .meta: "membership change"
     case .get: "get"
     case .gets, .multiGet: "multi-get"
-    case .page, .scan: "scan"
+    case .page, .scan, .cut: "scan"
     case .endSessions, .endSession: "end session"
     case .map: "cluster map request"
     }
@@ -303,6 +304,10 @@ struct Call: Sendable {
   /// If the call was split into sub-calls, the index in `Composites` at which their results are
   /// collected. Otherwise -1.
   var composite: Int32 = -1
+  /// A sub-call's `Request.cut`.
+  var cut: Boxed<CutRequest>?
+  /// The node to which a sub-call must go, because it has the claims of the cut.
+  var holder: NodeID?
 
   /// Marks the call's slot as free, and releases the buffers that the call holds.
   mutating func end() {
@@ -312,6 +317,8 @@ struct Call: Sendable {
     work = .map
     options.session = nil
     options.context = nil
+    options.cut = nil
+    cut = nil
   }
 
   /// Whether this is the client's own fetch of the cluster map (see `MapFetch`).

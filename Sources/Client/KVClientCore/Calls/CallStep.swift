@@ -33,7 +33,7 @@ enum CallStep: Sendable {
   case switchKeyspace
 
   // These steps follow a response.
-  case mergePages([(partition: Int, page: PartitionPage, more: Bool)], peer: Int)
+  case mergePages([ReceivedPage], peer: Int)
   indirect case installMap(ClusterView, peer: Int)
   case renewSession(createdAt: UInt64)
   case protocolViolation(String, peer: Int)

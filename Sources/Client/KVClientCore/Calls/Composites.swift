@@ -26,6 +26,8 @@ struct Composites: Sendable {
     case gets(MultiGetResults<Record?, Receipt>)
     case scan(ScanMerge<ScannedRecord>)
     case endSessions
+    /// The call only looks for a cut.
+    case cut
     /// The equivalents of `gets` and `scan` for ap keyspaces.
     case apGets(MultiGetResults<FoundValues, APReceipt>)
     case apScan(ScanMerge<FoundKey>)
@@ -35,6 +37,7 @@ struct Composites: Sendable {
     var progress: Progress
     /// The sub-calls that are still in progress.
     var parts: [CallRef] = []
+    var cut: CutSearch?
   }
 
   private var slots: [Composite] = []
@@ -73,6 +76,7 @@ struct Composites: Sendable {
   }
 
   mutating func beginEndSessions() -> Int32 { begin(.endSessions) }
+  mutating func beginCut() -> Int32 { begin(.cut) }
 
   private mutating func begin(_ progress: Progress) -> Int32 {
     if let slot = free.popLast() {
@@ -100,19 +104,48 @@ struct Composites: Sendable {
     slots[Int(slot)].parts.removeAll { $0 == part }
   }
 
+  func isIdle(_ slot: Int32) -> Bool { slots[Int(slot)].parts.isEmpty }
+
+  // MARK: Cuts
+
+  subscript(cutOf slot: Int32) -> CutSearch? {
+    get { slots[Int(slot)].cut }
+    _modify { yield &slots[Int(slot)].cut }
+  }
+
+  mutating func cutRequest(for work: Work, _ routes: RouteTable, _ slot: Int32) -> Boxed<
+    CutRequest
+  >? {
+    slots[Int(slot)].cut?.request { keyspace in
+      guard case .gets(let keys, _) = work else { return work.pagePartitions.sorted() }
+      return [routes.group(of: keys[0], in: keyspace) - 1]
+    }
+  }
+
+  /// Returns the call's cut if it has views that no further page will need.
+  mutating func cutToRelease(after outcome: Outcome, _ slot: Int32) -> ReadCut? {
+    guard slots[Int(slot)].cut?.awaitsRelease == true else { return nil }
+    if case .page(let page) = outcome, page.cut != nil { return nil }
+    return slots[Int(slot)].cut?.cut.flatMap { $0.needsRelease ? $0 : nil }
+  }
+
   // MARK: Results
 
   /// Returns the combined outcome of a call's sub-calls, or `nil` if more results are needed.
   func outcome(_ slot: Int32) -> Outcome? {
-    let composite = slots[Int(slot)]
-    switch composite.progress {
-    case .gets(let all) where composite.parts.isEmpty: return .records(all.results, all.receipts)
-    case .apGets(let all) where composite.parts.isEmpty:
-      return .valuesOfKeys(all.results, all.receipts)
-    case .scan(let merge) where merge.isDone: return .page(merge.page)
-    case .apScan(let merge) where merge.isDone: return .keyPage(merge.page)
-    case .endSessions where composite.parts.isEmpty: return .sessionsEnded
-    case .gets, .apGets, .scan, .apScan, .endSessions, .free: return nil
+    let isIdle = isIdle(slot)
+    switch slots[Int(slot)].progress {
+    case .gets(let all) where isIdle: return .records(all.results, all.receipts)
+    case .apGets(let all) where isIdle: return .valuesOfKeys(all.results, all.receipts)
+    case .scan(let merge) where merge.isDone:
+      return .page(merge.page(in: slots[Int(slot)].cut?.cut))
+    case .apScan(let merge) where merge.isDone: return .keyPage(merge.page(in: nil))
+    case .endSessions where isIdle: return .sessionsEnded
+    case .cut where isIdle:
+      var page = ScanPage<ScannedRecord>(records: [], next: nil)
+      page.cut = slots[Int(slot)].cut?.cut
+      return .page(page)
+    case .gets, .apGets, .scan, .apScan, .endSessions, .cut, .free: return nil
     }
   }
 
@@ -152,8 +185,9 @@ struct Composites: Sendable {
     case .apScan(var merge):
       defer { slots[Int(slot)].progress = .apScan(merge) }
       return merge.nextRequest()
-    case .free, .gets, .apGets, .endSessions:
-      preconditionFailure("cannot request a scan page: the call in slot \(slot) is not a scan")
+    case let other:
+      slots[Int(slot)].progress = other
+      return nil
     }
   }
 
@@ -179,12 +213,17 @@ struct Composites: Sendable {
 
   /// Merges a page from one partition. Returns `false` if its keys are out of order or out of
   /// bounds.
-  mutating func receive(
-    _ page: PartitionPage, more: Bool, of partition: Int, for slot: Int32
-  ) -> Bool {
-    switch page {
-    case .records(let records):
-      return withCPScan(slot) { $0.receive(partition: partition, records, more: more) }
+  mutating func receive(_ page: ReceivedPage, for work: Work, _ slot: Int32) -> Bool {
+    let partition = page.partition
+    let more = page.more
+    switch page.contents {
+    case .records(let records, let receipt):
+      guard case .gets(_, let positions) = work else {
+        return withCPScan(slot) { $0.receive(partition: partition, records, more: more) }
+      }
+      let found = records.map { $0.isBoundary ? nil : $0.record }
+      return found.count == positions.count
+        && receive(.records(found, [receipt]), at: positions, for: slot)
     case .keys(let keys):
       guard case .apScan(var merge) = take(slot) else {
         preconditionFailure("unexpected ap page: the call in slot \(slot) is not an ap scan")
@@ -193,11 +232,4 @@ struct Composites: Sendable {
       return merge.receive(partition: partition, keys, more: more)
     }
   }
-}
-
-/// One partition's response to a scan request.
-enum PartitionPage: Sendable {
-  case records([ScannedRecord])
-  /// A page from an ap keyspace.
-  case keys([FoundKey])
 }

@@ -49,7 +49,7 @@ extension Call {
       encode(.multiGet(keyspace: keyspace, keys: keys), &request, into: &writer)
     case .page(var scan, let partition):
       // Another node may lead other partitions, and only a single page waits for an expiry.
-      if attempts.count > 1 { scan.otherPartitions = [] }
+      if attempts.count > 1, holder == nil { scan.otherPartitions = [] }
       request.group = GroupID(UInt32(partition + 1))
       encode(.scan(scan), &request, into: &writer)
     case .endSession(let client, let group):
@@ -57,7 +57,7 @@ extension Call {
       let stamp = SessionStamp(client: client, sequence: 0, lowestUnacknowledged: 0)
       encode(.endSession, stamp, &request, into: &writer)
     case .map: request.encode(into: &writer)
-    case .multiGet, .scan, .endSessions:
+    case .multiGet, .scan, .cut, .endSessions:
       preconditionFailure(
         "cannot encode '\(work.name)' as one request: it must first be split "
           + "into per-group requests")
@@ -106,6 +106,7 @@ extension Call {
       request.after = max(index, request.after ?? .zero)
     }
     request.maximumAge = options.maximumAge
+    request.cut = cut
     request.encode(into: &writer)
   }
 

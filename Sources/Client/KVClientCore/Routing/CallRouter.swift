@@ -15,7 +15,7 @@ enum CallRouter {
     case .endSessions: return .endSessions
     case .endSession(_, let group): call.route = .group(group)
     case .mutate, .get, .transaction, .readTransaction, .watch, .multiGet, .scan, .gets, .page,
-      .history:
+      .history, .cut:
       return resolveInKeyspace(&call, in: &cluster)
     }
     return nil
@@ -81,6 +81,7 @@ enum CallRouter {
   private static func selectGroup(
     _ call: inout Call, of keyspace: KeyspaceDescriptor, in cluster: inout KnownCluster
   ) -> CallStep? {
+    if let holder = call.holder { return resolve(&call, to: .node(holder), in: &cluster) }
     let group: Int
     switch call.work {
     case .mutate(let key, _):
@@ -107,7 +108,7 @@ enum CallRouter {
       }
       group = cluster.routes.group(of: Bytes(), in: keyspace)
     case .watch(let node, _): return resolve(&call, to: .node(node), in: &cluster)
-    case .multiGet: return .split(keyspace)
+    case .multiGet, .cut: return .split(keyspace)
     case .scan(let query):
       // The token may come from a client that already knows a new keyspace of this name.
       let token = query.token.flatMap { try? PageToken(decoding: $0) }

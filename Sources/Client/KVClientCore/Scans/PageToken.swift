@@ -4,10 +4,11 @@ package import KVBase
 /// the keyspace, bounds, direction and keys-only setting of its scan. A scan that differs in any of
 /// these rejects the token.
 ///
-/// Encoding: u8 version (1), u8 flags (bit 0: descending, bit 1: keys only), u32 keyspace, u64
-/// digest of the bounds, the last key (short length prefix), u64 checksum of the preceding bytes.
-package struct PageToken: Hashable, Sendable {
-  package static let version: UInt8 = 1
+/// Encoding: u8 version (2 with a cut, otherwise 1), u8 flags (bit 0: descending, bit 1: keys
+/// only), u32 keyspace, u64 digest of the bounds, the last key (short length prefix), the `ReadCut`,
+/// u64 checksum of the preceding bytes.
+package struct PageToken: Sendable {
+  package static let version: UInt8 = 2
 
   var keyspace: KeyspaceID
   var descending: Bool
@@ -15,6 +16,7 @@ package struct PageToken: Hashable, Sendable {
   var boundsDigest: UInt64
   /// The last key of the previous page.
   var lastKey: Bytes
+  var cut: ReadCut?
 
   init(keyspace: KeyspaceID, query: ScanQuery, lastKey: Bytes) {
     self.keyspace = keyspace
@@ -24,13 +26,21 @@ package struct PageToken: Hashable, Sendable {
     self.lastKey = lastKey
   }
 
+  /// Returns the token that continues after the same key in a new cut. An invalid one is unchanged.
+  package static func withoutCut(_ token: Bytes) -> Bytes {
+    guard var decoded = try? PageToken(decoding: token) else { return token }
+    decoded.cut = nil
+    return decoded.encoded()
+  }
+
   func encoded() -> Bytes {
-    var writer = ByteWriter(capacity: lastKey.count + 24)
-    writer.append(Self.version)
+    var writer = ByteWriter(capacity: lastKey.count + 40 + 6 * (cut?.entries.count ?? 0))
+    writer.append(cut == nil ? 1 : Self.version)
     writer.append(UInt8((descending ? 1 : 0) | (keysOnly ? 2 : 0)))
     writer.append(keyspace.rawValue)
     writer.append(boundsDigest)
     writer.append(short: lastKey)
+    cut?.encode(into: &writer)
     writer.append(writer.checksum(from: 0))
     return writer.take()
   }
@@ -38,7 +48,7 @@ package struct PageToken: Hashable, Sendable {
   init(decoding bytes: Bytes) throws(WireError) {
     var reader = ByteReader(bytes)
     let version = try reader.read(UInt8.self)
-    guard version == Self.version else {
+    guard (1...Self.version).contains(version) else {
       throw .unknownValue(what: "page token version", value: UInt64(version))
     }
     let flags = try reader.read(UInt8.self)
@@ -48,6 +58,7 @@ package struct PageToken: Hashable, Sendable {
     keyspace = KeyspaceID(try reader.read(UInt32.self))
     boundsDigest = try reader.read(UInt64.self)
     lastKey = try reader.readShort(limit: Limits.keyBytes, what: "page token key")
+    if version > 1 { cut = try ReadCut(from: &reader, keyspace) }
     let expected = XXH3.hash(bytes[0..<reader.offset])
     let found = try reader.read(UInt64.self)
     guard expected == found else { throw .checksum(expected: expected, found: found) }
@@ -79,7 +90,17 @@ package struct ScanQuery: Sendable {
   package var limit: Int
   /// The `next` token of the previous page, or `nil` for the first page. A token alone is enough to
   /// continue a scan, but every partition is then read again. Use `advance(past:)` in a loop.
-  package var token: Bytes? { didSet { readAhead = nil } }
+  package var token: Bytes? {
+    didSet {
+      readAhead = nil
+      cut = nil
+    }
+  }
+  /// Whether the caller will not continue the scan. The nodes then keep nothing for further pages,
+  /// and the page's token starts a new cut.
+  package var isOnlyPage = false
+  /// The cut of the pages that `advance(past:)` has seen, unless the last page was among them.
+  package private(set) var cut: ReadCut?
   /// The records after `token` that earlier pages have already fetched.
   private(set) var readAhead: ScanReadAhead?
 
@@ -110,6 +131,7 @@ package struct ScanQuery: Sendable {
     func advance<Element>(past page: ScanPage<Element>) {
       token = page.next
       readAhead = page.readAhead
+      cut = page.cut
     }
     if case .page(let page) = outcome { advance(past: page) }
     if case .keyPage(let page) = outcome { advance(past: page) }

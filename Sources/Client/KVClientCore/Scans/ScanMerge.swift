@@ -207,14 +207,16 @@ struct ScanMerge<Element: ScanElement>: Sendable {
   var isDone: Bool { isFull || (drainedCount == 0 && heap.isEmpty) }
 
   /// The merged page. Valid only when `isDone` is `true`.
-  var page: ScanPage<Element> {
+  func page(in cut: ReadCut?) -> ScanPage<Element> {
     let isLast = drainedCount == 0 && heap.isEmpty
     guard !isLast, let last = records.last else { return ScanPage(records: records, next: nil) }
-    let token = PageToken(keyspace: keyspace, query: query, lastKey: last.key)
+    var token = PageToken(keyspace: keyspace, query: query, lastKey: last.key)
+    token.cut = query.isOnlyPage ? nil : cut
     var rest = self
     rest.records = []
     rest.bytes = 0
     var page = ScanPage(records: records, next: token.encoded())
+    page.cut = token.cut
     page.readAhead = Element.readAhead(of: rest)
     return page
   }

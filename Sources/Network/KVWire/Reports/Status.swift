@@ -66,6 +66,8 @@ package enum Reason: UInt8, Sendable, CaseIterable {
   case rateLimited = 17
   /// The client can reach only nodes of another cluster than the one it has used. No node sends it.
   case otherCluster = 18
+  /// No replica has the state that the earlier pages of a scan have read. No node sends it.
+  case scanExpired = 19
 }
 
 /// The route to one group, according to the responding node's cluster map. It lets a client with an

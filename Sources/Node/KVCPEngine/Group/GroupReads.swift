@@ -215,7 +215,7 @@ struct GroupReads: Sendable {
     outputs.reads.append(
       NodeOutputs.Read(
         number: number, group: replica.group, command: read.command, caller: read.origin.caller,
-        deadline: deadline, clock: clock))
+        deadline: deadline, clock: clock, cut: read.cut))
   }
 
   private func fail(

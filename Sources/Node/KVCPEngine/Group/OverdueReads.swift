@@ -34,6 +34,10 @@ enum OverdueReads {
       return repeatable?.value.checksExpiry == true && !found.overdueKeys(at: end).isEmpty
         ? .refuse : .reply
     }
+    if let known = found.cut?.value.elapsedMilliseconds, var status = found.cut?.value {
+      status.elapsedMilliseconds = max(known, elapsed)
+      found.cut = .stored(status)
+    }
     var results: [OperationResult] = []
     if case .transaction(.transaction(var result)) = found.result {
       result.elapsedMilliseconds = max(result.elapsedMilliseconds, elapsed)

@@ -20,6 +20,7 @@ struct PendingRead: Sendable {
   var checksExpiry = false
   /// The time at which the read first met an overdue record.
   var overdueAt: GroupTime?
+  var cut: Boxed<CutRequest>?
 
   func requiring(_ index: LogIndex) -> PendingRead {
     var read = self
@@ -41,6 +42,10 @@ extension PendingRead {
     self.init(
       origin: origin, command: command, deadline: constraints.deadline,
       hasClientDeadline: constraints.hasClientDeadline, bytes: ReadBudget.cost(of: command))
+    if let cut = constraints.cut {
+      self.cut = cut
+      bytes += cut.value.encodedSize
+    }
     switch constraints.level {
     case .linearizable, .quorum: checksExpiry = mayMeetOverdue
     case .session, .stale, .one, .all: break

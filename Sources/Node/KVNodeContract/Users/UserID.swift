@@ -3,7 +3,7 @@ internal import KVBase
 /// Identifies a user for scheduling, by a hash of the name. Two users with the same hash only share
 /// their resources, so it must not decide any permission.
 @usableFromInline package struct UserID: Hashable, Sendable {
-  @usableFromInline var rawValue: UInt32
+  @usableFromInline package var rawValue: UInt32
 
   @inlinable init(rawValue: UInt32) { self.rawValue = rawValue }
 

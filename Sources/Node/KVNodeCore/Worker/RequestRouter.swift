@@ -364,6 +364,7 @@ struct RequestRouter: Sendable {
       deadline: now + (request.deadline ?? readTimeout), after: request.after,
       maximumAge: request.maximumAge)
     constraints.hasClientDeadline = request.deadline != nil
+    constraints.cut = request.cut
     return constraints
   }
 

@@ -61,7 +61,8 @@ struct SharedScans: Sendable {
         let receipt = Receipt(
           served: .stale, node: turn.status.node, group: other, term: .zero, index: .zero,
           replicas: 1)
-        scan.pages.append(GroupPage([], more: false, receipt))
+        let cut = request.constraints.cut.map { _ in CutStatus(.uncut) }
+        scan.pages.append(GroupPage([], more: false, receipt, cut: cut))
       }
     }
     self[caller] = scan
@@ -121,7 +122,7 @@ struct SharedScans: Sendable {
 
   private mutating func take(_ reply: Reply, for caller: Caller) -> Bool {
     switch reply {
-    case .failed, .read(.page, _), .read(.keyspaceDropped, _): break
+    case .failed, .pages, .read(.page, _), .read(.keyspaceDropped, _): break
     default: return false
     }
     return change(caller) { scan in
@@ -130,6 +131,9 @@ struct SharedScans: Sendable {
       if scan.running > 0 { scan.running -= 1 } else { scan.waiting -= 1 }
       if case .read(.page(let records, let more), let receipt) = reply {
         scan.pages.append(GroupPage(records, more: more, receipt))
+        scan.hasResult = true
+      } else if case .pages(let pages) = reply {
+        scan.pages += pages
         scan.hasResult = true
       } else if scan.refusal == nil {
         scan.refusal = reply

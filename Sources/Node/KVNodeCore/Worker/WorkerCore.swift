@@ -415,6 +415,7 @@ struct WorkerCore: Sendable {
   var joiningMove: UInt32 { addedBy }
   var bootstrapState: Hello.BootstrapState { cp.bootstrapState }
   var heldReadBytes: Int { mutating get { ap.heldReadBytes } }
+  var freeDiskBytes: UInt64 { mutating get { turn.status.disk.freeBytes } }
   var latestTimestamp: HybridTime { mutating get { ap.latestTimestamp } }
   var heldAPResources: String? { ap.leakedResources }
   var load: LoadSampler {

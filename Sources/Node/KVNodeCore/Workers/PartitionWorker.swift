@@ -113,6 +113,7 @@ package struct PartitionWorker: Sendable {
 
   /// See the members of `NodeCore`.
   package var heldReadBytes: Int { mutating get { worker.heldReadBytes } }
+  package var freeDiskBytes: UInt64 { mutating get { worker.freeDiskBytes } }
   package var load: LoadSampler {
     _read { yield worker.load }
     _modify { yield &worker.load }

@@ -78,6 +78,8 @@ struct CommandApplier {
       guard state.drop(keyspace) else { return .result(.tooManyKeyspaces) }
       records.drop(keyspace, of: &state)
       state.sagas.drop(keyspace)
+      let key = state.key
+      state.transactions.cuts.drop(keyspace, in: &records, of: key)
       records.writeSagas(of: &state)
       return .result(.done)
     case .saga:
@@ -150,6 +152,7 @@ struct CommandApplier {
       _ = execute(part, on: &state)
       RedisApplier.retainCollections(of: part, &state, &records)
     }
+    CutTable.noteWrites(prepared?.effects?.writes ?? [], isStep: true, in: &state, &records)
     _ = state.histories.write(to: &records, of: key)
     state.databases.write(to: &records, of: key)
     state.largeWrite.endStep(of: entry, remainder: remainder, in: &records, of: key)
@@ -174,7 +177,12 @@ struct CommandApplier {
   private mutating func raise(_ state: inout GroupState, by command: CommandBody) -> CommandResult {
     let old = state.progress.lineage
     if case .version(let version) = command { state.raise(to: version) }
-    if case .raiseVersions(let threshold) = command { state.raiseVersions(to: threshold) }
+    if case .raiseVersions(let threshold) = command {
+      let base = state.progress.versionBase
+      state.raiseVersions(to: threshold)
+      // The state comes from a copy, so it may lack entries that an earlier cut includes.
+      if state.progress.versionBase != base { CutTable.moveMark(of: .system, in: &state, &records) }
+    }
     noteMark(replacing: old, state.progress)
     return .done
   }
@@ -187,6 +195,7 @@ struct CommandApplier {
       "entry \(state.progress.index) of \(state.group) runs although it had to be parked")
     guard let effects = prepared?.effects else { return .done }
     records.commit(effects, to: &state)
+    CutTable.noteWrites(effects.writes, isStep: state.largeWrite.isInSteps, in: &state, &records)
     return effects.result
   }
 
@@ -222,6 +231,7 @@ struct CommandApplier {
     RedisApplier.open(entry, in: &state)
     commitEffects(to: &state)
     RedisApplier.apply(entry, to: &state, &records)
+    if entry.flushes { CutTable.moveMark(of: entry.keyspace, in: &state, &records) }
     return .result(.done)
   }
 
@@ -266,7 +276,11 @@ struct CommandApplier {
     _ entry: RestoreEntry, _ position: BatchWrites.Position, on state: inout GroupState
   ) throws(StorageError) -> CommandResult {
     let wall = wallTime(at: position)
+    let wasRestoring = state.progress.isRestoring
     let result = try GroupRestore.apply(entry, wallMilliseconds: wall, to: &state, &records)
+    if wasRestoring || state.progress.isRestoring {
+      CutTable.moveMark(of: .system, in: &state, &records)
+    }
     // A staged keyspace has no watchers that could miss its records.
     if state.progress.isRestoring, case .rows = entry.step {
       hasUnlistedChanges = hasUnlistedChanges || result == .done

@@ -160,6 +160,10 @@ package final class MemoryStateView: StateView, @unchecked Sendable {
 
   package func observe(_ cancellation: ReadCancellation) { self.cancellation = cancellation }
 
+  package func fork(forScansOf _: Int?, fillsCache _: Bool) -> MemoryStateView {
+    MemoryStateView(map)
+  }
+
   package func get(_ key: Bytes) throws(StorageError) -> Bytes? {
     try cancellation?.check()
     return map[key]

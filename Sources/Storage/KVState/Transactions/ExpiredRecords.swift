@@ -5,6 +5,9 @@ internal import KVCommand
 package struct ReadClock: Sendable {
   fileprivate let wallMilliseconds: UInt64
   fileprivate let isLinearizable: Bool
+  /// Whether the read uses a saved view. It cannot wait for an entry, and a record may have been
+  /// renewed since, so it omits the records that were overdue at the view's last entry.
+  var readsSavedView = false
 
   package init(wallMilliseconds: UInt64 = 0, isLinearizable: Bool = false) {
     self.wallMilliseconds = wallMilliseconds
@@ -25,6 +28,9 @@ extension GroupProgress {
   /// transaction, may have found the record alive. Such a read waits for an entry instead.
   func expiredTime(for clock: ReadClock, hasLocks: Bool) -> GroupTime {
     var wall: UInt64 = clock.wallMilliseconds
+    if clock.readsSavedView {
+      return GroupTime(elapsed: elapsedMilliseconds, wall: wallMilliseconds(by: wall))
+    }
     if clock.isLinearizable { wall = hasLocks ? 0 : wallMilliseconds(by: wall) }
     return GroupTime(elapsed: expiredThrough, wall: wall)
   }
@@ -42,20 +48,28 @@ struct ExpiredRecords: Sendable {
   private let keyspace: KeyspaceID
   private let stateKey: StateKey
   private let through: GroupTime
+  private let swept: UInt64
   private let mayHaveIntents: Bool
+  /// The parts whose keys do not expire, although `through` disregards them.
+  private let parts: [PreparedPart]
 
   init(in keyspace: KeyspaceID, of stateKey: StateKey, _ state: PublishedGroup, _ clock: ReadClock)
   {
     self.keyspace = keyspace
     self.stateKey = stateKey
     through = state.expiredTime(for: clock)
+    swept = state.progress.expiredThrough
     mayHaveIntents = state.mayHaveIntents
+    parts = clock.readsSavedView ? state.parts : []
   }
 
   func contains(_ record: Record, at key: Bytes, in view: some StateView) throws(StorageError)
     -> Bool
   {
     guard record.hasExpired(by: through), !keyspace.isInternal else { return false }
+    if !parts.isEmpty, parts.conflict(with: Footprint(keyspace, writing: key)) {
+      return record.hasExpired(by: GroupTime(elapsed: swept, wall: 0))
+    }
     guard mayHaveIntents else { return true }
     return try !PendingRecords(view, stateKey).hasIntent(keyspace, key)
   }

@@ -40,12 +40,20 @@ package final class PreparedPart: Sendable {
     }
   }
 
+  struct Finish: Sendable {
+    /// `nil` if the run was aborted.
+    let commit: RunCommit?
+    let version: LogIndex
+  }
+
   package let run: RunID
   /// The version of the entry that prepared the part.
   package let version: LogIndex
   package let locks: Footprint
   package let then: [Write]
   package let otherwise: [Write]
+  /// Only the saved views that have the part need its finish, so that is not stored.
+  private let outcome = Locked<Finish?>(nil)
 
   init(run: RunID, version: LogIndex, locks: Footprint, then: [Write], otherwise: [Write]) {
     self.run = run
@@ -53,6 +61,13 @@ package final class PreparedPart: Sendable {
     self.locks = locks
     self.then = then
     self.otherwise = otherwise
+  }
+
+  var finish: Finish? { outcome.withLock { $0 } }
+  package var isFinished: Bool { finish != nil }
+
+  func finished(under commit: RunCommit?, at version: LogIndex) {
+    outcome.withLock { $0 = Finish(commit: commit, version: version) }
   }
 
   /// Returns the writes that a commit selects, or `nil` if it does not name this part.

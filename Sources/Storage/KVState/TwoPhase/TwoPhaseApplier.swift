@@ -76,9 +76,14 @@ enum TwoPhaseApplier {
   ) {
     guard let own = state.group.partition else { return }
     let key = state.key
-    let hasWritten = state.transactions.part(message.run)?.writes(under: commit, in: own) != nil
+    let part = state.transactions.part(message.run)
+    let hasWritten = part?.writes(under: commit, in: own) != nil
+    part?.finished(under: commit, at: state.progress.recordVersion)
     state.transactions.removePart(message.run, in: &records, of: key)
-    guard commit != nil else { return }
+    guard let commit else { return }
+    if hasWritten || part != nil && CutFault.secondCopyShown.isPlanted {
+      CutTable.noteFinish(under: commit, of: message.keyspace, in: &state, &records)
+    }
     let version = hasWritten ? state.progress.recordVersion : .zero
     let response = message.with(
       .finished(PartitionMark(own, at: state.progress.index), version: version))

@@ -26,6 +26,7 @@ package struct TwoPhaseTable: Sendable {
   package private(set) var runs: [TransactionRun] = []
   package private(set) var parts: [PreparedPart] = []
   var events: [TwoPhaseEvent] = []
+  var cuts = CutTable()
   private var runRows = NumberedRows(kind: 1)
   private var partRows = NumberedRows(kind: 2)
 
@@ -140,7 +141,10 @@ package struct TwoPhaseTable: Sendable {
 
 extension TwoPhaseTable {
   package init(_ key: StateKey, in view: some StateView) throws(StorageError) {
-    let rows = try view.records(of: .transactions, in: key)
+    let all = try view.records(of: .transactions, in: key)
+    let needs = Bytes([CutTable.rowKind])
+    try cuts.load(all.filter { $0.key.hasPrefix(needs) }, of: key.group)
+    let rows = all.filter { !$0.key.hasPrefix(needs) }
     for item in try runRows.load(rows, of: key.group) {
       runs.append(try Self.decode(item, TransactionRun.init(from:)))
     }

@@ -1,0 +1,98 @@
+internal import KVBase
+internal import KVCommand
+
+/// The state that one group reads for a `CutRequest`. The apply thread chooses it.
+struct CutPlan<View: StateView> {
+  var status: CutStatus
+  var state: PublishedGroup
+  /// The saved view that has `state`, or `nil` if that is the current state.
+  var savedView: View?
+  /// The writes of the prepared parts that lie within the cut, in the order of the read.
+  var overlay: [PendingRecord] = []
+  /// A part whose finish the read must wait for.
+  var blocker: PreparedPart?
+  let step: CutRequest.Step
+
+  init(_ kind: CutStatus.Kind, _ state: PublishedGroup, _ request: CutRequest) {
+    status = CutStatus(kind)
+    status.elapsedMilliseconds =
+      request.includesLifetimes ? state.progress.elapsedMilliseconds : nil
+    self.state = state
+    step = request.step
+  }
+
+  /// Returns the result if the plan reads no records.
+  var resultWithoutRecords: AppliedRead? {
+    guard status.kind == .lost || !step.readsRecords else { return nil }
+    return finish(AppliedRead(.page([], more: false), at: state.appliedIndex))
+  }
+
+  /// Adds the status to the result of the read.
+  func finish(_ read: consuming AppliedRead) -> AppliedRead {
+    var status = status
+    if status.kind != .uncut {
+      if read.meetsLock, step == .open, !CutFault.partsIgnored.isPlanted {
+        // The reader decides about the part once it knows the other partitions' positions.
+        status.kind = .locked
+        read.result = .page([], more: false)
+        read.deadlines = []
+      }
+      read.meetsLock = false
+    }
+    // No entry can expire a record of a saved view.
+    if savedView != nil { read.deadlines = [] }
+    read.cut = .stored(status)
+    return read
+  }
+
+  /// Finds the outcome of each part that was prepared within the cut and may write a key of
+  /// `command`. `unfinished` has the parts of the current state.
+  mutating func resolveParts(
+    for command: ReadCommand, in partition: PartitionID, at positions: [PartitionMark],
+    unfinished: [PreparedPart]
+  ) {
+    guard !state.parts.isEmpty, let position = positions.position(of: partition),
+      !CutFault.partsIgnored.isPlanted
+    else { return }
+    let keys = Footprint(command, .records([]))
+    for part in state.parts where part.version <= position && part.locks.conflicts(with: keys) {
+      guard let finish = part.finish else {
+        // A snapshot or a restore may have replaced the part before its finish.
+        if unfinished.contains(where: { $0 === part }) {
+          blocker = part
+        } else {
+          status.kind = .lost
+        }
+        return
+      }
+      guard let commit = finish.commit, commit.lies(within: positions) else { continue }
+      var writes = part.writes(under: commit, in: partition)
+      if CutFault.secondCopyShown.isPlanted {
+        writes = commit.succeeded ? part.then : part.otherwise
+      }
+      for write in writes ?? [] {
+        overlay.append(PendingRecord(key: write.key, record: write.record(at: finish.version)))
+      }
+    }
+    guard case .scan(let scan) = command else { return overlay.sort { $0.key < $1.key } }
+    let range = KeyRange(from: scan.from, to: scan.to)
+    overlay.removeAll { !range.contains($0.key) }
+    overlay.sort { scan.descending ? $1.key < $0.key : $0.key < $1.key }
+  }
+
+  /// Returns a multi-get's record from the overlay, or `.none` if the view has it.
+  func overlaid(_ key: Bytes) -> Record?? {
+    let at = firstPosition(below: overlay.count) { overlay[$0].key >= key }
+    return at < overlay.count && overlay[at].key == key ? .some(overlay[at].record) : .none
+  }
+}
+
+extension RunCommit {
+  /// The votes of partitions that are not read do not matter.
+  fileprivate func lies(within positions: [PartitionMark]) -> Bool {
+    CutFault.votesOutsideCut.isPlanted
+      || writers.allSatisfy { vote in
+        positions.position(of: vote.partition).map { vote.position <= $0 } ?? true
+      }
+  }
+}

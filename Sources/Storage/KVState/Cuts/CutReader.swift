@@ -1,0 +1,45 @@
+package import KVBase
+package import KVCommand
+
+/// A request for a cut, as the apply thread sees it when it takes the state for the read.
+package struct CutReader: Sendable {
+  package let request: CutRequest
+  let user: UInt32
+  let now: Instant
+
+  /// The limit on saved views is divided fairly among the values of `user`.
+  package init(_ request: CutRequest, user: UInt32, now: Instant) {
+    self.request = request
+    self.user = user
+    self.now = now
+  }
+
+  var claim: Claim { Claim(reader: request.reader, user: user, until: now + request.hold.duration) }
+
+  func owns(_ claim: Claim) -> Bool {
+    claim.reader == request.reader && claim.user == user && claim.reader != Claim.anyReader
+  }
+}
+
+/// A reader's interest in one state of a keyspace.
+struct Claim: Sendable {
+  /// Stands for several readers of a user. Only time ends such a claim.
+  static var anyReader: UInt64 { 0 }
+
+  var reader: UInt64
+  let user: UInt32
+  var until: Instant
+}
+
+extension [Claim] {
+  /// Beyond `StateLimits.namedClaims`, a claim is merged with the user's other further ones.
+  mutating func add(_ claim: Claim) {
+    if let at = firstIndex(where: { $0.reader == claim.reader && $0.user == claim.user }) {
+      self[at].until = Swift.max(self[at].until, claim.until)
+    } else if count < StateLimits.namedClaims || claim.reader == Claim.anyReader {
+      append(claim)
+    } else {
+      add(Claim(reader: Claim.anyReader, user: claim.user, until: claim.until))
+    }
+  }
+}

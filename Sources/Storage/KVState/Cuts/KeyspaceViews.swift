@@ -1,0 +1,178 @@
+internal import KVBase
+internal import KVCommand
+
+/// An earlier state of a group, which is kept while readers have claims on it.
+final class SavedView<View: StateView> {
+  /// Each read gets a fork of this view. Several groups may share it.
+  let view: View
+  let state: PublishedGroup
+  let mark: LogIndex
+  var claims: [Claim] = []
+  /// Whether a reader has come back for it.
+  var wasUsed = false
+  /// The most free disk space that was measured while the view existed.
+  var freeBytes: UInt64 = 0
+
+  init(_ view: View, _ state: PublishedGroup, mark: LogIndex) {
+    self.view = view
+    self.state = state
+    self.mark = mark
+  }
+
+  var position: LogIndex { state.progress.recordVersion }
+}
+
+/// The claims and the saved views of one keyspace on one replica. See docs/internals/cuts.md.
+///
+/// While the keyspace is *contended*, its mark is likely to move, so a claim keeps the view that
+/// its read has made anyway, and the reader releases it. Otherwise a claim is only a time, and a
+/// view is saved if the mark moves before then.
+final class KeyspaceViews<View: StateView> {
+  let keyspace: KeyspaceID
+  /// In ascending order of their positions.
+  var saved: [SavedView<View>] = []
+  /// The claims on the current state.
+  private var waiting: [Claim] = []
+  /// The readers that search for a cut, and the number of states that each has recorded.
+  private var recording: [(claim: Claim, states: Int)] = []
+  /// The mark of the current state, as of the last claim or save.
+  private var mark = LogIndex.zero
+  private var contendedUntil = Instant.zero
+
+  init(_ keyspace: KeyspaceID) { self.keyspace = keyspace }
+
+  // MARK: Claims
+
+  /// Claims the current state. Returns whether that keeps a view for the reader.
+  func claim(_ state: PublishedGroup, for reader: CutReader, _ view: inout LazyView<View>)
+    throws(StorageError) -> Bool
+  {
+    let current = state.cuts.mark(of: keyspace)
+    if exchange(&mark, with: current) != current || state.hasParts(in: keyspace) {
+      contendedUntil = reader.now + CutLimits.callHold
+    }
+    guard reader.request.savesView || reader.now < contendedUntil else {
+      var claim = reader.claim
+      claim.reader = Claim.anyReader
+      waiting.add(claim)
+      return false
+    }
+    try keep(state, &view).claims.add(reader.claim)
+    return true
+  }
+
+  /// Renews the reader's claim on a saved view that encloses `position`, and ends its other claims.
+  func claimView(at position: LogIndex, for reader: CutReader) -> SavedView<View>? {
+    var found: SavedView<View>?
+    var isOwn = false
+    for view in saved where view.mark <= position && position <= view.position && !isOwn {
+      found = view
+      isOwn = view.claims.contains(where: reader.owns)
+    }
+    guard let found else { return nil }
+    found.claims.add(reader.claim)
+    found.wasUsed = true
+    release(reader, except: found)
+    return found
+  }
+
+  func release(_ reader: CutReader, except kept: SavedView<View>? = nil) {
+    for view in saved where view !== kept && view.claims.contains(where: reader.owns) {
+      view.claims.removeAll(where: reader.owns)
+    }
+    saved.removeAll { $0.claims.isEmpty }
+  }
+
+  private func keep(_ state: PublishedGroup, _ view: inout LazyView<View>) throws(StorageError)
+    -> SavedView<View>
+  {
+    if let last = saved.last, last.state.appliedIndex == state.appliedIndex { return last }
+    let new = SavedView(try view.get(), state, mark: state.cuts.mark(of: keyspace))
+    saved.append(new)
+    return new
+  }
+
+  // MARK: The search for a cut
+
+  /// At `StateLimits.recordingReaders`, the oldest search stops recording.
+  func startRecording(_ state: PublishedGroup, for reader: CutReader) {
+    guard !CutFault.viewsNotRecorded.isPlanted else { return }
+    mark = state.cuts.mark(of: keyspace)
+    recording.removeAll { reader.owns($0.claim) }
+    if recording.count == StateLimits.recordingReaders { recording.removeFirst() }
+    var claim = reader.claim
+    claim.until = reader.now + CutLimits.callHold
+    recording.append((claim, 0))
+  }
+
+  /// Ends the recording, and returns the reader's views. The last one has the current state.
+  func list(_ state: PublishedGroup, for reader: CutReader, _ view: inout LazyView<View>)
+    throws(StorageError) -> [SavedView<View>]
+  {
+    recording.removeAll { reader.owns($0.claim) }
+    let current = try keep(state, &view)
+    // The reader's claims are younger than its read, so each view has all earlier writes.
+    let earlier = saved.dropLast().filter {
+      $0.claims.contains(where: reader.owns) || CutFault.viewsBelowFloor.isPlanted
+    }
+    let listed = earlier.prefix(CutLimits.recordedStates) + [current]
+    for view in listed { view.claims.add(reader.claim) }
+    return Array(listed)
+  }
+
+  // MARK: Batches and time
+
+  /// Whether a batch that leaves the mark at `next`, or hides it, would take a state from a reader.
+  func needsView(before next: LogIndex?) -> Bool {
+    next != mark && !(waiting.isEmpty && recording.isEmpty)
+  }
+
+  /// Moves the claims on the current state to a view of it.
+  func save(_ state: PublishedGroup, before next: LogIndex?, _ view: inout LazyView<View>)
+    throws(StorageError)
+  {
+    let kept = try keep(state, &view)
+    for claim in exchange(&waiting, with: []) { kept.claims.add(claim) }
+    for at in recording.indices {
+      // A merged claim would hide the view from `list`.
+      kept.claims.append(recording[at].claim)
+      recording[at].states += 1
+    }
+    recording.removeAll { $0.states == CutLimits.recordedStates }
+    if let next, !recording.isEmpty { mark = next }
+  }
+
+  /// Ends the claims whose time is over, and drops the views that may have kept a tenth of the free
+  /// disk space from being reclaimed. Returns whether anything remains.
+  func expire(now: Instant, freeBytes: UInt64) -> Bool {
+    waiting.removeAll { $0.until <= now }
+    recording.removeAll { $0.claim.until <= now }
+    for view in saved {
+      view.claims.removeAll { $0.until <= now }
+      view.freeBytes = max(view.freeBytes, freeBytes)
+    }
+    saved.removeAll { $0.claims.isEmpty || $0.freeBytes - freeBytes > $0.freeBytes / 10 }
+    return !saved.isEmpty || !waiting.isEmpty || !recording.isEmpty || now < contendedUntil
+  }
+}
+
+/// Makes at most one view of the store's current state, for all groups of a request or a batch.
+struct LazyView<View: StateView> {
+  private let make: () throws(StorageError) -> View
+  private var made: View?
+
+  init(_ make: @escaping () throws(StorageError) -> View) { self.make = make }
+
+  mutating func get() throws(StorageError) -> View {
+    if let made { return made }
+    let view = try make()
+    made = view
+    return view
+  }
+}
+
+extension PublishedGroup {
+  func hasParts(in keyspace: KeyspaceID) -> Bool {
+    parts.contains { $0.locks.keyspace == keyspace }
+  }
+}
