@@ -39,7 +39,7 @@ package struct Request: Sendable {
   /// Whether the client can try another replica, so that a node with a slow disk should refuse.
   package var hasAlternative: Bool = false
   /// Only a multi-get or a scan of a user's keyspace has a cut, and not for pending values.
-  package var cut: Boxed<CutRequest>?
+  package var cut: CutRequest.Shared?
   private let layout: PassedByAddress = nil
 
   package init(
@@ -265,7 +265,7 @@ extension Request {
       let mayHold = try reader.readBool()
       apOptions = updatedAPOptions { $0.mayHold = mayHold }
     case .hasAlternative: hasAlternative = try reader.readBool()
-    case .cut: cut = .stored(try CutRequest(from: &reader))
+    case .cut: cut = CutRequest.Shared(try CutRequest(from: &reader))
     case .pending, .otherPartitions, .mergedPage: _ = reader.readRest()
     case .traceparent: traceparent = TraceParent(reader.readRest())
     }

@@ -19,7 +19,7 @@ package struct ReadConstraints: Sendable {
   package var deadline: Instant
   /// Whether the client has set the deadline. It then also ends the reading of the state.
   package var hasClientDeadline = true
-  package var cut: Boxed<CutRequest>?
+  package var cut: CutRequest.Shared?
   /// For session reads: the index that must be applied first.
   var after: LogIndex?
   /// For stale reads: the maximum acceptable age of the state.

@@ -101,12 +101,12 @@ package struct NodeOutputs: Sendable {
     /// The request that waits for the result, or `nil` for a part of an atomic read.
     package var caller: Caller?
     package var clock: ReadClock
-    package var cut: Boxed<CutRequest>?
+    package var cut: CutRequest.Shared?
 
     package init(
       number: UInt64, group: GroupID, command: ReadCommand, caller: Caller?,
       deadline: Instant = .distantFuture, clock: ReadClock = ReadClock(),
-      cut: Boxed<CutRequest>? = nil
+      cut: CutRequest.Shared? = nil
     ) {
       self.cut = cut
       self.clock = clock

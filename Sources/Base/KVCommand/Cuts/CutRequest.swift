@@ -32,6 +32,14 @@ package struct CutRequest: Hashable, Sendable {
     package var duration: TimeAmount { self == .scan ? CutLimits.scanHold : CutLimits.callHold }
   }
 
+  /// Keeps the types that every get uses small. Swift 6.3 crashes on a `Boxed` in a value that a
+  /// function consumes.
+  package final class Shared: Sendable {
+    package let value: CutRequest
+
+    package init(_ value: CutRequest) { self.value = value }
+  }
+
   package var step: Step
   package var hold: Hold
   /// A random number that identifies the read's claims.

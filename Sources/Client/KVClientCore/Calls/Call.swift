@@ -305,7 +305,7 @@ struct Call: Sendable {
   /// collected. Otherwise -1.
   var composite: Int32 = -1
   /// A sub-call's `Request.cut`.
-  var cut: Boxed<CutRequest>?
+  var cut: CutRequest.Shared?
   /// The node to which a sub-call must go, because it has the claims of the cut.
   var holder: NodeID?
 

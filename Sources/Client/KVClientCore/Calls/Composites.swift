@@ -113,9 +113,9 @@ struct Composites: Sendable {
     _modify { yield &slots[Int(slot)].cut }
   }
 
-  mutating func cutRequest(for work: Work, _ routes: RouteTable, _ slot: Int32) -> Boxed<
-    CutRequest
-  >? {
+  mutating func cutRequest(for work: Work, _ routes: RouteTable, _ slot: Int32)
+    -> CutRequest.Shared?
+  {
     slots[Int(slot)].cut?.request { keyspace in
       guard case .gets(let keys, _) = work else { return work.pagePartitions.sorted() }
       return [routes.group(of: keys[0], in: keyspace) - 1]

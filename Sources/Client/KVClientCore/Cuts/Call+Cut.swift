@@ -51,7 +51,7 @@ extension Call {
       var notice = Call(
         parent: parent, work: .step(on: partitions, of: cut.keyspace, cut.range), options: options,
         began: began, deadline: deadline, keyspace: cut.keyspace)
-      notice.cut = .stored(request)
+      notice.cut = CutRequest.Shared(request)
       notice.direct(to: holder)
       notices.append(notice)
     }

@@ -36,7 +36,7 @@ struct CutSearch: Sendable {
   private let isFromToken: Bool
   private var template: CutRequest
   /// The request of the current phase, unless it differs between partitions.
-  private var shared: Boxed<CutRequest>?
+  private var shared: CutRequest.Shared?
   private let opening: CutRequest.Step
   private var entries: [ReadCut.Entry]
   private var needs: [PartitionMark] = []
@@ -112,17 +112,17 @@ struct CutSearch: Sendable {
   }
 
   /// Returns the `Request.cut` for some partitions, which must be in ascending order.
-  mutating func request(for partitions: (KeyspaceDescriptor) -> [Int]) -> Boxed<CutRequest>? {
+  mutating func request(for partitions: (KeyspaceDescriptor) -> [Int]) -> CutRequest.Shared? {
     if let shared { return shared }
     guard phase != .uncut || template.includesLifetimes else { return nil }
     var request = template
     if phase == .fixed, !hasParts {
       request.positions =
         partitions(keyspace).compactMap(entries.index(of:)).map { entries[$0] }.positions
-      return .stored(request)
+      return CutRequest.Shared(request)
     }
     if phase == .fixed { request.positions = entries.positions }
-    shared = .stored(request)
+    shared = CutRequest.Shared(request)
     return shared
   }
 

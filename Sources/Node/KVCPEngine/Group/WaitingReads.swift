@@ -20,7 +20,7 @@ struct PendingRead: Sendable {
   var checksExpiry = false
   /// The time at which the read first met an overdue record.
   var overdueAt: GroupTime?
-  var cut: Boxed<CutRequest>?
+  var cut: CutRequest.Shared?
 
   func requiring(_ index: LogIndex) -> PendingRead {
     var read = self

@@ -28,7 +28,8 @@ struct CutPlan<View: StateView> {
   }
 
   /// Adds the status to the result of the read.
-  func finish(_ read: consuming AppliedRead) -> AppliedRead {
+  func finish(_ found: AppliedRead) -> AppliedRead {
+    var read = found
     var status = status
     if status.kind != .uncut {
       if read.meetsLock, step == .open, !CutFault.partsIgnored.isPlanted {
