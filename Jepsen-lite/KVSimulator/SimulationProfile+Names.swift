@@ -14,6 +14,8 @@ extension SimulationProfile {
     "redis-members", "redis-full", "two-phase", "two-phase-members", "two-phase-backup",
     "large-redis", "large-history", "scans", "idle", "workers", "ap-workers", "ap-sloppy",
     "absences", "discards", "two-phase-redis", "two-phase-upgrade", "two-phase-export",
+    "whole-reads", "whole-reads-calm", "whole-reads-restored", "whole-reads-backup",
+    "whole-reads-replaced",
     "damage", "damage-members", "damage-discards", "replication",
     "ap-replication", "replication-members", "ap-replication-members", "distant", "distant-calm",
     "ap-distant", "thin", "thin-absences", "ap-thin", "sick", "ap-sick", "saga-ids",
@@ -84,7 +86,7 @@ extension SimulationProfile {
     case "ap-replication-members": apAborts.mixingInReplication(as: name)
     case "addresses": .addresses
     case "saga-members": .sagaMembers
-    default: transactional(name) ?? slow(name)
+    default: transactional(name) ?? wholeReads(name) ?? slow(name)
     }
   }
 
@@ -168,6 +170,27 @@ extension SimulationProfile {
     default: nil
     }
   }
+
+  private static func wholeReads(_ name: String) -> SimulationProfile? {
+    var profile: SimulationProfile = sagas.spanningPartitions(as: name)
+    switch name {
+    case "whole-reads":
+      // These faults take a read's views away, or leave it with an outdated leader.
+      profile.faults = [
+        (.crashLeader, 3), (.crash, 2), (.isolateLeader, 4), (.pauseLeader, 2), (.shutdown, 1),
+        (.unruly, 1),
+      ]
+    case "whole-reads-calm": profile.faults = []
+    case "whole-reads-restored": profile = cp.restoringCluster(from: .copies, as: name)
+    case "whole-reads-backup": profile = cp.restoringCluster(from: .backup, as: name)
+    case "whole-reads-replaced": profile = cp.restoringCluster(from: .replacement, as: name)
+    default: return nil
+    }
+    profile.stressesPlainReads = true
+    return profile
+  }
+
+  var repeatsRuns: Bool { stressesPlainReads && spansPartitions && !faults.isEmpty }
 
   /// Whether any client sends transactions, as the holder of a lock does, or Redis calls.
   var usesTransactions: Bool {
@@ -340,6 +363,11 @@ extension SimulationProfile {
     "two-phase-upgrade": "transactions across partitions while the cluster version rises from 5",
     "two-phase-export": "snapshot scans during transactions across partitions",
     "two-phase-redis": "transactions across partitions, Redis calls and backups on the same keys",
+    "whole-reads": "plain reads of many keys meet transactions, elections and late prepares",
+    "whole-reads-calm": "plain reads of many keys meet transactions; no read may fail",
+    "whole-reads-restored": "plain scans of a bank while all nodes are restored from copies",
+    "whole-reads-backup": "plain scans of a bank whose backups are restored into new clusters",
+    "whole-reads-replaced": "plain scans of a bank while restores replace its keyspace",
     "history": "revisions, compaction, leases and watches by revision, under all faults",
     "history-full": "a history keyspace; disks fill up and get space again",
     "redis": "Redis calls beside native writes, expiry and backups, under all faults",

@@ -43,6 +43,9 @@ package struct SimulationProfile: Sendable {
   package var spansPartitions = false
   /// Whether Redis calls use the accounts of the `Bank` too. Requires `spansPartitions`.
   var sharesBankWithRedis: Bool = false
+  /// Whether plain reads are a main part of the load. It adds `ReaderThread`s and `RepeatedRuns`
+  /// to `spansPartitions`, and a `RestoredBank` to `restore`.
+  var stressesPlainReads: Bool = false
   /// The workload of further clients, which make Redis calls (see `RedisRunner`).
   var redis: RedisCalls?
   /// Whether the `LargeWriteLimits` are so low that the workload's writes count as large.

@@ -15,6 +15,7 @@ final class World {
   var muting: LeaderMuting
   var networkChecks: NetworkChecks = NetworkChecks()
   var stepCrashes = StepCrashes()
+  var repeatedRuns = RepeatedRuns()
 
   init(_ options: SimulationOptions, transports: Transports, muting: LeaderMuting) {
     self.options = options

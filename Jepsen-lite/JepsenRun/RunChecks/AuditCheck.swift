@@ -1,6 +1,13 @@
 internal import JepsenHistory
 internal import KVBase
 
+/// A way to read all accounts without a transaction. The history records such an audit as a `txn`
+/// with this `result`.
+enum PlainAudit: String, CaseIterable {
+  case multiGet = "multi-get"
+  case scan
+}
+
 /// Checks that every audit of a bank has the opening total, and that no balance is negative. Each
 /// `write` opens an account, and each `txn` is an audit.
 enum AuditCheck {
@@ -17,13 +24,19 @@ enum AuditCheck {
     let transfers = history.filter { $0.kind == .transfer && $0.startNanoseconds < finalFrom }
     let times = transfers.filter { $0.result == "completed" }
       .map { ($0.endNanoseconds ?? $0.startNanoseconds) - $0.startNanoseconds }.sorted()
+    let methods: [HistoryValue?] =
+      [nil] + (ofSagas ? [] : PlainAudit.allCases.map { .text($0.rawValue) })
+    let plain: String =
+      ofSagas
+      ? ""
+      : " (\(wrong.count { $0.result != nil }) of \(audits.count { $0.result != nil }) plain reads)"
     let summary =
-      "\(wrong.count) of \(audits.count) audits had a total other than \(total); \(times.count) of "
-      + "\(transfers.count) transfers completed, in a median of "
+      "\(wrong.count) of \(audits.count) audits had a total other than \(total)\(plain); "
+      + "\(times.count) of \(transfers.count) transfers completed, in a median of "
       + "\((times.quantile(0.5) ?? 0) / 1_000_000) ms, and "
       + "\(transfers.count { $0.outcome != .ok }) got an error or no reply"
     let name = "exact totals with \(ofSagas ? "sagas" : "transactions")"
-    var verdict = Verdict(name, method: "atomic audits") { () throws(Violation) in
+    var verdict = Verdict(name, method: "audits") { () throws(Violation) in
       guard openings.allSatisfy({ $0.outcome == .ok }) else {
         return (false, "an account could not be opened")
       }
@@ -31,8 +44,9 @@ enum AuditCheck {
       if let read = done.first(where: { balances($0).contains { $0 < 0 } }) {
         throw Violation(read.key, [read], "a balance is negative")
       }
-      guard audits.contains(where: { $0.startNanoseconds >= finalFrom }) else {
-        return (false, "the final audit failed")
+      for method in methods
+      where !audits.contains(where: { $0.result == method && $0.startNanoseconds >= finalFrom }) {
+        return (false, "the final \(method?.text ?? "audit") failed")
       }
       return (!times.isEmpty, summary)
     }

@@ -36,7 +36,7 @@ struct CrossRegisterWorkload: Workload {
 }
 
 /// Transactions that transfer money between accounts in any partitions, and audits that read all
-/// accounts in one transaction.
+/// accounts with one transaction, one plain multi-get or one plain scan.
 struct CrossBankWorkload: Workload {
   static let prefix = "balance-"
   /// An audit has one operation per account, and a transaction has at most 128.
@@ -71,6 +71,8 @@ struct CrossBankWorkload: Workload {
       await audit(keys, caller)
     } else if let sagas {
       await sagas.step(caller)
+    } else if caller.random.chance(1, in: 4) {
+      await audit(by: caller.random.chance(1, in: 2) ? .multiGet : .scan, caller)
     } else if caller.random.chance(2, in: 3) {
       await transfer(from: keys[0], to: keys[1], caller)
     } else if let text = await caller.getOrScan(keys[0], { $0.map { .text($0) } }).value {
@@ -82,6 +84,7 @@ struct CrossBankWorkload: Workload {
 
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
     await caller.retryRead { await audit(keys(Self.prefix), caller) }
+    for method in PlainAudit.allCases { await caller.retryRead { await audit(by: method, caller) } }
     guard let sagas else { return }
     await sagas.finish(caller, history)
     await caller.retryRead { await audit(keys("account-"), caller) }
@@ -92,6 +95,36 @@ struct CrossBankWorkload: Workload {
   @discardableResult
   private func audit(_ keys: [String], _ caller: Caller) async -> CallResult {
     await caller.transact(keys.sorted().map { RegisterStep(isWrite: false, key: $0, value: nil) })
+  }
+
+  @discardableResult
+  private func audit(by method: PlainAudit, _ caller: Caller) async -> CallResult {
+    let keys: [String] = keys(Self.prefix).sorted()
+    func steps(_ balances: [String: String]) -> HistoryValue {
+      RegisterStep.transaction(
+        keys.map { RegisterStep(isWrite: false, key: $0, value: balances[$0].map { .text($0) }) })
+    }
+    var operation: HistoryOperation = caller.begin(.txn, "", value: steps([:]))
+    operation.result = .text(method.rawValue)
+    let pageSize: Int = 1 + Int(caller.random.below(UInt64(accounts / 2)))
+    let answer: CallResult = await caller.call { client, options in
+      var balances: [String: String] = [:]
+      switch method {
+      case .multiGet:
+        for (key, value) in zip(keys, try await client.multiGet(keys, options: options)) {
+          balances[key] = value?.text
+        }
+      case .scan:
+        let scan: Scan = client.scan(.prefix(Self.prefix), pageSize: pageSize, options: options)
+        for try await entry in scan {
+          balances[String(decoding: entry.key, as: UTF8.self)] = entry.value.text
+        }
+      }
+      operation.value = steps(balances)
+      return CallResult(.done)
+    }
+    caller.end(operation, answer)
+    return answer
   }
 
   private func transfer(from: String, to: String, _ caller: Caller) async {

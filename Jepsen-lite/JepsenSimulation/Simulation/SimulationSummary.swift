@@ -22,6 +22,7 @@ struct SimulationSummary: Sendable {
   private var controlsAccess = false
   private var hasTransactions = false
   private var spansPartitions = false
+  private var hasFaults: Bool = false
   private var hasHistory = false
   private var holdsWrites = false
   private var redisFeatures: [RedisFeature] = []
@@ -61,6 +62,7 @@ struct SimulationSummary: Sendable {
     redisFeatures = SimulationProfile.named(report.profile)?.redisFeatures ?? []
     holdsWrites = SimulationProfile.named(report.profile)?.holdsWrites ?? false
     spansPartitions = SimulationProfile.named(report.profile)?.spansPartitions ?? false
+    hasFaults = SimulationProfile.named(report.profile)?.faults.isEmpty == false
     runs += 1
     if !report.violations.isEmpty { violated.append(report.seed) }
     if !report.undecided.isEmpty { undecided.append(report.seed) }
@@ -173,7 +175,7 @@ struct SimulationSummary: Sendable {
       !spansPartitions || $0 != .lock && $0 != .fenced
     }
     return own.map { ($0.rawValue, counts.transactions[$0] ?? 0) }
-      + (spansPartitions ? TwoPhaseFeature.allCases : []).map {
+      + TwoPhaseFeature.allCases.filter { spansPartitions && (hasFaults || !$0.needsFaults) }.map {
         ($0.rawValue, counts.twoPhase[$0] ?? 0)
       }
   }

@@ -40,7 +40,7 @@ final class SimulatedClient {
   }
 
   let index: Int
-  private let endpoint: Int
+  let endpoint: Int
   /// The only node that accepts this client's connections; `nil` if all nodes do.
   private let pinnedNode: Int?
   private var core: ClientCore

@@ -107,6 +107,12 @@ struct Transports {
     network.send(id, toOpener: !isOpener, .frame(frame), time: time)
   }
 
+  /// Delivers a frame of the node again at `time`, unless the connection has ended by then.
+  mutating func resend(_ frame: Frame, on connection: ConnectionID, of node: Int, at time: UInt64) {
+    guard let (id, isOpener) = find(connection, of: node) else { return }
+    network.scheduled.append((time, .arrive(connection: id, toOpener: !isOpener, .frame(frame))))
+  }
+
   mutating func close(_ connection: ConnectionID, of node: Int, time: UInt64) {
     guard let (id, isOpener) = release(connection, of: node) else { return }
     network.close(id, notifyOpener: !isOpener, notifyAcceptor: isOpener, time: time)

@@ -175,7 +175,12 @@ final class SimulatedIO: NodeIO {
   }
 
   func send(_ writer: ByteWriter, _ range: Range<Int>, on connection: ConnectionID) -> Bool {
-    send(Frame(type: .peer, stream: 0, payload: Bytes(Array(writer.bytes[range]))), connection)
+    let frame = Frame(type: .peer, stream: 0, payload: Bytes(Array(writer.bytes[range])))
+    send(frame, connection)
+    guard world.options.profile.repeatsRuns, world.time < world.loadEnds else { return false }
+    for (again, delay) in world.repeatedRuns.repetitions(after: frame, &node.random) {
+      world.transports.resend(again, on: connection, of: node.index, at: world.time + delay)
+    }
     return false
   }
 

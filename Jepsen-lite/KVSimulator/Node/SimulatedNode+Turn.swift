@@ -259,7 +259,8 @@ extension SimulatedNode {
   }
 
   private func crashes(after entry: LogEntry) -> Bool {
-    guard world.options.profile.spansPartitions, world.time < world.loadEnds,
+    guard world.options.profile.spansPartitions, !world.options.profile.faults.isEmpty,
+      world.time < world.loadEnds,
       let kind = world.stepCrashes.crash(after: entry, seed: world.options.seed, time: world.time)
     else { return false }
     world.observer.transactions.twoPhase.counts[kind, default: 0] += 1

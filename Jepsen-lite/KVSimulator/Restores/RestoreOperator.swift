@@ -59,6 +59,7 @@ struct RestoreOperator {
   private(set) var clients: [PolledClient] = []
   private var workload: RestoreWorkload
   private var sagas: InterruptedSagas?
+  private var bank: RestoredBank?
   private var phase = Phase.running
   private var nextChange: UInt64 = 2_000_000_000
 
@@ -68,6 +69,7 @@ struct RestoreOperator {
     self.random = random
     blank = (nodes.map(\.configuration), world.observer)
     workload = RestoreWorkload(random: self.random.fork())
+    if world.options.profile.stressesPlainReads { bank = RestoredBank(random: self.random.fork()) }
     for number in 0..<Self.clientCount { clients.append(makeClient(number, world)) }
   }
 
@@ -79,6 +81,7 @@ struct RestoreOperator {
     if case .replacing(let run) = phase, !run.isDone {
       return (.liveness, "a keyspace neither serves nor has been replaced")
     }
+    if bank?.hasFinalAudit == false { return (.wholeReads, "no plain scan succeeds") }
     return workload.unfinished
   }
 
@@ -105,6 +108,11 @@ struct RestoreOperator {
       world.violate(.backup, "cannot save or restore the cluster: \(error)")
     }
     workload.advance(clients[Self.application], world)
+    if workload.needsNewClient {
+      bank?.reset()
+    } else {
+      bank?.advance(clients[Self.application], world)
+    }
     let delay = if case .failing = phase { random.below(10_000_000) } else { Self.stepInterval }
     world.schedule(.restoreOperatorStep, at: world.time + delay)
   }

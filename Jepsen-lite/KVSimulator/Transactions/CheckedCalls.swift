@@ -69,8 +69,6 @@ struct CheckedCalls {
       for mark in whole.indexes {
         world.observer.effects.acknowledge(mark.position, group: GroupID(partition: mark.partition))
       }
-    case (.scan, .page(let page)):
-      world.observer.transactions.scanned(page.records, minimumIndexes: call.minimumIndexes)
     case (.transaction(let transaction), .rejected): world.observer.transactions.close(transaction)
     case (.get(let key), .record(let record, let receipt)):
       world.observer.transactions.read(

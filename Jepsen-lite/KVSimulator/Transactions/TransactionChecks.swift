@@ -1,7 +1,6 @@
 import KVBase
 import KVCommand
 import KVLeaderless
-import KVPlacement
 import KVState
 import KVWire
 
@@ -25,6 +24,9 @@ package enum TransactionFeature: String, Sendable, CaseIterable {
 struct TransactionChecks {
   private(set) var ledgers: [PartitionLedger]
   var twoPhase = TwoPhaseLedger()
+  private(set) var commits = CommitEntries()
+  /// The partitions that have applied a cluster version with cuts.
+  private var partitionsWithCuts: Set<PartitionID> = []
   private let clockBoundPartsPerMillion: UInt64
   /// For each transaction, the true time of its first invocation, and the number of its calls that
   /// may still take effect. Equal transactions share an element.
@@ -54,6 +56,9 @@ struct TransactionChecks {
   mutating func count(_ feature: TransactionFeature, _ number: Int = 1) {
     counts[feature, default: 0] += number
   }
+
+  /// Whether a plain read that starts now must show whole transactions.
+  var hasCuts: Bool { partitionsWithCuts.count == ledgers.count - 1 }
 
   /// The groups in which a record or a lease has not expired yet. A leader's clock can be too far
   /// behind for an absolute deadline.
@@ -123,11 +128,17 @@ struct TransactionChecks {
     if case .sweep? = body, !twoPhase.hasLocks(in: partition) {
       ledgers[group].sweeps.append(moment)
     }
+    if case .version(let version)? = body, version > .oldestServed {
+      partitionsWithCuts.insert(partition)
+    }
     var part: ReferencePart?
     if case .twoPhase(let message)? = body {
       let step = twoPhase.willApply(
         message, in: partition, to: &ledgers[group], at: moment, time: time)
       part = step.part
+      if part?.hasWrites == true {
+        commits.add(PartitionMark(partition, at: entry.index), of: message)
+      }
       if let decided = step.decided { close(decided) }
     }
     let executed = ledgers[group].append(entry, result, changes, elapsed: elapsed, finishing: part)
@@ -230,24 +241,6 @@ struct TransactionChecks {
         .transactions,
         "a client got \(result) from \(group) instead of \(expected as Any): \(transaction)"
       ))
-  }
-
-  /// Checks a plain scan of the `Bank`. In each partition, it must match a state since its start in
-  /// which no prepared part may write an account.
-  mutating func scanned(_ records: [ScannedRecord], minimumIndexes: [UInt64]) {
-    twoPhase.counts[.scan, default: 0] += 1
-    for (group, ledger) in ledgers.enumerated().dropFirst() {
-      let partition = GroupID(UInt32(group)).partition
-      let own = records.filter {
-        Ring.partition(of: $0.key, partitions: ledgers.count - 1) == partition
-      }
-      let isValid = (minimumIndexes[group]...ledger.lastIndex.rawValue).contains {
-        twoPhase.writer(of: [Bank.range], in: .default, partition, at: LogIndex($0)) == nil
-          && ledger[LogIndex($0)]?.state.records(in: Bank.range, of: .default) == own
-      }
-      if isValid { continue }
-      findings.append((.transactions, "a scan has found outdated or locked records: \(own)"))
-    }
   }
 
   /// Checks the reply to `Bank.redisCall`, which must be a balance since the start of the call.

@@ -16,7 +16,8 @@ protocol ClientThread {
 /// Runs the clients that use transactions, expiry, watches and locks.
 ///
 /// The runner first creates the pinned keyspace. Each client then has two `TransactionThread`s, a
-/// `WatchThread` and a `LockThread`. The clients' indexes follow those of `ClientRunner`.
+/// `WatchThread` and a `LockThread`, or `ReaderThread`s if transactions span partitions. The
+/// clients' indexes follow those of `ClientRunner`.
 struct TransactionRunner {
   static let clients = 3
 
@@ -72,6 +73,8 @@ struct TransactionRunner {
       if world.options.profile.spansPartitions {
         // Locks and further watches would take most of the run's time.
         threads.append(client === clients[0] ? WatchThread(calls()) : TransactionThread(calls()))
+        let readers: Int = world.options.profile.stressesPlainReads ? 3 : 1
+        for _ in 0..<readers { threads.append(ReaderThread(calls())) }
         continue
       }
       threads.append(WatchThread(calls()))

@@ -7,7 +7,7 @@ import KVPlacement
 /// Accounts in several partitions of the default keyspace, whose balances always add up to 0.
 enum Bank {
   static let range = KeyRange(prefix: "bank/")
-  private static let accounts = (0..<6).map { Bytes("bank/\($0)") }
+  static let accounts: [Bytes] = (0..<6).map { Bytes("bank/\($0)") }
   static let audits = [
     Transaction(then: accounts.map { .get($0) }),
     Transaction(then: [.range(range, limit: 100, descending: false, keysOnly: false)]),
@@ -24,6 +24,16 @@ enum Bank {
       RedisCall(.pipeline, [["INCRBY", key, "0"]]), Ring.partition(of: key, partitions: partitions))
   }
 
+  /// Moves money from one account to one or two others, so that it writes up to three partitions.
+  static func transfer(_ random: inout SeededRandom) -> Transaction {
+    let amount = Int64(1 + random.below(1_000_000))
+    let deltas: [Int64] = random.chance(1, in: 4) ? [-2 * amount, amount, amount] : [-amount, amount]
+    return Transaction(
+      then: zip(accounts.shuffled(using: &random), deltas).map {
+        .mutate($0, .add(delta: $1), .standard)
+      })
+  }
+
   static func operation(_ random: inout SeededRandom) -> ClientOperation {
     let keys = (0..<3).map { _ in accounts[Int(random.below(UInt64(accounts.count)))] }
     let amount = Int64(1 + random.below(1_000_000))
@@ -36,7 +46,7 @@ enum Bank {
     switch random.below(12) {
     case 0..<2: return .transaction(audits[Int(random.below(2))])
     case 2..<4: return .get(key: keys[0])
-    case 4..<6: return .scan(ScanQuery(from: range.from, to: range.to))
+    case 4..<6: return .transaction(Self.transfer(&random))
     case 6: return .mutate(key: keys[0], .add(delta: 0))
     case 7..<9:
       return .transaction(

@@ -271,17 +271,26 @@ private func expectViolation(
 
 @Suite struct AuditCheckTests {
   /// Returns the verdict of `two-banks` on the bank with `prefix`, which opens with a total of 10.
-  private func check(_ prefix: String, _ balances: [Int64], at time: UInt64 = 9) -> Verdict {
-    let reads = balances.enumerated().map {
-      RegisterStep(isWrite: false, key: "\(prefix)\($0)", value: .integer($1))
+  /// The audit by `method` finds `balances` at `time`, and the others are final and exact.
+  private func check(
+    _ prefix: String, _ balances: [Int64], by method: PlainAudit? = nil, at time: UInt64 = 9
+  ) -> Verdict {
+    let methods: [PlainAudit?] = [nil] + (prefix == "balance-" ? PlainAudit.allCases : [])
+    let audits: [HistoryOperation] = methods.map { own in
+      let reads: [RegisterStep] = (own == method ? balances : [7, 3]).enumerated().map {
+        RegisterStep(isWrite: false, key: "\(prefix)\($0)", value: .integer($1))
+      }
+      var audit: HistoryOperation = operation(
+        .txn, "", at: own == method ? time : 9, RegisterStep.transaction(reads))
+      audit.result = own.map { .text($0.rawValue) }
+      return audit
     }
     let history = [
       operation(.write, "balance-0", at: 0, 10), operation(.write, "account-0", at: 0, 10),
       operation(.transfer, prefix + "0", at: 2, result: "completed"),
-      operation(.txn, "", at: time, RegisterStep.transaction(reads)),
     ]
     let checks = CrossBankWorkload(accounts: 2, comparesSagas: true).checks
-    let verdicts = RunChecker(history, finalFrom: 8_000_000).verdicts(of: checks)
+    let verdicts = RunChecker(history + audits, finalFrom: 8_000_000).verdicts(of: checks)
     return verdicts[prefix == "balance-" ? 0 : 1]
   }
 
@@ -290,6 +299,11 @@ private func expectViolation(
     #expect(check("account-", [7, 3]).status == .passed)
     #expect(check("balance-", [7, 0]).statusLabel == "violated")
     #expect(check("account-", [7, 0]).statusLabel == "allowed")
+  }
+
+  @Test(arguments: PlainAudit.allCases) func aPlainReadMustHaveTheTotal(method: PlainAudit) {
+    expectViolation(check("balance-", [7, 0], by: method), "1 of 2 plain reads")
+    #expect(check("balance-", [7, 3], by: method, at: 4).status == .invalid)
   }
 
   @Test func anOverdraftIsFound() { expectViolation(check("balance-", [-1, 11]), "negative") }
