@@ -53,9 +53,9 @@ def audit(api: HTTPClient) -> Reply:
     return reply
 
 
-def successes(cluster: Cluster, loads: list[Load]) -> list[int]:
+def successes(cluster: Cluster, loads: list[Load], seconds: float) -> list[int]:
     """Run each load in a closed loop, and return its number of successful calls."""
-    end = time.monotonic() + SECONDS
+    end = time.monotonic() + seconds
 
     def repeat(load: Load, node: int) -> int:
         api, count = cluster.http(node), 0
@@ -84,10 +84,10 @@ def measure(programs: Path, tools: Path, port: int | None) -> tuple[dict[str, fl
         figures = {GET_COST: cpu_microseconds(cluster, tools, "atomic")}
         figures[WRITE_COST] = cpu_microseconds(cluster, tools, "cross")
         began = time.monotonic()
-        figures[ALONE] = sum(successes(cluster, [transfer] * WRITERS)) / (time.monotonic() - began)
         loads: list[Load] = [transfer] * WRITERS
+        figures[ALONE] = sum(successes(cluster, loads, SECONDS)) / (time.monotonic() - began)
         began = time.monotonic()
-        counts = successes(cluster, loads + [audit] * SCANNERS)
+        counts = successes(cluster, loads + [audit] * SCANNERS, SECONDS)
         figures[MIXED] = sum(counts[:WRITERS]) / (time.monotonic() - began)
         figures[SCANS] = sum(counts[WRITERS:]) / (time.monotonic() - began)
     return figures, counts.count(0)
