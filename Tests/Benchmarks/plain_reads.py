@@ -93,7 +93,8 @@ def batch_gets(cluster: Cluster, count: int) -> tuple[int, float]:
         loads: list[Load] = [
             partial(batch_get, count, stack.enter_context(closing(link))) for link in links
         ]
-        return http_load(cluster, loads, [])
+        result = http_load(cluster, loads, [])
+    return result
 
 
 def measure(

@@ -222,7 +222,7 @@ def test_a_token_outlasts_a_restart_only_without_transactions(single):
 
 
 def lose_cut_during(single: Cluster, name: str, *words: object) -> tuple[int, str, str]:
-    """Stop kvctl after its first pages, add a key at each end of its range, and restart the node."""
+    """Stop kvctl after its first pages, add a key at each end, and restart the node."""
     output = single.folder / "output"
     command = single.kvctl.command(*words)
     with open(output, "wb") as file, started(command, file.fileno(), subprocess.PIPE) as process:

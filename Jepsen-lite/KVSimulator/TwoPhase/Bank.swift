@@ -27,7 +27,8 @@ enum Bank {
   /// Moves money from one account to one or two others, so that it writes up to three partitions.
   static func transfer(_ random: inout SeededRandom) -> Transaction {
     let amount = Int64(1 + random.below(1_000_000))
-    let deltas: [Int64] = random.chance(1, in: 4) ? [-2 * amount, amount, amount] : [-amount, amount]
+    let deltas: [Int64] =
+      random.chance(1, in: 4) ? [-2 * amount, amount, amount] : [-amount, amount]
     return Transaction(
       then: zip(accounts.shuffled(using: &random), deltas).map {
         .mutate($0, .add(delta: $1), .standard)

@@ -8,6 +8,9 @@ package enum TwoPhaseFeature: String, Sendable, CaseIterable {
   case atomicRead = "atomic reads"
   case expiryDuringRead = "expiries during atomic reads"
   case scan = "plain scans"
+  case laterPage = "later pages of plain scans"
+  case multiGet = "plain multi-gets"
+  case lostCut = "lost cuts"
   case repetition = "results from idempotency keys"
   case blockedEntry = "entries that met a lock"
   case latePrepare = "prepares after the decision"
@@ -20,6 +23,9 @@ package enum TwoPhaseFeature: String, Sendable, CaseIterable {
   case crashAfterRelease = "crashes after a release"
   case crashAfterEnd = "crashes after an end"
   case crashAfterInquiry = "crashes after an inquiry"
+
+  /// Whether a profile without faults may lack it.
+  package var needsFaults: Bool { ![.commit, .scan, .laterPage, .multiGet].contains(self) }
 }
 
 /// Chooses the entries of two-phase commit after which the first node to apply them loses power.
