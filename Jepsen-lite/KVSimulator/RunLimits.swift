@@ -52,6 +52,9 @@ struct RunLimits {
     if profile.workload.hasTransactions {
       draws.lower("idempotencyKeys", &replica.idempotencyKeys, to: 1...3, oneIn: 3)
     }
+    if profile.spansPartitions, !profile.faults.isEmpty {
+      draws.lower("savedViews", &driver.savedViews, to: 4...64, oneIn: 4)
+    }
     if profile.apSettings != nil { drawAPLimits() }
     if profile.holdsWrites {
       draws.lower("heldLimitBytes", &heldLimitBytes, to: 1024...8192, oneIn: 4)
