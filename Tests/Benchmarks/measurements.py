@@ -15,6 +15,7 @@ from Benchmarks import (
     idempotency,
     large_data,
     overload,
+    plain_reads,
     redis_port,
     redis_sizes,
     round_trips,
@@ -37,6 +38,7 @@ MEASUREMENTS = {
     "idempotency": (idempotency, {"seconds": 600}),
     "large-data": (large_data, {}),
     "overload": (overload, {}),
+    "plain-reads": (plain_reads, {"rounds": 8}),
     "redis-port": (redis_port, {}),
     "redis-sizes": (redis_sizes, {"elements": 1000}),
     "round-trips": (round_trips, {}),
@@ -71,7 +73,7 @@ def main() -> None:
         add("--port", type=int, help="use PORT + 1 to PORT + 33; default: any free ports")
         for flag, n in sizes.items():
             add(f"--{flag}", type=size, default=n, metavar="N", help=f"smaller size; default: {n}")
-    for name in ("failover", "transactions"):
+    for name in ("failover", "plain-reads", "transactions"):
         commands.choices[name].add_argument(
             "--against", required=True, help="a commit, or a folder of programs"
         )

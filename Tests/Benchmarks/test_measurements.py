@@ -13,6 +13,7 @@ from Benchmarks import (
     hints,
     idempotency,
     overload,
+    plain_reads,
     redis_port,
     redis_sizes,
     round_trips,
@@ -132,6 +133,15 @@ def test_transactions(programs, monkeypatch):
     monkeypatch.setattr(transactions, "WRITERS", 4)
     figures, _ = transactions.measure(programs, programs, None)
     assert all(figure > 0 for figure in figures.values())
+
+
+def test_plain_reads(programs, capsys, monkeypatch):
+    for name, value in {"SECONDS": 0.3, "WRITERS": 4, "KEYS": 200, "PARTITIONS": 4}.items():
+        monkeypatch.setattr(plain_reads, name, value)
+    plain_reads.compare(programs, programs, None, rounds=1)
+    [table] = read_tables(capsys.readouterr().out)
+    assert column(table, "Compared with").count("the other build") == 5
+    assert all(number(cell) > 0 for cell in column(table, "Speed"))
 
 
 def test_snapshots(programs, capsys, monkeypatch):
