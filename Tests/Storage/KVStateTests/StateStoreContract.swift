@@ -84,6 +84,25 @@ import Testing
   }
 
   @Test(arguments: StoreKind.allCases)
+  func aForkOutlivesItsViewAndTheCancellationOfAnother(_ kind: StoreKind) throws {
+    func body<F: StoreFixture>(_ fixture: F) throws {
+      let store = fixture.store
+      try store.put("k", "old")
+      let saved = try store.makeView().fork(forScansOf: nil, fillsCache: false)
+      try store.put("k", "new")
+      try store.flush()
+      let cancelled = saved.fork(forScansOf: 2, fillsCache: true)
+      let cancellation = ReadCancellation()
+      cancelled.observe(cancellation)
+      cancellation.cancel()
+      #expect(throws: StorageError.self) { try cancelled.get("k") }
+      let fork = saved.fork(forScansOf: 2, fillsCache: true)
+      #expect(try fork.all(from: "a", to: "z") == [Pair("k", "old")] && fork.get("k") == "old")
+    }
+    try body(kind.make())
+  }
+
+  @Test(arguments: StoreKind.allCases)
   func aViewDoesNotChange(_ kind: StoreKind) throws {
     func body<F: StoreFixture>(_ fixture: F) throws {
       let store = fixture.store

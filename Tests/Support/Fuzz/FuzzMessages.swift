@@ -134,7 +134,11 @@ extension FuzzTarget {
     Request(
       .backup(BackupRequest(attempt: 9, .read(GroupID(1), .ap, from: KeyName(.default, "k"))))),
   ]
-  return requests
+  var cut = CutRequest(.read, hold: .scan, reader: 7)
+  cut.positions = [0, 3].map { PartitionMark(PartitionID($0), at: LogIndex(9)) }
+  var inCut = Request(.read(.scan(scan)), group: GroupID(1))
+  inCut.cut = CutRequest.Shared(cut)
+  return requests + [inCut]
 }
 
 @Sendable private func replySamples() -> [Reply] {
@@ -158,11 +162,17 @@ extension FuzzTarget {
   var events = WatchProgress(PartitionID(0), .ok, through: LogIndex(4))
   events.events = [RevisionEvent(.put, stamped, previous: stamped)]
   events.revision = 3
+  var status = CutStatus(.served)
+  status.state = CutState(
+    position: LogIndex(4), needs: [PartitionMark(PartitionID(2), at: LogIndex(3))])
+  status.later = [status.state]
+  status.elapsedMilliseconds = 5
   return resultSamples().map { .applied($0, receipt) } + [
     .read(.record(record), receipt), .read(.record(nil), receipt),
     .read(.records([record, nil]), receipt),
     .read(.page([ScannedRecord(key: "key", record: record)], more: true), receipt),
     .pages([GroupPage([ScannedRecord(key: "key", record: record)], more: true, receipt)]),
+    .pages([GroupPage([ScannedRecord(found: record)], more: false, receipt, cut: status)]),
     .map(view), .admin(.status(report)), .watch([events]),
     .watch([
       WatchProgress(PartitionID(0), .ok, through: LogIndex(4), leader: NodeID(1), changes: changes),

@@ -24,10 +24,9 @@ package struct CutRequest: Hashable, Sendable {
 
   /// How long the replica keeps the state for further requests.
   package enum Hold: UInt8, Sendable {
-    /// Like `call`, but the step `open` claims the state only if its keys are locked.
-    case ifLocked = 0
-    case call = 1
-    case scan = 2
+    /// For a multi-get, whose step `open` claims the state only if its keys are locked.
+    case call = 0
+    case scan = 1
 
     package var duration: TimeAmount { self == .scan ? CutLimits.scanHold : CutLimits.callHold }
   }

@@ -14,14 +14,14 @@ extension Call {
   /// neither a cut nor lifetimes.
   mutating func cutRequest(reader: UInt64) -> CutRequest? {
     guard mode == .cp, !keyspace.isInternal, !options.includesPending else { return nil }
-    var request = CutRequest(.open, hold: .ifLocked, reader: reader)
+    var request = CutRequest(.open, hold: .call, reader: reader)
     request.includesLifetimes = options.includesLifetimes
     request.savesView = options.savesViews
     if case .cut = work {
       request.step = .locate
       request.hold = .scan
     } else if case .scan(let query) = work {
-      request.hold = query.isOnlyPage ? .call : .scan
+      request.hold = .scan
       if query.readAhead != nil, query.cut == nil { request.step = .uncut }
     }
     let level = options.consistency ?? .linearizable

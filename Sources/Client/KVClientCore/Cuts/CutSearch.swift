@@ -59,7 +59,7 @@ struct CutSearch: Sendable {
     }
     template = request
     let bits = entries.reduce(0) { $0 | CutRequest.bit(of: $1.partition) }
-    if request.hold == .ifLocked { template.partitions = bits }
+    if request.hold == .call { template.partitions = bits }
     opening = request.step
     phase = .uncut
     enter(request.step == .uncut ? .uncut : .opening)

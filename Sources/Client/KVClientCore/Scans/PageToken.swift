@@ -96,9 +96,6 @@ package struct ScanQuery: Sendable {
       cut = nil
     }
   }
-  /// Whether the caller will not continue the scan. The nodes then keep nothing for further pages,
-  /// and the page's token starts a new cut.
-  package var isOnlyPage = false
   /// The cut of the pages that `advance(past:)` has seen, unless the last page was among them.
   package private(set) var cut: ReadCut?
   /// The records after `token` that earlier pages have already fetched.

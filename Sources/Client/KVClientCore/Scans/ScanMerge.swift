@@ -211,12 +211,12 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     let isLast = drainedCount == 0 && heap.isEmpty
     guard !isLast, let last = records.last else { return ScanPage(records: records, next: nil) }
     var token = PageToken(keyspace: keyspace, query: query, lastKey: last.key)
-    token.cut = query.isOnlyPage ? nil : cut
+    token.cut = cut
     var rest = self
     rest.records = []
     rest.bytes = 0
     var page = ScanPage(records: records, next: token.encoded())
-    page.cut = token.cut
+    page.cut = cut
     page.readAhead = Element.readAhead(of: rest)
     return page
   }

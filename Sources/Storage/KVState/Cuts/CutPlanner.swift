@@ -29,7 +29,7 @@ struct CutPlanner<View: StateView> {
     guard namesPosition || request.step == .release || state.refusalOfReads == nil else {
       return plan
     }
-    if request.step == .open, request.hold == .ifLocked,
+    if request.step == .open, request.hold == .call,
       state.parts.isEmpty || !state.parts.conflict(with: Footprint(command, .records([])))
     {
       describe(state, of: keyspace, in: &plan.status)
