@@ -1,4 +1,5 @@
 import KVBase
+import KVClientCore
 import KVDriver
 import KVNodeContract
 import KVRaft
@@ -15,6 +16,7 @@ struct RunLimits {
   private(set) var backlogBytes: Int
   private(set) var watchFeedBytes = 1 << 20
   private(set) var heldLimitBytes = 1 << 20
+  private(set) var sessionKeys: Int = ClientLimits.sessionKeys
   private(set) var draws: LimitDraws
   /// Whether the run checks the memory bounds after every event loop iteration.
   private(set) var checksMemory = false
@@ -56,6 +58,10 @@ struct RunLimits {
       draws.lower("savedViews", &driver.savedViews, to: 4...64, oneIn: 4)
     }
     if profile.apSettings != nil { drawAPLimits() }
+    // A session whose write is lost finds the older value at once, if it has dropped the key.
+    if profile.apSettings?.isPeriodic == false, !profile.changesMembers {
+      draws.lower("sessionKeys", &sessionKeys, to: 1...3)
+    }
     if profile.holdsWrites {
       draws.lower("heldLimitBytes", &heldLimitBytes, to: 1024...8192, oneIn: 4)
     }

@@ -151,6 +151,7 @@ extension Simulation {
         groups: profile.groups, settings: settings,
         clockAhead: profile.clientClocksAhead[index % profile.clientClocksAhead.count],
         random: random.fork())
+      client.apSession = APSession(keys: world.limits.sessionKeys)
       for lane in 0..<profile.workload.lanes {
         world.schedule(
           .clientNextOperation(client: index, lane: lane),

@@ -5,17 +5,20 @@ import KVWire
 
 /// A client's session state for an ap keyspace, used to build requests and to check session reads.
 struct APSession {
-  private var memory = SessionMemory()
+  private var memory: SessionMemory
   /// For each key, the causal context and the versions from the last read that returned a context.
   private var contexts: [String: (context: Bytes, shown: [Version])] = [:]
   /// For each key, the latest version that the client has written or read.
   private var latest: [String: Version] = [:]
 
+  init(keys: Int = ClientLimits.sessionKeys) { memory = SessionMemory(capacity: keys) }
+
   /// The client's session, with a timestamp a century ahead that no node has assigned.
   var forged: SessionMemory {
     var forged = memory
     let time = HybridTime(milliseconds: SimulatedClock.wallStart + 100 * 365 * 86_400_000)
-    forged.add(Version(time: time, replica: ReplicaID(rawValue: 1)), keyspace: "", key: "forged")
+    forged.add(
+      Version(time: time, replica: ReplicaID(rawValue: 1)), at: .all, keyspace: "", key: "forged")
     return forged
   }
 

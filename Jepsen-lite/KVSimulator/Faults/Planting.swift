@@ -3,6 +3,7 @@ import KVAccess
 import KVBackup
 package import KVBase
 import KVCPEngine
+import KVClientCore
 import KVCommand
 import KVCoordination
 import KVDriver
@@ -250,6 +251,9 @@ package enum Planting {
     ),
     ([APEngineFault.unfetchedReplicaSkipped], "ap-siblings", [.stableTime]),
     ([APEngineFault.purgedBeforeExpiry], "ap", [.acknowledgedWrite]),
+    (
+      [SessionFault.droppedKeyForgotten, SessionFault.minorityWriteForgotten], "ap", [.sessionOrder]
+    ),
     ([StateFault.journalIgnored], "ap", [.needlessScrub]),
     ([APEngineFault.markAboveOpenWrite], "ap", [.stableTime]),
     ([APEngineFault.fencedBeforeDurable], "ap", [.sentBeforeDurable]),

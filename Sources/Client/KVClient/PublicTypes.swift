@@ -18,8 +18,8 @@ public enum Consistency: Hashable, Sendable {
   /// reads of the key use `quorum` or `all`.
   case quorum
   /// Reads from any replica that has caught up with the writes and reads that the session token
-  /// tracks. For ap keyspaces, the token tracks only the 256 most recently used keys. This level is
-  /// for reads only.
+  /// tracks. For ap keyspaces, a token that has used more than 256 keys reads all but the latest
+  /// ones from a majority or from all replicas. This level is for reads only.
   case session(SessionToken)
   /// Reads from any replica, which may return an old value. With `maximumAge`, the replica may lag
   /// by at most that duration. For reads in cp keyspaces only.

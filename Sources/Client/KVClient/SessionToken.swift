@@ -11,8 +11,9 @@ package import KVClientCore
 ///     session.add(found.receipt)
 ///
 /// One token works for both cp and ap keyspaces. You can serialize a token (with `Codable` or
-/// `bytes`) and use it in another process. For ap keyspaces, the token tracks only the 256 most
-/// recently used keys, and the guarantees hold only for those keys.
+/// `bytes`) and use it in another process. For ap keyspaces, the token tracks the 256 most
+/// recently used keys. Once it has dropped one, a read of any other key needs a majority, or all
+/// replicas if a recent write may have reached only a minority.
 public struct SessionToken: Hashable, Sendable, Codable {
   package var memory: SessionMemory
 
@@ -27,13 +28,12 @@ public struct SessionToken: Hashable, Sendable, Codable {
     add(receipt)
   }
 
-  /// Records a write or read, so that later session reads of its key are at least as up to date. In
-  /// an ap keyspace, this holds while the key is among the token's 256 most recently used keys.
+  /// Records a write or read, so that later session reads of its key are at least as up to date.
   ///
   /// - Parameter receipt: The receipt of the write or read.
   public mutating func add(_ receipt: Receipt) { receipt.remember(in: &memory) }
 
-  /// The serialized token. Its size is at most 8 KiB plus 12 bytes for each partition used.
+  /// The serialized token. Its size is at most 8 KiB plus 24 bytes for each partition used.
   public var bytes: [UInt8] { memory.encoded.array }
 
   /// Restores a token from its serialized form.

@@ -35,7 +35,8 @@ package enum ClientLimits {
   /// The bytes of unreturned records up to which a scan enlarges its requests. A request limits
   /// only the number of records, so large records can exceed this, up to one page per partition.
   package static var scanReadAheadBytes: Int { 16 << 20 }
-  /// Maximum number of ap keys tracked for session consistency. The least recently used is dropped.
+  /// Maximum number of ap keys tracked for session consistency. The least recently used is dropped,
+  /// and is then read at `quorum`.
   package static var sessionKeys: Int { 256 }
   /// Maximum number of nodes and endpoints per client. A map or route that adds more is not used.
   package static var peers: Int { 192 }

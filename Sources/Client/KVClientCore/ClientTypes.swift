@@ -83,8 +83,7 @@ package struct CallOptions: Sendable {
   package var timeoutIfDistant: TimeAmount?
   /// A summary of the session's earlier writes and reads, in keyspaces of either mode.
   ///
-  /// A read at level `session` returns data that is at least as new as those writes and reads. In
-  /// ap keyspaces, this holds only for the `ClientLimits.sessionKeys` most recently used keys. A
+  /// A read at level `session` returns data that is at least as new as those writes and reads. A
   /// write to an ap keyspace gets a later version than everything that the session has seen.
   package var session: SessionMemory?
   /// For puts and deletes in ap keyspaces, the read context of the values to supersede.

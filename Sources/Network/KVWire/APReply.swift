@@ -128,7 +128,8 @@ package struct APRequestOptions: Hashable, Sendable {
   package var timeToLive: TimeAmount?
   /// The latest hybrid clock that the client has received.
   package var clock: HybridTime?
-  /// For a `session` read, the latest version of the key that the client has written or read.
+  /// For a `session` read, the latest version of the key that the client has written or read. For
+  /// a `quorum` read, a time up to which it must also find the versions that only a minority has.
   package var seen: Version?
   /// Whether a node may hold this write, if its level is `one` and its keyspace is sloppy.
   package var mayHold = false

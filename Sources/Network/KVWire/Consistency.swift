@@ -10,8 +10,8 @@ package import KVBase
   case quorum = 2
   /// Reads from any replica that has caught up with the client's session token. In a cp keyspace,
   /// the data is at least as new as the log index in `Request.after`. In an ap keyspace, it is at
-  /// least as new as the version in `APRequestOptions.seen`; a token keeps such versions only for
-  /// its most recently used keys.
+  /// least as new as the version in `APRequestOptions.seen`. A token keeps such versions only for
+  /// its most recently used keys, and reads the others at `quorum`.
   case session = 3
   /// Reads from any replica. The data may be of any age, unless `Request.maximumAge` is set.
   case stale = 4

@@ -34,6 +34,13 @@ enum APRefusals {
       retryAfter: .milliseconds(50))
   }
 
+  static func mayBeHeld(_ partition: PartitionID) -> Failure {
+    Failure(
+      .unavailable, .none, notStarted: true,
+      "a write of this session to partition \(partition.rawValue) may still be held by another "
+        + "node; retry", retryAfter: .milliseconds(200))
+  }
+
   static func noPeerForRepair(_ partition: PartitionID, _ state: String) -> Failure {
     Failure(
       .unavailable, .noQuorum, notStarted: true,

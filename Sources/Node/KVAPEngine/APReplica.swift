@@ -92,6 +92,18 @@ struct APReplica: Sendable {
       shared.send(.delivered(write.version, .late), to: write.version.replica.node)
       return true
     }
+    if request.level == .quorum, let seen: Version = request.terms.seen,
+      seen.time > local.appliedStatus.stable
+    {
+      // The session has dropped a version that may be on one replica, or still on its holder.
+      if let delivered: HybridTime = shared.holders.bound, delivered < seen.time {
+        shared.fail(caller, with: APRefusals.mayBeHeld(partition), into: &outputs)
+        return true
+      }
+      var raised: APRequest = request
+      raised.level = .all
+      return self.request(raised, from: caller, using: &shared, given: status, into: &outputs)
+    }
     writes.renew(request.versioning, fence: local.log.fence, now: shared.now.instant)
     if let failure = refusal(of: request, using: &shared, given: status) {
       shared.fail(caller, with: failure, into: &outputs)

@@ -142,7 +142,9 @@ struct Context: Sendable {
     try sessionFile?.update { session in
       for (key, found) in found {
         guard let latest = found.values.last else { continue }
-        session.add(latest.version, keyspace: options.keyspace, key: key)
+        var level: KVWire.Consistency? = options.consistency
+        if level == .session { level = options.session?.level(of: key, in: options.keyspace) }
+        session.add(latest.version, at: level, keyspace: options.keyspace, key: key)
       }
     }
   }

@@ -100,8 +100,8 @@ enum Kvctl {
   static let sessionFlag = Flag(
     "session", value: "FILE",
     "keep a session token in FILE. Reads then default to --consistency session: they return"
-      + " nothing older than the session has already written or read. In ap keyspaces, this holds"
-      + " only for the 256 most recently used keys. The token does not replace --context, which a"
+      + " nothing older than the session has already written or read. In ap keyspaces, it reads"
+      + " all but its last 256 keys at quorum or all. The token does not replace --context, which a"
       + " put still needs to overwrite siblings. Parallel commands can share FILE")
 
   /// Creates a subcommand. Prefixes `name` with `kvctl` in the help text and appends `commonFlags`

@@ -1,5 +1,6 @@
 import KVBackup
 import KVBase
+import KVClientCore
 import KVCommandLine
 import KVCoordination
 import KVDriver
@@ -31,7 +32,7 @@ enum NodePlant {
   static func fault(named name: String) throws(UsageError) -> DeclaredFault {
     let known =
       NodeFaults.declarations + RedisFault.declarations + BackupFault.declarations
-      + CoordinationFault.declarations
+      + CoordinationFault.declarations + SessionFault.declarations
     guard let fault = known.first(where: { $0.name.lowercased() == name.lowercased() }) else {
       let names = known.map(\.name).joined(separator: ", ")
       throw UsageError("\(variable): unknown planted fault '\(name)'; choose one of \(names)")

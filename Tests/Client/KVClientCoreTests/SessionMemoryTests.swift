@@ -66,6 +66,60 @@ import Testing
     #expect(later.version > seen.version)
   }
 
+  private static func receipt(_ time: UInt64, _ level: Consistency, of key: Bytes) -> APReceipt {
+    APReceipt(
+      level: level, node: NodeID(1), partition: FakeCluster().group(of: key).partition ?? .init(0),
+      version: Version(time: HybridTime(time), replica: ReplicaID(rawValue: 1)),
+      clock: HybridTime(time), responders: [NodeID(1)])
+  }
+
+  /// The level and the time that a get and a multi-get of the key send.
+  private static func terms(of key: Bytes, _ memory: SessionMemory) -> Set<String> {
+    let cluster = FakeCluster()
+    cluster.addQuorumKeyspace("carts")
+    return Set(
+      [ClientOperation.get(key: key), .multiGet(keys: [key])].map { read in
+        _ = cluster.run(read, session(memory, "carts"))
+        let request: Request? = cluster.received.last?.request
+        return "\(request?.consistency?.name ?? "") \(request?.apOptions?.seen?.time.rawValue ?? 0)"
+      })
+  }
+
+  @Test(arguments: [(Consistency.quorum, 0), (.all, 0), (.one, 10), (.session, 10)])
+  func aDroppedKeyNamesTheTimeOfAVersionThatAMajorityMayLack(level: Consistency, time: Int) throws {
+    var memory = SessionMemory(capacity: 1)
+    memory.add(Self.receipt(10, level, of: "a"), keyspace: "carts", key: "a")
+    // Reading its own write tells the session nothing new.
+    memory.add(Self.receipt(10, .session, of: "a"), keyspace: "carts", key: "a")
+    #expect(Self.terms(of: "a", memory) == ["session 10"])
+    memory.add(Self.receipt(20, level, of: "b"), keyspace: "carts", key: "b")
+    memory = try SessionMemory(decoding: memory.encoded)
+    #expect(Self.terms(of: "a", memory) == ["quorum \(time)"])
+    #expect(Self.terms(of: "b", memory) == ["session 20"])
+  }
+
+  @Test func anOlderReadDoesNotReplaceADroppedVersion() {
+    var memory = SessionMemory(capacity: 1)
+    memory.add(Self.receipt(10, .quorum, of: "a"), keyspace: "carts", key: "a")
+    memory.add(Self.receipt(20, .quorum, of: "b"), keyspace: "carts", key: "b")
+    memory.add(Self.receipt(5, .one, of: "a"), keyspace: "carts", key: "a")
+    #expect(Self.terms(of: "a", memory) == ["quorum 5"])
+  }
+
+  @Test(arguments: [(255, "session 0"), (256, "quorum 70")])
+  func aFullTokenWithoutMarksMayHaveDroppedAnyKey(keys: Int, expected: String) throws {
+    var writer = ByteWriter()
+    writer.append(UInt8(1))
+    writer.append(UInt64(70))
+    writer.append(UInt32(0))
+    writer.append(list: Array(0..<keys)) { number, writer in
+      writer.append(UInt64(number))
+      Version(time: HybridTime(60), replica: ReplicaID(rawValue: 1)).encode(into: &writer)
+    }
+    writer.append(writer.checksum(from: 0))
+    #expect(Self.terms(of: "a", try SessionMemory(decoding: writer.take())) == [expected])
+  }
+
   @Test func aCPReadNamesTheIndexOfItsGroup() {
     let cluster = FakeCluster()
     var memory = SessionMemory()
@@ -84,7 +138,8 @@ import Testing
     let cluster = FakeCluster()
     cluster.addQuorumKeyspace("carts")
     var memory = SessionMemory()
-    let receipt = try Self.write("a", cluster)
+    var receipt = try Self.write("a", cluster)
+    receipt.level = .quorum
     for i in 0..<ClientLimits.sessionKeys {
       memory.add(receipt, keyspace: "carts", key: Bytes("\(i)"))
     }
@@ -97,6 +152,7 @@ import Testing
       _ = cluster.run(.get(key: key), Self.session(memory, "carts"))
       let seen = cluster.received.last?.request.apOptions?.seen
       #expect((seen == nil) == (key == "1"), "\(key)")
+      #expect(cluster.received.last?.request.consistency == (key == "1" ? .quorum : .session))
     }
     for length in 0..<bytes.count {
       #expect(throws: WireError.self) { try SessionMemory(decoding: bytes[0..<length]) }

@@ -2,6 +2,7 @@ import Foundation
 import JepsenSupport
 import KVBackup
 import KVBase
+import KVClientCore
 import KVCommandLine
 import KVCoordination
 import KVDriver
@@ -48,7 +49,7 @@ import Testing
   @Test func theCatalogueHasEachFaultThatCanBePlanted() {
     let faults =
       NodeFaults.declarations + RedisFault.declarations + BackupFault.declarations
-      + CoordinationFault.declarations
+      + CoordinationFault.declarations + SessionFault.declarations
     let names = faults.map(\.name)
     #expect(names.sorted() == SelfTestCatalogue.all.map(\.name).sorted())
     #expect(Set(SelfTestCatalogue.runs.keys).isSubset(of: names))

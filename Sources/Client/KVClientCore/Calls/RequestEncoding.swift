@@ -81,15 +81,23 @@ extension Call {
       context: options.context, timeToLive: options.timeToLive,
       clock: latest == .zero ? nil : latest)
     result.mayHold = route.mayHold
-    guard options.consistency == .session else { return result }
-    switch work {
-    case .get(let key): result.seen = options.session?.version(of: key, in: options.keyspace)
-    case .gets(let keys, _):
-      precondition(keys.count == 1, "an ap session read must have 1 key, not \(keys.count)")
-      result.seen = options.session?.version(of: keys[0], in: options.keyspace)
-    default: break
+    if let key: Bytes = apSessionKey, case .group(let number) = route {
+      let partition: PartitionID? = GroupID(UInt32(number)).partition
+      result.seen = options.session?.seen(key, in: options.keyspace, partition)
     }
     return result
+  }
+
+  /// The key of a session read in an ap keyspace.
+  private var apSessionKey: Bytes? {
+    guard mode == .ap, options.consistency == .session else { return nil }
+    switch work {
+    case .get(let key): return key
+    case .gets(let keys, _):
+      precondition(keys.count == 1, "an ap session read must have 1 key, not \(keys.count)")
+      return keys[0]
+    default: return nil
+    }
   }
 
   private func encode(
@@ -99,6 +107,9 @@ extension Call {
     if case .group(let number) = route { group = GroupID(UInt32(number)) }
     request.body = .read(options.includesPending ? .pending(read) : read)
     request.consistency = options.consistency
+    if let key: Bytes = apSessionKey {
+      request.consistency = options.session?.level(of: key, in: options.keyspace) ?? .session
+    }
     if options.afterGroup == nil || options.afterGroup == group { request.after = options.after }
     if mode == .cp, options.consistency == .session, let group,
       let index = options.session?.index(of: group)

@@ -7,7 +7,9 @@ package import KVWire
 ///
 /// For cp keyspaces, it holds the highest log index seen in each group. For ap keyspaces, it holds
 /// the latest hybrid timestamp, and the latest version of each of the `ClientLimits.sessionKeys`
-/// most recently used keys. A read of any other ap key may return older data.
+/// most recently used keys. Once it has dropped one, it reads all other keys at `quorum`. That misses
+/// a version which only a minority has, so it also keeps the latest time of such a version in each
+/// partition. See docs/internals/ap-replication.md#session-tokens.
 package struct SessionMemory: Hashable, Sendable {
   private struct Group: Hashable, Sendable {
     var group: GroupID
@@ -20,6 +22,20 @@ package struct SessionMemory: Hashable, Sendable {
     var version: Version
   }
 
+  /// A hybrid timestamp in `groups`, under an ID that no group has. A port of release 0.6.0
+  /// therefore accepts the token during an upgrade, and keeps its marks.
+  private enum Mark {
+    /// The latest version that was dropped. Every token with a key has this mark.
+    case dropped
+    /// The latest version that a majority may lack, in one partition or in an unknown one.
+    case minority(PartitionID?)
+
+    var id: GroupID {
+      guard case .minority(let partition) = self else { return GroupID(UInt32.max) }
+      return GroupID(1 << 31 | UInt32(partition?.rawValue ?? .max))
+    }
+  }
+
   /// The latest hybrid timestamp that the session has seen. It is sent with each write to an ap
   /// keyspace, so that the write gets a later version.
   private(set) var clock: HybridTime = .zero
@@ -28,7 +44,12 @@ package struct SessionMemory: Hashable, Sendable {
   /// Ordered from least to most recently used.
   private var keys: [Key] = []
 
+  private var capacity: Int = ClientLimits.sessionKeys
+
   package init() {}
+
+  /// The simulator lowers the number of keys.
+  package init(capacity: Int) { self.capacity = capacity }
 
   // MARK: Recording responses
 
@@ -53,25 +74,55 @@ package struct SessionMemory: Hashable, Sendable {
     // Replica ID 0 means that the key was absent. The receipt then holds the time up to which the
     // replicas agree, not the version of a write, so nothing is recorded for the key.
     guard receipt.version.replica.rawValue != 0 else { return }
-    add(receipt.version, keyspace: keyspace, key: key)
+    add(receipt.version, at: receipt.level, in: receipt.partition, keyspace: keyspace, key: key)
   }
 
-  /// Records a version of `key` in an ap keyspace.
-  package mutating func add(_ version: Version, keyspace: String, key: Bytes) {
+  /// Records a version of `key` in an ap keyspace, which was written or read at `level`.
+  package mutating func add(
+    _ version: Version, at level: Consistency?, in partition: PartitionID? = nil, keyspace: String,
+    key: Bytes
+  ) {
     clock = max(clock, version.time)
-    var seen = Key(digest: Self.digest(keyspace, key), version: version)
-    if let at = keys.lastIndex(where: { $0.digest == seen.digest }) {
-      seen.version = max(seen.version, keys.remove(at: at).version)
+    let digest: UInt64 = Self.digest(keyspace, key)
+    let earlier: Version? = keys.lastIndex { $0.digest == digest }.map {
+      keys.remove(at: $0).version
     }
-    keys.append(seen)
-    if keys.count > ClientLimits.sessionKeys { keys.removeFirst() }
+    if level != .quorum, level != .all, version != earlier {
+      raise(.minority(partition), to: version.time)
+    }
+    // The token may have dropped a later version of this key.
+    guard earlier != nil || version.time > time(of: .dropped) else { return }
+    keys.append(Key(digest: digest, version: max(version, earlier ?? version)))
+    raise(.dropped, to: keys.count > capacity ? keys.removeFirst().version.time : .zero)
   }
+
+  private mutating func raise(_ mark: Mark, to time: HybridTime) {
+    add(index: LogIndex(time.rawValue), of: mark.id)
+  }
+
+  private func time(of mark: Mark) -> HybridTime { HybridTime(index(of: mark.id)?.rawValue ?? 0) }
 
   // MARK: Lookups for session reads
 
   func index(of group: GroupID) -> LogIndex? { groups.first { $0.group == group }?.index }
 
-  func version(of key: Bytes, in keyspace: String) -> Version? {
+  /// The level of a session read of an ap key.
+  package func level(of key: Bytes, in keyspace: String) -> Consistency {
+    guard time(of: .dropped) > .zero, !SessionFault.droppedKeyForgotten.isPlanted else {
+      return .session
+    }
+    return version(of: key, in: keyspace) == nil ? .quorum : .session
+  }
+
+  /// The `APRequestOptions.seen` of a session read.
+  func seen(_ key: Bytes, in keyspace: String, _ partition: PartitionID?) -> Version? {
+    guard level(of: key, in: keyspace) == .quorum else { return version(of: key, in: keyspace) }
+    let minority: HybridTime = max(time(of: .minority(nil)), time(of: .minority(partition)))
+    guard minority > .zero, !SessionFault.minorityWriteForgotten.isPlanted else { return nil }
+    return Version(time: min(minority, time(of: .dropped)), replica: ReplicaID(rawValue: 0))
+  }
+
+  private func version(of key: Bytes, in keyspace: String) -> Version? {
     guard !keys.isEmpty else { return nil }
     let digest = Self.digest(keyspace, key)
     return keys.last { $0.digest == digest }?.version
@@ -112,7 +163,7 @@ package struct SessionMemory: Hashable, Sendable {
     guard format == 1 else { throw .unknownValue(what: "session format", value: UInt64(format)) }
     clock = HybridTime(try reader.read(UInt64.self))
     let groupCount = try reader.readCount(
-      limit: Limits.partitions + 1, minimumSize: 12, what: "groups")
+      limit: 2 * Limits.partitions + 3, minimumSize: 12, what: "groups")
     for _ in 0..<groupCount {
       let group = GroupID(try reader.read(UInt32.self))
       groups.append(Group(group: group, index: LogIndex(try reader.read(UInt64.self))))
@@ -127,5 +178,9 @@ package struct SessionMemory: Hashable, Sendable {
     let found = try reader.read(UInt64.self)
     guard expected == found else { throw .checksum(expected: expected, found: found) }
     try reader.finish()
+    guard !keys.isEmpty, index(of: Mark.dropped.id) == nil else { return }
+    // Release 0.6.0 has recorded neither the levels nor the keys that it dropped.
+    raise(.minority(nil), to: clock)
+    raise(.dropped, to: keys.count == capacity ? clock : .zero)
   }
 }

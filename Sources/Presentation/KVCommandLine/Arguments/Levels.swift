@@ -98,11 +98,10 @@ package enum Levels {
         use: "choose this level to verify data, or for writes if reads use level one")
     case .session:
       Text(
-        reads:
-          "are no older than what the session wrote or read "
-          + "(its last \(ClientLimits.sessionKeys) keys)",
+        reads: "are no older than what the session wrote or read",
         writes: "not supported; write at level one, quorum or all, and pass --session",
-        needs: "one reachable replica that has caught up with the session",
+        needs: "one reachable replica that has caught up with the session; beyond its last "
+          + "\(ClientLimits.sessionKeys) keys, a majority or all replicas",
         costs: "no extra round trip, unless the coordinating replica lags behind",
         use: "choose this level if a client must read its own earlier writes")
     case .linearizable, .stale: nil

@@ -130,12 +130,14 @@ import Testing
     #expect(try test.values("k").isEmpty)
   }
 
-  @Test func aSessionReadFailsUntilTheDelivery() throws {
+  /// A session reads a key at `quorum` once its token has dropped it.
+  @Test(arguments: [Consistency.session, .quorum])
+  func aSessionReadFailsUntilTheDelivery(level: Consistency) throws {
     let test = try SloppyCluster()
     try test.store("k", "old")
     try test.isolate(test.holder)
     let get = Request(
-      .read(.get(keyspace: test.keyspace, key: "k")), consistency: .session,
+      .read(.get(keyspace: test.keyspace, key: "k")), consistency: level,
       apOptions: APRequestOptions(seen: try test.store("k", "new").version))
     #expect(try test.cluster.roundTrip(test.replica, get, timeout: 5000)?.refusal != nil)
     try test.heal()

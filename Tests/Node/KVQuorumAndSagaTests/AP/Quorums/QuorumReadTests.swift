@@ -90,6 +90,24 @@ import Testing
     #expect(try TestCluster.values(read) == ["milk"])
   }
 
+  /// Only the node that is down has the second write.
+  @Test func aQuorumReadOfADroppedKeyNeedsAllReplicasUntilTheyAgree() throws {
+    let (cluster, carts) = try TestCluster.withAPKeyspace()
+    _ = try TestCluster.receipt(try cluster.apPut(carts, "old", at: 0, .all))
+    cluster.loses = { from, _, _ in from == 0 }
+    let written = try TestCluster.receipt(try cluster.apPut(carts, "new", at: 0, .one))
+    try cluster.setDown(0)
+    cluster.loses = { _, _, _ in false }
+    let terms = APRequestOptions(seen: written.version)
+    #expect(try Self.values(cluster, carts, at: 1, .quorum) == ["old"])
+    #expect(try cluster.apGet(carts, at: 1, .quorum, terms: terms)?.refusal != nil)
+    try cluster.restart(0)
+    try cluster.run(milliseconds: 8_000)
+    try cluster.setDown(0)
+    let read = try cluster.apGet(carts, at: 1, .quorum, terms: terms)
+    #expect(try TestCluster.values(read) == ["new"])
+  }
+
   // MARK: Siblings
 
   /// One replica assigns both versions, but must not supersede a value that the client has not
