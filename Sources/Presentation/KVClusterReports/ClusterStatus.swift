@@ -18,13 +18,20 @@ package struct ClusterStatus: Sendable {
     package var isDenied = false
     /// The node's alarms about its disk, its network, its wall clock, its `--peers` and catch-ups.
     package var alarms: [Alarm] = []
-    /// Whether the node is shutting down, or has a full or stalled disk.
+    /// The result of `isUnfit(given:)`.
     package var isUnfit = false
 
     package init(node: MemberRecord, report: NodeReport?, problem: String = "") {
       self.node = node
       self.report = report
       self.problem = problem
+    }
+
+    /// Whether a quorum cannot rely on the node, although it has sent its report.
+    package func isUnfit(given health: HealthReport?) -> Bool {
+      guard let report else { return false }
+      guard let health else { return true }
+      return !report.waitsFor.isEmpty || health.isShuttingDown || health.diskProblem != nil
     }
   }
 
@@ -371,5 +378,12 @@ extension WaitingTransaction {
       "partition": .unsigned(UInt64(partition.rawValue)), "waits_for": .text("\(step)"),
       "awaited_partition": .unsigned(UInt64(awaited.rawValue)),
     ])
+  }
+}
+
+extension HealthReport {
+  /// The alarm that keeps the node from storing writes, if any.
+  package var diskProblem: Alarm.Kind? {
+    alarms.map(\.kind).first { $0 == .diskFull || $0 == .diskStalled }
   }
 }

@@ -74,6 +74,18 @@ import Testing
     #expect(tolerance(cut) == expected(1, zones: "ac"))
   }
 
+  @Test func aNodeThatIsNotReadyIsUnfit() {
+    var row: ClusterStatus.Row = status(map()).rows[0]
+    var health = HealthReport(
+      node: row.node.node, groupsWithLeader: 3, groups: 3, isShuttingDown: false)
+    #expect(!row.isUnfit(given: health) && row.isUnfit(given: nil))
+    row.report?.waitsFor = "the cluster version must be raised"
+    #expect(row.isUnfit(given: health))
+    row.report?.waitsFor = ""
+    health.isShuttingDown = true
+    #expect(row.isUnfit(given: health))
+  }
+
   @Test func laggingAndUnfitReplicasDoNotCount() {
     var ahead = status(map())
     let earlier = ahead.commits

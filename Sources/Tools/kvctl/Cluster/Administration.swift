@@ -171,10 +171,3 @@ struct Administration {
     return .ok
   }
 }
-
-extension HealthReport {
-  /// The alarm that keeps the node from storing writes, if any.
-  var diskProblem: Alarm.Kind? {
-    alarms.map(\.kind).first { $0 == .diskFull || $0 == .diskStalled }
-  }
-}

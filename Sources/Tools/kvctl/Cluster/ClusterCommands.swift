@@ -62,9 +62,9 @@ enum ClusterCommands {
     try await status.refreshIfLagging(client, options)
     let health = try await Administration(context).health(of: status.rows)
     for at in rows.indices {
-      guard let report = health[rows[at].node.node] else { continue }
-      status.rows[at].alarms = report.alarms.filter { statusAlarms.contains($0.kind) }
-      status.rows[at].isUnfit = report.isUnfit
+      let report: HealthReport? = health[rows[at].node.node]
+      status.rows[at].alarms = report?.alarms.filter { statusAlarms.contains($0.kind) } ?? []
+      status.rows[at].isUnfit = status.rows[at].isUnfit(given: report)
     }
     return Administration(context).show(status)
   }

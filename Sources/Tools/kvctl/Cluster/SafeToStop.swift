@@ -54,14 +54,8 @@ struct SafeToStop {
     }
     let others = status.rows.filter { $0.node.node != node }
     let health = try await Administration(context).health(of: others)
-    let unfit = others.compactMap(\.report)
-      .filter { !$0.waitsFor.isEmpty || health[$0.node]?.isUnfit ?? true }.map(\.node)
+    let unfit = others.filter { $0.isUnfit(given: health[$0.node.node]) }.map(\.node.node)
     defer { previous = status }
     return StopSafety(node, status, earlier: previous ?? status, unfit: unfit)
   }
-}
-
-extension HealthReport {
-  /// Whether a quorum cannot rely on the node, although it responds.
-  var isUnfit: Bool { isShuttingDown || diskProblem != nil }
 }
