@@ -153,8 +153,9 @@ extension Client {
   /// if the partition has more than 1,024 of the keys or the response would exceed 3 MiB. At level
   /// `session` in an ap keyspace, it sends one request per key.
   ///
-  /// In a cp keyspace, each request reads from one snapshot. There is no snapshot across requests
-  /// or partitions. `atomicGet` reads one.
+  /// In a cp keyspace, at `linearizable` and `quorum`, the result shows each transaction completely
+  /// or not at all. It is not a snapshot, so it can have only the later of two concurrent puts.
+  /// `atomicGet` reads a snapshot.
   ///
   /// - Parameters:
   ///   - keys: Up to 16,384 keys.

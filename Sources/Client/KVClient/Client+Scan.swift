@@ -34,8 +34,10 @@ public struct ScanRange: Hashable, Sendable {
 
 /// An asynchronous sequence of the records in a key range, in key order.
 ///
-/// Pages are fetched on demand, so a scan is not a snapshot. A record that changes during the scan
-/// may be returned with its old or its new value. No key is returned twice.
+/// Pages are fetched on demand. In a cp keyspace, at `linearizable` and `quorum`, the whole scan
+/// shows each transaction completely or not at all, however slowly it is consumed. It is not a
+/// snapshot: a record that changes during the scan may be returned with its old or its new value.
+/// No key is returned twice.
 ///
 /// An iterator reads ahead. Between pages it holds at most one response per partition, which is
 /// 1 MiB or a single key. A write made during the iteration may therefore not be returned, even if
@@ -57,6 +59,17 @@ public struct Scan: AsyncSequence, Sendable {
     Scan(client: client, query: query, options: options, allowsSiblings: true)
   }
 
+  /// Continues a scan that has failed with `scanExpired`. A transaction can be split between the
+  /// records before the error and those after it.
+  ///
+  /// - Parameter token: The error's `scanToken`.
+  /// - Returns: The remaining records of this scan.
+  public func resumed(at token: [UInt8]) -> Scan {
+    var rest: ScanQuery = query
+    rest.token = Bytes(token)
+    return Scan(client: client, query: rest, options: options, allowsSiblings: allowsSiblings)
+  }
+
   /// Creates an iterator. No request is sent until `next()` is called.
   ///
   /// - Returns: An iterator positioned before the first record.
@@ -67,12 +80,11 @@ public struct Scan: AsyncSequence, Sendable {
     let scan: Scan
     private var page: [Entry] = []
     private var position = 0
-    private var query: ScanQuery
-    private var isLast = false
+    private var pages: ScanPages
 
     init(scan: Scan) {
       self.scan = scan
-      query = scan.query
+      pages = ScanPages(scan.query, scan.client, scan.options)
     }
 
     /// Advances to the next record, fetching a page if necessary.
@@ -81,15 +93,20 @@ public struct Scan: AsyncSequence, Sendable {
     /// - Throws: `KVError`: `invalidArgument` if the page size, a bound or the consistency level is
     ///   invalid, or a common error (see `Client`). After such an error the iterator keeps its
     ///   position, so calling this method again retries the page. After `conditionFailed` for a key
-    ///   with siblings (see `Scan.withSiblings`), it continues with the next key.
+    ///   with siblings (see `Scan.withSiblings`), it continues with the next key. After
+    ///   `scanExpired`, start again or use `Scan.resumed(at:)`.
     public mutating func next() async throws(KVError) -> Entry? {
       while position == page.count {
-        if isLast { return nil }
-        try await fetch()
+        switch try await pages.next() {
+        case .page(let fetched)?: page = fetched.records.map { Entry($0) }
+        case .keyPage(let fetched)?: page = fetched.records.compactMap { Entry($0) }
+        default: return nil
+        }
+        position = 0
       }
       position += 1
       let entry = page[position - 1]
-      guard entry.siblings.count == 1 || scan.allowsSiblings || query.keysOnly else {
+      guard entry.siblings.count == 1 || scan.allowsSiblings || scan.query.keysOnly else {
         throw KVError(siblings: entry.siblings.count, of: entry.key, remedy: "Scan.withSiblings")
       }
       return entry
@@ -104,18 +121,6 @@ public struct Scan: AsyncSequence, Sendable {
       isolation actor: isolated (any Actor)?
     ) async throws(KVError) -> Entry? {
       try await next()
-    }
-
-    private mutating func fetch() async throws(KVError) {
-      let outcome = await scan.client.perform(.scan(query), scan.options)
-      switch outcome {
-      case .page(let fetched): page = fetched.records.map { Entry($0) }
-      case .keyPage(let fetched): page = fetched.records.compactMap { Entry($0) }
-      default: throw KVError(outcome)
-      }
-      position = 0
-      query.advance(past: outcome)
-      isLast = query.token == nil
     }
   }
 }

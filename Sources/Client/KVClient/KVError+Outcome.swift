@@ -42,6 +42,12 @@ extension KVError {
       isInThenBranch: succeeded, index: Int(position), key: key.array)
   }
 
+  /// Also has the token that continues `query` with a new cut, if its cut was lost.
+  package init(_ outcome: KVClientCore.Outcome, of query: ScanQuery) {
+    self.init(outcome)
+    if kind == .scanExpired { scanToken = query.token.map { PageToken.withoutCut($0).array } }
+  }
+
   package init(_ result: CommandResult) {
     switch result.conclusion {
     case .conditionFailed(let current):

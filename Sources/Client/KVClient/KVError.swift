@@ -34,6 +34,9 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
     /// keyspace was requested during a membership change. Also, `readModifyWrite` had only
     /// conflicts.
     case aborted
+    /// A scan has lost the state from which it reads, so its remaining records could show a part of
+    /// a transaction. Start it again, or continue it with `scanToken`.
+    case scanExpired
     /// The cluster cannot serve the call now, for example because no node or quorum is reachable.
     case unavailable
     /// A limit was reached. If the cause is overload, wait and then retry.
@@ -81,6 +84,8 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
   public package(set) var isAtFixedLimit = false
   /// If a revision of a history keyspace was compacted, the oldest one that can still be read.
   public var revisionFloor: Int64?
+  /// For `scanExpired`, the position after the scan's last record, for `Scan.resumed(at:)`.
+  public var scanToken: [UInt8]?
   /// If a write of a transaction has failed, that operation.
   public package(set) var failedOperation: FailedOperation?
   /// Whether the cause of an `aborted` error does not pass by itself.
@@ -123,7 +128,7 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
       case .failedPrecondition:
         failure.reason == .tooOld || failure.reason == .clock ? .unavailable : .conditionFailed
       case .outOfRange: .outOfRange
-      case .unavailable, .aborted: .unavailable
+      case .unavailable, .aborted: failure.reason == .scanExpired ? .scanExpired : .unavailable
       case .resourceExhausted: .resourceExhausted
       case .deadlineExceeded: .deadlineExceeded
       case .cancelled: .cancelled

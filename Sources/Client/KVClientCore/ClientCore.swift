@@ -467,7 +467,8 @@ package struct ClientCore: Sendable {
     case .halve: splitter.halve(slot, cluster.routes, &calls)
     case .switchKeyspace: perform(switchKeyspace(slot, now, &outputs), slot, now, &outputs)
     case .mergePages(let pages, let peer):
-      let done = splitter.merge(pages, of: slot, from: peer, cluster.peers, cluster.routes, &calls)
+      let done = splitter.merge(
+        pages, of: slot, from: peer, cluster.peers, cluster.routes, &calls, now: now.instant)
       if let done { finish(done.slot, done.outcome, now, &outputs) }
     case .installMap(let view, let peer): install(view, from: peer, for: slot, now, &outputs)
     case .renewSession(let time):

@@ -10,8 +10,6 @@ enum APILimits {
   /// The number of values and field names in a body, which bounds the memory of its tree.
   static var jsonElements: Int { 8192 }
   static var batchKeys: Int { 1024 }
-  /// The keys that a batch read requests at once. Each value can have 1 MiB.
-  static var batchStepKeys: Int { 32 }
   /// A batch read requests no more keys once it has this many bytes of values.
   static var batchBytes: Int { 4 << 20 }
   /// The value of a campaign. All waiters together hold less than `HTTPLimits.bufferedBytes`.

@@ -16,6 +16,7 @@ struct Problem: Error {
     case alreadyExists = "already_exists"
     case aborted
     case outOfRange = "out_of_range"
+    case scanExpired = "scan_expired"
     case conditionFailed = "condition_failed"
     case tooLarge = "too_large"
     case invalidArgument = "invalid_argument"
@@ -32,6 +33,7 @@ struct Problem: Error {
       case .permissionDenied: 403
       case .keyNotFound, .notFound: 404
       case .alreadyExists, .aborted, .outOfRange: 409
+      case .scanExpired: 410
       case .conditionFailed: 412
       case .tooLarge: 413
       case .invalidArgument: 422
@@ -51,6 +53,7 @@ struct Problem: Error {
         case .conditionFailed: .conditionFailed
         case .outOfRange: .outOfRange
         case .aborted: .aborted
+        case .scanExpired: .scanExpired
         case .unavailable, .cancelled: .unavailable
         case .resourceExhausted: .resourceExhausted
         case .deadlineExceeded: .deadlineExceeded
@@ -65,7 +68,7 @@ struct Problem: Error {
 
   private static let titles: [UInt32: String] = [
     400: "Bad Request", 401: "Unauthorized", 403: "Forbidden", 404: "Not Found",
-    405: "Method Not Allowed", 409: "Conflict", 412: "Precondition Failed",
+    405: "Method Not Allowed", 409: "Conflict", 410: "Gone", 412: "Precondition Failed",
     413: "Content Too Large", 415: "Unsupported Media Type", 422: "Unprocessable Content",
     429: "Too Many Requests", 431: "Request Header Fields Too Large", 500: "Internal Server Error",
     501: "Not Implemented",
@@ -83,6 +86,7 @@ struct Problem: Error {
   private var levels: [String] = []
   private var remedy: Remedy?
   private var floor: Int64?
+  private var scanToken: Bytes?
   private var failedOperation: KVError.FailedOperation?
   var currentVersion: UInt64?
   /// The saga that the request tried to start.
@@ -113,6 +117,7 @@ struct Problem: Error {
     currentVersion = error.currentVersion
     remedy = error.remedy
     floor = error.revisionFloor
+    scanToken = error.scanToken.map { Bytes($0) }
     failedOperation = error.failedOperation
     if outcome == .unknown {
       // Clients and proxies assume that a request with status 4xx or 503 had no effect.
@@ -158,6 +163,7 @@ struct Problem: Error {
     if let currentVersion { members.append(.init("current_version", .unsigned(currentVersion))) }
     if let failedOperation { members.append(failedOperation.member(Call.form)) }
     if let floor { members.append(.init("floor", .integer(floor))) }
+    if let scanToken { members.append(.init("next", .text(scanToken.hexadecimal))) }
     if let saga { members.append(.init("saga_id", .text(saga.id))) }
     if let existed = saga?.existed { members.append(.init("saga_existed", .bool(existed))) }
     return .object(members)

@@ -146,8 +146,15 @@ struct Database: Sendable {
   }
 
   /// The caller passes an outcome that it does not expect to `StoreError(withoutEffect:)`.
-  func read(_ operation: ClientOperation) async throws(StoreError) -> Outcome {
-    await requests.cluster.perform(operation, try patientOptions(), as: requests.caller.user)
+  ///
+  /// - Parameter usesCut: Whether the pages of a scan must show whole transactions. In a pinned
+  ///   keyspace, they then show one snapshot.
+  func read(_ operation: ClientOperation, usesCut: Bool = false) async throws(StoreError) -> Outcome
+  {
+    var options: CallOptions = try patientOptions()
+    options.usesCut = usesCut
+    options.savesViews = usesCut && layout.keyspace.pinnedPartition != nil
+    return await requests.cluster.perform(operation, options, as: requests.caller.user)
   }
 
   /// Sends a write once. Only the client repeats it, under the same sequence number.

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVFrontEnd
@@ -6,7 +7,7 @@ internal import KVRESP
 internal import KVRedisCommands
 internal import KVWire
 
-/// Reads the keys of a database in pages. Each page is a separate read.
+/// Reads the keys of a database in pages. Only `keys` and `count` read their pages from one cut.
 struct KeyScanner {
   /// The number of keys from which RANDOMKEY chooses.
   private static var sampleKeys: Int { 128 }
@@ -15,7 +16,12 @@ struct KeyScanner {
 
   /// Returns the keys of the page, and advances `query`. Its token is `nil` after the last page.
   func page(_ query: inout ScanQuery) async throws(StoreError) -> [Bytes] {
-    let outcome = try await database.read(.scan(query))
+    try Self.keys(in: try await database.read(.scan(query)), advancing: &query)
+  }
+
+  private static func keys(in outcome: Outcome, advancing query: inout ScanQuery)
+    throws(StoreError) -> [Bytes]
+  {
     query.advance(past: outcome)
     switch outcome {
     case .page(let page): return page.records.map(\.key)
@@ -63,29 +69,50 @@ struct KeyScanner {
   }
 
   func keys(matching pattern: GlobPattern) async throws(StoreError) -> [Bytes] {
-    var query = Self.query(pattern)
-    var found = [Bytes]()
-    var bytes = 0
-    repeat {
-      for key in try await filter(page(&query), by: pattern) {
+    let empty: (keys: [Bytes], bytes: Int) = ([], 0)
+    return try await reduce(pattern, into: empty) { (found, keys) throws(StoreError) in
+      for key in keys {
         // A slice would keep its whole page in memory. Each element also has a fixed cost.
-        found.append(key.detached())
-        bytes += key.count + 16
+        found.keys.append(key.detached())
+        found.bytes += key.count + 16
       }
-      guard bytes <= StoreLimits.replyBytes else {
+      guard found.bytes <= StoreLimits.replyBytes else {
         throw StoreError(
           .refused, .generic,
           "reply too large (limit \(StoreLimits.replyBytes >> 20) MiB); use SCAN")
       }
-    } while query.token != nil
-    return found
+    }.keys
   }
 
   func count() async throws(StoreError) -> Int {
-    var query = Self.query(nil)
-    var count = 0
-    repeat { count += try await page(&query).count } while query.token != nil
-    return count
+    try await reduce(nil, into: 0) { $0 += $1.count }
+  }
+
+  /// Passes all matching keys of one cut to `add`. Starts again from `initial` if the cut is lost.
+  private func reduce<Value>(
+    _ pattern: GlobPattern?, into initial: Value,
+    _ add: (inout Value, [Bytes]) throws(StoreError) -> Void
+  ) async throws(StoreError) -> Value {
+    try await ReadRestarts.run(if: { $0.cause == .scanExpired }) { () throws(StoreError) in
+      var value: Value = initial
+      var query: ScanQuery = Self.query(pattern)
+      do throws(StoreError) {
+        repeat {
+          let outcome: Outcome = try await database.read(.scan(query), usesCut: true)
+          try add(&value, try await filter(Self.keys(in: outcome, advancing: &query), by: pattern))
+        } while query.token != nil
+      } catch {
+        if let cut: ReadCut = query.cut, cut.needsRelease { release(cut) }
+        throw error
+      }
+      return value
+    }
+  }
+
+  /// Does not wait, because the command may have no time left. The cut expires if this fails.
+  private func release(_ cut: ReadCut) {
+    let database: Database = database.renewed
+    Task { try await database.read(.releaseCut(cut), usesCut: true) }
   }
 
   /// The choice is uniform only in a small database. In a larger one, it is made among the keys

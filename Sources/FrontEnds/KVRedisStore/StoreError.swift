@@ -16,6 +16,8 @@ struct StoreError: Error {
     /// The keyspace for which the request was planned has been dropped or replaced.
     case dropped
     case tooLarge
+    /// A read with several pages has lost its cut.
+    case scanExpired
     /// The request was refused because of one of its keys.
     case refused
     case unavailable
@@ -72,6 +74,7 @@ struct StoreError: Error {
       case .invalidArgument: (.keyspace, .generic)
       case .notFound: (.keyspace, .tryAgain)
       case .aborted: (.refused, .tryAgain)
+      case .scanExpired: (.scanExpired, .tryAgain)
       case .unavailable, .resourceExhausted, .deadlineExceeded, .cancelled:
         (.unavailable, .tryAgain)
       case .alreadyExists, .conditionFailed, .outOfRange, .unimplemented, .internal:

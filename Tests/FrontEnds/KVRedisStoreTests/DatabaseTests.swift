@@ -1,4 +1,5 @@
 import KVBase
+import KVClientCore
 import KVCommand
 import KVRESP
 import TestSupport
@@ -15,6 +16,26 @@ import Testing
       }
     }
     return fixture
+  }
+
+  @Test(arguments: ["KEYS k?", "DBSIZE"], [3, 4])
+  func aReadOfAllKeysRestartsThreeTimes(command: String, lostCuts: Int) async throws {
+    let fixture = try fixture(keys: 1100)
+    let expected: String = await fixture.onDatabase(command).summary
+    #expect(expected == (command == "DBSIZE" ? ":1100" : "[k0 k1 k2 k3 k4 k5 k6 k7 k8 k9]"))
+    fixture.change { $0.lostCuts = lostCuts }
+    #expect(await fixture.onDatabase(command).summary == (lostCuts == 3 ? expected : "-TRYAGAIN"))
+    #expect(fixture.cluster.state.withLock { $0.lostCuts } == 0)
+  }
+
+  @Test(arguments: ["KEYS *", "SCAN 0", "RANDOMKEY", "FLUSHDB"])
+  func onlyKeysSavesViews(command: String) async throws {
+    let fixture = try fixture(keys: TransactionLimits.visitedRecords + 1)
+    _ = await fixture.onDatabase(command)
+    let scans: [CallOptions] = fixture.cluster.state.withLock { $0.scans }
+    let isWhole: Bool = command == "KEYS *"
+    #expect(
+      !scans.isEmpty && scans.allSatisfy { $0.usesCut == isWhole && $0.savesViews == isWhole })
   }
 
   @Test func scanReturnsEachMatchOnce() async throws {

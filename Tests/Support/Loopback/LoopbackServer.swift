@@ -43,6 +43,8 @@ final class LoopbackServer: ListenerHandler, @unchecked Sendable {
     var failure: @Sendable (Request) -> Failure? = { _ in nil }
     /// Returns the result of a transaction. By default, only those that read have results.
     var transaction: (@Sendable (Transaction) -> CommandResult)?
+    /// Without it, the server ignores the cuts of requests.
+    var cuts: LoopbackCuts?
   }
 
   let loop: EventLoop
@@ -163,7 +165,11 @@ final class ServedConnection: ConnectionHandler {
       if mood != .silent { shared.mood = .normal }
       return mood
     }
-    let reply = server.reply(to: try Request(decoding: frame.payload))
+    let request = try Request(decoding: frame.payload)
+    var reply: Reply = server.reply(to: request)
+    if let cut: CutRequest = request.cut?.value {
+      reply = server.shared.withLock { $0.cuts?.reply(to: cut, plain: reply) } ?? reply
+    }
     switch mood {
     case .silent: return
     case .hangUpOnce: connection.close()

@@ -192,6 +192,7 @@ struct TargetCluster: Sendable {
     var query = ScanQuery(keysOnly: true, limit: 1)
     options.keyspace = keyspace.name
     options.consistency = keyspace.mode == .ap ? .all : nil
+    options.usesCut = false
     repeat {
       let outcome = try await perform(.scan(query), options)
       switch outcome {

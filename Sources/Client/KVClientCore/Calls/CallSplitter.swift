@@ -134,7 +134,7 @@ struct CallSplitter: Sendable {
   /// response omits are requested again, one by one. Returns the call to finish, if any.
   mutating func merge(
     _ pages: [ReceivedPage], of slot: Int32, from peer: Int, _ peers: PeerTable,
-    _ routes: RouteTable, _ calls: inout CallTable
+    _ routes: RouteTable, _ calls: inout CallTable, now: Instant
   ) -> (slot: Int32, outcome: Outcome)? {
     let part = calls.ref(slot)
     let work = calls[slot].work
@@ -145,7 +145,8 @@ struct CallSplitter: Sendable {
     let composite = calls[parent.slot].composite
     composites.remove(part, from: composite)
     var missing = if case .gets = work { pages.map(\.partition) } else { work.pagePartitions }
-    for page in pages {
+    for var page in pages {
+      page.convertDeadlines(at: now)
       guard let at = missing.firstIndex(of: page.partition) else {
         return (parent.slot, .rejected(page.failure(of: peers.name(of: peer))))
       }

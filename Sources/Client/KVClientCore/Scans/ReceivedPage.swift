@@ -11,9 +11,25 @@ struct ReceivedPage: Sendable {
   }
 
   let partition: Int
-  let contents: Contents
+  private(set) var contents: Contents
   let more: Bool
   var cut: CutStatus?
+
+  /// Converts the deadlines from the partition's elapsed time to the client's clock, so that they
+  /// stay correct while the records wait in a scan's read-ahead.
+  mutating func convertDeadlines(at now: Instant) {
+    guard let elapsed: UInt64 = cut?.elapsedMilliseconds,
+      case .records(var records, let receipt) = contents
+    else { return }
+    for at in records.indices {
+      let deadline: ExpiryDeadline = records[at].record.deadline
+      guard deadline != 0, !deadline.isAbsolute else { continue }
+      records[at].record.deadline = ExpiryDeadline(
+        milliseconds: max(1, deadline.remainingMilliseconds(at: elapsed)),
+        after: (now - .zero).milliseconds)
+    }
+    contents = .records(records, receipt)
+  }
 
   func failure(of peer: String) -> Failure {
     Failure(
@@ -23,19 +39,10 @@ struct ReceivedPage: Sendable {
 }
 
 extension ReceivedPage {
-  /// Makes the deadlines of different partitions refer to the same elapsed time, which is 0.
   init(_ page: GroupPage) {
-    var records = page.records
-    if let elapsed = page.cut?.elapsedMilliseconds {
-      for at in records.indices {
-        let deadline = records[at].record.deadline
-        guard deadline != 0, !deadline.isAbsolute else { continue }
-        let remaining = deadline.remainingMilliseconds(at: elapsed)
-        records[at].record.deadline = ExpiryDeadline(max(1, remaining))
-      }
-    }
     self.init(
-      partition: Int(page.receipt.group.rawValue) - 1, contents: .records(records, page.receipt),
+      partition: Int(page.receipt.group.rawValue) - 1,
+      contents: .records(page.records, page.receipt),
       more: page.more, cut: page.cut)
   }
 }

@@ -43,7 +43,7 @@ enum ListRoutes {
     case .keyPage(let page):
       records = page.records.filter { !$0.found.values.isEmpty }
         .map { json($0.key, $0.found, keysOnly: query.keysOnly) }
-    default: throw KVError(outcome)
+    default: throw KVError(outcome, of: query)
     }
     query.advance(past: outcome)
     let next = query.token.map { JSON.text($0.hexadecimal) } ?? .null
@@ -74,33 +74,43 @@ enum ListRoutes {
   ) { call in
     let keys = try keys(call.body)
     let options = try call.callOptions()
-    var records: [JSON] = []
+    let records: [JSON]
     if try call.arguments.flag(atomic) {
       let found = try await call.client.readAtomically(keys, options).records
       records = zip(keys, found).map { json($0, $1) }
+    } else {
+      records = try await ReadRestarts.run { try await read(keys, call.client, options) }
     }
-    var bytes = 0
-    while records.count < keys.count, bytes < APILimits.batchBytes {
-      let step = Array(keys[records.count...].prefix(APILimits.batchStepKeys))
+    let more = JSON.bool(records.count < keys.count)
+    return try await HTTPResponse(
+      records: .object(["records": .array(records), "more": more]), for: call)
+  }
+
+  /// Returns the records of the first keys, up to `APILimits.batchBytes`.
+  private static func read(_ keys: [Bytes], _ client: Client, _ options: CallOptions)
+    async throws(KVError) -> [JSON]
+  {
+    var steps = MultiGetSteps(keys, client, options)
+    var records: [JSON] = []
+    var bytes: Int = 0
+    while bytes < APILimits.batchBytes, let (step, outcome) = try await steps.next() {
       // Each element is a record's size, and a function that formats it if it fits.
       let found: [(bytes: Int, json: () -> JSON)]
-      switch await call.client.perform(.multiGet(keys: step), options) {
+      switch outcome {
       case .records(let all, _):
         found = zip(step, all).map { key, record in
           (record?.value.count ?? 0, { json(key, record) })
         }
       case .valuesOfKeys(let all, _):
         found = zip(step, all).map { key, values in (values.encodedSize, { json(key, values) }) }
-      case let outcome: throw KVError(outcome)
+      default: throw KVError(outcome)
       }
       for record in found where bytes < APILimits.batchBytes {
         bytes += record.bytes
         records.append(record.json())
       }
     }
-    let more = JSON.bool(records.count < keys.count)
-    return try await HTTPResponse(
-      records: .object(["records": .array(records), "more": more]), for: call)
+    return records
   }
 
   static func keys(_ body: [UInt8]) throws -> [Bytes] {

@@ -30,6 +30,7 @@ struct PrefixRoute: Sendable {
     query.keysOnly = true
     if query.token == firstPage { query.token = nil }
     var options = try call.callOptions()
+    options.usesCut = false
     let keyspace = try await call.client.map(call.options().core()).map.keyspace(
       named: options.keyspace)
     // The keys of one keyspace must not be deleted in another that has taken its name.
@@ -38,7 +39,7 @@ struct PrefixRoute: Sendable {
     let siblings = keyspace?.keepsSiblings ?? true
     let deletion = BulkDeletion(
       call.client, options, keepsSiblings: siblings,
-      keysInFlight: siblings ? APILimits.batchStepKeys : APILimits.deletesInFlight)
+      keysInFlight: siblings ? MultiGetSteps.standardStepKeys : APILimits.deletesInFlight)
     return try await PrefixRoute(client: call.client, options: options, deletion: deletion)
       .run(query, isOnePage: call.arguments.bytes(limit) != nil)
   }

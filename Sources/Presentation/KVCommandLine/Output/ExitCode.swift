@@ -30,7 +30,7 @@ package enum ExitCode: Int32, Sendable, CaseIterable {
       switch error.kind {
       case .invalidArgument: .usage
       case .notFound: .notFound
-      case .alreadyExists, .conditionFailed, .outOfRange, .aborted: .conflict
+      case .alreadyExists, .conditionFailed, .outOfRange, .aborted, .scanExpired: .conflict
       case .unavailable, .resourceExhausted: .unavailable
       case .deadlineExceeded: .unknown
       case .permissionDenied: .notAuthorised

@@ -10,12 +10,14 @@ internal import KVText
 struct ExportPages {
   /// The keys of `--key`, or `nil` for a prefix.
   private let keys: Set<Bytes>?
-  /// The scans that have not ended, with the next one last.
-  private var queries: [ScanQuery]
+  private let prefix: Bytes
   private let client: Client
-  private let options: CallOptions
-  /// A scan returns no deadlines, so each page is read again. The scan still fetches the values,
-  /// because that bounds the size of a page.
+  private var options: CallOptions
+  /// One of these is set by the first read from the cluster.
+  private var pages: ScanPages?
+  private var steps: MultiGetSteps?
+  /// Unless it is superseded, each page is read again. The scan still fetches the values, because
+  /// that bounds the size of a page.
   private let lifetimes: LifetimeReader?
   private(set) var snapshot: SnapshotPages?
   private let allowsLoss: Bool
@@ -35,17 +37,16 @@ struct ExportPages {
     if keys != nil, settings.has("prefix") {
       throw UsageError("--key cannot be used together with --prefix")
     }
-    let prefix = KeyRange(prefix: try context.bytes(settings.text("prefix") ?? "", "the prefix"))
-    let ranges: [KeyRange] = keys?.sorted(by: >).map { KeyRange(key: $0) } ?? [prefix]
-    queries = ranges.map { ScanQuery(from: $0.from, to: $0.to, limit: Limits.pageRecords) }
+    prefix = try context.bytes(settings.text("prefix") ?? "", "the prefix")
     let snapshot: SnapshotPages? =
       if let keys {
         try await SnapshotPages(keys: keys, context)
       } else {
-        try await SnapshotPages(prefix, context)
+        try await SnapshotPages(KeyRange(prefix: prefix), context)
       }
     self.snapshot = snapshot
     lifetimes = snapshot == nil ? try await LifetimeReader(client, options) : nil
+    options.includesLifetimes = lifetimes?.isSuperseded ?? false
   }
 
   /// Reads a copy of the pages to its end, so that a refusal precedes all output.
@@ -53,6 +54,7 @@ struct ExportPages {
     let canHaveLoss: Bool = snapshot != nil || lifetimes != nil
     guard keys != nil || canHaveLoss && !allowsLoss else { return }
     var copy: ExportPages = self
+    copy.options.usesCut = false
     while try await copy.next() != nil {}
   }
 
@@ -78,14 +80,22 @@ struct ExportPages {
 
   private mutating func read() async throws -> [ShownRecord]? {
     guard snapshot == nil else { return try snapshot?.next() }
-    guard var query: ScanQuery = queries.popLast() else { return nil }
-    let outcome = await client.perform(.scan(query), options)
-    guard let page = ShownRecord.page(outcome) else { throw KVError(outcome) }
-    query.advance(past: outcome)
-    if query.token != nil { queries.append(query) }
-    guard let lifetimes else { return page.records }
-    let records = try await lifetimes.read(page.records.map(\.key)).records.compactMap { $0 }
-    return try await markingCollections(records)
+    guard let records: [ShownRecord] = try await readFromCluster() else { return nil }
+    guard let lifetimes, !lifetimes.isSuperseded else { return records }
+    let again = try await lifetimes.read(records.map(\.key)).records.compactMap { $0 }
+    return try await markingCollections(again)
+  }
+
+  private mutating func readFromCluster() async throws(KVError) -> [ShownRecord]? {
+    guard let keys else {
+      let query = ScanQuery(prefix: prefix, limit: Limits.pageRecords)
+      if pages == nil { pages = ScanPages(query, client, options) }
+      return try await pages?.next().map(ShownRecord.all(in:))
+    }
+    if steps == nil { steps = MultiGetSteps(keys.sorted(), client, options) }
+    return try await steps?.next().map {
+      ShownRecord.all(of: $0.keys, in: $0.outcome).flatMap { $0 }
+    }
   }
 
   private func markingCollections(_ records: [ShownRecord]) async throws -> [ShownRecord] {

@@ -4,7 +4,8 @@ internal import KVClientCore
 internal import KVCommand
 internal import KVWire
 
-/// Reads cp records together with their deadlines and leases, which only transactions return.
+/// Reads cp records together with their deadlines and leases, by transactions. Several keys need it
+/// only below cluster version 6. From then on, plain reads return these fields within their cut.
 struct LifetimeReader: Sendable {
   /// The records in the order of their keys, and the receipts of the requests.
   struct Found: Sendable {
@@ -15,6 +16,8 @@ struct LifetimeReader: Sendable {
   /// Bounds the size of the responses in flight.
   private static let parallelRequests = 32
 
+  /// Whether plain reads support `CallOptions.includesLifetimes`.
+  let isSuperseded: Bool
   private let client: Client
   private let options: CallOptions
   private let keyspace: KeyspaceDescriptor
@@ -32,6 +35,7 @@ struct LifetimeReader: Sendable {
     self.client = client
     self.options = options
     partitions = map.partitions
+    isSuperseded = map.version >= .sixth
   }
 
   func read(_ keys: [Bytes]) async throws -> Found {

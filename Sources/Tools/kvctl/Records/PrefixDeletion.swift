@@ -25,8 +25,7 @@ enum PrefixDeletion {
     var deletion = BulkDeletion(
       context.client, options, keepsSiblings: keyspace?.keepsSiblings ?? false,
       keysInFlight: keysInFlight.lowerBound)
-    var pages = KeyPages(
-      ScanQuery(prefix: prefix, limit: Limits.pageRecords), options, context.client)
+    var pages = ScanPages(keysWithPrefix: prefix, context.client, options)
     var progress = Progress("del")
     var deleted = 0
     var isHeld = false
@@ -41,7 +40,7 @@ enum PrefixDeletion {
     }
     do {
       var refused: [Bytes] = []
-      while let keys: [Bytes] = try await refused.isEmpty ? pages.next() : refused {
+      while let keys: [Bytes] = try await refused.isEmpty ? pages.next()?.scannedKeys : refused {
         refused = []
         let start: ContinuousClock.Instant = .now
         let report = await deletion.delete(keys, within: .passes(siblingPasses))

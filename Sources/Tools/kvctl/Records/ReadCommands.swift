@@ -39,6 +39,8 @@ enum ReadCommands {
       + [Kvctl.pendingFlag, Kvctl.sessionFlag, Kvctl.hexFlag, Kvctl.metaFlag],
     notes: [
       "Exits with 3 if a key does not exist.",
+      "At the levels linearizable and quorum, several keys of a cp keyspace show each transaction"
+        + " completely or not at all. Only --atomic and --revision read them at one instant.",
       "On a terminal, control characters and invalid UTF-8 are escaped, such as \\x1b.",
       "In an ap keyspace, concurrent writes can leave a key with several values (siblings). Each"
         + " sibling is printed with its version.",
@@ -138,8 +140,8 @@ enum ReadCommands {
     return showSiblings(records, more, context)
   }
 
-  /// Reads with transactions. Returns `nil` unless `--atomic` is set, or `--meta` is set and the
-  /// records are in a cp keyspace and can expire.
+  /// Reads with transactions. Returns `nil` unless `--atomic` is set, or `--meta` is set and
+  /// needs a `LifetimeReader`.
   private static func readWithLifetimes(
     _ keys: [Bytes], _ options: CallOptions, _ context: Context
   ) async throws -> LifetimeReader.Found? {
@@ -154,9 +156,9 @@ enum ReadCommands {
       }
       return LifetimeReader.Found(records: shown, receipts: [receipt])
     }
-    guard context.showsMeta, let reader = try await LifetimeReader(context.client, options) else {
-      return nil
-    }
+    guard context.showsMeta, let reader = try await LifetimeReader(context.client, options),
+      keys.count == 1 || !reader.isSuperseded
+    else { return nil }
     let found = try await reader.read(keys)
     for receipt in found.receipts { try context.remember(receipt) }
     return found
@@ -211,22 +213,26 @@ enum ReadCommands {
 
   /// Returns the values of each key.
   private static func read(_ keys: [Bytes], _ context: Context) async throws -> [[ShownRecord]] {
-    let options = try context.options()
+    var options = try context.options()
     if let found = try await readWithLifetimes(keys, options, context) {
       return found.records.map { $0.map { [$0] } ?? [] }
     }
-    let outcome = await context.client.perform(.multiGet(keys: keys), options)
-    switch outcome {
-    case .records(let records, let receipts):
-      for receipt in receipts { try context.remember(receipt) }
-      return zip(keys, records).map { key, record in record.map { [ShownRecord(key, $0)] } ?? [] }
-    case .valuesOfKeys(let values, _):
-      context.warnAboutPending()
-      let all = Array(zip(keys, values))
-      try context.remember(all, options)
-      return all.map { ShownRecord.all($0.0, $0.1) }
-    default: throw KVError(outcome)
+    options.includesLifetimes = context.showsMeta && !options.includesPending
+    let steps: [(keys: [Bytes], outcome: Outcome)] = try await ReadRestarts.run {
+      var rest = MultiGetSteps(keys, stepKeys: ClientLimits.multiGetKeys, context.client, options)
+      var steps: [(keys: [Bytes], outcome: Outcome)] = []
+      while let step = try await rest.next() { steps.append(step) }
+      return steps
     }
+    if case .valuesOfKeys? = steps.first?.outcome { context.warnAboutPending() }
+    for (keys, outcome) in steps {
+      switch outcome {
+      case .records(_, let receipts): for receipt in receipts { try context.remember(receipt) }
+      case .valuesOfKeys(let values, _): try context.remember(Array(zip(keys, values)), options)
+      default: break
+      }
+    }
+    return steps.flatMap { ShownRecord.all(of: $0.keys, in: $0.outcome) }
   }
 
   private static func getAtRevision(

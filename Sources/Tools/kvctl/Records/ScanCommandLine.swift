@@ -35,67 +35,86 @@ enum ScanCommandLine {
           + " or --snapshot"),
     ] + SnapshotPages.flags + Kvctl.readFlags + [Kvctl.pendingFlag, Kvctl.hexFlag],
     notes: [
-      "Without --atomic, --snapshot or --revision, each page is read at a different time. In an ap"
-        + " keyspace, each sibling is printed as a separate record.",
+      "At the levels linearizable and quorum, a scan of a cp keyspace shows each transaction"
+        + " completely or not at all. Only --atomic, --snapshot and --revision read one instant. In"
+        + " an ap keyspace, each sibling is printed as a separate record.",
+      "A token keeps that guarantee for 60 s. If a scan cannot keep it, as after a node's restart,"
+        + " the command exits with 4 and prints a token that continues without it. A count starts"
+        + " again instead.",
       SnapshotPages.note,
     ],
     advice: ["prefix": "give the prefix as an argument, as in 'kvctl scan user/'"]
   ) { context in
     let revision = try context.revision(excluding: ["pending", "atomic"])
     if context.settings.isOn("count") { return try await count(at: revision, context) }
-    var query = try query(context)
+    return try await list(at: revision, context)
+  }
+
+  private static func list(at revision: Int64?, _ context: Context) async throws -> ExitCode {
+    let first: ScanQuery = try query(context)
     let options = try context.options()
     let givenLimit = try context.settings.integer("limit", in: 1...Int.max)
     let limit = givenLimit ?? Int.max
     // One more key shows whether records remain.
     var snapshot: SnapshotPages? = try await SnapshotPages(
-      KeyRange(from: query.from, to: query.to), keepsValues: !query.keysOnly,
+      KeyRange(from: first.from, to: first.to), keepsValues: !first.keysOnly,
       limit: min(limit, .max - 1) + 1, context)
+    var pages = ScanPages(first, context.client, options)
     var hasMore: Bool
-    let pageSize = query.limit
     var printed = 0
     var rows: [ShownRecord] = []
+    func printTable() {
+      guard context.form == .table else { return }
+      Console.out(ShownRecord.table(rows, keysOnly: first.keysOnly, context))
+    }
     repeat {
-      query.limit = min(pageSize, limit - printed)
+      pages.query.limit = min(first.limit, limit - printed)
       let records: [ShownRecord]
       if snapshot != nil {
-        records = try snapshot?.next(limit: query.limit) ?? []
+        records = try snapshot?.next(limit: pages.query.limit) ?? []
       } else if let revision {
-        let page = try await HistoryCalls(context.client, options).page(query, at: revision)
+        let page = try await HistoryCalls(context.client, options).page(pages.query, at: revision)
         records = page.records.map { ShownRecord($0) }
-        query.token = page.next
+        pages.query.token = page.next
       } else if context.settings.isOn("atomic") {
-        let found = try await readAtomically(query, limit: givenLimit, context)
+        let found = try await readAtomically(pages.query, limit: givenLimit, context)
         if found.more { Console.err("more records remain beyond --limit") }
         records = found.records.map { ShownRecord($0.key, $0.record) }
       } else {
-        let outcome = await context.client.perform(.scan(query), options)
-        guard let page = ShownRecord.page(outcome) else { throw KVError(outcome) }
-        if case .keyPage = outcome, printed == 0 { context.warnAboutPending() }
-        records = page.records
-        query.advance(past: outcome)
-      }
-      var text: [UInt8] = []
-      for record in records {
-        if context.form == .table {
-          rows.append(record)
-        } else {
-          text += record.line(keysOnly: query.keysOnly, context)
+        do throws(KVError) {
+          let outcome: Outcome? = try await pages.next()
+          if case .keyPage? = outcome, printed == 0 { context.warnAboutPending() }
+          records = outcome.map(ShownRecord.all(in:)) ?? []
+        } catch {
+          // The error's token continues after these rows.
+          if error.scanToken != nil, !rows.isEmpty { printTable() }
+          throw withToken(error)
         }
       }
-      Console.out(text)
+      if context.form == .table {
+        rows += records
+      } else {
+        Console.out(records.flatMap { $0.line(keysOnly: first.keysOnly, context) })
+      }
       printed += records.count
-      hasMore = snapshot == nil ? query.token != nil : !records.isEmpty
+      hasMore = snapshot == nil ? pages.query.token != nil : !records.isEmpty
     } while hasMore && printed < limit && rows.count < tableLimit
-    if context.form == .table {
-      Console.out(ShownRecord.table(rows, keysOnly: query.keysOnly, context))
-    }
-    if let token = query.token {
+    printTable()
+    if let token: Bytes = await pages.handOver() {
       Console.err("more records remain; continue with --token \(Encodings.base64(token.array))")
     } else if try snapshot?.next(limit: 1) != nil {
       Console.err("more records remain beyond \(printed < limit ? "the table's size" : "--limit")")
     }
     return .ok
+  }
+
+  private static func withToken(_ error: KVError) -> KVError {
+    guard let token: [UInt8] = error.scanToken else { return error }
+    var advised: KVError = error
+    advised.message +=
+      ". If a transaction may be split between the earlier records and the rest, resume with"
+      + " --token \(Encodings.base64(token))"
+    return advised
   }
 
   private static func readAtomically(_ query: ScanQuery, limit: Int?, _ context: Context)
@@ -130,8 +149,13 @@ enum ScanCommandLine {
       query.keysOnly = true
       count = Int64(try await readAtomically(query, limit: nil, context).records.count)
     } else {
-      var pages = KeyPages(query, try context.options(), context.client)
-      while let keys = try await pages.next() { count += Int64(keys.count) }
+      query.keysOnly = true
+      query.token = query.token.map(PageToken.withoutCut)
+      try await ReadRestarts.run {
+        var pages = ScanPages(query, context.client, try context.options())
+        count = 0
+        while let keys = try await pages.next()?.scannedKeys { count += Int64(keys.count) }
+      }
     }
     let json = JSON.object(["count": .integer(count)])
     Console.out((context.form == .json ? json.line : "\(count)") + "\n")

@@ -35,18 +35,23 @@ struct ShownRecord: Sendable {
     self.init(key, record, expiry: record.wallExpiry(elapsed: elapsedMilliseconds, wall: now))
   }
 
-  /// `expiry` is in milliseconds since 1970.
-  init(_ key: Bytes, _ record: KVCommand.Record, expiry: UInt64?) {
-    self.init(key, record)
-    isLeased = record.anyLease != 0
-    isCollection = record.isCollection
-    self.expiry = expiry.map { Expiry(milliseconds: $0) }
+  /// For a record of a plain read, which has a lifetime only with `includesLifetimes`.
+  init(_ key: Bytes, _ record: KVCommand.Record) {
+    guard record.canExpire else {
+      self.init(key, record, expiry: nil)
+      return
+    }
+    self.init(key, record, elapsedMilliseconds: (SystemClock.instant() - .zero).milliseconds)
   }
 
-  init(_ key: Bytes, _ record: KVCommand.Record) {
+  /// `expiry` is in milliseconds since 1970.
+  init(_ key: Bytes, _ record: KVCommand.Record, expiry: UInt64?) {
     self.key = key
     value = record.value
     version = .unsigned(record.version.rawValue)
+    isLeased = record.anyLease != 0
+    isCollection = record.isCollection
+    self.expiry = expiry.map { Expiry(milliseconds: $0) }
   }
 
   init(_ key: Bytes, _ value: VersionedValue) {
@@ -60,13 +65,22 @@ struct ShownRecord: Sendable {
     found.values.map { ShownRecord(key, $0) }
   }
 
-  /// Returns the records of a scan page and the token of the next page, or `nil` if `outcome` is
-  /// not a page.
-  static func page(_ outcome: Outcome) -> (records: [ShownRecord], next: Bytes?)? {
+  /// Returns the records of a scan's page.
+  static func all(in page: Outcome) -> [ShownRecord] {
+    switch page {
+    case .page(let page): page.records.map { ShownRecord($0.key, $0.record) }
+    case .keyPage(let page): page.records.flatMap { all($0.key, $0.found) }
+    default: []
+    }
+  }
+
+  /// Returns the records of each key of a multi-get.
+  static func all(of keys: [Bytes], in outcome: Outcome) -> [[ShownRecord]] {
     switch outcome {
-    case .page(let page): (page.records.map { ShownRecord($0.key, $0.record) }, page.next)
-    case .keyPage(let page): (page.records.flatMap { all($0.key, $0.found) }, page.next)
-    default: nil
+    case .records(let records, _):
+      zip(keys, records).map { key, record in record.map { [ShownRecord(key, $0)] } ?? [] }
+    case .valuesOfKeys(let values, _): zip(keys, values).map { all($0, $1) }
+    default: []
     }
   }
 

@@ -173,8 +173,11 @@ enum TransferCommands {
       Kvctl.keyspaceFlag,
     ] + Kvctl.readFlags + SnapshotPages.flags,
     notes: [
-      "Without --snapshot, a record that changes during the export has its old or its new value."
-        + " FILE is replaced only after all records are written, so a failed export leaves it"
+      "At the levels linearizable and quorum, an export of a cp keyspace has each transaction"
+        + " completely or not at all. If it cannot ensure that, as after a node's restart, an export"
+        + " to a file starts again, and one to standard output or a pipe exits with 5. Without"
+        + " --snapshot, a record that changes during the export has its old or its new value.",
+      "FILE is replaced only after all records are written, so a failed export leaves it"
         + " unchanged. FILE gets the mode 0600, and its extension must not name another format.",
       SnapshotPages.note,
       "An export covers one keyspace. The other keyspaces are named on standard error.",
@@ -191,25 +194,10 @@ enum TransferCommands {
   ) { context in
     let path = context.positional(0) ?? "-"
     let options = try context.options()
-    var output = try ExportFile.open(path)
     var progress = Progress("export")
-    var pages = try await ExportPages(context)
-    if output.isDirect { try await pages.check() }
-    var done = 0
-    var line: [UInt8] = []
-    do {
-      defer { progress.clear() }
-      while let records = try await pages.next() {
-        for record in records {
-          line.removeAll(keepingCapacity: true)
-          TransferLine(record).json(context).write(into: &line)
-          try output.write(line: line)
-        }
-        done += records.count
-        progress.update(count: done, share: pages.snapshot.map { Double(done) / Double($0.count) })
-      }
+    let (pages, done) = try await ReadRestarts.run {
+      try await export(to: path, &progress, context)
     }
-    try output.commit()
     Console.err(
       "\(Measure.records(done)) exported in \(Measure.decimal(progress.seconds)) s\(pages.summary)")
     guard !context.settings.has("key") else { return .ok }
@@ -225,6 +213,37 @@ enum TransferCommands {
       Console.err("cannot list the keyspaces that were not exported: \(error.message)")
     }
     return .ok
+  }
+
+  /// Makes one attempt. Returns the finished pages and the number of records.
+  private static func export(to path: String, _ progress: inout Progress, _ context: Context)
+    async throws -> (ExportPages, Int)
+  {
+    var output = try ExportFile.open(path)
+    let isDirect: Bool = output.isDirect
+    var pages = try await ExportPages(context)
+    if isDirect { try await pages.check() }
+    var done = 0
+    var line: [UInt8] = []
+    defer { progress.clear() }
+    do {
+      while let records = try await pages.next() {
+        for record in records {
+          line.removeAll(keepingCapacity: true)
+          TransferLine(record).json(context).write(into: &line)
+          try output.write(line: line)
+        }
+        done += records.count
+        progress.update(count: done, share: pages.snapshot.map { Double(done) / Double($0.count) })
+      }
+    } catch let error as KVError where error.kind == .scanExpired && isDirect {
+      throw KVError(
+        .rejected, .unavailable,
+        "the export lost its consistent cut after \(Measure.records(done)); discard the output and"
+          + " repeat it, or export to a file, which starts again by itself")
+    }
+    try output.commit()
+    return (pages, done)
   }
 
   /// Further keyspaces are only counted in the note.

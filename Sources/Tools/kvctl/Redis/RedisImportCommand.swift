@@ -159,9 +159,9 @@ enum RedisImportCommand {
   private static func countKeys(
     _ client: Client, _ options: CallOptions, atLeast enough: Int = .max
   ) async throws -> Int {
-    var pages = KeyPages(ScanQuery(prefix: Bytes(), limit: Limits.pageRecords), options, client)
+    var pages = ScanPages(keysWithPrefix: Bytes(), client, options)
     var count = 0
-    while count < enough, let keys = try await pages.next() { count += keys.count }
+    while count < enough, let keys = try await pages.next()?.scannedKeys { count += keys.count }
     return count
   }
 

@@ -19,6 +19,10 @@ final class FakeCluster: ClusterAccess {
     var hasHistory = true
     var unwritable: Set<Bytes> = []
     var writes = 0
+    /// This many of the next reads with a cut lose it after their first page.
+    var lostCuts: Int = 0
+    /// The options of each scan's page.
+    var scans: [CallOptions] = []
     /// Runs before the next write, and can replace its outcome.
     var beforeWrite: (@Sendable (inout State) -> Outcome?)?
   }
@@ -28,7 +32,7 @@ final class FakeCluster: ClusterAccess {
   func perform(_ operation: ClientOperation, _ options: CallOptions, as user: FrontEndUser) async
     -> Outcome
   {
-    state.withLock { $0.perform(operation) }
+    state.withLock { $0.perform(operation, options) }
   }
 
   func createPinnedKeyspace(_ name: String, for user: FrontEndUser) async throws(KVError) {
@@ -65,7 +69,8 @@ extension FakeCluster.State {
     .rejected(Failure(code, .none, notStarted: true, "rejected"))
   }
 
-  fileprivate mutating func perform(_ operation: ClientOperation) -> Outcome {
+  fileprivate mutating func perform(_ operation: ClientOperation, _ options: CallOptions) -> Outcome
+  {
     if case .map = operation {
       var map = ClusterMap.empty
       map.keyspaces = keyspace.map { [$0] } ?? []
@@ -88,6 +93,11 @@ extension FakeCluster.State {
       else { return outcome }
       return .applied(result, receipt)
     case .scan(let query):
+      scans.append(options)
+      if options.usesCut, query.token != nil, lostCuts > 0 {
+        lostCuts -= 1
+        return .rejected(Failure(.aborted, .scanExpired, notStarted: true, "expired"))
+      }
       let range = KeyRange(from: query.from, to: query.to)
       var keys = records.keys.filter { range.contains($0) && $0 > (query.token ?? Bytes()) }
         .sorted()
