@@ -88,7 +88,7 @@ OTHER_COMMANDS = {
     USER: """
         role, sentinel masters, subscribe +switch-master, client list,
         client id, command count, config get databases, echo a, hello 2, info, multi,
-        multi; discard, multi; exec, ping, select 1, time, unwatch, wait 0 0,
+        multi; discard, multi; exec, ping, select 1, time, unwatch, wait 0 0, waitaof 0 0 0,
         pubsub numpat, punsubscribe, unsubscribe""",
     READ: "watch app/a, keys app/*, scan 0 match app/*, subscribe app/c, psubscribe app/*",
     READ_ALL: "dbsize, keys *, randomkey, scan 0, psubscribe *",

@@ -31,8 +31,11 @@ final class CommandRunner {
     case pubsub([Bytes])
     case info([Bytes])
     case clientList
+    case wait(ReplicaWait)
 
-    var onlyScans: Bool {
+    /// Whether the call can take long and has no effect, so that it ends with its connection.
+    var isAbandonable: Bool {
+      if case .wait = self { return true }
       guard case .database(let arguments) = self else { return false }
       return ["scan", "keys", "dbsize", "randomkey"].contains(arguments[0].keyword)
     }
@@ -109,6 +112,7 @@ final class CommandRunner {
     case "multi": transaction = QueuedTransaction()
     case "unwatch": discard()
     case "watch": return .call(.watch(Array(arguments.dropFirst())), user)
+    case "wait", "waitaof": return .call(.wait(try ReplicaWait(arguments)), user)
     case "client" where arguments.count == 2 && arguments[1].keyword == "list":
       return .call(.clientList, user)
     case "sentinel":
@@ -217,6 +221,7 @@ final class CommandRunner {
       let sizes = await store.sizes(for: caller)
       return [ServerInfo(table: table).info(arguments.dropFirst(), sizes: sizes, for: caller.user)]
     case .clientList: return [await table.directory.clients.reply(for: caller, on: connection)]
+    case .wait(let wait): return [await store.run(wait, for: caller)]
     case .watch(let keys):
       var extended = watched
       defer { watched = extended }
@@ -228,7 +233,16 @@ final class CommandRunner {
       let reply = await store.exec(commands, watching: watched, for: caller)
       guard case .array(let stored) = reply else { return [reply] }
       var rest = await publisher.complete(stored, of: commands[...], counts, for: caller)[...]
-      return [.array(slots.compactMap { $0 ?? rest.popFirst() })]
+      let replies: [RESPValue] = zip(queued.commands, slots).compactMap { command, slot in
+        guard command.spec.name.hasPrefix("wait") else { return slot ?? rest.popFirst() }
+        // It does not block, and also covers the writes of its own transaction.
+        do throws(CommandError) {
+          return try ReplicaWait(command.arguments).reply(for: caller)
+        } catch {
+          return error.reply
+        }
+      }
+      return [.array(replies)]
     }
   }
 

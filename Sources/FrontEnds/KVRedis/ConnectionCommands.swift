@@ -67,7 +67,6 @@ struct ConnectionCommands {
         let now = SystemClock.wallMilliseconds()
         return .array([.text(String(now / 1000)), .text(String(now % 1000 * 1000))])
       case "role": return .array([.text("master"), .integer(0), .array([])])
-      case "wait": return try wait(arguments)
       case "client": return try clientCommand(Subcommand(arguments))
       case "command": return try CommandDescriptions.reply(to: arguments)
       case "config": return try ServerInfo(table: table).config(Subcommand(arguments))
@@ -88,16 +87,6 @@ struct ConnectionCommands {
     guard (0..<RedisStore.databases).contains(Int(index)) else { throw .databaseOutOfRange }
     client.database = Int(index)
     return .ok
-  }
-
-  /// The cluster has no Redis replicas. Writes are replicated before they are acknowledged.
-  private func wait(_ arguments: [Bytes]) throws(CommandError) -> RESPValue {
-    _ = try arguments[1].integer()
-    guard let timeout = try? arguments[2].integer() else {
-      throw CommandError("ERR timeout is not an integer or out of range")
-    }
-    guard timeout >= 0 else { throw CommandError("ERR timeout is negative") }
-    return .integer(0)
   }
 
   private func clientCommand(_ command: Subcommand) throws(CommandError) -> RESPValue {

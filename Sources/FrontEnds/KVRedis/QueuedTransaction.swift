@@ -4,7 +4,9 @@ internal import KVRedisCommands
 /// The commands between `MULTI` and `EXEC`.
 struct QueuedTransaction {
   /// The connection commands that have a short reply and do not change the connection's settings.
-  private static let queueable: Set = ["ping", "echo", "time", "info", "role", "unwatch", "wait"]
+  private static let queueable: Set = [
+    "ping", "echo", "time", "info", "role", "unwatch", "wait", "waitaof",
+  ]
 
   private(set) var commands: [(spec: CommandSpec, arguments: [Bytes])] = []
   private(set) var bytes = 0

@@ -69,8 +69,8 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   var hasSentAllReplies: Bool { !connection.mayHaveLostOutput && connection.pendingBytes == 0 }
   /// Whether `task` runs a lone pop, which waits for its reply in order to put the element back.
   private var isPopping = false
-  /// Whether `task` only scans a database, so that it can end with the connection.
-  private var isScanning = false
+  /// Whether `task` ends with the connection.
+  private var isAbandonable = false
 
   private var isBlocked: Bool { blocking?.isBlocked == true }
 
@@ -108,7 +108,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     guard reason == .endOfStream, !isFinished, !connection.isCongested, blocking == nil else {
       return abort()
     }
-    if isScanning { task?.cancel() }
+    if isAbandonable { task?.cancel() }
     limitCurrentCall()
     advance()
   }
@@ -149,7 +149,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     memoryTimer.take()?.close()
     runner.subscriber.removeAll(isClosing: true)
     order.clientLeft()
-    if isScanning { task?.cancel() }
+    if isAbandonable { task?.cancel() }
     guard let blocking else { return limitCurrentCall() }
     blocking.cancel()
     // A running pop waits for its reply, in order to put the element back.
@@ -275,7 +275,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
           commands: [command], bytes: request.arguments.memoryBytes, user: user,
           received: request.received))
     case .call(let call, let user):
-      guard connection.isOpen || !call.onlyScans else { return }
+      guard connection.isOpen || !call.isAbandonable else { return }
       let bytes = request.arguments.memoryBytes + runner.bufferedBytes
       let caller = caller(user, received: request.received, bytes: bytes)
       table.store.assumeIsolated { perform(call, for: caller, on: $0) }
@@ -385,10 +385,10 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     _ call: CommandRunner.Call, for caller: Caller, on store: isolated RedisStore
   ) {
     isBusy = true
-    isScanning = call.onlyScans
+    isAbandonable = call.isAbandonable
     task = Task(executorPreference: table.executor) { [self] in
       let replies = await runner.perform(call, for: caller, on: store)
-      isScanning = false
+      isAbandonable = false
       callEnded(replies)
     }
   }

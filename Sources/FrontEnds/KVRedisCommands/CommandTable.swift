@@ -74,6 +74,7 @@ package enum CommandTable {
     CommandSpec("unsubscribe", .connection, arity: -1, flags: "pubsub no_multi"),
     CommandSpec("unwatch", .connection, arity: 1, flags: "fast"),
     CommandSpec("wait", .connection, arity: 3),
+    CommandSpec("waitaof", .connection, arity: 4),
     CommandSpec("watch", .connection, arity: -2, flags: "fast no_multi", keys: (1, -1, 1)),
   ]
 
@@ -109,7 +110,7 @@ package enum CommandTable {
     ),
     (
       "kvstore does not implement it",
-      "lcs dump migrate move object pfdebug pfselftest restore sort sort_ro waitaof"
+      "lcs dump migrate move object pfdebug pfselftest restore sort sort_ro"
     ),
   ]
 }

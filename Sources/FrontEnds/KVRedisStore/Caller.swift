@@ -58,6 +58,7 @@ package final class PipelineOrder: Sendable {
   let popClock = Locked(PopClock())
   /// The keyspace of the connection's last pop, which is the only one that can be put back.
   let popKeyspace = Locked<KeyspaceID?>(nil)
+  let writes = Locked(AcknowledgedWrites())
   private let hasInputEnded: @Sendable () -> Bool
 
   /// - Parameter hasInputEnded: Asks the socket, because a connection notices nothing while it is

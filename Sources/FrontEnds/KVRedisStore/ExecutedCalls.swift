@@ -333,6 +333,7 @@ struct ExecutedCalls {
   }
 
   private func result(of outcome: Outcome, writes: Bool) throws(StoreError) -> RedisResult {
+    if writes { database.recordWrite(outcome) }
     switch outcome {
     case .applied(.redis(let result), _):
       guard result.status == .stored else { return result }

@@ -69,7 +69,9 @@ package actor RedisStore {
       let database = Database(layout: layout, requests: try admit(caller))
       let request = try ExecutedCalls(database: database).firstRequest(for: commands)
       guard let (operation, options) = request else { return false }
+      let mayWrite: Bool = !options.onlyReads
       try cluster.start(operation, options, as: caller.user) { outcome in
+        if mayWrite, case .applied = outcome { database.recordWrite(outcome) }
         if let replies = ExecutedCalls.finalReplies(in: outcome) { return done(replies) }
         Task(executorPreference: self.executor) {
           done(await self.run(commands, for: database.requests.caller, after: (database, outcome)))
@@ -259,6 +261,14 @@ package actor RedisStore {
         return try await OptimisticTransaction.exec(commands, watching: watched, in: database)
       }
       return replies.map(RESPValue.array) ?? .nullArray
+    } catch {
+      return error.reply
+    }
+  }
+
+  package func run(_ wait: ReplicaWait, for caller: Caller) async -> RESPValue {
+    do {
+      return await wait.run(try admit(caller), keyspace: name(of: caller.database))
     } catch {
       return error.reply
     }

@@ -13,6 +13,8 @@ enum StoreLimits {
   static var putBackPause: Duration { .milliseconds(200) }
   /// The time for which a confirmation is repeated. Its elements have then returned to their keys.
   static var confirmationTime: Duration { .seconds(30) }
+  /// The pause between two polls of a WAIT, which doubles.
+  static var replicaPolls: ClosedRange<Duration> { .milliseconds(5) ... .milliseconds(200) }
   /// An EXEC that has evaluated commands for this long lets other connections run.
   static var evaluationSlice: Duration { .milliseconds(10) }
   /// Maximum number of keys of an `OptimisticTransaction` that writes. More get an error.
