@@ -166,6 +166,7 @@ struct Database: Sendable {
   ) async throws(StoreError) -> CommandResult {
     let outcome = try await requests.send(
       operation, in: layout.keyspace, timeToLive: timeToLive)
+    recordWrite(outcome)
     switch outcome {
     case .stored where layout.keyspace.mode == .ap: return .done
     case .rejected: throw StoreError(withoutEffect: outcome)
