@@ -8,7 +8,7 @@ from typing import Any, Self
 from System.cluster import Cluster
 from System.disk_faults import DiskFaults
 from System.namespaces import network_of
-from System.processes import STEP_SECONDS
+from System.processes import STEP_SECONDS, run
 from System.wide_area import FAST, WideAreaCluster
 
 DELAY_MILLISECONDS = 200
@@ -29,9 +29,12 @@ class UnevenCluster(WideAreaCluster):
         return network_of(self.holders[node])
 
     def start_all(self, *flags: object) -> Self:
+        # Earlier releases serve plaintext on any address, and lack the flag.
+        if "--insecure" in run(self.programs / "kvnode", "--help"):
+            flags = ("--insecure", *flags)
         for node, disk in self.disks.items():
             wrapper = disk.prepare(self.programs / "libjepsen-faults.so")
-            self.start_node(node, "--http-api", "--insecure", *flags, wrapper=wrapper)
+            self.start_node(node, "--http-api", *flags, wrapper=wrapper)
         self.wait_ready()
         return self
 
