@@ -57,6 +57,7 @@ enum SelfTestCatalogue {
       .run(workload: "cross-register", nemesis: "none"),
     ],
     TwoPhaseFault.latePartKept.name: [.run(workload: "cross-bank", nemesis: "reset-connections")],
+    CutFault.partsIgnored.name: [.run(workload: "cross-bank", nemesis: "none")],
     StateFault.expiryByLogTime.name: [.run(workload: "expiry", nemesis: "clock-jump")],
     StateFault.oldDeadlineObeyed.name: [.run(workload: "expiry", nemesis: "none")],
     WatchFault.watchRepeatsChange.name: [.run(workload: "watch", nemesis: "none")],

@@ -306,6 +306,19 @@ package enum Planting {
         AtomicReadFault.sagaHalfRead, AtomicReadFault.liveRecordOmitted,
       ], "two-phase", [.transactions]
     ),
+    (
+      [
+        CutFault.needsUnchecked, CutFault.partsIgnored, CutFault.votesOutsideCut,
+        CutFault.secondCopyShown, CutFault.markUnchecked, CutFault.finishKeepsMark,
+        CutFault.localWriteKeepsMark, CutFault.unconfirmedPosition, CutFault.positionNotReached,
+        CutFault.viewsBelowFloor, CutFault.pagesKept,
+      ], "whole-reads", [.wholeReads]
+    ),
+    // A restarted replica differs from the others long before a read depends on what it has lost.
+    (
+      [CutFault.needsNotStored, CutFault.markNotStored], "whole-reads", [.equalState, .wholeReads]
+    ),
+    ([CutFault.viewsNotRecorded], "whole-reads-calm", [.wholeReads]),
     ([TwoPhaseFault.latePartKept], "two-phase", [.leftOver, .expiry, .sagas]),
     ([TwoPhaseFault.cutSplitsTransaction], "two-phase-backup", [.backup]),
     ([StateFault.expiryByLogTime], "transactions", [.elapsedTime, .expiry]),

@@ -22,7 +22,7 @@ package enum NodeFaults {
     SagaFault.declarations, WatchFault.declarations, AccessFault.declarations,
     NodeCoreFault.declarations, DriverFault.declarations, HistoryFault.declarations,
     SwapFault.declarations, HolderFault.declarations, TwoPhaseFault.declarations,
-    LargeWriteFault.declarations, AtomicReadFault.declarations,
+    LargeWriteFault.declarations, AtomicReadFault.declarations, CutFault.declarations,
   ].flatMap { $0 }
 
   /// Whether rollback detection is enabled. Most faults disable it, so that their own checks catch
