@@ -19,7 +19,7 @@ extension SimulationProfile {
     "damage", "damage-members", "damage-discards", "replication",
     "ap-replication", "replication-members", "ap-replication-members", "distant", "distant-calm",
     "ap-distant", "thin", "thin-absences", "ap-thin", "sick", "ap-sick", "saga-ids",
-    SagaRulesRun.profile,
+    "saga-outcomes", "saga-upgrade", SagaRulesRun.profile,
   ]
 
   package static func named(_ name: String) -> SimulationProfile? {
@@ -47,7 +47,6 @@ extension SimulationProfile {
     case "keyspace-replaced": cp.restoringCluster(from: .replacement, as: name)
     case "upgrade": sagas.upgrading(as: name)
     case "ap-upgrade": ap.upgrading(as: name)
-    case "saga-ids": sagas.repeatingSagaIDs.upgrading(from: .oldestServed, as: name)
     case "backup": sagas.takingBackups(as: name)
     case "ap-backup": ap.takingBackups(as: name)
     case "access": sagas.controllingAccess(as: name)
@@ -146,6 +145,9 @@ extension SimulationProfile {
 
   private static func transactional(_ name: String) -> SimulationProfile? {
     switch name {
+    case "saga-ids": sagas.repeatingSagaIDs.upgrading(from: .oldestServed, as: name)
+    case "saga-outcomes": sagas.contestingJournals(as: name)
+    case "saga-upgrade": sagas.contestingJournals(as: name).upgrading(from: .oldestServed, as: name)
     case "transactions": sagas.runningTransactions(as: name)
     case "transactions-members": sagaMembers.runningTransactions(as: name)
     case "two-phase": sagas.spanningPartitions(as: name)
@@ -209,6 +211,14 @@ extension SimulationProfile {
     if hasHistory { return HistoryRunner.clientCount + (takesBackups ? 1 : 0) }
     if redis != nil { return RedisRunner.clientCount }
     return restoresCluster ? RestoreOperator.clientCount : takesBackups || controlsAccess ? 1 : 0
+  }
+
+  private func contestingJournals(as name: String) -> SimulationProfile {
+    var profile = self
+    profile.name = name
+    profile.workload.journals = SagaJournals()
+    profile.workload.sagasOfTwenty = 10
+    return profile
   }
 
   private var repeatingSagaIDs: SimulationProfile {
@@ -380,6 +390,8 @@ extension SimulationProfile {
     "full": "disks fill up and get space again",
     "ap-full": "an ap keyspace; disks fill up and get space again",
     "saga-ids": "clients repeat the IDs of purged sagas while the cluster version rises from 5",
+    "saga-outcomes": "clients build on the steps of sagas that conflict, under all faults",
+    "saga-upgrade": "clients build on the steps of sagas while the cluster version rises from 5",
     "saga-full": "sagas run while disks fill up and get space again",
     "clocks": "clock drift far beyond the bound, with ReadIndex reads",
     "sessions": "retries with lost responses, evicted sessions and faulty clients",

@@ -319,6 +319,8 @@ def test_saga_conditions_and_bounds(api, cluster):
     api(200, f"POST {path}/abort")
     seconds_until(lambda: api(200, f"GET {path}").json["state"] == "resolved", "the end")
     assert api(200, f"GET {path}").json["steps"][0]["out_of_bounds"]
+    listed = api(200, "GET sagas?resolved=true").json["sagas"]
+    assert [saga["id"] for saga in listed] == [started["id"]]
     assert any(e.get("out_of_bounds") for e in cluster.kvctl.json("saga", "history", started["id"]))
 
 

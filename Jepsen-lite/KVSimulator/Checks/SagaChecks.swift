@@ -12,6 +12,7 @@ struct SagaChecks {
   /// and "purged" those whose records the cluster has deleted.
   private(set) var counts: [String: Int] = [:]
   private var unfinished: [String] = []
+  private var inexact: [String] = []
   private var probes: [SagaRecord] = []
   private var storedIDs: Set<Bytes> = []
   /// Key and timestamp of each ap write of a completed saga.
@@ -74,8 +75,19 @@ struct SagaChecks {
     }
   }
 
+  /// Checks the sagas of `SagaJournals`. Called after all groups were added.
+  mutating func checkJournals(of finished: FinishedSagas) {
+    for record in finished.records where finished.exact.contains(record.id.name) {
+      guard record.id.name.hasPrefix(Bytes(SagaJournals.prefix)) else { continue }
+      if record.hasInexactRestart { counts["old restart", default: 0] += 1 }
+      if record.isOutOfBounds(1) { counts["out of bounds", default: 0] += 1 }
+      if let problem = SagaJournals.problem(with: record, in: records) { inexact.append(problem) }
+    }
+  }
+
   var problems: [String] {
-    unfinished + probes.compactMap { SagaProbe.problem(with: $0, value: records["\($0.id)"]) }
+    unfinished + inexact
+      + probes.compactMap { SagaProbe.problem(with: $0, value: records["\($0.id)"]) }
       + Set(balances.keys).union(expected.keys).sorted().compactMap { key in
         let found = balances[key] ?? 0
         let due = expected[key] ?? 0
@@ -90,6 +102,20 @@ struct SagaChecks {
 struct FinishedSagas {
   private(set) var records: [SagaRecord] = []
   private var positions: [Bytes: Int] = [:]
+  /// The IDs of the sagas that ended under the rules of `ClusterVersion.sixth`.
+  private(set) var exact: Set<Bytes> = []
+  /// The lowest index at which each group is known to have had that version.
+  private var exactFrom: [GroupID: LogIndex] = [:]
+
+  /// `first` is the index of the first entry that `result` covers.
+  mutating func noteRules(of result: ApplyResult, from first: LogIndex) {
+    guard result.version >= .sixth else { return }
+    let known = min(exactFrom[result.group] ?? result.index, result.index)
+    exactFrom[result.group] = known
+    for record in result.sagas?.records ?? [] where record.outcome != nil && first > known {
+      exact.insert(record.id.name)
+    }
+  }
 
   /// Returns a problem if a different saga with the same ID has already finished. The workloads
   /// reuse only the IDs of `SagaIDChecks`, so the cluster has then run one saga twice.

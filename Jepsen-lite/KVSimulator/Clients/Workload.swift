@@ -104,6 +104,8 @@ package struct Workload: Sendable {
   package var sagasOfTwenty: UInt64 = 0
   /// Whether half of the sagas reuse a recent ID, for the `SagaIDChecks`.
   var repeatsSagaIDs: Bool = false
+  /// If present, it supplies most of the saga operations.
+  var journals: SagaJournals?
   /// Whether further clients use transactions, expiry, watches and locks (`TransactionRunner`).
   package var hasTransactions = false
   /// Whether half of the linearizable reads of cp registers are scans.
@@ -233,6 +235,10 @@ package struct Workload: Sendable {
         let number: UInt64 = time / 250_000_000 + random.below(12)
         let plan = SagaIDChecks.plan(createdMilliseconds: Self.sagaCreation(time))
         return PlannedOperation(kind: .saga(plan), key: "\(SagaIDChecks.prefix)\(number)")
+      }
+      if journals != nil, random.chance(7, in: 8) {
+        let name = unique()
+        if let operation = journals?.next(name, time: time, &random) { return operation }
       }
       if let abort = abortOfRecentSaga(&random) { return abort }
       if let probe = nextProbeOperation(time: time, &random) { return probe }

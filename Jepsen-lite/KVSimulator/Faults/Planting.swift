@@ -204,6 +204,9 @@ package enum Planting {
         SagaFault.abortForgetsLastStep, SagaFault.pivotTakenForRefused, SagaFault.versionGivenAnew,
         SagaFault.idStartsAnew, SagaFault.fullKeyWaits, SagaFault.leftEffectUnreported,
         SagaFault.unlockKeepsVersion, SagaFault.stuckSagasBlockAll, SagaFault.ownLockNotPublished,
+        SagaFault.keptKeyUnclaimed, SagaFault.staleResultKept, SagaFault.oldRestartTrusted,
+        SagaFault.leftStepCalledCompensated, SagaFault.brokenBoundCalledCompensated,
+        SagaFault.restartRunsCustomCompensation,
       ], SagaRulesRun.profile, [.sagas]
     ),
     ([HostFault.copyJudgedByStartCount, HostFault.positionsForgotten], "restored", [.admission]),
@@ -291,6 +294,7 @@ package enum Planting {
       "transactions", [.transactions]
     ),
     ([StateFault.idempotencyKeyShared], "transactions", [.transactions]),
+    ([SagaFault.leftStepRepeated], "saga-outcomes", [.sagas]),
     ([StateFault.receiptOmitted], "saga-ids", [.sagas]),
     (
       [

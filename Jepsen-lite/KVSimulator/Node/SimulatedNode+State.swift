@@ -119,6 +119,7 @@ extension SimulatedNode {
       return world.violate(.sagas, "cannot read the saga records of \(nodes[0].id): \(error)")
     }
     checks.addPurged(of: world.observer.finishedSagas, isAllowed: world.limits.purgesSagas)
+    checks.checkJournals(of: world.observer.finishedSagas)
     for note in checks.apWrites {
       let name = KeyName(.default, note.key)
       guard let problem = world.observer.ap.problem(withOnlyWrite: name, at: note.time) else {

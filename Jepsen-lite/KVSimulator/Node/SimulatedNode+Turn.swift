@@ -287,6 +287,7 @@ extension SimulatedNode {
   }
 
   private func checkSagas(after entries: [LogEntry], _ result: ApplyResult) {
+    world.observer.finishedSagas.noteRules(of: result, from: entries.first?.index ?? .zero)
     for record in result.sagas?.records ?? [] {
       world.observer.unclearSagas.add(record)
       if let problem = world.observer.finishedSagas.add(record) { world.violate(.sagas, problem) }

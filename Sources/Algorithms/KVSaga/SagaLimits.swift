@@ -12,7 +12,7 @@ package enum SagaLimits {
   /// A saga coordinator tells participants "all sagas up to X have ended, except these". This is
   /// the maximum number of exceptions. If there are more, X is lowered to the last one listed.
   package static var unfinishedSagasNamed: Int { 128 }
-  /// Maximum attempts of a saga that keeps conflicting with others. It then ends as compensated.
+  /// Maximum attempts of a saga that keeps conflicting with others. It then rolls back.
   package static var attempts: Int { 100 }
   /// Bytes of its first step's key that a `SagaReceipt` keeps. A grant on a longer prefix does not
   /// permit reading the receipt.

@@ -85,7 +85,7 @@ extension Client {
   ///   - options: Options for the call. The timeout covers the start and the wait. The keyspace
   ///     applies to the steps that name none.
   /// - Returns: The saga in state `completed`, `compensated`, `resolved` or `stuck`. Check the
-  ///   state, because a compensated or stuck saga does not cause an error.
+  ///   state, because none of them causes an error.
   /// - Throws: `KVError`: any error of `startSaga(_:id:options:)`, or `deadlineExceeded` if the
   ///   saga does not end within the timeout. An error after the saga has started always has the
   ///   outcome `unknown`, and the saga may still be running. To be able to look the saga up in that
@@ -105,7 +105,7 @@ extension Client {
   ///   - options: Options for the call. The timeout covers the start and the wait. The keyspace is
   ///     ignored, because each step names its own.
   /// - Returns: The saga in state `completed`, `compensated`, `resolved` or `stuck`. Check the
-  ///   state, because a compensated or stuck saga does not cause an error.
+  ///   state, because none of them causes an error.
   /// - Throws: `KVError`: any error of `startSaga(_:inputs:id:options:)`, or `deadlineExceeded` if
   ///   the saga does not end within the timeout. An error after the saga has started always has the
   ///   outcome `unknown`, and the saga may still be running.

@@ -20,6 +20,8 @@ enum SagaRoutes {
 
   private static let id = Parameter("id", in: .path, .key, "The saga's ID.")
   private static let stuck = Parameter("stuck", .boolean, "Returns only the page's stuck sagas.")
+  private static let resolved = Parameter(
+    "resolved", .boolean, "Returns only the page's resolved sagas, or with `stuck` both kinds.")
 
   private static let start = Route(
     "POST", "/v1/sagas", name: "startSaga", "Start a saga", [.wait, .idempotencyKey],
@@ -101,17 +103,19 @@ enum SagaRoutes {
 
   private static let list = Route(
     "GET", "/v1/sagas", name: "listSagas", "Read one page of the sagas",
-    [.limit, .pageToken, stuck],
+    [.limit, .pageToken, stuck, resolved],
     replies: [.init(summary: "The sagas in the order of their IDs.", schema: .named("SagaPage"))],
     isScan: true
   ) { call in
     var options = try call.callOptions()
     options.keyspace = KeyspaceDescriptor.sagas.name
-    let isStuck = try call.arguments.flag(stuck)
+    var states: [Saga.State] = []
+    if try call.arguments.flag(stuck) { states.append(.stuck) }
+    if try call.arguments.flag(resolved) { states.append(.resolved) }
     let outcome = await call.client.perform(.scan(try call.page(of: try call.range())), options)
     guard case .page(let page) = outcome else { throw KVError(outcome) }
     let sagas = try page.records.map { try Client.saga($0.record) }
-      .filter { !isStuck || $0.state == .stuck }
+      .filter { states.isEmpty || states.contains($0.state) }
     let next = page.next.map { JSON.text($0.hexadecimal) } ?? .null
     return HTTPResponse(json: .object(["sagas": .array(sagas.map { $0.json() }), "next": next]))
   }
