@@ -17,6 +17,8 @@ enum APILimits {
   /// The time after which a deletion by prefix starts no further delete.
   static var deletionTime: Duration { .seconds(1) }
   static var deletesInFlight: Int { 128 }
+  /// Each of these deletes first reads its siblings, which can have 1 MiB.
+  static var siblingDeletesInFlight: Int { 32 }
 
   /// A call and a wait together stay below `HTTPLimits.requestTimeout`.
   static var longestTimeout: Duration { .seconds(10) }

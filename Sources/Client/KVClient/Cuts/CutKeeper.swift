@@ -6,9 +6,6 @@ internal import KVLoop
 /// Renews the cut of a read with several calls for as long as this object lives, and then releases
 /// it. The timer runs on the client's event loop, so a caller that blocks cannot delay it.
 final class CutKeeper: Sendable {
-  /// A cut that was renewed this recently lasts almost as long as one that is renewed again.
-  private static var recentRenewal: Duration { .seconds(1) }
-
   private let renewer: Renewer
 
   /// - Parameter interval: For tests, which cannot wait for the standard interval.
@@ -33,9 +30,7 @@ final class CutKeeper: Sendable {
 
   /// Leaves the cut to the holder of a token, who gets its whole lifetime.
   func handOver() async {
-    guard let cut: ReadCut = renewer.cut.withLock({ $0.take() }),
-      .now - renewer.renewed.withLock({ $0 }) > Self.recentRenewal
-    else { return }
+    guard let cut: ReadCut = renewer.cut.withLock({ $0.take() }) else { return }
     _ = await renewer.client.perform(.renewCut(cut), renewer.options)
   }
 }
@@ -43,7 +38,6 @@ final class CutKeeper: Sendable {
 /// The part of a `CutKeeper` that its timer retains. `timer` belongs to the loop's thread.
 private final class Renewer: @unchecked Sendable {
   let cut: Locked<ReadCut?>
-  let renewed = Locked(ContinuousClock.now)
   let client: Client
   let options: CallOptions
   private var timer: LoopTimer?
@@ -66,7 +60,6 @@ private final class Renewer: @unchecked Sendable {
 
   private func renew() {
     guard let cut: ReadCut = cut.withLock({ $0 }) else { return stop(releasing: nil) }
-    renewed.withLock { $0 = .now }
     client.start(.renewCut(cut), options) { _ in }
   }
 }

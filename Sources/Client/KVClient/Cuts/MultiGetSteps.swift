@@ -3,21 +3,17 @@ package import KVClientCore
 
 /// Reads any number of keys from one cut, in multi-gets whose size bounds the memory.
 package struct MultiGetSteps: Sendable {
-  /// Suits values of any size, which can have 1 MiB each.
-  package static var standardStepKeys: Int { 32 }
+  /// Each value can have 1 MiB.
+  private static var stepKeys: Int { 64 }
 
   private let keys: [Bytes]
-  private let stepKeys: Int
   private let client: Client
   private var options: CallOptions
   private var position: Int = 0
   private var keeper: CutKeeper?
 
-  package init(
-    _ keys: [Bytes], stepKeys: Int = standardStepKeys, _ client: Client, _ options: CallOptions
-  ) {
+  package init(_ keys: [Bytes], _ client: Client, _ options: CallOptions) {
     self.keys = keys
-    self.stepKeys = stepKeys
     self.client = client
     self.options = options
   }
@@ -29,8 +25,8 @@ package struct MultiGetSteps: Sendable {
       return nil
     }
     // A single multi-get has a cut of its own.
-    if position == 0, keys.count > stepKeys, options.usesCut { try await openCut() }
-    let step = Array(keys[position...].prefix(stepKeys))
+    if position == 0, keys.count > Self.stepKeys, options.usesCut { try await openCut() }
+    let step = Array(keys[position...].prefix(Self.stepKeys))
     let outcome: Outcome = await client.perform(.multiGet(keys: step), options)
     switch outcome {
     case .records, .valuesOfKeys: position += step.count

@@ -19,8 +19,8 @@ package enum ReadRestarts {
     } catch let error as KVError where error.kind == .scanExpired {
       throw KVError(
         .rejected, .unavailable,
-        "the read lost its consistent cut in all \(limit + 1) attempts, because nodes restarted or"
-          + " dropped their saved views; retry later")
+        "scan expired in all \(limit + 1) attempts: the nodes lost the state that it was reading, as"
+          + " after a restart; retry later")
     }
   }
 }

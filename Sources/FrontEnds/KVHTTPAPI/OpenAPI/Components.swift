@@ -245,7 +245,7 @@ enum Components {
       ],
       optional: [
         "current_version": integer, "saga_id": .string, "saga_existed": .boolean, "floor": integer,
-        "next": .string.described("With scan_expired, the token that continues with a new cut."),
+        "next": .string.described("With scan_expired, a token for the remaining records."),
         "failed_operation": .object(
           ["branch": .choice(["then", "else"]), "index": integer, "key": .string], binary: ["key"]),
       ]),

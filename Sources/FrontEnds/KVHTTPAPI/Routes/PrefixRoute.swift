@@ -39,7 +39,7 @@ struct PrefixRoute: Sendable {
     let siblings = keyspace?.keepsSiblings ?? true
     let deletion = BulkDeletion(
       call.client, options, keepsSiblings: siblings,
-      keysInFlight: siblings ? MultiGetSteps.standardStepKeys : APILimits.deletesInFlight)
+      keysInFlight: siblings ? APILimits.siblingDeletesInFlight : APILimits.deletesInFlight)
     return try await PrefixRoute(client: call.client, options: options, deletion: deletion)
       .run(query, isOnePage: call.arguments.bytes(limit) != nil)
   }

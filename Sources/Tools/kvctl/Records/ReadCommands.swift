@@ -218,21 +218,15 @@ enum ReadCommands {
       return found.records.map { $0.map { [$0] } ?? [] }
     }
     options.includesLifetimes = context.showsMeta && !options.includesPending
-    let steps: [(keys: [Bytes], outcome: Outcome)] = try await ReadRestarts.run {
-      var rest = MultiGetSteps(keys, stepKeys: ClientLimits.multiGetKeys, context.client, options)
-      var steps: [(keys: [Bytes], outcome: Outcome)] = []
-      while let step = try await rest.next() { steps.append(step) }
-      return steps
+    let outcome = await context.client.perform(.multiGet(keys: keys), options)
+    switch outcome {
+    case .records(_, let receipts): for receipt in receipts { try context.remember(receipt) }
+    case .valuesOfKeys(let values, _):
+      context.warnAboutPending()
+      try context.remember(Array(zip(keys, values)), options)
+    default: throw KVError(outcome)
     }
-    if case .valuesOfKeys? = steps.first?.outcome { context.warnAboutPending() }
-    for (keys, outcome) in steps {
-      switch outcome {
-      case .records(_, let receipts): for receipt in receipts { try context.remember(receipt) }
-      case .valuesOfKeys(let values, _): try context.remember(Array(zip(keys, values)), options)
-      default: break
-      }
-    }
-    return steps.flatMap { ShownRecord.all(of: $0.keys, in: $0.outcome) }
+    return ShownRecord.all(of: keys, in: outcome)
   }
 
   private static func getAtRevision(

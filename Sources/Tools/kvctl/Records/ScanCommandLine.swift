@@ -111,9 +111,7 @@ enum ScanCommandLine {
   private static func withToken(_ error: KVError) -> KVError {
     guard let token: [UInt8] = error.scanToken else { return error }
     var advised: KVError = error
-    advised.message +=
-      ". If a transaction may be split between the earlier records and the rest, resume with"
-      + " --token \(Encodings.base64(token))"
+    advised.message += ", or accept that risk and use --token \(Encodings.base64(token))"
     return advised
   }
 

@@ -17,7 +17,7 @@ struct ShownRecord: Sendable {
   /// The expiry time, or `nil` if the value has no time to live.
   var expiry: Expiry?
   var isLeased = false
-  /// Only a snapshot has this flag, because it is not on the wire.
+  /// Only a snapshot or a read with `includesLifetimes` has this flag.
   var isCollection: Bool = false
   /// For a record that was read at a revision, these fields replace the version.
   private var revisionMembers: [JSON.Member]?

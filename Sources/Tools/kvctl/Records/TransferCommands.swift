@@ -239,8 +239,9 @@ enum TransferCommands {
     } catch let error as KVError where error.kind == .scanExpired && isDirect {
       throw KVError(
         .rejected, .unavailable,
-        "the export lost its consistent cut after \(Measure.records(done)); discard the output and"
-          + " repeat it, or export to a file, which starts again by itself")
+        "scan expired after \(Measure.records(done)): the nodes lost the state that the export was"
+          + " reading, as after a restart; discard the output and repeat the export, or export to a"
+          + " file, which starts again by itself")
     }
     try output.commit()
     return (pages, done)

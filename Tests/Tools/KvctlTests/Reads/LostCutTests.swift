@@ -124,6 +124,8 @@ import Testing
       let output: String = try await run(script, server)
       #expect(output == "1100")
       #expect(server.cuts.count(of: .open) == 1 && server.cuts.count(of: .release) == 0)
+      // The output may have blocked for long, so the token's lifetime starts when it is printed.
+      #expect(server.cuts.count(of: .renew) == 1)
     }
   }
 
@@ -145,6 +147,16 @@ import Testing
         query = "limit=1000&token=\(fields["next"] as? String ?? "")"
       }
       #expect(pages == ["200 1000", "410 scan_expired", "200 100"])
+    }
+  }
+
+  @Test(arguments: [(64, 1), (65, 3), (128, 3)])
+  func anHTTPBatchTakesFewRounds(keys: Int, rounds: Int) async throws {
+    try await withServer(losses: 0) { server in
+      let body = "{\"keys\": \((10000..<10000 + keys).map { "\($0)" })}"
+      let (_, fields) = try await send("POST", "/v1/batch-get/default", body: body, server)
+      #expect((fields["records"] as? [Any])?.count == keys)
+      #expect(server.cuts.requests.count { $0.step != .release } == rounds)
     }
   }
 
