@@ -265,6 +265,34 @@ def test_printed_records_cannot_start_again(single, words):
 # --- Limits ---
 
 
+def test_a_grant_on_a_prefix_suffices(programs, port):
+    """The requests that find, renew and release a cut must stay within the grant too."""
+    with Cluster(programs, port + 6, size=1, partitions=8, is_secure=True, has_http=True) as one:
+        one.start_all("--http-api")
+        keys = accounts("batch/")[:100]
+        store(one, keys)
+        user = one.add_user("auditor")
+        one.kvctl.run("grant", "auditor", "read", "default", "--prefix", "batch/")
+        kvctl, api, admin = one.kvctl.using(user=user), one.http(1, user), one.http()
+
+        def step():
+            commit(admin, *transfer(*random.sample(keys, 2)))
+
+        with repeating([step] * 4):
+            for _ in range(10):
+                first = page(api, "batch/", 50).json
+                exports = (["--prefix=batch/"], [f"--key={key}" for key in keys])
+                for records in (
+                    kvctl.json("get", *keys, "--meta"),
+                    kvctl.json("scan", "batch/", "--page-size", 10),
+                    api.send("POST /v1/batch-get/default", {"keys": keys}).json["records"],
+                    first["records"] + page(api, "batch/", 50, first["next"]).json["records"],
+                    *(map(json.loads, kvctl.run("export", *each).splitlines()) for each in exports),
+                ):
+                    balances = [int(record["value"]) for record in records]
+                    assert (len(balances), sum(balances)) == (len(keys), 0)
+
+
 def test_abandoned_scans_evict_only_their_own_users_views(programs, port, is_short):
     """A transaction follows each scan, so each token needs a view of its own."""
     with Cluster(programs, port + 6, size=1, partitions=1, is_secure=True, has_http=True) as one:
