@@ -308,6 +308,7 @@ package enum Planting {
       [
         AtomicReadFault.readNotChecked, AtomicReadFault.prepareNotTracked,
         AtomicReadFault.sagaHalfRead, AtomicReadFault.liveRecordOmitted,
+        AtomicReadFault.expiryNotConfirmed,
       ], "two-phase", [.transactions]
     ),
     (

@@ -148,8 +148,7 @@ struct TransactionThread: ClientThread {
       workload.learn(result, of: transaction)
     }
     guard calls.world.options.profile.spansPartitions else { return calls.wake(after: call.pause) }
-    // The threads call in bursts, so that they meet each other's locks.
-    let interval: UInt64 = 80_000_000
+    let interval: UInt64 = TransactionWorkload.burstMilliseconds * 1_000_000
     calls.wake(after: interval - calls.world.time % interval + call.pause / 8)
   }
 }

@@ -27,6 +27,10 @@ enum TransactionKeys {
 /// Generates the calls of one simulated client thread. Each hash tag has two keys that sagas share,
 /// three keys with deadlines and leases, and one key with both. All values are integers.
 struct TransactionWorkload {
+  /// With transactions across partitions, the threads call in bursts at this interval, so that they
+  /// meet each other's locks.
+  static var burstMilliseconds: UInt64 { 80 }
+
   /// A call, and the pause after its response in nanoseconds.
   struct Call {
     var keyspace: KeyspaceDescriptor
@@ -155,20 +159,20 @@ struct TransactionWorkload {
     return write
   }
 
-  /// Writes records in several partitions that expire one after the other, and reads them
-  /// atomically meanwhile.
+  /// Writes records in several partitions that expire during the next burst of calls, in which it
+  /// reads them atomically.
   private mutating func readDuringExpiries() -> Call {
     let prefix: String = "brief\(thread % 2)/"
     let page: TransactionOperation = .range(
       KeyRange(prefix: Bytes(prefix)), limit: pick([2, 100]), descending: false, keysOnly: false)
-    for _ in 0..<3 {
-      planned.append(call(then: [page, .get(Bytes(prefix + "0"))]))
-      planned[planned.count - 1].pause = 0
-    }
+    planned.append(call(then: [page, .get(Bytes(prefix + "0"))]))
+    let spread: UInt64 = pick([2, 4, 12])
+    let count: Int = pick([2, 2, 8])
     var write: Call = call(
-      then: (0..<8).map {
-        let lifetime: Lifetime = .timeToLive(milliseconds: 10 + random.below(150))
-        return .mutate(Bytes(prefix + "\($0)"), .put(value: value()), lifetime)
+      then: (0..<count).map {
+        let lifetime: UInt64 = Self.burstMilliseconds - random.below(spread)
+        return .mutate(
+          Bytes(prefix + "\($0)"), .put(value: value()), .timeToLive(milliseconds: lifetime))
       })
     write.pause = 0
     return write

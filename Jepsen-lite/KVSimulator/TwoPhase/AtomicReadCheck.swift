@@ -1,4 +1,5 @@
 import KVBase
+import KVCPEngine
 import KVCommand
 import KVLeaderless
 import KVPlacement
@@ -10,7 +11,8 @@ import KVPlacement
 /// prepared part may then write the keys that the result depends on.
 ///
 /// The read may omit records of that state if they expire later. It must have waited for that, and
-/// no write of its keys may precede the last of these expiries.
+/// no write of its keys may precede the last of these expiries. Neither may the expiry of a record
+/// that it returns, unless so many have expired that the wall clocks may have decided their order.
 struct AtomicReadCheck {
   let transaction: Transaction
   let result: TransactionResult
@@ -32,7 +34,8 @@ struct AtomicReadCheck {
     }
     var state = ReferenceState()
     var lastExpiry: UInt64 = instant
-    var firstWrite: UInt64 = .max
+    var firstMissed: UInt64 = .max
+    let isOrderExact: Bool = expiries(in: ledgers) < CPLimits.completeReadChecks
     for mark in result.indexes {
       let index: LogIndex = max(mark.position, locks.lastIndex(of: mark.partition, before: instant))
       // A lock on a range also covers the keys that belong to other partitions.
@@ -47,26 +50,27 @@ struct AtomicReadCheck {
       func time(of index: LogIndex?) -> UInt64? {
         index.flatMap { locks.time(of: PartitionMark(mark.partition, at: $0)) }
       }
-      for (name, record) in (ledger[index]?.state.records ?? [:]).sorted(by: { $0.key < $1.key }) {
-        guard isOmitted(name) else {
-          state.records[name] = record
-          continue
+      let records: [KeyName: Record] = ledger[index]?.state.records ?? [:]
+      for name in records.keys.sorted() where contains(name, own) {
+        let expiry: UInt64? = time(of: ledger.expiry(of: name, from: index))
+        if isOmitted(name) {
+          guard let expiry else { return "it omits \(name.key), which has not expired" }
+          if expiry > instant { expired += 1 }
+          lastExpiry = max(lastExpiry, expiry)
+        } else if isOrderExact, let expiry, expiry > instant {
+          firstMissed = min(firstMissed, expiry)
         }
-        guard let expiry: UInt64 = time(of: ledger.expiry(of: name, from: index)) else {
-          return "it omits \(name.key), which has not expired"
-        }
-        if expiry > instant { expired += 1 }
-        lastExpiry = max(lastExpiry, expiry)
       }
-      let write: Change? = ledger.changes(after: index, through: ledger.lastIndex).first { change in
-        change.kind != .expire && change.keyspace == transaction.keyspace
-          && own.contains { $0.contains(change.key) }
+      state.records.merge(records) { first, _ in first }
+      let write: Change? = ledger.changes(after: index, through: ledger.lastIndex).first {
+        $0.kind != .expire && contains(KeyName($0.keyspace, $0.key), own)
       }
-      firstWrite = min(firstWrite, time(of: write?.index) ?? .max)
+      firstMissed = min(firstMissed, time(of: write?.index) ?? .max)
     }
-    guard firstWrite >= lastExpiry else {
-      return "it has an expiry at \(lastExpiry) ns without a write at \(firstWrite) ns"
+    guard firstMissed >= lastExpiry else {
+      return "it has an expiry at \(lastExpiry) ns without a change at \(firstMissed) ns"
     }
+    state.records = state.records.filter { !isOmitted($0.key) }
     let moment = ReferenceState.Moment(version: .zero, elapsed: 0)
     guard case .transaction(let expected) = state.run(transaction, at: moment) else {
       return "the reference execution fails"
@@ -78,6 +82,22 @@ struct AtomicReadCheck {
 
   private func group(_ mark: PartitionMark) -> Int {
     Int(GroupID(partition: mark.partition).rawValue)
+  }
+
+  private func contains(_ name: KeyName, _ ranges: [KeyRange]) -> Bool {
+    name.keyspace == transaction.keyspace && ranges.contains { $0.contains(name.key) }
+  }
+
+  /// The number of records in the read's views that have expired by now.
+  private func expiries(in ledgers: [PartitionLedger]) -> Int {
+    let ranges: [KeyRange] = transaction.usedRanges
+    return result.indexes.reduce(0) { sum, mark in
+      let ledger: PartitionLedger = ledgers[group(mark)]
+      let own: Int? = ledger[mark.position]?.state.records.keys.count {
+        contains($0, ranges) && ledger.expiry(of: $0, from: mark.position) != nil
+      }
+      return sum + (own ?? 0)
+    }
   }
 
   /// Whether an operation reports that the key is absent.

@@ -84,6 +84,8 @@ package enum CPLimits {
   /// one attempt. The expiry of a further key, or the need for a further check, is a conflict.
   static var expiringKeyBytes: Int { 256 << 10 }
   static var readChecks: UInt8 { 8 }
+  /// The number of an attempt's checks that ask about all expiring keys.
+  package static var completeReadChecks: UInt8 { 3 }
   /// The number and size of each kind of a group's `KeyHolds`, from which it ignores further ones.
   static var holds: Int { 256 }
   static var holdBytes: Int { 2 << 20 }

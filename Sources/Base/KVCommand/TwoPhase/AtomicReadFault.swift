@@ -6,4 +6,5 @@ package enum AtomicReadFault: String, PlantedFault {
   case prepareNotTracked = "an atomic read misses a transaction that is prepared after its view"
   case sagaHalfRead = "an atomic read sees only some of the locked writes of a saga"
   case liveRecordOmitted = "an atomic read omits a record that is only about to expire"
+  case expiryNotConfirmed = "an atomic read ends with the check that has found an expiry"
 }

@@ -7,7 +7,8 @@ struct ExpiringRecords: Sendable {
   private var alive: [(partition: PartitionID, record: AtomicReadMessage.Expiring)] = []
   /// Used only for lookups, never iterated.
   private var gone: Set<Bytes> = []
-  /// The latest deadline of a record that is gone. The snapshot is taken at this wall time.
+  /// The latest deadline of a record that is gone. If keys expire during every complete check, the
+  /// snapshot is taken at this wall time.
   private var latestExpiry: UInt64 = 0
   private var goneBeforeRound: Int = 0
   private(set) var bytes: Int = 0
@@ -16,7 +17,9 @@ struct ExpiringRecords: Sendable {
 
   var goneCount: Int { gone.count }
   /// Whether the current round has found an expiry, which a write may have preceded.
-  var needsAnotherRound: Bool { gone.count > goneBeforeRound }
+  var needsAnotherRound: Bool {
+    gone.count > goneBeforeRound && !AtomicReadFault.expiryNotConfirmed.isPlanted
+  }
 
   mutating func add(_ records: [AtomicReadMessage.Expiring], of partition: PartitionID) {
     alive += records.map { (partition, $0) }
@@ -31,7 +34,8 @@ struct ExpiringRecords: Sendable {
 
   /// Returns false if the attempt has used all its rounds.
   mutating func beginNextRound() -> Bool {
-    alive.removeAll { gone.contains($0.record.key) || $0.record.wallMilliseconds > latestExpiry }
+    let last: UInt64 = round < CPLimits.completeReadChecks ? .max : latestExpiry
+    alive.removeAll { gone.contains($0.record.key) || $0.record.wallMilliseconds > last }
     goneBeforeRound = gone.count
     round += 1
     return round <= CPLimits.readChecks

@@ -128,15 +128,17 @@ struct ReadTracker: Sendable {
     var result: CommandResult = .keyspaceDropped
     if case .transaction(let own) = found.result { result = own }
     let position: Int? = position(of: part.message.attempt)
+    // Absolute deadlines pass by the entries' wall time, which can be ahead of the clock.
+    let latestWall: UInt64 = wallMilliseconds + LogEntry.smallestLeadMilliseconds
     if case .read(let transaction, _) = part.message.step {
       // The view contains the writes that were applied while the read waited.
       if let at = position, tracked[at].lastTouch <= found.index {
         tracked[at].floor = max(tracked[at].floor, found.index)
         for range in tracked[at].touched.indices { tracked[at].touched[range] = nil }
       }
-      var time = GroupTime(elapsed: 0, wall: wallMilliseconds)
+      var time = GroupTime(elapsed: 0, wall: latestWall)
       if case .transaction(let own) = result { time.elapsed = own.elapsedMilliseconds }
-      let (soon, later) = Self.divide(found, at: time, horizon: horizon)
+      let (soon, later) = Self.divide(found, at: time, clock: wallMilliseconds, horizon: horizon)
       if let at = position, let first: UInt64 = later.compactMap(\.wallMilliseconds).min() {
         tracked[at].absoluteDeadline = min(tracked[at].absoluteDeadline, first)
       }
@@ -154,7 +156,7 @@ struct ReadTracker: Sendable {
     let own: Tracked = tracked[at]
     if part.message.round == 0 { forget(own.attempt) }
     guard case .transaction(let now) = result, found.index <= applied, own.floor <= view.index,
-      !view.deadline.isDue(at: now.elapsedMilliseconds), wallMilliseconds < own.absoluteDeadline,
+      !view.deadline.isDue(at: now.elapsedMilliseconds), latestWall < own.absoluteDeadline,
       own.touched.allSatisfy({ $0 == nil })
         || !Footprint(keys.keyspace, writes: own.touched.compactMap { $0 }).conflicts(with: keys)
     else { return conflict }
@@ -168,16 +170,16 @@ struct ReadTracker: Sendable {
   }
 
   /// Returns the records that expire within `horizon`, and the deadlines of the others.
-  private static func divide(_ found: AppliedRead, at time: GroupTime, horizon: TimeAmount)
-    -> (soon: [AtomicReadMessage.Expiring], later: [ExpiryDeadline])
-  {
+  private static func divide(
+    _ found: AppliedRead, at time: GroupTime, clock: UInt64, horizon: TimeAmount
+  ) -> (soon: [AtomicReadMessage.Expiring], later: [ExpiryDeadline]) {
     var soon: [AtomicReadMessage.Expiring] = []
     var later: [ExpiryDeadline] = []
     var bytes: Int = 0
     for (key, deadline) in found.deadlines {
       let remaining: UInt64 = deadline.remainingMilliseconds(at: time)
       if remaining < horizon.milliseconds, bytes < CPLimits.expiringKeyBytes {
-        let wall: UInt64 = deadline.wallMilliseconds ?? time.wall + remaining
+        let wall: UInt64 = deadline.wallMilliseconds ?? clock + remaining
         soon.append(AtomicReadMessage.Expiring(key: key.detached(), wallMilliseconds: wall))
         bytes += key.count
       } else {

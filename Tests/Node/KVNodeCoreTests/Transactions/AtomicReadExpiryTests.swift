@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+import KVState
 import KVWire
 import Testing
 
@@ -60,17 +61,17 @@ import Testing
   /// A key expires during every round.
   @Test(arguments: [false, true], [3, 100])
   func aScanFinishesWhileKeysExpire(isAbsolute: Bool, limit: Int) throws {
-    let keys: [Bytes] = (10..<60).map { Bytes("s/\($0)") }
+    let keys: [Bytes] = (10..<70).map { Bytes("s/\($0)") }
     for (at, key) in keys.enumerated() {
       try expire(key, in: 50 * UInt64(at + 1), isAbsolute: isAbsolute)
     }
     let page: TransactionOperation = .range(
       KeyRange(prefix: "s/"), limit: limit, descending: false, keysOnly: true)
     let reply = try read(Transaction(then: [page]))
-    for _ in 0..<12 where reply() == nil { try round(after: 80) }
+    for _ in 0..<20 where reply() == nil { try round(after: 80) }
     let found: [String] = try #require(values(reply))
     let remaining: [String] = keys.compactMap(\.text).drop { $0 != found.first }.map { $0 }
-    #expect(found == Array(remaining.prefix(limit)) && (20..<49).contains(remaining.count))
+    #expect(found == Array(remaining.prefix(limit)) && (20..<59).contains(remaining.count))
   }
 
   @Test func aRecordThatIsStillAliveNeedsNoFurtherRound() throws {
@@ -88,6 +89,23 @@ import Testing
     let reply = try read()
     for delay: UInt64 in [0, 200, 0, 0] { try round(after: delay) }
     #expect(values(reply) == ["absent", "absent"])
+  }
+
+  /// The wall clock of the first record's leader is far ahead.
+  @Test(arguments: [(2, true), (3, true), (4, false)])
+  func wallClocksDecideOnlyAfterThreeExpiries(round: UInt8, isAsked: Bool) {
+    let records: [AtomicReadMessage.Expiring] = [9_000, 1, 2, 3].map {
+      AtomicReadMessage.Expiring(key: Bytes("\($0)"), wallMilliseconds: $0)
+    }
+    var expiring = ExpiringRecords()
+    expiring.add(records, of: PartitionID(0))
+    expiring.beginChecks(of: Footprint(Transaction(then: records.map { .get($0.key) })))
+    for at in 1..<Int(round) {
+      expiring.noteGone([records[at]])
+      _ = expiring.beginNextRound()
+    }
+    #expect(expiring.round == round)
+    #expect(expiring.records(in: PartitionID(0)).contains(records[0]) == isAsked)
   }
 
   /// The write follows the first check of `a`, and precedes the expiry.
@@ -123,6 +141,30 @@ import Testing
     let later = try read()
     try pair.release()
     #expect(values(later) == ["1", "absent"])
+  }
+
+  /// The record is beyond the horizon, and log time can reach its deadline 1 s before the clock.
+  @Test(arguments: [(3_999, true), (4_000, false)])
+  func theCheckFailsOnceLogTimeMayHaveHiddenARecord(wall: UInt64, isIntact: Bool) {
+    let transaction = Transaction(then: [.get("k")])
+    let keys = Footprint(transaction)
+    let attempt = RunID(coordinator: PartitionID(0), number: LogIndex(1))
+    let state = TransactionResult(
+      version: .zero, succeeded: true, elapsedMilliseconds: 0, results: [])
+    var found = AppliedRead(.transaction(.transaction(state)), at: .zero)
+    found.deadlines = [("k", ExpiryDeadline(wallMilliseconds: 5_000))]
+    var tracker = ReadTracker()
+    _ = tracker.track(keys, for: attempt, after: .zero, end: .distantFuture)
+    func respond(to step: AtomicReadMessage.Step, at wall: UInt64) -> AtomicReadMessage.Step {
+      let part = PartReads.Open(message: .init(attempt, step), partition: PartitionID(1))
+      return tracker.response(
+        to: part, found, applied: .zero, wallMilliseconds: wall, horizon: .seconds(1)
+      ).step
+    }
+    _ = respond(to: .read(transaction, releasing: []), at: 0)
+    let view = AtomicReadMessage.View(index: .zero, deadline: .distantFuture)
+    let response: AtomicReadMessage.Step = respond(to: .check(view, keys), at: wall)
+    #expect(response == .checked(PartitionID(1), isIntact: isIntact, locking: []))
   }
 
   @Test func aReadThatKeepsConflictingBlamesNoTransaction() throws {
