@@ -24,7 +24,10 @@ struct AcknowledgedWrites: Sendable {
   mutating func record(_ outcome: Outcome, in keyspace: KeyspaceID) {
     switch outcome {
     case .applied(_, let receipt):
-      guard let partition: PartitionID = receipt.group.partition else { return }
+      // A flush has several writes in flight, which can end in any order.
+      guard let partition: PartitionID = receipt.group.partition,
+        receipt.index > partitions[partition]?.index ?? .zero
+      else { return }
       partitions[partition] = Latest(
         keyspace: keyspace, index: receipt.index, copies: Int(receipt.replicas))
     case .stored(let receipt):

@@ -115,16 +115,14 @@ private struct ReplicaPoll {
     var watches: [Question: WatchRequest] = [:]
     for (partition, latest) in writes.partitions.sorted(by: { $0.key < $1.key })
     where latest.copies < wanted {
-      guard
-        let keyspace: KeyspaceDescriptor = map.keyspaces.first(where: { $0.id == latest.keyspace })
+      guard let keyspace = map.keyspaces.first(where: { $0.id == latest.keyspace }),
+        let prefix: Bytes = user.prefixes(.read, inKeyspaceNamed: keyspace.name).first
       else {
-        writes.partitions[partition] = nil
+        attainable = min(attainable, latest.copies)
         continue
       }
-      let prefix: Bytes? = user.prefixes(.read, inKeyspaceNamed: keyspace.name).first
       let voters: [ReplicaID] = map.replicaSet(of: GroupID(partition: partition))?.voters ?? []
-      attainable = min(attainable, prefix == nil ? latest.copies : voters.count)
-      guard let prefix else { continue }
+      attainable = min(attainable, voters.count)
       let range = KeyRange(key: prefix.isEmpty ? "*" : prefix)
       var empty = WatchRequest(
         keyspace: keyspace.id, range: range, cursors: [], waitMilliseconds: 0)

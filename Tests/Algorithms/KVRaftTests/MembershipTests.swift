@@ -47,6 +47,13 @@ import Testing
     #expect(solo.core.commitIndex == joint.next)
   }
 
+  @Test func aReceiptCountsNoMoreCopiesThanTheOldVotersHave() throws {
+    var solo = Solo()
+    solo.leadAndCommit()
+    _ = try change(&solo, to: [1, 2, 3, 4, 5])
+    #expect(solo.core.majority == 2)
+  }
+
   @Test func section6_newVotersAloneCommitNothingInAJointConfiguration() throws {
     var solo = Solo()
     solo.leadAndCommit()

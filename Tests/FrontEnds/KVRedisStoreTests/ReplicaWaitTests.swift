@@ -46,15 +46,15 @@ import Testing
 
   init() throws { caller = try Fixture().caller() }
 
-  private func record(_ outcome: Outcome) {
-    caller.order.writes.withLock { $0.record(outcome, in: KeyspaceID(100)) }
+  private func record(_ outcome: Outcome, keyspace: UInt32 = 100) {
+    caller.order.writes.withLock { $0.record(outcome, in: KeyspaceID(keyspace)) }
   }
 
-  private func write(at index: UInt64, in partition: UInt16 = 0) {
+  private func write(at index: UInt64, in partition: UInt16 = 0, keyspace: UInt32 = 100) {
     let receipt = KVWire.Receipt(
       served: .commit, node: NodeID(1), group: GroupID(partition: PartitionID(partition)),
       term: Term(1), index: LogIndex(index), replicas: 2)
-    record(.applied(.done, receipt))
+    record(.applied(.done, receipt), keyspace: keyspace)
   }
 
   private func run(_ line: String) async throws -> String {
@@ -82,6 +82,19 @@ import Testing
     replicas.applied.withLock { $0 = [1 << 40, 1 << 40, 0] }
     write(at: 1 << 40)
     #expect(try await run("waitaof 0 2 30") == "[:1 :1]")
+  }
+
+  @Test func aWriteThatEndsLateDoesNotReplaceALaterOne() async throws {
+    write(at: 8)
+    write(at: 1)
+    #expect(try await run("wait 2 0") == ":2")
+    #expect(replicas.applied.withLock { $0[2] } == 9)
+  }
+
+  /// The partition may also have the connection's earlier writes in another keyspace.
+  @Test func aWriteInADroppedKeyspaceKeepsItsCopies() async throws {
+    write(at: 8, keyspace: 101)
+    #expect(try await run("wait 2 0") == ":1")
   }
 
   @Test func aConnectionWithoutWritesCountsTheReplicasThatRespond() async throws {

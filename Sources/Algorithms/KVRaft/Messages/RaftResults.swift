@@ -36,9 +36,12 @@ extension RaftCore {
     return rounds.hasUnassignedTickets || replication.hasEntriesToSend(lastIndex: lastIndex)
   }
 
-  /// The size of a majority of the voters, as reported in receipts.
+  /// The size of a majority of the voters, as reported in receipts. A joint configuration counts
+  /// its smaller set, because the old voters alone may have committed an earlier entry.
   package var majority: UInt8 {
-    UInt8(clamping: Quorum.size(of: persistent.configuration.voters.count))
+    let old: Int = persistent.configuration.outgoing.count
+    let new: Int = persistent.configuration.voters.count
+    return UInt8(clamping: Quorum.size(of: old == 0 ? new : min(old, new)))
   }
 
   /// Whether this replica was removed from the group: the current configuration is committed and
