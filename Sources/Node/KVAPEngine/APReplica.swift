@@ -97,6 +97,8 @@ struct APReplica: Sendable {
     {
       // The session has dropped a version that may be on one replica, or still on its holder.
       if let delivered: HybridTime = shared.holders.bound, delivered < seen.time {
+        // An idle partition has no round that would ask.
+        shared.queryHolders()
         shared.fail(caller, with: APRefusals.mayBeHeld(partition), into: &outputs)
         return true
       }

@@ -106,12 +106,19 @@ import Testing
     #expect(Self.terms(of: "a", memory) == ["quorum 5"])
   }
 
-  @Test(arguments: [(255, "session 0"), (256, "quorum 70")])
-  func aFullTokenWithoutMarksMayHaveDroppedAnyKey(keys: Int, expected: String) throws {
+  /// Release 0.6.0 has created the token, or has raised its clock from 50 to 70.
+  @Test(arguments: [(255, "session 0"), (256, "quorum 70")], [false, true])
+  func aFullTokenOfThePreviousReleaseMayHaveDroppedAnyKey(
+    token: (keys: Int, terms: String), hasMarks: Bool
+  ) throws {
+    let (keys, expected) = token
+    var earlier = SessionMemory()
+    if hasMarks { earlier.add(Self.receipt(50, .quorum, of: "b"), keyspace: "carts", key: "b") }
+    let encoded: Bytes = earlier.encoded
     var writer = ByteWriter()
     writer.append(UInt8(1))
     writer.append(UInt64(70))
-    writer.append(UInt32(0))
+    writer.append(raw: encoded[9..<encoded.count - (hasMarks ? 36 : 12)])
     writer.append(list: Array(0..<keys)) { number, writer in
       writer.append(UInt64(number))
       Version(time: HybridTime(60), replica: ReplicaID(rawValue: 1)).encode(into: &writer)

@@ -81,7 +81,7 @@ extension Call {
       context: options.context, timeToLive: options.timeToLive,
       clock: latest == .zero ? nil : latest)
     result.mayHold = route.mayHold
-    if let key: Bytes = apSessionKey, case .group(let number) = route {
+    if let key: Bytes = apSessionKey, let number: Int = route.group {
       let partition: PartitionID? = GroupID(UInt32(number)).partition
       result.seen = options.session?.seen(key, in: options.keyspace, partition)
     }

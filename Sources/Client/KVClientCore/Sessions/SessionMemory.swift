@@ -7,9 +7,9 @@ package import KVWire
 ///
 /// For cp keyspaces, it holds the highest log index seen in each group. For ap keyspaces, it holds
 /// the latest hybrid timestamp, and the latest version of each of the `ClientLimits.sessionKeys`
-/// most recently used keys. Once it has dropped one, it reads all other keys at `quorum`. That misses
-/// a version which only a minority has, so it also keeps the latest time of such a version in each
-/// partition. See docs/internals/ap-replication.md#session-tokens.
+/// most recently used keys. Once it has dropped one, it reads all other keys at `quorum`. That
+/// misses a version which only a minority has, so it also keeps the latest time of such a version
+/// in each partition. See docs/internals/ap-replication.md#session-tokens.
 package struct SessionMemory: Hashable, Sendable {
   private struct Group: Hashable, Sendable {
     var group: GroupID
@@ -25,14 +25,19 @@ package struct SessionMemory: Hashable, Sendable {
   /// A hybrid timestamp in `groups`, under an ID that no group has. A port of release 0.6.0
   /// therefore accepts the token during an upgrade, and keeps its marks.
   private enum Mark {
-    /// The latest version that was dropped. Every token with a key has this mark.
+    /// The latest version that was dropped.
     case dropped
+    /// The clock up to which the other marks are complete. Release 0.6.0 does not raise it.
+    case complete
     /// The latest version that a majority may lack, in one partition or in an unknown one.
     case minority(PartitionID?)
 
     var id: GroupID {
-      guard case .minority(let partition) = self else { return GroupID(UInt32.max) }
-      return GroupID(1 << 31 | UInt32(partition?.rawValue ?? .max))
+      switch self {
+      case .dropped: GroupID(UInt32.max)
+      case .complete: GroupID(UInt32.max - 1)
+      case .minority(let partition): GroupID(1 << 31 | UInt32(partition?.rawValue ?? .max))
+      }
     }
   }
 
@@ -70,7 +75,7 @@ package struct SessionMemory: Hashable, Sendable {
 
   /// Records a response about `key` from an ap keyspace.
   package mutating func add(_ receipt: APReceipt, keyspace: String, key: Bytes) {
-    clock = max(clock, receipt.clock)
+    advanceClock(to: receipt.clock)
     // Replica ID 0 means that the key was absent. The receipt then holds the time up to which the
     // replicas agree, not the version of a write, so nothing is recorded for the key.
     guard receipt.version.replica.rawValue != 0 else { return }
@@ -82,7 +87,7 @@ package struct SessionMemory: Hashable, Sendable {
     _ version: Version, at level: Consistency?, in partition: PartitionID? = nil, keyspace: String,
     key: Bytes
   ) {
-    clock = max(clock, version.time)
+    advanceClock(to: version.time)
     let digest: UInt64 = Self.digest(keyspace, key)
     let earlier: Version? = keys.lastIndex { $0.digest == digest }.map {
       keys.remove(at: $0).version
@@ -93,7 +98,12 @@ package struct SessionMemory: Hashable, Sendable {
     // The token may have dropped a later version of this key.
     guard earlier != nil || version.time > time(of: .dropped) else { return }
     keys.append(Key(digest: digest, version: max(version, earlier ?? version)))
-    raise(.dropped, to: keys.count > capacity ? keys.removeFirst().version.time : .zero)
+    if keys.count > capacity { raise(.dropped, to: keys.removeFirst().version.time) }
+  }
+
+  private mutating func advanceClock(to time: HybridTime) {
+    clock = max(clock, time)
+    raise(.complete, to: clock)
   }
 
   private mutating func raise(_ mark: Mark, to time: HybridTime) {
@@ -163,7 +173,7 @@ package struct SessionMemory: Hashable, Sendable {
     guard format == 1 else { throw .unknownValue(what: "session format", value: UInt64(format)) }
     clock = HybridTime(try reader.read(UInt64.self))
     let groupCount = try reader.readCount(
-      limit: 2 * Limits.partitions + 3, minimumSize: 12, what: "groups")
+      limit: 2 * Limits.partitions + 4, minimumSize: 12, what: "groups")
     for _ in 0..<groupCount {
       let group = GroupID(try reader.read(UInt32.self))
       groups.append(Group(group: group, index: LogIndex(try reader.read(UInt64.self))))
@@ -178,9 +188,10 @@ package struct SessionMemory: Hashable, Sendable {
     let found = try reader.read(UInt64.self)
     guard expected == found else { throw .checksum(expected: expected, found: found) }
     try reader.finish()
-    guard !keys.isEmpty, index(of: Mark.dropped.id) == nil else { return }
+    guard time(of: .complete) < clock else { return }
     // Release 0.6.0 has recorded neither the levels nor the keys that it dropped.
     raise(.minority(nil), to: clock)
-    raise(.dropped, to: keys.count == capacity ? clock : .zero)
+    if keys.count == capacity { raise(.dropped, to: clock) }
+    raise(.complete, to: clock)
   }
 }

@@ -181,9 +181,7 @@ struct AntiEntropyMember: Sendable {
     let lowest = bound.map { min(mark, HybridTime($0.rawValue - 1)) } ?? mark
     reportedMark = max(reportedMark, lowest)
     // The responses count for the next round.
-    for node in shared.holders.takeDue(now: shared.now.instant) {
-      shared.send(.query(clock: shared.clocks.read()), to: node)
-    }
+    shared.queryHolders()
     local.send(
       .round(.mark(round: request.round, lowest, holders: shared.holders.bound)), to: request.to,
       using: &shared, given: status,

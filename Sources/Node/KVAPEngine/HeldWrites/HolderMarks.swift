@@ -49,7 +49,7 @@ struct HolderMarks: Sendable {
     }
   }
 
-  /// Returns the holders to query now. Only rounds need marks, so an idle cluster asks for none.
+  /// Returns the holders to query now. An idle cluster asks for none.
   mutating func takeDue(now: Instant) -> [NodeID] {
     guard now >= nextQuery else { return [] }
     nextQuery = now + Self.queryInterval

@@ -56,6 +56,11 @@ struct APSharedState: Sendable {
     holderMessages.append((body, node))
   }
 
+  /// Asks the holders for their marks, unless it has just done so.
+  mutating func queryHolders() {
+    for node in holders.takeDue(now: now.instant) { send(.query(clock: clocks.read()), to: node) }
+  }
+
   mutating func reply(to requester: Requester, with reply: Reply, into outputs: inout NodeOutputs) {
     switch requester {
     case .client(let caller): outputs.reply(caller, reply)

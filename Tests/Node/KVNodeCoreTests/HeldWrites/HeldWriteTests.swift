@@ -130,6 +130,21 @@ import Testing
     #expect(try test.values("k").isEmpty)
   }
 
+  /// The session has the time from a write in another partition.
+  @Test func aSessionReadOfADroppedKeyDoesNotWaitForARound() throws {
+    let test = try SloppyCluster()
+    try test.store("k", "old")
+    try test.run(seconds: 10)
+    let time = HybridTime(milliseconds: test.cluster.now.wallMilliseconds - 1_000)
+    let get = Request(
+      .read(.get(keyspace: test.keyspace, key: "k")), consistency: .quorum,
+      apOptions: APRequestOptions(seen: Version(time: time, replica: ReplicaID(rawValue: 0))))
+    #expect(try test.cluster.roundTrip(test.replica, get)?.refusal != nil)
+    try test.cluster.run(milliseconds: 200)
+    let retry: Reply? = try test.cluster.roundTrip(test.replica, get)
+    #expect(try TestCluster.values(retry) == ["old"])
+  }
+
   /// A session reads a key at `quorum` once its token has dropped it.
   @Test(arguments: [Consistency.session, .quorum])
   func aSessionReadFailsUntilTheDelivery(level: Consistency) throws {
