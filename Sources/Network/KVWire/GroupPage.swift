@@ -17,7 +17,8 @@ package struct GroupPage: Sendable {
     self.receipt = receipt
   }
 
-  var approximateSize: Int { 64 + records.pageBytes }
+  package var pageBytes: Int { records.pageBytes + (cut?.pageBytes ?? 0) }
+  var approximateSize: Int { 64 + pageBytes }
 
   func encode(into writer: inout ByteWriter) {
     receipt.encode(into: &writer)
@@ -50,9 +51,7 @@ package struct GroupPage: Sendable {
   /// A cut must meet the needs of all pages, so the first status carries them all.
   static func encode(_ pages: [GroupPage], into writer: inout ByteWriter) {
     var needs: [PartitionMark] = []
-    for at in pages.indices {
-      for need in pages[at].cut?.state.needs ?? [] { needs.raise(to: need) }
-    }
+    for at in pages.indices { needs.raise(to: pages[at].cut?.state.needs ?? []) }
     writer.append(UInt32(pages.count))
     for page in pages {
       page.encode(into: &writer)

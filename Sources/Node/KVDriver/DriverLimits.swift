@@ -46,8 +46,9 @@ package struct DriverLimits: Sendable {
 
   /// Maximum number of views that are saved for cuts. See `SavedViews` for the behavior at the limit.
   package var savedViews = StateLimits.savedViews
-  /// Maximum time for which a read waits for a prepared part before it looks at the state again.
-  static var partWait: TimeAmount { .milliseconds(100) }
+  /// Maximum time for which a read in a cut waits for a prepared part. It is then refused because
+  /// of the lock, before a client's attempt times out.
+  static var partWait: TimeAmount { .milliseconds(500) }
 
   /// Maximum number of leader jobs in the background. See `JobThreads`.
   package var jobThreads = 4

@@ -34,6 +34,19 @@ struct ReadQueue {
       }
     }
 
+    fileprivate var withoutWaitForParts: Read {
+      func ended(_ read: NodeOutputs.Read) -> NodeOutputs.Read {
+        var read = read
+        read.waitsForParts = false
+        return read
+      }
+      return switch self {
+      case .group(let read): .group(ended(read))
+      case .groups(let scans): .groups(scans.map(ended))
+      case .partition: self
+      }
+    }
+
     /// A copy with its own buffer, so that a long wait does not keep the request's buffer alive.
     fileprivate var detached: Read {
       switch self {
@@ -156,8 +169,10 @@ struct ReadQueue {
   /// Makes the reads whose parts have finished, or whose wait is over, run with the deferred ones.
   mutating func releaseBlocked(now: Instant) {
     for waiter in exchange(&blocked, with: []) {
-      if waiter.part.isFinished || now >= waiter.until {
+      if waiter.part.isFinished {
         nextTurnReads.append(waiter.read, for: waiter.read.user)
+      } else if now >= waiter.until {
+        nextTurnReads.append(waiter.read.withoutWaitForParts, for: waiter.read.user)
       } else {
         blocked.append(waiter)
       }

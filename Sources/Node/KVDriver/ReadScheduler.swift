@@ -126,7 +126,7 @@ final class ReadScheduler<IO: WorkerIO> {
 
   private func reader(of read: NodeOutputs.Read) -> CutReader? {
     let user = read.caller?.user ?? .anonymous
-    return read.cut.map { CutReader($0.value, user: user.rawValue, now: runner.io.now.instant) }
+    return read.cut.map { CutReader($0.value, user: user.rawValue, now: runner.io.now) }
   }
 
   /// Returns false if the step of a cut has ended without reading records, or waits for a part.
@@ -138,14 +138,9 @@ final class ReadScheduler<IO: WorkerIO> {
       for (read, found) in zip(reads, results) { runner.step(.readDone(read.number, found)) }
       return false
     }
-    for read in reads where cut.request.step == .read {
+    for read in reads where cut.request.step == .read && read.waitsForParts {
       guard let part = try machines.blocker(of: read.command, in: read.group, cut) else { continue }
-      let now = runner.io.now.instant
-      if now > whole.deadline {
-        reportStopped(whole)
-      } else {
-        queue.hold(whole, for: part, now: now)
-      }
+      queue.hold(whole, for: part, now: runner.io.now.instant)
       return false
     }
     return true

@@ -102,6 +102,8 @@ package struct NodeOutputs: Sendable {
     package var caller: Caller?
     package var clock: ReadClock
     package var cut: CutRequest.Shared?
+    /// False once the driver has waited in vain for a prepared part within the cut.
+    package var waitsForParts = true
 
     package init(
       number: UInt64, group: GroupID, command: ReadCommand, caller: Caller?,

@@ -34,9 +34,13 @@ package enum StateLimits {
   package static var hintPageBytes: Int { 256 << 10 }
   /// Maximum number of views that a node saves for the cuts of readers (see `SavedViews`).
   package static var savedViews: Int { 4096 }
-  /// Maximum number of a view's claims that their readers can release. Further ones only expire.
+  /// A view counts once more towards `savedViews` for each such size of its prepared parts.
+  static var savedViewBytes: Int { 64 << 10 }
+  /// For this time after a move of the mark, readers are asked to release their claims.
+  static var contentionMilliseconds: UInt64 { 5000 }
+  /// Maximum number of a state's claims that their readers can release. Further ones only expire.
   static var namedClaims: Int { 64 }
-  /// Maximum number of searches for a cut for which a replica records a keyspace's states.
+  /// Maximum number of a user's searches for a cut for which a replica records a keyspace's states.
   static var recordingReaders: Int { 64 }
   /// A client's scan fills the store's block cache if it asks for at most this many records.
   static var cachedScanRecords: (group: Int, view: Int) { (16, 320) }

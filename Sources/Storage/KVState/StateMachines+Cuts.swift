@@ -3,21 +3,26 @@ package import KVCommand
 
 /// Call these methods on the apply thread.
 extension StateMachines {
-  /// Performs a step of a cut that reads no records. A group that is not open has no result.
+  /// Performs a step of a cut that reads no records. A group has no result if it is not open, or if
+  /// the earlier results have `Limits.pageBytes` together.
   package func perform(_ cut: CutReader, in keyspace: KeyspaceID, of groups: [GroupID])
     throws(StorageError) -> [AppliedRead?]
   {
     let command = ReadCommand.multiGet(keyspace: keyspace, keys: [])
-    var planner = CutPlanner(cut, savedViews, current: LazyView(store.makeView))
+    var planner = planner(for: cut)
+    var bytes = 0
     return try groups.map { (group) throws(StorageError) in
-      guard let state = published.withLock({ $0[group] }) else { return nil }
+      guard bytes < Limits.pageBytes, let state = published.withLock({ $0[group] }) else {
+        return nil
+      }
       let plan = try planner.plan(command, of: group, state)
+      bytes += plan.status.pageBytes
       return plan.state.refusalOfReads ?? plan.resultWithoutRecords
     }
   }
 
-  /// Returns a part whose finish a read in a cut must wait for. The read must not begin until this
-  /// returns `nil`.
+  /// Returns a part whose finish a read in a cut must wait for. Until then, the read's result is
+  /// `AppliedRead.awaitsPart`.
   package func blocker(of command: ReadCommand, in group: GroupID, _ cut: CutReader)
     throws(StorageError) -> PreparedPart?
   {
@@ -25,8 +30,12 @@ extension StateMachines {
       let partition = group.partition, let position = cut.request.positions.position(of: partition),
       state.parts.contains(where: { $0.version <= position })
     else { return nil }
-    var planner = CutPlanner(cut, savedViews, current: LazyView(store.makeView))
+    var planner = planner(for: cut)
     return try planner.plan(command, of: group, state).blocker
+  }
+
+  func planner(for cut: CutReader) -> CutPlanner<Store.View> {
+    CutPlanner(cut, savedViews, current: LazyView(store.makeView))
   }
 
   /// Saves the claimed states that the applier's batch is about to replace.

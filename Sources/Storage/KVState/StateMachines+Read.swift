@@ -20,6 +20,8 @@ package struct AppliedRead: Sendable {
   /// Whether the read did not run, because the group was between two steps of a large write, or
   /// had discarded its state.
   package var meetsLargeWrite = false
+  /// Whether the read did not run, because a part that was prepared within its cut is unfinished.
+  package var awaitsPart = false
   /// The response to the read's `CutRequest`.
   package var cut: Boxed<CutStatus>?
 
@@ -228,7 +230,7 @@ extension StateMachines {
     while let state = published.withLock({ $0[group] }) {
       let view = try makeView(for: command, groups: 1)
       guard state.isIntact(in: published.withLock { $0[group] }) else { continue }
-      var planner = cut.map { self.planner(for: $0, keeping: view) }
+      var planner = cut.map(self.planner)
       let plan = try planner?.plan(command, of: group, state)
       let saved = plan?.savedView.map { fork($0, for: command, groups: 1) }
       var read = PinnedRead(
@@ -256,20 +258,15 @@ extension StateMachines {
         scans.indices.allSatisfy { scans[$0]?.state.isIntact(in: all[reads[$0].group]) ?? true }
       }
       guard isIntact else { continue }
-      if let cut { try plan(&scans, for: cut, keeping: view) }
+      if let cut { try plan(&scans, for: cut) }
       return PinnedScans(view: view, scans: scans, clock: clock)
     }
   }
 
-  /// A saved view is a fork of the read's own, because that one keeps its iterator.
-  private func planner(for cut: CutReader, keeping view: Store.View) -> CutPlanner<Store.View> {
-    CutPlanner(cut, savedViews, current: LazyView { view.fork(forScansOf: nil, fillsCache: false) })
-  }
-
-  private func plan(
-    _ scans: inout [GroupScan<Store.View>?], for cut: CutReader, keeping view: Store.View
-  ) throws(StorageError) {
-    var planner = planner(for: cut, keeping: view)
+  private func plan(_ scans: inout [GroupScan<Store.View>?], for cut: CutReader)
+    throws(StorageError)
+  {
+    var planner = planner(for: cut)
     // Groups whose states were saved together share an iterator.
     var last: (saved: Store.View, fork: Store.View)?
     for at in scans.indices {

@@ -175,6 +175,24 @@ import Testing
     #expect(run(.scan(ScanQuery(token: PageToken.withoutCut(token)))) == "open open open")
   }
 
+  /// Each cut follows the reader and the flag, and has a correct checksum.
+  @Test(
+    arguments: [
+      ([0, 0, 0, 2, 10, 1, 0, 2], "read read read"), ([0, 1, 0, 1, 10, 2], "scanExpired"),
+      ([15, 255, 0, 2, 10, 1, 0, 2], "malformed"), ([0, 0, 0, 3, 10, 1, 0, 2], "malformed"),
+      ([0, 0, 0, 1] + [UInt8](repeating: 255, count: 11), "malformed"),
+    ] as [([UInt8], String)])
+  func aTokensCutIsValidated(cut: [UInt8], expected: String) throws {
+    let token = try #require(try firstPage().next)
+    var writer = ByteWriter()
+    writer.append(raw: token[0..<token.count - 16])
+    writer.append(raw: Bytes(cut))
+    writer.append(writer.checksum(from: 0))
+    let rebuilt = writer.take()
+    #expect(run(.scan(ScanQuery(token: rebuilt))) == expected)
+    #expect((rebuilt == token) == (expected == "read read read"))
+  }
+
   @Test func severalCallsShareACutOfTheirKeys() throws {
     respond = { _, _, _, status in status.awaitsRelease = true }
     guard case .page(let page)? = cluster.run(.openCut(keys: [keys[0]])), let cut = page.cut else {

@@ -63,6 +63,13 @@ import Testing
     #expect(pages[0].records[0].record.deadline == 70 && pages[0].records[0].record.lease == 12)
   }
 
+  @Test func twoListsOfNeedsAreMergedByTheirMaximum() {
+    var needs = [Self.mark(1, 5), Self.mark(3, 5), Self.mark(4, 5)]
+    needs.raise(to: [Self.mark(0, 1), Self.mark(1, 4), Self.mark(4, 6), Self.mark(7, 2)])
+    let expected: [(UInt16, UInt64)] = [(0, 1), (1, 5), (3, 5), (4, 6), (7, 2)]
+    #expect(needs == expected.map(Self.mark))
+  }
+
   @Test func aRequestCanNameEveryPartition() throws {
     let all = (0..<Limits.partitions).map { Self.mark(UInt16($0), .max) }
     #expect(try Request(decoding: Self.encoded(Self.multiGet, at: all)).cut?.value.positions == all)

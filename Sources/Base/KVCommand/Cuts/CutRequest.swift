@@ -20,6 +20,7 @@ package struct CutRequest: Hashable, Sendable {
     case release = 7
 
     package var readsRecords: Bool { self == .uncut || self == .open || self == .read }
+    package var namesPosition: Bool { self == .read || self == .renew }
   }
 
   /// How long the replica keeps the state for further requests.
@@ -101,7 +102,7 @@ extension [PartitionMark] {
   }
 
   /// Raises the position of a partition to that of `mark`. Returns whether the list has changed.
-  @discardableResult package mutating func raise(to mark: PartitionMark) -> Bool {
+  package mutating func raise(to mark: PartitionMark) -> Bool {
     let at = index(of: mark.partition)
     guard at < count, self[at].partition == mark.partition else {
       insert(mark, at: at)
@@ -110,6 +111,20 @@ extension [PartitionMark] {
     guard self[at].position < mark.position else { return false }
     self[at].position = mark.position
     return true
+  }
+
+  /// Raises the positions to those of `marks`, in one pass.
+  package mutating func raise(to marks: [PartitionMark]) {
+    guard !isEmpty else { return self = marks }
+    var at = 0
+    for mark in marks {
+      while at < count, self[at].partition < mark.partition { at += 1 }
+      if at == count || self[at].partition != mark.partition {
+        insert(mark, at: at)
+      } else if self[at].position < mark.position {
+        self[at].position = mark.position
+      }
+    }
   }
 
   func encode(into writer: inout ByteWriter) { writer.append(list: self) { $0.encode(into: &$1) } }

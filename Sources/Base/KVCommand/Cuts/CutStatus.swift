@@ -49,6 +49,9 @@ package struct CutStatus: Hashable, Sendable {
 
   package init(_ kind: Kind) { self.kind = kind }
 
+  /// The encoded size of `later`, which counts like records towards `Limits.pageBytes`.
+  package var pageBytes: Int { later.reduce(0) { $0 + 12 + 10 * $1.needs.count } }
+
   /// Encoding: u8 kind, u8 flags (bit 0: `hasParts`, bit 1: `awaitsRelease`, bit 2: an elapsed time
   /// follows, bit 3: later states follow), the state, u64 elapsed time, and the later states with a
   /// u32 count. A state is a u64 position and its needs with a u32 count.

@@ -156,7 +156,7 @@ struct CutSearch: Sendable {
       hasParts = hasParts || status.hasParts
     } else if phase != .fixed {
       entries[at].position = min(entries[at].position, status.state.position)
-      for need in status.state.needs { needs.raise(to: need) }
+      needs.raise(to: status.state.needs)
       hasParts = hasParts || status.hasParts
     }
     return status.kind == .locked ? .postpone : .use
@@ -189,9 +189,7 @@ struct CutSearch: Sendable {
   private mutating func chooseStates() -> Bool {
     var chosen = [Int](repeating: 0, count: entries.count)
     var required: [PartitionMark] = []
-    for list in lists {
-      for need in list[0].needs { required.raise(to: need) }
-    }
+    for list in lists { required.raise(to: list[0].needs) }
     var hasMoved = true
     while exchange(&hasMoved, with: false) {
       for (at, list) in lists.enumerated() {
@@ -202,7 +200,7 @@ struct CutSearch: Sendable {
         while list[chosen[at]].position < required.position(of: partition) ?? .zero {
           chosen[at] += 1
           guard chosen[at] < list.count else { return false }
-          for need in list[chosen[at]].needs { required.raise(to: need) }
+          required.raise(to: list[chosen[at]].needs)
           hasMoved = true
         }
       }

@@ -73,6 +73,7 @@ enum ReadVerdict: Sendable {
     if replica.applying.isLoading(read.keyspace, at: found.index) {
       return Refusals.restoreInProgress
     }
+    if found.awaitsPart { return Refusals.busy(in: replica.group) }
     guard found.meetsLargeWrite else { return found.lacksHead ? Refusals.historyNotOpen : nil }
     return replica.raft.hasUsableState
       ? Refusals.applyingLargeWrite(in: replica.group) : Refusals.incomplete(replica.raft)

@@ -102,7 +102,7 @@ struct SplitRequests: Sendable {
     for page in pages {
       guard join.bytes < Limits.pageBytes, heldBytes < Self.heldByteLimit || join.waiting == 0
       else { return }
-      let bytes = page.records.pageBytes
+      let bytes = page.pageBytes
       join.pages.append(page)
       join.bytes += bytes
       heldBytes += bytes

@@ -23,6 +23,11 @@ struct CutPlan<View: StateView> {
 
   /// Returns the result if the plan reads no records.
   var resultWithoutRecords: AppliedRead? {
+    guard blocker == nil else {
+      var refusal = AppliedRead(.transaction(.busy), at: state.appliedIndex)
+      refusal.awaitsPart = true
+      return refusal
+    }
     guard status.kind == .lost || !step.readsRecords else { return nil }
     return finish(AppliedRead(.page([], more: false), at: state.appliedIndex))
   }

@@ -23,7 +23,7 @@ struct CutPlanner<View: StateView> {
     guard request.step != .uncut, let partition = group.partition,
       !state.dropped.contains(keyspace)
     else { return plan }
-    let namesPosition = request.step == .read || request.step == .renew
+    let namesPosition = request.step.namesPosition
     guard namesPosition || state.progress.version >= .sixth else { return plan }
     plan.status.kind = .served
     guard namesPosition || request.step == .release || state.refusalOfReads == nil else {
@@ -66,6 +66,9 @@ struct CutPlanner<View: StateView> {
       }
       plan.status.hasParts = listed.contains { $0.state.hasParts(in: views.keyspace) }
       plan.status.awaitsRelease = true
+      guard plan.status.pageBytes > Limits.pageBytes else { return }
+      plan.status = CutStatus(.lost)
+      views.release(reader)
     case .read, .renew:
       guard let position = reader.request.positions.position(of: partition) else {
         plan.status.kind = .lost

@@ -5,19 +5,29 @@ package import KVCommand
 package struct CutReader: Sendable {
   package let request: CutRequest
   let user: UInt32
-  let now: Instant
+  let now: Now
 
   /// The limit on saved views is divided fairly among the values of `user`.
-  package init(_ request: CutRequest, user: UInt32, now: Instant) {
+  package init(_ request: CutRequest, user: UInt32, now: Now) {
     self.request = request
     self.user = user
     self.now = now
   }
 
-  var claim: Claim { Claim(reader: request.reader, user: user, until: now + request.hold.duration) }
+  var claim: Claim {
+    Claim(
+      reader: request.reader, user: user, until: now.instant + request.hold.duration,
+      wasUsed: request.step.namesPosition)
+  }
 
-  func owns(_ claim: Claim) -> Bool {
-    claim.reader == request.reader && claim.user == user && claim.reader != Claim.anyReader
+  func owns(_ claim: Claim) -> Bool { claim.user == user && isNamed(in: claim) }
+
+  /// Another user's view may have records from before this user's grant, so only a page token of
+  /// that user gives access to it.
+  func mayUse(_ claim: Claim) -> Bool { claim.user == user || isNamed(in: claim) }
+
+  private func isNamed(in claim: Claim) -> Bool {
+    claim.reader == request.reader && claim.reader != Claim.anyReader
   }
 }
 
@@ -29,6 +39,10 @@ struct Claim: Sendable {
   var reader: UInt64
   let user: UInt32
   var until: Instant
+  /// Whether the reader has come back for the state.
+  var wasUsed: Bool
+
+  var unnamed: Claim { Claim(reader: Self.anyReader, user: user, until: until, wasUsed: wasUsed) }
 }
 
 extension [Claim] {
@@ -36,10 +50,11 @@ extension [Claim] {
   mutating func add(_ claim: Claim) {
     if let at = firstIndex(where: { $0.reader == claim.reader && $0.user == claim.user }) {
       self[at].until = Swift.max(self[at].until, claim.until)
+      self[at].wasUsed = self[at].wasUsed || claim.wasUsed
     } else if count < StateLimits.namedClaims || claim.reader == Claim.anyReader {
       append(claim)
     } else {
-      add(Claim(reader: Claim.anyReader, user: claim.user, until: claim.until))
+      add(claim.unnamed)
     }
   }
 }

@@ -16,6 +16,8 @@ struct CutTable: Sendable {
     let keyspace: KeyspaceID
     var mark = LogIndex.zero
     var needs: [PartitionMark] = []
+    /// The log time of the mark's entry, or 0 if the mark was loaded. No apply rule may use it.
+    var movedAtMilliseconds: UInt64 = 0
   }
 
   static var rowKind: UInt8 { 3 }
@@ -40,13 +42,21 @@ struct CutTable: Sendable {
     return exists ? entries[at].needs : []
   }
 
-  private mutating func raise(_ need: PartitionMark, of keyspace: KeyspaceID, in group: GroupID)
-    -> Bool
-  {
+  /// Whether the mark has moved so recently that it is likely to move again.
+  func isMoving(_ keyspace: KeyspaceID, atMilliseconds wall: UInt64) -> Bool {
+    guard case (let at, true) = place(of: keyspace) else { return false }
+    return wall - min(wall, entries[at].movedAtMilliseconds) < StateLimits.contentionMilliseconds
+  }
+
+  private mutating func raise(
+    _ need: PartitionMark, of keyspace: KeyspaceID, in group: GroupID, atMilliseconds time: UInt64
+  ) -> Bool {
     let (at, exists) = place(of: keyspace)
     if !exists { entries.insert(Entry(keyspace: keyspace), at: at) }
     guard entries[at].needs.raise(to: need) else { return false }
-    if need.partition == group.partition { entries[at].mark = need.position }
+    guard need.partition == group.partition else { return true }
+    entries[at].mark = need.position
+    entries[at].movedAtMilliseconds = time
     return true
   }
 
@@ -96,8 +106,9 @@ struct CutTable: Sendable {
     _ records: inout BatchRecords
   ) {
     let key = state.key
+    let time = state.progress.logTimeMilliseconds
     guard state.progress.version >= .sixth, !state.isDropped(keyspace),
-      state.transactions.cuts.raise(need, of: keyspace, in: key.group)
+      state.transactions.cuts.raise(need, of: keyspace, in: key.group, atMilliseconds: time)
     else { return }
     let isMark = need.partition == key.group.partition
     if isMark ? CutFault.markNotStored.isPlanted : CutFault.needsNotStored.isPlanted { return }
@@ -120,7 +131,8 @@ struct CutTable: Sendable {
         let keyspace = KeyspaceID(try reader.read(UInt32.self))
         let partition = PartitionID(try reader.read(UInt16.self))
         try reader.finish()
-        _ = raise(PartitionMark(partition, at: position), of: keyspace, in: group)
+        _ = raise(
+          PartitionMark(partition, at: position), of: keyspace, in: group, atMilliseconds: 0)
       } catch {
         throw .damaged("invalid row \(row.key) of a transaction in \(group): \(error)")
       }

@@ -7,16 +7,19 @@ final class SavedView<View: StateView> {
   let view: View
   let state: PublishedGroup
   let mark: LogIndex
+  /// The view's share of `SavedViews.limit`.
+  let weight: Int
   var claims: [Claim] = []
-  /// Whether a reader has come back for it.
-  var wasUsed = false
   /// The most free disk space that was measured while the view existed.
   var freeBytes: UInt64 = 0
 
-  init(_ view: View, _ state: PublishedGroup, mark: LogIndex) {
+  init(_ view: View, _ state: PublishedGroup, of keyspace: KeyspaceID) {
+    var own = state
+    own.parts.removeAll { $0.locks.keyspace != keyspace }
     self.view = view
-    self.state = state
-    self.mark = mark
+    self.state = own
+    mark = state.cuts.mark(of: keyspace)
+    weight = 1 + own.parts.reduce(0) { $0 + $1.bytes } / StateLimits.savedViewBytes
   }
 
   var position: LogIndex { state.progress.recordVersion }
@@ -24,9 +27,9 @@ final class SavedView<View: StateView> {
 
 /// The claims and the saved views of one keyspace on one replica. See docs/internals/cuts.md.
 ///
-/// While the keyspace is *contended*, its mark is likely to move, so a claim keeps the view that
-/// its read has made anyway, and the reader releases it. Otherwise a claim is only a time, and a
-/// view is saved if the mark moves before then.
+/// A claim on the current state costs no view until the mark moves. While the keyspace is
+/// *contended*, that is likely, so the claim names its reader, who releases it. Otherwise it is only
+/// a time, which spares the reader that request.
 final class KeyspaceViews<View: StateView> {
   let keyspace: KeyspaceID
   /// In ascending order of their positions.
@@ -37,41 +40,37 @@ final class KeyspaceViews<View: StateView> {
   private var recording: [(claim: Claim, states: Int)] = []
   /// The mark of the current state, as of the last claim or save.
   private var mark = LogIndex.zero
-  private var contendedUntil = Instant.zero
 
   init(_ keyspace: KeyspaceID) { self.keyspace = keyspace }
 
+  var weight: Int { saved.reduce(0) { $0 + $1.weight } }
+
   // MARK: Claims
 
-  /// Claims the current state. Returns whether that keeps a view for the reader.
+  /// Claims the current state. Returns whether the reader should release the claim.
   func claim(_ state: PublishedGroup, for reader: CutReader, _ view: inout LazyView<View>)
     throws(StorageError) -> Bool
   {
-    let current = state.cuts.mark(of: keyspace)
-    if exchange(&mark, with: current) != current || state.hasParts(in: keyspace) {
-      contendedUntil = reader.now + CutLimits.callHold
+    mark = state.cuts.mark(of: keyspace)
+    if reader.request.savesView {
+      try keep(state, &view).claims.add(reader.claim)
+      return true
     }
-    guard reader.request.savesView || reader.now < contendedUntil else {
-      var claim = reader.claim
-      claim.reader = Claim.anyReader
-      waiting.add(claim)
-      return false
-    }
-    try keep(state, &view).claims.add(reader.claim)
-    return true
+    let isContended =
+      state.hasParts(in: keyspace)
+      || state.cuts.isMoving(keyspace, atMilliseconds: reader.now.wallMilliseconds)
+    waiting.add(isContended ? reader.claim : reader.claim.unnamed)
+    return isContended
   }
 
   /// Renews the reader's claim on a saved view that encloses `position`, and ends its other claims.
   func claimView(at position: LogIndex, for reader: CutReader) -> SavedView<View>? {
-    var found: SavedView<View>?
-    var isOwn = false
-    for view in saved where view.mark <= position && position <= view.position && !isOwn {
-      found = view
-      isOwn = view.claims.contains(where: reader.owns)
+    let usable = saved.filter {
+      $0.mark <= position && position <= $0.position && $0.claims.contains(where: reader.mayUse)
     }
-    guard let found else { return nil }
+    guard let found = usable.first(where: { $0.claims.contains(where: reader.owns) }) ?? usable.last
+    else { return nil }
     found.claims.add(reader.claim)
-    found.wasUsed = true
     release(reader, except: found)
     return found
   }
@@ -81,27 +80,29 @@ final class KeyspaceViews<View: StateView> {
       view.claims.removeAll(where: reader.owns)
     }
     saved.removeAll { $0.claims.isEmpty }
+    waiting.removeAll(where: reader.owns)
   }
 
   private func keep(_ state: PublishedGroup, _ view: inout LazyView<View>) throws(StorageError)
     -> SavedView<View>
   {
     if let last = saved.last, last.state.appliedIndex == state.appliedIndex { return last }
-    let new = SavedView(try view.get(), state, mark: state.cuts.mark(of: keyspace))
+    let new = SavedView(try view.get(), state, of: keyspace)
     saved.append(new)
     return new
   }
 
   // MARK: The search for a cut
 
-  /// At `StateLimits.recordingReaders`, the oldest search stops recording.
+  /// At `StateLimits.recordingReaders`, the user's oldest search stops recording.
   func startRecording(_ state: PublishedGroup, for reader: CutReader) {
     guard !CutFault.viewsNotRecorded.isPlanted else { return }
     mark = state.cuts.mark(of: keyspace)
     recording.removeAll { reader.owns($0.claim) }
-    if recording.count == StateLimits.recordingReaders { recording.removeFirst() }
+    let own = recording.indices.filter { recording[$0].claim.user == reader.user }
+    if own.count == StateLimits.recordingReaders { recording.remove(at: own[0]) }
     var claim = reader.claim
-    claim.until = reader.now + CutLimits.callHold
+    claim.until = reader.now.instant + CutLimits.callHold
     recording.append((claim, 0))
   }
 
@@ -152,7 +153,7 @@ final class KeyspaceViews<View: StateView> {
       view.freeBytes = max(view.freeBytes, freeBytes)
     }
     saved.removeAll { $0.claims.isEmpty || $0.freeBytes - freeBytes > $0.freeBytes / 10 }
-    return !saved.isEmpty || !waiting.isEmpty || !recording.isEmpty || now < contendedUntil
+    return !saved.isEmpty || !waiting.isEmpty || !recording.isEmpty
   }
 }
 

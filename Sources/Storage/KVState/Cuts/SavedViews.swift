@@ -3,10 +3,12 @@ internal import KVCommand
 
 /// The claims and saved views of one apply thread's groups. They exist only in memory.
 ///
-/// Above `limit`, the user with the most views loses some: first those that no reader has come back
-/// for, and among them those whose claims end first.
+/// Above `limit`, the user with the most views loses those whose claims end first. They are taken
+/// from the views that a reader has come back for, or from the others if these are more. Abandoned
+/// first pages therefore cannot displace a slow scan, nor the tokens of finished scans a new one.
 package final class SavedViews<View: StateView> {
   package var limit = StateLimits.savedViews
+  /// The sum of the views' weights.
   package private(set) var count = 0
   private var groups = GroupSlots<[KeyspaceViews<View>]>()
   private var nextExpiry = Instant.zero
@@ -19,9 +21,9 @@ package final class SavedViews<View: StateView> {
     _ body: (KeyspaceViews<View>) throws(StorageError) -> Value
   ) throws(StorageError) -> Value {
     let views = find(keyspace, of: group)
-    count -= views.saved.count
+    count -= views.weight
     defer {
-      count += views.saved.count
+      count += views.weight
       while count > limit { evict() }
     }
     return try body(views)
@@ -38,27 +40,43 @@ package final class SavedViews<View: StateView> {
 
   private var all: [KeyspaceViews<View>] { groups.groups.indices.flatMap { groups[slot: $0] } }
 
-  /// Takes an eighth of one user's views, so that a flood of claims rarely needs a sort.
+  /// Takes an eighth of the candidates, so that a flood of claims rarely needs a sort.
   private func evict() {
     let views = all.flatMap(\.saved)
-    // Used only for lookups, never iterated.
-    var held: [UInt32: Int] = [:]
-    var heaviest: (user: UInt32, claims: Int) = (0, 0)
-    for claim in views.lazy.flatMap(\.claims) {
-      held[claim.user, default: 0] += 1
-      if let claims = held[claim.user], claims > heaviest.claims { heaviest = (claim.user, claims) }
+    let user = Self.heaviestUser(of: views)
+    var used: [(view: SavedView<View>, until: Instant)] = []
+    var unused = used
+    for view in views {
+      let claims = view.claims.filter { $0.user == user }
+      guard let until = claims.map(\.until).max() else { continue }
+      if claims.contains(where: \.wasUsed) {
+        used.append((view, until))
+      } else {
+        unused.append((view, until))
+      }
     }
-    let ranked = views.compactMap { view in
-      let ends = view.claims.filter { $0.user == heaviest.user }.map(\.until)
-      return ends.max().map { (view: view, rank: (view.wasUsed ? 1 : 0, $0)) }
-    }.sorted { $0.rank < $1.rank }
-    for (view, _) in ranked.prefix(ranked.count / 8 + 1) {
-      view.claims.removeAll { $0.user == heaviest.user }
+    let candidates = (used.count > unused.count ? used : unused).sorted { $0.until < $1.until }
+    for (view, _) in candidates.prefix(candidates.count / 8 + 1) {
+      view.claims.removeAll { $0.user == user }
     }
     retain { _, views in
       views.saved.removeAll { $0.claims.isEmpty }
       return true
     }
+  }
+
+  private static func heaviestUser(of views: [SavedView<View>]) -> UInt32 {
+    // Used only for lookups, never iterated.
+    var held: [UInt32: (weight: Int, lastView: Int)] = [:]
+    var heaviest: (user: UInt32, weight: Int) = (0, 0)
+    for (at, view) in views.enumerated() {
+      for claim in view.claims where held[claim.user]?.lastView != at {
+        let weight = (held[claim.user]?.weight ?? 0) + view.weight
+        held[claim.user] = (weight, at)
+        if weight > heaviest.weight { heaviest = (claim.user, weight) }
+      }
+    }
+    return heaviest.user
   }
 
   /// Keeps the keyspaces for which `isKept` returns true, and counts their views again.
@@ -67,7 +85,7 @@ package final class SavedViews<View: StateView> {
     for group in groups.groups {
       let kept = keyspaces(of: group).filter { isKept(group, $0) }
       if kept.isEmpty { groups.remove(group) } else { groups.set(group, to: kept) }
-      count += kept.reduce(0) { $0 + $1.saved.count }
+      count += kept.reduce(0) { $0 + $1.weight }
     }
   }
 

@@ -52,10 +52,16 @@ package final class PreparedPart: Sendable {
   package let locks: Footprint
   package let then: [Write]
   package let otherwise: [Write]
+  /// The size of the buffer from which the part was decoded, and which it keeps alive.
+  let bytes: Int
   /// Only the saved views that have the part need its finish, so that is not stored.
   private let outcome = Locked<Finish?>(nil)
 
-  init(run: RunID, version: LogIndex, locks: Footprint, then: [Write], otherwise: [Write]) {
+  init(
+    bytes: Int = 0, run: RunID, version: LogIndex, locks: Footprint, then: [Write],
+    otherwise: [Write]
+  ) {
+    self.bytes = bytes
     self.run = run
     self.version = version
     self.locks = locks
@@ -90,7 +96,8 @@ package final class PreparedPart: Sendable {
 
   convenience init(from reader: inout ByteReader) throws(WireError) {
     self.init(
-      run: try RunID(from: &reader), version: LogIndex(try reader.read(UInt64.self)),
+      bytes: reader.remaining, run: try RunID(from: &reader),
+      version: LogIndex(try reader.read(UInt64.self)),
       locks: try Footprint(from: &reader), then: try reader.readList(Write.init(from:)),
       otherwise: try reader.readList(Write.init(from:)))
   }

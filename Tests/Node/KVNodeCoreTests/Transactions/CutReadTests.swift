@@ -16,18 +16,13 @@ import Testing
     try pair.begin(holding: .finish)
   }
 
-  private func send(
-    _ step: CutRequest.Step, at positions: [UInt64] = [], deadline: TimeAmount? = nil
-  )
-    throws -> () -> Reply?
-  {
+  private func send(_ step: CutRequest.Step, at positions: [UInt64] = []) throws -> () -> Reply? {
     var cut = CutRequest(step, hold: .call, reader: 1)
     cut.positions = positions.enumerated().map {
       PartitionMark(PartitionID(UInt16($0)), at: LogIndex($1))
     }
     var request = pair.scan
     request.cut = CutRequest.Shared(cut)
-    request.deadline = deadline
     return try pair.send(request)
   }
 
@@ -54,10 +49,16 @@ import Testing
     #expect(savedViews == 0)
   }
 
-  @Test func theWaitEndsAtTheDeadlineAndTheViewWithItsClaim() throws {
-    let reply = try send(.read, at: [.max, open()], deadline: .milliseconds(200))
-    try pair.cluster.run(milliseconds: 400)
-    #expect(TwoPhaseCluster.describe(reply()) == "retry" && savedViews == 1)
+  @Test func aLongWaitEndsWithTheRefusalOfALock() throws {
+    let reply = try send(.read, at: [.max, open()])
+    try pair.cluster.run(milliseconds: 700)
+    #expect(reply()?.refusal?.cause == .lock)
+  }
+
+  @Test func theViewEndsWithItsClaim() throws {
+    _ = try open()
+    try pair.release()
+    #expect(savedViews == 1)
     try pair.cluster.run(milliseconds: 5500)
     #expect(savedViews == 0)
   }

@@ -9,6 +9,8 @@ import Testing
   private let own = PartitionID(0)
   private let other = PartitionID(9)
   private let start = Instant(nanoseconds: 1_000_000_000)
+  /// All entries have the log time 1000, so a mark has just ceased to count as contention.
+  private var now: Now { Now(instant: start, wallMilliseconds: 6000) }
   private let all = ScanCommand(
     keyspace: .default, from: "", to: nil, descending: false, keysOnly: false, limit: 9)
   private var views: SavedViews<MemoryStateView> { replica.machines.savedViews }
@@ -20,13 +22,14 @@ import Testing
 
   private func reader(
     _ step: CutRequest.Step, at position: LogIndex = .zero, other vote: UInt64 = 50,
-    id: UInt64 = 1, user: UInt32 = 0, hold: CutRequest.Hold = .scan
+    id: UInt64 = 1, user: UInt32 = 0, hold: CutRequest.Hold = .scan, wall: UInt64 = 6000
   ) -> CutReader {
     var request = CutRequest(step, hold: hold, reader: id)
     request.positions = [
       PartitionMark(own, at: position), PartitionMark(other, at: LogIndex(vote)),
     ]
-    return CutReader(request, user: user, now: start)
+    let now = Now(instant: start + .milliseconds(id - 1), wallMilliseconds: wall)
+    return CutReader(request, user: user, now: now)
   }
 
   private func read(_ cut: CutReader, _ command: ReadCommand? = nil) throws -> AppliedRead {
@@ -141,7 +144,7 @@ import Testing
     let commit = try prepare()
     #expect(try contents(reader(.open)) == "locked")
     let cut = reader(.read, at: replica.version, other: position)
-    #expect(try contents(cut) == "waiting")
+    #expect(try contents(cut) == "waiting" && read(cut).awaitsPart)
     try step(.finish(commit))
     try replica.run([.put("a", "9")])
     #expect(try contents(cut) == expected)
@@ -186,35 +189,57 @@ import Testing
     for value: Bytes in ["2", "3"] { try writeBoth(value) }
     views.expire(now: start + .seconds(59), freeBytes: 0)
     #expect(try views.count == 1 && contents(cut) == "11")
-    views.expire(now: start + .seconds(60), freeBytes: 0)
+    views.expire(now: start + .seconds(61), freeBytes: 0)
     #expect(try views.count == 0 && contents(cut) == "lost")
   }
 
-  @Test func aReaderReleasesOnlyItsOwnViewOfAContendedKeyspace() throws {
+  @Test func onlyARecentMarkOrAPartAsksForARelease() throws {
     try writeBoth("2")
-    #expect(try status(reader(.open)).awaitsRelease)
-    for stranger in [reader(.release, id: 2), reader(.release, user: 7)] { _ = try read(stranger) }
-    #expect(views.count == 1)
+    #expect(try status(reader(.open, wall: 5999)).awaitsRelease)
+    #expect(try !status(reader(.open)).awaitsRelease)
+    _ = try prepare()
+    #expect(try status(reader(.open)).awaitsRelease && views.count == 0)
+  }
+
+  @Test(arguments: [false, true]) func aReaderReleasesOnlyItsOwnClaim(isSaved: Bool) throws {
+    try writeBoth("2")
+    _ = try read(reader(.open, wall: 1000))
+    if isSaved { try writeBoth("3") }
     _ = try read(reader(.release))
-    try writeBoth("3")
+    try writeBoth("4")
     #expect(views.count == 0)
+    _ = try read(reader(.open, wall: 1000))
+    if isSaved { try writeBoth("5") }
+    for stranger in [reader(.release, id: 2), reader(.release, user: 7)] { _ = try read(stranger) }
+    try writeBoth("6")
+    #expect(views.count == 1)
+  }
+
+  @Test func anotherUserNeedsTheTokenOfAView() throws {
+    try writeBoth("2")
+    let position = try status(reader(.open, wall: 1000)).state.position
+    try writeBoth("3")
+    #expect(try contents(reader(.read, at: position, id: 2, user: 7)) == "lost")
+    #expect(try contents(reader(.read, at: position, user: 7)) == "22")
   }
 
   @Test func aMultiGetClaimsOnlyLockedKeys() throws {
     _ = try prepare()
-    _ = try read(reader(.open, hold: .call), .multiGet(keyspace: .default, keys: ["x"]))
-    #expect(views.count == 0)
-    _ = try read(reader(.open, hold: .call), .multiGet(keyspace: .default, keys: ["b"]))
-    #expect(views.count == 1)
+    let counts = try ["x", "b"].map { (key: Bytes) in
+      _ = try read(reader(.open, hold: .call), .multiGet(keyspace: .default, keys: [key]))
+      try replica.run([.put("x"), .put("y")])
+      return views.count
+    }
+    #expect(counts == [0, 1])
   }
 
   @Test func aViewThatIsSavedAtOnceHidesSingleKeyWrites() throws {
     var request = reader(.open, at: replica.version).request
     request.savesView = true
-    _ = try read(CutReader(request, user: 0, now: start))
+    _ = try read(CutReader(request, user: 0, now: now))
     try replica.run([.put("a", "2")])
     request.step = .read
-    #expect(try contents(CutReader(request, user: 0, now: start)) == "11")
+    #expect(try contents(CutReader(request, user: 0, now: now)) == "11")
   }
 
   @Test func aSavedViewOmitsOnlyTheRecordsThatWereOverdue() throws {
@@ -241,23 +266,52 @@ import Testing
     #expect(try contents(reader(.read, at: first)) == "33" && views.count == 2)
   }
 
+  @Test func oneUsersSearchesDoNotStopAnothers() throws {
+    _ = try read(reader(.record, user: 7))
+    for id: UInt64 in 1...65 { _ = try read(reader(.record, id: id)) }
+    try writeBoth("2")
+    let searches = [reader(.list, user: 7), reader(.list), reader(.list, id: 2)]
+    #expect(try searches.map { try status($0).later.count } == [1, 0, 1])
+  }
+
+  /// Starts a scan whose view holds the value `id`, and returns the request for its further pages.
+  private func saveView(_ id: UInt64, user: UInt32 = 0, isUsed: Bool = false) throws -> CutReader {
+    try writeBoth(Bytes("\(id)"))
+    let cut = reader(.read, at: replica.version, id: id, user: user)
+    _ = try read(isUsed ? cut : reader(.open, id: id, user: user))
+    try writeBoth("")
+    #expect(views.count <= views.limit)
+    return cut
+  }
+
+  /// The other user has more claims, but fewer views.
   @Test func oneUsersAbandonedScansEvictOnlyItsUnusedViews() throws {
     views.limit = 8
-    var cuts: [CutReader] = []
-    for id: UInt64 in 1...40 {
-      try writeBoth(Bytes("\(id)"))
-      let user: UInt32 = id == 1 ? 7 : 8
-      _ = try read(reader(.open, id: id, user: user))
-      cuts.append(reader(.read, at: replica.version, id: id, user: user))
-      if id == 2 { _ = try read(cuts[1]) }
-      #expect(views.count <= 8)
-    }
-    #expect(try cuts.prefix(3).map(contents) == ["11", "22", "lost"])
+    try writeBoth("1")
+    let shared = reader(.read, at: replica.version, user: 7)
+    for id: UInt64 in 1...20 { _ = try read(reader(.open, id: id, user: 7, wall: 1000)) }
+    let cuts = try (2...40).map { try saveView($0, isUsed: $0 == 2) }
+    #expect(
+      try [shared, cuts[0], cuts[1], cuts[38]].map(contents) == ["11", "22", "lost", "4040"])
+  }
+
+  @Test func theTokensOfFinishedScansDoNotEvictAFirstPage() throws {
+    views.limit = 8
+    let cuts = try (1...40).map { try saveView($0, isUsed: $0 != 35) }
+    #expect(try [cuts[0], cuts[34], cuts[39]].map(contents) == ["lost", "3535", "4040"])
+  }
+
+  @Test func aViewsPreparedPartsCountTowardsTheLimit() throws {
+    let value = Bytes([UInt8](repeating: 1, count: 200 << 10))
+    try step(.prepare(Transaction(then: [.put("b", value)]), isReadOnly: false))
+    _ = try read(reader(.open))
+    try writeBoth("2")
+    #expect(views.count == 4)
   }
 
   @Test func aViewEndsOnceATenthOfTheFreeSpaceIsGone() throws {
-    try writeBoth("2")
     _ = try read(reader(.open))
+    try writeBoth("2")
     let counts = [(1, 1000), (2, 900), (3, 899)].map { (seconds: UInt64, free: UInt64) in
       views.expire(now: start + .seconds(seconds), freeBytes: free)
       return views.count
