@@ -38,7 +38,7 @@ import Testing
     #expect(files == "token\n")
     let token = try #require(Encodings.bytes(base64: try run(#"tr -d '\n' <s/token"#)))
     let session = try SessionMemory(decoding: Bytes(token))
-    #expect((1...32).filter { session.version(of: Bytes("\($0)"), in: "lww") == nil } == [])
+    #expect((1...32).filter { session.seen(Bytes("\($0)"), in: "lww", nil) == nil } == [])
   }
 
   @Test func controlCharactersAreEscapedOnTerminalsAndInTablesButNotInPipes() throws {
