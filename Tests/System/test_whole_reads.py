@@ -224,7 +224,8 @@ def test_a_token_outlasts_a_restart_only_without_transactions(single):
 def lose_cut_during(single: Cluster, name: str, *words: object) -> tuple[int, str, str]:
     """Stop kvctl after its first pages, add a key at each end, and restart the node."""
     output = single.folder / "output"
-    command = single.kvctl.command(*words)
+    # A call gives up on an unreachable node after a twentieth of its timeout.
+    command = single.kvctl.using(timeout="10m").command(*words)
     with open(output, "wb") as file, started(command, file.fileno(), subprocess.PIPE) as process:
         counters = Path(f"/proc/{process.pid}/io")
         # The program runs in short slices, so that it cannot finish between two looks.
@@ -255,7 +256,8 @@ def test_an_export_to_a_file_starts_again(single):
     assert keys == sorted(set(keys)) and {"long/!file", "long/~file", *LONG_KEYS} <= set(keys)
 
 
-@pytest.mark.parametrize("words", [("scan", "long/"), ("export", "-", "--prefix", "long/")])
+# Without --allow-loss, an export first checks all keys, and needs no cut for that.
+@pytest.mark.parametrize("words", [("scan", "long/"), ("export", "--prefix=long/", "--allow-loss")])
 def test_printed_records_cannot_start_again(single, words):
     code, output, errors = lose_cut_during(single, words[0], *words)
     assert code != 0 and "expired" in errors, errors
@@ -273,7 +275,8 @@ def test_a_grant_on_a_prefix_suffices(programs, port):
         store(one, keys)
         user = one.add_user("auditor")
         one.kvctl.run("grant", "auditor", "read", "default", "--prefix", "batch/")
-        kvctl, api, admin = one.kvctl.using(user=user), one.http(1, user), one.http()
+        kvctl, api = one.kvctl.using(user=user), one.http(1, user)
+        admin = one.http(1, one.add_user("teller", "--role", "admin"))
 
         def step():
             commit(admin, *transfer(*random.sample(keys, 2)))
