@@ -13,20 +13,13 @@ internal import KVState
 /// A read whose request is abandoned or past its deadline gets no background job. If it already has
 /// one that can take long, the job is cancelled.
 final class ReadScheduler<IO: WorkerIO> {
-  private struct PageRead {
-    let caller: Caller?
-    let deadline: Instant
-    let cancellation = ReadCancellation()
-  }
-
   private let runner: CoreRunner<IO>
   private let machines: StateMachines<IO.Store>
   private let apStates: APStates<IO.Store>
   private let gate: WriteGate<IO.Store>
   private let limits: DriverLimits
   var queue: ReadQueue
-  /// The running jobs of the kind `pageRead`.
-  private var pageReads: [PageRead] = []
+  private var pageReads = RunningPageReads()
 
   init(
     _ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>, _ apStates: APStates<IO.Store>,
@@ -180,7 +173,7 @@ final class ReadScheduler<IO: WorkerIO> {
   private func diskReadEnded(
     _ kind: JobKind, of user: UserID, _ cancellation: ReadCancellation?
   ) throws(StorageError) {
-    if let cancellation { pageReads.removeAll { $0.cancellation === cancellation } }
+    if let cancellation { pageReads.end(cancellation) }
     try gate.run { [self] () throws(StorageError) in
       queue[kind].end(for: user)
       while let next = queue[kind].next() { try begin(next) }
@@ -190,17 +183,15 @@ final class ReadScheduler<IO: WorkerIO> {
   // MARK: Stopping reads
 
   /// Whether a running read needs `stopExpired`, or a waiting one `resume`.
-  var needsTicks: Bool { !pageReads.isEmpty || queue.awaitsParts }
+  var needsTicks: Bool { !pageReads.all.isEmpty || queue.awaitsParts }
 
   /// Returns `nil` for a job that is too short to be worth cancelling.
   private func track(_ read: ReadQueue.Read, as kind: JobKind) -> ReadCancellation? {
-    guard kind == .pageRead else { return nil }
-    pageReads.append(PageRead(caller: read.caller, deadline: read.deadline))
-    return pageReads.last?.cancellation
+    kind == .pageRead ? pageReads.begin(read) : nil
   }
 
   func stop(_ abandoned: AbandonedRequests) {
-    for read in pageReads where read.caller.map(abandoned.contains) == true {
+    for read in pageReads.all where read.caller.map(abandoned.contains) == true {
       read.cancellation.cancel()
     }
     for read in queue.remove(abandoned) { reportStopped(read) }
@@ -208,7 +199,7 @@ final class ReadScheduler<IO: WorkerIO> {
 
   /// An expired read that waits uses no CPU time, so it ends only when its turn comes.
   func stopExpired(now: Instant) {
-    for read in pageReads where now > read.deadline { read.cancellation.cancel() }
+    for read in pageReads.all where now > read.deadline { read.cancellation.cancel() }
   }
 
   private func reportStopped(_ read: ReadQueue.Read) {
@@ -217,5 +208,20 @@ final class ReadScheduler<IO: WorkerIO> {
     case .groups(let scans): for scan in scans { runner.step(.readStopped(scan.number)) }
     case .partition(let read): runner.step(.apReadStopped(read.number))
     }
+  }
+}
+
+/// The running jobs of the kind `pageRead`. Within `ReadScheduler`, this code would be unspecialized.
+private struct RunningPageReads {
+  private(set) var all: [(caller: Caller?, deadline: Instant, cancellation: ReadCancellation)] = []
+
+  mutating func begin(_ read: ReadQueue.Read) -> ReadCancellation {
+    let cancellation = ReadCancellation()
+    all.append((read.caller, read.deadline, cancellation))
+    return cancellation
+  }
+
+  mutating func end(_ cancellation: ReadCancellation) {
+    all.removeAll { $0.cancellation === cancellation }
   }
 }

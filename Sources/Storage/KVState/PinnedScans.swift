@@ -2,11 +2,11 @@ package import KVBase
 internal import KVCommand
 
 /// A scan of one group, with the group's state when the scan started.
-struct GroupScan<View: StateView> {
+struct GroupScan {
   private(set) var key: StateKey
   let command: ScanCommand
   private(set) var state: PublishedGroup
-  private(set) var cut: CutPlan<View>?
+  private(set) var cut: CutPlan?
 
   /// Returns `nil` if the group is not open, or if `read` is not a scan.
   init?(_ group: GroupID, _ read: ReadCommand, _ state: PublishedGroup?) {
@@ -16,22 +16,41 @@ struct GroupScan<View: StateView> {
     self.state = state
   }
 
-  mutating func follow(_ plan: CutPlan<View>) {
-    key = StateKey(key.group, plan.state.generation)
-    state = plan.state
-    cut = plan
+  mutating func plan(with planner: inout CutPlanner) throws(StorageError) {
+    cut = try planner.plan(.scan(command), of: key.group, state)
+    guard let saved = cut?.saved else { return }
+    key = StateKey(key.group, saved.state.generation)
+    state = saved.state
+  }
+}
+
+/// These loops would be unspecialized within `StateMachines`.
+extension [GroupScan?] {
+  init(_ reads: [(group: GroupID, command: ReadCommand)], in all: GroupSlots<PublishedGroup>) {
+    self = reads.map { GroupScan($0.group, $0.command, all[$0.group]) }
+  }
+
+  func isIntact(in later: GroupSlots<PublishedGroup>) -> Bool {
+    allSatisfy { scan in scan.map { $0.state.isIntact(in: later[$0.key.group]) } ?? true }
+  }
+
+  /// The saved view that each scan reads, or an empty list if none does.
+  var savedViews: [SavedView?] {
+    indices.contains { self[$0]?.cut?.saved != nil } ? map { $0?.cut?.saved } : []
   }
 }
 
 /// Like a `PinnedRead`, for the scans of several groups on one view.
 package struct PinnedScans<Store: StateStore> {
   let view: Store.View
-  let scans: [GroupScan<Store.View>?]
+  let scans: [GroupScan?]
+  /// See `savedViews` of the scans.
+  let forks: [Store.View?]
   let clock: ReadClock
 
   package func observe(_ cancellation: ReadCancellation) {
     view.observe(cancellation)
-    for at in scans.indices { scans[at]?.cut?.savedView?.observe(cancellation) }
+    for fork in forks { fork?.observe(cancellation) }
   }
 
   /// Once the pages have `Limits.pageBytes` together, the remaining results are `nil`, so that one
@@ -43,7 +62,8 @@ package struct PinnedScans<Store: StateStore> {
     var bytes = 0
     for at in scans.indices where bytes < Limits.pageBytes {
       guard let scan = scans[at] else { continue }
-      var found = try read(boundary.narrowed(scan.command), of: scan)
+      let own = forks.isEmpty ? view : forks[at] ?? view
+      var found = try read(boundary.narrowed(scan.command), of: scan, in: own)
       found.isShared = true
       if found.hasRecords, case .page(let records, _) = found.result {
         bytes += records.pageBytes
@@ -60,7 +80,8 @@ package struct PinnedScans<Store: StateStore> {
     return results
   }
 
-  private func read(_ command: ScanCommand, of scan: GroupScan<Store.View>) throws(StorageError)
+  private func read(_ command: ScanCommand, of scan: GroupScan, in view: Store.View)
+    throws(StorageError)
     -> AppliedRead
   {
     if let refusal = scan.state.refusalOfReads { return refusal }
@@ -70,11 +91,11 @@ package struct PinnedScans<Store: StateStore> {
     let overlay = cut.overlay.filter {
       KeyRange(from: command.from, to: command.to).contains($0.key)
     }
-    return cut.finish(try read(command, of: scan, in: cut.savedView ?? view, overlay))
+    return cut.finish(try read(command, of: scan, in: view, overlay))
   }
 
   private func read(
-    _ command: ScanCommand, of scan: GroupScan<Store.View>, in view: Store.View,
+    _ command: ScanCommand, of scan: GroupScan, in view: Store.View,
     _ overlay: [PendingRecord]
   ) throws(StorageError) -> AppliedRead {
     var clock = clock

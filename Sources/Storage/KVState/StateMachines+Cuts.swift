@@ -17,7 +17,7 @@ extension StateMachines {
       }
       let plan = try planner.plan(command, of: group, state)
       bytes += plan.status.pageBytes
-      return plan.state.refusalOfReads ?? plan.resultWithoutRecords
+      return (plan.saved?.state ?? state).refusalOfReads ?? plan.resultWithoutRecords
     }
   }
 
@@ -34,7 +34,7 @@ extension StateMachines {
     return try planner.plan(command, of: group, state).blocker
   }
 
-  func planner(for cut: CutReader) -> CutPlanner<Store.View> {
+  func planner(for cut: CutReader) -> CutPlanner {
     CutPlanner(cut, savedViews, current: LazyView(store.makeView))
   }
 

@@ -57,7 +57,7 @@ package struct PinnedRead<Store: StateStore> {
   private let state: PublishedGroup
   private let history: HistoryRead<Store>
   fileprivate var clock: ReadClock = ReadClock()
-  fileprivate var cut: CutPlan<Store.View>?
+  fileprivate var cut: CutPlan?
 
   fileprivate init(
     _ view: Store.View, _ group: GroupID, _ command: ReadCommand, _ state: PublishedGroup,
@@ -159,7 +159,7 @@ extension PublishedGroup {
   /// Installing a snapshot or dropping a keyspace publishes the change first and then deletes data.
   /// A view that was created between this state and a `later` one with such a change may lack data.
   /// Likewise, it may have only some steps of a large write.
-  fileprivate func isIntact(in later: PublishedGroup?) -> Bool {
+  func isIntact(in later: PublishedGroup?) -> Bool {
     later?.generation == generation && later?.dropped.count == dropped.count
       && later?.steps == steps && later?.progress.isUsable == progress.isUsable
   }
@@ -232,9 +232,9 @@ extension StateMachines {
       guard state.isIntact(in: published.withLock { $0[group] }) else { continue }
       var planner = cut.map(self.planner)
       let plan = try planner?.plan(command, of: group, state)
-      let saved = plan?.savedView.map { fork($0, for: command, groups: 1) }
+      let saved = plan?.saved.map { fork($0, for: command, groups: 1) }
       var read = PinnedRead(
-        saved ?? view, group, command, plan?.state ?? state,
+        saved ?? view, group, command, plan?.saved?.state ?? state,
         HistoryRead(store: store, counts: counts))
       read.clock = clock
       read.clock.readsSavedView = saved != nil
@@ -250,35 +250,21 @@ extension StateMachines {
     in cut: CutReader? = nil
   ) throws(StorageError) -> PinnedScans<Store> {
     while true {
-      var scans = published.withLock { all in
-        reads.map { GroupScan<Store.View>($0.group, $0.command, all[$0.group]) }
-      }
+      var scans = published.withLock { [GroupScan?](reads, in: $0) }
       let view = try makeView(for: reads[0].command, groups: reads.count)
-      let isIntact = published.withLock { all in
-        scans.indices.allSatisfy { scans[$0]?.state.isIntact(in: all[reads[$0].group]) ?? true }
-      }
-      guard isIntact else { continue }
-      if let cut { try plan(&scans, for: cut) }
-      return PinnedScans(view: view, scans: scans, clock: clock)
-    }
-  }
-
-  private func plan(_ scans: inout [GroupScan<Store.View>?], for cut: CutReader)
-    throws(StorageError)
-  {
-    var planner = planner(for: cut)
-    // Groups whose states were saved together share an iterator.
-    var last: (saved: Store.View, fork: Store.View)?
-    for at in scans.indices {
-      guard let scan = scans[at] else { continue }
-      var plan = try planner.plan(.scan(scan.command), of: scan.key.group, scan.state)
-      if let saved = plan.savedView {
-        if last?.saved !== saved {
-          last = (saved, fork(saved, for: .scan(scan.command), groups: scans.count))
+      guard published.withLock({ scans.isIntact(in: $0) }) else { continue }
+      var planner = cut.map(self.planner)
+      try planner?.plan(&scans)
+      // Groups whose states were saved together share an iterator.
+      var last: (saved: SavedView, fork: Store.View)?
+      let forks = scans.savedViews.map { saved -> Store.View? in
+        guard let saved else { return nil }
+        if last?.saved.view !== saved.view {
+          last = (saved, fork(saved, for: reads[0].command, groups: reads.count))
         }
-        plan.savedView = last?.fork
+        return last?.fork
       }
-      scans[at]?.follow(plan)
+      return PinnedScans(view: view, scans: scans, forks: forks, clock: clock)
     }
   }
 
@@ -289,7 +275,10 @@ extension StateMachines {
     return try store.makeView(forScansOf: rows, fillsCache: fillsCache)
   }
 
-  private func fork(_ view: Store.View, for command: ReadCommand, groups: Int) -> Store.View {
+  private func fork(_ saved: SavedView, for command: ReadCommand, groups: Int) -> Store.View {
+    guard let view = saved.view as? Store.View else {
+      preconditionFailure("a saved view is a \(type(of: saved.view)), not a \(Store.View.self)")
+    }
     let scans = Self.scans(of: command, groups: groups)
     return view.fork(forScansOf: scans?.rows, fillsCache: scans?.fillsCache ?? false)
   }

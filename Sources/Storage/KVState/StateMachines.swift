@@ -87,7 +87,7 @@ package final class StateMachines<Store: StateStore> {
   var groupsAtStart: [GroupID]?
   let published: Locked<GroupSlots<PublishedGroup>>
   let counts: CountCache
-  package let savedViews = SavedViews<Store.View>()
+  package let savedViews = SavedViews()
   @safe @exclusivity(unchecked) var applier: BatchApplier
   /// The store key of the current `readInMemory`.
   @safe @exclusivity(unchecked) var readKey = ByteWriter()

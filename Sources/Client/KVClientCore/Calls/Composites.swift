@@ -109,7 +109,7 @@ struct Composites: Sendable {
   // MARK: Cuts
 
   subscript(cutOf slot: Int32) -> CutSearch? {
-    get { slots[Int(slot)].cut }
+    _read { yield slots[Int(slot)].cut }
     _modify { yield &slots[Int(slot)].cut }
   }
 
@@ -152,9 +152,7 @@ struct Composites: Sendable {
   /// Moves the results collected so far out of `slots`, so that mutating their arrays does not
   /// trigger copy-on-write. The caller must store them back.
   private mutating func take(_ slot: Int32) -> Progress {
-    let progress = slots[Int(slot)].progress
-    slots[Int(slot)].progress = .free
-    return progress
+    exchange(&slots[Int(slot)].progress, with: .free)
   }
 
   /// Records the results of one request of a multi-get. `positions` holds the index of each result

@@ -2,34 +2,34 @@ internal import KVBase
 internal import KVCommand
 
 /// The state that one group reads for a `CutRequest`. The apply thread chooses it.
-struct CutPlan<View: StateView> {
+struct CutPlan {
   var status: CutStatus
-  var state: PublishedGroup
-  /// The saved view that has `state`, or `nil` if that is the current state.
-  var savedView: View?
+  /// `nil` for the current state. Other threads may use only its constants.
+  var saved: SavedView?
   /// The writes of the prepared parts that lie within the cut, in the order of the read.
   var overlay: [PendingRecord] = []
   /// A part whose finish the read must wait for.
   var blocker: PreparedPart?
   let step: CutRequest.Step
+  private let appliedIndex: LogIndex
 
   init(_ kind: CutStatus.Kind, _ state: PublishedGroup, _ request: CutRequest) {
     status = CutStatus(kind)
     status.elapsedMilliseconds =
       request.includesLifetimes ? state.progress.elapsedMilliseconds : nil
-    self.state = state
+    appliedIndex = state.appliedIndex
     step = request.step
   }
 
   /// Returns the result if the plan reads no records.
   var resultWithoutRecords: AppliedRead? {
     guard blocker == nil else {
-      var refusal = AppliedRead(.transaction(.busy), at: state.appliedIndex)
+      var refusal = AppliedRead(.transaction(.busy), at: appliedIndex)
       refusal.awaitsPart = true
       return refusal
     }
     guard status.kind == .lost || !step.readsRecords else { return nil }
-    return finish(AppliedRead(.page([], more: false), at: state.appliedIndex))
+    return finish(AppliedRead(.page([], more: false), at: appliedIndex))
   }
 
   /// Adds the status to the result of the read.
@@ -46,7 +46,7 @@ struct CutPlan<View: StateView> {
       read.meetsLock = false
     }
     // No entry can expire a record of a saved view.
-    if savedView != nil { read.deadlines = [] }
+    if saved != nil { read.deadlines = [] }
     read.cut = .stored(status)
     return read
   }
@@ -57,11 +57,12 @@ struct CutPlan<View: StateView> {
     for command: ReadCommand, in partition: PartitionID, at positions: [PartitionMark],
     unfinished: [PreparedPart]
   ) {
-    guard !state.parts.isEmpty, let position = positions.position(of: partition),
+    let parts = saved?.state.parts ?? unfinished
+    guard !parts.isEmpty, let position = positions.position(of: partition),
       !CutFault.partsIgnored.isPlanted
     else { return }
     let keys = Footprint(command, .records([]))
-    for part in state.parts where part.version <= position && part.locks.conflicts(with: keys) {
+    for part in parts where part.version <= position && part.locks.conflicts(with: keys) {
       guard let finish = part.finish else {
         // A snapshot or a restore may have replaced the part before its finish.
         if unfinished.contains(where: { $0 === part }) {

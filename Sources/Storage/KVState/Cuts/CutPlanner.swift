@@ -3,23 +3,23 @@ internal import KVCommand
 
 /// Performs one `CutRequest` on the groups that it names. Use it only on the apply thread, where
 /// the published state and the store agree.
-struct CutPlanner<View: StateView> {
+struct CutPlanner {
   private let reader: CutReader
-  private let views: SavedViews<View>
-  private var current: LazyView<View>
+  private let views: SavedViews
+  private var current: LazyView
 
-  init(_ reader: CutReader, _ views: SavedViews<View>, current: LazyView<View>) {
+  init(_ reader: CutReader, _ views: SavedViews, current: LazyView) {
     self.reader = reader
     self.views = views
     self.current = current
   }
 
   mutating func plan(_ command: ReadCommand, of group: GroupID, _ state: PublishedGroup)
-    throws(StorageError) -> CutPlan<View>
+    throws(StorageError) -> CutPlan
   {
     let request = reader.request
     let keyspace = command.keyspace
-    var plan = CutPlan<View>(.uncut, state, request)
+    var plan = CutPlan(.uncut, state, request)
     guard request.step != .uncut, let partition = group.partition,
       !state.dropped.contains(keyspace)
     else { return plan }
@@ -36,27 +36,34 @@ struct CutPlanner<View: StateView> {
       return plan
     }
     try views.change(keyspace, of: group) { (views) throws(StorageError) in
-      try perform(on: views, in: partition, &plan)
+      try perform(on: views, state, in: partition, &plan)
     }
-    if request.step == .read, plan.status.kind == .served, plan.state.refusalOfReads == nil {
+    if request.step == .read, plan.status.kind == .served,
+      plan.saved != nil || state.refusalOfReads == nil
+    {
       plan.resolveParts(for: command, in: partition, at: request.positions, unfinished: state.parts)
     }
     return plan
   }
 
+  mutating func plan(_ scans: inout [GroupScan?]) throws(StorageError) {
+    for at in scans.indices { try scans[at]?.plan(with: &self) }
+  }
+
   private mutating func perform(
-    on views: KeyspaceViews<View>, in partition: PartitionID, _ plan: inout CutPlan<View>
+    on views: KeyspaceViews, _ state: PublishedGroup, in partition: PartitionID,
+    _ plan: inout CutPlan
   ) throws(StorageError) {
     switch plan.step {
     case .uncut: break
     case .open, .locate:
-      describe(plan.state, of: views.keyspace, in: &plan.status)
-      plan.status.awaitsRelease = try views.claim(plan.state, for: reader, &current)
+      describe(state, of: views.keyspace, in: &plan.status)
+      plan.status.awaitsRelease = try views.claim(state, for: reader, &current)
     case .record:
-      describe(plan.state, of: views.keyspace, in: &plan.status)
-      views.startRecording(plan.state, for: reader)
+      describe(state, of: views.keyspace, in: &plan.status)
+      views.startRecording(state, for: reader)
     case .list:
-      let listed = try views.list(plan.state, for: reader, &current)
+      let listed = try views.list(state, for: reader, &current)
       describe(listed[0].state, of: views.keyspace, in: &plan.status)
       plan.status.later = zip(listed, listed.dropFirst()).map { before, view in
         let known = before.state.cuts.needs(of: views.keyspace)
@@ -74,16 +81,15 @@ struct CutPlanner<View: StateView> {
         plan.status.kind = .lost
         return
       }
-      try chooseState(at: position, from: views, &plan)
+      try chooseState(at: position, from: views, state, &plan)
     case .release: views.release(reader)
     }
   }
 
   /// Prefers the current state, in which the leader can expire overdue records.
   private mutating func chooseState(
-    at position: LogIndex, from views: KeyspaceViews<View>, _ plan: inout CutPlan<View>
+    at position: LogIndex, from views: KeyspaceViews, _ state: PublishedGroup, _ plan: inout CutPlan
   ) throws(StorageError) {
-    let state = plan.state
     let isReadable = state.refusalOfReads == nil
     let isCurrent =
       (position <= state.progress.recordVersion || CutFault.positionNotReached.isPlanted)
@@ -91,8 +97,7 @@ struct CutPlanner<View: StateView> {
     if let saved = views.claimView(at: position, for: reader) {
       plan.status.awaitsRelease = true
       guard !isCurrent || !isReadable || reader.request.savesView else { return }
-      plan.state = saved.state
-      plan.savedView = saved.view
+      plan.saved = saved
     } else if !isCurrent {
       plan.status.kind = .lost
     } else if isReadable {

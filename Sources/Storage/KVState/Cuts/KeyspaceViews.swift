@@ -2,9 +2,10 @@ internal import KVBase
 internal import KVCommand
 
 /// An earlier state of a group, which is kept while readers have claims on it.
-final class SavedView<View: StateView> {
-  /// Each read gets a fork of this view. Several groups may share it.
-  let view: View
+final class SavedView {
+  /// A `StateView`, of which each read gets a fork. Several groups may share it. A type parameter
+  /// would leave the claims unspecialized, which slows every short scan measurably.
+  let view: AnyObject
   let state: PublishedGroup
   let mark: LogIndex
   /// The view's share of `SavedViews.limit`.
@@ -13,7 +14,7 @@ final class SavedView<View: StateView> {
   /// The most free disk space that was measured while the view existed.
   var freeBytes: UInt64 = 0
 
-  init(_ view: View, _ state: PublishedGroup, of keyspace: KeyspaceID) {
+  init(_ view: AnyObject, _ state: PublishedGroup, of keyspace: KeyspaceID) {
     var own = state
     own.parts.removeAll { $0.locks.keyspace != keyspace }
     self.view = view
@@ -30,10 +31,10 @@ final class SavedView<View: StateView> {
 /// A claim on the current state costs no view until the mark moves. While the keyspace is
 /// *contended*, that is likely, so the claim names its reader, who releases it. Otherwise it is only
 /// a time, which spares the reader that request.
-final class KeyspaceViews<View: StateView> {
+final class KeyspaceViews {
   let keyspace: KeyspaceID
   /// In ascending order of their positions.
-  var saved: [SavedView<View>] = []
+  var saved: [SavedView] = []
   /// The claims on the current state.
   private var waiting: [Claim] = []
   /// The readers that search for a cut, and the number of states that each has recorded.
@@ -48,7 +49,7 @@ final class KeyspaceViews<View: StateView> {
   // MARK: Claims
 
   /// Claims the current state. Returns whether the reader should release the claim.
-  func claim(_ state: PublishedGroup, for reader: CutReader, _ view: inout LazyView<View>)
+  func claim(_ state: PublishedGroup, for reader: CutReader, _ view: inout LazyView)
     throws(StorageError) -> Bool
   {
     mark = state.cuts.mark(of: keyspace)
@@ -64,7 +65,7 @@ final class KeyspaceViews<View: StateView> {
   }
 
   /// Renews the reader's claim on a saved view that encloses `position`, and ends its other claims.
-  func claimView(at position: LogIndex, for reader: CutReader) -> SavedView<View>? {
+  func claimView(at position: LogIndex, for reader: CutReader) -> SavedView? {
     let usable = saved.filter {
       $0.mark <= position && position <= $0.position && $0.claims.contains(where: reader.mayUse)
     }
@@ -75,7 +76,7 @@ final class KeyspaceViews<View: StateView> {
     return found
   }
 
-  func release(_ reader: CutReader, except kept: SavedView<View>? = nil) {
+  func release(_ reader: CutReader, except kept: SavedView? = nil) {
     for view in saved where view !== kept && view.claims.contains(where: reader.owns) {
       view.claims.removeAll(where: reader.owns)
     }
@@ -83,8 +84,8 @@ final class KeyspaceViews<View: StateView> {
     waiting.removeAll(where: reader.owns)
   }
 
-  private func keep(_ state: PublishedGroup, _ view: inout LazyView<View>) throws(StorageError)
-    -> SavedView<View>
+  private func keep(_ state: PublishedGroup, _ view: inout LazyView) throws(StorageError)
+    -> SavedView
   {
     if let last = saved.last, last.state.appliedIndex == state.appliedIndex { return last }
     let new = SavedView(try view.get(), state, of: keyspace)
@@ -107,8 +108,8 @@ final class KeyspaceViews<View: StateView> {
   }
 
   /// Ends the recording, and returns the reader's views. The last one has the current state.
-  func list(_ state: PublishedGroup, for reader: CutReader, _ view: inout LazyView<View>)
-    throws(StorageError) -> [SavedView<View>]
+  func list(_ state: PublishedGroup, for reader: CutReader, _ view: inout LazyView)
+    throws(StorageError) -> [SavedView]
   {
     recording.removeAll { reader.owns($0.claim) }
     let current = try keep(state, &view)
@@ -129,7 +130,7 @@ final class KeyspaceViews<View: StateView> {
   }
 
   /// Moves the claims on the current state to a view of it.
-  func save(_ state: PublishedGroup, before next: LogIndex?, _ view: inout LazyView<View>)
+  func save(_ state: PublishedGroup, before next: LogIndex?, _ view: inout LazyView)
     throws(StorageError)
   {
     let kept = try keep(state, &view)
@@ -158,13 +159,13 @@ final class KeyspaceViews<View: StateView> {
 }
 
 /// Makes at most one view of the store's current state, for all groups of a request or a batch.
-struct LazyView<View: StateView> {
-  private let make: () throws(StorageError) -> View
-  private var made: View?
+struct LazyView {
+  private let make: () throws(StorageError) -> AnyObject
+  private var made: AnyObject?
 
-  init(_ make: @escaping () throws(StorageError) -> View) { self.make = make }
+  init(_ make: @escaping () throws(StorageError) -> AnyObject) { self.make = make }
 
-  mutating func get() throws(StorageError) -> View {
+  mutating func get() throws(StorageError) -> AnyObject {
     if let made { return made }
     let view = try make()
     made = view

@@ -6,11 +6,11 @@ internal import KVCommand
 /// Above `limit`, the user with the most views loses those whose claims end first. They are taken
 /// from the views that a reader has come back for, or from the others if these are more. Abandoned
 /// first pages therefore cannot displace a slow scan, nor the tokens of finished scans a new one.
-package final class SavedViews<View: StateView> {
+package final class SavedViews {
   package var limit = StateLimits.savedViews
   /// The sum of the views' weights.
   package private(set) var count = 0
-  private var groups = GroupSlots<[KeyspaceViews<View>]>()
+  private var groups = GroupSlots<[KeyspaceViews]>()
   private var nextExpiry = Instant.zero
 
   var hasClaims: Bool { !groups.groups.isEmpty }
@@ -18,7 +18,7 @@ package final class SavedViews<View: StateView> {
   /// Runs `body` on the views of a keyspace, and then enforces the limit.
   func change<Value>(
     _ keyspace: KeyspaceID, of group: GroupID,
-    _ body: (KeyspaceViews<View>) throws(StorageError) -> Value
+    _ body: (KeyspaceViews) throws(StorageError) -> Value
   ) throws(StorageError) -> Value {
     let views = find(keyspace, of: group)
     count -= views.weight
@@ -29,22 +29,22 @@ package final class SavedViews<View: StateView> {
     return try body(views)
   }
 
-  private func find(_ keyspace: KeyspaceID, of group: GroupID) -> KeyspaceViews<View> {
+  private func find(_ keyspace: KeyspaceID, of group: GroupID) -> KeyspaceViews {
     if let found = groups[group]?.first(where: { $0.keyspace == keyspace }) { return found }
-    let new = KeyspaceViews<View>(keyspace)
+    let new = KeyspaceViews(keyspace)
     groups.set(group, to: (groups[group] ?? []) + [new])
     return new
   }
 
-  func keyspaces(of group: GroupID) -> [KeyspaceViews<View>] { groups[group] ?? [] }
+  func keyspaces(of group: GroupID) -> [KeyspaceViews] { groups[group] ?? [] }
 
-  private var all: [KeyspaceViews<View>] { groups.groups.indices.flatMap { groups[slot: $0] } }
+  private var all: [KeyspaceViews] { groups.groups.indices.flatMap { groups[slot: $0] } }
 
   /// Takes an eighth of the candidates, so that a flood of claims rarely needs a sort.
   private func evict() {
     let views = all.flatMap(\.saved)
     let user = Self.heaviestUser(of: views)
-    var used: [(view: SavedView<View>, until: Instant)] = []
+    var used: [(view: SavedView, until: Instant)] = []
     var unused = used
     for view in views {
       let claims = view.claims.filter { $0.user == user }
@@ -65,7 +65,7 @@ package final class SavedViews<View: StateView> {
     }
   }
 
-  private static func heaviestUser(of views: [SavedView<View>]) -> UInt32 {
+  private static func heaviestUser(of views: [SavedView]) -> UInt32 {
     // Used only for lookups, never iterated.
     var held: [UInt32: (weight: Int, lastView: Int)] = [:]
     var heaviest: (user: UInt32, weight: Int) = (0, 0)
@@ -80,7 +80,7 @@ package final class SavedViews<View: StateView> {
   }
 
   /// Keeps the keyspaces for which `isKept` returns true, and counts their views again.
-  func retain(where isKept: (GroupID, KeyspaceViews<View>) -> Bool) {
+  func retain(where isKept: (GroupID, KeyspaceViews) -> Bool) {
     count = 0
     for group in groups.groups {
       let kept = keyspaces(of: group).filter { isKept(group, $0) }

@@ -13,7 +13,7 @@ import Testing
   private var now: Now { Now(instant: start, wallMilliseconds: 6000) }
   private let all = ScanCommand(
     keyspace: .default, from: "", to: nil, descending: false, keysOnly: false, limit: 9)
-  private var views: SavedViews<MemoryStateView> { replica.machines.savedViews }
+  private var views: SavedViews { replica.machines.savedViews }
 
   init() throws {
     replica = try TransactionReplica(version: .sixth)
