@@ -19,8 +19,8 @@ package enum ReadRestarts {
     } catch let error as KVError where error.kind == .scanExpired {
       throw KVError(
         .rejected, .unavailable,
-        "scan expired in all \(limit + 1) attempts: the nodes lost the state that it was reading, as"
-          + " after a restart; retry later")
+        "scan expired in all \(limit + 1) attempts: the nodes lost the state that it was reading,"
+          + " as after a restart; retry later")
     }
   }
 }

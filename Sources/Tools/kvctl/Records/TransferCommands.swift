@@ -174,9 +174,10 @@ enum TransferCommands {
     ] + Kvctl.readFlags + SnapshotPages.flags,
     notes: [
       "At the levels linearizable and quorum, an export of a cp keyspace has each transaction"
-        + " completely or not at all. If it cannot ensure that, as after a node's restart, an export"
-        + " to a file starts again, and one to standard output or a pipe exits with 5. Without"
-        + " --snapshot, a record that changes during the export has its old or its new value.",
+        + " completely or not at all. If it cannot ensure that, as after a node's restart, an"
+        + " export to a file starts again, and one to standard output or a pipe exits with 5."
+        + " Without --snapshot, a record that changes during the export has its old or its new"
+        + " value.",
       "FILE is replaced only after all records are written, so a failed export leaves it"
         + " unchanged. FILE gets the mode 0600, and its extension must not name another format.",
       SnapshotPages.note,
