@@ -14,6 +14,7 @@ from System.processes import seconds_until
 
 NOTE: dict[str, Any] = {"name": "note", "append": {"key": "journal", "value": "ORDER;"}}
 CREDIT: dict[str, Any] = {"name": "credit", "add": {"key": "purse", "delta": 50, "minimum": 0}}
+TAKE: dict[str, Any] = {"name": "take", "put": {"key": "stock", "value": "0"}}
 # The saga stays at this step until the key `go` exists.
 WAIT: dict[str, Any] = {
     "name": "wait",
@@ -44,10 +45,9 @@ def await_first_step(cluster: Cluster, name: str) -> None:
 
 def test_a_contested_append_appears_once(cluster):
     kvctl = cluster.kvctl
-    take = {"name": "take", "put": {"key": "stock", "value": "0"}}
-    start(cluster, "holder", take, {**WAIT, "check": {"key": "release", "if_present": True}})
+    start(cluster, "holder", TAKE, {**WAIT, "check": {"key": "release", "if_present": True}})
     await_first_step(cluster, "holder")
-    start(cluster, "order", NOTE, WAIT, take)
+    start(cluster, "order", NOTE, WAIT, TAKE)
     await_first_step(cluster, "order")
     kvctl.run("append", "journal", "other;")
     kvctl.run("put", "go", "1")
@@ -58,6 +58,24 @@ def test_a_contested_append_appears_once(cluster):
     assert kvctl.run("get", "journal").strip() == "ORDER;other;"
     assert saga(cluster, "order")["steps"][0] == {"name": "note", "state": "done"}
     assert kvctl.attempt("saga", "watch", "holder")[0] == 8
+
+
+@pytest.mark.release("6f696813")
+def test_a_restored_saga_that_was_charged_a_fee_does_not_complete(cluster, old_programs, port):
+    """Release 0.6.0 runs a custom compensation on every conflict."""
+    debit = {"name": "debit", "add": {"key": "purse", "delta": -50}}
+    with Cluster(old_programs, port + 1, size=1) as old:
+        old.start_all()
+        start(old, "holder", TAKE, WAIT)
+        await_first_step(old, "holder")
+        start(old, "order", {**debit, "compensate": {"add": {"delta": 45}}}, TAKE)
+        seconds_until(lambda: saga(old, "order")["runs"] > 1, "the restart")
+        old.kvctl.run("backup", "create", cluster.folder / "backup")
+    cluster.kvctl.run("backup", "restore", cluster.folder / "backup")
+    cluster.kvctl.run("saga", "abort", "holder")
+
+    assert cluster.kvctl.attempt("saga", "watch", "order")[0] == 9
+    assert "a restart before cluster version 6" in saga(cluster, "order")["reason"]
 
 
 @pytest.mark.parametrize(

@@ -130,15 +130,18 @@ struct SagaRepair: Sendable {
     participant(of: record.operations[number]).steps[.init(run: record.run, number: number)]?.state
   }
 
-  /// Whether a step has a version beyond the end of its participant's log.
   private func hasLostStep(_ record: SagaRecord) -> Bool {
-    zip(record.operations, record.results).contains { operation, result in
-      switch result {
-      case .written(let version), .deleted(_, let version), .added(_, let version),
-        .appended(_, let version):
-        !operation.isAP && version > participant(of: operation).lastVersion
-      default: false
-      }
+    record.operations.indices.contains { isLost($0, of: record) }
+  }
+
+  /// Whether a step has a version beyond the end of its participant's log.
+  private func isLost(_ number: Int, of record: SagaRecord) -> Bool {
+    let operation = record.operations[number]
+    return switch record.results[number] {
+    case .written(let version), .deleted(_, let version), .added(_, let version),
+      .appended(_, let version):
+      !operation.isAP && version > participant(of: operation).lastVersion
+    default: false
     }
   }
 
@@ -190,7 +193,12 @@ struct SagaRepair: Sendable {
       }
       return !isReleased && !hasLostIntent && !hasLostStep(record)
         && rows.dropFirst(running.step + 1).allSatisfy { $0 == nil }
-    case .compensating, .ending, .ended: return !hasLostCompensation(record)
+    case .compensating, .ending, .ended:
+      // The next run would not repeat a step that was left in place.
+      return !hasLostCompensation(record)
+        && !record.operations.indices.contains {
+          record.isLeftInPlace($0) && isLost($0, of: record)
+        }
     }
   }
 

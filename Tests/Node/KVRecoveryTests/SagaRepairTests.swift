@@ -276,6 +276,13 @@ import Testing
     #expect(!repair.changes[1].contains { $0.name.key == keys[0] })
   }
 
+  @Test(arguments: [true, false]) func aRestartingSagaKeepsNoLostStep(isLeftInPlace: Bool) {
+    var before = inventories([2, 0, 0])
+    before[0].sagas[0].record.handleStepResponse(1, attempt: 0, .died(isNext: true))
+    before[0].sagas[0].record.handleUndoResponse(0, isLeftInPlace ? .leftInPlace : .undone)
+    #expect(SagaRepair(before).suspects.map(\.finding) == [isLeftInPlace ? .resolved : .continues])
+  }
+
   /// An operator has skipped the second compensation, and the first is either lost or skipped too.
   @Test(arguments: [true, false]) func aResolvedSagaIsListedIfItLostACompensation(isLost: Bool) {
     var before = inventories([2, 1, 1])

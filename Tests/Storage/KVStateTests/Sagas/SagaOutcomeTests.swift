@@ -163,15 +163,18 @@ import Testing
     var contest = try Contest([hasFee ? Self.withFee : Self.note, Self.gate], at: .fifth)
     try contest.disturb("journal", .append(suffix: "x"))
     for _ in 0..<entries { try #require(try contest.stage.step()) }
-    let before = try contest.stage.value("journal")
+    var journal = try #require(try contest.stage.value("journal"))
+    // The old rules have already sent this step again.
+    if !hasFee, try contest.saga().state == .running(SagaRecord.Running()) { journal += "S" }
     try contest.stage.apply(.version(.sixth))
     if entries % 2 == 1 { try contest.stage.restart() }
     try contest.run { $0.runs > 1 || $0.outcome != nil }
     let saga = try contest.finish()
-    // The first entry is the conflict.
-    #expect(saga.outcome == (entries == 0 ? .completed : .resolved))
-    #expect(saga.hasInexactRestart == (entries > 0))
-    #expect(try contest.stage.value("journal") == before)
+    // The first entry is the conflict, which sends the fee. The second leaves the line in place.
+    let isExact = entries < (hasFee ? 1 : 2)
+    #expect(saga.outcome == (isExact ? .completed : .resolved))
+    #expect(saga.hasInexactRestart == !isExact)
+    #expect(try contest.stage.value("journal") == journal)
   }
 
   @Test(arguments: 0..<14) func aHarmlessRestartAtVersion5Completes(entries: Int) throws {
