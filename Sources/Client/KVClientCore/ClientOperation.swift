@@ -13,8 +13,8 @@ package enum ClientOperation: Sendable {
   /// Finds a cut of the partitions of these keys, for `CallOptions.cut`. The outcome is an empty
   /// `page`, whose `cut` is `nil` if reads with these options have none.
   case openCut(keys: [Bytes])
-  /// These two extend and end the claims of a cut. They do not wait for the nodes, and their outcome
-  /// is an empty `page`.
+  /// These two extend and end the claims of a cut. They do not wait for the nodes, and their
+  /// outcome is an empty `page`.
   case renewCut(ReadCut)
   case releaseCut(ReadCut)
   /// Runs a transaction in a cp keyspace. The outcome is `applied`. A transaction without a write

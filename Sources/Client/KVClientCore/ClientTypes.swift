@@ -59,7 +59,7 @@ package struct CallOptions: Sendable {
   /// from one state.
   package var savesViews = false
   /// Whether the records of a multi-get or a scan have their leases and deadlines. Those refer to
-  /// the elapsed time 0. Only the nodes that support `ClusterVersion.sixth` supply them.
+  /// the client's monotonic clock. Only the nodes that support `ClusterVersion.sixth` supply them.
   package var includesLifetimes = false
   /// The result of `ClientOperation.openCut`. The call fails with `scanExpired` if it is lost.
   package var cut: ReadCut?

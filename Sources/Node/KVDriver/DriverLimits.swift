@@ -44,7 +44,7 @@ package struct DriverLimits: Sendable {
   /// The time after its last request at which a backup attempt's views are released.
   package var backupLease = TimeAmount.seconds(30)
 
-  /// Maximum number of views that are saved for cuts. See `SavedViews` for the behavior at the limit.
+  /// Maximum number of views saved for cuts. See `SavedViews` for the behavior at the limit.
   package var savedViews = StateLimits.savedViews
   /// Maximum time for which a read in a cut waits for a prepared part. It is then refused because
   /// of the lock, before a client's attempt times out.

@@ -211,7 +211,7 @@ final class ReadScheduler<IO: WorkerIO> {
   }
 }
 
-/// The running jobs of the kind `pageRead`. Within `ReadScheduler`, this code would be unspecialized.
+/// The running jobs of the kind `pageRead`. In `ReadScheduler`, this code would be unspecialized.
 private struct RunningPageReads {
   private(set) var all: [(caller: Caller?, deadline: Instant, cancellation: ReadCancellation)] = []
 

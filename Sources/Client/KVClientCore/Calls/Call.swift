@@ -27,7 +27,7 @@ enum Work: Sendable {
   case gets(keys: [Bytes], positions: [Int32])
   /// A request for one page of records from a single partition, on behalf of a scan.
   case page(ScanCommand, partition: Int)
-  /// This case and the next three send no request themselves. They start sub-calls and wait for them.
+  /// This case and the next three send no request themselves. They wait for their sub-calls.
   case multiGet([Bytes])
   case scan(ScanQuery)
   indirect case cut(CutWork)

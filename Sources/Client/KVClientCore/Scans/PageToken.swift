@@ -5,8 +5,8 @@ package import KVBase
 /// these rejects the token.
 ///
 /// Encoding: u8 version (2 with a cut, otherwise 1), u8 flags (bit 0: descending, bit 1: keys
-/// only), u32 keyspace, u64 digest of the bounds, the last key (short length prefix), the `ReadCut`,
-/// u64 checksum of the preceding bytes.
+/// only), u32 keyspace, u64 digest of the bounds, the last key (short length prefix), the
+/// `ReadCut`, u64 checksum of the preceding bytes.
 package struct PageToken: Sendable {
   package static let version: UInt8 = 2
 

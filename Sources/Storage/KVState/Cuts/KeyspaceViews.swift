@@ -29,8 +29,8 @@ final class SavedView {
 /// The claims and the saved views of one keyspace on one replica. See docs/internals/cuts.md.
 ///
 /// A claim on the current state costs no view until the mark moves. While the keyspace is
-/// *contended*, that is likely, so the claim names its reader, who releases it. Otherwise it is only
-/// a time, which spares the reader that request.
+/// *contended*, that is likely, so the claim names its reader, who releases it. Otherwise it is
+/// only a time, which spares the reader that request.
 final class KeyspaceViews {
   let keyspace: KeyspaceID
   /// In ascending order of their positions.

@@ -114,8 +114,8 @@ package protocol StateView: AnyObject {
   ) throws(StorageError)
   /// Makes `get` and `scan` throw once the read is cancelled. Must precede the view's first use.
   func observe(_ cancellation: ReadCancellation)
-  /// Returns a view of the same state with a cancellation of its own. Without `rows`, it is like one
-  /// of `StateStore.makeView()`.
+  /// Returns a view of the same state with a cancellation of its own. Without `rows`, it is like
+  /// one of `StateStore.makeView()`.
   func fork(forScansOf rows: Int?, fillsCache: Bool) -> Self
 }
 
