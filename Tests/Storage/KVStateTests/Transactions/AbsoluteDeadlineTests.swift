@@ -21,6 +21,10 @@ import Testing
     try replica.rows().filter { $0.keyspace == .default }.map(\.key)
   }
 
+  private func backedUp() throws -> [BackupPage.Row] {
+    try replica.rows().filter { !$0.isOmittedFromBackups }
+  }
+
   /// Returns the keys that a scan finds, and checks that all other kinds of read agree.
   private func visible(at wall: UInt64, isLinearizable: Bool = false) throws -> [Bytes] {
     let clock = ReadClock(wallMilliseconds: wall, isLinearizable: isLinearizable)
@@ -80,7 +84,7 @@ import Testing
     replica.log.time = 1_000_000_000
     try replica.apply(.sweep(records: 4))
     #expect(try stored() == ["timed"])
-    #expect(try replica.rows().count == 2)
+    #expect(try backedUp().count == 2)
   }
 
   @Test func aFastClockHasNoEffectAfterItsLeader() throws {
@@ -115,7 +119,7 @@ import Testing
   }
 
   @Test func theRowsOfABackupNeedVersionSix() throws {
-    #expect(try replica.rows().map(\.requiredVersion) == [.sixth, .second, .second, .sixth])
+    #expect(try backedUp().map(\.requiredVersion) == [.sixth, .second, .second, .sixth])
   }
 
   @Test(arguments: [ClusterVersion.fifth, .sixth])
