@@ -24,7 +24,7 @@ import Testing
 
   private static let multiGet = ReadCommand.multiGet(keyspace: .default, keys: ["a"])
 
-  private static var reply: Bytes {
+  static var reply: Bytes {
     let receipt = Receipt(
       served: .readIndex, node: NodeID(2), group: GroupID(5), term: Term(3), index: LogIndex(40),
       replicas: 2)

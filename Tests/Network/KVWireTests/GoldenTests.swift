@@ -418,7 +418,7 @@ import Testing
       (Self.replies + TransactionSamples.replies).compactMap { sample -> UInt8? in
         let bytes = Self.bytes { sample.reply.encode(into: &$0) }.array
         return bytes[0] == 0 ? bytes[2] : nil
-      })
+      } + [CutGoldenTests.reply.array[2]])
     for kind in UInt8.min...UInt8.max {
       var isKnown = true
       do throws(WireError) {
