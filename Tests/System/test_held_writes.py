@@ -133,6 +133,28 @@ def test_one_of_five_nodes_accepts_every_write(cluster, is_short):
 
 
 @pytest.mark.full
+def test_a_session_never_misses_a_held_write_that_its_token_has_dropped(cluster):
+    tag, session = cluster.foreign_tag(), {"KV-Session": "new"}
+    cluster.kvctl.run("put", f"{tag}0", "old", *CARTS, "--consistency", "all")
+
+    def read():
+        line = f"GET /v1/kv/carts/{tag}0?consistency=session&timeout=1s"
+        return cluster.http(1).send(line, None, session)
+
+    with cluster.links.isolated(HOLDER):
+        cluster.wait_for_text("status", ISOLATED)
+        with cluster.paused(*OTHERS):
+            for number in range(257):
+                line = f"PUT /v1/kv/carts/{tag}{number}"
+                reply = cluster.http(HOLDER).send(line, b"new", session)
+                assert reply.json.get("held"), reply.text
+                session["KV-Session"] = reply.headers["KV-Session"]
+        assert "may still be held" in read().text
+    seconds_until(lambda: read().status == 200, "the read")
+    assert read().body == b"new"
+
+
+@pytest.mark.full
 @repeat_if_paused
 def test_a_paused_replica_delays_no_write(cluster):
     key = cluster.foreign_tag()
