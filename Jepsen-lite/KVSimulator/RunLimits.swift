@@ -58,10 +58,7 @@ struct RunLimits {
       draws.lower("savedViews", &driver.savedViews, to: 4...64, oneIn: 4)
     }
     if profile.apSettings != nil { drawAPLimits() }
-    // A session whose write is lost finds the older value at once, if it has dropped the key.
-    if profile.apSettings?.isPeriodic == false, !profile.changesMembers {
-      draws.lower("sessionKeys", &sessionKeys, to: 1...3)
-    }
+    if profile.sharesSession { draws.lower("sessionKeys", &sessionKeys, to: 1...4, oneIn: 1) }
     if profile.holdsWrites {
       draws.lower("heldLimitBytes", &heldLimitBytes, to: 1024...8192, oneIn: 4)
     }

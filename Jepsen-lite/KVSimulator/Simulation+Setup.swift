@@ -135,6 +135,7 @@ extension Simulation {
     // client is pinned to one node instead, so that every node acts as a coordinator.
     let pinsClients =
       profile.apSettings != nil && random.chance(1, in: 2) && !profile.changesMembers
+    let token = APSession.Token(keys: world.limits.sessionKeys)
     let clients = (0..<profile.workload.clients).map { index in
       var settings = clientSettings(profile)
       // Every second client has a short attempt timeout, so that it retries requests that were
@@ -151,7 +152,7 @@ extension Simulation {
         groups: profile.groups, settings: settings,
         clockAhead: profile.clientClocksAhead[index % profile.clientClocksAhead.count],
         random: random.fork())
-      client.apSession = APSession(keys: world.limits.sessionKeys)
+      if profile.sharesSession { client.apSession.token = token }
       for lane in 0..<profile.workload.lanes {
         world.schedule(
           .clientNextOperation(client: index, lane: lane),

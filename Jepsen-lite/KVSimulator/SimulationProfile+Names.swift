@@ -13,6 +13,7 @@ extension SimulationProfile {
     "keyspace-replaced", "history", "history-full", "redis", "redis-queue", "redis-clocks",
     "redis-members", "redis-full", "two-phase", "two-phase-members", "two-phase-backup",
     "large-redis", "large-history", "scans", "idle", "workers", "ap-workers", "ap-sloppy",
+    "ap-session", "ap-sloppy-session",
     "absences", "discards", "two-phase-redis", "two-phase-upgrade", "two-phase-export",
     "whole-reads", "whole-reads-calm", "whole-reads-restored", "whole-reads-backup",
     "whole-reads-replaced",
@@ -67,6 +68,8 @@ extension SimulationProfile {
     case "ap-sagas": .apSagas
     case "ap-members": .apMembers
     case "ap-sloppy": .apSloppy
+    case "ap-session": ap.sharingSession(as: name)
+    case "ap-sloppy-session": apSloppy.sharingSession(as: name)
     case "pressure": .pressure
     case "succession": .succession
     case "disk-queue": .diskQueue
@@ -282,6 +285,13 @@ extension SimulationProfile {
     return profile
   }
 
+  private func sharingSession(as name: String) -> SimulationProfile {
+    var profile = self
+    profile.name = name
+    profile.sharesSession = true
+    return profile
+  }
+
   private func idling(as name: String) -> SimulationProfile {
     var profile = self
     profile.name = name
@@ -429,6 +439,8 @@ extension SimulationProfile {
     "ap-sagas": "sagas whose last step writes to an ap keyspace, under all faults",
     "ap-members": "an ap keyspace while nodes join, leave and are replaced",
     "ap-sloppy": "nodes hold the writes of a sloppy keyspace during outages and moves",
+    "ap-session": "the clients of an ap keyspace share a session that keeps dropping keys",
+    "ap-sloppy-session": "like ap-session, while nodes hold the writes of a sloppy keyspace",
     "ap-clocks": "an ap keyspace with clock jumps beyond the allowed skew",
     "ap-periodic": "ap writes are acknowledged before they are durable, on slow disks",
   ]

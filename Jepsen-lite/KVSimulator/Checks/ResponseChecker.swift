@@ -112,7 +112,7 @@ struct ResponseChecker {
     let problem = client.apSession.read(
       found, receipt, key, after: seen,
       world.options.profile.apSettings?.conflict ?? .lastWriteWins)
-    if let problem {
+    if let problem, !world.observer.ap.hasLostCopy(of: seen, KeyName(key)) {
       world.violate(.sessionOrder, "c\(client.index + 1)'s read of \(key) returned \(problem)")
     }
   }

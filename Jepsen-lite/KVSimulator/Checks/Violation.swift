@@ -56,7 +56,7 @@ package enum Check: String, Sendable, CaseIterable {
   /// A read returns the value that the key had at the log index reported in the response.
   case readContent = "read content"
   /// A session read never returns data older than the session has already seen. In an ap keyspace,
-  /// this is checked only for `lastWriteWins` keys.
+  /// this is checked only for `lastWriteWins` keys, and not for versions on a lost disk.
   case sessionOrder = "session order"
   /// A read with a maximum age reflects everything that was acknowledged longer ago than that age.
   case staleness = "staleness"

@@ -5,17 +5,22 @@ import KVWire
 
 /// A client's session state for an ap keyspace, used to build requests and to check session reads.
 struct APSession {
-  private var memory: SessionMemory
+  /// Clients that share it take it across network partitions.
+  final class Token {
+    fileprivate var memory: SessionMemory
+    /// For each key, the latest version that the session has written or read.
+    fileprivate var latest: [String: Version] = [:]
+
+    init(keys: Int) { memory = SessionMemory(capacity: keys) }
+  }
+
+  var token = Token(keys: ClientLimits.sessionKeys)
   /// For each key, the causal context and the versions from the last read that returned a context.
   private var contexts: [String: (context: Bytes, shown: [Version])] = [:]
-  /// For each key, the latest version that the client has written or read.
-  private var latest: [String: Version] = [:]
-
-  init(keys: Int = ClientLimits.sessionKeys) { memory = SessionMemory(capacity: keys) }
 
   /// The client's session, with a timestamp a century ahead that no node has assigned.
   var forged: SessionMemory {
-    var forged = memory
+    var forged = token.memory
     let time = HybridTime(milliseconds: SimulatedClock.wallStart + 100 * 365 * 86_400_000)
     forged.add(
       Version(time: time, replica: ReplicaID(rawValue: 1)), at: .all, keyspace: "", key: "forged")
@@ -39,7 +44,7 @@ struct APSession {
     switch operation.kind {
     case .read(let level):
       options.consistency = level
-      if level == .session { options.session = memory }
+      if level == .session { options.session = token.memory }
       return []
     // Most writes carry the causal context of the client's last read, so that they supersede the
     // values that the read returned.
@@ -53,13 +58,13 @@ struct APSession {
     }
   }
 
-  mutating func wrote(_ receipt: APReceipt, _ key: String) {
-    memory.add(receipt, keyspace: "default", key: Bytes(key))
-    latest[key] = max(latest[key] ?? .zero, receipt.version)
+  func wrote(_ receipt: APReceipt, _ key: String) {
+    token.memory.add(receipt, keyspace: "default", key: Bytes(key))
+    token.latest[key] = max(token.latest[key] ?? .zero, receipt.version)
   }
 
   /// Returns the latest version of `key` that the client has written or read.
-  func seen(_ key: String) -> Version { latest[key] ?? .zero }
+  func seen(_ key: String) -> Version { token.latest[key] ?? .zero }
 
   /// Records a read. For a session read, `seen` is the newest version that the client had seen
   /// before. Returns a description of the violation if the read returned an older version of a
@@ -69,8 +74,10 @@ struct APSession {
     _ conflict: ConflictPolicy
   ) -> String? {
     if !found.context.isEmpty { contexts[key] = (found.context, found.values.map(\.version)) }
-    memory.add(receipt, keyspace: "default", key: Bytes(key))
-    if receipt.version.replica.rawValue != 0 { latest[key] = max(self.seen(key), receipt.version) }
+    token.memory.add(receipt, keyspace: "default", key: Bytes(key))
+    if receipt.version.replica.rawValue != 0 {
+      token.latest[key] = max(self.seen(key), receipt.version)
+    }
     // Sibling keyspaces are exempt: there, the sibling with the highest version may be superseded
     // by a write with a lower version.
     guard let seen, conflict == .lastWriteWins, receipt.version < seen else { return nil }

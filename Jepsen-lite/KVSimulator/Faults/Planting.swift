@@ -255,8 +255,10 @@ package enum Planting {
     ([APEngineFault.unfetchedReplicaSkipped], "ap-siblings", [.stableTime]),
     ([APEngineFault.purgedBeforeExpiry], "ap", [.acknowledgedWrite]),
     (
-      [SessionFault.droppedKeyForgotten, SessionFault.minorityWriteForgotten], "ap", [.sessionOrder]
+      [SessionFault.droppedKeyForgotten, SessionFault.minorityWriteForgotten], "ap-session",
+      [.sessionOrder]
     ),
+    ([HolderFault.sessionIgnoresHolders], "ap-sloppy-session", [.sessionOrder]),
     ([StateFault.journalIgnored], "ap", [.needlessScrub]),
     ([APEngineFault.markAboveOpenWrite], "ap", [.stableTime]),
     ([APEngineFault.fencedBeforeDurable], "ap", [.sentBeforeDurable]),

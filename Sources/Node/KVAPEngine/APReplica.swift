@@ -96,7 +96,9 @@ struct APReplica: Sendable {
       seen.time > local.appliedStatus.stable
     {
       // The session has dropped a version that may be on one replica, or still on its holder.
-      if let delivered: HybridTime = shared.holders.bound, delivered < seen.time {
+      if let delivered: HybridTime = shared.holders.bound, delivered < seen.time,
+        !HolderFault.sessionIgnoresHolders.isPlanted
+      {
         // An idle partition has no round that would ask.
         shared.queryHolders()
         shared.fail(caller, with: APRefusals.mayBeHeld(partition), into: &outputs)

@@ -169,6 +169,11 @@ struct APChecks {
     updates[name]?[at].isLostBeforeDelivery = true
   }
 
+  func hasLostCopy(of version: Version?, _ name: KeyName) -> Bool {
+    let update: ObservedUpdate? = updates[name]?.first { $0.version == version }
+    return update?.hasLostHolder == true || update?.isLostBeforeDelivery == true
+  }
+
   private func highestStable(of partition: PartitionID) -> HybridTime {
     statuses.compactMap { $0[Int(partition.rawValue)]?.stable }.max() ?? .zero
   }

@@ -9,4 +9,5 @@ package enum HolderFault: String, PlantedFault {
   case deliveryGetsNewVersion = "a held write gets a new version when it is delivered"
   case claimCoversEarlier = "a held sibling supersedes the holder's earlier siblings"
   case copyFencesHeldWrites = "a new replica refuses the held writes that are older than its copy"
+  case sessionIgnoresHolders = "a session reads a dropped key while its write is still held"
 }
