@@ -24,10 +24,10 @@ enum AuditCheck {
     let transfers = history.filter { $0.kind == .transfer && $0.startNanoseconds < finalFrom }
     let times = transfers.filter { $0.result == "completed" }
       .map { ($0.endNanoseconds ?? $0.startNanoseconds) - $0.startNanoseconds }.sorted()
-    let methods: [HistoryValue?] =
-      [nil] + (ofSagas ? [] : PlainAudit.allCases.map { .text($0.rawValue) })
+    let attempted: [HistoryValue?] = PlainAudit.allCases.map { .text($0.rawValue) }
+      .filter { method in history.contains { $0.kind == .txn && $0.result == method } }
     let plain: String =
-      ofSagas
+      attempted.isEmpty
       ? ""
       : " (\(wrong.count { $0.result != nil }) of \(audits.count { $0.result != nil }) plain reads)"
     let summary =
@@ -44,7 +44,7 @@ enum AuditCheck {
       if let read = done.first(where: { balances($0).contains { $0 < 0 } }) {
         throw Violation(read.key, [read], "a balance is negative")
       }
-      for method in methods
+      for method in [nil] + attempted
       where !audits.contains(where: { $0.result == method && $0.startNanoseconds >= finalFrom }) {
         return (false, "the final \(method?.text ?? "audit") failed")
       }
