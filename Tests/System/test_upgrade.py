@@ -159,6 +159,8 @@ class Workload:
                 calls[f"{age} {mode} kvbench"] = partial(self.bench, programs, mode)
             if has_sagas:
                 calls[f"{age} saga"] = partial(self.transfer, programs)
+            if programs == self.cluster.programs:
+                calls["multi-get and scan"] = self.list_accounts
         for protocol in self.front_ends.protocols:
             calls[protocol] = partial(self.front_ends.count, protocol)
         stopped = threading.Event()
@@ -223,6 +225,12 @@ class Workload:
         assert code in (0, 8), f"saga run exited with {code}: {output}{errors}"
         if code == 0:
             self.transfers.append((source, target, amount))
+
+    def list_accounts(self) -> None:
+        """These reads ask for a cut, which only some of the nodes and partitions may know."""
+        keys = [f"account/{account}" for account in range(ACCOUNTS)]
+        for words in (["get", *keys], ["scan", "account/", "--page-size", "1"]):
+            assert [line["key"] for line in self.cluster.kvctl.json(*words)] == keys
 
     def bench(self, programs: Path, mode: str) -> None:
         """Unlike kvctl, kvbench has open connections and calls in flight when a node stops."""

@@ -2,7 +2,7 @@
 
 Every kind of read must have the exact total during saturating transfers, 30 times at full size, and
 none may fail. A scan whose cut is lost must fail or start again. One user's abandoned scans must
-stay within that user's saved views.
+stay within the node's saved views, and evict none of another user.
 """
 
 import json
@@ -26,7 +26,7 @@ from System.processes import STEP_SECONDS, seconds_until, started
 
 # The largest multi-get, the largest HTTP batch, and a bank whose accounts are often locked.
 BANKS = {"large/": 16_384, "batch/": 1024, "hot/": 10}
-USER_VIEWS, NODE_VIEWS = 1024, 4096
+NODE_VIEWS = 4096
 
 
 def accounts(bank):
@@ -296,7 +296,7 @@ def test_a_grant_on_a_prefix_suffices(programs, port):
                     assert (len(balances), sum(balances)) == (len(keys), 0)
 
 
-def test_abandoned_scans_evict_only_their_own_users_views(programs, port, is_short):
+def test_abandoned_scans_evict_only_their_own_users_views(programs, port):
     """A transaction follows each scan, so each token needs a view of its own."""
     with Cluster(programs, port + 6, size=1, partitions=1, is_secure=True, has_http=True) as one:
         one.start_all("--http-api")
@@ -314,12 +314,12 @@ def test_abandoned_scans_evict_only_their_own_users_views(programs, port, is_sho
             kept = page(patient, "hot/", 1).json["next"]
             assert send("POST /v1/txn/default", {"then": transfer(*keys[:2])}).status == 200
             tokens = []
-            for number in range((USER_VIEWS if is_short else NODE_VIEWS) + 100):
+            for number in range(NODE_VIEWS + 100):
                 tokens.append(send(first).json["next"])
                 assert send("POST /v1/txn/default", {"then": transfer(*keys[:2])}).status == 200
                 # A token lasts only a minute after its last use.
                 if number % 500 == 499:
                     assert page(patient, "hot/", 1, kept).status == 200
             statuses = [send(f"{first}&token={token}").status for token in reversed(tokens)]
-        assert set(statuses) == {200, 410} and statuses.count(200) <= USER_VIEWS
+        assert set(statuses) == {200, 410} and statuses.count(200) < NODE_VIEWS
         assert page(patient, "hot/", 1, kept).json["records"][0]["value"] == "0"
