@@ -41,6 +41,8 @@ struct RunLimits {
     if profile.reachesMemoryBounds, options.seed % 2 == 1 { tightenMemoryBounds() }
     // A replica that refuses data at a lowered limit would make its peers send it again.
     guard options.drawsLimits, profile.workload.largeValueBytes == 0 else { return }
+    // Lowered limits can overload a node or evict views, which makes plain reads fail.
+    guard !profile.keepsEveryCut else { return }
     drawCPLimits()
     drawDriverLimits()
     drawMemoryBounds()
@@ -54,7 +56,7 @@ struct RunLimits {
     if profile.workload.hasTransactions {
       draws.lower("idempotencyKeys", &replica.idempotencyKeys, to: 1...3, oneIn: 3)
     }
-    if profile.spansPartitions, !profile.faults.isEmpty {
+    if profile.spansPartitions {
       draws.lower("savedViews", &driver.savedViews, to: 4...64, oneIn: 4)
     }
     if profile.apSettings != nil { drawAPLimits() }

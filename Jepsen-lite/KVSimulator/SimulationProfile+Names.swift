@@ -196,6 +196,8 @@ extension SimulationProfile {
   }
 
   var repeatsRuns: Bool { stressesPlainReads && spansPartitions && !faults.isEmpty }
+  /// Whether no plain read may fail or start over.
+  var keepsEveryCut: Bool { stressesPlainReads && faults.isEmpty }
 
   /// Whether any client sends transactions, as the holder of a lock does, or Redis calls.
   var usesTransactions: Bool {

@@ -145,7 +145,7 @@ struct MemoryChecks {
 
   private static func bypassesNodeLimit(_ command: Bytes) -> Bool {
     switch (try? Command(decoding: command))?.body {
-    case .version?, .raiseVersions?, .raiseRevisions?, .openHistory?: true
+    case .version?, .raiseVersions?, .raiseRevisions?, .openHistory?, .dropKeyspaceRecords?: true
     default: false
     }
   }

@@ -87,6 +87,8 @@ final class SimulatedClient {
 
   func now(_ time: UInt64) -> Now { Self.now(time, clockAhead: clockAhead) }
 
+  var lostCuts: Int { core.lostCuts }
+
   /// Returns the process number under which a lane (one of the client's simulated threads) appears
   /// in the history.
   func process(lane: Int) -> Int { index * lanes.count + lane }

@@ -107,8 +107,9 @@ struct Transports {
     network.send(id, toOpener: !isOpener, .frame(frame), time: time)
   }
 
-  /// Delivers a frame of the node again at `time`, unless the connection has ended by then.
-  mutating func resend(_ frame: Frame, on connection: ConnectionID, of node: Int, at time: UInt64) {
+  /// Delivers a frame of the node at `time`, unless the connection has ended by then.
+  mutating func deliver(_ frame: Frame, on connection: ConnectionID, of node: Int, at time: UInt64)
+  {
     guard let (id, isOpener) = find(connection, of: node) else { return }
     network.scheduled.append((time, .arrive(connection: id, toOpener: !isOpener, .frame(frame))))
   }

@@ -326,6 +326,7 @@ package enum Planting {
       [CutFault.needsNotStored, CutFault.markNotStored], "whole-reads", [.equalState, .wholeReads]
     ),
     ([CutFault.viewsNotRecorded], "whole-reads-calm", [.wholeReads]),
+    ([CutFault.restoreKeepsMark], "whole-reads-restored", [.wholeReads]),
     ([TwoPhaseFault.latePartKept], "two-phase", [.leftOver, .expiry, .sagas]),
     ([TwoPhaseFault.cutSplitsTransaction], "two-phase-backup", [.backup]),
     ([StateFault.expiryByLogTime], "transactions", [.elapsedTime, .expiry]),

@@ -176,10 +176,16 @@ final class SimulatedIO: NodeIO {
 
   func send(_ writer: ByteWriter, _ range: Range<Int>, on connection: ConnectionID) -> Bool {
     let frame = Frame(type: .peer, stream: 0, payload: Bytes(Array(writer.bytes[range])))
-    send(frame, connection)
-    guard world.options.profile.repeatsRuns, world.time < world.loadEnds else { return false }
-    for (again, delay) in world.repeatedRuns.repetitions(after: frame, &node.random) {
-      world.transports.resend(again, on: connection, of: node.index, at: world.time + delay)
+    guard world.options.profile.repeatsRuns, world.time < world.loadEnds else {
+      send(frame, connection)
+      return false
+    }
+    for (due, delay) in world.repeatedRuns.deliveries(of: frame, &node.random) {
+      if delay == 0 {
+        send(due, connection)
+      } else {
+        world.transports.deliver(due, on: connection, of: node.index, at: world.time + delay)
+      }
     }
     return false
   }

@@ -4,7 +4,7 @@ import KVCommand
 import KVWire
 
 /// Makes plain multi-gets and scans of the keys of the `TransactionWorkload`, one read at a time,
-/// and passes them to `PlainReadCheck`. In a profile without faults, no call may fail.
+/// and passes them to `PlainReadCheck`. Without faults, no call may fail or start over.
 struct ReaderThread: ClientThread {
   private enum Plan {
     /// The keys of the remaining calls. Several calls share a cut, like the steps of an HTTP batch.
@@ -53,7 +53,10 @@ struct ReaderThread: ClientThread {
   }
 
   mutating func completed(_: CallID, _ outcome: Outcome) {
-    guard let (plan, read) = current else { return }
+    guard let plan: Plan = current?.plan else { return }
+    if calls.world.options.profile.keepsEveryCut, calls.client.lostCuts > 0 {
+      calls.world.violate(.wholeReads, "a plain read has lost its cut without a fault")
+    }
     switch (plan, outcome) {
     case (.multiGets, .page(let page)):
       opensCut = false
@@ -70,9 +73,8 @@ struct ReaderThread: ClientThread {
       if keepsReadAhead { query.advance(past: outcome) } else { query.token = page.next }
       current?.plan = .scan(query, keepsReadAhead: keepsReadAhead)
       if page.next == nil { end() }
-    default:
-      failed(outcome, isFirstCall: read.ranges.isEmpty && options.cut == nil)
-      end()
+    case (.multiGets, _): failed(outcome, isFirstCall: options.cut == nil)
+    case (.scan(let query, _), _): failed(outcome, isFirstCall: query.token == nil)
     }
     // A long pause lets an election or a restart come between two calls of a read.
     let isLong: Bool = current != nil && calls.isLoadRunning && random.chance(1, in: 48)
@@ -83,7 +85,7 @@ struct ReaderThread: ClientThread {
 
   private mutating func begin() {
     let world: World = calls.world
-    options = CallOptions(timeout: .seconds(world.options.profile.faults.isEmpty ? 5 : 2))
+    options = CallOptions(timeout: .seconds(world.options.profile.keepsEveryCut ? 5 : 2))
     let read = PlainRead(
       minimumIndexes: world.observer.effects.minimumIndexes,
       isWhole: world.observer.transactions.hasCuts)
@@ -122,15 +124,16 @@ struct ReaderThread: ClientThread {
     current?.read.ranges = [range]
   }
 
-  private func failed(_ outcome: Outcome, isFirstCall: Bool) {
+  private mutating func failed(_ outcome: Outcome, isFirstCall: Bool) {
     var isLostCut: Bool = false
     if case .rejected(let failure) = outcome { isLostCut = failure.reason == .scanExpired }
     if isLostCut { count(.lostCut) }
-    if calls.world.options.profile.faults.isEmpty {
+    if calls.world.options.profile.keepsEveryCut {
       calls.world.violate(.wholeReads, "a plain read has failed without a fault: \(outcome)")
     } else if isLostCut, isFirstCall {
       calls.world.violate(.wholeReads, "a single call did not restart itself: \(outcome)")
     }
+    end()
   }
 
   /// The calls before a failure are checked too, because the application has seen their results.

@@ -7,19 +7,25 @@ import KVWire
 /// Delivers the prepare and the finish of a committed run to a participant again. The participant
 /// then holds a second copy of its part, which the second finish names but must not write.
 ///
-/// An unreliable link can do the same, but it rarely repeats both frames, in this order, with a
-/// read in between.
+/// The second copy's vote is delayed, because the coordinator would answer it with a release before
+/// a read could meet the copy. An unreliable link can do all of this, but rarely in this order.
 struct RepeatedRuns {
   private struct Part: Hashable {
     let run: RunID
     let group: GroupID
   }
 
+  /// The longest time between the repeated prepare and the repeated finish, in nanoseconds.
+  private static let longestGap: UInt64 = 100_000_000
+
   /// The frames with the prepares that have not been followed by a finish yet.
   private var prepares: [Part: Frame] = [:]
+  /// The repeated parts that have not voted again yet.
+  private var repeated: Set<Part> = []
 
-  /// Returns the frames to deliver again on the same connection, with their delays in nanoseconds.
-  mutating func repetitions(after frame: Frame, _ random: inout SeededRandom) -> [(Frame, UInt64)] {
+  /// Returns the frames to deliver in place of `frame`, with their delays in nanoseconds.
+  mutating func deliveries(of frame: Frame, _ random: inout SeededRandom) -> [(Frame, UInt64)] {
+    var ownDelay: UInt64 = 0
     var repetitions: [(Frame, UInt64)] = []
     var reader = ByteReader(frame.payload)
     var envelope: PeerEnvelope?
@@ -28,14 +34,21 @@ struct RepeatedRuns {
         let message = try? TwoPhaseMessage(decoding: post.entry)
       else { continue }
       let part = Part(run: message.run, group: post.group)
-      if case .prepare = message.step { prepares[part] = frame }
-      guard case .finish(let commit) = message.step,
-        let prepare: Frame = prepares.removeValue(forKey: part), commit != nil,
-        random.chance(1, in: 8)
-      else { continue }
-      let delay: UInt64 = 20_000_000 + random.below(30_000_000)
-      repetitions += [(prepare, delay), (frame, delay + 20_000_000 + random.below(80_000_000))]
+      switch message.step {
+      case .prepare: prepares[part] = frame
+      case .finish(let commit):
+        guard let prepare: Frame = prepares.removeValue(forKey: part), commit != nil,
+          random.chance(1, in: 16)
+        else { break }
+        repeated.insert(part)
+        let delay: UInt64 = 20_000_000 + random.below(30_000_000)
+        repetitions += [(prepare, delay), (frame, delay + random.below(Self.longestGap))]
+      case .vote(let vote, _):
+        let voter = Part(run: message.run, group: GroupID(partition: vote.partition))
+        if repeated.remove(voter) != nil { ownDelay = Self.longestGap }
+      default: break
+      }
     }
-    return repetitions
+    return [(frame, ownDelay)] + repetitions
   }
 }

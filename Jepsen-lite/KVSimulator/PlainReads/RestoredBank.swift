@@ -19,11 +19,10 @@ struct RestoredBank {
 
   init(random: SeededRandom) { self.random = random }
 
-  /// Forgets the calls of a client that is about to be replaced.
+  /// Forgets the calls of a client that is about to be replaced. The next one continues the scan.
   mutating func reset() {
     transfer = nil
     page = nil
-    query = Self.firstPage
   }
 
   mutating func advance(_ client: PolledClient, _ world: World) {

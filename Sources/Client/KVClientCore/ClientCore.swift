@@ -92,6 +92,10 @@ package struct ClientCore: Sendable {
   /// includes the client's internal calls and the sub-calls of multi-gets and scans.
   package var callsInProgress: Int { calls.count }
 
+  /// For tests, because a read that starts over has the same outcome: the number of times that a
+  /// read has lost its cut or found none.
+  package var lostCuts: Int { splitter.lostCuts }
+
   /// Returns the ID of the node behind `peer`, or `nil` if it is not known yet.
   package func node(of peer: PeerID) -> NodeID? { cluster.peers.node(of: peer.index) }
 

@@ -11,6 +11,7 @@ struct CallSplitter: Sendable {
   private var composites = Composites()
   /// The source of `CutRequest.reader`.
   private var random: SeededRandom
+  private(set) var lostCuts: Int = 0
 
   init(random: SeededRandom) { self.random = random }
 
@@ -25,6 +26,9 @@ struct CallSplitter: Sendable {
     part.cut = composites.cutRequest(for: work, routes, composite)
     if let holder { part.direct(to: holder) }
     if CutFault.unconfirmedPosition.isPlanted, part.cut != nil { part.options.consistency = .stale }
+    if CutFault.positionNotReached.isPlanted, part.cut?.value.step == .read {
+      part.options.consistency = .stale
+    }
     composites.add(calls.insert(part), to: composite)
   }
 
@@ -319,6 +323,7 @@ struct CallSplitter: Sendable {
   private mutating func restart(
     _ slot: Int32, keepingCut: Bool, _ routes: RouteTable, _ calls: inout CallTable
   ) -> Outcome? {
+    if !keepingCut { lostCuts += 1 }
     guard let search = composites[cutOf: calls[slot].composite], search.isOwn else {
       return .rejected(.scanExpired)
     }

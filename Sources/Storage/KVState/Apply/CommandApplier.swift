@@ -181,7 +181,9 @@ struct CommandApplier {
       let base = state.progress.versionBase
       state.raiseVersions(to: threshold)
       // The state comes from a copy, so it may lack entries that an earlier cut includes.
-      if state.progress.versionBase != base { CutTable.moveMark(of: .system, in: &state, &records) }
+      if state.progress.versionBase != base, !CutFault.restoreKeepsMark.isPlanted {
+        CutTable.moveMark(of: .system, in: &state, &records)
+      }
     }
     noteMark(replacing: old, state.progress)
     return .done

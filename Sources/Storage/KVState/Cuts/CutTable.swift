@@ -25,6 +25,11 @@ struct CutTable: Sendable {
   /// In ascending order. A keyspace whose writes each involve one key has no entry.
   private var entries: [Entry] = []
 
+  /// The replicated part of the table, for comparisons.
+  var allNeeds: [KeyspaceID: [PartitionMark]] {
+    Dictionary(uniqueKeysWithValues: entries.map { ($0.keyspace, $0.needs) })
+  }
+
   private func place(of keyspace: KeyspaceID) -> (at: Int, exists: Bool) {
     let at = firstPosition(below: entries.count) { entries[$0].keyspace >= keyspace }
     return (at, at < entries.count && entries[at].keyspace == keyspace)

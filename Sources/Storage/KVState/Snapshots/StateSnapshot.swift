@@ -17,6 +17,8 @@ package struct StateSnapshot: Hashable, Sendable {
   package let index: LogIndex
   /// The state's key-value pairs, sorted by key.
   package var rows: [Row]
+  /// The marks and needs in memory, which readers use in place of their rows.
+  private let needs: [KeyspaceID: [PartitionMark]]
 
   init<View: StateView>(_ state: GroupState, _ view: View) throws(StorageError) {
     var rows: [Row] = []
@@ -47,6 +49,7 @@ package struct StateSnapshot: Hashable, Sendable {
     }
     index = progress.index
     self.rows = rows
+    needs = state.transactions.cuts.allNeeds
   }
 
   /// Returns every record with its keyspace and key.
@@ -61,7 +64,7 @@ package struct StateSnapshot: Hashable, Sendable {
     return records
   }
 
-  /// Describes the first row that differs from `other`, or returns `nil` if all rows are equal. The
+  /// Describes the first difference from `other`, or returns `nil` if there is none. The
   /// description calls `other` the reference state.
   package func difference(from other: StateSnapshot) -> String? {
     var at = 0
@@ -69,7 +72,7 @@ package struct StateSnapshot: Hashable, Sendable {
     let mine = at < rows.count ? rows[at] : nil
     let theirs = at < other.rows.count ? other.rows[at] : nil
     switch (mine, theirs) {
-    case (nil, nil): return nil
+    case (nil, nil): return needs == other.needs ? nil : "the marks or needs in memory differ"
     case (let mine?, nil): return "\(Self.name(mine)) is missing from the reference state"
     case (nil, let theirs?): return "\(Self.name(theirs)) exists only in the reference state"
     case (let mine?, let theirs?):
