@@ -114,8 +114,11 @@ package struct SagaKey: Hashable, Sendable {
       if step.operation.isCheck, reservation?.saga == step.saga { reservation?.isShared = false }
       return false
     }
-    guard let reservation, intent(of: step.run) == nil, reservation.saga != step.saga else {
-      return true
+    guard let reservation, reservation.saga != step.saga else { return true }
+    if let own = intent(of: step.run) {
+      // An addition passes a reserved slot. If its saga could then lock the key, it would shut the
+      // older saga out in every run.
+      guard version >= .sixth, own.isShared, step.operation.takesLock else { return true }
     }
     return step.age < reservation.age || reservation.isShared && step.operation.isShared
   }

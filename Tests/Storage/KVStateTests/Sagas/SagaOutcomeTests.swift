@@ -207,6 +207,27 @@ import Testing
     #expect(saga.outcome == (version == .sixth ? .completed : .resolved))
   }
 
+  @Test(arguments: [ClusterVersion.fifth, .sixth])
+  func aYoungerSagaCannotLockAKeyWithAReservedSlot(version: ClusterVersion) {
+    var key = SagaKey(nil)
+    func add(age: UInt64, run index: UInt64, takesLock: Bool) -> Bool {
+      let run = SagaRun(coordinator: sagaGroup, index: LogIndex(index))
+      var operation = Self.credit
+      operation.takesLock = takesLock
+      let step = SagaStep(
+        run: run, saga: SagaID(createdMilliseconds: 0, name: Bytes("\(age)")),
+        age: SagaAge(milliseconds: age, first: run), number: 0, operation: operation)
+      guard key.admits(step, ReplicaLimits(), version) else { return false }
+      key.stepApplied(step, at: LogIndex(index), version)
+      return true
+    }
+    #expect(add(age: 2, run: 1, takesLock: true))
+    #expect(!add(age: 1, run: 2, takesLock: false))
+    key.end(key.intents[0].run, of: key.intents[0].saga, isFinal: false)
+    #expect(add(age: 2, run: 3, takesLock: false))
+    #expect(add(age: 2, run: 3, takesLock: true) == (version == .fifth))
+  }
+
   @Test func aClientCannotSubmitAKeptStep() {
     var kept = Self.note
     kept.isKept = true
