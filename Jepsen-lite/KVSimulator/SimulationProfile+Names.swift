@@ -196,6 +196,12 @@ extension SimulationProfile {
   }
 
   var repeatsRuns: Bool { stressesPlainReads && spansPartitions && !faults.isEmpty }
+  /// The events that a profile for plain reads must cover, in place of those of transactions.
+  package var plainReadFeatures: [TwoPhaseFeature] {
+    guard stressesPlainReads, spansPartitions else { return [] }
+    return [.commit, .scan, .laterPage, .multiGet]
+      + (faults.isEmpty ? [] : [.lostCut, .latePrepare])
+  }
   /// Whether no plain read may fail or start over.
   var keepsEveryCut: Bool { stressesPlainReads && faults.isEmpty }
 

@@ -22,7 +22,7 @@ struct SimulationSummary: Sendable {
   private var controlsAccess = false
   private var hasTransactions = false
   private var spansPartitions = false
-  private var hasFaults: Bool = false
+  private var plainReadFeatures: [TwoPhaseFeature] = []
   private var hasHistory = false
   private var holdsWrites = false
   private var redisFeatures: [RedisFeature] = []
@@ -62,7 +62,7 @@ struct SimulationSummary: Sendable {
     redisFeatures = SimulationProfile.named(report.profile)?.redisFeatures ?? []
     holdsWrites = SimulationProfile.named(report.profile)?.holdsWrites ?? false
     spansPartitions = SimulationProfile.named(report.profile)?.spansPartitions ?? false
-    hasFaults = SimulationProfile.named(report.profile)?.faults.isEmpty == false
+    plainReadFeatures = SimulationProfile.named(report.profile)?.plainReadFeatures ?? []
     runs += 1
     if !report.violations.isEmpty { violated.append(report.seed) }
     if !report.undecided.isEmpty { undecided.append(report.seed) }
@@ -171,11 +171,14 @@ struct SimulationSummary: Sendable {
     if hasHistory { return HistoryFeature.allCases.map { ($0.rawValue, counts.history[$0] ?? 0) } }
     if holdsWrites { return HolderFeature.allCases.map { ($0.rawValue, counts.holders[$0] ?? 0) } }
     guard hasTransactions else { return redisFeatures.map { ($0.rawValue, counts.redis[$0] ?? 0) } }
+    guard plainReadFeatures.isEmpty else {
+      return plainReadFeatures.map { ($0.rawValue, counts.twoPhase[$0] ?? 0) }
+    }
     let own = TransactionFeature.allCases.filter {
       !spansPartitions || $0 != .lock && $0 != .fenced
     }
     return own.map { ($0.rawValue, counts.transactions[$0] ?? 0) }
-      + TwoPhaseFeature.allCases.filter { spansPartitions && (hasFaults || !$0.needsFaults) }.map {
+      + (spansPartitions ? TwoPhaseFeature.allCases : []).map {
         ($0.rawValue, counts.twoPhase[$0] ?? 0)
       }
   }

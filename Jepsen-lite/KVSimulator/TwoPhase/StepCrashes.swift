@@ -23,9 +23,6 @@ package enum TwoPhaseFeature: String, Sendable, CaseIterable {
   case crashAfterRelease = "crashes after a release"
   case crashAfterEnd = "crashes after an end"
   case crashAfterInquiry = "crashes after an inquiry"
-
-  /// Whether a profile without faults may lack it.
-  package var needsFaults: Bool { ![.commit, .scan, .laterPage, .multiGet].contains(self) }
 }
 
 /// Chooses the entries of two-phase commit after which the first node to apply them loses power.

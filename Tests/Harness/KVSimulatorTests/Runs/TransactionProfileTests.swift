@@ -42,10 +42,7 @@ import Testing
     let profile = try #require(SimulationProfile.named("whole-reads-calm"))
     let report = try Simulation(SimulationOptions(seed: 1, profile: profile, seconds: 3)).run()
     #expect(report.violations == [])
-    let missing: [TwoPhaseFeature] = TwoPhaseFeature.allCases.filter {
-      !$0.needsFaults && report.counts.twoPhase[$0, default: 0] == 0
-    }
-    #expect(missing == [])
+    #expect(profile.plainReadFeatures.filter { report.counts.twoPhase[$0, default: 0] == 0 } == [])
   }
 
   /// The watch lists `b` at entry 1. Entry 2 puts `a` and `b` before the listing ends, so the
