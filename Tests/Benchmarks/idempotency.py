@@ -30,7 +30,11 @@ def measure(cluster: Cluster, has_key: bool, seconds: int) -> Figures:
         return http_request(f"POST /v1/counters/default/{key}", address, "", "", *headers)
 
     counters = [f"key-{n:012}" for n in range(sizes.CACHED_KEYS)]
-    return wrk(cluster.folder, address, counters, request, seconds)
+    before = sum(map(cluster.cpu_seconds, cluster.ids))
+    result = wrk(cluster.folder, address, counters, request, seconds)
+    requests = result["ops_per_s"] * (seconds + math.ceil(sizes.WARMUP_SECONDS))
+    used = sum(map(cluster.cpu_seconds, cluster.ids)) - before
+    return result | {"requests": requests, "cpu_us": used / requests * 1e6}
 
 
 def report(programs: Path, port: int | None, seconds: int) -> list[str]:
@@ -48,10 +52,11 @@ def report(programs: Path, port: int | None, seconds: int) -> list[str]:
     plain, keyed = median(rates[::2]), rates[1::2]
     rows = [
         ["yes" if has_key else "no", f"{time}", f"{rate:,.0f}", f"{rate / plain:.2f}"]
-        for (has_key, time), rate in zip(loads, rates, strict=True)
+        + [f"{result['cpu_us']:.0f}"]
+        for (has_key, time), rate, result in zip(loads, rates, results, strict=True)
     ]
-    print(table(["Idempotency key", "Seconds", "Requests/s", "Ratio"], rows))
-    keys = sum(keyed) * (half + math.ceil(sizes.WARMUP_SECONDS))
+    print(table(["Idempotency key", "Seconds", "Requests/s", "Ratio", "CPU µs/request"], rows))
+    keys = sum(result["requests"] for result in results[1::2])
     print(
         f"\nNode 1 stores about {keys:,.0f} keys, and has used at most {memory:.0f} MiB of memory."
     )

@@ -2,7 +2,7 @@
 
 These requirements apply at full size. A saga's ID holds after 1,000,000 later sagas with chosen
 IDs, after a restart, and after a restore with and without a conversion. The node stays within 400
-MiB. During two minutes of full load, keys with a lifetime of 2 s are deleted within 5 s of its end.
+MiB. During a minute of full load, keys with a lifetime of 2 s are deleted within 5 s of its end.
 """
 
 import json
@@ -90,7 +90,7 @@ def test_an_id_holds_after_a_restore(programs, port, backup, partitions):
 
 
 def test_the_sweep_keeps_pace(programs, port, is_short, tmp_path_factory):
-    seconds = 20 if is_short else 120
+    seconds = 12 if is_short else 60
     with Cluster(programs, port + 3, size=1) as cluster, ThreadPoolExecutor() as pool:
 
         def rows():

@@ -34,13 +34,38 @@ import Testing
       .count { $0.keyspace == keyspace }
   }
 
+  private func start(_ id: Bytes) -> Request {
+    let step = SagaOperation(.default, "n", .add(delta: 1), role: .pivot)
+    let plan = SagaPlan(createdMilliseconds: cluster.now.wallMilliseconds, title: "", steps: [step])
+    let start: KeyMutation = .put(value: SagaRequest.start(plan).encoded)
+    return cluster.mutation(.mutate(keyspace: .sagas, key: id, start))
+  }
+
+  private func claim(_ key: Bytes, milliseconds: UInt64) -> Request {
+    var claim = Transaction(then: [])
+    claim.idempotencyKey = IdempotencyKey(
+      user: "", key: key, fingerprint: 0, milliseconds: milliseconds)
+    return cluster.mutation(.transaction(claim))
+  }
+
+  @Test func aFullDiskRefusesNewIDsAndKeepsTheOldOnesUntilTheyExpire() throws {
+    for request in [start("old"), claim("old", milliseconds: 4000)] {
+      _ = try cluster.askLeader(request)
+    }
+    try cluster.run(milliseconds: 100)
+    try cluster.fill([0, 1, 2], to: .critical)
+    for request in [start("new"), claim("new", milliseconds: 4000)] {
+      #expect(try cluster.roundTrip(leader, request)?.diskFullReason != nil)
+    }
+    try cluster.run(milliseconds: 2000)
+    #expect(try rows(of: .sagaArchive) == 1 && rows(of: .idempotencyKeys) == 1)
+    try cluster.run(milliseconds: 4000)
+    #expect(try rows(of: .sagaArchive) == 0 && rows(of: .idempotencyKeys) == 0)
+  }
+
   @Test func anIdleLeaderDeletesItsReceiptsWithOneEntry() throws {
     for id: Bytes in ["a", "b", "c"] {
-      let step = SagaOperation(.default, "n", .add(delta: 1), role: .pivot)
-      let plan = SagaPlan(
-        createdMilliseconds: cluster.now.wallMilliseconds, title: "", steps: [step])
-      let start: KeyMutation = .put(value: SagaRequest.start(plan).encoded)
-      _ = try cluster.askLeader(cluster.mutation(.mutate(keyspace: .sagas, key: id, start)))
+      _ = try cluster.askLeader(start(id))
       try cluster.run(milliseconds: 100)
     }
     try cluster.run(milliseconds: 4200)
@@ -51,10 +76,7 @@ import Testing
 
   @Test func oneEntryDeletesTheKeysOfASecond() throws {
     for number in 0..<20 {
-      var claim = Transaction(then: [])
-      claim.idempotencyKey = IdempotencyKey(
-        user: "", key: Bytes("k\(number)"), fingerprint: 0, milliseconds: 10)
-      _ = try cluster.askLeader(cluster.mutation(.transaction(claim)))
+      _ = try cluster.askLeader(claim(Bytes("k\(number)"), milliseconds: 10))
       try cluster.run(milliseconds: 20)
     }
     #expect(try rows(of: .idempotencyKeys) == 20)

@@ -126,7 +126,8 @@ import Testing
       try restored.apply(.restore(RestoreEntry(Epoch(1), step)))
     }
     restored.log.time = replica.log.time
-    #expect(try restored.rows() == replica.rows() && run("a", on: restored) == first)
+    #expect(try restored.rows().filter { !$0.isOmittedFromBackups } == replica.rows())
+    #expect(try run("a", on: restored) == first)
     try restored.apply(.sweep(records: 4), after: Self.lifetime + 1)
     #expect(try receipts(on: restored).isEmpty)
   }
@@ -136,6 +137,13 @@ import Testing
     try run("b", on: replica)
     let rows: [String] = try replica.rows().filter { $0.owner == .sagaArchive }
       .flatMap { [$0.key.hexadecimal, $0.value.hexadecimal] }
-    #expect(rows == ["GOLDEN"])
+    let header: String = "02" + "0000000000000005" + "0000000000001389" + "0000000000000000"
+    let times: String = "00000000000003e9" + "00000000000003e9" + "0000000000000002"
+    let digests: String = "07f416589ceeacd3" + "e46175d05dfdd6ae"
+    let receipt: String = "0101" + times + digests + "00000001" + "70616964"
+    let scheduled: [String] = [
+      "06fffffff6000000000000138961", "0100000000000000000000000000000000",
+    ]
+    #expect(rows == ["61", header + receipt] + scheduled)
   }
 }
