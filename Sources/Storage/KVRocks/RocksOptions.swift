@@ -36,7 +36,8 @@ package struct RocksOptions: Sendable, Hashable {
   /// between the files of the last level, and removing it rewrites no other replica's files.
   var separatesReplicas: Bool = true
   package var overrides: RocksOverrides = RocksOverrides()
-  /// Bloom filter bits per key.
+  /// Bloom filter bits per key. A read of an absent key asks the filter of each level 0 file, and
+  /// one false positive sends it to another thread. With the usual 10 bits, a fifth of them can go.
   package var filterBitsPerKey: Double
   /// Whether to compress with LZ4. Ignored if the library was built without LZ4.
   package var compresses: Bool
@@ -52,7 +53,7 @@ package struct RocksOptions: Sendable, Hashable {
     recordCacheBytes = 32 << 20
     maximumOpenFiles = 256
     levelZeroCompactionTrigger = 12
-    filterBitsPerKey = 10
+    filterBitsPerKey = 14
     compresses = true
   }
 

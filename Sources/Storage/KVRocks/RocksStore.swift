@@ -270,6 +270,7 @@ final class Database: @unchecked Sendable {
 
   /// Offers the result of a read to the record cache. See `RecordCache.fill`.
   func cache(_ key: Bytes, hash: UInt64, _ value: Bytes?, ticket: UInt64) {
+    guard !StateKey.isOfRequestID(key) else { return }
     recent.withLock { $0.cache.fill(key, hash: hash, with: value, ticket: ticket) }
   }
 

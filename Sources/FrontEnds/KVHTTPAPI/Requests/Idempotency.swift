@@ -17,7 +17,7 @@ enum Idempotency {
       throw .invalid(
         "invalid Idempotency-Key: it has \(key.count) bytes; use 1 to \(IdempotencyKey.keyBytes)")
     }
-    var request = ByteWriter()
+    var request = ByteWriter(capacity: 256)
     request.append(short: Bytes(route))
     request.append(XXH3.hash(Bytes(call.body)))
     call.arguments.encode(except: incidental, into: &request)

@@ -26,7 +26,7 @@ struct IdempotencyRow {
   }
 
   static func name(_ id: IdempotencyKey, in keyspace: KeyspaceID, isClaim: Bool) -> KeyName {
-    var writer = ByteWriter()
+    var writer = ByteWriter(capacity: 7 + id.user.count + id.key.count)
     writer.append(keyspace.rawValue)
     writer.append(isClaim)
     writer.append(short: StateFault.idempotencyKeyShared.isPlanted ? Bytes() : id.user)
@@ -41,7 +41,7 @@ struct IdempotencyRow {
   }
 
   var encoded: Bytes {
-    var writer = ByteWriter()
+    var writer = ByteWriter(capacity: 64)
     writer.append(fingerprint)
     result.encode(into: &writer)
     return writer.take()
@@ -72,7 +72,7 @@ extension BackupPage.Row {
 
 /// The apply rules of an idempotency key. The rows bypass the `RecordOverlay`, so they do not count
 /// against a transaction's limits, and are also written if one of its operations fails.
-struct IdempotencyTable<Store: StateStore> {
+struct IdempotencyTable {
   private let id: IdempotencyKey
   private let name: KeyName
   private let context: EntryContext
@@ -81,7 +81,7 @@ struct IdempotencyTable<Store: StateStore> {
   /// Reads the row of one key.
   init(
     _ id: IdempotencyKey, under name: KeyName, _ context: EntryContext,
-    _ source: inout RecordSource<Store>
+    _ source: inout RecordSource<some StateStore>
   ) throws(Interruption) {
     self.id = id
     self.name = name
@@ -90,7 +90,9 @@ struct IdempotencyTable<Store: StateStore> {
   }
 
   /// Returns the result that replaces the execution of the transaction, if there is one.
-  func response(_ source: inout RecordSource<Store>) throws(Interruption) -> CommandResult? {
+  func response(_ source: inout RecordSource<some StateStore>) throws(Interruption)
+    -> CommandResult?
+  {
     guard let stored else {
       guard context.rules < .sixth else { return nil }
       let isFull: Bool = try Self.count(name.owner, &source) >= context.idempotencyKeyLimit
@@ -111,7 +113,7 @@ struct IdempotencyTable<Store: StateStore> {
   }
 
   /// Returns the writes that store a result. A refusal is not stored, so that a retry can run.
-  func writes(storing result: CommandResult, _ source: inout RecordSource<Store>)
+  func writes(storing result: CommandResult, _ source: inout RecordSource<some StateStore>)
     throws(Interruption) -> [OverlaySlot]
   {
     var row = IdempotencyRow(fingerprint: id.fingerprint, result: result)
@@ -133,7 +135,8 @@ struct IdempotencyTable<Store: StateStore> {
 
   /// Returns the writes that subtract the rows among `expired` from their counters.
   static func writes(
-    after expired: [OverlaySlot], _ context: EntryContext, _ source: inout RecordSource<Store>
+    after expired: [OverlaySlot], _ context: EntryContext,
+    _ source: inout RecordSource<some StateStore>
   ) throws(Interruption) -> [OverlaySlot] {
     var owners = expired.filter { $0.name.keyspace == .idempotencyKeys }.map(\.name.owner)
     var writes: [OverlaySlot] = []
@@ -144,7 +147,7 @@ struct IdempotencyTable<Store: StateStore> {
     return writes
   }
 
-  private static func count(_ keyspace: KeyspaceID, _ source: inout RecordSource<Store>)
+  private static func count(_ keyspace: KeyspaceID, _ source: inout RecordSource<some StateStore>)
     throws(Interruption) -> Int
   {
     let name = IdempotencyRow.counterName(keyspace)
@@ -155,7 +158,7 @@ struct IdempotencyTable<Store: StateStore> {
   /// A counter that reaches 0 is deleted, so an empty table has no rows.
   private static func counter(
     _ keyspace: KeyspaceID, adding delta: Int, _ context: EntryContext,
-    _ source: inout RecordSource<Store>
+    _ source: inout RecordSource<some StateStore>
   ) throws(Interruption) -> OverlaySlot {
     let before = try count(keyspace, &source)
     var record: Record?

@@ -29,6 +29,17 @@ import Testing
     #expect(fixture.store.database.sequence == WriteBuffer.rowLimit)
   }
 
+  @Test(arguments: [KeyspaceID.default, .idempotencyKeys, .sagaArchive])
+  func theCacheOmitsTheIDsOfRequests(keyspace: KeyspaceID) throws {
+    let fixture = try RocksFixture()
+    let key: Bytes = StateKey(GroupID(1), Generation(1)).record(keyspace, "id")
+    #expect(try fixture.store.get(key, tier: .all) == .absent)
+    let cached: StateLookup? = fixture.store.database.recent.withLock {
+      $0.cache.get(key, hash: XXH3.hash(key))
+    }
+    #expect(cached == (keyspace == .default ? .absent : nil))
+  }
+
   @Test func aReadOfAViewFillsTheCacheAndHitsShareItsMemory() throws {
     let fixture = try RocksFixture()
     let store = fixture.store
