@@ -38,7 +38,7 @@ MEASUREMENTS = {
     "idempotency": (idempotency, {"seconds": 600}),
     "large-data": (large_data, {}),
     "overload": (overload, {}),
-    "plain-reads": (plain_reads, {"rounds": 8}),
+    "plain-reads": (plain_reads, {"rounds": 10}),
     "redis-port": (redis_port, {}),
     "redis-sizes": (redis_sizes, {"elements": 1000}),
     "round-trips": (round_trips, {}),

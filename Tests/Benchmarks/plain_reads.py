@@ -1,9 +1,9 @@
 """Measures what whole transactions cost plain scans and multi-gets.
 
 It counts their round trips between nodes that are 80 ms apart, and compares their speed with
-another build in a keyspace without transactions. Then 64 writers move money between 10 accounts:
-alone, beside 8 plain scanners of these accounts, and beside 8 scanners of another keyspace. Exits
-with 1 if a limit is exceeded, a total is wrong or a read fails. It needs root for namespaces.
+another build in a keyspace without transactions. Then 64 writers move money between 10 accounts,
+alone and beside 8 plain scanners of these accounts. Exits with 1 if a limit is exceeded, a total is
+wrong or a read fails. It needs root for namespaces.
 """
 
 import random
@@ -32,7 +32,7 @@ SECONDS: float = 2
 # This keyspace never has a transaction. An HTTP batch reads 64 keys at a time.
 QUIET, BATCHES = "quiet", (16, 128)
 SCANS = "Short scans (YCSB E)"
-ALONE, BESIDE, ELSEWHERE = ("Transfers alone", "Transfers beside scanners", "Scanners elsewhere")
+ALONE, BESIDE = "Transfers alone", "Transfers beside scanners"
 READ_LIMIT, TRANSFER_LIMIT = 0.97, 0.8
 
 # A load's operations per second, and the nodes' CPU microseconds for each.
@@ -50,8 +50,8 @@ def batch_get(count: int, connection: HTTPConnection | None, api: HTTPClient) ->
     return succeeded(read_reply(api.open(line, {"keys": keys}, connection=connection)))
 
 
-def scan_accounts(keyspace: str, is_whole: bool, api: HTTPClient) -> Reply:
-    reply = succeeded(api.get(f"/v1/kv/{keyspace}?prefix=account/"))
+def scan_accounts(is_whole: bool, api: HTTPClient) -> Reply:
+    reply = succeeded(api.get("/v1/kv/default?prefix=account/"))
     total = sum(int(record["value"]) for record in reply.json["records"])
     require(total == 0 or not is_whole, f"wrong total: {reply.text}")
     return reply
@@ -61,9 +61,8 @@ def prepare(cluster: Cluster) -> None:
     cluster.wait_balanced()
     cluster.kvctl.run("keyspace", "create", QUIET)
     cluster.kvbench("--op", "fill", "--keys", KEYS, "-k", QUIET)
-    for keyspace in (QUIET, "default"):
-        for account in ACCOUNTS:
-            cluster.kvctl.run("put", account, "0", "-k", keyspace)
+    for account in ACCOUNTS:
+        cluster.kvctl.run("put", account, "0")
 
 
 def timed(cluster: Cluster, load: Callable[[], tuple[int, float]]) -> Figures:
@@ -103,15 +102,14 @@ def measure(
     """Run each load on both clusters in direct succession. Our cluster has the number 0."""
     writers: list[Load] = [transfer] * WRITERS
 
-    def transfers(keyspace: str, cluster: Cluster) -> tuple[int, float]:
-        scanner: Load = partial(scan_accounts, keyspace, cluster is ours)
-        return http_load(cluster, writers, [scanner] * READERS if keyspace else [])
+    def transfers(scanners: int, cluster: Cluster) -> tuple[int, float]:
+        scanner: Load = partial(scan_accounts, cluster is ours)
+        return http_load(cluster, writers, [scanner] * scanners)
 
     loads: dict[str, Callable[[Cluster], tuple[int, float]]] = {SCANS: short_scans}
     loads |= {f"Batches of {count} keys": partial(batch_gets, count=count) for count in BATCHES}
-    loads |= {ALONE: partial(transfers, ""), BESIDE: partial(transfers, "default")}
+    loads |= {ALONE: partial(transfers, 0), BESIDE: partial(transfers, READERS)}
     runs = [(name, side, load) for name, load in loads.items() for side in (1, 0)]
-    runs.append((ELSEWHERE, 0, partial(transfers, QUIET)))
     for name, side, load in reversed(runs) if is_reversed else runs:
         cluster = (ours, theirs)[side]
         yield name, side, timed(cluster, partial(load, cluster))
@@ -156,8 +154,7 @@ def compare(programs: Path, other: Path, port: int | None, rounds: int) -> list[
     pairs += [
         (ALONE, "the other build", (ALONE, 1), 0),
         (BESIDE, "the other build", (BESIDE, 1), 0),
-        (BESIDE, "scanners of another keyspace", (ELSEWHERE, 0), TRANSFER_LIMIT),
-        (BESIDE, "transfers alone", (ALONE, 0), 0),
+        (BESIDE, "transfers alone", (ALONE, 0), TRANSFER_LIMIT),
     ]
     rows, problems = [], []
     for name, base, others, limit in pairs:
@@ -166,7 +163,7 @@ def compare(programs: Path, other: Path, port: int | None, rounds: int) -> list[
         cost = ratios(costs, [cost for _, cost in results[others]])
         cells = [f"{median(rates):,.0f}", *median_and_range(speed), *median_and_range(cost)]
         rows.append([name, base, *cells])
-        problems += [f"{name}: {median(speed):.2f} of {base}"] if median(speed) < limit else []
+        problems += [f"{name}: {median(speed):.3f} of {base}"] if median(speed) < limit else []
     heading = ["Load", "Compared with", "ops/s", "Speed", "Range", "CPU per operation", "Range"]
     print(table(heading, rows, labels=2))
     return problems
@@ -180,6 +177,6 @@ def report(programs: Path, port: int | None, rounds: int, against: str) -> list[
     problems = [
         f"{name}: {trips:.2f} round trips"
         for name, trips in ours.items()
-        if round(trips) > round(theirs[name])
+        if trips > theirs[name] + 0.5
     ]
     return problems + compare(programs, other, port, rounds)
