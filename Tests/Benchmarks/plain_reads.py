@@ -130,10 +130,8 @@ def count_round_trips(programs: Path) -> dict[str, float]:
         def repeat(call: Callable[[], Reply], _: int) -> None:
             succeeded(call())
 
-        return {
-            name: median_milliseconds(partial(repeat, call)) / MILLISECONDS
-            for name, call in calls.items()
-        }
+        times = {name: median_milliseconds(partial(repeat, call)) for name, call in calls.items()}
+    return {name: milliseconds / MILLISECONDS for name, milliseconds in times.items()}
 
 
 def compare(programs: Path, other: Path, port: int | None, rounds: int) -> list[str]:

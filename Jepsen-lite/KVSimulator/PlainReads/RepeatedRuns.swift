@@ -19,7 +19,7 @@ struct RepeatedRuns {
   private static let longestGap: UInt64 = 100_000_000
 
   /// The frames with the prepares that have not been followed by a finish yet.
-  private var prepares: [Part: Frame] = [:]
+  private var prepares: [Part: (frame: Frame, envelope: PeerEnvelope?)] = [:]
   /// The repeated parts that have not voted again yet.
   private var repeated: Set<Part> = []
 
@@ -35,14 +35,15 @@ struct RepeatedRuns {
       else { continue }
       let part = Part(run: message.run, group: post.group)
       switch message.step {
-      case .prepare: prepares[part] = frame
+      case .prepare: prepares[part] = (frame, envelope)
       case .finish(let commit):
-        guard let prepare: Frame = prepares.removeValue(forKey: part), commit != nil,
-          random.chance(1, in: 16)
+        // After an election, the prepare's frame would not suit this connection.
+        guard let prepare = prepares.removeValue(forKey: part), prepare.envelope == envelope,
+          commit != nil, random.chance(1, in: 8)
         else { break }
         repeated.insert(part)
         let delay: UInt64 = 20_000_000 + random.below(30_000_000)
-        repetitions += [(prepare, delay), (frame, delay + random.below(Self.longestGap))]
+        repetitions += [(prepare.frame, delay), (frame, delay + random.below(Self.longestGap))]
       case .vote(let vote, _):
         let voter = Part(run: message.run, group: GroupID(partition: vote.partition))
         if repeated.remove(voter) != nil { ownDelay = Self.longestGap }
