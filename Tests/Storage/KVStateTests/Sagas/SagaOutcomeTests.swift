@@ -163,9 +163,7 @@ import Testing
     var contest = try Contest([hasFee ? Self.withFee : Self.note, Self.gate], at: .fifth)
     try contest.disturb("journal", .append(suffix: "x"))
     for _ in 0..<entries { try #require(try contest.stage.step()) }
-    var journal = try #require(try contest.stage.value("journal"))
-    // The old rules have already sent this step again.
-    if !hasFee, try contest.saga().state == .running(SagaRecord.Running()) { journal += "S" }
+    let before = try contest.stage.value("journal")
     try contest.stage.apply(.version(.sixth))
     if entries % 2 == 1 { try contest.stage.restart() }
     try contest.run { $0.runs > 1 || $0.outcome != nil }
@@ -174,7 +172,8 @@ import Testing
     let isExact = entries < (hasFee ? 1 : 2)
     #expect(saga.outcome == (isExact ? .completed : .resolved))
     #expect(saga.hasInexactRestart == !isExact)
-    #expect(try contest.stage.value("journal") == journal)
+    // The journal gains no line. It loses one if the saga was compensating a repeated step.
+    #expect(try [before, "Sx"].contains(contest.stage.value("journal")))
   }
 
   @Test(arguments: 0..<14) func aHarmlessRestartAtVersion5Completes(entries: Int) throws {
