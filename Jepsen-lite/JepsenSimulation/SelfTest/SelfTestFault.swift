@@ -27,7 +27,7 @@ enum SelfTestBackend: Hashable, Sendable {
         "linearizability of \(workload)s", "no acknowledged write lost",
         "no deleted value returned", "strict serializability", "transactions are strictly",
         "records expire on time", "watches deliver", "locks exclude and fence",
-        "exact totals with transactions", "no lock remains",
+        "exact totals with transactions", "no lock remains", "sagas were completed or compensated",
       ]
     }
   }

@@ -54,7 +54,7 @@ package enum Planting {
     APEngineFault.unfetchedReplicaSkipped.name: 26, APEngineFault.laggingReplicaFlooded.name: 8,
     HolderFault.marksIgnored.name: 3, HolderFault.unheardHolderSkipped.name: 10,
     HolderFault.copyFencesHeldWrites.name: 10, HolderFault.claimCoversEarlier.name: 13,
-    SagaFault.markOfSaga.name: 50, RaftFault.readBeforeOwnTermCommit.name: 15,
+    SagaFault.markOfSaga.name: 21, RaftFault.readBeforeOwnTermCommit.name: 15,
     RaftFault.readWithoutMajority.name: 68, RaftFault.leaseReadAfterLease.name: 124,
     CPEngineFault.compactedPastFlush.name: 310, DriverFault.installBeforeDurable.name: 69,
     APEngineFault.allWithQuorumClocks.name: 142, APEngineFault.readWithoutWriteBack.name: 359,

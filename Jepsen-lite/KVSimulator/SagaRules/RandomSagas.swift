@@ -43,6 +43,7 @@ struct RandomSagas {
     _ random: inout SeededRandom, present: (Bytes) -> Bytes?
   ) -> [SagaOperation] {
     if onlyTransfers { return Self.transfer(&random) }
+    if random.chance(1, in: 8) { return Self.numberedOrder(&random) }
     let steps = 2 + Int(random.below(3))
     let pivot = random.chance(1, in: 3) ? steps - 1 : Int(random.below(UInt64(steps)))
     var marked: [Int] = []
@@ -155,6 +156,19 @@ struct RandomSagas {
     zip([0, 2].shuffled(using: &random), [-1, 1] as [Int64]).map {
       SagaOperation(KeyspaceID(1), key($0), .add(delta: $1), role: .compensatable)
     }
+  }
+
+  /// Draws a number and writes it to two keys. A client can overwrite the first before the saga
+  /// conflicts on the second.
+  private static func numberedOrder(_ random: inout SeededRandom) -> [SagaOperation] {
+    let draw = SagaOperation(KeyspaceID(1), key(0), .add(delta: 1), role: .compensatable)
+    let writes = [1, 3, 5].shuffled(using: &random).prefix(2).map { number in
+      var write = SagaOperation(
+        KeyspaceID(1), key(number), .put(value: Bytes()), role: .compensatable)
+      write.value = SagaValue([.bytes("order "), .answer(step: 0, .sum)])
+      return write
+    }
+    return [draw] + writes
   }
 
   private static func apStep(_ random: inout SeededRandom) -> SagaOperation {
