@@ -69,7 +69,7 @@ def backup(loaded):
     return cluster.folder / "backup"
 
 
-def test_an_id_holds_after_later_sagas_and_a_crash(loaded):
+def test_an_id_holds_after_later_sagas_and_a_crash(loaded, is_short):
     cluster, count = loaded
     check_paid_once(cluster)
     peak = cluster.memory_mib(1, "VmHWM")
@@ -77,9 +77,10 @@ def test_an_id_holds_after_later_sagas_and_a_crash(loaded):
     check_paid_once(cluster.start_all())
     print(f"{count:,} sagas: at most {peak:.0f} MiB, {cluster.memory_mib(1):.0f} after a restart")
     assert peak < MEMORY_MIB
-    cluster.kvctl.run("compact", 1)
-    size = cluster.disk_bytes(1, "state") / (count - KEPT_SAGAS)
-    print(f"{size:.0f} bytes per receipt, including its share of the retained records")
+    # The retained records would dominate the size of a short run.
+    if not is_short:
+        cluster.kvctl.run("compact", 1)
+        print(f"{cluster.disk_bytes(1, 'state') / (count - KEPT_SAGAS):.0f} bytes per receipt")
 
 
 @pytest.mark.parametrize("partitions", [1, 4])

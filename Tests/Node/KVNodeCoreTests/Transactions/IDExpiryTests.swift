@@ -55,7 +55,7 @@ import Testing
     try cluster.run(milliseconds: 100)
     try cluster.fill([0, 1, 2], to: .critical)
     for request in [start("new"), claim("new", milliseconds: 4000)] {
-      #expect(try cluster.roundTrip(leader, request)?.diskFullReason != nil)
+      #expect(try cluster.askLeader(request)?.diskFullReason != nil)
     }
     try cluster.run(milliseconds: 2000)
     #expect(try rows(of: .sagaArchive) == 1 && rows(of: .idempotencyKeys) == 1)
