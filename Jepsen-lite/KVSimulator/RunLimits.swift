@@ -60,7 +60,9 @@ struct RunLimits {
       draws.lower("savedViews", &driver.savedViews, to: 4...64, oneIn: 4)
     }
     if profile.apSettings != nil { drawAPLimits() }
-    if profile.sharesSession { draws.lower("sessionKeys", &sessionKeys, to: 1...4, oneIn: 1) }
+    if profile.workload.sharesSession {
+      draws.lower("sessionKeys", &sessionKeys, to: 1...4, oneIn: 1)
+    }
     if profile.holdsWrites {
       draws.lower("heldLimitBytes", &heldLimitBytes, to: 1024...8192, oneIn: 4)
     }

@@ -142,7 +142,7 @@ extension Simulation {
       // already applied.
       if index % 2 == 1 { settings.attemptTimeout = .milliseconds(120) }
       // The last client finds a holder only by falling back from the replicas.
-      if profile.holdsWrites, index < profile.nodes {
+      if profile.holdsWrites || profile.workload.sharesSession, index < profile.nodes {
         settings.preferredNode = NodeID(UInt32(index + 1))
       }
       if profile.controlsAccess { settings.token = SimulatedCredentials.token(ofClient: index) }
@@ -152,7 +152,7 @@ extension Simulation {
         groups: profile.groups, settings: settings,
         clockAhead: profile.clientClocksAhead[index % profile.clientClocksAhead.count],
         random: random.fork())
-      if profile.sharesSession { client.apSession.token = token }
+      if profile.workload.sharesSession { client.apSession.token = token }
       for lane in 0..<profile.workload.lanes {
         world.schedule(
           .clientNextOperation(client: index, lane: lane),

@@ -296,7 +296,10 @@ extension SimulationProfile {
   private func sharingSession(as name: String) -> SimulationProfile {
     var profile = self
     profile.name = name
-    profile.sharesSession = true
+    profile.workload.sharesSession = true
+    // Each key keeps its version long enough for a read on the other side of a network partition.
+    profile.workload.registers = 24
+    profile.faults += [(.halves, 12), (.isolateLeader, 6)]
     return profile
   }
 

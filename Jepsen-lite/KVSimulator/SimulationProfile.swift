@@ -95,8 +95,6 @@ package struct SimulationProfile: Sendable {
   package var sessionsPerGroup = ReplicaLimits().sessionsPerGroup
   /// Whether clients occasionally end their sessions and then continue to send requests.
   package var clientsLeave = false
-  /// Whether all clients use one session token, which tracks only a few ap keys.
-  var sharesSession: Bool = false
   /// Whether the run includes a misbehaving client that reuses sequence numbers for different
   /// commands. See `Misuse`.
   package var clientsMisuse = false

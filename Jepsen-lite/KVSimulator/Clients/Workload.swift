@@ -98,6 +98,9 @@ package struct Workload: Sendable {
   /// How many out of every ten reads of a cp keyspace are stale reads.
   package var staleOfTen: UInt64 = 1
   package var lanes = 2
+  /// Whether all clients use one session token, which tracks only a few ap keys. Most operations
+  /// then use the keys that have session reads.
+  var sharesSession: Bool = false
   /// How many out of every twenty non-saga operations on an ap keyspace are deletes.
   package var deletesOfTwenty: UInt64 = 3
   /// How many out of every twenty operations are saga operations (`PlannedOperation.isSaga`).
@@ -157,7 +160,8 @@ package struct Workload: Sendable {
       return nextAPSaga(time: time, &random)
     }
     let isCold = random.chance(1, in: 20)
-    let number = random.below(isCold ? Self.coldRegisters : UInt64(registers))
+    var number = random.below(isCold ? Self.coldRegisters : UInt64(registers))
+    if sharesSession, random.chance(3, in: 4) { number |= 1 }
     let key = Self.apKey(number, epoch: isCold ? nil : time / epochLength)
     let isStrict = number % 2 == 0
     let level: Consistency =
@@ -169,7 +173,7 @@ package struct Workload: Sendable {
       return PlannedOperation(
         kind: .read(level), key: key, readMethod: random.chance(1, in: 6) ? .multiGet : .scan)
     case 0..<8:
-      let isSession = !isStrict && random.chance(1, in: 3)
+      let isSession = !isStrict && random.chance(sharesSession ? 2 : 1, in: 3)
       return PlannedOperation(kind: .read(isSession ? .session : level), key: key)
     case 8..<(20 - deletesOfTwenty):
       let value = uniqueValue()
