@@ -63,7 +63,7 @@ package enum Planting {
     WatchFault.watchSkipsGap.name: 4, WatchFault.watchSkipsRevisions.name: 2,
     RaftFault.commitOldTermByCounting.name: 108, RaftFault.electionWithoutMajority.name: 6,
     RaftFault.lostAppendNotRepeated.name: 3, DriverFault.diskReadsUnbounded.name: 10,
-    StateFault.batchesUnbounded.name: 8, StateFault.sagaStepRepeated.name: 6,
+    StateFault.batchesUnbounded.name: 8,
     RaftFault.configurationAtApply.name: 7, RaftFault.removedReplicaVotes.name: 4,
     APEngineFault.epochIgnored.name: 4, StateFault.deletionForgottenByAge.name: 3,
     APEngineFault.committedBeforeExchange.name: 4, APEngineFault.fenceIgnored.name: 8,
