@@ -130,6 +130,11 @@ struct PreparedEntry {
     return TwoPhaseEvaluation(decoded.command.body, at: version, state.transactions, in: own)
   }
 
+  private static func mayExist(_ name: KeyName, in state: GroupState) -> Bool {
+    if name.keyspace == .sagaArchive { return state.deadlines.mayHaveReceipts }
+    return !state.isDropped(name.keyspace)
+  }
+
   /// Returns `nil` if the entry at `position` reads nothing.
   static func of(
     _ decoded: DecodedEntry, at position: BatchWrites.Position, _ state: GroupState,
@@ -174,8 +179,7 @@ struct PreparedEntry {
       work = .history(request, head)
       keyspace = id
     default:
-      guard let name = decoded.recordNeeded, !state.isDropped(name.keyspace) else { return nil }
-      if name.keyspace == .sagaArchive, !state.deadlines.mayHaveReceipts { return nil }
+      guard let name = decoded.recordNeeded, mayExist(name, in: state) else { return nil }
       let records = reader.requests[position.request].records
       guard
         let found = try reader.record(
