@@ -159,18 +159,19 @@ struct TransactionWorkload {
     return write
   }
 
-  /// Writes records in several partitions that expire during the next burst of calls, in which it
-  /// reads them atomically.
+  /// Writes records in several partitions that expire soon after the next burst of calls, in which
+  /// it reads them atomically.
   private mutating func readDuringExpiries() -> Call {
     let prefix: String = "brief\(thread % 2)/"
     let page: TransactionOperation = .range(
       KeyRange(prefix: Bytes(prefix)), limit: pick([2, 100]), descending: false, keysOnly: false)
     planned.append(call(then: [page, .get(Bytes(prefix + "0"))]))
-    let spread: UInt64 = pick([2, 4, 12])
-    let count: Int = pick([2, 2, 8])
+    // The rounds of a read take about as long as a burst.
+    let earliest: UInt64 = Self.burstMilliseconds + random.below(Self.burstMilliseconds * 3 / 2)
+    let first: UInt64 = random.below(4)
     var write: Call = call(
-      then: (0..<count).map {
-        let lifetime: UInt64 = Self.burstMilliseconds - random.below(spread)
+      then: (first..<first + pick([2, 2, 8])).map {
+        let lifetime: UInt64 = earliest + random.below(24)
         return .mutate(
           Bytes(prefix + "\($0)"), .put(value: value()), .timeToLive(milliseconds: lifetime))
       })
