@@ -87,7 +87,7 @@ package struct SagaRulesRun {
       made.keys[RandomSagas.key(2 * group + 1)] = SagaGroup.Key("text")
       return made
     }
-    sagas = RandomSagas(&random, isInexact: version != .first)
+    sagas = RandomSagas(&random, isInexact: version.isServed)
     losses = [0, 5, 20][Int(random.below(3))]
     duplicates = [0, 10, 30][Int(random.below(3))]
     timeouts = [0, 1, 4, 10][Int(random.below(4))]
