@@ -168,14 +168,15 @@ struct AntiEntropyDriver: Sendable {
   /// otherwise `nil`.
   var roundAwaitingScrub: UInt64? { if case .scrubbing = phase { round } else { nil } }
 
-  /// Returns the position from which the awaited scrub proceeds: `last` if that scrub can still
-  /// raise the stable time, or `repaired` in a repair round, and otherwise the first key.
+  /// Returns the position from which the awaited scrub proceeds: `last` if that scrub has the
+  /// round's target time, or can still raise the stable time, or `repaired` in a repair round.
+  /// Otherwise it is the first key.
   func scrubCursor(resuming last: ScrubCursor?, in epoch: Epoch, repaired: HybridTime)
     -> ScrubCursor?
   {
     guard case .scrubbing(let through) = phase else { return nil }
     guard let last, last.epoch == epoch, last.isRepair == isRepair,
-      last.through > (isRepair ? max(stable, repaired) : stable)
+      last.through == through || last.through > (isRepair ? max(stable, repaired) : stable)
     else { return ScrubCursor(epoch: epoch, through: through, isRepair: isRepair) }
     return last
   }

@@ -11,12 +11,13 @@ import Testing
   private let now = Instant(nanoseconds: 1_000_000_000)
 
   /// Runs a round up to the point at which it needs a scrub of all records.
-  private func scrubs(_ driver: inout AntiEntropyDriver, _ round: UInt64) {
-    _ = driver.begin(round, replicas, now: now)
+  private func scrubs(_ driver: inout AntiEntropyDriver, _ round: UInt64, isRepair: Bool = false) {
+    _ = driver.begin(round, replicas, mayRepair: isRepair, now: now)
     let mark = HybridTime(milliseconds: 9000)
     for replica in replicas {
       _ = driver.receive(
-        .mark(round: round, mark), from: .init(replica: replica), stableTime: .zero, now: now)
+        .mark(round: round, mark, holders: isRepair ? .zero : nil), from: .init(replica: replica),
+        stableTime: .zero, now: now)
     }
     for replica in replicas {
       _ = driver.receive(
@@ -64,6 +65,17 @@ import Testing
     }
     #expect(resumes())
     #expect(!resumes(epoch: 1) && !resumes(through: 0) && !resumes(isRepair: true))
+  }
+
+  /// Two repair rounds within a second have the same target time.
+  @Test func aRepairRoundContinuesItsOwnScrub() {
+    var driver = AntiEntropyDriver()
+    scrubs(&driver, 1, isRepair: true)
+    let repaired = HybridTime(milliseconds: 9000)
+    var cursor: ScrubCursor? = driver.scrubCursor(resuming: nil, in: Epoch(2), repaired: repaired)
+    cursor?.after = "k"
+    #expect(cursor?.isRepair == true && cursor?.through == repaired)
+    #expect(driver.scrubCursor(resuming: cursor, in: Epoch(2), repaired: repaired) == cursor)
   }
 
   /// One bucket differs in each second, and the first request lists the seconds 1 to 16.
