@@ -50,7 +50,7 @@ enum SelfTestCatalogue {
     ],
     StateFault.transactionTorn.name: [.run(workload: "fencing", nemesis: "none")],
     SagaFault.leftStepRepeated.name: [.run(workload: "journals", nemesis: "none")],
-    SagaFault.leftStepCalledCompensated.name: [.run(workload: "journals", nemesis: "none")],
+    SagaFault.leftStepHidden.name: [.run(workload: "journals", nemesis: "none")],
     StateFault.sagaNotToldOfWrite.name: [.run(workload: "txn-sagas", nemesis: "none")],
     TwoPhaseFault.lockedKeyWritten.name: [
       .run(workload: "cross-list", nemesis: "none"),

@@ -111,8 +111,8 @@ package enum Check: String, Sendable, CaseIterable {
   /// lies between its invocation and its response. No compensation overwrites its writes.
   /// One across partitions is atomic, and holds its locks from each prepare until its finish.
   case transactions
-  /// A plain multi-get or scan shows each transaction completely or not at all, and every write that
-  /// was acknowledged before it started. It does not fail without a fault.
+  /// A plain multi-get or scan shows each transaction completely or not at all, and every write
+  /// that was acknowledged before it started. It does not fail without a fault.
   case wholeReads = "whole reads"
   /// A history keyspace gives the replies of a naive model, and a restore reuses no revision.
   case revisions

@@ -205,8 +205,8 @@ package enum Planting {
         SagaFault.idStartsAnew, SagaFault.fullKeyWaits, SagaFault.leftEffectUnreported,
         SagaFault.unlockKeepsVersion, SagaFault.stuckSagasBlockAll, SagaFault.ownLockNotPublished,
         SagaFault.keptKeyUnclaimed, SagaFault.staleResultKept, SagaFault.oldRestartTrusted,
-        SagaFault.leftStepCalledCompensated, SagaFault.brokenBoundCalledCompensated,
-        SagaFault.restartRunsCustomCompensation,
+        SagaFault.leftStepHidden, SagaFault.brokenBoundHidden,
+        SagaFault.restartRunsCustomUndo,
       ], SagaRulesRun.profile, [.sagas]
     ),
     ([HostFault.copyJudgedByStartCount, HostFault.positionsForgotten], "restored", [.admission]),

@@ -38,6 +38,9 @@ struct SagaEffects {
     if record.hasInexactRestart {
       return hasOldConflict ? nil : "it never restarted under the old rules"
     }
+    // An operator's skip sets the same flag as an old restart, so the record cannot show both.
+    let wasSkipped = record.events.contains { $0.kind == .skipped }
+    if hasOldConflict, wasSkipped, record.outcome == .resolved { return nil }
     for step in operations.indices {
       let times = writes.count { $0.tag.step == step && $0.fate != .removed }
       if times > 1 { return "step \(step) or its custom compensation took effect \(times) times" }

@@ -379,8 +379,8 @@ package struct SagaRecord: Hashable, Sendable {
 
   /// Returns whether the saga's effects differ from what `outcome` promises.
   private func needsOperator(_ outcome: Outcome) -> Bool {
-    let hasLeft = leftInPlace != 0 && !SagaFault.leftStepCalledCompensated.isPlanted
-    let hasBroken = outOfBounds != 0 && !SagaFault.brokenBoundCalledCompensated.isPlanted
+    let hasLeft = leftInPlace != 0 && !SagaFault.leftStepHidden.isPlanted
+    let hasBroken = outOfBounds != 0 && !SagaFault.brokenBoundHidden.isPlanted
     return isIncomplete || outcome == .compensated && (hasLeft || hasBroken)
   }
 

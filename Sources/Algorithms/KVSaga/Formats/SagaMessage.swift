@@ -93,7 +93,7 @@ extension SagaRecord {
     var operation = operations[number].resolved(results) ?? operations[number]
     // A conflict is invisible to the caller, so it must not have the effects of a cancellation.
     if isExact, isRestarting, !operations[number].compensatesExactly,
-      !SagaFault.restartRunsCustomCompensation.isPlanted
+      !SagaFault.restartRunsCustomUndo.isPlanted
     {
       operation.compensation = .inverse
     }

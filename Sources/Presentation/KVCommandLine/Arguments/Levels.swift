@@ -100,8 +100,8 @@ package enum Levels {
       Text(
         reads: "are no older than what the session wrote or read",
         writes: "not supported; write at level one, quorum or all, and pass --session",
-        needs: "one reachable replica that has caught up with the session; beyond its last "
-          + "\(ClientLimits.sessionKeys) keys, a majority or all replicas",
+        needs: "one caught-up replica, or more for keys before the session's last "
+          + "\(ClientLimits.sessionKeys)",
         costs: "no extra round trip, unless the coordinating replica lags behind",
         use: "choose this level if a client must read its own earlier writes")
     case .linearizable, .stale: nil
