@@ -178,14 +178,14 @@ package struct CPEngine: Sendable {
   /// Handles applied entries, and appends the saga messages that they cause to `outbox`. Returns
   /// the cluster map if the entries changed it.
   package mutating func applied(
-    _ result: ApplyResult, in turn: inout CPTurn, _ outbox: inout [SagaOutboxEntry],
-    _ outputs: inout NodeOutputs
+    _ result: ApplyResult, under map: ClusterMap, in turn: inout CPTurn,
+    _ outbox: inout [SagaOutboxEntry], _ outputs: inout NodeOutputs
   ) -> Boxed<ClusterMap>? {
     guard let slot = touch(table.slot(of: result.group)) else { return nil }
     if result.isQuarantined, !table[slot].replica.raft.isQuarantined { totals.countQuarantine() }
     if let sagas = result.sagas, table[slot].isLeader {
       totals.countEnded(sagas)
-      resolvedSagas.report(sagas, now: turn.now.instant, &outputs)
+      resolvedSagas.report(sagas, in: map, now: turn.now.instant, &outputs)
     }
     return table[slot].applied(result, in: &turn, &outbox, &outputs)
   }

@@ -1,23 +1,49 @@
 internal import KVBase
+internal import KVCommand
 internal import KVNodeContract
 internal import KVSaga
 internal import KVState
+internal import KVText
 
-/// Logs the sagas that end as `resolved`, because a busy partition may purge their records before
-/// an operator looks for them.
+/// Logs the sagas that end as `resolved` with their keys, because a busy partition may purge their
+/// records before an operator looks for them.
 struct ResolvedSagaLog: Sendable {
-  private var limit = RateLimit(every: .seconds(1))
+  /// Once this many bytes are logged, the other sagas of that second are only counted.
+  private static var bytesPerSecond: Int { 64 << 10 }
 
-  mutating func report(_ updates: SagaUpdates, now: Instant, _ outputs: inout NodeOutputs) {
+  private var second = RateLimit(every: .seconds(1))
+  private var bytes: Int = 0
+  private var suppressed: Int = 0
+
+  mutating func report(
+    _ updates: SagaUpdates, in map: ClusterMap, now: Instant, _ outputs: inout NodeOutputs
+  ) {
     for record in updates.records where record.outcome == .resolved {
-      guard let suppressed = limit.take(now) else { continue }
-      let marked = record.operations.indices.filter {
-        record.isLeftInPlace($0) || record.isOutOfBounds($0)
+      if second.take(now) != nil { bytes = 0 }
+      guard bytes < Self.bytesPerSecond else {
+        suppressed += 1
+        continue
       }
-      var text = "saga '\(record.id)' ended as resolved: some of its effects may remain"
-      for step in marked { text += "; check step '\(record.operations[step].name)'" }
+      var text: String = Self.describe(record, in: map)
       if suppressed > 0 { text += " (\(suppressed) similar messages suppressed)" }
+      suppressed = 0
+      bytes += text.utf8.count
       outputs.events.append(.note(.warning, text))
     }
+  }
+
+  /// Names every key, because an operator's command or a recovery marks no step.
+  private static func describe(_ record: SagaRecord, in map: ClusterMap) -> String {
+    var text: String = "saga '\(record.id)' ended as resolved: some of its effects may remain"
+    for (number, step) in record.operations.enumerated()
+    where record.isLeftInPlace(number) || record.isOutOfBounds(number) {
+      text += "; check step '\(step.name)'"
+    }
+    for step in record.operations {
+      let key: String = Escaping.printable(step.key.array)
+      let keyspace: String = map.keyspace(step.keyspace)?.name ?? "#\(step.keyspace.rawValue)"
+      text += "; step '\(step.name)' has key '\(key)' in keyspace '\(keyspace)'"
+    }
+    return text
   }
 }

@@ -174,7 +174,11 @@ struct WorkerCore: Sendable {
     case .step(let step): cp.stepApplied(step, now: now.instant)
     case .entries(let result):
       if result.awaitsView { verifier.applied(result, now: now.instant, &outputs) }
-      if let map = cp.applied(result, in: &turn, &leaders.outbox, &outputs) { appliedMap = map }
+      if let new = cp.applied(
+        result, under: requests.router.map, in: &turn, &leaders.outbox, &outputs)
+      {
+        appliedMap = new
+      }
       requests.applied(result, &cp, in: &turn, &outputs)
     }
   }
