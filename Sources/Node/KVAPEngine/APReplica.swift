@@ -143,7 +143,8 @@ struct APReplica: Sendable {
     else {
       let state = status.peers.describe(set.replicas, own: status.node, now: shared.now.instant)
       return APRefusals.tooFewReplicas(
-        partition, state, request.level, hasQuorum: set.isReachable(.quorum, status.peers))
+        partition, state, request.level, hasQuorum: set.isReachable(.quorum, status.peers),
+        isForDroppedKey: request.isForDroppedKey)
     }
     return WriteReadiness.observeClientClock(of: request, in: set, using: &shared, given: status)
   }

@@ -270,14 +270,16 @@ struct APReads: Sendable {
     let currentEpoch = quorumEpoch
     let set = local.set
     func failure(
-      in keyspace: KeyspaceID, _ quorum: ReadQuorum, at level: Consistency, until deadline: Instant
+      in keyspace: KeyspaceID, _ quorum: ReadQuorum, at level: Consistency, until deadline: Instant,
+      isForDroppedKey: Bool = false
     ) -> Failure? {
       if let obstacle = local.obstacle(in: keyspace, keyspaces) { return obstacle }
       guard quorum.epoch == currentEpoch else { return APRefusals.notStarted(local.partition) }
       guard now >= deadline else { return nil }
       let state = peers.describe(set.replicas, own: set.own.node, now: now)
       return APRefusals.tooFewReplicas(
-        local.partition, state, level, hasQuorum: set.isReachable(.quorum, peers))
+        local.partition, state, level, hasQuorum: set.isReachable(.quorum, peers),
+        isForDroppedKey: isForDroppedKey)
     }
     var questions: [(APMessage.Body, ReplicaID)] = []
     var actions: [ReplicaAction] = []
@@ -289,7 +291,8 @@ struct APReads: Sendable {
       guard keys[number]?.needsTick(in: quorumEpoch, now: now) == true, var read = keys[number]
       else { continue }
       if let error = failure(
-        in: read.name.keyspace, read.quorum, at: read.level, until: read.deadline)
+        in: read.name.keyspace, read.quorum, at: read.level, until: read.deadline,
+        isForDroppedKey: read.isForDroppedKey)
       {
         keys.remove(number)
         usage.heldReadBytes.release(read.heldBytes)
