@@ -98,6 +98,14 @@ private struct ReplicaPoll {
     return CallOptions(keyspace: keyspace, timeout: TimeAmount(time))
   }
 
+  /// A database has no keyspace before its first use, so another one then stands for it.
+  private func probedKeyspace(for selected: String, in map: ClusterMap) -> String? {
+    guard map.keyspace(named: selected) == nil else { return selected }
+    return map.keyspaces.first {
+      $0.id != .system && $0.mode == .cp && !user.prefixes(.read, inKeyspaceNamed: $0.name).isEmpty
+    }?.name
+  }
+
   /// Returns whether another poll can raise the number of copies towards `wanted`.
   mutating func run(selected: String) async -> Bool {
     guard case .map(let view) = await cluster.perform(.map, options(in: selected), as: user) else {
@@ -105,8 +113,8 @@ private struct ReplicaPoll {
     }
     let map: ClusterMap = view.map
     // Without a write, Redis counts its connected replicas.
-    if writes.isEmpty, let layout = DatabaseLayout(name: selected, in: map),
-      layout.keyspace.mode == .cp
+    if writes.isEmpty, let name: String = probedKeyspace(for: selected, in: map),
+      let layout = DatabaseLayout(name: name, in: map), layout.keyspace.mode == .cp
     {
       writes.partitions[layout.partitionIDs[0]] = AcknowledgedWrites.Latest(
         keyspace: layout.keyspace.id, index: .zero, copies: 1)

@@ -57,9 +57,9 @@ import Testing
     record(.applied(.done, receipt), keyspace: keyspace)
   }
 
-  private func run(_ line: String) async throws -> String {
+  private func run(_ line: String, in keyspace: String = "redis") async throws -> String {
     let wait = try ReplicaWait(line.split(separator: " ").map { Bytes(String($0)) })
-    return await wait.run(Requests(cluster: replicas, caller: caller), keyspace: "redis").summary
+    return await wait.run(Requests(cluster: replicas, caller: caller), keyspace: keyspace).summary
   }
 
   @Test func aMajorityNeedsNoRequest() async throws {
@@ -99,6 +99,7 @@ import Testing
 
   @Test func aConnectionWithoutWritesCountsTheReplicasThatRespond() async throws {
     #expect(try await run("wait 2 0") == ":2")
+    #expect(try await run("wait 2 0", in: "unused") == ":2")
   }
 
   @Test(arguments: [(0, true, ":0 [:0 :0]"), (2, true, ":1 [:1 :1]"), (2, false, ":1 [:0 :0]")])
