@@ -40,8 +40,15 @@ enum SagaRoutes {
       status: 202, json: .object(["id": .text(id), "existed": .bool(existed)]))
     guard wait > .zero else { return pending }
     return try await call.frontEnd.untilStop {
-      let saga = await end(of: id, within: wait, call.client, options)
-      return saga.map { HTTPResponse(json: $0.json(existed: existed)) } ?? pending
+      do {
+        let saga: Saga? = try await end(of: id, within: wait, call.client, options)
+        return saga.map { HTTPResponse(json: $0.json(existed: existed)) } ?? pending
+      } catch let error as KVError {
+        let message: String = "saga '\(id)' started, but waiting for it failed: " + error.message
+        var problem = Problem(KVError(.unknown, error.kind, message))
+        problem.saga = SagaSubmission(id: id, existed: existed)
+        throw problem
+      }
     }
   }
 
@@ -79,16 +86,19 @@ enum SagaRoutes {
     }
   }
 
-  /// Returns `nil` if the saga is still running, or cannot be read. It has started in either case,
-  /// so the response must not be an error.
+  /// Returns `nil` if the saga is still running, or cannot be read now. Throws only if the user may
+  /// not read it, because no further wait would then succeed.
   private static func end(
     of id: String, within wait: Duration, _ client: Client, _ options: Options
-  ) async -> Saga? {
-    await withTaskGroup(of: Saga?.self) { group in
+  ) async throws -> Saga? {
+    try await withThrowingTaskGroup(of: Saga?.self) { group in
       group.addTask {
-        var states = client.progress(ofSaga: id, options: options).makeAsyncIterator()
-        while let saga = try? await states.next() {
-          if saga.state.isEnd || saga.state == .stuck { return saga }
+        do throws(KVError) {
+          for try await saga in client.progress(ofSaga: id, options: options) {
+            if saga.state.isEnd || saga.state == .stuck { return saga }
+          }
+        } catch {
+          if error.kind == .permissionDenied { throw error }
         }
         return nil
       }
@@ -97,7 +107,7 @@ enum SagaRoutes {
         return nil
       }
       defer { group.cancelAll() }
-      return await group.next() ?? nil
+      return try await group.next() ?? nil
     }
   }
 
