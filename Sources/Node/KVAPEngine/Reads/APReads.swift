@@ -276,10 +276,9 @@ struct APReads: Sendable {
       if let obstacle = local.obstacle(in: keyspace, keyspaces) { return obstacle }
       guard quorum.epoch == currentEpoch else { return APRefusals.notStarted(local.partition) }
       guard now >= deadline else { return nil }
-      let state = peers.describe(set.replicas, own: set.own.node, now: now)
       return APRefusals.tooFewReplicas(
-        local.partition, state, level, hasQuorum: set.isReachable(.quorum, peers),
-        isForDroppedKey: isForDroppedKey)
+        local.partition, peers.describe(set.replicas, own: set.own.node, now: now), level,
+        hasQuorum: set.isReachable(.quorum, peers), isForDroppedKey: isForDroppedKey)
     }
     var questions: [(APMessage.Body, ReplicaID)] = []
     var actions: [ReplicaAction] = []
