@@ -62,7 +62,8 @@ struct MemoryChecks {
       (try? suffix.read(UInt8.self)) == StateKey.Kind.record.rawValue,
       let keyspace = try? KeyspaceID(suffix.read(UInt32.self))
     else { return false }
-    return ![.sagas, .sagaState, .sagaArchive].contains(keyspace)
+    // An entry that purges several sagas writes a receipt and a deadline for each.
+    return ![.sagas, .sagaState, .sagaArchive, .deadlines].contains(keyspace)
   }
 
   // MARK: The log
@@ -109,8 +110,10 @@ struct MemoryChecks {
   // MARK: Requests and entries
 
   func check(_ held: HeldItems) {
-    // Expiry and the renewal of leases may use a reserve beyond the limits on proposals.
-    let usesReserve = world.options.profile.usesTransactions
+    // Expiry, also that of receipts, and the renewal of leases may use a reserve beyond the limits
+    // on proposals.
+    let profile = world.options.profile
+    let usesReserve = profile.usesTransactions || profile.workload.hasSagas
     func bound(_ limit: Int) -> Int {
       limit + (usesReserve ? CPLimits.reservedBytes(above: limit) : 0)
     }
