@@ -69,7 +69,11 @@ package enum Planting {
     APEngineFault.committedBeforeExchange.name: 4, APEngineFault.fenceIgnored.name: 8,
     APEngineFault.commitNotTakenFirst.name: 5, LeaderlessFault.versionTimeStalls.name: 4,
     APEngineFault.writeWithoutClocks.name: 19, APEngineFault.scanWithoutWriteBack.name: 9,
-    TwoPhaseFault.participantTimesOut.name: 3, TwoPhaseFault.cutSplitsTransaction.name: 5,
+    TwoPhaseFault.participantTimesOut.name: 3, TwoPhaseFault.cutSplitsTransaction.name: 6,
+    AtomicReadFault.sagaHalfRead.name: 11, AtomicReadFault.expiryNotConfirmed.name: 6,
+    BackupFault.snapshotGroupsUnchecked.name: 4, StateFault.idempotencyKeyShared.name: 3,
+    CutFault.secondCopyShown.name: 5, CutFault.localWriteKeepsMark.name: 2,
+    CutFault.positionNotReached.name: 2, CutFault.viewsBelowFloor.name: 2,
     StateFault.journalIgnored.name: 8, RaftFault.votesTwice.name: 19,
   ]
 
