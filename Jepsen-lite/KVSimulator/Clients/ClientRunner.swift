@@ -39,7 +39,7 @@ struct ClientRunner {
     guard client.lanes[lane].pending == nil, world.time < world.loadEnds else { return }
     guard let operation = nextOperation(client, lane, time: world.time) else { return }
     let timeout = TimeAmount.milliseconds(client.random.chance(1, in: 4) ? 700 : 3_000)
-    client.begin(operation, lane: lane, timeout: timeout, world)
+    world.options.withClientPlant { client.begin(operation, lane: lane, timeout: timeout, world) }
     run(client, world)
   }
 
@@ -56,11 +56,13 @@ struct ClientRunner {
   }
 
   mutating func wake(_ index: Int, _ world: World) {
-    if clients[index].wake(world) { run(clients[index], world) }
+    let client = clients[index]
+    if world.options.withClientPlant({ client.wake(world) }) { run(client, world) }
   }
 
   mutating func receive(_ arrival: ClientArrival, at index: Int, _ world: World) {
-    if clients[index].receive(arrival, world) { run(clients[index], world) }
+    let client = clients[index]
+    if world.options.withClientPlant({ client.receive(arrival, world) }) { run(client, world) }
   }
 
   /// Starts reading the workload's keys, except those that sagas write. Called when the load ends.

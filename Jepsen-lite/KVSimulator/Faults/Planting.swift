@@ -259,10 +259,11 @@ package enum Planting {
     ([APEngineFault.unfetchedReplicaSkipped], "ap-siblings", [.stableTime]),
     ([APEngineFault.purgedBeforeExpiry], "ap", [.acknowledgedWrite]),
     (
-      [SessionFault.droppedKeyForgotten, SessionFault.minorityWriteForgotten], "ap-session",
-      [.sessionOrder]
+      [
+        SessionFault.droppedKeyForgotten, SessionFault.minorityWriteForgotten,
+        HolderFault.sessionIgnoresHolders,
+      ], "ap-sloppy-session", [.sessionOrder]
     ),
-    ([HolderFault.sessionIgnoresHolders], "ap-sloppy-session", [.sessionOrder]),
     ([StateFault.journalIgnored], "ap", [.needlessScrub]),
     ([APEngineFault.markAboveOpenWrite], "ap", [.stableTime]),
     ([APEngineFault.fencedBeforeDurable], "ap", [.sentBeforeDurable]),
@@ -419,6 +420,13 @@ package enum Planting {
 }
 
 extension SimulationOptions {
+  /// Runs a step of a client's core, which has the faults of sessions and some of plain reads.
+  /// Other profiles plant none in it.
+  func withClientPlant<Result>(_ body: () -> Result) -> Result {
+    let isPlanted: Bool = profile.stressesPlainReads || profile.workload.sharesSession
+    return FaultPlanting.with(isPlanted ? plant(on: NodeID(1)) : nil, body)
+  }
+
   /// Returns the run's planted fault if it applies to `node`. A fault that targets a single log
   /// entry gets one that varies by seed and is written in the first seconds of the run.
   func plant(on node: NodeID) -> FaultPlanting.Plant? {

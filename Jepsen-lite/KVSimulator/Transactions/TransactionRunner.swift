@@ -84,24 +84,18 @@ struct TransactionRunner {
   }
 
   mutating func wake(thread: Int, _ world: World) {
-    Self.withPlant(world) { threads[thread].wake() }
+    world.options.withClientPlant { threads[thread].wake() }
     run(threads[thread].calls.client, world)
   }
 
   mutating func wake(client index: Int, _ world: World) {
     let client = clients[index - clients[0].index]
-    if Self.withPlant(world, { client.wake(world) }) { run(client, world) }
+    if world.options.withClientPlant({ client.wake(world) }) { run(client, world) }
   }
 
   mutating func receive(_ arrival: ClientArrival, at index: Int, _ world: World) {
     let client = clients[index - clients[0].index]
-    if Self.withPlant(world, { client.receive(arrival, world) }) { run(client, world) }
-  }
-
-  /// The client's core has some of the faults of plain reads. Other profiles plant none in it.
-  private static func withPlant<Result>(_ world: World, _ body: () -> Result) -> Result {
-    let isPlanted: Bool = world.options.profile.stressesPlainReads
-    return FaultPlanting.with(isPlanted ? world.options.plant(on: NodeID(1)) : nil, body)
+    if world.options.withClientPlant({ client.receive(arrival, world) }) { run(client, world) }
   }
 
   private mutating func run(_ client: SimulatedClient, _ world: World) {
