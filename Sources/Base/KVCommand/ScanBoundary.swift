@@ -30,8 +30,9 @@ package struct ScanBoundary {
   package mutating func add(_ records: [ScannedRecord]) {
     partitions += 1
     guard let share = scan.mergedPage?.share(of: partitions) else { return }
-    for record in records {
-      let key = record.key
+    if keys.isEmpty { keys.reserveCapacity(4 * share) }
+    for at in records.indices {
+      let key = records[at].key
       let position = firstPosition(below: keys.count) { comes(key, before: keys[$0]) }
       keys.insert(key, at: position)
     }

@@ -24,10 +24,10 @@ package struct GroupPage: Sendable {
     receipt.encode(into: &writer)
     writer.append(more)
     writer.append(UInt32(records.count))
-    for scanned in records {
-      writer.append(short: scanned.key)
-      writer.append(scanned.record.version.rawValue)
-      writer.append(sized: scanned.record.value)
+    for at in records.indices {
+      writer.append(short: records[at].key)
+      writer.append(records[at].record.version.rawValue)
+      writer.append(sized: records[at].record.value)
     }
   }
 
@@ -53,18 +53,22 @@ package struct GroupPage: Sendable {
     var needs: [PartitionMark] = []
     for at in pages.indices { needs.raise(to: pages[at].cut?.state.needs ?? []) }
     writer.append(UInt32(pages.count))
-    for page in pages {
-      page.encode(into: &writer)
-      guard pages[0].cut != nil else { continue }
-      var status = page.cut ?? CutStatus(.uncut)
-      status.state.needs = exchange(&needs, with: [])
-      status.encode(into: &writer)
-      guard status.elapsedMilliseconds != nil else { continue }
-      for scanned in page.records {
-        writer.append(scanned.record.deadline)
-        writer.append(scanned.record.anyLease)
-        writer.append(scanned.record.isCollection)
-      }
+    let isInCut: Bool = pages.first?.cut != nil
+    for at in pages.indices {
+      pages[at].encode(into: &writer)
+      if isInCut { pages[at].encodeCut(needs: exchange(&needs, with: []), into: &writer) }
+    }
+  }
+
+  private func encodeCut(needs: [PartitionMark], into writer: inout ByteWriter) {
+    var status = cut ?? CutStatus(.uncut)
+    status.state.needs = needs
+    status.encode(into: &writer)
+    guard status.elapsedMilliseconds != nil else { return }
+    for scanned in records {
+      writer.append(scanned.record.deadline)
+      writer.append(scanned.record.anyLease)
+      writer.append(scanned.record.isCollection)
     }
   }
 

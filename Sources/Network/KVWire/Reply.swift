@@ -41,7 +41,7 @@ package enum Reply: Sendable {
       return records.reduce(header) { $0 + perRecord + ($1?.value.count ?? 0) }
     case .read(.page(let records, let more), let receipt):
       return GroupPage(records, more: more, receipt).approximateSize
-    case .pages(let pages): return pages.reduce(0) { $0 + $1.approximateSize }
+    case .pages(let pages): return pages.indices.reduce(0) { $0 + pages[$1].approximateSize }
     case .values(let found, _): return header + found.encodedSize
     case .valuesOfKeys(let found, _): return found.reduce(header) { $0 + $1.encodedSize }
     case .keyPage(let keys, _, _):

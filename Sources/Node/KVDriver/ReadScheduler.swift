@@ -68,11 +68,11 @@ final class ReadScheduler<IO: WorkerIO> {
   }
 
   private func serve(_ read: NodeOutputs.Read) throws(StorageError) {
-    if let found = try machines.readInMemory(read.group, read.command, by: read.clock) {
+    let cut = reader(of: read)
+    if let cut, try !needsRecords([read], .group(read), in: cut) { return }
+    if let found = try machines.readInMemory(read.group, read.command, by: read.clock, in: cut) {
       return runner.step(.readDone(read.number, found))
     }
-    let cut = reader(of: read)
-    if let cut, try !needsJob([read], .group(read), in: cut) { return }
     let kind: JobKind =
       switch read.command {
       case .get: .recordRead
@@ -99,7 +99,7 @@ final class ReadScheduler<IO: WorkerIO> {
 
   private func serve(_ scans: [NodeOutputs.Read]) throws(StorageError) {
     let cut = reader(of: scans[0])
-    if let cut, try !needsJob(scans, .groups(scans), in: cut) { return }
+    if let cut, try !needsRecords(scans, .groups(scans), in: cut) { return }
     guard admit(.groups(scans), as: .pageRead) else { return }
     let cancellation = track(.groups(scans), as: .pageRead)
     let started = try machines.beginScans(
@@ -118,20 +118,22 @@ final class ReadScheduler<IO: WorkerIO> {
   }
 
   private func reader(of read: NodeOutputs.Read) -> CutReader? {
+    guard let cut = read.cut else { return nil }
     let user = read.caller?.user ?? .anonymous
-    return read.cut.map { CutReader($0.value, user: user.rawValue, now: runner.io.now) }
+    return CutReader(cut.value, user: user.rawValue, now: runner.io.now)
   }
 
   /// Returns false if the step of a cut has ended without reading records, or waits for a part.
-  private func needsJob(_ reads: [NodeOutputs.Read], _ whole: ReadQueue.Read, in cut: CutReader)
-    throws(StorageError) -> Bool
-  {
+  private func needsRecords(
+    _ reads: [NodeOutputs.Read], _ whole: ReadQueue.Read, in cut: CutReader
+  ) throws(StorageError) -> Bool {
     guard cut.request.step.readsRecords else {
       let results = try machines.perform(cut, in: reads[0].command.keyspace, of: reads.map(\.group))
       for (read, found) in zip(reads, results) { runner.step(.readDone(read.number, found)) }
       return false
     }
-    for read in reads where cut.request.step == .read && read.waitsForParts {
+    guard cut.request.step == .read else { return true }
+    for read in reads where read.waitsForParts {
       guard let part = try machines.blocker(of: read.command, in: read.group, cut) else { continue }
       queue.hold(whole, for: part, now: runner.io.now.instant)
       return false

@@ -1,42 +1,44 @@
 package import KVBase
 internal import KVCommand
 
-/// A scan of one group, with the group's state when the scan started.
-struct GroupScan {
-  private(set) var key: StateKey
+/// A scan of one group, with the state that it reads. It is a class because that state is large.
+final class GroupScan {
+  let key: StateKey
   let command: ScanCommand
-  private(set) var state: PublishedGroup
-  private(set) var cut: CutPlan?
+  let state: PublishedGroup
+  let cut: CutPlan?
 
-  /// Returns `nil` if the group is not open, or if `read` is not a scan.
-  init?(_ group: GroupID, _ read: ReadCommand, _ state: PublishedGroup?) {
-    guard let state, case .scan(let command) = read else { return nil }
+  init(
+    _ command: ScanCommand, of group: GroupID, _ current: PublishedGroup,
+    _ planner: inout CutPlanner?
+  ) throws(StorageError) {
+    let cut = try planner?.plan(.scan(command), of: group, current)
+    let state = cut?.saved?.state ?? current
     key = StateKey(group, state.generation)
-    self.command = command
+    self.cut = cut
     self.state = state
-  }
-
-  mutating func plan(with planner: inout CutPlanner) throws(StorageError) {
-    cut = try planner.plan(.scan(command), of: key.group, state)
-    guard let saved = cut?.saved else { return }
-    key = StateKey(key.group, saved.state.generation)
-    state = saved.state
+    self.command = command
   }
 }
 
 /// These loops would be unspecialized within `StateMachines`.
 extension [GroupScan?] {
-  init(_ reads: [(group: GroupID, command: ReadCommand)], in all: GroupSlots<PublishedGroup>) {
-    self = reads.map { GroupScan($0.group, $0.command, all[$0.group]) }
-  }
-
-  func isIntact(in later: GroupSlots<PublishedGroup>) -> Bool {
-    allSatisfy { scan in scan.map { $0.state.isIntact(in: later[$0.key.group]) } ?? true }
+  /// An element is `nil` if its group is not open, or if its read is not a scan.
+  init(
+    _ reads: [(group: GroupID, command: ReadCommand)], in all: GroupSlots<PublishedGroup>,
+    _ planner: inout CutPlanner?
+  ) throws(StorageError) {
+    self = try reads.map { (read) throws(StorageError) in
+      guard let slot = all.slot(of: read.group), case .scan(let command) = read.command else {
+        return nil
+      }
+      return try GroupScan(command, of: read.group, all[slot: slot], &planner)
+    }
   }
 
   /// The saved view that each scan reads, or an empty list if none does.
   var savedViews: [SavedView?] {
-    indices.contains { self[$0]?.cut?.saved != nil } ? map { $0?.cut?.saved } : []
+    contains { $0?.cut?.saved != nil } ? map { $0?.cut?.saved } : []
   }
 }
 
@@ -72,26 +74,21 @@ package struct PinnedScans<Store: StateStore> {
       results[at] = found
     }
     // Locks and deadlines were checked for all that was read, which includes the trimmed pages.
-    for at in results.indices {
-      guard var found = results[at].take() else { continue }
-      if found.hasRecords { boundary.trim(&found.result) }
-      results[at] = found
-    }
+    for at in results.indices { results[at]?.trim(to: boundary) }
     return results
   }
 
   private func read(_ command: ScanCommand, of scan: GroupScan, in view: Store.View)
-    throws(StorageError)
-    -> AppliedRead
+    throws(StorageError) -> AppliedRead
   {
-    if let refusal = scan.state.refusalOfReads { return refusal }
-    guard let cut = scan.cut else { return try read(command, of: scan, in: view, []) }
-    if let result = cut.resultWithoutRecords { return result }
+    if let result = scan.state.refusalOfReads ?? scan.cut?.resultWithoutRecords { return result }
     // The boundary may have narrowed the range.
-    let overlay = cut.overlay.filter {
+    let overlay = scan.cut?.overlay.filter {
       KeyRange(from: command.from, to: command.to).contains($0.key)
     }
-    return cut.finish(try read(command, of: scan, in: view, overlay))
+    var found = try read(command, of: scan, in: view, overlay ?? [])
+    scan.cut?.finish(&found)
+    return found
   }
 
   private func read(
@@ -116,5 +113,11 @@ package struct PinnedScans<Store: StateStore> {
     } catch {
       throw error.storageError
     }
+  }
+}
+
+extension AppliedRead {
+  fileprivate mutating func trim(to boundary: ScanBoundary) {
+    if hasRecords { boundary.trim(&result) }
   }
 }

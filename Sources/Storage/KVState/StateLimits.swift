@@ -42,6 +42,9 @@ package enum StateLimits {
   static var namedClaims: Int { 64 }
   /// Maximum number of a user's searches for a cut for which a replica records a keyspace's states.
   static var recordingReaders: Int { 64 }
+  /// The event loop serves a multi-get up to this size if its records are in memory. A larger one
+  /// runs on another thread.
+  static var multiGetInMemory: (keys: Int, bytes: Int) { (32, 64 << 10) }
   /// A client's scan fills the store's block cache if it asks for at most this many records.
   static var cachedScanRecords: (group: Int, view: Int) { (16, 320) }
 }

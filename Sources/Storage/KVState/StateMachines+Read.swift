@@ -26,7 +26,12 @@ package struct AppliedRead: Sendable {
   package var cut: Boxed<CutStatus>?
 
   /// False if a cut has left the result empty.
-  var hasRecords: Bool { cut?.value.kind != .locked && cut?.value.kind != .lost }
+  var hasRecords: Bool {
+    switch cut?.value.kind {
+    case .locked, .lost: false
+    case .served, .uncut, nil: true
+    }
+  }
 
   /// Returns the keys for the `CommandBody.expire` entry that a linearizable read must wait for,
   /// before it reads again. `time` must not exceed the time of that entry. Keys that
@@ -73,10 +78,10 @@ package struct PinnedRead<Store: StateStore> {
   package func observe(_ cancellation: ReadCancellation) { view.observe(cancellation) }
 
   package func finish() throws(StorageError) -> AppliedRead {
-    if let refusal = state.refusalOfReads { return refusal }
-    guard let cut else { return try read() }
-    if let result = cut.resultWithoutRecords { return result }
-    return cut.finish(try read())
+    if let result = state.refusalOfReads ?? cut?.resultWithoutRecords { return result }
+    var found = try read()
+    cut?.finish(&found)
+    return found
   }
 
   private func read() throws(StorageError) -> AppliedRead {
@@ -167,13 +172,15 @@ extension PublishedGroup {
 
 extension StateMachines {
   /// Reads from the group's current state. Returns `nil` if that may need file I/O, if `command`
-  /// is a multi-get or a scan, or if the group is not open. Call on the apply thread.
+  /// is a scan or exceeds `StateLimits.multiGetInMemory`, if the group is not open, or if `cut` has
+  /// another state. Call on the apply thread.
   package func readInMemory(
-    _ group: GroupID, _ command: ReadCommand, by clock: ReadClock = ReadClock()
+    _ group: GroupID, _ command: ReadCommand, by clock: ReadClock = ReadClock(),
+    in cut: CutReader? = nil
   ) throws(StorageError) -> AppliedRead? {
     guard let slot = groups.slot(of: group) else { return nil }
     guard !groups[slot: slot].largeWrite.isInSteps, groups[slot: slot].progress.isUsable else {
-      return published.withLock { $0[group]?.refusalOfReads }
+      return cut == nil ? published.withLock { $0[group]?.refusalOfReads } : nil
     }
     let stateKey = groups[slot: slot].key
     let index = groups[slot: slot].progress.index
@@ -183,40 +190,77 @@ extension StateMachines {
       if groups[slot: slot].dropped.contains(keyspace) {
         return AppliedRead(.keyspaceDropped, at: index)
       }
-      let hasLocks = !groups[slot: slot].transactions.parts.isEmpty
-      readKey.removeAll()
-      stateKey.appendRecord(keyspace, key, to: &readKey)
-      switch try store.probe(Bytes(readKey.bytes)) {
-      case .value(let stored):
-        let record = try RecordFormat.record(stored, of: group, key)
-        guard record.canExpire || hasLocks else { return AppliedRead(.record(record), at: index) }
-        // `ExpiredRecords` needs a view.
-        let time: GroupTime = groups[slot: slot].progress.expiredTime(
-          for: clock, hasLocks: hasLocks)
-        if record.hasExpired(by: time) { return nil }
-        result = .record(record)
-      case .absent where keyspace == .sagas && groups[slot: slot].deadlines.mayHaveReceipts:
-        guard case .absent = try store.probe(stateKey.record(.sagaArchive, key)) else { return nil }
-        result = .record(nil)
-      case .absent where hasLocks: result = .record(nil)
-      case .absent: return AppliedRead(.record(nil), at: index)
-      case .incomplete: return nil
+      guard let record = try probe(keyspace, key, in: slot, by: clock) else { return nil }
+      guard record?.canExpire == true || !groups[slot: slot].transactions.parts.isEmpty else {
+        return AppliedRead(.record(record), at: index)
       }
+      result = .record(record)
+    case .multiGet(let keyspace, let keys):
+      guard let records = try probe(keyspace, keys, in: slot, by: clock) else { return nil }
+      result = .records(records)
     case .history(let keyspace, let request, _):
       guard let head = groups[slot: slot].histories[keyspace] else { return nil }
       return try HistoryRead.runInMemory(
         request, head, groups[slot: slot].progress, stateKey, store)
     case .transaction: break
-    case .multiGet, .scan, .pending: return nil
+    case .scan, .pending: return nil
     }
     guard let state = published.withLock({ $0[group] }) else { return nil }
+    var found: AppliedRead
     do throws(Interruption) {
       let source = RecordSource(stateKey, .batch(LookedUpRecords(), store, .memory))
-      return try state.complete(command, result, by: clock, from: source)
+      found = try state.complete(command, result, by: clock, from: source)
     } catch {
       if case .storage(let error) = error { throw error }
       return nil
     }
+    guard let cut else { return found }
+    var planner = planner(for: cut)
+    let plan = try planner.plan(command, of: group, state)
+    guard plan.saved == nil, plan.overlay.isEmpty else { return nil }
+    plan.finish(&found)
+    return plan.resultWithoutRecords ?? found
+  }
+
+  /// Returns `.some(nil)` if the record does not exist, and `.none` if the read needs a view.
+  @inline(__always) private func probe(
+    _ keyspace: KeyspaceID, _ key: Bytes, in slot: Int, by clock: ReadClock
+  ) throws(StorageError) -> Record?? {
+    let stateKey = groups[slot: slot].key
+    readKey.removeAll()
+    stateKey.appendRecord(keyspace, key, to: &readKey)
+    switch try store.probe(Bytes(readKey.bytes)) {
+    case .value(let stored):
+      let record = try RecordFormat.record(stored, of: stateKey.group, key)
+      guard record.canExpire else { return record }
+      let time: GroupTime = groups[slot: slot].progress.expiredTime(
+        for: clock, hasLocks: !groups[slot: slot].transactions.parts.isEmpty)
+      // `ExpiredRecords` needs a view.
+      return record.hasExpired(by: time) ? .none : .some(record)
+    case .absent where keyspace == .sagas && groups[slot: slot].deadlines.mayHaveReceipts:
+      guard case .absent = try store.probe(stateKey.record(.sagaArchive, key)) else { return .none }
+      return .some(nil)
+    case .absent: return .some(nil)
+    case .incomplete: return .none
+    }
+  }
+
+  @inline(never) private func probe(
+    _ keyspace: KeyspaceID, _ keys: [Bytes], in slot: Int, by clock: ReadClock
+  ) throws(StorageError) -> [Record?]? {
+    guard keys.count <= StateLimits.multiGetInMemory.keys,
+      !groups[slot: slot].dropped.contains(keyspace)
+    else { return nil }
+    var records: [Record?] = []
+    records.reserveCapacity(keys.count)
+    var bytes = 0
+    for key in keys {
+      guard let record = try probe(keyspace, key, in: slot, by: clock) else { return nil }
+      bytes += record?.value.count ?? 0
+      guard bytes <= StateLimits.multiGetInMemory.bytes else { return nil }
+      records.append(record)
+    }
+    return records
   }
 
   /// Starts a read of the group's current state, or returns `nil` if the group is not open on this
@@ -244,28 +288,25 @@ extension StateMachines {
     return nil
   }
 
-  /// Like `beginRead`, but all scans share one view. There must be at least one.
+  /// Like `beginRead`, but all scans share one view. There must be at least one. Call on the apply
+  /// thread.
   package func beginScans(
     _ reads: [(group: GroupID, command: ReadCommand)], by clock: ReadClock = ReadClock(),
     in cut: CutReader? = nil
   ) throws(StorageError) -> PinnedScans<Store> {
-    while true {
-      var scans = published.withLock { [GroupScan?](reads, in: $0) }
-      let view = try makeView(for: reads[0].command, groups: reads.count)
-      guard published.withLock({ scans.isIntact(in: $0) }) else { continue }
-      var planner = cut.map(self.planner)
-      try planner?.plan(&scans)
-      // Groups whose states were saved together share an iterator.
-      var last: (saved: SavedView, fork: Store.View)?
-      let forks = scans.savedViews.map { saved -> Store.View? in
-        guard let saved else { return nil }
-        if last?.saved.view !== saved.view {
-          last = (saved, fork(saved, for: reads[0].command, groups: reads.count))
-        }
-        return last?.fork
+    var planner = cut.map(self.planner)
+    let scans = try [GroupScan?](reads, in: published.withLock { $0 }, &planner)
+    // Groups whose states were saved together share an iterator.
+    var last: (saved: SavedView, fork: Store.View)?
+    let forks = scans.savedViews.map { saved -> Store.View? in
+      guard let saved else { return nil }
+      if last?.saved.view !== saved.view {
+        last = (saved, fork(saved, for: reads[0].command, groups: reads.count))
       }
-      return PinnedScans(view: view, scans: scans, forks: forks, clock: clock)
+      return last?.fork
     }
+    let view = try makeView(for: reads[0].command, groups: reads.count)
+    return PinnedScans(view: view, scans: scans, forks: forks, clock: clock)
   }
 
   private func makeView(for command: ReadCommand, groups: Int) throws(StorageError) -> Store.View {

@@ -2,8 +2,8 @@ package import KVBase
 
 /// Accompanies a multi-get or a scan that reads a *cut*: one position in each partition, at which
 /// no transaction is partly visible. See docs/internals/cuts.md.
-package struct CutRequest: Hashable, Sendable {
-  package enum Step: UInt8, Sendable, CaseIterable {
+@usableFromInline package struct CutRequest: Hashable, Sendable {
+  @usableFromInline package enum Step: UInt8, Sendable, CaseIterable {
     /// Reads without a cut, for `includesLifetimes`.
     case uncut = 0
     /// Reads the current state, and reports its position.
@@ -24,7 +24,7 @@ package struct CutRequest: Hashable, Sendable {
   }
 
   /// How long the replica keeps the state for further requests.
-  package enum Hold: UInt8, Sendable {
+  @usableFromInline package enum Hold: UInt8, Sendable {
     /// For a multi-get, whose step `open` claims the state only if its keys are locked.
     case call = 0
     case scan = 1
@@ -76,7 +76,7 @@ package struct CutRequest: Hashable, Sendable {
     positions.encode(into: &writer)
   }
 
-  package var encodedSize: Int { 24 + 10 * positions.count }
+  package var encodedSize: Int { 20 + positions.encodedSize }
   package static var largestEncodedSize: Int { 24 + 10 * Limits.partitions }
 
   package init(from reader: inout ByteReader) throws(WireError) {
@@ -103,7 +103,20 @@ extension [PartitionMark] {
 
   /// Raises the position of a partition to that of `mark`. Returns whether the list has changed.
   package mutating func raise(to mark: PartitionMark) -> Bool {
-    let at = index(of: mark.partition)
+    raise(at: index(of: mark.partition), to: mark)
+  }
+
+  /// Raises the positions to those of `marks`, in one pass.
+  package mutating func raise(to marks: [PartitionMark]) {
+    guard !isEmpty else { return self = marks }
+    var at = 0
+    for mark in marks {
+      while at < count, self[at].partition < mark.partition { at += 1 }
+      _ = raise(at: at, to: mark)
+    }
+  }
+
+  private mutating func raise(at: Int, to mark: PartitionMark) -> Bool {
     guard at < count, self[at].partition == mark.partition else {
       insert(mark, at: at)
       return true
@@ -113,19 +126,7 @@ extension [PartitionMark] {
     return true
   }
 
-  /// Raises the positions to those of `marks`, in one pass.
-  package mutating func raise(to marks: [PartitionMark]) {
-    guard !isEmpty else { return self = marks }
-    var at = 0
-    for mark in marks {
-      while at < count, self[at].partition < mark.partition { at += 1 }
-      if at == count || self[at].partition != mark.partition {
-        insert(mark, at: at)
-      } else if self[at].position < mark.position {
-        self[at].position = mark.position
-      }
-    }
-  }
+  var encodedSize: Int { 4 + 10 * count }
 
   func encode(into writer: inout ByteWriter) { writer.append(list: self) { $0.encode(into: &$1) } }
 

@@ -12,6 +12,8 @@ package struct CutState: Hashable, Sendable {
     self.needs = needs
   }
 
+  fileprivate var encodedSize: Int { 8 + needs.encodedSize }
+
   fileprivate func encode(into writer: inout ByteWriter) {
     writer.append(position.rawValue)
     needs.encode(into: &writer)
@@ -24,8 +26,8 @@ package struct CutState: Hashable, Sendable {
 }
 
 /// A partition's response to a `CutRequest`.
-package struct CutStatus: Hashable, Sendable {
-  package enum Kind: UInt8, Sendable {
+@usableFromInline package struct CutStatus: Hashable, Sendable {
+  @usableFromInline package enum Kind: UInt8, Sendable {
     case served = 0
     /// The records are omitted, because a prepared part has locked one of them.
     case locked = 1
@@ -50,7 +52,7 @@ package struct CutStatus: Hashable, Sendable {
   package init(_ kind: Kind) { self.kind = kind }
 
   /// The encoded size of `later`, which counts like records towards `Limits.pageBytes`.
-  package var pageBytes: Int { later.reduce(0) { $0 + 12 + 10 * $1.needs.count } }
+  package var pageBytes: Int { later.reduce(0) { $0 + $1.encodedSize } }
 
   /// Encoding: u8 kind, u8 flags (bit 0: `hasParts`, bit 1: `awaitsRelease`, bit 2: an elapsed time
   /// follows, bit 3: later states follow), the state, u64 elapsed time, and the later states with a

@@ -29,12 +29,13 @@ struct CutPlan {
       return refusal
     }
     guard status.kind == .lost || !step.readsRecords else { return nil }
-    return finish(AppliedRead(.page([], more: false), at: appliedIndex))
+    var empty = AppliedRead(.page([], more: false), at: appliedIndex)
+    finish(&empty)
+    return empty
   }
 
   /// Adds the status to the result of the read.
-  func finish(_ found: AppliedRead) -> AppliedRead {
-    var read = found
+  func finish(_ read: inout AppliedRead) {
     var status = status
     if status.kind != .uncut {
       if read.meetsLock, step == .open, !CutFault.partsIgnored.isPlanted {
@@ -48,7 +49,6 @@ struct CutPlan {
     // No entry can expire a record of a saved view.
     if saved != nil { read.deadlines = [] }
     read.cut = .stored(status)
-    return read
   }
 
   /// Finds the outcome of each part that was prepared within the cut and may write a key of

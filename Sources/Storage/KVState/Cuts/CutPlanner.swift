@@ -46,10 +46,6 @@ struct CutPlanner {
     return plan
   }
 
-  mutating func plan(_ scans: inout [GroupScan?]) throws(StorageError) {
-    for at in scans.indices { try scans[at]?.plan(with: &self) }
-  }
-
   private mutating func perform(
     on views: KeyspaceViews, _ state: PublishedGroup, in partition: PartitionID,
     _ plan: inout CutPlan

@@ -39,7 +39,7 @@ struct Claim: Sendable {
   var reader: UInt64
   let user: UInt32
   var until: Instant
-  /// Whether the reader has come back for the state.
+  /// Whether a later request of the reader has named the state.
   var wasUsed: Bool
 
   var unnamed: Claim { Claim(reader: Self.anyReader, user: user, until: until, wasUsed: wasUsed) }

@@ -49,11 +49,15 @@ import Testing
     if try replica.machines.blocker(of: .scan(all), in: group, cut) != nil { return "waiting" }
     var reversed = all
     reversed.descending = true
-    let reads = [
-      try read(cut), try read(cut, .multiGet(keyspace: .default, keys: ["a", "b", "c"])),
+    let multiGet = ReadCommand.multiGet(keyspace: .default, keys: ["a", "b", "c"])
+    var reads = [
+      try read(cut), try read(cut, multiGet),
       try #require(
         try replica.machines.beginScans([(group, .scan(reversed))], in: cut).finish()[0]),
     ]
+    if let found = try replica.machines.readInMemory(group, multiGet, in: cut) {
+      reads.append(found)
+    }
     let texts = reads.enumerated().map { at, read -> String in
       if let kind = read.cut?.value.kind, kind != .served { return "\(kind)" }
       if case .records(let records) = read.result {
@@ -231,6 +235,22 @@ import Testing
       return views.count
     }
     #expect(counts == [0, 1])
+  }
+
+  @Test func onlyASmallMultiGetOfTheCurrentStateIsServedFromMemory() throws {
+    func inMemory(_ keys: [Bytes], _ cut: CutReader) throws -> AppliedRead? {
+      let command = ReadCommand.multiGet(keyspace: .default, keys: keys)
+      return try replica.machines.readInMemory(TransactionReplica.group, command, in: cut)
+    }
+    try replica.run([.put("large", Bytes([UInt8](repeating: 7, count: 40 << 10)))])
+    let first = try #require(try inMemory(["a", "b", "large"], reader(.open)))
+    #expect(first.cut?.value.state.position == replica.version)
+    #expect(try inMemory(["large", "large"], reader(.open)) == nil)
+    #expect(try inMemory(Array(repeating: "a", count: 33), reader(.open)) == nil)
+    let cut = reader(.read, at: replica.version)
+    #expect(try inMemory(["a"], cut) != nil)
+    try writeBoth("2")
+    #expect(try inMemory(["a"], cut) == nil)
   }
 
   @Test func aViewThatIsSavedAtOnceHidesSingleKeyWrites() throws {
