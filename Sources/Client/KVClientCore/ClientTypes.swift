@@ -61,6 +61,8 @@ package struct CallOptions: Sendable {
   /// Whether the records of a multi-get or a scan have their leases and deadlines. Those refer to
   /// the client's monotonic clock. Only the nodes that support `ClusterVersion.sixth` supply them.
   package var includesLifetimes = false
+  /// Whether a scan of a whole Redis database in a cut returns only `ScanPage.keyCounts`.
+  package var countsKeys: Bool = false
   /// The result of `ClientOperation.openCut`. The call fails with `scanExpired` if it is lost.
   package var cut: ReadCut?
   /// Validates a transaction, and then sends only the claim of its idempotency key.
@@ -182,6 +184,8 @@ package struct ScanPage<Element: Sendable>: Sendable {
   package var receipt: Receipt?
   /// The cut in which the scan continues, if it has one.
   package var cut: ReadCut?
+  /// Each partition's `CutStatus.keyCount`. It is empty if the scan has no cut, or does not count.
+  package var keyCounts: [UInt64?] = []
   var readAhead: ScanReadAhead?
 
   package init(records: [Element], next: Bytes?) {

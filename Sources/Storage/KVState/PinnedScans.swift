@@ -82,6 +82,7 @@ package struct PinnedScans<Store: StateStore> {
     throws(StorageError) -> AppliedRead
   {
     if let result = scan.state.refusalOfReads ?? scan.cut?.resultWithoutRecords { return result }
+    if let count = try scan.cut?.count(for: scan.command, of: scan.key, in: view) { return count }
     // The boundary may have narrowed the range.
     let overlay = scan.cut?.overlay.filter {
       KeyRange(from: command.from, to: command.to).contains($0.key)

@@ -79,6 +79,11 @@ package struct PinnedRead<Store: StateStore> {
 
   package func finish() throws(StorageError) -> AppliedRead {
     if let result = state.refusalOfReads ?? cut?.resultWithoutRecords { return result }
+    if case .scan(let scan) = command,
+      let count = try cut?.count(for: scan, of: StateKey(group, state.generation), in: view)
+    {
+      return count
+    }
     var found = try read()
     cut?.finish(&found)
     return found

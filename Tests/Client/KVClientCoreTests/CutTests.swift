@@ -119,6 +119,21 @@ import Testing
     #expect(requests.last?.positions == Self.need(0, 15) + Self.need(1, 12))
   }
 
+  /// The first round either finds a lock, or positions that are not a cut.
+  @Test(arguments: [false, true]) func keyCountsComeFromTheCut(isLocked: Bool) throws {
+    respond = { cut, partition, _, status in
+      status.keyCount = cut.step == .read ? 7 : 1
+      guard cut.step == .open, partition == 1 else { return }
+      if isLocked { status.kind = .locked } else { status.state.needs = Self.need(0, 11) }
+    }
+    var options = CallOptions()
+    options.countsKeys = true
+    guard case .page(let page)? = cluster.run(.scan(ScanQuery()), options) else {
+      throw WireError.invalid("outcome")
+    }
+    #expect(page.keyCounts == [isLocked ? 1 : 7, 7] && requests.allSatisfy(\.countsKeys))
+  }
+
   /// After a restore from disk copies, a partition can lack a vote that another one needs.
   @Test func aNeedThatNoStateCanMeetIsIgnored() {
     respond = { _, partition, _, status in

@@ -48,6 +48,8 @@ package import KVBase
   package var savesView = false
   /// Whether the reply has the deadlines and leases of the records.
   package var includesLifetimes = false
+  /// Whether a scan of the whole keyspace returns `CutStatus.keyCount` instead of records.
+  package var countsKeys: Bool = false
   /// Bit `p % 64` is set for each partition `p` that is read. A reply omits the needs for others.
   package var partitions = UInt64.max
   /// In ascending order of their partitions. If no partition of the cut has a prepared part, only
@@ -64,14 +66,14 @@ package import KVBase
     1 << UInt64(partition.rawValue % 64)
   }
 
-  /// Encoding: u8 step, u8 hold, u64 reader, u8 `savesView`, u8 `includesLifetimes`, u64
-  /// `partitions`, and the positions with a u32 count.
+  /// Encoding: u8 step, u8 hold, u64 reader, u8 `savesView`, u8 flags (bit 0: `includesLifetimes`,
+  /// bit 1: `countsKeys`), u64 `partitions`, and the positions with a u32 count.
   package func encode(into writer: inout ByteWriter) {
     writer.append(step.rawValue)
     writer.append(hold.rawValue)
     writer.append(reader)
     writer.append(savesView)
-    writer.append(includesLifetimes)
+    writer.append(UInt8(includesLifetimes ? 1 : 0) | UInt8(countsKeys ? 2 : 0))
     writer.append(partitions)
     positions.encode(into: &writer)
   }
@@ -84,7 +86,10 @@ package import KVBase
     hold = try reader.readCase(what: "hold of a cut")
     self.reader = try reader.read(UInt64.self)
     savesView = try reader.readBool()
-    includesLifetimes = try reader.readBool()
+    let flags: UInt8 = try reader.read()
+    guard flags < 4 else { throw .unknownValue(what: "flags of a cut", value: UInt64(flags)) }
+    includesLifetimes = flags & 1 != 0
+    countsKeys = flags & 2 != 0
     partitions = try reader.read(UInt64.self)
     positions = try [PartitionMark](from: &reader)
   }

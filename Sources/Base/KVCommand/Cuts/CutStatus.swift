@@ -48,6 +48,8 @@ package struct CutState: Hashable, Sendable {
   package var awaitsRelease = false
   /// If the records have their lifetimes, the elapsed time to which the deadlines refer.
   package var elapsedMilliseconds: UInt64?
+  /// See `CutRequest.countsKeys`. It is `nil` unless a `DatabaseSummary` covers all keys.
+  package var keyCount: UInt64?
 
   package init(_ kind: Kind) { self.kind = kind }
 
@@ -55,25 +57,29 @@ package struct CutState: Hashable, Sendable {
   package var pageBytes: Int { later.reduce(0) { $0 + $1.encodedSize } }
 
   /// Encoding: u8 kind, u8 flags (bit 0: `hasParts`, bit 1: `awaitsRelease`, bit 2: an elapsed time
-  /// follows, bit 3: later states follow), the state, u64 elapsed time, and the later states with a
-  /// u32 count. A state is a u64 position and its needs with a u32 count.
+  /// follows, bit 3: later states follow, bit 4: a key count follows), the state, u64 elapsed time,
+  /// u64 key count, and the later states with a u32 count. A state is a u64 position and its needs
+  /// with a u32 count.
   package func encode(into writer: inout ByteWriter) {
     writer.append(kind.rawValue)
-    let present: UInt8 = (elapsedMilliseconds == nil ? 0 : 4) | (later.isEmpty ? 0 : 8)
+    var present: UInt8 = (elapsedMilliseconds == nil ? 0 : 4) | (later.isEmpty ? 0 : 8)
+    if keyCount != nil { present |= 16 }
     writer.append(UInt8(hasParts ? 1 : 0) | UInt8(awaitsRelease ? 2 : 0) | present)
     state.encode(into: &writer)
     if let elapsedMilliseconds { writer.append(elapsedMilliseconds) }
+    if let keyCount { writer.append(keyCount) }
     if !later.isEmpty { writer.append(list: later) { $0.encode(into: &$1) } }
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
     kind = try reader.readCase(what: "status of a cut")
     let flags = try reader.read(UInt8.self)
-    guard flags < 16 else { throw .unknownValue(what: "flags of a cut", value: UInt64(flags)) }
+    guard flags < 32 else { throw .unknownValue(what: "flags of a cut", value: UInt64(flags)) }
     hasParts = flags & 1 != 0
     awaitsRelease = flags & 2 != 0
     state = try CutState(from: &reader)
     if flags & 4 != 0 { elapsedMilliseconds = try reader.read(UInt64.self) }
+    if flags & 16 != 0 { keyCount = try reader.read(UInt64.self) }
     guard flags & 8 != 0 else { return }
     later = try reader.readList(limit: CutLimits.recordedStates, CutState.init(from:))
     guard !later.isEmpty else { throw .invalid("states of a cut: the list is empty") }

@@ -138,7 +138,9 @@ struct Composites: Sendable {
     case .gets(let all) where isIdle: return .records(all.results, all.receipts)
     case .apGets(let all) where isIdle: return .valuesOfKeys(all.results, all.receipts)
     case .scan(let merge) where merge.isDone:
-      return .page(merge.page(in: slots[Int(slot)].cut?.cut))
+      var page = merge.page(in: slots[Int(slot)].cut?.cut)
+      page.keyCounts = slots[Int(slot)].cut?.keyCounts ?? []
+      return .page(page)
     case .apScan(let merge) where merge.isDone: return .keyPage(merge.page(in: nil))
     case .endSessions where isIdle: return .sessionsEnded
     case .cut where isIdle:

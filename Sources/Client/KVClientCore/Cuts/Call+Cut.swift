@@ -16,6 +16,7 @@ extension Call {
     guard mode == .cp, !keyspace.isInternal, !options.includesPending else { return nil }
     var request = CutRequest(.open, hold: .call, reader: reader)
     request.includesLifetimes = options.includesLifetimes
+    request.countsKeys = options.countsKeys
     request.savesView = options.savesViews
     if case .cut = work {
       request.step = .locate

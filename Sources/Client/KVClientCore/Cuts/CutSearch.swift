@@ -93,6 +93,7 @@ struct CutSearch: Sendable {
       isFromToken: isFromToken)
   }
 
+  var keyCounts: [UInt64?] { template.countsKeys && phase == .fixed ? entries.map(\.keyCount) : [] }
   var awaitsRelease: Bool { entries.contains(where: \.awaitsRelease) }
   private var isSettled: Bool { phase == .fixed || phase == .uncut }
   var partitions: [Int] { entries.map { Int($0.partition.rawValue) } }
@@ -151,6 +152,7 @@ struct CutSearch: Sendable {
     let stays = entries[at].holder == node && entries[at].awaitsRelease
     entries[at].awaitsRelease = status.awaitsRelease || stays
     entries[at].holder = node
+    entries[at].keyCount = status.keyCount
     if phase == .listing {
       lists[at] = [status.state] + status.later
       hasParts = hasParts || status.hasParts

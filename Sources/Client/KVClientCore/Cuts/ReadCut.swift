@@ -10,6 +10,8 @@ package final class ReadCut: Sendable {
     /// The node that has last served the partition, and therefore has the claim.
     var holder: NodeID
     var awaitsRelease = false
+    /// That of the partition's latest response.
+    var keyCount: UInt64?
   }
 
   let keyspace: KeyspaceID

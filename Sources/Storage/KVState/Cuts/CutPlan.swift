@@ -11,6 +11,7 @@ struct CutPlan {
   /// A part whose finish the read must wait for.
   var blocker: PreparedPart?
   let step: CutRequest.Step
+  let countsKeys: Bool
   private let appliedIndex: LogIndex
 
   init(_ kind: CutStatus.Kind, _ state: PublishedGroup, _ request: CutRequest) {
@@ -19,6 +20,7 @@ struct CutPlan {
       request.includesLifetimes ? state.progress.elapsedMilliseconds : nil
     appliedIndex = state.appliedIndex
     step = request.step
+    countsKeys = request.countsKeys
   }
 
   /// Returns the result if the plan reads no records.
@@ -32,6 +34,21 @@ struct CutPlan {
     var empty = AppliedRead(.page([], more: false), at: appliedIndex)
     finish(&empty)
     return empty
+  }
+
+  /// Returns the result if the plan counts the keys. Only a scan of the whole keyspace does, so the
+  /// user is permitted to read them all.
+  func count(for scan: ScanCommand, of key: StateKey, in view: some StateView)
+    throws(StorageError) -> AppliedRead?
+  {
+    guard countsKeys, status.kind == .served, scan.from.isEmpty, scan.to == nil else { return nil }
+    var counted: CutPlan = self
+    var read = AppliedRead(.page([], more: false), at: appliedIndex)
+    read.meetsLock = status.hasParts
+    counted.status.keyCount = try DatabaseTable.keyCount(
+      of: scan.keyspace, with: overlay, key, in: view)
+    counted.finish(&read)
+    return read
   }
 
   /// Adds the status to the result of the read.

@@ -79,6 +79,23 @@ extension DatabaseTable {
       range.from = key.record(.redis, KeyspaceID(row.owner.rawValue + 1).rowPrefix)
     }
   }
+
+  /// The number of keys that a database has after `writes`, or `nil` if they are not all counted.
+  static func keyCount(
+    of keyspace: KeyspaceID, with writes: [PendingRecord], _ key: StateKey, in view: some StateView
+  ) throws(StorageError) -> UInt64? {
+    let name: Bytes = keyspace.redisRow(RedisRow.summary)
+    guard let stored: Bytes = try view.get(key.record(.redis, name)),
+      let summary = BackupPage.Row(keyspace: .redis, key: name, value: stored).summary,
+      summary.uncounted == nil
+    else { return nil }
+    var count: UInt64 = summary.keys
+    for write in writes {
+      if write.record != nil { count &+= 1 }
+      if try view.get(key.record(keyspace, write.key)) != nil { count &-= 1 }
+    }
+    return count
+  }
 }
 
 extension KeyspaceID {

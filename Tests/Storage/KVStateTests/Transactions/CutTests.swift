@@ -89,6 +89,34 @@ import Testing
     try replica.run([.put("a", value), .put("c", value)])
   }
 
+  // MARK: Counts
+
+  /// The part creates two keys and deletes one.
+  @Test(arguments: [(50, 3), (49, 2)] as [(UInt64, UInt64)])
+  func aCountIncludesThePartsWithinItsCut(vote: UInt64, expected: UInt64) throws {
+    func count(_ cut: CutReader, from start: Bytes = "") throws -> CutStatus {
+      var request: CutRequest = cut.request
+      request.countsKeys = true
+      var scan: ScanCommand = all
+      scan.from = start
+      return try #require(read(CutReader(request, user: 0, now: now), .scan(scan)).cut).value
+    }
+    #expect(try count(reader(.open)).keyCount == nil)
+    try replica.apply(.redis(RedisEntry(keyspace: .default)))
+    try replica.apply(.expireDue)
+    #expect(try count(reader(.open)).keyCount == 2)
+    #expect(try count(reader(.open), from: "b").keyCount == nil)
+    let writes: [TransactionOperation] = [
+      .put("a", "2"), .put("b", "3"), .deleteRange(KeyRange(key: "c")), .put("d", "4"),
+    ]
+    try step(.prepare(Transaction(then: writes), isReadOnly: false))
+    let position: LogIndex = replica.version
+    #expect(try count(reader(.open)).kind == .locked)
+    let votes = [PartitionMark(own, at: position), PartitionMark(other, at: LogIndex(50))]
+    try step(.finish(RunCommit(succeeded: true, writers: votes)))
+    #expect(try count(reader(.read, at: position, other: vote)).keyCount == expected)
+  }
+
   // MARK: Marks and needs
 
   @Test func singleKeyWritesAndExpiriesLeaveNoMarkAndNoView() throws {
