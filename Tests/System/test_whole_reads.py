@@ -186,6 +186,24 @@ def test_redis_keys_lists_a_renamed_key_once(cluster, is_short):
             seconds_until(lists_it_once, "both names", STEP_SECONDS)
 
 
+@pytest.mark.parametrize("command", ["DBSIZE", "RANDOMKEY"])
+def test_redis_sees_whole_moves_between_partitions(programs, port, is_short, command):
+    """Each writer moves one key, and the sharded database has no other keys."""
+    writers = range(4 if command == "DBSIZE" else 1)
+    names = [[f"{writer}/{number}" for number in range(8)] for writer in writers]
+    with Cluster(programs, port + 6, size=1, partitions=8, has_http=True, has_redis=True) as one:
+        one.start_all("--http-api", "--redis-keyspace", "default")
+        store(one, [keys[0] for keys in names])
+
+        def step(keys):
+            commit(one.http(), {"delete": {"key": keys[0]}}, {"put": {"key": keys[1], "value": ""}})
+            keys.append(keys.pop(0))
+
+        with one.redis(1) as redis, repeating([partial(step, keys) for keys in names]):
+            replies = {redis.call(command) for _ in range(1000 if is_short else 10_000)}
+        assert replies == {len(writers)} if command == "DBSIZE" else None not in replies
+
+
 # --- Lost cuts ---
 
 # These keys are so long that a client cannot read all of them ahead, even without their values.

@@ -7,7 +7,7 @@ internal import KVRESP
 internal import KVRedisCommands
 internal import KVWire
 
-/// Reads the keys of a database in pages. Only `keys` and `count` read their pages from one cut.
+/// Reads the keys of a database in pages. Only `keys` and `size` always use one cut.
 struct KeyScanner {
   /// The number of keys from which RANDOMKEY chooses.
   private static var sampleKeys: Int { 128 }
@@ -84,8 +84,28 @@ struct KeyScanner {
     }.keys
   }
 
-  func count() async throws(StoreError) -> Int {
-    try await reduce(nil, into: 0) { $0 += $1.count }
+  /// Uses the replicas' counters if the database has them, and otherwise reads all keys.
+  func size() async throws(StoreError) -> Int {
+    if database.layout.isExecuted {
+      let counts: [UInt64?] = database.layout.partitionIDs.count > 1 ? try await countsInCut() : []
+      if !counts.isEmpty, !counts.contains(nil) {
+        return Int(clamping: counts.compactMap { $0 }.reduce(0, &+))
+      }
+      // This also makes the replicas start counting.
+      let size: DatabaseSize = try await ExecutedCalls(database: database).size()
+      if counts.isEmpty { return Int(clamping: size.keys) }
+    }
+    return try await reduce(nil, into: 0) { $0 += $1.count }
+  }
+
+  /// The list is empty if the cluster version is too old for cuts.
+  private func countsInCut() async throws(StoreError) -> [UInt64?] {
+    var options: CallOptions = try database.patientOptions()
+    options.countsKeys = true
+    let outcome: Outcome = await database.requests.cluster.perform(
+      .scan(Self.query(nil, limit: 1)), options, as: database.requests.caller.user)
+    guard case .page(let page) = outcome else { throw StoreError(withoutEffect: outcome) }
+    return page.keyCounts
   }
 
   /// Passes all matching keys of one cut to `add`. Starts again from `initial` if the cut is lost.
@@ -119,6 +139,10 @@ struct KeyScanner {
   /// that follow a random point between the first key and the last.
   func randomKey() async throws(StoreError) -> Bytes? {
     let (first, more) = try await scan(from: Bytes(), matching: nil, count: Self.sampleKeys)
+    // A transaction may have moved the only key to a partition that was already read.
+    guard !first.isEmpty || database.layout.partitionIDs.count == 1 else {
+      return try await reduce(nil, into: nil) { $0 = $0 ?? $1.randomElement()?.detached() }
+    }
     var backwards = ScanQuery(descending: true, keysOnly: true, limit: 1)
     guard more != nil, let low = first.first, let high = try await page(&backwards).first else {
       return first.randomElement()

@@ -326,9 +326,7 @@ package actor RedisStore {
       return .array([.bulk(Bytes(String(next ?? 0))), .array(page.keys.map(RESPValue.bulk))])
     case .keys(let pattern):
       return .array(try await scanner.keys(matching: pattern).map(RESPValue.bulk))
-    case .size where database.layout.isExecuted:
-      return .count(Int(clamping: try await ExecutedCalls(database: database).size().keys))
-    case .size: return .integer(Int64(try await scanner.count()))
+    case .size: return .count(try await scanner.size())
     case .randomKey: return try await scanner.randomKey().map(RESPValue.bulk) ?? .null
     case .flush, .flushAll:
       try await Flush(database: database).run()
