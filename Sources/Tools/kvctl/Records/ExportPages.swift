@@ -45,7 +45,8 @@ struct ExportPages {
         try await SnapshotPages(KeyRange(prefix: prefix), context)
       }
     self.snapshot = snapshot
-    lifetimes = snapshot == nil ? try await LifetimeReader(client, options) : nil
+    let key: Bytes = missing.min() ?? prefix
+    lifetimes = snapshot == nil ? try await LifetimeReader(client, options, oneOfSeveral: key) : nil
     options.includesLifetimes = lifetimes?.isSuperseded ?? false
   }
 

@@ -24,8 +24,8 @@ struct LifetimeReader: Sendable {
   private let partitions: Int
 
   /// Returns `nil` if the caller should use plain reads: in an ap keyspace, and for the pending
-  /// values of sagas.
-  init?(_ client: Client, _ options: CallOptions) async throws(KVError) {
+  /// values of sagas. A caller that reads several keys passes one of them, or their prefix.
+  init?(_ client: Client, _ options: CallOptions, oneOfSeveral key: Bytes?) async throws(KVError) {
     guard !options.includesPending, options.keyspace != KeyspaceDescriptor.sagas.name else {
       return nil
     }
@@ -35,7 +35,17 @@ struct LifetimeReader: Sendable {
     self.client = client
     self.options = options
     partitions = map.partitions
-    isSuperseded = map.version >= .sixth
+    guard map.version < .sixth, let key else {
+      isSuperseded = map.version >= .sixth
+      return
+    }
+    // A node's map may lag. If a partition has cuts, the cluster version has already risen.
+    let outcome: Outcome = await client.perform(.openCut(keys: [key]), options)
+    guard case .page(let page) = outcome else { throw KVError(outcome) }
+    if let cut: ReadCut = page.cut, cut.needsRelease {
+      _ = await client.perform(.releaseCut(cut), options)
+    }
+    isSuperseded = page.cut != nil
   }
 
   func read(_ keys: [Bytes]) async throws -> Found {

@@ -156,7 +156,9 @@ enum ReadCommands {
       }
       return LifetimeReader.Found(records: shown, receipts: [receipt])
     }
-    guard context.showsMeta, let reader = try await LifetimeReader(context.client, options),
+    let key: Bytes? = keys.count > 1 ? keys[0] : nil
+    guard context.showsMeta,
+      let reader = try await LifetimeReader(context.client, options, oneOfSeveral: key),
       keys.count == 1 || !reader.isSuperseded
     else { return nil }
     let found = try await reader.read(keys)

@@ -84,6 +84,19 @@ import Testing
     }
   }
 
+  /// A transaction would read the keys again, outside the cut.
+  @Test(arguments: ["export out", "export out --key 10000 --key 10001", "get 10000 10001 --meta"])
+  func aLaggingMapDoesNotBypassTheCut(command: String) async throws {
+    try await withServer(losses: 0) { server in
+      server.shared.withLock {
+        $0.adjustMap = { $0.version = .oldestServed }
+        $0.transaction = { _ in .transactionRefused(.tooLarge) }
+      }
+      let output: String = try await run("kvctl \(command) >printed; echo $?", server)
+      #expect(output == "0" && server.cuts.requests.contains(where: \.includesLifetimes))
+    }
+  }
+
   @Test func anExportToAPipeDoesNotRestart() async throws {
     try await withServer(losses: 1) { server in
       let output: String = try await run("kvctl export - | cat >out; echo $PIPESTATUS", server)
