@@ -57,11 +57,12 @@ package struct CPSharedState: Sendable {
   /// Answers a message of an atomic read that `PartReads.finish` has returned.
   mutating func respond(
     to part: PartReads.Open, with step: AtomicReadMessage.Step,
-    expiring: [AtomicReadMessage.Expiring] = []
+    expiring: [AtomicReadMessage.Expiring] = [], clockMilliseconds: UInt64 = 0
   ) {
     var response = AtomicReadMessage(part.message.attempt, step)
     response.round = part.message.round
     response.expiring = expiring
+    response.clockMilliseconds = clockMilliseconds
     outbox.append((.atomicRead(response), response.attempt.coordinator))
   }
 

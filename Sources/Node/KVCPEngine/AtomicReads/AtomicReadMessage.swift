@@ -17,7 +17,8 @@ package struct AtomicReadMessage: Hashable, Sendable {
     }
   }
 
-  /// A record that is about to expire, with its deadline by its leader's wall clock.
+  /// A record that is about to expire, with its deadline. A `result` has that by the leader's
+  /// wall clock, and the other steps as the coordinator has corrected it.
   package struct Expiring: Hashable, Sendable {
     package let key: Bytes
     package let wallMilliseconds: UInt64
@@ -54,6 +55,8 @@ package struct AtomicReadMessage: Hashable, Sendable {
   /// A `result` lists these records, a `check` asks about them, and `checked` has those that are
   /// gone. The list is empty before `ClusterVersion.sixth`.
   package var expiring: [Expiring] = []
+  /// The leader's wall clock, if a `result` lists expiring records.
+  package var clockMilliseconds: UInt64 = 0
   /// The `ExpiringRecords.round` of a check and of its response. Only round 0 ends the tracking.
   package var round: UInt8 = 0
 
@@ -66,7 +69,8 @@ package struct AtomicReadMessage: Hashable, Sendable {
 
   /// Encoding: the attempt, u8 `isQuorum`, u16 age, u8 kind from 1 in the order of the cases, and
   /// the associated values. A view has two u64, and a list has a u32 count. The u8 round and the
-  /// expiring records follow, unless the round is 0 and the list is empty.
+  /// expiring records follow, unless the round is 0 and the list is empty. A `result` then ends
+  /// with the u64 clock.
   package var encoded: Bytes {
     var writer = ByteWriter(capacity: 128)
     func append(_ view: View) {
@@ -114,6 +118,7 @@ package struct AtomicReadMessage: Hashable, Sendable {
       writer.append(short: record.key)
       writer.append(record.wallMilliseconds)
     }
+    if case .result = step { writer.append(clockMilliseconds) }
     return writer.take()
   }
 
@@ -155,6 +160,7 @@ package struct AtomicReadMessage: Hashable, Sendable {
       reader throws(WireError) in
       Expiring(key: try reader.readKey().detached(), wallMilliseconds: try reader.read())
     }
+    if case .result = step { clockMilliseconds = try reader.read() }
     try reader.finish()
   }
 }

@@ -31,7 +31,7 @@ struct AtomicReads: Sendable {
       return outputs.fail(caller, turn.status.overloaded("atomic reads"))
     }
     let attempt: RunID = nextAttempt(of: read.plan.participants[0], in: term)
-    reads.append(LiveRead(read, from: caller, attempt: attempt, now: turn.now.instant))
+    reads.append(LiveRead(read, from: caller, attempt: attempt, now: turn.now))
   }
 
   private var isFull: Bool { reads.indices.reduce(0) { $0 + reads[$1].bytes } > CPLimits.runBytes }

@@ -4,6 +4,8 @@ internal import KVCommand
 /// The records of an attempt's first round that may expire before the read ends. Each further round
 /// asks which of them are gone. See docs/internals/atomic-reads.md#expiry.
 struct ExpiringRecords: Sendable {
+  /// The coordinator's clocks when the attempt began.
+  private let start: Now
   private var alive: [(partition: PartitionID, record: AtomicReadMessage.Expiring)] = []
   /// Used only for lookups, never iterated.
   private var gone: Set<Bytes> = []
@@ -15,15 +17,26 @@ struct ExpiringRecords: Sendable {
   /// Counts the checks from 1, or is 0 if no record expires and one check suffices.
   private(set) var round: UInt8 = 0
 
+  init(start: Now) { self.start = start }
+
   var goneCount: Int { gone.count }
   /// Whether the current round has found an expiry, which a write may have preceded.
   var needsAnotherRound: Bool {
     gone.count > goneBeforeRound && !AtomicReadFault.expiryNotConfirmed.isPlanted
   }
 
-  mutating func add(_ records: [AtomicReadMessage.Expiring], of partition: PartitionID) {
-    alive += records.map { (partition, $0) }
-    bytes += records.reduce(0) { $0 + $1.key.count }
+  /// The leader has read its clock between `start` and `now`. A reading outside that interval
+  /// proves a skew, so only the time that each record has left is used.
+  mutating func add(_ result: AtomicReadMessage, of partition: PartitionID, now: Instant) {
+    let arrival: UInt64 = start.wallMilliseconds + (now - start.instant).milliseconds
+    let clock: UInt64 = result.clockMilliseconds
+    // Each of the values is rounded down.
+    let isPlausible: Bool = (start.wallMilliseconds...arrival + 1).contains(clock)
+    for record in result.expiring {
+      let wall: UInt64 = record.wallMilliseconds &+ (isPlausible ? 0 : arrival &- clock)
+      alive.append((partition, AtomicReadMessage.Expiring(key: record.key, wallMilliseconds: wall)))
+      bytes += record.key.count
+    }
   }
 
   /// Starts the first check. The result depends only on `keys`.

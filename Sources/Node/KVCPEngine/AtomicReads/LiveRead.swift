@@ -45,7 +45,7 @@ struct LiveRead: Sendable {
   private var found: TransactionResult?
   /// The runs that have released some of their keys, and were found to lock others.
   private var halfReleased: [SagaRun] = []
-  private var expiring = ExpiringRecords()
+  private var expiring: ExpiringRecords
   /// The number of records that each page reads beyond its limit, to replace those that expire.
   private var spare: Int = 0
   private var held: [PartitionID] = []
@@ -57,14 +57,15 @@ struct LiveRead: Sendable {
   private var roundEnd: Instant
   private(set) var sendAt: Instant = .zero
 
-  init(_ request: AtomicRead, from caller: Caller, attempt: RunID, now: Instant) {
+  init(_ request: AtomicRead, from caller: Caller, attempt: RunID, now: Now) {
     self.caller = caller
     self.request = request
     self.attempt = attempt
     requestBytes = ReadBudget.cost(of: .transaction(request.plan.transaction))
     firstAttempt = attempt
     tally = VoteTally(request.plan)
-    roundEnd = request.times.endOfWait(from: now)
+    expiring = ExpiringRecords(start: now)
+    roundEnd = request.times.endOfWait(from: now.instant)
   }
 
   var bytes: Int { requestBytes + tally.bytes + expiring.bytes }
@@ -81,7 +82,7 @@ struct LiveRead: Sendable {
       tally.add(vote, of: PartitionMark(partition, at: view.index))
       views[partition] = view
       releasing.formUnion(runs)
-      expiring.add(message.expiring, of: partition)
+      expiring.add(message, of: partition, now: turn.now.instant)
       guard tally.missing.isEmpty else { break }
       let result: CommandResult = tally.decision.result
       guard case .transaction(let whole) = result, !AtomicReadFault.readNotChecked.isPlanted else {
@@ -172,7 +173,7 @@ struct LiveRead: Sendable {
     }
     attempt = next
     tally = VoteTally(plan, spare: spare)
-    expiring = ExpiringRecords()
+    expiring = ExpiringRecords(start: turn.now)
     views = [:]
     releasing = []
     unchecked = nil

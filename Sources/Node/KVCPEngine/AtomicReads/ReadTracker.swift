@@ -116,7 +116,8 @@ struct ReadTracker: Sendable {
     let (step, expiring) = response(
       to: part, found, applied: applied, wallMilliseconds: turn.now.wallMilliseconds,
       horizon: horizon)
-    turn.shared.respond(to: part, with: step, expiring: expiring)
+    turn.shared.respond(
+      to: part, with: step, expiring: expiring, clockMilliseconds: turn.now.wallMilliseconds)
   }
 
   /// Returns the response to a message whose read has found `found`. `applied` is the last index

@@ -74,6 +74,21 @@ import Testing
     #expect(found == Array(remaining.prefix(limit)) && (20..<59).contains(remaining.count))
   }
 
+  /// A key of each partition expires during every round, and one leader's clock is 5 s ahead.
+  @Test(arguments: [false, true])
+  func aSkewedClockDoesNotReorderExpiries(isCoordinatorAhead: Bool) throws {
+    cluster.nodes[isCoordinatorAhead ? pair.coordinator : pair.participant].wallAhead = 5_000
+    let keys: [Bytes] = (10..<70).map { Bytes("s/\($0){\([pair.a, pair.b][$0 % 2].text ?? "")}") }
+    try #require(cluster.group(of: keys[0]) != cluster.group(of: keys[1]))
+    for (at, key) in keys.enumerated() { try expire(key, in: 40 * UInt64(at + 1)) }
+    let page: TransactionOperation = .range(
+      KeyRange(prefix: "s/"), limit: 100, descending: false, keysOnly: true)
+    let reply = try read(Transaction(then: [page]))
+    for _ in 0..<20 where reply() == nil { try round(after: 80) }
+    let found: [String] = try #require(values(reply))
+    #expect(found == keys.suffix(found.count).compactMap(\.text) && found.count > 30)
+  }
+
   @Test func aRecordThatIsStillAliveNeedsNoFurtherRound() throws {
     try expire(pair.b, in: 800)
     let reply = try read()
@@ -91,14 +106,16 @@ import Testing
     #expect(values(reply) == ["absent", "absent"])
   }
 
-  /// The wall clock of the first record's leader is far ahead.
+  /// The first record's deadline is far after those that have passed.
   @Test(arguments: [(2, true), (3, true), (4, false)])
   func wallClocksDecideOnlyAfterThreeExpiries(round: UInt8, isAsked: Bool) {
     let records: [AtomicReadMessage.Expiring] = [9_000, 1, 2, 3].map {
       AtomicReadMessage.Expiring(key: Bytes("\($0)"), wallMilliseconds: $0)
     }
-    var expiring = ExpiringRecords()
-    expiring.add(records, of: PartitionID(0))
+    var result = AtomicReadMessage(RunID(coordinator: PartitionID(0), number: .zero), .forget)
+    result.expiring = records
+    var expiring = ExpiringRecords(start: Now(instant: .zero, wallMilliseconds: 0))
+    expiring.add(result, of: PartitionID(0), now: .zero)
     expiring.beginChecks(of: Footprint(Transaction(then: records.map { .get($0.key) })))
     for at in 1..<Int(round) {
       expiring.noteGone([records[at]])
