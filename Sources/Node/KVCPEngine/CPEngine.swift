@@ -433,10 +433,13 @@ package struct CPEngine: Sendable {
 
   /// Whether no read or proposal is open, and no leadership is left that a peer could take over.
   package func isDrained(in turn: CPTurn) -> Bool {
-    let hasPeers = turn.status.peers.hasAnyUp
-    return turn.shared.reads.isEmpty
-      && !table.live.contains {
-        table[$0].leadership.map { hasPeers || $0.hasOpenProposals } == true
+    turn.shared.reads.isEmpty
+      && !table.live.contains { slot in
+        guard let isBusy: Bool = table[slot].leadership?.hasOpenProposals else { return false }
+        return isBusy
+          || table[slot].replica.raft.progress.contains {
+            !$0.isStopping && turn.status.peers.connection(to: $0.replica.node) != nil
+          }
       }
   }
 

@@ -5,7 +5,8 @@ package import KVBase
 ///
 /// Peers are ranked first by being nearly caught up, so that they can take over quickly, then by
 /// reported health, then by log length. A peer that needs a snapshot is never a successor, because
-/// it can neither win an election nor catch up in time. Neither is a quarantined one.
+/// it can neither win an election nor catch up in time. Neither is a quarantined one, or a
+/// stopping one, which would hand the leadership back.
 package struct Successor: Sendable {
   /// How the successor takes over.
   package enum Mode: Sendable {
@@ -26,7 +27,8 @@ package struct Successor: Sendable {
   /// Returns `nil` if the peer cannot take over. The peer counts as nearly caught up if its match
   /// index is at least `needed`.
   fileprivate init?(_ peer: borrowing Progress, needed: LogIndex) {
-    guard peer.isIncomingVoter, peer.state != .snapshot, !peer.condition.contains(.quarantined)
+    guard peer.isIncomingVoter, peer.state != .snapshot,
+      peer.condition.isDisjoint(with: [.quarantined, .stopping])
     else {
       return nil
     }

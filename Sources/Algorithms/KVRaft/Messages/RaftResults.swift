@@ -90,6 +90,7 @@ extension RaftCore {
     /// and reports no overload or disk stall.
     package var isReadyToLead: Bool
     package var isQuarantined: Bool
+    package let isStopping: Bool
     /// The time of the peer's last response to this leader, or `nil` if there was none.
     package var lastContact: Instant?
   }
@@ -115,6 +116,7 @@ extension RaftCore {
         state: state,
         isLearner: !peers[position].isVoter, isReadyToLead: peers[position].isReadyToLead,
         isQuarantined: peers[position].condition.contains(.quarantined),
+        isStopping: peers[position].condition.contains(.stopping),
         lastContact: peers[position].lastContact)
     }
   }

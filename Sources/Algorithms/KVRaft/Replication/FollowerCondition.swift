@@ -28,8 +28,10 @@ internal import KVBase
   @inlinable package static var needsSnapshot: Self { Self(rawValue: 4) }
   /// The follower accepts entries, but needs a snapshot to apply them. Needs cluster version 6.
   @inlinable package static var quarantined: Self { Self(rawValue: 8) }
+  /// The follower's node is shutting down. Needs cluster version 6.
+  @inlinable package static var stopping: Self { Self(rawValue: 16) }
   @inlinable package static var all: Self {
-    [.refusesEntries, .unhealthy, .needsSnapshot, .quarantined]
+    [.refusesEntries, .unhealthy, .needsSnapshot, .quarantined, .stopping]
   }
 }
 

@@ -33,6 +33,9 @@ struct FollowerBacklog: Sendable {
     if turn.status.disk.isFull || condition.isEmpty && isUnfit {
       condition.insert(.unhealthy)
     }
+    if turn.status.isShuttingDown {
+      condition.insert(turn.status.clusterVersion >= .sixth ? .stopping : .unhealthy)
+    }
     return condition
   }
 

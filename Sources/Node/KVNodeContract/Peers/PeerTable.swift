@@ -52,8 +52,6 @@ package struct PeerTable: Sendable {
     return last
   }
 
-  package var hasAnyUp: Bool { peers.contains { $0.connection != nil } }
-
   package mutating func set(
     _ node: NodeID, _ connection: ConnectionID?, isRefusing: Bool, now: Instant
   ) {

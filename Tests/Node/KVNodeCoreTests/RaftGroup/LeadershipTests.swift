@@ -91,6 +91,22 @@ import Testing
     #expect(leads(others[1], cluster))
   }
 
+  /// The third node either keeps running, or is stopped too.
+  @Test(arguments: [2, 3]) func nodesThatStopTogetherDoNotTradeLeaderships(stopped: Int) throws {
+    let cluster = try TestCluster(partitions: 4)
+    try cluster.run(milliseconds: 3_000)
+    let leader: Int = try #require(cluster.leader(of: .meta))
+    let term: Term = try #require(cluster.nodes[leader].report(.meta, cluster.now)).term
+    let order: [Int] = [leader] + [0, 1, 2].filter { $0 != leader }
+    for node in order.prefix(stopped) { try cluster.nodes[node].feed(.shutdown, cluster.now) }
+    try cluster.deliver()
+    try cluster.run(milliseconds: 2_000)
+    let last: Term = try #require(cluster.nodes[leader].report(.meta, cluster.now)).term
+    #expect(last.rawValue <= term.rawValue + 2)
+    #expect(order.prefix(stopped).allSatisfy { cluster.nodes[$0].core.isDrained })
+    #expect(stopped == 3 || cluster.leader(of: .meta, seenBy: order[2]) == order[2])
+  }
+
   /// The candidate's disk stalls while the votes for it are in flight.
   @Test func aCandidateWhoseDiskIsStalledDoesNotLead() throws {
     var bench = WorkerBench()
