@@ -4,21 +4,16 @@ internal import KVWire
 /// The errors returned to clients for failed requests to ap keyspaces.
 enum APRefusals {
   /// Too few replicas are reachable for the consistency level, or too few responded to a read in
-  /// time. `state` describes which replicas are reachable. No lower level is advised for a key
-  /// that a session has dropped, because it could miss the session's write.
+  /// time. `state` describes which replicas are reachable.
   static func tooFewReplicas(
-    _ partition: PartitionID, _ state: String, _ level: Consistency, hasQuorum: Bool,
-    isForDroppedKey: Bool
+    _ partition: PartitionID, _ state: String, _ level: Consistency, hasQuorum: Bool
   ) -> Failure {
-    let cause: String =
-      isForDroppedKey ? "the session no longer tracks this key, so it needs that level; " : ""
-    let failure = Failure(
+    Failure(
       .unavailable, .noQuorum, notStarted: true,
       "not enough replicas of partition \(partition.rawValue) for level \(level.name) (\(state)): "
-        + cause + "nothing was changed; retry",
-      retryAfter: .milliseconds(200))
-    if isForDroppedKey { return failure }
-    return failure.advising(level == .all && hasQuorum ? .useLevelQuorum : .useLevelOne)
+        + "nothing was changed; retry",
+      retryAfter: .milliseconds(200)
+    ).advising(level == .all && hasQuorum ? .useLevelQuorum : .useLevelOne)
   }
 
   /// The write was sent but too few replicas acknowledged it. It may still take effect on all

@@ -143,8 +143,7 @@ struct APReplica: Sendable {
     else {
       let state = status.peers.describe(set.replicas, own: status.node, now: shared.now.instant)
       return APRefusals.tooFewReplicas(
-        partition, state, request.level, hasQuorum: set.isReachable(.quorum, status.peers),
-        isForDroppedKey: request.isForDroppedKey)
+        partition, state, request.level, hasQuorum: set.isReachable(.quorum, status.peers))
     }
     return WriteReadiness.observeClientClock(of: request, in: set, using: &shared, given: status)
   }

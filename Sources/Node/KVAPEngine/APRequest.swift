@@ -53,9 +53,6 @@ package struct APRequest: Sendable {
   var terms: APRequestOptions
   var versioning = Versioning.assign
 
-  /// Whether a session reads a key whose version it has dropped, and that a majority may lack.
-  var isForDroppedKey: Bool { level != .session && terms.seen != nil }
-
   package init(
     body: Body, settings: APSettings, level: Consistency, deadline: Instant, terms: APRequestOptions
   ) {

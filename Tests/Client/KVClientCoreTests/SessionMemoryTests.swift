@@ -98,6 +98,46 @@ import Testing
     #expect(Self.terms(of: "b", memory) == ["session 20"])
   }
 
+  /// The session has dropped the key `a`, and tracks `b`.
+  @Test(arguments: [
+    ("a", Consistency.quorum, Remedy.useLevelOne), ("a", .one, .useLevelQuorum),
+    ("b", .one, .useLevelOne),
+  ])
+  func aRefusedReadAdvisesNoWeakerLevel(key: String, written: Consistency, remedy: Remedy) {
+    var memory = SessionMemory(capacity: 1)
+    memory.add(Self.receipt(10, written, of: "a"), keyspace: "carts", key: "a")
+    memory.add(Self.receipt(20, written, of: "b"), keyspace: "carts", key: "b")
+    let cluster = FakeCluster()
+    cluster.addQuorumKeyspace("carts")
+    let refusal = Failure(.unavailable, .noQuorum, notStarted: true, "not enough replicas; retry")
+    cluster.script = { _, request in
+      if case .read = request.body { .reply(.failed(refusal.advising(remedy))) } else { nil }
+    }
+    let cause: String = "the session no longer tracks this key, so it must read more replicas: "
+    for read in [ClientOperation.get(key: Bytes(key)), .multiGet(keys: [Bytes(key)])] {
+      guard case .rejected(let failure) = cluster.run(read, Self.session(memory, "carts")) else {
+        Issue.record("\(cluster.completions)")
+        continue
+      }
+      #expect(failure.message == (key == "a" ? cause : "") + refusal.message)
+      #expect(failure.remedy == nil)
+    }
+  }
+
+  @Test func aRefusedCPReadDoesNotAdviseLevelStale() {
+    let cluster = FakeCluster()
+    cluster.script = { _, request in
+      guard case .read = request.body else { return nil }
+      return .reply(.failed(Failure(.unavailable, .noQuorum, notStarted: true, "no quorum")))
+    }
+    let outcome: Outcome? = cluster.run(.get(key: "a"), Self.session(SessionMemory(), "default"))
+    guard case .rejected(let failure) = outcome else {
+      Issue.record("\(cluster.completions)")
+      return
+    }
+    #expect(failure.remedy == nil && !failure.message.contains("stale"), "\(failure)")
+  }
+
   @Test func anOlderReadDoesNotReplaceADroppedVersion() {
     var memory = SessionMemory(capacity: 1)
     memory.add(Self.receipt(10, .quorum, of: "a"), keyspace: "carts", key: "a")

@@ -141,9 +141,10 @@ struct RetryPolicy: Sendable {
 
   /// Handles an error response to the attempt on `stream`.
   mutating func refused(
-    _ call: inout Call, _ failure: Failure, stream: UInt32, by peer: Int,
+    _ call: inout Call, _ refusal: Failure, stream: UInt32, by peer: Int,
     in cluster: inout KnownCluster, _ now: Instant
   ) -> CallStep {
+    let failure: Failure = call.rewording(refusal)
     let isDefinite = failure.notStarted || !call.work.isMutation
     let isBusy: Bool = failure.cause == .largeWrite || failure.cause == .requestQueue
     if failure.reason == .overloaded, call.attempts.busyPeer == peer || isBusy {

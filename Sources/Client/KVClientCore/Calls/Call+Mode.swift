@@ -29,12 +29,26 @@ extension Call {
   /// The advice for a read that failed without a quorum, or `nil` if a stale read is no option.
   var staleReadRemedy: Remedy? {
     guard mode == .cp, keyspace != .sagas, options.consistency != .stale, options.after == nil,
-      !spansPartitions
+      options.consistency != .session, !spansPartitions
     else { return nil }
     switch work {
     case .get, .gets, .page, .readTransaction, .history(_, writes: false): return .useLevelStale
     default: return nil
     }
+  }
+
+  /// Adapts a node's refusal of a session read in an ap keyspace. The node does not know the
+  /// session, and the level that it advises could miss the session's write.
+  func rewording(_ refusal: Failure) -> Failure {
+    guard refusal.reason == .noQuorum, let key: Bytes = apSessionKey else { return refusal }
+    var failure: Failure = refusal
+    failure.message = refusal.messageWithoutRemedy
+    failure.remedy = nil
+    if options.session?.level(of: key, in: options.keyspace) == .quorum {
+      failure.message =
+        "the session no longer tracks this key, so it must read more replicas: " + failure.message
+    }
+    return failure
   }
 
   private var problemWithWork: String? {

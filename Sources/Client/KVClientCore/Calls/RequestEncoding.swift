@@ -89,7 +89,7 @@ extension Call {
   }
 
   /// The key of a session read in an ap keyspace.
-  private var apSessionKey: Bytes? {
+  var apSessionKey: Bytes? {
     guard mode == .ap, options.consistency == .session else { return nil }
     switch work {
     case .get(let key): return key

@@ -270,15 +270,14 @@ struct APReads: Sendable {
     let currentEpoch = quorumEpoch
     let set = local.set
     func failure(
-      in keyspace: KeyspaceID, _ quorum: ReadQuorum, at level: Consistency, until deadline: Instant,
-      isForDroppedKey: Bool = false
+      in keyspace: KeyspaceID, _ quorum: ReadQuorum, at level: Consistency, until deadline: Instant
     ) -> Failure? {
       if let obstacle = local.obstacle(in: keyspace, keyspaces) { return obstacle }
       guard quorum.epoch == currentEpoch else { return APRefusals.notStarted(local.partition) }
       guard now >= deadline else { return nil }
       return APRefusals.tooFewReplicas(
         local.partition, peers.describe(set.replicas, own: set.own.node, now: now), level,
-        hasQuorum: set.isReachable(.quorum, peers), isForDroppedKey: isForDroppedKey)
+        hasQuorum: set.isReachable(.quorum, peers))
     }
     var questions: [(APMessage.Body, ReplicaID)] = []
     var actions: [ReplicaAction] = []
@@ -290,8 +289,7 @@ struct APReads: Sendable {
       guard keys[number]?.needsTick(in: quorumEpoch, now: now) == true, var read = keys[number]
       else { continue }
       if let error = failure(
-        in: read.name.keyspace, read.quorum, at: read.level, until: read.deadline,
-        isForDroppedKey: read.isForDroppedKey)
+        in: read.name.keyspace, read.quorum, at: read.level, until: read.deadline)
       {
         keys.remove(number)
         usage.heldReadBytes.release(read.heldBytes)

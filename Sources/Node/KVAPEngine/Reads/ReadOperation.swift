@@ -67,7 +67,6 @@ struct ReadOperation: Sendable {
   let caller: ReadCaller
   let level: Consistency
   let deadline: Instant
-  let isForDroppedKey: Bool
   /// At level `session`, the version that the client has seen.
   private let seen: Version?
   private var queried = QueriedReplicas(timeout: .milliseconds(300))
@@ -85,7 +84,6 @@ struct ReadOperation: Sendable {
     self.caller = caller
     level = request.level
     deadline = request.deadline
-    isForDroppedKey = request.isForDroppedKey
     seen = request.level == .session ? request.terms.seen : nil
   }
 
