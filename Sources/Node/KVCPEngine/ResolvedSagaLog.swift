@@ -8,26 +8,16 @@ internal import KVText
 /// Logs the sagas that end as `resolved` with their keys, because a busy partition may purge their
 /// records before an operator looks for them.
 struct ResolvedSagaLog: Sendable {
-  /// Once this many bytes are logged, the other sagas of that second are only counted.
-  private static var bytesPerSecond: Int { 64 << 10 }
-
-  private var second = RateLimit(every: .seconds(1))
-  private var bytes: Int = 0
-  private var suppressed: Int = 0
+  /// Once 64 KiB are logged, the other sagas of that second are only counted.
+  private var limit = RateLimit(every: .seconds(1), budget: 64 << 10)
 
   mutating func report(
     _ updates: SagaUpdates, in map: ClusterMap, now: Instant, _ outputs: inout NodeOutputs
   ) {
     for record in updates.records where record.outcome == .resolved {
-      if second.take(now) != nil { bytes = 0 }
-      guard bytes < Self.bytesPerSecond else {
-        suppressed += 1
-        continue
-      }
-      var text: String = Self.describe(record, in: map)
+      lazy var text: String = Self.describe(record, in: map)
+      guard let suppressed: Int = limit.take(now, cost: text.utf8.count) else { continue }
       if suppressed > 0 { text += " (\(suppressed) similar messages suppressed)" }
-      suppressed = 0
-      bytes += text.utf8.count
       outputs.events.append(.note(.warning, text))
     }
   }

@@ -1,19 +1,29 @@
-/// Allows at most one message per interval, so that a flood of messages does not fill the log.
+/// Limits the messages per interval, so that a flood of messages does not fill the log.
 package struct RateLimit: Sendable {
   private let interval: TimeAmount
-  private var last: Instant?
-  private var suppressed = 0
+  private let budget: Int
+  private var start: Instant?
+  private var spent: Int = 0
+  private var suppressed: Int = 0
 
-  package init(every interval: TimeAmount) { self.interval = interval }
+  /// Once the messages of an interval have cost `budget`, the others are suppressed.
+  package init(every interval: TimeAmount, budget: Int = 1) {
+    self.interval = interval
+    self.budget = budget
+  }
 
-  /// Returns `nil` if this message should be suppressed. Otherwise returns the number of messages
-  /// suppressed since the last one was allowed.
-  package mutating func take(_ now: Instant) -> Int? {
-    if let last, now - last < interval {
+  /// Returns `nil` if this message should be suppressed. Otherwise evaluates `cost`, and returns
+  /// the number of messages suppressed since the last one was allowed.
+  package mutating func take(_ now: Instant, cost: @autoclosure () -> Int = 1) -> Int? {
+    if start.map({ now - $0 >= interval }) ?? true {
+      start = now
+      spent = 0
+    }
+    guard spent < budget else {
       suppressed += 1
       return nil
     }
-    last = now
+    spent += cost()
     defer { suppressed = 0 }
     return suppressed
   }
