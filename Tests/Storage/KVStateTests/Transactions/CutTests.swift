@@ -314,6 +314,34 @@ import Testing
     #expect(try contents(reader(.read, at: first)) == "33" && views.count == 2)
   }
 
+  /// Each state raises the needs of 442 partitions and takes 4,432 bytes, so 236 fit into a page.
+  @Test func aSearchWhoseListExceedsAPageIsLostAndReleasesItsViews() throws {
+    let part = Transaction(then: [.put("a", "2")])
+    for state: UInt64 in 1...237 {
+      if state <= 2 { _ = try read(reader(.record, id: state)) }
+      var batch: [LogEntry] = []
+      for first in stride(from: 1, through: 441, by: 63) {
+        let run = RunID(coordinator: other, number: LogIndex(state * 1000 + UInt64(first)))
+        func append(_ step: TwoPhaseMessage.Step) -> LogIndex {
+          let message = TwoPhaseMessage(run, in: .default, step)
+          batch.append(replica.log.append(.twoPhase(message), .none))
+          return batch[batch.count - 1].index
+        }
+        let vote = PartitionMark(own, at: append(.prepare(part, isReadOnly: false)))
+        let others: [PartitionMark] = (first..<first + 63).map {
+          PartitionMark(PartitionID(UInt16($0)), at: LogIndex(state))
+        }
+        _ = append(.finish(RunCommit(succeeded: true, writers: [vote] + others)))
+      }
+      _ = try replica.apply(batch)
+    }
+    let fitting: CutStatus = try status(reader(.list, id: 2))
+    #expect(fitting.kind == .served && fitting.later.count == 236)
+    _ = try read(reader(.release, id: 2))
+    #expect(try status(reader(.list, id: 1)) == CutStatus(.lost))
+    #expect(views.count == 0)
+  }
+
   @Test func oneUsersSearchesDoNotStopAnothers() throws {
     _ = try read(reader(.record, user: 7))
     for id: UInt64 in 1...65 { _ = try read(reader(.record, id: id)) }
