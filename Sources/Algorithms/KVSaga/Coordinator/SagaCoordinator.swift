@@ -139,7 +139,7 @@ package struct SagaCoordinator: Sendable {
   /// Purges old ended sagas, and returns those whose records can be deleted. Must be called after
   /// each `start` and `apply`, with the same timestamp.
   package mutating func purge(at milliseconds: UInt64) -> [PurgedSaga] {
-    ended.purge(at: milliseconds, elapsed: time?.elapsedMilliseconds)
+    ended.purge(at: milliseconds, elapsed: time?.elapsedMilliseconds, version: version)
   }
 
   /// The latest creation time of any purged saga ID; `nil` if none was purged. Unknown IDs created

@@ -126,6 +126,7 @@ package struct EndedSaga: Hashable, Sendable {
   package var first: LogIndex
   /// `nil` if the saga needs no `SagaReceipt`.
   var details: SagaReceipt.Details?
+  var isResolved: Bool = false
 
   /// The header of a stored saga record.
   fileprivate struct Head {
@@ -138,12 +139,14 @@ package struct EndedSaga: Hashable, Sendable {
       guard (1...3).contains(format) else {
         throw .unknownValue(what: "saga record format version", value: UInt64(format))
       }
-      hasEnded = try reader.read(UInt8.self) > 0
+      let outcome: UInt8 = try reader.read()
+      hasEnded = outcome > 0
       let milliseconds = try reader.read(UInt64.self)
       let first = LogIndex(try reader.read(UInt64.self))
       let id = try SagaID(from: &reader)
       saga = EndedSaga(
         id: id, digest: try reader.read(UInt64.self), milliseconds: milliseconds, first: first)
+      saga.isResolved = outcome == SagaRecord.Outcome.resolved.rawValue
     }
   }
 
@@ -173,5 +176,6 @@ package struct EndedSaga: Hashable, Sendable {
       id: record.id, digest: record.digest, milliseconds: record.endedMilliseconds,
       first: record.age.first.index)
     details = SagaReceipt.Details(record)
+    isResolved = record.outcome == .resolved
   }
 }

@@ -53,6 +53,7 @@ package struct SagaReceipt: Hashable, Sendable {
     let ended: UInt64 = try reader.read()
     let first = LogIndex(try reader.read(UInt64.self))
     saga = EndedSaga(id: id, digest: try reader.read(), milliseconds: ended, first: first)
+    saga.isResolved = outcome == .resolved
     details = Details(
       outcome: outcome, portableDigest: try reader.read(),
       keyspace: KeyspaceID(try reader.read(UInt32.self)), key: reader.readRest())

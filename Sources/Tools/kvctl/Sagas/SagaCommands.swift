@@ -124,6 +124,10 @@ enum SagaCommands {
       Flag("stuck", isSetting: false, "list only sagas that cannot continue without an operator"),
       Flag("resolved", isSetting: false, "list only ended sagas of which some effects may remain"),
       Flag("limit", value: "N", default: "1000", "list at most N sagas"),
+    ],
+    notes: [
+      "Omits the ended sagas that were purged. A partition keeps the last 10,000 for 7 days, and"
+        + " up to 10,000 older resolved ones. The nodes' logs also name the resolved sagas."
     ]
   ) { context in
     let states = [Saga.State.stuck, .resolved].filter { context.settings.isOn($0.rawValue) }

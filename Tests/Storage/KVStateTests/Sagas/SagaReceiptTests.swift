@@ -94,6 +94,60 @@ import Testing
     #expect(try run("b", on: old) == second && receipts(on: old) == ["b"])
   }
 
+  /// Runs a saga that gets stuck after its pivot, and that an operator then resolves.
+  private func resolve(_ id: Bytes, on node: TransactionReplica) throws {
+    try node.run([.put("text", "no number")])
+    node.log.time += 1
+    let steps: [SagaOperation] = [
+      SagaOperation(.default, "paid", .add(delta: 1), role: .pivot),
+      SagaOperation(.default, "text", .add(delta: 1), role: .retriable),
+    ]
+    let plan = SagaPlan(createdMilliseconds: node.log.time, title: "pay", steps: steps)
+    for request in [SagaRequest.start(plan), .command(.resolve)] {
+      try node.apply(.mutate(keyspace: .sagas, key: id, .put(value: request.encoded)))
+      for _ in 0..<20 {
+        if let entry: CommandBody = try nextEntry(of: id, on: node) { try node.apply(entry) }
+      }
+    }
+    try #require(try saga(id, on: node)?.outcome == .resolved)
+  }
+
+  private func listed(on node: TransactionReplica) throws -> [Bytes] {
+    try node.rows().filter { $0.keyspace == .sagas }.map(\.key)
+  }
+
+  @Test(arguments: [true, false])
+  func onlyItsAgeOrOtherResolvedSagasPurgeAResolvedSaga(restarts: Bool) throws {
+    func end(_ ids: Bytes...) throws {
+      for id in ids {
+        if restarts { try replica.restart() }
+        if id.hasPrefix("r") { try resolve(id, on: replica) } else { try run(id, on: replica) }
+      }
+    }
+    try end("r1", "a", "b", "c")
+    #expect(try listed(on: replica) == ["c", "r1"] && receipts(on: replica) == ["a", "b"])
+    let first: LogIndex = try #require(try saga("r1", on: replica)).age.first.index
+    #expect(try replica.apply(start("r1", on: replica)) == .sagaRefused(.otherBody))
+    try end("r2", "d")
+    #expect(try listed(on: replica) == ["d", "r2"])
+    #expect(try saga("r1", on: replica)?.run.index == first)
+    try replica.apply(.endSession, after: Self.lifetime + 1)
+    try end("e")
+    #expect(try listed(on: replica) == ["e"])
+  }
+
+  /// All replicas must purge alike, and those of release 0.6.0 make no exception.
+  @Test func aResolvedSagaIsKeptOnlyFromTheUpgradeOn() throws {
+    let old = try TransactionReplica(limits: Self.limits, version: .fifth)
+    for id: Bytes in ["r1", "r2"] { try resolve(id, on: old) }
+    try run("a", on: old)
+    #expect(try listed(on: old) == ["a"])
+    try resolve("r3", on: old)
+    try old.apply(.version(.sixth))
+    try run("b", on: old)
+    #expect(try listed(on: old) == ["b", "r3"])
+  }
+
   @Test func aSagaThatIsPurgedByAgeGetsNoReceipt() throws {
     try run("a", on: replica)
     try replica.apply(.endSession, after: Self.lifetime + 1)
