@@ -63,7 +63,8 @@ struct Invocation {
   private static func readings(
     of arguments: [String], flags: (Subcommand) -> [Flag]
   ) -> [Invocation] {
-    Kvctl.commands.filter { command in arguments.contains { $0 == command.words[0] } }
+    let given = Set(arguments)
+    return Kvctl.commands.filter { given.contains($0.words[0]) }
       .compactMap { Invocation($0, in: arguments, flags: flags($0)) }
       .sorted { $0.command.words.count > $1.command.words.count }
   }

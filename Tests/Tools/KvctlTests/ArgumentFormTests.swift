@@ -51,6 +51,13 @@ import Testing
     #expect(output.contains("last comma of --endpoints") && output.hasSuffix("\n2\n"))
   }
 
+  /// The limit on CPU time does not depend on the machine's load.
+  @Test(arguments: [(16_384, "3\n"), (16_385, "(limit 16384)\n2\n")])
+  func manyKeysTakeLittleTime(count: Int, end: String) async throws {
+    let output = try await run("ulimit -t 3; kvctl get k{1..\(count)} 2>&1 >/dev/null; echo $?")
+    #expect(output.hasSuffix(end), "\(output.suffix(200))")
+  }
+
   @Test func oneConfigFileServesAllCommands() async throws {
     func explain(_ line: String) async throws -> String {
       try await run("kvctl explain consistency ONE --config <(echo '\(line)') >/dev/null; echo $?")
