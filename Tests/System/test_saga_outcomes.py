@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from System.cluster import Cluster
+from System.http_client import read_reply
 from System.processes import seconds_until
 
 NOTE: dict[str, Any] = {"name": "note", "append": {"key": "journal", "value": "ORDER;"}}
@@ -99,3 +100,21 @@ def test_an_inexact_rollback_exits_with_9(cluster, step, write, text):
     assert [found["id"] for found in kvctl.json("saga", "ls", "--resolved")] == ["order"]
     line = f"'order' ended as resolved: some of its effects may remain; check step '{step['name']}'"
     seconds_until(lambda: line in cluster.log.read_text(), "the log line")
+
+
+def test_a_wait_fails_once_the_user_may_not_read_the_saga(programs, port):
+    flags = ["--http-api"]
+    with Cluster(programs, port, size=1, is_secure=True, has_http=True, flags=flags) as cluster:
+        kvctl = cluster.start_all().kvctl
+        http = cluster.http(user=cluster.add_user("clerk"))
+        kvctl.run("grant", "clerk", "readwrite", "default")
+        body = {"definition": {"name": "order", "keyspace": "default", "steps": [NOTE, WAIT]}}
+        waiter = http.open("POST /v1/sagas?wait=15s", body, {"Idempotency-Key": "order"})
+        seconds_until(lambda: http.get("/v1/sagas/order").status == 200, "the saga")
+        kvctl.run("revoke", "clerk", "readwrite", "default")
+        kvctl.run("put", "go", "1")
+        reply = read_reply(waiter)
+        assert reply.status == 504, reply.text
+        fields = [reply.json[name] for name in ("code", "outcome", "saga_id", "saga_existed")]
+        assert fields == ["permission_denied", "unknown", "order", False]
+        seconds_until(lambda: saga(cluster, "order")["state"] == "completed", "the saga's end")
