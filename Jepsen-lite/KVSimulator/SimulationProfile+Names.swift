@@ -300,6 +300,9 @@ extension SimulationProfile {
     // Each key keeps its version long enough for a read on the other side of a network partition.
     profile.workload.registers = 24
     profile.faults += [(.halves, 12), (.isolateLeader, 6)]
+    // The clients write no Raft entries, and these faults are short. Without moves, no follower
+    // would therefore fall behind the usual amount of log and need a snapshot.
+    if !changesMembers { profile.logKeepBytes = 0 }
     return profile
   }
 
