@@ -11,6 +11,8 @@ internal import KVWire
 struct KeyScanner {
   /// The number of keys from which RANDOMKEY chooses.
   private static var sampleKeys: Int { 128 }
+  /// How often DBSIZE asks for the replicas' counters before it reads the keys instead.
+  private static var counterAttempts: Int { 8 }
 
   let database: Database
 
@@ -86,12 +88,13 @@ struct KeyScanner {
 
   /// Uses the replicas' counters if the database has them, and otherwise reads all keys.
   func size() async throws(StoreError) -> Int {
-    if database.layout.isExecuted {
+    for attempt in 0..<(database.layout.isExecuted ? Self.counterAttempts : 0) {
+      if attempt > 1 { try? await Task.sleep(for: .milliseconds(50)) }
       let counts: [UInt64?] = database.layout.partitionIDs.count > 1 ? try await countsInCut() : []
       if !counts.isEmpty, !counts.contains(nil) {
         return Int(clamping: counts.compactMap { $0 }.reduce(0, &+))
       }
-      // This also makes the replicas start counting.
+      // This also makes the replicas start counting, and waits until they have nearly finished.
       let size: DatabaseSize = try await ExecutedCalls(database: database).size()
       if counts.isEmpty { return Int(clamping: size.keys) }
     }

@@ -438,7 +438,8 @@ package struct CPEngine: Sendable {
         guard let isBusy: Bool = table[slot].leadership?.hasOpenProposals else { return false }
         return isBusy
           || table[slot].replica.raft.progress.contains {
-            !$0.isStopping && turn.status.peers.connection(to: $0.replica.node) != nil
+            !$0.isStopping && !$0.isLearner && !$0.isQuarantined
+              && turn.status.peers.connection(to: $0.replica.node) != nil
           }
       }
   }

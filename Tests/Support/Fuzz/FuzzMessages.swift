@@ -136,6 +136,7 @@ extension FuzzTarget {
   ]
   var cut = CutRequest(.read, hold: .scan, reader: 7)
   cut.positions = [0, 3].map { PartitionMark(PartitionID($0), at: LogIndex(9)) }
+  cut.countsKeys = true
   var inCut = Request(.read(.scan(scan)), group: GroupID(1))
   inCut.cut = CutRequest.Shared(cut)
   return requests + [inCut]
@@ -167,6 +168,7 @@ extension FuzzTarget {
     position: LogIndex(4), needs: [PartitionMark(PartitionID(2), at: LogIndex(3))])
   status.later = [status.state]
   status.elapsedMilliseconds = 5
+  status.keyCount = 6
   return resultSamples().map { .applied($0, receipt) } + [
     .read(.record(record), receipt), .read(.record(nil), receipt),
     .read(.records([record, nil]), receipt),

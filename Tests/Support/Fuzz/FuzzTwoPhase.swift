@@ -51,7 +51,10 @@ private let sampleMark = PartitionMark(PartitionID(0), at: LogIndex(2))
   var check = messages[1]
   check.round = 1
   check.expiring = [AtomicReadMessage.Expiring(key: "a", wallMilliseconds: 9)]
-  return messages + [check]
+  var result = messages[5]
+  result.expiring = check.expiring
+  result.clockMilliseconds = 8
+  return messages + [check, result]
 }
 
 extension FuzzTarget {

@@ -3,10 +3,10 @@ internal import KVCommand
 
 /// The claims and saved views of one apply thread's groups. They exist only in memory.
 ///
-/// Above `limit`, the user with the most views loses those whose claims end first. That user's views
-/// form two sets: those that a later request has used, and the others. Only the larger set loses
-/// views. Abandoned first pages therefore cannot displace a slow scan, and the tokens of finished
-/// scans cannot displace a new one.
+/// Above `limit`, the user with the most views loses those whose claims end first. That user's
+/// views form two sets: those that a later request has used, and the others. Only the larger set
+/// loses views. Abandoned first pages therefore cannot displace a slow scan, and the tokens of
+/// finished scans cannot displace a new one.
 package final class SavedViews {
   package var limit = StateLimits.savedViews
   /// The sum of the views' weights.

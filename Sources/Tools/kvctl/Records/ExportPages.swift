@@ -45,7 +45,7 @@ struct ExportPages {
         try await SnapshotPages(KeyRange(prefix: prefix), context)
       }
     self.snapshot = snapshot
-    let key: Bytes = missing.min() ?? prefix
+    let key: Bytes = missing.min() ?? (prefix.isEmpty ? Bytes([0]) : prefix)
     lifetimes = snapshot == nil ? try await LifetimeReader(client, options, oneOfSeveral: key) : nil
     options.includesLifetimes = lifetimes?.isSuperseded ?? false
   }

@@ -24,7 +24,7 @@ struct LifetimeReader: Sendable {
   private let partitions: Int
 
   /// Returns `nil` if the caller should use plain reads: in an ap keyspace, and for the pending
-  /// values of sagas. A caller that reads several keys passes one of them, or their prefix.
+  /// values of sagas. A caller that reads several keys passes a key in their range.
   init?(_ client: Client, _ options: CallOptions, oneOfSeveral key: Bytes?) async throws(KVError) {
     guard !options.includesPending, options.keyspace != KeyspaceDescriptor.sagas.name else {
       return nil
