@@ -2,8 +2,9 @@
 
 It counts their round trips between nodes that are 80 ms apart, and compares their speed with
 another build in a keyspace without transactions. Then 64 writers move money between 10 accounts,
-alone and beside 8 plain scanners of these accounts. Exits with 1 if a limit is exceeded, a total is
-wrong or a read fails. It needs root for namespaces.
+alone and beside 8 plain scanners of these accounts. Two further loads separate the scanners' use of
+the CPU from any waiting that they cause: one scans another keyspace, and one has slow links. Exits
+with 1 if a limit is exceeded, a total is wrong or a read fails. It needs root for namespaces.
 """
 
 import random
@@ -33,7 +34,10 @@ SECONDS: float = 2
 QUIET, BATCHES = "quiet", (16, 128)
 SCANS = "Short scans (YCSB E)"
 ALONE, BESIDE = "Transfers alone", "Transfers beside scanners"
+UNRELATED = "Transfers beside scanners of another keyspace"
 READ_LIMIT, TRANSFER_LIMIT = 0.97, 0.8
+# With this round trip, the transfers wait for the network and not for the CPU.
+LINK_MILLISECONDS = 20
 
 # A load's operations per second, and the nodes' CPU microseconds for each.
 Figures = tuple[float, float]
@@ -50,8 +54,8 @@ def batch_get(count: int, connection: HTTPConnection | None, api: HTTPClient) ->
     return succeeded(read_reply(api.open(line, {"keys": keys}, connection=connection)))
 
 
-def scan_accounts(is_whole: bool, api: HTTPClient) -> Reply:
-    reply = succeeded(api.get("/v1/kv/default?prefix=account/"))
+def scan_accounts(is_whole: bool, api: HTTPClient, keyspace: str = "default") -> Reply:
+    reply = succeeded(api.get(f"/v1/kv/{keyspace}?prefix=account/"))
     total = sum(int(record["value"]) for record in reply.json["records"])
     require(total == 0 or not is_whole, f"wrong total: {reply.text}")
     return reply
@@ -62,7 +66,8 @@ def prepare(cluster: Cluster) -> None:
     cluster.kvctl.run("keyspace", "create", QUIET)
     cluster.kvbench("--op", "fill", "--keys", KEYS, "-k", QUIET)
     for account in ACCOUNTS:
-        cluster.kvctl.run("put", account, "0")
+        for keyspace in ("default", QUIET):
+            cluster.kvctl.run("put", account, "0", "-k", keyspace)
 
 
 def timed(cluster: Cluster, load: Callable[[], tuple[int, float]]) -> Figures:
@@ -102,14 +107,16 @@ def measure(
     """Run each load on both clusters in direct succession. Our cluster has the number 0."""
     writers: list[Load] = [transfer] * WRITERS
 
-    def transfers(scanners: int, cluster: Cluster) -> tuple[int, float]:
-        scanner: Load = partial(scan_accounts, cluster is ours)
+    def transfers(scanners: int, keyspace: str, cluster: Cluster) -> tuple[int, float]:
+        scanner: Load = partial(scan_accounts, cluster is ours, keyspace=keyspace)
         return http_load(cluster, writers, [scanner] * scanners)
 
     loads: dict[str, Callable[[Cluster], tuple[int, float]]] = {SCANS: short_scans}
     loads |= {f"Batches of {count} keys": partial(batch_gets, count=count) for count in BATCHES}
-    loads |= {ALONE: partial(transfers, 0), BESIDE: partial(transfers, READERS)}
+    loads[ALONE] = partial(transfers, 0, "default")
+    loads[BESIDE] = partial(transfers, READERS, "default")
     runs = [(name, side, load) for name, load in loads.items() for side in (1, 0)]
+    runs.append((UNRELATED, 0, partial(transfers, READERS, QUIET)))
     for name, side, load in reversed(runs) if is_reversed else runs:
         cluster = (ours, theirs)[side]
         yield name, side, timed(cluster, partial(load, cluster))
@@ -134,6 +141,27 @@ def count_round_trips(programs: Path) -> dict[str, float]:
     return {name: milliseconds / MILLISECONDS for name, milliseconds in times.items()}
 
 
+def compare_on_slow_links(programs: Path, rounds: int) -> list[str]:
+    with UnevenCluster(programs, partitions=PARTITIONS) as cluster, cluster.at(1):
+        prepare(cluster.start_all())
+        routes = [(a, b, LINK_MILLISECONDS) for a, b in combinations(cluster.ids, 2)]
+        cluster.set_network(FAST, routes)
+        # Only this node's HTTP port is reachable from its host.
+        api = cluster.http()
+        writers: list[Load] = [lambda _: transfer(api)] * WRITERS
+        scanners: list[Load] = [lambda _: scan_accounts(True, api)] * READERS
+        rates: dict[bool, list[float]] = {False: [], True: []}
+        for number in range(rounds):
+            for has_scanners in (number % 2 == 1, number % 2 == 0):
+                count, seconds = http_load(cluster, writers, scanners if has_scanners else [])
+                rates[has_scanners].append(count / seconds)
+    speed = ratios(rates[True], rates[False])
+    name = f"{BESIDE}, with round trips of {LINK_MILLISECONDS} ms"
+    row = [name, f"{median(rates[True]):,.0f}", *median_and_range(speed)]
+    print(table(["Load", "ops/s", "Relative to transfers alone", "Range"], [row]), end="\n\n")
+    return [f"{name}: {median(speed):.3f}"] if median(speed) < TRANSFER_LIMIT else []
+
+
 def compare(programs: Path, other: Path, port: int | None, rounds: int) -> list[str]:
     results: dict[tuple[str, int], list[Figures]] = defaultdict(list)
     with ExitStack() as stack:
@@ -153,6 +181,7 @@ def compare(programs: Path, other: Path, port: int | None, rounds: int) -> list[
         (ALONE, "the other build", (ALONE, 1), 0),
         (BESIDE, "the other build", (BESIDE, 1), 0),
         (BESIDE, "transfers alone", (ALONE, 0), TRANSFER_LIMIT),
+        (UNRELATED, "transfers alone", (ALONE, 0), 0),
     ]
     rows, problems = [], []
     for name, base, others, limit in pairs:
@@ -177,4 +206,5 @@ def report(programs: Path, port: int | None, rounds: int, against: str) -> list[
         for name, trips in ours.items()
         if trips > theirs[name] + 0.5
     ]
+    problems += compare_on_slow_links(programs, rounds)
     return problems + compare(programs, other, port, rounds)
