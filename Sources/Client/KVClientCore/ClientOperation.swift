@@ -142,6 +142,7 @@ extension ClientOperation {
       if keys.count > ClientLimits.multiGetKeys {
         return
           "too many keys in a multi-get: \(keys.count) (limit \(ClientLimits.multiGetKeys))"
+          + "; split it into several calls"
       }
       for key in keys {
         if let problem = Self.problem(key: key) { return problem }

@@ -138,6 +138,21 @@ import Testing
     #expect(failure.remedy == nil && !failure.message.contains("stale"), "\(failure)")
   }
 
+  @Test func aReadThatTimesOutNamesTheSessionAndItsReplicas() {
+    let cluster = FakeCluster()
+    cluster.script = { _, request in
+      if case .read = request.body { .silence } else { nil }
+    }
+    let outcome: Outcome? = cluster.run(.get(key: "a"), Self.session(SessionMemory(), "default"))
+    guard case .unknown(let failure) = outcome else {
+      Issue.record("\(cluster.completions)")
+      return
+    }
+    let cause: String = "a session read waits until enough replicas have the session's writes: "
+    #expect(failure.message.contains(cause), "\(failure)")
+    #expect(failure.message.contains("is not responding"), "\(failure)")
+  }
+
   @Test func anOlderReadDoesNotReplaceADroppedVersion() {
     var memory = SessionMemory(capacity: 1)
     memory.add(Self.receipt(10, .quorum, of: "a"), keyspace: "carts", key: "a")

@@ -52,7 +52,7 @@ import Testing
   }
 
   /// The limit on CPU time does not depend on the machine's load.
-  @Test(arguments: [(16_384, "3\n"), (16_385, "(limit 16384)\n2\n")])
+  @Test(arguments: [(16_384, "3\n"), (16_385, "(limit 16384); split it into several calls\n2\n")])
   func manyKeysTakeLittleTime(count: Int, end: String) async throws {
     let output = try await run("ulimit -t 3; kvctl get k{1..\(count)} 2>&1 >/dev/null; echo $?")
     #expect(output.hasSuffix(end), "\(output.suffix(200))")

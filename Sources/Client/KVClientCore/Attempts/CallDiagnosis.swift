@@ -43,7 +43,7 @@ struct CallDiagnosis {
         : "retry"
       let quoted = call.lastFailure?.reason == .overloaded ? call.lastFailure : nil
       let earlier = quoted.map { " (an earlier attempt was refused: \($0.message))" }
-      let message = "\(what) with no response\(earlier ?? ""); \(advice)"
+      let message = "\(what) with no response\(earlier ?? sessionWait); \(advice)"
       return .unknown(Failure(.deadlineExceeded, .none, notStarted: false, message).quoting(quoted))
     }
     if let denial { return call.outcome(failingWith: denial) }
@@ -106,6 +106,13 @@ struct CallDiagnosis {
   private var denial: Failure? {
     if let failure = call.lastFailure, failure.isDenial { return failure }
     return ConnectionDenial.failure(among: candidates, peers, now)
+  }
+
+  /// A replica that lacks a session's write does not respond until it has caught up.
+  private var sessionWait: String {
+    guard call.options.consistency == .session, !call.work.isMutation else { return "" }
+    return " (a session read waits until enough replicas have the session's writes: "
+      + "\(describe(candidates)))"
   }
 
   private var target: String {

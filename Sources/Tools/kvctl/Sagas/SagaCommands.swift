@@ -149,7 +149,9 @@ enum SagaCommands {
     sagas.sort { $0.startedMilliseconds > $1.startedMilliseconds }
     left += max(0, sagas.count - limit)
     sagas = Array(sagas.prefix(limit))
-    if left > 0 { Console.err("\(left) older sagas are not shown; raise --limit to see them") }
+    if left > 0 {
+      Console.err("\(Measure.counted(left, "older saga")) not shown; raise --limit to see all")
+    }
     if context.form == .json {
       for saga in sagas { Console.out(saga.json().line + "\n") }
       return .ok
