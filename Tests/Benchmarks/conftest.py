@@ -48,6 +48,8 @@ SHORT_SIZES = {
     "large_system.CLIENTS": 8,
     "large_system.PUT_SECONDS": 0.5,
     "large_system.GET_SECONDS": 0.5,
+    "hints_under_load.CAPACITY_SECONDS": 0.3,
+    "overload.MEGABITS": (0, 10),
     "overload.MINIMUM_GOODPUT": {0.5: 0, 2: 0},
     "overload.CAPACITY_SECONDS": 0.3,
     "overload.RECOVERY_SECONDS": 0.2,

@@ -1,15 +1,19 @@
 """Measures the goodput of three real nodes at 0.5 to 10 times their capacity.
 
-For cp puts, cp gets and ap puts, the script finds the capacity with a closed loop. It then offers
+For puts and gets in both modes, the script finds the capacity with a closed loop. It then offers
 multiples of that rate in an open loop, with a deadline of 1 s. Goodput counts the calls that
 succeed in time. The column "Afterwards" has the mean latency of a light load 1 s later. A latency
 is shown as the deadline if no call succeeded. The plot is .build-bench/overload.svg.
+
+The script repeats two of the multiples with links of 100 and 10 Mbit/s between the nodes. For gets,
+the generator has one core, and the nodes share the others.
 
 BIN must also contain flood-probe. Exits with 1 if the goodput is below its minimum, if a node
 starts an election, if calls still fail afterwards, or if the generator cannot offer the load. A
 leader steps down if its disk stalls, so a slow disk can cause elections. The nodes' log shows that.
 """
 
+import os
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -17,12 +21,16 @@ from Benchmarks.plot import plot_goodput
 from Benchmarks.tables import table
 from System.cluster import Cluster
 from System.flood import Counts, Flood, open_loop
-from System.processes import CACHE, note
+from System.links import Links
+from System.processes import CACHE, note, run
 
 # The gets read the keys of the puts before them.
-LOADS = (("cp", "put"), ("cp", "get"), ("ap", "put"))
+LOADS = (("cp", "put"), ("cp", "get"), ("ap", "put"), ("ap", "get"))
+# The rates of the links in Mbit/s. With 0, the nodes connect directly.
+MEGABITS: tuple[int, ...] = (0, 100, 10)
+LINK_FACTORS: tuple[float, ...] = (2, 10)
 # The offered rate and the minimum goodput, as multiples of the capacity.
-MINIMUM_GOODPUT: dict[float, float] = {0.5: 0.45, 1: 0.8, 2: 0.8, 5: 0.6, 10: 0.4}
+MINIMUM_GOODPUT: dict[float, float] = {0.5: 0.45, 1: 0.8, 2: 0.8, 5: 0.6, 10: 0.5}
 MINIMUM_OFFERED: float = 0.9
 CAPACITY_SECONDS: float = 3
 WARMUP_SECONDS: float = 2
@@ -79,17 +87,26 @@ class Point:
 
 def count_elections(cluster: Cluster) -> int:
     """Return the number of elections, including leadership transfers. Each raises a term."""
-    return sum(int(cluster.http(node).metric("kv_raft_elections_total")) for node in cluster.ids)
+    return sum(int(cluster.http(n).metric("kv_raft_elections_total")) for n in cluster.running)
 
 
-def measure(cluster: Cluster, mode: str, op: str) -> list[Point]:
+def assign_cores(cluster: Cluster, op: str) -> int | None:
+    """Return the generator's own core. A get costs it almost as much as it costs a node."""
+    cores = sorted(os.sched_getaffinity(0))
+    own = cores.pop() if op == "get" and len(cores) > 1 else None
+    for node in cluster.running.values():
+        run("taskset", "--all-tasks", "--pid", "--cpu-list", ",".join(map(str, cores)), node.pid)
+    return own
+
+
+def measure(cluster: Cluster, mode: str, op: str, factors: list[float]) -> list[Point]:
     note(f"{mode} {op}")
-    flood = Flood(cluster, mode, op)
+    flood = Flood(cluster, mode, op, core=assign_cores(cluster, op))
     cluster.wait_balanced()
     capacity = flood.capacity(CAPACITY_SECONDS)
     light = open_loop(LIGHT_RATE, RECOVERY_SECONDS)
     points = []
-    for factor in MINIMUM_GOODPUT:
+    for factor in factors:
         cluster.wait_balanced()
         before = count_elections(cluster)
         heavy = [open_loop(factor * capacity, seconds) for seconds in (WARMUP_SECONDS, SECONDS)]
@@ -98,19 +115,28 @@ def measure(cluster: Cluster, mode: str, op: str) -> list[Point]:
     return points
 
 
-def report(programs: Path, port: int | None) -> list[str]:
-    """Print the table, write the plot, and return the limits that were exceeded."""
+def measure_all(programs: Path, port: int | None, megabits: int) -> dict[str, list[Point]]:
+    factors = [factor for factor in MINIMUM_GOODPUT if not megabits or factor in LINK_FACTORS]
     with Cluster(programs, port, partitions=None, has_http=True) as cluster:
-        cluster.start_all()
+        (Links(cluster, megabits) if megabits else cluster).start_all()
         for mode in ("cp", "ap"):
             cluster.kvctl.run("keyspace", "create", mode, "--mode", mode)
-        curves = {f"{mode} {op}": measure(cluster, mode, op) for mode, op in LOADS}
-        points = [(load, point) for load, curve in curves.items() for point in curve]
-        problems = [f"{load} {problem}" for load, point in points for problem in point.problems()]
-        if problems:
+        curves = {f"{mode} {op}": measure(cluster, mode, op, factors) for mode, op in LOADS}
+        if any(point.problems() for curve in curves.values() for point in curve):
             note(cluster.log_tail())
-    rows = [{"Load": load, **point.cells()} for load, point in points]
+    return curves
+
+
+def report(programs: Path, port: int | None) -> list[str]:
+    """Print the table, write the plot, and return the limits that were exceeded."""
+    results = {megabits: measure_all(programs, port, megabits) for megabits in MEGABITS}
+    rows, problems = [], []
+    for megabits, curves in results.items():
+        links = f"{megabits} Mbit/s" if megabits else "loopback"
+        for load, curve in curves.items():
+            rows += [{"Load": f"{load}, {links}", **point.cells()} for point in curve]
+            problems += [f"{load}, {links}, {text}" for p in curve for text in p.problems()]
     print(table(list(rows[0]), (list(row.values()) for row in rows)))
-    shares = {load: [(p.offered, p.goodput) for p in curve] for load, curve in curves.items()}
+    shares = {load: [(p.offered, p.goodput) for p in curve] for load, curve in results[0].items()}
     PLOT.write_text(plot_goodput("Goodput in an overload", shares))
     return problems

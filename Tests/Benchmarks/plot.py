@@ -9,7 +9,7 @@ from Benchmarks.loads import Figures
 WIDTH, HEIGHT = 720, 400
 LEFT, RIGHT, TOP, BOTTOM = 70, 690, 70, 345
 # These colors are also distinct for readers with a color vision deficiency.
-COLORS = ("#0072b2", "#d55e00", "#009e73")
+COLORS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7")
 DASHES = {"p50": "none", "p99": "6 4"}
 
 

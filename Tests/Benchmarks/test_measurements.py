@@ -11,6 +11,7 @@ from Benchmarks import (
     etcd_deletes,
     failover,
     hints,
+    hints_under_load,
     idempotency,
     overload,
     plain_reads,
@@ -66,6 +67,12 @@ def test_hints(programs, capsys):
     assert all(number(row["Hints delivered"]) <= number(row["Converged"]) for row in table)
 
 
+def test_hints_under_load(programs, capsys):
+    hints_under_load.report(programs, None, keys=2000)
+    [[row]] = read_tables(capsys.readouterr().out)
+    assert number(row["Hints"]) >= 2000 and number(row["Offered puts/s"]) > 0
+
+
 @pytest.mark.debian("wrk")
 def test_idempotency(programs, capsys, monkeypatch):
     monkeypatch.setattr(idempotency, "SAMPLE_SECONDS", 1)
@@ -80,9 +87,11 @@ def test_overload(programs, capsys, monkeypatch, tmp_path):
     monkeypatch.setattr(overload, "PLOT", tmp_path / "overload.svg")
     overload.report(programs, None)
     [table] = read_tables(capsys.readouterr().out)
-    assert column(table, "Load")[::2] == ["cp put", "cp get", "ap put"]
+    loads = ["cp put", "cp get", "ap put", "ap get"]
+    assert column(table, "Load")[:8:2] == [f"{load}, loopback" for load in loads]
+    assert column(table, "Load")[8:] == [f"{load}, 10 Mbit/s" for load in loads]
     assert all(number(cell) > 0 for cell in column(table, "Capacity/s"))
-    assert overload.PLOT.read_text().count("<circle") == len(table) == 6
+    assert overload.PLOT.read_text().count("<circle") == 8
 
 
 @pytest.mark.valkey

@@ -51,11 +51,14 @@ class Flood:
     keyspace: str
     op: str = "put"
     user: Credentials = PLAINTEXT
+    # The only core on which the generator runs.
+    core: int | None = None
 
     def command(self, *steps: str) -> list[object]:
         program = executable(self.cluster.programs / "flood-probe")
         ports = ",".join(str(self.cluster.port(node)) for node in self.cluster.ids)
-        return [program, ports, self.keyspace, self.op, self.user.token, *steps]
+        pin = [] if self.core is None else ["taskset", "--cpu-list", self.core]
+        return [*pin, program, ports, self.keyspace, self.op, self.user.token, *steps]
 
     def run(self, *steps: str) -> list[Counts]:
         return [Counts(**json.loads(line)) for line in run(*self.command(*steps)).splitlines()]

@@ -1,6 +1,7 @@
-"""Relays the connections between the nodes of a cluster, so that a test can isolate a node."""
+"""Relays the connections between the nodes of a cluster, to isolate a node or limit their rate."""
 
 import socket
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from threading import Event, Thread
@@ -8,12 +9,15 @@ from threading import Event, Thread
 from System.cluster import Cluster
 from System.processes import HOST
 
+# A link that has been idle for this long can send that much at once.
+BURST_SECONDS = 0.005
+
 
 class Links:
-    """The relays end with the cluster."""
+    """The relays end with the cluster. `megabits` limits each direction of a link, unless 0."""
 
-    def __init__(self, cluster: Cluster) -> None:
-        self.cluster = cluster
+    def __init__(self, cluster: Cluster, megabits: int = 0) -> None:
+        self.cluster, self.bytes_per_second = cluster, megabits * 125_000
         self.is_connected = {node: Event() for node in cluster.ids}
         for event in self.is_connected.values():
             event.set()
@@ -26,6 +30,11 @@ class Links:
             Thread(target=self.accept, args=(listener, node, peer), daemon=True).start()
             routes.append(f"{peer}={HOST}:{listener.getsockname()[1]}")
         self.cluster.start_node(node, "--peer-address", ",".join(routes), *flags)
+
+    def start_all(self) -> None:
+        for node in self.cluster.ids:
+            self.start_node(node)
+        self.cluster.wait_ready()
 
     @contextmanager
     def isolated(self, node: int) -> Iterator[None]:
@@ -54,7 +63,12 @@ class Links:
     def copy(self, source: socket.socket, target: socket.socket, *nodes: int) -> None:
         with suppress(OSError):
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while data := source.recv(1 << 16):
+            size, idle_at = int(self.bytes_per_second * BURST_SECONDS) or 1 << 16, 0.0
+            while data := source.recv(size):
+                if self.bytes_per_second:
+                    now = time.monotonic()
+                    idle_at = max(idle_at, now - BURST_SECONDS) + len(data) / self.bytes_per_second
+                    time.sleep(max(0, idle_at - now))
                 for node in nodes:
                     self.is_connected[node].wait()
                 target.sendall(data)

@@ -24,6 +24,7 @@ from System.cluster import ETCD, HTTP, REDIS, Cluster
 from System.credentials import PLAINTEXT
 from System.flood import Flood, open_loop
 from System.kvctl import Kvctl
+from System.links import Links
 from System.pauses import repeat_if_paused, require_timely, timed_trial, without_elections
 from System.processes import (
     HOST,
@@ -223,6 +224,22 @@ def test_service_during_and_after_a_flood(cluster, mode, is_short):
         _, after = flood.run(open_loop(200, 1), open_loop(200, 0.5))
         require_timely(after.completed and not after.refused, f"after the flood: {after}")
     puts.check_stored()
+
+
+@both_modes
+@repeat_if_paused
+def test_a_flood_of_thin_links(programs, mode):
+    """The links carry a few hundred puts per second, which even a slow machine can serve."""
+    with Cluster(programs, None, has_http=True) as three:
+        Links(three, megabits=1).start_all()
+        three.kvctl.run("keyspace", "create", mode, "--mode", mode)
+        load = [open_loop(3000, 4), open_loop(3000, 4), open_loop(3000, STEP_SECONDS)]
+        with timed_trial(three), Flood(three, mode).running(*load) as steps:
+            next(steps)
+            three.kvctl.using(timeout="3s").run("keyspace", "create", "other")
+            during = next(steps)
+            require_timely(during.refused > during.completed > 2 * during.failed, str(during))
+            three.start_node(4, "--join", three.address(1))
 
 
 @pytest.mark.full

@@ -98,8 +98,14 @@ package final class Flood {
     let call = Int(sequence)
     let (partition, payload) = requests[call % Self.keys]
     let lane: Int = call / Self.batchCalls % Self.connectionsPerNode
-    let connection = connections[routes[partition] * Self.connectionsPerNode + lane]
-    if !connection.isReady { routes[partition] = (routes[partition] + 1) % nodes }
+    let first: Int = routes[partition] * Self.connectionsPerNode
+    let connection = connections[first + lane]
+    // A node closes some connections of a flood, which does not mean that it has stopped leading.
+    if !connection.isReady,
+      !connections[first..<first + Self.connectionsPerNode].contains(where: \.isReady)
+    {
+      routes[partition] = (routes[partition] + 1) % nodes
+    }
     startTimes[call % Self.timedCalls] = now
     return connection.submit(payload, stream: sequence)
   }

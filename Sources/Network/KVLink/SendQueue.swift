@@ -50,6 +50,16 @@ package struct SendQueue: Sendable {
     return QueueDelays(data: data, transfer: max(data, wait(.transfer)))
   }
 
+  /// How long a further payload of priority `data` would wait. It is zero until the queue has
+  /// lasted for a while, because the window of an idle link does not show its rate.
+  package func expectedWait(now: Instant) -> TimeAmount {
+    let at = Int(PeerPriority.data.rawValue)
+    guard let oldest = lanes[at].payloads.first, now - oldest.since >= LinkLimits.queueDelay else {
+      return .zero
+    }
+    return window.time(toSend: lanes[at].unsentBytes) + window.excessDelay(now: now)
+  }
+
   /// Returns whether a frame may be sent at once, and counts it as sent if so.
   package mutating func admit(bytes: Int) -> Bool {
     let fits: Bool = unsentBytes == 0 && window.inFlight + bytes <= window.limit && !hasOverflowed

@@ -47,6 +47,11 @@ package struct SendWindow: Sendable {
     TimeAmount(nanoseconds: roundTrip.nanoseconds * 3 / 2) + LinkLimits.queueDelay
   }
 
+  /// How long these bytes take at the measured rate.
+  func time(toSend bytes: Int) -> TimeAmount {
+    .microseconds(UInt64(bytes) * allowedDelay.microseconds / UInt64(limit))
+  }
+
   /// The latest time at which the peer can be assumed to be receiving.
   var responsiveUntil: Instant { acknowledgedAt + allowedDelay }
 

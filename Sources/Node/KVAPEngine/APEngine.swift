@@ -451,9 +451,14 @@ package struct APEngine: Sendable {
     // An anti-entropy round would pass the versions that restored sagas have reserved.
     let isEnabled = shared.keyspaces.areUsed && !shared.keyspaces.areRestoring
     let now = shared.now
+    var hinted: [PartitionID] = []
+    defer { shared.hintTurns.select(from: hinted, status.peers.network, now: now.instant) }
     var at = -1
     while let next = active.awake.first(after: at) {
       at = next
+      if replicas[at]?.needsHintTurn(status.peers) == true {
+        hinted.append(PartitionID(UInt16(at)))
+      }
       if isEnabled, replicas[at]?.hasWork(status.peers, now: now) == true {
         active.touch(at)
         replicas[at]?.tick(using: &shared, given: status, into: &outputs)

@@ -147,11 +147,11 @@ extension APMessage {
 
   package var priority: PeerPriority {
     switch body {
-    case .update, .readAnswer, .fragment: .data
+    case .update, .read, .readAnswer, .fragment: .data
     case .pageAnswer(let operation, _, _): ReplicaCopy.isCopy(operation) ? .transfer : .data
     case .merge(let transfer, _): Transfer.isAwaited(transfer) ? .data : .transfer
     case .summed, .round(.fenced), .round(.listed), .round(.fetched): .transfer
-    case .updateAnswer, .read, .page, .mergeAnswer, .sum, .round: .control
+    case .updateAnswer, .page, .mergeAnswer, .sum, .round: .control
     }
   }
 

@@ -356,6 +356,14 @@ struct APReplica: Sendable {
   /// Whether any write is still waiting to be assigned a timestamp.
   mutating func awaitsClocks() -> Bool { writes.isAnyWaiting }
 
+  /// See `HintTurns`.
+  mutating func needsHintTurn(_ peers: borrowing PeerTable) -> Bool {
+    for backlog in local.appliedStatus.hints where HintTurns.needsTurn(backlog) {
+      if peers.connection(to: backlog.replica.node) != nil { return true }
+    }
+    return false
+  }
+
   /// Whether `tickPending` has work.
   mutating func hasPendingWork() -> Bool {
     !writes.isEmpty || !reads.isEmpty || local.log.hasBufferedEntries || antiEntropy.hasScrubWork

@@ -109,7 +109,7 @@ package struct APRequest: Sendable {
 
 extension Consistency {
   /// Returns how many of `replicas` replicas must respond at this consistency level.
-  func needed(of replicas: Int) -> Int {
+  package func needed(of replicas: Int) -> Int {
     switch self {
     case .quorum, .linearizable: QuorumLevel.quorum.count(of: replicas)
     case .all: QuorumLevel.all.count(of: replicas)

@@ -61,9 +61,10 @@ extension PeerMessage {
   package var envelope: PeerEnvelope { PeerEnvelope(service: .raft, from: from, to: to) }
 
   /// An empty append must follow the earlier appends, and a repeated offer the earlier chunks.
+  /// The small entries of the meta group go first, so that administration works in an overload.
   package var priority: PeerPriority {
     switch kind {
-    case .append: .data
+    case .append: group == .meta ? .control : .data
     case .snapshotOffer, .snapshotChunk: .transfer
     default: .control
     }

@@ -6,6 +6,9 @@ internal import KVState
 /// are in memory. Otherwise the entry and the later entries of its replica wait until a background
 /// job has read those records (`ParkedApply`, `ParkedAPApply`). Entries that do not fit in the
 /// current batch wait in the same way.
+///
+/// The entries of ap replicas are applied in slices. Between two slices, the driver ends an event
+/// loop iteration whose time is up. The core divides Raft entries likewise (`ApplyBudget`).
 final class ApplyScheduler<IO: WorkerIO> {
   private let runner: CoreRunner<IO>
   private let machines: StateMachines<IO.Store>
@@ -14,6 +17,11 @@ final class ApplyScheduler<IO: WorkerIO> {
   private let backups: BackupIO<IO>
   private let gate: WriteGate<IO.Store>
   private(set) var lookups: ApplyLookups
+  /// `NodeLimits.nodeBacklogBytes` bounds this queue.
+  private var unapplied: RingQueue<APApplyRequest> = RingQueue(limit: .max)
+  private let sliceRows: Int
+  /// The partitions that need a maintenance step, each at most once. The first one is running.
+  private var tasks: RingQueue<PartitionID> = RingQueue(limit: .max)
 
   init(
     _ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>, _ apStates: APStates<IO.Store>,
@@ -27,6 +35,7 @@ final class ApplyScheduler<IO: WorkerIO> {
     self.backups = backups
     self.gate = gate
     lookups = ApplyLookups(byteLimit: limits.lookupBytes)
+    sliceRows = limits.sliceRows
     apStates.pacesPurges = true
   }
 
@@ -70,35 +79,60 @@ final class ApplyScheduler<IO: WorkerIO> {
 
   // MARK: Entries of ap replicas
 
-  /// An empty list still starts the maintenance steps that are due.
+  var hasSlices: Bool { !unapplied.isEmpty }
+
+  /// Applies one slice, and keeps the rest. An empty list still starts the maintenance steps that
+  /// are due.
   func apply(ap requests: [APApplyRequest]) throws(StorageError) {
+    if unapplied.isEmpty, requests.reduce(0, { $0 + $1.work }) <= sliceRows {
+      return try apply(slice: requests)
+    }
+    for request in requests { unapplied.append(request) }
+    var slice: [APApplyRequest] = []
+    var rows: Int = 0
+    while rows < sliceRows, let request = unapplied.popFirst() {
+      rows += request.work
+      slice.append(request)
+    }
+    runner.needsTurn = true
+    try apply(slice: slice)
+  }
+
+  private func apply(slice requests: [APApplyRequest]) throws(StorageError) {
     let outcome = try apStates.apply(requests, tier: .memory)
     try runner.io.didApply(requests, outcome.results)
     if !outcome.results.isEmpty { runner.step(.apApplied(outcome.results)) }
     for parked in outcome.parked {
       runner.inBackground(.apLookup) { [machines] () throws(StorageError) in
         try machines.lookUp(parked.keys[...])
-      } then: { [self] (records) throws(StorageError) in
-        try gate.run { [self] () throws(StorageError) in
-          try apply(ap: [parked.resumed(with: records)])
-        }
+      } then: { [self] records in
+        unapplied.append(parked.resumed(with: records))
+        runner.needsTurn = true
       }
     }
     runTasks(of: outcome.backgroundTasks)
   }
 
-  var needsTicks: Bool { apStates.hasWaitingPurges }
+  var needsTicks: Bool { apStates.hasWaitingPurges || hasSlices }
 
   func tick() { runTasks(of: apStates.startPurge()) }
 
-  /// A maintenance step, such as purging old tombstones, reads files.
+  /// A maintenance step, such as purging old tombstones, reads files. Only one runs at a time, so
+  /// that the short queries of hints and anti-entropy find a free thread.
   private func runTasks(of partitions: [PartitionID]) {
-    for partition in partitions {
-      runner.inBackground(.apScan) { [apStates] () throws(StorageError) in
-        try apStates.runBackgroundTask(partition)
-      } then: { [self] () throws(StorageError) in
-        try gate.run { [self] () throws(StorageError) in try apply(ap: []) }
-      }
+    let wasIdle: Bool = tasks.isEmpty
+    for partition in partitions { tasks.append(partition) }
+    if wasIdle { runFirstTask() }
+  }
+
+  private func runFirstTask() {
+    guard let partition = tasks.first else { return }
+    runner.inBackground(.apScan) { [apStates] () throws(StorageError) in
+      try apStates.runBackgroundTask(partition)
+    } then: { [self] () throws(StorageError) in
+      _ = tasks.popFirst()
+      runFirstTask()
+      try gate.run { [self] () throws(StorageError) in try apply(slice: []) }
     }
   }
 }

@@ -31,6 +31,8 @@ package struct DriverLimits: Sendable {
   /// Maximum time per event loop iteration for follow-up work that the node generates itself. The
   /// rest waits until sockets and timers have been serviced.
   package var turnLength = TimeAmount.milliseconds(5)
+  /// The rows after which a slice of ap entries ends. It takes about half of `turnLength`.
+  package var sliceRows: Int = 512
   /// Minimum time between two saves of the commit marks. A node that restarts without a majority
   /// may lack the entries that it applied during this time before its crash.
   package var commitMarkInterval = TimeAmount.milliseconds(500)

@@ -146,6 +146,8 @@ package final class NodeDriver<IO: NodeIO> {
     admission.startWaiting { state.reads.queue.isCongested($0) }
   }
 
+  package var hasWaitingRequests: Bool { admission.queue.waiting.count > 0 }
+
   /// If this is true after `endTurn`, the next poll must not block.
   package var canStartRequests: Bool { admission.queue.canStart }
 
@@ -163,8 +165,8 @@ package final class NodeDriver<IO: NodeIO> {
     }
     orStop { () throws(StorageError) in try state.tick(now: io.now.instant) }
     commits.saveIfDue(now: io.now.instant)
-    if admission.queue.needsTicks {
-      admission.queue.tick(now: io.now.instant) { state.reads.queue.isCongested($0) }
+    admission.queue.tick(now: io.now.instant, runner.core.network) {
+      state.reads.queue.isCongested($0)
     }
     step(.tick(gauges))
   }
@@ -234,7 +236,9 @@ package final class NodeDriver<IO: NodeIO> {
       noteWork(&executing, now: now.instant)
       requests.observe(&executing, now: now.instant)
       if !requests.finished.isEmpty { releaseFinishedRequests(now: now.instant) }
+      let hasSlices: Bool = state.applies.hasSlices && executing.apApplies.isEmpty
       orStop { () throws(StorageError) in try execute(&executing, now: now) }
+      if hasSlices { orStop(state.applyNextSlice) }
       while !hasStopped, let frame = runner.core.withPeerOutputs({ $0.next(now: now.instant) }) {
         runner.io.send(frame)
       }

@@ -43,7 +43,7 @@ package protocol NodeTransport: AnyObject {
   /// Encodes a reply in the caller's protocol and sends it. Returns whether the connection is
   /// congested.
   func send(_ reply: Reply, to caller: Caller) -> Bool
-  /// Sends the same reply on several streams, and returns whether the connection is congested.
+  /// Sends the same refusal on several streams, and returns whether the connection is congested.
   func send(_ reply: Reply, to streams: [UInt32], on connection: ConnectionID) -> Bool
   func send(_ datagram: NodeOutputs.Datagram)
   /// Returns false if the address of a connection to open is invalid.

@@ -74,6 +74,12 @@ final class StateWork<IO: WorkerIO> {
   /// During an ingestion the reads stay deferred, and a later tick retries them.
   func resumeReads() throws(StorageError) { _ = try gate.runNow(reads.resume) }
 
+  /// Continues with the ap entries that earlier slices have left. During an ingestion they stay
+  /// deferred, and a later tick retries them.
+  func applyNextSlice() throws(StorageError) {
+    _ = try gate.runNow { () throws(StorageError) in try applies.apply(ap: []) }
+  }
+
   func complete(_ job: BackgroundJob) throws(StorageError) {
     try gate.resume()
     try job.finish()

@@ -70,7 +70,9 @@ package final class WorkerDriver<IO: WorkerIO> {
       runner.core.finishTurn(now: now, into: &runner.outputs)
       runner.needsTurn = false
       swap(&executing, &runner.outputs)
+      let hasSlices: Bool = state.applies.hasSlices && executing.apApplies.isEmpty
       orStop { () throws(StorageError) in try execute(&executing, now: now) }
+      if hasSlices { orStop(state.applyNextSlice) }
     }
     return true
   }

@@ -402,6 +402,7 @@ package struct NodeCore: Sendable {
   /// `DriverLimits.apReadBytes`, the driver defers the reads that have `ReadingClient.isHeld` set.
   package var heldReadBytes: Int { mutating get { worker.heldReadBytes } }
   package var freeDiskBytes: UInt64 { mutating get { worker.freeDiskBytes } }
+  package var network: NetworkTimes { mutating get { worker.status.peers.network } }
 
   /// The driver saves and loads the feed of the watches.
   package var watches: Watches {

@@ -23,6 +23,7 @@ final class ServerIO: NodeIO {
   var datagrams: DatagramSocket?
   /// It calls no handler of a connection, so it needs no run-time checks.
   @safe @exclusivity(unchecked) var clientReads: ClientReads = ClientReads()
+  @safe @exclusivity(unchecked) var floods: FloodControl = FloodControl()
   private(set) var eventCounts = EventCounts()
   private var reads = ReadBatcher()
 
@@ -80,7 +81,14 @@ final class ServerIO: NodeIO {
   }
 
   func send(_ reply: Reply, to streams: [UInt32], on connection: ConnectionID) -> Bool {
-    transports[connection]?.send(reply, streams: streams) ?? false
+    floods.count(refusals: streams.count, of: connection)
+    return transports[connection]?.send(reply, streams: streams) ?? false
+  }
+
+  func controlFloods(hasBacklog: Bool, now: Instant) {
+    let (paused, released) = floods.tick(hasBacklog: hasBacklog, now: now)
+    for connection in paused { transports[connection]?.pause() }
+    for connection in released { transports[connection]?.release() }
   }
 
   /// If the destination is a host name, uses the IP address that the TCP connection to the same

@@ -126,6 +126,19 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     closed?.closeAfterFlush(within: .milliseconds(500))
   }
 
+  /// See `FloodControl`.
+  func pause() { connection?.pauseReading() }
+
+  func release() {
+    guard let connection else { return }
+    guard connection.unreadBytes >= FloodLimits.backlogBytes else {
+      return connection.resumeReading()
+    }
+    refuseClient(
+      "overloaded: this connection keeps sending requests that the node refuses: send fewer, and "
+        + "wait after a refusal")
+  }
+
   // MARK: Connection events
 
   func connectionDidOpen(_ connection: Connection) {
@@ -181,6 +194,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     if isClient {
       io.clientReads.count(
         connection, requests: requests, bytes: bytes, missing: decoder.missingBytes)
+      io.floods.count(requests: requests, of: id)
     }
     connection.share?.heldBytes = decoder.bufferedBytes
   }
@@ -192,18 +206,19 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     if frame.type == .hello, dialed == nil, !isClient,
       let hello = try? Hello(decoding: frame.payload), hello.role == .client
     {
-      guard worker.configuration.clientDescriptors.excess <= 0 else { return refuseClient() }
+      // The core knows only the fixed client limit, which a loan to the HTTP port lowers.
+      guard worker.configuration.clientDescriptors.excess <= 0 else {
+        return refuseClient(
+          "client limit reached: the node's clients and HTTP requests use all its file "
+            + "descriptors: raise its limit of open files, or use fewer connections")
+      }
       isClient = true
       layout = hello.replyLayout
     }
     driver.receive(frame, on: id, arrival: arrival, now: now)
   }
 
-  /// The core knows only the fixed client limit, which a loan to the HTTP port lowers.
-  private func refuseClient() {
-    let message =
-      "client limit reached: the node's clients and HTTP requests use all its file descriptors: "
-      + "raise its limit of open files, or use fewer connections"
+  private func refuseClient(_ message: String) {
     var writer = ByteWriter()
     Goaway(.tooManyClients, message).encode(into: &writer)
     send(.init(connection: id, type: .goaway, stream: 0, payload: writer.take()))

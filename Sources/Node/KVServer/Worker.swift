@@ -234,6 +234,7 @@ actor Worker {
     gauges.alarms = warnings.alarms + unknownPeers.alarms
     gauges.certificateExpiry = certificateExpiry
     driver.tick(gauges)
+    io.controlFloods(hasBacklog: driver.hasWaitingRequests, now: now)
     if let peers = driver.withCore({ core, _ in core.portPeers }) { ports?.tick(peers, now: now) }
     let ballast = driver.withCore { core, _ in core.ballastBytes }
     if let job = volumeMeter.tick(logBytes: log.bytesWritten, ballastBytes: ballast) {

@@ -15,8 +15,8 @@ struct JoinCluster: Sendable {
   struct Problem: Error, CustomStringConvertible { let description: String }
   typealias Perform = (ClientOperation) async -> Outcome
 
-  /// How long to wait for the cluster to assign the node a replica of the meta group.
-  private static let joinTimeout = Duration.seconds(30)
+  /// The time between two reports of the wait for a replica of the meta group.
+  private static let reportInterval: Duration = .seconds(30)
 
   static let revokedCertificate: String =
     "this node's certificate was revoked when a node with its id was removed from the cluster:"
@@ -33,12 +33,14 @@ struct JoinCluster: Sendable {
   /// See `SecuritySettings.demandsCredentials`.
   var demandsCredentials = false
   var certificate: CertificateIdentity?
+  /// Receives the reasons for which the join has to keep trying.
+  var report: @Sendable (String) -> Void = { _ in }
 
   /// The contacts as they appear in messages.
   var contact: String { contacts.joined(separator: ", ") }
 
   /// Joins the cluster and fills in the node's initial configuration. Blocks until the join has
-  /// succeeded, failed or timed out.
+  /// succeeded or failed. It keeps trying while the cluster is only slow.
   func prepare(_ configuration: inout ServerConfiguration) throws(Problem) {
     let answer = Locked<Result<ClusterMap, Problem>?>(nil)
     let done = DispatchSemaphore(value: 0)
@@ -121,7 +123,24 @@ struct JoinCluster: Sendable {
         + "'kvctl auth enable' first, or pass --insecure")
   }
 
-  func map(calling perform: Perform) async -> Result<ClusterMap, Problem> {
+  /// Repeats a call that an overload has prevented. Every call of a join may be repeated.
+  private func persist(_ operation: ClientOperation, _ perform: Perform) async -> Outcome {
+    while true {
+      let outcome: Outcome = await perform(operation)
+      switch outcome {
+      case .rejected(let failure), .unknown(let failure):
+        guard failure.cause != .lostMajority,
+          failure.reason == .overloaded || failure.code == .deadlineExceeded
+        else { return outcome }
+        report("still joining: \(failure.message)")
+        try? await Task.sleep(for: .milliseconds(100))
+      default: return outcome
+      }
+    }
+  }
+
+  func map(calling once: @escaping Perform) async -> Result<ClusterMap, Problem> {
+    let perform: Perform = { await persist($0, once) }
     if let problem = await lockout(perform) { return .failure(problem) }
     let outcome = await perform(.changeMembers(.addMember(member)))
     let addedAt: LogIndex
@@ -137,11 +156,11 @@ struct JoinCluster: Sendable {
       return .failure(Problem(description: "\(failure.message). \(DirectoryAdvice.lostMajority)"))
     default: return .failure(Self.problem(KVError(outcome)))
     }
-    let end = ContinuousClock.now + Self.joinTimeout
+    var nextReport: ContinuousClock.Instant = .now + Self.reportInterval
     // Any node may return the map. One from before the request can name the replica of an earlier
     // data directory with this node ID, and peers would take this directory for that one.
     var minimumEpoch: Epoch?
-    while ContinuousClock.now < end {
+    while true {
       if minimumEpoch == nil { minimumEpoch = await Self.epoch(after: addedAt, perform) }
       if let minimumEpoch, case .map(let view) = await perform(.map), view.map.epoch >= minimumEpoch
       {
@@ -155,12 +174,11 @@ struct JoinCluster: Sendable {
         }
         if replica(in: view.map) != nil { return .success(view.map) }
       }
+      if ContinuousClock.now >= nextReport {
+        nextReport = .now + Self.reportInterval
+        report("still joining: the meta group has not added this node yet")
+      }
       try? await Task.sleep(for: .milliseconds(100))
     }
-    return .failure(
-      Problem(
-        description:
-          "timed out after 30 s waiting for the cluster to add node \(member.node.rawValue) to the"
-          + " meta group"))
   }
 }

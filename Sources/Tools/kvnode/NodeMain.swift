@@ -158,7 +158,8 @@ enum NodeMain {
       log("error: can't start: \(error)")
       ExitCode.other.exit()
     }
-    if let join {
+    if var join {
+      join.report = log
       service.starting("joining the cluster through \(join.contact)")
       do {
         try Server.checkStart(configuration, log: log)

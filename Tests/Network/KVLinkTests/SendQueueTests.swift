@@ -147,6 +147,16 @@ private struct Path {
     #expect((120...200).contains(path.queue.window.roundTrip.milliseconds))
   }
 
+  @Test(arguments: [10, 100]) func theExpectedWaitPredictsTheLatency(megabits: Int) throws {
+    var path = Path(roundTrip: 30, megabits: megabits)
+    for _ in 0..<megabits * 3 { path.send(Self.megabyte[0..<100_000], .data) }
+    #expect(path.queue.expectedWait(now: path.now) == .zero)
+    try path.run(milliseconds: 1000)
+    let expected = path.queue.expectedWait(now: path.now).milliseconds
+    let latency = try path.latency(of: "last", .data)
+    #expect(latency > 1000 && (latency * 2 / 3...latency * 3 / 2).contains(expected))
+  }
+
   @Test func oneLatePongDoesNotRaiseTheRoundTrip() {
     var queue = SendQueue(handshake: .milliseconds(1), now: .zero)
     for (second, expected) in [(1, 1), (2, 1), (3, 900)] as [(UInt64, UInt64)] {

@@ -49,4 +49,27 @@ import Testing
     }
     #expect(try found.get() == map(8))
   }
+
+  @Test(arguments: [false, true]) func aJoinKeepsTryingOnlyIfANodeIsReachable(_ isReachable: Bool)
+    async
+  {
+    let receipt = Receipt(
+      served: .commit, node: NodeID(1), group: .meta, term: Term(1), index: LogIndex(20),
+      replicas: 2)
+    let slow: [Outcome] = [
+      .unknown(Failure(.deadlineExceeded, .none, notStarted: false, "no response")),
+      .rejected(Failure(.resourceExhausted, .overloaded, notStarted: true, "overloaded")),
+    ]
+    let absent = Outcome.rejected(Failure(.unavailable, .none, notStarted: true, "no node"))
+    var failures = (isReachable ? slow : [absent])[...]
+    let join = JoinCluster(contacts: [], member: joiner, overrides: [], token: nil)
+    let found = await join.map { operation in
+      switch operation {
+      case .changeMembers: failures.popFirst() ?? .applied(.memberRefused(.exists), receipt)
+      case .map: .map(ClusterView(map: map(8), leaders: []))
+      default: status(epoch: 8, applied: 20)
+      }
+    }
+    #expect((try? found.get()) == (isReachable ? map(8) : nil))
+  }
 }

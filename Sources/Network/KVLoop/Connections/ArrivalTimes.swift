@@ -21,12 +21,12 @@ package struct ArrivalTimes {
   package mutating func sample(_ connection: Connection, now: Instant) {
     guard now >= nextSample, let descriptor = connection.descriptor else { return }
     nextSample = now + Self.interval
-    var unread: Int32 = 0
+    let unread: Int = connection.unreadBytes
     var info = tcp_info()
     var size = socklen_t(MemoryLayout<tcp_info>.size)
-    guard unsafe ioctl(descriptor, UInt(FIONREAD), &unread) == 0,
-      unsafe getsockopt(descriptor, Int32(IPPROTO_TCP), TCP_INFO, &info, &size) == 0
-    else { return }
+    guard unsafe getsockopt(descriptor, Int32(IPPROTO_TCP), TCP_INFO, &info, &size) == 0 else {
+      return
+    }
     let age: TimeAmount = .milliseconds(UInt64(info.tcpi_last_data_recv))
     let time: Instant = SystemClock.instant().earlier(by: age) + Self.resolution
     samples.append((connection.bytesRead + UInt64(unread), time))

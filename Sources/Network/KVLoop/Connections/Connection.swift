@@ -156,6 +156,13 @@ package final class Connection: LoopHandle, @unchecked Sendable {
 
   // MARK: Reading
 
+  /// The bytes that wait in the socket buffer.
+  package var unreadBytes: Int {
+    var unread: Int32 = 0
+    guard let descriptor, unsafe ioctl(descriptor, UInt(FIONREAD), &unread) == 0 else { return 0 }
+    return Int(unread)
+  }
+
   /// Stops reading until `resumeReading`, so that the peer's writes fill the socket buffers.
   package func pauseReading() {
     loop.checkCurrent()

@@ -68,12 +68,13 @@ struct HintDelivery: Sendable {
 
   init(_ random: inout SeededRandom) { lastTransfer = random.next() & (1 << 55 - 1) }
 
-  /// Starts a new batch for each reachable target that is ready for one. Returns those targets,
+  /// Starts a new batch for each reachable target that is ready for one. Returns their backlogs,
   /// each with the key after which to look up hints. A batch may be in flight for `delay`.
   mutating func begin(
-    _ backlogs: [HintBacklog], _ isUp: (ReplicaID) -> Bool, delay: TimeAmount, now: Instant
-  ) -> [(ReplicaID, after: KeyName?)] {
-    var started: [(ReplicaID, after: KeyName?)] = []
+    _ backlogs: [HintBacklog], _ isUp: (ReplicaID) -> Bool, hasTurn: (HintBacklog) -> Bool,
+    delay: TimeAmount, now: Instant
+  ) -> [(HintBacklog, after: KeyName?)] {
+    var started: [(HintBacklog, after: KeyName?)] = []
     for backlog in backlogs where backlog.keys > 0 {
       let at = position(of: backlog.replica)
       guard isUp(backlog.replica) else {
@@ -82,7 +83,9 @@ struct HintDelivery: Sendable {
         continue
       }
       switch targets[at].phase {
-      case .idle: if targets[at].catchUpAt != nil { targets[at].catchUpAt = now }
+      case .idle:
+        if targets[at].catchUpAt != nil { targets[at].catchUpAt = now }
+        guard hasTurn(backlog) else { continue }
       // Let the current lookup finish. Its result lacks the writes made since it started. Only
       // `changed` tracks those writes, and a new lookup would reset `changed`.
       case .lookingUp: continue
@@ -94,7 +97,7 @@ struct HintDelivery: Sendable {
       targets[at].since = now
       targets[at].changed = []
       isDelivering = true
-      started.append((backlog.replica, targets[at].after))
+      started.append((backlog, targets[at].after))
     }
     return started
   }

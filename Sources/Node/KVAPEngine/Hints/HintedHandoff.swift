@@ -17,11 +17,15 @@ enum HintedHandoff {
     let backlogs = local.appliedStatus.hints
     guard !backlogs.isEmpty else { return }
     let peers = status.peers
+    let partition: PartitionID = local.partition
     let due = local.hints.begin(
-      backlogs, { peers.connection(to: $0.node) != nil }, delay: peers.network.transferDelay,
+      backlogs, { peers.connection(to: $0.node) != nil },
+      hasTurn: { shared.hintTurns.allows($0, in: partition) }, delay: peers.network.transferDelay,
       now: shared.now.instant)
-    for (replica, after) in due {
-      let limit: Int = local.hints.batchKeys(for: replica, limit: shared.limits.hintBatchKeys)
+    for (backlog, after) in due {
+      let replica: ReplicaID = backlog.replica
+      let limit: Int = local.hints.batchKeys(
+        for: replica, limit: min(HintTurns.batchKeys(of: backlog), shared.limits.hintBatchKeys))
       let query = APQuery.hints(replica, after: after, limit: limit)
       let lookup: APLog.DeferredAction = .query(query, .hints(replica))
       // A new pass would find the last batch of the previous one until its removal is applied.

@@ -16,6 +16,10 @@ struct APReads: Sendable {
   /// earlier epoch fail and must be retried, because their responses may miss writes that only the
   /// current replicas have.
   var quorumEpoch = Epoch(0)
+  /// A moving average over the reads that their first request has completed. If all replicas are
+  /// distant or overloaded, further requests would only double the traffic. If only the first one
+  /// is slow, those requests win, and this time stays low.
+  private var usualLatency: TimeAmount = .zero
 
   init(_ random: inout SeededRandom) {
     keys = PendingTable(&random)
@@ -106,6 +110,11 @@ struct APReads: Sendable {
     let number = answer.operation
     let set = local.set
     if let result = keys[number]?.match(answer, at: shared.clocks.expiryTime(), set) {
+      if answer.replica != set.own,
+        let age = keys[number]?.age(ifFirstAsked: answer.replica, now: shared.now.instant)
+      {
+        usualLatency = TimeAmount(nanoseconds: (3 * usualLatency.nanoseconds + age.nanoseconds) / 4)
+      }
       return finish(number, with: result, on: &local, using: &shared, into: &outputs)
     }
     var next = keys[number]?.responded(
@@ -279,6 +288,7 @@ struct APReads: Sendable {
         local.partition, peers.describe(set.replicas, own: set.own.node, now: now), level,
         hasQuorum: set.isReachable(.quorum, peers))
     }
+    let hedgeDelay: TimeAmount = max(ReadOperation.hedgeDelay, usualLatency * 2)
     var questions: [(APMessage.Body, ReplicaID)] = []
     var actions: [ReplicaAction] = []
     var failures: [(Requester, Failure)] = []
@@ -300,7 +310,7 @@ struct APReads: Sendable {
             failures.append((caller, error))
           }
         }
-      } else if read.waitsForOthers, now - read.quorum.startedAt > ReadOperation.hedgeDelay {
+      } else if read.waitsForOthers, now - read.quorum.startedAt > hedgeDelay {
         ask(read.retransmit(number, delay: peers.network.delay, now: now))
         ask(read.queryMore(set.count, for: number, in: set, peers: peers))
         keys[number] = read
@@ -321,7 +331,7 @@ struct APReads: Sendable {
         usage.heldReadBytes.release(scan.heldBytes)
         failures.append((scan.caller, error))
       } else if scan.responders.contains(set.own),
-        now - scan.quorum.startedAt > ReadOperation.hedgeDelay
+        now - scan.quorum.startedAt > hedgeDelay
       {
         actions += scan.dueRepairs(number, delay: peers.network.delay, now: now)
         questions += scan.retransmit(number, delay: peers.network.delay, now: now)

@@ -12,6 +12,8 @@ struct QueriedReplicas: Sendable {
 
   init(timeout: TimeAmount) { self.timeout = timeout }
 
+  var first: ReplicaID? { replicas.first }
+
   /// Selects up to `count` more reachable replicas, in read order from index `start`, wrapping
   /// around. Sick replicas come last. So do those that the failure detector suspects, because their
   /// connections may stay silent for seconds before they close.

@@ -59,7 +59,7 @@ struct ReadOperation: Sendable {
     }
   }
 
-  /// Age at which an unfinished read queries the remaining replicas and may retransmit requests.
+  /// The lowest age at which a read queries the remaining replicas and may retransmit requests.
   static let hedgeDelay = TimeAmount.milliseconds(20)
 
   let name: KeyName
@@ -92,6 +92,11 @@ struct ReadOperation: Sendable {
   /// Whether the local response has arrived and responses from other replicas are needed. A read at
   /// level `session` needs them if the local record is older than the version that the client saw.
   var waitsForOthers: Bool { known != nil && (needed > 1 || merge?.merged == nil) }
+
+  /// The read's age if it asked `replica` before any other. It is `mutating` only to avoid a copy.
+  mutating func age(ifFirstAsked replica: ReplicaID, now: Instant) -> TimeAmount? {
+    queried.first == replica ? now - quorum.startedAt : nil
+  }
 
   /// Most reads are too young for any timer. It is `mutating` only so that the read is not copied.
   mutating func needsTick(in epoch: Epoch, now: Instant) -> Bool {

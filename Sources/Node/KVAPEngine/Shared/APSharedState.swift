@@ -15,6 +15,7 @@ struct APSharedState: Sendable {
   var scrub = ScrubReservation()
   /// The records that the scrubs of this worker have compared since the node started.
   var scrubbedRecords: UInt64 = 0
+  var hintTurns: HintTurns = HintTurns()
   var mailbox = LocalMailbox()
   var fragments = MessageFragments()
   var keyspaces = APKeyspaces()

@@ -170,8 +170,9 @@ struct WriteOperation: Sendable {
     bytes = 64 + (value?.count ?? 0)
     let update = APMessage.Body.update(
       operation: own.operation, own.record, stableTime: own.stableTime, isPeriodic: own.isPeriodic)
+    let maySkip: Bool = status.disk.isAnyFull || !status.peers.network.congestedLinks.isEmpty
     let skipped =
-      status.disk.isAnyFull && value != nil
+      maySkip && value != nil
       ? WriteReadiness.skippedReplicas(at: request.level, in: set, using: &shared, given: status)
       : []
     for replica in set.others {

@@ -51,17 +51,23 @@ enum WriteReadiness {
     }
   }
 
-  /// Returns the full replicas that a put does not need to meet its level. They get hints instead
-  /// of the update. An update does not carry its level, so they could not decline it themselves.
+  /// Returns the full or congested replicas, if a put does not need them to meet its level. They
+  /// get hints instead of the update. An update does not carry its level, so they could not decline
+  /// it themselves. A full disk takes precedence.
   static func skippedReplicas(
     at level: Consistency, in set: QuorumSet, using shared: inout APSharedState,
     given status: NodeStatus
   ) -> [ReplicaID] {
-    let full = set.others.filter(status.isFull)
-    let isMet = set.isMet(level) {
-      !full.contains($0) && ($0 == set.own || isAvailable($0, among: status.peers, using: shared))
+    let full: [ReplicaID] = set.others.filter(status.isFull)
+    let slow: [ReplicaID] = set.others.filter { status.peers.network.wait(for: $0.node) > .zero }
+    for skipped in [full + slow, full] {
+      let isMet = set.isMet(level) {
+        !skipped.contains($0)
+          && ($0 == set.own || isAvailable($0, among: status.peers, using: shared))
+      }
+      if isMet { return skipped }
     }
-    return isMet ? full : []
+    return []
   }
 
   /// Whether another replica can be sent an update now.

@@ -28,16 +28,16 @@ enum AdmissionLimits {
 
   /// The cost that a lane may have in flight beyond its recent throughput. See `StartWindow`.
   static var spareCost: Int { 2 << 20 }
-  /// The same for reads that take more than half of their timeout.
-  static var spareCostOfSlowReads: Int { 16 * requestCost }
+  /// The same after many late replies.
+  static var smallestSpareCost: Int { 16 * requestCost }
   /// The cost in flight that does not delay a further request.
   static var negligibleCost: Int { 64 << 10 }
   /// The longest time for which a lane starts work in advance.
   static var horizon: TimeAmount { .milliseconds(500) }
-  /// The time after which an unanswered request no longer counts as in flight.
-  static var longestFlight: TimeAmount { .seconds(1) }
-  /// A full window lets one request start after this time, and after as much again for each
-  /// `probeBytes` of its size.
+  /// An unanswered request counts as in flight until its timeout, but not for longer than this.
+  static var longestFlight: TimeAmount { .seconds(10) }
+  /// A full window lets one request start after this time, and after as much again for each 32nd of
+  /// the spare cost in its size. That part is at least `probeBytes`.
   static var probeInterval: TimeAmount { .milliseconds(20) }
-  static var probeBytes: Int { 64 << 10 }
+  static var probeBytes: Int { 1 << 10 }
 }

@@ -38,8 +38,8 @@ struct RequestQueue {
   /// The work that this iteration has started, and the work that waits.
   private var started: (count: Int, cost: Int) = (0, 0)
   private(set) var waiting: (count: Int, cost: Int) = (0, 0)
-  /// Whether a lane had a delay at the last tick. Refusals can empty the queue in an overload, and
-  /// further requests must not evade their windows then.
+  /// Whether a lane or a link had a delay at the last tick. Refusals can empty the queue in an
+  /// overload, and further requests must not evade their windows then.
   private var hasDelays: Bool = false
   /// The owner must answer and remove these requests.
   var refused: [RefusedRequest] = []
@@ -137,7 +137,7 @@ struct RequestQueue {
 
   func finish(_ reply: Completion, now: Instant) {
     guard let lane = lane(of: reply.ticket) else { return }
-    lane.window.finish(reply.ticket, wasServed: reply.wasServed, now: now)
+    lane.window.finish(reply, now: now)
     if let bytes = reply.bytes { lane.noteReply(bytes: bytes) }
   }
 
@@ -148,12 +148,14 @@ struct RequestQueue {
     return ticket >> Self.slotBits > lane.firstArrival ? lane : nil
   }
 
-  mutating func tick(now: Instant, isCongested: (ConnectionID) -> Bool) {
+  mutating func tick(now: Instant, _ network: NetworkTimes, isCongested: (ConnectionID) -> Bool) {
     let earlier: Int = refused.count
     var oldest: UInt64 = .max
-    hasDelays = false
+    hasDelays = network.dataWait > .zero
     for at in slots.indices {
       guard let lane = slots[at] else { continue }
+      lane.window.roundTrip = network.roundTrip
+      lane.window.linkWait = network.dataWait
       oldest = min(oldest, lane.tick(now: now, isCongested: isCongested, refused: &refused))
       if lane.isDelayed { hasDelays = true }
       guard lane.isIdle else { continue }

@@ -19,7 +19,10 @@ struct NetworkMonitor: Sendable {
   private var periodEnd: Instant = .zero
 
   /// Returns whether `times` has changed.
-  mutating func update(roundTrip: TimeAmount, _ delays: QueueDelays, now: Instant) -> Bool {
+  mutating func update(
+    roundTrip: TimeAmount, _ delays: QueueDelays, _ waits: [NetworkTimes.LinkWait] = [],
+    now: Instant
+  ) -> Bool {
     if now >= periodEnd {
       previousPeaks = exchange(&peaks, with: QueueDelays())
       periodEnd = now + Self.period
@@ -32,6 +35,9 @@ struct NetworkMonitor: Sendable {
       roundTrip: Self.round(min(roundTrip, HostLimits.longestRoundTrip), to: Self.roundTripStep),
       dataWait: Self.round(min(recent.data, longest), to: Self.queueDelayStep),
       transferWait: Self.round(min(recent.transfer, longest), to: Self.queueDelayStep))
+    new.congestedLinks = waits.filter { $0.time >= Self.queueDelayStep }.map {
+      NetworkTimes.LinkWait(to: $0.node, Self.round($0.time, to: Self.queueDelayStep))
+    }
     if HostFault.roundTripIgnored.isPlanted { new.roundTrip = .zero }
     return exchange(&times, with: new) != new
   }

@@ -39,7 +39,12 @@ struct NodeLinks: Sendable {
     let own: (roundTrip: TimeAmount, delays: QueueDelays) = peers.queues.measure(now: now)
     var delays: QueueDelays = exchange(&inbound.reportedDelays, with: QueueDelays())
     delays.raise(to: own.delays)
-    guard network.update(roundTrip: own.roundTrip, delays, now: now) else { return false }
+    var waits: [NetworkTimes.LinkWait] = []
+    for node in own.delays.data > .zero ? peers.nodes : [] {
+      let wait = peers.connection(to: node).flatMap { peers.queues.expectedWait(on: $0, now: now) }
+      if let wait { waits.append(NetworkTimes.LinkWait(to: node, wait)) }
+    }
+    guard network.update(roundTrip: own.roundTrip, delays, waits, now: now) else { return false }
     rollbacks.roundTrip = network.times.roundTrip
     return true
   }

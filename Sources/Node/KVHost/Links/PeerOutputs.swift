@@ -34,6 +34,10 @@ package struct PeerOutputs: Sendable {
     find(connection).map { outputs[$0].queue.window.roundTrip }
   }
 
+  func expectedWait(on connection: ConnectionID, now: Instant) -> TimeAmount? {
+    find(connection).map { outputs[$0].queue.expectedWait(now: now) }
+  }
+
   /// Returns the longest times of any connection.
   func measure(now: Instant) -> (roundTrip: TimeAmount, delays: QueueDelays) {
     var roundTrip: TimeAmount = .zero

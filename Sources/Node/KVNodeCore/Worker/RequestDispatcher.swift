@@ -47,6 +47,7 @@ struct RequestDispatcher: Sendable {
     // A client may reuse the stream of a request that was answered before its cancellation arrived.
     if !abandoned.cancelled.isEmpty { abandoned.cancelled.remove(caller) }
     let isShuttingDown = turn.status.isShuttingDown
+    let isCongested: Bool = !turn.status.peers.network.congestedLinks.isEmpty
     switch router.route(request, now: arrival.time) {
     case .node, .watch: return false
     case .refused(let failure): outputs.fail(caller, failure)
@@ -73,6 +74,8 @@ struct RequestDispatcher: Sendable {
       arrival.level = apRequest.level
       if let failure = router.refusal(of: group, request, isShuttingDown: isShuttingDown) {
         outputs.fail(caller, failure)
+      } else if isCongested, let failure = refusal(request, in: group, apRequest.level, turn) {
+        outputs.fail(caller, failure)
       } else if !ap.request(
         apRequest, as: APCall(from: caller, to: partition), now: now, turn.status, &outputs)
       {
@@ -90,6 +93,10 @@ struct RequestDispatcher: Sendable {
         of: group, request, successor: successor, isShuttingDown: isShuttingDown)
       {
         outputs.fail(caller, failure)
+      } else if isCongested, cp.leads(group),
+        let failure = refusal(request, in: group, .quorum, turn)
+      {
+        outputs.fail(caller, failure)
       } else if let version, cp.version(of: group) < version, cp.leads(group) {
         outputs.fail(caller, Refusals.notApplied(version, in: group))
       } else if !router.histories.all.isEmpty, !openHistory(for: arrival, &cp, now: now) {
@@ -103,6 +110,13 @@ struct RequestDispatcher: Sendable {
       }
     }
     return true
+  }
+
+  @inline(never) private func refusal(
+    _ request: Request, in group: GroupID, _ level: Consistency, _ turn: borrowing CPTurn
+  ) -> Failure? {
+    LinkAdmission.refusal(
+      of: request, in: router.map.replicaSet(of: group), at: level, given: turn.status)
   }
 
   @inline(never) private mutating func start(

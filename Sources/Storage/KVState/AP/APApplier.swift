@@ -15,6 +15,10 @@ struct APApplier {
   private var writes = APBatchWrites()
   private var scratch = RowScratch()
   private var digests = APDigests()
+  /// The records that this batch has merged.
+  private var records: Int = 0
+
+  private var isFull: Bool { batch.isFull || records >= StateLimits.apBatchRecords }
 
   init(_ limits: ReplicaLimits) { batch.byteLimit = limits.batchBytes }
 
@@ -24,6 +28,7 @@ struct APApplier {
   mutating func end() {
     batch.removeAll()
     writes.removeAll()
+    records = 0
   }
 
   mutating func writeRows(of state: inout APState) {
@@ -37,7 +42,7 @@ struct APApplier {
   mutating func apply(
     _ entry: APEntry, to state: inout APState, _ store: some StateStore
   ) throws(StorageError) -> Bool {
-    guard !batch.isFull else { return false }
+    guard !isFull else { return false }
     if StateFault.deletionForgottenByAge.isPlanted { forgetByAge(&state) }
     switch entry {
     case .update(let record, let stableTime, let hints):
@@ -56,7 +61,7 @@ struct APApplier {
         if !state.isDropped(record.name.keyspace) {
           let incoming = Incoming(
             record, stableTime: stableTime, isFromCoordinator: false, &digests)
-          guard !batch.isFull, try merge(incoming, into: &state, store) else { return false }
+          guard !isFull, try merge(incoming, into: &state, store) else { return false }
         }
         state.mergedRecords += 1
       }
@@ -246,6 +251,7 @@ struct APApplier {
   private mutating func merge(
     _ incoming: Incoming, into state: inout APState, _ store: some StateStore
   ) throws(StorageError) -> Bool {
+    records += 1
     let name = incoming.name
     let position = state.recent.position(of: name, hash: incoming.hash)
     switch shortcut(incoming, at: position, state) {

@@ -18,6 +18,23 @@ package struct APApplyRequest: Sendable {
     self.batches = batches
     self.end = end
   }
+
+  /// Roughly how many rows the request changes.
+  package var work: Int {
+    var rows: Int = records == nil ? 0 : StateLimits.applyLookups
+    for batch in batches {
+      for at in batch.entries.indices {
+        switch batch.entries[at] {
+        case .merge(let records, _): rows += records.count
+        case .hintsDone(_, let names): rows += names.count
+        // These can visit all recent keys.
+        case .commit, .dropKeyspace: rows += StateLimits.applyLookups
+        default: rows += 1
+        }
+      }
+    }
+    return rows
+  }
 }
 
 /// A summary of an ap replica's applied state.

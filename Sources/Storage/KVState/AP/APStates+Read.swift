@@ -102,8 +102,10 @@ struct APView<View: StateView> {
   }
 
   /// Returns the key's record without its purgeable data, or `nil` if nothing is left.
-  private func find(_ name: KeyName) throws(StorageError) -> APRecord? {
-    guard let stored = try view.get(key.record(name.keyspace, name.key)) else { return nil }
+  private func find(_ name: KeyName, known: Bytes? = nil) throws(StorageError) -> APRecord? {
+    var stored: Bytes? = known
+    if stored == nil { stored = try view.get(key.record(name.keyspace, name.key)) }
+    guard let stored else { return nil }
     let record = try APRecord(stored: stored, name).trimmed(through: stable, purge: purge)
     return record.isEmpty ? nil : record
   }
@@ -111,8 +113,10 @@ struct APView<View: StateView> {
   private func records(_ names: [KeyName]) throws(StorageError) -> APQueryResult {
     var records: [KeyedRecord] = []
     var bytes = 0
+    let scanned: [Bytes?] = try scanWhileDense(names)
     for (at, name) in names.enumerated() where !dropped.contains(name.keyspace) {
-      guard let record = try find(name).map({ KeyedRecord(name, $0) }) else { continue }
+      let found: APRecord? = try find(name, known: at < scanned.count ? scanned[at] : nil)
+      guard let record = found.map({ KeyedRecord(name, $0) }) else { continue }
       bytes += record.size
       guard records.isEmpty || bytes <= limits.apPageBytes else {
         return .records(records, of: at)
@@ -120,6 +124,27 @@ struct APView<View: StateView> {
       records.append(record)
     }
     return .records(records, of: names.count)
+  }
+
+  /// Returns the stored rows of the first names, or `nil` for those that the scan has not met. The
+  /// hints of a long absence are close together, and a scan's step costs much less than a lookup.
+  private func scanWhileDense(_ names: [KeyName]) throws(StorageError) -> [Bytes?] {
+    let rows: [Bytes] = names.map { key.record($0.keyspace, $0.key) }
+    guard rows.count > StateLimits.scanStepsPerLookup, rows[0] < rows[rows.count - 1] else {
+      return []
+    }
+    var found: [Bytes?] = []
+    var steps: Int = 0
+    var bytes: Int = 0
+    // The last name is looked up, because the end of a scan is exclusive.
+    try view.scan(from: rows[0], to: rows[rows.count - 1], descending: false) { row, stored in
+      while rows[found.count] < row { found.append(nil) }
+      if rows[found.count] == row { found.append(stored.detached()) }
+      steps += 1
+      bytes += stored.count
+      return steps <= StateLimits.scanStepsPerLookup * found.count && bytes < limits.apPageBytes
+    }
+    return found
   }
 
   private func page(_ range: RecordRange) throws(StorageError) -> APQueryResult {

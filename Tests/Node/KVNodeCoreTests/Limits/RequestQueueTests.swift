@@ -28,6 +28,8 @@ private struct QueueModel {
   var capacity: Int
   var latency: UInt64 = 0
   var sources: [Source]
+  /// Whether the backlog is in the queue of a link, which the node measures.
+  var isLink = false
   var queue = RequestQueue()
   var time = 0
   var busyUntil = Instant.zero
@@ -70,7 +72,10 @@ private struct QueueModel {
       sources[at].slowest = max(sources[at].slowest, duration.milliseconds)
     }
     let congested = sources.map(\.isCongested)
-    queue.tick(now: now) { congested[Int($0.rawValue)] }
+    let wait: UInt64 = isLink ? (busyUntil - now).milliseconds / 100 * 100 : 0
+    let network = NetworkTimes(
+      roundTrip: .milliseconds(isLink ? latency : 0), dataWait: .milliseconds(wait))
+    queue.tick(now: now, network) { congested[Int($0.rawValue)] }
     while let start = queue.next(now: now, isCongested: { congested[Int($0.rawValue)] }) {
       queue.awaitReply(to: start, now: now)
       if sources[Int(start.request.caller.connection.rawValue)].isStuck { continue }
@@ -122,6 +127,24 @@ private struct QueueModel {
     model.sources[0].perSecond = 0
     model.run(milliseconds: 1000)
     #expect(!model.queue.needsTicks && model.queue.waiting == (0, 0))
+  }
+
+  /// The spare window alone is 1.7 s of work at this rate.
+  @Test(arguments: [(300, 1, 2), (300, 1, 10), (16_000, 1, 2), (16_000, 5, 10)], [false, true])
+  func goodputHoldsAtTenMegabits(load: (size: Int, seconds: UInt64, factor: Int), isLink: Bool) {
+    let capacity = 1_250_000 / (load.size + AdmissionLimits.requestCost)
+    let payload = Self.put(load.size, seconds: load.seconds)
+    var model = QueueModel(
+      capacity: capacity, latency: 40,
+      sources: [.init(payload: payload, perSecond: load.factor * capacity)], isLink: isLink)
+    model.run(milliseconds: 4000)
+    model.run(milliseconds: 3000)
+    #expect(model.sources[0].timely * 10 >= 3 * capacity * 8 && model.sources[0].refused > 0)
+    guard isLink || load.seconds == 1 else { return }
+    model.sources[0].perSecond = capacity / 10
+    model.run(milliseconds: 2000)
+    model.run(milliseconds: 500)
+    #expect(model.sources[0].refused == 0 && model.sources[0].slowest <= 80)
   }
 
   @Test(arguments: [2, 5]) func largeRepliesCountAgainstTheWindow(factor: Int) {
@@ -209,7 +232,7 @@ private struct QueueModel {
     var window = StartWindow(isForReads: false)
     let end = Instant.zero + .milliseconds(400)
     window.start(request, ticket: 1, now: .zero)
-    window.finish(1, wasServed: true, now: end)
+    window.finish(.init(ticket: 1, wasServed: true, bytes: 0), now: end)
     for ticket in 2...4 as ClosedRange<UInt64> { window.start(request, ticket: ticket, now: end) }
     #expect(window.isOpen == !isOverloaded)
   }

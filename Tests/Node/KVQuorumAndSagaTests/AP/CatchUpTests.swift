@@ -90,6 +90,28 @@ import Testing
     #expect(records == 100 + 16)
   }
 
+  @Test func theHintsOfManyPartitionsArriveAndApplyInSmallParts() throws {
+    let (cluster, keyspace) = try TestCluster.withAPKeyspace(partitions: 16)
+    try cluster.setDown(2)
+    let puts: [(key: Bytes, value: Bytes)] = (0..<4000).map { (Bytes("\($0)"), "value") }
+    _ = try cluster.sendPuts(keyspace, puts, at: 0, .quorum)
+    try cluster.run(milliseconds: 1000)
+    var batches: [Int] = []
+    cluster.loses = { _, _, frame in
+      for case .merge(_, let records) in frame.quorumMessages { batches.append(records.count) }
+      return false
+    }
+    try cluster.restart(2, losingPower: false)
+    var most: Int = 0
+    for _ in 0..<1000 where batches.reduce(0, +) < puts.count {
+      let earlier: Int = batches.count
+      try cluster.run(milliseconds: 10)
+      most = max(most, batches[earlier...].reduce(0, +))
+    }
+    #expect(batches.reduce(0, +) >= puts.count && most < 1024)
+    #expect((1..<1024).contains(cluster.nodes[2].quorumHolds.largestSlice))
+  }
+
   @Test func aSlowRemovalOfHintsDoesNotRepeatTheirDelivery() throws {
     let bench = try Bench(keepsHints: true)
     let sender: TestNode = bench.cluster.nodes[0]

@@ -22,6 +22,8 @@ struct QuorumHolds {
   var readsOf: Bytes?
   /// Bytes of entries that were passed to the state.
   var appliedBytes = 0
+  /// The most rows that were passed to the state at once.
+  var largestSlice = 0
   fileprivate var jobs: [BackgroundJob] = []
   fileprivate var answers: [NodeInput] = []
 }
@@ -399,6 +401,7 @@ extension TestNode: DriverObserver {
   }
 
   func didApply(_ requests: [APApplyRequest], _: [APStatus]) {
+    quorumHolds.largestSlice = max(quorumHolds.largestSlice, requests.reduce(0) { $0 + $1.work })
     for entries in requests.flatMap(\.batches) {
       var writer = ByteWriter()
       entries.encode(into: &writer)
