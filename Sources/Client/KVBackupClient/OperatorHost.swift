@@ -39,10 +39,10 @@ package enum OperatorError: Error {
 
 extension OperatorHost {
   /// Performs the operations concurrently, and returns their outcomes in the same order.
-  func perform(all operations: [ClientOperation], timeout: TimeAmount) async -> [Outcome] {
+  func perform(all operations: [ClientOperation], _ options: CallOptions) async -> [Outcome] {
     await withTaskGroup(of: (Int, Outcome).self) { tasks in
       for (at, operation) in operations.enumerated() {
-        tasks.addTask { (at, await perform(operation, CallOptions(timeout: timeout))) }
+        tasks.addTask { (at, await perform(operation, options)) }
       }
       var outcomes: [(Int, Outcome)] = []
       for await outcome in tasks { outcomes.append(outcome) }

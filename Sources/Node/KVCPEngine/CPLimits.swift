@@ -89,11 +89,13 @@ package enum CPLimits {
   /// The number and size of each kind of a group's `KeyHolds`, from which it ignores further ones.
   static var holds: Int { 256 }
   static var holdBytes: Int { 2 << 20 }
-  /// The longest time for which a backup delays the commits of transactions across partitions, and
-  /// the number of its steps that may wait for earlier ones. Further steps get RESOURCE_EXHAUSTED.
-  /// The pause must outlast the 2 s for which the backup waits for a silent node.
+  /// The time for which a backup without a release delays the commits of transactions across
+  /// partitions, and the number of its steps that may wait for earlier ones. Further steps get
+  /// RESOURCE_EXHAUSTED.
   static var commitPause: TimeAmount { .seconds(3) }
   static var waitingBackupSteps: Int { 16 }
+  /// The timeout of a backup's step lengthens its pause of commits or writes up to this time.
+  static var longestBackupPause: TimeAmount { .seconds(30) }
   /// Maximum number of waiting reads per group. Further reads get RESOURCE_EXHAUSTED. With a lower
   /// limit, the shares of users in the `ReadBudget` would leave no room for another user.
   package static var waitingReads: Int { NodeLimits.openReads }

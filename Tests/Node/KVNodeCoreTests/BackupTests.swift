@@ -92,6 +92,58 @@ import Testing
     #expect(try commit(.release(group), attempt: 2) > hold.next)
   }
 
+  /// Returns the client of a hold that has this timeout.
+  private func hold(seconds: UInt64) throws -> TestConnection {
+    var request = Request(.backup(BackupRequest(attempt: 1, .hold(group))))
+    request.deadline = .seconds(seconds)
+    let client = try TestConnection(cluster, at: leader)
+    try #require(index(of: try client.roundTrip(request)) != nil)
+    return client
+  }
+
+  @Test(arguments: [(2, 2), (3600, 30)] as [(UInt64, UInt64)])
+  func aHoldLastsForItsTimeoutUpToALimit(timeout: UInt64, expected: UInt64) throws {
+    _ = try hold(seconds: timeout)
+    let put = try waitingPut()
+    try cluster.run(milliseconds: expected * 1000 - 300)
+    #expect(put() == nil)
+    try cluster.run(milliseconds: 400)
+    #expect(index(of: put()) != nil)
+  }
+
+  @Test func aHoldEndsWhenItsClientDisconnects() throws {
+    let client: TestConnection = try hold(seconds: 10)
+    let put = try waitingPut()
+    try cluster.nodes[leader].feed(.closed(client.id, isRefused: false), cluster.now)
+    try cluster.run(milliseconds: 50)
+    #expect(index(of: put()) != nil)
+  }
+
+  @Test func leaderBalancingWaitsForTheRelease() throws {
+    try cluster.run(milliseconds: 3000)
+    _ = try hold(seconds: 10)
+    let other: Int = (leader + 1) % 3
+    let gather = MetaCommand.gatherLeaders(cluster.nodes[other].configuration.node)
+    let meta = try #require(cluster.leader(of: .meta))
+    _ = try cluster.roundTrip(meta, cluster.mutation(.meta(gather)), timeout: 500)
+    try cluster.run(milliseconds: 4000)
+    try #require(cluster.leader(of: group) == leader)
+    try commit(.release(group))
+    try cluster.run(milliseconds: 4000)
+    #expect(cluster.leader(of: group) == other)
+  }
+
+  @Test func anOverloadedLeaderAcceptsTheStepsOfABackup() throws {
+    for node in cluster.nodes { node.isUnderPressure = true }
+    try cluster.run(milliseconds: 20)
+    #expect(try cluster.roundTrip(leader, cluster.put("refused", "v"))?.refusal != nil)
+    #expect(try roundTrip(.hold(group)) == nil && roundTrip(.release(group)) == nil)
+    for node in cluster.nodes { node.isUnderPressure = false }
+    try cluster.run(milliseconds: 100)
+    let bodies: [CommandBody] = try cluster.nodes[leader].commands(of: group).map(\.body)
+    #expect(bodies.suffix(2) == [.backupHold(attempt: 1), .backupRelease(attempt: 1)])
+  }
+
   @Test func theReleaseOfAnotherAttemptDoesNotEndAHold() throws {
     try commit(.hold(group))
     try commit(.release(group), attempt: 2)
@@ -164,19 +216,39 @@ import Testing
     #expect(try !opens(3))
   }
 
-  @Test func theAPViewHasWritesThatWereAcknowledgedBeforeTheyWereApplied() throws {
+  /// Creates a keyspace with periodic durability, and returns a function that writes a key in it.
+  private func periodicWriter() throws -> (Bytes) throws -> Void {
     let create = MetaCommand.createKeyspace(
       name: "notes", mode: .ap, quorum: APSettings(isPeriodic: true))
     let meta = try #require(cluster.leader(of: .meta))
     _ = try cluster.roundTrip(meta, cluster.mutation(.meta(create)), timeout: 500)
     try cluster.run(milliseconds: 1000)
     let notes = try #require(cluster.nodes[0].map.keyspace(named: "notes")).id
-    func put(_ key: Bytes) throws {
+    return { key in
       let request = cluster.mutation(.mutate(keyspace: notes, key: key, .put(value: "v")))
       guard case .stored? = try cluster.roundTrip(leader, request, timeout: 500) else {
         throw TestFailure()
       }
     }
+  }
+
+  @Test(arguments: [BackupRequest.Action.open, .renew])
+  func aRequestWaitsForASlowDiskButNotForAStalledOne(action: BackupRequest.Action) throws {
+    let put = try periodicWriter()
+    try put("first")
+    try cluster.run(milliseconds: 20)
+    cluster.nodes[leader].isDiskStuck = true
+    try put("second")
+    let stream: UInt32 = cluster.nextStream
+    #expect(try roundTrip(action) == nil)
+    try cluster.run(milliseconds: 2000)
+    let reply: Reply? = cluster.nodes[leader].replies.first { $0.stream == stream }?.reply
+    guard case .admin(.backup(.replicas(let epochs)))? = reply else { throw TestFailure() }
+    #expect(epochs == [nil])
+  }
+
+  @Test func theAPViewHasWritesThatWereAcknowledgedBeforeTheyWereApplied() throws {
+    let put = try periodicWriter()
     try put("first")
     try cluster.run(milliseconds: 20)
     try put("second")

@@ -94,6 +94,7 @@ package struct BackupTaker {
     var failures: Int = 0
     var waits: Int = 0
     var lackedViews: Bool = false
+    var cutTime: TimeAmount = .zero
     while true {
       let map = try await host.map(options)
       let taker = CutTaker(
@@ -102,7 +103,7 @@ package struct BackupTaker {
       let reader = ViewReader(host: host, options: options, attempt: taker.attempt, rate: rate)
       do {
         return try await taker.keepingViews {
-          let (cut, leaders) = try await taker.take(allowsGap: allowsGap)
+          let (cut, leaders) = try await taker.take(allowsGap: allowsGap, cutTime: &cutTime)
           try await inspect(cut, map, reader)
           return try await copy(
             cut, HeldViews(cut, leaders: leaders, map: map, reader: reader), map)

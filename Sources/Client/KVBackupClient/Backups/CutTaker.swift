@@ -7,8 +7,13 @@ internal import KVWire
 /// Sends the requests of one attempt at a backup's cut. Writes pause from the holds to the
 /// releases, so all requests of a phase are sent concurrently.
 struct CutTaker {
-  /// The longest wait for the replies of a phase. By then the leaders have ended their holds.
-  private static let phaseTimeout = TimeAmount.seconds(2)
+  /// The bounds of the time after which a leader ends a hold without its release.
+  private static let shortestPause: TimeAmount = .seconds(1)
+  private static let longestPause: TimeAmount = .seconds(30)
+  /// The wait for further ap views. They let the copy continue if a node fails.
+  private static let gracePeriod: TimeAmount = .milliseconds(250)
+  /// The wait for the replies to a renewal or a close, on which nothing depends.
+  private static let noticeTimeout: TimeAmount = .seconds(2)
   private static let renewalInterval = TimeAmount.seconds(5)
 
   let host: any OperatorHost
@@ -20,48 +25,45 @@ struct CutTaker {
   let scope: [PartitionID]?
 
   var noun: String { scope == nil ? "backup" : "snapshot" }
+  private var replyTimeout: TimeAmount { max(timeout, Self.noticeTimeout) }
   private var groups: [GroupID] {
     [.meta] + (scope ?? map.partitionIDs).map { GroupID(partition: $0) }
   }
 
   /// Returns a valid cut, and the node that has confirmed each group's hold.
-  func take(allowsGap: Bool) async throws -> (BackupCut, leaders: [GroupID: NodeID]) {
-    // Connect and find the leaders first, and hold no group for an attempt that cannot succeed. A
-    // release without a hold only delays the commits of transactions across partitions.
-    for (_, outcome) in await commit({ .release($0) }, timeout: timeout) {
-      if case .applied = outcome { continue }
-      if outcome.denial != nil { throw OperatorError.call(outcome) }
-      throw OperatorError.failed(.unavailable, "cannot start a \(noun): \(outcome.problem)")
-    }
+  ///
+  /// - Parameter cutTime: The longest time that a commit in all groups and the opening of the views
+  ///   have needed in any attempt. It determines how long the leaders may pause.
+  func take(allowsGap: Bool, cutTime: inout TimeAmount) async throws
+    -> (BackupCut, leaders: [GroupID: NodeID])
+  {
+    // Rehearse the cut first, and hold no group for an attempt that cannot succeed.
+    let commitTime: TimeAmount = try await announce()
     var cut = BackupCut()
     cut.emptyHolders = allowsGap || scope != nil ? [] : map.holders
     let holders = cut.emptyHolders.map(\.node)
     let before = try await generations(of: holders)
-    if scope == nil {
-      cut.apViews = Self.epochs(in: await request(.renew, from: map.members.map(\.node)))
-      for partition in map.partitionIDs {
-        _ = try cut.apSources(of: partition, in: map, allowsGap: allowsGap)
-      }
-    }
+    let hasAP: Bool = scope == nil && map.keyspaces.contains { $0.mode == .ap }
+    let members: [NodeID] = hasAP ? map.members.map(\.node) : []
+    let rehearsed: ViewReplies = await requestViews(.renew, from: members, timeout: replyTimeout)
+    if hasAP, let problem = rehearsed.problem(allowsGap: allowsGap) { throw problem }
+    cutTime = max(cutTime, commitTime + rehearsed.time)
 
-    let holds = receipts(await commit({ .hold($0) }, timeout: Self.phaseTimeout))
-    let hasAP = map.keyspaces.contains { $0.mode == .ap }
-    let opens = hasAP && holds.count == groups.count
-    let opened = await request(.open, from: opens ? cut.apViews.keys.sorted() : [])
-    cut.apViews = Self.epochs(in: opened)
-    let releases = receipts(await commit({ .release($0) }, timeout: Self.phaseTimeout))
+    let pause: TimeAmount = min(Self.shortestPause + cutTime * 2, Self.longestPause)
+    let began: Instant = host.now.instant
+    let holds = receipts(await commit({ .hold($0) }, timeout: pause))
+    let nodes: [NodeID] = holds.count == groups.count ? rehearsed.epochs.keys.sorted() : []
+    let opened: ViewReplies = await requestViews(.open, from: nodes, timeout: pause)
+    cutTime = max(cutTime, host.now.instant - began)
+    let releases = receipts(await commit({ .release($0) }, timeout: max(timeout, pause)))
+    cut.apViews = opened.epochs
     cut.holds = holds.mapValues(\.index)
     cut.releases = releases.mapValues(\.index)
     let skipsGroups: Bool = scope != nil && BackupFault.snapshotGroupsUnchecked.isPlanted
     try cut.validate(groups: skipsGroups ? [.meta] : groups)
     // A node without a slot for a view matters only if the other views do not suffice.
-    for case (let node, .rejected(let failure)) in opened where failure.code == .failedPrecondition
-    {
-      let lacksViews: Bool = map.partitionIDs.contains {
-        (try? cut.apSources(of: $0, in: map, allowsGap: allowsGap)) == nil
-      }
-      guard lacksViews else { break }
-      throw BackupCut.Problem("node \(node.rawValue): \(failure.message)", lacksViews: true)
+    if let refusal = opened.slotRefusal, opened.problem(allowsGap: allowsGap) != nil {
+      throw BackupCut.Problem(refusal, lacksViews: true)
     }
     // A write that was held and delivered in the meantime may have missed the views.
     let after = try await generations(of: holders)
@@ -71,10 +73,23 @@ struct CutTaker {
     return (cut, holds.mapValues(\.node))
   }
 
+  /// Connects to the leaders, and returns the time that they need for a commit. A release without a
+  /// hold only delays the commits of transactions across partitions.
+  private func announce() async throws -> TimeAmount {
+    let began: Instant = host.now.instant
+    for (_, outcome) in await commit({ .release($0) }, timeout: timeout) {
+      if case .applied = outcome { continue }
+      if outcome.denial != nil { throw OperatorError.call(outcome) }
+      throw OperatorError.failed(.unavailable, "cannot start a \(noun): \(outcome.problem)")
+    }
+    return host.now.instant - began
+  }
+
   /// Returns each holder's `HolderReport.generation`, or throws unless all of them are empty.
   private func generations(of holders: [NodeID]) async throws -> [UInt64] {
     guard !holders.isEmpty else { return [] }
-    let outcomes = await host.perform(all: holders.map { .status($0) }, timeout: Self.phaseTimeout)
+    let options = CallOptions(timeout: replyTimeout)
+    let outcomes = await host.perform(all: holders.map { .status($0) }, options)
     return try zip(holders, outcomes).map { node, outcome in
       if outcome.denial != nil { throw OperatorError.call(outcome) }
       guard case .status(let report) = outcome, let holder = report.holder,
@@ -108,23 +123,32 @@ struct CutTaker {
     let result: Result<Value, any Error> = await withTaskGroup(of: Void.self) { renewals in
       renewals.addTask {
         while (try? await host.sleep(for: Self.renewalInterval)) != nil {
-          _ = await request(.renew, from: nodes)
+          await notify(nodes, .renew)
         }
       }
       defer { renewals.cancelAll() }
       do { return .success(try await body()) } catch { return .failure(error) }
     }
-    _ = await request(.close, from: nodes)
+    await notify(nodes, .close)
     return try result.get()
   }
 
+  /// The leaders also take `timeout` as the limit of the pause that the step starts.
   private func commit(_ action: (GroupID) -> BackupRequest.Action, timeout: TimeAmount) async
     -> [(GroupID, Outcome)]
   {
     let operations = groups.map {
       ClientOperation.backup(nil, BackupRequest(attempt: attempt, action($0)))
     }
-    return Array(zip(groups, await host.perform(all: operations, timeout: timeout)))
+    return Array(zip(groups, await host.perform(all: operations, Self.sendingOnce(timeout))))
+  }
+
+  /// Waits for a slow node instead of resending the request. A second hold entry would come between
+  /// the first one and its release.
+  private static func sendingOnce(_ timeout: TimeAmount) -> CallOptions {
+    var options = CallOptions(timeout: timeout)
+    options.timeoutIfBusy = timeout
+    return options
   }
 
   private func receipts(_ outcomes: [(GroupID, Outcome)]) -> [GroupID: Receipt] {
@@ -133,19 +157,40 @@ struct CutTaker {
     return receipts
   }
 
-  private func request(_ action: BackupRequest.Action, from nodes: [NodeID]) async
-    -> [(NodeID, Outcome)]
-  {
+  private func notify(_ nodes: [NodeID], _ action: BackupRequest.Action) async {
     let request = BackupRequest(attempt: attempt, action)
-    let outcomes = await host.perform(
-      all: nodes.map { .backup($0, request) }, timeout: Self.phaseTimeout)
-    return Array(zip(nodes, outcomes))
+    let options = CallOptions(timeout: Self.noticeTimeout)
+    _ = await host.perform(all: nodes.map { .backup($0, request) }, options)
   }
 
-  /// Returns the epochs of the ap replicas on each node that has responded.
-  private static func epochs(in outcomes: [(NodeID, Outcome)]) -> [NodeID: [Epoch?]] {
-    var epochs: [NodeID: [Epoch?]] = [:]
-    for case (let node, .backup(.replicas(let list))) in outcomes { epochs[node] = list }
-    return epochs
+  /// Waits for all nodes, but only for `gracePeriod` once the replicas of the others suffice. That
+  /// test never allows a gap, because a slow replica may have the only copy of a write.
+  private func requestViews(
+    _ action: BackupRequest.Action, from nodes: [NodeID], timeout: TimeAmount
+  ) async -> ViewReplies {
+    let request = BackupRequest(attempt: attempt, action)
+    let options: CallOptions = Self.sendingOnce(timeout)
+    let began: Instant = host.now.instant
+    return await withTaskGroup(of: (NodeID, Outcome)?.self) { tasks in
+      defer { tasks.cancelAll() }
+      for node in nodes {
+        tasks.addTask { (node, await host.perform(.backup(node, request), options)) }
+      }
+      var replies = ViewReplies(map)
+      var isInGracePeriod: Bool = false
+      for remaining in nodes.indices.reversed() {
+        guard case let (node, outcome)?? = await tasks.next() else { break }
+        replies.add(outcome, from: node, after: host.now.instant - began)
+        guard remaining > 0, !isInGracePeriod, replies.problem(allowsGap: false) == nil else {
+          continue
+        }
+        isInGracePeriod = true
+        tasks.addTask {
+          try? await host.sleep(for: Self.gracePeriod)
+          return nil
+        }
+      }
+      return replies
+    }
   }
 }

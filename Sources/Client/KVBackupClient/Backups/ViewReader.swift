@@ -21,6 +21,10 @@ package struct ViewReader {
     package var next: KeyName?
   }
 
+  /// How long a node that responds to pings may take for a page, unless the timeout is longer. A
+  /// second request would only compete with the first one for a slow link or disk.
+  private static let busyTimeout: TimeAmount = .seconds(30)
+
   let host: any OperatorHost
   let options: CallOptions
   let attempt: UInt64
@@ -36,6 +40,8 @@ package struct ViewReader {
     if nextRead > host.now.instant { try await host.sleep(for: nextRead - host.now.instant) }
     let began = host.now.instant
     let request = BackupRequest(attempt: attempt, .read(group, plane, from: start))
+    var options: CallOptions = options
+    options.timeoutIfBusy = max(options.timeout, Self.busyTimeout)
     switch await host.perform(.backup(node, request), options) {
     case .backup(.page(let state, let rows, let next)):
       if rate > 0 {

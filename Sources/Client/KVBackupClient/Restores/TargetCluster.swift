@@ -27,6 +27,7 @@ struct TargetCluster: Sendable {
   var waitsForSpace = true
 
   var options: CallOptions { CallOptions(timeout: timeout) }
+  private var reportOptions: CallOptions { CallOptions(timeout: min(timeout, Self.reportTimeout)) }
   /// How long a request is repeated. It is long enough for a node to restart.
   var retryTime: TimeAmount { max(timeout, .seconds(30)) }
 
@@ -38,8 +39,7 @@ struct TargetCluster: Sendable {
     let deadline = host.now.instant + timeout
     while true {
       let map = try await host.map(options)
-      let outcomes = await host.perform(
-        all: map.members.map { .status($0.node) }, timeout: min(timeout, Self.reportTimeout))
+      let outcomes = await host.perform(all: map.members.map { .status($0.node) }, reportOptions)
       let reports = outcomes.compactMap { if case .status(let report) = $0 { report } else { nil } }
       if reports.isEmpty, let denied = outcomes.first(where: { $0.denial != nil }) {
         throw OperatorError.call(denied)
@@ -72,9 +72,8 @@ struct TargetCluster: Sendable {
       let behind = reports.filter { $0.epoch < current.epoch }
       guard !behind.isEmpty else { return }
       try await host.sleep(for: .milliseconds(20))
-      reports = await host.perform(
-        all: behind.map { .status($0.node) }, timeout: min(timeout, Self.reportTimeout)
-      ).compactMap { if case .status(let report) = $0 { report } else { nil } }
+      reports = await host.perform(all: behind.map { .status($0.node) }, reportOptions)
+        .compactMap { if case .status(let report) = $0 { report } else { nil } }
     }
   }
 

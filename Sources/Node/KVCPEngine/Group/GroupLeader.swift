@@ -130,11 +130,12 @@ struct GroupLeader: Sendable {
     atomicReads.begin(read, from: caller, term: term, in: &turn, &outputs)
   }
 
-  /// Fails the requests in `WaitingWrites` that are abandoned. Returns false if it was empty.
+  /// Ends the waiting requests and the backup that are abandoned. Returns false if nothing waited.
   mutating func cancel(
     _ abandoned: AbandonedRequests, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Bool {
-    writes.cancel(abandoned, in: &turn, &outputs)
+    let endsBackup: Bool = transactions.cancelBackup(abandoned, in: &writes)
+    return writes.cancel(abandoned, in: &turn, &outputs) || endsBackup
   }
 
   /// Returns the index of the entry, or `nil` if the command is not in the log.

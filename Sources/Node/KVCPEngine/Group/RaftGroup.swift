@@ -428,6 +428,8 @@ struct RaftGroup: Sendable {
 
   /// Transfers leadership to the preferred node, if due. Returns true if a transfer started.
   mutating func balance(in turn: inout CPTurn, _ outputs: inout NodeOutputs) -> Bool {
+    // A new leader would invalidate a backup's cut.
+    if leadership?.isPaused == true { return false }
     guard duties.transferToPreferred(from: &replica, in: &turn) else { return false }
     execute(in: &turn, &outputs)
     return true

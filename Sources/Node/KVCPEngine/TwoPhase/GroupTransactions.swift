@@ -16,6 +16,10 @@ struct GroupTransactions: Sendable {
   private(set) var isActive = false
   /// Whether locks were in use after the last applied entries or event loop iteration.
   private(set) var mayHaveLocks: Bool = false
+  /// The client of the last backup that has requested a pause, and the attempt of the last hold.
+  /// A release clears both.
+  private var backupClient: ConnectionID?
+  private var heldAttempt: UInt64?
 
   var hasCallers: Bool { driver.runs.contains { $0.hasCaller } }
 
@@ -28,17 +32,33 @@ struct GroupTransactions: Sendable {
   ) {
     let step = Command.backupStep(inEncoded: write.command)
     // A release without a hold announces the cut.
-    if step?.isHold == true || writes.pausingAttempt != step?.attempt {
-      driver.pauseCommits(now: turn.now.instant)
+    if step?.isHold == true || ![writes.pausingAttempt, heldAttempt].contains(step?.attempt) {
+      if step?.isHold == true { heldAttempt = step?.attempt }
+      backupClient = write.caller?.connection
+      driver.pauseCommits(requested: write.requestedPause, now: turn.now.instant)
       guard mayCut(replica) else {
         isActive = true
         let result: Proposal = writes.wait(.write(write), for: .commit, on: replica, in: &turn)
         return writes.reply(to: write, after: result, on: replica, &outputs)
       }
     } else {
-      driver.resumeCommits()
+      endBackup()
     }
     writes.submit(write, to: &replica, in: &turn, &outputs)
+  }
+
+  /// Ends the pauses of a backup whose client has disconnected. Returns false if there is none.
+  mutating func cancelBackup(_ abandoned: AbandonedRequests, in writes: inout GroupWrites) -> Bool {
+    guard let backupClient, abandoned.disconnected.contains(backupClient) else { return false }
+    endBackup()
+    writes.expirePause()
+    return true
+  }
+
+  private mutating func endBackup() {
+    backupClient = nil
+    heldAttempt = nil
+    driver.resumeCommits()
   }
 
   /// A leader knows all runs once it has applied an entry of its term.

@@ -18,9 +18,9 @@ struct RunDriver: Sendable {
   }
 
   /// A further backup does not extend a pause, so failing attempts cannot stop all commits.
-  mutating func pauseCommits(now: Instant) {
+  mutating func pauseCommits(requested: TimeAmount, now: Instant) {
     if now >= pauseEnd + .milliseconds(100) || pauseEnd == .zero {
-      pauseEnd = now + CPLimits.commitPause
+      pauseEnd = now + max(requested, CPLimits.commitPause)
     }
   }
 

@@ -67,7 +67,9 @@ struct GroupWrites: Sendable {
     }
     if step.isHold {
       guard !proposal.isRefused else { return }
-      order.beginPause(step.attempt, turn.status.peers.network, now: turn.now.instant)
+      let network: NetworkTimes = turn.status.peers.network
+      order.beginPause(
+        step.attempt, requested: write.requestedPause, network, now: turn.now.instant)
     } else if order.pausingAttempt == step.attempt {
       endPause(on: &replica, in: &turn, &outputs)
     }
@@ -152,7 +154,9 @@ struct GroupWrites: Sendable {
     } else if let failure = proposals.propose(
       write.command, from: write.caller, to: &replica, in: &turn)
     {
-      guard failure.reason == .overloaded, write.usesReserve else { return .refused(failure) }
+      guard failure.reason == .overloaded, write.usesReserve || write.kind == .backupStep else {
+        return .refused(failure)
+      }
       let second: Failure? = proposals.propose(
         write.command, from: write.caller, usesReserve: true, to: &replica, in: &turn)
       if let second { return .refused(second) }
@@ -228,6 +232,9 @@ struct GroupWrites: Sendable {
     waiting.cancel(abandoned, &locks, in: &turn, &outputs)
     return true
   }
+
+  /// Makes the next tick end a backup's pause.
+  mutating func expirePause() { order.expirePause() }
 
   /// Ends a backup's pause. The commands that waited for it may still have to wait for a job.
   private mutating func endPause(

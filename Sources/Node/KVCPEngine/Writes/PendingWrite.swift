@@ -57,6 +57,9 @@ package struct PendingWrite: Sendable {
   }
 
   var deadline: Instant? { timeout.map { arrival + $0 } }
+  /// The pause that a backup's step requests. Only the client knows how slow the other groups and
+  /// its own links are.
+  var requestedPause: TimeAmount { min(timeout ?? .zero, CPLimits.longestBackupPause) }
   var footprint: Footprint? { (try? Command(decoding: command))?.body.footprint }
 
   private static func classify(_ body: CommandBody) -> (Kind, KeyspaceID?) {

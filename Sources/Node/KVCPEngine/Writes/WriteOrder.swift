@@ -22,7 +22,7 @@ internal import KVRaft
 struct WriteOrder: Sendable {
   private enum Conflict: Equatable { case none, expiry, write, drop(KeyspaceID) }
 
-  /// The time after which a pause ends without its release, for example if the client died.
+  /// The time after which a pause ends without its release, unless the hold requests more.
   private static let pauseTimeout = TimeAmount.seconds(1)
 
   private(set) var pausingAttempt: UInt64?
@@ -91,9 +91,16 @@ struct WriteOrder: Sendable {
 
   /// A pause that replaces another keeps its deadline, so that no write waits beyond the timeout.
   /// The release arrives about three round trips after the hold.
-  mutating func beginPause(_ attempt: UInt64, _ network: NetworkTimes, now: Instant) {
+  mutating func beginPause(
+    _ attempt: UInt64, requested: TimeAmount, _ network: NetworkTimes, now: Instant
+  ) {
+    let length: TimeAmount = max(requested, Self.pauseTimeout + network.roundTrip * 4)
     pausingAttempt = attempt
-    pauseDeadline = min(pauseDeadline, now + Self.pauseTimeout + network.roundTrip * 4)
+    pauseDeadline = min(pauseDeadline, now + length)
+  }
+
+  mutating func expirePause() {
+    if isPaused { pauseDeadline = .zero }
   }
 
   mutating func endPause() {

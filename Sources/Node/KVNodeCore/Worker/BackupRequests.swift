@@ -6,7 +6,9 @@ internal import KVWire
 /// Passes requests about the views of backups to the driver.
 ///
 /// A keyspace with periodic durability acknowledges a write before it is applied. A request to open
-/// the ap view therefore waits until the writes that were acknowledged before it are applied.
+/// the ap view therefore waits until the writes that were acknowledged before it are applied. A
+/// renewal waits in the same way, so that a backup finds the slow nodes before it pauses writes.
+/// While the disk is stalled, the reply omits the replicas for which it would have to wait.
 struct BackupRequests: Sendable {
   /// Maximum number of waiting requests. Further ones get RESOURCE_EXHAUSTED.
   private static let waitingLimit = 16
@@ -18,20 +20,17 @@ struct BackupRequests: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     switch request.action {
-    case .open:
+    case .open, .renew:
       guard waiting.count < Self.waitingLimit else {
         return outputs.fail(caller, status.overloaded("backups"))
       }
       waiting.append((request, caller, ap.backupStatuses))
-    case .renew:
-      let epochs = ap.backupStatuses.map { $0?.epoch }
-      outputs.backups.append(NodeOutputs.Backup(caller: caller, request: request, epochs: epochs))
     case .hold, .release, .close, .read:
       outputs.backups.append(NodeOutputs.Backup(caller: caller, request: request, epochs: []))
     }
   }
 
-  mutating func finishTurn(_ ap: APEngine, _ outputs: inout NodeOutputs) {
+  mutating func finishTurn(_ ap: APEngine, _ status: NodeStatus, _ outputs: inout NodeOutputs) {
     guard !waiting.isEmpty else { return }
     let current = ap.backupStatuses
     waiting.removeAll { request, caller, earlier in
@@ -41,8 +40,9 @@ struct BackupRequests: Sendable {
           epochs.append(nil)
           continue
         }
-        guard now.applied >= then.acknowledged else { return false }
-        epochs.append(now.epoch)
+        let isComplete: Bool = now.applied >= then.acknowledged
+        guard isComplete || status.isDiskStalled else { return false }
+        epochs.append(isComplete ? now.epoch : nil)
       }
       outputs.backups.append(NodeOutputs.Backup(caller: caller, request: request, epochs: epochs))
       return true

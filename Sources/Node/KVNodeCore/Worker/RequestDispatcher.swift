@@ -155,8 +155,10 @@ struct RequestDispatcher: Sendable {
     waiters.tick(&cp, in: &turn, &outputs)
   }
 
-  @inline(__always) mutating func finishBackups(_ ap: APEngine, _ outputs: inout NodeOutputs) {
-    backups.finishTurn(ap, &outputs)
+  @inline(__always) mutating func finishBackups(
+    _ ap: APEngine, _ status: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
+    backups.finishTurn(ap, status, &outputs)
   }
 
   @inline(__always) mutating func finishScans(_ outputs: inout NodeOutputs) {

@@ -363,7 +363,7 @@ struct WorkerCore: Sendable {
     // Local ap replicas may just have completed saga steps. Deliver the responses now, because the
     // sagas' coordinators may be on this node.
     if ap.hasFinishedSagaSteps { finishGroups(&outputs) }
-    requests.finishBackups(ap, &outputs)
+    requests.finishBackups(ap, turn.status, &outputs)
     cp.turnEnded(&turn)
   }
 

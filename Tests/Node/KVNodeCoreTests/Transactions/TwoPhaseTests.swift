@@ -270,6 +270,28 @@ import Testing
     try expect(stored: "2 2")
   }
 
+  @Test func aSlowBackupDelaysCommitsUntilItsClientDisconnects() throws {
+    var request = Request(.backup(BackupRequest(attempt: 1, .release(GroupID(1)))))
+    request.deadline = .seconds(10)
+    let client = try TestConnection(cluster, at: pair.coordinator)
+    _ = try client.send(request)
+    try pair.begin()
+    try cluster.run(milliseconds: CPLimits.commitPause.milliseconds + 500)
+    try expect(stored: "1* 1*")
+    try cluster.nodes[pair.coordinator].feed(.closed(client.id, isRefused: false), cluster.now)
+    try cluster.run(milliseconds: 50)
+    try expect(stored: "2 2")
+  }
+
+  @Test func aReleaseAfterTheEndOfItsHoldDelaysNoCommit() throws {
+    _ = try backup(.hold(GroupID(1)))
+    try cluster.run(milliseconds: 1_100)
+    _ = try backup(.release(GroupID(1)))
+    try pair.begin()
+    try cluster.run(milliseconds: 50)
+    try expect(stored: "2 2")
+  }
+
   @Test func theWaitingStepsOfBackupsAreBounded() throws {
     try pair.begin(holding: .finish)
     let replies = try (0...CPLimits.waitingBackupSteps).map { _ in try backup(.hold(GroupID(1))) }

@@ -73,8 +73,8 @@ private final class HoldingCluster: OperatorHost {
   }
 
   func sleep(for time: TimeAmount) async throws {
-    // The renewals of the views have the only longer pause.
-    guard time < .seconds(5) else { throw CancellationError() }
+    // The renewals of the views and the wait for further views take longer.
+    guard time < .milliseconds(250) else { throw CancellationError() }
     deliver()
   }
 
