@@ -40,7 +40,7 @@ class Writers:
         with self.cluster.at(HEALTHY):
             while not self.is_done.wait(0.02):
                 number, began = self.acknowledged[writer], time.monotonic()
-                line = f"PUT /v1/kv/{KEYSPACES[number % 2]}/w{writer}-{number}"
+                line = f"PUT /v1/kv/{KEYSPACES[number % 2]}/w{writer}-{number}?timeout=10s"
                 if self.cluster.http(HEALTHY).send(line, b"v").status < 300:
                     self.acknowledged[writer] += 1
                 self.slowest = max(self.slowest, time.monotonic() - began)

@@ -2,6 +2,7 @@ import KVBase
 import KVCommand
 import KVLeaderless
 import KVNodeContract
+import KVNodeCore
 import KVState
 import KVWire
 import Testing
