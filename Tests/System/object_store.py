@@ -10,8 +10,10 @@ import signal
 import ssl
 import time
 from base64 import b64encode
+from calendar import timegm
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack, closing, suppress
+from email.utils import formatdate
 from hashlib import md5, sha256
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -112,7 +114,10 @@ CUT_REQUEST, CUT_RESPONSE = "cut request", "cut response"
 NO_RESPONSE = "no response"
 # A tuple is a status, a body and headers, which the server returns without asking the store.
 Fault = str | tuple[int, str, dict[str, str]] | None
-RELAYED_HEADERS = ("etag", "content-range", "location", "retry-after", "x-amz-bucket-region")
+RELAYED_HEADERS = {"content-range", "date", "etag", "location", "retry-after"}
+RELAYED_HEADERS |= {"x-amz-bucket-region"}
+# The query with which kvctl finds out whether the store supports conditions.
+NO_UPLOAD = "?uploadId=none"
 Response = tuple[int, bytes, list[tuple[str, str]]]
 
 
@@ -156,8 +161,14 @@ class Mock(Front):
     content: bytes | None = None
     # The `x-amz-` headers of the request that started the upload.
     settings: Mapping[str, str] | None = None
+    # The seconds by which the store's clock is ahead.
+    clock_offset = 0
 
     def respond(self, request: "Relay", body: bytes) -> Response:
+        now = time.time() + self.clock_offset
+        if abs(timegm(time.strptime(request.headers["x-amz-date"], "%Y%m%dT%H%M%SZ")) - now) > 900:
+            date = formatdate(now, usegmt=True)
+            return 403, b"<Code>RequestTimeTooSkewed</Code>", [("Date", date)]
         if request.command == "GET":
             if self.content is None:
                 return 404, b"<Code>NoSuchKey</Code>", []
@@ -173,6 +184,8 @@ class Mock(Front):
             self.settings = {k: v for k, v in request.headers.items() if k.startswith("x-amz-")}
             # Some stores use base64, whose characters must be encoded in a query.
             return 200, b"<UploadId>a+b/c=</UploadId>", []
+        if request.path.endswith(NO_UPLOAD):
+            return 404, b"<Code>NoSuchUpload</Code>", []
         if self.content is not None and "if-none-match" in request.headers:
             return 412, b"<Code>PreconditionFailed</Code>", []
         self.content = self.part

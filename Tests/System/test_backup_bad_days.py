@@ -8,7 +8,7 @@ The checks print the slowest write during the backup.
 import itertools
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -30,8 +30,8 @@ HEALTHY = 2
 
 
 class Writers:
-    def __init__(self, cluster: UnevenCluster) -> None:
-        self.cluster = cluster
+    def __init__(self, cluster: UnevenCluster, keyspaces: Sequence[str]) -> None:
+        self.cluster, self.keyspaces = cluster, keyspaces
         self.acknowledged = [0] * WRITERS
         self.slowest = 0.0
         self.is_done = Event()
@@ -40,7 +40,8 @@ class Writers:
         with self.cluster.at(HEALTHY):
             while not self.is_done.wait(0.02):
                 number, began = self.acknowledged[writer], time.monotonic()
-                line = f"PUT /v1/kv/{KEYSPACES[number % 2]}/w{writer}-{number}?timeout=10s"
+                keyspace = self.keyspaces[number % len(self.keyspaces)]
+                line = f"PUT /v1/kv/{keyspace}/w{writer}-{number}?timeout=10s"
                 if self.cluster.http(HEALTHY).send(line, b"v").status < 300:
                     self.acknowledged[writer] += 1
                 self.slowest = max(self.slowest, time.monotonic() - began)
@@ -62,8 +63,8 @@ class Writers:
 
 
 @contextmanager
-def writing(cluster: UnevenCluster) -> Iterator[Writers]:
-    writers = Writers(cluster)
+def writing(cluster: UnevenCluster, keyspaces: Sequence[str] = KEYSPACES) -> Iterator[Writers]:
+    writers = Writers(cluster, keyspaces)
     with ThreadPoolExecutor(WRITERS) as pool:
         tasks = [pool.submit(writers.write, writer) for writer in range(WRITERS)]
         try:
@@ -116,8 +117,11 @@ def test_a_slow_disk(cluster: UnevenCluster, level: str) -> None:
 
 @pytest.mark.parametrize("seconds", [0.5, pytest.param(2, marks=pytest.mark.full)])
 def test_slow_disks_on_all_nodes(cluster: UnevenCluster, seconds: float) -> None:
-    """At 2 s, a commit can outlast the time after which a client normally resends a request."""
-    with writing(cluster) as writers:
+    """At 2 s, a commit can outlast the time after which a client normally resends a request.
+
+    Only cp writes succeed then, because the ceiling of an ap clock passes before it is durable.
+    """
+    with writing(cluster, KEYSPACES if seconds < 1 else KEYSPACES[:1]) as writers:
         for disk in cluster.disks.values():
             disk.set("SYNC_DELAY_NS", seconds)
         writers.wait_for_progress()

@@ -35,6 +35,7 @@ from System.object_store import (
     CUT_REQUEST,
     CUT_RESPONSE,
     NO_RESPONSE,
+    NO_UPLOAD,
     SECRET,
     Fault,
     Front,
@@ -94,7 +95,7 @@ def error(status: int, code: str, more: str = "", headers=None) -> Fault:
 
 
 def is_completion(method: str, target: str) -> bool:
-    return method == "POST" and "uploadId=" in target
+    return method == "POST" and "uploadId=" in target and not target.endswith(NO_UPLOAD)
 
 
 @pytest.fixture(scope="module")
@@ -231,6 +232,7 @@ def test_pipe_is_kept_if_the_cluster_is_unreachable(source):
 DENIED, BUSY = error(403, "AccessDenied"), error(503, "SlowDown")
 UNSUPPORTED, GONE = error(501, "NotImplemented"), error(404, "NoSuchUpload")
 CONFLICT = error(409, "ConditionalRequestConflict")
+UNSUPPORTED_400, INVALID = error(400, "NotImplemented"), error(400, "InvalidArgument")
 
 
 @pytest.mark.parametrize(
@@ -245,6 +247,10 @@ CONFLICT = error(409, "ConditionalRequestConflict")
         ),
         pytest.param([NO_RESPONSE], True, False, 0, id="repeated"),
         pytest.param([UNSUPPORTED], True, True, 4, id="no-conditions-contested"),
+        pytest.param([UNSUPPORTED_400], True, False, 0, id="no-conditions-400"),
+        pytest.param([INVALID], True, False, 0, id="invalid-condition"),
+        pytest.param([INVALID], True, True, 4, id="invalid-condition-contested"),
+        pytest.param([error(200, "PreconditionFailed")], True, True, 4, id="late-refusal"),
         pytest.param([BUSY], True, True, 4, id="repeated-contested"),
         pytest.param([CONFLICT], True, False, 0, id="conflict"),
         pytest.param([CONFLICT], True, True, 4, id="conflict-contested"),
@@ -270,6 +276,37 @@ def test_outcome_of_the_completion(source, mock, faults, is_readable, is_contest
     expect(code, MOCK_URL, backup(source, mock, "create", MOCK_URL), "AWS_MAX_ATTEMPTS=2 {}")
     assert not pending
     assert (mock.content == mock.part) == (code == 0 or NO_RESPONSE in faults)
+
+
+@pytest.mark.parametrize("refusal", [UNSUPPORTED, UNSUPPORTED_400], ids=["501", "400"])
+def test_an_upload_that_cannot_be_protected_is_refused_at_once(source, mock, refusal):
+    def choose(method: str, path: str) -> Fault:
+        return DENIED if method == "GET" else refusal if "uploadId=" in path else None
+
+    mock.choose = choose
+    expect(7, "grant s3:GetObject", backup(source, mock, "create", MOCK_URL))
+    assert mock.settings is None
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [error(400, "BadDigest"), error(400, "Throttling"), error(200, "InternalError")],
+    ids=["damaged", "throttled", "late-error"],
+)
+def test_a_part_is_sent_again(source, mock, fault):
+    pending = [fault]
+    mock.choose = lambda method, _: pending.pop() if pending and method == "PUT" else None
+    expect(0, "retrying", backup(source, mock, "create", MOCK_URL))
+    pending.append((206, "short", {"Content-Range": f"bytes 0-9/{len(mock.content)}"}))
+    mock.choose = lambda *_: pending.pop() if pending else None
+    expect(0, "retrying", backup(source, mock, "verify", MOCK_URL))
+
+
+@pytest.mark.parametrize("seconds", [-3600, 3600])
+def test_a_wrong_clock(source, mock, seconds):
+    mock.clock_offset = seconds
+    for code, verb, text in ((0, "create", "created"), (4, "create", "exists"), (0, "verify", "")):
+        expect(code, text, backup(source, mock, verb, MOCK_URL), "AWS_MAX_ATTEMPTS=2 {}")
 
 
 def test_retry_after(source, mock):

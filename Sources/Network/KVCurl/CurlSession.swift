@@ -61,6 +61,11 @@ package import KVBase
   package var status: Int { number(CURLINFO_RESPONSE_CODE) }
   /// The delay that the last response has requested with Retry-After, or 0.
   package var retryAfterSeconds: Int { number(CURLINFO_RETRY_AFTER) }
+  /// The Date header of the last response in seconds since 1970, if it has a valid one.
+  package var date: Int? {
+    let seconds: Int = unsafe curl_getdate(header("Date"), nil)
+    return seconds > 0 ? seconds : nil
+  }
 
   /// Returns a header of the last response, or an empty string.
   package func header(_ name: String) -> String {

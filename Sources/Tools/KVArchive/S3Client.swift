@@ -24,38 +24,21 @@ struct S3Request {
   var retryTime = Duration.seconds(300)
 }
 
-struct S3Response {
-  var status: Int
-  var body: [UInt8] = []
-  var etag = ""
-  var contentRange = ""
-  /// The region of the bucket, if the store has named it in a header.
-  var bucketRegion = ""
-  var retryAfter = Duration.zero
-
-  /// Returns the text of the first XML element with this name.
-  func element(_ name: String) -> String? {
-    let text = String(decoding: body, as: UTF8.self)
-    guard let end = text.firstRange(of: "</\(name)>"), let tag = text.firstRange(of: "<\(name)"),
-      tag.upperBound <= end.lowerBound
-    else { return nil }
-    let content = text[tag.upperBound..<end.lowerBound].drop { $0 != ">" }.dropFirst()
-    let entities = [("lt", "<"), ("gt", ">"), ("quot", "\""), ("apos", "'"), ("amp", "&")]
-    return entities.reduce(String(content)) { $0.replacing("&\($1.0);", with: $1.1) }
-  }
-}
-
 /// Sends signed requests for one object, and retries them. Its calls block.
 final class S3Client {
   /// The retry time until the first response, because a wrong endpoint should be reported soon.
   private static let firstRetryTime = Duration.seconds(10)
   private static let longestPauseMilliseconds: UInt32 = 5000
+  /// The difference between the clocks from which it can be the reason for a refusal.
+  private static let clockSkewSeconds: Int = 240
 
   let object: S3Object
   /// The number of times that any request was sent again.
   private(set) var retries = 0
   private var session = CurlSession()
   private var hasResponded = false
+  /// The seconds by which the store's clock is ahead.
+  private var clockOffset: Int = 0
 
   init(_ object: S3Object) { self.object = object }
 
@@ -70,11 +53,11 @@ final class S3Client {
     var attempts = 0
     var pause = UInt32(100)
     while true {
-      let headers = S3Signature.headers(
-        of: request, for: object, bodyHash: bodyHash, time: UTCTime.formatted("%Y%m%dT%H%M%SZ"))
+      let time: String = UTCTime.formatted("%Y%m%dT%H%M%SZ", at: signingTime)
+      let headers = S3Signature.headers(of: request, for: object, bodyHash: bodyHash, time: time)
       let (response, failure) = attempt(request, headers: headers)
       if response.status != 0 { hasResponded = true }
-      if failure == nil, !Self.isTransient(response, to: request) { return response }
+      if failure == nil, !correctClock(after: response), !response.isTransient { return response }
       attempts += 1
       let reason = failure?.detail ?? describe(response)
       let began = firstFailure ?? .now
@@ -98,18 +81,17 @@ final class S3Client {
     }
   }
 
-  /// S3 can report a failure after it has sent the status 200.
-  static func isTransient(_ response: S3Response, to request: S3Request) -> Bool {
-    switch response.status {
-    case 200:
-      guard let result = request.result, response.element(result) == nil else { return false }
-      return ["InternalError", "SlowDown", "ServiceUnavailable", nil]
-        .contains(response.element("Code"))
-    case 400: return ["RequestTimeout", "IncompleteBody"].contains(response.element("Code"))
-    case 408, 429, 500, 502...599: return true
-    default: return false
-    }
+  /// Adopts the store's time if it has refused a request and the clocks differ. Returns false
+  /// otherwise. Stores differ in the error code that they give for that.
+  private func correctClock(after response: S3Response) -> Bool {
+    guard [400, 401, 403].contains(response.status), let date: Int = session.date,
+      abs(date - signingTime) >= Self.clockSkewSeconds
+    else { return false }
+    clockOffset += date - signingTime
+    return true
   }
+
+  private var signingTime: Int { Int(SystemClock.wallMilliseconds() / 1000) + clockOffset }
 
   /// Returns the error for an unexpected response.
   func refusal(_ action: String, _ response: S3Response) -> KVError {
@@ -164,11 +146,12 @@ final class S3Client {
     } catch {
       if !error.isFromReceiver { failure = error }
     }
-    let response = S3Response(
+    var response = S3Response(
       status: session.status, body: body, etag: session.header("ETag"),
       contentRange: session.header("Content-Range"),
       bucketRegion: session.header("x-amz-bucket-region"),
       retryAfter: .seconds(max(0, Int32(clamping: session.retryAfterSeconds))))
+    response.detectLateError(of: request)
     return (response, failure)
   }
 }

@@ -28,7 +28,9 @@ package final class S3Upload: ArchiveOutput {
 
   package init(_ object: S3Object, _ storage: S3Storage) throws {
     let client = S3Client(object)
-    try Self.requireAbsence(client, mayBeUnreadable: true)
+    if try !Self.requireAbsence(client, mayBeUnreadable: true) {
+      try Self.requireConditions(client)
+    }
     let headers = Self.contentType.merging(storage.headers) { $1 }
     let response = try client.send(
       S3Request(method: "POST", query: "uploads=", headers: headers, result: "UploadId"))
@@ -56,16 +58,44 @@ package final class S3Upload: ArchiveOutput {
   private static let contentType = ["content-type": "application/octet-stream"]
 
   /// Credentials may allow only writing. The condition in `commit` then protects an older backup.
-  private static func requireAbsence(_ client: S3Client, mayBeUnreadable: Bool) throws(KVError) {
+  /// Returns false in that case.
+  @discardableResult
+  private static func requireAbsence(_ client: S3Client, mayBeUnreadable: Bool) throws(KVError)
+    -> Bool
+  {
     let response = try client.send(.header)
     switch response.status {
     case 200, 206, 416: throw exists(client.object)
     // An object in an archive class cannot be read.
     case 403 where response.element("Code") == "InvalidObjectState": throw exists(client.object)
-    case 404 where response.element("Code") != "NoSuchBucket": return
-    case 403 where mayBeUnreadable: return
+    case 404 where response.element("Code") != "NoSuchBucket": return true
+    case 403 where mayBeUnreadable: return false
     default: throw client.refusal("create", response)
     }
+  }
+
+  /// Fails before the upload if neither a check nor a condition can protect an older backup. The
+  /// request names an upload that does not exist, so it has no effect.
+  private static func requireConditions(_ client: S3Client) throws(KVError) {
+    let response = try client.send(completion("uploadId=none", etags: ["none"]))
+    if response.status == 412 { throw exists(client.object) }
+    guard response.isUnsupported else { return }
+    throw KVError(
+      .rejected, .permissionDenied,
+      "cannot create \(client.object.name) without the risk of replacing an object: the store does"
+        + " not support If-None-Match, and denies reading; grant s3:GetObject and s3:ListBucket")
+  }
+
+  private static func completion(_ query: String, etags: [String]) -> S3Request {
+    let parts = etags.enumerated().map {
+      "<Part><PartNumber>\($0 + 1)</PartNumber><ETag>\($1)</ETag></Part>"
+    }
+    // A store can take minutes to assemble a large object.
+    return S3Request(
+      method: "POST", query: query,
+      headers: ["content-type": "application/xml", "if-none-match": "*"],
+      body: Bytes("<CompleteMultipartUpload>\(parts.joined())</CompleteMultipartUpload>"),
+      result: "CompleteMultipartUploadResult", stallSeconds: 600)
   }
 
   private static func exists(_ object: S3Object) -> KVError {
@@ -115,16 +145,7 @@ package final class S3Upload: ArchiveOutput {
 
   package func commit() throws {
     try sendPart()
-    let parts = etags.enumerated().map {
-      "<Part><PartNumber>\($0 + 1)</PartNumber><ETag>\($1)</ETag></Part>"
-    }
-    let result = "CompleteMultipartUploadResult"
-    // A store can take minutes to assemble a large object.
-    var request = S3Request(
-      method: "POST", query: query,
-      headers: ["content-type": "application/xml", "if-none-match": "*"],
-      body: Bytes("<CompleteMultipartUpload>\(parts.joined())</CompleteMultipartUpload>"),
-      result: result, stallSeconds: 600)
+    var request: S3Request = Self.completion(query, etags: etags)
     // Whether the store may have executed an attempt without confirming it.
     var isInDoubt = false
     func complete() throws(KVError) -> S3Response {
@@ -138,7 +159,7 @@ package final class S3Upload: ArchiveOutput {
     }
     do throws(KVError) {
       var response = try complete()
-      if response.status == 501 {
+      if response.mayRefuseCondition {
         // The store has no conditional writes, so only another check protects an older backup.
         try Self.requireAbsence(client, mayBeUnreadable: false)
         request.headers["if-none-match"] = nil
@@ -152,7 +173,7 @@ package final class S3Upload: ArchiveOutput {
         attempts += 1
         response = try complete()
       }
-      if response.status == 200, response.element(result) != nil { return }
+      if response.status == 200 { return }
       if response.status == 409 || attempts > 1 && response.status == 404 {
         try Self.requireAbsence(client, mayBeUnreadable: true)
         throw KVError(

@@ -99,6 +99,8 @@ import Testing
     request.deadline = .seconds(seconds)
     let client = try TestConnection(cluster, at: leader)
     try #require(index(of: try client.roundTrip(request)) != nil)
+    // The cluster's own client would otherwise reuse the stream, and find this reply.
+    cluster.nextStream += 1
     return client
   }
 

@@ -66,11 +66,25 @@ import Testing
     (200, "<Error><Code>InternalError</Code></Error>", true),
     (200, "<Error><Code>InvalidPart</Code></Error>", false),
     (400, "<Error><Code>RequestTimeout</Code></Error>", true), (403, "", false), (307, "", false),
-    (409, "", false),
+    (409, "", false), (400, "<Error><Code>BadDigest</Code></Error>", true),
+    (400, "<Error><Code>XAmzContentSHA256Mismatch</Code></Error>", true),
+    (400, "<Error><Code>Throttling</Code></Error>", true), (429, "", true),
+    (403, "<Error><Code>RequestTimeTooSkewed</Code></Error>", true),
+    (400, "<Error><Code>InvalidArgument</Code></Error>", false),
+    (200, "<Error><Code>Unheard</Code></Error>", true),
+    (200, "<Error><Code>PreconditionFailed</Code></Error>", false),
   ])
   func onlyTransientFailuresAreRetried(status: Int, body: String, isRetried: Bool) {
-    let response = S3Response(status: status, body: Array(body.utf8))
-    let request = S3Request(method: "POST", result: "Done")
-    #expect(S3Client.isTransient(response, to: request) == isRetried)
+    var response = S3Response(status: status, body: Array(body.utf8))
+    response.detectLateError(of: S3Request(method: "POST", result: "Done"))
+    #expect(response.isTransient == isRetried)
+  }
+
+  @Test(arguments: [(200, "", false), (206, "bytes 1-36/99", false), (206, "bytes 1-37/99", true)])
+  func aDownloadIsRetriedIfItIsShortButNotForItsText(status: Int, range: String, isRetried: Bool) {
+    let body: [UInt8] = Array("<Error><Code>SlowDown</Code></Error>".utf8)
+    var response = S3Response(status: status, body: body, contentRange: range)
+    response.detectLateError(of: .header)
+    #expect(response.isTransient == isRetried)
   }
 }
