@@ -129,8 +129,9 @@ def test_slow_disks_on_all_nodes(cluster: UnevenCluster, seconds: float) -> None
         writers.check_backup("slow", timeout="30s")
 
 
-@pytest.mark.parametrize("milliseconds", [pytest.param(100, marks=pytest.mark.full), 500])
+@pytest.mark.parametrize("milliseconds", [pytest.param(100, marks=pytest.mark.full), 600])
 def test_a_distant_kvctl(cluster: UnevenCluster, milliseconds: int) -> None:
+    """Two round trips of 600 ms clearly exceed the shortest pause."""
     cluster.set_network(FAST, [(cluster.client_host, node, milliseconds) for node in cluster.ids])
     with writing(cluster) as writers:
         writers.check_backup("distant")
