@@ -40,7 +40,9 @@ struct RunLimits {
     }
     if profile.reachesMemoryBounds, options.seed % 2 == 1 { tightenMemoryBounds() }
     // A replica that refuses data at a lowered limit would make its peers send it again.
-    guard options.drawsLimits, profile.workload.largeValueBytes == 0 else { return }
+    guard options.drawsLimits, profile.workload.largeValueBytes == 0, !profile.isBadDay else {
+      return
+    }
     // Lowered limits can overload a node or evict views, which makes plain reads fail.
     guard !profile.keepsEveryCut else { return }
     drawCPLimits()

@@ -120,11 +120,18 @@ extension Simulation {
   ) -> SimulatedClient {
     let index = profile.workload.clients + number
     var settings = clientSettings(profile)
-    if number == 1 { settings.attemptTimeout = .milliseconds(120) }
+    if number == 1, !profile.isBadDay { settings.attemptTimeout = .milliseconds(120) }
     return SimulatedClient(
       index: index, endpoint: profile.nodes + index, pinnedNode: pinnedNode,
       lanes: profile.workload.lanes, groups: profile.groups, settings: settings,
       clockAhead: profile.wallOffsetMilliseconds, random: random.fork())
+  }
+
+  /// Its clients follow the one that takes backups.
+  static func makeFlood(_ profile: SimulationProfile, _ random: inout SeededRandom) -> Flood {
+    let clients = (1...Flood.clientCount).map { makeExtraClient($0, profile, &random) }
+    return Flood(
+      clients, linkBytesPerSecond: profile.paths?.bytesPerSecond ?? 0, random: random.fork())
   }
 
   static func makeClients(

@@ -22,6 +22,7 @@ import KVWire
 /// | `MemberOperator`, `AddressOperator` | membership and address changes | `World`, nodes |
 /// | `UpgradeOperator` | releases upgrade holds | `World`, nodes |
 /// | `BackupOperator` | takes backups and checks them | `World` |
+/// | `BadDay` | overloads the cluster and checks its progress | `World`, nodes |
 /// | `RestoreOperator` | restores the cluster under its own clients | `World`, nodes |
 /// | `AccessOperator`, `GuestClient` | change permissions and test them | `World`, nodes |
 /// | `Recovery` | conditions that must hold after healing | reads all |
@@ -40,6 +41,7 @@ package final class Simulation {
   private var members: MemberOperator
   private var addresses: AddressOperator?
   private var backups: BackupOperator?
+  private var badDay: BadDay?
   private var restores: RestoreOperator?
   private var access: AccessOperator?
   private var guests: GuestClient?
@@ -71,7 +73,11 @@ package final class Simulation {
         + (profile.workload.hasTransactions ? TransactionRunner.clients : 0),
       latenessNanoseconds: profile.latenessNanoseconds, random: random.fork())
     world = World(options, transports: transports, muting: muting)
-    if let paths = profile.paths { world.transports.network.drawPaths(paths, nodes: profile.nodes) }
+    if let paths = profile.paths {
+      // A flood must reach the nodes, instead of waiting on its own links.
+      let distant: Int = transports.network.endpoints - (profile.isBadDay ? Flood.clientCount : 0)
+      world.transports.network.drawPaths(paths, nodes: profile.nodes, endpoints: distant)
+    }
     nodes = try Self.makeNodes(world, &random)
     clients = Self.makeClients(world, &random)
     members = MemberOperator(
@@ -80,6 +86,7 @@ package final class Simulation {
     if profile.takesBackups {
       backups = BackupOperator(Self.makeExtraClient(0, profile, &random), nodes: nodes)
     }
+    if profile.isBadDay { badDay = BadDay(Self.makeFlood(profile, &random), nodes: nodes) }
     if let method = profile.restore {
       restores = RestoreOperator(method, nodes: nodes, random: random.fork(), world)
     }
@@ -113,6 +120,7 @@ package final class Simulation {
     if profile.changesAddresses { world.schedule(.addressOperatorStep, at: 1_000_000_000) }
     if profile.upgrades { world.schedule(.upgradeOperatorStep, at: UpgradeOperator.stepInterval) }
     if profile.takesBackups { world.schedule(.backupOperatorStep, at: 500_000_000) }
+    if profile.isBadDay { world.schedule(.badDayStep, at: 2_000_000_000) }
     if profile.restoresCluster { world.schedule(.restoreOperatorStep, at: 500_000_000) }
     if profile.controlsAccess {
       world.schedule(.accessOperatorStep, at: 0)
@@ -219,6 +227,8 @@ package final class Simulation {
     case .drainCheck(let life, let giveUpAt):
       running(life)?.stopWhenDrained(giveUpAt: giveUpAt)
     case .clientWake(let index) where index == backups?.client.index: backups?.wake(world)
+    case .clientWake(let index) where badDay?.flood.client(index) != nil:
+      badDay?.flood.client(index)?.wake(world)
     case .clientWake(let index) where restores != nil: restores?.clients[index].wake(world)
     case .clientWake(let index) where transactions?.owns(index) == true:
       transactions?.wake(client: index, world)
@@ -236,6 +246,7 @@ package final class Simulation {
     case .addressOperatorStep: addresses?.act(world)
     case .upgradeOperatorStep: UpgradeOperator(nodes: nodes).act(world)
     case .backupOperatorStep: backups?.act(world)
+    case .badDayStep: badDay?.act(faults.plan, world)
     case .restoreOperatorStep: restores?.act(world)
     case .accessOperatorStep: access?.act(world)
     case .historyStep: history?.act(world)
@@ -253,6 +264,8 @@ package final class Simulation {
     switch arrival {
     case .client(let index, let arrival) where index == backups?.client.index:
       backups?.receive(arrival, world)
+    case .client(let index, let arrival) where badDay?.flood.client(index) != nil:
+      badDay?.flood.client(index)?.receive(arrival, world)
     case .client(let index, let arrival) where restores != nil:
       restores?.clients[index].receive(arrival, world)
     case .client(let index, let arrival) where index == guests?.index:

@@ -26,6 +26,7 @@ enum SimulationEvent {
   case addressOperatorStep
   case upgradeOperatorStep
   case backupOperatorStep
+  case badDayStep
   case restoreOperatorStep
   case accessOperatorStep
   case guestStep
@@ -46,4 +47,6 @@ enum LoopInput {
   case completed(BackgroundJob)
   /// A congested connection has sent its backlog.
   case drained(ConnectionID)
+  /// The request queue can start further requests.
+  case poll
 }

@@ -27,6 +27,6 @@ package struct SimulationOptions: Sendable {
   package init(seed: UInt64, profile: SimulationProfile, seconds: UInt64 = 60) {
     self.seed = seed
     self.profile = profile.varied(by: seed)
-    self.seconds = seconds
+    self.seconds = profile.isBadDay ? max(seconds, BadDay.shortestSeconds) : seconds
   }
 }

@@ -20,7 +20,7 @@ extension SimulationProfile {
     "damage", "damage-members", "damage-discards", "replication",
     "ap-replication", "replication-members", "ap-replication-members", "distant", "distant-calm",
     "ap-distant", "thin", "thin-absences", "ap-thin", "sick", "ap-sick", "saga-ids",
-    "saga-outcomes", "saga-upgrade", SagaRulesRun.profile,
+    "saga-outcomes", "saga-upgrade", "bad-day", SagaRulesRun.profile,
   ]
 
   package static func named(_ name: String) -> SimulationProfile? {
@@ -102,6 +102,7 @@ extension SimulationProfile {
     case "ap-thin": ap.onThinLinks(as: name, faults: [(.shutdown, 1)])
     case "sick": cp.withSickNodes(as: name)
     case "ap-sick": ap.withSickNodes(as: name)
+    case "bad-day": .badDay
     default: nil
     }
   }
@@ -127,7 +128,7 @@ extension SimulationProfile {
   }
 
   /// A large value occupies a link of 5 Mbit/s for longer than an election timeout.
-  private func onThinLinks(as name: String, faults: [(kind: FaultKind, weight: UInt64)] = [])
+  func onThinLinks(as name: String, faults: [(kind: FaultKind, weight: UInt64)] = [])
     -> SimulationProfile
   {
     var profile: SimulationProfile = self
@@ -221,6 +222,7 @@ extension SimulationProfile {
   var operatorClients: Int {
     if hasHistory { return HistoryRunner.clientCount + (takesBackups ? 1 : 0) }
     if redis != nil { return RedisRunner.clientCount }
+    if isBadDay { return 1 + Flood.clientCount }
     return restoresCluster ? RestoreOperator.clientCount : takesBackups || controlsAccess ? 1 : 0
   }
 
@@ -373,8 +375,9 @@ extension SimulationProfile {
     "thin": "large values on links of 5 Mbit/s; no leader may be deposed",
     "thin-absences": "nodes catch up over links of 5 Mbit/s without repeated bytes",
     "ap-thin": "hints cross links of 5 Mbit/s without repeated bytes",
-    "sick": "one disk or link at a time is slow or hangs; leaders must leave it",
-    "ap-sick": "an ap keyspace; one disk or link at a time is slow or hangs",
+    "sick": "one disk, CPU or link at a time is slow or hangs; leaders must leave it",
+    "ap-sick": "an ap keyspace; one disk, CPU or link at a time is slow or hangs",
+    "bad-day": "thin links, overload, sick nodes, moves and backups at once, in both modes",
     "disk": "slow, stalled, failing and wiped disks, and power loss",
     "restored": "nodes restart on older copies of their data directories",
     "ap-restored": "an ap keyspace; nodes restart on older copies of their data directories",

@@ -116,6 +116,9 @@ package struct SimulationProfile: Sendable {
   package var damagesReplicas: Bool = false
   /// Whether the plan also has the long faults of `SickNodes`.
   var hasSickNodes: Bool = false
+  /// Whether the cluster is overloaded and must still make progress (see `BadDay`). Requests then
+  /// pass the nodes' request queues, no disk is lost, and `kvctl` neither crashes nor stalls.
+  package var isBadDay: Bool = false
 
   package enum Buffers: Sendable { case mixed, tiny }
   package enum Reads: Sendable { case readIndex, lease, mixed }

@@ -1,4 +1,4 @@
-"""A node with a slow disk, a slow network or a broken link is reported, and gives up leadership.
+"""A node with a slow disk, CPU or network, or a broken link, is reported, and gives up leadership.
 
 Tests/Benchmarks/run sick-node checks the speed.
 """
@@ -16,7 +16,7 @@ from System.wide_area import host_address
 
 pytestmark = pytest.mark.debian("iproute2")
 
-ALARMS = {"disk_slow", "network_slow", "link_broken"}
+ALARMS = {"disk_slow", "cpu_slow", "network_slow", "link_broken"}
 KEYS = [f"key{number}" for number in range(24)]
 
 
@@ -84,6 +84,12 @@ def test_leaders_leave_a_slow_disk_and_return(cluster: UnevenCluster) -> None:
         run("ip", "route", "delete", "unreachable", host_address(node))
 
     cluster.heal()
+    wait_for(cluster, {}, leaders=[1, 2, 3])
+
+
+def test_leaders_leave_a_throttled_cpu_and_return(cluster: UnevenCluster) -> None:
+    with cluster.throttled(3):
+        wait_for(cluster, {3: "cpu_slow"})
     wait_for(cluster, {}, leaders=[1, 2, 3])
 
 

@@ -1,8 +1,11 @@
 """A cluster in network namespaces whose disks and links can differ from node to node."""
 
+import signal
 import time
-from contextlib import AbstractContextManager
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
+from threading import Event, Thread
 from typing import Any, Self
 
 from System.cluster import Cluster
@@ -49,6 +52,25 @@ class UnevenCluster(WideAreaCluster):
 
     def slow_disk(self, node: int) -> None:
         self.disks[node].set("SYNC_DELAY_NS", DELAY_MILLISECONDS / 1000)
+
+    @contextmanager
+    def throttled(self, node: int) -> Iterator[None]:
+        """Stop a node for 80 ms of every 100 ms, as a CPU quota does."""
+        process, done = self.running[node], Event()
+
+        def throttle() -> None:
+            while not done.wait(0.02):
+                process.send_signal(signal.SIGSTOP)
+                done.wait(0.08)
+                process.send_signal(signal.SIGCONT)
+
+        thread = Thread(target=throttle)
+        thread.start()
+        try:
+            yield
+        finally:
+            done.set()
+            thread.join()
 
     def slow_network(self, node: int) -> None:
         others = [host for host in self.hosts if host != node]

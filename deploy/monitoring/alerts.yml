@@ -138,7 +138,7 @@ groups:
           runbook: docs/operating/monitoring.md#kvcatchup
 
       - alert: KVSickNode
-        expr: kv_alarm{kind=~"disk_slow|network_slow|link_broken"} == 1
+        expr: kv_alarm{kind=~"disk_slow|cpu_slow|network_slow|link_broken"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:

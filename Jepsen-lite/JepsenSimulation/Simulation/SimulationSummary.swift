@@ -25,6 +25,7 @@ struct SimulationSummary: Sendable {
   private var plainReadFeatures: [TwoPhaseFeature] = []
   private var hasHistory = false
   private var holdsWrites = false
+  private var isBadDay = false
   private var redisFeatures: [RedisFeature] = []
 
   init() {}
@@ -61,6 +62,7 @@ struct SimulationSummary: Sendable {
     hasHistory = SimulationProfile.named(report.profile)?.hasHistory ?? false
     redisFeatures = SimulationProfile.named(report.profile)?.redisFeatures ?? []
     holdsWrites = SimulationProfile.named(report.profile)?.holdsWrites ?? false
+    isBadDay = SimulationProfile.named(report.profile)?.isBadDay ?? false
     spansPartitions = SimulationProfile.named(report.profile)?.spansPartitions ?? false
     plainReadFeatures = SimulationProfile.named(report.profile)?.plainReadFeatures ?? []
     runs += 1
@@ -169,6 +171,7 @@ struct SimulationSummary: Sendable {
 
   private var workloadFeatures: [(name: String, count: Int)] {
     if hasHistory { return HistoryFeature.allCases.map { ($0.rawValue, counts.history[$0] ?? 0) } }
+    if isBadDay { return BadDayFeature.allCases.map { ($0.rawValue, counts.badDay[$0] ?? 0) } }
     if holdsWrites { return HolderFeature.allCases.map { ($0.rawValue, counts.holders[$0] ?? 0) } }
     guard hasTransactions else { return redisFeatures.map { ($0.rawValue, counts.redis[$0] ?? 0) } }
     guard plainReadFeatures.isEmpty else {
@@ -185,7 +188,7 @@ struct SimulationSummary: Sendable {
 
   private var untestedFeatures: [String] {
     // The seeds of these profiles differ in their moves and faults, so only ten cover all.
-    guard !holdsWrites && !spansPartitions || runs >= 10 else { return [] }
+    guard !holdsWrites && !spansPartitions && !isBadDay || runs >= 10 else { return [] }
     return features.filter { $0.count == 0 }.map {
       "\($0.name) are untested: none occurred in \(runs) runs"
     }
@@ -224,7 +227,7 @@ struct SimulationSummary: Sendable {
       let area =
         holdsWrites
         ? "holders" : hasHistory ? "history" : hasTransactions ? "transactions" : "redis"
-      lines.append("\(area): \(text)")
+      lines.append("\(isBadDay ? "trouble" : area): \(text)")
     }
     // A profile without clients has no nodes either, so the remaining lines do not apply.
     guard !kinds.isEmpty else { return lines }

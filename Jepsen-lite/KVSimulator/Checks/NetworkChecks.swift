@@ -29,7 +29,8 @@ struct NetworkChecks {
     _ payload: PeerPayload, from life: SimulatedNode.Life, on connection: ConnectionID,
     _ profile: SimulationProfile, time: UInt64
   ) -> (check: Check, what: String)? {
-    if profile.faults.isEmpty, time > Self.startNanoseconds, case .group(let message) = payload,
+    if profile.faults.isEmpty, !profile.hasSickNodes, time > Self.startNanoseconds,
+      case .group(let message) = payload,
       case .raft(.voteRequest(let request)) = message.body, !request.isPreVote, !request.isTransfer
     {
       return (.needlessElection, "campaigns in \(message.group), although nothing has failed")

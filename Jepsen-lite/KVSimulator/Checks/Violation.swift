@@ -100,8 +100,10 @@ package enum Check: String, Sendable, CaseIterable {
   case cost
   /// Without faults, a group elects a new leader only in a leadership transfer.
   case needlessElection = "needless election"
-  /// A node with a slow disk, a slow network or a broken link leaves leadership to a healthy voter.
+  /// A node with a slow disk, CPU or network, or a broken link, leaves leadership to a healthy one.
   case sickLeader = "sick leader"
+  /// Backups and replica moves keep finishing despite thin links, an overload and a sick node.
+  case progress
   /// A thin link carries at most 1.3 times the large values that its connection has to deliver.
   case repeatedBytes = "repeated bytes"
   /// Every saga ends completed or compensated. Each of its effects occurs once, and none of its

@@ -25,7 +25,9 @@ struct BackupOperator {
 
   func act(_ world: World) {
     guard world.time < world.loadEnds else { return }
-    world.schedule(.backupOperatorStep, at: world.time + client.random.below(400_000_000))
+    let isBadDay: Bool = world.options.profile.isBadDay
+    let pause: UInt64 = client.random.below(isBadDay ? 3_000_000_000 : 400_000_000)
+    world.schedule(.backupOperatorStep, at: world.time + pause)
     guard polled.isIdle, let map = nodes.newestMap, map.version.isServed
     else { return }
     let run = BackupRun(random: client.random.fork(), nodes: nodes.map(\.id), world)
@@ -40,6 +42,8 @@ struct BackupOperator {
     }
     // The short timeout lets an attempt get past an unreachable node before the fault ends.
     if client.random.chance(3, in: 4) { process.longestTimeout = .milliseconds(200) }
+    // This is the default of `kvctl`.
+    if isBadDay { process.longestTimeout = .seconds(5) }
     process.advance()
   }
 }
@@ -72,7 +76,11 @@ private final class BackupRun {
     try await countingCuts(process) { taker in
       _ = try await taker.run(into: increments.target(beside: directory)) { cut, map, reader in
         accepted = cut
-        try await inspect(cut) { try await checks.checkViews(of: cut, map, reader, world) }
+        try await inspect(cut) {
+          // The views of a sick node would take so long that the backup seemed to make no progress.
+          guard !world.options.profile.isBadDay else { return }
+          try await checks.checkViews(of: cut, map, reader, world)
+        }
       }
       try Task.checkCancellation()
       let backup = try SimulatedBackup(in: directory)
@@ -111,7 +119,8 @@ private final class BackupRun {
       let failed = attempts.dropLast(isAccepted || process.wasKilled ? 1 : 0)
       world.observer.counts.invalidCuts += UInt64(failed.count)
     }
-    try await body(BackupTaker(host: process, options: CallOptions(timeout: .seconds(2))))
+    let timeout: TimeAmount = max(.seconds(2), process.longestTimeout)
+    try await body(BackupTaker(host: process, options: CallOptions(timeout: timeout)))
     isAccepted = true
     world.observer.counts.acceptedCuts += 1
   }
@@ -138,7 +147,9 @@ private final class BackupRun {
     if step != phase {
       phase = step
       if step == "hold" { checks.willHold(world) }
-      if step == "open" || step == "release", random.chance(1, in: 16) {
+      if step == "open" || step == "release", !world.options.profile.isBadDay,
+        random.chance(1, in: 16)
+      {
         stallEnd = world.time + random.below(2_000_000_000)
       }
     }

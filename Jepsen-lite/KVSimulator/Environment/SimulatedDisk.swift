@@ -21,6 +21,8 @@ struct SimulatedDisk {
   var slowness: UInt64 = 1
   /// Delay before each sync, which models other writes queued on the device.
   var queueNanoseconds: UInt64 = 0
+  /// If this is above 1, only every such sync has that delay.
+  var queueOneIn: UInt64 = 1
   /// New disk operations are stalled until this time.
   var stuckUntil: UInt64 = 0
   /// Whether the next sync fails.
@@ -40,8 +42,9 @@ struct SimulatedDisk {
     let draw = random.next()
     var latency = 100_000 + draw & 0x7_FFFF
     if (draw >> 32) & 0x7F == 0 { latency += 5_000_000 + (draw >> 40) & 0x7F_FFFF }
-    if slowness > 1 || queueNanoseconds > 0 || stuckUntil > time { counts.slowSyncs += 1 }
-    return max(time, stuckUntil) + queueNanoseconds + latency * slowness
+    let queue: UInt64 = counts.syncs % queueOneIn == 0 ? queueNanoseconds : 0
+    if slowness > 1 || queue > 0 || stuckUntil > time { counts.slowSyncs += 1 }
+    return max(time, stuckUntil) + queue + latency * slowness
   }
 
   mutating func flushEnds(_ time: UInt64) -> UInt64 {

@@ -148,8 +148,9 @@ struct SimulatedNetwork {
     }
   }
 
-  /// Gives each pair of nodes a path. Each client is in the zone of one node.
-  mutating func drawPaths(_ range: SimulatedPath.Range, nodes: Int) {
+  /// Gives each pair of nodes a path. Each client among the first `endpoints` is in the zone of one
+  /// node, and any other client is near all of them.
+  mutating func drawPaths(_ range: SimulatedPath.Range, nodes: Int, endpoints: Int) {
     for a in 0..<nodes {
       for b in 0..<a {
         let path: SimulatedPath = range.draw(&random)

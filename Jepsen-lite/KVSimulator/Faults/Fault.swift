@@ -29,9 +29,11 @@ package enum Fault: Hashable, Sendable {
   case shutdown(node: Int)
   case pause(node: Int)
   case pauseLeader(group: Int)
+  /// Pauses the node for a part of every 100 ms, as a CPU quota does.
+  case throttle(node: Int, milliseconds: UInt64)
   case slowDisk(node: Int, factor: UInt64)
   /// Unlike `slowDisk`, this adds a fixed delay, and only to the syncs of the log.
-  case slowSyncs(node: Int, milliseconds: UInt64)
+  case slowSyncs(node: Int, milliseconds: UInt64, oneIn: UInt64)
   case stuckDisk(node: Int)
   case failedSync(node: Int)
   /// The node's state store reports backpressure, so the node applies no Raft entries.
@@ -59,7 +61,8 @@ package enum Fault: Hashable, Sendable {
     case .isolate(let node, _), .slowLinks(let node, _), .crash(let node, _), .shutdown(let node),
       .pause(let node), .slowDisk(let node, _), .stuckDisk(let node), .failedSync(let node),
       .storePressure(let node), .wipe(let node), .restore(let node), .clockRate(let node, _),
-      .wallJump(let node, _), .fullDisk(let node, _), .slowSyncs(let node, _):
+      .wallJump(let node, _), .fullDisk(let node, _), .slowSyncs(let node, _, _),
+      .throttle(let node, _):
       [node]
     case .wrongTime(let nodes, _, _): nodes
     case .oneWay(let from, _): [from]
@@ -89,7 +92,7 @@ package enum Fault: Hashable, Sendable {
     case .crashMajority: .crashMajority
     case .crashAll: .crashAll
     case .shutdown: .shutdown
-    case .pause: .pause
+    case .pause, .throttle: .pause
     case .pauseLeader: .pauseLeader
     case .slowDisk, .slowSyncs: .slowDisk
     case .stuckDisk: .stuckDisk

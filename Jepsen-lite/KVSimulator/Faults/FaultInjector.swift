@@ -50,7 +50,7 @@ struct FaultInjector {
       return active.links.reduce(0) { $0 + network.effects(from: $1.from, to: $1.to).delayed }
     case .unruly: return network.counts.lost + network.counts.duplicated + network.counts.reordered
     case .halfOpen: return network.counts.lostHalfOpen
-    case .slowDisk(let node, _), .slowSyncs(let node, _), .stuckDisk(let node):
+    case .slowDisk(let node, _), .slowSyncs(let node, _, _), .stuckDisk(let node):
       return nodes[node].machine.disk.counts.slowSyncs
     default: return 0
     }
@@ -123,11 +123,14 @@ struct FaultInjector {
     case .crashAll(let power): crash(Array(nodes.indices), losesPower: power, &active, world)
     case .shutdown(let node): beginShutdown(nodes[node], &active, world)
     case .pause(let node): pause(node, &active)
+    case .throttle: flap(index, isBlocked: true, &active, world)
     case .pauseLeader(let group):
       guard let leader = leader(of: group, &active, world) else { return }
       pause(leader, &active)
     case .slowDisk(let node, let factor): nodes[node].machine.disk.slowness = factor
-    case .slowSyncs(let node, let delay): nodes[node].disk.queueNanoseconds = delay * 1_000_000
+    case .slowSyncs(let node, let delay, let oneIn):
+      nodes[node].disk.queueNanoseconds = delay * 1_000_000
+      nodes[node].disk.queueOneIn = oneIn
     case .stuckDisk(let node):
       nodes[node].machine.disk.stuckUntil = time + planned.lengthNanoseconds
     case .failedSync(let node): nodes[node].machine.disk.failsNextSync = true
@@ -218,12 +221,13 @@ struct FaultInjector {
     case .wipe:
       for node in ended.nodes { ended.tookEffect = nodes[node].restoreDisk() }
       return ended.tookEffect ? "the wiped node was refused" : "the node was not refused"
-    case .pause, .pauseLeader:
-      for node in ended.nodes { ended.tookEffect = nodes[node].resume() }
+    case .pause, .pauseLeader, .throttle:
+      resume(&ended)
       return ended.tookEffect ? "inputs queued up during the pause" : "no inputs were queued"
-    case .slowDisk(let node, _), .slowSyncs(let node, _):
+    case .slowDisk(let node, _), .slowSyncs(let node, _, _):
       nodes[node].machine.disk.slowness = world.options.profile.diskSlowness
       nodes[node].machine.disk.queueNanoseconds = world.options.profile.diskQueueNanoseconds
+      nodes[node].machine.disk.queueOneIn = 1
       ended.tookEffect = seen > 0
       return "\(seen) disk syncs were slowed"
     case .stuckDisk:
@@ -321,7 +325,8 @@ struct FaultInjector {
     active.blocked = []
   }
 
-  /// Blocks or unblocks the link of a `flapping` fault and schedules the next change.
+  /// Blocks or unblocks the target of a `flapping` or `throttle` fault, and schedules the next
+  /// change.
   mutating func flap(_ index: Int, isBlocked: Bool, _ world: World) {
     guard var active = active[index] else { return }
     flap(index, isBlocked: isBlocked, &active, world)
@@ -332,6 +337,11 @@ struct FaultInjector {
   private func flap(
     _ index: Int, isBlocked: Bool, _ active: inout ActiveFault, _ world: World
   ) {
+    if case .throttle(let node, let paused) = plan.faults[index].fault {
+      if isBlocked { pause(node, &active) } else { resume(&active) }
+      let length: UInt64 = (isBlocked ? paused : 100 - paused) * 1_000_000
+      return world.schedule(.flap(fault: index, isBlocked: !isBlocked), at: world.time + length)
+    }
     guard case .flapping(let a, let b, let period) = plan.faults[index].fault else { return }
     if isBlocked {
       block([(a, b), (b, a)], &active, world)
@@ -398,5 +408,11 @@ struct FaultInjector {
     guard nodes[node].isRunning, !nodes[node].process.isPaused else { return }
     nodes[node].process.pause()
     active.nodes = [node]
+  }
+
+  private func resume(_ active: inout ActiveFault) {
+    for node in exchange(&active.nodes, with: []) where nodes[node].resume() {
+      active.tookEffect = true
+    }
   }
 }

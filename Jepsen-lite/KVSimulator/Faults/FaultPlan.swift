@@ -16,7 +16,7 @@ package struct FaultPlan: Hashable, Sendable {
   ) -> FaultPlan {
     var plan = FaultPlan.none
     if profile.hasSickNodes {
-      plan.faults = SickNodes.faults(among: profile.nodes, in: span, random: &random)
+      plan.faults = SickNodes.faults(of: profile, in: span, random: &random)
     }
     let total = profile.faults.reduce(0) { $0 + $1.weight }
     guard total > 0 else { return plan }

@@ -272,6 +272,9 @@ package enum Planting {
       "ap-away", [.stableTime, .acknowledgedWrite]
     ),
     ([NodeCoreFault.sickLeaderStays], "sick", [.sickLeader]),
+    (
+      [NodeCoreFault.backupsWaitForHealth, NodeCoreFault.movesWaitForHealth], "bad-day", [.progress]
+    ),
     ([NodeCoreFault.refusedWriteStarted], "ap-sick", [.linearizability]),
     ([LeaderlessFault.versionGivenAgain], "ap", [.versions]),
     (

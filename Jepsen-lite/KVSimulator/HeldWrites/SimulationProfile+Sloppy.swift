@@ -20,10 +20,12 @@ extension SimulationProfile {
     return profile
   }
 
-  /// Returns the profile with the keyspace and the moves that the seed selects for `apSloppy`.
+  /// Returns the profile with the keyspace and the moves that the seed selects for `apSloppy`
+  /// and `badDay`.
   func varied(by seed: UInt64) -> SimulationProfile {
-    guard holdsWrites else { return self }
     var profile = self
+    if isBadDay, seed % 2 == 0 { profile.apSettings = APSettings() }
+    guard holdsWrites else { return profile }
     switch seed % 5 {
     case 0, 3: profile.factors = seed % 2 == 0 ? [1, 3, 1] : [2, 3, 2]
     case 4:

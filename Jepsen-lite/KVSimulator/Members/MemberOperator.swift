@@ -167,7 +167,7 @@ struct MemberOperator {
   }
 
   private mutating func takeDisk(of at: Int, _ world: World) {
-    if onlyChange == nil { removed.keepDirectory(of: at, world) }
+    if onlyChange == nil, !world.options.profile.isBadDay { removed.keepDirectory(of: at, world) }
     nodes[at].replaceDisk()
   }
 
@@ -194,7 +194,7 @@ struct MemberOperator {
     if members.count > 3, random.chance(1, in: 2) {
       world.observer.counts.memberChanges += 1
       states[chosen] = .leaving
-    } else if nodes[chosen].isRunning,
+    } else if nodes[chosen].isRunning, !world.options.profile.isBadDay,
       map.member(nodes[chosen].id)?.directoryID == nodes[chosen].configuration.directoryID
     {
       world.observer.counts.memberChanges += 1

@@ -127,11 +127,13 @@ extension SimulatedNode {
     rounds = 0
     FaultPlanting.with(plant) {
       for input in inputs where !driver.hasStopped { deliver(input, to: driver, io) }
+      driver.startWaitingRequests()
       driver.endTurn()
     }
     world.drainNetwork()
     guard !driver.hasStopped else { return }
     process.turns.end(inputs)
+    if driver.canStartRequests { enqueue(.poll) }
     AccessMonitor(self)?.observeTable()
     startLogWork()
     for at in io.memory.indices { io.memory[at].turnEnded() }
@@ -165,6 +167,9 @@ extension SimulatedNode {
     case .drained(let connection):
       io.drained(connection)
       driver.drained(connection)
+    case .poll: break
+    case .core(.frame(let connection, let frame)) where world.options.profile.isBadDay:
+      driver.receive(frame, on: connection, arrival: io.now.instant, now: io.now)
     case .core(let input):
       if case .persisted(let number, _) = input {
         for at in io.memory.indices { io.memory[at].persisted(through: number) }

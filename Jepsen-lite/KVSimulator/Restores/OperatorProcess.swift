@@ -45,8 +45,9 @@ import KVWire
   private func run() async {
     do {
       try await command(self)
-    } catch is OperatorError, is CancellationError {
+    } catch let error where error is OperatorError || error is CancellationError {
       // Faults can make any command fail. The user then runs it again.
+      world.record(12, 5, 0, "kvctl fails: \(error)")
     } catch {
       world.violate(.backup, "a backup or a restore has failed unexpectedly: \(error)")
     }
@@ -106,7 +107,9 @@ import KVWire
   /// A crash is likely at a step that has had none in this run, so that short runs reach all steps.
   private func crashSometimes(at step: String) {
     let odds: UInt64 = world.observer.crashedSteps.contains(step) ? 128 : 3
-    guard world.time < world.loadEnds, client.random.chance(1, in: odds) else { return }
+    guard world.time < world.loadEnds, !world.options.profile.isBadDay,
+      client.random.chance(1, in: odds)
+    else { return }
     world.observer.crashedSteps.insert(step)
     world.record(12, 2, 0, "kvctl crashes at the step '\(step)'")
     kill()

@@ -90,9 +90,10 @@ package struct Host: Sendable {
   }
 
   package var vitals: OwnVitals {
-    var own = OwnVitals(links.vitals)
-    own.shared.syncTime = log.syncTimes.longest
-    own.shortestSyncTime = log.syncTimes.shortest
+    var own = OwnVitals(network: links.vitals)
+    own.syncs = log.syncTimes.waits
+    // An earlier release neither reports its pauses nor decodes those of a peer.
+    if map.version >= .sixth { own.pauses = resources.pauses.meter.waits }
     own.isBusy = resources.gauges.load >= HostLimits.busyLoad
     return own
   }
@@ -170,6 +171,7 @@ package struct Host: Sendable {
     readiness.startIfReady(links.peers, now: now.instant, &workerInputs)
 
     resources.observe(gauges, &workerInputs, &outputs)
+    resources.pauses.tick(gauges, now: now.instant)
     maintenance.tick(
       isUnderPressure: gauges.isUnderPressure, grace: log.load.grace(now: now.instant),
       now: now.instant, &outputs)

@@ -12,6 +12,8 @@ package struct NodeGauges: Sendable {
   package var isUnderPressure: Bool
   /// Event loop utilization, 0 to 1000.
   package var load: UInt16
+  /// The CPU time that the event loop's thread has used since it started.
+  package var cpuTime: TimeAmount = .zero
   package var compactions: CompactionStatus
   /// Conditions that only the driver can detect, such as a certificate that expires soon.
   package var alarms: [Alarm] = []

@@ -124,6 +124,9 @@ package struct NodeCore: Sendable {
     if let sick = services.diagnose(&host, &worker, now: now.instant, &outputs) {
       workerInputs.append(sick)
     }
+    if NodeCoreFault.movesWaitForHealth.isPlanted, !worker.status.peers.sick.isEmpty {
+      workerInputs.removeAll { if case .propose = $0 { true } else { false } }
+    }
     if NodeCoreFault.gossipDecidesOwnership.isPlanted {
       workerInputs.append(
         .map(host.map.withoutVoters(on: members(thatAre: .down, now: now.instant))))

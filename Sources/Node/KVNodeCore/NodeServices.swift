@@ -37,7 +37,7 @@ struct NodeServices: Sendable {
     return true
   }
 
-  /// Returns the error for a request that would wait for a sick disk, or would outrun a catch-up.
+  /// Returns the error for a request that would wait for a sick node, or would outrun a catch-up.
   @inline(__always) mutating func refusal(
     of request: Request, bytes: Int, from caller: Caller, _ worker: inout WorkerCore,
     now: Instant
@@ -46,6 +46,11 @@ struct NodeServices: Sendable {
       let failure = sickness.refusal(on: worker.status.node, isStalled: worker.status.isDiskStalled)
     {
       return failure
+    }
+    if NodeCoreFault.backupsWaitForHealth.isPlanted, case .admin(.backup) = request.body,
+      !worker.status.peers.sick.isEmpty
+    {
+      return worker.status.overloaded("a node is sick")
     }
     guard catchUps.demand.writeRate != nil else { return nil }
     let arrival = RequestArrival(request, from: caller, at: now)

@@ -7,10 +7,15 @@ struct LoadMeter {
   /// The thread's CPU utilization between the last two measurements, 0 to 1000.
   private(set) var load: UInt16 = 0
 
-  mutating func measure(now: Instant) {
+  /// The CPU time that the calling thread has used, or `nil` if the kernel does not report it.
+  static func cpuTime() -> TimeAmount? {
     var time = timespec()
-    guard unsafe clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time) == 0 else { return }
-    let cpu = UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
+    guard unsafe clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time) == 0 else { return nil }
+    return TimeAmount(nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
+  }
+
+  mutating func measure(now: Instant) {
+    guard let cpu: UInt64 = Self.cpuTime()?.nanoseconds else { return }
     if let last, now > last.at {
       load = UInt16(min(1000, (cpu - last.cpu) * 1000 / (now - last.at).nanoseconds))
     }

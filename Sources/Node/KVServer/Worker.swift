@@ -233,6 +233,7 @@ actor Worker {
       load: load, compactions: compactions.status)
     gauges.alarms = warnings.alarms + unknownPeers.alarms
     gauges.certificateExpiry = certificateExpiry
+    gauges.cpuTime = LoadMeter.cpuTime() ?? .zero
     driver.tick(gauges)
     if let peers = driver.withCore({ core, _ in core.portPeers }) { ports?.tick(peers, now: now) }
     let ballast = driver.withCore { core, _ in core.ballastBytes }

@@ -15,7 +15,7 @@ enum StepDownCause: String, Sendable {
   case stopping = "transferred, because the node is stopping"
   case overloaded = "transferred, because the state store is overloaded"
   case diskFull = "transferred, because the disk is full"
-  case sick = "transferred, because the node has a slow disk, a slow network or a broken link"
+  case sick = "transferred, because the node has a slow disk, CPU or network, or a broken link"
   case balance = "transferred to the preferred leader"
 }
 

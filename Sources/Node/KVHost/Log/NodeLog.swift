@@ -16,10 +16,11 @@ struct NodeLog: Sendable {
   /// first write completes.
   private(set) var fastestWrite: TimeAmount?
   private(set) var load: WriteLoad = WriteLoad()
-  private(set) var syncTimes: SyncTimes = SyncTimes()
+  private(set) var syncTimes: WaitMeter = WaitMeter()
   /// The state of the flush that saves the newest access table.
   private(set) var accessFlush: FlushProgress = .done
   private var writes = LogWrites()
+  private var lastFinished: Instant = .zero
   private var disk: DiskMonitor
   private var flushes: FlushSchedule
   private var moveFlushAt = Instant.distantFuture
@@ -49,7 +50,9 @@ struct NodeLog: Sendable {
     guard let write = writes.popFinished(through: number) else { return nil }
     load.finished(bytes: write.done.bytes, now: now)
     disk.finished(since: write.since, now: now)
-    syncTimes.finished(since: write.since, now: now)
+    // The wait behind earlier writes is load. Writes that finish together have shared a sync.
+    let syncTime: TimeAmount = now - max(write.since, exchange(&lastFinished, with: now))
+    syncTimes.add(syncTime, in: syncTime)
     fastestWrite = min(fastestWrite ?? now - write.since, now - write.since)
     return write.done
   }
@@ -60,7 +63,7 @@ struct NodeLog: Sendable {
   /// Returns true if the disk has just stalled, false if it has just recovered, and `nil` if
   /// nothing changed.
   mutating func checkDisk(now: Instant, _ outputs: inout NodeOutputs) -> Bool? {
-    syncTimes.tick(oldestWrite: oldestWrite, now: now)
+    syncTimes.tick(unfinished: oldestWrite, now: now)
     return disk.tick(oldest: writes.oldest, grace: load.grace(now: now), now: now, &outputs)
   }
 

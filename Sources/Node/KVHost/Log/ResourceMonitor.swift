@@ -6,6 +6,7 @@ internal import KVNodeContract
 struct ResourceMonitor: Sendable {
   private(set) var gauges = NodeGauges()
   private(set) var space: SpaceMonitor
+  var pauses: PauseMeter = PauseMeter()
 
   init(_ configuration: NodeConfiguration) { space = SpaceMonitor(configuration) }
 

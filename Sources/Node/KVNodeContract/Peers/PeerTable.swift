@@ -25,7 +25,7 @@ package struct PeerTable: Sendable {
   /// leader balancing does not transfer leadership to them. Suspicion never changes how a quorum is
   /// counted.
   package var suspected: [NodeID] = []
-  /// The nodes with a slow disk, a slow network or a broken link, which may include this one. They
+  /// The nodes with a slow disk, CPU or network, or a broken link, which may include this one. They
   /// are queried last, and lead only if no other voter can.
   package var sick: [NodeID] = []
   /// The sick nodes at the ends of broken links. Even a slow node is a better leader.

@@ -43,15 +43,15 @@ struct SicknessMonitor: Sendable {
     nextUpdate = now + Self.interval
     notices.removeAll { $0.until <= now }
     let reachable: [NodeID] = status.peers.peers.map(\.node).filter {
-      !own.shared.unreachable.contains($0)
+      !own.network.unreachable.contains($0)
     }
     let peers: [Vitals] = reachable.map { node in
       notices.first { $0.notice.from == node }?.notice.vitals
-        ?? Vitals(unreachable: own.shared.unreachable)
+        ?? Vitals(unreachable: own.network.unreachable)
     }
     let found: Symptom? = Symptom.diagnose(own, peers: peers, known: symptom?.kind)
     observe(found, isBusy: own.isBusy, now: now, &outputs)
-    report(own.shared, status, &outputs)
+    report(own, status, &outputs)
 
     var sick: [NodeID] = notices.filter { $0.notice.condition != .healthy }.map(\.notice.from)
     var cutOff: [NodeID] = notices.filter { $0.notice.condition == .cutOff }.map(\.notice.from)
@@ -89,8 +89,12 @@ struct SicknessMonitor: Sendable {
   }
 
   /// One more notice follows the last relevant one, so that the peers need not wait for its expiry.
-  private mutating func report(_ vitals: Vitals, _ status: NodeStatus, _ outputs: inout NodeOutputs)
+  private mutating func report(_ own: OwnVitals, _ status: NodeStatus, _ outputs: inout NodeOutputs)
   {
+    // The past waits of a sick node are not typical, and must not excuse the next slow node.
+    var vitals: Vitals = own.network
+    vitals.syncTime = symptom == nil ? own.syncs.peak : own.syncs.recent
+    vitals.pauseTime = symptom == nil ? own.pauses.peak : own.pauses.recent
     let condition: VitalsNotice.Condition =
       symptom.map { $0.kind == .linkBroken ? .cutOff : .slow } ?? .healthy
     let isWitness: Bool = notices.contains { !$0.notice.vitals.unreachable.isEmpty }
@@ -110,11 +114,18 @@ struct SicknessMonitor: Sendable {
     return Alarm(.diskStalled, "disk stalled: log writes do not complete; check the disk")
   }
 
-  /// Returns the error for a request that another replica can serve, if it might wait for the disk.
+  /// Returns the error for a request that another replica can serve, if it might wait on this node.
   /// A slow network is left to the clients, because some of them may be near this node.
   func refusal(on node: NodeID, isStalled: Bool) -> Failure? {
     if isStalled { return Refusals.slowDisk(on: node, syncTime: nil) }
-    guard case .slowDisk(let time)? = symptom else { return nil }
-    return Refusals.slowDisk(on: node, syncTime: time)
+    switch symptom {
+    case .slowDisk(let time)?: return Refusals.slowDisk(on: node, syncTime: time)
+    case .slowCPU?:
+      // Clients already avoid a node that gives this cause.
+      return Failure(
+        .unavailable, .overloaded, notStarted: true,
+        "the CPU is too slow on node \(node.rawValue)", cause: .slowDisk)
+    case .brokenLinks?, .slowNetwork?, nil: return nil
+    }
   }
 }

@@ -17,7 +17,7 @@ struct NodeMetrics: Sendable {
   private static let alarmKinds: [Alarm.Kind] = [
     .diskLow, .diskFull, .clockSkew, .clockStep, .divergence, .compactionFailed, .certificateExpiry,
     .certificateUnusable, .auditDropping, .diskStalled, .lateHeldWrites, .replicasBehind,
-    .writesSlowed, .snapshotSpace, .diskSlow, .networkSlow, .linkBroken, .unknownPeers,
+    .writesSlowed, .snapshotSpace, .diskSlow, .networkSlow, .linkBroken, .unknownPeers, .cpuSlow,
   ]
 
   private let core: NodeMeasurements

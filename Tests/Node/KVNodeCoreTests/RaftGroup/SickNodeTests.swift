@@ -18,8 +18,8 @@ import Testing
   }
 
   private func own(_ vitals: Vitals) -> OwnVitals {
-    var own = OwnVitals(vitals)
-    own.shortestSyncTime = vitals.syncTime
+    var own = OwnVitals(network: vitals)
+    own.syncs = Waits(lasting: vitals.syncTime, recent: vitals.syncTime, peak: vitals.syncTime)
     return own
   }
 
@@ -55,22 +55,97 @@ import Testing
     #expect(Symptom.diagnose(own(cutOff), peers: [cutOff, cutOff, Vitals()]) == nil)
   }
 
-  @Test func neitherOneSlowWriteNorAPauseInTheWritesChangesTheSyncTime() {
-    var times = SyncTimes()
-    var now = Instant.zero
-    func second(_ writes: UInt64...) -> UInt64 {
-      // The writes start together, so each waits for the previous ones.
-      var end = now
-      for write in writes {
-        end = end + .milliseconds(write)
-        times.finished(since: now, now: end)
-      }
-      now = now + .seconds(1)
-      times.tick(oldestWrite: nil, now: now)
-      return times.shortest.milliseconds
+  /// Returns the second in which node 1 of three raises an alarm, or `nil` after a minute. Each node
+  /// syncs without a break. `syncTime` gets its index, the time and the number of its earlier syncs.
+  private func secondOfAlarm(_ syncTime: (Int, UInt64, Int) -> UInt64) -> UInt64? {
+    var monitor = SicknessMonitor()
+    var status = NodeStatus(Self.configuration)
+    for peer in UInt32(2)...3 { status.peers.set(NodeID(peer), nil, isRefusing: false, now: .zero) }
+    var outputs = NodeOutputs()
+    var disks = (0..<3).map {
+      (meter: WaitMeter(), start: UInt64(0), time: syncTime($0, 0, 0), n: 0)
     }
-    #expect([second(900), second(), second(), second(), second(900, 2)] == [0, 0, 0, 0, 0])
-    #expect([second(200), second(200), second(200), second(), second(1)] == [2, 2, 200, 200, 1])
+    for time in stride(from: UInt64(0), to: 60_000, by: 500) {
+      let now = Instant.zero + .milliseconds(time)
+      for at in disks.indices {
+        var disk = disks[at]
+        while disk.start + disk.time <= time {
+          disk.meter.add(.milliseconds(disk.time), in: .milliseconds(disk.time))
+          disk.start += disk.time
+          disk.n += 1
+          disk.time = syncTime(at, disk.start, disk.n)
+        }
+        disk.meter.tick(unfinished: .zero + .milliseconds(disk.start), now: now)
+        disks[at] = disk
+        guard at > 0 else { continue }
+        let notice = VitalsNotice(
+          from: NodeID(UInt32(at + 1)), to: status.node,
+          vitals: Vitals(syncTime: disk.meter.waits.peak), condition: .healthy)
+        monitor.receive(notice, now: now)
+      }
+      var vitals = OwnVitals(network: Vitals())
+      vitals.syncs = disks[0].meter.waits
+      _ = monitor.update(vitals, status, now: now, &outputs)
+      if monitor.alarm(status) != nil { return time / 1000 }
+    }
+    return nil
+  }
+
+  @Test(arguments: [(1, 1), (2, 3), (1, 3), (1, 20)])
+  func aDiskIsSlowIfSomeOfItsSyncsAre(slow: Int, of count: Int) throws {
+    let second = secondOfAlarm { node, _, sync in node == 0 && sync % count < slow ? 450 : 10 }
+    #expect(try #require(second) < 10)
+  }
+
+  @Test(arguments: [(1000, 3000), (2000, 6000), (3000, 10_000)] as [(UInt64, UInt64)])
+  func burstsCountUnlessAllDisksHaveThem(length: UInt64, period: UInt64) throws {
+    let alone = secondOfAlarm { node, time, _ in node == 0 && time % period < length ? 200 : 10 }
+    #expect(try #require(alone) < 20)
+    let inTurn = secondOfAlarm { node, time, _ in
+      (time + UInt64(node) * period / 3) % period < length ? 200 : 10
+    }
+    #expect(inTurn == nil)
+  }
+
+  @Test(arguments: UInt64(1)...5) func equallyErraticDisksAreNotSlow(seed: UInt64) {
+    var random = SeededRandom(seed: seed)
+    #expect(secondOfAlarm { _, _, _ in random.chance(1, in: 40 * seed) ? 300 : 10 } == nil)
+  }
+
+  @Test(arguments: [100, 900, 3000] as [UInt64]) func oneSlowSyncChangesNothing(time: UInt64) {
+    #expect(secondOfAlarm { node, _, sync in node == 0 && sync == 100 ? time : 10 } == nil)
+    var meter = WaitMeter()
+    meter.add(.milliseconds(time), in: .milliseconds(time))
+    for second in UInt64(0)...30 { meter.tick(now: .zero + .seconds(second)) }
+    #expect(meter.waits.lasting == .zero)
+  }
+
+  /// The loop ticks every 10 ms while it runs, and then misses its ticks for `late` ms.
+  @Test(
+    arguments: [
+      (50, 50, 0, true), (30, 30, 0, true), (10, 90, 0, true), (150, 50, 0, true),
+      (50, 50, 50, false), (10, 200, 200, false), (10, 3, 0, false), (30_000, 5000, 0, false),
+    ] as [(UInt64, UInt64, UInt64, Bool)])
+  func onlyPausesWithoutWorkMakeACPUSlow(runs: UInt64, late: UInt64, works: UInt64, isSlow: Bool) {
+    var pauses = PauseMeter()
+    var gauges = NodeGauges()
+    var now = Instant.zero
+    while now < .zero + .seconds(10) {
+      for _ in 0..<runs / 10 {
+        now = now + .milliseconds(10)
+        pauses.tick(gauges, now: now)
+      }
+      now = now + .milliseconds(late)
+      gauges.cpuTime = gauges.cpuTime + .milliseconds(works)
+    }
+    pauses.tick(gauges, now: now)
+    // The pauses also lengthen the syncs.
+    var vitals = own(disk(isSlow ? late : 0))
+    vitals.pauses = pauses.meter.waits
+    #expect(
+      Symptom.diagnose(vitals, peers: [Vitals(), Vitals()])?.kind == (isSlow ? .cpuSlow : nil))
+    let equal = Vitals(syncTime: vitals.syncs.peak, pauseTime: vitals.pauses.peak)
+    #expect(Symptom.diagnose(vitals, peers: [equal, equal]) == nil)
   }
 
   @Test func aRelapseDoublesTheRecoveryTimeAndABusyNodeIsNotSick() {
@@ -196,17 +271,21 @@ import Testing
   }
 
   @Test func theNoticeMatchesItsGoldenBytes() throws {
-    let vitals = Vitals(
-      syncTime: .milliseconds(200), roundTrip: .microseconds(300), unreachable: [NodeID(3)])
-    let notice = PeerPayload.vitals(
-      VitalsNotice(from: NodeID(1), to: NodeID(2), vitals: vitals, condition: .slow))
-    var writer = ByteWriter()
-    var envelope: PeerEnvelope?
-    notice.encode(after: &envelope, into: &writer)
-    var reader = ByteReader(Bytes(writer.bytes))
-    #expect(try PeerPayload(from: &reader, after: &envelope) == notice)
-    let samples = [("notice", writer.take().hexadecimal)]
-    #expect(try GoldenBytes.problems("vitals", version: 5, samples) == [])
+    var samples: [(name: String, bytes: String)] = []
+    for (name, pause) in [("notice", 0), ("notice-with-pauses", 40)] {
+      let vitals = Vitals(
+        syncTime: .milliseconds(200), pauseTime: .milliseconds(UInt64(pause)),
+        roundTrip: .microseconds(300), unreachable: [NodeID(3)])
+      let notice = PeerPayload.vitals(
+        VitalsNotice(from: NodeID(1), to: NodeID(2), vitals: vitals, condition: .slow))
+      var writer = ByteWriter()
+      var envelope: PeerEnvelope?
+      notice.encode(after: &envelope, into: &writer)
+      var reader = ByteReader(Bytes(writer.bytes))
+      #expect(try PeerPayload(from: &reader, after: &envelope) == notice)
+      samples.append((name, writer.take().hexadecimal))
+    }
+    #expect(try GoldenBytes.problems("vitals", version: 6, samples) == [])
   }
 }
 
