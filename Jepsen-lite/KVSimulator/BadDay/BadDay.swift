@@ -1,6 +1,5 @@
 import KVBase
 import KVCommand
-import KVNodeContract
 import KVNodeCore
 import KVWire
 

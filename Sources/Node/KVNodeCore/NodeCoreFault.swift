@@ -11,7 +11,7 @@ package enum NodeCoreFault: String, PlantedFault {
   case gossipDecidesOwnership = "members are left out of quorums when gossip reports them as down"
   case refusedPartitionEmpty = "a scan reports a partition that its node cannot serve as empty"
   case refusedWriteStarted = "a node with a slow disk starts a write that it reports as not started"
-  case sickLeaderStays = "a node with a slow disk, a slow network or a broken link keeps leading"
+  case sickLeaderStays = "a sick node keeps leading"
   case backupsWaitForHealth = "nodes refuse the requests of a backup while any node is sick"
   case movesWaitForHealth = "the meta group's leader advances no move while any node is sick"
 }

@@ -310,7 +310,7 @@ package struct ClusterStatus: Sendable {
   /// Returns why a member cannot take over leadership, such as "is drained".
   package func obstacle(toLeading node: NodeID) -> String? {
     if let state = view.map.member(node)?.state, state != .active { return "is \(state)" }
-    let sickKinds: [Alarm.Kind] = [.diskSlow, Alarm.Kind("cpu_slow"), .networkSlow, .linkBroken]
+    let sickKinds: [Alarm.Kind] = [.diskSlow, .cpuSlow, .networkSlow, .linkBroken]
     let alarms: [Alarm] = rows.first { $0.node.node == node }?.alarms ?? []
     if alarms.contains(where: { sickKinds.contains($0.kind) }) { return "is sick" }
     return down.contains(node) ? "is not responding" : nil

@@ -10,6 +10,7 @@ package struct Alarm: Hashable, Sendable {
     package static var diskFull: Kind { Kind("disk_full") }
     package static var diskStalled: Kind { Kind("disk_stalled") }
     package static var diskSlow: Kind { Kind("disk_slow") }
+    package static var cpuSlow: Kind { Kind("cpu_slow") }
     package static var networkSlow: Kind { Kind("network_slow") }
     package static var linkBroken: Kind { Kind("link_broken") }
     package static var clockSkew: Kind { Kind("clock_skew") }

@@ -12,7 +12,8 @@ package enum FailureCause: UInt8, Sendable, CaseIterable {
   case lostMajority = 4
   /// A node sheds load, because its requests keep waiting too long.
   case requestQueue = 5
-  /// A node's disk is stalled or much slower than the others, so another replica should serve.
+  /// A node's disk is stalled, or its disk or CPU is much slower than the others, so another
+  /// replica should serve.
   case slowDisk = 6
 
   /// The words by which an operator recognizes the cause in a message.

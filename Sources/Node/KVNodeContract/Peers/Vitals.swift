@@ -1,9 +1,5 @@
 package import KVBase
 
-extension Alarm.Kind {
-  package static var cpuSlow: Self { Alarm.Kind("cpu_slow") }
-}
-
 /// The measurements by which a node compares itself with its peers.
 package struct Vitals: Hashable, Sendable {
   /// How long a log write takes.

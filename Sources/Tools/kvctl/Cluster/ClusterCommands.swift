@@ -16,7 +16,7 @@ enum ClusterCommands {
   private static let statusAlarms = [
     .clockSkew, .clockStep, .lateHeldWrites, Alarm.Kind("unknown_peers"),
     .replicasBehind, .writesSlowed, .snapshotSpace, .diskStalled, .diskSlow, .networkSlow,
-    .linkBroken, Alarm.Kind("cpu_slow"),
+    .linkBroken, .cpuSlow,
   ]
 
   static func statusOptions(_ context: Context) throws(UsageError) -> CallOptions {

@@ -55,8 +55,8 @@ import Testing
     #expect(Symptom.diagnose(own(cutOff), peers: [cutOff, cutOff, Vitals()]) == nil)
   }
 
-  /// Returns the second in which node 1 of three raises an alarm, or `nil` after a minute. Each node
-  /// syncs without a break. `syncTime` gets its index, the time and the number of its earlier syncs.
+  /// Returns the second in which node 1 of three raises an alarm, or `nil` after a minute. Each
+  /// node syncs without a break. `syncTime` gets its index, the time and its count of syncs.
   private func secondOfAlarm(_ syncTime: (Int, UInt64, Int) -> UInt64) -> UInt64? {
     var monitor = SicknessMonitor()
     var status = NodeStatus(Self.configuration)
