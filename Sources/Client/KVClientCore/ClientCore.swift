@@ -176,6 +176,11 @@ package struct ClientCore: Sendable {
     run(now, &outputs)
   }
 
+  /// Called by the driver with the further addresses of the host name that `peer` has dialed.
+  package mutating func discovered(_ addresses: [String], through peer: PeerID) {
+    cluster.addEndpoints(addresses, of: peer.index)
+  }
+
   /// Called by the driver when a frame arrives from `peer`.
   package mutating func received(
     _ type: FrameType, stream: UInt32, _ payload: Bytes, from peer: PeerID, now: Now,

@@ -41,5 +41,6 @@ package enum ClientLimits {
   /// Maximum number of nodes and endpoints per client. A map or route that adds more is not used.
   package static var peers: Int { 192 }
   /// Maximum number of endpoints that a client is created with. More gets INVALID_ARGUMENT.
+  /// A client that knows this many peers adds no endpoints for the addresses of a host name.
   package static var endpoints: Int { 64 }
 }

@@ -43,6 +43,9 @@ package enum LoopLimits {
   static var deadPeerInterval: TimeAmount { .seconds(5) }
   /// Time after which an unresponsive address gives way to the next address of its host.
   package static var addressTimeout: TimeAmount { .milliseconds(250) }
+  /// If a connection ends within this time, which exceeds the timeouts of its handshakes, later
+  /// attempts try the other addresses of its host first.
+  static var addressProbation: TimeAmount { .seconds(10) }
   /// Age of a name's addresses after which a connection attempt looks the name up again.
   package static var nameRefreshMilliseconds: UInt64 { 2000 }
   /// Maximum number of host names whose addresses are remembered. All are then forgotten.

@@ -41,6 +41,21 @@ import Testing
     }
   }
 
+  @Test func aBriefConnectionMakesTheNextOneTryAnotherAddress() async throws {
+    try await withLoop { loop in
+      let target = HostPort(host: "no-such-host.invalid", port: 1)
+      let workers = [EchoWorker(loop), EchoWorker(loop)]
+      let first = try address("127.0.0.1", await workers[0].listen().port)
+      let second = try address("127.0.0.1", await workers[1].listen().port)
+      await loop.on { loop.resolver.record([first, second], of: target) }
+      for expected in [first, second, first] {
+        let client = try await TestClient.open(loop, target)
+        #expect(await loop.on { client.connection.remoteAddress } == expected.description)
+        await loop.on { client.connection.close() }
+      }
+    }
+  }
+
   @Test func anUnresponsiveAddressGivesWayWithinOneAttempt() async throws {
     try await withLoop { loop in
       // The kernel ignores connection requests while the listener's queue is full.

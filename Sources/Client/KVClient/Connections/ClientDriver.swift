@@ -145,7 +145,7 @@ package final class ClientDriver: @unchecked Sendable {
     let index = Int(peer.rawValue)
     while connections.count <= index { connections.append(nil) }
     let address = core.address(of: peer)
-    guard let target = HostPort(parsing: address) else {
+    guard let target = DialTarget(parsing: address) else {
       core.closed(
         peer, refused: false, because: "invalid address '\(address)': expected host:port",
         now: SystemClock.now(), into: &outputs)
@@ -195,6 +195,10 @@ package final class ClientDriver: @unchecked Sendable {
     core.opened(
       connection.peer, isConfidential: isConfidential, now: SystemClock.now(), into: &outputs)
     executeOutputs()
+  }
+
+  func didDiscover(_ addresses: [String], through connection: PeerConnection) {
+    if isCurrent(connection) { core.discovered(addresses, through: connection.peer) }
   }
 
   func didReceive(_ frames: inout FrameDecoder, from connection: PeerConnection) {

@@ -59,6 +59,8 @@ struct EndpointComparison: Sendable {
 
   var deadline: Instant? { if case .comparing(let until) = state { until } else { nil } }
 
+  mutating func addEndpoints(count: Int) { responses += Array(repeating: nil, count: count) }
+
   /// Called before a call starts. Returns the error for the call if the endpoints were recently
   /// found to conflict. The pause keeps a caller that retries in a loop from flooding the nodes
   /// with connections.

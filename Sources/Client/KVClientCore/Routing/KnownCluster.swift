@@ -28,6 +28,15 @@ struct KnownCluster: Sendable {
     ranking.learnZones(of: routes.view?.map.members ?? [], peers)
   }
 
+  /// See `PeerTable.addEndpoints`.
+  mutating func addEndpoints(_ addresses: [String], of peer: Int) {
+    let known: Int = peers.count
+    peers.addEndpoints(addresses, of: peer)
+    guard peers.count > known else { return }
+    comparison.addEndpoints(count: peers.count - known)
+    rebuildRoutes()
+  }
+
   /// See `RouteTable.nextCandidate`. `replicas` is `nil` if the ranking does not apply.
   mutating func nextCandidate(
     of route: Route, _ candidates: [Int32], ranking replicas: [Int32]?, tried: UInt64,

@@ -26,6 +26,8 @@ struct PeerAddresses: Sendable {
 
   var current: String { all[index % all.count] }
 
+  var isAtEndpoint: Bool { isConfigured && current == all[0] }
+
   func has(_ address: String) -> Bool { all.contains(address) }
 
   /// Whether one address has failed and another has not been tried since.
@@ -45,9 +47,13 @@ struct PeerAddresses: Sendable {
     all = isConfigured ? [all[0], address] : [address]
   }
 
-  /// Adds the addresses of another peer that turned out to be the same node, up to four in total.
-  mutating func merge(_ other: PeerAddresses) {
-    for address in other.all where !all.contains(address) && all.count < 4 { all.append(address) }
+  /// Adds the addresses of another peer that turned out to be the same node.
+  mutating func merge(_ other: PeerAddresses) { add(other.all) }
+
+  /// Adds addresses of the same node, up to four in total. The current address stays.
+  mutating func add(_ addresses: [String]) {
+    index %= all.count
+    for address in addresses where !all.contains(address) && all.count < 4 { all.append(address) }
   }
 }
 

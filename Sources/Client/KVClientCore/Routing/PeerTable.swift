@@ -68,6 +68,17 @@ struct PeerTable: Sendable {
     append(endpoint.node, addresses)
   }
 
+  /// Makes each further address of an endpoint's host name an endpoint too. Unless the endpoint has
+  /// a node ID, these addresses may belong to other nodes.
+  mutating func addEndpoints(_ addresses: [String], of peer: Int) {
+    guard peers[peer].addresses.isAtEndpoint else { return }
+    guard !peers[peer].addresses.isOverride else { return peers[peer].addresses.add(addresses) }
+    for address in addresses where peers.count < ClientLimits.endpoints {
+      guard !peers.contains(where: { $0.addresses.has(address) }) else { continue }
+      append(nil, PeerAddresses(address, isConfigured: true, isOverride: false))
+    }
+  }
+
   private mutating func append(_ node: NodeID?, _ addresses: PeerAddresses) {
     peers.append(
       Peer(

@@ -13,6 +13,7 @@ final class ConnectAttempt {
   var timer: LoopTimer?
   /// Fires when the current address has to give way.
   var addressTimer: LoopTimer?
+  var connectedAt: Instant = .zero
 
   init(target: HostPort) {
     self.target = target
@@ -28,6 +29,13 @@ final class ConnectAttempt {
       resolver.demote(address, of: target)
     }
   }
+
+  /// The kernel accepts connections for a process that hangs, so only a lasting connection shows
+  /// that its address works.
+  func connectionClosed(_ resolver: NameResolver) {
+    guard SystemClock.instant() - connectedAt < LoopLimits.addressProbation else { return }
+    resolver.demote(candidates[nextCandidate - 1], of: target)
+  }
 }
 
 extension Connection {
@@ -38,9 +46,12 @@ extension Connection {
   /// With `tls`, the timeout includes the handshake, and the server's certificate must contain the
   /// target's host. In TLS 1.3, a rejection of the client's certificate arrives after
   /// `connectionDidOpen`.
+  ///
+  /// - Parameter numericHost: The only address of the target's host to try.
   package static func connect(
-    loop: EventLoop, to target: HostPort, timeout: TimeAmount = LoopLimits.connectTimeout,
-    tls: TLSContext? = nil, handler: any ConnectionHandler
+    loop: EventLoop, to target: HostPort, at numericHost: String? = nil,
+    timeout: TimeAmount = LoopLimits.connectTimeout, tls: TLSContext? = nil,
+    handler: any ConnectionHandler
   ) -> Connection {
     let attempt = ConnectAttempt(target: target)
     let connection = Connection(connecting: attempt, loop: loop, handler: handler)
@@ -56,7 +67,7 @@ extension Connection {
     }
     timer.start(after: timeout)
     attempt.timer = timer
-    if let address = SocketAddress(numeric: target.host, port: target.port) {
+    if let address = SocketAddress(numeric: numericHost ?? target.host, port: target.port) {
       attempt.candidates = [address]
       connection.tryNextCandidate(attempt)
     } else {
@@ -117,8 +128,12 @@ extension Connection {
     guard status == 0 else { return connection.connectFailed(attempt, status) }
     connection.state = .handshaking(deadline: attempt.timer.take())
     attempt.end(connection.loop.resolver, isConnected: true)
+    attempt.connectedAt = SystemClock.instant()
+    if attempt.candidates.count > 1 { connection.origin = attempt }
     connection.socketDidConnect()
     if let tls = connection.tls { tls.advanceOutbound() } else { connection.becomeReady() }
+    let rest: [String] = attempt.candidates[attempt.nextCandidate...].map(\.host)
+    if !rest.isEmpty { connection.handler?.connection(connection, didSkip: rest) }
   }
 
   /// Opens an outgoing connection, and sends the output that was held back.

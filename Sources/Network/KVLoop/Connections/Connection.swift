@@ -68,6 +68,8 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   private var drain = (taken: 0, waiting: 0)
 
   @safe @exclusivity(unchecked) var state: State
+  /// The attempt that has opened this connection, if its host has several addresses.
+  var origin: ConnectAttempt?
   /// `nil` on a plaintext connection.
   var tls: TLSLayer?
   /// Bytes in the write that libuv is performing, or 0. At most one write is in flight.
@@ -322,6 +324,7 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     case .handshaking(let deadline): deadline?.close()
     case .open: break
     }
+    origin.take()?.connectionClosed(loop.resolver)
     if case .failed = reason { mayHaveLostOutput = true }
     if pendingBytes > 0 { mayHaveLostOutput = true }
     state = .closing(reason)

@@ -32,6 +32,9 @@ package enum CloseReason: Hashable, Sendable, CustomStringConvertible {
 package protocol ConnectionHandler: AnyObject {
   /// Called when an outgoing connection has been established, including its TLS handshake.
   func connectionDidOpen(_ connection: Connection)
+  /// Called when one address of a host name has accepted an outgoing connection, with the numeric
+  /// hosts that remain. The handshakes may still be in progress.
+  func connection(_ connection: Connection, didSkip hosts: [String])
   /// Called with the bytes of one read, in a newly allocated buffer.
   func connection(_ connection: Connection, didRead bytes: Bytes)
   /// Offers a large plaintext read in the loop's own buffer, which is valid only during the call.
@@ -45,6 +48,7 @@ package protocol ConnectionHandler: AnyObject {
 
 extension ConnectionHandler {
   package func connectionDidOpen(_ connection: Connection) {}
+  package func connection(_: Connection, didSkip _: [String]) {}
   package func connectionDidDrain(_ connection: Connection) {}
   package func connection(_: Connection, consumes _: UnsafeRawBufferPointer) -> Bool { false }
 }
