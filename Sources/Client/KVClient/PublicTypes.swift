@@ -22,7 +22,8 @@ public enum Consistency: Hashable, Sendable {
   /// ones from a majority or from all replicas. This level is for reads only.
   case session(SessionToken)
   /// Reads from any replica, which may return an old value. With `maximumAge`, the replica may lag
-  /// by at most that duration. For reads in cp keyspaces only.
+  /// by at most that duration, and the read is linearizable if no replica is that recent. For reads
+  /// in cp keyspaces only.
   case stale(maximumAge: Duration? = nil)
   /// Uses any one reachable replica. This is the most available level, but a read may return an old
   /// value. In a sloppy keyspace, a write needs only one reachable node. For ap keyspaces only.

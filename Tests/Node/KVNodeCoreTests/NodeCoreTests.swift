@@ -101,7 +101,7 @@ import Testing
     // The age of an isolated follower grows. If the follower restarts in isolation, its age is
     // unknown.
     for at in 0..<3 where at != follower { try cluster.setDown(at) }
-    try cluster.run(milliseconds: 500)
+    try cluster.run(milliseconds: 1_500)
     guard case .failed(let failure)? = try cluster.roundTrip(follower, request) else {
       Issue.record("a state above the maximum age was read")
       return
@@ -113,6 +113,8 @@ import Testing
       TestNode(
         cluster.nodes[follower].configuration, log: cluster.nodes[follower].log.restart(),
         state: cluster.nodes[follower].machines.store, now: cluster.now))
+    #expect(try cluster.roundTrip(follower, request)?.refusal != nil)
+    try cluster.run(milliseconds: 1_500)
     guard case .failed(let unknown)? = try cluster.roundTrip(follower, request) else {
       Issue.record("a restarted node served a read with a maximum age")
       return
@@ -121,6 +123,22 @@ import Testing
     // No maximum age would help, so the message must not suggest a higher one.
     #expect(unknown.message.contains("omit --max-age"))
     #expect(!unknown.message.contains("raise --max-age"))
+  }
+
+  @Test func aReadBecomesLinearizableIfTheReplicasAreTooOld() throws {
+    let cluster = try TestCluster()
+    try cluster.run(milliseconds: 300)
+    let leader = try #require(cluster.leader(of: "a"))
+    _ = try cluster.roundTrip(leader, cluster.put("a", "1"), timeout: 200)
+    var request = cluster.get("a", .stale)
+    request.maximumAge = .milliseconds(1)
+    cluster.milliseconds += 5
+    let redirect = try #require(try cluster.roundTrip((leader + 1) % 3, request)?.refusal)
+    #expect(redirect.reason == .notLeader && redirect.leader == NodeID(UInt32(leader + 1)))
+    cluster.milliseconds += 5
+    guard case .read(.record(let record), let receipt)? = try cluster.roundTrip(leader, request)
+    else { throw TestCluster.TestFailure("the leader refused the read") }
+    #expect(record?.value == "1" && receipt.served == .readIndex)
   }
 
   @Test func aWipedDiskUnderAnOldIdIsRefusedWithAdvice() throws {

@@ -32,6 +32,14 @@ import Testing
       maximumAge: .milliseconds(120))
   }
 
+  /// Whether the node serves `freshGet` without falling back to a linearizable read.
+  private func isFresh(_ node: Int, in cluster: TestCluster) throws -> Bool {
+    guard case .read(_, let receipt)? = try cluster.roundTrip(node, freshGet()) else {
+      return false
+    }
+    return receipt.served == .stale
+  }
+
   @Test(.fullOnly, arguments: [1, 3, 6])
   func anIdleClusterSendsNoHeartbeatOfAGroup(nodes: Int) throws {
     let cluster = try idleCluster(nodes: nodes)
@@ -60,8 +68,7 @@ import Testing
     try cluster.run(milliseconds: offset)
     for first in [node, (node + 1) % 3] {
       for step in 0..<30 {
-        let reply = try #require(try cluster.roundTrip(step < 15 ? first : step % 3, freshGet()))
-        #expect(reply.refusal == nil, "step \(step)")
+        #expect(try isFresh(step < 15 ? first : step % 3, in: cluster), "step \(step)")
         try cluster.run(milliseconds: 10)
       }
       try cluster.run(milliseconds: 1_000)
@@ -75,7 +82,7 @@ import Testing
       _ = try cluster.roundTrip(leader, cluster.put(key, "v"), timeout: 100)
       try cluster.run(milliseconds: wait)
       for node in 0..<3 {
-        #expect(try cluster.roundTrip(node, freshGet())?.refusal == nil, "\(wait)")
+        #expect(try isFresh(node, in: cluster), "\(wait)")
       }
     }
   }
@@ -86,8 +93,10 @@ import Testing
     cluster.loses = { from, to, _ in from == old || to == old }
     try cluster.run(milliseconds: 290)
     #expect(cluster.leader(of: key, seenBy: (old + 1) % 3) == old)
-    #expect(try cluster.roundTrip(old, freshGet())?.refusal != nil)
-    try cluster.run(milliseconds: 330)
+    // The read waits for a majority, and fails when the leader steps down.
+    #expect(try cluster.roundTrip(old, freshGet()) == nil)
+    try cluster.run(milliseconds: 320)
+    #expect(cluster.nodes[old].replies.last?.reply.refusal != nil)
     let new = try #require(cluster.leader(of: key, seenBy: (old + 1) % 3))
     #expect(new != old && cluster.leader(of: key, seenBy: old) != old)
   }
@@ -128,7 +137,7 @@ import Testing
     let get = Request(
       .read(.get(keyspace: .default, key: "k")), consistency: .stale, maximumAge: .milliseconds(130)
     )
-    #expect(try #require(try cluster.roundTrip(leader, get)).refusal != nil)
+    #expect(try #require(try cluster.roundTrip(leader, get, timeout: 1_000)).refusal != nil)
   }
 
   @Test func aHeartbeatOfOtherReplicasIsRefused() throws {

@@ -14,7 +14,8 @@ internal import KVWire
 ///   first waits for a heartbeat round, which confirms that no other leader was elected before the
 ///   read arrived. If the index is still beyond the log, no client can have been given that index,
 ///   so the read is rejected.
-/// - A stale read is served immediately, or rejected if the state may be too old.
+/// - A stale read is served immediately. If the state may be too old, the read becomes
+///   linearizable, or is rejected if the group has no quorum.
 /// - Stale reads and session reads without an index are rejected while the state is known to be
 ///   incomplete. Otherwise existing records would be reported as missing.
 ///
@@ -81,6 +82,23 @@ struct GroupReads: Sendable {
     case .one, .all: fail(read, with: Refusals.readLevel(constraints.level), in: &turn, &outputs)
     }
     return false
+  }
+
+  /// Returns the level at which to admit a stale read with a maximum age. The age of a healthy
+  /// replica can reach the heartbeat interval, but a linearizable read meets every limit. Without a
+  /// quorum, the read stays stale, because its error then names a remedy that works.
+  @inline(never) func level(
+    forMaximumAge limit: TimeAmount, on replica: borrowing RaftReplica, in turn: inout CPTurn
+  ) -> Consistency {
+    let now: Instant = turn.now.instant
+    if let age: TimeAmount = replica.raft.age(now: now), age <= limit,
+      !isIncomplete(replica.raft, applied: replica.appliedIndex)
+    {
+      return .stale
+    }
+    if replica.isLeader { return .linearizable }
+    let redirect: Failure = Refusals.notLeader(replica.raft, now: now, turn.status)
+    return redirect.reason == .noQuorum ? .stale : .linearizable
   }
 
   /// Whether the replica has yet to replay its log after a restart, or is new to its group and

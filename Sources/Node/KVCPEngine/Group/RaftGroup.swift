@@ -121,7 +121,10 @@ struct RaftGroup: Sendable {
   ) {
     leadership?.noteRequest(by: caller.user)
     switch request {
-    case .read(let command, let constraints):
+    case .read(let command, var constraints):
+      if constraints.level == .stale, let limit: TimeAmount = constraints.maximumAge {
+        constraints.level = reads.level(forMaximumAge: limit, on: replica, in: &turn)
+      }
       let mayMeet: Bool = leadership?.mayHaveOverdue(at: turn.now) ?? true
       var read = PendingRead(command, from: .client(caller), constraints, mayMeetOverdue: mayMeet)
       guard reads.admit(&read, constraints, on: &replica, in: &turn, &outputs) else { return }
