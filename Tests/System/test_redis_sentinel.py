@@ -2,8 +2,8 @@
 
 The clients of redis-py, Ruby and Predis resume within 3 s of their node's death or shutdown, also
 with TLS and a token. The successor of a killed or silent master is announced, but a new leader
-is not, so go-redis loses and doubles no job through eight drains. A node that is cut off sends its
-clients away.
+is not, so go-redis loses and doubles no job through eight drains. Its subscribers outlast
+restarts. A node that is cut off sends its clients away.
 """
 
 import select
@@ -136,22 +136,23 @@ def test_a_new_leader_is_not_announced(programs, port):
         assert master(cluster, 1) == old
 
 
-def build_go_queue() -> Path:
+def build_go_app(name: str) -> Path:
     """Debian 12 has only go-redis 5, and its Go is too old for current versions."""
     names = ("redis-go-redis", "cespare-xxhash-v2", "dgryski-go-rendezvous")
-    program = tools.TOOLS / "go-queue"
+    program = tools.TOOLS / f"go-{name}"
     with tools.installing():
         files = tools.unpacked_from_unstable("go-redis", *(f"golang-github-{n}-dev" for n in names))
         go = tools.required_conda_programs("go") / "go"
         settings = ["GO111MODULE=off", "CGO_ENABLED=0", f"GOPATH={files}/usr/share/gocode"]
-        run("env", *settings, go, "build", "-o", program, APPS / "queue.go", seconds=BUILD_SECONDS)
+        source = APPS / f"{name}.go"
+        run("env", *settings, go, "build", "-o", program, source, seconds=BUILD_SECONDS)
     return program
 
 
 @pytest.mark.full
 @pytest.mark.conda("go")
 def test_go_redis_keeps_its_jobs_through_drains(programs, port):
-    program = build_go_queue()
+    program = build_go_app("queue")
     with Cluster(programs, port, has_redis=True) as cluster:
         elect(cluster.start_all(), 1)
         cluster.start(program, *(cluster.address(node, REDIS) for node in cluster.ids))
@@ -174,6 +175,38 @@ def test_go_redis_keeps_its_jobs_through_drains(programs, port):
         lost, doubled = [n for n in jobs if not done[n]], [n for n in jobs if done[n] > 1]
         print(f"{len(jobs)} jobs, {len(lost)} lost, {len(doubled)} doubled")
         assert (lost, doubled) == ([], [])
+
+
+@pytest.mark.full
+@pytest.mark.conda("go")
+def test_go_redis_subscribes_again_after_restarts(programs, port):
+    program = build_go_app("subscriber")
+    with Cluster(programs, port, has_redis=True) as cluster:
+        elect(cluster.start_all(), 1)
+        cluster.start(program, cluster.address(2, REDIS), cluster.address(1, REDIS))
+        publisher = cluster.enter_context(cluster.redis(1))
+
+        def await_message(text: str) -> None:
+            def is_heard() -> bool:
+                publisher.call("publish", "news", text)
+                return publisher.call("smismember", "heard", text, f"n*{text}") == [1, 1]
+
+            seconds_until(is_heard, f"the message '{text}'")
+
+        await_message("first")
+        for count, how in enumerate([signal.SIGTERM, signal.SIGKILL] * 2):
+            cluster.stop_node(2, how)
+            cluster.start_node(2)
+            await_message(f"restart {count}")
+        # The node returns before the majority does, so it cannot serve the subscriptions at first.
+        for node in (3, 2, 1):
+            cluster.stop_node(node, signal.SIGKILL)
+        cluster.start_node(2)
+        time.sleep(5)
+        cluster.start_node(1)
+        cluster.start_node(3)
+        publisher = cluster.enter_context(cluster.redis(1))
+        await_message("outage")
 
 
 def start_with_links(cluster: Cluster, leader: int) -> Links:

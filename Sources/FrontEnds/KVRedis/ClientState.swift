@@ -43,6 +43,8 @@ final class ClientState {
   var knownMaster: RedisAddress?
   /// Sentinel clients send `ROLE` to check the node to which they were sent.
   private(set) var hasSentRole = false
+  /// Whether the last `AUTH` was refused only because the node was not ready.
+  private(set) var hasAuthenticatedTooEarly: Bool = false
   /// Whether the connection is encrypted or on loopback. Valid from its first read.
   var isConfidential = false
   /// The result of the last authentication.
@@ -109,10 +111,12 @@ final class ClientState {
     let invalid = "WRONGPASS invalid username-password pair or user is disabled."
     let presented = AccessToken(password)
     let owner: FrontEndUser
+    hasAuthenticatedTooEarly = false
     do {
       owner = try frontEnd.authenticate(
         presented, isConfidential: isConfidential, remote: remote, action: "connect")
     } catch {
+      hasAuthenticatedTooEarly = error.kind == .notReady
       guard error.kind != .noCredentials else { throw CommandError(invalid) }
       throw Self.commandError(error, ifInvalid: invalid)
     }

@@ -19,7 +19,7 @@ final class CommandRunner {
     /// Pass the call to `perform`, and handle no other request until it returns.
     case call(Call, FrontEndUser)
     case subscribe([Bytes], FrontEndUser)
-    case quit
+    case closeAfter(RESPValue)
     /// Close the connection without a reply, so that a Sentinel client asks another node.
     case close
   }
@@ -95,6 +95,12 @@ final class CommandRunner {
       user = try client.currentUser()
     } catch {
       if error.isLoading, spec.name == "sentinel" || client.hasSentRole { return .close }
+      // A client subscribes again after a closed connection, but not after an error.
+      if spec.name == "subscribe" || spec.name == "psubscribe", transaction == nil,
+        error.isLoading || client.hasAuthenticatedTooEarly
+      {
+        return .closeAfter(error.reply)
+      }
       guard error.isLoading, let action = interpretWhileLoading(spec, arguments) else {
         throw error
       }
@@ -155,7 +161,7 @@ final class CommandRunner {
     _ spec: CommandSpec, _ arguments: [Bytes]
   ) throws(CommandError) -> Action? {
     switch spec.name {
-    case "quit": return .quit
+    case "quit": return .closeAfter(.ok)
     case "reset":
       discard()
       client.reset()

@@ -100,7 +100,7 @@ final class SessionTable: ListenerHandler, @unchecked Sendable {
     self.borrow = borrow
     sentinel = Sentinel(
       name: masterName, frontEnd: frontEnd, loop: seat.loop, masters: directory.masters)
-    outages = OutageMonitor(frontEnd: frontEnd, store: store, delay: limits.subscriberOutage)
+    outages = OutageMonitor(frontEnd: frontEnd, loop: seat.loop, delay: limits.subscriberOutage)
     self.seat = seat
     self.directory = directory
     self.redelivers = redelivers

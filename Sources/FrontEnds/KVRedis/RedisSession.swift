@@ -267,7 +267,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       let poll = StreamPoll(command, keys: wait.keys, after: bookmark, received: request.received)
       blocking = BlockingCommand(command, wait, of: client, user: user, table: table, poll: poll)
       table.store.assumeIsolated { block(on: $0, for: request) }
-    case .quit: close(after: .ok)
+    case .closeAfter(let reply): close(after: reply)
     case .close: close(after: nil)
     case .data(let command, let user):
       batch = extended(
@@ -408,8 +408,11 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
         arguments, from: known, of: self, for: caller, on: store)
       if subscriber.followsMaster { table.sentinel.add(self) }
       isSubscribing = false
+      let replies: [RESPValue] = error.map { [$0.reply] } ?? []
       // This starts the next request. If that subscribes too, no message can slip in between.
-      callEnded(error.map { [$0] } ?? [])
+      callEnded(
+        replies, replacedBy: replacementsInOutage(for: replies),
+        closes: error.map(subscriber.mustReconnect) ?? false)
       runner.subscriber.forgetStart()
       if let ticket { pending.remove(ticket) }
     }
@@ -420,7 +423,9 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     callEnded(replies, replacedBy: replacementsInOutage(for: replies))
   }
 
-  private func callEnded(_ replies: [RESPValue], replacedBy replaced: [RESPValue]?) {
+  private func callEnded(
+    _ replies: [RESPValue], replacedBy replaced: [RESPValue]?, closes: Bool = false
+  ) {
     outageReplies.sent(replies)
     for reply in replaced ?? replies { send(reply) }
     task = nil
@@ -437,7 +442,9 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     memory.release()
     if succeeded, batch != nil || !input.requests.isEmpty { noteProgress() }
     // Some clients, such as go-redis and those that send `ROLE`, stay connected after `LOADING`.
-    if replaced != nil, client.hasSentRole || table.outages.hasLasted { close(after: nil) }
+    if closes || replaced != nil && (client.hasSentRole || table.outages.hasLasted) {
+      close(after: nil)
+    }
     resume()
   }
 

@@ -90,7 +90,7 @@ package struct Host: Sendable {
   }
 
   package var vitals: OwnVitals {
-    var own = OwnVitals(links.vitals)
+    var own: OwnVitals = links.vitals(in: map)
     own.shared.syncTime = log.syncTimes.longest
     own.shortestSyncTime = log.syncTimes.shortest
     own.isBusy = resources.gauges.load >= HostLimits.busyLoad
@@ -102,14 +102,15 @@ package struct Host: Sendable {
   package mutating func setTransfersUrgent(_ isUrgent: Bool) { transferRate.isUrgent = isUrgent }
   package mutating func redisPortClosed() { membership.hasClosedRedis = true }
 
-  /// The peers that have announced a Redis port to this process.
-  package func redisPeers(now: Instant) -> [RedisNodes.Node] {
+  /// The peers that have announced a Redis port to this process. A lost link or a suspicion counts
+  /// only for the `failed` ones.
+  package func redisPeers(failed: [NodeID], now: Instant) -> [RedisNodes.Node] {
     let closed = links.inbound.nodes(with: Hello.hasClosedRedis)
     return peerReports(now: now).compactMap { peer in
       guard let address = links.peers.redis(of: peer.node) else { return nil }
       var node = RedisNodes.Node(peer.node, at: address)
-      node.isConnected = peer.link == .connected && !closed.contains(peer.node)
-      node.isSuspect = peer.member.liveness != .up && peer.member.liveness != .unknown
+      node.isSuspect = failed.contains(peer.node)
+      node.isConnected = (peer.link == .connected || !node.isSuspect) && !closed.contains(peer.node)
       return node
     }
   }

@@ -41,10 +41,15 @@ struct NodeReports {
       alarms: alarms + services.alarms(replicas.status, host.map))
   }
 
-  func redisNodes(own: RedisAddress, now: Instant) -> RedisNodes {
-    RedisNodes(
-      own: .init(replicas.status.node, at: own), peers: host.redisPeers(now: now), view: clusterView
-    )
+  func redisNodes(own: RedisAddress, now: Instant) -> RedisNodes? {
+    let failures = PeerFailures(
+      reports: host.peerReports(now: now), contacts: replicas.status.peers,
+      unreachable: services.sickness.unreachableByPeer, map: host.map)
+    guard failures.reachesMajority(now: now) else { return nil }
+    let failed: [NodeID] = failures.reports.filter(failures.hasFailed).map(\.node)
+    return RedisNodes(
+      own: .init(replicas.status.node, at: own), peers: host.redisPeers(failed: failed, now: now),
+      view: clusterView)
   }
 
   func status(now: Instant) -> NodeReport { status(replicas.statistics, now: now) }

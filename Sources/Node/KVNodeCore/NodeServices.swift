@@ -16,7 +16,7 @@ struct NodeServices: Sendable {
   var watchRouter: WatchRouter
   private var catchUps = CatchUpControl()
   private var catchUpAlarms = CatchUpAlarms()
-  private var sickness = SicknessMonitor()
+  private(set) var sickness = SicknessMonitor()
   private var diskNotifier = DiskNotifier()
 
   init(_ configuration: NodeConfiguration, recovery: NodeRecovery) {

@@ -52,7 +52,7 @@ final class Subscriber {
   func subscribe(
     _ arguments: [Bytes], from known: Subscription.Start?, of session: RedisSession,
     for caller: Caller, on store: isolated RedisStore
-  ) async -> RESPValue? {
+  ) async -> CommandError? {
     let command = arguments[0].keyword
     let names = Array(arguments.dropFirst())
     let arePatterns = command == "psubscribe"
@@ -72,8 +72,16 @@ final class Subscriber {
       }
       return nil
     } catch {
-      return error.reply
+      return error
     }
+  }
+
+  /// Whether the connection must close after this refusal of a subscribe command, because a later
+  /// attempt may succeed. Clients such as go-redis subscribe again only on a new connection. At the
+  /// node's limit, a connection with subscriptions stays, because it could not get them back.
+  func mustReconnect(after refusal: CommandError) -> Bool {
+    if refusal == Subscriptions.limitReached { return count == 0 }
+    return refusal.message.hasPrefix("TRYAGAIN ") || refusal.message.hasPrefix("UNKNOWN ")
   }
 
   private func activate(_ new: Subscription, isPattern: Bool) {

@@ -68,6 +68,7 @@ final class Subscriptions {
     }
   }
 
+  static let limitReached = CommandError("ERR too many subscriptions on this node")
   /// A stream ends when it has had no subscription for this long, which exceeds any command's time.
   private static var linger: TimeAmount { .seconds(10) }
   /// A stream notices a new database or grant within this time.
@@ -141,7 +142,7 @@ final class Subscriptions {
     let names = prepared.map(\.name)
     let arePatterns = prepared.contains { $0.isPattern }
     guard peers.own.withLock({ $0.hasRoom(for: names, arePatterns: arePatterns) }) else {
-      throw CommandError("ERR too many subscriptions on this node")
+      throw Self.limitReached
     }
   }
 

@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVCommand
 internal import KVLink
+internal import KVNodeContract
 internal import KVWire
 
 /// Decides which node stops when two nodes refuse each other's data directories.
@@ -15,16 +16,17 @@ internal import KVWire
 /// - A refusal that is not mutual is final even without a majority, because a single peer may be
 ///   the only one that knows of the writes that a copy has lost.
 enum MutualRefusal {
-  /// Whether this node is serving and a majority of the members, itself included, has accepted it.
+  /// Whether this node is serving and a majority, itself included, has accepted it. That must
+  /// include a quorum of the meta group, because one stray node can hold every partition.
   static func hasMajority(
     _ membership: borrowing Membership, _ peers: borrowing PeerDirectory,
     _ participation: borrowing Participation
   ) -> Bool {
-    let members = membership.map.members.map(\.node)
+    let map: ClusterMap = membership.map
     // An outbound link is ready only after the peer has accepted this node.
-    let accepting = 1 + members.count { peers.connection(to: $0) != nil }
-    return membership.map.isBootstrapped && participation.runsReplicas && !participation.isFenced
-      && accepting * 2 > members.count
+    let absent: [NodeID] = peers.unreachable
+    return map.isBootstrapped && participation.runsReplicas && !participation.isFenced
+      && map.hasMajority(without: absent) && map.replicaSets[0].hasMajority(without: absent)
   }
 
   /// Replaces a final refusal by one that can be retried if this node would refuse its sender too.

@@ -43,8 +43,7 @@ struct Readiness: Sendable {
   ) -> NodeID? {
     if bootstrap.admitIfReady(&workerInputs) { startup.mayHaveChanged() }
     if startup.isStale {
-      let hasChanged = startup.update(
-        bootstrap, map, unreachable: peers.unreachable, others: peers.nodes.count, now: now)
+      let hasChanged = startup.update(bootstrap, map, unreachable: peers.unreachable, now: now)
       if hasChanged { workerInputs.append(.waiting(for: startup.text)) }
     }
     startup.tick(now: now, &outputs)

@@ -25,16 +25,15 @@ struct StartupMonitor: Sendable {
 
   mutating func mayHaveChanged() { isStale = true }
 
-  /// Recomputes `text` and returns true if it changed. `others` is the number of peers, and
-  /// `unreachable` lists those without a link.
+  /// Recomputes `text` and returns true if it changed. `unreachable` lists the peers without a
+  /// link.
   mutating func update(
-    _ bootstrap: BootstrapProtocol, _ map: ClusterMap, unreachable: [NodeID], others: Int,
-    now: Instant
+    _ bootstrap: BootstrapProtocol, _ map: ClusterMap, unreachable: [NodeID], now: Instant
   ) -> Bool {
     isStale = false
     let lackedMajority = lacksMajority
     lacksMajority =
-      bootstrap.isAdmitted && map.isBootstrapped && unreachable.count * 2 >= others + 1
+      bootstrap.isAdmitted && map.isBootstrapped && !map.hasMajority(without: unreachable)
     if lacksMajority != lackedMajority { adviseAt = lacksMajority ? now + Self.adviceDelay : nil }
     let new = waitReason(bootstrap, map, unreachable: unreachable)
     guard new != text else { return false }

@@ -45,22 +45,25 @@ struct NodeLinks: Sendable {
   }
 
   /// The `Vitals` that concern the network.
-  var vitals: Vitals {
+  func vitals(in map: ClusterMap) -> OwnVitals {
     let senders: [NodeID] = inbound.nodes
-    var vitals = Vitals()
+    var own = OwnVitals(Vitals())
     var roundTrips: [TimeAmount] = [.zero]
+    var voters: Int = 1
     for node in peers.nodes {
+      let isVoter: Bool = map.hasVoter(on: node)
+      if isVoter { voters += 1 }
       if senders.contains(node),
         let time = peers.connection(to: node).flatMap(peers.queues.roundTrip)
       {
-        roundTrips.append(time)
+        if isVoter { roundTrips.append(time) }
       } else {
-        vitals.unreachable.append(node)
+        own.shared.unreachable.append(node)
+        if !isVoter { own.absentNonvoters += 1 }
       }
     }
-    let majority: Int = (roundTrips.count + vitals.unreachable.count) / 2 + 1
-    if roundTrips.count >= majority { vitals.roundTrip = roundTrips.sorted()[majority - 1] }
-    return vitals
+    if roundTrips.count > voters / 2 { own.shared.roundTrip = roundTrips.sorted()[voters / 2] }
+    return own
   }
 
   // MARK: Connection events

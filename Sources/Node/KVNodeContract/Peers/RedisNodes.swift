@@ -7,8 +7,9 @@ package struct RedisNodes: Sendable {
   package struct Node: Sendable {
     package let id: NodeID
     package private(set) var address: RedisAddress
+    /// False if the port has closed, or if a suspect node has no link.
     package var isConnected = true
-    /// Whether gossip doubts that the node is up.
+    /// Whether a majority doubts that the node is up.
     package var isSuspect = false
 
     package init(_ id: NodeID, at address: RedisAddress) {

@@ -31,6 +31,11 @@ struct SicknessMonitor: Sendable {
   private var wasReporting: Bool = false
   private(set) var nextUpdate: Instant = .zero
 
+  /// The nodes that each peer has recently reported as unreachable.
+  var unreachableByPeer: [NodeID: [NodeID]] {
+    notices.reduce(into: [:]) { $0[$1.notice.from] = $1.notice.vitals.unreachable }
+  }
+
   mutating func receive(_ notice: VitalsNotice, now: Instant) {
     notices.removeAll { $0.notice.from == notice.from }
     notices.append((notice, now + Self.noticeLifetime))

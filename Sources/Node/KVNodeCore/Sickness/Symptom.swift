@@ -30,7 +30,8 @@ enum Symptom: Equatable, Sendable {
     func isSlow(_ time: TimeAmount, _ ofPeer: (Vitals) -> TimeAmount, fasterPeers: Int) -> Bool {
       time >= shortestSlowTime && peers.count { ofPeer($0) * slowFactor <= time } >= fasterPeers
     }
-    let majority: Int = (1 + peers.count + own.shared.unreachable.count) / 2 + 1
+    let absent: Int = own.shared.unreachable.count - own.absentNonvoters
+    let majority: Int = (1 + peers.count + absent) / 2 + 1
     let needed: Int = known == .diskSlow ? min(majority, peers.count) : majority
     if isSlow(own.shortestSyncTime, \.syncTime, fasterPeers: needed) {
       return .slowDisk(own.shortestSyncTime)
