@@ -6,7 +6,7 @@ package struct Vitals: Hashable, Sendable {
   package var syncTime: TimeAmount
   /// How long the event loop waits for a CPU.
   package var pauseTime: TimeAmount
-  /// The shortest round trip within which the node reaches a majority of the members.
+  /// The shortest round trip within which the node reaches a majority of the voting members.
   package var roundTrip: TimeAmount
   /// The members with which the node lacks a connection in at least one direction.
   package var unreachable: [NodeID]
@@ -45,6 +45,8 @@ package struct Waits: Hashable, Sendable {
 package struct OwnVitals: Sendable {
   /// Has only the fields that concern the network.
   package var network: Vitals
+  /// The number of unreachable members that have no vote, and therefore count toward no majority.
+  package var absentNonvoters: Int = 0
   package var syncs: Waits = .zero
   package var pauses: Waits = .zero
   /// A saturated event loop delays every measurement.

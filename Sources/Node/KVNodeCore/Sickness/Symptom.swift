@@ -30,7 +30,8 @@ enum Symptom: Equatable, Sendable {
       return reaching > 0 && reaching * 2 >= peers.count
     }
     if !cutOff.isEmpty { return .brokenLinks(to: cutOff) }
-    let majority: Int = (1 + peers.count + own.network.unreachable.count) / 2 + 1
+    let absent: Int = own.network.unreachable.count - own.absentNonvoters
+    let majority: Int = (1 + peers.count + absent) / 2 + 1
     func isSlow(_ time: TimeAmount, _ ofPeer: (Vitals) -> TimeAmount, _ kind: Alarm.Kind) -> Bool {
       let persists: Bool = kind == known && kind != .networkSlow
       let needed: Int = persists ? min(majority, peers.count) : majority
