@@ -222,6 +222,26 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'kv_alarm{kind="zone_spread"}'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVZoneSpread",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_alarm{kind="zone_mismatch"}'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVZoneMismatch",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
       - series: 'kv_alarm{kind="divergence"}'
         values: 0x9 1x100
     promql_expr_test:

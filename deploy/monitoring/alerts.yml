@@ -176,6 +176,22 @@ groups:
           summary: "The --peers of {{ $labels.instance }} names nodes that were never members."
           runbook: docs/operating/monitoring.md#kvunknownpeers
 
+      - alert: KVZoneSpread
+        expr: kv_alarm{kind="zone_spread"} == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Groups have more replicas in one zone than necessary."
+          runbook: docs/operating/monitoring.md#kvzonespread
+
+      - alert: KVZoneMismatch
+        expr: kv_alarm{kind="zone_mismatch"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The zone of {{ $labels.instance }} differs from the cluster map."
+          runbook: docs/operating/monitoring.md#kvzonemismatch
+
       - alert: KVReplicasDiverged
         expr: kv_alarm{kind="divergence"} == 1 or increase(kv_raft_quarantines_total[1d]) > 0
         labels: {severity: critical}

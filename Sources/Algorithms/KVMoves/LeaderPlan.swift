@@ -34,6 +34,9 @@ extension ClusterMap {
   /// eligible voter is not in `down`. Gathered leaders pass to the lowest ID, to stay together.
   /// A `sick` node counts as drained, provided that a healthy voter can lead. Otherwise only those
   /// that are `cutOff` from a peer do, provided that any other voter can lead.
+  ///
+  /// If the leaders are gathered in a zone, any node there takes the place of a preferred leader
+  /// that cannot lead, or that moves have left outside the zone.
   package func nextLeader(
     of group: GroupID, after leader: NodeID, avoiding down: [NodeID], sick: [NodeID] = [],
     cutOff: [NodeID] = []
@@ -47,10 +50,16 @@ extension ClusterMap {
     where eligible.contains(where: { running.contains($0) && !avoided.contains($0) }) {
       eligible.removeAll(where: avoided.contains)
     }
-    if eligible.contains(leader) {
+    var ready: [NodeID] = running.filter(eligible.contains)
+    let inZone: [NodeID] = ready.filter { group != .meta && member($0)?.zone == gatheringZone }
+    // Until the next move, a preferred leader outside the zone is the operator's exception.
+    let mayStay: [NodeID] = leaderChoices.asOfMove < lastMove ? inZone : ready
+    if !inZone.isEmpty, !mayStay.contains(preferred) {
+      if eligible.contains(leader), inZone.contains(leader) || set.move != nil { return nil }
+      ready = inZone
+    } else if eligible.contains(leader) {
       return set.move == nil && eligible.contains(preferred) ? preferred : nil
     }
-    let ready: [NodeID] = running.filter(eligible.contains)
     guard !ready.isEmpty else { return nil }
     if ready.contains(preferred) { return preferred }
     return leader == gatheringNode ? ready.min() : ready[Int(group.rawValue) % ready.count]

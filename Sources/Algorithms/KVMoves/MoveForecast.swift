@@ -47,23 +47,20 @@ package struct MoveForecast: Sendable {
 
   /// The number of partitions that, after all moves, would lose their majority if a single zone
   /// failed.
-  package var partitionsDependingOnAZone: Int { dependingOnAZone(targets) }
-
-  /// The weaker values of `copies` and `partitionsDependingOnAZone` before and after the moves. A
-  /// change that cancels a planned improvement does not fall below them.
-  package var baseline: (copies: Int, partitionsDependingOnAZone: Int) {
-    let present = map.replicaSets.map { $0.voters.map(\.node) }
-    return (
-      min(copies, present.dropFirst().map(\.count).min() ?? 0),
-      max(partitionsDependingOnAZone, dependingOnAZone(present))
-    )
+  package var partitionsDependingOnAZone: Int {
+    targets.dropFirst().count { !map.survivesZoneLoss($0) }
   }
 
-  private func dependingOnAZone(_ voters: [[NodeID]]) -> Int {
-    voters.dropFirst().count { nodes in
-      let zones = nodes.map { map.member($0)?.zone }
-      return zones.contains { zone in zones.count { $0 != zone } <= zones.count / 2 }
-    }
+  /// Returns the weaker values of `copies` and `partitionsDependingOnAZone` before and after the
+  /// moves. A change that cancels a planned improvement does not fall below them.
+  ///
+  /// - Parameter lost: Permanently lost nodes, whose replicas protect against no failure.
+  package func baseline(without lost: [NodeID]) -> (copies: Int, partitionsDependingOnAZone: Int) {
+    let present = map.replicaSets.dropFirst().map { $0.voters.map(\.node) }
+    return (
+      min(copies, present.map(\.count).min() ?? 0),
+      max(partitionsDependingOnAZone, present.count { !map.survivesZoneLoss($0, without: lost) })
+    )
   }
 
   /// Returns each group's redundancy during its move. A joint configuration needs majorities of

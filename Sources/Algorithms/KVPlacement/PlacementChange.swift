@@ -30,25 +30,33 @@ struct PlacementChange {
     list.count { table.zoneOf[$0] == table.zoneOf[node] }
   }
 
+  private func mostInOneZone(_ list: [Int]) -> Int {
+    list.map { replicasInZone(of: $0, list) }.max() ?? 0
+  }
+
   private func affinity(_ node: Int, _ number: Int) -> UInt64 {
     VirtualNodes.hash(table.nodes[node], UInt32(number))
   }
 
-  // MARK: - Joining
+  // MARK: - Fair shares
 
-  mutating func join(_ joiner: Int) {
-    for number in lists.indices
-    where lists[number].count < quotas.replication && !lists[number].contains(joiner) {
-      lists[number].append(joiner)
-      loads[joiner] += 1
-    }
-    // Give the new node the smallest target replica count in its zone. Targets differ by one
-    // because of rounding, and the larger one would move more replicas than needed.
-    let zone = table.nodesOfZone[table.zoneOf[joiner]]
-    let share = zone.map { quotas.ofNode[$0] }.min() ?? 0
-    while loads[joiner] < share {
-      guard let (number, donor) = nextMove(to: joiner) else { break }
-      moveReplica(number, from: donor, to: joiner)
+  /// Moves replicas to those of `nodes` that have less than their share. Each move lowers the sum
+  /// of the squared excesses, so replicas never move in a circle.
+  mutating func fill(_ nodes: [Int]) {
+    // A node's share is the smallest quota in its zone. Quotas differ by one because of rounding,
+    // and the larger one would move more replicas than needed.
+    let shares = table.nodesOfZone.map { zone in zone.map { quotas.ofNode[$0] }.min() ?? 0 }
+    var hasMoved = true
+    while hasMoved {
+      hasMoved = false
+      for joiner in nodes {
+        while loads[joiner] < shares[table.zoneOf[joiner]],
+          let (number, donor) = nextMove(to: joiner)
+        {
+          moveReplica(number, from: donor, to: joiner)
+          hasMoved = true
+        }
+      }
     }
   }
 
@@ -63,7 +71,7 @@ struct PlacementChange {
   /// movable replica. Prefers the partition whose other nodes are the least overloaded, so that
   /// partitions with several overloaded nodes remain available for later moves.
   private func nextMove(to joiner: Int) -> (number: Int, donor: Int)? {
-    let donors = loads.indices.filter { $0 != joiner }
+    let donors = loads.indices.filter { excess($0) > excess(joiner) + 1 }
       .sorted { (loads[$0], excess($0), $1) > (loads[$1], excess($1), $0) }
     for donor in donors {
       var best: (number: Int, others: Int)?
@@ -95,11 +103,32 @@ struct PlacementChange {
       || replicasInZone(of: donor, list) > replicasInZone(of: joiner, list)
   }
 
-  // MARK: - Leaving
+  // MARK: - Sizes and zones
+
+  /// Gives every partition the number of replicas in `quotas`, and the most even spread over the
+  /// zones. A pass changes one replica per partition.
+  mutating func repair() {
+    while lists.contains(where: { $0.count < quotas.replication || hasSurplus($0) }) {
+      trim()
+      refill()
+      // Balancing has changed the choices that `loads` counted.
+      self = PlacementChange(table, quotas, lists: lists)
+    }
+  }
+
+  /// Whether the partition must give up a replica. It either has too many, or a zone with a spare
+  /// node has at least two fewer of them than another zone. If there is no such pair of zones, no
+  /// placement of that size has fewer replicas in its fullest zone.
+  private func hasSurplus(_ list: [Int]) -> Bool {
+    guard list.count == quotas.replication else { return list.count > quotas.replication }
+    let most = mostInOneZone(list)
+    return most > 1
+      && table.nodesOfZone.contains { replicasInZone(of: $0[0], list) < min($0.count, most - 1) }
+  }
 
   /// Adds a replica on another node to every partition that lacks one. Nodes are first chosen
   /// greedily, and the choices are then balanced.
-  mutating func refill() {
+  private mutating func refill() {
     let lacking = lists.indices.filter { lists[$0].count < quotas.replication }
     var takers: [[Int]] = []
     for number in lacking {
@@ -130,25 +159,13 @@ struct PlacementChange {
     }
   }
 
-  // MARK: - Changing the replication factor
-
-  /// Gives every partition the number of replicas in `quotas`, one replica per pass.
-  mutating func resize() {
-    while lists.contains(where: { $0.count != quotas.replication }) {
-      trim()
-      refill()
-      // Balancing has changed the choices that `loads` counted.
-      self = PlacementChange(table, quotas, lists: lists)
-    }
-  }
-
-  /// Removes a replica from every partition that has too many. It comes from a failure zone with
+  /// Removes a replica from every partition that has a surplus. It comes from a failure zone with
   /// the most of the partition's replicas, and the nodes furthest above their quotas lose the most.
   private mutating func trim() {
-    let oversized = lists.indices.filter { lists[$0].count > quotas.replication }
+    let oversized = lists.indices.filter { hasSurplus(lists[$0]) }
     var donors = oversized.map { number in
       let list = lists[number]
-      let most = list.map { replicasInZone(of: $0, list) }.max() ?? 0
+      let most = mostInOneZone(list)
       return list.filter { replicasInZone(of: $0, list) == most }
         .sorted { affinity($0, number) < affinity($1, number) }
     }

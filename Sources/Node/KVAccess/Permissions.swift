@@ -113,7 +113,7 @@ struct Permissions: Hashable, Sendable {
     switch command {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,
       .undrainMember, .preferLeaders, .gatherLeaders, .pauseMoves, .limitMoves, .abortMoves,
-      .access, .gatherLeadersInZone,
+      .access, .gatherLeadersInZone, .setZone,
       .createPinnedKeyspace, .createHistoryKeyspace, .setDefaultLevel, .setSloppy, .setReplication,
       .recordBackup:
       isAdmin

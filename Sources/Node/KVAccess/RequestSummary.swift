@@ -112,6 +112,7 @@ struct RequestSummary: Hashable, Sendable {
     case .replaceMember(let node, _): Self("member_replace", "node \(node.rawValue)")
     case .drainMember(let node): Self("member_drain", "node \(node.rawValue)")
     case .undrainMember(let node): Self("member_undrain", "node \(node.rawValue)")
+    case .setZone(let node, let zone): Self("member_zone", "node \(node.rawValue) zone \(zone)")
     case .preferLeaders: Self("leaders_prefer")
     case .gatherLeaders(let node): Self("leaders_gather", "node \(node.rawValue)")
     case .gatherLeadersInZone(let zone, _): Self("leaders_gather", "zone \(zone)")

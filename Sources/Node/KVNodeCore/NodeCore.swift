@@ -417,6 +417,7 @@ package struct NodeCore: Sendable {
 
   /// The node's current cluster map.
   package var map: ClusterMap { host.map }
+  package var leadsMeta: Bool { worker.leadsMeta }
 
   /// These three are read in each iteration. A getter that is not `mutating` would copy the core.
   package var mapEpoch: Epoch { mutating get { gate.mapEpoch } }

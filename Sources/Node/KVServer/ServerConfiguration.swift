@@ -44,6 +44,9 @@ package struct ServerConfiguration: Sendable {
   package var givenPartitions: Int?
   package var givenReplication: Int?
   package var givenMode: KeyspaceMode?
+  /// This node's zone according to `--zone` or `--zones`, or an empty string. Once the node is a
+  /// member, the cluster map decides.
+  package var givenZone = ""
   /// The addresses of `--join`. With any, the node should belong to a cluster that other nodes
   /// created.
   package var contacts: [String] = []

@@ -50,6 +50,7 @@ actor Worker {
   private var pauses = PauseMonitor()
   private var warnings = SecurityWarnings()
   private var unknownPeers: UnknownPeers
+  private var zones: ZoneAlarms
   private var ports: PortRelay?
   private var hasBeenReady = false
   private var certificateExpiry: UInt64 = 0
@@ -89,6 +90,7 @@ actor Worker {
     auditLog = io.logger.audits
     certificates = CertificateMonitor(configuration)
     unknownPeers = UnknownPeers(configuration.node)
+    zones = ZoneAlarms(node: configuration.node.node, givenZone: configuration.givenZone)
     metricsThread = io.threads.metrics
     let reporter = RequestReporter(configuration, io: io)
     spans = reporter.exporter
@@ -231,7 +233,7 @@ actor Worker {
       disk: space.usage, volumes: volumeMeter.volumes,
       isUnderPressure: sampler.isUnderPressure,
       load: load, compactions: compactions.status)
-    gauges.alarms = warnings.alarms + unknownPeers.alarms
+    gauges.alarms = warnings.alarms + unknownPeers.alarms + zones.alarms
     gauges.certificateExpiry = certificateExpiry
     driver.tick(gauges)
     if let peers = driver.withCore({ core, _ in core.portPeers }) { ports?.tick(peers, now: now) }
@@ -277,8 +279,12 @@ actor Worker {
     certificateExpiry = certificates.expiry
     let alarms = certificates.alarms(wallMilliseconds: SystemClock.wallMilliseconds())
     for warning in warnings.update(alarms: alarms + auditLog.alarms) { report(warning) }
+    let meta = driver.withCore { core, _ in (map: core.map, leads: core.leadsMeta) }
+    zones.update(meta.map, leadsMeta: meta.leads)
     // A node that has just started may have an outdated cluster map.
-    if hasBeenReady, let warning = unknownPeers.takeWarning() { report(warning) }
+    guard hasBeenReady else { return }
+    if let warning = unknownPeers.takeWarning() { report(warning) }
+    for warning in zones.takeWarnings() { report(warning) }
   }
 
   /// Called after the event loop has read all available input.

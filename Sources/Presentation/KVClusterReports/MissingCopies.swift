@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVCommand
 internal import KVCommandLine
+internal import KVText
 internal import KVWire
 
 /// The partitions that lack a copy because the other nodes have lost contact with a member. The
@@ -16,11 +17,13 @@ struct MissingCopies {
   private static var listedPartitions: Int { 16 }
 
   private let absences: [Absence]
+  /// The zones of several nodes that are all absent, and whose disks can be replaced.
+  private let absentZones: [String]
 
   init(_ status: ClusterStatus) {
     let map: ClusterMap = status.view.map
     let peers: [NodeReport.Peer] = status.rows.flatMap { $0.report?.peers ?? [] }
-    absences = status.down.compactMap { node -> Absence? in
+    let absences = status.down.compactMap { node -> Absence? in
       let isConnected: Bool = peers.contains { $0.node == node && $0.link == .connected }
       let sets = map.replicaSets.dropFirst().enumerated().filter {
         $0.element.voters.contains { $0.node == node }
@@ -40,6 +43,12 @@ struct MissingCopies {
         node: node, partitions: sets.map(\.offset), milliseconds: contact.milliseconds,
         advice: stays && status.lostMajority == nil ? advice : nil)
     }
+    self.absences = absences
+    let replaceable: [NodeID] = absences.filter { $0.advice != nil }.map(\.node)
+    absentZones = Set(map.members.filter { !$0.isExpected }.map(\.zone)).sorted().filter { zone in
+      let nodes: [NodeID] = NodeSelection.zone(zone).nodes(in: map)
+      return nodes.count > 1 && nodes.allSatisfy(replaceable.contains)
+    }
   }
 
   private static func advice(hasAPData: Bool) -> String {
@@ -53,8 +62,16 @@ struct MissingCopies {
 
   func includes(_ node: NodeID) -> Bool { absences.contains { $0.node == node } }
 
-  /// One paragraph for each absent node.
+  /// One paragraph for each absent node and zone.
   var texts: [String] {
+    nodeTexts
+      + absentZones.map { zone in
+        "All nodes of zone \(zone.escaped) are unreachable. If their disks are permanently lost,"
+          + " run 'kvctl members replace \(Shell.flag("zone", zone))'."
+      }
+  }
+
+  private var nodeTexts: [String] {
     absences.map { absence in
       let numbers: [String] = absence.partitions.map { "\($0)" }
       let list: String = TextLayout.list(numbers, limit: Self.listedPartitions)

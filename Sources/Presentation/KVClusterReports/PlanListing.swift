@@ -89,7 +89,8 @@ package struct PlanListing: ClusterListing {
         + "another copy survives. Its cp data stays unavailable, and its move never finishes"
         + advice
     }
-    let before = MoveForecast(status.view.map).baseline
+    let gone = map.members.filter { $0.isLeaving && $0.isExpected }.map(\.node)
+    let before = MoveForecast(status.view.map).baseline(without: gone)
     let changesFactor = map.replication != status.view.map.replication
     if changesFactor, let objection = objectionToFactor(from: before.copies) { return objection }
     guard forecast.copies < before.copies, !changesFactor else {
@@ -155,13 +156,13 @@ package struct PlanListing: ClusterListing {
     return [siblingWarning, isEven ? even : nil].compactMap { $0 }
   }
 
-  /// Returns the reason why draining `node` is unsafe, or `nil` if it is safe. The check assumes
-  /// that `node` and all drained or unresponsive nodes are stopped. Every group must still have a
+  /// Returns the reason why draining `nodes` is unsafe, or `nil` if it is safe. The check assumes
+  /// that they and all drained or unresponsive nodes are stopped. Every group must still have a
   /// majority.
-  package static func objection(toDraining node: NodeID, _ status: ClusterStatus) -> String? {
+  package static func objection(toDraining nodes: [NodeID], _ status: ClusterStatus) -> String? {
     let map = status.view.map
     let down = map.members.filter {
-      $0.node == node || $0.state == .drained || status.unresponsive.contains($0.node)
+      nodes.contains($0.node) || $0.state == .drained || status.unresponsive.contains($0.node)
     }.map(\.node)
     return lostMajorities(map.redundancy(without: down, known: status.fixedVoters), down: down)
   }
@@ -193,12 +194,14 @@ package struct PlanListing: ClusterListing {
         guard count > 0, let member = map.member(node) else { return nil }
         let id = node.rawValue
         let head = "\(Measure.counted(count, "move")) cannot finish without \(node)"
+        let removal =
+          canSpare(node)
+          ? ", or 'kvctl members remove \(id) --lost' to continue without the node" : ""
         return member.isExpected
           ? "\(head), which is expected to join. Start the node with --join and an empty "
             + "--data-dir, or remove it with \(cancelJoinCommands(node))."
           : "\(head), which is not responding. Start the node. If its disk is lost, run 'kvctl "
-            + "members replace \(id)' so that it can rejoin with a new disk, or 'kvctl members "
-            + "remove \(id) --lost' to continue without the node."
+            + "members replace \(id)' so that it can rejoin with a new disk\(removal)."
       }
   }
 
@@ -215,10 +218,15 @@ package struct PlanListing: ClusterListing {
   /// node's removal.
   private func cancelJoinCommands(_ node: NodeID) -> String {
     let removal = "'kvctl members remove \(node.rawValue)'"
-    guard map.members.count(where: { !$0.isLeaving && $0.node != node }) < forecast.copies,
+    guard !canSpare(node),
       let leaver = map.members.first(where: { $0.isLeaving && !$0.isExpected })
     else { return removal }
     return "'kvctl members undrain \(leaver.node.rawValue)' and \(removal)"
+  }
+
+  /// Whether the partitions keep their number of replicas if `node` is removed too.
+  private func canSpare(_ node: NodeID) -> Bool {
+    map.members.count { !$0.isLeaving && $0.node != node } >= forecast.copies
   }
 
   // MARK: Text

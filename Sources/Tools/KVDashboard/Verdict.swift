@@ -2,6 +2,7 @@ internal import KVBase
 internal import KVClusterReports
 internal import KVCommand
 internal import KVCommandLine
+internal import KVMoves
 internal import KVWire
 
 /// The state of the cluster in one line.
@@ -75,6 +76,10 @@ struct Verdict: Hashable, Sendable {
       found.append("No leader for \(leaderless) of \(leaders.count - 1) partitions")
     } else if leaders.first == .some(nil) {
       found.append("No leader for the meta group")
+    }
+    let misplaced = overview.status.view.map.misplacedGroups.count
+    if misplaced > 0 {
+      found.append("Too many replicas in one zone for \(misplaced) of \(leaders.count) groups")
     }
     let held = HolderStatus(overview.status).writes
     if held > 0 { found.append(Measure.counted(held, "held write")) }

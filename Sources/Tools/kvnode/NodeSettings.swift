@@ -73,7 +73,8 @@ enum NodeSettings {
     }
     node.verifyInterval = interval == .zero ? nil : interval.map { TimeAmount($0) }
     var configuration = ServerConfiguration(
-      node: node, dataDirectory: settings.text("data-dir") ?? "./kvnode-\(id ?? 1)", listen: listen)
+      node: node, dataDirectory: dataDirectory(settings, id: id ?? 1), listen: listen)
+    configuration.givenZone = zone(settings, of: node)
     _ = checked { try LogFormat.isJSON(settings) }
     _ = checked { try LogFormat.lowestLevel(settings) }
     _ = checked { try NodeSecurityFlags.apply(settings, to: &configuration) }
@@ -99,6 +100,15 @@ enum NodeSettings {
       throw UsageError((heading + problems.map(\.escaped)).joined(separator: "\n  "))
     }
     return configuration
+  }
+
+  private static func dataDirectory(_ settings: Settings, id: UInt32) -> String {
+    settings.text("data-dir") ?? "./kvnode-\(id)"
+  }
+
+  private static func zone(_ settings: Settings, of node: NodeConfiguration) -> String {
+    if let zone = settings.text("zone"), !zone.isEmpty { return zone }
+    return node.members.first { $0.node == node.node }?.zone ?? ""
   }
 
   private static func linearizableReads(_ settings: Settings) throws(UsageError)
@@ -280,8 +290,9 @@ enum NodeSettings {
     guard let own = members.firstIndex(where: { $0.node.rawValue == id }) else {
       throw UsageError("--peers does not list this node (\(id)): add \(id)=HOST:PORT")
     }
+    // A member's zone can change after the cluster's creation, which `--zones` describes.
     if let zone = settings.text("zone"), !zone.isEmpty, members.count > 1,
-      members[own].zone != zone
+      members[own].zone != zone, !DataDirectory.hasJoined(dataDirectory(settings, id: id))
     {
       throw UsageError(
         "--zone \(zone) does not match the entry for node \(id) in --zones: give all nodes the "

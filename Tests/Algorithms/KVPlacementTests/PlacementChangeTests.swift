@@ -52,7 +52,7 @@ import Testing
       members: present, partitions: partitions, replication: replication)
     for joiner in members(20).dropFirst() {
       let comment: Comment = "\(joiner.node) joins, Q \(partitions), R \(replication)"
-      let next = placement.adding(joiner, to: present, replication: replication)
+      let next = placement.converged(among: present + [joiner], replication: replication)
       present.append(joiner)
       let share = Double(partitions * min(replication, present.count)) / Double(present.count)
       expectJoined(placement, next, joiner.node, share: share, comment)
@@ -63,8 +63,8 @@ import Testing
       let leaver = present[Int(random.below(UInt64(present.count)))]
       let comment: Comment =
         "\(leaver.node) leaves \(present.count), Q \(partitions), R \(replication)"
-      let next = placement.removing(leaver.node, from: present, replication: replication)
       present.removeAll { $0 == leaver }
+      let next = placement.converged(among: present, replication: replication)
       expectLeft(placement, next, leaver.node, comment)
       expectSound(next, present, partitions, replication, comment)
       placement = next
@@ -98,15 +98,15 @@ import Testing
       let absent = all.filter { !present.contains($0) }
       if present.count <= 4 || (!absent.isEmpty && random.chance(1, in: 2)) {
         let joiner = absent[Int(random.below(UInt64(absent.count)))]
-        let next = placement.adding(joiner, to: present, replication: 3)
+        let next = placement.converged(among: present + [joiner], replication: 3)
         present.append(joiner)
         let share = Double(128 * 3) / Double(present.count)
         expectJoined(placement, next, joiner.node, share: share, "step \(step)")
         placement = next
       } else {
         let leaver = present[Int(random.below(UInt64(present.count)))]
-        let next = placement.removing(leaver.node, from: present, replication: 3)
         present.removeAll { $0 == leaver }
+        let next = placement.converged(among: present, replication: 3)
         expectLeft(placement, next, leaver.node, "step \(step)")
         placement = next
       }
@@ -131,7 +131,7 @@ import Testing
         placement, present, partitions: 64, replication: replication, comment)
     }
     for joiner in all[zones...] {
-      placement = placement.adding(joiner, to: present, replication: replication)
+      placement = placement.converged(among: present + [joiner], replication: replication)
       present.append(joiner)
       check("\(joiner.node) joins")
     }
@@ -140,8 +140,8 @@ import Testing
     let allowed: Double = 1.1 * Double(64 * replication) / Double(present.count) + 1
     #expect(Double(largest) <= allowed)
     for leaver in all[zones...].reversed() {
-      placement = placement.removing(leaver.node, from: present, replication: replication)
       present.removeAll { $0 == leaver }
+      placement = placement.converged(among: present, replication: replication)
       check("\(leaver.node) leaves")
     }
   }
@@ -150,17 +150,17 @@ import Testing
   @Test func aRepeatedJoinChangesNothing() {
     let present = members(2)
     let placement = Placement.initial(members: present, partitions: 8, replication: 3)
-    let again = placement.adding(present[1], to: [present[0]], replication: 3)
+    let again = placement.converged(among: present, replication: 3)
     #expect(again.replicas.allSatisfy { Set($0).count == $0.count }, "\(again)")
   }
 
   @Test func replicaSetsGrowToTheFactorAsNodesJoin() {
     let one = Placement.initial(members: members(1), partitions: 8, replication: 3)
-    let two = one.adding(members(2)[1], to: members(1), replication: 3)
-    let three = two.adding(members(3)[2], to: members(2), replication: 3)
+    let two = one.converged(among: members(2), replication: 3)
+    let three = two.converged(among: members(3), replication: 3)
     #expect(two.replicas.allSatisfy { $0.count == 2 })
     #expect(three.replicas.allSatisfy { $0.count == 3 })
-    let back = three.removing(members(3)[0].node, from: members(3), replication: 3)
+    let back = three.converged(among: Array(members(3)[1...]), replication: 3)
     #expect(back.replicas.allSatisfy { $0.count == 2 && !$0.contains(members(3)[0].node) })
   }
 
@@ -170,9 +170,9 @@ import Testing
     let placement = Placement.initial(
       members: present, partitions: Limits.partitions, replication: 3)
     let elapsed = ContinuousClock().measure {
-      let wider = placement.adding(joiner, to: present, replication: 3)
+      let wider = placement.converged(among: present + [joiner], replication: 3)
       #expect(wider.load(of: joiner.node) == Limits.partitions * 3 / 64)
-      let back = wider.removing(joiner.node, from: present + [joiner], replication: 3)
+      let back = wider.converged(among: present, replication: 3)
       #expect(back.load(of: joiner.node) == 0)
     }
     #expect(elapsed < .seconds(30))

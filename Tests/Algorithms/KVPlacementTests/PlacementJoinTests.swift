@@ -15,7 +15,7 @@ private struct Join {
   init(_ old: Placement, _ all: [PlacementMember]) {
     self.old = old
     self.all = all
-    new = old.adding(all[all.count - 1], to: all.dropLast(), replication: 3)
+    new = old.converged(among: all, replication: 3)
     zoneOf = Array(repeating: 0, count: Int(all[all.count - 1].node.rawValue) + 1)
     for member in all {
       zoneOf[Int(member.node.rawValue)] = all.firstIndex { $0.zone == member.zone } ?? 0
@@ -126,7 +126,7 @@ private struct Join {
       .initial(members: all.dropLast(), partitions: Limits.partitions, replication: 3), all)
     join.expectGoals()
     #expect(spread(loads(join.new, all)) <= 1)
-    let left = join.new.removing(all[999].node, from: all, replication: 3)
+    let left = join.new.converged(among: all.dropLast(), replication: 3)
     expectWellFormed(left, all.dropLast(), partitions: Limits.partitions, replication: 3, "left")
     #expect(spread(loads(left, all.dropLast())) <= 1)
   }

@@ -146,6 +146,7 @@ enum Samples {
     (.meta(.recordBackup), head("38")),
     (.meta(.gatherLeaders(NodeID(3))), head("3b") + "00000003"),
     (.meta(.gatherLeadersInZone("a", [])), head("3c") + "000161" + "00000000"),
+    (.meta(.setZone(NodeID(3), "a")), head("3d") + "00000003" + "000161"),
     (.meta(.abortMove(GroupID(2), number: 7)), head("32") + "00000002" + "00000007"),
     (.meta(.bootstrap(map.state)), head("24") + map.bytes),
   ]

@@ -62,7 +62,7 @@ import Testing
     cut.rows[1].report?.peers = [.init(node: NodeID(3), link: .lost, sinceMilliseconds: 9000)]
     #expect(tolerance(cut) == expected(0))
     #expect(FailureTolerance(cut).text.contains("Without a link"))
-    let safe = (1...3).map { StopSafety(NodeID($0), cut, earlier: cut, unfit: []).isSafe }
+    let safe = (1...3).map { StopSafety(.node(NodeID($0)), cut, earlier: cut, unfit: []).isSafe }
     #expect(safe == [false, true, true])
   }
 

@@ -58,7 +58,7 @@ import Testing
     var holding = status(before)
     holding.rows[3].report?.holder = HolderReport()
     holding.rows[3].report?.holder?.writes = 2
-    let safety = StopSafety(NodeID(4), holding, earlier: holding, unfit: [])
+    let safety = StopSafety(.node(NodeID(4)), holding, earlier: holding, unfit: [])
     #expect(safety.isSafe && safety.warnings.first?.hasPrefix("n4 holds 2 undelivered") == true)
   }
 
@@ -117,7 +117,7 @@ import Testing
   private func stop(
     _ node: UInt32, _ status: ClusterStatus, earlier: ClusterStatus? = nil, unfit: [NodeID] = []
   ) -> StopSafety {
-    StopSafety(NodeID(node), status, earlier: earlier ?? status, unfit: unfit)
+    StopSafety(.node(NodeID(node)), status, earlier: earlier ?? status, unfit: unfit)
   }
 
   @Test func aStopIsSafeOnlyIfTheOtherReplicasFormAQuorum() {
@@ -180,12 +180,12 @@ import Testing
         + "replicas up and needs 2")
     let removal = PlanListing(status(map()), after: map([.removeMember(NodeID(3))]))
     #expect(removal.objection?.contains("2 replicas instead of 3") == true)
-    #expect(PlanListing.objection(toDraining: NodeID(1), status(map())) == nil)
+    #expect(PlanListing.objection(toDraining: [NodeID(1)], status(map())) == nil)
     // A replaced node 3 responds, but its new disk has no data yet.
     for weakened in [
       status(map(), down: 2), status(map([.drainMember(NodeID(2))])), status(replaced),
     ] {
-      #expect(PlanListing.objection(toDraining: NodeID(1), weakened) != nil)
+      #expect(PlanListing.objection(toDraining: [NodeID(1)], weakened) != nil)
     }
   }
 
@@ -212,7 +212,8 @@ import Testing
     // The leader runs an older build, or is changing the voters.
     #expect(PlanListing(reporting(down: 2) { _ in [] }, after: after).objection != nil)
     // A learner that is up may be promoted at any moment.
-    #expect(PlanListing.objection(toDraining: NodeID(2), reporting(down: nil) { $0.voters }) != nil)
+    #expect(
+      PlanListing.objection(toDraining: [NodeID(2)], reporting(down: nil) { $0.voters }) != nil)
   }
 
   /// Node 4 does not vote yet, but in the joint phase the ap quorums already count it.
@@ -226,7 +227,7 @@ import Testing
     _ = map.apply(.advanceMove(GroupID(2), number: 1, to: stage))
     var reported = status(map, down: 4)
     reported.rows[0].report?.groups[2].voters = set.voters
-    #expect((PlanListing.objection(toDraining: NodeID(2), reported) != nil) == stage.isJoint)
+    #expect((PlanListing.objection(toDraining: [NodeID(2)], reported) != nil) == stage.isJoint)
   }
 
   @Test func losingOneOfTwoReplicasIsReportedAsPermanent() {

@@ -17,6 +17,8 @@ package struct Alarm: Hashable, Sendable {
     package static var divergence: Kind { Kind("divergence") }
     package static var compactionFailed: Kind { Kind("compaction_failed") }
     package static var certificateExpiry: Kind { Kind("certificate_expiry") }
+    package static var zoneMismatch: Kind { Kind("zone_mismatch") }
+    package static var zoneSpread: Kind { Kind("zone_spread") }
     package static var lateHeldWrites: Kind { Kind("late_held_writes") }
     package static var replicasBehind: Kind { Kind("replicas_behind") }
     package static var writesSlowed: Kind { Kind("writes_slowed") }

@@ -34,6 +34,7 @@ extension ClusterMap {
     case .drainMember(let node):
       member(node)?.state == .leaving ? .memberRefused(.leaving) : setState(of: node, to: .drained)
     case .undrainMember(let node): setState(of: node, to: .active)
+    case .setZone(let node, let zone): setZone(of: node, to: zone)
     case .preferLeaders(let choices): setPreferredLeaders(choices)
     case .gatherLeaders(let node): gatherLeaders(on: node)
     case .gatherLeadersInZone(let zone, let choices): gatherLeaders(in: zone, choices)

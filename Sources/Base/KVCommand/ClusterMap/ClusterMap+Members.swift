@@ -38,6 +38,16 @@ extension ClusterMap {
     }
   }
 
+  /// Returns the reason to refuse a new member that has no zone, if other members have one. It
+  /// would count as a further zone, and receive replicas accordingly.
+  package func zoneProblem(ofJoining new: MemberRecord) -> String? {
+    guard new.zone.isEmpty, member(new.node) == nil,
+      members.contains(where: { !$0.zone.isEmpty && !$0.isLeaving })
+    else { return nil }
+    return "node \(new.node.rawValue) has no zone, but the cluster's nodes have zones: give the new"
+      + " node its zone with --zone"
+  }
+
   mutating func add(_ member: MemberRecord) -> CommandResult {
     if let known = self.member(member.node) {
       // Accept a repeated request, as long as no data directory is recorded for the node.
@@ -67,6 +77,18 @@ extension ClusterMap {
     }
     guard members[at].state != state else { return .done }
     members[at].state = state
+    advanceEpoch()
+    return .done
+  }
+
+  mutating func setZone(of node: NodeID, to zone: String) -> CommandResult {
+    guard let at = members.firstIndex(where: { $0.node == node }) else {
+      return .memberRefused(.unknown)
+    }
+    guard members[at].zone != zone else { return .done }
+    members[at].zone = zone
+    // A new move number causes the leaders to be chosen again, even if no replica has to move.
+    if gatheringZone != nil { lastMove += 1 }
     advanceEpoch()
     return .done
   }

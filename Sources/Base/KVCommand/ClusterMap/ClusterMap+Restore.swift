@@ -134,7 +134,8 @@ extension MetaCommand {
   package var conflictsWithRestore: Bool {
     switch self {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .move,
-      .createPinnedKeyspace, .createHistoryKeyspace, .setDefaultLevel, .setReplication, .setSloppy:
+      .createPinnedKeyspace, .createHistoryKeyspace, .setDefaultLevel, .setReplication, .setSloppy,
+      .setZone:
       true
     case .registerMember, .drainMember, .undrainMember, .preferLeaders, .pauseMoves, .limitMoves,
       .abortMoves, .abortMove, .advanceMove, .completeMove, .deleteMember, .bootstrap, .access,

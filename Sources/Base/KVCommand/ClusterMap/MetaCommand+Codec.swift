@@ -31,6 +31,7 @@ extension MetaCommand {
     case unlistHolder = 58
     case gatherLeaders = 59
     case gatherLeadersInZone = 60
+    case setZone = 61
   }
 
   var kind: Kind {
@@ -63,6 +64,7 @@ extension MetaCommand {
     case .unlistHolder: .unlistHolder
     case .gatherLeaders: .gatherLeaders
     case .gatherLeadersInZone: .gatherLeadersInZone
+    case .setZone: .setZone
     }
   }
 
@@ -101,6 +103,9 @@ extension MetaCommand {
     case .gatherLeadersInZone(let zone, let choices):
       writer.append(short: zone)
       LeaderChoice.encode(choices, into: &writer)
+    case .setZone(let node, let zone):
+      writer.append(node.rawValue)
+      writer.append(short: zone)
     case .pauseMoves(let isPaused): writer.append(isPaused)
     case .limitMoves(let atOnce, let bytesPerSecond):
       writer.append(atOnce)
@@ -162,6 +167,9 @@ extension MetaCommand {
     case .gatherLeadersInZone:
       let zone: String = try reader.readText(limit: Limits.addressBytes, what: "zone")
       self = .gatherLeadersInZone(zone, try LeaderChoice.list(from: &reader))
+    case .setZone:
+      let node = NodeID(try reader.read(UInt32.self))
+      self = .setZone(node, try reader.readText(limit: Limits.addressBytes, what: "zone"))
     case .pauseMoves: self = .pauseMoves(try reader.readBool())
     case .limitMoves:
       let atOnce = try reader.read(UInt16.self)

@@ -17,6 +17,7 @@ package import KVBase
 ///     56      record backup
 ///     59      gather leaders   u32 node
 ///     60      gather in zone   zone (u16 length, bytes), choices
+///     61      set zone         u32 node, zone (u16 length, bytes)
 package enum MetaCommand: Hashable, Sendable {
   /// Creates a keyspace. The settings in `quorum` are used only if the mode is `ap`.
   case createKeyspace(
@@ -51,6 +52,8 @@ package enum MetaCommand: Hashable, Sendable {
   case drainMember(NodeID)
   /// Makes a drained or leaving node active again.
   case undrainMember(NodeID)
+  /// Changes a member's zone. Requires `ClusterVersion.sixth`.
+  case setZone(NodeID, String)
   /// Sets the preferred leaders of the given groups. Rejected if any of the nodes is not a voter in
   /// its group. Ends `gatherLeaders`, unless it only makes an exception for one group.
   case preferLeaders([LeaderChoice])
@@ -90,7 +93,7 @@ package enum MetaCommand: Hashable, Sendable {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,
       .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves, .access,
       .createPinnedKeyspace, .createHistoryKeyspace, .setDefaultLevel, .setReplication,
-      .recordBackup, .setSloppy, .gatherLeaders, .gatherLeadersInZone:
+      .recordBackup, .setSloppy, .gatherLeaders, .gatherLeadersInZone, .setZone:
       false
     case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap,
       .unlistHolder:

@@ -15,6 +15,8 @@ enum MetaValidation {
       // A migrated member has no address until it registers, which must not prevent joins.
       let known = map.members.filter { $0.directoryID != 0 || !$0.address.isEmpty }
       return (known + [new]).first { !MemberRecord.isConnectable($0.address) }.map(unreachable)
+        ?? map.zoneProblem(ofJoining: new).map(Refusals.malformed)
+    case .setZone where map.version < .sixth: return RequestRouter.needs(.sixth)
     case .setDefaultLevel(let name, _) where map.keyspace(named: name)?.mode == .cp:
       return Refusals.malformed(
         "keyspace '\(name)' has mode cp, and only an ap keyspace has a default level; give"

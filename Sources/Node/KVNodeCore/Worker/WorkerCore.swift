@@ -440,6 +440,7 @@ struct WorkerCore: Sendable {
       hasBulkWork: hasBulkWork(now: now), load: load, catchUps: turn.shared.catchUps)
   }
 
+  var leadsMeta: Bool { cp.leads(.meta) }
   mutating func metaStatus(now: Instant) -> MetaStatus { cp.metaStatus(now: now) }
   func sagaReader(_ read: UInt64) -> Caller? { turn.shared.sagaReader(read) }
 

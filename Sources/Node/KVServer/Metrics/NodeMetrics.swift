@@ -18,6 +18,7 @@ struct NodeMetrics: Sendable {
     .diskLow, .diskFull, .clockSkew, .clockStep, .divergence, .compactionFailed, .certificateExpiry,
     .certificateUnusable, .auditDropping, .diskStalled, .lateHeldWrites, .replicasBehind,
     .writesSlowed, .snapshotSpace, .diskSlow, .networkSlow, .linkBroken, .unknownPeers,
+    .zoneMismatch, .zoneSpread,
   ]
 
   private let core: NodeMeasurements

@@ -4,6 +4,7 @@ internal import KVClientCore
 internal import KVClusterReports
 internal import KVCommand
 internal import KVCommandLine
+internal import KVText
 internal import KVWire
 
 /// Helpers shared by the commands that inspect the cluster or change the cluster map.
@@ -12,6 +13,10 @@ struct Administration {
   static let zoneFlag = Flag(
     "zone", value: "NAME", isSetting: false,
     "the node's failure zone, such as a rack; replicas are spread across zones")
+  /// A command with these two applies to one node or to a whole zone.
+  static let selectedNode = Positional("ID", optional: true, "node ID")
+  static let selectedZone = Flag(
+    "zone", value: "ZONE", isSetting: false, "select all nodes of this zone instead of one node")
   static let lostFlag = Flag(
     "lost", isSetting: false,
     "declare the node's disk permanently lost, so that replica moves do not wait for the node")
@@ -38,13 +43,38 @@ struct Administration {
     return NodeID(UInt32(id))
   }
 
+  /// Parses `selectedNode` and `selectedZone`.
+  func selection() throws(UsageError) -> NodeSelection {
+    let zone = context.settings.text("zone")
+    guard (zone == nil) != (context.positional(0) == nil) else {
+      throw UsageError("give either a node ID or --zone")
+    }
+    guard let zone else { return .node(try node()) }
+    return .zone(zone)
+  }
+
+  /// Returns the selected nodes. Throws if a zone has none.
+  static func nodes(_ selection: NodeSelection, _ status: ClusterStatus) throws(KVError) -> [NodeID]
+  {
+    let nodes = selection.nodes(in: status.view.map)
+    if nodes.isEmpty, case .zone(let zone) = selection {
+      throw KVError(
+        .rejected, .notFound, "no node is in zone '\(zone.escaped)'; see 'kvctl members'")
+    }
+    return nodes
+  }
+
   /// Returns the member record for a joining node, with the zone from `--zone`.
   func newMember(_ node: NodeID, address: String) throws(UsageError) -> MemberRecord {
     let zone = context.settings.text("zone") ?? ""
-    guard max(zone.utf8.count, address.utf8.count) <= Limits.addressBytes else {
-      throw UsageError("address or zone too long: the limit is \(Limits.addressBytes) bytes each")
-    }
+    try Self.checkLength(of: zone)
+    try Self.checkLength(of: address)
     return MemberRecord(node: node, directoryID: 0, address: address, zone: zone)
+  }
+
+  static func checkLength(of name: String) throws(UsageError) {
+    guard name.utf8.count > Limits.addressBytes else { return }
+    throw UsageError("address or zone too long: the limit is \(Limits.addressBytes) bytes each")
   }
 
   /// Fetches the cluster map and every member's status report.
@@ -128,20 +158,22 @@ struct Administration {
             + " cluster from a backup. If replicas are moving to the node, run 'kvctl moves abort'."
             + " A decrease to one replica cannot be aborted in its last stage")
       }
+      if case .addMember(let new) = command, let problem = map.zoneProblem(ofJoining: new) {
+        throw KVError(.rejected, .invalidArgument, problem)
+      }
       if case .memberRefused(let refusal) = map.apply(command) { throw error(refusal) }
     }
     return PlanListing(status, after: map)
   }
 
-  static func declaringDiskLost(of node: NodeID, _ status: ClusterStatus) -> MetaCommand {
-    .replaceMember(node, directoryID: status.view.map.member(node)?.directoryID ?? 0)
+  static func declaringDisksLost(of nodes: [NodeID], _ status: ClusterStatus) -> [MetaCommand] {
+    nodes.map { .replaceMember($0, directoryID: status.view.map.member($0)?.directoryID ?? 0) }
   }
 
-  /// Returns the commands that remove `node`. With `--lost`, they first declare its disk lost.
-  func removing(_ node: NodeID, _ status: ClusterStatus) -> [MetaCommand] {
-    (context.settings.isOn("lost") ? [Self.declaringDiskLost(of: node, status)] : []) + [
-      .removeMember(node)
-    ]
+  /// Returns the commands that remove `nodes`. With `--lost`, they first declare their disks lost.
+  func removing(_ nodes: [NodeID], _ status: ClusterStatus) -> [MetaCommand] {
+    (context.settings.isOn("lost") ? Self.declaringDisksLost(of: nodes, status) : [])
+      + nodes.map { .removeMember($0) }
   }
 
   func change(_ command: MetaCommand) async throws {

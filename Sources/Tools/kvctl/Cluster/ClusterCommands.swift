@@ -16,7 +16,7 @@ enum ClusterCommands {
   private static let statusAlarms = [
     .clockSkew, .clockStep, .lateHeldWrites, Alarm.Kind("unknown_peers"),
     .replicasBehind, .writesSlowed, .snapshotSpace, .diskStalled, .diskSlow, .networkSlow,
-    .linkBroken,
+    .linkBroken, .zoneMismatch, .zoneSpread,
   ]
 
   static func statusOptions(_ context: Context) throws(UsageError) -> CallOptions {
@@ -129,12 +129,14 @@ enum ClusterCommands {
       ("kvctl health", "exit with 0 if all nodes are ready"),
       ("kvctl health --wait 30s", "wait up to 30 s for all nodes"),
       ("kvctl health --safe-to-stop 2 --wait 1h", "wait until node 2 can be stopped"),
+      ("kvctl health --safe-to-stop zone=east", "check whether all of zone east can be stopped"),
     ],
     flags: [
       Flag("wait", value: "TIME", isSetting: false, "poll for up to TIME until the check passes"),
       Flag(
         "safe-to-stop", value: "ID", isSetting: false,
-        "check instead whether every group of this node keeps its quorum without it"),
+        "check instead whether every group keeps its quorum without this node, or without all"
+          + " nodes of a zone that is given as zone=NAME"),
     ],
     notes: [
       "A node is ready if each of its Raft groups has a leader and it is not shutting down.",
@@ -151,8 +153,8 @@ enum ClusterCommands {
     ]
   ) { context in
     let wait = try context.settings.duration("wait") ?? .zero
-    if let node = context.settings.text("safe-to-stop") {
-      return try await SafeToStop.run(context, try Administration.node(node), wait: wait)
+    if let selection = context.settings.text("safe-to-stop") {
+      return try await SafeToStop.run(context, selection, wait: wait)
     }
     let clock = ContinuousClock()
     let end = clock.now + wait

@@ -137,12 +137,9 @@ enum LeaderCommands {
   {
     let status: ClusterStatus = try await cluster.status()
     let map: ClusterMap = status.view.map
-    let nodes: [NodeID] = map.members.filter { $0.zone == zone }.map(\.node)
-    guard let first: NodeID = nodes.first, !zone.isEmpty else {
-      throw KVError(.rejected, .notFound, "no node is in zone '\(zone)'; see 'kvctl members'")
-    }
+    let nodes: [NodeID] = try Administration.nodes(.zone(zone), status)
     let eligible: [NodeID] = nodes.filter { status.obstacle(toLeading: $0) == nil }
-    if eligible.isEmpty { try requireEligible(first, status) }
+    if eligible.isEmpty { try requireEligible(nodes[0], status) }
     try await cluster.change(.gatherLeadersInZone(zone, map.balancedLeaders(in: zone)))
     var count: Int = 0
     let hasMoved: Bool = try await cluster.wait(wait) { latest in
@@ -151,7 +148,9 @@ enum LeaderCommands {
       return latest.view.map.gatheringZone == zone
         && leaders.indices.dropFirst().allSatisfy { at in
           let preferred: NodeID? = latest.view.map.preferredLeader(of: GroupID(UInt32(at)))
-          return leaders[at] == preferred || preferred.map(eligible.contains) != true
+          if preferred.map(eligible.contains) == true { return leaders[at] == preferred }
+          return leaders[at].map(nodes.contains) == true
+            || !latest.view.map.replicaSets[at].voters.contains { eligible.contains($0.node) }
         }
     }
     guard hasMoved else {

@@ -8,12 +8,13 @@ internal import KVMoves
 internal import KVText
 internal import KVWire
 
-/// The `kvctl members` subcommands `add`, `remove`, `replace`, `drain` and `undrain`.
+/// The `kvctl members` subcommands `add`, `remove`, `replace`, `zone`, `drain` and `undrain`.
 enum MemberChanges {
-  static let all: [Subcommand] = [add, remove, replace, drain, undrain]
+  static let all: [Subcommand] = [add, remove, replace, zone, drain, undrain]
 
   static let forceFlag = Flag(
     "force", isSetting: false, "make the change even if a safety check fails")
+  static let zoneArgument = Positional("ZONE", "the node's new zone")
   private static let lostMajorityNote =
     "With --force, declaring a disk lost can destroy a group's majority although another copy"
     + " survives, for example with replication factor 2. The group's cp data then stays"
@@ -59,7 +60,9 @@ enum MemberChanges {
     examples: [
       ("kvctl members remove 3", "remove node 3"),
       ("kvctl members remove 3 --lost", "remove a node that is permanently down"),
-    ], positionals: [Administration.nodeArgument], flags: [Administration.lostFlag, forceFlag],
+      ("kvctl members remove --zone east --lost", "remove a zone that is permanently down"),
+    ], positionals: [Administration.selectedNode],
+    flags: [Administration.selectedZone, Administration.lostFlag, forceFlag],
     notes: [
       "The node's process exits once it has no more replicas or held writes. Use 'kvctl plan leave'"
         + " to preview the moves and 'kvctl members undrain' to cancel the removal.",
@@ -73,12 +76,13 @@ enum MemberChanges {
     ]
   ) { context in
     let cluster = Administration(context)
-    let node = try cluster.node()
+    let selection = try cluster.selection()
     let status = try await changeableStatus(cluster)
-    let commands = cluster.removing(node, status)
+    let nodes = try Administration.nodes(selection, status)
+    let commands = cluster.removing(nodes, status)
     // The plan comes first, because `--force` does not override its errors.
     let plan = try Administration.plan(commands, status)
-    if context.settings.isOn("lost") { try refuse(objectionIfRunning(node, status), context) }
+    if context.settings.isOn("lost") { try refuse(objectionIfRunning(nodes, status), context) }
     try refuse(plan.objection, context)
     for command in commands { try await cluster.change(command) }
     for warning in plan.heldWriteWarnings { Console.err(warning) }
@@ -87,15 +91,17 @@ enum MemberChanges {
       ? "Its replicas will be rebuilt on the other nodes"
       : "Its replicas will move to the other nodes, and then it will exit"
     return cluster.done(
-      "Node \(node.rawValue) is leaving. \(next). Run 'kvctl moves' to see the progress.",
+      "\(subject(selection)) is leaving. \(next). Run 'kvctl moves' to see the progress.",
       plan.blockedMoveAdvice(for: status.unresponsive).joined(separator: " "),
       status.view.map.movePolicy.isPaused ? "Moves are paused; run 'kvctl moves resume'." : "")
   }
 
   static let replace = Kvctl.command(
     "members replace", "declare a node's disk lost, so that the node can rejoin",
-    examples: [("kvctl members replace 3", "let node 3 rejoin with a new disk")],
-    positionals: [Administration.nodeArgument], flags: [forceFlag],
+    examples: [
+      ("kvctl members replace 3", "let node 3 rejoin with a new disk"),
+      ("kvctl members replace --zone east", "let all nodes of zone east rejoin with new disks"),
+    ], positionals: [Administration.selectedNode], flags: [Administration.selectedZone, forceFlag],
     notes: [
       "After this command, start the node with an empty --data-dir and with --join set to another"
         + " node's address. The old data directory can never rejoin. If the replacement node has a"
@@ -108,23 +114,57 @@ enum MemberChanges {
     ]
   ) { context in
     let cluster = Administration(context)
-    let node = try cluster.node()
+    let selection = try cluster.selection()
     let status = try await changeableStatus(cluster)
-    let command = Administration.declaringDiskLost(of: node, status)
-    let plan = try Administration.plan([command], status)
-    try refuse(objectionIfRunning(node, status), context)
+    let nodes = try Administration.nodes(selection, status)
+    let commands = Administration.declaringDisksLost(of: nodes, status)
+    let plan = try Administration.plan(commands, status)
+    try refuse(objectionIfRunning(nodes, status), context)
     try refuse(plan.objection, context)
-    try await cluster.change(command)
+    for command in commands { try await cluster.change(command) }
     for warning in plan.heldWriteWarnings { Console.err(warning) }
-    return cluster.done(
+    let steps = nodes.map { node in
       "The disk of node \(node.rawValue) is declared lost. Start the node with --id"
-        + " \(node.rawValue), an empty --data-dir, and --join \(contact(for: node, status)).")
+        + " \(node.rawValue), an empty --data-dir, and --join \(contact(for: node, status))."
+    }
+    return cluster.done(steps.joined(separator: " "))
+  }
+
+  static let zone = Kvctl.command(
+    "members zone", "change a node's zone",
+    examples: [("kvctl members zone 3 east", "put node 3 in zone east")],
+    positionals: [Administration.nodeArgument, zoneArgument],
+    notes: [
+      "Replicas then move until every partition is spread over the zones again. Use 'kvctl plan"
+        + " zone' to preview the moves. To change several nodes, pause the moves first.",
+      "A node that was started with another zone raises the alarm zone_mismatch until you correct"
+        + " its setting and restart it. This command needs cluster version 6.",
+    ]
+  ) { context in
+    let cluster = Administration(context)
+    let node = try cluster.node()
+    let zone = try newZone(context)
+    let status = try await cluster.status()
+    guard status.view.map.version >= .sixth else {
+      throw KVError(
+        .rejected, .conditionFailed, TransactionRefusal.text(needing: .sixth, for: "a zone change"))
+    }
+    let plan = try Administration.plan([.setZone(node, zone)], status)
+    try await cluster.change(.setZone(node, zone))
+    // The zone states where the node really is, so a lower tolerance is no reason to refuse it.
+    if let objection = plan.objection { Console.err("Warning: \(objection).") }
+    return cluster.done(
+      "Node \(node.rawValue) is in zone \(zone.escaped). Run 'kvctl moves' to see the progress.",
+      status.view.map.movePolicy.isPaused ? "Moves are paused; run 'kvctl moves resume'." : "")
   }
 
   static let drain = Kvctl.command(
     "members drain", "transfer leadership away from a node before stopping it",
-    examples: [("kvctl members drain 3", "wait until node 3 leads no groups")],
-    positionals: [Administration.nodeArgument], flags: [LeaderCommands.waitFlag, forceFlag],
+    examples: [
+      ("kvctl members drain 3", "wait until node 3 leads no groups"),
+      ("kvctl members drain --zone east", "wait until no node of zone east leads a group"),
+    ], positionals: [Administration.selectedNode],
+    flags: [Administration.selectedZone, LeaderCommands.waitFlag, forceFlag],
     notes: [
       "The node keeps its replicas and continues to vote. It stays drained across restarts until"
         + " you run 'kvctl members undrain'.",
@@ -133,17 +173,21 @@ enum MemberChanges {
     ]
   ) { context in
     let cluster = Administration(context)
-    let node = try cluster.node()
+    let selection = try cluster.selection()
     let wait = try context.settings.duration("wait") ?? .zero
-    try refuse(
-      PlanListing.objection(toDraining: node, try await changeableStatus(cluster)), context)
-    try await cluster.change(.drainMember(node))
-    guard try await cluster.wait(wait, until: { !$0.leaders.contains(node) }) else {
+    let status = try await changeableStatus(cluster)
+    let nodes = try Administration.nodes(selection, status)
+    try refuse(PlanListing.objection(toDraining: nodes, status), context)
+    for node in staying(selection, status) { try await cluster.change(.drainMember(node)) }
+    let hasMoved = try await cluster.wait(wait) { latest in
+      !latest.leaders.compactMap(\.self).contains(where: nodes.contains)
+    }
+    guard hasMoved else {
       return LeaderCommands.reportTransferTimeout(
-        "node \(node.rawValue) is drained but still leads some groups")
+        "\(name(selection)) is drained but still leads some groups")
     }
     return cluster.done(
-      "Node \(node.rawValue) leads nothing now. Run 'kvctl members undrain \(node.rawValue)'"
+      "\(subject(selection)) leads nothing now. Run 'kvctl members undrain \(argument(selection))'"
         + " to let it lead again."
     )
   }
@@ -151,13 +195,52 @@ enum MemberChanges {
   static let undrain = Kvctl.command(
     "members undrain", "make a drained or leaving node active again",
     examples: [("kvctl members undrain 3", "return node 3 to normal service")],
-    positionals: [Administration.nodeArgument]
+    positionals: [Administration.selectedNode], flags: [Administration.selectedZone],
+    notes: ["With --zone, a node that is leaving keeps leaving, unless all nodes of the zone are."]
   ) { context in
     let cluster = Administration(context)
-    let node = try cluster.node()
-    try await cluster.change(.undrainMember(node))
+    let selection = try cluster.selection()
+    var nodes: [NodeID]
+    if case .node(let node) = selection {
+      nodes = [node]
+    } else {
+      let status = try await cluster.status()
+      nodes = staying(selection, status)
+      if nodes.isEmpty { nodes = try Administration.nodes(selection, status) }
+    }
+    for node in nodes { try await cluster.change(.undrainMember(node)) }
     return cluster.done(
-      "Node \(node.rawValue) is active and will hold and lead its share of the partitions.")
+      "\(subject(selection)) is active and will hold and lead its share of the partitions.")
+  }
+
+  static func newZone(_ context: Context) throws(UsageError) -> String {
+    let zone = context.positional(1) ?? ""
+    guard !zone.isEmpty else { throw UsageError("the zone is empty: give a name, such as east") }
+    try Administration.checkLength(of: zone)
+    return zone
+  }
+
+  /// Omits the leaving nodes of a zone, so that its maintenance does not disturb their removal.
+  private static func staying(_ selection: NodeSelection, _ status: ClusterStatus) -> [NodeID] {
+    let nodes = selection.nodes(in: status.view.map)
+    guard case .zone = selection else { return nodes }
+    return nodes.filter { status.view.map.member($0)?.isLeaving == false }
+  }
+
+  private static func name(_ selection: NodeSelection) -> String {
+    if case .node(let node) = selection { "node \(node.rawValue)" } else { "\(selection)" }
+  }
+
+  /// Returns the name for the start of a sentence.
+  private static func subject(_ selection: NodeSelection) -> String {
+    name(selection).prefix(1).uppercased() + name(selection).dropFirst()
+  }
+
+  private static func argument(_ selection: NodeSelection) -> String {
+    switch selection {
+    case .node(let node): "\(node.rawValue)"
+    case .zone(let zone): Shell.flag("zone", zone)
+    }
   }
 
   /// Returns the cluster status. Throws if the meta group has no majority, because the cluster map
@@ -176,11 +259,14 @@ enum MemberChanges {
         + " \(status.unresponsive.listed)). \(DirectoryAdvice.lostMajority)")
   }
 
-  private static func objectionIfRunning(_ node: NodeID, _ status: ClusterStatus) -> String? {
-    guard let report = status.report(of: node),
-      report.directoryID == status.view.map.member(node)?.directoryID
-    else { return nil }
-    return "node \(node.rawValue) is responding, so its disk is not lost; stop the node first"
+  private static func objectionIfRunning(_ nodes: [NodeID], _ status: ClusterStatus) -> String? {
+    let running = nodes.first { node in
+      guard let report = status.report(of: node) else { return false }
+      return report.directoryID == status.view.map.member(node)?.directoryID
+    }
+    return running.map {
+      "node \($0.rawValue) is responding, so its disk is not lost; stop the node first"
+    }
   }
 
   static func refuse(_ objection: String?, _ context: Context) throws(KVError) {

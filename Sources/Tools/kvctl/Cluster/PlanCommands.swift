@@ -7,7 +7,7 @@ internal import KVWire
 /// The `kvctl plan` commands, which preview the replica moves of a membership change without making
 /// it.
 enum PlanCommands {
-  static let all: [Subcommand] = [join, removal, replace, replication, rebalance]
+  static let all: [Subcommand] = [join, removal, replace, zone, replication, rebalance]
 
   static let join = plan(
     "join", "preview the moves caused by adding a node", example: "4 --zone east",
@@ -21,12 +21,24 @@ enum PlanCommands {
 
   static let removal = plan(
     "leave", "preview the moves caused by 'members remove'", example: "3",
-    flags: [Administration.lostFlag]
-  ) { cluster, status in cluster.removing(try cluster.node(), status) }
+    positionals: [Administration.selectedNode],
+    flags: [Administration.selectedZone, Administration.lostFlag]
+  ) { cluster, status in
+    cluster.removing(try Administration.nodes(try cluster.selection(), status), status)
+  }
 
   static let replace = plan(
-    "replace", "preview the copying caused by 'members replace'", example: "3"
-  ) { cluster, status in [Administration.declaringDiskLost(of: try cluster.node(), status)] }
+    "replace", "preview the copying caused by 'members replace'", example: "3",
+    positionals: [Administration.selectedNode], flags: [Administration.selectedZone]
+  ) { cluster, status in
+    let nodes = try Administration.nodes(try cluster.selection(), status)
+    return Administration.declaringDisksLost(of: nodes, status)
+  }
+
+  static let zone = plan(
+    "zone", "preview the moves caused by 'members zone'", example: "3 east",
+    positionals: [Administration.nodeArgument, MemberChanges.zoneArgument]
+  ) { cluster, _ in [.setZone(try cluster.node(), try MemberChanges.newZone(cluster.context))] }
 
   static let replication = plan(
     "replication", "preview the moves caused by 'replication set'", example: "5",

@@ -10,19 +10,28 @@ internal import KVWire
 struct SafeToStop {
   /// A replica counts if it is at most this far behind.
   private static let pollInterval = Duration.seconds(1)
+  private static let zonePrefix = "zone="
 
   private let context: Context
-  private let node: NodeID
+  private let selection: NodeSelection
   private var previous: ClusterStatus?
 
-  private init(_ context: Context, _ node: NodeID) {
+  private init(_ context: Context, _ selection: NodeSelection) {
     self.context = context
-    self.node = node
+    self.selection = selection
   }
 
-  static func run(_ context: Context, _ node: NodeID, wait: Duration) async throws -> ExitCode {
+  /// The prefix is required because the name of a zone can be a number.
+  private static func selection(_ text: String) throws(UsageError) -> NodeSelection {
+    if text.hasPrefix(zonePrefix) { return .zone(String(text.dropFirst(zonePrefix.count))) }
+    do { return .node(try Administration.node(text)) } catch {
+      throw UsageError("\(error), or a zone, such as \(zonePrefix)east")
+    }
+  }
+
+  static func run(_ context: Context, _ text: String, wait: Duration) async throws -> ExitCode {
     let end = ContinuousClock.now + wait
-    var check = SafeToStop(context, node)
+    var check = SafeToStop(context, try selection(text))
     var safety = try await check.poll()
     var shown = ""
     // The first poll takes healthy replicas under load for lagging ones, so it never fails alone.
@@ -44,18 +53,19 @@ struct SafeToStop {
     let status: ClusterStatus
     do { status = try await Administration(context).status() } catch let error as KVError {
       if error.kind == .permissionDenied || error.kind == .invalidArgument { throw error }
-      return StopSafety(node, problem: error.message)
+      return StopSafety(selection, problem: error.message)
     }
-    guard status.view.map.member(node) != nil else {
+    let nodes = try Administration.nodes(selection, status)
+    if let node = nodes.first(where: { status.view.map.member($0) == nil }) {
       throw KVError(.rejected, .notFound, "node \(node.rawValue) is not a member of the cluster")
     }
     guard status.rows.contains(where: { $0.report != nil }) else {
-      return StopSafety(node, problem: "No member has responded")
+      return StopSafety(selection, problem: "No member has responded")
     }
-    let others = status.rows.filter { $0.node.node != node }
+    let others = status.rows.filter { !nodes.contains($0.node.node) }
     let health = try await Administration(context).health(of: others)
     let unfit = others.filter { $0.isUnfit(given: health[$0.node.node]) }.map(\.node.node)
     defer { previous = status }
-    return StopSafety(node, status, earlier: previous ?? status, unfit: unfit)
+    return StopSafety(selection, status, earlier: previous ?? status, unfit: unfit)
   }
 }

@@ -134,7 +134,7 @@ import Testing
       .createHistoryKeyspace(name: "history", retentionSeconds: 0),
       .setDefaultLevel(name: "absent", .one), .setReplication(3), .recordBackup,
       .setSloppy(name: "absent", true), .gatherLeaders(absent),
-      .gatherLeadersInZone("absent", [LeaderChoice(.meta, absent)]),
+      .gatherLeadersInZone("absent", [LeaderChoice(.meta, absent)]), .setZone(absent, "east"),
     ]
     let internalMeta: [MetaCommand] = [
       .registerMember(member), .abortMove(.meta, number: 1), .deleteMember(absent),
