@@ -107,7 +107,8 @@ final class KVMembers: MemberControl {
     for member in map.members {
       members[Int(member.node.rawValue)] = MemberView.Member(
         directoryID: member.directoryID,
-        replicas: map.replicaSets.dropFirst().count { $0.nodes.contains(member.node) })
+        replicas: map.replicaSets.dropFirst().count { $0.nodes.contains(member.node) },
+        zone: member.zone)
     }
     return MemberView(
       epoch: map.epoch.rawValue, members: members, moves: Int(map.lastMove),

@@ -39,6 +39,8 @@ package final class KVSystem: SystemUnderTest {
     package var replication: Int?
     /// The last replication factor that the run sets. If it sets any, the cluster starts with 1.
     package var finalReplication: Int?
+    /// The zone of each node, including those that join later. Empty for a cluster without zones.
+    package var zones: [String] = []
 
     package init() {}
   }
@@ -130,12 +132,18 @@ package final class KVSystem: SystemUnderTest {
       "--data-dir", layout.directory(of: node),
       "--events", layout.events(of: node), "--linearizable-reads", settings.reads,
     ]
-    if members.isJoiner(node), let contact = members.numbers.first(where: { $0 != node }) {
+    let zones = settings.zones
+    // The other nodes of the node's zone may have been lost with it.
+    let others = members.numbers.filter { $0 != node }
+    let distant = others.first { !zones.isEmpty && zones[$0 - 1] != zones[node - 1] }
+    if members.isJoiner(node), let contact = distant ?? others.first {
       command += ["--join", proxy(to: contact)]
+      if !zones.isEmpty { command += ["--zone", zones[node - 1]] }
     } else {
       let peers = (1...nodes).map { "\($0)=127.0.0.1:\(layout.peerPorts[$0 - 1])" }
       command += ["--peers", peers.joined(separator: ",")]
       if replication != min(nodes, 3) { command += ["--replication", "\(replication)"] }
+      if !zones.isEmpty { command += ["--zones", zones.prefix(nodes).joined(separator: ",")] }
     }
     if usesTLS { command += ["--certs-dir", layout.certificates, "--tls-mode", "require"] }
     command += frontEnds?.flags(of: node) ?? []

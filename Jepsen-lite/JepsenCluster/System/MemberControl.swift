@@ -33,6 +33,7 @@ package struct MemberView: Hashable, Sendable {
     /// The member's data directory ID, or 0 if none is registered.
     package var directoryID: UInt64
     package var replicas: Int
+    package var zone = ""
   }
 
   package var epoch: UInt64

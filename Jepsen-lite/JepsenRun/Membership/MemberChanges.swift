@@ -1,9 +1,16 @@
 internal import KVBase
 
-/// A membership change: a node joins, is removed or is replaced, or the replication factor changes.
+/// A membership change: a node joins, is removed or is replaced, a whole zone is replaced, or the
+/// replication factor changes.
 struct MemberChange: Hashable, Sendable, CustomStringConvertible {
   /// The raw value is the keyword used in a schedule.
-  enum Kind: String, Sendable { case join, remove, replace, replicate }
+  enum Kind: String, Sendable {
+    case join, remove, replace, replicate
+    /// Replaces all members that are in the zone of the node.
+    case replaceZone = "replace-zone"
+
+    var losesDisks: Bool { self == .replace || self == .replaceZone }
+  }
 
   var kind: Kind
   /// The node's number. A change of the replication factor has no node.
@@ -40,11 +47,13 @@ struct MemberChanges: Hashable, Sendable {
   /// Number of nodes that bootstrap the cluster.
   let initialNodes: Int
   private let givenFactor: Int?
+  private let zones: [String]
   private(set) var all: [MemberChange]
 
   init(_ arguments: RunArguments) {
     initialNodes = arguments.nodes
     givenFactor = arguments.replication
+    zones = arguments.zones
     all = arguments.faults.compactMap(\.action.change)
     var random = SeededRandom(seed: arguments.seed)
     var members = Array(1...initialNodes)
@@ -74,6 +83,9 @@ struct MemberChanges: Hashable, Sendable {
 
   /// The reason why these changes are not possible, or `nil` if they are.
   var problem: String? {
+    guard zones.isEmpty || zones.count == nodes else {
+      return "--zones has \(zones.count) entries, but the run has \(nodes) nodes"
+    }
     guard !all.isEmpty else { return nil }
     guard initialNodes >= 3 else {
       return "membership changes need at least 3 nodes: add --nodes 3"
@@ -91,7 +103,7 @@ struct MemberChanges: Hashable, Sendable {
       if change.kind == .replicate {
         guard change.factor != factor else { return "can't \(change): that is already the factor" }
         factor = change.factor
-      } else if change.kind == .replace, factor < 3 {
+      } else if change.kind.losesDisks, factor < 3 {
         return "can't \(change): replication factor \(factor) survives no lost disk"
       } else if change.kind == .join {
         guard change.node == next else {
@@ -100,6 +112,9 @@ struct MemberChanges: Hashable, Sendable {
         next += 1
       } else if !members.contains(change.node) {
         return "can't \(change): the node is not a cluster member at that point in the run"
+      } else if change.kind == .replaceZone, !survivesZoneLoss(members, factor: factor) {
+        return "can't \(change): the cluster must survive the loss of a zone: use --replication 3,"
+          + " and --zones with three zones"
       }
       change.apply(to: &members)
       guard factor <= members.count else {
@@ -111,6 +126,13 @@ struct MemberChanges: Hashable, Sendable {
       }
     }
     return nil
+  }
+
+  /// Whether the members can hold all replicas so that no zone has half of them.
+  private func survivesZoneLoss(_ members: [Int], factor: Int) -> Bool {
+    guard !zones.isEmpty else { return false }
+    let sizes = Dictionary(grouping: members) { zones[$0 - 1] }.values.map(\.count)
+    return sizes.reduce(0) { $0 + min($1, (factor - 1) / 2) } >= factor
   }
 
   /// The sequence of cluster sizes, such as `3 → 4 → 3`.

@@ -1,4 +1,3 @@
-internal import Glibc
 internal import JepsenCluster
 internal import JepsenFaults
 internal import JepsenSupport
@@ -9,6 +8,9 @@ internal import JepsenSupport
 /// change took effect if at least one replica moved, and both the cluster map and the node itself
 /// show the result.
 struct MemberOperation {
+  /// How long the other zones must serve alone before a lost zone is replaced.
+  private static let zoneOutage = Duration.seconds(5)
+
   private let change: MemberChange
   private let cluster: LocalCluster
   private let deadline: ContinuousClock.Instant
@@ -32,11 +34,12 @@ struct MemberOperation {
         throw ClusterFailure("the system under test does not support membership changes")
       }
       let before = try await waitUntilStable(control) { _ in true }
+      if change.kind == .replaceZone { effect.nodes = victims(before).map(\.number) }
       let proof =
         switch change.kind {
-        case .join: try await join(control, replacing: 0)
+        case .join: try await join([node], control, before)
         case .remove: try await remove(control)
-        case .replace: try await replace(control, before)
+        case .replace, .replaceZone: try await replace(control, before)
         case .replicate: try await replicate(control)
         }
       let after = try await waitUntilStable(control) { _ in true }
@@ -51,26 +54,34 @@ struct MemberOperation {
     return effect
   }
 
-  private func join(_ control: any MemberControl, replacing lost: UInt64) async throws -> String {
-    control.admit(node.number)
-    node.allow(membershipExits: control.exitsAfterFailedJoin)
-    node.isPresent = true
-    try await cluster.launch(node)
-    let replicas = try await retry {
-      if node.didExitForMembership { try await cluster.launch(node) }
-      let view = await control.view()
-      guard let view, view.isStable, let member = view.members[node.number],
-        ![0, lost].contains(member.directoryID), member.replicas > 0
-      else { throw Self.unstableMapError(view) }
-      guard await control.replicas(on: node.number) == member.replicas else {
-        throw ClusterFailure(
-          "n\(node.number) does not report the replica count that the cluster map assigns "
-            + "to it (\(member.replicas))")
-      }
-      return member.replicas
+  private func join(_ nodes: [ClusterNode], _ control: any MemberControl, _ before: MemberView)
+    async throws -> String
+  {
+    for node in nodes {
+      control.admit(node.number)
+      node.allow(membershipExits: control.exitsAfterFailedJoin)
+      node.isPresent = true
+      try await cluster.launch(node)
     }
-    node.allow(membershipExits: [])
-    return "n\(node.number) started empty and now reports \(replicas) replicas"
+    let proofs = try await retry {
+      for node in nodes where node.didExitForMembership { try await cluster.launch(node) }
+      let view = await control.view()
+      var proofs: [String] = []
+      for number in nodes.map(\.number) {
+        guard let view, view.isStable, let member = view.members[number], member.replicas > 0,
+          ![0, before.members[number]?.directoryID].contains(member.directoryID)
+        else { throw Self.unstableMapError(view) }
+        guard await control.replicas(on: number) == member.replicas else {
+          throw ClusterFailure(
+            "n\(number) does not report the replica count that the cluster map assigns "
+              + "to it (\(member.replicas))")
+        }
+        proofs.append("n\(number) started empty and now reports \(member.replicas) replicas")
+      }
+      return proofs
+    }
+    for node in nodes { node.allow(membershipExits: []) }
+    return proofs.joined(separator: ", ")
   }
 
   private func remove(_ control: any MemberControl) async throws -> String {
@@ -91,19 +102,31 @@ struct MemberOperation {
     return "n\(node.number) was removed from the cluster map and exited on its own"
   }
 
+  /// Returns the nodes whose disks a replacement erases.
+  private func victims(_ view: MemberView) -> [ClusterNode] {
+    guard let zone = view.members[node.number]?.zone else { return [] }
+    guard change.kind == .replaceZone else { return [node] }
+    return view.members.filter { $1.zone == zone }.keys.sorted().map { cluster.node($0) }
+  }
+
   private func replace(_ control: any MemberControl, _ before: MemberView) async throws -> String {
-    guard let lost = before.members[node.number]?.directoryID else {
-      throw Self.unstableMapError(before)
+    let nodes = victims(before)
+    guard !nodes.isEmpty else { throw Self.unstableMapError(before) }
+    for node in nodes { node.isPresent = false }
+    _ = await FaultInjection.terminate(nodes)
+    for node in nodes {
+      // Clear the fault library's undo journal, so that a later simulated power loss cannot restore
+      // the erased files.
+      if let faults = node.faults { _ = try PowerLoss.apply(faults, mode: .loseAll, seed: 0) }
+      let directory = cluster.layout.directory(of: node.number)
+      for name in Scratch.names(in: directory) { Scratch.remove("\(directory)/\(name)") }
     }
-    node.isPresent = false
-    _ = await node.terminate(by: SIGKILL)
-    // Clear the fault library's undo journal, so that a later simulated power loss cannot restore
-    // the erased files.
-    if let faults = node.faults { _ = try PowerLoss.apply(faults, mode: .loseAll, seed: 0) }
-    let directory = cluster.layout.directory(of: node.number)
-    for name in Scratch.names(in: directory) { Scratch.remove("\(directory)/\(name)") }
-    try await retry { try await control.declareLost(directoryID: lost, of: node.number) }
-    return "killed, erased and replaced; \(try await join(control, replacing: lost))"
+    if change.kind == .replaceZone { try await Task.sleep(for: Self.zoneOutage) }
+    for node in nodes {
+      let lost = before.members[node.number]?.directoryID ?? 0
+      try await retry { try await control.declareLost(directoryID: lost, of: node.number) }
+    }
+    return "killed, erased and replaced; \(try await join(nodes, control, before))"
   }
 
   private func replicate(_ control: any MemberControl) async throws -> String {

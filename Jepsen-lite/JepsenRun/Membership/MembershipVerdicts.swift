@@ -52,7 +52,7 @@ struct MembershipVerdicts {
   /// none completed. Returns `nil` if other faults would distort the measurement, if no node joined
   /// or was removed, or if there is no baseline latency.
   func service(_ history: [HistoryOperation]) -> Verdict? {
-    let kills = changes.filter { $0.nemesis == MemberChange.Kind.replace.rawValue }
+    let kills = changes.filter { MemberChange.Kind(rawValue: $0.nemesis)?.losesDisks == true }
     let moves = changes.filter { !kills.contains($0) }
     guard others.isEmpty, !moves.isEmpty, let first = changes.first else { return nil }
     func started(during changes: [FaultRecord]) -> Sample {

@@ -120,6 +120,7 @@ extension FaultAction {
     ("join n4", "add a node; join, remove and replace last until all replicas have moved"),
     ("remove n1", "move the node's replicas away, after which it exits"),
     ("replace n1", "kill -9, erase the data directory, and rejoin with an empty one"),
+    ("replace-zone n1", "the same for all nodes in the zone of n1, which stays down for 5 s"),
     ("replicate 3", "set the replication factor; a run with this fault starts with factor 1"),
   ]
 

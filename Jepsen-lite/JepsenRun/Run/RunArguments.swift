@@ -25,6 +25,8 @@ struct RunArguments: Hashable, Sendable {
   var clients: Int
   let nodes: Int
   var replication: Int?
+  /// The zone of each node, or an empty list.
+  let zones: [String]
   let seed: UInt64
   var out: String
   let system: System
@@ -75,6 +77,7 @@ struct RunArguments: Hashable, Sendable {
     clients = try settings.number("clients", 1...256)
     nodes = try settings.number("nodes", 1...9)
     replication = try RunCommand.replication(in: settings, nodes: nodes)
+    zones = settings.texts("zones")
     seed = try settings.number("seed", 0...UInt64(Int.max))
     out = settings.text("out") ?? ""
     system = try settings.choice("system") ?? .kvnode
@@ -191,6 +194,7 @@ struct RunArguments: Hashable, Sendable {
 
   private static let kvnodeFlags = [
     "reads", "log-keep", "workers", "plant", "mode", "level", "conflict", "tls", "replication",
+    "zones",
   ]
 
   /// Checks the combination of settings. `given` lists the flags on the command line.
@@ -326,6 +330,9 @@ struct RunArguments: Hashable, Sendable {
       "--nodes \(nodes)", "--seed \(seed)",
     ]
     if let replication, system == .kvnode { words.append("--replication \(replication)") }
+    if !zones.isEmpty, system == .kvnode {
+      words.append(Shell.flag("zones", zones.joined(separator: ",")))
+    }
     if system != .kvnode { words.append("--system \(system.rawValue)") }
     if let bin { words.append(Shell.flag("bin", bin)) }
     if let groups { words.append("--groups \(NetworkPartition.groups(groups).scheduleText)") }

@@ -64,6 +64,7 @@ package enum RunCommand: HarnessCommand {
       Flag("clients", value: "N", default: "10", "number of clients"),
       Flag("nodes", value: "N", default: "3", "number of nodes"),
       replicationFlag,
+      Flag("zones", value: "ZONE,…", "the zone of each node, including the nodes that join"),
       Flag("seed", value: "N", default: "1", "random seed for the load and the faults"),
       Flag("keys", value: "N", "number of keys in use; the default depends on the workload"),
       Flag(
@@ -178,6 +179,7 @@ package enum RunCommand: HarnessCommand {
       settings.plant = arguments.plant
       settings.keyspaces = [arguments.keyspace]
       settings.replication = arguments.replication
+      settings.zones = arguments.zones
       settings.finalReplication = MemberChanges(arguments).factors.last
       // If membership changes are the only faults, let the client library choose the coordinators.
       // The harness then does not retry a refused call on another node, so the cost of replica

@@ -40,7 +40,7 @@ struct RunPlan {
     {
       return "the workload \(arguments.workload) needs 2 to 128 accounts: change --keys"
     }
-    if arguments.keyspace.level == .one, changes.all.contains(where: { $0.kind == .replace }) {
+    if arguments.keyspace.level == .one, changes.all.contains(where: \.kind.losesDisks) {
       return "replacing a node is unsafe with --level one, because it erases a disk that may hold "
         + "the only copy of a write: use --level quorum, or --nemesis grow,shrink"
     }

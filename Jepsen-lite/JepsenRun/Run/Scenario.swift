@@ -17,7 +17,7 @@ struct Scenario {
   /// A scenario describes a test. It cannot choose the programs to run or the files to write.
   private static let allowed = [
     "workload", "mode", "level", "conflict", "reads", "nodes", "clients", "local-clients", "rate",
-    "min-rate", "keys", "seed", "sloppy", "replication",
+    "min-rate", "keys", "seed", "sloppy", "replication", "zones",
   ]
 
   /// The file's name without its directory and suffix.

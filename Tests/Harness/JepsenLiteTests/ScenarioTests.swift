@@ -34,9 +34,12 @@ import Testing
       let parsed = try run(name)
       #expect(parsed.out == "runs/\(name)-now" && parsed.hasLocalClients)
       #expect(parsed.remarks.count == 1 && parsed.remarks[0].contains("Expect: "))
+      let changes = MemberChanges(parsed)
       let abilities = ClusterCapabilities(
-        nodes: parsed.nodes, hasFramedLinks: true, usesFaultLibrary: true, usesTLS: false)
+        nodes: changes.nodes, hasFramedLinks: true, usesFaultLibrary: true,
+        changesMembers: !changes.all.isEmpty, usesTLS: false)
       #expect(NemesisCatalog.problem(with: parsed.faults, abilities) == nil)
+      #expect(changes.problem == nil)
       let compared = try compare(name)
       #expect(compared.load.faults == parsed.faults)
       #expect(compared.command.hasPrefix("jepsen-lite compare \(name) "))

@@ -43,6 +43,14 @@ import Testing
     }
   }
 
+  @Test(arguments: [("a,a,b,c", true), ("a,a,b,b", false), ("a,b,c", false), ("", false)])
+  func onlyAZoneThatTheClusterCanSpareIsReplaced(zones: String, isPossible: Bool) throws {
+    let planned = try changes(
+      "--schedule", "s", "--nodes", "4", "--zones=\(zones)",
+      schedule: "at 1 s: replace-zone n1 for 1 s")
+    #expect((planned.problem == nil) == isPossible)
+  }
+
   @Test func victimsAreDrawnAmongThePresentNodes() {
     let present = [2, 4, 5]
     var random = SeededRandom(seed: 1)
