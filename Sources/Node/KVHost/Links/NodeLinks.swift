@@ -52,7 +52,7 @@ struct NodeLinks: Sendable {
   /// The `Vitals` that concern the network.
   func vitals(in map: ClusterMap) -> OwnVitals {
     let senders: [NodeID] = inbound.nodes
-    var own = OwnVitals(Vitals())
+    var own = OwnVitals(network: Vitals())
     var roundTrips: [TimeAmount] = [.zero]
     var voters: Int = 1
     for node in peers.nodes {
@@ -63,11 +63,11 @@ struct NodeLinks: Sendable {
       {
         if isVoter { roundTrips.append(time) }
       } else {
-        own.shared.unreachable.append(node)
+        own.network.unreachable.append(node)
         if !isVoter { own.absentNonvoters += 1 }
       }
     }
-    if roundTrips.count > voters / 2 { own.shared.roundTrip = roundTrips.sorted()[voters / 2] }
+    if roundTrips.count > voters / 2 { own.network.roundTrip = roundTrips.sorted()[voters / 2] }
     return own
   }
 

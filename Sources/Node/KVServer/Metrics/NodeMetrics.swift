@@ -17,7 +17,8 @@ struct NodeMetrics: Sendable {
   private static let alarmKinds: [Alarm.Kind] = [
     .diskLow, .diskFull, .clockSkew, .clockStep, .divergence, .compactionFailed, .certificateExpiry,
     .certificateUnusable, .auditDropping, .diskStalled, .lateHeldWrites, .replicasBehind,
-    .writesSlowed, .snapshotSpace, .diskSlow, .networkSlow, .linkBroken, .unknownPeers, .cpuSlow,
+    .writesSlowed, .snapshotSpace, .diskSlow, .networkSlow, .linkBroken, .unknownPeers,
+    .cpuSlow, .zoneMismatch, .zoneSpread,
   ]
 
   private let core: NodeMeasurements
