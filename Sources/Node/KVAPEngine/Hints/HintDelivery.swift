@@ -71,7 +71,8 @@ struct HintDelivery: Sendable {
   /// Starts a new batch for each reachable target that is ready for one. Returns their backlogs,
   /// each with the key after which to look up hints. A batch may be in flight for `delay`.
   mutating func begin(
-    _ backlogs: [HintBacklog], _ isUp: (ReplicaID) -> Bool, hasTurn: (HintBacklog) -> Bool = { _ in true },
+    _ backlogs: [HintBacklog], _ isUp: (ReplicaID) -> Bool,
+    hasTurn: (HintBacklog) -> Bool = { _ in true },
     delay: TimeAmount, now: Instant
   ) -> [(HintBacklog, after: KeyName?)] {
     var started: [(HintBacklog, after: KeyName?)] = []

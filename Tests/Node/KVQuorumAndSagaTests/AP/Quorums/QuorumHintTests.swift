@@ -144,7 +144,9 @@ import Testing
     delivery.changed(record(0, 1))
     #expect(delivery.begin([backlog], { _ in false }, delay: .zero, now: time(0)).isEmpty)
     #expect(
-      delivery.begin([backlog], { _ in true }, delay: .zero, now: time(0)).map(\.0) == [replica])
+      delivery.begin([backlog], { _ in true }, delay: .zero, now: time(0)).map(\.0.replica) == [
+        replica
+      ])
     #expect(delivery.begin([backlog], { _ in true }, delay: .zero, now: time(10)).isEmpty)
     delivery.changed(record(1, 1))
     let transfer = delivery.send(names, [], to: replica, now: time(20))
@@ -153,7 +155,9 @@ import Testing
     #expect(delivery.delivered(transfer, to: replica).isEmpty && !delivery.isDelivering)
     // The next delivery starts immediately, and is not affected by the earlier write.
     #expect(
-      delivery.begin([backlog], { _ in true }, delay: .zero, now: time(30)).map(\.0) == [replica])
+      delivery.begin([backlog], { _ in true }, delay: .zero, now: time(30)).map(\.0.replica) == [
+        replica
+      ])
     let next = delivery.send(names, [], to: replica, now: time(40))
     #expect(delivery.delivered(next, to: replica) == names)
   }
@@ -174,7 +178,9 @@ import Testing
     let lost = delivery.send(names, [record(0, 1)], to: replica, now: time(0))
     #expect(delivery.begin([backlog], { _ in true }, delay: .zero, now: time(1900)).isEmpty)
     #expect(
-      delivery.begin([backlog], { _ in true }, delay: .zero, now: time(2100)).map(\.0) == [replica])
+      delivery.begin([backlog], { _ in true }, delay: .zero, now: time(2100)).map(\.0.replica) == [
+        replica
+      ])
     #expect(delivery.delivered(lost, to: replica).isEmpty)
     let next = delivery.send(names, [record(0, 2)], to: replica, now: time(2200))
     #expect(delivery.delivered(lost, to: replica).isEmpty)
