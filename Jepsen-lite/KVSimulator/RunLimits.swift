@@ -112,6 +112,7 @@ struct RunLimits {
     let lookupBytes = UInt64(StateLimits.readThreads * ApplyLookups.partBytes)
     draws.lower("turnReplyBytes", &driver.turnReplyBytes, to: 32...256)
     draws.lower("recordReads", &driver.recordReads, to: 1...2)
+    draws.lower("sliceRows", &driver.sliceRows, to: 1...8)
     draws.lower("pageReads", &driver.pageReads, to: 1...2)
     draws.lower("apReadBytes", &driver.apReadBytes, to: 512...2048)
     draws.lower("lookupBytes", &driver.lookupBytes, to: lookupBytes...lookupBytes)

@@ -242,6 +242,7 @@ UNSUPPORTED_400, INVALID = error(400, "NotImplemented"), error(400, "InvalidArgu
         pytest.param([], False, True, 4, id="write-only-contested"),
         pytest.param([DENIED], False, False, 7, id="write-only-denied", marks=pytest.mark.full),
         pytest.param([UNSUPPORTED], False, True, 7, id="write-only-no-conditions"),
+        pytest.param([INVALID], False, True, 7, id="write-only-invalid-condition"),
         pytest.param(
             [NO_RESPONSE], False, False, 6, id="write-only-repeated", marks=pytest.mark.full
         ),

@@ -30,7 +30,8 @@ extension ClusterMap {
   /// zones. Current voters are kept unless that would worsen the spread.
   ///
   /// Fewer voters can survive the loss of a zone that more would not, as with zones of two, one and
-  /// one nodes. The group then shrinks, but never below the replication factor.
+  /// one nodes. The group then shrinks, but never below the replication factor, and not while moves
+  /// are paused. Before cluster version 6, a leader of release 0.6.0 would enlarge it again.
   var targetMetaVoters: [NodeID] {
     let voting = replicaSets[0].nextVoters.map(\.node)
     let staying = members.filter { !$0.isLeaving && !$0.isExpected }
@@ -47,7 +48,8 @@ extension ClusterMap {
     }
     let nodes = chosen.map(\.node)
     let least = min(Int(replication), MapLimits.metaVoters)
-    let size = (min(least, nodes.count)...nodes.count).last {
+    let kept: Int = version < .sixth ? nodes.count : movePolicy.isPaused ? voting.count : 0
+    let size = (min(max(least, kept), nodes.count)...nodes.count).last {
       survivesZoneLoss(Array(nodes.prefix($0)))
     }
     let voters = Array(nodes.prefix(size ?? nodes.count))

@@ -10,6 +10,9 @@ struct FloodControl {
   private struct Load {
     var requests: Int = 0
     var refusals: Int = 0
+
+    /// A client that backs off has refusals for only a small share of its requests.
+    var isFlood: Bool { refusals >= FloodLimits.connectionRefusals && 4 * refusals >= requests }
   }
 
   /// The connections that have had a refusal in this period or in the previous one.
@@ -53,7 +56,7 @@ struct FloodControl {
     let waiting = Set(paused.map(\.connection))
     let first: UInt64 = lastPaused.rawValue + 1
     let causes: [(key: ConnectionID, value: Load)] = loads.filter {
-      $0.value.refusals >= FloodLimits.connectionRefusals && !waiting.contains($0.key)
+      $0.value.isFlood && !waiting.contains($0.key)
     }.sorted { $0.key.rawValue &- first < $1.key.rawValue &- first }
     var rest: Int = excess
     var chosen: [ConnectionID] = []
@@ -70,9 +73,10 @@ struct FloodControl {
 
   /// Each quiet period releases twice as many connections as the one before.
   private mutating func release(now: Instant) -> [ConnectionID] {
-    let overdue: Int = paused.count { now - $0.since >= FloodLimits.longestPause }
+    let due: Int = paused.count { now - $0.since >= FloodLimits.pause.lowerBound }
+    let overdue: Int = paused.count { now - $0.since >= FloodLimits.pause.upperBound }
     let wanted: Int = quietPeriods > 0 ? 1 << min(quietPeriods - 1, 16) : 0
-    let count: Int = min(paused.count, max(wanted, min(overdue, 1 + paused.count / 8)))
+    let count: Int = min(paused.count, max(wanted, overdue, min(due, 1 + paused.count / 8)))
     defer { paused.removeFirst(count) }
     return paused.prefix(count).map(\.connection)
   }
@@ -86,8 +90,8 @@ enum FloodLimits {
   static var toleratedPeriods: Int { 5 }
   /// A connection with fewer refusals is never paused.
   static var connectionRefusals: Int { 50 }
-  /// After this time, a connection gets its turn although the flood continues.
-  static var longestPause: TimeAmount { .milliseconds(1500) }
+  /// While the flood continues, the pauses end gradually within these times.
+  static var pause: ClosedRange<TimeAmount> { .milliseconds(1200) ... .milliseconds(1800) }
   /// A connection with this many unread bytes at the end of its pause is closed instead. Its client
   /// may hold megabytes of further requests, whose age the node could not see.
   static var backlogBytes: Int { 64 << 10 }

@@ -77,9 +77,17 @@ package final class S3Upload: ArchiveOutput {
   /// Fails before the upload if neither a check nor a condition can protect an older backup. The
   /// request names an upload that does not exist, so it has no effect.
   private static func requireConditions(_ client: S3Client) throws(KVError) {
-    let response = try client.send(completion("uploadId=none", etags: ["none"]))
+    var probe: S3Request = completion("uploadId=none", etags: ["none"])
+    probe.retryTime = .seconds(5)
+    guard let response = try? client.send(probe) else { return }
     if response.status == 412 { throw exists(client.object) }
-    guard response.isUnsupported else { return }
+    guard response.mayRefuseCondition else { return }
+    if !response.isUnsupported {
+      // The store may have objected to the upload's ID instead.
+      probe.headers["if-none-match"] = nil
+      guard let plain = try? client.send(probe), plain.element("Code") != response.element("Code")
+      else { return }
+    }
     throw KVError(
       .rejected, .permissionDenied,
       "cannot create \(client.object.name) without the risk of replacing an object: the store does"

@@ -123,14 +123,18 @@ struct JoinCluster: Sendable {
         + "'kvctl auth enable' first, or pass --insecure")
   }
 
-  /// Repeats a call that an overload has prevented. Every call of a join may be repeated.
-  private func persist(_ operation: ClientOperation, _ perform: Perform) async -> Outcome {
+  /// Repeats a call that an overload or an election has prevented. Every call of a join may be
+  /// repeated. A cluster that has never responded probably has another address.
+  private func persist(_ operation: ClientOperation, _ perform: Perform, hasResponded: Bool) async
+    -> Outcome
+  {
     while true {
       let outcome: Outcome = await perform(operation)
       switch outcome {
       case .rejected(let failure), .unknown(let failure):
         guard failure.cause != .lostMajority,
           failure.reason == .overloaded || failure.code == .deadlineExceeded
+            || failure.code == .unavailable && hasResponded
         else { return outcome }
         report("still joining: \(failure.message)")
         try? await Task.sleep(for: .milliseconds(100))
@@ -140,7 +144,11 @@ struct JoinCluster: Sendable {
   }
 
   func map(calling once: @escaping Perform) async -> Result<ClusterMap, Problem> {
-    let perform: Perform = { await persist($0, once) }
+    var hasResponded: Bool = false
+    let perform: Perform = {
+      defer { hasResponded = true }
+      return await persist($0, once, hasResponded: hasResponded)
+    }
     if let problem = await lockout(perform) { return .failure(problem) }
     let outcome = await perform(.changeMembers(.addMember(member)))
     let addedAt: LogIndex
@@ -162,9 +170,13 @@ struct JoinCluster: Sendable {
     var minimumEpoch: Epoch?
     while true {
       if minimumEpoch == nil { minimumEpoch = await Self.epoch(after: addedAt, perform) }
-      if let minimumEpoch, case .map(let view) = await perform(.map), view.map.epoch >= minimumEpoch
-      {
-        if view.map.member(member.node)?.isLeaving ?? false {
+      let current: Outcome = await perform(.map)
+      guard case .map(let view) = current else { return .failure(Self.problem(KVError(current))) }
+      if let minimumEpoch, view.map.epoch >= minimumEpoch {
+        guard let record = view.map.member(member.node) else {
+          return .failure(Problem(description: "the node was removed while it was joining"))
+        }
+        if record.isLeaving {
           return .failure(
             Problem(
               description:

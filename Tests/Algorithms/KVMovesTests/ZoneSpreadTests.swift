@@ -149,6 +149,18 @@ private struct Oracle {
   }
 
   /// Every node has its share, so the loads reveal nothing.
+  @Test(arguments: [false, true]) func theMetaGroupWaitsToShrink(forTheVersion: Bool) {
+    var cluster = ZonedCluster("aabcc")
+    if forTheVersion { cluster.map.version = .oldestServed }
+    cluster.apply(.pauseMoves(!forTheVersion), .setZone(NodeID(5), "a"))
+    _ = cluster.settle()
+    #expect(cluster.zones(ofGroup: 0).count == 5)
+    cluster.map.version = .sixth
+    cluster.apply(.pauseMoves(false))
+    _ = cluster.settle()
+    #expect(cluster.zones(ofGroup: 0).sorted() == ["a", "b", "c"])
+  }
+
   @Test func aMisplacedClusterIsRepairedWithOneMovePerPartition() {
     var cluster = ZonedCluster("aabbcc", partitions: 8)
     let layout: [[UInt32]] = [

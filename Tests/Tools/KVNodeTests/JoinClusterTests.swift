@@ -35,15 +35,15 @@ import Testing
     let receipt = Receipt(
       served: .commit, node: NodeID(1), group: .meta, term: Term(1), index: LogIndex(20),
       replicas: 2)
-    // A lagging node answers the first request of each kind. The second status comes from the
+    // A lagging node answers the first requests of each kind. The second status comes from the
     // iteration that applies the entry.
     var staleStatuses = [status(epoch: 3, applied: 10), status(epoch: 3, applied: 20)][...]
-    var staleMap: ClusterMap? = map(3)
+    var staleMaps = [map(3), map(3)][...]
     let join = JoinCluster(contacts: [], member: joiner, overrides: [], token: nil)
     let found = await join.map { operation in
       switch operation {
       case .changeMembers: .applied(result, receipt)
-      case .map: .map(ClusterView(map: staleMap.take() ?? map(8), leaders: []))
+      case .map: .map(ClusterView(map: staleMaps.popFirst() ?? map(8), leaders: []))
       default: staleStatuses.popFirst() ?? status(epoch: 8, applied: 20)
       }
     }

@@ -54,7 +54,9 @@ struct CutTaker {
     let holds = receipts(await commit({ .hold($0) }, timeout: pause))
     let nodes: [NodeID] = holds.count == groups.count ? rehearsed.epochs.keys.sorted() : []
     let opened: ViewReplies = await requestViews(.open, from: nodes, timeout: pause)
-    cutTime = max(cutTime, host.now.instant - began)
+    // A request that hangs would otherwise double the pause with each attempt.
+    let plausible: TimeAmount = (commitTime + rehearsed.time) * 2 + Self.shortestPause
+    cutTime = max(cutTime, min(host.now.instant - began, plausible))
     let releases = receipts(await commit({ .release($0) }, timeout: max(timeout, pause)))
     cut.apViews = opened.epochs
     cut.holds = holds.mapValues(\.index)

@@ -3,8 +3,8 @@ package import KVBase
 /// The stream field of a PEER frame that carries only a part of a payload. A frame with a whole
 /// payload has stream 0.
 ///
-/// From the lowest bit, the field has 2 bits of `PeerPriority`, which is never `control`, a bit for
-/// the first part, a bit for the last part, and 28 bits that count the parts of that priority.
+/// From the lowest bit, the field has 2 bits of `PeerPriority`, a bit for the first part, a bit for
+/// the last part, and 28 bits that count the parts of that priority.
 package struct FramePart: Hashable, Sendable {
   package let stream: UInt32
 

@@ -270,6 +270,11 @@ struct APReads: Sendable {
     for (caller, failure) in failures { shared.fail(caller, with: failure, into: &outputs) }
   }
 
+  /// A read asks further replicas at the latest when half of its time has passed.
+  private func hedgeDelay(until deadline: Instant, now: Instant) -> TimeAmount {
+    max(ReadOperation.hedgeDelay, min(usualLatency * 2, deadline - now))
+  }
+
   /// Returns further requests, retransmissions, and the errors for reads that have passed their
   /// deadline, belong to an earlier epoch or have met a `LocalReplica.obstacle`.
   private mutating func handleTimeouts(
@@ -288,7 +293,6 @@ struct APReads: Sendable {
         local.partition, peers.describe(set.replicas, own: set.own.node, now: now), level,
         hasQuorum: set.isReachable(.quorum, peers))
     }
-    let hedgeDelay: TimeAmount = max(ReadOperation.hedgeDelay, usualLatency * 2)
     var questions: [(APMessage.Body, ReplicaID)] = []
     var actions: [ReplicaAction] = []
     var failures: [(Requester, Failure)] = []
@@ -310,7 +314,9 @@ struct APReads: Sendable {
             failures.append((caller, error))
           }
         }
-      } else if read.waitsForOthers, now - read.quorum.startedAt > hedgeDelay {
+      } else if read.waitsForOthers,
+        now - read.quorum.startedAt > hedgeDelay(until: read.deadline, now: now)
+      {
         ask(read.retransmit(number, delay: peers.network.delay, now: now))
         ask(read.queryMore(set.count, for: number, in: set, peers: peers))
         keys[number] = read
@@ -331,7 +337,7 @@ struct APReads: Sendable {
         usage.heldReadBytes.release(scan.heldBytes)
         failures.append((scan.caller, error))
       } else if scan.responders.contains(set.own),
-        now - scan.quorum.startedAt > hedgeDelay
+        now - scan.quorum.startedAt > hedgeDelay(until: scan.request.deadline, now: now)
       {
         actions += scan.dueRepairs(number, delay: peers.network.delay, now: now)
         questions += scan.retransmit(number, delay: peers.network.delay, now: now)

@@ -19,7 +19,10 @@ enum LinkAdmission {
       .filter { status.peers.connection(to: $0) != nil }.map(status.peers.network.wait).sorted()
     let others: Int = level.needed(of: nodes.count) - 1
     guard others > 0, others <= waits.count, waits[others - 1] * 2 >= timeout else { return nil }
-    return status.overloaded("its links to the other replicas")
+    var failure: Failure = status.overloaded("its links to the other replicas")
+    // Clients then send fewer calls.
+    failure.cause = .requestQueue
+    return failure
   }
 
   private static func addsLoad(_ body: Request.Body) -> Bool {

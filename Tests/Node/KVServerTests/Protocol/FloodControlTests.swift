@@ -56,6 +56,20 @@ private struct FloodModel {
     #expect(model.paused.isEmpty)
   }
 
+  @Test func aBusyClientThatBacksOffIsNotPaused() {
+    var control = FloodControl()
+    var paused: [ConnectionID] = []
+    for period in 1...20 as ClosedRange<UInt64> {
+      for (id, requests, refusals) in [(1, 1000, 100), (2, 50_000, 45_000)] as [(UInt64, Int, Int)]
+      {
+        control.count(refusals: refusals, of: ConnectionID(id))
+        control.count(requests: requests, of: ConnectionID(id))
+      }
+      paused += control.tick(hasBacklog: true, now: .zero + FloodLimits.period * period).paused
+    }
+    #expect(paused == [ConnectionID(2)])
+  }
+
   @Test func aShortFloodPausesNothing() {
     var model = FloodModel(rates: Array(repeating: FloodModel.capacity, count: 10))
     model.run(periods: FloodLimits.toleratedPeriods - 1)
