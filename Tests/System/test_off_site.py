@@ -242,7 +242,6 @@ UNSUPPORTED_400, INVALID = error(400, "NotImplemented"), error(400, "InvalidArgu
         pytest.param([], False, True, 4, id="write-only-contested"),
         pytest.param([DENIED], False, False, 7, id="write-only-denied", marks=pytest.mark.full),
         pytest.param([UNSUPPORTED], False, True, 7, id="write-only-no-conditions"),
-        pytest.param([INVALID], False, True, 7, id="write-only-invalid-condition"),
         pytest.param(
             [NO_RESPONSE], False, False, 6, id="write-only-repeated", marks=pytest.mark.full
         ),
@@ -279,10 +278,15 @@ def test_outcome_of_the_completion(source, mock, faults, is_readable, is_contest
     assert (mock.content == mock.part) == (code == 0 or NO_RESPONSE in faults)
 
 
-@pytest.mark.parametrize("refusal", [UNSUPPORTED, UNSUPPORTED_400], ids=["501", "400"])
+@pytest.mark.parametrize("refusal", [UNSUPPORTED, UNSUPPORTED_400, INVALID], ids=["501", "400", "other"])
 def test_an_upload_that_cannot_be_protected_is_refused_at_once(source, mock, refusal):
+    # A second request has no condition.
+    pending = [refusal]
+
     def choose(method: str, path: str) -> Fault:
-        return DENIED if method == "GET" else refusal if "uploadId=" in path else None
+        if method == "GET":
+            return DENIED
+        return pending.pop() if pending and "uploadId=" in path else None
 
     mock.choose = choose
     expect(7, "grant s3:GetObject", backup(source, mock, "create", MOCK_URL))
