@@ -278,7 +278,9 @@ def test_outcome_of_the_completion(source, mock, faults, is_readable, is_contest
     assert (mock.content == mock.part) == (code == 0 or NO_RESPONSE in faults)
 
 
-@pytest.mark.parametrize("refusal", [UNSUPPORTED, UNSUPPORTED_400, INVALID], ids=["501", "400", "other"])
+@pytest.mark.parametrize(
+    "refusal", [UNSUPPORTED, UNSUPPORTED_400, INVALID], ids=["501", "400", "other"]
+)
 def test_an_upload_that_cannot_be_protected_is_refused_at_once(source, mock, refusal):
     # A second request has no condition.
     pending = [refusal]

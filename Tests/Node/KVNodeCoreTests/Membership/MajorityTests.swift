@@ -60,7 +60,8 @@ import Testing
     try #require(cluster.nodes[0].core.map.members.count == 4)
 
     var own: OwnVitals = cluster.nodes[0].core.reports.host.vitals
-    own.shortestSyncTime = .milliseconds(200)
+    let slow = TimeAmount.milliseconds(200)
+    own.syncs = Waits(lasting: slow, recent: slow, peak: slow)
     let peer = Vitals(unreachable: [NodeID(4)])
     #expect(Symptom.diagnose(own, peers: [peer, peer])?.kind == .diskSlow)
 
