@@ -452,7 +452,7 @@ package struct APEngine: Sendable {
     let isEnabled = shared.keyspaces.areUsed && !shared.keyspaces.areRestoring
     let now = shared.now
     var hinted: [PartitionID] = []
-    defer { shared.hintTurns.select(from: hinted, status.peers.network, now: now.instant) }
+    defer { shared.hintTurns.select(from: hinted, status.peers.network, now: now) }
     var at = -1
     while let next = active.awake.first(after: at) {
       at = next

@@ -15,7 +15,7 @@ private struct Join {
   init(_ old: Placement, _ all: [PlacementMember]) {
     self.old = old
     self.all = all
-    new = old.converged(among: all, replication: 3)
+    new = old.converged(among: all, absent: all.dropLast().map(\.node), replication: 3)
     zoneOf = Array(repeating: 0, count: Int(all[all.count - 1].node.rawValue) + 1)
     for member in all {
       zoneOf[Int(member.node.rawValue)] = all.firstIndex { $0.zone == member.zone } ?? 0

@@ -16,6 +16,8 @@ struct BackupCopier {
   private var progress: (any ProgressDisplay)?
   private var rows = 0
   private var share = 0.0
+  /// The nodes without whose ap views some partition could not be copied, once they are known.
+  private var indispensable: Set<NodeID>?
 
   /// `map` is the cluster map at the cut.
   init(
@@ -74,11 +76,22 @@ struct BackupCopier {
     while true {
       do {
         let nodes = try cut.apSources(of: partition, in: map, allowsGap: allowsGap)
+        views.reader.indispensable = indispensable ?? Set(cut.apViews.keys.filter { !canSpare($0) })
+        indispensable = views.reader.indispensable
         return try await merge(partition, on: nodes)
       } catch let error as ViewReader.Unavailable {
         views.failed.insert(error.node)
         cut.apViews[error.node] = nil
+        indispensable = nil
       }
+    }
+  }
+
+  private func canSpare(_ node: NodeID) -> Bool {
+    var others: BackupCut = cut
+    others.apViews[node] = nil
+    return map.partitionIDs.allSatisfy {
+      (try? others.apSources(of: $0, in: map, allowsGap: false)) != nil
     }
   }
 

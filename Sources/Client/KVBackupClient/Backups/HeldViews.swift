@@ -12,7 +12,7 @@ final class HeldViews {
   private let leaders: [GroupID: NodeID]
   /// The map before the cut, until the meta group's view has been read.
   private var map: ClusterMap
-  /// The nodes that have failed to deliver a page. They are tried last.
+  /// The nodes that have failed to deliver a page. They are tried last, and with more patience.
   var failed: Set<NodeID> = []
 
   init(_ cut: BackupCut, leaders: [GroupID: NodeID], map: ClusterMap, reader: ViewReader) {
@@ -55,11 +55,13 @@ final class HeldViews {
     let leader = leaders[group].map { [$0] } ?? []
     let nodes = leader + (map.replicaSet(of: group)?.nodes ?? []).filter { !leader.contains($0) }
     var errors: [ViewReader.Unavailable] = []
-    for node in nodes.filter({ !failed.contains($0) }) + nodes.filter(failed.contains) {
+    for node in nodes.filter({ !failed.contains($0) }) + nodes {
+      reader.indispensable = nodes.count == 1 ? [node] : failed
       do {
         return try await body(node)
       } catch let error as ViewReader.Unavailable {
         failed.insert(node)
+        errors.removeAll { $0.node == node }
         errors.append(error)
       }
     }

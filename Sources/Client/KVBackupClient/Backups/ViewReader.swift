@@ -31,6 +31,8 @@ package struct ViewReader {
   /// In bytes per second. Zero means no limit.
   let rate: Int
   var nextRead = Instant.zero
+  /// The nodes that get `busyTimeout`. Any other may have a hung disk, and can be replaced.
+  var indispensable: Set<NodeID> = []
 
   package mutating func read(
     _ group: GroupID, _ plane: Plane, on node: NodeID, from start: KeyName?
@@ -41,7 +43,8 @@ package struct ViewReader {
     let began = host.now.instant
     let request = BackupRequest(attempt: attempt, .read(group, plane, from: start))
     var options: CallOptions = options
-    options.timeoutIfBusy = max(options.timeout, Self.busyTimeout)
+    options.timeoutIfBusy =
+      indispensable.contains(node) ? max(options.timeout, Self.busyTimeout) : options.timeout
     switch await host.perform(.backup(node, request), options) {
     case .backup(.page(let state, let rows, let next)):
       if rate > 0 {

@@ -265,6 +265,7 @@ struct WriteOperation: Sendable {
       {
         return
       }
+      shared.hintTurns.noteWrite(latency: shared.now.instant - startedAt)
       let clock = shared.clocks.read()
       shared.reply(to: caller, with: .stored(receipt(partition, set, clock: clock)), into: &outputs)
       self.caller = nil

@@ -59,10 +59,16 @@ enum WriteReadiness {
     given status: NodeStatus
   ) -> [ReplicaID] {
     let full: [ReplicaID] = set.others.filter(status.isFull)
-    let slow: [ReplicaID] = set.others.filter { status.peers.network.wait(for: $0.node) > .zero }
-    for skipped in [full + slow, full] {
+    // If the write needs another replica, a congested one may still be the first to respond.
+    let tolerated: TimeAmount =
+      set.needed(level) > 1 ? WriteOperation.acknowledgementTimeout : .zero
+    let slow: [ReplicaID] = set.others.filter {
+      status.peers.network.wait(for: $0.node) > tolerated
+    }
+    let sick: [ReplicaID] = set.others.filter { status.peers.sick.contains($0.node) }
+    for (skipped, doubtful) in [(full + slow, sick), (full, [])] {
       let isMet = set.isMet(level) {
-        !skipped.contains($0)
+        !skipped.contains($0) && !doubtful.contains($0)
           && ($0 == set.own || isAvailable($0, among: status.peers, using: shared))
       }
       if isMet { return skipped }

@@ -21,9 +21,10 @@ package enum MoveStep: Hashable, Sendable {
 /// Each call compares the group's current configuration with the move's target. The move therefore
 /// continues from wherever an earlier leader or an earlier move left the group.
 struct MoveDriver: Sendable {
-  /// The leader's last log index when it last checked the move. A learner must reach this index to
-  /// count as caught up.
-  private var previousLastIndex = LogIndex.zero
+  /// The leader's last log index at an earlier check of the move. A learner must reach it to count
+  /// as caught up. On a saturated link, it has more than one check's time for that, because the
+  /// voters lag as far.
+  private var goal: (index: LogIndex, since: Instant) = (.zero, .zero)
 
   mutating func advance(
     _ move: ReplicaMove, verified: [ReplicaID], on leader: inout RaftReplica, in turn: inout CPTurn
@@ -35,8 +36,10 @@ struct MoveDriver: Sendable {
         wallMilliseconds: now.wallMilliseconds, now: now.instant, into: &leader.raftOutputs)
       return .proposed
     }
-    let through = previousLastIndex
-    previousLastIndex = leader.raft.lastIndex
+    let through: LogIndex = goal.index
+    if now.instant - goal.since >= turn.status.peers.network.dataWait * 2 {
+      goal = (leader.raft.lastIndex, now.instant)
+    }
     let current = leader.raft.configuration
     guard !current.isJoint, leader.raft.isConfigurationCommitted else { return .wait }
     // The local cluster map is stale: the group has already started a later move.

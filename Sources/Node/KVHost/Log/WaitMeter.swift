@@ -15,6 +15,9 @@ struct WaitMeter: Sendable {
 
   /// The oldest is first.
   private var samples: [TimeAmount] = Array(repeating: .zero, count: WaitMeter.sampleCount)
+  /// The same for the last `sampleCount` seconds, with zero for those without a sample. Old stalls
+  /// of an idle node must not excuse a slow peer.
+  private var seconds: [TimeAmount] = Array(repeating: .zero, count: WaitMeter.sampleCount)
   private var sumOfSquares: Double = 0
   private var usedTime: TimeAmount = .zero
   private var periodEnd: Instant = .zero
@@ -24,7 +27,7 @@ struct WaitMeter: Sendable {
     let recent: TimeAmount = samples.suffix(Self.recentSamples).max() ?? .zero
     return Waits(
       lasting: min(recent, descending[Self.lastingSamples - 1]), recent: recent,
-      peak: max(recent, descending[1]))
+      peak: max(recent, seconds.sorted(by: >)[1]))
   }
 
   /// Records that the resource was in use for `time`, of which `wait` was one uninterrupted wait.
@@ -38,9 +41,9 @@ struct WaitMeter: Sendable {
     guard now >= periodEnd else { return }
     periodEnd = now + Self.period
     if usedTime == .zero, let unfinished { add(now - unfinished, in: now - unfinished) }
-    guard usedTime > .zero else { return }
-    samples.removeFirst()
-    samples.append(TimeAmount(nanoseconds: UInt64(sumOfSquares / Double(usedTime.nanoseconds))))
+    let mean = TimeAmount(nanoseconds: UInt64(sumOfSquares / Double(max(1, usedTime.nanoseconds))))
+    seconds = seconds.dropFirst() + [mean]
+    if usedTime > .zero { samples = samples.dropFirst() + [mean] }
     sumOfSquares = 0
     usedTime = .zero
   }

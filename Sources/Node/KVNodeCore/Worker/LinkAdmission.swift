@@ -16,7 +16,8 @@ enum LinkAdmission {
     guard let timeout = request.deadline, let set, addsLoad(request.body) else { return nil }
     let nodes: [NodeID] = set.voters.map(\.node)
     let waits: [TimeAmount] = nodes.filter { $0 != status.node }
-      .filter { status.peers.connection(to: $0) != nil }.map(status.peers.network.wait).sorted()
+      .filter { status.peers.connection(to: $0) != nil && !status.peers.sick.contains($0) }
+      .map(status.peers.network.wait).sorted()
     let others: Int = level.needed(of: nodes.count) - 1
     guard others > 0, others <= waits.count, waits[others - 1] * 2 >= timeout else { return nil }
     var failure: Failure = status.overloaded("its links to the other replicas")

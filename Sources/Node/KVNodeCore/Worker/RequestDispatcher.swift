@@ -43,7 +43,6 @@ struct RequestDispatcher: Sendable {
     _ verifier: inout Verifier, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Bool {
     let caller = arrival.caller
-    let now = turn.now
     // A client may reuse the stream of a request that was answered before its cancellation arrived.
     if !abandoned.cancelled.isEmpty { abandoned.cancelled.remove(caller) }
     let isShuttingDown = turn.status.isShuttingDown
@@ -56,7 +55,7 @@ struct RequestDispatcher: Sendable {
       cp.catchUp(group)
       let reply =
         router.refusal(of: group, request, isShuttingDown: isShuttingDown).map(Reply.failed)
-        ?? verifier.serve(group, after: request.after, now: now.instant, turn.status, cp)
+        ?? verifier.serve(group, after: request.after, now: turn.now.instant, turn.status, cp)
       outputs.reply(caller, reply ?? .failed(router.notReplica(of: group)))
     case .backup(let backup): backups.serve(backup, caller: caller, ap, turn.status, &outputs)
     case .restore(let group, let step):
@@ -74,10 +73,10 @@ struct RequestDispatcher: Sendable {
       arrival.level = apRequest.level
       if let failure = router.refusal(of: group, request, isShuttingDown: isShuttingDown) {
         outputs.fail(caller, failure)
-      } else if isCongested, let failure = refusal(request, in: group, apRequest.level, turn) {
+      } else if isCongested, let failure = refusal(request, group, apRequest.level, turn) {
         outputs.fail(caller, failure)
       } else if !ap.request(
-        apRequest, as: APCall(from: caller, to: partition), now: now, turn.status, &outputs)
+        apRequest, as: APCall(from: caller, to: partition), now: turn.now, turn.status, &outputs)
       {
         outputs.fail(caller, router.notReplica(of: group))
       }
@@ -93,15 +92,13 @@ struct RequestDispatcher: Sendable {
         of: group, request, successor: successor, isShuttingDown: isShuttingDown)
       {
         outputs.fail(caller, failure)
-      } else if isCongested, cp.leads(group),
-        let failure = refusal(request, in: group, .quorum, turn)
-      {
+      } else if isCongested, cp.leads(group), let failure = refusal(request, group, .quorum, turn) {
         outputs.fail(caller, failure)
       } else if let version, cp.version(of: group) < version, cp.leads(group) {
         outputs.fail(caller, Refusals.notApplied(version, in: group))
-      } else if !router.histories.all.isEmpty, !openHistory(for: arrival, &cp, now: now) {
+      } else if !router.histories.all.isEmpty, !openHistory(for: arrival, &cp, now: turn.now) {
         outputs.fail(caller, Refusals.historyNotOpen)
-      } else if waiters.add(cpRequest, of: group, caller: caller, now: now.instant, cp) {
+      } else if waiters.add(cpRequest, of: group, caller: caller, now: turn.now.instant, cp) {
         return true
       } else if arrival.operation == .scan, case .read(.scan(let scan), let limits) = cpRequest {
         start(scan, limits, of: group, from: caller, &cp, in: &turn, &outputs)
@@ -113,7 +110,7 @@ struct RequestDispatcher: Sendable {
   }
 
   @inline(never) private func refusal(
-    _ request: Request, in group: GroupID, _ level: Consistency, _ turn: borrowing CPTurn
+    _ request: Request, _ group: GroupID, _ level: Consistency, _ turn: borrowing CPTurn
   ) -> Failure? {
     LinkAdmission.refusal(
       of: request, in: router.map.replicaSet(of: group), at: level, given: turn.status)

@@ -55,7 +55,7 @@ import Testing
         at: level, in: quorum, using: &shared, given: try status(waits)
       ).map(\.node.rawValue)
     }
-    #expect(try skipped([100, 100], .one) == [2, 3] && skipped([0, 100], .quorum) == [3])
-    #expect(try skipped([100, 100], .quorum) == [] && skipped([nil, 100], .quorum) == [])
+    #expect(try skipped([100, 100], .one) == [2, 3] && skipped([0, 1100], .quorum) == [3])
+    #expect(try skipped([0, 900], .quorum) == [] && skipped([nil, 1100], .quorum) == [])
   }
 }
