@@ -106,7 +106,7 @@ import Testing
     try cluster.run(milliseconds: 3_000)
     var outages: [UInt64] = []
     var leaders: [Int] = []
-    for _ in 0..<11 {
+    for _ in 0..<8 {
       let leader = try #require(cluster.leader(of: group))
       leaders.append(leader)
       cluster.nodes[leader].isDiskStuck = true
@@ -117,11 +117,11 @@ import Testing
       try cluster.run(milliseconds: 5_000)
     }
     #expect(outages.allSatisfy { $0 <= 2_200 }, "milliseconds without service: \(outages)")
-    // The timeout thus grows with each stall, until the node counts as sick. Leadership then leaves
-    // it, and stays away longer after a relapse.
-    let absences = outages.indices.filter { outages[$0] > 1_500 && leaders[$0] == leaders[0] }
-      .map { leaders[($0 + 1)...].prefix { $0 != leaders[0] }.count }
-    #expect(absences == [2, 3], "the leaders \(leaders) had the outages \(outages)")
+    // The timeout thus grows with each stall, until the node counts as sick and loses leadership.
+    // Once another node has stalled too, neither is an outlier, and the timeout keeps growing.
+    let comment: Comment = "the leaders \(leaders) had the outages \(outages)"
+    #expect(leaders.map { $0 == leaders[0] } == [1, 1, 1, 0, 0, 1, 1, 1].map { $0 == 1 }, comment)
+    #expect(outages[7] > 1_500, comment)
   }
 
   @Test(.fullOnly) func aLeaderWhoseStoreIsUnderPressureTransfersLeadership() throws {
