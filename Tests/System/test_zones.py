@@ -146,12 +146,9 @@ def test_a_lost_zone_is_succeeded_by_new_nodes(cluster, zone):
     kvctl = cluster.kvctl
     cluster.lose(5, 6)
     kvctl.run("moves", "pause")
-    if zone == "c":
-        kvctl.run("members", "remove", "--zone", "c", "--lost")
     for node in (7, 8):
         cluster.join(node, "--zone", zone)
-    if zone != "c":
-        kvctl.run("members", "remove", "--zone", "c", "--lost")
+    kvctl.run("members", "remove", "--zone", "c", "--lost")
     kvctl.run("moves", "resume")
     cluster.settle()
     cluster.expect_spread(f"ab{zone}")
@@ -174,7 +171,7 @@ def test_a_member_changes_its_zone(cluster):
     cluster.start_node(2, "--zone", "b")
     advice = cluster.wait_for_alarms("zone_mismatch")
     assert cluster.kvctl.json("plan", "zone", 2, "b")[0]["moves"]
-    assert cluster.kvctl.attempt("members", "zone", 2, "")[0] == 2
+    assert [cluster.kvctl.attempt("members", "zone", 2, name)[0] for name in ("", "b ")] == [2, 2]
     cluster.follow(advice, "members zone")
     cluster.settle()
     cluster.wait_for_alarms()

@@ -34,7 +34,7 @@ struct FloodControl {
     loads[connection, default: Load()].refusals += refusals
   }
 
-  /// Returns the connections whose pauses begin and end. `hasBacklog` is whether requests wait.
+  /// Returns the connections whose pauses start and end. `hasBacklog` is whether requests wait.
   mutating func tick(hasBacklog: Bool, now: Instant) -> (
     paused: [ConnectionID], released: [ConnectionID]
   ) {
@@ -85,7 +85,7 @@ struct FloodControl {
 /// The limits of `FloodControl`. Counts apply to one `period`.
 enum FloodLimits {
   static var period: TimeAmount { .milliseconds(50) }
-  /// Pauses begin once a node has exceeded this number of refusals for `toleratedPeriods`.
+  /// Pauses start once a node has exceeded this number of refusals for `toleratedPeriods`.
   static var nodeRefusals: Int { 1000 }
   static var toleratedPeriods: Int { 5 }
   /// A connection with fewer refusals is never paused.

@@ -197,6 +197,9 @@ package struct PlanListing: ClusterListing {
         let removal =
           canSpare(node)
           ? ", or 'kvctl members remove \(id) --lost' to continue without the node" : ""
+        guard !member.isExpected || !isIndispensable(node) else {
+          return "\(head), whose disk was declared lost. Let the node join with a new disk."
+        }
         return member.isExpected
           ? "\(head), which is expected to join. Start the node with --join and an empty "
             + "--data-dir, or remove it with \(cancelJoinCommands(node))."
@@ -222,6 +225,12 @@ package struct PlanListing: ClusterListing {
       let leaver = map.members.first(where: { $0.isLeaving && !$0.isExpected })
     else { return removal }
     return "'kvctl members undrain \(leaver.node.rawValue)' and \(removal)"
+  }
+
+  /// Whether every way to remove `node` would leave a partition with fewer replicas than it has.
+  private func isIndispensable(_ node: NodeID) -> Bool {
+    !canSpare(node) && !map.members.contains { $0.isLeaving && !$0.isExpected }
+      && map.replicaSets.dropFirst().contains { $0.voters.contains { $0.node == node } }
   }
 
   /// Whether the partitions keep their number of replicas if `node` is removed too.

@@ -33,6 +33,8 @@ struct JoinCluster: Sendable {
   /// See `SecuritySettings.demandsCredentials`.
   var demandsCredentials = false
   var certificate: CertificateIdentity?
+  /// How long a cluster that has never responded is tried. It probably has another address.
+  var firstContactTime: Duration = .seconds(10)
   /// Receives the reasons for which the join has to keep trying.
   var report: @Sendable (String) -> Void = { _ in }
 
@@ -124,20 +126,21 @@ struct JoinCluster: Sendable {
   }
 
   /// Repeats a call that an overload or an election has prevented. Every call of a join may be
-  /// repeated. A cluster that has never responded probably has another address.
+  /// repeated.
   private func persist(_ operation: ClientOperation, _ perform: Perform, hasResponded: Bool) async
     -> Outcome
   {
+    let end: ContinuousClock.Instant = .now + firstContactTime
     while true {
       let outcome: Outcome = await perform(operation)
       switch outcome {
       case .rejected(let failure), .unknown(let failure):
         guard failure.cause != .lostMajority,
           failure.reason == .overloaded || failure.code == .deadlineExceeded
-            || failure.code == .unavailable && hasResponded
+            || failure.code == .unavailable && (hasResponded || .now < end)
         else { return outcome }
         report("still joining: \(failure.message)")
-        try? await Task.sleep(for: .milliseconds(100))
+        try? await Task.sleep(for: .milliseconds(500))
       default: return outcome
       }
     }

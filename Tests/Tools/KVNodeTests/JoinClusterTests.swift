@@ -62,7 +62,8 @@ import Testing
     ]
     let absent = Outcome.rejected(Failure(.unavailable, .none, notStarted: true, "no node"))
     var failures = (isReachable ? slow : [absent])[...]
-    let join = JoinCluster(contacts: [], member: joiner, overrides: [], token: nil)
+    var join = JoinCluster(contacts: [], member: joiner, overrides: [], token: nil)
+    join.firstContactTime = .zero
     let found = await join.map { operation in
       switch operation {
       case .changeMembers: failures.popFirst() ?? .applied(.memberRefused(.exists), receipt)

@@ -12,7 +12,7 @@ final class HeldViews {
   private let leaders: [GroupID: NodeID]
   /// The map before the cut, until the meta group's view has been read.
   private var map: ClusterMap
-  /// The nodes that have failed to deliver a page. They are tried last, and with more patience.
+  /// The nodes that have failed to deliver a page. They are tried last, with a longer timeout.
   var failed: Set<NodeID> = []
 
   init(_ cut: BackupCut, leaders: [GroupID: NodeID], map: ClusterMap, reader: ViewReader) {

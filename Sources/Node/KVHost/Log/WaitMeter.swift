@@ -51,17 +51,20 @@ struct WaitMeter: Sendable {
 
 /// Finds the time in which the event loop was due to run but got no CPU, as under a CPU quota.
 struct PauseMeter: Sendable {
+  private static var workFactor: UInt64 { 4 }
+
   private(set) var meter: WaitMeter = WaitMeter()
   private var lastTick: (at: Instant, cpuTime: TimeAmount)?
 
-  /// The loop's own work also delays a tick. That is load, which would follow the leaders.
+  /// The loop's own work also delays a tick. That is load, which would follow the leaders. If the
+  /// loop shares its core, as with the node's other threads, that work takes several times as long.
   mutating func tick(_ gauges: NodeGauges, now: Instant) {
     guard let last = exchange(&lastTick, with: (now, gauges.cpuTime)) else { return }
     let sleep: TimeAmount = gauges.followsSleep ? PauseDetector.longestSleep : .zero
     let due: Instant = last.at + sleep + NodeConfiguration.tickInterval
     // The difference of two instants saturates at zero.
     let work: TimeAmount = (Instant.zero + gauges.cpuTime) - (Instant.zero + last.cpuTime)
-    meter.add(now - (due + work), in: now - last.at)
+    meter.add(now - (due + work * Self.workFactor), in: now - last.at)
     meter.tick(now: now)
   }
 }

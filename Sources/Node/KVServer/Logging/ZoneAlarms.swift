@@ -42,8 +42,8 @@ struct ZoneAlarms {
     return Alarm(
       .zoneMismatch,
       "this node was started with zone \(givenZone.escaped), but the cluster map has \(recorded)"
-        + " for it, and placement follows the map. If the setting is right, run '\(command)'."
-        + " Otherwise correct the setting, and restart the node")
+        + " for it, and placement follows the map. If the map is right, correct the setting, and"
+        + " restart the node. Otherwise run '\(command)'")
   }
 
   private static func spread(in map: ClusterMap) -> Alarm? {

@@ -171,6 +171,18 @@ struct Administration {
   }
 
   /// Returns the commands that remove `nodes`. With `--lost`, they first declare their disks lost.
+  /// Returns the nodes that `members remove` applies to. The running nodes of a lost zone that have
+  /// no replica yet are its successors.
+  func leavers(_ selection: NodeSelection, _ status: ClusterStatus) throws(KVError) -> [NodeID] {
+    let nodes: [NodeID] = try Self.nodes(selection, status)
+    guard case .zone = selection, context.settings.isOn("lost") else { return nodes }
+    let lost: [NodeID] = nodes.filter { node in
+      status.report(of: node) == nil
+        || status.view.map.replicaSets.dropFirst().contains { $0.nodes.contains(node) }
+    }
+    return lost.isEmpty ? nodes : lost
+  }
+
   func removing(_ nodes: [NodeID], _ status: ClusterStatus) -> [MetaCommand] {
     (context.settings.isOn("lost") ? Self.declaringDisksLost(of: nodes, status) : [])
       + nodes.map { .removeMember($0) }

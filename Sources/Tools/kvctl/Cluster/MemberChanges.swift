@@ -78,7 +78,7 @@ enum MemberChanges {
     let cluster = Administration(context)
     let selection = try cluster.selection()
     let status = try await changeableStatus(cluster)
-    let nodes = try Administration.nodes(selection, status)
+    let nodes = try cluster.leavers(selection, status)
     let commands = cluster.removing(nodes, status)
     // The plan comes first, because `--force` does not override its errors.
     let plan = try Administration.plan(commands, status)
@@ -155,6 +155,7 @@ enum MemberChanges {
     if let objection = plan.objection { Console.err("Warning: \(objection).") }
     return cluster.done(
       "Node \(node.rawValue) is in zone \(zone.escaped). Run 'kvctl moves' to see the progress.",
+      "If the node's settings name another zone, correct them and restart it.",
       status.view.map.movePolicy.isPaused ? "Moves are paused; run 'kvctl moves resume'." : "")
   }
 
@@ -216,6 +217,9 @@ enum MemberChanges {
   static func newZone(_ context: Context) throws(UsageError) -> String {
     let zone = context.positional(1) ?? ""
     guard !zone.isEmpty else { throw UsageError("the zone is empty: give a name, such as east") }
+    guard zone.first?.isWhitespace == false, zone.last?.isWhitespace == false else {
+      throw UsageError("the zone '\(zone.escaped)' starts or ends with white space: remove it")
+    }
     try Administration.checkLength(of: zone)
     return zone
   }

@@ -24,7 +24,7 @@ enum PlanCommands {
     positionals: [Administration.selectedNode],
     flags: [Administration.selectedZone, Administration.lostFlag]
   ) { cluster, status in
-    cluster.removing(try Administration.nodes(try cluster.selection(), status), status)
+    cluster.removing(try cluster.leavers(try cluster.selection(), status), status)
   }
 
   static let replace = plan(

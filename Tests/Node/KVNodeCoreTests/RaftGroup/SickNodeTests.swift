@@ -125,6 +125,7 @@ import Testing
     arguments: [
       (50, 50, 0, true), (30, 30, 0, true), (10, 90, 0, true), (150, 50, 0, true),
       (50, 50, 50, false), (10, 200, 200, false), (10, 3, 0, false), (30_000, 5000, 0, false),
+      (10, 120, 40, false), (30, 70, 8, true),
     ] as [(UInt64, UInt64, UInt64, Bool)])
   func onlyPausesWithoutWorkMakeACPUSlow(runs: UInt64, late: UInt64, works: UInt64, isSlow: Bool) {
     var pauses = PauseMeter()
