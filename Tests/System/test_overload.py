@@ -229,11 +229,11 @@ def test_service_during_and_after_a_flood(cluster, mode, is_short):
 @both_modes
 @repeat_if_paused
 def test_a_flood_of_thin_links(programs, mode):
-    """The links carry a few hundred puts per second, which even a slow machine can serve."""
+    """The links carry fewer than 10,000 puts per second."""
     with Cluster(programs, None, has_http=True) as three:
-        Links(three, megabits=1).start_all()
+        Links(three, megabits=10).start_all()
         three.kvctl.run("keyspace", "create", mode, "--mode", mode)
-        load = [open_loop(3000, 4), open_loop(3000, 4), open_loop(3000, STEP_SECONDS)]
+        load = [open_loop(25_000, 4), open_loop(25_000, 4), open_loop(25_000, STEP_SECONDS)]
         with timed_trial(three), Flood(three, mode).running(*load) as steps:
             next(steps)
             three.kvctl.using(timeout="3s").run("keyspace", "create", "other")

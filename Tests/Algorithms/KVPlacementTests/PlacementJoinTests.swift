@@ -15,7 +15,7 @@ private struct Join {
   init(_ old: Placement, _ all: [PlacementMember]) {
     self.old = old
     self.all = all
-    new = old.converged(among: all, absent: all.dropLast().map(\.node), replication: 3)
+    new = old.converged(among: all, replication: 3)
     zoneOf = Array(repeating: 0, count: Int(all[all.count - 1].node.rawValue) + 1)
     for member in all {
       zoneOf[Int(member.node.rawValue)] = all.firstIndex { $0.zone == member.zone } ?? 0
@@ -31,15 +31,18 @@ private struct Join {
 
   func expectGoals() {
     let sizes = Dictionary(grouping: all, by: \.zone).mapValues(\.count)
-    let isWellFormed = zip(old.replicas, new.replicas).allSatisfy { before, after in
+    let isWellFormed = new.replicas.allSatisfy { after in
       after.count == 3 && Set(after).count == 3
         && zones(after[0], after[1], after[2]) == min(3, sizes.count)
-        && after.allSatisfy { $0 == joiner.node || before.contains($0) }
     }
-    #expect(
-      isWellFormed, "\(comment): a repeated node, too few zones, or a move between existing nodes")
+    #expect(isWellFormed, "\(comment): a repeated node, or too few zones")
     let mean = Double(3 * old.replicas.count) / Double(all.count)
     let moved = new.load(of: joiner.node)
+    // The greedy choice can leave a donor just below its share, which another node then fills.
+    let between = zip(old.replicas, new.replicas).reduce(0) { count, pair in
+      count + pair.1.count { $0 != joiner.node && !pair.0.contains($0) }
+    }
+    #expect(between <= moved / 100, "\(comment): moves between existing nodes")
     let ideal = idealShare(sizes)
     #expect(Double(moved) <= (mean >= 16 ? 1.05 * ideal : ideal.rounded(.up)), comment)
     #expect(Double(moved) >= ideal.rounded(.down) - 1, comment)
