@@ -5,6 +5,9 @@ multiples of that rate in an open loop, with a deadline of 1 s. Goodput counts t
 succeed in time. The column "Afterwards" has the mean latency of a light load 1 s later. A latency
 is shown as the deadline if no call succeeded. The plot is .build-bench/overload.svg.
 
+The speed of a shared machine can halve within a minute. Each open loop is therefore compared with
+the closed loops directly before and after it, and the table shows the median of three such rounds.
+
 The script repeats two of the multiples with links of 100 and 10 Mbit/s between the nodes. For gets,
 the generator has one core, and the nodes share the others.
 
@@ -16,6 +19,7 @@ leader steps down if its disk stalls, so a slow disk can cause elections. The no
 import os
 from dataclasses import dataclass
 from pathlib import Path
+from statistics import fmean
 
 from Benchmarks.plot import plot_goodput
 from Benchmarks.tables import table
@@ -33,9 +37,10 @@ MINIMUM_GOODPUT: dict[float, float] = {0.5: 0.45, 1: 0.8, 2: 0.8, 5: 0.6, 10: 0.
 # These replace them on slow links, and for ap gets, which need two nodes on the same core.
 BASIC_GOODPUT: dict[float, float] = {2: 0.7, 10: 0.5}
 MINIMUM_OFFERED: float = 0.9
-CAPACITY_SECONDS: float = 3
-WARMUP_SECONDS: float = 2
-SECONDS: float = 4
+ROUNDS: int = 3
+CAPACITY_SECONDS: float = 0.6
+WARMUP_SECONDS: float = 1.5
+SECONDS: float = 2
 RECOVERY_SECONDS: float = 1
 LIGHT_RATE: float = 500
 PLOT: Path = CACHE / "overload.svg"
@@ -48,20 +53,30 @@ def mean_latency(counts: Counts) -> str:
 
 @dataclass
 class Point:
-    capacity: float
+    # The closed loops before and after the open one. The first determines the offered rate.
+    capacities: tuple[float, float]
     factor: float
-    minimum: float
     during: Counts
     afterwards: Counts
     elections: int
 
     @property
+    def capacity(self) -> float:
+        """A machine that has become faster cannot serve more calls than were offered."""
+        return min(fmean(self.capacities), max(1, self.factor) * self.capacities[0])
+
+    @property
     def offered(self) -> float:
-        return self.during.per_second(self.during.offered) / self.capacity
+        return self.during.per_second(self.during.offered) / self.capacities[0]
 
     @property
     def goodput(self) -> float:
         return self.during.goodput / self.capacity
+
+    @property
+    def has_recovered(self) -> bool:
+        after = self.afterwards
+        return after.completed > 0 and after.refused + after.failed == 0
 
     def cells(self) -> dict[str, str]:
         calls = max(1, self.during.offered)
@@ -76,15 +91,30 @@ class Point:
             "Elections": str(self.elections),
         }
 
+
+@dataclass
+class Row:
+    """The rounds of one load at one multiple of the capacity."""
+
+    rounds: list[Point]
+    minimum: float
+
+    @property
+    def median(self) -> Point:
+        return sorted(self.rounds, key=lambda point: point.goodput)[len(self.rounds) // 2]
+
     def problems(self) -> list[str]:
-        minimum, after = self.minimum, self.afterwards
+        """Only the goodput is a median. The other checks apply to every round."""
+        factor, rounds = self.median.factor, self.rounds
         checks = {
-            f"goodput is below {minimum} ×": self.goodput >= minimum,
-            "the load generator offered too little": self.offered >= MINIMUM_OFFERED * self.factor,
-            "nodes started elections": self.elections == 0,
-            "calls failed afterwards": after.completed and not after.refused + after.failed,
+            f"goodput is below {self.minimum} ×": self.median.goodput >= self.minimum,
+            "the load generator offered too little": all(
+                point.offered >= MINIMUM_OFFERED * factor for point in rounds
+            ),
+            "nodes started elections": not any(point.elections for point in rounds),
+            "calls failed afterwards": all(point.has_recovered for point in rounds),
         }
-        return [f"at {self.factor} ×: {problem}" for problem, holds in checks.items() if not holds]
+        return [f"at {factor} ×: {problem}" for problem, holds in checks.items() if not holds]
 
 
 def count_elections(cluster: Cluster) -> int:
@@ -101,7 +131,7 @@ def assign_cores(cluster: Cluster, op: str) -> int | None:
     return own
 
 
-def measure(cluster: Cluster, mode: str, op: str, megabits: int) -> list[Point]:
+def measure(cluster: Cluster, mode: str, op: str, megabits: int) -> list[Row]:
     note(f"{mode} {op}")
     factors = [factor for factor in MINIMUM_GOODPUT if not megabits or factor in BASIC_GOODPUT]
     minimums = BASIC_GOODPUT if megabits or (mode, op) == ("ap", "get") else MINIMUM_GOODPUT
@@ -109,24 +139,26 @@ def measure(cluster: Cluster, mode: str, op: str, megabits: int) -> list[Point]:
     cluster.wait_balanced()
     capacity = flood.capacity(CAPACITY_SECONDS)
     light = open_loop(LIGHT_RATE, RECOVERY_SECONDS)
-    points = []
-    for factor in factors:
-        cluster.wait_balanced()
-        before = count_elections(cluster)
-        heavy = [open_loop(factor * capacity, seconds) for seconds in (WARMUP_SECONDS, SECONDS)]
-        _, during, _, after = flood.run(*heavy, light, light)
-        elections = count_elections(cluster) - before
-        points.append(Point(capacity, factor, minimums.get(factor, 0), during, after, elections))
-    return points
+    rows = [Row([], minimums.get(factor, 0)) for factor in factors]
+    for _ in range(ROUNDS):
+        for factor, row in zip(factors, rows, strict=True):
+            cluster.wait_balanced()
+            before = count_elections(cluster)
+            heavy = [open_loop(factor * capacity, time) for time in (WARMUP_SECONDS, SECONDS)]
+            _, during, _, after = flood.run(*heavy, light, light)
+            elections = count_elections(cluster) - before
+            earlier, capacity = capacity, flood.capacity(CAPACITY_SECONDS)
+            row.rounds.append(Point((earlier, capacity), factor, during, after, elections))
+    return rows
 
 
-def measure_all(programs: Path, port: int | None, megabits: int) -> dict[str, list[Point]]:
+def measure_all(programs: Path, port: int | None, megabits: int) -> dict[str, list[Row]]:
     with Cluster(programs, port, partitions=None, has_http=True) as cluster:
         (Links(cluster, megabits) if megabits else cluster).start_all()
         for mode in ("cp", "ap"):
             cluster.kvctl.run("keyspace", "create", mode, "--mode", mode)
         curves = {f"{mode} {op}": measure(cluster, mode, op, megabits) for mode, op in LOADS}
-        if any(point.problems() for curve in curves.values() for point in curve):
+        if any(row.problems() for curve in curves.values() for row in curve):
             note(cluster.log_tail())
     return curves
 
@@ -138,9 +170,12 @@ def report(programs: Path, port: int | None) -> list[str]:
     for megabits, curves in results.items():
         links = f"{megabits} Mbit/s" if megabits else "loopback"
         for load, curve in curves.items():
-            rows += [{"Load": f"{load}, {links}", **point.cells()} for point in curve]
-            problems += [f"{load}, {links}, {text}" for p in curve for text in p.problems()]
+            rows += [{"Load": f"{load}, {links}", **row.median.cells()} for row in curve]
+            problems += [f"{load}, {links}, {text}" for r in curve for text in r.problems()]
     print(table(list(rows[0]), (list(row.values()) for row in rows)))
-    shares = {load: [(p.offered, p.goodput) for p in curve] for load, curve in results[0].items()}
+    shares = {
+        load: [(row.median.offered, row.median.goodput) for row in curve]
+        for load, curve in results[0].items()
+    }
     PLOT.write_text(plot_goodput("Goodput in an overload", shares))
     return problems
