@@ -1,10 +1,11 @@
 import KVBase
-import KVClientCore
 import KVCommand
 import KVLeaderless
 import KVWire
 import TestSupport
 import Testing
+
+@testable import KVClientCore
 
 /// A scan that advances from page to page fetches each record once.
 @Suite struct ScanReadAheadTests {
@@ -109,5 +110,26 @@ import Testing
     for key in all[20..<150] + all[190...] { cluster.quorum.values[key] = [] }
     let expected = Array(all[..<20]) + all[150..<190]
     #expect(try scan(cluster, ScanQuery(limit: 10), in: "ap") == expected)
+  }
+
+  @Test func partitionsThatRunLowAreRequestedTogether() {
+    var merge = ScanMerge<ScannedRecord>(
+      keyspace: KeyspaceID(1), query: ScanQuery(limit: 4), partitions: 0..<2, after: nil)
+    func respond(_ pages: [String], more: Bool) -> [Int] {
+      var asked: [Int] = []
+      while let request = merge.nextRequest() { asked.append(request.partition) }
+      for partition in asked {
+        let page = pages[partition].map {
+          ScannedRecord(key: Bytes("\($0)"), record: Record(version: LogIndex(1), value: ""))
+        }
+        let isValid = merge.receive(partition: partition, page, more: more)
+        #expect(isValid)
+      }
+      return asked.sorted()
+    }
+    #expect(respond(["aceg", "bdfh"], more: true) == [0, 1])
+    merge = merge.resumed(limit: 20)
+    #expect(respond(["i", "j"], more: false) == [0, 1])
+    #expect(merge.isDone && merge.records.compactMap(\.key.text).joined() == "abcdefghij")
   }
 }

@@ -13,6 +13,22 @@ import Testing
     }
   }
 
+  @Test(arguments: [("{t}", true), ("{t}a", true), ("{t", false), ("{}", false), ("a", false)])
+  func aScanOfOneHashTagAsksOnePartition(prefix: String, isInOnePartition: Bool) throws {
+    let cluster = FakeCluster(partitions: 8)
+    let keys = ["{t}", "{t}a", "{tt}", "{u}", "{}", "a"].flatMap { start in
+      (0..<20).map { Bytes("\(start)\($0)") }
+    }
+    for key in keys { cluster.data[key] = Record(version: LogIndex(1), value: "v") }
+    guard case .page(let page)? = cluster.run(.scan(ScanQuery(prefix: Bytes(prefix), limit: 200)))
+    else {
+      Issue.record("no page: \(cluster.completions)")
+      return
+    }
+    #expect(page.records.map(\.key) == keys.filter { $0.hasPrefix(Bytes(prefix)) }.sorted())
+    #expect((Set(cluster.received.compactMap(\.request.group)).count == 1) == isInOnePartition)
+  }
+
   /// The concatenated pages of a scan equal the sorted and filtered records.
   @Test(arguments: 0..<60) func aScanIsASortedFilter(seed: Int) {
     var random = SeededRandom(seed: UInt64(seed))

@@ -240,16 +240,14 @@ struct CallSplitter: Sendable {
         return .rejected(Failure(.invalidArgument, .malformed, notStarted: true, message))
       }
     }
-    let partitions = routes.partitions(of: keyspace)
-    guard let search = start.search(KeyRange(from: query.from, to: query.to), in: partitions) else {
-      return .rejected(.scanExpired)
-    }
+    let range = KeyRange(from: query.from, to: query.to)
+    let partitions: Range<Int> = routes.partitions(of: range, in: keyspace)
+    guard let search = start.search(range, in: partitions) else { return .rejected(.scanExpired) }
     calls[slot].composite = composites.beginScan(
       keyspace: keyspace.id, mode: keyspace.mode, query, partitions: partitions, after: after)
     composites[cutOf: calls[slot].composite] = search
-    if query.readAhead == nil, keyspace.mode == .cp, keyspace.pinnedPartition == nil,
-      !keyspace.id.isInternal, calls[slot].options.consistency != .session,
-      !calls[slot].options.includesPending
+    if query.readAhead == nil, keyspace.mode == .cp, partitions.count > 1, !keyspace.id.isInternal,
+      calls[slot].options.consistency != .session, !calls[slot].options.includesPending
     {
       requestFirstPages(of: Self.byLeader(routes), for: slot, routes, &calls)
     }

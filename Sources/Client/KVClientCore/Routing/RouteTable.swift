@@ -86,8 +86,12 @@ struct RouteTable: Sendable {
   }
 
   /// The partitions that can hold keys of the keyspace.
-  func partitions(of keyspace: KeyspaceDescriptor) -> Range<Int> {
-    keyspace.pinnedPartition.map { Int($0.rawValue)..<Int($0.rawValue) + 1 } ?? 0..<partitions
+  /// The partitions that can have keys of the range.
+  func partitions(of range: KeyRange, in keyspace: KeyspaceDescriptor) -> Range<Int> {
+    // The keys of an internal keyspace need not determine their partition.
+    guard !keyspace.id.isInternal, let only = keyspace.partition(of: range, partitions: partitions)
+    else { return 0..<partitions }
+    return Int(only.rawValue)..<Int(only.rawValue) + 1
   }
 
   mutating func keyspace(named name: String) -> KeyspaceDescriptor? {

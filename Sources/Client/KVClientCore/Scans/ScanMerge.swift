@@ -27,7 +27,7 @@ extension FoundKey: ScanElement {
 }
 
 /// The state of a scan's merge at the end of a page. It holds the records that were fetched but not
-/// returned yet, at most one response per partition, so that the next page does not fetch them
+/// returned yet, less than two responses per partition, so that the next page does not fetch them
 /// again. Every record in it was read after the scan started.
 indirect enum ScanReadAhead: Sendable {
   case records(ScanMerge<ScannedRecord>)
@@ -47,8 +47,12 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     var lastKey: Bytes?
     /// The number of records to request next, if the scan has more than one page.
     var readAheadLimit = 0
+    /// The number of records in the last response.
+    var received: Int = 0
 
     var isDrained: Bool { position == buffer.count }
+    /// Whether it has passed half of the last response, and will need a further one.
+    var isLow: Bool { hasMore && !isDrained && 2 * (buffer.count - position) <= received }
   }
 
   let keyspace: KeyspaceID
@@ -64,9 +68,9 @@ struct ScanMerge<Element: ScanElement>: Sendable {
   private var heap: PartitionHeap
   /// A stack of the partitions for which a request must be sent.
   private var needingRequest: [Int]
-  /// The number of partitions that have no buffered records but may hold more. Merging pauses until
-  /// this is 0, because any of them may hold the next key.
-  private var drainedCount: Int
+  /// The number of partitions whose response is needed or in flight. Merging pauses until this is
+  /// 0, because a partition without buffered records may hold the next key.
+  private var awaitedCount: Int
   private let from: Bytes
   private let to: Bytes?
 
@@ -78,7 +82,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     firstPartition = partitions.lowerBound
     heap = PartitionHeap(descending: query.descending)
     needingRequest = Array(cursors.indices.reversed())
-    drainedCount = partitions.count
+    awaitedCount = partitions.count
     var from = query.from
     var to = query.to
     var isPast = false
@@ -96,7 +100,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     if isPast || to.map({ $0 <= from }) ?? false {
       for partition in cursors.indices { cursors[partition].hasMore = false }
       needingRequest = []
-      drainedCount = 0
+      awaitedCount = 0
     }
   }
 
@@ -162,8 +166,10 @@ struct ScanMerge<Element: ScanElement>: Sendable {
       "unexpected scan response: no request to partition \(number) is in flight")
     cursors[partition].isInFlight = false
     guard isInOrder(page, of: partition), !(page.isEmpty && more) else { return false }
-    cursors[partition].buffer = page
+    let rest: ArraySlice<Element> = cursors[partition].buffer[cursors[partition].position...]
+    cursors[partition].buffer = rest.isEmpty ? page : rest + page
     cursors[partition].position = 0
+    cursors[partition].received = page.count
     cursors[partition].hasMore = more
     cursors[partition].readAheadLimit = readAheadLimit(after: page)
     if let first = page.first?.key, let last = page.last?.key {
@@ -171,9 +177,9 @@ struct ScanMerge<Element: ScanElement>: Sendable {
       if !query.descending, last.count == Limits.keyBytes, KeyOrder.successor(of: last) == nil {
         cursors[partition].hasMore = false
       }
-      heap.push(partition, at: first)
+      if rest.isEmpty { heap.push(partition, at: first) }
     }
-    drainedCount -= 1
+    awaitedCount -= 1
     merge()
     return true
   }
@@ -204,11 +210,11 @@ struct ScanMerge<Element: ScanElement>: Sendable {
 
   private var isFull: Bool { records.count >= query.limit || bytes >= Limits.pageBytes }
 
-  var isDone: Bool { isFull || (drainedCount == 0 && heap.isEmpty) }
+  var isDone: Bool { isFull || (awaitedCount == 0 && heap.isEmpty) }
 
   /// The merged page. Valid only when `isDone` is `true`.
   func page(in cut: ReadCut?) -> ScanPage<Element> {
-    let isLast = drainedCount == 0 && heap.isEmpty
+    let isLast = awaitedCount == 0 && heap.isEmpty
     guard !isLast, let last = records.last else { return ScanPage(records: records, next: nil) }
     var token = PageToken(keyspace: keyspace, query: query, lastKey: last.key)
     token.cut = cut
@@ -221,13 +227,22 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     return page
   }
 
+  /// A long scan would otherwise wait for each partition in turn, while the other nodes are idle.
+  private mutating func requestLowPartitions() {
+    for partition in cursors.indices where cursors[partition].isLow {
+      awaitedCount += 1
+      needingRequest.append(partition)
+    }
+  }
+
   private mutating func merge() {
-    guard drainedCount == 0 else { return }
+    guard awaitedCount == 0 else { return }
     var drainedAt: Bytes?
+    defer { if drainedAt != nil, !isFirstPage { requestLowPartitions() } }
     while !isFull, let partition = heap.first {
       let record = cursors[partition].buffer[cursors[partition].position]
       // The partitions of one node end at the same key, and are requested again together.
-      guard drainedCount == 0 || record.key == drainedAt else { return }
+      guard awaitedCount == 0 || record.key == drainedAt else { return }
       cursors[partition].position += 1
       if record.isShown {
         records.append(record)
@@ -238,7 +253,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
         cursors[partition].buffer = []
         cursors[partition].position = 0
         if cursors[partition].hasMore {
-          drainedCount += 1
+          awaitedCount += 1
           drainedAt = record.key
           needingRequest.append(partition)
         }
