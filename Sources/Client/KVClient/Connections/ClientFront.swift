@@ -16,6 +16,7 @@ final class ClientFront: @unchecked Sendable {
   private var driver: ClientDriver?
   private var isClosed = false
   private var waiting: [UInt64: (Outcome) -> Void] = [:]
+  private var polls: SharedPolls = SharedPolls()
 
   init(loop: EventLoop, settings: ClientSettings, security: Client.Security, seed: UInt64) {
     self.loop = loop
@@ -31,7 +32,11 @@ final class ClientFront: @unchecked Sendable {
     _ done: @escaping (Outcome) -> Void
   ) {
     guard !isClosed else { return done(Self.refusal("the client was closed")) }
-    waiting[id] = done
+    if let key = SharedPolls.Key(operation, options) {
+      guard polls.add(id, for: key, done) else { return }
+    } else {
+      waiting[id] = done
+    }
     let driver = self.driver ?? makeDriver()
     driver.call(CallID(id), operation, options: options)
   }
@@ -40,8 +45,8 @@ final class ClientFront: @unchecked Sendable {
     // `close` breaks this cycle. A weak reference would slow down every retain of this object.
     let made = ClientDriver(loop: loop, settings: settings, security: security, seed: seed) {
       id, outcome in
-      let done = self.waiting.removeValue(forKey: id.rawValue)
-      done?(outcome)
+      if let done = self.waiting.removeValue(forKey: id.rawValue) { return done(outcome) }
+      for done in self.polls.finish(id.rawValue) { done(outcome) }
     }
     driver = made
     return made
@@ -56,6 +61,9 @@ final class ClientFront: @unchecked Sendable {
 
   func cancel(_ id: UInt64) {
     if waiting[id] != nil { driver?.cancel(CallID(id)) }
+    guard let (done, unused) = polls.remove(id) else { return }
+    if let unused { driver?.cancel(CallID(unused)) }
+    done(Self.refusal("the call was cancelled"))
   }
 
   /// Closes the driver and then calls `done`. A repeated call runs `done` at once.

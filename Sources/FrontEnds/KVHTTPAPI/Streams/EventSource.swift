@@ -25,7 +25,7 @@ struct StreamEvent: Sendable {
     var frame = head(name, id: token)
     let end = Array(",\"token\":\(JSON.quoted(token))}\n\n".utf8)
     frame.reserveCapacity(frame.count + object.count + end.count)
-    frame += object.dropLast()
+    frame += object[..<(object.count - 1)]
     frame += end
     return frame
   }
