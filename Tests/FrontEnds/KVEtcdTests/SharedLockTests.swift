@@ -81,4 +81,39 @@ import Testing
     await #expect(throws: EtcdError.self) { try await waiter.next() }
     #expect(try await !etcd.kvctl("keyspace", "ls").contains("etcd"))
   }
+
+  @Test func waitersOfOneQueueWinInTheOrderOfTheirKeys() async throws {
+    let etcd = try await EtcdFixture()
+    let first = try await startWaiter(in: etcd)
+    let watch = try etcd.start(.watch, #"{"create_request":{"key":"AA==","range_end":"AA=="}}"#)
+    try #require(try await watch.next()["created"].isSet)
+    var later: [Int: RecordedCall] = [:]
+    for lease in [9, 3, 7] {
+      try await etcd.call(.grant, #"{"ID":\#(lease),"TTL":600}"#)
+      later[lease] = try etcd.start(.lock, #"{"name":\#(base64("l")),"lease":\#(lease)}"#)
+      try #require(try await watch.next()["events"].list.count == 1)
+    }
+    for lease in [3, 1] { try await etcd.call(.revoke, #"{"ID":\#(lease)}"#) }
+    #expect(try await first.next()["key"].decoded == "l/2")
+    try await etcd.call(.revoke, #"{"ID":2}"#)
+    #expect(try await later[9]?.next()["key"].decoded == "l/9")
+    #expect(later[7]?.isSilent == true)
+    try await etcd.call(.revoke, #"{"ID":9}"#)
+    #expect(try await later[7]?.next()["key"].decoded == "l/7")
+    await #expect(throws: EtcdError.self) { try await later[3]?.next() }
+  }
+
+  @Test func aWaiterSeesContendersBeyondTheFirstListing() async throws {
+    let etcd = try await EtcdFixture()
+    for hundred in 0..<4 {
+      let puts = (0..<100).map { #"{"request_put":{"key":\#(base64("l/x\(hundred)\($0)"))}}"# }
+      try await etcd.call(.transaction, #"{"success":[\#(puts.joined(separator: ","))]}"#)
+    }
+    let waiter = try await startWaiter(in: etcd)
+    try await etcd.call(.delete, #"{"key":\#(base64("l/x")),"range_end":\#(base64("l/y"))}"#)
+    for _ in 0..<20 { try await etcd.put("other", "") }
+    #expect(waiter.isSilent)
+    try await etcd.call(.revoke, #"{"ID":1}"#)
+    #expect(try await waiter.next()["key"].decoded == "l/2")
+  }
 }

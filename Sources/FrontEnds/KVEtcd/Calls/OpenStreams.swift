@@ -13,6 +13,8 @@ final class OpenStreams {
   private let clientLimit: Int
   /// The number of watchers on all streams.
   var watchers = 0
+  /// The locks and elections that have waiting calls.
+  var locks: [LockQueue.Name: LockQueue] = [:]
   /// Limits the streams that are reading or sending a large page of events. One large write can
   /// reach thousands of streams at once, and the request budget would then close prompt readers.
   let largePages: RequestGate

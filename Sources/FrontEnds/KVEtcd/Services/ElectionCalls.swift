@@ -8,6 +8,7 @@ internal import KVWire
 struct ElectionCalls {
   private struct Contender {
     let header: ResponseHeader
+    let keyspace: KeyspaceID
     let created: Revision
     /// The revision at which a waiting call has written its key.
     var written: Revision
@@ -79,14 +80,18 @@ struct ElectionCalls {
         else: [.range(RangeQuery(.key(key))), contenders])
       let existing = state.succeeded ? nil : state.records.first
       var own = Contender(
-        header: state.header, created: existing?.stamp.created ?? state.header.revision,
-        written: state.header.revision, hasWon: state.records.allSatisfy { $0.key == key })
+        header: state.header, keyspace: state.keyspace,
+        created: existing?.stamp.created ?? state.header.revision, written: state.header.revision,
+        hasWon: state.records.allSatisfy { $0.key == key })
       guard let existing else { return own }
       // Observers would see a leader's rewritten key as a new proclamation.
       if !own.hasWon {
-        let found = try await place(in: name, of: key, created: own.created)
-        guard found.isQueued else { continue }
-        own.hasWon = found.older == nil
+        var older: RangeQuery = Self.firstKeys(1, in: Self.keys(of: name))
+        older.maximumCreated = own.created.previous
+        let found = try await transaction(
+          if: [Self.created(key, at: own.created)], then: [.range(older)])
+        guard found.succeeded else { continue }
+        own.hasWon = found.records.isEmpty
       }
       if own.hasWon, value == nil || value == existing.value { return own }
       // A cancelled call must not take the key from a later call, and then remove it.
@@ -101,41 +106,18 @@ struct ElectionCalls {
     throw EtcdError(.cancelled, server: "request canceled")
   }
 
-  /// Returns whether `key` still exists, and an older key if there is one.
-  ///
-  /// Finding the key that was created just before it would read all contenders. Any older key must
-  /// go first, so this returns the younger one of the nearest older keys on both sides. A side
-  /// without an older key is read to its end.
-  private func place(in name: Bytes, of key: Bytes, created: Revision) async throws
-    -> (header: ResponseHeader, isQueued: Bool, older: RevisionedRecord?)
-  {
-    let all = Self.keys(of: name)
-    var before = Self.firstKeys(1, in: KeyRange(from: all.from, to: key))
-    var after = Self.firstKeys(1, in: KeyRange(from: key, to: all.to))
-    before.descending = true
-    before.maximumCreated = created.previous
-    after.maximumCreated = created.previous
-    let state = try await transaction(
-      if: [Self.created(key, at: created)], then: [.range(before), .range(after)])
-    let older = state.records.max { $0.stamp.created < $1.stamp.created }
-    return (state.header, state.succeeded, older)
-  }
-
-  /// Returns once `key` is the oldest one. With sequential lease IDs it waits for its predecessor,
-  /// and with random ones it waits O(log n) times.
+  /// Returns once `key` is the oldest one.
   private func wait(in name: Bytes, as key: Bytes, _ own: Contender) async throws -> ResponseHeader
   {
     let all = Self.keys(of: name)
     do {
       while true {
         do {
-          let state = try await place(in: name, of: key, created: own.created)
-          guard state.isQueued else { throw EtcdError(.unknown, "mutex: session is expired") }
-          guard let older = state.older else { return state.header }
-          let range = KeyRange(key: older.key)
-          try await KeyFollower.follow(range, after: state.header.revision, call, store) {
-            $0.kind == .put
-          }
+          try await LockQueue.wait(
+            in: all, of: own.keyspace, forKeysBefore: own.created, call, store)
+          let state = try await transaction(if: [Self.created(key, at: own.created)], then: [])
+          guard state.succeeded else { throw EtcdError(.unknown, "mutex: session is expired") }
+          return state.header
         } catch let error as EtcdError where error.code == .unavailable || error == .tooManyRequests
         {
           // A waiter keeps its place during an outage.
@@ -253,7 +235,9 @@ struct ElectionCalls {
   private func transaction(
     if comparisons: [RevisionComparison] = [], then: [RevisionOperation],
     else otherwise: [RevisionOperation] = []
-  ) async throws -> (header: ResponseHeader, succeeded: Bool, records: [RevisionedRecord]) {
+  ) async throws -> (
+    header: ResponseHeader, keyspace: KeyspaceID, succeeded: Bool, records: [RevisionedRecord]
+  ) {
     let reply = try await store.send(
       .operation(.transaction(comparisons, then: then, otherwise: otherwise)))
     guard case .transaction(let succeeded, let results) = try reply.result() else {
@@ -261,6 +245,6 @@ struct ElectionCalls {
     }
     var records: [RevisionedRecord] = []
     for case .range(let page) in results { records += page.records }
-    return (reply.header, succeeded, records)
+    return (reply.header, reply.keyspace, succeeded, records)
   }
 }

@@ -6,7 +6,7 @@ internal import KVEtcdWire
 internal import KVLoop
 internal import KVWire
 
-/// Watches keys for the task of a lock waiter or an observer.
+/// Watches keys for the task of an election's observer.
 final class KeyFollower: StreamHandler {
   private let runner: MachineRunner
 
