@@ -11,6 +11,8 @@ final class LuaProcess: @unchecked Sendable {
   private static var timeoutMilliseconds: Int32 { 50 }
   /// This limit ends a process that is stopped or gets no CPU time.
   private static var timeouts: Int32 { 300 }
+  /// Reading the process's CPU time is a system call, so quick messages share one reading.
+  private static var checkInterval: Duration { .milliseconds(1) }
   private static var headerBytes: Int { 4 }
 
   let user: String
@@ -28,6 +30,7 @@ final class LuaProcess: @unchecked Sendable {
   /// The process's CPU time at the start of the script, and the script's limit.
   private var microseconds = (start: 0, limit: 0)
   private var timeouts: Int32 = 0
+  private var nextCheck: ContinuousClock.Instant?
 
   init(user: String, limits: LuaEngine.TimeLimits) throws(LuaFailure) {
     var child = kv_lua_child()
@@ -74,6 +77,7 @@ final class LuaProcess: @unchecked Sendable {
     microseconds.start += usedMicroseconds
     microseconds.limit = limits.cpuMicroseconds - spent
     timeouts = 0
+    nextCheck = nil
   }
 
   /// Counts the thread's time since the previous command or helper function.
@@ -130,6 +134,9 @@ final class LuaProcess: @unchecked Sendable {
       throw LuaFailure(waitStatus: end())
     }
     if error == EAGAIN { timeouts += 1 }
+    let now: ContinuousClock.Instant = .now
+    if let nextCheck, now < nextCheck { return max(result, 0) }
+    nextCheck = now + Self.checkInterval
     guard usedMicroseconds <= microseconds.limit else {
       throw LuaFailure("the script exceeded its time limit of \(limits.cpuMicroseconds / 1000) ms")
     }

@@ -63,6 +63,13 @@ package enum RESPValue: Sendable {
   }
 
   package func encode(into output: inout [UInt8], isRESP3: Bool) {
+    var writer = ByteWriter()
+    swap(&writer.bytes, &output)
+    encode(into: &writer, isRESP3: isRESP3)
+    swap(&writer.bytes, &output)
+  }
+
+  private func encode(into output: inout ByteWriter, isRESP3: Bool) {
     switch self {
     case .simple(let text): output.appendLine("+", text: text)
     case .error(let text): output.appendLine("-", text: text)
@@ -71,29 +78,30 @@ package enum RESPValue: Sendable {
     case .null where isRESP3, .nullArray where isRESP3: output.appendLine("_", text: "")
     case .null: output.appendLine("$", number: -1)
     case .nullArray: output.appendLine("*", number: -1)
-    case .array(let items):
-      output.appendLine("*", number: Int64(items.count))
-      for item in items { item.encode(into: &output, isRESP3: isRESP3) }
-    case .set(let items):
-      output.appendLine(isRESP3 ? "~" : "*", number: Int64(items.count))
-      for item in items { item.encode(into: &output, isRESP3: isRESP3) }
-    case .push(let items):
-      output.appendLine(isRESP3 ? ">" : "*", number: Int64(items.count))
-      for item in items { item.encode(into: &output, isRESP3: isRESP3) }
+    case .array(let items): Self.encode("*", items, into: &output, isRESP3: isRESP3)
+    case .set(let items): Self.encode(isRESP3 ? "~" : "*", items, into: &output, isRESP3: isRESP3)
+    case .push(let items): Self.encode(isRESP3 ? ">" : "*", items, into: &output, isRESP3: isRESP3)
     case .double(let text) where isRESP3: output.appendLine(",", text: text.text ?? "")
     case .double(let text): output.appendString("$", text)
     case .boolean(let isTrue) where isRESP3: output.appendLine("#", text: isTrue ? "t" : "f")
     case .boolean(let isTrue): output.appendLine(":", number: isTrue ? 1 : 0)
-    case .encoded(let bytes): unsafe bytes.withUnsafeBytes { unsafe output.append(contentsOf: $0) }
+    case .encoded(let bytes): output.append(raw: bytes)
     case .map(let pairs):
       output.appendLine(isRESP3 ? "%" : "*", number: Int64(pairs.count * (isRESP3 ? 1 : 2)))
-      for (key, value) in pairs {
-        key.encode(into: &output, isRESP3: isRESP3)
-        value.encode(into: &output, isRESP3: isRESP3)
+      for at in pairs.indices {
+        pairs[at].0.encode(into: &output, isRESP3: isRESP3)
+        pairs[at].1.encode(into: &output, isRESP3: isRESP3)
       }
     case .verbatim(let text):
       output.appendString(isRESP3 ? "=" : "$", Bytes(isRESP3 ? "txt:" + text : text))
     }
+  }
+
+  private static func encode(
+    _ type: Unicode.Scalar, _ items: [RESPValue], into output: inout ByteWriter, isRESP3: Bool
+  ) {
+    output.appendLine(type, number: Int64(items.count))
+    for at in items.indices { items[at].encode(into: &output, isRESP3: isRESP3) }
   }
 }
 
@@ -118,7 +126,43 @@ extension RESPValue: Equatable {
   }
 }
 
-extension [UInt8] {
+extension Bytes {
+  /// The number in decimal digits. This is several times faster than a conversion of a `String`.
+  package init(decimal number: Int64) {
+    let digits = DecimalDigits(number)
+    var writer = ByteWriter(capacity: digits.count)
+    unsafe writer.append(fixed: digits.count) { unsafe digits.write(to: $0, at: 0) }
+    self = writer.take()
+  }
+}
+
+private struct DecimalDigits {
+  private let number: Int64
+  /// Includes the sign.
+  let count: Int
+
+  @inline(__always) init(_ number: Int64) {
+    var count: Int = number < 0 ? 2 : 1
+    var rest: UInt64 = number.magnitude
+    while rest >= 10 {
+      rest /= 10
+      count += 1
+    }
+    self.number = number
+    self.count = count
+  }
+
+  @inline(__always) func write(to buffer: UnsafeMutableRawBufferPointer, at start: Int) {
+    var rest: UInt64 = number.magnitude
+    for at in (start..<start + count).reversed() {
+      unsafe buffer[at] = ASCII.zero + UInt8(truncatingIfNeeded: rest % 10)
+      rest /= 10
+    }
+    if number < 0 { unsafe buffer[start] = ASCII.minus }
+  }
+}
+
+extension ByteWriter {
   /// Line breaks become spaces, because an error can quote a client's input.
   fileprivate mutating func appendLine(_ type: Unicode.Scalar, text: String) {
     append(UInt8(ascii: type))
@@ -129,19 +173,24 @@ extension [UInt8] {
   }
 
   fileprivate mutating func appendLine(_ type: Unicode.Scalar, number: Int64) {
-    append(UInt8(ascii: type))
-    append(contentsOf: String(number).utf8)
+    let digits = DecimalDigits(number)
+    unsafe append(fixed: 1 + digits.count) {
+      unsafe $0[0] = UInt8(ascii: type)
+      unsafe digits.write(to: $0, at: 1)
+    }
     endLine()
   }
 
-  fileprivate mutating func appendString(_ type: Unicode.Scalar, _ bytes: Bytes) {
-    appendLine(type, number: Int64(bytes.count))
-    unsafe bytes.withUnsafeBytes { unsafe append(contentsOf: $0) }
+  fileprivate mutating func appendString(_ type: Unicode.Scalar, _ string: Bytes) {
+    appendLine(type, number: Int64(string.count))
+    append(raw: string)
     endLine()
   }
 
   private mutating func endLine() {
-    append(ASCII.carriageReturn)
-    append(ASCII.lineFeed)
+    unsafe append(fixed: 2) {
+      unsafe $0[0] = ASCII.carriageReturn
+      unsafe $0[1] = ASCII.lineFeed
+    }
   }
 }

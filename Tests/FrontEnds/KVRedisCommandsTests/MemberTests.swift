@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+import KVNodeContract
 import KVRESP
 import Testing
 
@@ -29,6 +30,18 @@ struct MemberTests {
   func scoresHaveValkeysText(given: String, expected: String) {
     database.run("zadd z \(given) a")
     #expect(database.run("zscore z a") == .double(Bytes(expected)))
+  }
+
+  @Test func anInlineJobEndsBeforeItWouldHaveToBeRepeated() throws {
+    database.run("set k " + String(repeating: "v", count: 200_000))
+    database.context.isInline = true
+    let calls = Array(repeating: RedisCall(.pipeline, [["strlen", "k"]]), count: 30)
+    let outcome = try database.job { dataset in
+      var runner = CallRunner(dataset, Locked(LargeResults()))
+      return try runner.run(calls, answers: calls.map { _ in nil })
+    }
+    let served = outcome.results.count
+    #expect(served > 1 && served < calls.count)
   }
 
   @Test(arguments: [5, 300])

@@ -183,4 +183,20 @@ import Testing
     }
     #expect(errors > 50)
   }
+
+  /// The argument is the length of the keys' common prefix, which determines the tree's height.
+  @Test(arguments: [0, 100]) func aCursorFindsWhatASearchFinds(prefix: Int) throws {
+    var random = SeededRandom(seed: UInt64(prefix))
+    let keys = (1000..<1400).map { filler(prefix, $0) }
+    try change { tree in
+      for key in keys.dropFirst(5) where random.chance(2, in: 3) { try tree.set(key, to: key) }
+      var cursor = Tree.Cursor()
+      for step in [1, 3, 41, 150] {
+        for key in stride(from: 0, to: keys.count, by: step).map({ keys[$0] }) + ["z", "z"] {
+          let found = try tree.value(of: key, near: &cursor)
+          #expect(try found == tree.value(of: key))
+        }
+      }
+    }
+  }
 }

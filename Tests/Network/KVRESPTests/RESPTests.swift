@@ -85,4 +85,12 @@ struct RESPValueTests {
       #expect(Bytes(output) == Bytes(expected))
     }
   }
+
+  @Test(arguments: [0, 9, 10, -1, -10, 99, 100, Int64.max, Int64.min])
+  func numbersHaveTheirDecimalDigits(number: Int64) {
+    var encoded: [UInt8] = []
+    RESPValue.integer(number).encode(into: &encoded, isRESP3: false)
+    #expect(encoded == Array(":\(number)\r\n".utf8))
+    #expect(Bytes(decimal: number) == Bytes("\(number)"))
+  }
 }

@@ -44,13 +44,14 @@ struct Combination {
     let sorted = operation == .diff ? operands : operands.sorted { $0.table.count < $1.table.count }
     guard operation != .union else { return try union(sorted) }
     var result: [Scored] = []
+    var cursors: [Tree.Cursor] = sorted.map { _ in Tree.Cursor() }
     try sorted[0].table.visit { entry throws(CommandError) in
       var score = Self.zeroIfNaN(sorted[0].score(entry.value))
-      for other in sorted.dropFirst() {
+      for at in sorted.indices.dropFirst() {
         try dataset.charge(256 + entry.member.count)
-        let value = try other.table.value(of: entry.member)
+        let value = try sorted[at].table.value(of: entry.member, near: &cursors[at])
         guard (value != nil) == (operation == .inter) else { return true }
-        if let value { score = merge(score, other.score(value)) }
+        if let value { score = merge(score, sorted[at].score(value)) }
       }
       try dataset.chargeMemory(MemberTable.entryOverhead + entry.member.count)
       result.append((entry.member, score))

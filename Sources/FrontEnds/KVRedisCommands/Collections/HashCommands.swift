@@ -29,11 +29,11 @@ enum HashCommands {
   private static func all(_ arguments: [Bytes], _ dataset: Dataset) throws(CommandError)
     -> RESPValue
   {
-    let entries = try Shared.table(arguments, dataset).all()
+    let table: MemberTable = try Shared.table(arguments, dataset)
     switch arguments[0].keyword {
-    case "hkeys": return .array(entries.map { .bulk($0.member) })
-    case "hvals": return .array(entries.map { .bulk($0.value) })
-    default: return .map(entries.map { (.bulk($0.member), .bulk($0.value)) })
+    case "hkeys": return .array(try table.collect { $1.append(.bulk($0.member)) })
+    case "hvals": return .array(try table.collect { $1.append(.bulk($0.value)) })
+    default: return .map(try table.collect { $1.append((.bulk($0.member), .bulk($0.value))) })
     }
   }
 

@@ -40,7 +40,7 @@ enum ListCommands {
       return .array([])
     }
     let ranks = rankRange(start: start, end: end, count: list.tree.count)
-    return .array(try list.tree.elements(ranks).map { .bulk($0.value) })
+    return .array(try list.tree.collect(ranks) { $1.append(.bulk($0.value)) })
   }
 
   private static func positions(_ arguments: [Bytes], _ dataset: Dataset) throws(CommandError)

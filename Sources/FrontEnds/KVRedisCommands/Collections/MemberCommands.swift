@@ -106,10 +106,15 @@ enum MemberCommands {
     nests: Bool? = nil, _ dataset: Dataset
   ) throws(CommandError) -> RESPValue {
     guard withValues else { return .array(entries.map { .bulk($0.member) }) }
-    let pairs = try entries.map { entry throws(CommandError) in
-      [.bulk(entry.member), try reply(to: entry.value, kind, dataset)]
+    let isNested: Bool = nests ?? dataset.isRESP3
+    var items: [RESPValue] = []
+    items.reserveCapacity(isNested ? entries.count : 2 * entries.count)
+    for entry in entries {
+      let value: RESPValue = try reply(to: entry.value, kind, dataset)
+      if !isNested { items.append(.bulk(entry.member)) }
+      items.append(isNested ? .array([.bulk(entry.member), value]) : value)
     }
-    return .array(nests ?? dataset.isRESP3 ? pairs.map(RESPValue.array) : pairs.flatMap(\.self))
+    return .array(items)
   }
 
   private static func reply(to value: Bytes?, _ kind: CollectionHead.Kind, _ dataset: Dataset)

@@ -81,7 +81,15 @@ struct MemberTable {
   var count: Int { exactTree.count }
 
   func value(of member: Bytes) throws(CommandError) -> Bytes? {
-    guard let value = try stored.tree.value(of: Self.hashed(member)) else { return nil }
+    var cursor = Tree.Cursor()
+    return try value(of: member, near: &cursor)
+  }
+
+  /// A shared cursor speeds up lookups in the order of another table's `visit`.
+  func value(of member: Bytes, near cursor: inout Tree.Cursor) throws(CommandError) -> Bytes? {
+    guard let value = try stored.tree.value(of: Self.hashed(member), near: &cursor) else {
+      return nil
+    }
     return try isStale(Entry(member: member, value: value)) ? nil : value
   }
 
@@ -170,8 +178,11 @@ struct MemberTable {
     }
   }
 
-  func all() throws(CommandError) -> [Entry] {
-    try exactTree.elements(0..<count).map(exactEntry)
+  /// See `Tree.collect`.
+  @inline(__always) func collect<Item>(_ add: (Entry, inout [Item]) -> Void) throws(CommandError)
+    -> [Item]
+  {
+    try exactTree.collect(0..<count) { add(exactEntry($0), &$1) }
   }
 
   /// Returns about `limit` members, and the next cursor, which is 0 at the end.
@@ -202,7 +213,7 @@ struct MemberTable {
 
   /// Picks up to `amount` distinct members. A negative amount is exact and allows repetitions.
   func sample(_ amount: Int) throws(CommandError) -> [Entry] {
-    guard amount < count else { return try all() }
+    guard amount < count else { return try collect { $1.append($0) } }
     guard count > 0 else { return [] }
     // Charging for all picks first makes a huge amount fail at once.
     try dataset.charge(1024 * min(abs(amount), 1 << 32))
@@ -261,7 +272,9 @@ struct MemberTable {
   }
 
   func entries(ranks: Range<Int>, descending: Bool = false) throws(CommandError) -> [Entry] {
-    try stored.order.elements(ranks, descending: descending).map(Self.entry(inScoreOrder:))
+    try stored.order.collect(ranks, descending: descending) { element, entries in
+      entries.append(Self.entry(inScoreOrder: element))
+    }
   }
 
   /// Removes the members, and saves the table.

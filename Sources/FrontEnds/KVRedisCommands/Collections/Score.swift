@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVRESP
 
 /// The score of a member of a sorted set. It is never NaN.
 struct Score {
@@ -44,12 +45,12 @@ struct Score {
 
   /// Formats the score as Valkey does.
   func text(in dataset: Dataset) throws(CommandError) -> Bytes {
-    let sign = value.sign == .minus ? "-" : ""
     let magnitude = value.magnitude
-    if magnitude.isInfinite { return Bytes(sign + "inf") }
-    if magnitude <= 0x1p62, let whole = Int64(exactly: magnitude) {
-      return Bytes("\(sign)\(whole)")
+    if magnitude <= 0x1p62, let whole = Int64(exactly: value) {
+      return whole == 0 && value.sign == .minus ? "-0" : Bytes(decimal: whole)
     }
+    let sign = value.sign == .minus ? "-" : ""
+    if magnitude.isInfinite { return Bytes(sign + "inf") }
     try dataset.charge(1024)
     let decimal = ShortDecimal(magnitude)
     let digits = String(decimal.significand)

@@ -31,7 +31,7 @@ enum SetCommands {
   private static func all(_ arguments: [Bytes], _ dataset: Dataset) throws(CommandError)
     -> RESPValue
   {
-    .set(try Shared.table(arguments, dataset).all().map { .bulk($0.member) })
+    .set(try Shared.table(arguments, dataset).collect { $1.append(.bulk($0.member)) })
   }
 
   private static func add(_ arguments: [Bytes], _ dataset: Dataset) throws(CommandError)

@@ -16,12 +16,18 @@ final class Tree {
   }
 
   /// The place in a leaf at which an element is, or would be inserted.
-  private struct Position {
+  fileprivate struct Position {
     var path: [TreeBalancer.Step] = []
     var node: TreeNode
     var offset = TreeNode.start
     var rank = 0
     var found: TreeNode.Entry?
+  }
+
+  /// The end of the last lookup. Any change of the tree invalidates it.
+  struct Cursor {
+    fileprivate var key: Bytes = Bytes()
+    fileprivate var position: Position?
   }
 
   private let rows: TreeRows
@@ -46,6 +52,19 @@ final class Tree {
   // MARK: Access by key
 
   func value(of key: Bytes) throws(CommandError) -> Bytes? { try value(at: find(key)) }
+
+  /// Lookups in ascending order that share a cursor pass each node only once.
+  func value(of key: Bytes, near cursor: inout Cursor) throws(CommandError) -> Bytes? {
+    var position: Position
+    if let last: Position = cursor.position.take(), key >= cursor.key {
+      position = last
+      try move(&position, forwardTo: key)
+    } else {
+      position = try find(key)
+    }
+    defer { cursor = Cursor(key: key, position: position) }
+    return try value(at: position)
+  }
 
   /// The number of smaller keys.
   func rank(of key: Bytes) throws(CommandError) -> (rank: Int, isFound: Bool) {
@@ -106,31 +125,77 @@ final class Tree {
   }
 
   func elements(_ ranks: Range<Int>, descending: Bool = false) throws(CommandError) -> [Element] {
-    var elements: [Element] = []
+    try collect(ranks, descending: descending) { element, all in all.append(element) }
+  }
+
+  /// Returns the items that `add` appends for the elements, whose memory counts for the command.
+  @inline(__always) func collect<Item>(
+    _ ranks: Range<Int>, descending: Bool = false,
+    _ add: (Element, inout [Item]) throws(CommandError) -> Void
+  ) throws(CommandError) -> [Item] {
+    var items: [Item] = []
+    // A damaged count must not determine an allocation.
+    items.reserveCapacity(min(ranks.count, 4096))
     try visit(ranks, descending: descending) { element throws(CommandError) in
       try rows.dataset.chargeMemory(
         MemoryLayout<Element>.size + element.key.count + element.value.count)
-      elements.append(element)
+      try add(element, &items)
       return true
     }
-    return elements
+    return items
   }
 
   // MARK: Searching
 
   private func find(_ key: Bytes) throws(CommandError) -> Position {
     var position = Position(node: root)
+    try descend(&position, to: key)
+    return position
+  }
+
+  private func descend(_ position: inout Position, to key: Bytes) throws(CommandError) {
     while case let node = position.node, !node.isLeaf {
       var entry = try node.entry(at: TreeNode.start)
-      while entry.end < node.end {
-        let next = try node.entry(at: entry.end)
-        if try rows.compare(key, with: next.key, of: node) < 0 { break }
-        position.rank += entry.count
-        entry = next
-      }
+      position.rank += try advance(&entry, of: node, to: key)
       guard position.rank < count else { throw .damagedCollection }
       try descend(&position, through: entry)
     }
+    try advance(&position, to: key)
+    guard position.rank + (position.found?.count ?? 0) <= count else { throw .damagedCollection }
+  }
+
+  /// Climbs only to the lowest node that must contain the key. The rank is then invalid.
+  private func move(_ position: inout Position, forwardTo key: Bytes) throws(CommandError) {
+    position.found = nil
+    try advance(&position, to: key)
+    guard position.offset >= position.node.end else { return }
+    while case (let node, var entry)? = position.path.popLast() {
+      _ = try advance(&entry, of: node, to: key)
+      guard entry.end < node.end || position.path.isEmpty else { continue }
+      position.node = node
+      position.offset = TreeNode.start
+      position.rank = 0
+      try descend(&position, through: entry)
+      return try descend(&position, to: key)
+    }
+  }
+
+  /// Moves to the child that can have the key, and returns the number of elements that it passes.
+  @inline(__always) private func advance(
+    _ entry: inout TreeNode.Entry, of node: TreeNode, to key: Bytes
+  ) throws(CommandError) -> Int {
+    var passed: Int = 0
+    while entry.end < node.end {
+      let next = try node.entry(at: entry.end)
+      if try rows.compare(key, with: next.key, of: node) < 0 { break }
+      passed += entry.count
+      entry = next
+    }
+    return passed
+  }
+
+  /// Moves within the leaf to its first key that is not smaller.
+  private func advance(_ position: inout Position, to key: Bytes) throws(CommandError) {
     let leaf = position.node
     while position.offset < leaf.end {
       let entry = try leaf.entry(at: position.offset)
@@ -140,8 +205,6 @@ final class Tree {
       position.offset = entry.end
       position.rank += 1
     }
-    guard position.rank + (position.found?.count ?? 0) <= count else { throw .damagedCollection }
-    return position
   }
 
   /// The rank `count` is the place after the last element. Callers derive ranks from stored data,
@@ -187,24 +250,30 @@ final class Tree {
     _ ranks: Range<Int>, of node: TreeNode, descending: Bool,
     _ body: (Element) throws(CommandError) -> Bool
   ) throws(CommandError) -> Bool {
-    var selected: [(offset: Int, rank: Int)] = []
+    @inline(__always) func continues(after entry: TreeNode.Entry, at rank: Int)
+      throws(CommandError) -> Bool
+    {
+      guard !node.isLeaf else { return try body(element(entry, of: node)) }
+      let part = max(ranks.lowerBound - rank, 0)..<min(ranks.upperBound - rank, entry.count)
+      return try visit(part, of: rows.child(entry, of: node), descending: descending, body)
+    }
+    var postponed: [(offset: Int, rank: Int)] = []
     var offset = TreeNode.start
     var rank = 0
     while rank < ranks.upperBound {
       let entry = try node.entry(at: offset)
-      if rank + entry.count > ranks.lowerBound { selected.append((offset, rank)) }
+      if rank + entry.count > ranks.lowerBound {
+        if descending {
+          postponed.append((offset, rank))
+        } else if try !continues(after: entry, at: rank) {
+          return false
+        }
+      }
       offset = entry.end
       rank += entry.count
     }
-    if descending { selected.reverse() }
-    for (offset, rank) in selected {
-      let entry = try node.entry(at: offset)
-      let part = max(ranks.lowerBound - rank, 0)..<min(ranks.upperBound - rank, entry.count)
-      let continues =
-        node.isLeaf
-        ? try body(element(entry, of: node))
-        : try visit(part, of: rows.child(entry, of: node), descending: descending, body)
-      if !continues { return false }
+    for (offset, rank) in postponed.reversed() {
+      guard try continues(after: node.entry(at: offset), at: rank) else { return false }
     }
     return true
   }

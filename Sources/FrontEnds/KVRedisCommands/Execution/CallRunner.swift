@@ -48,9 +48,12 @@ struct CallRunner {
 
   private var isEntryEmpty: Bool { dataset.effectBytes == 0 && recorded.isEmpty }
 
+  /// An inline job ends early, because all of it would be repeated if it exceeded its own limit.
+  private var workLimit: Int { dataset.context.isInline ? Dataset.inlineWork / 2 : Self.work }
+
   private var isFull: Bool {
     dataset.entry.flushes || dataset.effectBytes + recordedBytes >= Self.entryBytes
-      || returnedBytes + output.count >= Self.replyBytes || dataset.work >= Self.work
+      || returnedBytes + output.count >= Self.replyBytes || dataset.work >= workLimit
   }
 
   /// `answers` has the result of each call that must not run.

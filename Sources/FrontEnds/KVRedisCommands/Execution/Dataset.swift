@@ -19,7 +19,7 @@ package final class Dataset {
   }
 
   /// A job that exceeds this work leaves the event loop. See `UnitLimits.work`.
-  private static var inlineWork: Int { 4 << 20 }
+  static var inlineWork: Int { 4 << 20 }
   /// A job keeps this many stored pages of up to `nodeBytes`, which its searches pass repeatedly.
   private static var cachedNodes: Int { 16_384 }
   private static var nodeBytes: Int { 1024 }
@@ -34,7 +34,9 @@ package final class Dataset {
   var rights: RedisCall.Rights?
   var mayWrite = true
   var isBlocked = false
-  var limits = UnitLimits.small
+  /// `charge` reads the unchecked properties for every element. No access to them spans a call that
+  /// could reach this object.
+  @safe @exclusivity(unchecked) var limits = UnitLimits.small
   var random: SeededRandom
   var interruption: Interruption?
   /// The commands that put back the elements that blocking pops have taken.
@@ -43,11 +45,13 @@ package final class Dataset {
   private(set) var removal: Removal?
   /// Whether a command has relied on an expiry that no entry has made permanent yet.
   var needsEntry = false
-  private(set) var work = 0
+  @safe @exclusivity(unchecked) private(set) var work = 0
   /// The earliest time that the next script may see.
   private(set) var nextScriptMicroseconds: UInt64
-  private var unit = (journal: WriteJournal(), work: 0, changes: 0, addsData: false)
-  private var command = (journal: WriteJournal(), memory: 0)
+  @safe @exclusivity(unchecked) private var unit = (
+    journal: WriteJournal(), work: 0, changes: 0, addsData: false
+  )
+  @safe @exclusivity(unchecked) private var command = (journal: WriteJournal(), memory: 0)
   /// Counts the writes and messages that have not been rolled back.
   private var changes = 0
   private var nodes: [Bytes: Bytes] = [:]
