@@ -51,6 +51,8 @@ def pytest_configure(config: pytest.Config) -> None:
         raise KeyboardInterrupt
 
     CACHE.mkdir(exist_ok=True)
+    # The checks of memory must not depend on the size of this machine.
+    ENVIRONMENT["KVNODE_CACHE_PERCENT"] = "0"
     if config.option.workers:
         ENVIRONMENT["KVNODE_WORKERS"] = str(config.option.workers)
     for number in INTERRUPTS:

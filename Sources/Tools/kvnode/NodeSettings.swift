@@ -127,6 +127,8 @@ enum NodeSettings {
   /// The record cache allocates its tables at the start. The block cache therefore gets any memory
   /// beyond this.
   private static let derivedRecordCacheMebibytes = 1024
+  /// The default percentage gives the two caches at least their fixed sizes.
+  private static let leastDefaultCacheMebibytes: Int = 64
 
   /// Returns the sizes that `--cache-percent` determines, by the names of their settings.
   static func derivedCaches(
@@ -135,7 +137,8 @@ enum NodeSettings {
     guard let percent = try settings.integer("cache-percent", in: 0...75), percent > 0 else {
       return [:]
     }
-    let mebibytes = max(1, (memoryBytes() >> 20) * percent / 100)
+    let least: Int = settings.isExplicit("cache-percent") ? 1 : leastDefaultCacheMebibytes
+    let mebibytes = max(least, (memoryBytes() >> 20) * percent / 100)
     let records = min(mebibytes / 2, derivedRecordCacheMebibytes)
     let sizes = ["cache": (mebibytes - records) << 20, "record-cache": records << 20]
     return sizes.filter { !settings.isExplicit($0.key) }

@@ -136,8 +136,14 @@ import Testing
     }
   }
 
-  @Test func aCacheIsDerivedOnlyOnRequestAndWithoutAnExplicitSize() throws {
-    let plain = try server(["--id", "1"])
+  @Test(arguments: [(512, 32), (20_480, 512)])
+  func theCachesGrowWithTheMemoryByDefault(mebibytes: Int, each: Int) throws {
+    let sizes = try NodeSettings.derivedCaches(parsed([]), memoryBytes: mebibytes << 20)
+    #expect(sizes == ["cache": each << 20, "record-cache": each << 20])
+  }
+
+  @Test func aCacheIsDerivedOnlyWithAPercentageAndWithoutAnExplicitSize() throws {
+    let plain = try server(["--id", "1", "--cache-percent", "0"])
     #expect(plain.cacheBytes == 32 << 20 && plain.recordCacheBytes == 32 << 20)
     let flags = ["--id", "1", "--cache-percent", "75", "--record-cache", "0"]
     let blocks = try #require(try server(flags).cacheBytes)

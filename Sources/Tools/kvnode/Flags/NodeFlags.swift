@@ -97,14 +97,17 @@ enum NodeFlags {
         + " 'kvctl verify'; 0 disables it for the partitions that this node leads"),
     Flag(
       "cache", value: "BYTES", default: "32MiB",
-      "size of the block cache for records read from disk, at least 1MiB"),
+      "size of the block cache for records read from disk, at least 1MiB. The default applies only"
+        + " with --cache-percent 0"),
     Flag(
       "record-cache", value: "BYTES", default: "32MiB",
-      "size of the cache for recently read records, at most 4GiB; 0 disables it"),
+      "size of the cache for recently read records, at most 4GiB; 0 disables it. The default"
+        + " applies only with --cache-percent 0"),
     Flag(
-      "cache-percent", value: "N", default: "0",
+      "cache-percent", value: "N", default: "5",
       "size the two caches to take N percent of the memory of the machine or container, at most"
-        + " 75; 0 keeps their defaults. --cache and --record-cache each override their part"),
+        + " 75; 0 gives each 32MiB, which is also the least that the default gives. --cache and"
+        + " --record-cache each override their part"),
     RocksFlag.flag,
     Flag(
       "workers", value: "N", default: "1",
