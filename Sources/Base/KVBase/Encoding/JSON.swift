@@ -85,8 +85,17 @@ package enum JSON: Hashable, Sendable {
   }
 
   private static func write(_ text: String, into out: inout [UInt8]) {
-    let digits = Array("0123456789abcdef".utf8)
     out.append(UInt8(ascii: "\""))
+    defer { out.append(UInt8(ascii: "\"")) }
+    let bytes: Span<UInt8> = text.utf8.span
+    var escapes: Int = 0
+    for at in bytes.indices {
+      let byte: UInt8 = bytes[at]
+      let isSpecial: Bool = byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "\\")
+      escapes &+= isSpecial || byte < 32 || byte == 127 ? 1 : 0
+    }
+    guard escapes > 0 else { return out.append(contentsOf: text.utf8) }
+    let digits = Array("0123456789abcdef".utf8)
     for byte in text.utf8 {
       switch byte {
       case UInt8(ascii: "\""): out += "\\\"".utf8
@@ -101,7 +110,6 @@ package enum JSON: Hashable, Sendable {
       default: out.append(byte)
       }
     }
-    out.append(UInt8(ascii: "\""))
   }
 }
 

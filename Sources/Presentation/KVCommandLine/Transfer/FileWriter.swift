@@ -97,7 +97,7 @@ package struct FileWriter: ~Copyable {
     buffer += line
     buffer.append(10)
     guard buffer.count >= Self.bufferBytes else { return }
-    let withheld: [UInt8] = buffer.suffix(Self.withheldBytes)
+    let withheld = Array(buffer[max(0, buffer.count - Self.withheldBytes)...])
     buffer.removeLast(withheld.count)
     try flush()
     buffer += withheld

@@ -47,7 +47,7 @@ enum TransferCommands {
         "accept input that cannot be stored completely, such as unknown fields, leases, siblings"
           + " or a partial etcd response"),
       Flag(
-        "parallel", value: "N", default: "128",
+        "parallel", value: "N", default: "1000",
         "number of requests in flight, 1 to 1000, with at most 2 MiB of values in all"),
       Flag(
         "failures", value: "FILE", isSetting: false,
@@ -75,7 +75,7 @@ enum TransferCommands {
     let settings = context.settings
     let format = try settings.choice("format", ImportFormat.allCases.map { ($0.rawValue, $0) })
     let hasHeader = try settings.choice("header", [("yes", true), ("no", false)])
-    let parallel = try settings.integer("parallel", in: 1...1000) ?? 128
+    let parallel = try settings.integer("parallel", in: 1...1000) ?? 1000
     let options = try context.options()
     let client = context.client
     let keys: RowKeys? = try rowKeys(context)
