@@ -53,6 +53,7 @@ SHORT_SIZES = {
     "overload.MINIMUM_GOODPUT": {0.5: 0, 2: 0},
     "overload.CAPACITY_SECONDS": 0.3,
     "overload.RECOVERY_SECONDS": 0.2,
+    "overload.ROUNDS": 1,
     "overload.SECONDS": 0.3,
     "overload.WARMUP_SECONDS": 0,
     "redis_port.CLIENTS": 2,

@@ -37,6 +37,8 @@ MINIMUM_GOODPUT: dict[float, float] = {0.5: 0.45, 1: 0.8, 2: 0.8, 5: 0.6, 10: 0.
 # These replace them on slow links, and for ap gets, which need two nodes on the same core.
 BASIC_GOODPUT: dict[float, float] = {2: 0.7, 10: 0.5}
 MINIMUM_OFFERED: float = 0.9
+# The share of its first capacity that a load must keep, although the machine's speed changes.
+LASTING_CAPACITY: float = 0.4
 ROUNDS: int = 3
 CAPACITY_SECONDS: float = 0.6
 WARMUP_SECONDS: float = 1.5
@@ -98,16 +100,22 @@ class Row:
 
     rounds: list[Point]
     minimum: float
+    # The capacity before the first overload of this load.
+    first_capacity: float
 
     @property
     def median(self) -> Point:
         return sorted(self.rounds, key=lambda point: point.goodput)[len(self.rounds) // 2]
 
     def problems(self) -> list[str]:
-        """Only the goodput is a median. The other checks apply to every round."""
         factor, rounds = self.median.factor, self.rounds
+        lasting = max(point.capacities[1] for point in rounds[-2:]) / self.first_capacity
         checks = {
             f"goodput is below {self.minimum} ×": self.median.goodput >= self.minimum,
+            "a round has less than half of the minimum goodput": all(
+                point.goodput >= self.minimum / 2 for point in rounds
+            ),
+            "the capacity has fallen for good": lasting >= LASTING_CAPACITY,
             "the load generator offered too little": all(
                 point.offered >= MINIMUM_OFFERED * factor for point in rounds
             ),
@@ -139,7 +147,7 @@ def measure(cluster: Cluster, mode: str, op: str, megabits: int) -> list[Row]:
     cluster.wait_balanced()
     capacity = flood.capacity(CAPACITY_SECONDS)
     light = open_loop(LIGHT_RATE, RECOVERY_SECONDS)
-    rows = [Row([], minimums.get(factor, 0)) for factor in factors]
+    rows = [Row([], minimums.get(factor, 0), capacity) for factor in factors]
     for _ in range(ROUNDS):
         for factor, row in zip(factors, rows, strict=True):
             cluster.wait_balanced()

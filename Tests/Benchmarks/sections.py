@@ -130,7 +130,10 @@ def cache(run: Run) -> Output:
         "get, zipfian": GET.using(keys=LARGE_KEYS, distribution="zipfian"),
         "get, uniform": GET.using(keys=LARGE_KEYS),
     }
-    with run.started(stores := run.stores(), keys=0):
+    stores = run.stores()
+    for store in stores:
+        store.flags = [*store.flags, "--cache", "32MiB", "--record-cache", "32MiB"]
+    with run.started(stores, keys=0):
         for store in stores:
             note(f"storing {LARGE_KEYS:,} keys in {store.name}")
             store.store_keys("cp", LARGE_KEYS, LARGE_VALUE_BYTES)

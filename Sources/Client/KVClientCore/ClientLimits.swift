@@ -33,7 +33,7 @@ package enum ClientLimits {
   /// Maximum number of page requests that one scan has in flight. Further requests wait.
   package static var scanFanOut: Int { 64 }
   /// The bytes of unreturned records up to which a scan enlarges its requests. A request limits
-  /// only the number of records, so large records can exceed this, up to one page per partition.
+  /// only the number of records, so large records can exceed this, up to two pages per partition.
   package static var scanReadAheadBytes: Int { 16 << 20 }
   /// Maximum number of ap keys tracked for session consistency. The least recently used is dropped,
   /// and is then read at `quorum`.

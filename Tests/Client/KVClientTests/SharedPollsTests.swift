@@ -29,7 +29,7 @@ import Testing
 
   @Test func aCallEndsWithItsLastPoll() throws {
     var polls = SharedPolls()
-    let key = try #require(key(after: 5))
+    let key = try #require(self.key(after: 5))
     for id in 1...2 as ClosedRange<UInt64> { _ = polls.add(id, for: key) { _ in } }
     let unused = [1, 1, 2].map { polls.remove($0).map(\.unused) }
     #expect(unused == [.some(nil), nil, 1])

@@ -17,7 +17,7 @@ struct SharedPolls {
     private let request: WatchRequest
     private let timeout: TimeAmount
 
-    /// Returns `nil` unless the call is a long poll. One that does not wait asks for the present.
+    /// Returns `nil` unless the call is a long poll. Any other poll needs the current state.
     @inline(__always) init?(_ operation: ClientOperation, _ options: CallOptions) {
       guard case .watch(let node, let request) = operation, request.waitMilliseconds > 0,
         options.traceparent == nil

@@ -85,7 +85,6 @@ struct RouteTable: Sendable {
     Int(keyspace.partition(of: key, partitions: partitions).rawValue) + 1
   }
 
-  /// The partitions that can hold keys of the keyspace.
   /// The partitions that can have keys of the range.
   func partitions(of range: KeyRange, in keyspace: KeyspaceDescriptor) -> Range<Int> {
     // The keys of an internal keyspace need not determine their partition.

@@ -51,7 +51,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     var received: Int = 0
 
     var isDrained: Bool { position == buffer.count }
-    /// Whether it has passed half of the last response, and will need a further one.
+    /// Whether at least half of the last response is consumed, and the partition has more.
     var isLow: Bool { hasMore && !isDrained && 2 * (buffer.count - position) <= received }
   }
 

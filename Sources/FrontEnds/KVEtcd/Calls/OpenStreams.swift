@@ -14,7 +14,7 @@ final class OpenStreams {
   /// The number of watchers on all streams.
   var watchers = 0
   /// The locks and elections that have waiting calls.
-  var locks: [LockQueue.Name: LockQueue] = [:]
+  var locks: [ContenderQueue.Name: ContenderQueue] = [:]
   /// Limits the streams that are reading or sending a large page of events. One large write can
   /// reach thousands of streams at once, and the request budget would then close prompt readers.
   let largePages: RequestGate

@@ -113,7 +113,7 @@ struct ElectionCalls {
     do {
       while true {
         do {
-          try await LockQueue.wait(
+          try await ContenderQueue.wait(
             in: all, of: own.keyspace, forKeysBefore: own.created, call, store)
           let state = try await transaction(if: [Self.created(key, at: own.created)], then: [])
           guard state.succeeded else { throw EtcdError(.unknown, "mutex: session is expired") }

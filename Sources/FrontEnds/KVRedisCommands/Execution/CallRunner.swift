@@ -48,7 +48,7 @@ struct CallRunner {
 
   private var isEntryEmpty: Bool { dataset.effectBytes == 0 && recorded.isEmpty }
 
-  /// An inline job ends early, because all of it would be repeated if it exceeded its own limit.
+  /// An inline job stops at half its limit, because exceeding that reruns it in the background.
   private var workLimit: Int { dataset.context.isInline ? Dataset.inlineWork / 2 : Self.work }
 
   private var isFull: Bool {

@@ -106,7 +106,7 @@ enum NodeFlags {
     Flag(
       "cache-percent", value: "N", default: "5",
       "size the two caches to take N percent of the memory of the machine or container, at most"
-        + " 75; 0 gives each 32MiB, which is also the least that the default gives. --cache and"
+        + " 75; 0 sets each cache to 32MiB. By default, each has at least 32MiB. --cache and"
         + " --record-cache each override their part"),
     RocksFlag.flag,
     Flag(

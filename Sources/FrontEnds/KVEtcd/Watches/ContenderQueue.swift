@@ -8,11 +8,11 @@ internal import KVLoop
 internal import KVWire
 
 /// The oldest contenders of one lock or election. The waiting calls of a client share one listing
-/// of them and one watch, so the cost of a hand-over does not depend on their number.
+/// of them and one watch, so a hand-over needs no request for each waiter.
 ///
 /// A new key is younger than all earlier ones. If no key is older than a waiter's at some revision,
 /// that therefore remains true, and the queue may lag. All state is confined to the port's loop.
-final class LockQueue: @unchecked Sendable {
+final class ContenderQueue: @unchecked Sendable {
   struct Name: Hashable {
     let client: ObjectIdentifier
     let keyspace: KeyspaceID
@@ -68,7 +68,7 @@ final class LockQueue: @unchecked Sendable {
   ) async throws(EtcdError) {
     let streams: OpenStreams = call.service.streams
     let name = Name(client: ObjectIdentifier(store.client), keyspace: keyspace, keys: keys)
-    let queue: LockQueue = streams.locks[name] ?? LockQueue(name, store)
+    let queue: ContenderQueue = streams.locks[name] ?? ContenderQueue(name, store)
     let waiter = Waiter(created: created, requiresLeader: call.caller.requiresLeader)
     if call.isOpen { call.stream = waiter } else { waiter.stop() }
     streams.locks[name] = queue
