@@ -122,9 +122,10 @@ final class LoadThread: @unchecked Sendable {
 
   private func makeDrivers() {
     for _ in 0..<max(1, share(of: plan.conns)) {
+      // The seed determines the client ID, which must differ from that of any other process.
+      let seed = UInt64.random(in: .min ... .max)
       drivers.append(
-        ClientDriver(loop: loop, settings: plan.core, security: plan.security, seed: random.next())
-        {
+        ClientDriver(loop: loop, settings: plan.core, security: plan.security, seed: seed) {
           [unowned self] id, outcome in self.completed(Int(id.rawValue), outcome)
         })
     }
