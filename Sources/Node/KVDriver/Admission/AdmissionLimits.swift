@@ -30,6 +30,9 @@ enum AdmissionLimits {
   static var spareCost: Int { 2 << 20 }
   /// The same after many late replies.
   static var smallestSpareCost: Int { 16 * requestCost }
+  /// A new lane's links may be thin. Its spare cost is therefore that of this many requests for
+  /// each second of their timeout.
+  static var firstRequests: Int { 768 }
   /// The cost in flight that does not delay a further request.
   static var negligibleCost: Int { 64 << 10 }
   /// The longest time for which a lane starts work in advance.

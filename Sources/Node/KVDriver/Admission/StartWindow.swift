@@ -8,8 +8,9 @@ internal import KVNodeContract
 /// below that time, whatever causes the latency. Lanes that share a bottleneck converge to equal
 /// throughput. If writes are slow even without a backlog, twice their latency replaces the fifth.
 ///
-/// The spare amount absorbs bursts and slow disks, but is seconds of work for a thin link. Each
-/// late reply therefore halves it, and it grows back while nothing is delayed.
+/// The spare amount absorbs bursts and slow disks, but is seconds of work for a thin link. It
+/// therefore starts at a number of requests, grows while nothing is delayed, and is halved by each
+/// late reply.
 ///
 /// A reply also releases the requests that have been in flight for twice as long. They wait for
 /// something else than capacity, such as a lock or a partition without a majority. A younger one
@@ -34,14 +35,15 @@ struct StartWindow {
   /// See `NetworkTimes`.
   var roundTrip: TimeAmount = .zero
   var linkWait: TimeAmount = .zero
-  private var spare: Int = AdmissionLimits.spareCost
+  private var spare: Int = AdmissionLimits.smallestSpareCost
+  private var hasBeenLate: Bool = false
   /// `limit` and `AdmissionLimits.longestFlight` bound this queue.
   private var started: RingQueue<Started> = RingQueue(limit: .max)
   private var inFlight: Int = 0
   /// The cost of all served requests. It may wrap around.
   private var completed: Int = 0
-  private var limit: Int = AdmissionLimits.spareCost
-  private var largest: Int = AdmissionLimits.spareCost
+  private var limit: Int = AdmissionLimits.smallestSpareCost
+  private var largest: Int = AdmissionLimits.smallestSpareCost
   /// The latency of the last write that was alone, in microseconds.
   private var baseLatency: UInt64 = 0
 
@@ -68,9 +70,17 @@ struct StartWindow {
     let isAlone: Bool =
       inFlight <= AdmissionLimits.negligibleCost && !request.addsToOverload && !isClosed
     inFlight += request.work
+    let timeout: TimeAmount = min(request.timeout, AdmissionLimits.longestFlight)
+    let requests: Int = AdmissionLimits.firstRequests * max(1000, Int(timeout.milliseconds)) / 1000
+    let first: Int = min(requests * request.work, AdmissionLimits.spareCost)
+    if !hasBeenLate, spare < first {
+      limit += first - spare
+      largest = max(largest, limit)
+      spare = first
+    }
     started.append(
       Started(
-        ticket: ticket, time: now, timeout: min(request.timeout, AdmissionLimits.longestFlight),
+        ticket: ticket, time: now, timeout: timeout,
         cost: request.work, completed: completed, isAlone: isAlone))
   }
 
@@ -107,7 +117,9 @@ struct StartWindow {
   private mutating func resize(after request: Started, hasSucceeded: Bool, now: Instant) {
     let latency: UInt64 = max(1000, (now - request.time).microseconds)
     let timeout: UInt64 = request.timeout.microseconds
-    if request.isAlone, !isForReads, hasSucceeded { baseLatency = latency }
+    // The queue of a link delays even a lone write.
+    let isBase: Bool = linkWait == .zero || baseLatency == 0 || latency < baseLatency
+    if request.isAlone, !isForReads, hasSucceeded, isBase { baseLatency = latency }
     let horizon: UInt64 = min(
       max(timeout / 5, min(2 * baseLatency, timeout / 2)), AdmissionLimits.horizon.microseconds)
     // A request that fails may have waited for a lock or a majority, which is no backlog.
@@ -115,6 +127,7 @@ struct StartWindow {
       hasSucceeded && 3 * latency > 2 * timeout
       || min(latency, linkWait.microseconds) >= horizon + roundTrip.microseconds
     if isLate {
+      hasBeenLate = true
       spare = max(spare / 2, AdmissionLimits.smallestSpareCost)
     } else if linkWait == .zero, 2 * latency < timeout {
       spare = min(spare + request.cost / 4, AdmissionLimits.spareCost)

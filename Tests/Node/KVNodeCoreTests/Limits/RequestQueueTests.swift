@@ -237,6 +237,30 @@ private struct QueueModel {
     #expect(window.isOpen == !isOverloaded)
   }
 
+  @Test(arguments: [false, true]) func aLinksQueueIsNoSlowDisk(waitsForLink: Bool) {
+    let caller = Caller(connection: ConnectionID(1), stream: 1)
+    let request = WaitingRequest(Self.put(1 << 20), from: caller, arrival: .zero, now: .zero)
+    var window = StartWindow(isForReads: false)
+    window.linkWait = .milliseconds(waitsForLink ? 50 : 0)
+    var now = Instant.zero
+    for (ticket, latency) in [(1, 5), (2, 400)] as [(UInt64, UInt64)] {
+      window.start(request, ticket: ticket, now: now)
+      now = now + .milliseconds(latency)
+      window.finish(.init(ticket: ticket, wasServed: true, bytes: 0), now: now)
+    }
+    for ticket in 3...5 as ClosedRange<UInt64> { window.start(request, ticket: ticket, now: now) }
+    #expect(window.isOpen == !waitsForLink)
+  }
+
+  @Test(arguments: [(100, 3000, 768...780), (128 << 10, 16, 16...16), (1 << 20, 2, 2...2)])
+  func aNewLaneHoldsBackOnlyAFlood(size: Int, offered: Int, started: ClosedRange<Int>) {
+    var model = QueueModel(
+      capacity: 10_000, latency: 500, sources: [.init(payload: Self.put(size), perSecond: 0)])
+    model.offer(offered, from: 0)
+    model.run(milliseconds: 50)
+    #expect(started.contains(offered - model.queue.waiting.count))
+  }
+
   @Test(arguments: [(8000, 2000), (1 << 20, 20)])
   func aDiskThatIsSlowWithoutABacklogRefusesNothing(size: Int, perSecond: Int) {
     var model = QueueModel(
