@@ -88,13 +88,14 @@ package enum JSON: Hashable, Sendable {
     out.append(UInt8(ascii: "\""))
     defer { out.append(UInt8(ascii: "\"")) }
     let bytes: Span<UInt8> = text.utf8.span
-    var escapes: Int = 0
+    // Without branches, the compiler checks many bytes at once.
+    var special: UInt8 = 0
     for at in bytes.indices {
       let byte: UInt8 = bytes[at]
-      let isSpecial: Bool = byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "\\")
-      escapes &+= isSpecial || byte < 32 || byte == 127 ? 1 : 0
+      special |= (byte == UInt8(ascii: "\"") ? 1 : 0) | (byte == UInt8(ascii: "\\") ? 1 : 0)
+      special |= (byte < 32 ? 1 : 0) | (byte == 127 ? 1 : 0)
     }
-    guard escapes > 0 else { return out.append(contentsOf: text.utf8) }
+    guard special > 0 else { return out.append(contentsOf: text.utf8) }
     let digits = Array("0123456789abcdef".utf8)
     for byte in text.utf8 {
       switch byte {

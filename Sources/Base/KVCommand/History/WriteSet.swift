@@ -23,7 +23,7 @@ struct WriteSet {
         || earlier.deletes.contains(where: own.puts)
       if overlaps { return true }
       earlier.deletes += own.deletes
-      earlier.puts = (earlier.puts + own.puts).sorted()
+      for key in own.puts { earlier.puts.insert(key, at: earlier.position(of: key)) }
     }
     return false
   }
@@ -40,8 +40,11 @@ struct WriteSet {
   }
 
   private func puts(_ keys: KeySelector) -> Bool {
-    let first = keys.range.from
-    let at = firstPosition(below: puts.count) { puts[$0] >= first }
+    let at: Int = position(of: keys.range.from)
     return at < puts.count && keys.contains(puts[at])
+  }
+
+  private func position(of key: Bytes) -> Int {
+    firstPosition(below: puts.count) { puts[$0] >= key }
   }
 }

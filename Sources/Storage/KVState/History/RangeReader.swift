@@ -45,10 +45,11 @@ struct RangeReader<Store: StateStore> {
     let rows = HistoryRow.span
     let keyspace = source.keyspace
     let to = range.to.map { rows.key(keyspace, key: $0) } ?? rows.end(keyspace)
+    let store: RecordSource<Store> = source.store
     return try source.scan(
       from: rows.key(keyspace, key: range.from), to: to, descending: descending
     ) { (row, record) throws(Interruption) in
-      try visit(HistoryRow.fields(of: row), source.store.decode(record.value, KeySpan.init(from:)))
+      try visit(HistoryRow.fields(of: row), store.decode(record.value, KeySpan.init(from:)))
     }
   }
 
