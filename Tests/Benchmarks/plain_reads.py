@@ -30,7 +30,7 @@ from System.wide_area import FAST
 
 PARTITIONS, KEYS, WRITERS, READERS = 32, 10_000, 64, 8
 SECONDS: float = 2
-# This keyspace never has a transaction. An HTTP batch reads 64 keys at a time.
+# This keyspace never has a transaction.
 QUIET, BATCHES = "quiet", (16, 128)
 SCANS = "Short scans (YCSB E)"
 ALONE, BESIDE = "Transfers alone", "Transfers beside scanners"

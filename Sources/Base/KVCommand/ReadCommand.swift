@@ -71,7 +71,13 @@ package struct ScanCommand: Hashable, Sendable {
   /// Further partitions whose pages the node should add if it can serve them, in ascending order.
   package var otherPartitions: [PartitionID] = []
 
+  /// Lets each record of a `keysOnly` page stand for a run of keys that ends with it. Its value is
+  /// then their number as one byte. The node ignores this together with `otherPartitions`.
+  package var isCounted: Bool = false
+
   package static var maximumOtherPartitions: Int { 255 }
+  /// The longest run of a counted scan.
+  package static var runKeys: UInt8 { 64 }
 
   package init(
     keyspace: KeyspaceID, from: Bytes, to: Bytes?, descending: Bool, keysOnly: Bool, limit: Int
@@ -135,6 +141,9 @@ package struct ScannedRecord: Hashable, Sendable {
 
   /// The record's size in a page (`Limits.pageBytes`). Its lengths and version count as 16 bytes.
   package var pageBytes: Int { key.count + record.value.count + 16 }
+
+  /// The number of keys that a record of a counted scan stands for. See `ScanCommand.isCounted`.
+  package var countedKeys: Int { record.value.isEmpty ? 1 : Int(record.value[0]) }
 }
 
 extension [ScannedRecord] {

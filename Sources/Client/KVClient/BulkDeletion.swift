@@ -122,4 +122,10 @@ extension Outcome {
     default: nil
     }
   }
+
+  /// The number of keys that a page of a counted scan stands for.
+  package var countedKeys: Int? {
+    guard case .page(let page) = self else { return scannedKeys?.count }
+    return page.records.reduce(0) { $0 + $1.countedKeys }
+  }
 }

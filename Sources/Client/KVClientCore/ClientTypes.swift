@@ -63,6 +63,9 @@ package struct CallOptions: Sendable {
   package var includesLifetimes = false
   /// Whether a scan of a whole Redis database in a cut returns only `ScanPage.keyCounts`.
   package var countsKeys: Bool = false
+  /// Bounds the memory of a multi-get. It fails with `resourceExhausted` if it needs more replies
+  /// than this, or if the values of one partition exceed a reply.
+  package var replyLimit: UInt8?
   /// The result of `ClientOperation.openCut`. The call fails with `scanExpired` if it is lost.
   package var cut: ReadCut?
   /// Validates a transaction, and then sends only the claim of its idempotency key.

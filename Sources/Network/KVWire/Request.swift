@@ -92,6 +92,7 @@ extension Request {
     case mergedPage = 15
     case hasAlternative = 16
     case cut = 17
+    case counted = 18
 
     var largestValue: Int {
       switch self {
@@ -125,6 +126,7 @@ extension Request {
     pair(.group, group?.rawValue)
     if hasAlternative { pair(.hasAlternative, UInt8(1)) }
     if case .read(.pending) = body { pair(.pending, UInt8(1)) }
+    if case .read(.scan(let scan)) = body, scan.isCounted { pair(.counted, UInt8(1)) }
     if case .read(.scan(let scan)) = body, !scan.otherPartitions.isEmpty {
       writer.append(Tag.otherPartitions.rawValue)
       writer.append(UInt16(2 * scan.otherPartitions.count))
@@ -182,6 +184,7 @@ extension Request {
     }
     self.init(.map)
     var isPending = false
+    var isCounted: Bool = false
     var partitions: Bytes?
     var page: MergedPage?
     for _ in 0..<(try reader.read(UInt8.self)) {
@@ -189,6 +192,7 @@ extension Request {
       let limit = Tag(rawValue: tag)?.largestValue ?? Limits.metadataBytes
       let value = try reader.readShort(limit: limit, what: "metadata")
       if tag == Tag.pending.rawValue { isPending = true }
+      if tag == Tag.counted.rawValue { isCounted = true }
       if tag == Tag.otherPartitions.rawValue { partitions = value }
       if tag == Tag.mergedPage.rawValue { page = try MergedPage(decoding: value) }
       try setMetadata(tag, to: value)
@@ -197,6 +201,7 @@ extension Request {
     case .get, .multiGet, .scan:
       var command = try ReadCommand(from: &reader, method: method)
       if let partitions, !isPending { try command.addPartitions(decoding: partitions, for: page) }
+      if isCounted, !isPending, partitions == nil { command.countRuns() }
       body = .read(isPending ? .pending(command) : command)
     case .mutate:
       let encoded = reader.readRest()
@@ -266,7 +271,7 @@ extension Request {
       apOptions = updatedAPOptions { $0.mayHold = mayHold }
     case .hasAlternative: hasAlternative = try reader.readBool()
     case .cut: cut = CutRequest.Shared(try CutRequest(from: &reader))
-    case .pending, .otherPartitions, .mergedPage: _ = reader.readRest()
+    case .pending, .otherPartitions, .mergedPage, .counted: _ = reader.readRest()
     case .traceparent: traceparent = TraceParent(reader.readRest())
     }
     try reader.finish()
@@ -305,6 +310,12 @@ extension ReadCommand {
     case .transaction: .readTransaction
     case .history: .readHistory
     }
+  }
+
+  fileprivate mutating func countRuns() {
+    guard case .scan(var scan) = self, scan.keysOnly, !scan.keyspace.isInternal else { return }
+    scan.isCounted = true
+    self = .scan(scan)
   }
 
   fileprivate mutating func addPartitions(decoding bytes: Bytes, for page: MergedPage?)

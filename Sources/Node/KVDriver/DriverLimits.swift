@@ -5,6 +5,9 @@ internal import KVState
 /// The limits that the driver enforces. The simulator lowers them, so that its small workloads
 /// reach them.
 package struct DriverLimits: Sendable {
+  /// Maximum number of short ap pages that one background job reads. Further ones start another.
+  static var sharedPages: Int { 64 }
+
   /// The time without requests or background work after which a node may omit ticks.
   static var sleepDelay: TimeAmount { .milliseconds(500) }
   /// Maximum time for which a leader job waits for a thread. It is then started again.

@@ -15,12 +15,15 @@ struct ReadQueue {
     /// The scans of one request, whose bounds already have their own buffers.
     case groups([NodeOutputs.Read])
     case partition(NodeOutputs.APRead)
+    /// Short ap pages for the requests of one connection, or for other nodes.
+    case pages([NodeOutputs.APRead])
 
     var caller: Caller? {
       switch self {
       case .group(let read): read.caller
       case .groups(let scans): scans[0].caller
       case .partition(let read): read.client?.caller
+      case .pages(let reads): reads[0].client?.caller
       }
     }
 
@@ -31,7 +34,13 @@ struct ReadQueue {
       case .group(let read): read.deadline
       case .groups(let scans): scans[0].deadline
       case .partition(let read): read.client?.deadline ?? .distantFuture
+      case .pages(let reads): reads.reduce(.zero) { max($0, $1.client?.deadline ?? .distantFuture) }
       }
+    }
+
+    func isAmong(_ abandoned: AbandonedRequests) -> Bool {
+      guard case .pages(let reads) = self else { return caller.map(abandoned.contains) ?? false }
+      return reads.allSatisfy { Read.partition($0).isAmong(abandoned) }
     }
 
     fileprivate var withoutWaitForParts: Read {
@@ -43,12 +52,12 @@ struct ReadQueue {
       return switch self {
       case .group(let read): .group(ended(read))
       case .groups(let scans): .groups(scans.map(ended))
-      case .partition: self
+      case .partition, .pages: self
       }
     }
 
     /// A copy with its own buffer, so that a long wait does not keep the request's buffer alive.
-    fileprivate var detached: Read {
+    var detached: Read {
       switch self {
       case .group(var read):
         read.command = read.command.detached()
@@ -57,6 +66,9 @@ struct ReadQueue {
       case .partition(var read):
         read.query = read.query.detached()
         return .partition(read)
+      case .pages(var reads):
+        for at in reads.indices { reads[at].query = reads[at].query.detached() }
+        return .pages(reads)
       }
     }
   }
@@ -142,7 +154,7 @@ struct ReadQueue {
 
   /// Removes and returns the waiting reads of the requests.
   mutating func remove(_ abandoned: AbandonedRequests) -> [Read] {
-    func matches(_ read: Read) -> Bool { read.caller.map(abandoned.contains) ?? false }
+    func matches(_ read: Read) -> Bool { read.isAmong(abandoned) }
     var removed = records.waiting.removeAll(where: matches)
     removed += pages.waiting.removeAll(where: matches)
     removed += apReads.removeAll(where: matches)

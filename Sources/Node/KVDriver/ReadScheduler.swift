@@ -50,6 +50,25 @@ final class ReadScheduler<IO: WorkerIO> {
     runner.outputs.replyBytes + runner.unsentBytes < limits.turnReplyBytes
   }
 
+  /// An ap scan asks each partition for a short page. Consecutive ones share a background job.
+  func begin(_ reads: [NodeOutputs.APRead]) throws(StorageError) {
+    var pages: [NodeOutputs.APRead] = []
+    for read in reads {
+      guard read.query.shortPageLimit != nil else {
+        try begin(.partition(read))
+        continue
+      }
+      let caller: Caller? = read.client?.caller
+      let earlier: Caller? = pages.first?.client?.caller
+      let isSame: Bool = caller?.connection == earlier?.connection && caller?.user == earlier?.user
+      if !pages.isEmpty, !isSame || pages.count == DriverLimits.sharedPages {
+        try begin(.pages(exchange(&pages, with: [])))
+      }
+      pages.append(read)
+    }
+    if !pages.isEmpty { try begin(.pages(pages)) }
+  }
+
   /// Starts a read if there is room for its reply, and defers it otherwise.
   func begin(_ read: ReadQueue.Read) throws(StorageError) {
     guard hasRoomForReply else { return queue.holdForNextTurn(read) }
@@ -64,6 +83,11 @@ final class ReadScheduler<IO: WorkerIO> {
         return queue.holdAPRead(read)
       }
       try serve(requested)
+    case .pages(let pages):
+      guard !pages.contains(where: { $0.client?.isHeld == true }) || hasRoomForAPRead else {
+        return queue.holdAPRead(read)
+      }
+      try serve(pages: pages)
     }
   }
 
@@ -162,6 +186,29 @@ final class ReadScheduler<IO: WorkerIO> {
     }
   }
 
+  private func serve(pages: [NodeOutputs.APRead]) throws(StorageError) {
+    let user: UserID? = pages[0].client?.caller.user
+    let kind: JobKind = user == nil ? .apScan : .pageRead
+    guard user == nil || admit(.pages(pages), as: kind) else { return }
+    let cancellation = track(.pages(pages), as: kind)
+    runner.inBackground(kind) { [apStates] () throws(StorageError) -> [APQueryResponse]? in
+      try ReadCancellation.attempt { () throws(StorageError) in
+        try apStates.read(shortPages: pages.map { ($0.partition, $0.query) }, until: cancellation)
+      }
+    } then: { [self] (responses) throws(StorageError) in
+      if responses == nil { reportStopped(.pages(pages)) }
+      let now: Now = runner.io.now
+      for (page, response) in zip(pages, responses ?? []) {
+        runner.step(.apRead(page.number, response), now: now)
+      }
+      if let user { try diskReadEnded(kind, of: user, cancellation) }
+      guard let omitted = responses.map({ pages[$0.count...] }), !omitted.isEmpty else { return }
+      try gate.run { [self] () throws(StorageError) in
+        for page in omitted { try begin(.partition(page)) }
+      }
+    }
+  }
+
   /// Returns whether a client's read may start its job now. Otherwise it is queued or has ended.
   private func admit(_ read: ReadQueue.Read, as kind: JobKind) -> Bool {
     guard runner.io.now.instant <= read.deadline else {
@@ -193,15 +240,13 @@ final class ReadScheduler<IO: WorkerIO> {
   }
 
   func stop(_ abandoned: AbandonedRequests) {
-    for read in pageReads.all where read.caller.map(abandoned.contains) == true {
-      read.cancellation.cancel()
-    }
+    for job in pageReads.all where job.read.isAmong(abandoned) { job.cancellation.cancel() }
     for read in queue.remove(abandoned) { reportStopped(read) }
   }
 
   /// An expired read that waits uses no CPU time, so it ends only when its turn comes.
   func stopExpired(now: Instant) {
-    for read in pageReads.all where now > read.deadline { read.cancellation.cancel() }
+    for job in pageReads.all where now > job.read.deadline { job.cancellation.cancel() }
   }
 
   private func reportStopped(_ read: ReadQueue.Read) {
@@ -209,17 +254,18 @@ final class ReadScheduler<IO: WorkerIO> {
     case .group(let read): runner.step(.readStopped(read.number))
     case .groups(let scans): for scan in scans { runner.step(.readStopped(scan.number)) }
     case .partition(let read): runner.step(.apReadStopped(read.number))
+    case .pages(let pages): for page in pages { runner.step(.apReadStopped(page.number)) }
     }
   }
 }
 
 /// The running jobs of the kind `pageRead`. In `ReadScheduler`, this code would be unspecialized.
 private struct RunningPageReads {
-  private(set) var all: [(caller: Caller?, deadline: Instant, cancellation: ReadCancellation)] = []
+  private(set) var all: [(read: ReadQueue.Read, cancellation: ReadCancellation)] = []
 
   mutating func begin(_ read: ReadQueue.Read) -> ReadCancellation {
     let cancellation = ReadCancellation()
-    all.append((read.caller, read.deadline, cancellation))
+    all.append((read.detached, cancellation))
     return cancellation
   }
 

@@ -114,7 +114,7 @@ final class StateWork<IO: WorkerIO> {
     try reads.resume()
     for read in outputs.reads { try reads.begin(.group(read)) }
     for scans in outputs.sharedScans { try reads.begin(.groups(scans)) }
-    for read in outputs.apReads { try reads.begin(.partition(read)) }
+    if !outputs.apReads.isEmpty { try reads.begin(outputs.apReads) }
     for job in outputs.jobs { try runJob(job) }
   }
 

@@ -13,6 +13,14 @@ struct RecordPage {
   private var hasMore = false
   private var bytes = 0
   private var failure: StorageError?
+  /// Set in a counted scan.
+  private var runs: Runs?
+
+  private struct Runs {
+    /// The number of keys that the last record stands for.
+    var keys: UInt8 = 0
+    var passedBytes: Int = 0
+  }
 
   /// `pending` has the writes of sagas or of prepared parts in the range, in scan order. They take
   /// precedence over the stored records.
@@ -25,12 +33,14 @@ struct RecordPage {
     var page = RecordPage(
       limit: min(max(scan.limit, 0), Limits.pageRecords), keysOnly: scan.keysOnly,
       descending: scan.descending, group: stateKey.group, pending: pending[...])
+    if scan.isCounted { page.runs = Runs() }
     page.records.reserveCapacity(min(page.limit, StateLimits.cachedScanRecords.group))
     try view.scan(
       from: from, to: to ?? stateKey.records(of: scan.keyspace).to, descending: scan.descending
     ) { page.add(StateKey.userKey(in: $0), stored: $1, expired, view) }
     if let failure = page.failure { throw failure }
     while !page.hasMore, let next = page.pending.popFirst() { _ = page.add(next.key, next.record) }
+    page.endRun()
     return .page(page.records, more: page.hasMore)
   }
 
@@ -57,6 +67,7 @@ struct RecordPage {
   /// key that a pending write deletes.
   private mutating func add(_ key: Bytes, _ found: Record?) -> Bool {
     guard var record = found else { return true }
+    if let runs { return count(ScannedRecord(key: key, record: record), after: runs) }
     if keysOnly { record.value = Bytes() }
     // The key can share a buffer with the value, which this page does not count.
     let scanned = ScannedRecord(key: keysOnly ? key.detached() : key, record: record)
@@ -67,5 +78,30 @@ struct RecordPage {
     }
     records.append(scanned)
     return true
+  }
+
+  /// A record that can expire ends its run, because the read must still check its deadline.
+  private mutating func count(_ scanned: ScannedRecord, after runs: Runs) -> Bool {
+    let extends: Bool = runs.keys < ScanCommand.runKeys && records.last?.record.canExpire == false
+    // The margin is for the keys that end this run and the next.
+    let hasRoom: Bool = records.count < limit && bytes + 3 * Limits.keyBytes <= Limits.pageBytes
+    guard runs.passedBytes < StateLimits.countedBytes, extends || hasRoom else {
+      hasMore = true
+      return false
+    }
+    if extends { records.removeLast() } else { endRun() }
+    records.append(scanned)
+    self.runs = Runs(
+      keys: extends ? runs.keys + 1 : 1,
+      passedBytes: runs.passedBytes + scanned.pageBytes)
+    return true
+  }
+
+  private mutating func endRun() {
+    guard let runs, var last: ScannedRecord = records.popLast() else { return }
+    last.key = last.key.detached()
+    last.record.value = Bytes([runs.keys])
+    bytes += last.pageBytes
+    records.append(last)
   }
 }

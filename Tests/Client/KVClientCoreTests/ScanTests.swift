@@ -205,5 +205,20 @@ import Testing
       return
     }
     #expect(records.compactMap { $0?.value } == keys)
+    var options = CallOptions()
+    options.replyLimit = 32
+    #expect(refusal(cluster.run(.multiGet(keys: keys), options)) == .resourceExhausted)
+  }
+
+  @Test(arguments: [7, 8] as [UInt8]) func aMultiGetRespectsItsLimitOnReplies(limit: UInt8) {
+    var options = CallOptions()
+    options.replyLimit = limit
+    let keys = (0..<200).map { Bytes("k\($0)") }
+    let outcome = FakeCluster(partitions: 8).run(.multiGet(keys: keys), options)
+    #expect(refusal(outcome) == (limit < 8 ? .resourceExhausted : nil))
+  }
+
+  private func refusal(_ outcome: Outcome?) -> StatusCode? {
+    if case .rejected(let failure) = outcome { failure.code } else { nil }
   }
 }

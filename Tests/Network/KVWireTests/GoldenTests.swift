@@ -241,6 +241,21 @@ import Testing
     #expect(((try? Request(decoding: bytes)) != nil) == (records * partitions > 0))
   }
 
+  @Test(arguments: [false, true], [false, true])
+  func onlyTheKeysOfOnePartitionAreCounted(keysOnly: Bool, isShared: Bool) throws {
+    var scan = Self.sharedScan
+    scan.keysOnly = keysOnly
+    scan.isCounted = true
+    if !isShared { scan.otherPartitions = [] }
+    let bytes = Self.bytes { Request(.read(.scan(scan))).encode(into: &$0) }
+    #expect(bytes[3..<7].array == [18, 0, 1, 1])
+    scan.isCounted = keysOnly && !isShared
+    guard case .read(let decoded) = try Request(decoding: bytes).body else {
+      throw WireError.invalid("scan")
+    }
+    #expect(decoded == .scan(scan))
+  }
+
   @Test func thePartitionsOfAScanAreAscendingAndBounded() throws {
     for (numbers, isValid) in [
       ([7, 7], false), ([8, 7], false), (Array(0..<256), false),

@@ -270,6 +270,30 @@ import Testing
     }
   }
 
+  @Test(arguments: StoreKind.allCases, [false, true])
+  func aCountedPageHasTheLastKeyOfEachRun(_ kind: StoreKind, descending: Bool) throws {
+    try over(kind) { machines in
+      try machines.create(Self.group, nil)
+      var log = StateTestLog(Self.group)
+      for i in 100..<250 {
+        log.append(.mutate(keyspace: .default, key: Bytes("k\(i)"), .put(value: "value")))
+      }
+      _ = try machines.apply([log.request(after: .zero)])
+      for limit in 1...3 {
+        var scan = ScanCommand(
+          keyspace: .default, from: "", to: nil, descending: descending, keysOnly: true,
+          limit: limit)
+        scan.isCounted = true
+        guard case .page(let runs, let more)? = try machines.read(Self.group, .scan(scan)) else {
+          throw WireError.invalid("page")
+        }
+        let ends: [Bytes] = descending ? ["k186", "k122", "k100"] : ["k163", "k227", "k249"]
+        #expect(runs.map(\.key) == Array(ends.prefix(limit)) && more == (limit < 3))
+        #expect(runs.map(\.countedKeys) == Array([64, 64, 22].prefix(limit)))
+      }
+    }
+  }
+
   /// Dropping a keyspace deletes its rows, including those written earlier in the same batch.
   @Test(arguments: StoreKind.allCases)
   func aDroppedKeyspaceLeavesNoRecords(_ kind: StoreKind) throws {

@@ -108,6 +108,8 @@ extension FuzzTarget {
 @Sendable func requestSamples() -> [Request] {
   let scan = ScanCommand(
     keyspace: .default, from: "a", to: "z", descending: true, keysOnly: true, limit: 10)
+  var count = scan
+  count.isCounted = true
   var requests = commandSamples().map { command in
     var writer = ByteWriter()
     command.encode(into: &writer)
@@ -118,6 +120,7 @@ extension FuzzTarget {
   requests += [
     Request(.read(.get(keyspace: .default, key: "key")), after: LogIndex(5)),
     Request(.read(.multiGet(keyspace: .default, keys: ["a", "b"])), maximumAge: .seconds(2)),
+    Request(.read(.scan(count)), group: GroupID(2)),
     Request(.read(.scan(scan)), group: GroupID(2)), Request(.map), Request(.status),
     Request(.health), Request(.read(.transaction(transactionSamples()[0]))),
     Request(

@@ -1,15 +1,22 @@
 package import KVBase
 package import KVClientCore
+internal import KVCommand
+internal import KVWire
 
 /// Reads any number of keys from one cut, in multi-gets whose size bounds the memory.
 package struct MultiGetSteps: Sendable {
-  /// Each value can have 1 MiB.
-  private static var stepKeys: Int { 64 }
+  /// A step of this many keys needs no further bound. Each value can have 1 MiB.
+  private static var safeKeys: Int { 64 }
+  /// The bound of a longer step. Each reply can have 3 MiB.
+  private static var replies: UInt8 { 32 }
+  /// Later steps aim at this size, judging by the values of the previous one.
+  private static var stepBytes: Int { 4 << 20 }
 
   private let keys: [Bytes]
   private let client: Client
   private var options: CallOptions
   private var position: Int = 0
+  private var stepKeys: Int = 2 * safeKeys
   private var keeper: CutKeeper?
 
   package init(_ keys: [Bytes], _ client: Client, _ options: CallOptions) {
@@ -25,13 +32,24 @@ package struct MultiGetSteps: Sendable {
       return nil
     }
     // A single multi-get has a cut of its own.
-    if position == 0, keys.count > Self.stepKeys, options.usesCut { try await openCut() }
-    let step = Array(keys[position...].prefix(Self.stepKeys))
-    let outcome: Outcome = await client.perform(.multiGet(keys: step), options)
+    if keys.count > stepKeys, position == 0, keeper == nil, options.usesCut { try await openCut() }
+    let step = Array(keys[position...].prefix(stepKeys))
+    var bounded: CallOptions = options
+    if step.count > Self.safeKeys { bounded.replyLimit = Self.replies }
+    let outcome: Outcome = await client.perform(.multiGet(keys: step), bounded)
+    let bytes: Int
     switch outcome {
-    case .records, .valuesOfKeys: position += step.count
+    case .records(let all, _): bytes = all.reduce(0) { $0 + ($1?.value.count ?? 0) }
+    case .valuesOfKeys(let all, _): bytes = all.reduce(0) { $0 + $1.encodedSize }
+    case .rejected(let failure) where failure.code == .resourceExhausted && failure.reason == .none:
+      guard bounded.replyLimit != nil else { throw KVError(outcome) }
+      stepKeys = Self.safeKeys
+      return try await next()
     default: throw KVError(outcome)
     }
+    position += step.count
+    stepKeys = min(
+      max(step.count * Self.stepBytes / (1 + bytes), Self.safeKeys), Limits.pageRecords)
     return (step, outcome)
   }
 

@@ -239,7 +239,9 @@ struct RetryPolicy: Sendable {
     switch failure.code {
     case .unavailable, .aborted, .cancelled, .deadlineExceeded: return .proceed
     case .resourceExhausted:
-      if case .gets(let keys, _) = call.work, keys.count > 1 { return .halve }
+      if case .gets(let keys, _) = call.work, keys.count > 1 {
+        return call.options.replyLimit == nil ? .halve : .fail(failure)
+      }
       // The key has too many siblings or they are too large. Retrying would not help.
       if call.mode == .ap { return .fail(failure) }
       return .backOff(atLeast: min(failure.retryAfter, .seconds(1)))

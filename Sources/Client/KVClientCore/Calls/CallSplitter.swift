@@ -189,11 +189,14 @@ struct CallSplitter: Sendable {
     guard let search = start.search(KeyRange(key: keys.first ?? Bytes()), in: partitions) else {
       return .rejected(.scanExpired)
     }
-    calls[slot].composite = composites.beginMultiGet(keys: keys.count, mode: keyspace.mode)
-    composites[cutOf: calls[slot].composite] = search
     // A session read in an ap keyspace carries the version last seen for its key, so each key needs
     // its own request.
     let isByKey = keyspace.mode == .ap && calls[slot].options.consistency == .session
+    if let most = calls[slot].options.replyLimit, (isByKey ? keys.count : partitions.count) > most {
+      return .rejected(Failure(.resourceExhausted, .none, notStarted: true, "too many replies"))
+    }
+    calls[slot].composite = composites.beginMultiGet(keys: keys.count, mode: keyspace.mode)
+    composites[cutOf: calls[slot].composite] = search
     let limit = isByKey ? 1 : Limits.multiGetKeys
     for positions in byPartition {
       for start in stride(from: 0, to: positions.count, by: limit) {

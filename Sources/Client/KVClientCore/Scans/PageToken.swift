@@ -85,6 +85,9 @@ package struct ScanQuery: Sendable {
   package var to: Bytes?
   package var descending: Bool
   package var keysOnly: Bool
+  /// See `ScanCommand.isCounted`. Only `advance(past:)` can continue such a scan, because the runs
+  /// of different partitions overlap.
+  package var isCounted: Bool = false
   /// The maximum number of records per page, 1 to `Limits.pageRecords`. A page also ends when it
   /// reaches `Limits.pageBytes`.
   package var limit: Int

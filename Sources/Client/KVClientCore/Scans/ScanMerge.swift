@@ -127,17 +127,22 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     cursors[partition].isInFlight = true
     let last = cursors[partition].lastKey
     let bound = query.descending ? last : last.flatMap(KeyOrder.successor)
-    let limit = max(requestLimit, isFirstPage ? 0 : cursors[partition].readAheadLimit)
-    let command = ScanCommand(
+    let limit: Int =
+      last == nil
+      ? MergedPage(records: query.limit, partitions: cursors.count).share(of: 1)
+      : max(requestLimit, isFirstPage ? 0 : cursors[partition].readAheadLimit)
+    var command = ScanCommand(
       keyspace: keyspace, from: query.descending ? from : bound ?? from,
       to: query.descending ? bound ?? to : to, descending: query.descending,
       keysOnly: query.keysOnly, limit: limit)
+    command.isCounted = query.isCounted
     return (firstPartition + partition, command)
   }
 
-  /// Returns the first request of several partitions together, or `nil` if the range is empty.
+  /// Returns the first request of several partitions together. Returns `nil` if the range is empty,
+  /// or if the scan is counted, because a common end of the pages would divide their runs.
   mutating func firstRequest(of partitions: [Int]) -> ScanCommand? {
-    guard !needingRequest.isEmpty else { return nil }
+    guard !needingRequest.isEmpty, !query.isCounted else { return nil }
     for partition in partitions { cursors[partition - firstPartition].isInFlight = true }
     needingRequest.removeAll { [cursors] in cursors[$0].isInFlight }
     let page = MergedPage(records: query.limit, partitions: cursors.count)

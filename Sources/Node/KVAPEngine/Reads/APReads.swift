@@ -19,7 +19,7 @@ struct APReads: Sendable {
   /// A moving average over the reads that their first request has completed. If all replicas are
   /// distant or overloaded, further requests would only double the traffic. If only the first one
   /// is slow, those requests win, and this time stays low.
-  private var usualLatency: TimeAmount = .zero
+  private var usualLatency: (read: TimeAmount, scan: TimeAmount) = (.zero, .zero)
 
   init(_ random: inout SeededRandom) {
     keys = PendingTable(&random)
@@ -113,7 +113,7 @@ struct APReads: Sendable {
       if answer.replica != set.own,
         let age = keys[number]?.age(ifFirstAsked: answer.replica, now: shared.now.instant)
       {
-        usualLatency = TimeAmount(nanoseconds: (3 * usualLatency.nanoseconds + age.nanoseconds) / 4)
+        Self.average(&usualLatency.read, with: age)
       }
       return finish(number, with: result, on: &local, using: &shared, into: &outputs)
     }
@@ -178,6 +178,9 @@ struct APReads: Sendable {
       return local.execute(repairs, using: &shared, given: status, into: &outputs)
     }
     shared.usage.heldReadBytes.release(scan.heldBytes)
+    if scan.hasFirstAskedResponded {
+      Self.average(&usualLatency.scan, with: shared.now.instant - scan.quorum.startedAt)
+    }
     let receipt = APReceipt(
       level: scan.request.level, node: set.own.node, partition: local.partition, version: .zero,
       clock: shared.clocks.read(), responders: scan.responders.map(\.node))
@@ -271,8 +274,14 @@ struct APReads: Sendable {
   }
 
   /// A read asks further replicas at the latest when half of its time has passed.
-  private func hedgeDelay(until deadline: Instant, now: Instant) -> TimeAmount {
-    max(ReadOperation.hedgeDelay, min(usualLatency * 2, deadline - now))
+  private func isSlow(_ quorum: ReadQuorum, usual: TimeAmount, until end: Instant, now: Instant)
+    -> Bool
+  {
+    now - quorum.startedAt > max(ReadOperation.hedgeDelay, min(usual * 2, end - now))
+  }
+
+  private static func average(_ usual: inout TimeAmount, with latency: TimeAmount) {
+    usual = TimeAmount(nanoseconds: (3 * usual.nanoseconds + latency.nanoseconds) / 4)
   }
 
   /// Returns further requests, retransmissions, and the errors for reads that have passed their
@@ -315,7 +324,7 @@ struct APReads: Sendable {
           }
         }
       } else if read.waitsForOthers,
-        now - read.quorum.startedAt > hedgeDelay(until: read.deadline, now: now)
+        isSlow(read.quorum, usual: usualLatency.read, until: read.deadline, now: now)
       {
         ask(read.retransmit(number, delay: peers.network.delay, now: now))
         ask(read.queryMore(set.count, for: number, in: set, peers: peers))
@@ -337,7 +346,7 @@ struct APReads: Sendable {
         usage.heldReadBytes.release(scan.heldBytes)
         failures.append((scan.caller, error))
       } else if scan.responders.contains(set.own),
-        now - scan.quorum.startedAt > hedgeDelay(until: scan.request.deadline, now: now)
+        isSlow(scan.quorum, usual: usualLatency.scan, until: scan.request.deadline, now: now)
       {
         actions += scan.dueRepairs(number, delay: peers.network.delay, now: now)
         questions += scan.retransmit(number, delay: peers.network.delay, now: now)

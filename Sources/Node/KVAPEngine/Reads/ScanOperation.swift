@@ -76,6 +76,7 @@ struct ScanOperation: Sendable {
 
   private var needed: Int { quorum.needed }
   var responders: [ReplicaID] { pages.map(\.replica) }
+  var hasFirstAskedResponded: Bool { pages.contains { $0.replica == queried.first } }
 
   mutating func add(_ page: Page) {
     guard !pages.contains(where: { $0.replica == page.replica }) else { return }
@@ -172,7 +173,11 @@ struct ScanOperation: Sendable {
   /// without values, so that the next page starts after it.
   private func mergePages(at time: HybridTime) -> MergedPage {
     let bound = pages.filter(\.more).compactMap { $0.records.last?.name }.min(by: isBefore)
-    var names = pages.flatMap { $0.records.map(\.name) }.sorted(by: isBefore)
+    // The replicas usually agree. Each record then only has to be trimmed.
+    let areEqual: Bool = pages.dropFirst().allSatisfy { $0.records == pages[0].records }
+    var names: [KeyName] =
+      areEqual
+      ? pages[0].records.map(\.name) : pages.flatMap { $0.records.map(\.name) }.sorted(by: isBefore)
     if let bound { names.removeAll { isBefore(bound, $0) } }
     var all = MergedPage(more: bound != nil, stable: pages.map(\.stable).max() ?? .zero)
     for page in pages { all.purge = all.purge.union(page.purge) }
@@ -181,8 +186,14 @@ struct ScanOperation: Sendable {
     // For each page, the index of its first record that has not been merged.
     var next = Array(repeating: 0, count: pages.count)
     for name in names where name != last {
-      let merged = ReadResponse.merged(
-        pages.indices.map { response(of: pages[$0], for: name, &next[$0]) })
+      var merged: ReadResponse = response(of: pages[0], for: name, &next[0])
+      for at in pages.indices.dropFirst() {
+        if areEqual {
+          merged.mergeTimes(stable: pages[at].stable, purge: pages[at].purge)
+        } else {
+          merged.merge(response(of: pages[at], for: name, &next[at]))
+        }
+      }
       let keyed = KeyedRecord(name, merged.record)
       // Enforce the page size again, because the union of the replicas' pages can exceed it.
       bytes += keyed.size
@@ -215,11 +226,10 @@ struct ScanOperation: Sendable {
   /// Returns the page's record of `name`, which is empty if the page lacks the key. Keys must be
   /// requested in scan order. `next` is the index of the first record that has not been passed.
   private func response(of page: Page, for name: KeyName, _ next: inout Int) -> ReadResponse {
-    var record = APRecord(request.settings.conflict)
-    while next < page.records.count, !isBefore(name, page.records[next].name) {
-      if page.records[next].name == name { record = page.records[next].record }
-      next += 1
-    }
+    while next < page.records.count, isBefore(page.records[next].name, name) { next += 1 }
+    let isFound: Bool = next < page.records.count && page.records[next].name == name
+    let record: APRecord = isFound ? page.records[next].record : APRecord(request.settings.conflict)
+    if isFound { next += 1 }
     return ReadResponse(
       replica: page.replica, record: record, stable: page.stable, purge: page.purge)
   }

@@ -23,6 +23,28 @@ extension APStates {
     return try APView(partition, view, limits).run(query)
   }
 
+  /// Reads short pages with one view and one iterator, which cost more than such a page. Once the
+  /// pages have `Limits.pageBytes` together, it omits the remaining ones. It may block on file I/O.
+  package func read(
+    shortPages pages: [(partition: PartitionID, query: APQuery)],
+    until cancellation: ReadCancellation?
+  ) throws(StorageError) -> [APQueryResponse] {
+    // One more row shows whether a page is the last.
+    let rows: Int = 1 + (pages.first?.query.shortPageLimit ?? 0)
+    let view = try store.makeView(forScansOf: rows, fillsCache: true)
+    if let cancellation { view.observe(cancellation) }
+    var responses: [APQueryResponse] = []
+    var bytes: Int = 0
+    for (partition, query) in pages where bytes < Limits.pageBytes {
+      let response: APQueryResponse = try APView(partition, view, limits).run(query)
+      if case .page(let records, _) = response.result {
+        bytes += records.reduce(0) { $0 + $1.size }
+      }
+      responses.append(response)
+    }
+    return responses
+  }
+
   /// Fast path that reads one record without a store view, which would cost more than the read. The
   /// record must be paired with the stable time that was in effect when it was read. Returns `nil`
   /// if that time may have changed during the read, or if the record is not available in `tier`.
@@ -40,6 +62,14 @@ extension APStates {
     guard published.withLock({ $0[partition]?.changes }) == before?.changes else { return nil }
     let purge = before?.purge ?? PurgePoints()
     return try APQueryResponse(found, name, policy, stable: stable, purge: purge)
+  }
+}
+
+extension APQuery {
+  /// The limit of a page that is worth reading together with others, and otherwise `nil`.
+  package var shortPageLimit: Int? {
+    guard case .page(let range) = self else { return nil }
+    return (1...StateLimits.sharedPageRecords).contains(range.limit) ? range.limit : nil
   }
 }
 

@@ -148,11 +148,12 @@ enum ScanCommandLine {
       count = Int64(try await readAtomically(query, limit: nil, context).records.count)
     } else {
       query.keysOnly = true
+      query.isCounted = true
       query.token = query.token.map(PageToken.withoutCut)
       try await ReadRestarts.run {
         var pages = ScanPages(query, context.client, try context.options())
         count = 0
-        while let keys = try await pages.next()?.scannedKeys { count += Int64(keys.count) }
+        while let keys = try await pages.next()?.countedKeys { count += Int64(keys) }
       }
     }
     let json = JSON.object(["count": .integer(count)])

@@ -128,6 +128,27 @@ import Testing
     #expect(!sums.isEmpty)
   }
 
+  @Test(arguments: [10, 300_000]) func shortPagesShareAViewUpToTheSizeOfOnePage(size: Int) throws {
+    let states = APStates(store: MemoryState())
+    let value = Bytes([UInt8](repeating: 7, count: size))
+    try states.run(
+      (1...9 as ClosedRange<UInt64>).map { number in
+        let version = Version(
+          time: HybridTime(milliseconds: number), replica: ReplicaID(rawValue: 1))
+        let record = KeyedRecord(
+          KeyName(KeyspaceID(2), Bytes("\(number)")),
+          APRecord(.lastWriteWins, live: [VersionedValue(version, value)]))
+        return APEntries(sequence: number, entries: [.update(record, stableTime: .zero, hints: [])])
+      })
+    let queries: [APQuery] = [5, 1, 8, 3, 2, 7, 4, 6].map {
+      .page(RecordRange(KeyspaceID(2), from: Bytes("\($0)"), to: nil, limit: 2))
+    }
+    let alone = try queries.map { try #require(try states.read(Self.partition, $0, tier: .all)) }
+    let shared = try states.read(shortPages: queries.map { (Self.partition, $0) }, until: nil)
+    let fitting = min(queries.count, 1 + Limits.pageBytes / (2 * size))
+    #expect(shared == Array(alone.prefix(fitting)))
+  }
+
   /// An anti-entropy round compares sums and then asks for the recent keys. In between, more keys
   /// change than the replica can track. An empty list would falsely imply that the replicas agree.
   @Test func untrackedKeysAreNotMistakenForEqualOnes() throws {

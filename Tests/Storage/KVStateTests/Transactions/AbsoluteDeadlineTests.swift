@@ -35,6 +35,13 @@ import Testing
     guard case .page(let found, _) = page else { throw WireError.invalid("page") }
     let shared = try replica.machines.beginScans([(TransactionReplica.group, scan)], by: clock)
     #expect(try shared.finish().map { $0?.result } == [page])
+    var count = ScanCommand(
+      keyspace: .default, from: "", to: nil, descending: false, keysOnly: true, limit: 9)
+    count.isCounted = true
+    guard case .page(let runs, _) = try replica.read(.scan(count), by: clock).result else {
+      throw WireError.invalid("count")
+    }
+    #expect(runs.reduce(0) { $0 + $1.countedKeys } == found.count)
     let records = keys.map { key in found.first { $0.key == key }?.record }
     #expect(try replica.read(get, by: clock).result == .record(records[0]))
     #expect(
