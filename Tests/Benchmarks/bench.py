@@ -35,8 +35,9 @@ rounds --seconds up to whole seconds.
 
 --report runs the given sections, and saves each when it ends. The default is those of
 docs/benchmarks.md: throughput (also named floors), ycsb, cache, valkey, redis-port, etcd-port,
-failures and scaling. Three more are only printed: bounds (other numbers of clients), latency (20%
-to 130% of each system's capacity, with plots in .build-bench) and workers (CPU time with 2 and 4).
+operations, failures and scaling. Three more are only printed: bounds (other numbers of clients),
+latency (20% to 130% of each system's capacity, with plots in .build-bench) and workers (CPU time
+with 2 and 4).
 A load lasts 2 s by default. With --against or --against-bin, the other build joins the rounds of
 every section but scaling, latency and workers. The ratios to it are printed, and not published.
 All tables are also appended to .build-bench/report.md.

@@ -11,7 +11,7 @@ from Benchmarks.other_systems import Valkey, build_etcdload, find_valkey
 from Benchmarks.redis_sizes import fill
 from Benchmarks.section_run import CURRENT, Output, Run
 from Benchmarks.store import PortStore
-from System.cluster import REDIS
+from System.cluster import REDIS, Cluster
 from System.processes import expect
 from System.resp import RESPClient
 
@@ -19,16 +19,21 @@ CLIENTS = 64
 WRITES = {"`SET`": "put", "`HSET`": "hset", "`ZADD`": "zadd", "`LPUSH`, then `RPOP`": "queue"}
 
 
+def redis_leader_port(cluster: Cluster) -> int:
+    """Wait until the Redis port serves writes, and return that of its keyspace's leader."""
+    with cluster.redis() as first:
+        cluster.wait_until(lambda: expect(first.call("SET", "ready", 1), "OK", "SET"))
+    cluster.wait_balanced()
+    [place] = cluster.kvctl.json("where", "ready", "--keyspace", "redis")
+    return cluster.port(place["leader"], REDIS)
+
+
 class RedisPort(PortStore):
     has_redis = True
 
     def connect(self) -> None:
-        with self.cluster.redis() as first:
-            self.cluster.wait_until(lambda: expect(first.call("SET", "ready", 1), "OK", "SET"))
-        self.cluster.wait_balanced()
-        [place] = self.cluster.kvctl.json("where", "ready", "--keyspace", "redis")
         self.client.generator_flags = ("-system", "redis")
-        self.client.ports = [self.cluster.port(place["leader"], REDIS)]
+        self.client.ports = [redis_leader_port(self.cluster)]
 
 
 def section(run: Run, valkey: Valkey, port: int | None = None) -> Output:

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from Benchmarks import etcd_api, failures, redis_port, sections, sizes
+from Benchmarks import etcd_api, failures, operations, redis_port, sections, sizes
 from Benchmarks.other_systems import Etcd, Valkey, build_etcdload, find_etcd, find_valkey
 from Benchmarks.section_run import BASELINE, CURRENT, Output, Run
 from Benchmarks.store import Store
@@ -24,24 +24,25 @@ LOG = CACHE / "report.md"
 
 
 class Section(NamedTuple):
-    # It takes a Run, and the peer if the section has one.
+    # It takes a Run, and the peers.
     measure: Callable[..., Output]
-    peer: type[Etcd | Valkey] | None = None
+    peers: tuple[type[Etcd | Valkey], ...] = ()
 
 
 PUBLISHED = {
-    "throughput": Section(sections.throughput, Etcd),
-    "ycsb": Section(sections.ycsb, Etcd),
+    "throughput": Section(sections.throughput, (Etcd,)),
+    "ycsb": Section(sections.ycsb, (Etcd,)),
     "cache": Section(sections.cache),
-    "valkey": Section(sections.valkey, Valkey),
-    "redis-port": Section(redis_port.section, Valkey),
-    "etcd-port": Section(etcd_api.section, Etcd),
+    "valkey": Section(sections.valkey, (Valkey,)),
+    "redis-port": Section(redis_port.section, (Valkey,)),
+    "etcd-port": Section(etcd_api.section, (Etcd,)),
+    "operations": Section(operations.section, (Etcd, Valkey)),
     "failures": Section(failures.section),
     "scaling": Section(sections.scaling),
 }
 SECTIONS = PUBLISHED | {
-    "bounds": Section(sections.bounds, Etcd),
-    "latency": Section(sections.latency, Etcd),
+    "bounds": Section(sections.bounds, (Etcd,)),
+    "latency": Section(sections.latency, (Etcd,)),
     "workers": Section(sections.workers),
 }
 # The names that release 0.3.0 accepts.
@@ -80,13 +81,13 @@ def write_report(options: argparse.Namespace) -> int:
     # Report everything that is missing before the first measurement.
     for name in PUBLISHED.keys() & options.report:
         around_region(PAGE, name)
-    kinds = {SECTIONS[name].peer for name in options.report} - {None}
+    kinds = {kind for name in options.report for kind in SECTIONS[name].peers}
     generator = (options.etcdload or build_etcdload()) if kinds else None
-    peers: list[Etcd | Valkey] = []
+    peers: dict[type, Etcd | Valkey] = {}
     if Valkey in kinds:
-        peers.append(Valkey(find_valkey(options.valkey), generator))
+        peers[Valkey] = Valkey(find_valkey(options.valkey), generator)
     if Etcd in kinds:
-        peers.append(Etcd(find_etcd(options.etcd), generator))
+        peers[Etcd] = Etcd(find_etcd(options.etcd), generator)
     builds = {CURRENT: options.bin or build(ROOT, "the working tree")}
     if options.against or options.against_bin:
         builds[BASELINE] = options.against_bin or build_commit(options.against)
@@ -101,7 +102,7 @@ def write_report(options: argparse.Namespace) -> int:
         began, section = time.monotonic(), SECTIONS[name]
         measured = Run(builds, rounds, seconds)
         try:
-            output = section.measure(measured, *(p for p in peers if type(p) is section.peer))
+            output = section.measure(measured, *(peers[kind] for kind in section.peers))
         except (Failure, OSError, subprocess.TimeoutExpired, http.client.HTTPException) as error:
             note(f"the section {name} failed: {error}")
             unfinished.append(name)

@@ -22,7 +22,7 @@ class Store:
     A secure store requires TLS, and is loaded by a user with a token and a role.
     """
 
-    has_redis = has_etcd = False
+    has_http = has_redis = has_etcd = False
     first_port: int | None = None
     value_flags: Command = ()
     # The limit on the loads that fill the caches.
@@ -60,7 +60,7 @@ class Store:
             size=self.size,
             partitions=self.partitions,
             is_secure=self.is_secure,
-            has_http=has_http or has_front_ends,
+            has_http=has_http or has_front_ends or self.has_http,
             has_redis=has_front_ends or self.has_redis,
             has_etcd=self.has_etcd,
             flags=["--linearizable-reads", reads, *front_ends, *self.flags],

@@ -25,7 +25,7 @@ var (
 	seconds   = flag.Float64("seconds", 10, "measurement time; with fill on Valkey, the time limit")
 	warmup    = flag.Float64("warmup", 2, "seconds of load before the measurement")
 	op        = flag.String("op", "put", "put, get, mixed, scan, txn, watch, lock, update,"+
-		" list, fill, hset, zadd or queue")
+		" list, fill, hset, zadd, queue or script")
 	keys      = flag.Int("keys", 100000, "number of distinct keys")
 	valueSize = flag.Int("value-size", 256, "size of each value in bytes")
 	distinct  = flag.Bool("distinct-values", false, "write distinct values that compress by half")
@@ -36,6 +36,9 @@ var (
 	pageSize  = flag.Int("page", 500, "keys in each page with list, which needs -warmup 0")
 	compact   = flag.Float64("compact", 0, "seconds between etcd's compactions; 0 means none")
 	seed      = flag.Int64("seed", 1, "random seed")
+
+	scriptFile = flag.String("script", "", "the file with the requests of script")
+	protocol   = flag.String("protocol", "", "their protocol: grpc, http or resp")
 )
 
 // A call that is unanswered this long after the end of the measurement counts as failed.
@@ -68,6 +71,10 @@ func flagsAreValid() bool {
 	isPlain := *op == "put" || *op == "get" || *op == "mixed" || *op == "fill"
 	isOffered := speaksRESP() && (isPlain || changesCollection()) && *conns == *clients ||
 		*system == "etcd" && (isPlain || *op == "scan" || coordination[*op] != nil && *rate == 0)
+	if *op == "script" {
+		isText := *protocol == "http" || *protocol == "resp"
+		isOffered = *protocol == "grpc" || isText && *conns == *clients
+	}
 	return isOffered && *conns >= 1 && *clients >= 1 && *keys >= 1 && *seconds > 0 &&
 		*valueSize >= 0 && *writes >= 0 && *writes <= 100 && *minScan >= 1 &&
 		*minScan <= longestScan && *rate >= 0 && *rate <= 10_000_000 &&
@@ -89,9 +96,13 @@ func runClients() (total result) {
 	limit := duration(*warmup+*seconds) + timeout
 	stores := make([]store, *conns)
 	peers := make([]*clientv3.Client, *conns)
-	for i := range stores {
+	replays := make([]func(context.Context) error, *clients)
+	if *op == "script" {
+		replays = newReplays(time.Now().Add(limit))
+	}
+	for i := 0; i < *conns && *op != "script"; i++ {
 		if speaksRESP() {
-			stores[i] = connectValkey(time.Now().Add(limit))
+			stores[i] = connectValkey(*endpoints, time.Now().Add(limit))
 		} else {
 			stores[i] = etcd{connect(i)}
 		}
@@ -113,7 +124,7 @@ func runClients() (total result) {
 	for i := 0; i < *clients; i++ {
 		go func(i int, target store, load workload) {
 			random := rand.New(rand.NewSource(*seed*1_000_003 + int64(i)))
-			load.value = newValues(random)
+			load.value, load.replay = newValues(random), replays[i]
 			ctx, cancel := context.WithCancel(context.Background())
 			// A context with a deadline would add a timer to every call on the server.
 			time.AfterFunc(limit, cancel)

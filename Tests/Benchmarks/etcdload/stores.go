@@ -81,15 +81,15 @@ type valkey struct {
 // With fewer, a preceding WAIT delays the request until after the sync. That adds a round trip.
 const manyClients = 16
 
-func connectValkey(deadline time.Time) valkey {
-	connection, err := net.DialTimeout("tcp", *endpoints, timeout)
+func connectValkey(node string, deadline time.Time) valkey {
+	connection, err := net.DialTimeout("tcp", node, timeout)
 	if err == nil {
 		err = connection.SetDeadline(deadline)
 	}
 	if err != nil {
 		log.Fatalln("etcdload:", err)
 	}
-	return valkey{bufio.NewWriter(connection), bufio.NewReader(connection)}
+	return valkey{bufio.NewWriter(connection), bufio.NewReaderSize(connection, 64<<10)}
 }
 
 // queue buffers a command. Errors are reported by the next Flush.
@@ -148,23 +148,27 @@ func (v valkey) changeCollection(member, value string, score int) error {
 	return v.commit("$"+strconv.Itoa(len(value)), "")
 }
 
-// commit sends the queued writes, and waits until a majority has synced them. kvstore replies only
-// then, and Valkey needs WAITAOF for the primary and one replica.
+// commit sends the queued writes, and waits until a majority has synced them.
 func (v valkey) commit(prefixes ...string) error {
+	replicas, err := v.exchange(append(prefixes, v.queueSync()...)...)
+	if err == nil && *system == "valkey" && replicas == "0" {
+		return errors.New("no replica has synced the write")
+	}
+	return err
+}
+
+// queueSync returns the prefixes of the replies that confirm the sync. kvstore replies to a write
+// only after it, and Valkey needs WAITAOF for the primary and one replica.
+func (v valkey) queueSync() (prefixes []string) {
 	if *system == "redis" {
-		_, err := v.exchange(prefixes...)
-		return err
+		return nil
 	}
 	if *clients < manyClients {
 		v.queue("WAIT", "1", "0")
 		prefixes = append(prefixes, ":")
 	}
 	v.queue("WAITAOF", "1", "1", "0")
-	replicas, err := v.exchange(append(prefixes, "*2", ":1", ":")...)
-	if err == nil && replicas == "0" {
-		return errors.New("no replica has synced the write")
-	}
-	return err
+	return append(prefixes, "*2", ":1", ":")
 }
 
 func (v valkey) get(_ context.Context, key string) error {

@@ -49,11 +49,15 @@ type workload struct {
 	from, until time.Time
 	// The times at which calls are due. Nil without -rate.
 	due chan time.Time
+	// Nil without a script.
+	replay func(context.Context) error
 }
 
 func (w *workload) call(ctx context.Context, target store, random *rand.Rand) error {
 	index, isWrite := w.choose(random), random.Intn(100) < *writes
 	switch {
+	case w.replay != nil:
+		return w.replay(ctx)
 	case *op == "put" || *op == "mixed" && isWrite:
 		return target.put(ctx, w.value, key(index))
 	case changesCollection():
