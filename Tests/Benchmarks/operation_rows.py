@@ -20,6 +20,8 @@ LARGE_VALUE_BYTES, LARGE_KEYS = 64 << 10, 200
 SHORT_RANGE, LONG_RANGE, COUNTED_RANGE, BATCH = 10, 1000, 10_000, 100
 # The Redis collections `hash`, `zset`, `list` and `set` have this many elements.
 ELEMENTS = 1000
+# No element takes fewer bytes in a reply.
+ELEMENT_BYTES = 12
 
 
 @dataclass
@@ -167,13 +169,14 @@ def etcd_port() -> Iterator[Row]:
     yield Row(title, lambda c: [etcd_puts(some_keys(c, BATCH))], clients=FEW_CLIENTS)
     yield Row(f"{BATCH} puts and a range delete", put_and_delete, clients=FEW_CLIENTS)
     yield Row("lock with 2 contenders", lock, clients=2)
-    yield Row(f"lock with {CLIENTS} contenders", lock)
+    yield Row(f"lock with {CLIENTS} contenders", lock, clients=CLIENTS)
     yield Row("put of 64 KiB", put_large, clients=FEW_CLIENTS)
 
 
 def redis_port() -> Iterator[Row]:
     def fixed(title: str, *words: object, elements: int = 0) -> Row:
-        return Row(title, lambda _: [resp(list(words))], clients=FEW_CLIENTS, least_bytes=elements)
+        least = ELEMENT_BYTES * elements
+        return Row(title, lambda _: [resp(list(words))], clients=FEW_CLIENTS, least_bytes=least)
 
     def writing(title: str, words: Callable[[Caller], list[object]], clients: int = CLIENTS) -> Row:
         return Row(title, lambda c: [resp(words(c), writes=True)], clients=clients)
@@ -184,7 +187,7 @@ def redis_port() -> Iterator[Row]:
     def gets(caller: Caller) -> list[Request]:
         return [resp(*(["GET", name] for name in some_keys(caller, BATCH)))]
 
-    script = f"for i = 1, {BATCH} do redis.call('GET', KEYS[1]) end"
+    script = f"local v for i = 1, {BATCH} do v = redis.call('GET', KEYS[1]) end return v"
     yield reading("`GET`", 1, lambda c: [resp(["GET", any_key(c)])])
     yield reading(f"pipeline of {BATCH} `GET`s", BATCH, gets)
     yield reading(f"`MGET` of {BATCH}", BATCH, lambda c: [resp(["MGET", *some_keys(c, BATCH)])])
@@ -193,11 +196,11 @@ def redis_port() -> Iterator[Row]:
     yield fixed(f"`LRANGE` of {BATCH}", "LRANGE", "list", 1, BATCH, elements=BATCH)
     yield fixed(f"`ZRANGE` of {BATCH}", "ZRANGE", "zset", 1, BATCH, "WITHSCORES", elements=BATCH)
     yield fixed(f"`SINTER` of {ELEMENTS:,}", "SINTER", "set", "other set", elements=ELEMENTS)
-    yield fixed(f"`EVAL` of {BATCH} reads", "EVAL", script, 1, key(0))
-    yield fixed("`PUBLISH` without subscribers", "PUBLISH", "news", value())
+    yield fixed(f"`EVAL` of {BATCH} reads", "EVAL", script, 1, key(0), elements=1)
+    yield Row("`PUBLISH` without subscribers", lambda _: [resp(["PUBLISH", "news", value()])])
     yield writing("`SET`", lambda c: ["SET", any_key(c), value()])
     yield writing("`INCR` of one key", lambda _: ["INCR", "counter"])
-    yield writing("`ZADD`", lambda c: ["ZADD", "board", c.random.random(), any_key(c)])
+    yield writing("`ZINCRBY`", lambda c: ["ZINCRBY", "board", c.random.random(), any_key(c)])
     yield writing("`XADD`", lambda _: ["XADD", "log", "MAXLEN", "~", ELEMENTS, "*", "f", value()])
     yield writing(f"`MSET` of {BATCH}", lambda c: ["MSET", *pairs(c)], FEW_CLIENTS)
     large = LARGE_VALUE_BYTES

@@ -16,7 +16,8 @@ from Benchmarks.section_run import CURRENT, Output, Run, Side
 from Benchmarks.store import Store
 from Benchmarks.tables import median_and_range, table
 from System.cluster import ETCD, HTTP
-from System.processes import note
+from System.etcd_clients import gateway_json, prefix
+from System.processes import note, require
 from System.resp import RESPClient
 
 
@@ -54,6 +55,10 @@ def add_leases_and_collections(etcd: Etcd, redis: Valkey) -> None:
     for number in range(operation_rows.CLIENTS):
         lease = {"TTL": 86_400, "ID": operation_rows.FIRST_LEASE + number}
         etcd.post(etcd.ports[0], "lease/grant", lease)
+    # The size of a reply does not show whether a count is right.
+    keys = prefix(b"key-") | {"count_only": True}
+    counted = etcd.post(etcd.ports[0], "kv/range", gateway_json(keys))
+    require(int(counted["count"]) == sizes.KEYS, f"wrong count: {counted}")
     with RESPClient(redis.ports[0]) as client:
         for kind, name in [*zip(ADDING, ADDING), ("set", "other set")]:
             fill(client, kind, name, operation_rows.ELEMENTS, value_bytes=32)
@@ -82,17 +87,20 @@ def headline(slower: dict[str, list[str]]) -> str:
 
 
 def section(run: Run, etcd: Etcd, valkey: Valkey) -> Output:
+    # The etcd port has its own keyspace, so its peer must not have served the other loads either.
+    etcd, unused_etcd = copy(etcd), copy(etcd)
+    etcd.flags = unused_etcd.flags = [f"--quota-backend-bytes={8 << 30}"]
     stores = [EveryPort(*build, etcd, valkey) for build in run.builds.items()]
     interfaces: dict[str, tuple[list[Row], Side]] = {
         "Native": (list(operation_rows.native()), etcd),
         "HTTP API": (list(operation_rows.http_api()), etcd),
         "Redis port": (list(operation_rows.redis_port()), valkey),
-        "etcd port": (list(operation_rows.etcd_port()), etcd),
+        "etcd port": (list(operation_rows.etcd_port()), unused_etcd),
     }
     results: list[tuple[float, str, Side]] = []
     slower: dict[str, list[str]] = {}
-    with run.started([*stores, etcd, valkey], sizes.KEYS):
-        add_leases_and_collections(etcd, valkey)
+    with run.started([*stores, etcd, unused_etcd, valkey], sizes.KEYS):
+        add_leases_and_collections(unused_etcd, valkey)
         for store in stores:
             store.store_keys("ap", sizes.KEYS)
             store.fill_ports()

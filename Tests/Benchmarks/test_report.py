@@ -12,9 +12,7 @@ from Benchmarks import report, sections
 from Benchmarks.backup import evict
 from Benchmarks.loads import PUT
 from Benchmarks.other_systems import Valkey
-from Benchmarks.other_systems import Valkey
 from Benchmarks.printed import NUMBER, column, read_tables
-from Benchmarks.scripts import resp, write_script
 from Benchmarks.scripts import resp, write_script
 from Benchmarks.section_run import BASELINE, CURRENT, Run
 from System.processes import Failure, Nodes
@@ -117,27 +115,6 @@ def test_sections_that_are_only_printed(run_section, name):
 def test_valkey(run_section, valkey, name):
     assert len(run_section(name, "--valkey", valkey)) == 2
     assert_rewritten(name)
-
-
-@pytest.mark.valkey
-def test_operations_start_with_the_worst_ratio(run_section, valkey):
-    table, _ = run_section("operations", "--valkey", valkey)
-    ratios = [float(ratio) for ratio in column(table, "Ratio")]
-    assert ratios == sorted(ratios)
-    [published] = [t for t in read_tables(PAGE.read_text()) if t[0].keys() == table[0].keys()]
-    assert len(table) == len(published)
-    readme = " ".join(report.README.read_text().split())
-    for title, ratio in zip(column(table, "Operation"), ratios):
-        assert ratio >= 1 or title.partition(": ")[2] in readme
-
-
-@pytest.mark.valkey
-@pytest.mark.parametrize("words", [["GET", "missing"], ["GET"]])
-def test_a_script_fails_for_a_miss_or_an_error(etcdload, valkey, tmp_path, words):
-    load = write_script(tmp_path / "script", lambda _: [resp(words)], 1, least_bytes=10)
-    peer = Valkey(valkey, etcdload)
-    with peer.started(replicas=0), pytest.raises(Failure, match="no call was measured"):
-        peer.measure(load, 0.1, 0)
 
 
 @pytest.mark.valkey

@@ -77,8 +77,8 @@ type valkey struct {
 }
 
 // WAITAOF asks the replicas for their progress once, and they answer before they have synced the
-// write. Their next report can take a second. With many clients, another client asks again soon.
-// With fewer, a preceding WAIT delays the request until after the sync. That adds a round trip.
+// write. Their next report can take a second. With more clients, another client asks again soon.
+// Otherwise, a preceding WAIT delays the request until after the sync. That adds a round trip.
 const manyClients = 16
 
 func connectValkey(node string, deadline time.Time) valkey {
@@ -163,7 +163,7 @@ func (v valkey) queueSync() (prefixes []string) {
 	if *system == "redis" {
 		return nil
 	}
-	if *clients < manyClients {
+	if *clients <= manyClients {
 		v.queue("WAIT", "1", "0")
 		prefixes = append(prefixes, ":")
 	}

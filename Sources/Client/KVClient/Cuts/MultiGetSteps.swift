@@ -10,13 +10,15 @@ package struct MultiGetSteps: Sendable {
   /// The bound of a longer step. Each reply can have 3 MiB.
   private static var replies: UInt8 { 32 }
   /// Later steps aim at this size, judging by the values of the previous one.
-  private static var stepBytes: Int { 4 << 20 }
+  private static var stepBytes: Int { 2 << 20 }
 
   private let keys: [Bytes]
   private let client: Client
   private var options: CallOptions
   private var position: Int = 0
   private var stepKeys: Int = 2 * safeKeys
+  /// Each refusal of a step lowers this.
+  private var longestStep: Int = Limits.multiGetKeys
   private var keeper: CutKeeper?
 
   package init(_ keys: [Bytes], _ client: Client, _ options: CallOptions) {
@@ -43,13 +45,13 @@ package struct MultiGetSteps: Sendable {
     case .valuesOfKeys(let all, _): bytes = all.reduce(0) { $0 + $1.encodedSize }
     case .rejected(let failure) where failure.code == .resourceExhausted && failure.reason == .none:
       guard bounded.replyLimit != nil else { throw KVError(outcome) }
+      longestStep = step.count / 2
       stepKeys = Self.safeKeys
       return try await next()
     default: throw KVError(outcome)
     }
     position += step.count
-    stepKeys = min(
-      max(step.count * Self.stepBytes / (1 + bytes), Self.safeKeys), Limits.pageRecords)
+    stepKeys = max(min(step.count * Self.stepBytes / (1 + bytes), longestStep), Self.safeKeys)
     return (step, outcome)
   }
 

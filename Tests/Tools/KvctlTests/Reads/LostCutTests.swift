@@ -7,6 +7,7 @@ import KVFrontEnd
 import KVHTTP
 import KVHTTPAPI
 import KVLoop
+import KVWire
 import TestSupport
 import Testing
 
@@ -163,7 +164,7 @@ import Testing
     }
   }
 
-  @Test(arguments: [(64, 1), (65, 3), (128, 3)])
+  @Test(arguments: [(128, 1), (129, 3), (1024, 3)])
   func anHTTPBatchTakesFewRounds(keys: Int, rounds: Int) async throws {
     try await withServer(losses: 0) { server in
       let body = "{\"keys\": \((10000..<10000 + keys).map { "\($0)" })}"
@@ -173,12 +174,31 @@ import Testing
     }
   }
 
+  @Test func anHTTPBatchOfLargeValuesTakesShortStepsInOneCut() async throws {
+    try await withServer(losses: 0) { server in
+      let refusals = Locked(0)
+      server.shared.withLock {
+        $0.failure = { request in
+          guard case .read(.multiGet) = request.body, refusals.withLock({ $0 }) == 0 else {
+            return nil
+          }
+          refusals.withLock { $0 += 1 }
+          return Failure(.resourceExhausted, .none, notStarted: true, "too large")
+        }
+      }
+      let body = "{\"keys\": \((10000..<10100).map { "\($0)" })}"
+      let (_, fields) = try await send("POST", "/v1/batch-get/default", body: body, server)
+      #expect((fields["records"] as? [Any])?.count == 100)
+      #expect(server.cuts.count(of: .locate) == 1)
+    }
+  }
+
   @Test(arguments: [3, 4]) func anHTTPBatchRestartsWithOneCutForAllSteps(losses: Int) async throws {
     try await withServer(losses: losses) { server in
-      let body = "{\"keys\": \((10000..<10100).map { "\($0)" })}"
+      let body = "{\"keys\": \((10000..<10200).map { "\($0)" })}"
       let (status, fields) = try await send("POST", "/v1/batch-get/default", body: body, server)
       #expect(status == (losses == 3 ? 200 : 503))
-      #expect((fields["records"] as? [Any])?.count == (losses == 3 ? 100 : nil))
+      #expect((fields["records"] as? [Any])?.count == (losses == 3 ? 200 : nil))
       #expect(server.cuts.count(of: .locate) == 4 && server.cuts.count(of: .open) == 0)
     }
   }
